@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 )
 
@@ -71,9 +70,6 @@ var (
 // ErrCorrupt for callers that do not care.
 var ErrShortBatch = fmt.Errorf("%w: bytes end within a batch", ErrCorrupt)
 
-// castagnoli selects hash/crc32's hardware path.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli) //nolint:gochecknoglobals // a constant table
-
 // Batch is a zero-copy view of one record batch v2. A Batch that NextBatch returned has its whole
 // header and exactly Size bytes; the accessors of any other Batch may panic.
 type Batch []byte
@@ -138,7 +134,7 @@ func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[crcAt:]) }
 // CheckCRC reports whether the stored checksum is that of the bytes.
 func (b Batch) CheckCRC() bool { return b.CRC() == b.computeCRC() }
 
-func (b Batch) computeCRC() uint32 { return crc32.Checksum(b[attributesAt:], castagnoli) }
+func (b Batch) computeCRC() uint32 { return checksum(b[attributesAt:]) }
 
 // Attributes are the attribute bits.
 func (b Batch) Attributes() int16 { return b.i16(attributesAt) }
