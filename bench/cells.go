@@ -21,7 +21,8 @@ const (
 	p999        = "p999 ms"
 	perRecord   = "us/record" // of the broker's CPU
 	startMs     = "ms"
-	memory      = "MiB"
+	memory      = "MiB"        // resident; of several nodes the sum, which has the pages of their program file once for each
+	memoryInAll = "MiB in all" // what several nodes take of the machine: each page once
 	perConn     = "KiB/connection"
 	clientCPU   = "client CPU-s/GB"
 )

@@ -36,7 +36,7 @@ func clusterCells() []cell {
 		{name: "three replicas: acknowledged at 1,000 records/s", bytes: 50_000_000, run: acknowledged(1000, 5*time.Second),
 			goals: []goal{{p50, 0.5, 0, 0}}},
 		{name: "three nodes: exec to a whole cluster", fresh: true, run: startup, goals: []goal{{startMs, 0, 1000, 0}}},
-		{name: "three nodes: idle", fresh: true, run: idleCluster, goals: []goal{{memory, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
+		{name: "three nodes: idle", fresh: true, run: idleCluster, goals: []goal{{memoryInAll, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
 	}
 	for i := range list {
 		list[i].cluster = true
@@ -173,7 +173,8 @@ func idleCluster(c *contender, e *environment) (values, usage, error) {
 			return nil, err
 		}
 		m, err := c.memory()
-		return values{memory: m, idleCPU: u.broker / window * 1e3}, err
+		inAll, errInAll := c.sum(pss)
+		return values{memory: m, memoryInAll: inAll, idleCPU: u.broker / window * 1e3}, errors.Join(err, errInAll)
 	})
 }
 

@@ -80,20 +80,26 @@ func busySeconds() float64 {
 }
 
 // rss is the resident memory of a process in MiB.
-func rss(pid int) (float64, error) {
-	f, err := os.Open(fmt.Sprintf("/proc/%d/status", pid))
+func rss(pid int) (float64, error) { return mibOf(pid, "status", "VmRSS:") }
+
+// pss is the same, but a page that several processes have is divided among them. So a sum has each page once.
+func pss(pid int) (float64, error) { return mibOf(pid, "smaps_rollup", "Pss:") }
+
+// mibOf reads a line of one of the files that Linux has about a process.
+func mibOf(pid int, file, line string) (float64, error) {
+	f, err := os.Open(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, err
 	}
 	defer f.Close()
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {
-		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == "VmRSS:" {
+		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == line {
 			kib, err := strconv.ParseFloat(fields[1], 64)
 			return kib / 1024, err
 		}
 	}
-	return 0, fmt.Errorf("no VmRSS of process %d", pid)
+	return 0, fmt.Errorf("no %q in %s", line, f.Name())
 }
 
 // awaitQuiet waits until other processes use less than a tenth of the machine. What it waits for may never

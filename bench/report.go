@@ -106,7 +106,7 @@ func ratio(ours, theirs []float64) float64 {
 
 // metricsOf in the order of the table: what is compared first.
 func metricsOf(v values) []string {
-	order := []string{cpuPerGB, connectionRate, perRequest, throughput, recordRate, requestRate, p50, p99, p999, perRecord, startMs, memory, perConn, idleCPU, createTime, spreadTime, restartMs, killedMs, clientCPU}
+	order := []string{cpuPerGB, connectionRate, perRequest, throughput, recordRate, requestRate, p50, p99, p999, perRecord, startMs, memoryInAll, memory, perConn, idleCPU, createTime, spreadTime, restartMs, killedMs, clientCPU}
 	var list []string
 	for _, m := range order {
 		if _, ok := v[m]; ok {
