@@ -65,9 +65,12 @@ func TestNothingIsLostInChaos(t *testing.T) {
 		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second, // no leader, no end of a transaction
 		Log: t.Logf,
 	})
+	total := 0
 	for _, name := range slices.Sorted(maps.Keys(n.seen)) {
 		t.Logf("%4d × %s", n.seen[name], name)
+		total += n.seen[name]
 	}
+	t.Logf("%4d faults", total)
 	require.NoError(t, err)
 	report := history.Check(result.History)
 	t.Log(result.Text(report))

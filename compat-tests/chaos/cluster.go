@@ -80,7 +80,7 @@ func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *clust
 		}
 		b.Addr, x.Broker = x.ip+":9092", b
 		c.nodes = append(c.nodes, x)
-		t.Cleanup(func() { _ = b.Kill() })
+		t.Cleanup(func() { x.end(t) })
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds...), kgo.RequestTimeoutOverhead(2*time.Second), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
@@ -89,6 +89,18 @@ func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *clust
 	t.Cleanup(client.Close)
 	c.client, c.admin = client, kadm.NewClient(client)
 	return c
+}
+
+// end kills a node. After a failure its log is kept: a run of hours cannot be repeated to see what happened.
+func (x *node) end(t *testing.T) {
+	_ = x.Kill()
+	if !t.Failed() {
+		return
+	}
+	kept := filepath.Join(os.TempDir(), fmt.Sprintf("chaos-%d-node%d.log", os.Getpid(), x.id))
+	if err := os.Rename(filepath.Join(x.Dir, "broker.log"), kept); err == nil {
+		t.Logf("the log of node %d is %s", x.id, kept)
+	}
 }
 
 func must(t *testing.T, command string) {

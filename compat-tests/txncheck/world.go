@@ -77,8 +77,8 @@ func (r *Result) Text(report *history.Report) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d kills, %d clean stops; transactions: %d committed, %d aborted, %d unknown (%d of them came through); %d plain records\n",
 		r.Kills, r.Stops, report.Committed, report.Aborted, report.Unknown, report.Survived, report.Plain)
-	fmt.Fprintf(&b, "records: %d visible, %d not, %d copied, %d polled; longest open transaction: %v; allowed: %d G0, %d mixed cycles; %d values twice where nobody sees them\n",
-		report.Visible, report.Hidden, report.Copied, report.Polled, report.LongestPin, report.WriteCycles, report.MixedCycles, report.HiddenDuplicates)
+	fmt.Fprintf(&b, "records: %d acknowledged, %d visible, %d not, %d copied, %d polled; longest open transaction: %v; allowed: %d G0, %d mixed cycles; %d values twice where nobody sees them\n",
+		report.Acknowledged, report.Visible, report.Hidden, report.Copied, report.Polled, report.LongestPin, report.WriteCycles, report.MixedCycles, report.HiddenDuplicates)
 	for _, what := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, "%6d %s\n", r.Faults[what], what)
 	}

@@ -46,6 +46,7 @@ type Report struct {
 	// Committed, Aborted and Unknown are transactions; Survived are those of Unknown that are visible.
 	Committed, Aborted, Unknown, Survived int
 	Plain                                 int // records without a transaction
+	Acknowledged                          int // records of any kind whose sender was told that they are committed
 	Visible, Hidden                       int // records in the end
 	Polled                                int // records, by all readers
 	Copied                                int
@@ -182,6 +183,9 @@ func (c *checker) transaction(t *Txn) {
 		} else {
 			missing = append(missing, w.Value)
 		}
+	}
+	if t.Fate == Committed {
+		c.Acknowledged += len(t.Writes)
 	}
 	if t.Plain {
 		c.Plain++
