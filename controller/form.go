@@ -19,7 +19,7 @@ const formAgain = 20 * time.Millisecond
 type forming struct {
 	mu     sync.Mutex
 	self   introduction
-	warned time.Time // that others want to follow this node, which is alone
+	warned time.Time // that others want to follow this node, and cannot
 }
 
 // warnEvery is how often that is said: they ask twice a second.
@@ -63,9 +63,15 @@ func (c *Controller) introduced(content []byte) ([]byte, error) {
 		return nil, fmt.Errorf("an introduction: %w", err)
 	}
 	self := c.introduction()
-	if r := c.replica; r.contacts.Load() != nil && other.ClusterID == self.ClusterID {
+	switch r := c.replica; {
+	case other.ClusterID == self.ClusterID && (self.beganAnew(other) || other.beganAnew(self)):
+		if c.forming.warns(c.o.Clock.Now()) {
+			c.o.Logger.Error("two quorums have this cluster's id, and are kept apart. If the only voter of one has lost its disk, start it empty and "+
+				"without --standalone; if it is the true one, start the others empty", "voters", self.Voters.keys(), "others", other.Voters.keys())
+		}
+	case r.contacts.Load() != nil && other.ClusterID == self.ClusterID:
 		r.post(func() error { return r.meet(other.Node) })
-	} else if c.Alone() && c.forming.warns(c.o.Clock.Now()) {
+	case c.Alone() && c.forming.warns(c.o.Clock.Now()):
 		c.o.Logger.Warn("another controller wants to follow this one, which was started to be alone: name all of them in its "+
 			"controller.quorum.bootstrap.servers, and start it again", "controller", other.Node.VoterID)
 	}

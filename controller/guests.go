@@ -191,7 +191,7 @@ func (r *replica) introduce(self introduction, addresses []string) {
 		other, err := askWho(ctx, &client, self)
 		cancel()
 		client.Close()
-		if err != nil || other.ClusterID != self.ClusterID {
+		if err != nil || other.ClusterID != self.ClusterID || other.beganAnew(self) {
 			continue
 		}
 		r.post(func() error { return r.meet(other.Node) })
