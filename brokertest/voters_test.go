@@ -258,3 +258,30 @@ func TestControllerOfApacheKafkaIsForgotten(t *testing.T) {
 		require.Equal(t, want, resp.ErrorCode)
 	}
 }
+
+// Of four voters one is dead. Either of two others may go, but not both.
+func TestOneOfTwoVotersStaysThatAreRemovedAtOnce(t *testing.T) {
+	c := brokertest.Quorum(t, 4)
+	leader, _ := active(t, c, 1)
+	others := slices.DeleteFunc([]int{1, 2, 3, 4}, func(id int) bool { return id == leader })
+	c.KillNode(others[2])
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	outcomes := make(chan error, 2)
+	for _, id := range others[:2] {
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(leader).Addr))
+		require.NoError(t, err)
+		t.Cleanup(client.Close)
+		req := kmsg.NewPtrRemoveRaftVoterRequest()
+		req.VoterID, req.VoterDirectoryID = int32(id), directoryOf(t, c.Node(id).Dir)
+		go func() {
+			resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
+			if err == nil {
+				err = kerr.ErrorForCode(resp.ErrorCode)
+			}
+			outcomes <- err
+		}()
+	}
+	require.ElementsMatch(t, []error{nil, kerr.InvalidRequest}, []error{<-outcomes, <-outcomes})
+	create(t, clientOf(t, c), "a", nil, []int32{int32(leader)})
+}

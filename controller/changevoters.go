@@ -67,13 +67,42 @@ func (c *Controller) awaitCandidate(ctx context.Context, req *kmsg.AddRaftVoterR
 	return resp
 }
 
+// removeVoter decides a removal on those voters of which it has heard that enough are there. If another change of them comes between, it
+// listens again when that is committed.
+func (c *Controller) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) (kmsg.Response, error) {
+	var resp *kmsg.RemoveRaftVoterResponse
+	for resp == nil {
+		if c.replica.leader.Load().id != c.o.NodeID {
+			return nil, errNotLeader
+		}
+		heard := c.Image()
+		if refused := c.awaitMajority(ctx, heard, req); refused != nil {
+			return refused, nil
+		}
+		err := c.commit(ctx, 0, func(v view) (records []metadata.Record, _ error) {
+			if slices.Equal(voters(v.image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
+				records, resp = c.machine.removeRaftVoter(v, req)
+			}
+			return records, nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	if resp.ErrorCode == kerr.NotController.Code {
+		c.replica.post(c.replica.handOver)
+		return nil, errNotLeader
+	}
+	return resp, nil
+}
+
 // awaitMajority hears whether the voters that stay can decide without the one that is to be removed. Else the quorum would end with that: they
 // count from then on, and could not even take it back. It answers for one that is needed.
-func (c *Controller) awaitMajority(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaftVoterResponse {
-	if c.machine.refuseRemoval(c.Image(), req) != nil {
+func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaftVoterResponse {
+	if c.machine.refuseRemoval(image, req) != nil {
 		return nil // the reason is given when the request's turn has come
 	}
-	left, asked := voters(c.Image().Voters).without(req.VoterID), c.o.Clock.Now()
+	left, asked := voters(image.Voters).without(req.VoterID), c.o.Clock.Now()
 	var silent voters
 	enough := func() bool {
 		silent = slices.DeleteFunc(slices.Clone(left), func(v metadata.KRaftVoter) bool {

@@ -104,10 +104,8 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 			return refused, nil
 		}
 	}
-	if remove, ok := req.(*kmsg.RemoveRaftVoterRequest); ok && c.replica.leader.Load().id == c.o.NodeID {
-		if refused := c.awaitMajority(ctx, remove); refused != nil {
-			return refused, nil
-		}
+	if remove, ok := req.(*kmsg.RemoveRaftVoterRequest); ok {
+		return c.removeVoter(ctx, remove)
 	}
 	if update, ok := req.(*kmsg.UpdateRaftVoterRequest); ok {
 		if refused := c.refuseEpoch(update); refused != nil {
@@ -127,10 +125,6 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	asks.token = c.tokenOf(req)
 	if err := c.submit(ctx, c.change(r, req, asks, &resp), timeout); err != nil {
 		return nil, err // resp may be the active part's yet
-	}
-	if removed, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removed.ErrorCode == kerr.NotController.Code {
-		c.replica.post(c.replica.handOver)
-		return nil, errNotLeader
 	}
 	if r.everywhere {
 		c.feed.awaitBrokers(ctx)
