@@ -167,3 +167,19 @@ func TestBrokerFollowsTheNextController(t *testing.T) {
 		c.StartNode(leader)
 	}
 }
+
+func TestFiveControllersOutliveTwoOfThem(t *testing.T) {
+	c := brokertest.Quorum(t, 5)
+	c.StartNode(6)
+	var killed []int
+	for i := range 2 {
+		leader, _ := active(t, c, 6)
+		c.KillNode(leader)
+		killed = append(killed, leader)
+		create(t, clientOf(t, c), fmt.Sprint("t", i), nil, []int32{6})
+	}
+	c.StartNodes(killed...)
+	for _, id := range killed {
+		awaitPartition(t, c, id, "t1", "there", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 6 })
+	}
+}

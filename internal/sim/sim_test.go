@@ -12,7 +12,7 @@ import (
 const short = 5 * time.Minute
 
 func TestPromisesHoldWhateverGoesWrong(t *testing.T) {
-	for seed := range uint64(4) {
+	for _, seed := range []uint64{0, 1, 2, 3, fiveFrom + 3} {
 		r, err := Tell(seed, short)
 		require.NoError(t, err, "seed %d\n%s", seed, strings.Join(r.Trace, "\n"))
 		require.Greater(t, r.Faults, 15)

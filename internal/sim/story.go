@@ -100,6 +100,9 @@ func Tell(seed uint64, length time.Duration) (Result, error) {
 	return Result{Virtual: s.now, Steps: s.steps, Faults: s.faults, Acknowledged: s.acknowledged, Reigns: len(s.check.active), Digest: s.digest, Trace: s.past()}, s.failed
 }
 
+// fiveFrom is the seed from which on some stories have five controllers. Those before it find the planted bugs, which five would hide longer.
+const fiveFrom = 1000
+
 func newStory(seed uint64) *story {
 	w := &world{chance: chance{rand.New(rand.NewPCG(seed, 0))}} //nolint:gosec // the same again is the point
 	s := &story{
@@ -108,6 +111,9 @@ func newStory(seed uint64) *story {
 	}
 	s.check = &checker{world: w, story: s, partitions: map[partitionID]*history{}, active: map[int32]int32{}, log: map[int64]committed{}, topics: map[metadata.UUID]bool{}}
 	count := []int{1, 3}[seed%2]
+	if seed >= fiveFrom && seed%4 == 3 {
+		count = 5
+	}
 	for id := firstController; id < firstController+int32(count); id++ {
 		c := &controllerNode{machine: newMachine(w, id), story: s, config: configOf(id, 0)}
 		if count > 1 {
