@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -15,9 +16,11 @@ import (
 const kafkaJars = "broker-4.4.0"
 
 // NewKafka prepares an Apache Kafka in dir without starting it: a node of the cluster with this id. Like New it takes
-// server properties, of which the last one counts where one comes twice. A controller is the first of its cluster.
+// server properties, of which the last one counts where one comes twice. A controller is the first of its cluster,
+// unless controller.quorum.voters names them: kafka-storage refuses --standalone then.
 func NewKafka(dir, clusterID string, properties ...string) (*Broker, error) {
-	if slices.Contains(properties, "process.roles=broker") {
+	static := slices.ContainsFunc(properties, func(p string) bool { return strings.HasPrefix(p, "controller.quorum.voters=") })
+	if static || slices.Contains(properties, "process.roles=broker") {
 		return newKafka(dir, clusterID, nil, properties)
 	}
 	return newKafka(dir, clusterID, []string{"--standalone"}, properties)
