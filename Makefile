@@ -131,10 +131,11 @@ faults-beside: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -tags kafka -timeout 1h ./cluster \
 	  -run TestPausesBesideApacheKafka -faults $(or $(FAULTS),30) -kafka-faults $(or $(KAFKA_FAULTS),9) -seed $(or $(SEED),0)
 
-# The active one of three controllers is killed FAULTS times: how long until metadata changes again, and what producers notice.
+# The active one of three controllers is killed FAULTS times: how long until metadata changes again, and what clients notice.
+# First in the brokers' processes, then apart from them.
 elections: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -timeout 1h ./cluster \
-	  -run TestMetadataIsOne -faults $(or $(FAULTS),100) -only 'kill -9' -active
+	  -run 'TestMetadataIsOne|TestClientsNoticeNothing' -faults $(or $(FAULTS),100) -kills $(or $(FAULTS),100) -only 'kill -9' -active $(ARGS)
 
 # Partitions led by a broker that is killed: how long until they have new leaders, with 1,000 and with 10,000.
 failover: build

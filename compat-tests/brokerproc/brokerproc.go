@@ -35,8 +35,10 @@ const readyWithin = time.Minute
 
 // Broker is one minikafka: a data directory and, unless stopped, a process.
 type Broker struct {
-	Addr string // host:port
-	Dir  string // holds server.properties, the data directory and broker.log
+	// Began is when its process was started last.
+	Began time.Time
+	Addr  string // host:port
+	Dir   string // holds server.properties, the data directory and broker.log
 
 	command []string // starts the server
 	cmd     *exec.Cmd
@@ -196,7 +198,7 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 	if err != nil {
 		return err
 	}
-	b.log = log
+	b.log, b.Began = log, time.Now()
 	args := append(slices.Clone(wrapper), b.command...)
 	b.cmd = exec.Command(args[0], args[1:]...)
 	b.cmd.Stdout, b.cmd.Stderr = log, log

@@ -124,6 +124,33 @@ func startQuorum(t testing.TB, n int, properties []string, create func(dir strin
 	return nodes
 }
 
+// StartApart runs controllers, with the node ids from 1 on, and three brokers in processes of their own.
+func StartApart(t testing.TB, n int) (controllers, brokers []*Broker) {
+	t.Helper()
+	var voters []string
+	dir, nodes := keptDir(t), make([]*Broker, n+3)
+	for i := range nodes {
+		id := strconv.Itoa(i + 1)
+		b, err := New(filepath.Join(dir, "node"+id), "node.id="+id, "process.roles=broker", "controller.listener.names=CONTROLLER",
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "offsets.topic.replication.factor=3")
+		if err == nil && i < n {
+			voters = append(voters, id+"@"+b.Addr)
+			err = b.Configure("process.roles=controller", "listeners=CONTROLLER://"+b.Addr, "advertised.listeners=CONTROLLER://"+b.Addr)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes[i] = b
+	}
+	for _, b := range nodes {
+		if err := b.Configure("controller.quorum.voters=" + strings.Join(voters, ",")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	runAll(t, nodes)
+	return nodes[:n], nodes[n:]
+}
+
 // runAll starts all nodes at once. They end with the test.
 func runAll(t testing.TB, nodes []*Broker) {
 	t.Helper()

@@ -4,9 +4,13 @@ package cluster
 
 import (
 	"flag"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/brokerproc"
 )
@@ -35,4 +39,25 @@ func TestPausesBesideApacheKafka(t *testing.T) {
 func TestConsumersOfApacheKafkaReadInTheirRack(t *testing.T) {
 	require.NoError(t, brokerproc.FetchKafka())
 	readInRacks(t, brokerproc.StartKafkaCluster)
+}
+
+// From the exec of three nodes, each a controller too, to a record on three replicas. Apache Kafka's directories are formatted before that.
+func TestFirstRecordBesideApacheKafka(t *testing.T) {
+	t.Run("minikafka", func(t *testing.T) { firstRecord(t, brokerproc.StartQuorum(t, 3)) })
+	t.Run("Apache Kafka", func(t *testing.T) {
+		require.NoError(t, brokerproc.FetchKafka())
+		firstRecord(t, brokerproc.StartKafkaQuorum(t, 3))
+	})
+}
+
+func firstRecord(t *testing.T, nodes []*brokerproc.Broker) {
+	t.Helper()
+	began := slices.MinFunc(nodes, func(a, b *brokerproc.Broker) int { return a.Began.Compare(b.Began) }).Began
+	client, minISR := newClient(t, []string{nodes[0].Addr}), "3"
+	require.Eventually(t, func() bool {
+		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": &minISR}, "t")
+		return err == nil
+	}, patience, 5*time.Millisecond)
+	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	t.Logf("from exec to a record on three replicas: %v", time.Since(began).Round(time.Millisecond))
 }
