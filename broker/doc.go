@@ -9,7 +9,7 @@
 // answers in the order of the requests, and holds no buffer while it is idle.
 //
 // A tour of the code begins here. The documentation of each package ends with the next one to read. `go doc` shows it:
-// `go doc minikafka/handlers`. Who knows no Kafka begins with docs/learn/en.
+// `go doc minikafka/handlers`. If Kafka is new to you, begin with docs/learn/en.
 //
 // Next: [minikafka/handlers], which answers the requests.
 package broker

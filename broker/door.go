@@ -165,7 +165,7 @@ type refused struct{ err error }
 func (r *refused) Error() string { return "authentication failed: " + r.err.Error() }
 func (r *refused) Unwrap() error { return r.err }
 
-// quiet lets through one line of a kind in a second: who tries passwords by the thousand must not fill the disk.
+// quiet lets through one line of a kind in a second. A client that tries passwords by the thousand must not fill the disk.
 type quiet struct {
 	mu     sync.Mutex
 	last   time.Time

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// httpPlaces bound the connections of the HTTP port. Who comes when they are taken gets the place of the one on which nothing has moved for
+// httpPlaces bound the connections of the HTTP port. When all are taken, a new one gets the place of the one on which nothing has moved for
 // longest. Were he to wait, whoever holds them all would keep health checks out (/livez), and the broker would be taken for dead and killed.
 type httpPlaces struct {
 	mu    sync.Mutex

@@ -17,7 +17,7 @@ import (
 	"minikafka/security"
 )
 
-// strangersFrame is the largest request, in bytes, of who has not logged in.
+// strangersFrame is the largest request, in bytes, of a client that has not logged in.
 const strangersFrame = 16 << 10
 
 // reauthenticationPause is the least time between two logins of a connection.
@@ -69,7 +69,7 @@ func (c *conn) authenticate() error {
 	return nil
 }
 
-// strangerAsks handles one frame of who has not logged in.
+// strangerAsks handles one frame of a client that has not logged in.
 func (c *conn) strangerAsks(frame []byte) error {
 	if c.login.bare {
 		return c.takeBare(frame)
@@ -149,7 +149,7 @@ func (c *conn) logsIn(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// beginLogin answers SaslHandshake. Who has logged in may do so anew when its session has an end, and not all the time.
+// beginLogin answers SaslHandshake. A client that has logged in may do so anew when its session has an end, and not all the time.
 func (c *conn) beginLogin(req *kmsg.SASLHandshakeRequest) kmsg.Response {
 	l := c.login
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)

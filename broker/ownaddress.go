@@ -54,7 +54,7 @@ func ownAddress(nodeID int32, nc net.Conn, networkOf func(netip.Addr) netip.Pref
 }
 
 // hostFor is the host by which a client at from, whose connection came in at to, finds this one. network is the container's, and
-// zero where there is none of its own: the first address of it is the host's, and who comes from elsewhere came through the host.
+// zero where there is none of its own: the first address of it is the host's, and a client from elsewhere came through the host.
 func hostFor(to, from netip.Addr, network netip.Prefix) string {
 	published := network.IsValid() && (!network.Contains(from) || from == network.Masked().Addr().Next())
 	if from.IsLoopback() || from == to || published {

@@ -130,7 +130,7 @@ func (c *consuming) run(topic string) error {
 	return c.tail()
 }
 
-// await finds the topic. Who follows it may be there first.
+// await finds the topic. A consumer that follows it may start before it exists.
 func (c *consuming) await(topic string) (err error) {
 	if c.topic, err = c.FindTopic(c.ctx, topic); !c.follow || !web.IsMissing(err) {
 		return c.missing(err, "topic", topic, c.topicNames)

@@ -153,7 +153,7 @@ func (l *load) remove() error {
 	})
 }
 
-// measure has each client do something until the time is up, and tells who looks how it goes.
+// measure has each client do something until the time is up, and shows the user how it goes.
 func (l *load) measure(ctx context.Context, connect func() (*kgo.Client, error), do func(context.Context, *kgo.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, l.limit)
 	defer cancel()

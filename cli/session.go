@@ -102,7 +102,7 @@ func (s *session) connect(more ...kgo.Opt) (*kgo.Client, error) {
 
 func (s *session) close() { s.client.Close() }
 
-// within does something that has so much time, and tells who waits for it what he waits for.
+// within does something with a time limit, and tells the user what it is waiting for.
 func (s *session) within(limit time.Duration, do func() error) error {
 	whole := s.ctx
 	ctx, cancel := context.WithTimeout(whole, limit)

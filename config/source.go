@@ -46,7 +46,7 @@ func Dev(dataDir string) map[string]string {
 	}
 }
 
-// replaced: who sets the left name does not want the default of the right ones.
+// replaced: a user who sets the left name does not want the default of the right ones.
 var replaced = map[string][]string{
 	"listeners": {"advertised.listeners"},
 	"broker.id": {"node.id"},

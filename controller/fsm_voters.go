@@ -12,7 +12,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Who votes changes by one controller at a time (KIP-853), with a VotersRecord that names all of them. The active controller writes no
+// The voters change by one controller at a time (KIP-853), with a VotersRecord that names all of them. The active controller writes no
 // batch before the last one is committed, so there is never a second change under way. ADR 0008 says why that is safe, and why none
 // removes itself.
 

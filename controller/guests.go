@@ -20,7 +20,7 @@ import (
 // it is made a voter, and its broker goes on when it is none any more.
 type guests struct {
 	silence map[uint64]int // ticks since a guest spoke
-	// alone counts the ticks since a leader spoke that hears this node, too. Who has none seeks one: its voters may all be gone, or elsewhere.
+	// alone counts the ticks since a leader spoke that hears this node, too. A node without a leader seeks one: its voters may all be gone, or elsewhere.
 	alone   int
 	seeking bool
 }
@@ -87,7 +87,7 @@ func (r *replica) acquaint() {
 	r.way.led(*r.leader.Load(), all)
 }
 
-// renamed implements quorumOwner. Who was a voter until now stays known: it follows.
+// renamed implements quorumOwner. A node that was a voter until now stays known: it follows.
 func (r *replica) renamed() {
 	if r.member == nil {
 		return

@@ -164,7 +164,7 @@ func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 // errRefused: the controller will not take the request, however often it is sent.
 var errRefused = errors.New("the controller refuses the request")
 
-// abandon ends a try when another controller has been active for a while: who was deposed answers at once, unless nobody hears it.
+// abandon ends a try when another controller has been active for a while. A deposed one answers at once, unless nobody hears it.
 func (f *forwarder) abandon(tried context.Context, cancel func(), changed <-chan struct{}) {
 	select {
 	case <-changed:

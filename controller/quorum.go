@@ -132,7 +132,7 @@ func (q *quorum) known(id uint64) *metadata.KRaftVoter {
 }
 
 // heed has raft count the voters that the log names last. One change is committed before the next is written (changevoters.go), so
-// any majority before it has a node in common with any after it. Who was away, or has to take a change back, may see several at once: it
+// any majority before it has a node in common with any after it. A node that was away, or has to take a change back, may see several at once: it
 // leads nobody then, and does not count.
 func (q *quorum) heed() {
 	named := q.store.history.last()

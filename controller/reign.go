@@ -13,9 +13,9 @@ import (
 	"minikafka/metadata"
 )
 
-// What a controller does as one of several: it decides while it leads, and tells others to go on to who does.
+// What a controller does as one of several: it decides while it leads, and otherwise sends callers to the leader.
 
-// reign runs an active part in each of this node's tenures. Who asks at other times is told that it does not lead.
+// reign runs an active part in each of this node's tenures. At other times callers are told that this node does not lead.
 func (c *Controller) reign() {
 	for {
 		select {
@@ -115,7 +115,7 @@ func (c *Controller) Resign(ctx context.Context) {
 		return
 	}
 	c.replica.post(c.replica.handOver)
-	// What the next one writes first says what became of the last changes. Nobody hears it once the listeners close, which wait for who asked.
+	// What the next one writes first says what became of the last changes. Nobody hears it once the listeners close, which wait for the callers.
 	c.await(ctx, handOverWithin, func() bool { return c.replica.leader.Load().id != c.o.NodeID && !c.applier.reached.owe() })
 	c.applier.reached.forget(math.MaxInt64)
 }

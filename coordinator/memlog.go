@@ -117,7 +117,7 @@ func (l *MemLog) RefuseWrites(err error) { l.set(func() { l.admit = err }) }
 // LimitBatches makes larger batches fail.
 func (l *MemLog) LimitBatches(size int) { l.set(func() { l.batchSize = size }) }
 
-// set changes something under the lock and wakes who watches.
+// set changes something under the lock and wakes the watchers.
 func (l *MemLog) set(change func()) {
 	l.mu.Lock()
 	change()

@@ -21,7 +21,7 @@ const (
 	maxBatchBytes = 256 << 10
 	// retryDelay is how long the loop waits before it asks again for something that just failed.
 	retryDelay = 200 * time.Millisecond
-	// patience is how long nobody's time is up after requests were refused, or had to wait: who could not be heard comes again first.
+	// patience is how long nobody's time is up after requests were refused, or had to wait. Members that were not heard can try again first.
 	patience = 5 * time.Second
 	// standstill is how late the loop may be before members can seem silent that are not: the shortest session is six seconds, and its
 	// member comes every two. Its disk, or the whole process, stood still.

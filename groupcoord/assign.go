@@ -15,7 +15,7 @@ type TopicInfo struct {
 	Partitions int32 // they are 0 to Partitions-1
 }
 
-// Topics are the topics of one moment. They never change: who learns of a change makes new Topics.
+// Topics are the topics of one moment. They never change: a change makes new Topics.
 type Topics interface {
 	// Version rises with each change; what was looked up under a version is true while it is the version.
 	Version() int64

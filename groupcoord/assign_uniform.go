@@ -145,7 +145,7 @@ func (u *uniform) trim() []int {
 	return shares
 }
 
-// uniformShares is how many partitions each member shall have, by how many it has now. Who has more than the others
+// uniformShares is how many partitions each member shall have, by how many it has now. A member that has more than the others
 // can get keeps one of those that are left over: it need not move.
 func uniformShares(had []int, partitions int) []int {
 	shares, left := make([]int, len(had)), partitions%len(had)

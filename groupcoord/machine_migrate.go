@@ -132,7 +132,7 @@ func (g *consumerGroup) claim(c *consumerMember, list []namedPartitions, view To
 	g.target[c.id] = c.assigned.plain()
 }
 
-// upgrade replaces a classic group by what planUpgrade made of it. Who waits is sent to join again.
+// upgrade replaces a classic group by what planUpgrade made of it. Members that wait are told to join again.
 func (m *Machine) upgrade(classic *classicGroup, g *consumerGroup) {
 	for _, member := range classic.members {
 		if member.join != 0 {

@@ -22,7 +22,7 @@ func (u *uniform) subscribers() [][]int {
 	return subscribers
 }
 
-// byLoad is a heap of members: who has least is first.
+// byLoad is a heap of members: the one that has least is first.
 type byLoad struct {
 	u       *uniform
 	members []int
@@ -158,7 +158,7 @@ type chains struct {
 	u           *uniform
 	subscribers [][]int
 	done        []bool // by member: no chain from it helps
-	cost        []int  // by node: partitions taken from who had them before; -1: not reached
+	cost        []int  // by node: partitions taken from their previous owners; -1: not reached
 	from        []int  // by node: the node before; -1: none
 	seen        []bool // by node: looked at
 }

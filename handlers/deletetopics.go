@@ -130,7 +130,7 @@ func (r *Request) allowDeletions(topics []kmsg.DeleteTopicsRequestTopic, refused
 			refused = append(refused, refusedDeletion(t.Topic, t.TopicID, denied))
 		case known == nil && (all || t.Topic != nil && r.sees(opDelete, onTopic, *t.Topic)): // the controller says so
 			wanted = append(wanted, t)
-		case known == nil: // the controller may know a topic that is being made: it must not be asked for who may not delete that
+		case known == nil: // the controller may know a topic that is being made: do not ask it for a client that may not delete that
 			refused = append(refused, refusedDeletion(t.Topic, t.TopicID, unknownTopic(t)))
 		case r.allowHereOrAll(opDelete, known.Name):
 			wanted = append(wanted, t)

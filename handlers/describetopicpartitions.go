@@ -60,7 +60,7 @@ func (h *Handlers) describeTopicPartitions(
 	return Answer{Now: resp}
 }
 
-// partSeen parts names by what the client may know of. Who asked for all is not told of others.
+// partSeen parts names by what the client may know of. A client that asked for all is not told of others.
 func (r *Request) partSeen(names []string, asked bool) (seen, denied []string) {
 	if asked {
 		return r.partNames(opDescribe, onTopic, names)

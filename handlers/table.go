@@ -69,7 +69,7 @@ type API struct {
 	AsksCoordinators bool
 	// Needs are the operations that the handler asks for: all others are refused.
 	Needs []Need
-	// whole: who has none of these rights is refused before the handler, by the code on top of the answer.
+	// whole: a client that has none of these rights is refused before the handler, by the code on top of the answer.
 	whole  bool
 	handle func(*Handlers, context.Context, *Request, kmsg.Request) Answer
 }

@@ -14,7 +14,7 @@ import (
 // AbortedTxn is one row of the aborted list of a read_committed fetch.
 type AbortedTxn struct{ ProducerID, FirstOffset int64 }
 
-// ReadCommitted is Read for who must know which of the transactions were aborted.
+// ReadCommitted is Read for a caller that must know which of the transactions were aborted.
 func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
 	for {
 		r, err := l.Read(offset, upTo, maxBytes, minOne)

@@ -276,7 +276,7 @@ func (s *Store) missNone(known []UUID) error {
 
 // Stale is an error when a directory has come back with logs that may be older than they look: this broker did not have it in
 // its last life, and one of those that it had then (known) is missing. While a disk is not mounted, its logs may be fetched
-// again, and written to, in a directory on its mount point. Who takes directory.id out of meta.properties says that it is right.
+// again, and written to, in a directory on its mount point. An operator accepts it by taking directory.id out of meta.properties.
 func (s *Store) Stale(known []UUID) error {
 	back, unread := (*logDir)(nil), 0
 	missing := slices.Clone(known)

@@ -224,7 +224,7 @@ func (s *Store) PreviousBrokerEpoch() int64 {
 // Log finds a log, and loads it if need be; nil when there is none, or its directory failed meanwhile.
 func (s *Store) Log(tp TopicPartition) *Log { return s.LogOf(tp, s.o.DefaultConfig) }
 
-// LogOf is Log for who knows the topic's configuration: a log that is not loaded yet is read by it.
+// LogOf is Log for a caller that knows the topic's configuration: a log that is not loaded yet is read by it.
 func (s *Store) LogOf(tp TopicPartition, c Config) *Log {
 	s.mu.RLock()
 	l, u := s.logs[tp], s.unloaded[tp]

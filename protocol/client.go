@@ -24,7 +24,7 @@ type Client struct {
 	// the highest one that both have. Followers do not ask: the metadata says which versions their leaders have.
 	AskVersions bool
 	// Timeout is how long an answer may take, and a connection; that twice as long after each attempt for which it was too short, up to
-	// connectTimeout. Who sets it may pass one context to all requests, and is then spared the cost of a new deadline for each. Zero: as long as
+	// connectTimeout. A caller that sets it may pass one context to all requests, and is then spared the cost of a new deadline for each. Zero: as long as
 	// the context lasts.
 	Timeout time.Duration
 

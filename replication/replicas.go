@@ -35,7 +35,7 @@ func (m *Manager) followLeaders(image *metadata.Image, work []placement) {
 	}
 }
 
-// applyBrokers takes the news of other brokers: who is fenced holds up no high watermark, who registered anew is
+// applyBrokers takes the news of other brokers. A fenced one holds up no high watermark. One that registered anew is
 // followed where it is now.
 func (m *Manager) applyBrokers(image *metadata.Image, delta *metadata.Delta) {
 	for _, id := range slices.Sorted(maps.Keys(delta.Brokers)) {

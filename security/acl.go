@@ -266,7 +266,7 @@ func matches(granted, asked int8) bool {
 	return granted == asked || granted == int8(kmsg.ACLOperationAll)
 }
 
-// implies: who may do the one may do the other. Of what is denied nothing follows.
+// implies: a client that may do the one may do the other. Of what is denied nothing follows.
 func implies(granted, asked int8) bool {
 	switch kmsg.ACLOperation(asked) { //nolint:exhaustive // no others are implied
 	case kmsg.ACLOperationDescribe:

@@ -19,7 +19,7 @@ type Question struct {
 	Name, API string
 }
 
-// Audit writes down what was refused, and who changed what. It never holds up who asks: of refusals for the same reason one
+// Audit writes down what was refused, and who changed what. It never holds up a request: of refusals for the same reason one
 // line in refusalPause is written, and at most mostReasons different ones.
 type Audit struct {
 	log *slog.Logger

@@ -78,7 +78,7 @@ func (r *keyRing) find(id, algorithm string, now time.Time) ([]any, error) {
 	return nil, err
 }
 
-// renew reads the keys, if nobody has since seen was found wanting. Who has no patience for somebody else who reads them gets seen.
+// renew reads the keys, unless newer ones than seen are there. A caller that cannot wait for another's reading gets seen back.
 func (r *keyRing) renew(seen *keySet, now time.Time, patience time.Duration) (*keySet, error) {
 	timer := time.NewTimer(patience)
 	defer timer.Stop()

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Anonymous is who has not said who it is.
+// Anonymous is a client that has not said who it is.
 const Anonymous = "User:ANONYMOUS"
 
 // keywords are the attribute types that have names in RFC 2253.

@@ -9,7 +9,7 @@ import (
 	"minikafka/metadata"
 )
 
-// Quotas are what clients may use of this node. The rules are Apache Kafka's (KIP-13, KIP-55, KIP-124, KIP-219, KIP-599, KIP-612): who has
+// Quotas are what clients may use of this node. The rules are Apache Kafka's (KIP-13, KIP-55, KIP-124, KIP-219, KIP-599, KIP-612): a client that has
 // used more than allowed is told how long to wait, and nothing is read from that connection for as long. They have no clock: time
 // is the caller's.
 type Quotas struct {
@@ -140,7 +140,7 @@ func (s *Share) Use(amount float64, now time.Time) (wait time.Duration) {
 }
 
 // Offer is Use for what can be kept back: with a wait it is not given, and does not count. But an amount above Most, which
-// would be kept back for ever, is given to who has not used too much before, and waited for afterwards. Apache Kafka never gives it.
+// would be kept back for ever, is given to a client that has not used too much before, and waited for afterwards. Apache Kafka never gives it.
 func (s *Share) Offer(amount float64, now time.Time) (wait time.Duration, given bool) {
 	s.meter.rates.with(s.owner, now, func(r *rate) {
 		ahead := amount

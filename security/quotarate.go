@@ -148,7 +148,7 @@ func (q *Quotas) Mutations(principal, clientID string, strict bool, now func() t
 	return &Mutations{buckets: q.mutations, owner: owner, limit: limit, strict: strict, now: now}
 }
 
-// Spend takes tokens for partitions that are to be made or deleted; false: the client has to wait first. Who has any
+// Spend takes tokens for partitions that are to be made or deleted; false: the client has to wait first. A client that has any
 // tokens left may take more than those.
 func (m *Mutations) Spend(partitions int) (done bool) {
 	if m == nil {

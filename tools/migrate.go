@@ -176,7 +176,7 @@ func controllersOf(configs []kmsg.DescribeConfigsResponseResourceConfig) (addres
 	return addresses
 }
 
-// meetingPlace wants an address at which all brokers look: who finds no new controller is fenced.
+// meetingPlace wants an address at which all brokers look: a broker that finds no new controller is fenced.
 func (f *findings) meetingPlace(places [][]string) {
 	common := places[0]
 	for _, others := range places[1:] {

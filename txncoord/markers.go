@@ -112,7 +112,7 @@ func (s *senders) write(ctx context.Context, m markers) bool {
 		ProducerID: m.producerID, ProducerEpoch: m.epoch, Commit: m.commit,
 		CoordinatorEpoch: s.shard.epoch, Version: int8(m.version),
 	}
-	results := make(chan result, len(m.partitions)) // has room for all: who reports does not wait
+	results := make(chan result, len(m.partitions)) // has room for all: no sender waits
 	due, failed, underWay := m.partitions, []TopicPartition(nil), 0
 	delay, retry := markerRetryDelay, (<-chan time.Time)(nil)
 	for len(due)+len(failed)+underWay > 0 {

@@ -169,7 +169,7 @@ func (s *Service) identify(ctx context.Context, id string, do step) Identity {
 	}
 }
 
-// AddPartitions is Machine.AddPartitions; its answer is an Added. Who only asks is answered while the log takes no writes, too: a producer
+// AddPartitions is Machine.AddPartitions; its answer is an Added. A mere check is answered while the log takes no writes, too: a producer
 // goes on with the partitions that it has added.
 func (s *Service) AddPartitions(r Add) *Call {
 	post := s.write

@@ -64,7 +64,7 @@ func (c *Console) api(do answer) http.Handler {
 			return
 		}
 		defer over()
-		// Who takes his answer slowly holds up others: he loses it. An error: there is no connection, as in some tests.
+		// A client that reads slowly holds up others, so it is cut off. An error: there is no connection, as in some tests.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(requestTime + answerTime))
 		client, done, err := c.connect(who)
 		if err != nil {

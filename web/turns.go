@@ -15,7 +15,7 @@ type turns struct {
 	over chan struct{} // closed when one is over; nil: nobody waits for that
 }
 
-// await is take for who has time: false is the end of ctx.
+// await is take for a caller that can wait: false is the end of ctx.
 func (t *turns) await(ctx context.Context, most map[string]int) (done func(), ok bool) {
 	for {
 		t.mu.Lock()

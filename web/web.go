@@ -1,7 +1,7 @@
 // Package web is the console that ships in the broker: pages for a browser, and the JSON API that they are made of
 // (docs/console.md).
 //
-// It is a Kafka client like any other: it knows what a client may know, and all rules of the broker hold for it. Who logs in to it
+// It is a Kafka client like any other: it knows what a client may know, and all rules of the broker hold for it. A user who logs in to it
 // has a client of his own. A broker at which nobody looks does nothing for any.
 //
 // Next: [minikafka/brokertest], to try all of it in a test.

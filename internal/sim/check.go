@@ -297,7 +297,7 @@ func (c *checker) partition(image *metadata.Image, id partitionID, old, p *metad
 	}
 }
 
-// complete: who may lead a partition next has all that was committed.
+// complete: each replica that may lead a partition next has all that was committed.
 func (c *checker) complete(image *metadata.Image, id partitionID, member int32) {
 	h, b := c.of(id), c.story.brokers[member]
 	if h.lossy || b == nil || b.process == nil || b.replicas == nil {

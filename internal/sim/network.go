@@ -82,7 +82,7 @@ func (n *network) carry(on way, arrive, lost func()) {
 		lost()
 		return
 	}
-	if fate.happens(5) { // sent again by who was not sure
+	if fate.happens(5) { // sent again by a sender that was not sure
 		late := 200 * time.Millisecond
 		if fate.happens(300) {
 			late = 10 * time.Second

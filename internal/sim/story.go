@@ -71,7 +71,7 @@ type Result struct {
 // controller's clock ticks.
 var noChance = sync.OnceFunc(func() { cryptorand.Reader = withoutSmall{cryptorand.Reader} }) //nolint:gochecknoglobals // the process has one
 
-// withoutSmall has no chance for who wants a single byte. Ids are longer; no story depends on them.
+// withoutSmall gives no randomness to a caller that wants a single byte. Ids are longer; no story depends on them.
 type withoutSmall struct{ io.Reader }
 
 func (r withoutSmall) Read(b []byte) (int, error) {
@@ -183,7 +183,7 @@ func (s *story) makeTopics() {
 	})
 }
 
-// published is told of every image of the controller: who writes to a topic begins and ends with it.
+// published is told of every image of the controller: a topic's writers begin and end with the topic.
 func (s *story) published(image *metadata.Image) {
 	for id, w := range s.writers {
 		if image.TopicByID(id.topic) == nil {
