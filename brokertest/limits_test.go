@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -80,17 +81,10 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 	}
 	b, _, idle := startIdle(t)
 
-	var batch protocol.Builder
-	batch.Reset(protocol.BuilderOptions{
-		Codec: protocol.CodecZstd, ProducerID: protocol.NoProducerID, ProducerEpoch: protocol.NoProducerEpoch, BaseSequence: protocol.NoSequence,
-	})
-	batch.Append(time.Now().UnixMilli(), nil, make([]byte, 32<<20), nil)
-	records, err := batch.AppendTo(nil)
-	require.NoError(t, err)
-	produce := kmsg.NewPtrProduceRequest()
-	produce.Acks, produce.TimeoutMillis, produce.Version = 1, 10_000, 9
-	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: gzipTopic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
-	b.endure(t, "batches that decompress to 32 MiB", idle, slices.Repeat([][]byte{encode(produce)}, 16)...)
+	anew := encode(produceZeros(t, gzipTopic, 32<<20, 8<<20))
+	b.endure(t, "batches that decompress to 32 MiB", idle, slices.Repeat([][]byte{anew}, 16)...)
+	usual := encode(produceZeros(t, largeTopic, 64<<20, 2<<20))
+	b.endure(t, "batches with a Java producer's window that decompress to 64 MiB", idle, slices.Repeat([][]byte{usual}, 100)...)
 
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version, create.TimeoutMillis, create.ValidateOnly = 7, 60_000, true
@@ -127,6 +121,28 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 	}
 	b.endure(t, "sessions of 59,000 unknown partitions", idle, slices.Repeat([][]byte{encode(fetch)}, 20)...)
 	b.endure(t, "59,000 unknown partitions more in each session", idle, b.incremental(t, fetch, 20)...)
+}
+
+// produceZeros has one record of so many zeros, compressed by zstd with a window of so many bytes.
+func produceZeros(t *testing.T, topic string, zeros, window int) *kmsg.ProduceRequest {
+	t.Helper()
+	var builder protocol.Builder
+	builder.Reset(protocol.NoProducer())
+	builder.Append(time.Now().UnixMilli(), nil, make([]byte, zeros), nil)
+	plain, err := builder.AppendTo(nil)
+	require.NoError(t, err)
+	var batch kmsg.RecordBatch
+	require.NoError(t, batch.ReadFrom(plain))
+	encoder, err := zstd.NewWriter(nil, zstd.WithWindowSize(window))
+	require.NoError(t, err)
+	batch.Attributes, batch.Records = int16(protocol.CodecZstd), encoder.EncodeAll(batch.Records, nil)
+	batch.Length = int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(batch.Records))
+	records := protocol.Batch(batch.AppendTo(nil))
+	records.SetCRC()
+	produce := kmsg.NewPtrProduceRequest()
+	produce.Acks, produce.TimeoutMillis, produce.Version = 1, 10_000, 9
+	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
+	return produce
 }
 
 // TestManyRequestsToCoordinatorsTakeLittleTogether: their answers come later, and what they name is kept until then.

@@ -468,6 +468,13 @@ var table = []bug{
 		test:   "TestScenarios",
 	},
 	{
+		breaks: "an ordinary zstd batch does not wait behind those that take long",
+		file:   "protocol/zstdturns.go",
+		old:    "return shortTurns.take()",
+		new:    "return longTurns.take()",
+		test:   "TestShortZstdBatchDoesNotWaitForLongOnes",
+	},
+	{
 		breaks: "a few bytes that hold very many records or headers do not take seconds",
 		file:   "protocol/codecstream.go",
 		old:    "s.most > 0 && s.parts > s.most {",
