@@ -338,11 +338,13 @@ func (c *child) costs(t *testing.T, what string, frames [][]byte) (used time.Dur
 	t.Helper()
 	c.rest(t)
 	used, files := c.cpu(t), c.descriptors(t)
+	stop := c.bystanders(t, what)
 	var clients sync.WaitGroup
 	for _, frame := range frames {
 		clients.Go(func() { assert.NoError(t, exchange(c.addr, frame), "the answer: %s", what) })
 	}
 	clients.Wait()
+	stop()
 	used, peak = c.cpu(t)-used, c.memory(t, "VmHWM")
 	assert.Eventually(t, func() bool { return c.descriptors(t) <= files }, time.Minute, time.Millisecond, "descriptors: %s", what)
 	return used, peak
