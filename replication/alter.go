@@ -177,7 +177,7 @@ func (p *Partition) proposal() (q kmsg.AlterPartitionRequestTopicPartition, prop
 		member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 		member.BrokerID, member.BrokerEpoch = id, -1
 		if f := p.isr.follower(id); f != nil {
-			member.BrokerEpoch = f.brokerEpoch
+			member.BrokerEpoch = f.proposedEpoch
 		}
 		q.NewEpochISR = append(q.NewEpochISR, member)
 	}

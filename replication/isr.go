@@ -22,6 +22,8 @@ type follower struct {
 	logEndOffset int64 // the offset it last fetched at; -1 before its first fetch
 	logStart     int64 // as it said with that fetch; -1 before it
 	brokerEpoch  int64 // -1 unknown
+	// proposedEpoch is its broker epoch when the last proposal was made: a later life of it may have lost the records (KIP-903).
+	proposedEpoch int64
 	// eligible is false while the replica is fenced or shutting down: it cannot join the ISR.
 	eligible bool
 
@@ -243,6 +245,9 @@ func (s *isr) checkShrink(now time.Time) []int32 {
 func (s *isr) propose(state isrState, members []int32) {
 	s.state, s.proposed = state, members
 	s.proposal++
+	for i := range s.followers {
+		s.followers[i].proposedEpoch = s.followers[i].brokerEpoch
+	}
 }
 
 // commit takes the ISR that the controller has, from its answer or from the metadata log. What is not

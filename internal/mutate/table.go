@@ -145,6 +145,13 @@ var table = []bug{
 		test:   "TestISRScenarios",
 	},
 	{
+		breaks: "a follower that started again does not get into the ISR for what it had before",
+		file:   "replication/alter.go",
+		old:    "member.BrokerEpoch = f.proposedEpoch",
+		new:    "member.BrokerEpoch = f.brokerEpoch",
+		test:   "TestAProposalNamesTheLifeOfAFollowerThatHadTheRecords",
+	},
+	{
 		breaks: "a replica that is about to join the ISR holds the high watermark back",
 		file:   "replication/isr.go",
 		old:    "s.state == isrPendingExpand && slices.Contains(s.proposed, id)",
