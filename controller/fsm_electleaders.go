@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"fmt"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -54,7 +56,7 @@ func allPartitions(t *metadata.Topic) []int32 {
 func electLeader(v view, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *refusal) {
 	switch {
 	case t == nil:
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", name)
+		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", shortened(name))
 	case partition < 0 || int(partition) >= len(t.Partitions):
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, partition)
 	}
@@ -73,6 +75,14 @@ func electLeader(v view, name string, t *metadata.Topic, partition int32, unclea
 		return change, nil
 	}
 	return nil, nobody
+}
+
+// shortened is a name for a message that each partition of a request gets: of one that no topic can have, only the beginning.
+func shortened(name string) string {
+	if len(name) <= metadata.MaxTopicNameLength {
+		return name
+	}
+	return fmt.Sprintf("%.20s...", name)
 }
 
 // maxBalanced is how many partitions get another leader at once, Kafka's number: clients look for each of them anew.

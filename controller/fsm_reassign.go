@@ -49,7 +49,7 @@ func reassign(v view, topic string, req kmsg.AlterPartitionAssignmentsRequestTop
 	t := v.image.TopicByName(topic)
 	switch {
 	case t == nil:
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", topic)
+		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", shortened(topic))
 	case req.Partition < 0 || int(req.Partition) >= len(t.Partitions):
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
 	}
