@@ -14,7 +14,7 @@ import (
 // whole batch, an lz4 frame with the blocks of clients in Go. These share a limit, first come, first served. Whoever has a share of it only
 // computes, and waits for nobody: there is enough for each processor.
 const (
-	usualDecodeMemory = 2 << 20 // that of a Java producer's zstd: it needs a turn (zstdturns.go), but no share
+	usualDecodeMemory = 2 << 20 // that of a Java producer's zstd: it needs a turn (decodeturns.go), but no share
 	allDecodeMemory   = 32 << 20
 	lz4DecodeMemory   = 8 << 20 // of the largest blocks
 )
@@ -64,10 +64,7 @@ func shareDecoding(b Batch) (done func()) {
 		return func() {}
 	}
 	n := min(decodeMemory(b.Codec(), b.Body()), allDecodeMemory)
-	endTurn := func() {}
-	if b.Codec() == CodecZstd {
-		endTurn = takeZstdTurn(b.Body(), n)
-	}
+	endTurn := takeTurn(b.Codec(), b.Body(), n)
 	if n <= usualDecodeMemory {
 		return endTurn
 	}

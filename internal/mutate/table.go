@@ -476,9 +476,9 @@ var table = []bug{
 	},
 	{
 		breaks: "an ordinary zstd batch does not wait behind those that take long",
-		file:   "protocol/zstdturns.go",
+		file:   "protocol/decodeturns.go",
 		old:    "return shortTurns.take()",
-		new:    "return longTurns.take()",
+		new:    "return longTurns[codec].take()",
 		test:   "TestShortZstdBatchDoesNotWaitForLongOnes",
 	},
 	{

@@ -19,9 +19,26 @@ func TestZstdIsShortByItsBlocks(t *testing.T) {
 	}
 }
 
+func TestLongBatchesOfEveryCodecTakeTurns(t *testing.T) {
+	for codec := CodecGzip; codec <= CodecZstd; codec++ {
+		for zeros, long := range map[int]int{1000: 0, shortBytes + 1<<20: 1} {
+			var builder Builder
+			builder.Reset(BuilderOptions{Codec: codec})
+			builder.Append(0, nil, make([]byte, zeros), nil)
+			b, err := builder.AppendTo(nil)
+			require.NoError(t, err)
+			done := shareDecoding(b)
+			taken := len(longTurns[codec].taken)
+			done()
+			require.Equal(t, long, taken, "%d bytes in %v", zeros, codec)
+			require.Empty(t, longTurns[codec].taken)
+		}
+	}
+}
+
 func TestShortZstdBatchDoesNotWaitForLongOnes(t *testing.T) {
-	for range cap(longTurns.taken) {
-		t.Cleanup(longTurns.take())
+	for range cap(longTurns[CodecZstd].taken) {
+		t.Cleanup(longTurns[CodecZstd].take())
 	}
 	b, validated := bomb(t, 1000), make(chan error, 1)
 	go func() {
