@@ -14,10 +14,12 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -119,7 +121,8 @@ func (s *side) run(ctx context.Context, goWrong func(context.Context) error) err
 	}, lastTopic); err != nil {
 		return err
 	}
-	ctx, end := context.WithCancel(ctx)
+	ctx, end := signal.NotifyContext(ctx, syscall.SIGUSR1)
+	s.log("`kill -USR1 %d` ends the faults early; all is checked then", os.Getpid())
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer end() // also when a node does not come back
