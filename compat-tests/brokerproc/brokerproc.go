@@ -39,6 +39,8 @@ type Broker struct {
 	Began time.Time
 	Addr  string // host:port
 	Dir   string // holds server.properties, the data directory and broker.log
+	// Patience is how long a start or a stop may take; 0: enough for a small broker.
+	Patience time.Duration
 
 	command []string // starts the server
 	cmd     *exec.Cmd
@@ -214,7 +216,8 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 		_ = cmd.Wait()
 		close(exited)
 	}(b.cmd)
-	deadline := time.Now().Add(readyWithin)
+	within := cmp.Or(b.Patience, readyWithin)
+	deadline := time.Now().Add(within)
 	for {
 		err := Ping(b.Addr, time.Second)
 		if err == nil {
@@ -227,7 +230,7 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 		}
 		if time.Now().After(deadline) {
 			_ = b.Kill()
-			return fmt.Errorf("minikafka did not answer within %s: %w\n%s", readyWithin, err, tail(b.Log(), 4000))
+			return fmt.Errorf("minikafka did not answer within %s: %w\n%s", within, err, tail(b.Log(), 4000))
 		}
 	}
 }
@@ -261,12 +264,13 @@ func (b *Broker) end(signal syscall.Signal) error {
 		return nil
 	}
 	_ = b.cmd.Process.Signal(signal)
+	within := cmp.Or(b.Patience, 30*time.Second)
 	select {
 	case <-b.exited:
-	case <-time.After(30 * time.Second):
+	case <-time.After(within):
 		_ = b.cmd.Process.Kill()
 		<-b.exited
-		return fmt.Errorf("minikafka still ran 30 s after %s", signal)
+		return fmt.Errorf("minikafka still ran %s after %s", within, signal)
 	}
 	b.cmd = nil
 	return b.log.Close()

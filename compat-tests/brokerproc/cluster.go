@@ -162,13 +162,18 @@ func runAll(t testing.TB, nodes []*Broker) {
 			}
 		})
 	}
+	if err := AtOnce(nodes, (*Broker).Run); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// AtOnce does the same to all nodes at the same time.
+func AtOnce(nodes []*Broker, do func(*Broker) error) error {
 	errs := make([]error, len(nodes))
 	var running sync.WaitGroup
 	for i, b := range nodes {
-		running.Go(func() { errs[i] = b.Run() })
+		running.Go(func() { errs[i] = do(b) })
 	}
 	running.Wait()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	return errors.Join(errs...)
 }

@@ -31,6 +31,11 @@ func NewKafkaController(dir, clusterID, initial string, properties ...string) (*
 	return newKafka(dir, clusterID, []string{"--initial-controllers", initial}, properties)
 }
 
+// NewJoiningKafka is NewKafka for a controller that joins those that there are.
+func NewJoiningKafka(dir, clusterID string, properties ...string) (*Broker, error) {
+	return newKafka(dir, clusterID, []string{"--no-initial-controllers"}, append(slices.Clone(properties), "controller.quorum.auto.join.enable=true"))
+}
+
 func newKafka(dir, clusterID string, how, properties []string) (*Broker, error) {
 	if err := FetchKafka(); err != nil {
 		return nil, err
@@ -47,9 +52,10 @@ func newKafka(dir, clusterID string, how, properties []string) (*Broker, error) 
 	return b, nil
 }
 
-// BecomeKafka has the next start be Apache Kafka's, with the same properties and directories.
+// BecomeKafka has the next start be Apache Kafka's, with the same properties and directories. KAFKA_HEAP and KAFKA_TIER
+// are its heap and its highest compiler, as for the script apache-kafka.
 func (b *Broker) BecomeKafka() {
-	b.command = KafkaJava(kafkaJars, "512m", "kafka.Kafka", filepath.Join(b.Dir, "server.properties")).Args
+	b.command = KafkaJava(kafkaJars, cmp.Or(os.Getenv("KAFKA_HEAP"), "512m"), "kafka.Kafka", filepath.Join(b.Dir, "server.properties")).Args
 }
 
 // FetchKafka gets the jars when they are not there.
@@ -74,7 +80,7 @@ func KafkaJava(jars, heap, class string, args ...string) *exec.Cmd {
 		cache = filepath.Join(root(), ".cache")
 	}
 	return exec.Command("java", append([]string{
-		"-Xmx" + heap, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+		"-Xmx" + heap, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=" + cmp.Or(os.Getenv("KAFKA_TIER"), "1"),
 		"-Dlog4j2.configurationFile=" + filepath.Join(root(), "kafka", "log4j2.properties"),
 		"-Dkafka.log.level=" + cmp.Or(os.Getenv("KAFKA_LOG_LEVEL"), "warn"),
 		"-cp", filepath.Join(cache, jars, "*"), class,
