@@ -25,7 +25,7 @@ func (c *copier) run(ctx context.Context) {
 		if c.comes {
 			span = time.Duration(2+c.rng.IntN(4)) * time.Second
 		}
-		c.live(ctx, span)
+		c.live(ctx, c.span(span))
 		if c.comes {
 			sleep(ctx, time.Duration(3+c.rng.IntN(8))*time.Second)
 		}
@@ -36,14 +36,16 @@ func (c *copier) live(ctx context.Context, span time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, span)
 	defer cancel()
 	l := &life{}
-	opts := append(clientOptions(c.addr, l), kgo.TransactionalID(c.id), kgo.TransactionTimeout(c.TxnTimeout),
+	opts := append(c.clientOptions(l), kgo.TransactionalID(c.id), kgo.TransactionTimeout(c.TxnTimeout),
 		kgo.ConsumerGroup(copyGroup), kgo.ConsumeTopics(copiedTopic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.SessionTimeout(3*time.Second), kgo.HeartbeatInterval(300*time.Millisecond),
-		kgo.RebalanceTimeout(5*time.Second))
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	if !c.Steady {
+		opts = append(opts, kgo.SessionTimeout(3*time.Second), kgo.HeartbeatInterval(300*time.Millisecond), kgo.RebalanceTimeout(5*time.Second))
+	}
 	if c.versionOne {
 		opts = append(opts, versionOne())
 	}
-	if c.rng.IntN(2) == 0 { // of either protocol: the group changes its own as they come and go
+	if c.Steady || c.rng.IntN(2) == 0 { // of either protocol: the group changes its own as they come and go
 		opts = append(opts, kgo.ServerSideBalancer())
 	}
 	session, err := kgo.NewGroupTransactSession(opts...)
@@ -57,6 +59,7 @@ func (c *copier) live(ctx context.Context, span time.Duration) {
 		cl.Close()
 	})
 	for ctx.Err() == nil && c.copy(ctx, session, cl) {
+		sleep(ctx, c.pause(0))
 	}
 	if stop() && c.rng.IntN(2) == 0 {
 		l.kill() // else it leaves the group
@@ -76,7 +79,7 @@ func (c *copier) copy(ctx context.Context, session *kgo.GroupTransactSession, cl
 	if len(consumed) == 0 {
 		return true
 	}
-	if session.Begin() != nil {
+	if !c.well(c.id, session.Begin()) {
 		return false
 	}
 	t := c.recorder.begin(&history.Txn{ID: c.id})
@@ -89,15 +92,15 @@ func (c *copier) copy(ctx context.Context, session *kgo.GroupTransactSession, cl
 	}
 	// The life's end must not abort what it can still end; its connections are gone a second later.
 	ctx = context.WithoutCancel(ctx)
-	if acked(t, session.ProduceSync(ctx, records...)) != nil {
+	if !c.well(c.id, acked(t, session.ProduceSync(ctx, records...))) {
 		_, err := session.End(ctx, kgo.TryAbort)
-		return err == nil
+		return c.well(c.id, err)
 	}
 	switch dice := c.rng.IntN(100); {
 	case dice < 10:
 		_, err := session.End(ctx, kgo.TryAbort)
-		return err == nil
-	case dice < 13:
+		return c.well(c.id, err)
+	case dice < 13 && !c.Steady:
 		cl.life.kill()
 		return false
 	}
@@ -105,6 +108,7 @@ func (c *copier) copy(ctx context.Context, session *kgo.GroupTransactSession, cl
 	committed, err := session.End(ctx, kgo.TryCommit)
 	if committed && err == nil {
 		t.Fate, t.Answered = history.Committed, c.recorder.now()
+		c.committed(c.id)
 	}
-	return err == nil
+	return c.well(c.id, err)
 }

@@ -5,5 +5,6 @@
 // and are usurped), copiers.go (a group that copies a topic by transactions that hold its offsets), plain.go
 // (idempotent producers without transactions), readers.go (who polls all the time, and the truth in the end),
 // watch.go (offsets of the group, last stable offsets that do not move), faults.go (what is done to which requests),
-// broker.go (ours, or Apache Kafka for comparison). Package history says what is wrong with what they recorded.
+// steady.go (clients that do no harm and stay), broker.go (ours, or Apache Kafka for comparison).
+// Package history says what is wrong with what they recorded.
 package txncheck

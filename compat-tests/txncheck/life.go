@@ -50,9 +50,12 @@ func (l *life) kill() {
 }
 
 // clientOptions are those of all clients: impatient, so that much is given up and tried again.
-func clientOptions(addrs string, l *life) []kgo.Opt {
+func (w *world) clientOptions(l *life) []kgo.Opt {
+	if w.Steady {
+		return w.steadyOptions(l)
+	}
 	return []kgo.Opt{
-		kgo.SeedBrokers(strings.Split(addrs, ",")...), kgo.Dialer(l.dial), kgo.MetadataMinAge(10 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
+		kgo.SeedBrokers(strings.Split(w.addr, ",")...), kgo.Dialer(l.dial), kgo.MetadataMinAge(10 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
 		kgo.RequestTimeoutOverhead(time.Second), kgo.RetryBackoffFn(func(n int) time.Duration { return min(time.Duration(n)*10*time.Millisecond, 200*time.Millisecond) }),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProduceRequestTimeout(time.Second), kgo.DisableClientMetrics(),
 		kgo.FetchMaxWait(100 * time.Millisecond),

@@ -20,7 +20,7 @@ type plain struct {
 
 func (p *plain) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		p.live(ctx, time.Duration(2+p.rng.IntN(18))*time.Second)
+		p.live(ctx, p.span(time.Duration(2+p.rng.IntN(18))*time.Second))
 	}
 }
 
@@ -28,7 +28,7 @@ func (p *plain) live(ctx context.Context, span time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, span)
 	defer cancel()
 	l := &life{}
-	cl, err := kgo.NewClient(append(append(clientOptions(p.addr, l), kgo.MaxBufferedRecords(200)), p.PlainOptions...)...)
+	cl, err := kgo.NewClient(append(append(p.clientOptions(l), kgo.MaxBufferedRecords(200)), p.PlainOptions...)...)
 	if err != nil {
 		panic(err)
 	}
@@ -37,7 +37,7 @@ func (p *plain) live(ctx context.Context, span time.Duration) {
 	defer stop()
 	writer, pause := p.recorder.writer(), time.Duration(2+p.rng.IntN(20))*time.Millisecond
 	left := 0
-	for seq := uint32(1); left > 0 || sleep(ctx, pause); seq++ {
+	for seq := uint32(1); left > 0 || sleep(ctx, p.pause(pause)); seq++ {
 		if left--; left < 0 {
 			left = p.rng.IntN(max(p.Burst, 1))
 		}
@@ -50,6 +50,7 @@ func (p *plain) live(ctx context.Context, span time.Duration) {
 			defer mu.Unlock()
 			if err == nil {
 				t.Fate, t.Writes[0].Offset = history.Committed, r.Offset
+				p.committed(p.id)
 			}
 		})
 	}

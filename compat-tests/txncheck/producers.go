@@ -33,7 +33,7 @@ func (c *client) next() history.Value {
 
 func (p *producer) client() *client {
 	l := &life{}
-	opts := append(clientOptions(p.addr, l), kgo.TransactionalID(p.id), kgo.TransactionTimeout(p.TxnTimeout))
+	opts := append(p.clientOptions(l), kgo.TransactionalID(p.id), kgo.TransactionTimeout(p.TxnTimeout))
 	if p.versionOne {
 		opts = append(opts, versionOne())
 	}
@@ -47,7 +47,7 @@ func (p *producer) client() *client {
 func (p *producer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		cl := p.client()
-		for p.transaction(ctx, cl) && sleep(ctx, time.Duration(p.rng.IntN(30))*time.Millisecond) {
+		for p.transaction(ctx, cl) && sleep(ctx, p.pause(time.Duration(p.rng.IntN(30))*time.Millisecond)) {
 		}
 		if p.rng.IntN(2) == 0 {
 			cl.life.kill() // else it is closed in order; neither ends a transaction
@@ -58,25 +58,29 @@ func (p *producer) run(ctx context.Context) {
 
 // transaction says whether the client may go on.
 func (p *producer) transaction(ctx context.Context, cl *client) bool {
+	if p.Steady { // it ends its last transaction, too
+		ctx = context.WithoutCancel(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, p.TxnTimeout+5*time.Second)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { cl.life.kill(); cl.Close() }) // a record in flight does not give up by itself
 	defer stop()
-	if cl.BeginTransaction() != nil {
+	if !p.well(p.id, cl.BeginTransaction()) {
 		return false
 	}
 	t := p.recorder.begin(&history.Txn{ID: p.id})
-	if p.send(ctx, cl, t) != nil {
-		switch p.rng.IntN(3) {
-		case 0: // whoever comes next under the id has to find it
+	if !p.well(p.id, p.send(ctx, cl, t)) {
+		switch {
+		case !p.Steady && p.rng.IntN(3) == 0: // whoever comes next under the id has to find it
 			return false
 		default:
-			return cl.EndTransaction(ctx, kgo.TryAbort) == nil
+			return p.well(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
 		}
 	}
 	switch dice := p.rng.IntN(1000); {
 	case dice < 200:
-		return cl.EndTransaction(ctx, kgo.TryAbort) == nil
+		return p.well(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
+	case p.Steady: // does none of the following
 	case dice < 240:
 		return false
 	case dice < 270:
@@ -113,10 +117,11 @@ func (p *producer) send(ctx context.Context, cl *client, t *history.Txn) error {
 
 func (p *producer) commit(ctx context.Context, cl *client, t *history.Txn) bool {
 	t.Fate, t.Asked = history.Unknown, p.recorder.now()
-	if cl.EndTransaction(ctx, kgo.TryCommit) != nil {
+	if !p.well(p.id, cl.EndTransaction(ctx, kgo.TryCommit)) {
 		return false
 	}
 	t.Fate, t.Answered = history.Committed, p.recorder.now()
+	p.committed(p.id)
 	return true
 }
 

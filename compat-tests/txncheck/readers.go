@@ -17,7 +17,7 @@ import (
 // read polls all partitions from their beginning until ctx ends. The first reader gets what is not committed, too.
 func (w *world) read(ctx context.Context, number int) *history.Reader {
 	r := &history.Reader{Name: fmt.Sprint("reader-", number), Committed: number > 0, Polled: map[history.Partition][]history.Seen{}}
-	opts := append(clientOptions(w.addr, &life{}), kgo.ConsumePartitions(w.everything()), kgo.FetchIsolationLevel(isolation(r.Committed)))
+	opts := append(w.clientOptions(&life{}), kgo.ConsumePartitions(w.everything()), kgo.FetchIsolationLevel(isolation(r.Committed)))
 	if len(w.Racks) > 0 { // else franz-go would keep to a replica that is gone for half an hour
 		opts = append(opts, kgo.Rack(w.Racks[number%len(w.Racks)]), kgo.RecheckPreferredReplicaInterval(5*time.Second))
 	}
@@ -62,7 +62,7 @@ func (w *world) lookFrom(ctx context.Context, p history.Partition, from int64) *
 	r := &history.Reader{
 		Name: "look", Committed: true, Polled: map[history.Partition][]history.Seen{}, From: map[history.Partition]int64{p: from},
 	}
-	cl, err := kgo.NewClient(append(clientOptions(w.addr, &life{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxBytes(64<<10),
+	cl, err := kgo.NewClient(append(w.clientOptions(&life{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxBytes(64<<10),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Index: kgo.NewOffset().At(from)}}))...)
 	if err != nil {
 		panic(err)
@@ -101,7 +101,7 @@ func isolation(committed bool) kgo.IsolationLevel {
 
 func (w *world) everything() map[string]map[int32]kgo.Offset {
 	all := map[string]map[int32]kgo.Offset{}
-	for topic, n := range topics {
+	for topic, n := range w.topics() {
 		all[topic] = map[int32]kgo.Offset{}
 		for p := range n {
 			all[topic][p] = kgo.NewOffset().At(0)
@@ -142,13 +142,13 @@ func (w *world) truth(ctx context.Context) (map[history.Partition][]history.Entr
 func (w *world) drain(ctx context.Context, committed bool, each func(history.Partition, *kgo.Record)) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
-	cl, err := kgo.NewClient(append(clientOptions(w.addr, &life{}), kgo.ConsumePartitions(w.everything()),
+	cl, err := kgo.NewClient(append(w.clientOptions(&life{}), kgo.ConsumePartitions(w.everything()),
 		kgo.FetchIsolationLevel(isolation(committed)), kgo.KeepControlRecords())...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topicNames()...)
+	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, w.topicNames()...)
 	if err != nil {
 		return err
 	}

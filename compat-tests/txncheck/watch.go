@@ -34,7 +34,7 @@ type pin struct {
 
 func (w *world) watcher() *watcher {
 	direct := &life{}
-	opts := clientOptions(w.addr, direct)
+	opts := w.clientOptions(direct)
 	if w.Proxy != nil {
 		opts = append(opts, kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return direct.dial(ctx, network, w.Broker.Addr())
@@ -49,7 +49,7 @@ func (w *world) watcher() *watcher {
 
 func (w *watcher) run(ctx context.Context) {
 	defer w.client.Close()
-	for sleep(ctx, watchEvery) {
+	for sleep(ctx, max(watchEvery, 2*w.pause(0))) {
 		w.look(ctx)
 	}
 	for p := range w.since {
@@ -68,11 +68,11 @@ func (w *watcher) look(ctx context.Context) {
 			}
 		})
 	}
-	stable, err := w.admin.ListCommittedOffsets(ctx, topicNames()...)
+	stable, err := w.admin.ListCommittedOffsets(ctx, w.topicNames()...)
 	if err != nil {
 		return
 	}
-	ends, err := w.admin.ListEndOffsets(ctx, topicNames()...)
+	ends, err := w.admin.ListEndOffsets(ctx, w.topicNames()...)
 	if err != nil {
 		return
 	}
@@ -126,11 +126,11 @@ func (w *watcher) open(ctx context.Context) (open []string) {
 	for _, t := range listed.Sorted() {
 		open = append(open, fmt.Sprintf("%s of producer %d: %s", t.TxnID, t.ProducerID, t.State))
 	}
-	stable, err := w.admin.ListCommittedOffsets(ctx, topicNames()...)
+	stable, err := w.admin.ListCommittedOffsets(ctx, w.topicNames()...)
 	if err != nil {
 		return append(open, err.Error())
 	}
-	ends, err := w.admin.ListEndOffsets(ctx, topicNames()...)
+	ends, err := w.admin.ListEndOffsets(ctx, w.topicNames()...)
 	if err != nil {
 		return append(open, err.Error())
 	}

@@ -30,9 +30,11 @@ const (
 )
 
 // topics are all of them, by the number of their partitions.
-var topics = map[string]int32{copiedTopic: 3, "tx-b": 3, "tx-c": 2, copyTopic: copyPartitions, plainTopic: plainPartitions}
+func (w *world) topics() map[string]int32 {
+	return map[string]int32{copiedTopic: 3 + w.MorePartitions, "tx-b": 3, "tx-c": 2, copyTopic: copyPartitions, plainTopic: plainPartitions}
+}
 
-func topicNames() []string { return slices.Sorted(maps.Keys(topics)) }
+func (w *world) topicNames() []string { return slices.Sorted(maps.Keys(w.topics())) }
 
 // Config says what to run.
 type Config struct {
@@ -55,6 +57,12 @@ type Config struct {
 	Disturb func(context.Context) error
 	// Replicas are those of each partition, of which all but one have to acknowledge; 0: one.
 	Replicas int16
+	// MorePartitions are added to the topic that is copied.
+	MorePartitions int32
+	// Steady clients are like an application's: patient, slow, and started again only when they cannot go on.
+	Steady bool
+	// Committed is told whose transaction was committed, or whose plain record acknowledged; it may be nil.
+	Committed func(id string)
 	// Racks are those of the readers: they get their records from the replicas there. Nil: from leaders.
 	Racks []string
 	// Rewrite makes the broker a broken one.
@@ -68,6 +76,8 @@ type Config struct {
 type Result struct {
 	History      *history.History
 	Kills, Stops int
+	// Restarts counts the lives of producers and copiers after their first.
+	Restarts int
 	// Faults counts what was done to requests, and what came of it.
 	Faults map[string]int
 }
@@ -101,8 +111,8 @@ type world struct {
 // Run runs a workload and returns what its clients did and saw. An error is of the run itself.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	w := &world{Config: c, addr: c.Broker.Addr(), recorder: &recorder{start: time.Now()}, ends: ends{at: map[history.Partition]int64{}}, result: Result{Faults: map[string]int{}}}
-	for _, topic := range topicNames() {
-		for p := range topics[topic] {
+	for _, topic := range w.topicNames() {
+		for p := range w.topics()[topic] {
 			if topic != copyTopic && topic != plainTopic {
 				w.partitions = append(w.partitions, history.Partition{Topic: topic, Index: p})
 			}
@@ -135,14 +145,14 @@ func (w *world) fault(r *faultproxy.Request, v faultproxy.Verdict, began time.Ti
 }
 
 func (w *world) createTopics(ctx context.Context) error {
-	cl, err := kgo.NewClient(clientOptions(w.addr, &life{})...)
+	cl, err := kgo.NewClient(w.clientOptions(&life{})...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	replicas := max(w.Replicas, 1)
 	minISR := strconv.Itoa(max(int(replicas)-1, 1))
-	for topic, n := range topics {
+	for topic, n := range w.topics() {
 		if _, err := kadm.NewClient(cl).CreateTopic(ctx, n, replicas, map[string]*string{"min.insync.replicas": &minISR}, topic); err != nil {
 			return err
 		}
@@ -167,7 +177,9 @@ func (w *world) run(ctx context.Context, plan *faultproxy.Plan) error {
 		side.Go(func() { readers[i] = w.read(reading, i) })
 	}
 	var looks []*history.Reader
-	side.Go(func() { looks = w.lookIn(reading, w.rng(2)) })
+	if !w.Steady { // each look is a new client
+		side.Go(func() { looks = w.lookIn(reading, w.rng(2)) })
+	}
 	working, stopWorking := context.WithTimeout(ctx, w.Duration)
 	defer stopWorking()
 	var workers sync.WaitGroup
@@ -179,6 +191,7 @@ func (w *world) run(ctx context.Context, plan *faultproxy.Plan) error {
 	err := disturb(working)
 	stopWorking()
 	workers.Wait()
+	w.result.Restarts = int(w.recorder.writers.Load()) - w.Producers - w.Copiers - w.Plains
 	plan.Switch(false)
 	for w.Proxy != nil && w.Proxy.Held() > 0 && sleep(ctx, watchEvery) {
 	}
@@ -211,7 +224,7 @@ func (w *world) conclude(ctx context.Context, calm, watch *watcher) error {
 		return err
 	}
 	copying := history.Copying{Output: copyTopic, Offsets: watch.offsets, Final: final}
-	for p := range topics[copiedTopic] {
+	for p := range w.topics()[copiedTopic] {
 		copying.Inputs = append(copying.Inputs, history.Partition{Topic: copiedTopic, Index: p})
 	}
 	h.Copies = []history.Copying{copying}
