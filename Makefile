@@ -137,6 +137,15 @@ elections: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -timeout 1h ./cluster \
 	  -run 'TestMetadataIsOne|TestClientsNoticeNothing' -faults $(or $(FAULTS),100) -kills $(or $(FAULTS),100) -only 'kill -9' -active $(ARGS)
 
+# Three nodes grow through SIZES partitions, then Apache Kafka's through KAFKA_SIZES (either may be empty): a table of memory, start,
+# fail-over and the time for a topic. Wants an idle machine; Apache Kafka needs more open files (ulimit -Hn) than it has partitions.
+.PHONY: scale
+SIZES       ?= 1000,10000,30000,100000
+KAFKA_SIZES ?= 1000,10000
+scale: build
+	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) KAFKA_HEAP=$(or $(KAFKA_HEAP),4g) KAFKA_TIER=4 $(GO) test -count=1 -v -tags kafka \
+	  -timeout 4h ./cluster -run TestMetadataAtSize -sizes '$(SIZES)' -kafka-sizes '$(KAFKA_SIZES)' $(ARGS)
+
 # Partitions led by a broker that is killed: how long until they have new leaders, with 1,000 and with 10,000.
 failover: build
 	cd compat-tests && for n in 1000 10000; do MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v ./cluster \
