@@ -32,12 +32,17 @@ type load struct {
 
 // startLoad writes to the partitions of a topic, and reads them by one group for each coordinator.
 func startLoad(c *cluster, topic string, groups []string) *load {
+	return startPacedLoad(c, topic, groups, 5*time.Millisecond) // both brokers have to catch up with this on a busy machine
+}
+
+// startPacedLoad is startLoad with this pause after each batch.
+func startPacedLoad(c *cluster, topic string, groups []string, pause time.Duration) *load {
 	producing, stop := context.WithCancel(c.t.Context())
 	consuming, drain := context.WithCancel(c.t.Context())
 	l := &load{c: c, stop: stop, drain: drain, acked: make([]int, len(codecs)), groups: map[string][]int{}}
 	for p, codec := range codecs {
 		cl := c.client(kgo.ProducerBatchCompression(codec), kgo.StopProducerOnDataLossDetected(), kgo.RecordRetries(1<<30))
-		l.producers.Go(func() { l.produce(producing, cl, topic, int32(p)) })
+		l.producers.Go(func() { l.produce(producing, cl, topic, int32(p), pause) })
 	}
 	for _, group := range groups {
 		l.groups[group] = make([]int, len(codecs))
@@ -54,7 +59,7 @@ func (l *load) fail(err error) {
 	l.failed = append(l.failed, err)
 }
 
-func (l *load) produce(ctx context.Context, cl *kgo.Client, topic string, partition int32) {
+func (l *load) produce(ctx context.Context, cl *kgo.Client, topic string, partition int32, pause time.Duration) {
 	for n := 0; ctx.Err() == nil; {
 		records := make([]*kgo.Record, 20)
 		for i := range records {
@@ -68,7 +73,7 @@ func (l *load) produce(ctx context.Context, cl *kgo.Client, topic string, partit
 		l.mu.Lock()
 		l.acked[partition] = n
 		l.mu.Unlock()
-		time.Sleep(5 * time.Millisecond) // both brokers have to catch up with this on a busy machine
+		time.Sleep(pause)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -25,6 +26,7 @@ type migration struct {
 	*cluster
 	addresses []string // of the controllers, whoever they are
 	common    []string // properties of all nodes
+	bootstrap string   // the broker that tools ask
 }
 
 // TestControllersMoveToUsAndBack replaces three controllers of Apache Kafka by three of ours, and these by Apache Kafka's again, under
@@ -37,6 +39,20 @@ func TestControllersMoveToUsAndBack(t *testing.T) {
 	load := startLoad(c, "t", []string{"readers"})
 	require.Contains(t, m.minikafka("migrate", "check", "--bootstrap-server", c.nodes[1].Addr), "Nothing stops a migration.")
 
+	next := m.controllersToUs(old, m.requireCreated)
+	require.NoError(t, next[0].Kill()) // the others have all that it took over
+	m.requireCreated("two")
+	require.NoError(t, next[0].Run())
+
+	m.controllersBack(next, m.requireCreated)
+	c.awaitInSync()
+	load.end("t")
+	c.requireSameLogs()
+}
+
+// controllersToUs replaces Apache Kafka's controllers by ours, 200 to 202. create makes a topic, which shows that one is active.
+func (m *migration) controllersToUs(old []*brokerproc.Broker, create func(topic string)) []*brokerproc.Broker {
+	t := m.t
 	var from []string
 	for _, b := range old {
 		require.NoError(t, b.Stop())
@@ -51,15 +67,17 @@ func TestControllersMoveToUsAndBack(t *testing.T) {
 		}
 		require.NoError(t, next[i].Run())
 		if i == 0 {
-			m.requireCreated("ours")
-			t.Logf("a topic by way of both brokers %v after the last controller of Apache Kafka had stopped", time.Since(stopped).Round(time.Millisecond))
+			create("ours")
+			t.Logf("a topic %v after the last controller of Apache Kafka had stopped", time.Since(stopped).Round(time.Millisecond))
 		}
 	}
 	m.awaitVoters(200, 201, 202)
-	require.NoError(t, next[0].Kill()) // the others have all that it took over
-	m.requireCreated("two")
-	require.NoError(t, next[0].Run())
+	return next
+}
 
+// controllersBack leaves one of our controllers, 200, and starts Apache Kafka in its place.
+func (m *migration) controllersBack(next []*brokerproc.Broker, create func(topic string)) {
+	t := m.t
 	for _, b := range next[1:] { // else they come back when they are removed
 		require.NoError(t, b.Stop())
 		require.NoError(t, b.Configure("controller.quorum.auto.join.enable=false"))
@@ -67,23 +85,20 @@ func TestControllersMoveToUsAndBack(t *testing.T) {
 	}
 	for _, id := range []int{201, 202} {
 		require.Eventually(t, func() bool { // another one may just become active
-			out, err := m.try("kafka-metadata-quorum", "--bootstrap-server", c.nodes[0].Addr, "remove-controller", "--controller-id", strconv.Itoa(id),
+			out, err := m.try("kafka-metadata-quorum", "--bootstrap-server", m.bootstrap, "remove-controller", "--controller-id", strconv.Itoa(id),
 				"--controller-directory-id", directoryID(t, next[id-200]))
 			return err == nil || strings.Contains(out, "VoterNotFound")
 		}, patience, 100*time.Millisecond, "controller %d is removed", id)
 	}
 	m.awaitVoters(200)
-	for _, b := range next {
+	for _, b := range slices.Backward(next) {
 		require.NoError(t, b.Stop())
 	}
-	stopped = time.Now()
+	stopped := time.Now()
 	next[0].BecomeKafka()
 	require.NoError(t, next[0].Run())
-	m.requireCreated("back")
-	t.Logf("and %v after the last of ours had stopped", time.Since(stopped).Round(time.Millisecond))
-	c.awaitInSync()
-	load.end("t")
-	c.requireSameLogs()
+	create("back")
+	t.Logf("a topic %v after the last of ours had stopped", time.Since(stopped).Round(time.Millisecond))
 }
 
 // startKafka starts three controllers of Apache Kafka, 100 to 102, and a broker of each kind.
@@ -117,6 +132,7 @@ func (m *migration) startKafka() (controllers []*brokerproc.Broker) {
 		m.nodes[i] = n
 		require.NoError(t, n.Run())
 	}
+	m.bootstrap = m.nodes[0].Addr
 	m.anybody = m.client()
 	m.admin = kadm.NewClient(m.anybody)
 	return controllers
@@ -136,7 +152,7 @@ func (m *migration) ours(place int) *brokerproc.Broker {
 }
 
 func (m *migration) watched(b *brokerproc.Broker, place int) *brokerproc.Broker {
-	b.Addr = m.addresses[place]
+	b.Addr, b.Patience = m.addresses[place], 3*patience // Java starts slowly among brokers that look for it
 	m.t.Cleanup(func() {
 		_ = b.Kill()
 		if m.t.Failed() {
@@ -183,12 +199,16 @@ func (m *migration) awaitVoters(ids ...int) {
 	var found []string
 	want := fmt.Sprint(ids)
 	require.Eventually(m.t, func() bool {
-		text := m.minikafka("kafka-metadata-quorum", "--bootstrap-server", m.nodes[0].Addr, "describe", "--status")
+		text, err := m.try("kafka-metadata-quorum", "--bootstrap-server", m.bootstrap, "describe", "--status")
+		if err != nil { // no controller is active just now
+			return false
+		}
 		text = text[strings.Index(text, "CurrentVoters"):strings.Index(text, "CurrentObservers")]
 		found = found[:0]
 		for _, id := range regexp.MustCompile(`"id": (\d+)`).FindAllStringSubmatch(text, -1) {
 			found = append(found, id[1])
 		}
+		slices.Sort(found)
 		return fmt.Sprint(found) == want
 	}, patience, 200*time.Millisecond, "voters %v", want)
 }
