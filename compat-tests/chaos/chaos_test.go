@@ -128,7 +128,11 @@ func (s *side) run(ctx context.Context, goWrong func(context.Context) error) err
 	defer end() // also when a node does not come back
 	clients.Go(func() { s.administrator.run(ctx) })
 	clients.Go(func() { s.keeper.run(ctx) })
-	return goWrong(ctx)
+	err := goWrong(ctx)
+	if err != nil {
+		s.keeper.client.Close() // a record in flight would wait for the cluster for ever
+	}
+	return err
 }
 
 // check compares what the nodes have with what they answered.

@@ -39,6 +39,8 @@ type cluster struct {
 	admin  *kadm.Client
 	seeds  []string // where clients begin
 	log    func(format string, args ...any)
+	// wholeWithin is for replicas that come back into sync: after a session that timed out, and on a busy machine.
+	wholeWithin time.Duration
 }
 
 func rackOf(id int) string { return fmt.Sprint("rack-", id) }
@@ -47,7 +49,12 @@ func ipOf(id int) string { return fmt.Sprintf("10.99.0.%d", id) }
 
 // prepare makes the machines of n nodes, on which nothing runs yet.
 func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *cluster {
-	c := &cluster{log: t.Logf}
+	c := &cluster{log: t.Logf, wholeWithin: 90 * time.Second}
+	var patience time.Duration
+	if apacheKafka { // three of them on two processors need time; with sessions shorter than their usual ones they do not even start
+		c.wholeWithin, patience = 6*time.Minute, 6*time.Minute
+		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000", "initial.broker.registration.timeout.ms=300000")
+	}
 	must(t, "ip link add nodes type bridge")
 	must(t, "ip addr add 10.99.0.254/24 dev nodes")
 	must(t, "ip link set nodes up")
@@ -78,7 +85,7 @@ func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *clust
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.Addr, x.Broker = x.ip+":9092", b
+		b.Addr, b.Patience, x.Broker = x.ip+":9092", patience, b
 		c.nodes = append(c.nodes, x)
 		t.Cleanup(func() { x.end(t) })
 	}
@@ -210,18 +217,15 @@ func (c *cluster) Running() bool {
 	return true
 }
 
-// wholeWithin is for replicas that come back into sync: after a session that timed out, and on a busy machine.
-const wholeWithin = 90 * time.Second
-
 // whole waits until every replica of every partition is in sync.
 func (c *cluster) whole(ctx context.Context) error {
-	deadline, missing := time.Now().Add(wholeWithin), ""
+	deadline, missing := time.Now().Add(c.wholeWithin), ""
 	for ; time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		if missing = c.missing(ctx); missing == "" {
 			return nil
 		}
 	}
-	return fmt.Errorf("%v after the last fault %s", wholeWithin, missing)
+	return fmt.Errorf("%v after the last fault %s", c.wholeWithin, missing)
 }
 
 func (c *cluster) missing(ctx context.Context) string {

@@ -191,7 +191,7 @@ var faults = []fault{
 	{name: "replicas taken away, and given back", do: func(n *nemesis, x *node) error {
 		n.assign(1, x)
 		n.pause(5 * time.Second)
-		for began := time.Now(); !n.assign(1, nil) && time.Since(began) < wholeWithin; {
+		for began := time.Now(); !n.assign(1, nil) && time.Since(began) < n.wholeWithin; {
 			time.Sleep(100 * time.Millisecond)
 		}
 		return nil
