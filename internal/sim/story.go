@@ -343,7 +343,11 @@ func (s *story) equal(id partitionID, p *metadata.Partition) bool {
 	var replicas []*replication.Partition
 	start := int64(0) // a leader that has not heard of deleted records yet, and then dies, may keep them from the next one
 	for _, replica := range p.Replicas {
-		r, _ := s.brokers[replica].replicas.Hosted(id.name, id.partition)
+		b := s.brokers[replica]
+		if b.process == nil || b.replicas == nil { // it starts again, and the controller does not know that yet
+			return false
+		}
+		r, _ := b.replicas.Hosted(id.name, id.partition)
 		if r == nil || r.Unopened() || r.TopicID() != id.topic {
 			return false
 		}

@@ -37,6 +37,9 @@ func (s *summary) add(r sim.Result) {
 	s.reigns += r.Reigns
 }
 
+// progressEvery so many stories a line says how far it is.
+const progressEvery = 30
+
 // tell tells the stories of some seeds, as many at once as there are processors. It ends with the first that fails.
 func tell(out io.Writer, first uint64, stories int64) (sum *summary, err error) {
 	sum = &summary{}
@@ -47,6 +50,9 @@ func tell(out io.Writer, first uint64, stories int64) (sum *summary, err error) 
 		tellers.Go(func() {
 			for i := next.Add(1) - 1; i < stories; i = next.Add(1) - 1 {
 				seed := first + uint64(i)
+				if i > 0 && i%progressEvery == 0 {
+					_, _ = fmt.Fprintf(out, "story %d of %d\n", i, stories)
+				}
 				r, broken := sim.Tell(seed, sim.Length)
 				sum.add(r)
 				if broken != nil {
