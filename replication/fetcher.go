@@ -196,6 +196,9 @@ func (f *fetcher) answered(resp kmsg.Response, err error, interrupted bool) (los
 	f.mu.Lock()
 	f.interrupt = nil
 	f.mu.Unlock()
+	if err == nil && f.session.epoch == 0 { // a leader that refuses a new session would refuse the next one, too
+		err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)
+	}
 	if err == nil {
 		f.pause.calm()
 		return f.take(resp.(*kmsg.FetchResponse)), time.Time{}

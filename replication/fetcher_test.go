@@ -76,6 +76,19 @@ func TestAnswerToAnEarlierEpochsFetchChangesNothing(t *testing.T) {
 	ask(t, f, 1)
 }
 
+func TestFetcherPausesWhenANewSessionIsRefusedToo(t *testing.T) {
+	f, p := followsTwo(t)
+	f.add(p, 0)
+	f.take(answerTo(ask(t, f, 0), 0))
+	refused := &kmsg.FetchResponse{ErrorCode: kerr.FetchSessionIDNotFound.Code}
+	_, next := f.answered(refused, nil, false)
+	require.Zero(t, next, "a session that is lost is begun anew at once")
+	ask(t, f, 0)
+	_, next = f.answered(refused, nil, false)
+	require.NotZero(t, next)
+	ask(t, f, 0)
+}
+
 // While partitions come and go faster than a leader answers, those that are there are replicated.
 func TestFetchIsNotInterruptedForEver(t *testing.T) {
 	f, p := followsTwo(t)
