@@ -154,7 +154,7 @@ func TestMetricsSayWhatClientsDid(t *testing.T) {
 	require.GreaterOrEqual(t, m[topics+"messagesin_total"], all, "a counter never falls")
 }
 
-// TestAScrapeOfManyPartitionsIsQuick prints what it takes: 20 ms is the aim, the bound holds on a loaded machine.
+// TestAScrapeOfManyPartitionsIsQuick prints what it takes: 20 ms is the aim, the bound is of processor time, which other programs do not change.
 func TestAScrapeOfManyPartitionsIsQuick(t *testing.T) {
 	const partitions = 4900                                                     // and 50 of __consumer_offsets, where that is made
 	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0") // no disk: that of a loaded machine takes minutes
@@ -164,14 +164,19 @@ func TestAScrapeOfManyPartitionsIsQuick(t *testing.T) {
 	}
 	least := time.Hour
 	size := 0
-	for range 10 {
+	var used [10]float64 // seconds, as each scrape tells them
+	for i := range used {
 		begun := time.Now()
 		status, text := ask(t, b, http.MethodGet, "/metrics")
 		require.Equal(t, http.StatusOK, status)
 		least, size = min(least, time.Since(begun)), len(text)
+		_, seconds, _ := strings.Cut(text, "\nprocess_cpu_seconds_total ")
+		_, err := fmt.Sscan(seconds, &used[i])
+		require.NoError(t, err)
 	}
-	t.Logf("%d partitions: %v, %d KiB", partitions, least, size>>10)
-	require.Less(t, least, time.Second)
+	each := (used[len(used)-1] - used[0]) / float64(len(used)-1)
+	t.Logf("%d partitions: %v, %.3f s of processor time, %d KiB", partitions, least, each, size>>10)
+	require.Less(t, each, 1.0)
 	require.EqualValues(t, partitions, scraped(t, b)["kafka_server_replicamanager_leadercount"])
 }
 
