@@ -85,6 +85,11 @@ man:
 mutate:
 	$(GO) run ./internal/mutate $(ARGS)
 
+# What the costliest requests take of a broker, and that no other client waits more than 250 ms beside them. Wants an idle machine.
+.PHONY: limits
+limits:
+	$(GO) test -count=1 -v ./brokertest -run 'TestNoArray|TestFewBytes|TestMany|TestALookup' -wait-bound 250ms
+
 # The alert rules with recorded series, and fired by faults of real brokers: half a minute. Needs Debian's package prometheus.
 .PHONY: alerts
 alerts:

@@ -10,9 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// On a busy machine every client waits, whatever the broker does. So waiting is only judged on demand:
-//
-//	go test ./brokertest -run 'TestNoArray|TestFewBytes|TestMany|TestALookup' -v -wait-bound 250ms
+// On a busy machine every client waits, whatever the broker does. So waiting is only judged on demand: `make limits`.
 var waitBound = flag.Duration("wait-bound", 0, "how long other clients may wait beside costly requests; 0: there are none")
 
 // bystanders are ordinary clients that ask again and again until stop is called. No answer may take longer than -wait-bound.

@@ -88,7 +88,7 @@ func withoutRaceDetector(t *testing.T) (done bool) {
 func startChild(t *testing.T) *child {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), dataOfChild+"="+t.TempDir())
+	cmd.Env = append(os.Environ(), dataOfChild+"="+t.TempDir(), "GOMAXPROCS=2") // each processor more may have a decoder's memory
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
 	require.NoError(t, err)

@@ -85,6 +85,10 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 	b.endure(t, "batches that decompress to 32 MiB", idle, slices.Repeat([][]byte{anew}, 16)...)
 	usual := encode(produceZeros(t, largeTopic, 64<<20, 2<<20))
 	b.endure(t, "batches with a Java producer's window that decompress to 64 MiB", idle, slices.Repeat([][]byte{usual}, 100)...)
+	for _, codec := range []protocol.Codec{protocol.CodecGzip, protocol.CodecLz4} {
+		other := encode(produceOf(largeTopic, batchOfZeros(t, codec, 32<<20)))
+		b.endure(t, fmt.Sprint("batches of ", codec, " that decompress to 32 MiB"), idle, slices.Repeat([][]byte{other}, 50)...)
+	}
 
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version, create.TimeoutMillis, create.ValidateOnly = 7, 60_000, true
@@ -126,19 +130,30 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 // produceZeros has one record of so many zeros, compressed by zstd with a window of so many bytes.
 func produceZeros(t *testing.T, topic string, zeros, window int) *kmsg.ProduceRequest {
 	t.Helper()
-	var builder protocol.Builder
-	builder.Reset(protocol.NoProducer())
-	builder.Append(time.Now().UnixMilli(), nil, make([]byte, zeros), nil)
-	plain, err := builder.AppendTo(nil)
-	require.NoError(t, err)
 	var batch kmsg.RecordBatch
-	require.NoError(t, batch.ReadFrom(plain))
+	require.NoError(t, batch.ReadFrom(batchOfZeros(t, protocol.CodecNone, zeros)))
 	encoder, err := zstd.NewWriter(nil, zstd.WithWindowSize(window))
 	require.NoError(t, err)
 	batch.Attributes, batch.Records = int16(protocol.CodecZstd), encoder.EncodeAll(batch.Records, nil)
 	batch.Length = int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(batch.Records))
 	records := protocol.Batch(batch.AppendTo(nil))
 	records.SetCRC()
+	return produceOf(topic, records)
+}
+
+func batchOfZeros(t *testing.T, codec protocol.Codec, zeros int) []byte {
+	t.Helper()
+	var builder protocol.Builder
+	o := protocol.NoProducer()
+	o.Codec = codec
+	builder.Reset(o)
+	builder.Append(time.Now().UnixMilli(), nil, make([]byte, zeros), nil)
+	batch, err := builder.AppendTo(nil)
+	require.NoError(t, err)
+	return batch
+}
+
+func produceOf(topic string, records []byte) *kmsg.ProduceRequest {
 	produce := kmsg.NewPtrProduceRequest()
 	produce.Acks, produce.TimeoutMillis, produce.Version = 1, 10_000, 9
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}

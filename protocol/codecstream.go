@@ -215,11 +215,26 @@ func (d *plainDecoder) reset(body []byte) error {
 
 type gzipDecoder struct {
 	gzip.Reader
-	src bytes.Reader
+	src  bytes.Reader
+	read int // bytes of output so far
 }
+
+// Read takes a turn for each piece of a body that turns out long: gzip does not tell that ahead.
+func (d *gzipDecoder) Read(p []byte) (int, error) {
+	if d.read > gzipWithoutTurn {
+		defer longTurns[CodecGzip].take()()
+	}
+	n, err := d.Reader.Read(p)
+	d.read += n
+	return n, err
+}
+
+// gzipWithoutTurn is the output of a producer's largest usual batch, in bytes.
+const gzipWithoutTurn = 1 << 20
 
 func (d *gzipDecoder) reset(body []byte) error {
 	d.src.Reset(body)
+	d.read = 0
 	if body == nil {
 		return nil
 	}
@@ -231,7 +246,7 @@ type lz4Decoder struct{ *lz4.Reader }
 var errLz4 = errors.New("lz4: no frame that Java's clients can read")
 
 func (d *lz4Decoder) reset(body []byte) error {
-	frame := lz4Frame(body)
+	frame, _ := lz4Frame(body)
 	d.Reset(bytes.NewReader(frame))
 	if frame == nil && body != nil {
 		return errLz4
@@ -253,25 +268,28 @@ const (
 
 // lz4Frame is the frame that a body begins with: as in Kafka, what follows is not read. nil: Java's clients cannot read it, and would
 // stand still before it.
-func lz4Frame(body []byte) []byte {
+func lz4Frame(body []byte) (frame []byte, blocks int) {
 	if len(body) < lz4HeaderSize || string(body[:4]) != lz4Magic || body[4]&lz4Form != lz4JavasForm {
-		return nil
+		return nil, 0
 	}
 	checksum := func(flag byte) int { return int(min(body[4]&flag, 1)) * 4 }
 	rest := body[lz4HeaderSize:]
 	skip := func(n int) { rest = rest[min(n, len(rest)):] }
 	skip(2 * checksum(lz4ContentSize))
-	for len(rest) >= 4 {
+	for ; len(rest) >= 4; blocks++ {
 		size := binary.LittleEndian.Uint32(rest) &^ (1 << 31)
 		if skip(4); size == 0 {
 			skip(checksum(lz4ContentChecksum))
-			return body[:len(body)-len(rest)]
+			return body[:len(body)-len(rest)], blocks
 		}
 		skip(int(size))
 		skip(checksum(lz4BlockChecksum))
 	}
-	return body // it is cut short
+	return body, blocks // it is cut short
 }
+
+// lz4BlockSize is the most that a block decompresses to, by a frame's header.
+func lz4BlockSize(header []byte) int { return 1 << (8 + 2*(header[5]>>4&7)) }
 
 // snappyMagic begins a stream of the Java library: then version i32, least compatible version i32, and
 // blocks {length i32, raw block}. A body without it is one raw block, as some clients send and Kafka reads.

@@ -91,7 +91,7 @@ func decodeMemory(codec Codec, body []byte) int {
 		return largestBlock(body)
 	case CodecLz4:
 		if len(body) >= lz4HeaderSize { // a block's bytes, before and after
-			return 2 << (8 + 2*(body[5]>>4&7))
+			return 2 * lz4BlockSize(body)
 		}
 	case CodecNone, CodecGzip:
 	}

@@ -35,35 +35,29 @@ func (t turns) take() (end func()) {
 // takeTurn waits for the turn of a body whose decoder needs so many bytes of memory.
 func takeTurn(codec Codec, body []byte, memory int) (end func()) {
 	switch {
+	case codec == CodecGzip: // its decoder is small, and takes turns by itself
 	case !isShort(codec, body):
 		return longTurns[codec].take()
 	case memory <= usualDecodeMemory:
 		return shortTurns.take()
 	}
-	return func() {} // decodeShares limits these
+	return func() {} // decodeShares limits the others
 }
 
 // shortBytes take a few milliseconds to decompress.
 const shortBytes = 4 << 20
 
-// How many bytes one byte can become at most.
-const (
-	gzipMaxRatio = 1032
-	lz4MaxRatio  = 255
-)
-
 // isShort says whether a body cannot decompress to more than shortBytes.
 func isShort(codec Codec, body []byte) bool {
 	switch codec {
-	case CodecGzip:
-		return len(body) <= shortBytes/gzipMaxRatio
 	case CodecSnappy:
 		return len(body) <= shortBytes/snappyMaxRatio
 	case CodecLz4:
-		return len(body) <= shortBytes/lz4MaxRatio
+		_, blocks := lz4Frame(body)
+		return blocks == 0 || blocks <= shortBytes/lz4BlockSize(body)
 	case CodecZstd:
 		return isShortZstd(body)
-	case CodecNone:
+	case CodecNone, CodecGzip:
 	}
 	return true // a codec that does not exist is refused at once
 }

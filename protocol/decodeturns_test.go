@@ -1,10 +1,13 @@
 package protocol
 
 import (
+	"errors"
+	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
+	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -19,36 +22,42 @@ func TestZstdIsShortByItsBlocks(t *testing.T) {
 	}
 }
 
-func TestLongBatchesOfEveryCodecTakeTurns(t *testing.T) {
+func TestOnlyLongBatchesWaitForLongOnes(t *testing.T) {
+	ordinary := make([]byte, 100_000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(ordinary)
 	for codec := CodecGzip; codec <= CodecZstd; codec++ {
-		for zeros, long := range map[int]int{1000: 0, shortBytes + 1<<20: 1} {
-			var builder Builder
-			builder.Reset(BuilderOptions{Codec: codec})
-			builder.Append(0, nil, make([]byte, zeros), nil)
-			b, err := builder.AppendTo(nil)
-			require.NoError(t, err)
-			done := shareDecoding(b)
-			taken := len(longTurns[codec].taken)
-			done()
-			require.Equal(t, long, taken, "%d bytes in %v", zeros, codec)
-			require.Empty(t, longTurns[codec].taken)
-		}
+		t.Run(codec.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer func(usual turns) { longTurns[codec] = usual }(longTurns[codec])
+				longTurns[codec] = newTurns(1)
+				for range cap(longTurns[codec].taken) {
+					longTurns[codec].take()
+				}
+				short, long := validating(t, codec, ordinary), validating(t, codec, make([]byte, shortBytes+1<<20))
+				synctest.Wait()
+				assert.Len(t, short, 1, "an ordinary batch waits")
+				assert.Empty(t, long, "a long batch does not wait")
+				longTurns[codec].end()
+				require.NoError(t, errors.Join(<-short, <-long))
+			})
+		})
 	}
 }
 
-func TestShortZstdBatchDoesNotWaitForLongOnes(t *testing.T) {
-	for range cap(longTurns[CodecZstd].taken) {
-		t.Cleanup(longTurns[CodecZstd].take())
-	}
-	b, validated := bomb(t, 1000), make(chan error, 1)
+// validating has the outcome for a batch of one value, when there is one.
+func validating(t *testing.T, codec Codec, value []byte) <-chan error {
+	t.Helper()
+	var builder Builder
+	o := NoProducer()
+	o.Codec = codec
+	builder.Reset(o)
+	builder.Append(clientOptions().NowMs, nil, value, nil)
+	b, err := builder.AppendTo(nil)
+	require.NoError(t, err)
+	outcome := make(chan error, 1)
 	go func() {
 		_, err := Validate(b, clientOptions())
-		validated <- err
+		outcome <- err
 	}()
-	select {
-	case err := <-validated:
-		require.NoError(t, err)
-	case <-time.After(30 * time.Second):
-		t.Fatal("it waits")
-	}
+	return outcome
 }

@@ -475,11 +475,11 @@ var table = []bug{
 		test:   "TestScenarios",
 	},
 	{
-		breaks: "an ordinary zstd batch does not wait behind those that take long",
+		breaks: "an ordinary compressed batch does not wait behind those that take long",
 		file:   "protocol/decodeturns.go",
 		old:    "return shortTurns.take()",
 		new:    "return longTurns[codec].take()",
-		test:   "TestShortZstdBatchDoesNotWaitForLongOnes",
+		test:   "TestOnlyLongBatchesWaitForLongOnes",
 	},
 	{
 		breaks: "a few bytes that hold very many records or headers do not take seconds",
