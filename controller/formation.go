@@ -33,11 +33,11 @@ type introduction struct {
 	Voters    voters // of the quorum that it belongs to; nil: of none yet
 }
 
-// beganAnew says that this node is the only voter of its quorum, while a voter of another knows it with another disk: it has lost that, and
+// beganAnew says that this node is the only voter of its quorum, while the other knows it with another disk: it has lost that, and
 // was told to begin a cluster. The two must not speak. It needs nobody's vote, so it would lead in a later epoch, and replace the other's log.
 func (i introduction) beganAnew(other introduction) bool {
 	was := other.Voters.node(i.Node.VoterID)
-	return len(i.Voters) == 1 && i.votes() && other.votes() && was != nil && was.VoterDirectoryID != i.Node.VoterDirectoryID
+	return len(i.Voters) == 1 && i.votes() && was != nil && was.VoterDirectoryID != i.Node.VoterDirectoryID
 }
 
 func (i introduction) votes() bool {

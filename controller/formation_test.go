@@ -154,3 +154,16 @@ func TestFormationMakesOneQuorumInEveryOrder(t *testing.T) {
 		require.True(t, formed[disks([]byte(q))], "no order makes the quorum %s", q)
 	}
 }
+
+func TestWhoBeganAnew(t *testing.T) {
+	node := func(id int32, disk byte) metadata.KRaftVoter {
+		return metadata.KRaftVoter{VoterID: id, VoterDirectoryID: metadata.UUID{disk}}
+	}
+	was, is, second := node(1, 1), node(1, 9), node(2, 2)
+	alone := introduction{Node: is, Voters: voters{is}}
+	require.True(t, alone.beganAnew(introduction{Node: second, Voters: voters{was, second}}), "for a voter")
+	require.True(t, alone.beganAnew(introduction{Node: second, Voters: voters{was}}), "for a guest, which has the last copy of the metadata")
+	require.False(t, alone.beganAnew(introduction{Node: second}), "for an empty node")
+	require.False(t, alone.beganAnew(introduction{Node: second, Voters: voters{is, second}}), "for a voter that was removed")
+	require.False(t, introduction{Node: is}.beganAnew(introduction{Node: second, Voters: voters{was, second}}), "it came back empty")
+}

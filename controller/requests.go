@@ -72,7 +72,7 @@ var rules = map[kmsg.Key]rule{ //nolint:gochecknoglobals // a table
 	kmsg.RenewDelegationToken:       everywhere(decides((*machine).renewDelegationToken)),
 	kmsg.ExpireDelegationToken:      everywhere(decides((*machine).expireDelegationToken)),
 	kmsg.AddRaftVoter:               decides((*machine).addRaftVoter),
-	kmsg.RemoveRaftVoter:            decides((*machine).removeRaftVoter),
+	kmsg.RemoveRaftVoter:            decides((*machine).removeRaftVoter), // for Steps; a running controller listens first (removeVoter)
 	kmsg.UpdateRaftVoter:            decides((*machine).updateRaftVoter),
 	kmsg.UnregisterController:       decides((*machine).unregisterController),
 }
