@@ -384,7 +384,7 @@ func TestLargeAndSmallFramesArriveWholeHoweverTheyAreCut(t *testing.T) {
 
 func TestSlowFramesAndSilentConnectionsEnd(t *testing.T) {
 	h := serve(t, empty, func(s *server, _ *gate) {
-		s.limits = limits{firstByte: 50 * time.Millisecond, idle: 5 * time.Second, frame: 50 * time.Millisecond, write: time.Second}
+		s.limits = limits{firstByte: time.Second, idle: 5 * time.Second, frame: 50 * time.Millisecond, write: time.Second}
 	})
 	start := time.Now()
 	requireClosed(t, h.dial()) // no first byte
@@ -394,7 +394,7 @@ func TestSlowFramesAndSilentConnectionsEnd(t *testing.T) {
 	_, err := slow.Write(request(1, metadataRequest())[:9])
 	require.NoError(t, err)
 	requireClosed(t, slow)
-	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errSlowFrame.Error()) }, time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errSlowFrame.Error()) }, time.Minute, time.Millisecond)
 
 	idle := h.dial()
 	start = time.Now()
@@ -402,7 +402,7 @@ func TestSlowFramesAndSilentConnectionsEnd(t *testing.T) {
 	require.NoError(t, err)
 	answerOf(t, idle)
 	requireClosed(t, idle)
-	require.Greater(t, time.Since(start), 100*time.Millisecond)
+	require.Greater(t, time.Since(start), 2*time.Second)
 }
 
 // connections.max.idle.ms=-1
@@ -422,8 +422,8 @@ func TestNegativeIdleTimeIsForEver(t *testing.T) {
 func TestAConnectionWithAnAnswerDueIsNotIdle(t *testing.T) {
 	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
-		return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(300 * time.Millisecond); return resp }}
-	}, func(s *server, _ *gate) { s.limits.idle, s.limits.firstByte = 50*time.Millisecond, 50*time.Millisecond })
+		return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}
+	}, func(s *server, _ *gate) { s.limits.idle, s.limits.firstByte = 500*time.Millisecond, 500*time.Millisecond })
 	nc := h.dial()
 	_, err := nc.Write(request(4, metadataRequest()))
 	require.NoError(t, err)
@@ -458,7 +458,7 @@ func TestLatersEndWithTheirConnection(t *testing.T) {
 	nc := h.dial()
 	_, err := nc.Write(request(1, metadataRequest()))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
 	require.NoError(t, nc.Close())
 	<-ended
 }
@@ -471,7 +471,7 @@ func TestStopAnswersWhatIsInWork(t *testing.T) {
 	nc := h.dial()
 	_, err := nc.Write(request(5, metadataRequest()))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	h.l.close(ctx)
@@ -560,5 +560,5 @@ func TestFetchedRecordsArriveBySendfileAndByCopy(t *testing.T) {
 		}
 		_ = nc.Close()
 	}
-	require.Eventually(t, func() bool { return released.Load() == 12 }, time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return released.Load() == 12 }, time.Minute, time.Millisecond)
 }

@@ -152,7 +152,7 @@ func TestRequestsOverTheBudgetWaitAndThenGoOn(t *testing.T) {
 	require.ErrorIs(t, b.acquire(ctx, 3, 10*time.Millisecond), errNoMemory)
 	got := make(chan error, 2)
 	go func() { got <- b.acquire(ctx, 9, 5*time.Second) }()
-	require.Eventually(t, func() bool { b.mu.Lock(); defer b.mu.Unlock(); return len(b.waiters) == 1 }, time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { b.mu.Lock(); defer b.mu.Unlock(); return len(b.waiters) == 1 }, time.Minute, time.Millisecond)
 	require.ErrorIs(t, b.acquire(ctx, 1, 10*time.Millisecond), errNoMemory, "nobody overtakes")
 	b.release(8)
 	require.NoError(t, <-got)

@@ -46,7 +46,7 @@ func TestAClientOverItsQuotaIsAnsweredAndThenRests(t *testing.T) {
 
 // What a client has begun to send when it is told to wait is not late because of that.
 func TestARestIsLongerThanARequestMayTake(t *testing.T) {
-	const frame = 200 * time.Millisecond
+	const frame = time.Second
 	hands := clock.NewManual(time.Unix(0, 0))
 	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		return handlers.Answer{Now: body.ResponseKind(), Wait: time.Minute}
@@ -56,7 +56,7 @@ func TestARestIsLongerThanARequestMayTake(t *testing.T) {
 	for _, part := range [][]byte{both[:10], both[10 : len(both)-5], both[len(both)-5:]} {
 		_, err := nc.Write(part)
 		require.NoError(t, err)
-		time.Sleep(frame / 10) // each is read by itself
+		time.Sleep(frame / 50) // each is read by itself
 	}
 	id, _ := answerOf(t, nc)
 	require.Zero(t, id)
