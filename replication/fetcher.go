@@ -373,6 +373,9 @@ func (f *fetcher) take(resp *kmsg.FetchResponse) (lost []*followed) {
 			f.mu.Lock()
 			p := f.partitions[key]
 			late := f.asked[key] != p
+			if p != nil && p.inNews && p.backoff == 0 { // the request had no room for its new offset: these records are from the one before
+				answer.RecordBatches = nil
+			}
 			f.mu.Unlock()
 			if p == nil || late {
 				continue

@@ -172,6 +172,21 @@ func TestFollowerThatKeepsUpTakesMoreAtOnce(t *testing.T) {
 	}
 }
 
+// Behind more than mostNamed others a partition's new offset is not in the next request. The leader sends the same records again then.
+func TestRecordsThatComeAgainAreNoError(t *testing.T) {
+	f, p := followsTwo(t)
+	f.add(p, 0)
+	answer := answerTo(ask(t, f, 0), 0)
+	row := &answer.Topics[0].Partitions[0]
+	row.RecordBatches = testBatch(t, 2)
+	f.take(answer)
+	row.HighWatermark = 2
+	f.take(answer)
+	_, highWatermark, _, end := p.Offsets()
+	require.Equal(t, []int64{2, 2}, []int64{highWatermark, end})
+	require.EqualValues(t, 2, ask(t, f, 0).Topics[0].Partitions[0].FetchOffset)
+}
+
 // Nodes refuse requests that name very many partitions.
 func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
 	n := newNode(t)
