@@ -26,20 +26,38 @@ type made struct {
 // administrator makes topics, changes and deletes them. A change without a good answer may come at any time, or never: that topic is not
 // looked at any more.
 type administrator struct {
-	admin   *kadm.Client
-	rng     *rand.Rand
-	topics  map[string]made
-	deleted map[string]bool
-	changes int
+	admin    *kadm.Client
+	rng      *rand.Rand
+	topics   map[string]made
+	deleted  map[string]bool
+	doubtful []string // not looked at any more
+	changes  int
 }
 
 const mostMade = 10
 
 func (a *administrator) run(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
-		a.change(ctx, fmt.Sprint("made-", n))
+		if len(a.doubtful) > mostMade {
+			a.tidy(ctx)
+		} else {
+			a.change(ctx, fmt.Sprint("made-", n))
+		}
 		time.Sleep(time.Duration(a.rng.IntN(500)) * time.Millisecond)
 	}
+}
+
+// tidy deletes the doubtful topics. Else hours of chaos would leave thousands of them, and every start would take longer.
+func (a *administrator) tidy(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	if resp, err := a.admin.DeleteTopics(ctx, a.doubtful...); err == nil {
+		a.doubtful = slices.DeleteFunc(a.doubtful, func(name string) bool { return isGone(resp[name].Err) })
+	}
+}
+
+func isGone(deletion error) bool {
+	return deletion == nil || errors.Is(deletion, kerr.UnknownTopicOrPartition)
 }
 
 // change makes the new topic, or does something to an older one. A broker that had to ask twice may answer that it is so already.
@@ -70,9 +88,11 @@ func (a *administrator) change(ctx context.Context, fresh string) {
 		a.answered(name, next, err, nil)
 	default:
 		resp, err := a.admin.DeleteTopics(ctx, name)
-		if err = errors.Join(err, resp.Error()); err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
+		if isGone(errors.Join(err, resp.Error())) {
 			a.deleted[name] = true
 			a.changes++
+		} else {
+			a.doubtful = append(a.doubtful, name)
 		}
 	}
 }
@@ -81,6 +101,8 @@ func (a *administrator) answered(name string, next made, err error, already *ker
 	if err == nil || already != nil && errors.Is(err, already) {
 		a.topics[name] = next
 		a.changes++
+	} else {
+		a.doubtful = append(a.doubtful, name)
 	}
 }
 
