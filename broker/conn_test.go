@@ -423,7 +423,9 @@ func TestAConnectionWithAnAnswerDueIsNotIdle(t *testing.T) {
 	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}
-	}, func(s *server, _ *gate) { s.limits.idle, s.limits.firstByte = 500*time.Millisecond, 500*time.Millisecond })
+	}, func(s *server, _ *gate) {
+		s.limits.idle, s.limits.firstByte = 500*time.Millisecond, 500*time.Millisecond
+	})
 	nc := h.dial()
 	_, err := nc.Write(request(4, metadataRequest()))
 	require.NoError(t, err)

@@ -79,7 +79,7 @@ func (c *Controller) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterR
 		if refused := c.awaitMajority(ctx, heard, req); refused != nil {
 			return refused, nil
 		}
-		err := c.commit(ctx, 0, func(v view) (records []metadata.Record, _ error) {
+		err := c.commit(ctx, func(v view) (records []metadata.Record, _ error) {
 			if slices.Equal(voters(v.image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
 				records, resp = c.machine.removeRaftVoter(v, req)
 			}

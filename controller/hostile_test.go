@@ -108,7 +108,7 @@ func TestNoRequestBreaksTheMetadata(t *testing.T) {
 func TestPanicInADecisionEndsItsRequestAlone(t *testing.T) {
 	c := open(t, testOptions(t, newDataDir(t)))
 	boot(t, c)
-	err := c.commit(t.Context(), 0, func(view) ([]metadata.Record, error) { panic("a bug") })
+	err := c.commit(t.Context(), func(view) ([]metadata.Record, error) { panic("a bug") })
 	require.ErrorIs(t, err, kerr.UnknownServerError)
 	_, err = createTopic(c, "t", 1)
 	require.NoError(t, err)

@@ -108,7 +108,7 @@ func TestRequestThatIsGivenUpBeforeItsTurnLeavesNothing(t *testing.T) {
 	c := open(t, testOptions(t, newDataDir(t)))
 	boot(t, c)
 	blocked, release := make(chan struct{}), make(chan struct{})
-	go c.commit(context.Background(), 0, func(view) ([]metadata.Record, error) { //nolint:errcheck // it keeps the active part busy, that is all
+	go c.commit(context.Background(), func(view) ([]metadata.Record, error) { //nolint:errcheck // it keeps the active part busy, that is all
 		close(blocked)
 		<-release
 		return nil, nil

@@ -38,7 +38,7 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
 	go c.run()
-	if err := c.commit(ctx, 0, func(view) ([]metadata.Record, error) { return c.firstRecords(), nil }); err != nil {
+	if err := c.commit(ctx, func(view) ([]metadata.Record, error) { return c.firstRecords(), nil }); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.Close())
 	}
 	if o.Serve != nil {

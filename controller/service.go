@@ -185,9 +185,9 @@ func (c *Controller) Subscribe(name string, s metadata.Subscriber) {
 	c.applier.subscribe(name, s)
 }
 
-// commit runs a change through the active part. A timeout above zero bounds the wait; without one, only ctx does.
-func (c *Controller) commit(ctx context.Context, timeout time.Duration, decide func(view) ([]metadata.Record, error)) error {
-	return c.submit(ctx, &change{decide: decide, done: make(chan error, 1)}, timeout)
+// commit runs a change through the active part. Only ctx bounds the wait.
+func (c *Controller) commit(ctx context.Context, decide func(view) ([]metadata.Record, error)) error {
+	return c.submit(ctx, &change{decide: decide, done: make(chan error, 1)}, 0)
 }
 
 func (c *Controller) submit(ctx context.Context, t *change, timeout time.Duration) error {
