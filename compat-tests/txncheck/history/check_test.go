@@ -62,7 +62,7 @@ func TestSoundHistoryHasNoAnomalies(t *testing.T) {
 	r := Check(good())
 	require.Empty(t, r.Anomalies)
 	require.Equal(t, Report{
-		Committed: 2, Aborted: 1, Unknown: 1, Survived: 1, Plain: 2, Visible: 8, Hidden: 2, Polled: 19, Copied: 2,
+		Committed: 2, Aborted: 1, Unknown: 1, Survived: 1, Plain: 2, Acknowledged: 6, Visible: 8, Hidden: 2, Polled: 19, Copied: 2,
 		LongestPin: 4 * time.Second,
 	}, *r)
 }
