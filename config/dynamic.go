@@ -203,9 +203,12 @@ func validateMatch(name string, patterns []string) error {
 	if name != "match" {
 		return nil
 	}
+	if readingSteps(strings.Join(patterns, "|")) > mostReadingSteps {
+		return &Error{Text: "Illegal client matching pattern: " + ErrCostlyPattern.Error()}
+	}
 	for _, p := range patterns {
 		key, expr, ok := strings.Cut(p, "=")
-		_, err := regexp.Compile(strings.TrimSpace(expr))
+		_, err := ReadPattern(strings.TrimSpace(expr))
 		if !ok || err != nil || !slices.Contains(metricsMatchKeys, strings.TrimSpace(key)) {
 			return &Error{Text: "Illegal client matching pattern: " + p}
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"minikafka/config"
 )
 
 // MatchTopics are the names of the topics that a pattern matches, ascending: RE2, which Kafka's RE2/J is too. A pattern matches
@@ -34,7 +36,7 @@ func (p *Pattern) topics(topics Topics) ([]string, error) {
 			names = append(names, t.Name)
 		}
 		if time.Since(began) > mostMatching {
-			return nil, errCostly
+			return nil, config.ErrCostlyPattern
 		}
 	}
 	slices.Sort(names)
@@ -96,15 +98,13 @@ const (
 	mostMatching = time.Second
 )
 
-var errCostly = errors.New("expression too costly")
-
 func checkPattern(pattern string) (size int, err error) {
-	tree, err := syntax.Parse(pattern, syntax.Perl)
+	tree, err := config.ReadPattern(pattern)
 	if err != nil {
 		return 0, patternError(err)
 	}
 	if size = instructions(tree); size > mostInstructions {
-		return 0, errCostly
+		return 0, config.ErrCostlyPattern
 	}
 	return size, nil
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -14,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/coordinator"
 )
 
@@ -42,7 +45,7 @@ func TestPatternsMatchWholeNames(t *testing.T) {
 // TestCostlyPatternsAreRefused: a few bytes can stand for millions of instructions.
 func TestCostlyPatternsAreRefused(t *testing.T) {
 	_, err := MatchTopics(strings.Repeat("a{1000}", 100), fixedTopics{{Name: "a"}})
-	require.ErrorIs(t, err, errCostly)
+	require.ErrorIs(t, err, config.ErrCostlyPattern)
 	names := make([]string, 1000)
 	for i := range names {
 		names[i] = fmt.Sprintf("a-topic-%d", i)
@@ -116,28 +119,27 @@ func TestTheWaitForCostlyPatternsEnds(t *testing.T) {
 
 // TestAHostWithManyCostlyPatternsHoldsUpOthersForOne of them, not for all.
 func TestAHostWithManyCostlyPatternsHoldsUpOthersForOne(t *testing.T) {
-	end := beginCostly(t, "many")
-	var order []string // the turn guards it
-	var all sync.WaitGroup
-	take := func(host string) {
-		all.Go(func() {
-			done, err := costlyPatterns.take(t.Context(), host)
-			if assert.NoError(t, err) {
-				order = append(order, host)
-				done()
-			}
-		})
-	}
-	for range 20 {
-		take("many")
-	}
-	time.Sleep(20 * time.Millisecond)
-	take("one")
-	time.Sleep(20 * time.Millisecond)
-	end()
-	all.Wait()
-	require.Len(t, order, 21)
-	require.Equal(t, "one", order[0])
+	synctest.Test(t, func(t *testing.T) {
+		turns := patternTurns{turn: make(chan struct{}, 1), hosts: map[string]*hostTurn{}}
+		end, err := turns.take(t.Context(), "many")
+		require.NoError(t, err)
+		var order []string // the turn guards it
+		var all sync.WaitGroup
+		for _, host := range append(slices.Repeat([]string{"many"}, 20), "one") {
+			all.Go(func() {
+				done, err := turns.take(t.Context(), host)
+				if assert.NoError(t, err) {
+					order = append(order, host)
+					done()
+				}
+			})
+			synctest.Wait()
+		}
+		end()
+		all.Wait()
+		require.Len(t, order, 21)
+		require.Equal(t, "one", order[0])
+	})
 }
 
 // TestMembersWithOnePatternShareItsTopics until a topic changes.

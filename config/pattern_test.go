@@ -1,0 +1,37 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestPatternsThatTakeLongToReadAreRefused(t *testing.T) {
+	for _, costly := range []string{
+		"(?i)[" + strings.Repeat("B-\U0001E942", 5) + "]",
+		"(?si:" + strings.Repeat(`[B-\x{1E942}]`, 5) + ")",
+		strings.Repeat(`\pL`, 101),
+		strings.Repeat(`[\P{Greek}]`, 101),
+		"(?i)[" + strings.Repeat(`B-\777`, 5400) + "]",
+		strings.Repeat("(?:", 4000) + strings.Repeat(".", 16_000) + strings.Repeat(")", 4000),
+		strings.Repeat(".", 16_000) + "|" + strings.Repeat(".", 16_000),
+		strings.Repeat(`....\|`, 2500) + "|" + strings.Repeat(`....\|`, 2500),
+		"[" + strings.Repeat("[:", 16_000) + "a]",
+	} {
+		_, err := ReadPattern(costly)
+		require.ErrorIs(t, err, ErrCostlyPattern, costly)
+		require.Error(t, validateMatch("match", []string{"client_id=" + costly}))
+	}
+	require.Error(t, validateMatch("match", slices.Repeat([]string{"client_id=(?i)[B-\U0001E942]"}, 5)), "each alone is allowed")
+	for _, usual := range []string{
+		`(?i)[\p{L}\p{N}]+-[а-я]*-[\x{4e00}-\x{9fa5}]+`,
+		"(?i)" + strings.Repeat("orders-[a-z]|", 500),
+		"^(" + strings.Repeat(`shop\.orders\.eu-.*|`, 1500) + ")$",
+		strings.Repeat("orders-订单|", 2000),
+	} {
+		_, err := ReadPattern(usual)
+		require.NoError(t, err)
+	}
+}
