@@ -2,6 +2,7 @@ package groupcoord
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -45,6 +46,16 @@ func parseSubscription(b []byte) (s subscription, ok bool) {
 		s.rack = r.NullableText()
 	}
 	return s, r.Err() == nil && version >= 0
+}
+
+// sortedOnce is a copy of the names, ascending and each once. A client can send half a million: slices.Sorted would take five times their memory.
+func sortedOnce(names []string) []string {
+	all := append([]string(nil), names...)
+	slices.Sort(all)
+	if all = slices.Compact(all); len(all) < len(names) {
+		return slices.Clone(all) // it is kept
+	}
+	return all
 }
 
 // addSubscribed adds a subscription's topics, which come first in every version; false: they cannot be read.

@@ -77,7 +77,7 @@ func (c *consumerMember) take(b *beat) {
 		c.assignor = b.assignor
 	}
 	if b.topics != nil {
-		c.topics = slices.Compact(slices.Sorted(slices.Values(b.topics)))
+		c.topics = sortedOnce(b.topics)
 	}
 	if b.regex != nil {
 		c.regex = b.regex

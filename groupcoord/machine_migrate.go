@@ -1,8 +1,6 @@
 package groupcoord
 
 import (
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/coordinator"
@@ -103,7 +101,7 @@ func (g *consumerGroup) adopt(classic *classicGroup, member *classicMember, view
 	}
 	c := newConsumerMember(member.id)
 	c.instance, c.rack, c.clientID, c.clientHost = member.instance, s.rack, member.clientID, member.clientHost
-	c.topics = slices.Compact(slices.Sorted(slices.Values(s.topics)))
+	c.topics = sortedOnce(s.topics)
 	c.rebalanceTimeoutMs = int32(member.rebalanceTimeout.Milliseconds())
 	c.epoch, c.previousEpoch = classic.generation, classic.generation
 	c.classic = &classicMemberValue{SessionTimeoutMs: int32(member.sessionTimeout.Milliseconds())}
