@@ -227,10 +227,10 @@ func (b *Broker) newServer() *server {
 		named:  &budget{limit: min(namedMemory, requestMemory(b.o.Config)), inTurn: true},
 		work:   budget{limit: workMemory, inTurn: true}, answering: budget{limit: answerMemory, inTurn: true},
 		listing: budget{limit: answerMemory, inTurn: true}, asking: budget{limit: workMemory, inTurn: true},
-		unread: unreadAnswers{limit: requestMemory(b.o.Config)},
-		log:    b.o.Logger,
-		clock:  b.o.Clock,
-		told:   told{log: b.o.Logger},
+		describing: budget{limit: answerMemory, inTurn: true}, unread: unreadAnswers{limit: requestMemory(b.o.Config)},
+		log:   b.o.Logger,
+		clock: b.o.Clock,
+		told:  told{log: b.o.Logger},
 	}
 }
 

@@ -41,14 +41,15 @@ type server struct {
 	unread        unreadAnswers
 	// work bounds what requests with many elements take while handlers are at them, answering what large answers to others take
 	// until they are encoded, and listing those that coordinators make, who may have to wait for other brokers. asking has what large
-	// requests name that coordinators are asked about: it is kept as long.
-	work, answering, listing, asking budget
+	// requests name that coordinators are asked about: it is kept as long. describing has long answers to DescribeConfigs: they
+	// are slow to make, and Metadata is not to wait behind them.
+	work, answering, listing, asking, describing budget
 
 	log  *slog.Logger
 	told told
 	// quotas are those of addresses; nil: there are none. clock is for all that clients have to wait for.
 	quotas *security.Quotas
-	// newPerSecond is max.connection.creation.rate. Who is told quotas has it, too.
+	// newPerSecond is max.connection.creation.rate. It is set whenever quotas is.
 	newPerSecond func() int
 	clock        clock.Clock
 	turnedAway   atomic.Int64 // connections that are over the quota of their address, and not yet closed
@@ -379,7 +380,9 @@ func (c *conn) reserveAnswer(api handlers.API, req kmsg.Request) (err error) {
 		return nil
 	}
 	of := &c.srv.listing
-	if !api.AsksCoordinators {
+	if api.Key == kmsg.DescribeConfigs.Int16() {
+		of = &c.srv.describing
+	} else if !api.AsksCoordinators {
 		of, memory.encoded = &c.srv.answering, min(bytes/madeToEncoded, largeBuffer)
 	}
 	memory.answer, err = c.roomFor(bytes, of)

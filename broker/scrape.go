@@ -494,7 +494,7 @@ func (s *scrape) durations() {
 func (s *scrape) waiting() {
 	n := 0
 	for _, srv := range []*server{s.b.srv, s.b.quorumSrv} {
-		for _, of := range []*budget{srv.budget, srv.named, &srv.work, &srv.answering, &srv.listing, &srv.asking} {
+		for _, of := range []*budget{srv.budget, srv.named, &srv.work, &srv.answering, &srv.listing, &srv.asking, &srv.describing} {
 			of.mu.Lock()
 			n += len(of.waiters)
 			of.mu.Unlock()

@@ -13,6 +13,8 @@ const (
 	answerRow = 400
 	// listedAnswer stands for an answer that coordinators make of all that they have: how large it is shows when it is there.
 	listedAnswer = 4 << 20
+	// usualDescription are the bytes of the configurations of a broker, or of a hundred topics. They wait for nobody.
+	usualDescription = 256 << 10
 )
 
 // AnswerMemory is about how many bytes the answer to a request takes beyond what the request itself names: a few bytes can ask for
@@ -21,6 +23,10 @@ func (h *Handlers) AnswerMemory(body kmsg.Request) (bytes int) {
 	switch req := body.(type) {
 	case *kmsg.MetadataRequest:
 		return answerRow * askedRows(h.Image(), req)
+	case *kmsg.DescribeConfigsRequest:
+		if bytes := describedBytes(req); bytes > usualDescription {
+			return 2 * bytes // its rows are garbage at once, and take memory until that is collected
+		}
 	case *kmsg.DescribeLogDirsRequest:
 		if req.Topics == nil {
 			return answerRow * rowsOfAll(h.Image())

@@ -23,12 +23,32 @@ import (
 // mostDescribedBytes of an answer are enough for 10,000 topics. Resources beyond that are refused.
 const mostDescribedBytes = 16 << 20
 
+// describedBytes is about how long the answer is, rather longer.
+func describedBytes(req *kmsg.DescribeConfigsRequest) (bytes int) {
+	const config, ofTopic, ofBroker = 64, 40, 400 // bytes of a config, and how many configs a resource has
+	for i := range req.Resources {
+		r, configs := &req.Resources[i], ofTopic
+		if r.ResourceType == kmsg.ConfigResourceTypeBroker {
+			configs = ofBroker
+		}
+		if len(r.ConfigNames) > 0 {
+			configs = min(configs, len(r.ConfigNames))
+		}
+		bytes += len(r.ResourceName) + configs*config
+	}
+	if req.IncludeSynonyms || req.IncludeDocumentation {
+		bytes *= 4
+	}
+	return min(bytes, mostDescribedBytes*5/4) // refused resources have rows, too
+}
+
 // describedResources is an answer that is made while it is encoded: a row takes many times the memory of its bytes, and
 // there may be one for every topic.
 type describedResources struct {
 	*kmsg.DescribeConfigsResponse // without rows
 	asked                         []kmsg.DescribeConfigsRequestResource
 	describe                      func(*kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource
+	room                          int // bytes within which the answer is not copied
 	codes                         map[int16]int
 }
 
@@ -56,10 +76,10 @@ func (d *describedResources) AppendTo(dst []byte) []byte {
 			one.Resources[0] = undescribed(&d.asked[i], invalidRequest("Ask for fewer resources at once."))
 		}
 		d.codes[one.Resources[0].ErrorCode]++
-		row = one.AppendTo(row[:0])
-		if i == 0 { // the others are about as long: with room for them, and for refused ones, nothing is copied
-			dst = slices.Grow(dst, min(len(d.asked)*len(row), mostDescribedBytes*5/4))
+		if one.Resources[0].ErrorCode == 0 && d.codes[0] == 2 { // for one row, and for refused ones, no room is made ahead
+			dst = slices.Grow(dst, d.room)
 		}
+		row = one.AppendTo(row[:0])
 		dst = append(dst, row[before:len(row)-after]...)
 	}
 	return append(dst, make([]byte, after)...)
@@ -75,9 +95,11 @@ func (h *Handlers) describeConfigs(
 	known := !slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
 		return !isResourceType(r.ResourceType)
 	})
+	req.Resources = withFewRepeats(req.Resources, resourceOf)
 	return Answer{Now: &describedResources{
 		DescribeConfigsResponse: req.ResponseKind().(*kmsg.DescribeConfigsResponse),
-		asked:                   withFewRepeats(req.Resources, resourceOf),
+		asked:                   req.Resources,
+		room:                    describedBytes(req),
 		describe: func(asked *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
 			if !known {
 				return undescribed(asked, &refusal{Code: kerr.InvalidRequest, Text: kerr.InvalidRequest.Description})
