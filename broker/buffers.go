@@ -7,8 +7,8 @@ import (
 )
 
 // Sizes of read buffers in bytes. A buffer grows only when it is full: small → burst → large, then by
-// doubling. So a frame takes at most 16 times (above 1 MiB: twice) the memory of what has arrived of it,
-// whatever it announces, and a produce request of a megabyte is moved once.
+// doubling. So a frame takes at most 16 times (above 1 MiB: twice, or 8 times where it is above 16 MiB) the memory of what
+// has arrived of it, whatever it announces, and a produce request of a megabyte is moved once.
 const (
 	smallBuffer   = 4 << 10  // a connection that sends little
 	burstBuffer   = 64 << 10 // every complete request in it is handled; longer bodies are read exactly
@@ -69,6 +69,8 @@ func grown(size, need int) int {
 		return burstBuffer
 	case size < largeBuffer:
 		return largeBuffer
+	case need > largestPooled && need <= 8*size: // its last buffer is no pool's anyway
+		return need
 	case 2*size <= largestPooled:
 		return 2 * size
 	}
