@@ -157,7 +157,7 @@ func (s *Store) open(ctx context.Context) error {
 			continue
 		}
 		if err := s.listDir(d); err != nil {
-			return err
+			return errors.Join(err, s.restoreCleanMarkers())
 		}
 	}
 	s.brokerEpoch.Store(s.PreviousBrokerEpoch())

@@ -75,6 +75,16 @@ func (s *Store) listDir(d *logDir) error {
 	return nil
 }
 
+// restoreCleanMarkers follows a start that was refused before any log was opened: the logs are as their clean stop left them.
+func (s *Store) restoreCleanMarkers() (err error) {
+	for _, d := range s.dirs {
+		if d.hadCleanStop && d.usable() == nil {
+			err = errors.Join(err, writeCleanShutdown(s.o.FS, d.path, d.lastEpoch))
+		}
+	}
+	return err
+}
+
 // of is what the checkpoints say of one log.
 func (c *dirCheckpoints) of(tp TopicPartition, d *logDir) checkpointed {
 	cleanedTo, compacted := c.cleaned[tp]

@@ -78,3 +78,24 @@ func TestDeletedRecordsOfALogThatIsTakenBackStayDeleted(t *testing.T) {
 	require.EqualValues(t, 7, s.Log(crashTP).LogStartOffset())
 	require.NoError(t, s.Close(1))
 }
+
+// TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop: without them the next start would read all logs, and the broker would not be eligible.
+func TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop(t *testing.T) {
+	mem, dirs := vfs.NewMem(), []string{"/a", "/b"}
+	for _, dir := range dirs {
+		s, err := testStore(t, mem, Options{Dirs: []string{dir}, ClusterID: "c"})
+		require.NoError(t, err)
+		l, err := s.Create(crashTP, UUID{1}, Config{})
+		require.NoError(t, err)
+		_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		require.NoError(t, s.Close(1))
+	}
+	_, err := testStore(t, mem, Options{Dirs: dirs, ClusterID: "c"})
+	require.ErrorContains(t, err, "is in two log directories")
+	for _, dir := range dirs {
+		clean, _, err := readCleanShutdown(mem, dir)
+		require.NoError(t, err)
+		require.True(t, clean, dir)
+	}
+}
