@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	debug.SetGCPercent(400) // large requests are made here, and it is the child's memory that counts
 	os.Exit(m.Run())
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,15 +35,6 @@ const (
 	largePartitions = 100
 )
 
-// hostile is a request that has one array with as many elements as are allowed.
-type hostile struct {
-	api     handlers.API
-	version int16
-	path    []int // the array: a struct's field, its element's field, …
-	name    string
-	same    bool // the same element again and again
-}
-
 // startIdle starts a broker with the large topic, whose id it returns, and the memory that it takes in bytes.
 func startIdle(t *testing.T) (b *child, id [16]byte, idle int) {
 	t.Helper()
@@ -69,6 +59,9 @@ func TestNoArrayOfAnyRequestCostsTheBrokerDearly(t *testing.T) {
 					frame, count := h.frame(t, id)
 					b.endure(t, fmt.Sprintf("v%d, %d %s, the same: %v, %d bytes", h.version, count, h.name, h.same, len(frame)), idle, frame)
 				}
+				h.long = true
+				frame, count := h.frame(t, id)
+				b.endure(t, fmt.Sprintf("v%d, %d %s, long names, %d bytes", h.version, count, h.name, len(frame)), idle, frame)
 			}
 		})
 	}
@@ -114,6 +107,28 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 			}
 		}
 		b.endure(t, "configurations of 49,000 resources of type "+kind.String(), idle, encode(describe))
+	}
+
+	describe.Resources = describe.Resources[:700]
+	describe.Resources[0].ResourceName = strings.Repeat("n", 32_000)
+	b.endure(t, "configurations of 700 resources, the first with a long name", idle, slices.Repeat([][]byte{encode(describe)}, 16)...)
+	describe.Resources = describe.Resources[:300]
+	for i := range describe.Resources {
+		describe.Resources[i] = kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprintf("%0*d", i, 1)}
+	}
+	const largest = "configurations of the broker by 300 names: answers of the largest size"
+	b.endure(t, largest, idle, encode(describe))
+	// One is made while the one before is sent, and those before are garbage. More of them do not take more.
+	b.endureWithin(t, largest+", 8 at once", idle, costs{8 * cpuPerMegabyte, 2 * memoryOverIdle}, func() {
+		b.sendAtOnce(t, largest, slices.Repeat([][]byte{encode(describe)}, 8))
+	})
+
+	for _, pattern := range []string{"(?i)[" + strings.Repeat("B-\U0001E942", 5400) + "]", strings.Repeat(`\pL`, 10_900)} {
+		list := kmsg.NewPtrListTransactionsRequest()
+		list.Version, list.TransactionalIDPattern = 2, &pattern
+		beat := newConsumer("m")
+		beat.SubscribedTopicRegex = &pattern
+		b.endure(t, fmt.Sprintf("the pattern %.12s…", pattern), idle, encode(list), encode(beat))
 	}
 
 	fetch := kmsg.NewPtrFetchRequest()
@@ -291,16 +306,7 @@ func createMany(t *testing.T, addr string, n int) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	require.NoError(t, err)
 	defer client.Close()
-	create := kmsg.NewPtrCreateTopicsRequest()
-	create.TimeoutMillis = 60_000
-	for i := range n {
-		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("one-of-the-topics-of-a-team-%d", i), 1, 1
-		create.Topics = append(create.Topics, topic)
-	}
-	made, err := create.RequestWith(t.Context(), client)
-	require.NoError(t, err)
-	require.Zero(t, made.Topics[n-1].ErrorCode)
+	createTopics(t, client, n)
 	for i := range n {
 		join := kmsg.NewPtrJoinGroupRequest()
 		join.Group, join.ProtocolType = fmt.Sprintf("one-of-the-groups-of-a-team-%d", i), "consumer"
@@ -308,6 +314,24 @@ func createMany(t *testing.T, addr string, n int) {
 		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 		_, err := client.Broker(1).Request(t.Context(), join) // it is told its member id, and never comes back
 		require.NoError(t, err)
+	}
+}
+
+// createTopics makes topics with one partition.
+func createTopics(t *testing.T, client *kgo.Client, n int) {
+	t.Helper()
+	const atOnce = 4000
+	for first := 0; first < n; first += atOnce {
+		create := kmsg.NewPtrCreateTopicsRequest()
+		create.TimeoutMillis = 60_000
+		for i := first; i < min(n, first+atOnce); i++ {
+			topic := kmsg.NewCreateTopicsRequestTopic()
+			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("one-of-the-topics-of-a-team-%d", i), 1, 1
+			create.Topics = append(create.Topics, topic)
+		}
+		made, err := create.RequestWith(t.Context(), client)
+		require.NoError(t, err)
+		require.Zero(t, made.Topics[len(create.Topics)-1].ErrorCode)
 	}
 }
 
@@ -323,8 +347,7 @@ func (c *child) settle(t *testing.T) {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// endure sends frames at once, each on a connection of its own, and looks at what they cost. A machine under load adds a little to that: who
-// is over a limit by less than a quarter is asked again.
+// endure sends frames at once, each on a connection of its own, and looks at what they cost.
 func (c *child) endure(t *testing.T, what string, idle int, frames ...[]byte) {
 	t.Helper()
 	size := 0
@@ -332,37 +355,52 @@ func (c *child) endure(t *testing.T, what string, idle int, frames ...[]byte) {
 		size += len(frame)
 		requireServed(t, frame)
 	}
-	allowed := cpuPerMegabyte * time.Duration(max(len(frames), size>>20))
-	var used time.Duration
-	var peak int
-	for range 3 {
-		used, peak = c.costs(t, what, frames)
-		peak -= idle
-		t.Logf("%6v %3d MiB  %s", used, peak>>20, what)
-		over := max(float64(peak)/memoryOverIdle, float64(used)/float64(allowed))
-		if over <= 1 || over > 1.25 {
-			break
-		}
-	}
-	assert.LessOrEqual(t, peak, memoryOverIdle, "memory over idle: %s", what)
-	assert.LessOrEqual(t, used, allowed, "processor time: %s", what)
+	allowed := costs{cpuPerMegabyte * time.Duration(max(len(frames), size>>20)), memoryOverIdle}
+	c.endureWithin(t, what, idle, allowed, func() { c.sendAtOnce(t, what, frames) })
 }
 
-// costs is the time of processors that frames take, and the most memory that the process has meanwhile.
-func (c *child) costs(t *testing.T, what string, frames [][]byte) (used time.Duration, peak int) {
+func (c *child) sendAtOnce(t *testing.T, what string, frames [][]byte) {
 	t.Helper()
-	c.rest(t)
-	used, files := c.cpu(t), c.descriptors(t)
-	stop := c.bystanders(t, what)
 	var clients sync.WaitGroup
 	for _, frame := range frames {
 		clients.Go(func() { assert.NoError(t, exchange(c.addr, frame), "the answer: %s", what) })
 	}
 	clients.Wait()
+}
+
+// costs are the time of processors that something takes, and the most bytes over idle that the process has meanwhile.
+type costs struct {
+	cpu    time.Duration
+	memory int
+}
+
+// endureWithin looks at what clients cost. A machine under load adds a little to that: clients that are over a limit by less than a quarter
+// come again.
+func (c *child) endureWithin(t *testing.T, what string, idle int, allowed costs, clients func()) {
+	t.Helper()
+	var used costs
+	for range 3 {
+		used = c.costsOf(t, what, idle, clients)
+		t.Logf("%6v %3d MiB  %s", used.cpu, used.memory>>20, what)
+		over := max(float64(used.memory)/float64(allowed.memory), float64(used.cpu)/float64(allowed.cpu))
+		if over <= 1 || over > 1.25 {
+			break
+		}
+	}
+	assert.LessOrEqual(t, used.memory, allowed.memory, "memory over idle: %s", what)
+	assert.LessOrEqual(t, used.cpu, allowed.cpu, "processor time: %s", what)
+}
+
+func (c *child) costsOf(t *testing.T, what string, idle int, clients func()) costs {
+	t.Helper()
+	c.rest(t)
+	before, files := c.cpu(t), c.descriptors(t)
+	stop := c.bystanders(t, what)
+	clients()
 	stop()
-	used, peak = c.cpu(t)-used, c.memory(t, "VmHWM")
+	used := costs{c.cpu(t) - before, c.memory(t, "VmHWM") - idle}
 	assert.Eventually(t, func() bool { return c.descriptors(t) <= files }, time.Minute, time.Millisecond, "descriptors: %s", what)
-	return used, peak
+	return used
 }
 
 // requireServed: a request that is refused for its number of elements costs nothing, and says nothing.
@@ -422,148 +460,4 @@ func createLarge(t *testing.T, addr string) [16]byte {
 	_, err = kmsg.NewPtrListTransactionsRequest().RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	return resp.Topics[0].TopicID
-}
-
-// arraysOf are the arrays of an API's requests, each in the newest and the oldest version that has it: they name things
-// differently.
-func arraysOf(api handlers.API) (found []hostile) {
-	eachArray(reflect.TypeOf(kmsg.RequestForKey(api.Key)).Elem(), nil, "", func(path []int, name string) {
-		var in []hostile
-		for version := api.Min; version <= api.Max; version++ {
-			h := hostile{api: api, version: version, path: path, name: name, same: true}
-			if len(h.encode([16]byte{}, 2)) > len(h.encode([16]byte{}, 1)) {
-				in = append(in, h)
-			}
-		}
-		if len(in) > 1 {
-			in = []hostile{in[0], in[len(in)-1]}
-		}
-		found = append(found, in...)
-	})
-	return found
-}
-
-func eachArray(t reflect.Type, path []int, name string, found func(path []int, name string)) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		if !f.IsExported() || f.Type == reflect.TypeFor[kmsg.Tags]() {
-			continue
-		}
-		path, name := append(slices.Clone(path), i), strings.TrimPrefix(name+"."+f.Name, ".")
-		of := f.Type
-		if of.Kind() == reflect.Slice && of.Elem().Kind() != reflect.Uint8 {
-			found(path, name)
-			of = of.Elem()
-		}
-		if of.Kind() == reflect.Struct {
-			eachArray(of, path, name, found)
-		}
-	}
-}
-
-// frame is about the largest request that is served, and the number of its elements.
-func (h hostile) frame(t *testing.T, id [16]byte) ([]byte, int) {
-	t.Helper()
-	limit := min(int(protocol.MaxFrameBytes(h.api.Key, 0)), largestFrame)
-	for count := h.api.MostElements - 20; ; count = count * 4 / 5 { // 20: elements of other arrays
-		frame := h.encode(id, count)
-		_, body, err := protocol.ParseHeader(frame[4:])
-		require.NoError(t, err)
-		if _, err := protocol.CheckRequest(h.api.Key, h.version, body, h.api.MostElements); err == nil && len(frame) <= limit {
-			return frame, count
-		}
-	}
-}
-
-func (h hostile) encode(id [16]byte, count int) []byte {
-	req := kmsg.RequestForKey(h.api.Key)
-	req.SetVersion(h.version)
-	f := filler{id: id, same: h.same}
-	f.fill(reflect.ValueOf(req).Elem(), h.path, count)
-	req.SetVersion(h.version)
-	return encode(req)
-}
-
-func encode(req kmsg.Request) []byte {
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("hostile")).AppendRequest(nil, req, 1)
-}
-
-// filler gives fields values with which a request reaches what it asks for.
-type filler struct {
-	id   [16]byte
-	same bool
-	next int
-}
-
-// fill sets a struct's fields: the array at path has count elements, every other one has one.
-func (f *filler) fill(v reflect.Value, path []int, count int) {
-	if d, ok := v.Addr().Interface().(interface{ Default() }); ok {
-		d.Default()
-	}
-	for i := range v.NumField() {
-		field := v.Type().Field(i)
-		if !field.IsExported() || field.Type == reflect.TypeFor[kmsg.Tags]() {
-			continue
-		}
-		if v.Field(i).Kind() == reflect.Slice && field.Type.Elem().Kind() != reflect.Uint8 {
-			n, rest := 1, []int(nil)
-			if len(path) > 0 && path[0] == i {
-				if rest = path[1:]; len(rest) == 0 {
-					n = count
-				}
-			}
-			list := reflect.MakeSlice(field.Type, n, n)
-			for j := range n {
-				if f.same && j > 0 {
-					list.Index(j).Set(list.Index(0))
-					continue
-				}
-				f.next++
-				f.set(list.Index(j), field.Name, rest, count)
-			}
-			v.Field(i).Set(list)
-			continue
-		}
-		f.set(v.Field(i), field.Name, nil, count)
-	}
-}
-
-func (f *filler) set(v reflect.Value, name string, path []int, count int) {
-	switch {
-	case v.Kind() == reflect.Struct:
-		f.fill(v, path, count)
-	case v.Type() == reflect.TypeFor[[16]byte]():
-		id := f.id
-		if !f.same {
-			binary.BigEndian.PutUint32(id[:], uint32(f.next))
-		}
-		v.Set(reflect.ValueOf(id))
-	case v.Kind() == reflect.String:
-		v.SetString(f.text(name))
-	case v.Kind() == reflect.Int32 && strings.HasPrefix(name, "Partition"):
-		if !f.same {
-			v.SetInt(int64(f.next % largePartitions))
-		}
-	case v.Kind() == reflect.Int32 && strings.Contains(name, "Timeout"):
-		v.SetInt(10_000)
-	case name == "Acks":
-		v.SetInt(1)
-	case strings.HasPrefix(v.Type().Name(), "ACL"):
-		v.SetInt(3) // groups, literal, READ, ALLOW
-	case name == "ResourceType":
-		v.SetInt(int64(kmsg.ConfigResourceTypeTopic))
-	case v.Kind() == reflect.Pointer && v.Type().Elem().Kind() == reflect.String:
-		text := f.text(name)
-		v.Set(reflect.ValueOf(&text))
-	}
-}
-
-func (f *filler) text(name string) string {
-	if name == "MemberID" {
-		return "" // joins
-	}
-	if f.same || name != "Topic" && name != "Topics" && f.next%2 == 0 {
-		return largeTopic
-	}
-	return fmt.Sprint(f.next)
 }
