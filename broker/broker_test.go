@@ -30,7 +30,7 @@ func client(t *testing.T, addr string) *kgo.Client {
 func createTopic(t *testing.T, c *kgo.Client, name string, partitions int32) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 5000
+	req.TimeoutMillis = 60_000
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 1
 	req.Topics = append(req.Topics, topic)

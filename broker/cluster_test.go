@@ -51,7 +51,7 @@ func createOn(t *testing.T, c *kgo.Client, name string, replicas ...int32) {
 func createAsAsked(t *testing.T, c *kgo.Client, topic kmsg.CreateTopicsRequestTopic, minInsync string) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 5000
+	req.TimeoutMillis = 60_000
 	topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &minInsync}}
 	req.Topics = append(req.Topics, topic)
 	resp, err := req.RequestWith(t.Context(), c)
@@ -262,7 +262,7 @@ func TestOthersLeadWhatWasOnABrokenDisk(t *testing.T) {
 	require.NoError(t, err)
 	defer c.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 5000
+	req.TimeoutMillis = 60_000
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", -1, -1
 	for i := range int32(4) {

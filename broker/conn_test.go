@@ -193,15 +193,12 @@ func TestARequestIsNotHandledBeforeEarlierOnesAreAnsweredUnlessBothAreProduce(t 
 		_, err := nc.Write(request(int32(i), req))
 		require.NoError(t, err)
 	}
-	for _, handled := range []int32{2, 3, 5} { // two Produce; Metadata waits for them, the rest for it
-		require.Eventually(t, func() bool { return seen.Load() == handled }, 5*time.Second, time.Millisecond)
+	for _, step := range []struct{ handled, awaited int32 }{{2, 2}, {3, 1}, {5, 0}} { // two Produce; Metadata waits for them, the rest for it
+		require.Eventually(t, func() bool { return seen.Load() == step.handled }, 5*time.Second, time.Millisecond)
 		time.Sleep(20 * time.Millisecond)
-		require.Equal(t, handled, seen.Load())
-		for range 2 {
-			select {
-			case release <- struct{}{}:
-			case <-time.After(50 * time.Millisecond):
-			}
+		require.Equal(t, step.handled, seen.Load())
+		for range step.awaited {
+			release <- struct{}{}
 		}
 	}
 	for i := range int32(5) {

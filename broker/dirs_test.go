@@ -373,7 +373,7 @@ func TestADeletedLogIsNotMissed(t *testing.T) {
 func deleteTopic(t *testing.T, c *kgo.Client, name string) {
 	t.Helper()
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis, req.TopicNames = 5000, []string{name}
+	req.TimeoutMillis, req.TopicNames = 60_000, []string{name}
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)

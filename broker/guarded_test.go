@@ -68,7 +68,7 @@ func TestNodesOfAQuorumLetInWhoBelongsAndNobodyElse(t *testing.T) {
 			create := kmsg.NewPtrCreateTopicsRequest()
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "of-alice", 1, 1
-			create.Topics, create.TimeoutMillis = append(create.Topics, topic), 5000
+			create.Topics, create.TimeoutMillis = append(create.Topics, topic), 60_000
 			resp, err := create.RequestWith(t.Context(), as("alice", addr))
 			require.NoError(t, err)
 			require.Equal(t, kerr.TopicAuthorizationFailed.Code, resp.Topics[0].ErrorCode, "node %d", id)

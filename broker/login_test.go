@@ -231,16 +231,16 @@ func (s stranger) logIn(message string) *kmsg.SASLAuthenticateResponse {
 }
 
 func TestALoginEndsAndCanBeRenewed(t *testing.T) {
-	b := brokertest.Start(t, withLogins("connections.max.reauth.ms=2000")...)
+	b := brokertest.Start(t, withLogins("connections.max.reauth.ms=3600000")...)
 	s := strangerTo(t, b.Addr)
 	resp := s.logIn("\x00alice\x00alice-secret")
 	require.Zero(t, resp.ErrorCode)
-	require.InDelta(t, 2000, resp.SessionLifetimeMillis, 1000)
+	require.InDelta(t, 3_600_000, resp.SessionLifetimeMillis, 10_000)
 	s.send(handshake(1, "PLAIN"))
 	require.Equal(t, []byte{0, 34}, s.frame()[4:6], "too soon")
-	time.Sleep(1100 * time.Millisecond)
+	b.Clock().Advance(40 * time.Minute)
 	require.Zero(t, s.logIn("\x00alice\x00alice-secret").ErrorCode)
-	time.Sleep(1100 * time.Millisecond)
+	b.Clock().Advance(40 * time.Minute)
 	s.send(kmsg.NewPtrMetadataRequest())
 	require.NotEmpty(t, s.frame(), "the first login would be over")
 	resp = s.logIn("\x00node\x00node-secret")
@@ -250,7 +250,7 @@ func TestALoginEndsAndCanBeRenewed(t *testing.T) {
 
 	s = strangerTo(t, b.Addr)
 	require.Zero(t, s.logIn("\x00alice\x00alice-secret").ErrorCode)
-	time.Sleep(2100 * time.Millisecond)
+	b.Clock().Advance(61 * time.Minute)
 	s.send(kmsg.NewPtrMetadataRequest())
 	s.requireEnd("the login is over")
 }

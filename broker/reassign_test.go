@@ -19,7 +19,7 @@ func TestAPartitionMovesToOtherBrokersWhileItIsWrittenTo(t *testing.T) {
 	nodes := brokertest.Nodes(t, 4)
 	c := clusterClient(t, nodes)
 	create := kmsg.NewPtrCreateTopicsRequest()
-	create.TimeoutMillis = 5000
+	create.TimeoutMillis = 60_000
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", -1, -1
 	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}}

@@ -2,8 +2,10 @@ package broker_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -17,7 +19,7 @@ import (
 
 // TestABrokerOfAClusterRefusesClientsUntilItCanAnswer: a client that asks it while it catches up goes on to another one.
 func TestABrokerOfAClusterRefusesClientsUntilItCanAnswer(t *testing.T) {
-	const address = "127.19.7.3:19092" // no other test has it
+	address := fmt.Sprintf("127.19.%d.%d:19093", os.Getpid()>>8&255, os.Getpid()&255) // no other test has it, nor another run of this one
 	first, err := startWith(t, vfs.NewMem(), "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")
 	require.NoError(t, err)

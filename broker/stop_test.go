@@ -10,13 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
+	"minikafka/internal/vfs"
 )
 
 // TestAClientThatReadsNoAnswerDoesNotKeepTheLeaderships: it used up the time that a stop had for giving them up.
 func TestAClientThatReadsNoAnswerDoesNotKeepTheLeaderships(t *testing.T) {
-	b := brokertest.Start(t)
-	c, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	b, err := startWith(t, vfs.NewMem()) // a real disk may take seconds for the records below, and the metadata waits behind them
+	require.NoError(t, err)
+	addr := b.Endpoints()[0].Address()
+	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
 	defer c.Close()
 	createTopic(t, c, "t", 1)
@@ -24,7 +26,7 @@ func TestAClientThatReadsNoAnswerDoesNotKeepTheLeaderships(t *testing.T) {
 		require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 900_000)}).FirstErr())
 	}
 
-	deaf, err := net.Dial("tcp", b.Addr)
+	deaf, err := net.Dial("tcp", addr)
 	require.NoError(t, err)
 	defer func() { _ = deaf.Close() }()
 	fetch := kmsg.NewPtrFetchRequest()

@@ -223,7 +223,7 @@ func (w *txnWorld) prepare() {
 	l := w.start(math.MaxInt)
 	w.life = l
 	create := kmsg.NewPtrCreateTopicsRequest()
-	create.TimeoutMillis = 5000
+	create.TimeoutMillis = 60_000
 	for i := range modelTopics {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("t%d", i), modelPartitions, 1

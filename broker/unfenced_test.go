@@ -2,8 +2,10 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,7 +17,7 @@ import (
 
 // TestABrokerAcceptsConnectionsBeforeOthersTakeItForOneThatServes: they tell clients what it leads as soon as it is unfenced.
 func TestABrokerAcceptsConnectionsBeforeOthersTakeItForOneThatServes(t *testing.T) {
-	const address = "127.19.7.4:19092" // no other test has it
+	address := fmt.Sprintf("127.19.%d.%d:19094", os.Getpid()>>8&255, os.Getpid()&255) // no other test has it, nor another run of this one
 	start := func(properties ...string) *Broker {
 		values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: append(properties, "controller.listener.names=CONTROLLER")})
 		require.NoError(t, err)

@@ -3,6 +3,7 @@ package groupcoord
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"testing"
@@ -414,6 +415,7 @@ func (m *consumerModel) finish() {
 // only rise, whichever protocol members speak and groups have; a refused request changes nothing, memory is the replay of the log, and when everyone keeps
 // quiet the groups become stable with every partition at somebody.
 func TestConsumerModel(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(800)) // its heap is small, and would be collected all the time
 	const seeds = 20
 	counts := map[string]int{}
 	for seed := range uint64(seeds) {

@@ -27,21 +27,24 @@ func (g *greeted) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// freePorts is the first of n ports that are free, as is the controller's. They lie below those that the kernel gives to clients.
+// freePorts is the first of n ports that are free, as is the controller's. They lie below those that the kernel gives to clients. Other runs
+// of these tests see that they are taken: by a UDP socket.
 func freePorts(t *testing.T, n int) int {
+	take := func(port int) bool {
+		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		claim, err := net.ListenPacket("udp", address)
+		if err != nil {
+			return false
+		}
+		t.Cleanup(func() { _ = claim.Close() })
+		l, err := net.Listen("tcp", address)
+		return err == nil && l.Close() == nil
+	}
 	for range 100 {
 		port := 23_000 + rand.IntN(1_000) // the controller is a thousand above: both beside the ports of compat-tests
-		free := true
-		for i := range n + 1 {
-			p := port + i
-			if i == n {
-				p = port + quorumPortOffset
-			}
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p)))
-			free = free && err == nil
-			if err == nil {
-				require.NoError(t, l.Close())
-			}
+		free := take(port + quorumPortOffset)
+		for i := range n {
+			free = free && take(port+i)
 		}
 		if free {
 			return port

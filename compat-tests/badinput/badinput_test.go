@@ -67,6 +67,13 @@ func (a *attack) serves() {
 	}
 }
 
+func (a *attack) cpu() time.Duration {
+	a.t.Helper()
+	used, err := a.broker.CPU()
+	require.NoError(a.t, err)
+	return used
+}
+
 // logged are the lines that the broker wrote since the test began.
 func (a *attack) logged() []string {
 	return strings.FieldsFunc(a.broker.Log()[a.logLen:], func(r rune) bool { return r == '\n' })
@@ -152,9 +159,9 @@ func TestBrokenFramesCloseTheirConnection(t *testing.T) {
 			b := *a
 			b.t = t
 			b.logLen = len(a.broker.Log())
-			start := time.Now()
+			before := b.cpu()
 			b.closes(c.bytes)
-			require.Less(t, time.Since(start), 2*time.Second)
+			require.Less(t, b.cpu()-before, time.Second)
 			b.oneLine()
 			b.serves()
 		})
@@ -300,13 +307,14 @@ func TestZstdBombTakesNoMemory(t *testing.T) {
 			b.t = t
 			bomb := zstdBomb(t, c.start, c.zeros)
 			require.Less(t, len(bomb), 1<<20)
-			start := time.Now()
+			before := b.cpu()
 			got := b.produce(c.topic, batch(4, 1, bomb))
-			t.Logf("%v after %s", got, time.Since(start))
+			used := b.cpu() - before
+			t.Logf("%v after %s of processors", got, used)
 			if !c.mayKeep {
 				require.NotNil(t, got, "the bomb was taken")
 			}
-			require.Less(t, time.Since(start), 5*time.Second)
+			require.Less(t, used, 5*time.Second)
 			b.serves()
 		})
 	}

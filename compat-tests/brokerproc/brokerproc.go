@@ -298,6 +298,21 @@ func (b *Broker) Log() string {
 	return string(data)
 }
 
+// CPU is the processor time that the process has used. Other programs do not count, so a busy machine changes little.
+func (b *Broker) CPU() (time.Duration, error) { return CPUOf(strconv.Itoa(b.Pid())) }
+
+// CPUOf is the processor time of any process, from /proc.
+func CPUOf(pid string) (time.Duration, error) {
+	stat, err := os.ReadFile("/proc/" + pid + "/stat")
+	if err != nil {
+		return 0, err
+	}
+	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
+	user, errUser := strconv.Atoi(fields[11])
+	system, errSystem := strconv.Atoi(fields[12])
+	return time.Duration(user+system) * 10 * time.Millisecond, errors.Join(errUser, errSystem)
+}
+
 // RSS returns the resident memory of the process and its peak, in bytes, from /proc.
 func (b *Broker) RSS() (now, peak int64, err error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.cmd.Process.Pid))

@@ -151,11 +151,17 @@ func openShell(t *testing.T) *shell {
 	return s
 }
 
-// freePorts finds ten ports in a row, and ten more a thousand above, below those that the kernel gives to others.
+// freePorts finds ten ports in a row, and ten more a thousand above, below those that the kernel gives to others. Other chapters see that
+// they are taken, also while no broker listens: by a UDP socket.
 func freePorts(t *testing.T) int {
 	t.Helper()
 	for range 100 {
 		first := 21000 + 10*rand.IntN(90)
+		claim, err := net.ListenPacket("udp", "127.0.0.1:"+strconv.Itoa(first))
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { _ = claim.Close() })
 		if !slices.ContainsFunc([]int{1, 2, 3, 1001, 1002, 1003}, func(i int) bool {
 			l, err := net.Listen("tcp", "localhost:"+strconv.Itoa(first+i))
 			return cmp.Or(err, closed(l)) != nil

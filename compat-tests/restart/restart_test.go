@@ -26,6 +26,7 @@ var (
 	dir     = flag.String("dir", "", "keep the broker's directory here, and use what an earlier run left")
 	size    = flag.Int("size", 100, "bytes of a record")
 	repeats = flag.Int("repeats", 3, "restarts of each kind; the median counts, for machines that do other work")
+	byClock = flag.Bool("by-clock", false, "the bounds are of the time that passes, too, not only of the broker's processor time: for an idle machine")
 	// make restart gives the bounds that the full size must meet; these are for machines that run all tests at once.
 	cleanBound = flag.Duration("clean-bound", time.Second, "exec to the last first Fetch after a clean stop")
 	killBound  = flag.Duration("kill-bound", 3*time.Second, "the same after kill -9")
@@ -53,15 +54,21 @@ func TestRestartsFastWithManyPartitions(t *testing.T) {
 		bound time.Duration
 	}{{"kill", b.Kill, *killBound}, {"clean", b.Stop, *cleanBound}} {
 		t.Run(kind.name, func(t *testing.T) {
-			var took []time.Duration
+			var took, used []time.Duration
 			for range *repeats {
-				took = append(took, restart(t, b, kind.end))
+				passed, cpu := restart(t, b, kind.end)
+				took, used = append(took, passed), append(used, cpu)
 				if kind.name == "kill" {
 					touch(t, b)
 				}
 			}
 			slices.Sort(took)
-			require.Less(t, took[len(took)/2], kind.bound)
+			slices.Sort(used)
+			require.Less(t, used[len(used)/2], kind.bound, "processor time")
+			require.Less(t, took[0], 3*kind.bound, "even the fastest start waited for something")
+			if *byClock {
+				require.Less(t, took[len(took)/2], kind.bound)
+			}
 			logUse(t, b, "after a start after "+kind.name)
 		})
 	}
@@ -95,8 +102,8 @@ func TestServesMorePartitionsThanDescriptors(t *testing.T) {
 	}
 }
 
-// restart ends the broker and returns the time from exec to the last of the first answers.
-func restart(t *testing.T, b *brokerproc.Broker, end func() error) time.Duration {
+// restart ends the broker and returns the time from exec to the last of the first answers: by the clock, and of processors.
+func restart(t *testing.T, b *brokerproc.Broker, end func() error) (passed, cpu time.Duration) {
 	t.Helper()
 	began := time.Now()
 	require.NoError(t, end())
@@ -114,10 +121,12 @@ func restart(t *testing.T, b *brokerproc.Broker, end func() error) time.Duration
 		require.NotEmpty(t, conn.fetch(tp.topic, int32(tp.partition)), "%s-%d", tp.topic, tp.partition)
 	}
 	fetched := time.Since(began)
+	used, err := b.CPU()
+	require.NoError(t, err)
 	require.Equal(t, want, total(t, b, "small")+total(t, b, "large"))
-	t.Logf("stop %v; exec → Metadata %v → Fetch of five partitions %v", stopped.Round(time.Millisecond),
-		metadata.Round(time.Millisecond), fetched.Round(time.Millisecond))
-	return fetched
+	t.Logf("stop %v; exec → Metadata %v → Fetch of five partitions %v, %v of processors", stopped.Round(time.Millisecond),
+		metadata.Round(time.Millisecond), fetched.Round(time.Millisecond), used)
+	return fetched, used
 }
 
 // want is the number of records that are there.

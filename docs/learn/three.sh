@@ -13,7 +13,10 @@ start() {
   echo $! >minikafka-three/$1/pid
 }
 
-crash() { kill -9 "$(cat minikafka-three/$1/pid)"; }
+crash() {
+  pid=$(cat minikafka-three/$1/pid)
+  kill -9 "$pid" && { wait "$pid" 2>/dev/null || true; } # until it is gone it has the lock of its directory
+}
 
 clean() {
   for node in 1 2 3; do crash $node 2>/dev/null; done

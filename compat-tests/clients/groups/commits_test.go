@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -104,12 +103,7 @@ func cpuOf(t *testing.T, pid string) time.Duration {
 	if pid == "" {
 		return 0
 	}
-	stat, err := os.ReadFile("/proc/" + pid + "/stat")
+	used, err := brokerproc.CPUOf(pid)
 	require.NoError(t, err)
-	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-	user, err1 := strconv.Atoi(fields[11])
-	system, err2 := strconv.Atoi(fields[12])
-	require.NoError(t, err1)
-	require.NoError(t, err2)
-	return time.Duration(user+system) * 10 * time.Millisecond
+	return used
 }

@@ -28,6 +28,8 @@ type Options struct {
 	Rewrite func(kmsg.Request) bool
 	// Log is told of every request that something was done to, when it is over; outcome is the broker's answer in a word.
 	Log func(r *Request, v Verdict, began time.Time, outcome string)
+	// Hold returns when an abandoned request is to be delivered; nil: after the verdict's time.
+	Hold func()
 }
 
 // Proxy passes connections on.
@@ -99,6 +101,14 @@ func (p *Proxy) sleep(d time.Duration) bool {
 	}
 }
 
+func (p *Proxy) hold(d time.Duration) {
+	if p.o.Hold != nil {
+		p.o.Hold()
+		return
+	}
+	p.sleep(d)
+}
+
 // waiting is a request whose answer is to come.
 type waiting struct {
 	request *Request
@@ -168,7 +178,7 @@ func (l *link) passRequests() {
 			return
 		case Abandon:
 			_ = l.client.Close()
-			l.p.sleep(w.verdict.After)
+			l.p.hold(w.verdict.After)
 		case Delay:
 			l.p.sleep(w.verdict.After)
 		case Replay:

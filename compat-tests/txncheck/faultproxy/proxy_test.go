@@ -1,6 +1,7 @@
 package faultproxy
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -82,7 +83,7 @@ func (l *logged) all() []string {
 	return append([]string(nil), l.done...)
 }
 
-func start(t *testing.T, rule Rule, rewrite func(kmsg.Request) bool) (*fake, *Proxy, *Plan, *logged) {
+func start(t *testing.T, rule Rule, o Options) (*fake, *Proxy, *Plan, *logged) {
 	f := newFake(t)
 	p, err := Listen()
 	require.NoError(t, err)
@@ -90,11 +91,13 @@ func start(t *testing.T, rule Rule, rewrite func(kmsg.Request) bool) (*fake, *Pr
 	rule.Key = kmsg.EndTxn
 	plan, l := NewPlan(1, 200*time.Millisecond, rule), &logged{}
 	plan.Switch(true)
-	p.Serve(Options{Backend: f.l.Addr().String(), Plan: plan, Rewrite: rewrite, Log: func(r *Request, v Verdict, _ time.Time, outcome string) {
+	o.Backend, o.Plan = f.l.Addr().String(), plan
+	o.Log = func(r *Request, v Verdict, _ time.Time, outcome string) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.done = append(l.done, v.Action.String()+" "+r.String()+": "+outcome)
-	}})
+	}
+	p.Serve(o)
 	return f, p, plan, l
 }
 
@@ -120,24 +123,27 @@ func eventually(t *testing.T, want []string, get func() []string) {
 }
 
 func TestRequestsPass(t *testing.T) {
-	f, p, _, _ := start(t, Rule{Min: 6, CutBefore: 1}, nil) // a rule of other versions
+	f, p, _, _ := start(t, Rule{Min: 6, CutBefore: 1}, Options{}) // a rule of other versions
 	require.NoError(t, ask(t, p, "a"))
 	require.NoError(t, ask(t, p, "b"))
 	require.Equal(t, []string{text("a"), text("b")}, f.requests())
 }
 
 func TestAbandonedRequestComesAfterLaterOnes(t *testing.T) {
-	f, p, plan, l := start(t, Rule{Abandon: 1}, nil)
+	held, release := context.WithCancel(t.Context())
+	defer release()
+	f, p, plan, l := start(t, Rule{Abandon: 1}, Options{Hold: func() { <-held.Done() }})
 	require.ErrorIs(t, ask(t, p, "late"), io.EOF)
 	plan.Switch(false)
 	require.NoError(t, ask(t, p, "next"))
+	release()
 	eventually(t, []string{text("next"), text("late")}, f.requests)
 	eventually(t, []string{"abandon " + text("late") + ": PRODUCER_FENCED"}, l.all)
 	require.Zero(t, p.Held())
 }
 
 func TestAbandonedRequestIsKeptForTheNextBroker(t *testing.T) {
-	f, p, plan, l := start(t, Rule{Abandon: 1}, nil)
+	f, p, plan, l := start(t, Rule{Abandon: 1}, Options{})
 	conn, err := net.Dial("tcp", p.Addr)
 	require.NoError(t, err)
 	defer conn.Close()
@@ -156,14 +162,14 @@ func TestAbandonedRequestIsKeptForTheNextBroker(t *testing.T) {
 }
 
 func TestReplayedRequestComesTwice(t *testing.T) {
-	f, p, _, l := start(t, Rule{Replay: 1}, nil)
+	f, p, _, l := start(t, Rule{Replay: 1}, Options{})
 	require.NoError(t, ask(t, p, "twice"))
 	eventually(t, []string{text("twice"), text("twice")}, f.requests)
 	eventually(t, []string{"replay " + text("twice") + ": PRODUCER_FENCED"}, l.all)
 }
 
 func TestDelayedRequestIsDeliveredWhenTheClientHasGone(t *testing.T) {
-	f, p, _, _ := start(t, Rule{Delay: 1}, nil)
+	f, p, _, _ := start(t, Rule{Delay: 1}, Options{})
 	conn, err := net.Dial("tcp", p.Addr)
 	require.NoError(t, err)
 	_, err = conn.Write(end("gone"))
@@ -174,7 +180,7 @@ func TestDelayedRequestIsDeliveredWhenTheClientHasGone(t *testing.T) {
 }
 
 func TestConnectionIsCutBeforeTheRequest(t *testing.T) {
-	f, p, plan, _ := start(t, Rule{CutBefore: 1}, nil)
+	f, p, plan, _ := start(t, Rule{CutBefore: 1}, Options{})
 	require.ErrorIs(t, ask(t, p, "never"), io.EOF)
 	plan.Switch(false)
 	require.NoError(t, ask(t, p, "next"))
@@ -182,25 +188,25 @@ func TestConnectionIsCutBeforeTheRequest(t *testing.T) {
 }
 
 func TestConnectionIsCutBeforeTheAnswer(t *testing.T) {
-	f, p, _, _ := start(t, Rule{CutAfter: 1}, nil)
+	f, p, _, _ := start(t, Rule{CutAfter: 1}, Options{})
 	require.ErrorIs(t, ask(t, p, "unanswered"), io.EOF)
 	require.Equal(t, []string{text("unanswered")}, f.requests())
 }
 
 func TestRequestIsChanged(t *testing.T) {
-	f, p, _, _ := start(t, Rule{}, func(r kmsg.Request) bool {
+	f, p, _, _ := start(t, Rule{}, Options{Rewrite: func(r kmsg.Request) bool {
 		req, ok := r.(*kmsg.EndTxnRequest)
 		if ok {
 			req.TransactionalID += "-changed"
 		}
 		return ok
-	})
+	}})
 	require.NoError(t, ask(t, p, "a"))
 	require.Equal(t, []string{text("a-changed")}, f.requests())
 }
 
 func TestClosedProxyEndsConnections(t *testing.T) {
-	_, p, _, _ := start(t, Rule{}, nil)
+	_, p, _, _ := start(t, Rule{}, Options{})
 	conn, err := net.Dial("tcp", p.Addr)
 	require.NoError(t, err)
 	defer conn.Close()
