@@ -26,13 +26,23 @@ run: build
 # there and takes five times as long. `make race` looks at them, too.
 SINGLE := brokertest config groupcoord internal/archtest internal/exercise internal/gen internal/mutate internal/sim internal/sim/run metadata protocol
 
+# Tests whose names begin with one of these crash at every write, try every order, or take a great deal of something: with the race detector they
+# took a third of all time. Some have goroutines; so only `make race` sees races that no other test meets. Their packages are found by these names.
+EXHAUSTIVE := TestACrash TestADeletedLogIsNotMissed TestALargeRecordTakes TestALookupByTimeHolds TestANewTopicSurvives TestAScrapeOfMany \
+  TestBatchesAreDecompressed TestBrokerWithMorePartitions TestCompactionKeeps TestCrash TestEveryAnsweredChange TestFollowersOfManyPartitions \
+  TestFormationMakes TestGuestsAndVotersTake TestISRKeepsItsInvariants TestLookupsByTime TestNoCrashInTheMiddle TestNoOrderOfLogDirs \
+  TestNoRequestBreaks TestThousandsOfTopics TestVotersChangeWhile
+exhaustive = $(shell echo $(EXHAUSTIVE) | tr ' ' '|')
+concurrent = $(filter-out $(SINGLE:%=./%),$(patsubst minikafka/%,./%,$(shell $(GO) list ./...)))
+
 # Vet, the unit tests, and the Go part of the compatibility tests. With a C compiler: with -race where there are goroutines.
 # -count=1: the test cache does not see that the binary is another one.
 test: race-flag := $(shell command -v cc >/dev/null 2>&1 && echo -race)
 test: build
 	$(GO) vet ./...
 	$(GO) test -timeout 12m $(SINGLE:%=./%)
-	CGO_ENABLED=$(if $(race-flag),1,0) $(GO) test $(race-flag) -timeout 12m $$($(GO) list ./... | grep -vxF $(SINGLE:%=-e minikafka/%))
+	CGO_ENABLED=$(if $(race-flag),1,0) $(GO) test $(race-flag) -timeout 12m -skip '^($(exhaustive))' $(concurrent)
+	$(GO) test -timeout 12m -run '^($(exhaustive))' $$(grep -lE '^func ($(exhaustive))' $(wildcard $(concurrent:%=%/*_test.go)) | xargs -n1 dirname | sort -u)
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 12m ./...
 	cd bench && $(GO) test ./...
 	cd examples && $(GO) vet ./... && $(GO) test ./...
@@ -88,7 +98,7 @@ mutate:
 # What the costliest requests take of a broker, and that no other client waits more than 250 ms beside them. Wants an idle machine.
 .PHONY: limits
 limits:
-	$(GO) test -count=1 -v ./brokertest -run 'TestNoArray|TestFewBytes|TestMany|TestALookup' -wait-bound 250ms
+	$(GO) test -count=1 -v ./brokertest -run 'TestNoArray|TestFewBytes|TestMany|TestALookup|HangUp|HoldUpNobody' -wait-bound 250ms -pattern-topics 35000
 
 # The alert rules with recorded series, and fired by faults of real brokers: half a minute. Needs Debian's package prometheus.
 .PHONY: alerts
@@ -213,7 +223,7 @@ txnkill: build
 
 # Time from exec to the first Fetch with 6,000 partitions and 2 million records, after kill -9 and clean stops.
 restart: build
-	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -timeout 10m ./restart -small 1000 -large 5000 -records 2000000 -clean-bound 300ms -kill-bound 1s
+	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -timeout 10m ./restart -small 1000 -large 5000 -records 2000000 -by-clock -clean-bound 300ms -kill-bound 1s
 
 # The same beside Apache Kafka, in turn on the same directory: 10 GiB in 100 partitions, then 6,000 partitions. Needs 25 GB of disk.
 restart-beside: build
