@@ -17,7 +17,8 @@ const (
 	laterLook = time.Second
 )
 
-// errTooLargeAhead: nothing but a Fetch of many megabytes can be that large, and it would not have waited.
+// errTooLargeAhead ends a connection whose answer does not begin with the byte that was sent ahead: a Fetch that waited, and then found
+// 16 MiB or more.
 var errTooLargeAhead = errors.New("an answer of 16 MiB or more for a peer that has closed its sending side")
 
 // peerWatch looks at a peer from which nothing is read. Its owner's mutex guards it.

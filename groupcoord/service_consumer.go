@@ -57,7 +57,7 @@ func (s *Service) refresh(stale Stale) {
 	for {
 		_, err := s.tellMatches(stale).Wait(context.Background())
 		if !errors.Is(err, coordinator.ErrUnavailable) && !errors.Is(err, coordinator.ErrBusy) {
-			return // who has lost the group's state has forgotten that it was asked for
+			return // a shard that has lost the group's state has forgotten that it was asked for
 		}
 		<-s.o.Clock.NewTimer(regexMinInterval).C()
 	}

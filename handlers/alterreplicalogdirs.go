@@ -65,7 +65,7 @@ func (h *Handlers) alterLogDir(tp logstore.TopicPartition, path string, version 
 		return h.codeOf(h.Partitions.AlterLogDir(p, dirs[at].Path), kmsg.AlterReplicaLogDirs, version)
 	}
 	h.Store.Want(tp, dirs[at].Path)
-	if t := h.Image().TopicByName(tp.Topic); t != nil && tp.Partition >= 0 && int(tp.Partition) < len(t.Partitions) {
+	if t, err := findTopic(h.Image(), tp.Topic); partitionOf(t, err, tp.Partition) == nil {
 		return kerr.ReplicaNotAvailable.Code // it is other brokers', or not here yet
 	}
 	return kerr.UnknownTopicOrPartition.Code

@@ -321,7 +321,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	if c.replica >= 0 || !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 		return result, err
 	}
-	if _, _, leads := t.partition.Leader(); !leads { // who does may have it: a consumer that gives its offset up loses its place
+	if _, _, leads := t.partition.Leader(); !leads { // the leader may have it: a consumer that gives its offset up loses its place
 		return none, replication.ErrNotLeader
 	}
 	if t.read.Offset > t.partition.Log().LogEndOffset() {

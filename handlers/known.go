@@ -6,7 +6,8 @@ import (
 	"minikafka/metadata"
 )
 
-// What a client names is looked up here alone: whether it exists is told to those who may know.
+// Only a client that has the right is told whether a topic exists. Handlers whose errors come in another order, as Kafka's do, look into
+// the image themselves; brokertest/rights_test.go asks each API without rights.
 
 // topic is the topic of a name, for a client that wants to do something on it: ErrTopicAuthorization, or ErrUnknownTopic.
 func (r *Request) topic(op kmsg.ACLOperation, image *metadata.Image, name string) (*metadata.Topic, error) {

@@ -135,7 +135,7 @@ func (f *fetcher) remove(p *Partition) (left bool) {
 	return len(f.partitions) > 0
 }
 
-// drop is called with mu held. Who follows the partition in a newer epoch goes on.
+// drop is called with mu held. If the partition is followed in a newer epoch, that goes on.
 func (f *fetcher) drop(p *followed) {
 	if f.partitions[p.key] == p {
 		p.gone = true

@@ -18,7 +18,7 @@ import (
 type Fetch func(address *url.URL, trust *config.Values) ([]byte, error)
 
 // keyRing has the public keys by which tokens are signed. They are read when somebody logs in, and they are old or lack the token's:
-// who signs tokens changes keys now and then. While they cannot be read, the old ones do.
+// the issuer of tokens changes keys now and then. While they cannot be read, the old ones do.
 type keyRing struct {
 	read                   func() ([]byte, error)
 	lasts, pause, maxPause time.Duration
@@ -61,7 +61,7 @@ func (s *keySet) matching(id, algorithm string) (keys []any) {
 func (r *keyRing) find(id, algorithm string, now time.Time) ([]any, error) {
 	set := r.keys.Load()
 	found := set.matching(id, algorithm)
-	patience := time.Duration(math.MaxInt64) // who reads the keys has an end to it (Fetch)
+	patience := time.Duration(math.MaxInt64) // Fetch has a timeout of its own
 	if len(found) > 0 {
 		if now.Sub(set.at) < r.lasts {
 			return found, nil

@@ -384,7 +384,7 @@ func consumerTopicsScenario(s *script) {
 	s.send("describe without it", 1, describeConsumers(g))
 }
 
-// consumerTimeoutScenario: who does not give up within its rebalance timeout is out.
+// consumerTimeoutScenario: a member that does not give up within its rebalance timeout is out.
 func consumerTimeoutScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.topic("t", 2)

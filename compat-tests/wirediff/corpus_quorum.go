@@ -23,7 +23,7 @@ func describeQuorumScenario(s *script) {
 	s.each("no topics", 0, 2, func(int16) kmsg.Request { return none })
 }
 
-// changeVotersScenario changes nothing: who is named cannot be added or removed.
+// changeVotersScenario changes nothing: the controller that is named cannot be added or removed.
 func changeVotersScenario(s *script) {
 	foreign, directory := "AAAAAAAAQACEAAAAAAAAAB", [16]byte{7}
 	add := func(cluster *string, id int32, directory [16]byte, listeners ...string) *kmsg.AddRaftVoterRequest {

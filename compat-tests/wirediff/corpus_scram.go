@@ -2,7 +2,7 @@ package wirediff
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// saslScenario is what a listener without SASL answers to who wants to log in.
+// saslScenario is what a listener without SASL answers to a client that wants to log in.
 func saslScenario(s *script) {
 	s.each("handshake", 0, 1, func(int16) kmsg.Request {
 		req := kmsg.NewPtrSASLHandshakeRequest()
