@@ -18,7 +18,10 @@ import (
 
 // peer is the other end of a client's connections: answer makes the body and header of each answer.
 func peer(t *testing.T, answer func(h Header, body []byte) kmsg.Response) func(context.Context, string, string) (net.Conn, error) {
-	return func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, _, _ string) (net.Conn, error) {
+		if err := ctx.Err(); err != nil { // as every dialer does
+			return nil, err
+		}
 		ours, theirs := net.Pipe()
 		go func() {
 			defer func() { _ = theirs.Close() }()
