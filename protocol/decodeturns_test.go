@@ -3,6 +3,7 @@ package protocol
 import (
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -27,13 +28,16 @@ func TestOnlyLongBatchesWaitForLongOnes(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(ordinary)
 	for codec := CodecGzip; codec <= CodecZstd; codec++ {
 		t.Run(codec.String(), func(t *testing.T) {
+			small, large := batchOfValue(t, codec, ordinary), batchOfValue(t, codec, make([]byte, shortBytes+1<<20)) // encoders have channels, too
+			emptyPools()
+			defer emptyPools()
 			synctest.Test(t, func(t *testing.T) {
 				defer func(usual turns) { longTurns[codec] = usual }(longTurns[codec])
 				longTurns[codec] = newTurns(1)
 				for range cap(longTurns[codec].taken) {
 					longTurns[codec].take()
 				}
-				short, long := validating(t, codec, ordinary), validating(t, codec, make([]byte, shortBytes+1<<20))
+				short, long := validating(small), validating(large)
 				synctest.Wait()
 				assert.Len(t, short, 1, "an ordinary batch waits")
 				assert.Empty(t, long, "a long batch does not wait")
@@ -44,8 +48,13 @@ func TestOnlyLongBatchesWaitForLongOnes(t *testing.T) {
 	}
 }
 
-// validating has the outcome for a batch of one value, when there is one.
-func validating(t *testing.T, codec Codec, value []byte) <-chan error {
+// emptyPools keeps decoders from passing into a bubble of synctest, or out of it: a channel that was made within one ends the program elsewhere.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC() // pools keep things for one collection
+}
+
+func batchOfValue(t *testing.T, codec Codec, value []byte) []byte {
 	t.Helper()
 	var builder Builder
 	o := NoProducer()
@@ -54,6 +63,11 @@ func validating(t *testing.T, codec Codec, value []byte) <-chan error {
 	builder.Append(clientOptions().NowMs, nil, value, nil)
 	b, err := builder.AppendTo(nil)
 	require.NoError(t, err)
+	return b
+}
+
+// validating has the outcome for a batch, when there is one.
+func validating(b []byte) <-chan error {
 	outcome := make(chan error, 1)
 	go func() {
 		_, err := Validate(b, clientOptions())
