@@ -1,7 +1,9 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -30,16 +32,21 @@ func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog
 func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
+	idLost := false // a power failure before a log's first flush may take its id
 	for i, u := range []*unloadedLog{one, other} {
 		path := filepath.Join(u.disk.path, tp.dirName())
-		if ids[i], err = readPartitionMetadata(s.o.FS, path); err == nil {
+		ids[i], err = readPartitionMetadata(s.o.FS, path)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
+			idLost, err = true, nil
+		}
+		if err == nil {
 			sizes[i], err = s.recordBytes(path)
 		}
 		if err != nil {
 			break
 		}
 	}
-	if err != nil || ids[0] == ids[1] && sizes[0] > 0 && sizes[1] > 0 {
+	if err != nil || (idLost || ids[0] == ids[1]) && sizes[0] > 0 && sizes[1] > 0 {
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, one.disk.path, other.disk.path)
 	}
 	kept, aside := one, other

@@ -99,3 +99,36 @@ func TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop(t *testing.T) {
 		require.True(t, clean, dir)
 	}
 }
+
+// TestANewLogWithoutItsIDBesideADeletedOneIsNoCopy: a power failure undid the deletion in one directory, and took the id of the new topic's
+// log in the other. With records in both nobody can tell.
+func TestANewLogWithoutItsIDBesideADeletedOneIsNoCopy(t *testing.T) {
+	for name, lose := range map[string]func(mem *vfs.Mem, path string) error{
+		"gone": func(mem *vfs.Mem, path string) error { return mem.Remove(path) },
+		"torn": func(mem *vfs.Mem, path string) error { return WriteAtomic(mem, path, []byte("vers")) },
+	} {
+		for _, written := range []bool{false, true} {
+			mem := vfs.NewMem()
+			for i, dir := range []string{"/old", "/new"} {
+				s, err := testStore(t, mem, Options{Dirs: []string{dir}, ClusterID: "c"})
+				require.NoError(t, err)
+				l, err := s.Create(crashTP, UUID{byte(1 + i)}, Config{})
+				require.NoError(t, err)
+				if written || dir == "/old" {
+					_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
+					require.NoError(t, err)
+				}
+				require.NoError(t, s.Close(1))
+			}
+			require.NoError(t, lose(mem, "/new/"+crashTP.dirName()+"/"+partitionMetadataFile))
+			s, err := testStore(t, mem, Options{Dirs: []string{"/old", "/new"}, ClusterID: "c"})
+			if written {
+				require.ErrorContains(t, err, "is in two log directories", name)
+				continue
+			}
+			require.NoError(t, err, name)
+			require.Equal(t, UUID{1}, s.Log(crashTP).TopicID(), "the one with records stays: the metadata decides about it")
+			require.NoError(t, s.Close(1))
+		}
+	}
+}
