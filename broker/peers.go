@@ -119,6 +119,9 @@ type session struct {
 	end time.Time
 }
 
+// NetConn is the connection below.
+func (s session) NetConn() net.Conn { return s.Conn }
+
 // Expired has protocol.Client connect anew.
 func (s session) Expired() bool { return time.Now().After(s.end) }
 

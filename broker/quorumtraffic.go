@@ -48,6 +48,9 @@ func (c *quorumConn) Read(b []byte) (int, error) {
 	return n, err //nolint:wrapcheck // it is the connection's
 }
 
+// NetConn is the connection below.
+func (c *quorumConn) NetConn() net.Conn { return c.Conn }
+
 // Expired is a session's, where it is one.
 func (c *quorumConn) Expired() bool {
 	s, ok := c.Conn.(interface{ Expired() bool })

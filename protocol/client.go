@@ -16,7 +16,7 @@ import (
 // Client is a connection to another node of the cluster, with one request in flight, as Apache Kafka's nodes have them
 // among themselves. It connects at the first request and after an error. One goroutine at a time uses it.
 type Client struct {
-	// Dial connects to the node; nil: by TCP.
+	// Dial connects to the node; nil: by TCP. A connection that wraps another has a method NetConn, as tls.Conn has.
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	Address string // host:port
 	ID      string // the client id
@@ -179,17 +179,30 @@ func (c *Client) exchange(ctx context.Context, req kmsg.Request) (kmsg.Response,
 	}
 	c.correlation++
 	c.buf = kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.ID)).AppendRequest(c.buf[:0], req, c.correlation)
-	if _, err := c.conn.Write(c.buf); err != nil {
-		return nil, errors.Join(context.Cause(ctx), err)
+	var frame []byte
+	_, err := c.conn.Write(c.buf)
+	if err == nil {
+		frame, err = c.read()
 	}
-	frame, err := c.read()
 	if err != nil {
+		dropUnsent(c.conn)
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
 	if id := int32(binary.BigEndian.Uint32(frame)); id != c.correlation {
 		return nil, fmt.Errorf("the answer has correlation id %d, not %d", id, c.correlation)
 	}
 	return ReadResponse(req, frame)
+}
+
+// dropUnsent makes the next Close a reset. After a plain one the kernel goes on sending for minutes. So a request that was given up could
+// arrive long after its second try, and for example make a topic again that was deleted meanwhile.
+func dropUnsent(conn net.Conn) {
+	switch c := conn.(type) {
+	case *net.TCPConn:
+		_ = c.SetLinger(0)
+	case interface{ NetConn() net.Conn }: // a layer over another connection, as TLS is
+		dropUnsent(c.NetConn())
+	}
 }
 
 // ReadResponse decodes the answer to a request: correlation id, header and body. Byte slices in it are the frame's.
