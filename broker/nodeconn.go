@@ -52,6 +52,9 @@ func dialNode(ctx context.Context, network, address string) (net.Conn, error) {
 	return c, nil
 }
 
+// NetConn is the connection below: protocol.Client resets it.
+func (c *nodeConn) NetConn() net.Conn { return c.Conn }
+
 // Read implements net.Conn, for one reader at a time.
 func (c *nodeConn) Read(b []byte) (int, error) {
 	c.in = transfer{b: b}

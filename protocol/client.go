@@ -195,7 +195,8 @@ func (c *Client) exchange(ctx context.Context, req kmsg.Request) (kmsg.Response,
 }
 
 // dropUnsent makes the next Close a reset. After a plain one the kernel goes on sending for minutes. So a request that was given up could
-// arrive long after its second try, and for example make a topic again that was deleted meanwhile.
+// arrive long after its second try, and for example make a topic again that was deleted meanwhile. What has already reached
+// the other machine cannot be taken back.
 func dropUnsent(conn net.Conn) {
 	switch c := conn.(type) {
 	case *net.TCPConn:
