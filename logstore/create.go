@@ -20,6 +20,11 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 	l := s.newLog(tp, filepath.Join(d.path, tp.dirName()), d, c)
 	defer s.unreserve(l.tp)
 	l.topicID = topicID
+	for _, other := range s.dirs {
+		if other != d && other.renamed.has(tp) {
+			other.syncRenames()
+		}
+	}
 	if err := l.create(); err != nil {
 		return nil, l.ioFailed("creating", err)
 	}

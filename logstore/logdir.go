@@ -29,6 +29,8 @@ type logDir struct {
 	unmarked     bool        // it has gone, and does not come back in this life
 	cordoned     atomic.Bool // new logs go elsewhere
 
+	renamed unsyncedRenames
+
 	retired map[TopicPartition]bool // at start: logs that were deleted or put aside
 	// onDisk is what each checkpoint file says on disk, by file name; guarded by Store.cpMu.
 	onDisk map[string]map[TopicPartition]int64

@@ -193,6 +193,9 @@ func (s *Store) retire(tp TopicPartition, suffix string) (retired, error) {
 		return retired{}, err
 	}
 	gone.path = filepath.Join(gone.disk.path, tp.suffixedDirName(suffix))
+	if len(s.dirs) > 1 {
+		defer gone.disk.noteRenamed(tp)
+	}
 	if l != nil {
 		return gone, l.retire(gone.path)
 	}

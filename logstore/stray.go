@@ -28,16 +28,16 @@ func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog
 }
 
 // putAside keeps one of two logs of the same partition. They are of two topics of the same name, or one of them is empty: it
-// was made while the directory of the other was away. Two that have records are an error.
+// was made while the directory of the other was away. Two of the same topic that have records are an error, and so are records of no known topic.
 func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
-	idLost := false // a power failure before a log's first flush may take its id
+	var idLost [2]bool // a power failure before a log's first flush may take its id
 	for i, u := range []*unloadedLog{one, other} {
 		path := filepath.Join(u.disk.path, tp.dirName())
 		ids[i], err = readPartitionMetadata(s.o.FS, path)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
-			idLost, err = true, nil
+			idLost[i], err = true, nil
 		}
 		if err == nil {
 			sizes[i], err = s.recordBytes(path)
@@ -46,12 +46,16 @@ func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unlo
 			break
 		}
 	}
-	if err != nil || (idLost || ids[0] == ids[1]) && sizes[0] > 0 && sizes[1] > 0 {
+	if err != nil || sizes[0] > 0 && sizes[1] > 0 && (ids[0] == ids[1] || idLost[0] || idLost[1]) {
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, one.disk.path, other.disk.path)
 	}
-	kept, aside := one, other
-	if sizes[1] > sizes[0] {
-		kept, aside = other, one
+	kept, aside, keptLost := one, other, idLost[0]
+	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] { // of two empty ones that with an id stays
+		kept, aside, keptLost = other, one, idLost[1]
+	}
+	if keptLost && max(sizes[0], sizes[1]) > 0 { // they may be a deleted topic's, and would get the id of the new one
+		return nil, fmt.Errorf("%s is in two log directories: with records but without a topic id in %s, and empty in %s. "+
+			"Remove the empty one, unless the records are of a topic that was deleted", tp, kept.disk.path, aside.disk.path)
 	}
 	stray := filepath.Join(aside.disk.path, tp.suffixedDirName(strayDirSuffix))
 	s.o.Logger.Warn("a partition is in two log directories: one is put aside as stray", "partition", tp.String(), "kept", kept.disk.path, "stray", stray)

@@ -2,7 +2,9 @@ package logstore
 
 import (
 	"fmt"
+	"io/fs"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -100,35 +102,57 @@ func TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop(t *testing.T) {
 	}
 }
 
-// TestANewLogWithoutItsIDBesideADeletedOneIsNoCopy: a power failure undid the deletion in one directory, and took the id of the new topic's
-// log in the other. With records in both nobody can tell.
-func TestANewLogWithoutItsIDBesideADeletedOneIsNoCopy(t *testing.T) {
+// TestOfTwoLogsOneWithoutItsIDGoesIfItIsEmpty: a power failure may take the id of a new log. Of its records nobody knows the topic.
+func TestOfTwoLogsOneWithoutItsIDGoesIfItIsEmpty(t *testing.T) {
 	for name, lose := range map[string]func(mem *vfs.Mem, path string) error{
 		"gone": func(mem *vfs.Mem, path string) error { return mem.Remove(path) },
 		"torn": func(mem *vfs.Mem, path string) error { return WriteAtomic(mem, path, []byte("vers")) },
 	} {
-		for _, written := range []bool{false, true} {
+		for variant := range 8 {
+			written := map[string]bool{"/known": variant&1 != 0, "/lost": variant&2 != 0}
+			dirs := [][]string{{"/known", "/lost"}, {"/lost", "/known"}}[variant>>2]
 			mem := vfs.NewMem()
-			for i, dir := range []string{"/old", "/new"} {
+			for i, dir := range []string{"/known", "/lost"} {
 				s, err := testStore(t, mem, Options{Dirs: []string{dir}, ClusterID: "c"})
 				require.NoError(t, err)
 				l, err := s.Create(crashTP, UUID{byte(1 + i)}, Config{})
 				require.NoError(t, err)
-				if written || dir == "/old" {
+				if written[dir] {
 					_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
 					require.NoError(t, err)
 				}
 				require.NoError(t, s.Close(1))
 			}
-			require.NoError(t, lose(mem, "/new/"+crashTP.dirName()+"/"+partitionMetadataFile))
-			s, err := testStore(t, mem, Options{Dirs: []string{"/old", "/new"}, ClusterID: "c"})
-			if written {
-				require.ErrorContains(t, err, "is in two log directories", name)
+			require.NoError(t, lose(mem, "/lost/"+crashTP.dirName()+"/"+partitionMetadataFile))
+			s, err := testStore(t, mem, Options{Dirs: dirs, ClusterID: "c"})
+			if written["/lost"] {
+				require.ErrorContains(t, err, "is in two log directories", "%s %v %v", name, dirs, written)
 				continue
 			}
-			require.NoError(t, err, name)
-			require.Equal(t, UUID{1}, s.Log(crashTP).TopicID(), "the one with records stays: the metadata decides about it")
+			require.NoError(t, err, "%s %v %v", name, dirs, written)
+			require.Equal(t, UUID{1}, s.Log(crashTP).TopicID(), "%s %v %v", name, dirs, written)
 			require.NoError(t, s.Close(1))
 		}
 	}
+}
+
+func TestADeletedLogDoesNotComeBackBesideItsSuccessor(t *testing.T) {
+	mem := vfs.NewMem()
+	s, err := testStore(t, mem, Options{Dirs: []string{"/old", "/new"}, ClusterID: "c"})
+	require.NoError(t, err)
+	for i, dir := range []string{"/old", "/new"} {
+		require.NoError(t, s.Delete(crashTP))
+		s.Want(crashTP, dir)
+		l, err := s.Create(crashTP, UUID{byte(1 + i)}, Config{FileDeleteDelay: time.Hour})
+		require.NoError(t, err)
+		_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		require.NoError(t, l.Flush())
+	}
+	after := mem.CrashClone(vfs.CrashOptions{})
+	require.NoError(t, s.Close(1))
+	_, err = after.ReadDir("/new/" + crashTP.dirName())
+	require.NoError(t, err)
+	_, err = after.ReadDir("/old/" + crashTP.dirName())
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }
