@@ -5,6 +5,7 @@ package interop
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -56,6 +57,11 @@ func (n *node) setConfig(kind kmsg.ConfigResourceType, resource, name, value str
 	resp, err := req.RequestWith(ctx, n.client())
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.Resources[0].ErrorCode, "%v", resp.Resources[0].ErrorMessage)
+	n.await(name+"="+value, func() bool { return has(n.configs(kind, resource), " "+name+"="+value+" ") })
+}
+
+func has(lines []string, text string) bool {
+	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, text) })
 }
 
 // kept is what Kafka says of it.
@@ -98,6 +104,7 @@ func (n *node) changeACLs(name string) {
 	deleted, err := adm.DeleteACLs(ctx, entries("gone"))
 	require.NoError(n.t, err)
 	require.Len(n.t, deleted[0].Deleted, 1)
+	n.await("the access control entry "+name, func() bool { all := n.acls(); return has(all, name) && !has(all, "gone") })
 }
 
 // acls are all entries that the server knows.

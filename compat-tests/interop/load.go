@@ -5,6 +5,7 @@ package interop
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -38,23 +39,31 @@ func (n *node) create(name string, partitions int32, configs ...string) {
 	resp, err := adm.CreateTopic(ctx, partitions, 1, set, name)
 	require.NoError(n.t, err)
 	require.NoError(n.t, resp.Err, resp.ErrMessage)
-	n.awaitLeaders(ctx, adm)
+	n.await("topic "+name, func() bool { return n.awaitLeaders(ctx, adm)[name].ID == resp.ID })
+}
+
+// await asks until something is so. Apache Kafka's controller answers before its broker knows of a change, and every
+// coordinator before the markers are written.
+func (n *node) await(what string, isSo func() bool) {
+	n.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !isSo(); time.Sleep(50 * time.Millisecond) {
+		require.True(n.t, time.Now().Before(deadline), "%s: waited in vain for %s", n.running, what)
+	}
 }
 
 func (n *node) delete(name string) {
 	n.t.Helper()
 	ctx, cancel := n.within()
 	defer cancel()
-	_, err := kadm.NewClient(n.client()).DeleteTopic(ctx, name)
+	adm := kadm.NewClient(n.client())
+	_, err := adm.DeleteTopic(ctx, name)
 	require.NoError(n.t, err)
+	n.await("the end of topic "+name, func() bool { return !n.awaitLeaders(ctx, adm).Has(name) })
 }
 
 func (n *node) alter(topic, name, value string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
-	defer cancel()
-	_, err := kadm.NewClient(n.client()).AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: name, Value: &value}}, topic)
-	require.NoError(n.t, err)
+	n.setConfig(kmsg.ConfigResourceTypeTopic, topic, name, value)
 }
 
 // ledger is what was acknowledged: it must be in every later view.
@@ -222,21 +231,23 @@ func (o *openTransaction) end(n *node) {
 	defer cancel()
 	require.NoError(n.t, o.cl.EndTransaction(ctx, o.commit), "transaction %s", o.id)
 	o.cl.Close()
+	n.awaitMarkers(o.topic)
+}
+
+// awaitMarkers waits until no transaction is open in a topic.
+func (n *node) awaitMarkers(topic string) {
+	n.t.Helper()
+	ctx, cancel := n.within()
+	defer cancel()
 	adm := kadm.NewClient(n.client())
-	require.Eventually(n.t, func() bool {
-		ends, err := adm.ListEndOffsets(ctx, o.topic)
+	n.await("the markers in "+topic, func() bool {
+		ends, err := adm.ListEndOffsets(ctx, topic)
 		require.NoError(n.t, err)
-		stable, err := adm.ListCommittedOffsets(ctx, o.topic)
+		stable, err := adm.ListCommittedOffsets(ctx, topic)
 		require.NoError(n.t, err)
-		for p := range int32(2) {
-			end, _ := ends.Lookup(o.topic, p)
-			lastStable, _ := stable.Lookup(o.topic, p)
-			if end.Offset != lastStable.Offset {
-				return false
-			}
-		}
-		return true
-	}, 30*time.Second, 50*time.Millisecond, "the markers of transaction %s", o.id)
+		return len(ends[topic]) > 0 && ends.Error() == nil && stable.Error() == nil &&
+			maps.EqualFunc(ends[topic], stable[topic], func(end, stable kadm.ListedOffset) bool { return end.Offset == stable.Offset })
+	})
 }
 
 // commitOffsets stores offsets of a group: what is in __consumer_offsets must come back to Kafka.
@@ -249,15 +260,17 @@ func (n *node) commitOffsets(group, topic string, at int64) {
 	require.NoError(n.t, kadm.NewClient(n.client()).CommitAllOffsets(ctx, group, offsets))
 }
 
+// committedOffset is -1 where the group has none.
 func (n *node) committedOffset(group, topic string) int64 {
 	n.t.Helper()
 	ctx, cancel := n.within()
 	defer cancel()
 	offsets, err := kadm.NewClient(n.client()).FetchOffsets(ctx, group)
 	require.NoError(n.t, err)
-	o, ok := offsets.Lookup(topic, 0)
-	require.True(n.t, ok, "group %s has no offset", group)
-	return o.At
+	if o, ok := offsets.Lookup(topic, 0); ok {
+		return o.At
+	}
+	return -1
 }
 
 // producerID asks for a fresh one.

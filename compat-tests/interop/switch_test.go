@@ -89,7 +89,7 @@ func (h *history) life(s server, round int, killed bool) {
 		h.keep(round)
 		h.kept = h.node.kept()
 	}
-	h.setConfig(kmsg.ConfigResourceTypeBroker, "", "log.retention.ms", fmt.Sprint(700_000_000+round))
+	h.setConfig(kmsg.ConfigResourceTypeBroker, "", "log.retention.ms", fmt.Sprint(700_000_000+10*round+len(s)))
 	h.brokers = h.configs(kmsg.ConfigResourceTypeBroker, "1")
 	h.open = h.leaveOpen("txn", fmt.Sprintf("open-%d-%c", round, s[0]), round%2 == 0)
 	h.seen = h.look()
@@ -166,6 +166,7 @@ func (h *history) work(s server, round int) {
 	h.transaction("txn", "tx", &commit).Close()
 	h.transaction("txn", "tx", &abort).Close()
 	h.transaction("txn", fmt.Sprint("tx", round), &commit).Close()
+	h.awaitMarkers("txn")
 }
 
 // endOpen ends, by the producer that began it on the server before, the transaction that was open at the switch. The
@@ -181,8 +182,7 @@ func (h *history) endOpen() {
 	}
 	h.ended[h.open.id] = bool(h.open.commit)
 	if h.open.commit {
-		require.Eventually(h.t, func() bool { return h.open.offset == h.committedOffset(h.open.group, h.open.topic) },
-			20*time.Second, 50*time.Millisecond, "the offset in transaction %s", h.open.id)
+		h.await("the offset in transaction "+h.open.id, func() bool { return h.open.offset == h.committedOffset(h.open.group, h.open.topic) })
 	} else {
 		require.NotEqual(h.t, h.open.offset, h.committedOffset(h.open.group, h.open.topic), "the offset in transaction %s", h.open.id)
 	}
