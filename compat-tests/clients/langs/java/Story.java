@@ -260,7 +260,9 @@ public final class Story {
 
         @Override
         public void onPartitionsLost(Collection<TopicPartition> lost) {
-            got.removeIf(span -> lost.stream().anyMatch(tp -> span.startsWith(tp.partition() + " ")));
+            List<String> gone = got.stream().filter(span -> lost.stream().anyMatch(tp -> span.startsWith(tp.partition() + " "))).toList();
+            gone.forEach(span -> say("lost", span));
+            got.removeAll(gone);
             positions.keySet().removeAll(lost);
         }
 
