@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -223,9 +224,9 @@ func (b *Broker) newServer() *server {
 			return int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, config.Get(v, config.MaxMessageBytes))))
 		},
 		limits: peerLimits(config.Get(b.o.Config, config.ConnectionsMaxIdleMs)),
-		budget: &budget{limit: requestMemory(b.o.Config)},
-		named:  &budget{limit: min(namedMemory, requestMemory(b.o.Config)), inTurn: true},
-		work:   budget{limit: workMemory, inTurn: true}, answering: budget{limit: answerMemory, inTurn: true},
+		budget: &budget{limit: requestMemory(b.o.Config)}, lanes: newLanes(runtime.GOMAXPROCS(0)),
+		named: &budget{limit: min(namedMemory, requestMemory(b.o.Config)), inTurn: true},
+		work:  budget{limit: workMemory, inTurn: true}, answering: budget{limit: answerMemory, inTurn: true},
 		listing: budget{limit: answerMemory, inTurn: true}, asking: budget{limit: workMemory, inTurn: true},
 		describing: budget{limit: answerMemory, inTurn: true}, unread: unreadAnswers{limit: requestMemory(b.o.Config)},
 		log:   b.o.Logger,

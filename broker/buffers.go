@@ -47,13 +47,17 @@ func buffer(size int) []byte {
 // so that a test sees who does.
 func recycle(b []byte) {
 	if c := class(cap(b)); c >= 0 {
-		b = b[:cap(b)]
-		if poisonRecycled {
-			for i := range b {
-				b[i] = poisonByte
-			}
-		}
+		poison(b)
 		bufferPools[c].Put(unsafe.SliceData(b)) //nolint:gosec // see buffer
+	}
+}
+
+func poison(b []byte) {
+	if poisonRecycled {
+		b = b[:cap(b)]
+		for i := range b {
+			b[i] = poisonByte
+		}
 	}
 }
 
@@ -69,7 +73,7 @@ func grown(size, need int) int {
 		return burstBuffer
 	case size < largeBuffer:
 		return largeBuffer
-	case need > largestPooled && need <= 8*size: // its last buffer is no pool's anyway
+	case need > largestPooled && need <= 8*size: // a huge frame: what it outgrows stays small
 		return need
 	case 2*size <= largestPooled:
 		return 2 * size

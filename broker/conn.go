@@ -38,6 +38,7 @@ type server struct {
 	// budget has the memory of large frames. named has that of the largest which name things and bring no records: they wait for one
 	// another anyway, as they take many times their bytes once they are decoded.
 	budget, named *budget
+	lanes         *lanes
 	unread        unreadAnswers
 	// work bounds what requests with many elements take while handlers are at them, answering what large answers to others take
 	// until they are encoded, and listing those that coordinators make, who may have to wait for other brokers. asking has what large
@@ -129,7 +130,7 @@ func newConn(parent context.Context, srv *server, listener string, d *door, tcp 
 	c.answers.clock, c.answers.longestRest = srv.clock, srv.limits.idle
 	c.frames = newFrameReader(c.ctx, nc)
 	c.frames.budget, c.frames.named, c.frames.limit = srv.budget, srv.named, srv.frameLimit
-	c.frames.share.giveUp = c.fail
+	c.frames.share.giveUp, c.frames.lanes = c.fail, srv.lanes
 	c.frames.idle = func() bool { return !c.answers.due() }
 	c.frames.firstByteTimeout, c.frames.idleTimeout, c.frames.frameTimeout = srv.limits.firstByte, srv.limits.idle, srv.limits.frame
 	return c

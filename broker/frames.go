@@ -36,6 +36,7 @@ type frameReader struct {
 	budget *budget
 	// named is the budget of very large frames without records; nil: they share the other.
 	named *budget
+	lanes *lanes // for huge frames; nil: they do not wait for one another
 	// limit is the largest frame of an API in bytes.
 	limit func(key int16) int
 	// idle says whether an idle timeout may end the connection (no answer is due).
@@ -49,6 +50,7 @@ type frameReader struct {
 	r, w     int
 	of       *budget // that share is of
 	share    share   // of a budget, while buf is large
+	lane     lane    // of a huge frame
 	frame    int     // length of the frame that next returned, size included; consumed by the next call
 	burst    bool
 	started  bool          // a byte has come
@@ -83,6 +85,7 @@ func (f *frameReader) next(beforeWait func() error) ([]byte, error) {
 		}
 		if need > 0 && f.w-f.r >= need {
 			f.frame = need
+			f.lane.works()
 			return f.buf[f.r+frameSizeBytes : f.r+need], nil
 		}
 		if err := beforeWait(); err != nil {
@@ -111,6 +114,9 @@ func (f *frameReader) pause() (since time.Time) {
 	if f.share.bytes > 0 {
 		since = time.Now()
 		f.of.idleSince(&f.share, since.Add(-f.waited))
+		if f.frame > 0 { // for the frame itself the time runs already
+			f.lane.waitsForPeer()
+		}
 	}
 	return since
 }
@@ -119,6 +125,9 @@ func (f *frameReader) resume(paused time.Time) {
 	if !paused.IsZero() {
 		f.waited += time.Since(paused)
 		f.of.idleSince(&f.share, time.Time{})
+		if f.frame > 0 {
+			f.lane.works()
+		}
 	}
 }
 
@@ -126,12 +135,14 @@ func (f *frameReader) resume(paused time.Time) {
 func (f *frameReader) release() {
 	if f.buf != nil {
 		f.burst = f.w > smallBuffer
-		recycle(f.buf)
+		recycleFrame(f.buf)
 		f.buf = nil
 	}
 	if f.share.bytes > 0 {
 		f.of.giveBack(&f.share)
 	}
+	f.lane.leave()
+	f.lane = lane{}
 	f.r, f.w = 0, 0
 }
 
@@ -207,14 +218,17 @@ func (f *frameReader) makeRoom(need int) error {
 	if size >= largeBuffer {
 		if f.share.bytes == 0 {
 			f.of = f.budgetFor(int16(binary.BigEndian.Uint16(f.buf[frameSizeBytes:])), need)
+			if need > largestPooled {
+				f.lane = f.lanes.await(f.ctx)
+			}
 		}
 		if err := f.of.enlarge(f.ctx, &f.share, size, f.frameTimeout); err != nil {
 			return err
 		}
 	}
-	b := buffer(size)
+	b := frameBuffer(size)
 	copy(b, f.buf[:f.w])
-	recycle(f.buf)
+	recycleFrame(f.buf)
 	f.buf = b
 	return nil
 }

@@ -102,13 +102,16 @@ func TestLargeSubscriptionsHoldUpNobody(t *testing.T) {
 	})
 }
 
-// TestVeryLargeProducesHoldUpNobody. These are no small requests: they take the memory that they bring, as far as
-// queued.max.request.bytes lets them in.
+// TestVeryLargeProducesHoldUpNobody: the broker reads them one after the other. On a busy machine these clients look like slow ones, for whom
+// nobody waits: then their requests take the memory that they bring, as far as queued.max.request.bytes lets them in.
 func TestVeryLargeProducesHoldUpNobody(t *testing.T) {
 	if withoutRaceDetector(t) {
 		return
 	}
-	const queued = 256 << 20 // by default; buffers that were outgrown are garbage, and come on top
+	allowed := memoryOverIdle
+	if *waitBound == 0 { // the machine may be busy
+		allowed = 2 * 256 << 20 // buffers that were outgrown are garbage, and come on top
+	}
 	b, _, idle := startIdle(t)
 	produce := produceOf(largeTopic, batchOfZeros(t, protocol.CodecNone, 1_000_000))
 	partitions := slices.Repeat(produce.Topics[0].Partitions, 17)
@@ -119,5 +122,5 @@ func TestVeryLargeProducesHoldUpNobody(t *testing.T) {
 	frames := slices.Repeat([][]byte{encode(produce)}, 15)
 	require.Greater(t, len(frames[0]), 16<<20)
 	const what = "15 Produces above 16 MiB"
-	b.endureWithin(t, what, idle, costs{15 * cpuPerMegabyte, 2 * queued}, func() { b.sendAtOnce(t, what, frames) })
+	b.endureWithin(t, what, idle, costs{15 * cpuPerMegabyte, allowed}, func() { b.sendAtOnce(t, what, frames) })
 }

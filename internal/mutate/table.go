@@ -495,4 +495,11 @@ var table = []bug{
 		new:    "if !asked && p.Log() == nil {",
 		test:   "TestRecordsThatNoCoordinatorKnowsOfAreNotWritten",
 	},
+	{
+		breaks: "a request that a broker has given up does not reach the controller later",
+		file:   "broker/nodeconn.go",
+		old:    "NetConn() net.Conn { return c.Conn }",
+		new:    "NetConn() net.Conn { return nil }",
+		test:   "TestARequestThatWasGivenUpDoesNotArriveLater",
+	},
 }
