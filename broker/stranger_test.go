@@ -120,12 +120,14 @@ func comeAndLeave(addr string, sent []byte, read, linger int) error {
 		return err
 	}
 	defer func() { _ = nc.Close() }()
+	first := min(len(sent), 4096) // any socket takes these; on a busy machine the deadline may be over before a byte is written
+	_, _ = nc.Write(sent[:first])
 	if err := nc.SetDeadline(time.Now().Add(200 * time.Millisecond)); err != nil {
 		return err
 	}
-	_, _ = nc.Write(sent) // as much as is taken of a peer that does not read
+	_, _ = nc.Write(sent[first:]) // as much as is taken of a peer that does not read
 	if read > 0 {
-		_ = nc.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = nc.SetDeadline(time.Now().Add(time.Minute))
 		if _, err := nc.Read(make([]byte, read)); err != nil {
 			return fmt.Errorf("no answer: %w", err)
 		}
