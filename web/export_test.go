@@ -75,7 +75,7 @@ func some(random *rand.Rand) []byte {
 
 func TestAnExportIsTheSameBytes(t *testing.T) {
 	s := open(t)
-	s.create("t", 2)
+	s.create("t", 2, forEver)
 	random := rand.New(rand.NewPCG(1, 2))
 	sent := map[int32][]*kgo.Record{}
 	for i := range 300 {
@@ -120,7 +120,7 @@ func TestAnExportIsTheSameBytes(t *testing.T) {
 
 func TestAnExportHasTheRangeThatWasAskedFor(t *testing.T) {
 	s := open(t)
-	s.create("t", 2)
+	s.create("t", 2, forEver)
 	for i := range 10 {
 		s.produce(&kgo.Record{Topic: "t", Partition: int32(i % 2), Key: []byte("k"), Value: fmt.Appendf(nil, "v%d", i), Timestamp: time.UnixMilli(int64(1e12 + i*1000))})
 	}

@@ -60,6 +60,9 @@ func (s *site) connect(options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
+// forEver is for topics with records of long ago: retention would delete them 30 s after the broker's start.
+const forEver = "retention.ms=-1"
+
 func (s *site) create(topic string, partitions int32, configs ...string) {
 	s.Helper()
 	settings := map[string]*string{}
@@ -136,7 +139,7 @@ func (s *site) all(path string) (ids []string) {
 
 func TestPagesInBothDirectionsShowEachRecordOnce(t *testing.T) {
 	s := open(t)
-	s.create("t", 3)
+	s.create("t", 3, forEver)
 	want := map[string]bool{}
 	for i := range 100 { // time goes backwards now and then
 		p := int32(i * i % 3)
