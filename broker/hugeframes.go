@@ -73,9 +73,13 @@ func (l lane) waitsForPeer() {
 	}
 }
 
+// leave in the middle of a frame counts as a slow peer. Else peers that hang up just in time could pass the lane on to each other.
 func (l lane) leave() {
-	if l.patience != nil {
-		l.patience.Stop()
+	switch {
+	case l.patience == nil:
+	case l.patience.Stop():
+		l.patience.Reset(0)
+	default:
 		l.giveBack()
 	}
 }

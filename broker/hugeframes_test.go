@@ -25,7 +25,10 @@ func hugeReader(ctx context.Context, l *lanes, fill byte, sent int) (*frameReade
 	f.firstByteTimeout, f.idleTimeout, f.frameTimeout = time.Hour, time.Hour, time.Hour
 	read := make(chan []byte, 1)
 	go func() {
-		got, _ := f.next(func() error { return nil })
+		got, err := f.next(func() error { return nil })
+		if err != nil {
+			f.release()
+		}
 		read <- got
 	}()
 	synctest.Wait()
@@ -62,15 +65,20 @@ func TestHugeFramesWaitForOneAnotherButNotForSlowPeers(t *testing.T) {
 }
 
 func TestManySlowPeersHoldUpAHugeFrameOnlyOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l, began := newLanes(2), time.Now()
-		for range 10 {
-			hugeReader(t.Context(), l, 1, 2*burstBuffer)
-		}
-		_, read := hugeReader(t.Context(), l, 2, hugeFrame)
-		require.NotEmpty(t, <-read)
-		require.Equal(t, peersPatience, time.Since(began))
-	})
+	for _, hangsUp := range []time.Duration{peersPatience / 2, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			l, began := newLanes(2), time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), hangsUp)
+			defer cancel()
+			hugeReader(ctx, l, 1, 2*burstBuffer)
+			for range 10 {
+				hugeReader(t.Context(), l, 1, 2*burstBuffer)
+			}
+			_, read := hugeReader(t.Context(), l, 2, hugeFrame)
+			require.NotEmpty(t, <-read)
+			require.Equal(t, min(peersPatience, hangsUp), time.Since(began))
+		})
+	}
 }
 
 func TestAHugeBufferIsUsedAgain(t *testing.T) {

@@ -60,6 +60,7 @@ func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unlo
 	stray := filepath.Join(aside.disk.path, tp.suffixedDirName(strayDirSuffix))
 	s.o.Logger.Warn("a partition is in two log directories: one is put aside as stray", "partition", tp.String(), "kept", kept.disk.path, "stray", stray)
 	s.strays[tp] = append(s.strays[tp], strayLog{aside.disk, stray, aside.checkpointed})
+	defer aside.disk.noteRenamed(tp)
 	return kept, s.o.FS.Rename(filepath.Join(aside.disk.path, tp.dirName()), stray)
 }
 
