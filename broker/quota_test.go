@@ -47,7 +47,7 @@ func produceSized(t *testing.T, size int, acks int16) *kmsg.ProduceRequest {
 	batch, err := b.AppendTo(nil)
 	require.NoError(t, err)
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = 9, acks, 60_000
+	req.Version, req.Acks, req.TimeoutMillis = 9, acks, 5000
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
 	return req
 }
@@ -99,7 +99,7 @@ func TestQuotaOfChangesToTopics(t *testing.T) {
 	slow := requestAs(t, addr, "slow")
 	create := func(name string, partitions int32, version int16) (int16, int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
-		req.Version, req.TimeoutMillis = version, 60_000
+		req.Version, req.TimeoutMillis = version, 5000
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 1
 		req.Topics = append(req.Topics, topic)
@@ -119,7 +119,7 @@ func TestQuotaOfChangesToTopics(t *testing.T) {
 	require.Positive(t, wait)
 	for version, expected := range map[int16]int16{4: 0, 5: kerr.ThrottlingQuotaExceeded.Code} {
 		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.Version, req.TimeoutMillis, req.TopicNames = version, 60_000, []string{map[int16]string{4: "third", 5: "first"}[version]}
+		req.Version, req.TimeoutMillis, req.TopicNames = version, 5000, []string{map[int16]string{4: "third", 5: "first"}[version]}
 		resp := requestAs(t, addr, "slow")(req).(*kmsg.DeleteTopicsResponse)
 		require.Equal(t, expected, resp.Topics[0].ErrorCode)
 		require.Positive(t, resp.ThrottleMillis)

@@ -127,7 +127,7 @@ func comeAndLeave(addr string, sent []byte, read, linger int) error {
 	}
 	_, _ = nc.Write(sent[first:]) // as much as is taken of a peer that does not read
 	if read > 0 {
-		_ = nc.SetDeadline(time.Now().Add(time.Minute))
+		_ = nc.SetDeadline(time.Now().Add(20 * time.Second))
 		if _, err := nc.Read(make([]byte, read)); err != nil {
 			return fmt.Errorf("no answer: %w", err)
 		}

@@ -308,7 +308,7 @@ func TestOneAddressDoesNotKeepOthersFromLoggingIn(t *testing.T) {
 		for range loginsAtOnce {
 			c.trying <- struct{}{} // all places are taken
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		answers := make(chan int)
 		for i, forwarded := range from.forwarded {
 			go func() { answers <- logInFrom(ctx, c, fmt.Sprintf(from.remote, i), forwarded) }()

@@ -46,7 +46,7 @@ func (n *node) create(name string, partitions int32, configs ...string) {
 // coordinator before the markers are written.
 func (n *node) await(what string, isSo func() bool) {
 	n.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !isSo(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(20 * time.Second); !isSo(); time.Sleep(50 * time.Millisecond) {
 		require.True(n.t, time.Now().Before(deadline), "%s: waited in vain for %s", n.running, what)
 	}
 }

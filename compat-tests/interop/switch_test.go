@@ -184,7 +184,7 @@ func (h *history) endOpen() {
 	if h.open.commit {
 		h.await("the offset in transaction "+h.open.id, func() bool { return h.open.offset == h.committedOffset(h.open.group, h.open.topic) })
 	} else {
-		require.NotEqual(h.t, h.open.offset, h.committedOffset(h.open.group, h.open.topic), "the offset in transaction %s", h.open.id)
+		require.NotContains(h.t, []int64{-1, h.open.offset}, h.committedOffset(h.open.group, h.open.topic), "the offset in transaction %s", h.open.id)
 	}
 }
 

@@ -71,7 +71,7 @@ func recordOf(r *kgo.Record) record {
 func (n *node) client(opts ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(n.addr), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RetryTimeout(time.Minute),
+		kgo.SeedBrokers(n.addr), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RetryTimeout(20 * time.Second),
 	}, opts...)...)
 	require.NoError(n.t, err)
 	n.t.Cleanup(cl.Close)

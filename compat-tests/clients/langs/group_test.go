@@ -203,7 +203,7 @@ func allOf(t *testing.T, what string, began time.Time, partitions int, members .
 }
 
 // judge: every record was processed; only what the killed member had been given and could not commit was processed by
-// another, and what a member says it has lost: a broker that is killed in a rebalance forgets that generation. No error reached an application.
+// another; no error reached an application.
 //
 // again says that the client gives a batch to its application again when the commit failed for a lost connection. In a cluster it commits
 // then, too, what another member has committed: see README.md.
@@ -222,14 +222,11 @@ func judge(t *testing.T, total int, again, cluster bool, killed *process, others
 	lost := records("lost", others...)
 	repeated := 0
 	for r, times := range records("got", others...) {
-		if times -= lost[r]; times == 0 {
-			continue
-		}
 		require.True(t, times == 1 || again, "processed %d times by members that live: %v", times, r)
-		require.Zero(t, done[r], "processed again, though the killed member had committed it: %v", r)
+		require.Zero(t, done[r], "processed again, though the killed member had committed it: %v (lost with its partition: %d times)", r, lost[r])
 		repeated += given[r] + times - 1
 	}
-	t.Logf("processed again: %d of %d; lost with their partitions: %d", repeated, total, len(lost))
+	t.Logf("processed again: %d of %d", repeated, total)
 }
 
 func grow(t *testing.T, cl *kgo.Client, topic string, to int) {
