@@ -275,7 +275,7 @@ public final class Story {
         try (KafkaConsumer<byte[], byte[]> consumer = consumer()) {
             Commits commits = new Commits(consumer);
             consumer.subscribe(List.of(args.get("topic")), commits);
-            while (!leaving) {
+            while (!leaving || !commits.got.isEmpty()) { // a rebalance may have refused the last commit
                 try {
                     commits.processed(consumer.poll(Duration.ofMillis(100)));
                     commits.commit();

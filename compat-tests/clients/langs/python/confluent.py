@@ -123,7 +123,7 @@ def member(w):
     consumer = consumer_of(w)
     commits = Commits(consumer)
     consumer.subscribe([w.topic], on_revoke=lambda _, __: commits.revoked(w.topic))
-    while not w.leaving.is_set():
+    while not w.leaving.is_set() or commits.got:  # a rebalance may have refused the last commit
         try:
             commits.processed(poll(consumer, 50))
             commits.commit(w.topic)

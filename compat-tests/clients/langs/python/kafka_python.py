@@ -99,7 +99,7 @@ class Commits(ConsumerRebalanceListener):
 def member(w):
     commits = Commits()
     commits.consumer = consumer = consumer_of(w, commits)
-    while not w.leaving.is_set():
+    while not w.leaving.is_set() or commits.got:  # a rebalance may have refused the last commit
         try:
             batches = consumer.poll(timeout_ms=POLL_MS, max_records=50)
             got = [(tp.partition, *span) for tp, rs in batches.items() for span in spans(r.offset for r in rs)]
