@@ -16,8 +16,9 @@ var errNoMemory = errors.New("no memory for the request within the time allowed 
 var errHeldInVain = errors.New("a large request makes no progress, and others need the memory")
 
 // A share whose owner has waited for its peer for inVain is taken away when others need it. This time begins anew with
-// each 64 KiB that arrive. While somebody waits for memory, such shares are looked for every lookForMemory.
+// each sixteenth of the share that arrives: who holds much must send much. While somebody waits for memory, such shares are looked for every lookForMemory.
 const (
+	progressParts = 16
 	inVain        = 500 * time.Millisecond
 	lookForMemory = 20 * time.Millisecond
 )

@@ -55,7 +55,8 @@ type frameReader struct {
 	burst    bool
 	started  bool          // a byte has come
 	deadline time.Time     // of the last SetReadDeadline
-	waited   time.Duration // for the peer, since progressBytes came
+	waited   time.Duration // for the peer, since waitedAt
+	waitedAt int           // bytes of the present frame when it last made progress (budget.go)
 	mark     int           // bytes of the present frame when its deadline was last moved; 0: between frames
 
 	read    func(fd uintptr) bool // for a socket; made once
@@ -251,8 +252,10 @@ func (f *frameReader) setDeadline() error {
 		if f.mark > 0 && have < f.mark+progressBytes {
 			return nil
 		}
+		if f.mark == 0 || have >= f.waitedAt+f.share.bytes/progressParts {
+			f.waited, f.waitedAt = 0, have
+		}
 		f.mark, timeout = have, f.frameTimeout
-		f.waited = 0
 	default:
 		if !f.started {
 			timeout = f.firstByteTimeout

@@ -19,13 +19,13 @@ const (
 )
 
 // lanes let huge frames in one after the other. When a peer is slow, all who wait go on without a lane: so any number of slow peers hold up
-// another one only once.
+// a frame for peersPatience at most.
 type lanes struct {
 	taken chan struct{}                 // has a token for each huge frame that is read or handled
 	slow  atomic.Pointer[chan struct{}] // is closed and replaced when a peer was slow
 }
 
-// newLanes has one for each two processors: the other one is left for all other clients.
+// newLanes has one for each two processors: half of them stay free for other clients.
 func newLanes(processors int) *lanes {
 	l := &lanes{taken: make(chan struct{}, max(1, processors/2))}
 	l.slow.Store(new(make(chan struct{})))
@@ -73,7 +73,8 @@ func (l lane) waitsForPeer() {
 	}
 }
 
-// leave in the middle of a frame counts as a slow peer. Else peers that hang up just in time could pass the lane on to each other.
+// leave gives the lane back. In the middle of a frame the timer fires at once, as for a slow peer. Else peers that hang up just in time
+// could pass the lane on to each other.
 func (l lane) leave() {
 	switch {
 	case l.patience == nil:
