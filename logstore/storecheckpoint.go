@@ -70,7 +70,7 @@ func (l *Log) checkpointInto(name string, offsets map[TopicPartition]int64) {
 	}
 }
 
-// forget makes sure that no checkpoint file on disk says anything of a log that is about to be created: a
+// forget makes sure that no checkpoint file on disk says anything of a log that is about to be created or taken back: a
 // deleted one of the same name may have left its offsets there.
 func (s *Store) forget(d *logDir, tp TopicPartition) error {
 	for _, name := range []string{recoveryPointFile, logStartFile, highWatermarkFile, cleanerFile} {

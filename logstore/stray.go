@@ -17,6 +17,9 @@ type strayLog struct {
 	checkpointed
 }
 
+// noCheckpoints is what is known of a log that an earlier run has put aside.
+func noCheckpoints() checkpointed { return checkpointed{cleanedTo: -1} }
+
 // choose decides between two logs of the same partition, one in each of two log directories.
 func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog, error) {
 	if copied := s.copied(tp, one, other); copied == one {
@@ -32,21 +35,13 @@ func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog
 func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
-	var idLost [2]bool // a power failure before a log's first flush may take its id
 	for i, u := range []*unloadedLog{one, other} {
-		path := filepath.Join(u.disk.path, tp.dirName())
-		ids[i], err = readPartitionMetadata(s.o.FS, path)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
-			idLost[i], err = true, nil
-		}
-		if err == nil {
-			sizes[i], err = s.recordBytes(path)
-		}
-		if err != nil {
-			break
+		if ids[i], sizes[i], err = s.identify(filepath.Join(u.disk.path, tp.dirName())); err != nil {
+			return nil, fmt.Errorf("%s is in two log directories, %s and %s, and one cannot be read: %w", tp, one.disk.path, other.disk.path, err)
 		}
 	}
-	if err != nil || sizes[0] > 0 && sizes[1] > 0 && (ids[0] == ids[1] || idLost[0] || idLost[1]) {
+	idLost := [2]bool{ids[0] == UUID{}, ids[1] == UUID{}}
+	if sizes[0] > 0 && sizes[1] > 0 && (ids[0] == ids[1] || idLost[0] || idLost[1]) {
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, one.disk.path, other.disk.path)
 	}
 	kept, aside, keptLost := one, other, idLost[0]
@@ -62,6 +57,19 @@ func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unlo
 	s.strays[tp] = append(s.strays[tp], strayLog{aside.disk, stray, aside.checkpointed})
 	defer aside.disk.noteRenamed(tp)
 	return kept, s.o.FS.Rename(filepath.Join(aside.disk.path, tp.dirName()), stray)
+}
+
+// identify reads the topic id of a log that is not open, and the bytes of its records. The id is zero if it is lost: a power failure
+// before a log's first flush may take it.
+func (s *Store) identify(dir string) (id UUID, size int64, err error) {
+	id, err = readPartitionMetadata(s.o.FS, dir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
+		id, err = UUID{}, nil
+	}
+	if err == nil {
+		size, err = s.recordBytes(dir)
+	}
+	return id, size, err
 }
 
 // recordBytes is the size of a log's segments.
@@ -87,32 +95,32 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 	strays := s.strays[tp]
 	delete(s.strays, tp)
 	s.mu.Unlock()
-	var best *strayLog
-	var most int64
-	for i := range strays {
-		id, err := readPartitionMetadata(s.o.FS, strays[i].path)
-		size, err2 := s.recordBytes(strays[i].path)
-		if err == nil && err2 == nil && id == topicID && size > most && strays[i].disk.usable() == nil {
-			best, most = &strays[i], size
-		}
-	}
-	if best == nil {
+	if len(strays) == 0 {
 		return nil
 	}
 	l := s.Log(tp)
 	if l == nil && s.Unloaded(tp) {
 		return nil // its directory is offline
 	}
+	if l != nil && (l.usable() != nil || l.LogEndOffset() > 0) {
+		return nil
+	}
+	best, err := s.largestOf(strays, topicID)
+	if best == nil {
+		return err
+	}
 	if l != nil {
-		if l.usable() != nil || l.LogEndOffset() > 0 {
-			return nil
-		}
 		if err := s.Delete(tp); err != nil {
 			return err
 		}
 	}
+	if best.checkpointed == noCheckpoints() { // what the files say under this name is of another log
+		if err := s.forget(best.disk, tp); err != nil {
+			return err
+		}
+	}
 	path := filepath.Join(best.disk.path, tp.dirName())
-	err := s.o.FS.Rename(best.path, path)
+	err = s.o.FS.Rename(best.path, path)
 	if err == nil {
 		err = s.o.FS.SyncDir(best.disk.path)
 	}
@@ -126,6 +134,24 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 	delete(s.missing, tp)
 	s.unloaded[tp] = &unloadedLog{disk: best.disk, checkpointed: best.checkpointed}
 	return nil
+}
+
+// largestOf is the topic's stray with the most records, or nil. One that cannot be read is an error: it may be that one.
+func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err error) {
+	var most int64
+	for i := range strays {
+		if strays[i].disk.usable() != nil {
+			continue
+		}
+		id, size, err := s.identify(strays[i].path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // an operator may remove a stray at any time
+			return nil, fmt.Errorf("%w: %s may have the partition's records, and cannot be read; mend or remove it: %w", ErrStorage, strays[i].path, err)
+		}
+		if id == topicID && size > most {
+			best, most = &strays[i], size
+		}
+	}
+	return best, nil
 }
 
 // noteMissing finds the logs that were here and are gone. The names of logs are durable before a checkpoint file

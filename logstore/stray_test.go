@@ -3,6 +3,8 @@ package logstore
 import (
 	"fmt"
 	"io/fs"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -155,4 +157,64 @@ func TestADeletedLogDoesNotComeBackBesideItsSuccessor(t *testing.T) {
 	require.NoError(t, err)
 	_, err = after.ReadDir("/old/" + crashTP.dirName())
 	require.ErrorIs(t, err, fs.ErrNotExist)
+}
+
+// strayBesideSuccessor has a stray of topic 1 with 5 records, and the log of topic 2, which begins at offset 7, under the same name.
+func strayBesideSuccessor(t *testing.T) *vfs.Mem {
+	mem := vfs.NewMem()
+	s, err := testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	var l *Log
+	for i, records := range []int{5, 10} {
+		require.NoError(t, s.MarkStray(crashTP))
+		l, err = s.Create(crashTP, UUID{byte(1 + i)}, Config{})
+		require.NoError(t, err)
+		_, err = l.Append(testBatch(t, records, 1, "v"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		require.NoError(t, l.Flush())
+	}
+	l.SetHighWatermark(10)
+	require.NoError(t, l.IncrementLogStartOffset(7))
+	require.NoError(t, s.Close(1))
+	return mem
+}
+
+// Checkpoint files know a log by its name alone.
+func TestALogThatIsTakenBackDoesNotGetTheCheckpointsOfItsSuccessor(t *testing.T) {
+	mem := strayBesideSuccessor(t)
+	s, err := testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	require.NoError(t, s.MarkStray(crashTP))
+	require.NoError(t, s.TakeBack(crashTP, UUID{1}))
+	after := mem.CrashClone(vfs.CrashOptions{})
+	require.NoError(t, s.Close(1))
+
+	s, err = testStore(t, after, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	l := s.Log(crashTP)
+	require.NoError(t, l.usable())
+	require.Equal(t, UUID{1}, l.TopicID())
+	require.Zero(t, l.LogStartOffset())
+	require.EqualValues(t, 5, l.LogEndOffset())
+	require.NoError(t, s.Close(1))
+}
+
+// Else the partition would begin anew at offset 0, and never take its records back.
+func TestAStrayThatCannotBeReadIsNotTakenForAnotherTopics(t *testing.T) {
+	broken := vfs.Faulty(strayBesideSuccessor(t), func(_ vfs.Op, name string, _ int) error {
+		if strings.HasSuffix(name, strayDirSuffix+"/"+partitionMetadataFile) {
+			return syscall.EIO
+		}
+		return nil
+	})
+	s, err := testStore(t, broken, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	require.NoError(t, s.TakeBack(crashTP, UUID{2}), "a log with records needs no stray")
+	require.NoError(t, s.Close(1))
+
+	s, err = testStore(t, broken, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	require.NoError(t, s.MarkStray(crashTP))
+	require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), syscall.EIO)
+	require.NoError(t, s.Close(1))
 }

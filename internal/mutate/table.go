@@ -502,4 +502,11 @@ var table = []bug{
 		new:    "NetConn() net.Conn { return nil }",
 		test:   "TestARequestThatWasGivenUpDoesNotArriveLater",
 	},
+	{
+		breaks: "a log that is taken back keeps its records after a kill",
+		file:   "logstore/stray.go",
+		old:    "if best.checkpointed == noCheckpoints() {",
+		new:    "if best.checkpointed != noCheckpoints() {",
+		test:   "TestALogThatIsTakenBackDoesNotGetTheCheckpointsOfItsSuccessor",
+	},
 }
