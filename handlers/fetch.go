@@ -63,6 +63,7 @@ type fetchCall struct {
 	readLimits
 	denied  bool // a follower that may not follow
 	targets []fetchTarget
+	only    [1]fetchTarget  // targets, when there is one: it saves an allocation
 	refused []refusedTarget // they come last, as in Kafka's answers
 	refusal struct {        // the last one
 		err  error
@@ -154,7 +155,7 @@ func (c *fetchCall) collect(req *kmsg.FetchRequest) {
 	if s := c.context.session; s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		c.targets = make([]fetchTarget, 0, len(s.partitions))
+		c.targets = roomFor(len(s.partitions), &c.only)
 		for p := s.ring.next; p != &s.ring; p = p.next {
 			if p.name == "" {
 				p.name = c.resolve(p.key)
@@ -199,9 +200,17 @@ func (c *fetchCall) makeRoom(req *kmsg.FetchRequest) (n int) {
 			}
 		})
 	}
-	c.targets = make([]fetchTarget, 0, room)
+	c.targets = roomFor(room, &c.only)
 	c.refused = make([]refusedTarget, 0, n-room)
 	return n
+}
+
+// roomFor is an empty slice with room for n elements. One element lies in only, which its owner has allocated along with itself.
+func roomFor[T any](n int, only *[1]T) []T {
+	if n <= 1 {
+		return only[:0]
+	}
+	return make([]T, 0, n)
 }
 
 // add returns the place of a target, or the complement of a refused one's.
@@ -387,11 +396,22 @@ func (c *fetchCall) release() {
 	}
 }
 
+// fetchAnswer is a response with room for one partition: the usual answer is one allocation.
+type fetchAnswer struct {
+	protocol.FetchResponse
+	body   kmsg.FetchResponse
+	topic  [1]kmsg.FetchResponseTopic
+	row    [1]kmsg.FetchResponseTopicPartition
+	source [1]protocol.RecordSource
+}
+
 // answer makes the response. Of a session's partitions only those are in it that have something new.
 func (c *fetchCall) answer() kmsg.Response {
-	resp := &protocol.FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
-	resp.Version = c.version
-	resp.Topics = []kmsg.FetchResponseTopic{}
+	a := new(fetchAnswer)
+	a.body.Default()
+	resp := &a.FetchResponse
+	resp.FetchResponse = &a.body
+	resp.Version, resp.Topics = c.version, a.topic[:0]
 	if s := c.context.session; s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -409,9 +429,9 @@ func (c *fetchCall) answer() kmsg.Response {
 		c.release()
 		return resp
 	}
-	resp.Sources = make([]protocol.RecordSource, 0, len(c.targets))
+	resp.Sources = roomFor(len(c.targets), &a.source)
 	for i := range c.targets {
-		c.addRow(resp, i)
+		c.addRow(a, i)
 	}
 	c.addRefused(resp)
 	if c.context.create {
@@ -420,8 +440,8 @@ func (c *fetchCall) answer() kmsg.Response {
 	return resp
 }
 
-func (c *fetchCall) addRow(resp *protocol.FetchResponse, at int) {
-	t := &c.targets[at]
+func (c *fetchCall) addRow(a *fetchAnswer, at int) {
+	resp, t := &a.FetchResponse, &c.targets[at]
 	row := kmsg.NewFetchResponseTopicPartition()
 	row.Partition, row.HighWatermark = t.key.partition, -1
 	row.LastStableOffset, row.LogStartOffset, row.PreferredReadReplica = -1, -1, -1
@@ -440,7 +460,9 @@ func (c *fetchCall) addRow(resp *protocol.FetchResponse, at int) {
 		}
 	}
 	topic := topicOfAnswer(resp, t.key)
-	if topic.Partitions == nil {
+	if len(resp.Sources) == 0 { // the first row
+		topic.Partitions = roomFor(c.rowsOfTopic(at), &a.row)
+	} else if topic.Partitions == nil {
 		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.rowsOfTopic(at))
 	}
 	if row.CurrentLeader.LeaderID >= 0 && c.replica < 0 {

@@ -94,11 +94,21 @@ func (h *Handlers) produce(ctx context.Context, r *Request, req *kmsg.ProduceReq
 // newProduceResponse has a row for each partition of the request, in its order, as Kafka's rows are
 // before anything is known.
 func newProduceResponse(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
-	resp := &kmsg.ProduceResponse{Version: req.Version, Topics: make([]kmsg.ProduceResponseTopic, len(req.Topics))}
+	a := new(struct { // the usual answer is one allocation
+		resp  kmsg.ProduceResponse
+		topic [1]kmsg.ProduceResponseTopic
+		row   [1]kmsg.ProduceResponseTopicPartition
+	})
+	resp := &a.resp
+	resp.Version, resp.Topics = req.Version, roomFor(len(req.Topics), &a.topic)[:len(req.Topics)]
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic, to.TopicID = from.Topic, from.TopicID
-		to.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(from.Partitions))
+		if n := len(from.Partitions); t == 0 {
+			to.Partitions = roomFor(n, &a.row)[:n]
+		} else {
+			to.Partitions = make([]kmsg.ProduceResponseTopicPartition, n)
+		}
 		for p := range from.Partitions {
 			to.Partitions[p].Default()
 			to.Partitions[p].Partition = from.Partitions[p].Partition
