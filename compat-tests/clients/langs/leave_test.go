@@ -3,6 +3,7 @@
 package langs
 
 import (
+	"context"
 	"io"
 	"sync/atomic"
 	"testing"
@@ -30,7 +31,7 @@ func (l *slowLeader) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo
 }
 
 // A cooperative member reads on during a rebalance, but cannot commit. If it closes then, the next owner is given those records
-// again. The group's story meets this moment only by chance. librdkafka has it only as the group's leader, which no test can hold up.
+// again. The group's story meets this moment only by chance. librdkafka is not tried here: it loses its commit only when it leads the group itself.
 func TestAMemberCommitsBeforeItLeavesInARebalance(t *testing.T) {
 	s := start(t)
 	name := topic(t, franz(t, s.addr), 2)
@@ -38,7 +39,9 @@ func TestAMemberCommitsBeforeItLeavesInARebalance(t *testing.T) {
 	slow := &slowLeader{GroupBalancer: kgo.CooperativeStickyBalancer(), goOn: make(chan struct{})}
 	leader := franz(t, s.addr, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.Balancers(slow),
 		kgo.HeartbeatInterval(100*time.Millisecond), kgo.DisableAutoCommit())
-	require.NoError(t, leader.PollFetches(t.Context()).Err())
+	ctx, cancel := context.WithTimeout(t.Context(), within)
+	defer cancel()
+	require.NoError(t, leader.PollFetches(ctx).Err())
 	m := java.play(t, java.name, "member", "assignor=CooperativeSticky", "bootstrap="+s.addr, "topic="+name, "group="+name)
 	require.Eventually(t, func() bool { return len(m.said("done")) > 0 }, within, 20*time.Millisecond, "the member commits nothing")
 

@@ -114,15 +114,16 @@ class Commits:
             say("done", *span)
         self.got = []
 
-    def revoked(self, topic):
+    def revoked(self, topic, partitions):
         self.commit(topic)
-        self.got = []
+        gone = {p.partition for p in partitions}
+        self.got = [span for span in self.got if span[0] not in gone]
 
 
 def member(w):
     consumer = consumer_of(w)
     commits = Commits(consumer)
-    consumer.subscribe([w.topic], on_revoke=lambda _, __: commits.revoked(w.topic))
+    consumer.subscribe([w.topic], on_revoke=lambda _, partitions: commits.revoked(w.topic, partitions))
     while not w.leaving.is_set() or commits.got:  # a rebalance may have refused the last commit
         try:
             commits.processed(poll(consumer, 50))
