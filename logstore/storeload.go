@@ -55,7 +55,7 @@ func (s *Store) listDir(d *logDir) error {
 			s.bg.after(0, path, s.removeLater(d, tp, path))
 		case suffix == strayDirSuffix:
 			d.retired[tp] = true
-			s.strays[tp] = append(s.strays[tp], strayLog{d, path, noCheckpoints()})
+			s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointed{cleanedTo: -1}})
 		case suffix == "":
 			found := &unloadedLog{disk: d, checkpointed: points.of(tp, d)}
 			if other := s.unloaded[tp]; other != nil {

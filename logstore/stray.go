@@ -14,11 +14,10 @@ import (
 type strayLog struct {
 	disk *logDir
 	path string
+	// earlier: not this start has put it aside. What checkpoint files say under its name is of another log.
+	earlier bool
 	checkpointed
 }
-
-// noCheckpoints is what is known of a log that an earlier run has put aside.
-func noCheckpoints() checkpointed { return checkpointed{cleanedTo: -1} }
 
 // choose decides between two logs of the same partition, one in each of two log directories.
 func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog, error) {
@@ -54,7 +53,7 @@ func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unlo
 	}
 	stray := filepath.Join(aside.disk.path, tp.suffixedDirName(strayDirSuffix))
 	s.o.Logger.Warn("a partition is in two log directories: one is put aside as stray", "partition", tp.String(), "kept", kept.disk.path, "stray", stray)
-	s.strays[tp] = append(s.strays[tp], strayLog{aside.disk, stray, aside.checkpointed})
+	s.strays[tp] = append(s.strays[tp], strayLog{aside.disk, stray, false, aside.checkpointed})
 	defer aside.disk.noteRenamed(tp)
 	return kept, s.o.FS.Rename(filepath.Join(aside.disk.path, tp.dirName()), stray)
 }
@@ -91,13 +90,22 @@ func (s *Store) recordBytes(dir string) (size int64, err error) {
 // TakeBack makes a stray the log of its partition again, if there is one of this topic and the partition has no log,
 // or an empty one.
 func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
-	s.mu.Lock()
+	s.mu.RLock()
 	strays := s.strays[tp]
-	delete(s.strays, tp)
-	s.mu.Unlock()
+	s.mu.RUnlock()
 	if len(strays) == 0 {
 		return nil
 	}
+	if err := s.takeBack(tp, topicID, strays); err != nil {
+		return err // and so will the next call
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.strays, tp)
+	return nil
+}
+
+func (s *Store) takeBack(tp TopicPartition, topicID UUID, strays []strayLog) error {
 	l := s.Log(tp)
 	if l == nil && s.Unloaded(tp) {
 		return nil // its directory is offline
@@ -109,16 +117,20 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 	if best == nil {
 		return err
 	}
+	if err := best.disk.usable(); err != nil {
+		return err
+	}
 	if l != nil {
 		if err := s.Delete(tp); err != nil {
 			return err
 		}
 	}
-	if best.checkpointed == noCheckpoints() { // what the files say under this name is of another log
+	if best.earlier {
 		if err := s.forget(best.disk, tp); err != nil {
 			return err
 		}
 	}
+	best.disk.forgetLifetime() // it may have met a power failure, and nobody has read it since
 	path := filepath.Join(best.disk.path, tp.dirName())
 	err = s.o.FS.Rename(best.path, path)
 	if err == nil {
@@ -140,12 +152,12 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err error) {
 	var most int64
 	for i := range strays {
-		if strays[i].disk.usable() != nil {
-			continue
-		}
 		id, size, err := s.identify(strays[i].path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // an operator may remove a stray at any time
 			return nil, fmt.Errorf("%w: %s may have the partition's records, and cannot be read; mend or remove it: %w", ErrStorage, strays[i].path, err)
+		}
+		if id == (UUID{}) && size > 0 {
+			s.o.Logger.Warn("a stray log has lost its topic id, and is not taken back", "stray", strays[i].path)
 		}
 		if id == topicID && size > most {
 			best, most = &strays[i], size

@@ -215,6 +215,18 @@ func TestAStrayThatCannotBeReadIsNotTakenForAnotherTopics(t *testing.T) {
 	s, err = testStore(t, broken, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
-	require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), syscall.EIO)
+	for range 2 {
+		require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), syscall.EIO)
+	}
 	require.NoError(t, s.Close(1))
+}
+
+func TestAPartitionDoesNotBeginAnewWhileTheDirectoryOfItsStrayIsOffline(t *testing.T) {
+	s, err := testStore(t, strayBesideSuccessor(t), Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
+	require.NoError(t, err)
+	require.NoError(t, s.MarkStray(crashTP))
+	s.dirAt("/d").fail(syscall.EIO)
+	require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
+	require.NoError(t, s.TakeBack(crashTP, UUID{3}), "a topic of which it has nothing")
+	_ = s.Close(1)
 }
