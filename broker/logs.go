@@ -38,6 +38,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		DefaultConfig:          logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1},
 		RecoveryThreads:        int(config.Get(v, config.NumRecoveryThreadsPerDataDir)),
 		RetentionCheckInterval: config.Get(v, config.LogRetentionCheckIntervalMs),
+		InitialTaskDelay:       max(config.Get(v, config.LogInitialTaskDelayMs), time.Nanosecond),
 		HighWatermarkInterval:  checkpointInterval(v, config.ReplicaHighWatermarkCheckpointIntervalMs),
 		RecoveryPointInterval:  checkpointInterval(v, config.LogFlushOffsetCheckpointIntervalMs),
 		LogStartInterval:       checkpointInterval(v, config.LogFlushStartOffsetCheckpointIntervalMs),

@@ -12,9 +12,6 @@ import (
 // for an interval of 0.
 const Never time.Duration = -1
 
-// firstRun is when Kafka runs a periodic task first, unless its interval is shorter.
-const firstRun = 30 * time.Second
-
 // flushCheck is how often logs are looked at whose flush.ms may be over.
 const flushCheck = 5 * time.Second
 
@@ -99,11 +96,11 @@ func (b *background) periodic(now time.Time) []task {
 		t := &list[i]
 		t.due = now.Add(t.every)
 		if t.every == Never {
-			t.due = now.Add(firstRun)
+			t.due = now.Add(o.InitialTaskDelay)
 		}
 	}
 	retention := &list[len(list)-1]
-	retention.due = now.Add(min(firstRun, retention.every))
+	retention.due = now.Add(min(o.InitialTaskDelay, retention.every))
 	return list
 }
 

@@ -31,6 +31,8 @@ type Options struct {
 	DefaultConfig          Config // for logs found on disk, until SetConfig
 	RecoveryThreads        int
 	RetentionCheckInterval time.Duration
+	// InitialTaskDelay is when retention runs first, unless its interval is shorter; 0 is Kafka's default.
+	InitialTaskDelay time.Duration
 	// How often the checkpoint files are written; 0 is Kafka's default, Never is once.
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
 	// OpenFiles bounds the segment files that are open at once; 0 is half of what the process may open.
@@ -78,6 +80,7 @@ func (o Options) withDefaults() Options {
 	if o.RetentionCheckInterval <= 0 {
 		o.RetentionCheckInterval = 5 * time.Minute
 	}
+	o.InitialTaskDelay = cmp.Or(o.InitialTaskDelay, 30*time.Second)
 	o.HighWatermarkInterval = cmp.Or(o.HighWatermarkInterval, 5*time.Second)
 	o.RecoveryPointInterval = cmp.Or(o.RecoveryPointInterval, time.Minute)
 	o.LogStartInterval = cmp.Or(o.LogStartInterval, time.Minute)
