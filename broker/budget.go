@@ -16,12 +16,15 @@ var errNoMemory = errors.New("no memory for the request within the time allowed 
 var errHeldInVain = errors.New("a large request makes no progress, and others need the memory")
 
 // A share whose owner has waited for its peer for inVain is taken away when others need it. This time begins anew with
-// each sixteenth of the share that arrives: who holds much must send much. While somebody waits for memory, such shares are looked for every lookForMemory.
+// each 64 KiB that arrive. While somebody waits for memory, such shares are looked for every lookForMemory.
 const (
-	progressParts = 16
 	inVain        = 500 * time.Millisecond
 	lookForMemory = 20 * time.Millisecond
 )
+
+// slowestFill is how long a peer may take to fill its share while others need the memory. Without it a few trickles could hold
+// the whole budget for minutes. A peer that is inVain behind this pace loses its share, too.
+const slowestFill = 8 * time.Second
 
 // budget bounds the bytes of large read buffers over all connections. First come, first served: a
 // connection that waits reads nothing meanwhile.
@@ -50,9 +53,11 @@ type share struct {
 	bytes   int
 	exceeds bool // the limit
 
-	giveUp    func(error) // ends the owner; nil: it is never given up
-	idleSince time.Time   // since when it has been of no use; zero: it is in use
-	leaving   int         // bytes that it had when it was given up
+	giveUp    func(error)   // ends the owner; nil: it is never given up
+	idleSince time.Time     // since when it has been of no use; zero: it is in use
+	behind    time.Duration // how far its peer is behind the pace of slowestFill; counts only while idle
+	began     time.Time
+	leaving   int // bytes that it had when it was given up
 }
 
 type budgetWaiter struct {
@@ -155,6 +160,9 @@ func (b *budget) give(i int) {
 
 // add is called with mu held.
 func (b *budget) add(s *share, more int) {
+	if s.bytes == 0 && s.giveUp != nil {
+		s.began = time.Now()
+	}
 	b.used += more
 	s.bytes += more
 	if s.giveUp != nil && s.leaving == 0 {
@@ -166,10 +174,10 @@ func (b *budget) add(s *share, more int) {
 }
 
 // idleSince says since when a share has been of no use; zero: it is in use.
-func (b *budget) idleSince(s *share, t time.Time) {
+func (b *budget) idleSince(s *share, t time.Time, behind time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s.idleSince = t
+	s.idleSince, s.behind = t, behind
 }
 
 // lookLater is called with mu held.
@@ -187,7 +195,8 @@ func (b *budget) look() {
 	}
 }
 
-// inVain takes as many shares as the waiters need, the longest idle first.
+// inVain takes as many shares as the waiters need: the longest idle first, then slow ones. Of those the youngest goes first, so that the
+// others come to their end. Else slow clients that try again could cut each other for ever.
 func (b *budget) inVain(now time.Time) (gone []func(error)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -197,14 +206,19 @@ func (b *budget) inVain(now time.Time) (gone []func(error)) {
 	for _, w := range b.waiters {
 		missing += w.more
 	}
-	var idle []*share
+	var idle, slow []*share
 	for s := range b.held {
-		if !s.idleSince.IsZero() && now.Sub(s.idleSince) >= cmp.Or(b.patience, inVain) {
+		switch patience := cmp.Or(b.patience, inVain); {
+		case s.idleSince.IsZero():
+		case now.Sub(s.idleSince) >= patience:
 			idle = append(idle, s)
+		case s.behind >= patience:
+			slow = append(slow, s)
 		}
 	}
 	slices.SortFunc(idle, func(x, y *share) int { return x.idleSince.Compare(y.idleSince) })
-	for _, s := range idle {
+	slices.SortFunc(slow, func(x, y *share) int { return y.began.Compare(x.began) })
+	for _, s := range append(idle, slow...) {
 		if missing <= 0 {
 			break
 		}

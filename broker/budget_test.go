@@ -114,7 +114,7 @@ func TestMemoryInUseIsNotTakenAway(t *testing.T) {
 		s := &share{giveUp: func(error) { shares[name].exceeds = true }}
 		shares[name] = s
 		require.NoError(t, b.enlarge(t.Context(), s, 1, time.Second))
-		b.idleSince(s, idleSince)
+		b.idleSince(s, idleSince, 0)
 	}
 	require.Empty(t, b.inVain(now), "nobody waits")
 	b.waiters = []*budgetWaiter{{share: &share{}, more: 1}}

@@ -55,8 +55,8 @@ type frameReader struct {
 	burst    bool
 	started  bool          // a byte has come
 	deadline time.Time     // of the last SetReadDeadline
-	waited   time.Duration // for the peer, since waitedAt
-	waitedAt int           // bytes of the present frame when it last made progress (budget.go)
+	waited   time.Duration // for the peer, since progressBytes came
+	inAll    time.Duration // waited for the present frame
 	mark     int           // bytes of the present frame when its deadline was last moved; 0: between frames
 
 	read    func(fd uintptr) bool // for a socket; made once
@@ -103,7 +103,7 @@ func (f *frameReader) consume() {
 	f.r += f.frame
 	f.frame = 0
 	if f.mark > 0 { // the deadline was for that frame
-		f.mark, f.deadline = 0, time.Time{}
+		f.mark, f.deadline, f.inAll = 0, time.Time{}, 0
 	}
 	if f.r == f.w {
 		f.release()
@@ -114,7 +114,7 @@ func (f *frameReader) consume() {
 func (f *frameReader) pause() (since time.Time) {
 	if f.share.bytes > 0 {
 		since = time.Now()
-		f.of.idleSince(&f.share, since.Add(-f.waited))
+		f.of.idleSince(&f.share, since.Add(-f.waited), f.behind())
 		if f.frame > 0 { // for the frame itself the time runs already
 			f.lane.waitsForPeer()
 		}
@@ -122,10 +122,19 @@ func (f *frameReader) pause() (since time.Time) {
 	return since
 }
 
+// behind is how much longer the peer has taken for what is here of a frame than slowestFill allows. A whole frame is not behind.
+func (f *frameReader) behind() time.Duration {
+	if f.frame > 0 {
+		return 0
+	}
+	return f.inAll - slowestFill/time.Duration(f.share.bytes)*time.Duration(f.w-f.r)
+}
+
 func (f *frameReader) resume(paused time.Time) {
 	if !paused.IsZero() {
-		f.waited += time.Since(paused)
-		f.of.idleSince(&f.share, time.Time{})
+		waited := time.Since(paused)
+		f.waited, f.inAll = f.waited+waited, f.inAll+waited
+		f.of.idleSince(&f.share, time.Time{}, 0)
 		if f.frame > 0 {
 			f.lane.works()
 		}
@@ -252,10 +261,8 @@ func (f *frameReader) setDeadline() error {
 		if f.mark > 0 && have < f.mark+progressBytes {
 			return nil
 		}
-		if f.mark == 0 || have >= f.waitedAt+f.share.bytes/progressParts {
-			f.waited, f.waitedAt = 0, have
-		}
 		f.mark, timeout = have, f.frameTimeout
+		f.waited = 0
 	default:
 		if !f.started {
 			timeout = f.firstByteTimeout

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"encoding/binary"
 	"log/slog"
 	"net"
 	"runtime"
@@ -209,31 +208,4 @@ func TestLargeRequestsDoNotBlockEachOther(t *testing.T) {
 	}
 	wg.Wait()
 	require.NotContains(t, h.log.String(), "no memory")
-}
-
-// A few peers could hold all memory for minutes with a trickle, and every request above 64 KiB would wait in vain.
-func TestATrickleDoesNotHoldMuchMemoryThatOthersNeed(t *testing.T) {
-	const held = 8 << 20
-	h := serve(t, empty, func(s *server, _ *gate) { s.budget.limit, s.limits.frame = held, time.Minute })
-	produce := func(size, sent int) net.Conn {
-		part := make([]byte, sent)
-		binary.BigEndian.PutUint32(part, uint32(size-frameSizeBytes))
-		part[7] = 8 // the version
-		nc := h.dial()
-		require.NoError(t, nc.SetDeadline(time.Now().Add(time.Minute)))
-		_, err := nc.Write(part)
-		require.NoError(t, err)
-		return nc
-	}
-	slow := produce(held, held/2+1)
-	require.Eventually(t, func() bool { h.srv.budget.mu.Lock(); defer h.srv.budget.mu.Unlock(); return h.srv.budget.used == held },
-		time.Minute, time.Millisecond)
-	other := produce(burstBuffer+1, burstBuffer+1)
-	var err error
-	for sent := held / 2; sent < held-progressBytes && err == nil; sent += progressBytes {
-		time.Sleep(inVain / 4)
-		_, err = slow.Write(make([]byte, progressBytes))
-	}
-	require.Error(t, err, "the slow peer keeps the memory")
-	answerOf(t, other)
 }

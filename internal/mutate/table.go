@@ -505,8 +505,22 @@ var table = []bug{
 	{
 		breaks: "a log that is taken back keeps its records after a kill",
 		file:   "logstore/stray.go",
-		old:    "if best.checkpointed == noCheckpoints() {",
-		new:    "if best.checkpointed != noCheckpoints() {",
+		old:    "if best.earlier {",
+		new:    "if !best.earlier {",
 		test:   "TestALogThatIsTakenBackDoesNotGetTheCheckpointsOfItsSuccessor",
+	},
+	{
+		breaks: "a few slow senders do not keep the memory for requests from all others",
+		file:   "broker/budget.go",
+		old:    "case s.behind >= patience:",
+		new:    "case s.behind >= patience*1000:",
+		test:   "TestSlowSendersGiveWayToOthers",
+	},
+	{
+		breaks: "slow senders do not cut each other for ever",
+		file:   "broker/budget.go",
+		old:    "return y.began.Compare(x.began)",
+		new:    "return x.began.Compare(y.began)",
+		test:   "TestOfSlowSendersTheOldestComeToTheirEnd",
 	},
 }
