@@ -94,7 +94,7 @@ var (
 	LogRetentionCheckIntervalMs = millis("log.retention.check.interval.ms", 300000,
 		"How often logs are checked for segments to delete.", atLeast(1))
 	LogInitialTaskDelayMs = millis("log.initial.task.delay.ms", 30000,
-		"How long after the start logs are first checked for segments to delete, unless their interval is shorter. Internal in Apache Kafka.", atLeast(0), unlisted)
+		"How long after the start logs are first checked for segments to delete. Internal in Apache Kafka.", atLeast(0), unlisted)
 	LogFlushOffsetCheckpointIntervalMs = millis("log.flush.offset.checkpoint.interval.ms", 60000,
 		"How often the recovery points are written; 0 is once.", asInt, atLeast(0))
 	LogFlushStartOffsetCheckpointIntervalMs = millis("log.flush.start.offset.checkpoint.interval.ms", 60000,

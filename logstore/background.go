@@ -78,6 +78,8 @@ type task struct {
 	do    func(now time.Time)
 }
 
+const defaultInitialTaskDelay = 30 * time.Second
+
 // periodic are the tasks of that kind. A checkpoint whose write fails took its directory offline and was logged.
 func (b *background) periodic(now time.Time) []task {
 	o := &b.store.o
@@ -101,6 +103,9 @@ func (b *background) periodic(now time.Time) []task {
 	}
 	retention := &list[len(list)-1]
 	retention.due = now.Add(min(o.InitialTaskDelay, retention.every))
+	if o.InitialTaskDelay > defaultInitialTaskDelay { // somebody wants time, perhaps to rescue old records
+		retention.due = now.Add(o.InitialTaskDelay)
+	}
 	return list
 }
 

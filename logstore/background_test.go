@@ -82,3 +82,16 @@ func TestCheckpointWithIntervalZeroIsWrittenOnce(t *testing.T) {
 		require.EqualValues(t, 8, checkpointOf(t, mem, recoveryPointFile), "a clean stop writes it whatever the interval")
 	})
 }
+
+func TestRetentionWaitsForALongInitialDelay(t *testing.T) {
+	now := time.Now()
+	for _, c := range []struct{ delay, every, first time.Duration }{
+		{time.Hour, time.Minute, time.Hour},
+		{time.Second, time.Minute, time.Second},
+		{defaultInitialTaskDelay, time.Second, time.Second},
+	} {
+		b := background{store: &Store{o: Options{InitialTaskDelay: c.delay, RetentionCheckInterval: c.every}}}
+		tasks := b.periodic(now)
+		require.Equal(t, c.first, tasks[len(tasks)-1].due.Sub(now), "%+v", c)
+	}
+}

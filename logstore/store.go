@@ -31,7 +31,7 @@ type Options struct {
 	DefaultConfig          Config // for logs found on disk, until SetConfig
 	RecoveryThreads        int
 	RetentionCheckInterval time.Duration
-	// InitialTaskDelay is when retention runs first, unless its interval is shorter; 0 is Kafka's default.
+	// InitialTaskDelay is when retention runs first; 0 is Kafka's 30 s. Up to those, a shorter interval counts instead.
 	InitialTaskDelay time.Duration
 	// How often the checkpoint files are written; 0 is Kafka's default, Never is once.
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
@@ -80,7 +80,7 @@ func (o Options) withDefaults() Options {
 	if o.RetentionCheckInterval <= 0 {
 		o.RetentionCheckInterval = 5 * time.Minute
 	}
-	o.InitialTaskDelay = cmp.Or(o.InitialTaskDelay, 30*time.Second)
+	o.InitialTaskDelay = cmp.Or(o.InitialTaskDelay, defaultInitialTaskDelay)
 	o.HighWatermarkInterval = cmp.Or(o.HighWatermarkInterval, 5*time.Second)
 	o.RecoveryPointInterval = cmp.Or(o.RecoveryPointInterval, time.Minute)
 	o.LogStartInterval = cmp.Or(o.LogStartInterval, time.Minute)

@@ -153,7 +153,8 @@ func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err 
 	var most int64
 	for i := range strays {
 		id, size, err := s.identify(strays[i].path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // an operator may remove a stray at any time
+		removed := errors.Is(err, fs.ErrNotExist) && strays[i].disk.usable() == nil // an operator may do that at any time
+		if err != nil && !removed {
 			return nil, fmt.Errorf("%w: %s may have the partition's records, and cannot be read; mend or remove it: %w", ErrStorage, strays[i].path, err)
 		}
 		if id == (UUID{}) && size > 0 {
