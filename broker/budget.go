@@ -26,7 +26,7 @@ const (
 // the whole budget for minutes. A peer that is inVain behind this pace loses its share, too.
 const slowestFill = 8 * time.Second
 
-// budget bounds the bytes of large read buffers over all connections. First come, first served: a
+// budget bounds the bytes of large read buffers over all connections. First come, first served, but see grant: a
 // connection that waits reads nothing meanwhile.
 type budget struct {
 	mu      sync.Mutex
@@ -141,6 +141,16 @@ func (b *budget) grant() {
 	for len(b.waiters) > 0 && b.used+b.waiters[0].more <= b.limit {
 		b.give(0)
 	}
+	// New shares pass those that wait to grow. Those come to their end all the same, as one of them may exceed the limit.
+	for i := 0; i < len(b.waiters); {
+		if w := b.waiters[i]; w.share.bytes > 0 {
+			i++
+		} else if b.used+w.more <= b.limit {
+			b.give(i)
+		} else {
+			break
+		}
+	}
 	for i := 0; i < len(b.waiters); i++ {
 		if s := b.waiters[i].share; s.exceeds || (s.bytes > 0 && !b.exceeded) {
 			s.exceeds, b.exceeded = true, true
@@ -195,8 +205,8 @@ func (b *budget) look() {
 	}
 }
 
-// inVain takes as many shares as the waiters need: the longest idle first, then slow ones. Of those the youngest goes first, so that the
-// others come to their end. Else slow clients that try again could cut each other for ever.
+// inVain takes as many shares as the waiters need: the longest idle first, then slow ones. Of those the youngest goes first, and
+// the oldest of all shares never. Else slow clients that try again could cut each other for ever.
 func (b *budget) inVain(now time.Time) (gone []func(error)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -207,7 +217,11 @@ func (b *budget) inVain(now time.Time) (gone []func(error)) {
 		missing += w.more
 	}
 	var idle, slow []*share
+	var oldest *share
 	for s := range b.held {
+		if oldest == nil || s.began.Before(oldest.began) {
+			oldest = s
+		}
 		switch patience := cmp.Or(b.patience, inVain); {
 		case s.idleSince.IsZero():
 		case now.Sub(s.idleSince) >= patience:
@@ -217,6 +231,7 @@ func (b *budget) inVain(now time.Time) (gone []func(error)) {
 		}
 	}
 	slices.SortFunc(idle, func(x, y *share) int { return x.idleSince.Compare(y.idleSince) })
+	slow = slices.DeleteFunc(slow, func(s *share) bool { return s == oldest })
 	slices.SortFunc(slow, func(x, y *share) int { return y.began.Compare(x.began) })
 	for _, s := range append(idle, slow...) {
 		if missing <= 0 {
