@@ -11,7 +11,7 @@ const binary = resolve(process.env.MINIKAFKA_TEST_BINARY ?? join(import.meta.dir
 const work = mkdtempSync(join(tmpdir(), 'console-'))
 const shots = process.argv[2] && resolve(process.argv[2])
 if (shots) mkdirSync(shots, { recursive: true })
-const port = 20000 + Math.floor(Math.random() * 5000)
+const port = 25000 + Math.floor(Math.random() * 5000)
 const kafka = `127.0.0.1:${port}`, site = `http://127.0.0.1:${port + 1}`
 
 function tool(name, args, input) {
