@@ -98,7 +98,7 @@ func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *clust
 	return c
 }
 
-// end kills a node. After a failure its log is kept: a run of hours cannot be repeated to see what happened.
+// end kills a node. After a failure its log is kept, and the partitions of transactions: a run of hours cannot be repeated to see what happened.
 func (x *node) end(t *testing.T) {
 	_ = x.Kill()
 	if !t.Failed() {
@@ -108,6 +108,16 @@ func (x *node) end(t *testing.T) {
 	if err := os.Rename(filepath.Join(x.Dir, "broker.log"), kept); err == nil {
 		t.Logf("the log of node %d is %s", x.id, kept)
 	}
+	kept = strings.TrimSuffix(kept, ".log")
+	partitions, _ := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*")) //nolint:errcheck // the pattern is well-formed
+	for _, dir := range partitions {
+		if name := filepath.Base(dir); strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "__transaction_state-") {
+			if err := os.CopyFS(filepath.Join(kept, name), os.DirFS(dir)); err != nil {
+				t.Log(err)
+			}
+		}
+	}
+	t.Logf("its transactions are in %s", kept)
 }
 
 func must(t *testing.T, command string) {

@@ -35,7 +35,7 @@ func (c *copier) run(ctx context.Context) {
 func (c *copier) live(ctx context.Context, span time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, span)
 	defer cancel()
-	l := &life{}
+	l := &life{resets: c.versionOne}
 	opts := append(c.clientOptions(l), kgo.TransactionalID(c.id), kgo.TransactionTimeout(c.TxnTimeout),
 		kgo.ConsumerGroup(copyGroup), kgo.ConsumeTopics(copiedTopic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))

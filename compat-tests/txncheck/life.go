@@ -13,6 +13,10 @@ import (
 
 // life is the network of one client: killed, it neither sends nor hears anything any more, as a process that ended.
 type life struct {
+	// resets: a connection that is closed drops what it has not sent yet. Else the kernel delivers a request that was given up seconds later.
+	// The first protocol of transactions cannot tell such an EndTxn from one of the next transaction (see faults).
+	resets bool
+
 	mu    sync.Mutex
 	conns []net.Conn
 	dead  bool
@@ -29,6 +33,9 @@ func (l *life) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	conn, err := d.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
+	}
+	if tcp, ok := conn.(*net.TCPConn); ok && l.resets {
+		_ = tcp.SetLinger(0)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

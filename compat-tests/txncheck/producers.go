@@ -32,7 +32,7 @@ func (c *client) next() history.Value {
 }
 
 func (p *producer) client() *client {
-	l := &life{}
+	l := &life{resets: p.versionOne}
 	opts := append(p.clientOptions(l), kgo.TransactionalID(p.id), kgo.TransactionTimeout(p.TxnTimeout))
 	if p.versionOne {
 		opts = append(opts, versionOne())
