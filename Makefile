@@ -4,7 +4,8 @@ BIN     := bin/minikafka
 VERSION := $(shell git describe --always --dirty 2>/dev/null || echo dev)
 FUZZTIME ?= 20s
 # The linter is built from its module, so that everybody runs the same one.
-GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+LINTER  := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+GOLANGCI ?= $(GO) run $(LINTER)
 NFPM    ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 BENCH   ?= .
 COUNT   ?= 6
@@ -56,6 +57,15 @@ lint:
 	cd bench && $(GOLANGCI) run ./...
 	cd examples && $(GOLANGCI) run --config ../compat-tests/.golangci.yml ./...
 	set -e; for os in darwin freebsd windows; do GOOS=$$os $(GO) vet ./...; done
+
+# For CI: lint with the processors that others leave idle. What needs the network comes first, as a starved download times out.
+.PHONY: lint-idle
+lint-idle:
+	GOBIN=$(CURDIR)/bin $(GO) install $(LINTER)
+	GOOS=windows $(GO) list -deps -test ./... >/dev/null
+	set -e; for dir in . compat-tests bench examples; do \
+	  $(GO) list -C $$dir -deps -test -tags prometheus,ecosystem,kafka,kcat,langs,powerloss ./... >/dev/null; done
+	chrt --idle 0 $(MAKE) lint GOLANGCI=$(CURDIR)/bin/golangci-lint
 
 # Every fuzz target of the module for FUZZTIME each.
 # Go would shorten each interesting input for up to a minute, and try no others meanwhile: ten tries are enough.
