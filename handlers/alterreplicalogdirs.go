@@ -15,28 +15,33 @@ import (
 // AlterReplicaLogDirs v1-v2: moves replicas of this broker between its log directories. The answer says that a move has
 // begun, or where a replica that is not here yet will be made.
 func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest) Answer {
-	dirs := map[logstore.TopicPartition]string{} // of a partition that comes twice the last one counts
-	topics := map[string][]int32{}
+	type place struct{ topic, partition int32 }             // the topic by its number: a name may be long, and is hashed once
+	numbers, dirs := map[string]int32{}, map[place]string{} // of a partition that comes twice the last one counts
+	var partitionsOf [][]int32
 	for _, d := range req.Dirs {
 		for _, t := range d.Topics {
+			n, known := numbers[t.Topic]
+			if !known && len(t.Partitions) > 0 {
+				n = int32(len(partitionsOf))
+				numbers[t.Topic], partitionsOf = n, append(partitionsOf, nil)
+			}
 			for _, p := range t.Partitions {
-				tp := logstore.TopicPartition{Topic: t.Topic, Partition: p}
-				if _, twice := dirs[tp]; !twice {
-					topics[t.Topic] = append(topics[t.Topic], p)
+				if _, twice := dirs[place{n, p}]; !twice {
+					partitionsOf[n] = append(partitionsOf[n], p)
 				}
-				dirs[tp] = d.Dir
+				dirs[place{n, p}] = d.Dir
 			}
 		}
 	}
 	allowed := r.allowCluster(opAlter)
 	resp := &kmsg.AlterReplicaLogDirsResponse{Version: req.Version, Topics: []kmsg.AlterReplicaLogDirsResponseTopic{}}
-	for name, partitions := range topics {
+	for name, n := range numbers {
 		t := kmsg.AlterReplicaLogDirsResponseTopic{Topic: strings.Clone(name)}
-		for _, p := range partitions {
+		for _, p := range partitionsOf[n] {
 			tp := logstore.TopicPartition{Topic: t.Topic, Partition: p}
 			code := kerr.ClusterAuthorizationFailed.Code
 			if allowed {
-				code = h.alterLogDir(tp, dirs[tp], req.Version)
+				code = h.alterLogDir(tp, dirs[place{n, p}], req.Version)
 			}
 			t.Partitions = append(t.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p, ErrorCode: code})
 		}
