@@ -224,7 +224,7 @@ func (b *Broker) newServer() *server {
 			return int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, config.Get(v, config.MaxMessageBytes))))
 		},
 		limits: peerLimits(config.Get(b.o.Config, config.ConnectionsMaxIdleMs)),
-		budget: &budget{limit: requestMemory(b.o.Config)}, lanes: newLanes(runtime.GOMAXPROCS(0)),
+		budget: &budget{limit: requestMemory(b.o.Config)}, lanes: newLanes(runtime.GOMAXPROCS(0)), making: newLanes(runtime.GOMAXPROCS(0)),
 		named: &budget{limit: min(namedMemory, requestMemory(b.o.Config)), inTurn: true},
 		work:  budget{limit: workMemory, inTurn: true}, answering: budget{limit: answerMemory, inTurn: true},
 		listing: budget{limit: answerMemory, inTurn: true}, asking: budget{limit: workMemory, inTurn: true},

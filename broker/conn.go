@@ -38,7 +38,8 @@ type server struct {
 	// budget has the memory of large frames. named has that of the largest which name things and bring no records: they wait for one
 	// another anyway, as they take many times their bytes once they are decoded.
 	budget, named *budget
-	lanes         *lanes
+	// lanes are for huge frames, making for the large answers of answering.
+	lanes, making *lanes
 	unread        unreadAnswers
 	// work bounds what requests with many elements take while handlers are at them, answering what large answers to others take
 	// until they are encoded, and listing those that coordinators make, who may have to wait for other brokers. asking has what large
@@ -387,6 +388,9 @@ func (c *conn) reserveAnswer(api handlers.API, req kmsg.Request) (err error) {
 		of, memory.encoded = &c.srv.answering, min(bytes/madeToEncoded, largeBuffer)
 	}
 	memory.answer, err = c.roomFor(bytes, of)
+	if err == nil && of == &c.srv.answering {
+		memory.answer.lane = c.srv.making.await(c.ctx)
+	}
 	return err
 }
 

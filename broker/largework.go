@@ -33,6 +33,9 @@ const (
 type largeWork struct {
 	of    *budget
 	share share
+	// lane keeps half of the processors free. While all are busy, Go looks at the network late, and every small request waits.
+	// An answer that takes long lets the others go on: it may be waiting for a disk.
+	lane lane
 }
 
 // heldMemory is what a request takes until its answer is encoded.
@@ -84,6 +87,8 @@ func newLargeWork(ctx context.Context, of *budget, bytes int, timeout time.Durat
 // end may come more than once, and for work that is not large.
 func (w *largeWork) end() {
 	if w != nil {
+		w.lane.works() // so it is not taken for slow
+		w.lane.leave()
 		w.of.giveBack(&w.share)
 	}
 }

@@ -111,3 +111,27 @@ func TestASmallAnswerKeepsNoLargeBuffer(t *testing.T) {
 	require.LessOrEqual(t, cap(w.pooled), smallBuffer)
 	require.Len(t, w.parts[0].Bytes, len(w.pooled))
 }
+
+// TestLargeAnswersAreMadeOneAfterTheOtherUnlessOneIsStuck, with two processors.
+func TestLargeAnswersAreMadeOneAfterTheOtherUnlessOneIsStuck(t *testing.T) {
+	begun := make(chan time.Time, 2)
+	h := serve(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+		begun <- time.Now()
+		if r.Header.CorrelationID == 1 {
+			<-ctx.Done()
+		}
+		return handlers.Answer{Now: body.ResponseKind()}
+	}, func(srv *server, _ *gate) {
+		srv.making, srv.answering.limit = newLanes(2), answerMemory
+		srv.answerMemory = func(kmsg.Request) int { return largeBuffer }
+	})
+	stuck, other, sent := h.dial(), h.dial(), time.Now()
+	_, err := stuck.Write(request(1, kmsg.NewPtrMetadataRequest()))
+	require.NoError(t, err)
+	<-begun
+	_, err = other.Write(request(2, kmsg.NewPtrMetadataRequest()))
+	require.NoError(t, err)
+	id, _ := answerOf(t, other)
+	require.EqualValues(t, 2, id)
+	require.GreaterOrEqual(t, (<-begun).Sub(sent), peersPatience)
+}
