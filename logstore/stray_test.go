@@ -230,3 +230,37 @@ func TestAPartitionDoesNotBeginAnewWhileTheDirectoryOfItsStrayIsOffline(t *testi
 	require.NoError(t, s.TakeBack(crashTP, UUID{3}), "a topic of which it has nothing")
 	_ = s.Close(1)
 }
+
+// On a disk that was unmounted all names are gone. That is not an operator who has removed the stray.
+func TestAPartitionDoesNotBeginAnewWhileTheDiskOfItsStrayIsGone(t *testing.T) {
+	for _, failed := range []bool{false, true} {
+		mem := strayBesideSuccessor(t)
+		s, err := testStore(t, mem, Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
+		require.NoError(t, err)
+		require.NoError(t, s.MarkStray(crashTP))
+		require.NoError(t, mem.RemoveAll(s.strays[crashTP][0].path))
+		if failed {
+			s.dirAt("/d").fail(fs.ErrNotExist)
+			require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
+		} else {
+			require.NoError(t, s.TakeBack(crashTP, UUID{1}))
+		}
+		_ = s.Close(1)
+	}
+}
+
+// A stray may have met a power failure, and no start has read it since.
+func TestAStartAfterAKillDoesNotTrustALogThatWasTakenBack(t *testing.T) {
+	s, err := testStore(t, strayBesideSuccessor(t), Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	trusted := func() bool {
+		s.markWhole()
+		_, err := s.o.FS.Stat("/d/" + runningFile)
+		return err == nil
+	}
+	require.NoError(t, s.MarkStray(crashTP))
+	require.True(t, trusted())
+	require.NoError(t, s.TakeBack(crashTP, UUID{1}))
+	require.False(t, trusted())
+	require.NoError(t, s.Close(1))
+}
