@@ -33,7 +33,7 @@ func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.
 			}
 		}
 	}
-	allowed := r.allowCluster(opAlter)
+	allowed, disks, cordoned := r.allowCluster(opAlter), h.Store.Dirs(), h.cordonedDirs()
 	resp := &kmsg.AlterReplicaLogDirsResponse{Version: req.Version, Topics: []kmsg.AlterReplicaLogDirsResponseTopic{}}
 	for name, n := range numbers {
 		t := kmsg.AlterReplicaLogDirsResponseTopic{Topic: strings.Clone(name)}
@@ -41,7 +41,7 @@ func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.
 			tp := logstore.TopicPartition{Topic: t.Topic, Partition: p}
 			code := kerr.ClusterAuthorizationFailed.Code
 			if allowed {
-				code = h.alterLogDir(tp, dirs[place{n, p}], req.Version)
+				code = h.alterLogDir(tp, dirs[place{n, p}], disks, cordoned, req.Version)
 			}
 			t.Partitions = append(t.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p, ErrorCode: code})
 		}
@@ -53,8 +53,7 @@ func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.
 // longestMovable is how long a partition's name may be: its copy's has 40 characters more, and a file's name 255 at most.
 const longestMovable = 255 - len(".00000000000000000000000000000000-future")
 
-func (h *Handlers) alterLogDir(tp logstore.TopicPartition, path string, version int16) int16 {
-	dirs := h.Store.Dirs()
+func (h *Handlers) alterLogDir(tp logstore.TopicPartition, path string, dirs []logstore.DirInfo, cordoned map[logstore.UUID]bool, version int16) int16 {
 	at := slices.IndexFunc(dirs, func(d logstore.DirInfo) bool { return d.Path == path })
 	switch {
 	case len(tp.Topic)+1+len(strconv.Itoa(int(tp.Partition))) > longestMovable:
@@ -63,7 +62,7 @@ func (h *Handlers) alterLogDir(tp logstore.TopicPartition, path string, version 
 		return kerr.LogDirNotFound.Code
 	case dirs[at].Offline:
 		return kerr.KafkaStorageError.Code
-	case h.cordonedDirs()[dirs[at].ID]:
+	case cordoned[dirs[at].ID]:
 		return kerr.InvalidReplicaAssignment.Code
 	}
 	if p := h.Partitions.Partition(tp.Topic, tp.Partition); p != nil {
