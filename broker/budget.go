@@ -15,27 +15,29 @@ var errNoMemory = errors.New("no memory for the request within the time allowed 
 // errHeldInVain ends a connection for the sake of others.
 var errHeldInVain = errors.New("a large request makes no progress, and others need the memory")
 
-// A share whose owner has waited for its peer for inVain is taken away when others need it. This time begins anew with
-// each 64 KiB that arrive. While somebody waits for memory, such shares are looked for every lookForMemory.
+// A share whose peer has sent nothing for inVain is taken away when others need it. While somebody waits for memory, such shares are
+// looked for every lookForMemory.
 const (
 	inVain        = 500 * time.Millisecond
 	lookForMemory = 20 * time.Millisecond
 )
 
 // slowestFill is how long a peer may take to fill its share while others need the memory. Without it a few trickles could hold
-// the whole budget for minutes. A peer that is inVain behind this pace loses its share, too.
+// the whole budget for minutes. A peer is slow if it is inVain behind this pace, or takes inVain for progressBytes.
 const slowestFill = 8 * time.Second
 
-// budget bounds the bytes of large read buffers over all connections. First come, first served, but see grant: a
-// connection that waits reads nothing meanwhile.
+// budget bounds the bytes of large read buffers over all connections. A connection that waits reads nothing meanwhile.
+// Two shares at most take memory beyond the limit: the one that exceeds it, and the spared one.
 type budget struct {
 	mu      sync.Mutex
 	limit   int
 	used    int
 	waiters []*budgetWaiter
-	// exceeded: a share has gone over the limit. One may: if all memory is held by those that wait for more, it ends first and
-	// the others follow.
+	// exceeded: a share has gone over the limit. One share may do so. Else all memory could be held by shares that wait for more.
 	exceeded bool
+	// spared is a slow share that is not counted and not taken away. So slow clients that try again cannot cut each other for ever,
+	// and the one that comes to its end holds up nobody.
+	spared *share
 
 	held    map[*share]struct{} // those that can be given up
 	leaving int                 // bytes of those that were, and are not back yet
@@ -55,7 +57,7 @@ type share struct {
 
 	giveUp    func(error)   // ends the owner; nil: it is never given up
 	idleSince time.Time     // since when it has been of no use; zero: it is in use
-	behind    time.Duration // how far its peer is behind the pace of slowestFill; counts only while idle
+	behind    time.Duration // its peer is slow if this reaches inVain; counts only while idle
 	began     time.Time
 	leaving   int // bytes that it had when it was given up
 }
@@ -78,6 +80,11 @@ func (b *budget) release(n int) { b.giveBack(&share{bytes: min(n, b.limit)}) }
 func (b *budget) enlarge(ctx context.Context, s *share, n int, timeout time.Duration) error {
 	more := min(n, b.limit) - s.bytes
 	b.mu.Lock()
+	if s == b.spared {
+		s.bytes += more
+		b.mu.Unlock()
+		return nil
+	}
 	if len(b.waiters) == 0 && b.used+more <= b.limit {
 		b.add(s, more)
 		b.mu.Unlock()
@@ -128,20 +135,29 @@ func (b *budget) await(ctx context.Context, w *budgetWaiter, timeout time.Durati
 func (b *budget) giveBack(s *share) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.used -= s.bytes
-	b.leaving -= s.leaving
-	b.exceeded = b.exceeded && !s.exceeds
-	delete(b.held, s)
+	if s == b.spared {
+		b.spared = nil
+	} else {
+		b.uncount(s)
+	}
 	*s = share{giveUp: s.giveUp}
 	b.grant()
 }
 
-// grant is called with mu held.
+// uncount is called with mu held.
+func (b *budget) uncount(s *share) {
+	b.used -= s.bytes
+	b.leaving -= s.leaving
+	b.exceeded = b.exceeded && !s.exceeds
+	delete(b.held, s)
+}
+
+// grant serves the waiters in their order, as far as they fit. Then new shares pass those that wait to grow. Then one of those may exceed
+// the limit. It is called with mu held.
 func (b *budget) grant() {
 	for len(b.waiters) > 0 && b.used+b.waiters[0].more <= b.limit {
 		b.give(0)
 	}
-	// New shares pass those that wait to grow. Those come to their end all the same, as one of them may exceed the limit.
 	for i := 0; i < len(b.waiters); {
 		if w := b.waiters[i]; w.share.bytes > 0 {
 			i++
@@ -200,28 +216,20 @@ func (b *budget) lookLater() {
 
 // look ends connections that hold in vain what others wait for.
 func (b *budget) look() {
-	for _, giveUp := range b.inVain(time.Now()) {
+	for _, giveUp := range b.takeAway(time.Now()) {
 		giveUp(errHeldInVain)
 	}
 }
 
-// inVain takes as many shares as the waiters need: the longest idle first, then slow ones. Of those the youngest goes first, and
-// the oldest of all shares never. Else slow clients that try again could cut each other for ever.
-func (b *budget) inVain(now time.Time) (gone []func(error)) {
+// takeAway takes as many shares as the waiters need: the longest idle first, then slow ones, the youngest first. The oldest slow one
+// is spared, if no other is.
+func (b *budget) takeAway(now time.Time) (gone []func(error)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.looks = false
 	b.lookLater()
-	missing := b.used - b.leaving - b.limit
-	for _, w := range b.waiters {
-		missing += w.more
-	}
 	var idle, slow []*share
-	var oldest *share
 	for s := range b.held {
-		if oldest == nil || s.began.Before(oldest.began) {
-			oldest = s
-		}
 		switch patience := cmp.Or(b.patience, inVain); {
 		case s.idleSince.IsZero():
 		case now.Sub(s.idleSince) >= patience:
@@ -231,8 +239,13 @@ func (b *budget) inVain(now time.Time) (gone []func(error)) {
 		}
 	}
 	slices.SortFunc(idle, func(x, y *share) int { return x.idleSince.Compare(y.idleSince) })
-	slow = slices.DeleteFunc(slow, func(s *share) bool { return s == oldest })
 	slices.SortFunc(slow, func(x, y *share) int { return y.began.Compare(x.began) })
+	if oldest := len(slow) - 1; oldest >= 0 && b.spared == nil && b.missing() > 0 {
+		b.spared, slow = slow[oldest], slow[:oldest]
+		b.uncount(b.spared)
+		b.grant()
+	}
+	missing := b.missing()
 	for _, s := range append(idle, slow...) {
 		if missing <= 0 {
 			break
@@ -244,4 +257,16 @@ func (b *budget) inVain(now time.Time) (gone []func(error)) {
 		gone = append(gone, s.giveUp)
 	}
 	return gone
+}
+
+// missing is how many bytes must come back until all waiters fit. It is called with mu held.
+func (b *budget) missing() int {
+	if len(b.waiters) == 0 {
+		return 0
+	}
+	missing := b.used - b.leaving - b.limit
+	for _, w := range b.waiters {
+		missing += w.more
+	}
+	return missing
 }

@@ -116,18 +116,18 @@ func TestMemoryInUseIsNotTakenAway(t *testing.T) {
 		require.NoError(t, b.enlarge(t.Context(), s, 1, time.Second))
 		b.idleSince(s, idleSince, 0)
 	}
-	require.Empty(t, b.inVain(now), "nobody waits")
+	require.Empty(t, b.takeAway(now), "nobody waits")
 	b.waiters = []*budgetWaiter{{share: &share{}, more: 1}}
 	for range 2 { // the second time it is on its way
-		for _, giveUp := range b.inVain(now) {
+		for _, giveUp := range b.takeAway(now) {
 			giveUp(nil)
 		}
 		require.True(t, shares["idle for long"].exceeds)
 		require.False(t, shares["idle"].exceeds)
 	}
 	b.waiters[0].more = 4
-	require.Len(t, b.inVain(now), 1)
-	require.Empty(t, b.inVain(now))
+	require.Len(t, b.takeAway(now), 1)
+	require.Empty(t, b.takeAway(now))
 }
 
 // TestWhoWaitsInTurnIsServed: after a restart a thousand clients ask for all topics, and the last one waits for all others.

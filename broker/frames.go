@@ -112,22 +112,23 @@ func (f *frameReader) consume() {
 
 // pause says that the connection begins to wait for its peer: the memory of a large frame is of no use until resume.
 func (f *frameReader) pause() (since time.Time) {
-	if f.share.bytes > 0 {
-		since = time.Now()
-		f.of.idleSince(&f.share, since.Add(-f.waited), f.behind())
-		if f.frame > 0 { // for the frame itself the time runs already
-			f.lane.waitsForPeer()
-		}
+	if f.share.bytes == 0 {
+		return since
 	}
+	since = time.Now()
+	if f.frame == 0 {
+		f.of.idleSince(&f.share, since, f.behind())
+		return since
+	}
+	// The frame is whole, and the peer is to take its answers.
+	f.of.idleSince(&f.share, since.Add(-f.waited), 0)
+	f.lane.waitsForPeer()
 	return since
 }
 
-// behind is how much longer the peer has taken for what is here of a frame than slowestFill allows. A whole frame is not behind.
+// behind is how much longer the peer has taken for what is here of a frame than slowestFill allows, or how long for less than progressBytes.
 func (f *frameReader) behind() time.Duration {
-	if f.frame > 0 {
-		return 0
-	}
-	return f.inAll - slowestFill/time.Duration(f.share.bytes)*time.Duration(f.w-f.r)
+	return max(f.waited, f.inAll-slowestFill/time.Duration(f.share.bytes)*time.Duration(f.w-f.r))
 }
 
 func (f *frameReader) resume(paused time.Time) {
@@ -235,6 +236,7 @@ func (f *frameReader) makeRoom(need int) error {
 		if err := f.of.enlarge(f.ctx, &f.share, size, f.frameTimeout); err != nil {
 			return err
 		}
+		f.mark = 0 // the peer's time begins anew: it was not the one who waited
 	}
 	b := frameBuffer(size)
 	copy(b, f.buf[:f.w])

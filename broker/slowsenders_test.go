@@ -13,26 +13,27 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// sendAtPace has a Produce of size bytes read within a budget. Its peer sends progressBytes, pauses, and so on. The error is the reader's.
+// sendAtPace has a Produce of size bytes read within a budget. Its peer takes pause for each progressBytes. The error is the reader's.
 func sendAtPace(ctx context.Context, b *budget, size int, pause time.Duration) error {
 	peer, nc := net.Pipe()
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	defer func() { _ = peer.Close() }()
 	sender.Go(func() {
-		piece := make([]byte, progressBytes)
+		const pieces = 4
+		piece := make([]byte, progressBytes/pieces)
 		binary.BigEndian.PutUint32(piece, uint32(size-frameSizeBytes))
-		for range size / progressBytes {
+		for range size / len(piece) {
 			if _, err := peer.Write(piece); err != nil {
 				return
 			}
-			time.Sleep(pause)
+			time.Sleep(pause / pieces)
 		}
 	})
 	f := newFrameReader(ctx, nc)
 	defer f.release()
 	f.budget, f.limit, f.share.giveUp = b, func(int16) int { return size }, func(error) { _ = nc.Close() }
-	f.firstByteTimeout, f.idleTimeout, f.frameTimeout = time.Hour, time.Hour, time.Hour
+	f.firstByteTimeout, f.idleTimeout, f.frameTimeout = time.Hour, time.Hour, frameTimeout
 	_, err := f.next(func() error { return nil })
 	return err
 }
@@ -42,17 +43,18 @@ func TestSlowSendersGiveWayToOthers(t *testing.T) {
 	const size = 8 << 20
 	for takes, cut := range map[time.Duration]bool{slowestFill / 2: false, slowestFill * 4: true} {
 		synctest.Test(t, func(t *testing.T) {
-			b, oldest, second := &budget{limit: 2 * size}, make(chan error), make(chan error)
-			for _, end := range []chan error{oldest, second} {
+			b, oldest, second, youngest := &budget{limit: 2 * size}, make(chan error), make(chan error), make(chan error)
+			for _, end := range []chan error{oldest, second, youngest} {
 				go func() { end <- sendAtPace(t.Context(), b, size, takes/(size/progressBytes)) }()
 				time.Sleep(time.Millisecond)
 			}
-			time.Sleep(takes * 9 / 16) // they have the whole budget by now
+			time.Sleep(takes * 9 / 16) // they have the whole budget by now, also without the one that is spared
 			began := time.Now()
 			assert.NoError(t, sendAtPace(t.Context(), b, largeBuffer, 0))
 			assert.Less(t, time.Since(began), slowestFill/2)
 			assert.NoError(t, <-oldest)
-			assert.Equal(t, cut, <-second != nil, "a sender who takes %s", takes)
+			assert.NoError(t, <-second)
+			assert.Equal(t, cut, <-youngest != nil, "a sender who takes %s", takes)
 			time.Sleep(lookForMemory) // the budget's last look
 		})
 	}
@@ -98,5 +100,68 @@ func TestANewShareThatFitsPassesThoseThatWaitToGrow(t *testing.T) {
 		synctest.Wait()
 		assert.NoError(t, b.acquire(t.Context(), 1, time.Second))
 		time.Sleep(2 * time.Minute)
+	})
+}
+
+// The budget for requests without records is as large as the largest of them.
+func TestOneSlowSenderWithAllOfTheMemoryHoldsUpNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, takes = 8 << 20, 4 * slowestFill
+		b, slow := &budget{limit: size}, make(chan error)
+		go func() { slow <- sendAtPace(t.Context(), b, size, takes/(size/progressBytes)) }()
+		time.Sleep(takes * 9 / 16)
+		began := time.Now()
+		assert.NoError(t, sendAtPace(t.Context(), b, largeBuffer, 0))
+		assert.Less(t, time.Since(began), inVain)
+		assert.NoError(t, <-slow)
+		assert.Zero(t, b.used)
+		time.Sleep(lookForMemory)
+	})
+}
+
+// Those who wait to grow are not slow, and nobody takes their memory. So they must not wait for a slow sender.
+func TestASlowSenderOverTheLimitLetsTheNextOneGrow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, slow, next := &budget{limit: 8}, &share{giveUp: func(error) { t.Error("the oldest was cut") }}, &share{}
+		require.NoError(t, b.enlarge(t.Context(), slow, 1, time.Second))
+		require.NoError(t, b.enlarge(t.Context(), next, 7, time.Second))
+		require.NoError(t, b.enlarge(t.Context(), slow, 8, time.Second))
+		b.idleSince(slow, time.Now(), inVain)
+		assert.NoError(t, b.enlarge(t.Context(), next, 8, time.Second))
+		b.giveBack(next)
+		b.giveBack(slow)
+		assert.Zero(t, b.used)
+		assert.False(t, b.exceeded)
+		time.Sleep(lookForMemory)
+	})
+}
+
+// Many producers on one full link: each sends all the time, but less than progressBytes within inVain.
+func TestVerySlowSendersAreNotTakenForStalledOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const mostCuts = 200
+		b, cuts := &budget{limit: 4 * largeBuffer}, make([]int, 8)
+		var senders sync.WaitGroup
+		for i := range cuts {
+			senders.Go(func() {
+				for cuts[i] < mostCuts && sendAtPace(t.Context(), b, largeBuffer, 3*inVain) != nil {
+					cuts[i]++
+				}
+			})
+			time.Sleep(inVain / 3)
+		}
+		senders.Wait()
+		time.Sleep(lookForMemory)
+		assert.Zero(t, cuts[0], "the oldest was cut")
+		assert.NotContains(t, cuts, mostCuts, "one never came to its end")
+	})
+}
+
+func TestTheWaitForMemoryIsNotThePeersTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &budget{limit: largeBuffer}
+		require.NoError(t, b.acquire(t.Context(), largeBuffer, time.Second))
+		time.AfterFunc(frameTimeout+time.Second, func() { b.release(largeBuffer) })
+		assert.NoError(t, sendAtPace(t.Context(), b, largeBuffer, 4*time.Second))
 	})
 }
