@@ -222,15 +222,20 @@ func (b *budget) look() {
 }
 
 // takeAway takes as many shares as the waiters need: the longest idle first, then slow ones, the youngest first. The oldest slow one
-// is spared, if no other is.
+// is spared, if no other is, until it stands still.
 func (b *budget) takeAway(now time.Time) (gone []func(error)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.looks = false
 	b.lookLater()
+	patience := cmp.Or(b.patience, inVain)
+	if s := b.spared; s != nil && !s.idleSince.IsZero() && now.Sub(s.idleSince) >= patience {
+		b.spared, b.used, s.exceeds = nil, b.used+s.bytes, false
+		b.held[s] = struct{}{}
+	}
 	var idle, slow []*share
 	for s := range b.held {
-		switch patience := cmp.Or(b.patience, inVain); {
+		switch {
 		case s.idleSince.IsZero():
 		case now.Sub(s.idleSince) >= patience:
 			idle = append(idle, s)

@@ -85,7 +85,7 @@ func (f *frameReader) next(beforeWait func() error) ([]byte, error) {
 			return nil, err
 		}
 		if need > 0 && f.w-f.r >= need {
-			f.frame = need
+			f.frame, f.waited = need, 0
 			f.lane.works()
 			return f.buf[f.r+frameSizeBytes : f.r+need], nil
 		}

@@ -165,3 +165,21 @@ func TestTheWaitForMemoryIsNotThePeersTime(t *testing.T) {
 		assert.NoError(t, sendAtPace(t.Context(), b, largeBuffer, 4*time.Second))
 	})
 }
+
+// Else one silent connection could keep the place for days, and slow clients would cut each other.
+func TestASparedSenderWhoStallsLosesItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, s := &budget{limit: 8}, &share{}
+		s.giveUp = func(error) { b.giveBack(s) }
+		require.NoError(t, b.enlarge(t.Context(), s, 8, time.Second))
+		b.idleSince(s, time.Now(), inVain)
+		require.NoError(t, b.acquire(t.Context(), 8, time.Second))
+		require.Same(t, s, b.spared)
+		require.ErrorIs(t, b.acquire(t.Context(), 8, 2*inVain), errNoMemory)
+		time.Sleep(2 * lookForMemory)
+		b.release(8)
+		assert.Nil(t, b.spared)
+		assert.Zero(t, s.bytes)
+		assert.Zero(t, b.used)
+	})
+}
