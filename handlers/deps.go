@@ -83,6 +83,8 @@ type Handlers struct {
 	CutOff func() bool
 	// Beside runs what a change has to be followed by and whoever made it must not wait for; nil: a goroutine does.
 	Beside func(func())
+	// AlwaysQuiet: also small sessions of followers have quiet partitions. It is for the simulation, which has no large ones.
+	AlwaysQuiet bool
 	// ProducerIDs hands out ids for InitProducerId.
 	ProducerIDs interface {
 		Next(ctx context.Context) (int64, error)

@@ -61,7 +61,8 @@ type fetchCall struct {
 	version int16
 	share   *security.Share // of what consumers may fetch; nil: as much as they like
 	readLimits
-	denied  bool // a follower that may not follow
+	denied  bool             // a follower that may not follow
+	quiet   *quietPartitions // of its session; they are no targets
 	targets []fetchTarget
 	only    [1]fetchTarget  // targets, when there is one: it saves an allocation
 	refused []refusedTarget // they come last, as in Kafka's answers
@@ -116,7 +117,7 @@ func (h *Handlers) fetch(_ context.Context, r *Request, req *kmsg.FetchRequest) 
 	if c.replica >= 0 && r.Woken.Any() {
 		r.Woken.Look() // producers come first: the answer to a follower may be long
 	}
-	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 {
+	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && c.quiet == nil {
 		return Answer{Now: c.answer()}
 	}
 	c.release()
@@ -153,15 +154,7 @@ func (h *Handlers) limits(req *kmsg.FetchRequest) readLimits {
 // collect makes the targets: those of the session, or else those of the request.
 func (c *fetchCall) collect(req *kmsg.FetchRequest) {
 	if s := c.context.session; s != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		c.targets = roomFor(len(s.partitions), &c.only)
-		for p := s.ring.next; p != &s.ring; p = p.next {
-			if p.name == "" {
-				p.name = c.resolve(p.key)
-			}
-			c.add(p.key, p.name, p.fetchParams, p)
-		}
+		c.collectSession(s)
 		return
 	}
 	n := c.makeRoom(req)
@@ -183,6 +176,27 @@ func (c *fetchCall) collect(req *kmsg.FetchRequest) {
 			places[hash] = c.add(k, c.resolve(k), p, nil)
 		}
 	})
+}
+
+func (c *fetchCall) collectSession(s *fetchSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	room := len(s.partitions)
+	if c.wakeQuiet(s); c.quiet != nil {
+		room = 0
+		for p := s.ring.next; p != &s.ring; p = p.next {
+			room++
+		}
+	}
+	c.targets = roomFor(room, &c.only)
+	for p := s.ring.next; p != &s.ring; p = p.next {
+		if p.name == "" {
+			p.name = c.resolve(p.key)
+		}
+		if at := c.add(p.key, p.name, p.fetchParams, p); at >= 0 && c.quiet != nil {
+			c.quiet.watch(&c.targets[at])
+		}
+	}
 }
 
 // makeRoom makes room for the targets of a request, and says how many partitions it names.
@@ -422,6 +436,9 @@ func (c *fetchCall) answer() kmsg.Response {
 			return resp
 		}
 		s.waiting = nil
+		if c.quiet != nil {
+			c.quiet.waiting.Store(nil)
+		}
 	}
 	wait, given := c.offer()
 	resp.ThrottleMillis = int32(wait.Milliseconds())
@@ -432,6 +449,9 @@ func (c *fetchCall) answer() kmsg.Response {
 	resp.Sources = roomFor(len(c.targets), &a.source)
 	for i := range c.targets {
 		c.addRow(a, i)
+		if c.quiet != nil {
+			c.quiet.settle(&c.targets[i])
+		}
 	}
 	c.addRefused(resp)
 	if c.context.create {

@@ -43,6 +43,7 @@ type cachedPartition struct {
 	// What was last answered; -1 before, and the high watermark again after an error.
 	highWatermark, logStart int64
 	prev, next              *cachedPartition
+	watch                   *partitionWatch // nil: its session has no quiet partitions
 }
 
 // changed says whether a row must be answered: it has records, an error or a divergence, or the offsets
@@ -74,6 +75,8 @@ type fetchSession struct {
 	partitions map[fetchKey]*cachedPartition
 	ring       cachedPartition // the order: ring.next is served first
 	waiting    *delayedFetch   // of the newest request
+	// quiet has the partitions that are not in the ring; nil: all are.
+	quiet *quietPartitions
 }
 
 func newFetchSession(byID, privileged bool) *fetchSession {
@@ -82,8 +85,10 @@ func newFetchSession(byID, privileged bool) *fetchSession {
 	return s
 }
 
-func (s *fetchSession) pushBack(c *cachedPartition) {
-	c.prev, c.next = s.ring.prev, &s.ring
+func (s *fetchSession) pushBack(c *cachedPartition) { link(&s.ring, c) }
+
+func link(ring, c *cachedPartition) {
+	c.prev, c.next = ring.prev, ring
 	c.prev.next, c.next.prev = c, c
 }
 
@@ -97,6 +102,7 @@ func (s *fetchSession) set(k fetchKey, p fetchParams) *cachedPartition {
 		s.partitions[k] = c
 		s.pushBack(c)
 	}
+	s.stir(c)
 	c.fetchParams = p
 	return c
 }
@@ -104,6 +110,7 @@ func (s *fetchSession) set(k fetchKey, p fetchParams) *cachedPartition {
 func (s *fetchSession) forget(k fetchKey) {
 	if c := s.partitions[k]; c != nil {
 		unlink(c)
+		c.unwatch()
 		delete(s.partitions, k)
 	}
 }
@@ -233,6 +240,9 @@ func (s *fetchSession) wait(d *delayedFetch) bool {
 		return false
 	}
 	s.waiting = d
+	if s.quiet != nil {
+		s.quiet.waiting.Store(d)
+	}
 	return true
 }
 

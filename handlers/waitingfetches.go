@@ -24,10 +24,16 @@ const mostInPassing = 16
 // Begin implements Delayed.
 func (d *delayedFetch) Begin(run func(look func() kmsg.Response)) {
 	c := d.call
-	d.prepare(run, len(c.targets))
-	if len(c.targets) > mostInPassing {
+	switch {
+	case c.quiet != nil:
+		d.prepare(run, 0)
+		c.dropQuiet()
+		d.of = fetchOfQuiet{c}
+	case len(c.targets) > mostInPassing:
+		d.prepare(run, len(c.targets))
 		d.waitAtMany()
-	} else {
+	default:
+		d.prepare(run, len(c.targets))
 		for i := range c.targets {
 			d.await.Add(c.targets[i].partition, &d.delayed)
 		}

@@ -145,6 +145,7 @@ func (b *brokerNode) serveReplicas() {
 	b.handlers = &handlers.Handlers{
 		NodeID: b.id, ClusterID: clusterID, APIs: handlers.Table, Logger: slog.New(slog.DiscardHandler), Clock: b.clock, Config: values,
 		Image: b.copy.Image, Partitions: b.replicas.Manager, Store: b.store, Beside: func(f func()) { b.beside = append(b.beside, f) },
+		AlwaysQuiet: b.id%2 == 0,
 	}
 	b.copy.Subscribe("partitions", b.replicas.Apply)
 	b.copy.Subscribe("life", func(image *metadata.Image, _ *metadata.Delta) { b.lifecycle.Published(image) })
