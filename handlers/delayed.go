@@ -54,7 +54,7 @@ func (d *delayed) prepare(run func(look func() kmsg.Response), partitions int) {
 // begin has the first look.
 func (d *delayed) begin() {
 	d.timer = d.clock.AfterFunc(d.wait, d.End)
-	d.lookUntilQuiet()
+	d.lookWhileWoken()
 }
 
 // End implements Delayed.
@@ -71,21 +71,21 @@ func (d *delayed) Wake() {
 	switch {
 	case d.looks.Add(1) > 1:
 	case d.beside != nil:
-		d.beside(d.lookUntilQuiet)
+		d.beside(d.lookWhileWoken)
 	default:
-		go d.lookUntilQuiet()
+		go d.lookWhileWoken()
 	}
 }
 
 // Look implements replication.Operation. Where another is at it, that one looks again.
 func (d *delayed) Look() {
 	if d.looks.Add(1) == 1 {
-		d.lookUntilQuiet()
+		d.lookWhileWoken()
 	}
 }
 
-// lookUntilQuiet looks until the response is made, or nothing happened during the last look.
-func (d *delayed) lookUntilQuiet() {
+// lookWhileWoken looks until the response is made, or nothing happened during the last look.
+func (d *delayed) lookWhileWoken() {
 	for {
 		asked := d.looks.Load()
 		d.run(d.look)

@@ -35,7 +35,9 @@ type fetchTarget struct {
 	read      replication.ReadRequest
 	maxBytes  int32
 	// reported: the partition knows how far this follower is.
-	reported    bool
+	reported bool
+	// stirred: it was quiet when the request came. The next request reports it, which may let the follower into the ISR.
+	stirred     bool
 	ownLogStart int64 // the follower's
 
 	result    replication.ReadResult
@@ -62,7 +64,7 @@ type fetchCall struct {
 	share   *security.Share // of what consumers may fetch; nil: as much as they like
 	readLimits
 	denied  bool             // a follower that may not follow
-	quiet   *quietPartitions // of its session; they are no targets
+	quiet   *quietPartitions // of its session, which are no targets; nil: all partitions are
 	targets []fetchTarget
 	only    [1]fetchTarget  // targets, when there is one: it saves an allocation
 	refused []refusedTarget // they come last, as in Kafka's answers

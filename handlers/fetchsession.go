@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/clock"
 	"minikafka/metadata"
 )
 
@@ -70,7 +71,8 @@ type fetchSession struct {
 
 	// Under the cache's lock, which may be taken while mu is held.
 	created, lastUsed time.Time
-	size              int // number of partitions at the last use
+	size              int         // number of partitions at the last use
+	watchEnd          clock.Timer // quietPartitions.end; nil: it never had any
 
 	partitions map[fetchKey]*cachedPartition
 	ring       cachedPartition // the order: ring.next is served first
@@ -87,8 +89,9 @@ func newFetchSession(byID, privileged bool) *fetchSession {
 
 func (s *fetchSession) pushBack(c *cachedPartition) { link(&s.ring, c) }
 
-func link(ring, c *cachedPartition) {
-	c.prev, c.next = ring.prev, ring
+// link puts c before next, so at the end if that is the ring itself.
+func link(next, c *cachedPartition) {
+	c.prev, c.next = next.prev, next
 	c.prev.next, c.next.prev = c, c
 }
 
@@ -287,6 +290,9 @@ func (f *fetchSessions) drop(id int32) {
 	if s := f.byID[id]; s != nil {
 		f.count(s, -s.size)
 		delete(f.byID, id)
+		if s.watchEnd != nil {
+			s.watchEnd.Reset(0) // the session's lock cannot be taken here
+		}
 	}
 }
 

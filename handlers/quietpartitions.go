@@ -17,7 +17,7 @@ import (
 // the session's ring and is quiet. It comes back when it changes, when a request names it, or with a sweep.
 //
 // A sweep takes all partitions back, so that each hears that the follower is still there. It comes when the metadata has changed, and
-// after some time.
+// after some time. What wakes nobody is told then, too: a log start that retention has moved.
 
 const (
 	// sweepEvery is the time between two sweeps, and sweepForEach what each partition adds to it.
@@ -32,11 +32,11 @@ const (
 type quietPartitions struct {
 	ring  cachedPartition
 	swept time.Time
-	basis sweepBasis
-	end   clock.Timer
+	basis sweepBasis  // of the last sweep
+	end   clock.Timer // ends the watching
 
-	changed atomic.Pointer[partitionWatch] // a stack
-	waiting atomic.Pointer[delayedFetch]
+	changed atomic.Pointer[partitionWatch] // the top of a stack: watches push themselves when they are woken
+	waiting atomic.Pointer[delayedFetch]   // the session's fetch, which they wake
 }
 
 // sweepBasis is what a report to a partition depends on, beside the request's row for it.
@@ -53,7 +53,7 @@ type partitionWatch struct {
 	await     *replication.Await
 	quiet     bool
 
-	stacked atomic.Bool
+	stacked atomic.Bool // whoever sets it may write below
 	below   *partitionWatch
 }
 
@@ -72,8 +72,10 @@ func (w *partitionWatch) Wake() {
 
 // wakeQuiet puts those partitions into the ring that this request has to look at. The session is locked.
 func (c *fetchCall) wakeQuiet(s *fetchSession) {
-	small := len(s.partitions) <= mostInPassing && !c.h.AlwaysQuiet // an appender answers its fetches in passing, which is faster
-	if !s.privileged || small || !c.fromBroker() || s.epoch != c.context.epoch {
+	// An appender answers the fetches of a small session in passing, which is faster. A fetch that wants many bytes would read all that it
+	// has found with each append.
+	worthIt := (len(s.partitions) > mostInPassing || c.h.AlwaysQuiet) && c.minBytes <= 1
+	if !worthIt || !s.privileged || !c.fromBroker() || s.epoch != c.context.epoch {
 		s.stopWatching()
 		return
 	}
@@ -90,8 +92,19 @@ func (c *fetchCall) wakeQuiet(s *fetchSession) {
 	every := min(sweepEvery+time.Duration(len(s.partitions))*sweepForEach, lagTime/sweepsInLagTime)
 	if basis := (sweepBasis{c.image, c.replica}); basis != q.basis || now.Sub(q.swept) >= every {
 		q.basis, q.swept = basis, now
-		q.end.Reset(watchedFor)
+		c.h.fetchSessions.watchOn(s, q.end)
 		s.sweep()
+	}
+}
+
+// watchOn puts the end of a session's watching off, unless the session has been dropped.
+func (f *fetchSessions) watchOn(s *fetchSession, end clock.Timer) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if s.watchEnd = end; f.byID[s.id] == s {
+		end.Reset(watchedFor)
+	} else {
+		end.Reset(0)
 	}
 }
 
@@ -101,14 +114,14 @@ func (s *fetchSession) sweep() {
 	}
 }
 
-// stir takes a partition back into the ring, and says whether it was quiet.
+// stir takes a partition back into the ring, and says whether it was quiet. It is served first: others may have gigabytes to copy.
 func (s *fetchSession) stir(c *cachedPartition) bool {
 	if c.watch == nil || !c.watch.quiet {
 		return false
 	}
 	c.watch.quiet = false
 	unlink(c)
-	s.pushBack(c)
+	link(s.ring.next, c)
 	return true
 }
 
@@ -126,7 +139,7 @@ func (s *fetchSession) takeChanged(stirred func(*cachedPartition)) (changed bool
 	return changed
 }
 
-// watch comes before the target is read.
+// watch has a target's partition tell of its changes. The target is read after this, so that none is missed.
 func (q *quietPartitions) watch(t *fetchTarget) {
 	if w := t.cached.watch; w != nil && w.partition == t.partition {
 		return
@@ -149,7 +162,7 @@ func (c *cachedPartition) unwatch() {
 // settle makes a target quiet, if its follower has all of it, was told all, and nothing is wrong. The session is locked.
 func (q *quietPartitions) settle(t *fetchTarget) (quiet bool) {
 	c, r := t.cached, &t.result
-	if c.watch == nil || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark || r.LogStartOffset != c.logStart ||
+	if c.watch == nil || t.stirred || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark || r.LogStartOffset != c.logStart ||
 		t.partition.Ready(&t.read) {
 		return false
 	}
@@ -224,7 +237,7 @@ func (c *fetchCall) addChanged() (changed, watched bool) {
 	}
 	changed = s.takeChanged(func(p *cachedPartition) {
 		t := c.target(p.key, p.name, p.fetchParams, p)
-		t.partition, t.reported = p.watch.partition, true // it knows this offset of the follower from before it was quiet
+		t.partition, t.reported, t.stirred = p.watch.partition, true, true
 		c.targets = append(c.targets, t)
 	})
 	return changed, true

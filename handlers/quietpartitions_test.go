@@ -185,3 +185,32 @@ func TestNoAppendToAQuietPartitionIsMissed(t *testing.T) {
 		}
 	}
 }
+
+// Our follower begins a new session with each topic that it is to follow.
+func TestASessionThatIsDroppedStopsWatchingAtOnce(t *testing.T) {
+	f := newSessionFollower(t)
+	s, _ := f.fetchSessions.find(f.id)
+	f.epoch, f.news = 0, []int32{0}
+	f.ask()
+	require.Eventually(t, func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.quiet == nil
+	}, 10*time.Second, time.Millisecond)
+}
+
+func TestARecordOnAQuietPartitionDoesNotWaitBehindThoseThatAreCopied(t *testing.T) {
+	f := newSessionFollower(t)
+	one := func() int32 {
+		req := f.request(0)
+		req.MaxBytes = 1
+		f.take(f.fetch(t.Context(), &Request{}, req).Now)
+		return f.news[0]
+	}
+	for i := range int32(10) {
+		f.append(i)
+	}
+	one()
+	f.append(100)
+	require.EqualValues(t, 100, one())
+}

@@ -182,25 +182,39 @@ func (c *driftingClock) until(t time.Time) time.Duration {
 }
 
 // NewTimer implements clock.Clock. It never fires: whoever waits for one is a goroutine, and there is none.
-func (c *driftingClock) NewTimer(time.Duration) clock.Timer { return &eventTimer{} }
+func (c *driftingClock) NewTimer(time.Duration) clock.Timer {
+	return &eventTimer{clock: c, f: func() {}}
+}
 
 // AfterFunc implements clock.Clock.
 func (c *driftingClock) AfterFunc(d time.Duration, f func()) clock.Timer {
-	t := &eventTimer{}
-	c.process.in(time.Duration(float64(d)/c.rate), func() {
-		if !t.stopped {
-			f()
-		}
-	})
+	t := &eventTimer{clock: c, f: f}
+	t.Reset(d)
 	return t
 }
 
-type eventTimer struct{ stopped bool }
+type eventTimer struct {
+	clock   *driftingClock
+	f       func()
+	runs    bool
+	started int // how often; an event of an earlier start does nothing
+}
 
 func (t *eventTimer) C() <-chan time.Time { return nil }
+
 func (t *eventTimer) Stop() bool {
-	was := t.stopped
-	t.stopped = true
-	return !was
+	ran := t.runs
+	t.runs = false
+	return ran
 }
-func (t *eventTimer) Reset(time.Duration) bool { return t.Stop() }
+
+func (t *eventTimer) Reset(d time.Duration) bool {
+	ran, start := t.runs, t.started+1
+	t.runs, t.started = true, start
+	t.clock.process.in(time.Duration(float64(d)/t.clock.rate), func() {
+		if t.started == start && t.Stop() {
+			t.f()
+		}
+	})
+	return ran
+}
