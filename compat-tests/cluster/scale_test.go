@@ -33,12 +33,13 @@ const topicSize = 1000
 
 const scaleHead = `
 Each partition has three replicas, and records. "Growth" is from the size before, until each new partition has taken a record.
-Memory is resident, of the largest node. A topic of one partition is created or deleted when all nodes say so (median of five).
+Memory is resident, of the largest node. One record is acknowledged by all replicas while nothing else goes on (median of 200).
+A topic of one partition is created or deleted when all nodes say so (median of five).
 The node of the active controller is killed, and is "back" from its exec until all its replicas are in sync.
 Then all nodes are stopped at once; "start" is from exec until all answer, and until each partition has taken a record.
 
-| | partitions | growth | memory | create | delete | kill: metadata changes | kill: all have leaders | back | stop | start: answers | start: records | memory then |
-|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|`
+| | partitions | growth | memory | one record | create | delete | kill: metadata changes | kill: all have leaders | back | stop | start: answers | start: records | memory then |
+|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|`
 
 // TestMetadataAtSize grows three nodes, each broker and controller, and prints what they need at each size. Where a cluster cannot
 // follow the test fails, and the table has what was measured until then.
@@ -63,6 +64,7 @@ func TestMetadataAtSize(t *testing.T) {
 				fmt.Fprintf(&table, "\n| %s | %d |", c.name, size)
 				g.grow(size)
 				g.memory()
+				g.oneRecord()
 				g.createAndDelete()
 				g.failOver()
 				g.restart()
@@ -98,6 +100,10 @@ func (g *growing) cell(what, value string) {
 }
 
 func (g *growing) took(what string, d time.Duration) {
+	if d < 10*time.Millisecond {
+		g.cell(what, fmt.Sprintf("%.1f ms", d.Seconds()*1000))
+		return
+	}
 	if d < time.Second {
 		g.cell(what, fmt.Sprintf("%.0f ms", d.Seconds()*1000))
 		return
@@ -126,6 +132,21 @@ func (g *growing) memory() {
 		most = max(most, now)
 	}
 	g.cell("memory", fmt.Sprintf("%d MiB", most>>20))
+}
+
+func (g *growing) oneRecord() {
+	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(),
+		kgo.ProducerLinger(0), kgo.DisableClientMetrics())
+	require.NoError(g.t, err)
+	defer client.Close()
+	times := make([]time.Duration, 200)
+	for i := range times {
+		began := time.Now()
+		require.NoError(g.t, client.ProduceSync(g.t.Context(), &kgo.Record{Topic: "t0", Value: []byte("x")}).FirstErr())
+		times[i] = time.Since(began)
+	}
+	slices.Sort(times)
+	g.took("one record", times[len(times)/2])
 }
 
 func (g *growing) createAndDelete() {
