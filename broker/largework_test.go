@@ -117,7 +117,7 @@ func TestLargeAnswersAreMadeOneAfterTheOtherUnlessOneIsStuck(t *testing.T) {
 	begun := make(chan time.Time, 2)
 	h := serve(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		begun <- time.Now()
-		if r.Header.CorrelationID == 1 {
+		if r.CorrelationID == 1 {
 			<-ctx.Done()
 		}
 		return handlers.Answer{Now: body.ResponseKind()}
