@@ -180,27 +180,6 @@ func (c *fetchCall) collect(req *kmsg.FetchRequest) {
 	})
 }
 
-func (c *fetchCall) collectSession(s *fetchSession) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	room := len(s.partitions)
-	if c.wakeQuiet(s); c.quiet != nil {
-		room = 0
-		for p := s.ring.next; p != &s.ring; p = p.next {
-			room++
-		}
-	}
-	c.targets = roomFor(room, &c.only)
-	for p := s.ring.next; p != &s.ring; p = p.next {
-		if p.name == "" {
-			p.name = c.resolve(p.key)
-		}
-		if at := c.add(p.key, p.name, p.fetchParams, p); at >= 0 && c.quiet != nil {
-			c.quiet.watch(&c.targets[at])
-		}
-	}
-}
-
 // makeRoom makes room for the targets of a request, and says how many partitions it names.
 func (c *fetchCall) makeRoom(req *kmsg.FetchRequest) (n int) {
 	for i := range req.Topics {

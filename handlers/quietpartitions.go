@@ -70,6 +70,28 @@ func (w *partitionWatch) Wake() {
 	}
 }
 
+// collectSession makes the targets of a session's partitions that are not quiet.
+func (c *fetchCall) collectSession(s *fetchSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	room := len(s.partitions)
+	if c.wakeQuiet(s); c.quiet != nil {
+		room = 0
+		for p := s.ring.next; p != &s.ring; p = p.next {
+			room++
+		}
+	}
+	c.targets = roomFor(room, &c.only)
+	for p := s.ring.next; p != &s.ring; p = p.next {
+		if p.name == "" {
+			p.name = c.resolve(p.key)
+		}
+		if at := c.add(p.key, p.name, p.fetchParams, p); at >= 0 && c.quiet != nil {
+			c.quiet.watch(&c.targets[at])
+		}
+	}
+}
+
 // wakeQuiet puts those partitions into the ring that this request has to look at. The session is locked.
 func (c *fetchCall) wakeQuiet(s *fetchSession) {
 	// An appender answers the fetches of a small session in passing, which is faster. A fetch that wants many bytes would read all that it
