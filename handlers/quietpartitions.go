@@ -136,14 +136,15 @@ func (s *fetchSession) sweep() {
 	}
 }
 
-// stir takes a partition back into the ring, and says whether it was quiet. It is served first: others may have gigabytes to copy.
+// stir takes a partition back into the ring, and says whether it was quiet. It does not wait behind all others, which may have
+// gigabytes to copy. But the first one stays the first: only that one is given a batch above its limit.
 func (s *fetchSession) stir(c *cachedPartition) bool {
 	if c.watch == nil || !c.watch.quiet {
 		return false
 	}
 	c.watch.quiet = false
 	unlink(c)
-	link(s.ring.next, c)
+	link(s.ring.next.next, c)
 	return true
 }
 

@@ -212,5 +212,23 @@ func TestARecordOnAQuietPartitionDoesNotWaitBehindThoseThatAreCopied(t *testing.
 	}
 	one()
 	f.append(100)
+	require.NotEqualValues(t, 100, one(), "the first keeps its turn")
 	require.EqualValues(t, 100, one())
+}
+
+// A batch above its partition's limit is given only to the first partition that has records.
+func TestALargeBatchIsNotPassedForEverByPartitionsThatWereQuiet(t *testing.T) {
+	f := newSessionFollower(t)
+	f.append(0)
+	f.append(1)
+	for i := range int32(4) {
+		f.append(100 + i)
+		f.news = append(f.news, 0, 1)
+		req := f.request(0)
+		for j := range req.Topics[0].Partitions {
+			req.Topics[0].Partitions[j].PartitionMaxBytes = 1
+		}
+		f.take(f.fetch(t.Context(), &Request{}, req).Now)
+	}
+	require.Equal(t, []int64{1, 1}, f.ends[:2])
 }

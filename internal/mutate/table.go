@@ -554,7 +554,7 @@ var table = []bug{
 	{
 		breaks: "a rare record does not wait for replicas that are copied",
 		file:   "handlers/quietpartitions.go",
-		old:    "link(s.ring.next, c)",
+		old:    "link(s.ring.next.next, c)",
 		new:    "link(&s.ring, c)",
 		test:   "TestARecordOnAQuietPartitionDoesNotWaitBehindThoseThatAreCopied",
 	},
