@@ -229,7 +229,7 @@ func (b *budget) takeAway(now time.Time) (gone []func(error)) {
 	b.looks = false
 	b.lookLater()
 	patience := cmp.Or(b.patience, inVain)
-	if s := b.spared; s != nil && !s.idleSince.IsZero() && now.Sub(s.idleSince) >= patience {
+	if s := b.spared; s != nil && len(b.waiters) > 0 && !s.idleSince.IsZero() && now.Sub(s.idleSince) >= patience {
 		b.spared, b.used, s.exceeds = nil, b.used+s.bytes, false
 		b.held[s] = struct{}{}
 	}
