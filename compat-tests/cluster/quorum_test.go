@@ -158,6 +158,13 @@ func (d *decrees) raise(ctx context.Context, to int) error {
 // check asks each node for all that was acknowledged.
 func (d *decrees) check(t *testing.T, nodes []*brokerproc.Broker) {
 	t.Helper()
+	// Changes do not wait for a node that is paused, and the last fault may have been that. Who has this change has read all before it.
+	require.NoError(t, d.raise(t.Context(), d.level+1))
+	for i, node := range nodes {
+		client := newClient(t, []string{node.Addr})
+		require.Eventually(t, func() bool { return levelAt(t.Context(), client.SeedBrokers()[0]) == strconv.Itoa(1_000_000_000+d.level) },
+			10*time.Second, 10*time.Millisecond, "node %d does not catch up", i+1)
+	}
 	for i, node := range nodes {
 		admin := kadm.NewClient(newClient(t, []string{node.Addr}))
 		topics, err := admin.ListTopics(t.Context())
@@ -173,6 +180,17 @@ func (d *decrees) check(t *testing.T, nodes []*brokerproc.Broker) {
 		found := slices.IndexFunc(configs[0].Configs, func(c kadm.Config) bool { return c.Key == rising })
 		require.Equal(t, strconv.Itoa(1_000_000_000+d.level), *configs[0].Configs[found].Value, "node %d", i+1)
 	}
+}
+
+// levelAt is what one node knows of the configuration that rises; "": it does not say.
+func levelAt(ctx context.Context, node kmsg.Requestor) string {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", ConfigNames: []string{rising}}}
+	resp, err := req.RequestWith(ctx, node)
+	if err != nil || len(resp.Resources[0].Configs) != 1 {
+		return ""
+	}
+	return *resp.Resources[0].Configs[0].Value
 }
 
 // sameLogs compares the metadata logs of stopped nodes, where they have the same segments.
