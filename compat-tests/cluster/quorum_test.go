@@ -162,7 +162,9 @@ func (d *decrees) check(t *testing.T, nodes []*brokerproc.Broker) {
 	require.NoError(t, d.raise(t.Context(), d.level+1))
 	for i, node := range nodes {
 		client := newClient(t, []string{node.Addr})
-		require.Eventually(t, func() bool { return levelAt(t.Context(), client.SeedBrokers()[0]) == strconv.Itoa(1_000_000_000+d.level) },
+		require.Eventually(t, func() bool {
+			return levelAt(t.Context(), client.SeedBrokers()[0]) == strconv.Itoa(1_000_000_000+d.level)
+		},
 			10*time.Second, 10*time.Millisecond, "node %d does not catch up", i+1)
 	}
 	for i, node := range nodes {
