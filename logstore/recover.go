@@ -180,7 +180,9 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 	if cut {
 		l.logger.Warn("cutting a torn tail", "file", f.Name(), "position", r.position, "bytes", fileSize-r.position, "logEndOffset", end)
 	}
-	if r.position < fileSize || r.position >= reserveFrom { // also for the room that a killed broker had reserved
+	// The file is also cut where it ends already. That gives back the room that a killed broker had reserved. And it wipes what a
+	// power failure left beyond the end: if the next one keeps a new size and not the new bytes, those old records would be back.
+	if r.position < fileSize || r.position >= reserveFrom || !l.was.intact {
 		if err := f.Truncate(r.position); err != nil {
 			return 0, false, err
 		}
