@@ -38,9 +38,15 @@ type server struct {
 	own  []*brokerproc.Broker // nil: Apache Kafka
 }
 
+// start is for a story that runs beside others.
 func start(t *testing.T) *server {
 	t.Helper()
 	t.Parallel()
+	return startAlone(t)
+}
+
+func startAlone(t *testing.T) *server {
+	t.Helper()
 	if addr := os.Getenv(brokerproc.BootstrapEnv); addr != "" {
 		return &server{addr: addr}
 	}

@@ -19,7 +19,7 @@ func line(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23) }
 // TestStreams: a word count and a join by Kafka Streams with exactly_once_v2 are killed and restarted under load, as
 // the broker is. What read_committed sees is the input's: each word's counts are 1, 2, 3, …, and each pair is joined once.
 func TestStreams(t *testing.T) {
-	s := start(t)
+	s := startAlone(t) // beside the twenty programs of other stories, an instance needs a minute before its first request to the group
 	cl := franz(t, s.addr)
 	prefix := topic(t, cl, 1)
 	for _, name := range []string{"lines", "counts", "left", "right", "joined"} {
@@ -48,11 +48,19 @@ func TestStreams(t *testing.T) {
 		}, within, 50*time.Millisecond, what)
 		t.Logf("%6.2f s: %s", time.Since(began).Seconds(), what)
 	}
+	runs := func(n int) {
+		t.Helper()
+		require.Eventually(t, func() bool { return len(running[n].said("state RUNNING")) > 0 }, within, 50*time.Millisecond,
+			"%s does not run", running[n].name)
+	}
+	runs(0)
+	runs(1)
 	progress("both run")
 	for n := range running {
 		running[n].kill()
 		progress(fmt.Sprintf("instance %d was killed", n))
 		running[n] = run(n)
+		runs(n)
 		progress("and runs again")
 	}
 	s.killed(t, prefix)
