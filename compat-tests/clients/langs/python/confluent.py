@@ -10,6 +10,9 @@ from worker import PARTITIONS, Worker, at_once, compare, now_ms, records, requir
 # librdkafka 2.16.0, after it bootstrapped anew because all brokers were down, waits for a broker that it has dropped: when it sends
 # offsets to a transaction it answers AddOffsetsToTxn's success with nothing.
 NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"}
+# It waits so, too, when it has dropped its group's coordinator because one answer to Metadata left that broker out (librdkafka issues
+# 5511 and 5456). It looks again whenever another connection comes or goes: so idle ones are closed.
+LOOKS_AGAIN = {"connections.max.idle.ms": 2000}
 
 REBALANCING = {KafkaError.REBALANCE_IN_PROGRESS, KafkaError.ILLEGAL_GENERATION, KafkaError.STALE_MEMBER_EPOCH}
 
@@ -190,7 +193,7 @@ def copy(w):
     consumer = consumer_of(w, **{"isolation.level": "read_committed"} | NO_REBOOTSTRAP)
     consumer.subscribe([w.topic])
     producer = Producer({"bootstrap.servers": w.bootstrap, "transactional.id": w.txid, "transaction.timeout.ms": 20_000,
-                         "linger.ms": 5} | NO_REBOOTSTRAP)
+                         "linger.ms": 5} | NO_REBOOTSTRAP | LOOKS_AGAIN)
     producer.init_transactions(30)
     while not w.leaving.is_set():
         batches = poll(consumer, 20)
