@@ -256,6 +256,12 @@ func (s *isr) commit(members []int32, partitionEpoch int32, now time.Time) {
 	if partitionEpoch <= s.partitionEpoch {
 		return
 	}
+	for i := range s.followers {
+		// One that leaves has ended, or lost its disk. When its broker is back it is not about to join: its log may not even be open.
+		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) {
+			f.lastCaughtUp, f.lastFetch = time.Time{}, time.Time{}
+		}
+	}
 	s.committed, s.partitionEpoch = slices.Clone(members), partitionEpoch
 	s.state, s.proposed = isrCommitted, nil
 	s.advance(now)
