@@ -111,9 +111,9 @@ func (h *Handlers) fetch(_ context.Context, r *Request, req *kmsg.FetchRequest) 
 	c.denied = c.replica >= 0 && !r.allowCluster(opClusterAction)
 	c.limitByQuota()
 	c.collect(req)
-	if s := c.context.session; s != nil && len(c.refused) > mostRefusedInSession && !s.privileged {
-		h.fetchSessions.remove(s.id)
-		return failedFetch(req, kerr.FetchSessionIDNotFound) // the client goes on without one
+	if s := c.context.session; s != nil && !s.privileged && (len(c.refused) > mostRefusedInSession || c.fromBroker()) {
+		h.fetchSessions.remove(s.id) // a client goes on without one; a follower, whose registration was not here yet, gets one as a follower
+		return failedFetch(req, kerr.FetchSessionIDNotFound)
 	}
 	done := c.try()
 	if c.replica >= 0 && r.Woken.Any() {

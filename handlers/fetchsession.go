@@ -343,14 +343,14 @@ func (f *fetchSessions) makeRoom(s *fetchSession, slots int, now time.Time) bool
 }
 
 // victim is a session to put out for a new one: one that was not used for long, or an old one that is
-// worth less, followers being worth more than clients and many partitions more than few.
+// worth less, many partitions being worth more than few. A follower puts out any client's, and no client a follower's.
 func (f *fetchSessions) victim(candidate *fetchSession, now time.Time) *fetchSession {
 	var idle, cheapest *fetchSession
 	for _, s := range f.byID {
 		if idle == nil || s.lastUsed.Before(idle.lastUsed) {
 			idle = s
 		}
-		evictable := now.Sub(s.created) > fetchEvictionAge && (candidate.privileged || !s.privileged)
+		evictable := candidate.privileged && !s.privileged || now.Sub(s.created) > fetchEvictionAge && candidate.privileged == s.privileged
 		if evictable && (cheapest == nil || s.compare(cheapest) < 0) {
 			cheapest = s
 		}

@@ -181,6 +181,8 @@ func TestCacheKeepsTheMoreValuableSessions(t *testing.T) {
 	require.Nil(t, cache.byID[first])
 	require.NotNil(t, cache.byID[follower])
 	require.NotZero(t, cache.add(session(1, false), 2, at(300), ids), "unused for more than 120 s")
+	require.NotZero(t, cache.add(session(9, false), 2, at(300), ids))
+	require.NotZero(t, cache.add(session(1, true), 2, at(301), ids), "a follower does not wait until clients' sessions are old")
 }
 
 // A client whose session does not fit is told to make a new one, and that one it does not get.
@@ -286,4 +288,23 @@ func TestSessionOfOneWhoOnlySaysThatItIsABrokerIsAClients(t *testing.T) {
 		require.Equal(t, user == "User:broker", resp.SessionID != 0, user)
 		require.Equal(t, code.Code, resp.Topics[1].Partitions[0].ErrorCode, user)
 	}
+}
+
+func TestFollowerThatCameBeforeItsRegistrationGetsAFollowersSession(t *testing.T) {
+	n := newDataNode(t)
+	row, _ := Lookup(kmsg.Fetch.Int16())
+	fetch := func(id, epoch int32) *kmsg.FetchResponse {
+		req := fetchRequest(0, 0)
+		req.Version, req.SessionID, req.SessionEpoch, req.ReplicaState.ID, req.ReplicaState.Epoch = 17, id, epoch, 2, 5
+		req.Topics[0].TopicID = n.Image().TopicByName("t").ID
+		return asReceived(t, n.Serve(t.Context(), row, &Request{}, req).Now)
+	}
+	early := fetch(0, 0).SessionID
+	require.Zero(t, fetch(early, 1).ErrorCode)
+	second := metadata.Broker{ID: 2, Epoch: 5, Directories: []metadata.UUID{{8}}}
+	n.apply(second.Registration())
+	require.Equal(t, kerr.FetchSessionIDNotFound.Code, fetch(early, 2).ErrorCode)
+	next := fetch(0, 0).SessionID
+	require.True(t, n.fetchSessions.byID[next].privileged)
+	require.Zero(t, fetch(next, 1).ErrorCode)
 }
