@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,7 @@ func MigratePlan() *cobra.Command {
 		connection(f)
 		f.String("move", "", "from which broker to which: 1:4,2:5,3:6")
 		f.String("topic", "", "only topics that this regular expression matches")
+		f.Bool("other-settings", false, "the new brokers are meant to keep and take records by other settings than the old ones")
 	}, asks(planMigration, "move", "bootstrap-server"))
 }
 
@@ -119,7 +121,7 @@ func (f *findings) controllers(a *admin, brokers []int32) error {
 			"and start them as controllers alone", ids(combined, ", "))
 	}
 	if !static && len(combined) == 0 {
-		f.good("the controllers %s can be replaced", ids(voters, ", "))
+		f.good("the controllers %s can be replaced. Their own settings are not seen from here: docs/migration.md says which count", ids(voters, ", "))
 	}
 	return nil
 }
@@ -202,19 +204,24 @@ func (f *findings) topics(a *admin) error {
 	if err != nil {
 		return err
 	}
+	f.tiered(resources)
+	return nil
+}
+
+func (f *findings) tiered(topics []kmsg.DescribeConfigsResponseResource) {
 	tiered := false
-	for _, r := range resources {
+	for _, r := range topics {
 		for _, c := range r.Configs {
 			if c.Value != nil && *c.Value == "true" {
 				tiered = true
-				f.stop("topic %s has records in tiered storage, which is not served here: set remote.storage.enable=false", r.ResourceName)
+				f.stop("topic %s has records in tiered storage, which is not served here: copy them to a topic without it. "+
+					"To set remote.storage.enable=false DELETES them", r.ResourceName)
 			}
 		}
 	}
 	if !tiered {
 		f.good("%d topics, none in tiered storage", len(topics))
 	}
-	return nil
 }
 
 func (f *findings) groups(a *admin) error {
@@ -300,6 +307,10 @@ func planMigration(l *line, a *admin) error {
 	if err != nil {
 		return err
 	}
+	stored, err := a.storedOn(to) // asked before the topics: one that is made meanwhile is no hidden one
+	if err != nil {
+		return err
+	}
 	moving, err := a.moving(nil) // asked before the topics: else a move that ends between the two questions is seen half done
 	if err != nil {
 		return err
@@ -308,13 +319,14 @@ func planMigration(l *line, a *admin) error {
 	if err != nil {
 		return err
 	}
-	plan := &reassignment{Version: 1, Partitions: []assigned{}}
+	plan, giving := &reassignment{Version: 1, Partitions: []assigned{}}, map[int32]int32{}
 	for _, t := range topics {
+		delete(stored, *t.Topic)
 		for _, p := range t.Partitions {
 			next := slices.Clone(p.Replicas)
 			for i, id := range next {
 				if other, ok := to[id]; ok {
-					next[i] = other
+					next[i], giving[id] = other, other
 				}
 			}
 			if slices.Equal(next, p.Replicas) || !pattern.MatchString(*t.Topic) {
@@ -330,10 +342,89 @@ func planMigration(l *line, a *admin) error {
 			plan.Partitions = append(plan.Partitions, assigned{Topic: *t.Topic, Partition: p.Partition, Replicas: next, LogDirs: slices.Repeat([]string{anyDir}, len(next))})
 		}
 	}
+	if len(stored) > 0 {
+		return fmt.Errorf("the old brokers have %d topics that this user may not describe, or that are being deleted, such as %s: "+
+			"ask again as a user who sees all, and stop no broker before", len(stored), slices.Min(slices.Collect(maps.Keys(stored))))
+	}
 	if _, err := a.placed(plan); err != nil { // all brokers are there
 		return err
+	}
+	if !l.has("other-settings") {
+		if err := a.sameSettings(giving); err != nil {
+			return err
+		}
 	}
 	text, err := plan.json()
 	l.printf("%s\n", text)
 	return err
+}
+
+// storedOn are the topics of which those old brokers that run have logs. Metadata leaves out what its asker may not describe.
+func (a *admin) storedOn(old map[int32]int32) (map[string]bool, error) {
+	cluster, err := a.cluster(false)
+	if err != nil {
+		return nil, err
+	}
+	stored := map[string]bool{}
+	for _, b := range cluster.Brokers {
+		if _, leaves := old[b.NodeID]; !leaves {
+			continue
+		}
+		answer, err := a.Broker(int(b.NodeID)).Request(a.ctx, kmsg.NewPtrDescribeLogDirsRequest())
+		if err == nil {
+			err = refusal(answer.(*kmsg.DescribeLogDirsResponse).ErrorCode, nil)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("broker %d does not say which logs it has: %w", b.NodeID, err)
+		}
+		for _, dir := range answer.(*kmsg.DescribeLogDirsResponse).Dirs {
+			for _, t := range dir.Topics {
+				if len(t.Partitions) > 0 {
+					stored[t.Topic] = true
+				}
+			}
+		}
+	}
+	return stored, nil
+}
+
+// keptSettings decide which records a broker takes, from whom, and how long it keeps them. They are each broker's own: no replica brings them along.
+func keptSettings() []string {
+	return []string{
+		"authorizer.class.name", "log.cleaner.delete.retention.ms", "log.cleaner.enable", "log.cleaner.max.compaction.lag.ms",
+		"log.cleaner.min.compaction.lag.ms", "log.cleanup.policy", "log.flush.interval.messages", "log.flush.interval.ms",
+		"log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms", "log.message.timestamp.type", "log.retention.bytes",
+		"log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offset.metadata.max.bytes",
+		"offsets.retention.minutes", "producer.id.expiration.ms", "transaction.max.timeout.ms", "transactional.id.expiration.ms",
+	}
+}
+
+// sameSettings refuses successors that would treat the records otherwise: with the default retention they delete all that is older than a week.
+func (a *admin) sameSettings(to map[int32]int32) error {
+	var differences []string
+	for _, old := range slices.Sorted(maps.Keys(to)) {
+		var values [2]map[string]string
+		for i, id := range []int32{old, to[old]} {
+			resources, err := a.configsOf(kmsg.ConfigResourceTypeBroker, keptSettings(), strconv.Itoa(int(id)))
+			if err != nil {
+				return fmt.Errorf("the settings of broker %d cannot be compared (--other-settings goes on without): %w", id, err)
+			}
+			values[i] = map[string]string{}
+			for _, c := range resources[0].Configs {
+				if c.Value != nil {
+					values[i][c.Name] = *c.Value
+				}
+			}
+		}
+		for _, name := range keptSettings() {
+			if was, is := values[0][name], values[1][name]; was != is {
+				differences = append(differences, fmt.Sprintf("  broker %d has %s=%s, broker %d has %s", old, name, was, to[old], cmp.Or(is, "none")))
+			}
+		}
+	}
+	if len(differences) > 0 {
+		return fmt.Errorf("the new brokers would keep or take other records than the old ones:\n%s\ngive them the same settings, or say --other-settings",
+			strings.Join(differences, "\n"))
+	}
+	return nil
 }

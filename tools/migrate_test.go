@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -64,4 +66,39 @@ func TestGroupsThatNobodyWouldServeStopAMigration(t *testing.T) {
 	require.Equal(t, 2, f.stops)
 	require.Contains(t, out.String(), "STOP  b is a share group")
 	require.Contains(t, out.String(), "ok    2 groups of consumers\n")
+}
+
+func TestTieredStorageStopsAMigration(t *testing.T) {
+	var out bytes.Buffer
+	f := &findings{line: &line{out: bufio.NewWriter(&out)}}
+	f.tiered([]kmsg.DescribeConfigsResponseResource{{ResourceName: "old", Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Value: new("true")}}}})
+	require.NoError(t, f.out.Flush())
+	require.Regexp(t, "^STOP  topic old .* DELETES them\n$", out.String())
+}
+
+func TestNoPlanMovesRecordsToABrokerThatWouldDeleteThem(t *testing.T) {
+	c := brokertest.Nodes(t, 2)
+	s := shell{t, c.Node(1).Addr}
+	s.run(Topics(), "", "$B --create --topic t1 --replica-assignment 1")
+	s.run(Configs(), "", "$B --alter --broker 1 --add-config log.retention.ms=-1")
+	_, err := s.try(MigratePlan(), "", "$B --move 1:2")
+	require.ErrorContains(t, err, "broker 1 has log.retention.ms=-1, broker 2 has none")
+	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2 --other-settings"), `"t1"`)
+	s.run(Configs(), "", "$B --alter --broker 2 --add-config log.retention.ms=-1")
+	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2"), `"t1"`)
+}
+
+// An empty plan says that the old brokers may be stopped.
+func TestNoPlanLeavesOutTopicsThatItsUserMayNotSee(t *testing.T) {
+	c := brokertest.Nodes(t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	s := shell{t, c.Node(1).Addr}
+	s.run(Topics(), "", "$B --create --topic secret --replica-assignment 1")
+	require.Eventually(t, func() bool {
+		return strings.Contains(s.run(LogDirs(), "", "$B --describe --broker-list 1"), "secret-0")
+	}, time.Minute, 10*time.Millisecond)
+	s.run(ACLs(), "", "$B --add --allow-principal User:owner --operation All --topic secret")
+	require.Eventually(t, func() bool { // each broker learns of the rule by itself
+		_, err := s.try(MigratePlan(), "", "$B --move 1:2")
+		return err != nil && strings.Contains(err.Error(), "1 topics that this user may not describe, or that are being deleted, such as secret")
+	}, time.Minute, 10*time.Millisecond)
 }
