@@ -66,6 +66,7 @@ func (a *active) run(quit <-chan struct{}) {
 	defer a.balance.Stop()
 	a.sweep = a.o.Clock.NewTimer(a.sweepInterval())
 	defer a.sweep.Stop()
+	a.takeOwn(finish)
 	for {
 		a.awaitExpiry()
 		idle, queue := a.idle, a.queue

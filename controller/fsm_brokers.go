@@ -203,6 +203,26 @@ func unfence(v view, b *metadata.Broker) []metadata.Record {
 	return records
 }
 
+// finish does what is left of a large change of a broker, when the controller before this one ended between two parts. The broker's own
+// record comes first, so its next heartbeat changes nothing. Replicas that cannot lead leave their ISR, and partitions get leaders.
+func finish(v view) (records []metadata.Record) {
+	for t := range sortedTopics(v.image) {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			away := func(id int32) bool { return !canLead(v.image, p, id) }
+			if p.Leader != metadata.NoLeader && !slices.ContainsFunc(p.ISR, away) {
+				continue
+			}
+			c := changeOf(v, t, int32(i), func(id int32) bool { return !away(id) })
+			c.wanted.ISR = slices.DeleteFunc(slices.Clone(p.ISR), away)
+			if r := c.record(); r != nil && (r.Leader != nil || p.Leader != metadata.NoLeader) {
+				records = append(records, r)
+			}
+		}
+	}
+	return records
+}
+
 // withoutOffline is a broker with the directories alone that work now. One that has none is about to end.
 func withoutOffline(b *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) *metadata.Broker {
 	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d metadata.UUID) bool { return slices.Contains(req.OfflineLogDirs, [16]byte(d)) })

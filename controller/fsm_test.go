@@ -90,6 +90,8 @@ func (s *story) run(t *testing.T, d *datadriven.TestData) {
 		records = s.machine.vanish(s.view(), id, epoch, !d.HasArg("listens"))
 	case "balance":
 		records = balance(s.view())
+	case "finish":
+		records = finish(s.view())
 	case "place":
 		records = s.place(d)
 	case "reassign":
@@ -120,6 +122,9 @@ func (s *story) run(t *testing.T, d *datadriven.TestData) {
 		s.show(d)
 	default:
 		t.Fatalf("%s: unknown command %s", d.Pos, d.Cmd)
+	}
+	if d.HasArg("first") { // the controller ends when it has written so many
+		records = records[:number(one(d, "first"))]
 	}
 	for _, r := range records {
 		fmt.Fprintln(&s.out, describe(r))

@@ -145,6 +145,22 @@ func TestLargeChangeIsAnsweredWhenItsLeaderIsDeposed(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
+func TestNextControllerFinishesAChangeThatWasWrittenInPart(t *testing.T) {
+	fsys := newDataDir(t)
+	c := open(t, testOptions(t, fsys))
+	_, err := enter(c, 2)
+	require.NoError(t, err)
+	_, err = createTopic(c, "a", 1)
+	require.NoError(t, err)
+	require.NoError(t, c.commit(t.Context(), func(v view) ([]metadata.Record, error) { return fence(v, v.image.Broker(2)), nil }))
+	require.NoError(t, c.commit(t.Context(), func(v view) ([]metadata.Record, error) { return unfence(v, v.image.Broker(2))[:1], nil }))
+	require.EqualValues(t, metadata.NoLeader, c.Image().TopicByName("a").Partitions[0].Leader)
+	require.NoError(t, c.Close())
+	c = open(t, testOptions(t, fsys))
+	require.EqualValues(t, 2, c.Image().TopicByName("a").Partitions[0].Leader)
+	require.NoError(t, c.Close())
+}
+
 func TestThousandsOfTopics(t *testing.T) {
 	dir := t.TempDir()
 	start := time.Now()
