@@ -285,3 +285,65 @@ func TestOneOfTwoVotersStaysThatAreRemovedAtOnce(t *testing.T) {
 	require.ElementsMatch(t, []error{nil, kerr.InvalidRequest}, []error{<-outcomes, <-outcomes})
 	create(t, clientOf(t, c), "a", nil, []int32{int32(leader)})
 }
+
+// An election writes to the log, and names nobody's new address yet.
+func TestVotersThatHaveAllMovedElectOneOfThem(t *testing.T) {
+	c := brokertest.Growing(t, 2)
+	c.StartNode(2)
+	addVoter(t, c, 1, 2)
+	c.StopNodes()
+	c.MoveController(1)
+	c.MoveController(2)
+	c.StartNodes(1, 2)
+	create(t, clientOf(t, c), "a", nil, []int32{1, 2})
+}
+
+// While a voter is being removed, its node id is free for the next change. Who takes it has to be there, like any other.
+func TestNobodyTakesThePlaceOfAVoterWithoutTheLog(t *testing.T) {
+	c := brokertest.Growing(t, 2)
+	c.StartNode(2)
+	addVoter(t, c, 1, 2)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	outcomes := make(chan error, 8)
+	for range cap(outcomes) {
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).ControllerEndpoints()[0].Address()))
+		require.NoError(t, err)
+		t.Cleanup(client.Close)
+		req := kmsg.NewPtrAddRaftVoterRequest()
+		req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = 2, [16]byte{1, 2, 3}, 5000
+		req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "127.0.0.1", Port: 1}}
+		go func() {
+			for {
+				resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
+				if err != nil || resp.ErrorCode != kerr.DuplicateVoter.Code {
+					outcomes <- err
+					return
+				}
+			}
+		}()
+	}
+	removeVoter(t, c, 1, 2, directoryOf(t, c.Node(2).Dir))
+	for range cap(outcomes) {
+		require.NoError(t, <-outcomes)
+	}
+	create(t, clientOf(t, c), "a", nil, []int32{1})
+}
+
+// The others would elect one without it, too, when its port refuses. But only who hands over learns of the next epoch.
+func TestActiveControllerHandsOverBeforeItStops(t *testing.T) {
+	c := brokertest.Quorum(t, 3)
+	for try := 0; ; try++ { // it waits a second, which a busy machine may need for less
+		require.Less(t, try, 3, "it was active until its end")
+		leader, _ := active(t, c, 1)
+		file := filepath.Join(c.Node(leader).Dir, "__cluster_metadata-0", "quorum-state")
+		c.StopNode(leader)
+		state, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Contains(t, string(state), `"leaderId":`)
+		if !strings.Contains(string(state), fmt.Sprintf(`"leaderId":%d,`, leader)) {
+			return
+		}
+		c.StartNode(leader)
+	}
+}

@@ -42,8 +42,8 @@ const (
 
 // awaitCandidate waits until a controller that is to vote has what is committed now: as a voter it is needed for the next change. It answers for
 // one that does not get there.
-func (c *Controller) awaitCandidate(ctx context.Context, req *kmsg.AddRaftVoterRequest) *kmsg.AddRaftVoterResponse {
-	if c.machine.refuseVoter(c.Image(), req) != nil {
+func (c *Controller) awaitCandidate(ctx context.Context, image *metadata.Image, req *kmsg.AddRaftVoterRequest) kmsg.Response {
+	if c.machine.refuseVoter(image, req) != nil {
 		return nil // the reason is given when the request's turn has come
 	}
 	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.applier.reached.now()
@@ -67,29 +67,31 @@ func (c *Controller) awaitCandidate(ctx context.Context, req *kmsg.AddRaftVoterR
 	return resp
 }
 
-// removeVoter decides a removal on those voters of which it has heard that enough are there. If another change of them comes between, it
-// listens again when that is committed.
-func (c *Controller) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) (kmsg.Response, error) {
-	var resp *kmsg.RemoveRaftVoterResponse
+// changeVoters decides an AddRaftVoter or a RemoveRaftVoter when it has heard that those who are needed are there; listen answers where they are
+// not. If another change of the voters comes between, it listens again when that is committed.
+func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, listen func(*metadata.Image) kmsg.Response) (kmsg.Response, error) {
+	var resp kmsg.Response
 	for resp == nil {
 		if c.replica.leader.Load().id != c.o.NodeID {
 			return nil, errNotLeader
 		}
 		heard := c.Image()
-		if refused := c.awaitMajority(ctx, heard, req); refused != nil {
+		if refused := listen(heard); refused != nil {
 			return refused, nil
 		}
-		err := c.commit(ctx, func(v view) (records []metadata.Record, _ error) {
-			if slices.Equal(voters(v.image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
-				records, resp = c.machine.removeRaftVoter(v, req)
+		t := c.change(rules[kmsg.Key(req.Key())], req, Asker{}, &resp)
+		decide := t.decide
+		t.decide = func(v view) ([]metadata.Record, error) {
+			if v.image.KRaftVersion != heard.KRaftVersion || !slices.Equal(voters(v.image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
+				return nil, nil
 			}
-			return records, nil
-		})
-		if err != nil {
+			return decide(v)
+		}
+		if err := c.submit(ctx, t, timeoutOf(req)); err != nil {
 			return nil, err
 		}
 	}
-	if resp.ErrorCode == kerr.NotController.Code {
+	if removal, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removal.ErrorCode == kerr.NotController.Code {
 		c.replica.post(c.replica.handOver)
 		return nil, errNotLeader
 	}
@@ -98,7 +100,7 @@ func (c *Controller) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterR
 
 // awaitMajority hears whether the voters that stay can decide without the one that is to be removed. Else the quorum would end with that: they
 // count from then on, and could not even take it back. It answers for one that is needed.
-func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaftVoterResponse {
+func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	if c.machine.refuseRemoval(image, req) != nil {
 		return nil // the reason is given when the request's turn has come
 	}

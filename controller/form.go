@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"minikafka/config"
 	"minikafka/protocol"
 )
@@ -56,15 +58,21 @@ func (c *Controller) introduction() introduction {
 	return self
 }
 
+// mostIntroductionBytes has room for a hundred voters.
+const mostIntroductionBytes = 64 << 10
+
 // introduced answers an introduction.
 func (c *Controller) introduced(content []byte) ([]byte, error) {
+	if len(content) > mostIntroductionBytes {
+		return nil, fmt.Errorf("%w: an introduction of %d bytes, the limit is %d", kerr.InvalidRequest, len(content), mostIntroductionBytes)
+	}
 	var other introduction
 	if err := json.Unmarshal(content, &other); err != nil {
 		return nil, fmt.Errorf("an introduction: %w", err)
 	}
 	self := c.introduction()
 	switch r := c.replica; {
-	case other.ClusterID == self.ClusterID && (self.beganAnew(other) || other.beganAnew(self)):
+	case other.ClusterID == self.ClusterID && self.apart(other):
 		if c.forming.warns(c.o.Clock.Now()) {
 			c.o.Logger.Error("two quorums have this cluster's id, and are kept apart. If the only voter of one has lost its disk, start it empty and "+
 				"without --standalone; if it is the true one, start the others empty", "voters", self.Voters.keys(), "others", other.Voters.keys())
@@ -95,7 +103,7 @@ func (c *Controller) join(ctx context.Context, found *Inspection) error {
 	if v := c.named.node(c.o.NodeID); v != nil {
 		self.Node.Endpoints = v.Endpoints // where others find it
 	}
-	if len(self.Voters) == 1 && self.Voters.node(c.o.NodeID) != nil {
+	if found.alone(c.o) {
 		// Nobody else knows where it was. If others are named it has been alone until now, and they look for it where it is named.
 		if self.Voters = ownVoter(c.o, self.Voters); c.named.several() {
 			self.Voters = voters{self.Node}

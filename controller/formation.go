@@ -33,8 +33,16 @@ type introduction struct {
 	Voters    voters // of the quorum that it belongs to; nil: of none yet
 }
 
-// beganAnew says that this node is the only voter of its quorum, while the other knows it with another disk: it has lost that, and
-// was told to begin a cluster. The two must not speak. It needs nobody's vote, so it would lead in a later epoch, and replace the other's log.
+// apart says that two nodes with one cluster id belong to different quorums: a node has lost its disk, and was told to begin a cluster.
+// They must not speak. It needs nobody's vote, so it would lead in a later epoch, and replace the other's log.
+//
+// A voter that was away while all voters were replaced looks the same. It is kept apart, too, and has to begin empty.
+func (i introduction) apart(other introduction) bool {
+	shared := slices.ContainsFunc(i.Voters.raftIDs(), func(id uint64) bool { return other.Voters.member(id) != nil })
+	return i.votes() && other.votes() && !shared || i.beganAnew(other) || other.beganAnew(i)
+}
+
+// beganAnew says that this node is the only voter of its quorum, while the other knows it with another disk.
 func (i introduction) beganAnew(other introduction) bool {
 	was := other.Voters.node(i.Node.VoterID)
 	return len(i.Voters) == 1 && i.votes() && was != nil && was.VoterDirectoryID != i.Node.VoterDirectoryID

@@ -166,4 +166,7 @@ func TestWhoBeganAnew(t *testing.T) {
 	require.False(t, alone.beganAnew(introduction{Node: second}), "for an empty node")
 	require.False(t, alone.beganAnew(introduction{Node: second, Voters: voters{is, second}}), "for a voter that was removed")
 	require.False(t, introduction{Node: is}.beganAnew(introduction{Node: second, Voters: voters{was, second}}), "it came back empty")
+	require.True(t, alone.apart(introduction{Node: second, Voters: voters{second}}), "for a voter that has removed the old disk")
+	require.False(t, alone.apart(introduction{Node: second, Voters: voters{is, second}}), "for a voter that was removed")
+	require.False(t, alone.apart(introduction{Node: second, Voters: voters{voterAt(9, metadata.UUID{9}, nil)}}), "for a guest that is catching up")
 }

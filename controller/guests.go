@@ -102,8 +102,9 @@ func (r *replica) renamed() {
 			r.quorum.guests = append(slices.Clone(r.quorum.guests), v)
 		}
 	}
-	for _, v := range members {
-		if id := raftID(v.VoterID, v.VoterDirectoryID); r.quorum.guests.member(id) != nil {
+	for _, v := range members { // one that has said that it is elsewhere is looked for there, until the log says so, too
+		id := raftID(v.VoterID, v.VoterDirectoryID)
+		if met := r.quorum.guests.member(id); met != nil && addressOf(met) == addressOf(&v) {
 			r.part(id)
 			delete(r.guests.silence, id)
 		}
@@ -191,7 +192,7 @@ func (r *replica) introduce(self introduction, addresses []string) {
 		other, err := askWho(ctx, &client, self)
 		cancel()
 		client.Close()
-		if err != nil || other.ClusterID != self.ClusterID || other.beganAnew(self) {
+		if err != nil || other.ClusterID != self.ClusterID || self.apart(other) {
 			continue
 		}
 		r.post(func() error { return r.meet(other.Node) })

@@ -106,7 +106,7 @@ func (n *guestNode) begin() error {
 	switch {
 	case members == nil:
 		found.state.version, found.state.voters = 1, nil
-	case len(members) == 1 && members.node(n.id) != nil:
+	case found.alone(o):
 		members = ownVoter(o, members)
 	default:
 		if err := found.remembers(o); err != nil {

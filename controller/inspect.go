@@ -201,6 +201,17 @@ func (f *Inspection) admits(nodeID int32, mayFollow bool) error {
 	return nil
 }
 
+// alone says that this node is the only voter. Its id is not enough for that. With a new disk it fetches a log that may begin with the
+// old disk as the only voter, and it may have stopped there. A directory that only has another id now was its own leader last.
+func (f *Inspection) alone(o Options) bool {
+	members := voters(f.image.Voters)
+	if len(members) != 1 || members[0].VoterID != o.NodeID {
+		return false
+	}
+	led := f.state.leaderID == o.NodeID || f.state.votedID == o.NodeID
+	return led || members[0].VoterDirectoryID == o.DirectoryID
+}
+
 // remembers says whether a voter among others still knows what it promised.
 func (f *Inspection) remembers(o Options) error {
 	epoch := f.snapshot.id.Epoch

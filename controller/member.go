@@ -132,15 +132,20 @@ func (r *replica) receive(messages []*raftpb.Message) error {
 			continue // it was removed meanwhile
 		}
 		r.hears(m)
-		if m.GetType() == raftpb.MsgSnap {
-			r.offer(m)
-			continue
-		}
 		if err := r.forgotten(m); err != nil {
 			return err
 		}
 		if !r.plausible(m) {
 			r.o.Logger.Warn("a message that no voter sends is dropped", "type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
+			continue
+		}
+		if m.GetType() == raftpb.MsgSnap {
+			r.offer(m)
+			continue
+		}
+		if r.abstains(m) {
+			r.o.Logger.Warn("this controller is empty, and may have lost what it promised: it votes when an active controller has sent it the metadata. " +
+				"Start the other controllers")
 			continue
 		}
 		if err := r.quorum.node.Step(m); err != nil {
@@ -167,6 +172,15 @@ func (r *replica) forgotten(m *raftpb.Message) error {
 		r.o.NodeID, r.o.DirectoryID)
 }
 
+// abstains says that an empty voter is asked for its vote in a cluster that is not new. --initial-controllers gives a new disk the id of the one
+// before it. So it may have held metadata that the candidate lacks, and that only a node which is away still has.
+//
+// A log with more entries than epochs has more than the first entry of each leader: so something was committed.
+func (r *replica) abstains(m *raftpb.Message) bool {
+	asks := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
+	return asks && len(r.o.Initial) > 0 && r.quorum.lastIndex() == 0 && m.GetIndex() > m.GetLogTerm()
+}
+
 // plausible says whether a message may come from a voter. Raft ends the process at some that cannot.
 func (r *replica) plausible(m *raftpb.Message) bool {
 	if m.GetTerm() > uint64(r.quorum.epoch())+mostTermsAhead {
@@ -179,8 +193,9 @@ func (r *replica) plausible(m *raftpb.Message) bool {
 		return len(m.GetEntries()) == 1
 	case raftpb.MsgAppResp: // nobody has more than the leader
 		return m.GetReject() || m.GetIndex() <= r.quorum.lastIndex()
-	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
-		raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow:
+	case raftpb.MsgHeartbeatResp: // raft reads a number from it
+		return len(m.GetContext()) == 0 || len(m.GetContext()) == 8
+	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
 		return true
 	}
 	return false

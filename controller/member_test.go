@@ -3,11 +3,14 @@ package controller
 import (
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -303,6 +306,8 @@ func TestWordsOfStrangersAreDropped(t *testing.T) {
 		{Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(math.MaxInt32))},
 		{Type: raftpb.MsgHeartbeat.Enum(), Commit: new(uint64(1 << 40))},
 		{Type: raftpb.MsgAppResp.Enum(), Index: new(uint64(1 << 40))},
+		{Type: raftpb.MsgHeartbeatResp.Enum(), Context: []byte{1}},
+		{Type: raftpb.MsgSnap.Enum(), Term: new(uint64(math.MaxInt32))},
 		{Type: raftpb.MsgProp.Enum()},
 		{Type: raftpb.MsgTransferLeader.Enum()},
 		{Type: raftpb.MsgReadIndex.Enum()},
@@ -317,4 +322,44 @@ func TestWordsOfStrangersAreDropped(t *testing.T) {
 	require.NoError(t, r.forgotten(ahead))
 	r.first = make(chan int64, 1)
 	require.ErrorContains(t, r.forgotten(ahead), "its disk was lost", "while a node starts")
+}
+
+func TestRaftsMessagesAreCountedBeforeTheyAreDecoded(t *testing.T) {
+	other := voterAt(2, metadata.UUID{8}, nil)
+	from := raftID(other.VoterID, other.VoterDirectoryID)
+	hear := func(one *raftpb.Message, times int) error {
+		one.Type, one.From, one.To = raftpb.MsgApp.Enum(), &from, new(uint64(1))
+		content, err := proto.Marshal(&raftpb.Message{From: &from, To: one.To, Responses: slices.Repeat([]*raftpb.Message{one}, times)})
+		require.NoError(t, err)
+		_, _, _, err = openRaft(content, 1, voters{other})
+		return err
+	}
+	entries := func(n int) []*raftpb.Entry { return slices.Repeat([]*raftpb.Entry{{}}, n) }
+	require.NoError(t, hear(&raftpb.Message{Entries: entries(maxWaitingBytes / 61)}, 1), "batches without records")
+	require.ErrorIs(t, hear(&raftpb.Message{}, mostParts+1), kerr.InvalidRequest)
+	require.ErrorIs(t, hear(&raftpb.Message{Entries: entries(mostParts / 2)}, 2), kerr.InvalidRequest)
+	require.ErrorIs(t, hear(&raftpb.Message{Responses: []*raftpb.Message{{}}}, 1), kerr.InvalidRequest)
+	many := &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{Voters: make([]uint64, mostParts)}}
+	require.ErrorIs(t, hear(&raftpb.Message{Snapshot: &raftpb.Snapshot{Metadata: many}}, 1), kerr.InvalidRequest)
+	_, err := new(Controller).introduced(make([]byte, mostIntroductionBytes+1))
+	require.ErrorIs(t, err, kerr.InvalidRequest)
+}
+
+// What was committed on this node and on one that is away would be lost if this one, with a new disk, elected the third.
+func TestEmptyVoterOfInitialControllersVotesOnlyInANewCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		index, epoch uint64
+		votes        bool
+	}{"empty": {0, 0, true}, "leaders that committed nothing": {2, 2, true}, "metadata": {3, 2, false}} {
+		o := testOptions(t, newDataDir(t))
+		o.Initial = voters{voterAt(o.NodeID, o.DirectoryID, nil), voterAt(2, metadata.UUID{8}, nil), voterAt(3, metadata.UUID{9}, nil)}
+		s, err := JoinSteps(o, rand.New(rand.NewPCG(1, 1)), nil, nil)
+		require.NoError(t, err)
+		candidate := raftID(2, metadata.UUID{8})
+		require.NoError(t, s.replica.receive([]*raftpb.Message{{
+			Type: raftpb.MsgVote.Enum(), From: &candidate, To: &s.replica.quorum.id, Term: new(uint64(5)), Index: &c.index, LogTerm: &c.epoch,
+		}}))
+		require.Equal(t, c.votes, s.replica.quorum.state.votedID == 2, name)
+		require.NoError(t, s.replica.log.Close())
+	}
 }

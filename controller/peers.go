@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"minikafka/protocol"
@@ -224,8 +225,42 @@ var (
 	errNotHere = errors.New("a message for another node, or for a disk that this one does not have")
 )
 
+// mostParts is more messages and entries than maxWaitingBytes of a voter's have. An empty one has 2 bytes, and 200 when it is decoded.
+const mostParts = 100_000
+
+// partsOf counts the messages and entries within a raftpb.Message, and decodes none. What is malformed is left to the decoder.
+func partsOf(content []byte, depth int) (parts int) {
+	const entries, snapshot, responses = 7, 9, 14 // the fields
+	for len(content) > 0 && parts <= mostParts {
+		field, kind, tag := protowire.ConsumeTag(content)
+		if tag < 0 {
+			break
+		}
+		size := protowire.ConsumeFieldValue(field, kind, content[tag:])
+		if size < 0 {
+			break
+		}
+		switch {
+		case field == responses && depth > 0:
+			return mostParts + 1
+		case field == responses:
+			inner, _ := protowire.ConsumeBytes(content[tag : tag+size])
+			parts += 1 + partsOf(inner, depth+1)
+		case field == entries:
+			parts++
+		case field == snapshot: // each of its bytes may be a voter
+			parts += size
+		}
+		content = content[tag+size:]
+	}
+	return parts
+}
+
 // openRaft is what another controller says of raft, and where its image ends.
 func openRaft(content []byte, self uint64, known voters) (from uint64, applied int64, messages []*raftpb.Message, err error) {
+	if partsOf(content, 0) > mostParts {
+		return 0, 0, nil, fmt.Errorf("raft's messages: %w: more than %d parts", kerr.InvalidRequest, mostParts)
+	}
 	var m raftpb.Message
 	if err := proto.Unmarshal(content, &m); err != nil {
 		return 0, 0, nil, fmt.Errorf("raft's messages: %w", err)

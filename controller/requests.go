@@ -71,8 +71,8 @@ var rules = map[kmsg.Key]rule{ //nolint:gochecknoglobals // a table
 	kmsg.CreateDelegationToken:      everywhere(decides((*machine).createDelegationToken)),
 	kmsg.RenewDelegationToken:       everywhere(decides((*machine).renewDelegationToken)),
 	kmsg.ExpireDelegationToken:      everywhere(decides((*machine).expireDelegationToken)),
-	kmsg.AddRaftVoter:               decides((*machine).addRaftVoter),
-	kmsg.RemoveRaftVoter:            decides((*machine).removeRaftVoter), // for Steps; a running controller listens first (removeVoter)
+	kmsg.AddRaftVoter:               decides((*machine).addRaftVoter), // a running controller listens first (changeVoters)
+	kmsg.RemoveRaftVoter:            decides((*machine).removeRaftVoter),
 	kmsg.UpdateRaftVoter:            decides((*machine).updateRaftVoter),
 	kmsg.UnregisterController:       decides((*machine).unregisterController),
 }
@@ -99,16 +99,13 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 		}
 		return c.feed.describeQuorum(q), nil
 	}
-	if add, ok := req.(*kmsg.AddRaftVoterRequest); ok && c.replica.leader.Load().id == c.o.NodeID {
-		if refused := c.awaitCandidate(ctx, add); refused != nil {
-			return refused, nil
-		}
-	}
-	if remove, ok := req.(*kmsg.RemoveRaftVoterRequest); ok {
-		return c.removeVoter(ctx, remove)
-	}
-	if update, ok := req.(*kmsg.UpdateRaftVoterRequest); ok {
-		if refused := c.refuseEpoch(update); refused != nil {
+	switch q := req.(type) {
+	case *kmsg.AddRaftVoterRequest:
+		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitCandidate(ctx, image, q) })
+	case *kmsg.RemoveRaftVoterRequest:
+		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitMajority(ctx, image, q) })
+	case *kmsg.UpdateRaftVoterRequest:
+		if refused := c.refuseEpoch(q); refused != nil {
 			return refused, nil
 		}
 	}
@@ -116,20 +113,24 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	if !ok {
 		return nil, fmt.Errorf("%w: %s is not answered by the controller", kerr.InvalidRequest, kmsg.Key(req.Key()).Name())
 	}
-	timeout := time.Duration(0)
-	if t, ok := req.(kmsg.TimeoutRequest); ok {
-		timeout = time.Duration(t.Timeout()) * time.Millisecond
-	}
 	var resp kmsg.Response
 	asks, _ := ctx.Value(askerKey{}).(Asker)
 	asks.token = c.tokenOf(req)
-	if err := c.submit(ctx, c.change(r, req, asks, &resp), timeout); err != nil {
+	if err := c.submit(ctx, c.change(r, req, asks, &resp), timeoutOf(req)); err != nil {
 		return nil, err // resp may be the active part's yet
 	}
 	if r.everywhere {
 		c.feed.awaitBrokers(ctx)
 	}
 	return resp, nil
+}
+
+// timeoutOf is how long a request waits for its change; 0: as long as it takes.
+func timeoutOf(req kmsg.Request) time.Duration {
+	if t, ok := req.(kmsg.TimeoutRequest); ok {
+		return time.Duration(t.Timeout()) * time.Millisecond
+	}
+	return 0
 }
 
 // change is a request as the active part takes it; resp is set when it is decided.
