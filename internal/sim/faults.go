@@ -15,25 +15,26 @@ import (
 type fault struct {
 	often int
 	do    func(*story)
+	meant bool // an operator does it: it is not counted as a fault
 }
 
 // faults are all of them.
 var faults = []fault{ //nolint:gochecknoglobals // a table
-	{6, (*story).killBroker},
-	{5, (*story).cutPower},
-	{5, (*story).stopBroker},
-	{5, (*story).freezeBroker},
-	{6, (*story).isolate},
-	{6, (*story).cutOneWay},
-	{8, (*story).restartController},
-	{2, (*story).freezeController},
-	{3, (*story).slowDisk},
-	{3, (*story).badNetwork},
-	{3, (*story).driftClocks},
-	{3, (*story).remakeTopic},
-	{5, (*story).reassign},
-	{5, (*story).deleteRecords},
-	{3, (*story).balance},
+	{6, (*story).killBroker, false},
+	{5, (*story).cutPower, false},
+	{5, (*story).stopBroker, false},
+	{5, (*story).freezeBroker, false},
+	{6, (*story).isolate, false},
+	{6, (*story).cutOneWay, false},
+	{8, (*story).restartController, false},
+	{2, (*story).freezeController, false},
+	{3, (*story).slowDisk, false},
+	{3, (*story).badNetwork, false},
+	{3, (*story).driftClocks, false},
+	{3, (*story).remakeTopic, true},
+	{5, (*story).reassign, true},
+	{5, (*story).deleteRecords, true},
+	{3, (*story).balance, true},
 }
 
 // trouble has one fault after the other happen, until peace.
@@ -48,8 +49,11 @@ func (s *story) trouble(until time.Duration) {
 	n := s.random.IntN(total)
 	for _, f := range faults {
 		if n -= f.often; n < 0 {
-			s.faults++
+			told := s.traced
 			f.do(s)
+			if !f.meant && s.traced > told { // one that finds no victim tells nothing
+				s.faults++
+			}
 			break
 		}
 	}
@@ -240,6 +244,7 @@ func (s *story) badNetwork() {
 }
 
 func (s *story) driftClocks() {
+	s.tell("the clocks drift")
 	for id := range int32(len(s.brokers)) {
 		s.brokers[id+1].clock.drift(0.9 + 0.2*s.random.Float64())
 	}
