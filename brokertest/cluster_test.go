@@ -3,6 +3,8 @@ package brokertest_test
 import (
 	"context"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -216,4 +218,41 @@ func TestNobodyGetsThePortOfANodeThatIsDown(t *testing.T) {
 	_, err = net.ListenPacket("udp", address)
 	require.Error(t, err, "another cluster would take it")
 	require.Equal(t, address, c.StartNode(2).Addr)
+}
+
+// The old leader cuts off what the unclean one lacks. If it finds its log damaged then, it fetches all of it again.
+func TestReplicaThatWasBehindLeadsWhereThatIsAllowed(t *testing.T) {
+	for name, damaged := range map[string]bool{"whole": false, "damaged": true} {
+		t.Run(name, func(t *testing.T) {
+			nodes := brokertest.Nodes(t, 3)
+			c := clientOf(t, nodes)
+			create(t, c, "t", map[string]string{"unclean.leader.election.enable": "true", "index.interval.bytes": "1"}, []int32{2, 3})
+			write(t, c, "t", "a", "b", "c")
+			nodes.StopNode(3)
+			write(t, c, "t", "lost")
+			file := filepath.Join(nodes.Node(2).Dir, "t-0", "00000000000000000000.log")
+			nodes.StopNode(2)
+			nodes.StartNode(3)
+			write(t, clientOf(t, nodes), "t", "instead")
+			if damaged {
+				data, err := os.ReadFile(file)
+				require.NoError(t, err)
+				data[16] = 99 // the first batch's magic
+				require.NoError(t, os.WriteFile(file, data, 0o600))
+			}
+			nodes.StartNode(2)
+			awaitPartition(t, nodes, 1, "t", "it follows", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
+			nodes.StopNode(3)
+			require.Equal(t, []string{"a", "b", "c", "instead"}, read(t, nodes, "t", 4))
+		})
+	}
+}
+
+func TestPreferredReplicaLeadsAgainByItself(t *testing.T) {
+	nodes := brokertest.Nodes(t, 3, "leader.imbalance.check.interval.seconds=1")
+	create(t, clientOf(t, nodes), "t", nil, []int32{2, 3})
+	nodes.StopNode(2)
+	awaitPartition(t, nodes, 1, "t", "the other leads", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
+	nodes.StartNode(2)
+	awaitPartition(t, nodes, 1, "t", "the first leads", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 2 })
 }

@@ -49,6 +49,8 @@ type fetcherOptions struct {
 	epoch func() int64
 	// open has logs opened. It does not wait long for them.
 	open func(logs []*Partition)
+	// corrupt is told of a log that was found so while it was truncated.
+	corrupt func(*Partition)
 }
 
 type partitionKey struct {
@@ -410,6 +412,8 @@ func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPart
 	case deedTruncate:
 		if err = p.p.truncate(p.leaderEpoch, offset, false); err == nil {
 			p.calm()
+		} else if isCorrupt(p.p.log) {
+			f.o.corrupt(p.p)
 		}
 	case deedLeave:
 		f.mu.Lock()

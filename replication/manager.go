@@ -86,7 +86,9 @@ func NewManager(o Options) *Manager {
 		waiting: map[*Partition]struct{}{}, wake: make(chan struct{}, 1),
 	}
 	m.followers = &followers{
-		o:        fetcherOptions{clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, epoch: o.BrokerEpoch, open: m.openFollowed},
+		o: fetcherOptions{
+			clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, epoch: o.BrokerEpoch, open: m.openFollowed, corrupt: m.giveUpFollowed,
+		},
 		listener: o.Listener, leader: map[int32]*runningFetcher{}, at: map[*Partition]int32{}, stop: m.closing,
 	}
 	return m

@@ -85,6 +85,13 @@ func (m *Manager) giveUp(p *Partition) {
 	}
 }
 
+// giveUpFollowed is giveUp for a follower: its leader has all that was committed.
+func (m *Manager) giveUpFollowed(p *Partition) {
+	if !m.anyOffline() {
+		m.inBackground(func() { m.giveUp(p) })
+	}
+}
+
 func (m *Manager) anyOffline() bool {
 	return slices.ContainsFunc(m.o.Store.Dirs(), func(d logstore.DirInfo) bool { return d.Offline })
 }
