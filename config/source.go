@@ -178,7 +178,13 @@ func environment(environ []string) (map[string]string, error) {
 	if advertised == "" {
 		return props, nil
 	}
-	if props[processRoles.Name()] == "controller" {
+	names := strings.Split(strings.ToUpper(props[controllerListeners.Name()]), ",")
+	forClients := func(listener string) bool {
+		name, _, _ := strings.Cut(strings.TrimSpace(listener), "://")
+		return !slices.Contains(names, strings.ToUpper(name))
+	}
+	// Kafka's example of a dynamic quorum advertises the controllers' own listener.
+	if props[processRoles.Name()] == "controller" && slices.ContainsFunc(strings.Split(advertised, ","), forClients) {
 		return nil, &Error{Text: "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."}
 	}
 	if props[listeners.Name()] == "" {

@@ -169,6 +169,14 @@ func TestAdvertisedVariableAloneDerivesListeners(t *testing.T) {
 	require.Equal(t, "broker", ls[0].AdvertisedHost)
 	_, _, err = Load(Sources{Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:1", "KAFKA_PROCESS_ROLES=controller"}})
 	require.EqualError(t, err, "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller.")
+	v, _, err = Load(Sources{Environ: []string{
+		"KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=controller", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER", "KAFKA_LISTENERS=CONTROLLER://:9093",
+		"KAFKA_ADVERTISED_LISTENERS=CONTROLLER://c1:9093", "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=c1:9093,c2:9093",
+	}})
+	require.NoError(t, err)
+	ls, err = ControllerListeners(v)
+	require.NoError(t, err)
+	require.Equal(t, "c1", ls[0].AdvertisedHost)
 }
 
 // TestComposeOfTheImageLoads is the environment of Kafka's own single-node example.

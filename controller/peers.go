@@ -43,6 +43,9 @@ const (
 	peerBackoff     = 20 * time.Millisecond
 )
 
+// unreachedAfter is when that is said, once. Controllers that start together miss each other at first.
+const unreachedAfter = 5 * time.Second
+
 // FromPeer says whether an Envelope's request is what controllers say to each other.
 func FromPeer(request []byte) bool {
 	return len(request) >= peerHeader && binary.BigEndian.Uint16(request) == peerKey
@@ -182,6 +185,7 @@ func (to *peer) wake() {
 
 func (p *peers) carry(ctx context.Context, to *peer) {
 	defer to.client.Close()
+	heard, told := time.Now(), false
 	for {
 		select {
 		case <-to.poke:
@@ -195,7 +199,12 @@ func (p *peers) carry(ctx context.Context, to *peer) {
 			to.deaf.Store(err != nil || len(answer) > 0)
 		}
 		if err == nil {
+			heard, told = time.Now(), false
 			continue
+		}
+		if !told && time.Since(heard) > unreachedAfter && ctx.Err() == nil {
+			told = true
+			p.o.Logger.Warn("another controller cannot be reached", "address", to.client.Address, "error", err)
 		}
 		select {
 		case <-time.After(peerBackoff):
