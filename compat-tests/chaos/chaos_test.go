@@ -13,10 +13,12 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -36,6 +38,7 @@ var (
 	duration    = flag.Duration("duration", time.Minute, "of the faults")
 	seed        = flag.Uint64("seed", 0, "of faults and clients' choices; 0: a new one")
 	size        = flag.Int("nodes", 3, "of the cluster")
+	replicas    = flag.Int("replicas", 3, "of each partition, at least 3: all but one have to acknowledge, and all but two lose their power at once")
 	burst       = flag.Int("burst", 40, "records that a producer without transactions sends at once, at most: the checker keeps each, 2 GB for 5 million")
 	only        = flag.String("only", "", "faults whose names have this in them")
 	synced      = flag.Bool("synced", false, "what is acknowledged is on the disks (log.flush.interval.messages=1), so that all nodes may lose their power at once")
@@ -54,7 +57,7 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	if *synced {
 		flush = 1
 	}
-	c := prepare(t, *size, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
+	c := prepare(t, *size, *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
@@ -62,7 +65,7 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	n := &nemesis{cluster: c, rng: rand.New(rand.NewPCG(*seed, 9)), seen: map[string]int{}}
 	side := c.side(t)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: c, Replicas: 3, Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{rackOf(1), rackOf(2), rackOf(3)},
+		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{rackOf(1), rackOf(2), rackOf(3)},
 		Disturb:    func(ctx context.Context) error { return side.run(ctx, n.run) },
 		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second, // no leader, no end of a transaction
 		Log: t.Logf,
@@ -82,15 +85,56 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	require.Positive(t, report.Committed)
 	require.Positive(t, report.Plain)
 	side.check(t)
-	for _, x := range c.nodes {
-		require.Eventually(t, func() bool { return x.sockets() < mostSockets }, time.Minute, time.Second, "the clients are gone, and node %d has %d sockets", x.id, x.sockets())
-	}
+	require.EventuallyWithT(t, c.nothingIsLeft, 2*time.Minute, time.Second, "the clients are gone")
 	require.NoError(t, c.Stop())
 	c.sameReplicas(t)
 }
 
-// mostSockets is more than a node needs for the others of a small cluster.
-const mostSockets = 100
+// More than a node needs for itself, and for the others of a small cluster.
+const mostSockets, mostGoroutines = 100, 300
+
+// nothingIsLeft looks for leaks. Each node has the logs that the metadata says it has, and no others.
+func (c *cluster) nothingIsLeft(t *assert.CollectT) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	topics, err := c.admin.ListTopicsWithInternal(ctx)
+	require.NoError(t, err)
+	for _, x := range c.nodes {
+		sockets, deleted := x.files()
+		require.Less(t, sockets, mostSockets, "sockets of node %d", x.id)
+		require.Zero(t, deleted, "deleted files that node %d has open", x.id)
+		if !*apacheKafka {
+			require.Less(t, x.goroutines(t), mostGoroutines, "goroutines of node %d", x.id)
+		}
+		want := []string{"__cluster_metadata-0"}
+		topics.EachPartition(func(p kadm.PartitionDetail) {
+			if slices.Contains(p.Replicas, int32(x.id)) {
+				want = append(want, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
+			}
+		})
+		entries, err := os.ReadDir(filepath.Join(x.disk.Dir, "data"))
+		require.NoError(t, err)
+		var has []string
+		for _, e := range entries {
+			if e.IsDir() && !strings.Contains(e.Name(), ".") { // or it is about to be deleted, or a stray, which waits for a human
+				has = append(has, e.Name())
+			}
+		}
+		require.ElementsMatch(t, want, has, "logs of node %d", x.id)
+	}
+}
+
+func (x *node) goroutines(t *assert.CollectT) (n int) {
+	resp, err := http.Get("http://" + x.ip + ":8080/metrics")
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	_, value, _ := strings.Cut(string(text), "\ngo_goroutines ")
+	_, err = fmt.Sscan(value, &n)
+	require.NoError(t, err)
+	return n
+}
 
 // side has the clients beside those of txncheck.
 type side struct {
@@ -115,8 +159,8 @@ func (c *cluster) side(t *testing.T) *side {
 
 // run has the clients work while things go wrong.
 func (s *side) run(ctx context.Context, goWrong func(context.Context) error) error {
-	policy, ratio, roll, minISR := "compact", "0.01", "2000", "2"
-	if _, err := s.cluster.admin.CreateTopic(ctx, 2, 3, map[string]*string{
+	policy, ratio, roll, minISR := "compact", "0.01", "2000", strconv.Itoa(s.replicas-1)
+	if _, err := s.cluster.admin.CreateTopic(ctx, 2, int16(s.replicas), map[string]*string{
 		"cleanup.policy": &policy, "min.cleanable.dirty.ratio": &ratio, "segment.ms": &roll, "min.insync.replicas": &minISR,
 	}, lastTopic); err != nil {
 		return err

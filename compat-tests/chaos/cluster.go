@@ -34,11 +34,13 @@ type node struct {
 
 // cluster is a txncheck.Broker.
 type cluster struct {
-	nodes  []*node
-	client *kgo.Client
-	admin  *kadm.Client
-	seeds  []string // where clients begin
-	log    func(format string, args ...any)
+	nodes []*node
+	// replicas are those of each partition; all but one have to acknowledge.
+	replicas int
+	client   *kgo.Client
+	admin    *kadm.Client
+	seeds    []string // where clients begin
+	log      func(format string, args ...any)
 	// wholeWithin is for replicas that come back into sync: after a session that timed out, and on a busy machine.
 	wholeWithin time.Duration
 }
@@ -48,8 +50,8 @@ func rackOf(id int) string { return fmt.Sprint("rack-", id) }
 func ipOf(id int) string { return fmt.Sprintf("10.99.0.%d", id) }
 
 // prepare makes the machines of n nodes, on which nothing runs yet.
-func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *cluster {
-	c := &cluster{log: t.Logf, wholeWithin: 90 * time.Second}
+func prepare(t *testing.T, n, replicas int, apacheKafka bool, properties ...string) *cluster {
+	c := &cluster{replicas: replicas, log: t.Logf, wholeWithin: 90 * time.Second}
 	var patience time.Duration
 	if apacheKafka { // three of them on two processors need time; with sessions shorter than their usual ones they do not even start
 		c.wholeWithin, patience = 6*time.Minute, 6*time.Minute
@@ -72,7 +74,8 @@ func prepare(t *testing.T, n int, apacheKafka bool, properties ...string) *clust
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "log.dirs=" + filepath.Join(x.disk.Dir, "data"),
 			"broker.rack=" + rackOf(id), "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
 			"minikafka.http.listeners=" + x.ip + ":8080", "minikafka.http.faults=true",
-			"offsets.topic.replication.factor=3", "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
+			fmt.Sprint("offsets.topic.replication.factor=", replicas), fmt.Sprint("transaction.state.log.replication.factor=", replicas),
+			fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
 		}, properties...)
 		create := brokerproc.New
 		of = append(of, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
@@ -178,9 +181,15 @@ func (x *node) plug(in bool) error {
 }
 
 // deaf has the node hear nothing from others. What it sends arrives.
-func (x *node) deaf(to ...*node) error {
+func (x *node) deaf(to ...*node) error { return x.deafAt("", to...) }
+
+// What deafAt may be told.
+const brokerPort, controllerPort = "tcp dport 9092", "tcp dport 9093"
+
+// deafAt is deaf for one of its listeners.
+func (x *node) deafAt(port string, to ...*node) error {
 	for _, other := range to {
-		if err := x.inside("nft add rule inet chaos in ip saddr " + other.ip + " drop"); err != nil {
+		if err := x.inside("nft add rule inet chaos in ip saddr " + other.ip + " " + port + " drop"); err != nil {
 			return err
 		}
 	}
@@ -192,15 +201,17 @@ func (x *node) hear() error { return x.inside("nft flush chain inet chaos in") }
 // Addr lists all nodes, as clients are told them.
 func (c *cluster) Addr() string { return strings.Join(c.seeds, ",") }
 
-// sockets are those that a node has open.
-func (x *node) sockets() (n int) {
+// files counts the sockets that a node has open, and the files that it has open although they are deleted.
+func (x *node) files() (sockets, deleted int) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", x.Pid()))
 	for _, f := range files {
 		if to, _ := os.Readlink(f); strings.HasPrefix(to, "socket:") {
-			n++
+			sockets++
+		} else if strings.HasPrefix(to, x.disk.Dir) && strings.HasSuffix(to, " (deleted)") {
+			deleted++
 		}
 	}
-	return n
+	return sockets, deleted
 }
 
 func (c *cluster) each(do func(*node) error) error {

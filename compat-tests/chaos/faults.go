@@ -30,7 +30,7 @@ type nemesis struct {
 type fault struct {
 	name string
 	do   func(*nemesis, *node) error
-	// unsynced: what the node wrote and did not sync is lost. Replicas make up for one such node at a time, so all have to be in
+	// unsynced: what the node wrote and did not sync is lost. Replicas make up for one such fault at a time, so all have to be in
 	// sync before and after it.
 	unsynced bool
 }
@@ -64,28 +64,12 @@ var faults = []fault{
 		n.pause(10 * time.Second)
 		return syscall.Kill(x.Pid(), syscall.SIGCONT)
 	}},
-	{name: "power failure", unsynced: true, do: func(n *nemesis, x *node) error {
-		if err := errors.Join(x.plug(false), x.disk.CutPower(), x.Kill()); err != nil {
-			return err
-		}
-		x.disk.Remount()
-		n.pause(5 * time.Second)
-		return errors.Join(x.plug(true), x.Run())
+	{name: "power failure", unsynced: true, do: func(n *nemesis, x *node) error { // of min.insync.replicas - 1 nodes
+		others := n.others(x)
+		n.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+		return n.blackOut(5*time.Second, append(others[:n.replicas-3], x))
 	}},
-	{name: powerOfAll, do: func(n *nemesis, _ *node) error {
-		for _, x := range n.nodes {
-			if err := errors.Join(x.plug(false), x.disk.CutPower(), x.Kill()); err != nil {
-				return err
-			}
-		}
-		for _, x := range n.nodes {
-			x.disk.Remount()
-			if err := x.plug(true); err != nil {
-				return err
-			}
-		}
-		return n.Run()
-	}},
+	{name: powerOfAll, do: func(n *nemesis, _ *node) error { return n.blackOut(0, n.nodes) }},
 	{name: "cable out", do: func(n *nemesis, x *node) error {
 		if err := x.plug(false); err != nil {
 			return err
@@ -97,6 +81,24 @@ var faults = []fault{
 		return n.cut(func() error {
 			for _, other := range n.others(x) {
 				if err := errors.Join(x.deaf(other), other.deaf(x)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}},
+	{name: "leader alone", do: func(n *nemesis, x *node) error { // it keeps its session, and its followers do not reach it
+		return n.cut(func() error { return x.deafAt(brokerPort, n.others(x)...) })
+	}},
+	{name: "active controller alone", do: func(n *nemesis, _ *node) error { // records still go everywhere
+		quorum := n.quorum()
+		if quorum == nil || quorum.LeaderID < 0 {
+			return errNotNow
+		}
+		x := n.nodes[quorum.LeaderID-1]
+		return n.cut(func() error {
+			for _, other := range n.others(x) {
+				if err := errors.Join(x.deafAt(controllerPort, other), other.deafAt(controllerPort, x)); err != nil {
 					return err
 				}
 			}
@@ -180,12 +182,11 @@ var faults = []fault{
 		}
 		return nil
 	}},
-	{name: "a controller votes no more, and joins again", do: func(n *nemesis, x *node) error {
-		n.unseat(x)
-		return nil
-	}},
+	{name: "a controller votes no more, and joins again", do: (*nemesis).unseat},
 	{name: "replicas elsewhere, or in another order", do: func(n *nemesis, _ *node) error {
-		n.assign(3, nil)
+		if !n.assign(3, nil) {
+			return errNotNow
+		}
 		return nil
 	}},
 	{name: "replicas taken away, and given back", do: func(n *nemesis, x *node) error {
@@ -202,6 +203,22 @@ const (
 	clockAhead = "clock ahead"          // Apache Kafka has nothing for it
 	powerOfAll = "power failure of all" // only what was synced is left
 )
+
+// errNotNow is no fault: the cluster has refused it, or did not answer.
+var errNotNow = errors.New("not now")
+
+// blackOut cuts the power of nodes at once, for up to so long.
+func (n *nemesis) blackOut(most time.Duration, nodes []*node) error {
+	dark := &cluster{nodes: nodes}
+	if err := dark.each(func(x *node) error { return errors.Join(x.plug(false), x.disk.CutPower(), x.Kill()) }); err != nil {
+		return err
+	}
+	for _, x := range nodes {
+		x.disk.Remount()
+	}
+	n.pause(most)
+	return dark.each(func(x *node) error { return errors.Join(x.plug(true), x.Run()) })
+}
 
 func (n *nemesis) others(x *node) []*node {
 	return slices.DeleteFunc(slices.Clone(n.nodes), func(other *node) bool { return other == x })
@@ -221,23 +238,37 @@ func (n *nemesis) cut(deafen func() error) error {
 	return n.each((*node).hear)
 }
 
-// unseat has the controllers remove one of them. That it does not work out now is no error.
-func (n *nemesis) unseat(x *node) {
+// quorum is what the active controller says of it; nil: nobody answers now.
+func (n *nemesis) quorum() *kmsg.DescribeQuorumResponseTopicPartition {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	quorum := kmsg.NewPtrDescribeQuorumRequest()
-	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp, err := quorum.RequestWith(ctx, n.client)
-	if err != nil || resp.ErrorCode != 0 || len(resp.Topics) == 0 {
-		return
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	resp, err := req.RequestWith(ctx, n.client)
+	if err != nil || resp.ErrorCode != 0 || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		return nil
 	}
-	for _, v := range resp.Topics[0].Partitions[0].CurrentVoters {
+	return &resp.Topics[0].Partitions[0]
+}
+
+// unseat has the controllers remove one of them.
+func (n *nemesis) unseat(x *node) error {
+	quorum := n.quorum()
+	if quorum == nil {
+		return errNotNow
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	for _, v := range quorum.CurrentVoters {
 		if v.ReplicaID == int32(x.id) {
 			remove := kmsg.NewPtrRemoveRaftVoterRequest()
 			remove.VoterID, remove.VoterDirectoryID = v.ReplicaID, v.ReplicaDirectoryID
-			_, _ = remove.RequestWith(ctx, n.client)
+			if resp, err := remove.RequestWith(ctx, n.client); err == nil && resp.ErrorCode == 0 {
+				return nil
+			}
 		}
 	}
+	return errNotNow
 }
 
 // assign gives one partition of so many other replicas, none of them on a node that is to have none, and has the first of them lead. false: it
@@ -261,7 +292,7 @@ func (n *nemesis) assign(one int, none *node) bool {
 		for _, p := range topic.Partitions {
 			if n.rng.IntN(one) == 0 {
 				n.rng.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-				move.Assign(name, p.Partition, slices.Clone(ids[:min(len(ids), 3)]))
+				move.Assign(name, p.Partition, slices.Clone(ids[:min(len(ids), n.replicas)]))
 				lead.Add(name, p.Partition)
 			}
 		}
@@ -284,10 +315,11 @@ func (n *nemesis) run(ctx context.Context) error {
 			}
 		}
 		n.log("%7.1f s: node %d: %s", time.Since(started).Seconds(), x.id, f.name)
-		if err := f.do(n, x); err != nil {
+		if err := f.do(n, x); err == nil {
+			n.seen[f.name]++
+		} else if !errors.Is(err, errNotNow) {
 			return fmt.Errorf("%s of node %d: %w", f.name, x.id, err)
 		}
-		n.seen[f.name]++
 		if !n.Running() {
 			return fmt.Errorf("a node ended by itself after: %s of node %d", f.name, x.id)
 		}
