@@ -203,8 +203,8 @@ func unfence(v view, b *metadata.Broker) []metadata.Record {
 	return records
 }
 
-// finish does what is left of a large change of a broker, when the controller before this one ended between two parts. The broker's own
-// record comes first, so its next heartbeat changes nothing. Replicas that cannot lead leave their ISR, and partitions get leaders.
+// finish does what is left of a large change of a broker, when the controller before this one ended between two parts. Where the broker's own
+// record comes first, its next heartbeat changes nothing. Replicas that cannot lead leave their ISR, and partitions get leaders.
 func finish(v view) (records []metadata.Record) {
 	for t := range sortedTopics(v.image) {
 		for i := range t.Partitions {

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"minikafka/config"
 	"minikafka/protocol"
 )
 
@@ -178,7 +179,10 @@ func (r *replica) forgotten(m *raftpb.Message) error {
 // A log with more entries than epochs has more than the first entry of each leader: so something was committed.
 func (r *replica) abstains(m *raftpb.Message) bool {
 	asks := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
-	return asks && len(r.o.Initial) > 0 && r.quorum.lastIndex() == 0 && m.GetIndex() > m.GetLogTerm()
+	if !asks || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {
+		return false
+	}
+	return len(r.o.Initial) > 0 || !config.HasStaticVoters(r.o.Config) // those that found each other have ids that no disk had before
 }
 
 // plausible says whether a message may come from a voter. Raft ends the process at some that cannot.

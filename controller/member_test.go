@@ -353,6 +353,10 @@ func TestEmptyVoterOfInitialControllersVotesOnlyInANewCluster(t *testing.T) {
 	}{"empty": {0, 0, true}, "leaders that committed nothing": {2, 2, true}, "metadata": {3, 2, false}} {
 		o := testOptions(t, newDataDir(t))
 		o.Initial = voters{voterAt(o.NodeID, o.DirectoryID, nil), voterAt(2, metadata.UUID{8}, nil), voterAt(3, metadata.UUID{9}, nil)}
+		found, err := Inspect(o)
+		require.NoError(t, err)
+		require.NoError(t, found.Format(o))
+		o.Initial = nil // `storage format` knew them, the server does not
 		s, err := JoinSteps(o, rand.New(rand.NewPCG(1, 1)), nil, nil)
 		require.NoError(t, err)
 		candidate := raftID(2, metadata.UUID{8})

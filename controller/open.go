@@ -37,8 +37,12 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 	if err := c.lead(found); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
+	first := c.begin(c.active)
 	go c.run()
-	if err := c.commit(ctx, func(view) ([]metadata.Record, error) { return c.firstRecords(), nil }); err != nil {
+	if err = c.commit(ctx, func(view) ([]metadata.Record, error) { return nil, nil }); err == nil { // it waits for all before it
+		err = <-first
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.Close())
 	}
 	if o.Serve != nil {
@@ -200,6 +204,13 @@ func (c *Controller) newActive(epoch, self int32, idle <-chan struct{}) *active 
 		batches: c.replica.batches, idle: idle,
 		sessions: alive, steady: steady, counts: &c.replica.counts,
 	}
+}
+
+// begin gives an active part that does not run yet its first change. Nothing may be applied meanwhile.
+func (c *Controller) begin(a *active) <-chan error {
+	first := &change{done: make(chan error, 1), decide: func(view) ([]metadata.Record, error) { return c.firstRecords(), nil }}
+	a.take(first)
+	return first.done
 }
 
 // firstRecords are what a fresh active controller writes: the end of a transaction that its predecessor left

@@ -64,8 +64,7 @@ func (c *Controller) ascend(t tenure) *active {
 	a := c.newActive(t.epoch, noBroker, t.idle)
 	a.over = t.over
 	a.sessions.unheard()
-	first := c.firstRecords()
-	a.take(&change{done: make(chan error, 1), decide: func(view) ([]metadata.Record, error) { return first, nil }})
+	c.begin(a)
 	return a
 }
 

@@ -40,7 +40,7 @@ func OpenSteps(o Options, random *rand.Rand) (*Steps, error) {
 	}
 	s := &Steps{Controller: c}
 	s.draw(random)
-	s.decide(&change{done: make(chan error, 1), decide: func(view) ([]metadata.Record, error) { return c.firstRecords(), nil }})
+	c.begin(c.active)
 	return s, s.Store()
 }
 

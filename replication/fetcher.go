@@ -412,8 +412,6 @@ func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPart
 	case deedTruncate:
 		if err = p.p.truncate(p.leaderEpoch, offset, false); err == nil {
 			p.calm()
-		} else if isCorrupt(p.p.log) {
-			f.o.corrupt(p.p)
 		}
 	case deedLeave:
 		f.mu.Lock()
@@ -435,6 +433,9 @@ func (f *fetcher) settle(p *followed, err error) {
 		f.o.logger.Log(context.Background(), level, "cannot follow a leader", "topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader,
 			"epoch", p.leaderEpoch, "error", err)
 		p.wait(f.o.clock.Now())
+		if isCorrupt(p.p.log) {
+			f.o.corrupt(p.p)
+		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

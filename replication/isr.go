@@ -37,6 +37,9 @@ func (f *follower) caughtUp(leaderEnd int64, now time.Time, lagMax time.Duration
 	return f.logEndOffset == leaderEnd || now.Sub(f.lastCaughtUp) <= lagMax
 }
 
+// forgetProgress: the replica is not about to join, and holds up no high watermark, until it fetches again.
+func (f *follower) forgetProgress() { f.lastCaughtUp, f.lastFetch = time.Time{}, time.Time{} }
+
 // isr is the leader's view of its followers: progress, in-sync replicas, high watermark. It is pure:
 // time comes in as an argument, a wish to change the ISR goes out as a result.
 //
@@ -257,9 +260,8 @@ func (s *isr) commit(members []int32, partitionEpoch int32, now time.Time) {
 		return
 	}
 	for i := range s.followers {
-		// One that leaves has ended, or lost its disk. When its broker is back it is not about to join: its log may not even be open.
-		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) {
-			f.lastCaughtUp, f.lastFetch = time.Time{}, time.Time{}
+		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) { // its disk may be broken
+			f.forgetProgress()
 		}
 	}
 	s.committed, s.partitionEpoch = slices.Clone(members), partitionEpoch
@@ -307,6 +309,10 @@ func (s *isr) setReplicas(replicas []int32) {
 // setEligible takes the metadata's word on which replicas could join the ISR.
 func (s *isr) setEligible(eligible func(id int32) bool) {
 	for i := range s.followers {
-		s.followers[i].eligible = eligible(s.followers[i].id)
+		f := &s.followers[i]
+		was := f.eligible
+		if f.eligible = eligible(f.id); f.eligible && !was && !s.inMaximal(f.id) { // its broker is back, and its log may not even be open
+			f.forgetProgress()
+		}
 	}
 }

@@ -87,6 +87,8 @@ func runISR(t *testing.T, sp **isr, d *datadriven.TestData) string {
 		return fmt.Sprintln(s.furthest(int64(number("offset", 0)), func(id int32) bool { return int(id) != number("but", -1) }))
 	case "commit":
 		s.commit(list("isr"), int32(number("epoch", 1)), now)
+	case "unfence":
+		s.setEligible(func(int32) bool { return true })
 	case "refuse":
 		s.refuse(now)
 	case "min":
