@@ -323,12 +323,7 @@ func planMigration(l *line, a *admin) error {
 	for _, t := range topics {
 		delete(stored, *t.Topic)
 		for _, p := range t.Partitions {
-			next := slices.Clone(p.Replicas)
-			for i, id := range next {
-				if other, ok := to[id]; ok {
-					next[i], giving[id] = other, other
-				}
-			}
+			next := replaced(p.Replicas, to, giving)
 			if slices.Equal(next, p.Replicas) || !pattern.MatchString(*t.Topic) {
 				continue
 			}
@@ -357,6 +352,17 @@ func planMigration(l *line, a *admin) error {
 	text, err := plan.json()
 	l.printf("%s\n", text)
 	return err
+}
+
+// replaced has the successors in the places of old replicas, and notes these pairs in used.
+func replaced(replicas []int32, to, used map[int32]int32) []int32 {
+	next := slices.Clone(replicas)
+	for i, id := range replicas {
+		if other, ok := to[id]; ok {
+			next[i], used[id] = other, other
+		}
+	}
+	return next
 }
 
 // storedOn are the topics of which those old brokers that run have logs. Metadata leaves out what its asker may not describe.
