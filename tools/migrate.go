@@ -344,7 +344,7 @@ func planMigration(l *line, a *admin) error {
 	if _, err := a.placed(plan); err != nil { // all brokers are there
 		return err
 	}
-	if !l.has("other-settings") {
+	if l.value("other-settings") != "true" {
 		if err := a.sameSettings(giving); err != nil {
 			return err
 		}

@@ -83,6 +83,8 @@ func TestNoPlanMovesRecordsToABrokerThatWouldDeleteThem(t *testing.T) {
 	s.run(Configs(), "", "$B --alter --broker 1 --add-config log.retention.ms=-1")
 	_, err := s.try(MigratePlan(), "", "$B --move 1:2")
 	require.ErrorContains(t, err, "broker 1 has log.retention.ms=-1, broker 2 has none")
+	_, err = s.try(MigratePlan(), "", "$B --move 1:2 --other-settings=false")
+	require.ErrorContains(t, err, "broker 1 has log.retention.ms=-1")
 	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2 --other-settings"), `"t1"`)
 	s.run(Configs(), "", "$B --alter --broker 2 --add-config log.retention.ms=-1")
 	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2"), `"t1"`)
