@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,12 +24,10 @@ type life struct {
 	clock      clock.Clock
 	// own: the controller is in this process. It needs no signs of life, and an error of it is final.
 	own bool
-	// heard is when the last request that was answered was sent, in ns; session is how long the controller waits for another.
-	heard   atomic.Int64
-	session time.Duration
 
 	mu      sync.Mutex
 	machine *controller.Lifecycle
+	lease   lease
 	changed chan struct{} // closed and replaced when machine changed
 	err     error         // of the last request
 	// registered is told each epoch.
@@ -41,12 +38,14 @@ type life struct {
 // newLife begins with the registration. stop ends its goroutine, whatever state the broker is in.
 func (b *Broker) newLife(stop context.Context, own bool) *life {
 	interval := config.Get(b.o.Config, config.BrokerHeartbeatIntervalMs)
+	// The session is the controller's setting, which a broker with rare heartbeats may not have been given.
+	session := max(config.Get(b.o.Config, config.BrokerSessionTimeoutMs), 2*interval)
 	if own {
 		interval = math.MaxInt64
 	}
 	l := &life{
 		controller: b.cluster, clock: clock.Steady(b.o.Clock), own: own, registered: b.store.Registered,
-		session: config.Get(b.o.Config, config.BrokerSessionTimeoutMs),
+		lease:   lease{session: session, has: -1},
 		machine: controller.NewLifecycle(b.registration(), interval), changed: make(chan struct{}), ended: make(chan struct{}),
 	}
 	b.cordon(l.machine)
@@ -113,7 +112,7 @@ func (l *life) run(stop context.Context) {
 		}
 		l.change(func(m *controller.Lifecycle) {
 			if l.err = m.Answer(l.clock.Now(), resp, err); l.err == nil {
-				l.heard.Store(asked.UnixNano())
+				l.lease.answered(renewal{asked, controller.Applied(resp)})
 			}
 		})
 		if stop.Err() != nil {
@@ -160,7 +159,9 @@ func (l *life) await(ctx context.Context, reached func(*controller.Lifecycle) bo
 
 // cutOff says whether the controller may have fenced this broker without its knowledge.
 func (l *life) cutOff() bool {
-	return !l.own && l.clock.Now().UnixNano()-l.heard.Load() > int64(l.session)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.own && !l.lease.holds(l.clock.Now())
 }
 
 // epoch is the broker's epoch; -1 before it is registered.
@@ -213,7 +214,9 @@ var errReplaced = errors.New("another process has registered with this node.id")
 
 // published is a metadata.Subscriber.
 func (b *Broker) published(image *metadata.Image, _ *metadata.Delta) {
-	b.life.Load().change(func(m *controller.Lifecycle) {
+	l := b.life.Load()
+	l.change(func(m *controller.Lifecycle) {
+		l.lease.published(image.Offset)
 		before := m.Unregistered()
 		m.Published(image)
 		if m.Replaced() {

@@ -253,6 +253,14 @@ func topLevelCode(resp kmsg.Response) int16 {
 // Kafka's brokers skip it.
 const AppliedTag = 0x6d6b
 
+// Applied is the last offset of the controller's metadata when it answered a heartbeat; -1: the answer is another, or does not say it.
+func Applied(resp kmsg.Response) int64 {
+	if beat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok {
+		return appliedOf(&beat.UnknownTags)
+	}
+	return -1
+}
+
 // appliedOf is -1 where the answer does not say it.
 func appliedOf(tags *kmsg.Tags) int64 {
 	applied := int64(-1)

@@ -157,7 +157,11 @@ func decided[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req
 
 func (h *Handlers) brokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Answer {
 	h.Quorum.Heard(ctx, req.BrokerID, req.BrokerEpoch)
-	return decided(h, ctx, r, req)
+	answer := decided(h, ctx, r, req)
+	if beat, ok := answer.Now.(*kmsg.BrokerHeartbeatResponse); ok { // with older metadata the broker may not know that it was fenced
+		h.tellApplied(&beat.UnknownTags)
+	}
+	return answer
 }
 
 // createTopicsForBroker is createTopics on a controller's listener: brokers ask it for their internal topics.

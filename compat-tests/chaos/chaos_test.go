@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -57,7 +58,8 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	if *synced {
 		flush = 1
 	}
-	c := prepare(t, *size, *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
+	c := prepare(t, *size, *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSession.Milliseconds()),
+		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
@@ -67,6 +69,7 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{rackOf(1), rackOf(2), rackOf(3)},
 		Disturb:    func(ctx context.Context) error { return side.run(ctx, n.run) },
+		Restart:    func() error { return errors.Join(c.Kill(), c.Run()) },
 		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second, // no leader, no end of a transaction
 		Log: t.Logf,
 	})
@@ -79,9 +82,13 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	require.NoError(t, err)
 	report := history.Check(result.History)
 	t.Log(result.Text(report))
-	for _, a := range report.Anomalies[:min(len(report.Anomalies), 30)] {
-		t.Errorf("%s: %s", a.Kind, a.Text)
+	shown := map[history.Kind]int{}
+	for _, a := range report.Anomalies { // the many of one kind may be the effect of the one of another
+		if shown[a.Kind]++; shown[a.Kind] <= 10 {
+			t.Errorf("%s: %s", a.Kind, a.Text)
+		}
 	}
+	assert.Empty(t, shown, "anomalies of seed %d", *seed)
 	require.Positive(t, report.Committed)
 	require.Positive(t, report.Plain)
 	side.check(t)
@@ -141,6 +148,7 @@ type side struct {
 	*cluster
 	administrator
 	keeper
+	probe prober
 }
 
 func (c *cluster) side(t *testing.T) *side {
@@ -154,6 +162,7 @@ func (c *cluster) side(t *testing.T) *side {
 		c,
 		administrator{admin: kadm.NewClient(client(kgo.RequestRetries(0))), rng: rand.New(rand.NewPCG(*seed, 10)), topics: map[string]made{}, deleted: map[string]bool{}},
 		keeper{client: client(), rng: rand.New(rand.NewPCG(*seed, 11)), last: map[string]int{}, doubt: map[string][]int{}},
+		prober{seen: map[int32][]watermark{}},
 	}
 }
 
@@ -172,6 +181,9 @@ func (s *side) run(ctx context.Context, goWrong func(context.Context) error) err
 	defer end() // also when a node does not come back
 	clients.Go(func() { s.administrator.run(ctx) })
 	clients.Go(func() { s.keeper.run(ctx) })
+	for _, x := range s.nodes {
+		clients.Go(func() { s.probe.run(ctx, x) })
+	}
 	err := goWrong(ctx)
 	if err != nil {
 		s.keeper.client.Close() // a record in flight would wait for the cluster for ever
@@ -197,6 +209,9 @@ func (s *side) check(t *testing.T) {
 	require.NoError(t, err)
 	assert.Empty(t, s.keeper.differences(has))
 	t.Logf("%d changes of topics, of which %d are there and %d were deleted; %d values of %d keys", s.changes, len(s.topics), len(s.deleted), s.sent, len(s.last))
+	denials := s.probe.denials
+	assert.Empty(t, denials[:min(len(denials), 10)], "%d of %d answers: a committed offset is out of range", len(denials), s.probe.answers)
+	require.Positive(t, s.probe.answers)
 	require.Positive(t, s.changes)
 	require.Positive(t, s.sent)
 }

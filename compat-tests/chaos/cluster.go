@@ -114,7 +114,7 @@ func (x *node) end(t *testing.T) {
 	kept = strings.TrimSuffix(kept, ".log")
 	partitions, _ := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*")) //nolint:errcheck // the pattern is well-formed
 	for _, dir := range partitions {
-		if name := filepath.Base(dir); strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "__transaction_state-") {
+		if name := filepath.Base(dir); strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "copies-") || strings.HasPrefix(name, "__") {
 			if err := os.CopyFS(filepath.Join(kept, name), os.DirFS(dir)); err != nil {
 				t.Log(err)
 			}

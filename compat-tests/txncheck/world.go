@@ -55,6 +55,9 @@ type Config struct {
 	KillEvery time.Duration
 	// Disturb does this instead of Kills until the context ends, and leaves the broker well.
 	Disturb func(context.Context) error
+	// Restart is called when transactions stay open in the end. They are reported all the same; but if they end then, the records can be judged.
+	// It may be nil.
+	Restart func() error
 	// Replicas are those of each partition, of which all but one have to acknowledge; 0: one.
 	Replicas int16
 	// MorePartitions are added to the topic that is copied.
@@ -201,12 +204,18 @@ func (w *world) run(ctx context.Context, plan *faultproxy.Plan) error {
 	h := &history.History{PinnedMost: w.TxnTimeout + w.Slack}
 	w.result.History = h
 	h.Open = calm.settled(ctx, longestHold+w.TxnTimeout+w.Slack)
+	open := h.Open
+	if len(open) > 0 && err == nil && w.Restart != nil {
+		w.Log("%v open: %q; all nodes are started again", w.recorder.now(), open)
+		err = w.Restart()
+		open = calm.settled(ctx, w.TxnTimeout+w.Slack)
+	}
 	sleep(ctx, 2*time.Second)
 	stopReading()
 	stopWatching()
 	side.Wait()
 	h.Txns, h.Readers, h.Pinned = w.recorder.txns, slices.Concat(readers, looks), watch.pinned
-	if err != nil || len(h.Open) > 0 {
+	if err != nil || len(open) > 0 {
 		return err // the ends cannot be read while a transaction is open
 	}
 	return w.conclude(ctx, calm, watch)

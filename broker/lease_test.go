@@ -1,0 +1,99 @@
+package broker
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/vfs"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+func TestLease(t *testing.T) {
+	at := func(seconds int64) time.Time { return time.Unix(1000+seconds, 0) }
+	l := lease{session: 9 * time.Second, has: -1}
+	require.False(t, l.holds(at(0)), "nobody has answered")
+	l.answered(renewal{at(0), -1})
+	require.True(t, l.holds(at(8)))
+	require.False(t, l.holds(at(9)), "one session from when it was asked")
+
+	l.answered(renewal{at(2), 10})
+	l.answered(renewal{at(4), 20})
+	require.False(t, l.holds(at(9)), "an answer counts when its metadata are there")
+	l.published(15)
+	require.True(t, l.holds(at(10)), "the metadata of a busy cluster are always a little behind")
+	require.False(t, l.holds(at(11)))
+
+	l.answered(renewal{at(30), -1})
+	l.answered(renewal{at(35), -1})
+	require.False(t, l.holds(at(38)), "the doubt after a break")
+	require.True(t, l.holds(at(39)))
+
+	l.answered(renewal{at(40), 30})
+	l.answered(renewal{at(42), 30})
+	l.published(30)
+	require.True(t, l.holds(at(50)), "the later of two answers with the same metadata counts")
+}
+
+// The controller answers a broker's heartbeats, but the metadata do not reach that broker: so it is for a while after a network has healed.
+// Others may lead its partitions, and a consumer that comes from them must not be told that its offset does not exist.
+func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
+	start := func(properties ...string) *Broker {
+		properties = append(properties, "controller.listener.names=CONTROLLER", "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=50")
+		values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: properties})
+		require.NoError(t, err)
+		b, err := New(Options{Config: values, FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler)})
+		require.NoError(t, err)
+		require.NoError(t, b.Start(t.Context()))
+		t.Cleanup(func() { require.NoError(t, b.Stop(context.Background())) })
+		return b
+	}
+	first := start("process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"controller.quorum.bootstrap.servers=127.0.0.1:0")
+	second := start("node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
+		"controller.quorum.bootstrap.servers="+first.ControllerEndpoints()[0].Address())
+	create := func(topic string) {
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{
+			Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2}}},
+		}}
+		resp, err := first.cluster.Request(t.Context(), req)
+		require.NoError(t, err)
+		require.Zero(t, resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
+	}
+	client := protocol.Client{Address: second.Endpoints()[0].Address()}
+	defer client.Close()
+	beyondTheEnd := func(want *kerr.Error) {
+		t.Helper()
+		fetch, partition := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+		partition.FetchOffset, partition.PartitionMaxBytes = 100, 1000
+		fetch.Version, fetch.MaxBytes, fetch.SessionEpoch = 12, 1000, -1
+		fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+		require.Eventually(t, func() bool {
+			resp, err := client.Do(t.Context(), fetch)
+			return err == nil && resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode == want.Code
+		}, 20*time.Second, 20*time.Millisecond, want.Message)
+	}
+	create("t")
+	beyondTheEnd(kerr.OffsetOutOfRange)
+
+	held, letGo := context.WithCancel(t.Context())
+	defer letGo()
+	second.cluster.Subscribe("test", func(image *metadata.Image, _ *metadata.Delta) {
+		if image.TopicByName("seen") != nil {
+			<-held.Done()
+		}
+	})
+	create("seen")
+	create("unseen")
+	beyondTheEnd(kerr.NotLeaderForPartition)
+	letGo()
+	beyondTheEnd(kerr.OffsetOutOfRange)
+}
