@@ -436,16 +436,21 @@ func (b *Broker) Stop(ctx context.Context) error {
 }
 
 // stop gives the leaderships up first: clients learn where to go on while they are still answered, and none that does
-// not read its answers can use up the time for it.
+// not read its answers can use up the time for it. The only broker has nowhere to send them, and closes its port first.
 func (b *Broker) stop(ctx context.Context) error {
 	var errs []error
 	b.progress.enter(phaseStopping)
 	b.http.end()
-	epoch := int64(-1)
-	if b.cluster != nil {
+	var epoch int64
+	if b.onlyBroker() {
+		b.drain(ctx)
+		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+		defer cancel()
+		epoch = b.leave(leaving, &errs)
+	} else {
 		epoch = b.leave(ctx, &errs)
+		b.drain(ctx)
 	}
-	b.drain(ctx)
 	if b.cluster != nil {
 		if b.transactions != nil {
 			b.transactions.Close()
@@ -472,6 +477,19 @@ func (b *Broker) stop(ctx context.Context) error {
 		errs = append(errs, b.store.Close(epoch))
 	}
 	return errors.Join(append(errs, b.http.close())...)
+}
+
+// onlyBroker says that this node is the whole cluster, but for brokers that are fenced.
+func (b *Broker) onlyBroker() bool {
+	if !b.alone {
+		return false
+	}
+	for other := range b.cluster.Image().Brokers() {
+		if other.ID != b.nodeID && !other.Fenced {
+			return false
+		}
+	}
+	return true
 }
 
 // drain ends the connections, each when it has answered what is in work.

@@ -19,7 +19,7 @@ const left = new Promise((resolve) => {
 const kafka = !args.logins && new Kafka({
   clientId: 'kafkajs',
   brokers: args.bootstrap.split(","),
-  logLevel: process.env.LANGS_DEBUG ? logLevel.DEBUG : logLevel.NOTHING,
+  logLevel: process.env.LANGS_DEBUG ? logLevel.DEBUG : logLevel.WARN, // to the standard error, which a test that fails shows
   retry: { initialRetryTime: 50, maxRetryTime: 500, retries: 20 },
 })
 
