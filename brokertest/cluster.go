@@ -293,6 +293,13 @@ func (c *Cluster) KillNode(id int) {
 	delete(c.nodes, id)
 }
 
+// StallDisk has the disk of a node stand still until resume is called, which has to be before the node ends. The node can still read.
+func (c *Cluster) StallDisk(id int) (resume func()) {
+	stall := &c.nodes[id].stall
+	stall.Lock()
+	return sync.OnceFunc(stall.Unlock)
+}
+
 // Partition parts two nodes: they hear nothing of each other any more. Their machines run on, so others notice after
 // broker.session.timeout.ms alone. Clients reach both.
 func (c *Cluster) Partition(a, b int) { c.network.partition(a, b, true) }

@@ -82,7 +82,7 @@ func awaitPartition(t *testing.T, c *brokertest.Cluster, at int, topic, what str
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	last := kmsg.MetadataResponseTopicPartition{}
 	require.Eventually(t, func() bool {
-		resp, err := req.RequestWith(t.Context(), client)
+		resp, err := req.RequestWith(t.Context(), client.SeedBrokers()[0]) // the client would ask any broker
 		if err != nil || len(resp.Topics[0].Partitions) == 0 {
 			return false
 		}

@@ -17,8 +17,9 @@ type process struct {
 	network *network
 	id      int
 
-	unplugged atomic.Bool // nobody hears of it any more
-	frozen    atomic.Bool // its files stay what they are
+	unplugged atomic.Bool  // nobody hears of it any more
+	frozen    atomic.Bool  // its files stay what they are
+	stall     sync.RWMutex // whoever has it alone holds up all writes
 
 	mu    sync.Mutex
 	opens []interface{ Close() error } // listeners, and the connections that they accepted
@@ -44,7 +45,12 @@ func (p *process) connected() bool { return !p.unplugged.Load() }
 // disk is the operating system's, until the process is killed.
 func (p *process) disk() vfs.FS {
 	return vfs.Faulty(vfs.OS(), func(op vfs.Op, _ string, _ int) error {
-		if op != vfs.OpRead && p.frozen.Load() {
+		if op == vfs.OpRead {
+			return nil
+		}
+		p.stall.RLock()
+		defer p.stall.RUnlock()
+		if p.frozen.Load() {
 			return syscall.EIO
 		}
 		return nil

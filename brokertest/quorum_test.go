@@ -168,6 +168,24 @@ func TestBrokerFollowsTheNextController(t *testing.T) {
 	}
 }
 
+// The active controller waits for its disk, and the others elect another. It does not hear of that, and must not keep the brokers that follow it.
+func TestBrokerLeavesAControllerWhoseDiskStandsStill(t *testing.T) {
+	c := brokertest.Quorum(t, 3)
+	c.StartNode(4)
+	leader, other := active(t, c, 4)
+	defer c.StallDisk(leader)()
+	direct, err := kgo.NewClient(kgo.SeedBrokers(c.Node(other).Addr))
+	require.NoError(t, err)
+	defer direct.Close()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: "t", NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{4}}},
+	}}
+	_, err = direct.SeedBrokers()[0].Request(t.Context(), req)
+	require.NoError(t, err)
+	awaitPartition(t, c, 4, "t", "there", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 4 })
+}
+
 func TestFiveControllersOutliveTwoOfThem(t *testing.T) {
 	c := brokertest.Quorum(t, 5)
 	c.StartNode(6)

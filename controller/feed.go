@@ -27,6 +27,7 @@ type feed struct {
 	nodeID    int32
 	leader    *atomic.Pointer[leadership]
 	members   *atomic.Pointer[voters] // of the quorum; nil: not known yet
+	stalled   func() bool             // replica.stalled
 	fs        vfs.FS
 	dir       string // of the log
 	log       metadataLog
@@ -76,9 +77,10 @@ func (f *feed) fetch(ctx context.Context, req *kmsg.FetchRequest, listener strin
 }
 
 // leading is who leads the quorum. One whose name is not in this node's log yet is nobody for brokers: they could not find it, and Apache Kafka's end then.
+// A stalled controller does not know, and brokers look for another.
 func (f *feed) leading() leadership {
 	leader := *f.leader.Load()
-	if members := f.members.Load(); leader.id != f.nodeID && (members == nil || members.node(leader.id) == nil) {
+	if members := f.members.Load(); f.stalled() || leader.id != f.nodeID && (members == nil || members.node(leader.id) == nil) {
 		leader.id = -1
 	}
 	return leader
@@ -368,7 +370,7 @@ func (o *observers) end(id int32) int64 {
 
 func newFeed(o Options, r *replica) *feed {
 	return &feed{
-		clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, fs: o.FS, dir: r.dir, log: r.log,
+		clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, stalled: r.stalled, fs: o.FS, dir: r.dir, log: r.log,
 		clock: o.Clock, committed: r.applier.committed, image: r.applier.publisher.Image, snapshot: &r.snapshots.latest, endpoints: o.Endpoints, directory: o.DirectoryID,
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"minikafka/config"
+	"minikafka/internal/clock"
 	"minikafka/protocol"
 )
 
@@ -24,6 +25,7 @@ type member struct {
 	// events are run by the replica's goroutine: what others say, ticks, snapshots that are here.
 	events  chan func() error
 	heard   atomic.Int64 // bytes of messages that wait there
+	ticked  atomic.Int64 // when the replica's goroutine last ticked, in ns; 0: never
 	tenures chan tenure  // of this node as the active controller
 	tenure  *tenure      // the present one
 	// resigned is the epoch in which this leader has offered its place to others: it decides nothing more in it.
@@ -109,7 +111,18 @@ func (r *replica) keepTime() (stop func()) {
 // firstRead is what raft is asked for where the first image has to end.
 var firstRead = []byte("first") //nolint:gochecknoglobals // a constant
 
+// stalled says that the replica's goroutine has stood still, as it does while it waits for the disk, for so long that the other voters
+// have elected another leader. It cannot hear of that, so r.leader may be old.
+func (r *replica) stalled() bool {
+	if members := r.members.Load(); members == nil || len(*members) < 2 {
+		return false
+	}
+	last := r.ticked.Load()
+	return last != 0 && clock.Steady(r.o.Clock).Now().UnixNano()-last > int64(2*electionTicks*tick)
+}
+
 func (r *replica) tick() error {
+	r.ticked.Store(clock.Steady(r.o.Clock).Now().UnixNano())
 	r.quorum.node.Tick()
 	r.host()
 	r.seek()

@@ -93,6 +93,9 @@ func (c *Controller) Request(ctx context.Context, req kmsg.Request) (kmsg.Respon
 // Decide is Request for other nodes: they look for the active controller themselves. Where that is not this node, the error
 // is kerr.NotController.
 func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if c.replica.stalled() {
+		return nil, errNotLeader
+	}
 	if q, ok := req.(*kmsg.DescribeQuorumRequest); ok { // it changes nothing, and is about the log, not the metadata
 		if c.replica.leader.Load().id != c.o.NodeID {
 			return nil, errNotLeader
