@@ -429,7 +429,8 @@ func (b *Broker) ControllerEndpoints() []Endpoint { return endpointsOf(b.quorumE
 func (b *Broker) ClusterID() string { return b.store.ClusterID() }
 
 // Stop is a clean stop: leaderships are given up, what is in work is answered until ctx ends (at most five
-// seconds), the logs are flushed and marked clean. Calls after the first return the same.
+// seconds), the logs are flushed and marked clean. The only broker of a cluster gives its leaderships up after the answers, and may
+// take two seconds beyond ctx for it. Calls after the first return the same.
 func (b *Broker) Stop(ctx context.Context) error {
 	b.stopOnce.Do(func() { b.stopErr = b.stop(ctx) })
 	return b.stopErr
@@ -444,7 +445,7 @@ func (b *Broker) stop(ctx context.Context) error {
 	var epoch int64
 	if b.onlyBroker() {
 		b.drain(ctx)
-		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		epoch = b.leave(leaving, &errs)
 	} else {

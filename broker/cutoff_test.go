@@ -60,3 +60,22 @@ func TestALeaderThatIsCutOffSendsNobodyBack(t *testing.T) {
 	fetch.Topics[0].Topic, fetch.Topics[0].TopicID, ends.Topics[0].Topic = "t2", look("t2").TopicID, "t2"
 	require.Eventually(t, func() bool { fetched, ended = ask(); return fetched == kerr.OffsetOutOfRange.Code && ended == 0 }, 20*time.Second, 20*time.Millisecond)
 }
+
+// After a restart of the controller the last record of the metadata is about the quorum. No subscriber is told of it, and the broker has it all the same.
+func TestALeaderKeepsItsLeaseWhileTheMetadataRest(t *testing.T) {
+	const session = time.Second
+	nodes := brokertest.Apart(t, 1, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
+	c := clusterClient(t, nodes)
+	createOn(t, c, "t", 1)
+	nodes.StopNode(brokertest.ControllerID)
+	nodes.StartNode(brokertest.ControllerID)
+	time.Sleep(session) // what the controller answered in its last life counts no more
+	ends := kmsg.NewPtrOffsetForLeaderEpochRequest()
+	newer := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
+	newer.LeaderEpoch = 7
+	ends.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{newer}}}
+	require.Eventually(t, func() bool {
+		resp, err := ends.RequestWith(t.Context(), c.Broker(1))
+		return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0
+	}, 20*time.Second, 20*time.Millisecond)
+}

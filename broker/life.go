@@ -12,7 +12,6 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/handlers"
 	"minikafka/internal/clock"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -20,7 +19,7 @@ import (
 
 // life is the shell of the broker's life under the controller (controller.Lifecycle): its goroutine sends what is due.
 type life struct {
-	controller handlers.Controller
+	controller cluster
 	clock      clock.Clock
 	// own: the controller is in this process. It needs no signs of life, and an error of it is final.
 	own bool
@@ -38,14 +37,14 @@ type life struct {
 // newLife begins with the registration. stop ends its goroutine, whatever state the broker is in.
 func (b *Broker) newLife(stop context.Context, own bool) *life {
 	interval := config.Get(b.o.Config, config.BrokerHeartbeatIntervalMs)
-	// The session is the controller's setting, which a broker with rare heartbeats may not have been given.
+	// The session is the controller's setting. A broker with rare heartbeats may not have been given it, and its lease would never hold.
 	session := max(config.Get(b.o.Config, config.BrokerSessionTimeoutMs), 2*interval)
 	if own {
 		interval = math.MaxInt64
 	}
 	l := &life{
 		controller: b.cluster, clock: clock.Steady(b.o.Clock), own: own, registered: b.store.Registered,
-		lease:   lease{session: session, has: -1},
+		lease:   lease{session: session},
 		machine: controller.NewLifecycle(b.registration(), interval), changed: make(chan struct{}), ended: make(chan struct{}),
 	}
 	b.cordon(l.machine)
@@ -112,7 +111,7 @@ func (l *life) run(stop context.Context) {
 		}
 		l.change(func(m *controller.Lifecycle) {
 			if l.err = m.Answer(l.clock.Now(), resp, err); l.err == nil {
-				l.lease.answered(renewal{asked, controller.Applied(resp)})
+				l.lease.answered(renewal{asked, controller.Applied(resp)}, l.controller.Image().Offset)
 			}
 		})
 		if stop.Err() != nil {
@@ -161,7 +160,7 @@ func (l *life) await(ctx context.Context, reached func(*controller.Lifecycle) bo
 func (l *life) cutOff() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.own && !l.lease.holds(l.clock.Now())
+	return !l.own && !l.lease.holds(l.clock.Now(), l.controller.Image().Offset)
 }
 
 // epoch is the broker's epoch; -1 before it is registered.
@@ -214,9 +213,7 @@ var errReplaced = errors.New("another process has registered with this node.id")
 
 // published is a metadata.Subscriber.
 func (b *Broker) published(image *metadata.Image, _ *metadata.Delta) {
-	l := b.life.Load()
-	l.change(func(m *controller.Lifecycle) {
-		l.lease.published(image.Offset)
+	b.life.Load().change(func(m *controller.Lifecycle) {
 		before := m.Unregistered()
 		m.Published(image)
 		if m.Replaced() {

@@ -328,7 +328,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	if _, _, leads := t.partition.Leader(); !leads { // the leader may have it: a consumer that gives its offset up loses its place
 		return none, replication.ErrNotLeader
 	}
-	if t.read.Offset > t.partition.Log().LogEndOffset() {
+	if t.read.Offset >= t.partition.Log().LogStartOffset() { // beyond the end, or of an epoch that is not known here
 		err = c.h.behind(err)
 	}
 	return result, err

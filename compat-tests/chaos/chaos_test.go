@@ -210,8 +210,11 @@ func (s *side) check(t *testing.T) {
 	assert.Empty(t, s.keeper.differences(has))
 	t.Logf("%d changes of topics, of which %d are there and %d were deleted; %d values of %d keys", s.changes, len(s.topics), len(s.deleted), s.sent, len(s.last))
 	denials := s.probe.denials
-	assert.Empty(t, denials[:min(len(denials), 10)], "%d of %d answers: a committed offset is out of range", len(denials), s.probe.answers)
-	require.Positive(t, s.probe.answers)
+	t.Logf("offsets from other nodes: %d served, %d called out of range", s.probe.served, len(denials))
+	if !*apacheKafka { // which does not promise it
+		assert.Empty(t, denials[:min(len(denials), 10)], "committed offsets are out of range")
+	}
+	require.Positive(t, s.probe.served)
 	require.Positive(t, s.changes)
 	require.Positive(t, s.sent)
 }

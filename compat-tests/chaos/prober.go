@@ -20,7 +20,7 @@ const brokerSession = 3 * time.Second
 type prober struct {
 	mu      sync.Mutex
 	seen    map[int32][]watermark // by partition, rising
-	answers int
+	served  int                   // partitions that were read at such an offset
 	denials []string
 }
 
@@ -68,9 +68,11 @@ func (p *prober) request() *kmsg.FetchRequest {
 func (p *prober) take(x *node, asked []kmsg.FetchRequestTopicPartition, answers []kmsg.FetchResponseTopicPartition) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answers++
 	for _, a := range answers {
 		seen := p.seen[a.Partition]
+		if a.ErrorCode == 0 && asked[a.Partition].FetchOffset > 0 {
+			p.served++
+		}
 		switch {
 		case a.ErrorCode == kerr.OffsetOutOfRange.Code:
 			p.denials = append(p.denials, fmt.Sprintf("%s: node %d: offset %d of %s-%d",
