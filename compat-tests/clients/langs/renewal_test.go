@@ -63,8 +63,9 @@ func franzLogin(t *testing.T, b *brokerproc.Guarded, way brokerproc.Login) []kgo
 
 // TestLoginsEndUnderLoad: a login lasts three seconds. Whether a client renews it or is cut off and comes again, its application writes
 // and reads without an error, every record once and in order, by each mechanism, with and without TLS.
+//
+// It runs alone: eighty clients that log in every three seconds starve other stories, and starve themselves beside those.
 func TestLoginsEndUnderLoad(t *testing.T) {
-	t.Parallel()
 	b := brokerproc.StartGuarded(t, "connections.max.reauth.ms=3000", "group.initial.rebalance.delay.ms=1000")
 	cl := franz(t, b.Addr)
 	clients := []client{{name: "franz-go"}, java, confluent, kafkaPython, kafkajs}

@@ -114,22 +114,44 @@ async function consumerOf(retry, crashed) {
   return consumer
 }
 
+// kafkajs has a fetcher for each broker. One that meets a new leader or a new partition joins the group anew, while the others go on with
+// their batches. So the application has to look whether a partition is still its own.
 async function member() {
   const consumer = await consumerOf(undefined, (e) => say('error', e))
+  const admin = kafka.admin()
+  await admin.connect()
+  let own = []
+  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => { own = payload.memberAssignment[args.topic] ?? [] })
+  const committed = (partition) => admin.fetchOffsets({ groupId: args.group, topics: [args.topic] }).then(
+    ([{ partitions }]) => partitions.find((p) => p.partition === partition)?.offset,
+    () => new Promise((resolve) => setTimeout(resolve, 50)).then(() => committed(partition)),
+  )
   await consumer.run({
     autoCommit: false,
-    eachBatch: async ({ batch, heartbeat, resolveOffset }) => {
+    eachBatchAutoResolve: false,
+    // Not consumer.commitOffsets: that hides why it was refused, so that the consumer neither joins anew nor looks for the next coordinator.
+    eachBatch: async ({ batch, heartbeat, resolveOffset, commitOffsetsIfNecessary }) => {
       const { partition } = batch
+      if (!own.includes(partition)) return
       const [first, last] = [batch.firstOffset(), batch.lastOffset()]
+      const offset = String(BigInt(last) + 1n)
+      const done = () => {
+        resolveOffset(last) // else it is given again when the heartbeat finds the broker gone
+        say('done', partition, first, last)
+      }
       say('got', partition, first, last)
-      await consumer.commitOffsets([{ topic: args.topic, partition, offset: String(BigInt(last) + 1n) }])
-      resolveOffset(last) // else it is given again when the heartbeat finds the broker gone
-      say('done', partition, first, last)
+      try {
+        await commitOffsetsIfNecessary({ topics: [{ topic: args.topic, partitions: [{ partition, offset }] }] })
+      } catch (e) {
+        if (await committed(partition) === offset) done() // it was taken, and its coordinator could not say so any more
+        throw e
+      }
+      done()
       await heartbeat()
     },
   })
   await left
-  await consumer.disconnect()
+  await Promise.all([consumer.disconnect(), admin.disconnect()])
 }
 
 // kafkajs gives up when a connection breaks while it looks for a coordinator; then the application begins anew, as a
