@@ -5,8 +5,6 @@ package chaos
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"flag"
 	"fmt"
@@ -39,6 +37,7 @@ var (
 	duration    = flag.Duration("duration", time.Minute, "of the faults")
 	seed        = flag.Uint64("seed", 0, "of faults and clients' choices; 0: a new one")
 	size        = flag.Int("nodes", 3, "of the cluster")
+	controllers = flag.Int("controllers", 0, "nodes that are controllers, too; the others follow the metadata by Fetch; 0: all")
 	replicas    = flag.Int("replicas", 3, "of each partition, at least 3: all but one have to acknowledge, and all but two lose their power at once")
 	burst       = flag.Int("burst", 40, "records that a producer without transactions sends at once, at most: the checker keeps each, 2 GB for 5 million")
 	only        = flag.String("only", "", "faults whose names have this in them")
@@ -58,7 +57,7 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	if *synced {
 		flush = 1
 	}
-	c := prepare(t, *size, *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSession.Milliseconds()),
+	c := prepare(t, *size, cmp.Or(*controllers, *size), *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSession.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
@@ -93,8 +92,9 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	require.Positive(t, report.Plain)
 	side.check(t)
 	require.EventuallyWithT(t, c.nothingIsLeft, 2*time.Minute, time.Second, "the clients are gone")
+	committed := n.highWatermarks(t)
 	require.NoError(t, c.Stop())
-	c.sameReplicas(t)
+	c.sameReplicas(t, committed)
 }
 
 // More than a node needs for itself, and for the others of a small cluster.
@@ -113,7 +113,7 @@ func (c *cluster) nothingIsLeft(t *assert.CollectT) {
 		if !*apacheKafka {
 			require.Less(t, x.goroutines(t), mostGoroutines, "goroutines of node %d", x.id)
 		}
-		want := []string{"__cluster_metadata-0"}
+		want := []string{metadataLog}
 		topics.EachPartition(func(p kadm.PartitionDetail) {
 			if slices.Contains(p.Replicas, int32(x.id)) {
 				want = append(want, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
@@ -217,44 +217,4 @@ func (s *side) check(t *testing.T) {
 	require.Positive(t, s.probe.served)
 	require.Positive(t, s.changes)
 	require.Positive(t, s.sent)
-}
-
-// sameReplicas compares the logs of stopped nodes. Compaction is each node's own affair, so topics with it are left out.
-func (c *cluster) sameReplicas(t *testing.T) {
-	t.Helper()
-	var bytes int64
-	sums := map[string]string{}
-	for _, x := range c.nodes {
-		partitions, err := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*"))
-		require.NoError(t, err)
-		for _, dir := range partitions {
-			name := filepath.Base(dir)
-			if strings.HasPrefix(name, "__") || strings.HasPrefix(name, lastTopic+"-") || strings.Contains(name, ".") { // or it is about to be deleted
-				continue
-			}
-			sum, n := sumOf(t, dir)
-			require.Equal(t, cmp.Or(sums[name], sum), sum, "%s of node %d has other bytes than that of the nodes before it", name, x.id)
-			sums[name] = sum
-			bytes += n
-		}
-	}
-	require.Positive(t, bytes)
-	t.Logf("%d partitions, the same bytes on all nodes: %d MiB", len(sums), bytes>>20)
-}
-
-// sumOf is of the records in a log. Where segments end is each node's own affair.
-func sumOf(t *testing.T, dir string) (sum string, size int64) {
-	t.Helper()
-	segments, err := filepath.Glob(filepath.Join(dir, "*.log")) // sorted
-	require.NoError(t, err)
-	hash := sha256.New()
-	for _, path := range segments {
-		f, err := os.Open(path)
-		require.NoError(t, err)
-		n, err := io.Copy(hash, f)
-		require.NoError(t, err)
-		require.NoError(t, f.Close())
-		size += n
-	}
-	return hex.EncodeToString(hash.Sum(nil)), size
 }

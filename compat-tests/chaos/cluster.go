@@ -23,7 +23,7 @@ import (
 // diskMegabytes is the size of each node's disk.
 const diskMegabytes = 4096
 
-// node is a broker and controller on a machine of its own, as far as it can tell.
+// node is a broker, and perhaps a controller, on a machine of its own, as far as it can tell.
 type node struct {
 	*brokerproc.Broker
 	id    int
@@ -49,8 +49,8 @@ func rackOf(id int) string { return fmt.Sprint("rack-", id) }
 
 func ipOf(id int) string { return fmt.Sprintf("10.99.0.%d", id) }
 
-// prepare makes the machines of n nodes, on which nothing runs yet.
-func prepare(t *testing.T, n, replicas int, apacheKafka bool, properties ...string) *cluster {
+// prepare makes the machines of n nodes, on which nothing runs yet. The first are the controllers.
+func prepare(t *testing.T, n, controllers, replicas int, apacheKafka bool, properties ...string) *cluster {
 	c := &cluster{replicas: replicas, log: t.Logf, wholeWithin: 90 * time.Second}
 	var patience time.Duration
 	if apacheKafka { // three of them on two processors need time; with sessions shorter than their usual ones they do not even start
@@ -62,7 +62,9 @@ func prepare(t *testing.T, n, replicas int, apacheKafka bool, properties ...stri
 	must(t, "ip link set nodes up")
 	var voters []string
 	for id := 1; id <= n; id++ {
-		voters = append(voters, fmt.Sprintf("%d@%s:9093", id, ipOf(id)))
+		if id <= controllers {
+			voters = append(voters, fmt.Sprintf("%d@%s:9093", id, ipOf(id)))
+		}
 		c.seeds = append(c.seeds, ipOf(id)+":9092")
 	}
 	for id := 1; id <= n; id++ {
@@ -78,7 +80,11 @@ func prepare(t *testing.T, n, replicas int, apacheKafka bool, properties ...stri
 			fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
 		}, properties...)
 		create := brokerproc.New
-		of = append(of, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
+		if id <= controllers {
+			of = append(of, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
+		} else {
+			of = append(of, "process.roles=broker", "listeners=PLAINTEXT://"+x.ip+":9092")
+		}
 		if apacheKafka {
 			create = func(dir string, properties ...string) (*brokerproc.Broker, error) {
 				return brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
