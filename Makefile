@@ -149,12 +149,12 @@ bench-cluster: build
 # FAULTS times one of three brokers is killed, paused or restarted under load (SEED of an old run): no acknowledged record may be missing.
 faults: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -timeout 4h ./cluster \
-	  -run TestNoAcknowledgedRecord -faults $(or $(FAULTS),200) -seed $(or $(SEED),0)
+	  -run TestNoAcknowledgedRecord -faults $(or $(FAULTS),200) -seed $(or $(SEED),0) $(ARGS)
 
 # What a producer notices of such faults, beside three brokers of Apache Kafka. Wants an idle machine.
 faults-beside: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -tags kafka -timeout 1h ./cluster \
-	  -run TestPausesBesideApacheKafka -faults $(or $(FAULTS),30) -kafka-faults $(or $(KAFKA_FAULTS),9) -seed $(or $(SEED),0)
+	  -run TestPausesBesideApacheKafka -faults $(or $(FAULTS),30) -kafka-faults $(or $(KAFKA_FAULTS),9) -seed $(or $(SEED),0) -pause 15s
 
 # The active one of three controllers is killed FAULTS times: how long until metadata changes again, and what clients notice.
 # First in the brokers' processes, then apart from them.

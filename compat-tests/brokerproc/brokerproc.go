@@ -77,10 +77,16 @@ func Bootstrap(t testing.TB) string {
 	if addr := os.Getenv(BootstrapEnv); addr != "" {
 		return addr
 	}
+	return Fresh(t)
+}
+
+// Fresh is Bootstrap for a test that needs properties ("key=value") of its own: it always starts a broker or a cluster.
+func Fresh(t testing.TB, properties ...string) string {
+	t.Helper()
 	if n := Nodes(t); n > 1 {
-		return StartCluster(t, n, "default.replication.factor="+strconv.Itoa(n))[rand.IntN(n)].Addr
+		return StartCluster(t, n, append([]string{"default.replication.factor=" + strconv.Itoa(n)}, properties...)...)[rand.IntN(n)].Addr
 	}
-	return Start(t).Addr
+	return Start(t, properties...).Addr
 }
 
 // Nodes is how many brokers Bootstrap's cluster has.

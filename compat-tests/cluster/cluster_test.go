@@ -25,6 +25,8 @@ var (
 	faults = flag.Int("faults", 9, "how many brokers are killed, paused or restarted")
 	seed   = flag.Uint64("seed", 0, "of the brokers that fail; 0: a new one")
 	only   = flag.String("only", "", "the one kind of fault: kill -9, restart or SIGSTOP")
+	pause  = flag.Duration("pause", 2*time.Second, "of a broker after SIGSTOP; after 9 s it is fenced")
+	anyOne = flag.Bool("quorum", false, "all three nodes are controllers, so that any may fail; else the first is the only one, and is spared")
 )
 
 const partitions = 6
@@ -94,7 +96,7 @@ var all = []fault{
 	}},
 	{"SIGSTOP", func(t *testing.T, b *brokerproc.Broker) {
 		require.NoError(t, syscall.Kill(b.Pid(), syscall.SIGSTOP))
-		time.Sleep(2 * time.Second)
+		time.Sleep(*pause)
 		require.NoError(t, syscall.Kill(b.Pid(), syscall.SIGCONT))
 	}},
 }
@@ -209,9 +211,13 @@ func randomFaults(t *testing.T, stream uint64) *rand.Rand {
 
 func TestNoAcknowledgedRecordIsLostWhileBrokersFail(t *testing.T) {
 	random := randomFaults(t, 0)
-	nodes := brokerproc.StartCluster(t, 3)
+	start, from := brokerproc.StartCluster, 1
+	if *anyOne {
+		start, from = brokerproc.StartQuorum, 0
+	}
+	nodes := start(t, 3)
 	l := startLoad(t, nodes)
-	l.suffer(nodes, 1, *faults, random).log(t)
+	l.suffer(nodes, from, *faults, random).log(t)
 	l.end()
 }
 

@@ -69,7 +69,7 @@ func consumerProtocol() func(t *testing.T, addr, topic, group, name string, l *l
 
 func TestFranzGoConsumerProtocol(t *testing.T) {
 	t.Parallel()
-	story(t, brokerproc.Start(t, serverSide...).Addr, true, consumerProtocol())
+	story(t, brokerproc.Fresh(t, serverSide...), true, consumerProtocol())
 }
 
 // TestGroupChangesItsProtocolWhileItReads: members of both protocols are in one group, which is converted with
@@ -82,7 +82,7 @@ func TestGroupChangesItsProtocolWhileItReads(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			story(t, brokerproc.Start(t, serverSide...).Addr, true, func(t *testing.T, addr, topic, group, name string, l *ledger) member {
+			story(t, brokerproc.Fresh(t, serverSide...), true, func(t *testing.T, addr, topic, group, name string, l *ledger) member {
 				t.Helper()
 				if isNext[name] {
 					return next(t, addr, topic, group, name, l)
