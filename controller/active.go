@@ -37,6 +37,7 @@ type active struct {
 	sessions *sessions
 	expiry   clock.Timer
 	steady   clock.Clock // theirs
+	stalled  func() bool // replica.stalled
 	counts   *counts
 	// balance fires when the controller looks for leaders that should be others, sweep when it looks for delegation tokens that have expired.
 	balance, sweep clock.Timer
@@ -184,6 +185,10 @@ func (a *active) awaitExpiry() {
 // fenceSilent takes their partitions from the brokers whose sessions have ended.
 func (a *active) fenceSilent() {
 	now := a.steady.Now()
+	if a.stalled() { // heartbeats are refused then
+		a.sessions.renew(now)
+		return
+	}
 	if a.sessions.woke(a.proposed.Image(), now) {
 		a.o.Logger.Warn("this controller stood still: all brokers get a new session")
 		return

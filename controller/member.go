@@ -25,11 +25,13 @@ type member struct {
 	// events are run by the replica's goroutine: what others say, ticks, snapshots that are here.
 	events  chan func() error
 	heard   atomic.Int64 // bytes of messages that wait there
-	ticked  atomic.Int64 // when the replica's goroutine last ticked, in ns; 0: never
 	tenures chan tenure  // of this node as the active controller
 	tenure  *tenure      // the present one
 	// resigned is the epoch in which this leader has offered its place to others: it decides nothing more in it.
 	resigned int32
+
+	// ticked is when the replica's goroutine last ticked, or began.
+	ticked atomic.Pointer[time.Time]
 
 	first    chan int64 // gets the end of what was committed when a leader first answered; nil: it has
 	readable uint64     // the entry at that end; 0: no leader has answered
@@ -89,6 +91,7 @@ func (r *replica) keepTime() (stop func()) {
 	if r.member == nil {
 		return func() {}
 	}
+	r.ticked.Store(new(clock.Steady(r.o.Clock).Now()))
 	quit, timer := make(chan struct{}), r.o.Clock.NewTimer(tick)
 	go func() {
 		defer timer.Stop()
@@ -112,17 +115,17 @@ func (r *replica) keepTime() (stop func()) {
 var firstRead = []byte("first") //nolint:gochecknoglobals // a constant
 
 // stalled says that the replica's goroutine has stood still, as it does while it waits for the disk, for so long that the other voters
-// have elected another leader. It cannot hear of that, so r.leader may be old.
+// may have elected another leader. It cannot hear of that, so r.leader may be old.
 func (r *replica) stalled() bool {
 	if members := r.members.Load(); members == nil || len(*members) < 2 {
 		return false
 	}
 	last := r.ticked.Load()
-	return last != 0 && clock.Steady(r.o.Clock).Now().UnixNano()-last > int64(2*electionTicks*tick)
+	return last != nil && clock.Steady(r.o.Clock).Now().Sub(*last) > 2*electionTicks*tick
 }
 
 func (r *replica) tick() error {
-	r.ticked.Store(clock.Steady(r.o.Clock).Now().UnixNano())
+	r.ticked.Store(new(clock.Steady(r.o.Clock).Now()))
 	r.quorum.node.Tick()
 	r.host()
 	r.seek()

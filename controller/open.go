@@ -202,7 +202,7 @@ func (c *Controller) newActive(epoch, self int32, idle <-chan struct{}) *active 
 		o: c.o, queue: c.queue, reached: &c.applier.reached, failed: c.failed,
 		epoch: epoch, proposed: &proposed, values: brokerValues(c.o.Config, proposed.Image(), c.o.NodeID), next: c.applier.next,
 		batches: c.replica.batches, idle: idle,
-		sessions: alive, steady: steady, counts: &c.replica.counts,
+		sessions: alive, steady: steady, stalled: c.replica.stalled, counts: &c.replica.counts,
 	}
 }
 

@@ -78,12 +78,16 @@ func (c *Controller) lookAfter(b *metadata.Broker) {
 
 // Controllers are all voters, and which of them is active; -1: none is known to be.
 func (c *Controller) Controllers() (active int32, all []metadata.KRaftVoter) {
-	return c.replica.leader.Load().id, c.feed.voters()
+	active, _ = c.Leader()
+	return active, c.feed.voters()
 }
 
 // Leader is the active controller, as far as this node knows, and its epoch; -1: none is known.
 func (c *Controller) Leader() (id, epoch int32) {
 	l := c.replica.leader.Load()
+	if c.replica.stalled() {
+		return -1, l.epoch
+	}
 	return l.id, l.epoch
 }
 

@@ -125,10 +125,15 @@ func (s *sessions) woke(image *metadata.Image, now time.Time) bool {
 	if next := s.nextExpiry(image); next.IsZero() || now.Sub(next) <= stoodStill {
 		return false
 	}
+	s.renew(now)
+	return true
+}
+
+// renew gives everybody a whole new session.
+func (s *sessions) renew(now time.Time) {
 	for _, b := range s.brokers {
 		b.lastContact = now
 	}
-	return true
 }
 
 // expired are the unfenced brokers whose sessions have ended, by id.

@@ -210,7 +210,7 @@ func (s *side) check(t *testing.T) {
 	assert.Empty(t, s.keeper.differences(has))
 	t.Logf("%d changes of topics, of which %d are there and %d were deleted; %d values of %d keys", s.changes, len(s.topics), len(s.deleted), s.sent, len(s.last))
 	denials := s.probe.denials
-	t.Logf("offsets from other nodes: %d served, %d called out of range", s.probe.served, len(denials))
+	t.Logf("high watermarks of a session ago: %d served, %d called out of range", s.probe.served, len(denials))
 	if !*apacheKafka { // which does not promise it
 		assert.Empty(t, denials[:min(len(denials), 10)], "committed offsets are out of range")
 	}
