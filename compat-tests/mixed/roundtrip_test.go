@@ -32,6 +32,7 @@ const producers, copiers, plains = 3, 2, 1
 // roundTrip is a migration of all nodes.
 type roundTrip struct {
 	*migration
+	has       *belongings
 	clusterID string
 	first     []*brokerproc.Broker // nodes 1 to 3
 	seeds     []string             // their addresses: no client is told any other
@@ -79,7 +80,8 @@ func startRoundTrip(t *testing.T) *roundTrip {
 	r := &roundTrip{migration: &migration{cluster: &cluster{t: t}}, last: map[string]time.Time{}}
 	r.common = []string{
 		"controller.listener.names=CONTROLLER", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-		"offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6", "min.insync.replicas=2",
+		"offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6", "min.insync.replicas=2", "log.cleaner.backoff.ms=1000",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 	}
 	r.first = brokerproc.StartKafkaQuorum(t, 3, r.common...)
 	for _, b := range r.first {
@@ -95,7 +97,9 @@ func startRoundTrip(t *testing.T) *roundTrip {
 
 func (r *roundTrip) thereAndBack() {
 	var brokers, controllers []*brokerproc.Broker
+	r.has = r.furnish()
 	r.step("the clients begin", func() {})
+	r.has.check()
 	r.step("the quorum becomes dynamic", r.check)
 	r.step("our brokers join", func() { brokers = r.join(ours, 4) })
 	r.step("the replicas move to them", func() { r.move("1:4,2:5,3:6") })
@@ -103,6 +107,7 @@ func (r *roundTrip) thereAndBack() {
 	r.step("our controllers take over", func() { controllers = r.controllersToUs(r.first, r.createTopic) })
 	r.requireStopped(r.first)
 	r.step("all nodes are ours", func() { time.Sleep(10 * time.Second) })
+	r.has.check()
 
 	r.step("Apache Kafka's brokers join", func() { r.join(apache, 7) })
 	r.step("the replicas move back", func() { r.move("4:7,5:8,6:9") })
@@ -116,6 +121,7 @@ func (r *roundTrip) thereAndBack() {
 	r.requireStopped(slices.Concat(brokers, controllers[1:]))
 	r.step("two more join it", r.joinControllers)
 	r.step("all nodes are Apache Kafka's", func() { time.Sleep(10 * time.Second) })
+	r.has.check()
 }
 
 // step does something, and waits until each client of txncheck has committed after it.
@@ -126,6 +132,7 @@ func (r *roundTrip) step(name string, do func()) {
 	done := time.Now()
 	require.Eventually(r.t, func() bool { return r.committedSince(done) == producers+copiers+plains },
 		patience, 50*time.Millisecond, "%s: all clients go on", name)
+	r.has.write()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.t.Logf("%s: %.1f s; longest time between two commits of a client: %.1f s", name, done.Sub(began).Seconds(), r.pause.Seconds())
