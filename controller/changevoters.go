@@ -105,10 +105,16 @@ func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, r
 		return nil // the reason is given when the request's turn has come
 	}
 	left, asked := voters(image.Voters).without(req.VoterID), c.o.Clock.Now()
+	// A voter has to speak twice: the first words may have left it before it ended. It says the next ones only when those are answered.
 	var silent voters
+	spoke := map[int32]time.Time{}
 	enough := func() bool {
 		silent = slices.DeleteFunc(slices.Clone(left), func(v metadata.KRaftVoter) bool {
-			return v.VoterID == c.o.NodeID || c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, asked)
+			first, again := spoke[v.VoterID]
+			if !again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, asked) {
+				spoke[v.VoterID] = c.o.Clock.Now()
+			}
+			return v.VoterID == c.o.NodeID || again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, first)
 		})
 		return len(silent) <= (len(left)-1)/2
 	}

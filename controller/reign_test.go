@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -130,4 +131,25 @@ func TestControllerLooksForALeaderThatDoesNotHearIt(t *testing.T) {
 		require.Equal(t, "two:1", address)
 		r.peers.close()
 	})
+}
+
+// A voter's last words arrive after its end, and after the request to remove another. The two that stayed could decide nothing any more.
+func TestLastWordsOfAVoterDoNotLetAnotherGo(t *testing.T) {
+	for words, refused := range []bool{true, true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			o := testOptions(t, nil)
+			c := &Controller{o: o, feed: &feed{}, machine: &machine{nodeID: o.NodeID}}
+			image := metadata.Empty("")
+			image.KRaftVersion = 1
+			image.Voters = voters{voterAt(o.NodeID, o.DirectoryID, nil), voterAt(2, metadata.UUID{2}, nil), voterAt(3, metadata.UUID{3}, nil)}
+			go func() {
+				for range words {
+					time.Sleep(tick)
+					c.feed.observers.fetched(2, metadata.UUID{2}, 0, o.Clock.Now())
+				}
+			}()
+			resp := c.awaitMajority(t.Context(), image, &kmsg.RemoveRaftVoterRequest{VoterID: 3, VoterDirectoryID: metadata.UUID{3}})
+			require.Equal(t, refused, resp != nil, "it spoke %d times", words)
+		})
+	}
 }
