@@ -57,10 +57,10 @@ func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
 		"controller.quorum.bootstrap.servers=127.0.0.1:0")
 	second := start("node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
 		"controller.quorum.bootstrap.servers="+first.ControllerEndpoints()[0].Address())
-	create := func(topic string) {
+	create := func(topic string, on int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{
-			Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2}}},
+			Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{on}}},
 		}}
 		resp, err := first.cluster.Request(t.Context(), req)
 		require.NoError(t, err)
@@ -79,7 +79,7 @@ func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
 			return err == nil && resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode == want.Code
 		}, 20*time.Second, 20*time.Millisecond, want.Message)
 	}
-	create("t")
+	create("t", 2)
 	beyondTheEnd(kerr.OffsetOutOfRange)
 
 	held, letGo := context.WithCancel(t.Context())
@@ -89,8 +89,8 @@ func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
 			<-held.Done()
 		}
 	})
-	create("seen")
-	create("unseen")
+	create("seen", 1)
+	create("unseen", 1)
 	beyondTheEnd(kerr.NotLeaderForPartition)
 	letGo()
 	beyondTheEnd(kerr.OffsetOutOfRange)
