@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -10,8 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/config"
-	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -43,20 +40,9 @@ func TestLease(t *testing.T) {
 // The controller answers a broker's heartbeats, but the metadata do not reach that broker: so it is for a while after a network has healed.
 // Others may lead its partitions, and a consumer that comes from them must not be told that its offset does not exist.
 func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
-	start := func(properties ...string) *Broker {
-		properties = append(properties, "controller.listener.names=CONTROLLER", "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=50")
-		values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: properties})
-		require.NoError(t, err)
-		b, err := New(Options{Config: values, FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler)})
-		require.NoError(t, err)
-		require.NoError(t, b.Start(t.Context()))
-		t.Cleanup(func() { require.NoError(t, b.Stop(context.Background())) })
-		return b
-	}
-	first := start("process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-		"controller.quorum.bootstrap.servers=127.0.0.1:0")
-	second := start("node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
-		"controller.quorum.bootstrap.servers="+first.ControllerEndpoints()[0].Address())
+	const session = "broker.session.timeout.ms=1000"
+	first := startController(t, session)
+	second := startUnder(t, first, session, "broker.heartbeat.interval.ms=50", "listeners=PLAINTEXT://127.0.0.1:0")
 	create := func(topic string, on int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{
