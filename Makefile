@@ -165,7 +165,7 @@ elections: build
 # Three nodes of Apache Kafka become ours and Apache Kafka's again, under transactions and groups (docs/migration.md). Some minutes; needs Java.
 .PHONY: migration
 migration: build
-	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -tags kafka -timeout 30m ./mixed -run TestClusterMovesToUsAndBack -migration
+	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -tags kafka -timeout 60m ./mixed -run TestClusterMoves -migration $(ARGS)
 
 # Three nodes grow through SIZES partitions, then Apache Kafka's through KAFKA_SIZES (either may be empty): a table of memory, start,
 # fail-over and the time for a topic. Wants an idle machine; Apache Kafka needs more open files (ulimit -Hn) than it has partitions.

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// MigrateCheck looks for what would stop a cluster's way from Apache Kafka to Mini Kafka, or make it lose something. supports says
+// MigrateCheck looks for what would stop a cluster's way from Apache Kafka to Mini Kafka or back, or make it lose something. supports says
 // whether this version knows a feature at a level.
 func MigrateCheck(supports func(feature string, level int16) error) *cobra.Command {
 	return command("check", "Say what of a running cluster would stop its migration, and what to do about it. Nothing is changed.", connection,
@@ -28,7 +28,7 @@ func MigratePlan() *cobra.Command {
 		connection(f)
 		f.String("move", "", "from which broker to which: 1:4,2:5,3:6")
 		f.String("topic", "", "only topics that this regular expression matches")
-		f.Bool("other-settings", false, "the new brokers are meant to keep and take records by other settings than the old ones")
+		f.Bool("other-settings", false, "the new brokers are meant to keep records, or to let clients in, by other settings than the old ones")
 	}, asks(planMigration, "move", "bootstrap-server"))
 }
 
@@ -85,6 +85,7 @@ func (f *findings) features(a *admin, supports func(string, int16) error) error 
 		return err
 	}
 	var known []string
+	release := ""
 	slices.SortFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int { return cmp.Compare(a.Name, b.Name) })
 	for _, one := range resp.FinalizedFeatures {
 		if err := supports(one.Name, one.MaxVersionLevel); err != nil {
@@ -92,8 +93,14 @@ func (f *findings) features(a *admin, supports func(string, int16) error) error 
 			continue
 		}
 		known = append(known, fmt.Sprintf("%s %d", one.Name, one.MaxVersionLevel))
+		if name, ok := metadataName(one.MaxVersionLevel); ok && one.Name == metadataVersion {
+			release, _, _ = strings.Cut(name, "-")
+		}
 	}
 	f.good("known features: %s", strings.Join(known, ", "))
+	if release != "" {
+		f.good("its nodes may be Mini Kafka, and Apache Kafka %s or later", release)
+	}
 	return nil
 }
 
@@ -392,45 +399,4 @@ func (a *admin) storedOn(old map[int32]int32) (map[string]bool, error) {
 		}
 	}
 	return stored, nil
-}
-
-// keptSettings decide which records a broker takes, from whom, and how long it keeps them. They are each broker's own: no replica brings them along.
-func keptSettings() []string {
-	return []string{
-		"authorizer.class.name", "log.cleaner.delete.retention.ms", "log.cleaner.enable", "log.cleaner.max.compaction.lag.ms",
-		"log.cleaner.min.compaction.lag.ms", "log.cleanup.policy", "log.flush.interval.messages", "log.flush.interval.ms",
-		"log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms", "log.message.timestamp.type", "log.retention.bytes",
-		"log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offset.metadata.max.bytes",
-		"offsets.retention.minutes", "producer.id.expiration.ms", "transaction.max.timeout.ms", "transactional.id.expiration.ms",
-	}
-}
-
-// sameSettings refuses successors that would treat the records otherwise: with the default retention they delete all that is older than a week.
-func (a *admin) sameSettings(to map[int32]int32) error {
-	var differences []string
-	for _, old := range slices.Sorted(maps.Keys(to)) {
-		var values [2]map[string]string
-		for i, id := range []int32{old, to[old]} {
-			resources, err := a.configsOf(kmsg.ConfigResourceTypeBroker, keptSettings(), strconv.Itoa(int(id)))
-			if err != nil {
-				return fmt.Errorf("the settings of broker %d cannot be compared (--other-settings goes on without): %w", id, err)
-			}
-			values[i] = map[string]string{}
-			for _, c := range resources[0].Configs {
-				if c.Value != nil {
-					values[i][c.Name] = *c.Value
-				}
-			}
-		}
-		for _, name := range keptSettings() {
-			if was, is := values[0][name], values[1][name]; was != is {
-				differences = append(differences, fmt.Sprintf("  broker %d has %s=%s, broker %d has %s", old, name, was, to[old], cmp.Or(is, "none")))
-			}
-		}
-	}
-	if len(differences) > 0 {
-		return fmt.Errorf("the new brokers would keep or take other records than the old ones:\n%s\ngive them the same settings, or say --other-settings",
-			strings.Join(differences, "\n"))
-	}
-	return nil
 }

@@ -22,6 +22,7 @@ func TestMigrationIsCheckedAndPlanned(t *testing.T) {
 	out, err := s.try(MigrateCheck(knowsAll), "", "$B")
 	require.ErrorIs(t, err, errSaid)
 	require.Contains(t, out, "STOP  the nodes 1", "it is broker and controller")
+	require.Contains(t, out, "Apache Kafka 4.4 or later\n")
 	require.Contains(t, out, "ok    1 topics, none in tiered storage\n")
 	out, _ = s.try(MigrateCheck(func(name string, _ int16) error { return errors.New(name + " is too new") }), "", "$B")
 	require.Contains(t, out, "STOP  metadata.version is too new\n")
@@ -88,6 +89,38 @@ func TestNoPlanMovesRecordsToABrokerThatWouldDeleteThem(t *testing.T) {
 	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2 --other-settings"), `"t1"`)
 	s.run(Configs(), "", "$B --alter --broker 2 --add-config log.retention.ms=-1")
 	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2"), `"t1"`)
+}
+
+func TestNoPlanMovesRecordsToWhereClientsDoNotGetIn(t *testing.T) {
+	with := func(id int32, changes ...string) brokerSettings {
+		s := brokerSettings{id, map[string]string{}}
+		for _, line := range append([]string{
+			"listeners=USERS://:1,NODES://:2,CONTROLLER://:3", "controller.listener.names=CONTROLLER", "ssl.client.auth=required",
+			"listener.security.protocol.map=USERS:SASL_SSL,NODES:SSL,CONTROLLER:SSL,MORE:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+		}, changes...) {
+			name, value, _ := strings.Cut(line, "=")
+			s.values[name] = value
+		}
+		return s
+	}
+	for change, want := range map[string]string{
+		"listeners=nodes://new:7, users://new:8,MORE://:9":         "",
+		"sasl.enabled.mechanisms=SCRAM-SHA-512, PLAIN":             "",
+		"listeners=NODES://:2":                                     "the listener USERS with SASL_SSL, .*, broker 2 has none of that name",
+		"listener.security.protocol.map=USERS:PLAINTEXT,NODES:SSL": "USERS .* broker 2 has PLAINTEXT$",
+		"listener.name.users.sasl.enabled.mechanisms=PLAIN":        "USERS .*=PLAIN,SCRAM-SHA-512, broker 2 .*=PLAIN$",
+		"listener.name.users.ssl.client.auth=required":             "USERS .*auth=none.* broker 2 .*auth=required",
+		"ssl.client.auth=none":                                     "NODES .*auth=required.* broker 2 .*auth=none",
+		"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/":           "NODES .* broker 2 .*rules=RULE",
+	} {
+		lines := with(1).differences(with(2, change))
+		if want == "" {
+			require.Empty(t, lines, change)
+			continue
+		}
+		require.Len(t, lines, 1, change)
+		require.Regexp(t, want, lines[0])
+	}
 }
 
 // An empty plan says that the old brokers may be stopped.

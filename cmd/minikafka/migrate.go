@@ -22,13 +22,13 @@ func migrateCommand() *cobra.Command {
 	return cmd
 }
 
-// successorCommand prepares the first controller of ours.
+// successorCommand prepares the first new controller. The directory is in Kafka's format, so either program may start on it.
 func successorCommand() *cobra.Command {
 	var file string
 	var from []string
 	cmd := &cobra.Command{
 		Use:   "controller --config FILE --from DIR [--from DIR…]",
-		Short: "Prepare a controller that takes the place of others, which are stopped, with their metadata",
+		Short: "Prepare a controller, of Mini Kafka or of Apache Kafka, that takes the place of others, which are stopped, with their metadata",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, err := os.ReadFile(file)
@@ -54,7 +54,8 @@ func successorCommand() *cobra.Command {
 			if err := broker.Format(cmd.Context(), broker.Options{Config: values, Predecessors: from}); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The metadata is in %s. Start the controller: minikafka server --config %s\n", dirs[0], file)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The metadata is in %s. Start the controller: minikafka server --config %s\n"+
+				"Or, on the way to Apache Kafka, without formatting: kafka-server-start.sh %[2]s\n", dirs[0], file)
 			return err
 		},
 	}

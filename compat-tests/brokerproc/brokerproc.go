@@ -5,6 +5,7 @@ package brokerproc
 
 import (
 	"cmp"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type Broker struct {
 	Dir   string // holds server.properties, the data directory and broker.log
 	// Patience is how long a start or a stop may take; 0: enough for a small broker.
 	Patience time.Duration
+	// TLS is for calls to Addr; nil: they are in clear.
+	TLS *tls.Config
 
 	command []string // starts the server
 	cmd     *exec.Cmd
@@ -225,7 +228,7 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 	within := cmp.Or(b.Patience, readyWithin)
 	deadline := time.Now().Add(within)
 	for {
-		err := Ping(b.Addr, time.Second)
+		err := ping(b.Addr, time.Second, b.TLS)
 		if err == nil {
 			return nil
 		}
@@ -342,10 +345,15 @@ func (b *Broker) RSS() (now, peak int64, err error) {
 }
 
 // Ping sends ApiVersions v0 and reads the answer.
-func Ping(addr string, within time.Duration) error {
+func Ping(addr string, within time.Duration) error { return ping(addr, within, nil) }
+
+func ping(addr string, within time.Duration, secure *tls.Config) error {
 	conn, err := net.DialTimeout("tcp", addr, within)
 	if err != nil {
 		return err
+	}
+	if secure != nil {
+		conn, within = tls.Client(conn, secure), 10*within // Java's first handshake is slow
 	}
 	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(within)); err != nil {

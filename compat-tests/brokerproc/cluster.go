@@ -81,18 +81,19 @@ func keptDir(t testing.TB) string {
 // StartQuorum is StartCluster with a controller in every node.
 func StartQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
-	return startQuorum(t, n, properties, New)
+	return StartQuorumOf(t, n, properties, New)
 }
 
 // StartKafkaQuorum is StartQuorum with Apache Kafka's.
 func StartKafkaQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
-	return startQuorum(t, n, properties, func(dir string, properties ...string) (*Broker, error) {
+	return StartQuorumOf(t, n, properties, func(dir string, properties ...string) (*Broker, error) {
 		return NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
 	})
 }
 
-func startQuorum(t testing.TB, n int, properties []string, create func(dir string, properties ...string) (*Broker, error)) []*Broker {
+// StartQuorumOf is StartQuorum with nodes that create prepares, as New does.
+func StartQuorumOf(t testing.TB, n int, properties []string, create func(dir string, properties ...string) (*Broker, error)) []*Broker {
 	t.Helper()
 	var voters []string
 	own, controller := make([]string, n), make([]string, n)

@@ -71,8 +71,8 @@ func StartGuarded(t testing.TB, properties ...string) *Guarded {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	store, err := g.certify(dir)
-	if err != nil {
+	var store string
+	if g.CA, store, err = Certify(dir); err != nil {
 		t.Fatal(err)
 	}
 	listeners := "PLAINTEXT://" + open + ",SASL_SSL://" + g.Door + ",SASL_PLAINTEXT://" + g.Clear
@@ -96,44 +96,44 @@ func StartGuarded(t testing.TB, properties ...string) *Guarded {
 	return g
 }
 
-// certify writes the certificate of an authority, and a store with one that it has signed for 127.0.0.1.
-func (g *Guarded) certify(dir string) (store string, err error) {
+// Certify writes two PEM files: the certificate of an authority, and a store with one that it has signed for CN=node at 127.0.0.1.
+func Certify(dir string) (ca, store string, err error) {
 	authority := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "authority of a test"}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 	}
 	signer, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	signed, err := x509.CreateCertificate(rand.Reader, authority, authority, &signer.PublicKey, signer)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	if authority, err = x509.ParseCertificate(signed); err != nil {
-		return "", err
+		return "", "", err
 	}
 	node := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		NotBefore: authority.NotBefore, NotAfter: authority.NotAfter,
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	certificate, err := x509.CreateCertificate(rand.Reader, node, authority, &key.PublicKey, signer)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	g.CA, store = filepath.Join(dir, "ca.pem"), filepath.Join(dir, "node.pem")
-	if err := os.WriteFile(g.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600); err != nil {
-		return "", err
+	ca, store = filepath.Join(dir, "ca.pem"), filepath.Join(dir, "node.pem")
+	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600); err != nil {
+		return "", "", err
 	}
 	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
-	return store, os.WriteFile(store, text, 0o600)
+	return ca, store, os.WriteFile(store, text, 0o600)
 }

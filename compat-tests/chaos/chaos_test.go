@@ -68,7 +68,7 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{rackOf(1), rackOf(2), rackOf(3)},
 		Disturb:    func(ctx context.Context) error { return side.run(ctx, n.run) },
-		Restart:    func() error { return errors.Join(c.Kill(), c.Run()) },
+		Restart:    func() error { return errors.Join(c.Kill(), c.Run(), c.whole(t.Context())) },
 		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second, // no leader, no end of a transaction
 		Log: t.Logf,
 	})

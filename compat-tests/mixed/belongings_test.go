@@ -78,6 +78,7 @@ func (b *belongings) check() {
 		}
 		require.Equal(b.t, b.described[i], out, d.args)
 	}
+	b.requireGuarded()
 	has, records := b.read()
 	require.Equal(b.t, b.last, has)
 	b.t.Logf("the compacted topic has %d of %d records, and the last value of each key", records, b.written)

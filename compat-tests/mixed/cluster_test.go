@@ -39,6 +39,7 @@ type cluster struct {
 	nodes   [2]*node
 	anybody *kgo.Client // for requests to any broker
 	admin   *kadm.Client
+	login   []kgo.Opt // of all clients
 }
 
 // patience is for a busy machine: nothing here is a measurement.
@@ -127,7 +128,7 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(100 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(patience), kgo.UnknownTopicRetries(1000), kgo.AlwaysRetryEOF(), // a killed broker may have accepted
-	}, opts...)...)
+	}, slices.Concat(c.login, opts)...)...)
 	require.NoError(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl

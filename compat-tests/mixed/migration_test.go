@@ -16,14 +16,16 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/brokerproc"
 )
 
-// migration is a cluster whose controllers are replaced while clients write and read.
+// migration is a cluster whose controllers are replaced while clients write and read. Nobody gets in without a certificate or a password.
 type migration struct {
 	*cluster
+	guard
+	clusterID string
 	addresses []string // of the controllers, whoever they are
 	common    []string // properties of all nodes
 	bootstrap string   // the broker that tools ask
@@ -32,79 +34,61 @@ type migration struct {
 // TestControllersMoveToUsAndBack replaces three controllers of Apache Kafka by three of ours, and these by Apache Kafka's again, under
 // load, with a broker of each kind that is never stopped.
 func TestControllersMoveToUsAndBack(t *testing.T) {
-	m := &migration{cluster: &cluster{t: t}}
+	m := newMigration(t)
 	old := m.startKafka()
 	c := m.cluster
 	c.create(c.nodes[0], "t", "1", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
 	load := startLoad(c, "t", []string{"readers"})
 	require.Contains(t, m.minikafka("migrate", "check", "--bootstrap-server", c.nodes[1].Addr), "Nothing stops a migration.")
 
-	next := m.controllersToUs(old, m.requireCreated)
+	next := m.replaceControllers(old, ours, 200, 3, m.requireCreated)
 	require.NoError(t, next[0].Kill()) // the others have all that it took over
 	m.requireCreated("two")
 	require.NoError(t, next[0].Run())
 
-	m.controllersBack(next, m.requireCreated)
+	m.replaceControllers(next, apache, 300, 1, m.requireCreated)
 	c.awaitInSync()
 	load.end("t")
 	c.requireSameLogs()
 }
 
-// controllersToUs replaces Apache Kafka's controllers by ours, 200 to 202. create makes a topic, which shows that one is active.
-func (m *migration) controllersToUs(old []*brokerproc.Broker, create func(topic string)) []*brokerproc.Broker {
-	t := m.t
-	var from []string
-	for _, b := range old {
-		require.NoError(t, b.Stop())
-		from = append(from, "--from", filepath.Join(b.Dir, "data"))
-	}
-	stopped := time.Now()
-	next := make([]*brokerproc.Broker, len(old))
-	for i := range next {
-		next[i] = m.ours(i)
-		if i == 0 {
-			m.minikafka(append([]string{"migrate", "controller", "--config", filepath.Join(next[i].Dir, "server.properties")}, from...)...)
-		}
-		require.NoError(t, next[i].Run())
-		if i == 0 {
-			create("ours")
-			t.Logf("a topic %v after the last controller of Apache Kafka had stopped", time.Since(stopped).Round(time.Millisecond))
-		}
-	}
-	m.awaitVoters(200, 201, 202)
-	return next
+func newMigration(t *testing.T) *migration {
+	m := &migration{cluster: &cluster{t: t}, guard: newGuard(t)}
+	m.login = []kgo.Opt{kgo.DialTLSConfig(m.tls), kgo.SASL(application)}
+	m.common = append(m.properties(), "metadata.log.max.record.bytes.between.snapshots=5000") // who takes over finds snapshots of the others
+	return m
 }
 
-// controllersBack leaves one of our controllers, 200, and starts Apache Kafka in its place.
-func (m *migration) controllersBack(next []*brokerproc.Broker, create func(topic string)) {
+// replaceControllers is step 3 of docs/migration.md: n controllers of a kind take over. create makes a topic, which shows that one is active.
+func (m *migration) replaceControllers(old []*brokerproc.Broker, by kind, firstID, n int, create func(topic string)) []*brokerproc.Broker {
 	t := m.t
-	for _, b := range next[1:] { // else they come back when they are removed
+	first := m.newController(ours, firstID, 0) // Apache Kafka would format its directory
+	prepare := []string{"migrate", "controller", "--config", filepath.Join(first.Dir, "server.properties")}
+	for _, b := range old {
 		require.NoError(t, b.Stop())
-		require.NoError(t, b.Configure("controller.quorum.auto.join.enable=false"))
-		require.NoError(t, b.Run())
-	}
-	for _, id := range []int{201, 202} {
-		require.Eventually(t, func() bool { // another one may just become active
-			out, err := m.try("kafka-metadata-quorum", "--bootstrap-server", m.bootstrap, "remove-controller", "--controller-id", strconv.Itoa(id),
-				"--controller-directory-id", directoryID(t, next[id-200]))
-			return err == nil || strings.Contains(out, "VoterNotFound")
-		}, patience, 100*time.Millisecond, "controller %d is removed", id)
-	}
-	m.awaitVoters(200)
-	for _, b := range slices.Backward(next) {
-		require.NoError(t, b.Stop())
+		prepare = append(prepare, "--from", filepath.Join(b.Dir, "data"))
 	}
 	stopped := time.Now()
-	next[0].BecomeKafka()
-	require.NoError(t, next[0].Run())
-	create("back")
-	t.Logf("a topic %v after the last of ours had stopped", time.Since(stopped).Round(time.Millisecond))
+	m.minikafka(prepare...)
+	if by == apache {
+		first.BecomeKafka()
+	}
+	require.NoError(t, first.Run())
+	create(fmt.Sprint("after", firstID))
+	t.Logf("a topic %v after the last old controller had stopped", time.Since(stopped).Round(time.Millisecond))
+	next, ids := []*brokerproc.Broker{first}, []int{firstID}
+	for place := 1; place < n; place++ {
+		next, ids = append(next, m.newController(by, firstID+place, place)), append(ids, firstID+place)
+	}
+	require.NoError(t, brokerproc.AtOnce(next[1:], (*brokerproc.Broker).Run))
+	m.awaitVoters(ids...)
+	return next
 }
 
 // startKafka starts three controllers of Apache Kafka, 100 to 102, and a broker of each kind.
 func (m *migration) startKafka() (controllers []*brokerproc.Broker) {
 	t := m.t
-	const clusterID = "AAAAAAAAQACEAAAAAAAAAA"
+	m.clusterID = "AAAAAAAAQACEAAAAAAAAAA"
 	var initial []string
 	for i := range 3 {
 		address, err := brokerproc.FreeAddr()
@@ -113,13 +97,11 @@ func (m *migration) startKafka() (controllers []*brokerproc.Broker) {
 		m.addresses = append(m.addresses, address)
 		initial = append(initial, fmt.Sprintf("%d@%s:%s", 100+i, address, base64.RawURLEncoding.EncodeToString(directory[:])))
 	}
-	m.common = []string{
-		"controller.listener.names=CONTROLLER", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-		"controller.quorum.bootstrap.servers=" + strings.Join(m.addresses, ","), "group.initial.rebalance.delay.ms=0",
-		"offsets.topic.num.partitions=2", "offsets.topic.replication.factor=2", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500",
-	}
+	m.common = append(m.common,
+		"controller.quorum.bootstrap.servers="+strings.Join(m.addresses, ","), "group.initial.rebalance.delay.ms=0",
+		"offsets.topic.num.partitions=2", "offsets.topic.replication.factor=2", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500")
 	for i := range 3 {
-		b, err := brokerproc.NewKafkaController(filepath.Join(t.TempDir(), "controller"), clusterID, strings.Join(initial, ","), m.controller(100+i, i)...)
+		b, err := brokerproc.NewKafkaController(filepath.Join(t.TempDir(), "controller"), m.clusterID, strings.Join(initial, ","), m.controller(100+i, i)...)
 		require.NoError(t, err)
 		controllers = append(controllers, m.watched(b, i))
 	}
@@ -128,13 +110,12 @@ func (m *migration) startKafka() (controllers []*brokerproc.Broker) {
 	}
 	for i, of := range []kind{apache, ours} {
 		n := &node{id: int32(i + 1), kind: of}
-		n.Broker = m.newBroker(n, clusterID, append(m.common[:len(m.common):len(m.common)], "process.roles=broker", "node.id="+strconv.Itoa(i+1)))
+		n.Broker = m.broker(of, i+1)
 		m.nodes[i] = n
 		require.NoError(t, n.Run())
 	}
 	m.bootstrap = m.nodes[0].Addr
-	m.anybody = m.client()
-	m.admin = kadm.NewClient(m.anybody)
+	m.admit(m.nodes[0].Broker, m.nodes[1].Broker)
 	return controllers
 }
 
@@ -143,16 +124,30 @@ func (m *migration) controller(id, place int) []string {
 		"listeners=CONTROLLER://"+m.addresses[place], "advertised.listeners=CONTROLLER://"+m.addresses[place])
 }
 
-// ours is a controller of ours that listens where one of Apache Kafka's did, and joins those that there are.
-func (m *migration) ours(place int) *brokerproc.Broker {
+// broker is a node that is no controller.
+func (m *migration) broker(of kind, id int) *brokerproc.Broker {
+	b := m.newBroker(&node{id: int32(id), kind: of}, m.clusterID, append(slices.Clone(m.common), "process.roles=broker", "node.id="+strconv.Itoa(id)))
+	b.TLS, b.Patience = m.tls, patience
+	return b
+}
+
+// newController listens where an old one did, and joins those that there are.
+func (m *migration) newController(of kind, id, place int) *brokerproc.Broker {
 	m.t.Helper()
-	b, err := brokerproc.New(filepath.Join(m.t.TempDir(), "next"), append(m.controller(200+place, place), "controller.quorum.auto.join.enable=true")...)
+	dir, properties := filepath.Join(m.t.TempDir(), fmt.Sprint("controller", id)), append(m.controller(id, place), "controller.quorum.auto.join.enable=true")
+	create := brokerproc.New
+	if of == apache {
+		create = func(dir string, properties ...string) (*brokerproc.Broker, error) {
+			return brokerproc.NewJoiningKafka(dir, m.clusterID, properties...)
+		}
+	}
+	b, err := create(dir, properties...)
 	require.NoError(m.t, err)
 	return m.watched(b, place)
 }
 
 func (m *migration) watched(b *brokerproc.Broker, place int) *brokerproc.Broker {
-	b.Addr, b.Patience = m.addresses[place], 3*patience // Java starts slowly among brokers that look for it
+	b.Addr, b.TLS, b.Patience = m.addresses[place], m.tls, 3*patience // Java starts slowly among brokers that look for it
 	m.t.Cleanup(func() {
 		_ = b.Kill()
 		if m.t.Failed() {
@@ -176,6 +171,10 @@ func (m *migration) try(args ...string) (string, error) {
 	m.t.Helper()
 	binary, err := brokerproc.Binary()
 	require.NoError(m.t, err)
+	if slices.Contains(args, "--bootstrap-server") {
+		at := slices.Index(args, "--bootstrap-server")
+		args = slices.Insert(slices.Clone(args), at, "--command-config", m.toolsFile)
+	}
 	if strings.HasPrefix(args[0], "kafka-") {
 		link := filepath.Join(m.t.TempDir(), args[0])
 		require.NoError(m.t, os.Symlink(binary, link))
@@ -211,12 +210,4 @@ func (m *migration) awaitVoters(ids ...int) {
 		slices.Sort(found)
 		return fmt.Sprint(found) == want
 	}, patience, 200*time.Millisecond, "voters %v", want)
-}
-
-// directoryID is that of a node's metadata log.
-func directoryID(t *testing.T, b *brokerproc.Broker) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(b.Dir, "data", "meta.properties"))
-	require.NoError(t, err)
-	return regexp.MustCompile(`directory\.id=(\S+)`).FindStringSubmatch(string(text))[1]
 }

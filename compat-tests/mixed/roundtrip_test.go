@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,7 +16,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/brokerproc"
 	"minikafka/compat-tests/txncheck"
@@ -32,10 +30,9 @@ const producers, copiers, plains = 3, 2, 1
 // roundTrip is a migration of all nodes.
 type roundTrip struct {
 	*migration
-	has       *belongings
-	clusterID string
-	first     []*brokerproc.Broker // nodes 1 to 3
-	seeds     []string             // their addresses: no client is told any other
+	has   *belongings
+	first []*brokerproc.Broker // nodes 1 to 3
+	seeds []string             // their addresses: no client is told any other
 
 	mu    sync.Mutex
 	last  map[string]time.Time // by client: when it last committed
@@ -45,17 +42,50 @@ type roundTrip struct {
 // TestClusterMovesToUsAndBack follows docs/migration.md from what most have: three nodes of Apache Kafka, each broker and controller,
 // in a static quorum. Half way no process of Apache Kafka is left, and in the end none of ours.
 func TestClusterMovesToUsAndBack(t *testing.T) {
+	moveUnderLoad(t, apache, func(r *roundTrip) {
+		r.step("the quorum becomes dynamic", func() {
+			r.check(`STOP .* static quorum.*STOP .* are brokers, too.*\n2 of these must change`)
+			r.minikafka("kafka-features", "--bootstrap-server", r.bootstrap, "upgrade", "--feature", "kraft.version=1")
+		})
+		brokers, controllers := r.moveAll(ours, 4, 200, r.first, r.dropBrokerRole)
+		r.moveAll(apache, 7, 300, controllers, func() {
+			for i, b := range brokers {
+				require.NoError(t, b.Stop())
+				r.unregister(4 + i)
+			}
+		})
+		r.requireStopped(brokers)
+	})
+}
+
+// TestClusterMovesFromUs begins with three nodes of ours that Apache Kafka has never seen: they formed their quorum without a format step.
+func TestClusterMovesFromUs(t *testing.T) {
+	moveUnderLoad(t, ours, func(r *roundTrip) {
+		r.check(`Apache Kafka 4\.4 or later.*STOP .* are brokers, too.*\n1 of these must change`)
+		r.moveAll(apache, 4, 200, r.first, r.dropBrokerRole)
+	})
+}
+
+// moveUnderLoad starts three nodes of a kind, and has clients work while move does its steps.
+func moveUnderLoad(t *testing.T, first kind, move func(*roundTrip)) {
 	if !*wholeMigration {
 		t.Skip("make migration")
 	}
-	r := startRoundTrip(t)
+	r := startRoundTrip(t, first)
 	_, err := r.admin.CreateTopic(t.Context(), int32(len(codecs)), 3, nil, "t")
 	require.NoError(t, err)
 	load := startPacedLoad(r.cluster, "t", []string{"readers", "others"}, time.Second)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker: started{addrs: r.seeds}, Replicas: 3, MorePartitions: 82, Producers: producers, Copiers: copiers, Plains: plains,
 		Steady: true, Committed: r.committed, Duration: time.Hour, TxnTimeout: time.Minute, Slack: 20 * time.Second, Log: t.Logf,
-		Disturb: func(context.Context) error { r.thereAndBack(); return nil },
+		TLS: r.tls, Login: application,
+		Disturb: func(context.Context) error {
+			r.has = r.furnish()
+			r.step("the clients begin", func() {})
+			r.has.check()
+			move(r)
+			return nil
+		},
 	})
 	require.NoError(t, err)
 	report := history.Check(result.History)
@@ -75,53 +105,48 @@ type started struct {
 func (s started) Addr() string { return strings.Join(s.addrs, ",") }
 func (s started) Run() error   { return nil }
 
-func startRoundTrip(t *testing.T) *roundTrip {
+func startRoundTrip(t *testing.T, of kind) *roundTrip {
 	t.Helper()
-	r := &roundTrip{migration: &migration{cluster: &cluster{t: t}}, last: map[string]time.Time{}}
-	r.common = []string{
-		"controller.listener.names=CONTROLLER", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-		"offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6", "min.insync.replicas=2", "log.cleaner.backoff.ms=1000",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-	}
-	r.first = brokerproc.StartKafkaQuorum(t, 3, r.common...)
+	r := &roundTrip{migration: newMigration(t), last: map[string]time.Time{}}
+	r.common = append(r.common, "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6", "min.insync.replicas=2", "log.cleaner.backoff.ms=1000")
+	r.first = brokerproc.StartQuorumOf(t, 3, r.common, func(dir string, properties ...string) (b *brokerproc.Broker, err error) {
+		if of == ours {
+			b, err = brokerproc.New(dir, properties...)
+		} else {
+			b, err = brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
+		}
+		if err == nil {
+			b.TLS, b.Patience = r.tls, 3*patience
+		}
+		return b, err
+	})
 	for _, b := range r.first {
-		b.Patience = patience
 		r.seeds = append(r.seeds, b.Addr)
 	}
 	for i := range r.nodes { // only for their addresses
 		r.nodes[i] = &node{Broker: &brokerproc.Broker{Addr: r.seeds[i]}}
 	}
-	r.bootstrap, r.admin = r.seeds[0], kadm.NewClient(r.client())
+	r.bootstrap = r.seeds[0]
+	r.admit(r.first...)
 	return r
 }
 
-func (r *roundTrip) thereAndBack() {
-	var brokers, controllers []*brokerproc.Broker
-	r.has = r.furnish()
-	r.step("the clients begin", func() {})
-	r.has.check()
-	r.step("the quorum becomes dynamic", r.check)
-	r.step("our brokers join", func() { brokers = r.join(ours, 4) })
-	r.step("the replicas move to them", func() { r.move("1:4,2:5,3:6") })
-	r.step("the old nodes become controllers alone", r.dropBrokerRole)
-	r.step("our controllers take over", func() { controllers = r.controllersToUs(r.first, r.createTopic) })
-	r.requireStopped(r.first)
-	r.step("all nodes are ours", func() { time.Sleep(10 * time.Second) })
-	r.has.check()
-
-	r.step("Apache Kafka's brokers join", func() { r.join(apache, 7) })
-	r.step("the replicas move back", func() { r.move("4:7,5:8,6:9") })
-	r.step("our brokers go", func() {
-		for i, b := range brokers {
-			require.NoError(r.t, b.Stop())
-			r.unregister(4 + i)
-		}
+// moveAll has three brokers and three controllers of a kind take over, with ids from these on. The old brokers have the three ids before; they
+// end by retire.
+func (r *roundTrip) moveAll(to kind, broker, controller int, old []*brokerproc.Broker, retire func()) (brokers, controllers []*brokerproc.Broker) {
+	r.step("brokers of "+string(to)+" join", func() { brokers = r.join(to, broker) })
+	r.step("the replicas move to them", func() {
+		r.move(fmt.Sprintf("%d:%d,%d:%d,%d:%d", broker-3, broker, broker-2, broker+1, broker-1, broker+2))
 	})
-	r.step("Apache Kafka's controller takes over", func() { r.controllersBack(controllers, r.createTopic) })
-	r.requireStopped(slices.Concat(brokers, controllers[1:]))
-	r.step("two more join it", r.joinControllers)
-	r.step("all nodes are Apache Kafka's", func() { time.Sleep(10 * time.Second) })
+	r.step("the old brokers go", func() {
+		retire()
+		r.until("Nothing stops a migration.", "migrate", "check", "--bootstrap-server", r.bootstrap)
+	})
+	r.step("controllers of "+string(to)+" take over", func() { controllers = r.replaceControllers(old, to, controller, 3, r.createTopic) })
+	r.requireStopped(old)
+	r.step("all nodes are of "+string(to), func() { time.Sleep(10 * time.Second) })
 	r.has.check()
+	return brokers, controllers
 }
 
 // step does something, and waits until each client of txncheck has committed after it.
@@ -159,28 +184,25 @@ func (r *roundTrip) committedSince(then time.Time) (clients int) {
 	return clients
 }
 
-// check learns from `migrate check` what is in the way and where the controllers are, and raises kraft.version as it says.
-func (r *roundTrip) check() {
+// check learns from `migrate check` what is in the way and where the controllers are.
+func (r *roundTrip) check(says string) {
 	out, err := r.try("migrate", "check", "--bootstrap-server", r.bootstrap)
 	require.Error(r.t, err, out)
-	require.Regexp(r.t, `(?s)STOP .* static quorum.*STOP .* are brokers, too.*\n2 of these must change`, out)
+	require.Regexp(r.t, "(?s)"+says, out)
 	r.clusterID = regexp.MustCompile(`cluster (\S+) with`).FindStringSubmatch(out)[1]
 	addresses := regexp.MustCompile(`look for controllers at (\S+):`).FindStringSubmatch(out)[1]
 	r.addresses = strings.Split(addresses, ",")
 	r.common = append(r.common, "controller.quorum.bootstrap.servers="+addresses)
-	r.minikafka("kafka-features", "--bootstrap-server", r.bootstrap, "upgrade", "--feature", "kraft.version=1")
 }
 
-// join starts three brokers, and has the tools ask them from now on. Apache Kafka's come back to the addresses that it had.
+// join starts three brokers, and has the tools ask them from now on. The third three come back to the addresses of the first.
 func (r *roundTrip) join(of kind, firstID int) (brokers []*brokerproc.Broker) {
 	for i, seed := range r.seeds {
-		b := r.newBroker(&node{id: int32(firstID + i), kind: of}, r.clusterID,
-			append(slices.Clone(r.common), "process.roles=broker", "node.id="+strconv.Itoa(firstID+i)))
-		if of == apache {
+		b := r.broker(of, firstID+i)
+		if firstID > 6 {
 			b.Addr = seed
 			require.NoError(r.t, b.Configure("listeners=PLAINTEXT://"+seed, "advertised.listeners=PLAINTEXT://"+seed))
 		}
-		b.Patience = patience
 		brokers = append(brokers, b)
 	}
 	require.NoError(r.t, brokerproc.AtOnce(brokers, (*brokerproc.Broker).Run))
@@ -226,7 +248,6 @@ func (r *roundTrip) dropBrokerRole() {
 		require.NoError(r.t, b.Run())
 		r.unregister(i + 1)
 	}
-	r.until("Nothing stops a migration.", "migrate", "check", "--bootstrap-server", r.bootstrap)
 }
 
 func (r *roundTrip) unregister(id int) {
@@ -235,16 +256,6 @@ func (r *roundTrip) unregister(id int) {
 
 func (r *roundTrip) createTopic(name string) {
 	r.until("", "kafka-topics", "--bootstrap-server", r.bootstrap, "--create", "--if-not-exists", "--topic", name, "--replication-factor", "3")
-}
-
-// joinControllers makes a quorum of three of Apache Kafka's one controller.
-func (r *roundTrip) joinControllers() {
-	for place := 1; place < 3; place++ {
-		b, err := brokerproc.NewJoiningKafka(filepath.Join(r.t.TempDir(), fmt.Sprint("controller", 300+place)), r.clusterID, r.controller(300+place, place)...)
-		require.NoError(r.t, err)
-		require.NoError(r.t, r.watched(b, place).Run())
-	}
-	r.awaitVoters(200, 301, 302)
 }
 
 func (r *roundTrip) requireStopped(nodes []*brokerproc.Broker) {

@@ -1,6 +1,9 @@
 package txncheck
 
 import (
+	"context"
+	"crypto/tls"
+	"net"
 	"strings"
 	"time"
 
@@ -12,10 +15,23 @@ const steadyPause = 500 * time.Millisecond
 
 // steadyOptions leave time-outs and retries as franz-go has them. Only a new leader is looked for sooner than after its five seconds.
 func (w *world) steadyOptions(l *life) []kgo.Opt {
-	return []kgo.Opt{
+	opts := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(w.addr, ",")...), kgo.Dialer(l.dial), kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(500 * time.Millisecond),
 	}
+	if w.TLS != nil {
+		opts = append(opts, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := l.dial(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return tls.Client(conn, w.TLS), nil
+		}))
+	}
+	if w.Login != nil {
+		opts = append(opts, kgo.SASL(w.Login))
+	}
+	return opts
 }
 
 // span is how long a client lives: a steady one for the whole run.

@@ -2,6 +2,7 @@ package txncheck
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
 
 	"minikafka/compat-tests/txncheck/faultproxy"
 	"minikafka/compat-tests/txncheck/history"
@@ -64,6 +66,9 @@ type Config struct {
 	MorePartitions int32
 	// Steady clients are like an application's: patient, slow, and started again only when they cannot go on.
 	Steady bool
+	// TLS and Login are how steady clients get in; nil: without.
+	TLS   *tls.Config
+	Login sasl.Mechanism
 	// Committed is told whose transaction was committed, or whose plain record acknowledged; it may be nil.
 	Committed func(id string)
 	// Racks are those of the readers: they get their records from the replicas there. Nil: from leaders.

@@ -1,0 +1,116 @@
+package tools
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// keptSettings decide which records a broker takes, from whom, and how long it keeps them. They are each broker's own: no replica brings them along.
+func keptSettings() []string {
+	return []string{
+		"authorizer.class.name", "log.cleaner.delete.retention.ms", "log.cleaner.enable", "log.cleaner.max.compaction.lag.ms",
+		"log.cleaner.min.compaction.lag.ms", "log.cleanup.policy", "log.flush.interval.messages", "log.flush.interval.ms",
+		"log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms", "log.message.timestamp.type", "log.retention.bytes",
+		"log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offset.metadata.max.bytes",
+		"offsets.retention.minutes", "producer.id.expiration.ms", "transaction.max.timeout.ms", "transactional.id.expiration.ms",
+	}
+}
+
+// sameSettings refuses successors that would treat records or clients otherwise: with the default retention they delete all that is older than a week.
+func (a *admin) sameSettings(to map[int32]int32) error {
+	var differences []string
+	for _, old := range slices.Sorted(maps.Keys(to)) {
+		var both [2]brokerSettings
+		for i, id := range []int32{old, to[old]} {
+			resources, err := a.configsOf(kmsg.ConfigResourceTypeBroker, nil, strconv.Itoa(int(id)))
+			if err != nil {
+				return fmt.Errorf("the settings of broker %d cannot be compared (--other-settings goes on without): %w", id, err)
+			}
+			both[i] = brokerSettings{id, map[string]string{}}
+			for _, c := range resources[0].Configs {
+				if c.Value != nil {
+					both[i].values[c.Name] = *c.Value
+				}
+			}
+		}
+		differences = append(differences, both[0].differences(both[1])...)
+	}
+	if len(differences) > 0 {
+		return fmt.Errorf("the new brokers would keep other records than the old ones, or let in other clients:\n  %s\ngive them the same settings, or say --other-settings",
+			strings.Join(differences, "\n  "))
+	}
+	return nil
+}
+
+// brokerSettings are what a broker tells of its configuration: no passwords, and none of its authorizer's settings.
+type brokerSettings struct {
+	id     int32
+	values map[string]string
+}
+
+// differences says in what a successor differs, one line for each. It may have more listeners.
+func (old brokerSettings) differences(next brokerSettings) (lines []string) {
+	for _, name := range keptSettings() {
+		if was, is := old.values[name], next.values[name]; was != is {
+			lines = append(lines, fmt.Sprintf("broker %d has %s=%s, broker %d has %s", old.id, name, was, next.id, cmp.Or(is, "none")))
+		}
+	}
+	were, are := old.listeners(), next.listeners()
+	for _, name := range slices.Sorted(maps.Keys(were)) {
+		if was, is := were[name], are[name]; was != is {
+			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", old.id, name, was, next.id, cmp.Or(is, "none of that name")))
+		}
+	}
+	return lines
+}
+
+// listeners says by their names how clients get in. A client is told only of brokers that have a listener with the name of the one that it called.
+func (s brokerSettings) listeners() map[string]string {
+	protocols := map[string]string{}
+	for _, pair := range s.upper("listener.security.protocol.map") {
+		name, protocol, _ := strings.Cut(pair, ":")
+		protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
+	}
+	ways := map[string]string{}
+	for _, listener := range s.upper("listeners") {
+		if name, _, _ := strings.Cut(listener, "://"); !slices.Contains(s.upper("controller.listener.names"), name) {
+			ways[name] = s.wayIn(name, protocols[name])
+		}
+	}
+	return ways
+}
+
+// wayIn is a listener's protocol, and the settings that say who a client is there.
+func (s brokerSettings) wayIn(listener, protocol string) string {
+	own := "listener.name." + strings.ToLower(listener) + "."
+	value := func(name string) string { return cmp.Or(s.values[own+name], s.values[name]) }
+	switch protocol {
+	case "SSL":
+		return fmt.Sprintf("SSL, ssl.client.auth=%s, ssl.principal.mapping.rules=%s", strings.ToLower(value("ssl.client.auth")), value("ssl.principal.mapping.rules"))
+	case "SASL_SSL": // which heeds only its own ssl.client.auth (KIP-684)
+		protocol += ", ssl.client.auth=" + strings.ToLower(cmp.Or(s.values[own+"ssl.client.auth"], "none"))
+	case "SASL_PLAINTEXT":
+	default:
+		return protocol
+	}
+	return protocol + ", sasl.enabled.mechanisms=" + strings.Join(sortedUpper(value("sasl.enabled.mechanisms")), ",")
+}
+
+func (s brokerSettings) upper(name string) []string { return sortedUpper(s.values[name]) }
+
+// sortedUpper are the items of a list in which neither order nor case count.
+func sortedUpper(list string) (items []string) {
+	for item := range strings.SplitSeq(strings.ToUpper(list), ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	slices.Sort(items)
+	return items
+}
