@@ -24,7 +24,7 @@
 //     that a request can be refused for was looked at. Topics are an input of each request; a group learns
 //     of a change with the next heartbeat of any member.
 //   - A pattern is resolved before the heartbeat that brings it is posted: the first answer has its topics. Kafka
-//     resolves it beside the heartbeat, and answers first without. When topics change the machine asks for
+//     resolves it beside the heartbeat, and answers first without; so do we when new names come with it. When topics change the machine asks for
 //     the group's patterns to be resolved again, by an action; it never does so itself.
 //   - A record that is too large for a batch must never come out of a step: see machine_sizes.go.
 //   - Deadlines lie in one heap, lazily: a heartbeat moves a member's deadline and touches no heap.

@@ -28,9 +28,12 @@ type Stale struct {
 // regexMinInterval is the least time between two looks through all topics for a group's patterns.
 const regexMinInterval = time.Second
 
-// checkRegex refuses a pattern that is new to the group and cannot be read or recorded.
+// checkRegex refuses a pattern whose topics the group does not have yet, and that cannot be read or recorded.
 func (m *Machine) checkRegex(g *consumerGroup, known *consumerMember, b *beat) *refusal {
-	if b.regex == nil || *b.regex == "" || known != nil && known.pattern() == *b.regex || g.byRegex[*b.regex] > 0 {
+	if b.regex == nil || *b.regex == "" || known != nil && known.pattern() == *b.regex {
+		return nil
+	}
+	if _, resolved := g.regexes[*b.regex]; resolved {
 		return nil
 	}
 	if b.match.Err != nil {
@@ -53,7 +56,11 @@ func (m *Machine) resolveRegex(g *consumerGroup, old, next *consumerMember, matc
 	if _, resolved := g.regexes[was]; resolved && g.byRegex[was] == 0 {
 		m.dropRegex(g, was)
 	}
-	if _, resolved := g.regexes[is]; is != "" && !resolved {
+	switch _, resolved := g.regexes[is]; {
+	case is == "" || resolved:
+	case len(next.topics) > 0 && !slices.Equal(old.topics, next.topics):
+		g.regexVersion = -1 // librdkafka's users get the named topics first, as from Kafka; refreshRegexes brings the others
+	default:
 		m.saveRegex(g, is, resolvedRegex{match.Topics, match.Version, m.nowMs()})
 		if len(g.regexes) == 1 || match.Version < g.regexVersion { // topics have changed since it was matched
 			g.regexVersion, g.regexAt = match.Version, m.nowMs()
