@@ -62,7 +62,7 @@ func (m *Machine) resolveRegex(g *consumerGroup, old, next *consumerMember, matc
 		g.regexVersion = -1 // librdkafka's users get the named topics first, as from Kafka; refreshRegexes brings the others
 	default:
 		m.saveRegex(g, is, resolvedRegex{match.Topics, match.Version, m.nowMs()})
-		if len(g.regexes) == 1 || match.Version < g.regexVersion { // topics have changed since it was matched
+		if len(g.byRegex) == 1 || match.Version < g.regexVersion { // topics have changed since it was matched
 			g.regexVersion, g.regexAt = match.Version, m.nowMs()
 		}
 	}
