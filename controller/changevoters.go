@@ -106,6 +106,7 @@ func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, r
 	}
 	left, asked := voters(image.Voters).without(req.VoterID), c.o.Clock.Now()
 	// A voter has to speak twice: the first words may have left it before it ended. It says the next ones only when those are answered.
+	// And it has to hear: one behind a firewall asks for votes all the time.
 	var silent voters
 	spoke := map[int32]time.Time{}
 	enough := func() bool {
@@ -114,7 +115,8 @@ func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, r
 			if !again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, asked) {
 				spoke[v.VoterID] = c.o.Clock.Now()
 			}
-			return v.VoterID == c.o.NodeID || again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, first)
+			lives := again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, first)
+			return v.VoterID == c.o.NodeID || lives && c.replica.peers.reaches(raftID(v.VoterID, v.VoterDirectoryID))
 		})
 		return len(silent) <= (len(left)-1)/2
 	}

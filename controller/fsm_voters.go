@@ -27,6 +27,14 @@ func refuseAny(image *metadata.Image, clusterID *string, voter int32, directory 
 	return nil
 }
 
+// The voters are one record, which has to fit a batch, and a part of what controllers tell each other of themselves.
+const mostListeners, longestListener = 8, 320 // bytes of name and host
+
+func endpointsFit(endpoints []metadata.KRaftVoterEndpoint) bool {
+	return len(endpoints) <= mostListeners &&
+		!slices.ContainsFunc(endpoints, func(e metadata.KRaftVoterEndpoint) bool { return len(e.Name)+len(e.Host) > longestListener })
+}
+
 // refuseVoter says why a controller cannot become a voter; nil: it can, if it has the log. The checks are in Kafka's order.
 func (m *machine) refuseVoter(image *metadata.Image, req *kmsg.AddRaftVoterRequest) *refusal {
 	if r := refuseAny(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Add"); r != nil {
@@ -59,6 +67,11 @@ func (m *machine) addRaftVoter(v view, req *kmsg.AddRaftVoterRequest) ([]metadat
 	added := voterAt(req.VoterID, req.VoterDirectoryID, nil)
 	for _, l := range req.Listeners {
 		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
+	}
+	if !endpointsFit(added.Endpoints) {
+		r := protocol.Refuse(kerr.InvalidRequest, "A voter may have %d listeners, each with %d bytes of name and host", mostListeners, longestListener)
+		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+		return nil, resp
 	}
 	v.name(append(slices.Clone(v.image.Voters), added))
 	return nil, resp
@@ -121,6 +134,10 @@ func (m *machine) updateRaftVoter(v view, req *kmsg.UpdateRaftVoterRequest) ([]m
 	known.Endpoints = nil
 	for _, l := range req.Listeners {
 		known.Endpoints = append(known.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
+	}
+	if !endpointsFit(known.Endpoints) {
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		return nil, resp
 	}
 	v.name(members)
 	return nil, resp

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/cryptotest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -315,6 +316,7 @@ func TestGuestsAndVotersTakeSnapshotsWhileNodesLoseTheirPower(t *testing.T) {
 	from, to, steps := seedsOf(t, "GUEST_SEEDS", 4)
 	for seed := from; seed <= to; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, uint64(seed))
 			w := &guestWorld{t: t, rand: rand.New(rand.NewPCG(uint64(seed), 0)), truth: map[int64]uint32{}}
 			for id := int32(1); id <= 4; id++ {
 				w.nodes = append(w.nodes, &guestNode{w: w, id: id, disk: newDataDir(t), directory: 1})

@@ -134,10 +134,10 @@ func (q *quorum) known(id uint64) *metadata.KRaftVoter {
 // heed has raft count the voters that the log names last. One change is committed before the next is written (changevoters.go), so
 // any majority before it has a node in common with any after it. A node that was away, or has to take a change back, may see several at once: it
 // leads nobody then, and does not count.
-func (q *quorum) heed() {
+func (q *quorum) heed() (removed []uint64) {
 	named := q.store.history.last()
 	if !q.store.renamed || named.voters == nil {
-		return
+		return nil
 	}
 	q.store.renamed = false
 	q.members = named.voters
@@ -150,10 +150,12 @@ func (q *quorum) heed() {
 	for id := range before.Voters[0] {
 		if !slices.Contains(after, id) {
 			q.change(raftpb.ConfChangeRemoveNode, id)
+			removed = append(removed, id)
 		}
 	}
 	q.store.conf = raftpb.EnsureConfState(&raftpb.ConfState{Voters: after})
 	q.owner.renamed()
+	return removed
 }
 
 // settled says whether the voters that count are committed.
@@ -229,7 +231,12 @@ func (q *quorum) advance() error {
 				return err
 			}
 		}
-		q.heed()
+		// A voter that has its own removal, and nobody else has it, would neither vote for the others nor stand. It gets it when it is committed.
+		if removed := q.heed(); len(removed) > 0 {
+			rd.Messages = slices.DeleteFunc(rd.Messages, func(m *raftpb.Message) bool {
+				return m.GetType() == raftpb.MsgApp && slices.Contains(removed, m.GetTo())
+			})
+		}
 		if len(rd.Messages) > 0 {
 			q.owner.send(q.store.complete(rd.Messages))
 		}

@@ -134,11 +134,19 @@ func TestControllerLooksForALeaderThatDoesNotHearIt(t *testing.T) {
 }
 
 // A voter's last words arrive after its end, and after the request to remove another. The two that stayed could decide nothing any more.
+// Nor could they if it speaks, and hears nothing.
 func TestLastWordsOfAVoterDoNotLetAnotherGo(t *testing.T) {
-	for words, refused := range []bool{true, true, false} {
+	for _, voter := range []struct {
+		words         int
+		deaf, refused bool
+	}{{0, false, true}, {1, false, true}, {2, false, false}, {2, true, true}} {
 		synctest.Test(t, func(t *testing.T) {
-			o := testOptions(t, nil)
-			c := &Controller{o: o, feed: &feed{}, machine: &machine{nodeID: o.NodeID}}
+			o, words, refused := testOptions(t, nil), voter.words, voter.refused
+			other := &peer{}
+			other.deaf.Store(voter.deaf)
+			c := &Controller{o: o, feed: &feed{}, machine: &machine{nodeID: o.NodeID}, replica: &replica{member: &member{
+				peers: &peers{list: map[uint64]*peer{raftID(2, metadata.UUID{2}): other}},
+			}}}
 			image := metadata.Empty("")
 			image.KRaftVersion = 1
 			image.Voters = voters{voterAt(o.NodeID, o.DirectoryID, nil), voterAt(2, metadata.UUID{2}, nil), voterAt(3, metadata.UUID{3}, nil)}
@@ -149,7 +157,7 @@ func TestLastWordsOfAVoterDoNotLetAnotherGo(t *testing.T) {
 				}
 			}()
 			resp := c.awaitMajority(t.Context(), image, &kmsg.RemoveRaftVoterRequest{VoterID: 3, VoterDirectoryID: metadata.UUID{3}})
-			require.Equal(t, refused, resp != nil, "it spoke %d times", words)
+			require.Equal(t, refused, resp != nil, "%+v", voter)
 		})
 	}
 }

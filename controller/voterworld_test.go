@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/cryptotest"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3"
@@ -25,7 +26,7 @@ import (
 )
 
 // voterWorld is some controllers whose voters change while messages are lost, late and doubled, and nodes lose their power, at any
-// write, or their disk. All of it comes from one seed, but for the time of an election, which raft draws itself. What must hold is checked
+// write, or their disk. All of it comes from one seed. What must hold is checked
 // after every step:
 //
 //   - a term has one leader;
@@ -33,7 +34,7 @@ import (
 type voterWorld struct {
 	t       *testing.T
 	rand    *rand.Rand
-	nodes   map[int32]*citizen
+	nodes   []*citizen // from id 1 on
 	air     []*raftpb.Message
 	leaders map[uint64]uint64 // by term
 	truth   map[uint64]uint32 // committed entries: index to checksum
@@ -62,7 +63,7 @@ func (*citizen) renamed()                          {}
 
 // start begins a node's next life. Node 1 begins the quorum, the others follow it.
 func (w *voterWorld) start(id int32) {
-	n := w.nodes[id]
+	n := w.nodes[id-1]
 	n.dead, n.dies, n.compared = false, 0, 0
 	o := testOptions(w.t, nil)
 	o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
@@ -210,8 +211,7 @@ func (w *voterWorld) alter(n *citizen) {
 }
 
 func (w *voterWorld) step(calm bool) {
-	ids := []int32{1, 2, 3, 4, 5}
-	n := w.nodes[ids[w.rand.IntN(len(ids))]]
+	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch chance := w.rand.IntN(1000); {
 	case chance < 150:
 		w.does(n, func() { n.q.node.Tick(); n.host() })
@@ -243,7 +243,7 @@ func (w *voterWorld) step(calm bool) {
 	case chance < 990:
 		n.dies = 1 + w.rand.IntN(6)
 	case chance < 993: // a controller that does not vote gets another disk
-		if voted := slices.ContainsFunc([]*citizen{w.nodes[1], w.nodes[2], w.nodes[3], w.nodes[4], w.nodes[5]}, func(other *citizen) bool {
+		if voted := slices.ContainsFunc(w.nodes, func(other *citizen) bool {
 			return other.q.members.member(n.q.id) != nil
 		}); !voted {
 			n.disk, n.directory = newDataDir(w.t), n.directory+1
@@ -264,29 +264,76 @@ func seedsOf(t *testing.T, variable string, few int) (from, to, steps int) {
 	return from, to, 20_000
 }
 
+func newVoterWorld(t *testing.T, seed int) *voterWorld {
+	cryptotest.SetGlobalRandom(t, uint64(seed)) // raft draws the times of its elections there
+	w := &voterWorld{t: t, rand: rand.New(rand.NewPCG(uint64(seed), 0)), leaders: map[uint64]uint64{}, truth: map[uint64]uint32{}}
+	for range 5 {
+		w.nodes = append(w.nodes, &citizen{w: w, disk: newDataDir(t), directory: 1})
+	}
+	for id := int32(1); id <= 5; id++ {
+		w.start(id)
+	}
+	return w
+}
+
+func (w *voterWorld) requireCommits() {
+	before := len(w.truth)
+	for i := 0; len(w.truth) < before+5; i++ {
+		require.Less(w.t, i, 200_000, "nothing is committed any more, though all is well")
+		w.step(true)
+	}
+}
+
+// Of four voters only the one that is being removed hears the leader's last words. With a longer log it would vote for nobody, and could not
+// stand itself: the other two, who still count four, would wait for the dead leader.
+func TestLeaderEndsWhileItRemovesAVoter(t *testing.T) {
+	w := newVoterWorld(t, 1)
+	var leader *citizen
+	for leader == nil || len(leader.q.members) != 4 || len(w.air) > 0 {
+		w.step(true)
+		leader = nil
+		if i := slices.IndexFunc(w.nodes, (*citizen).decides); i >= 0 {
+			leader = w.nodes[i]
+		}
+	}
+	members := leader.q.members
+	removed := w.nodes[members.without(leader.o.NodeID)[0].VoterID-1]
+	w.does(leader, func() {
+		require.NoError(t, leader.q.propose(controlBatch(0, &metadata.VotersRecord{Voters: members.without(removed.o.NodeID)})))
+	})
+	w.air = slices.DeleteFunc(w.air, func(m *raftpb.Message) bool { return m.GetTo() != removed.q.id })
+	w.nodes = slices.DeleteFunc(w.nodes, func(n *citizen) bool { return n == leader })
+	for i := 0; !slices.ContainsFunc(w.nodes, (*citizen).decides); i++ {
+		require.Less(t, i, 200_000, "nobody leads, though three of four are there")
+		w.step(true)
+	}
+}
+
+func TestSeedsOfVotersReplay(t *testing.T) {
+	var truths [2]map[uint64]uint64
+	for i := range truths {
+		w := newVoterWorld(t, 3)
+		for range 4000 {
+			w.step(false)
+		}
+		truths[i] = w.leaders
+		truths[i][0] = w.rand.Uint64() // another one after any other step
+	}
+	require.Greater(t, len(truths[0]), 2, "there were elections")
+	require.Equal(t, truths[0], truths[1])
+}
+
 // Seeds of the environment variable VOTER_SEEDS (from:to) are run instead of a few.
 func TestVotersChangeWhileNodesLoseTheirPower(t *testing.T) {
 	from, to, steps := seedsOf(t, "VOTER_SEEDS", 12)
 	changes, crashes := 0, 0
 	for seed := from; seed <= to; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
-			w := &voterWorld{
-				t: t, rand: rand.New(rand.NewPCG(uint64(seed), 0)), nodes: map[int32]*citizen{}, leaders: map[uint64]uint64{}, truth: map[uint64]uint32{},
-			}
-			for id := int32(1); id <= 5; id++ {
-				w.nodes[id] = &citizen{w: w, disk: newDataDir(t), directory: 1}
-			}
-			for id := int32(1); id <= 5; id++ {
-				w.start(id)
-			}
+			w := newVoterWorld(t, seed)
 			for range steps {
 				w.step(false)
 			}
-			before := len(w.truth)
-			for i := 0; len(w.truth) < before+5; i++ {
-				require.Less(t, i, 200_000, "nothing is committed any more, though all is well")
-				w.step(true)
-			}
+			w.requireCommits()
 			changes, crashes = changes+w.changes, crashes+w.crashes
 		})
 	}
