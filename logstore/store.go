@@ -197,6 +197,14 @@ func (s *Store) MetadataDir() string { return s.o.MetadataDir }
 // MetadataDirID is the directory.id of MetadataDir.
 func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
 
+// Offline says why directories are not in use, that of the metadata too; nil: all are.
+func (s *Store) Offline() (err error) {
+	for _, d := range s.dirs {
+		err = errors.Join(err, d.usable())
+	}
+	return err
+}
+
 // Dirs lists the log directories.
 func (s *Store) Dirs() []DirInfo {
 	infos := make([]DirInfo, 0, len(s.o.Dirs))

@@ -135,9 +135,13 @@ func (f *findings) controllers(a *admin, brokers []int32) error {
 
 // ourSettings are what Mini Kafka has instead of Java classes of one's own, and for what it has nothing.
 func ourSettings() map[string][]string {
+	const tokens = "org.apache.kafka.common.security.oauthbearer."
 	return map[string][]string{
+		"sasl.server.callback.handler.class": {
+			"", tokens + "OAuthBearerValidatorCallbackHandler", tokens + "internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+		},
 		"authorizer.class.name":            {"", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
-		"principal.builder.class":          {"", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"},
+		principalBuilder:                   {"", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"},
 		"create.topic.policy.class.name":   {""},
 		"alter.config.policy.class.name":   {""},
 		"remote.log.storage.system.enable": {"", "false"},
@@ -149,40 +153,17 @@ func ourSettings() map[string][]string {
 func (f *findings) settings(a *admin, brokers []int32) error {
 	var places [][]string
 	for _, id := range brokers {
-		resources, err := a.configsOf(kmsg.ConfigResourceTypeBroker, nil, strconv.Itoa(int(id)))
+		s, err := a.settingsOf(id)
 		if err != nil {
 			return err
 		}
-		for _, c := range resources[0].Configs {
-			value := ""
-			if c.Value != nil {
-				value = *c.Value
-			}
-			if allowed, ok := ourSettings()[c.Name]; ok && !slices.Contains(allowed, value) {
-				f.stop("broker %d has %s=%s, for which there is nothing here", id, c.Name, value)
-			}
+		for _, what := range s.unserved() {
+			f.stop("broker %d has %s, for which there is nothing in Mini Kafka", id, what)
 		}
-		places = append(places, controllersOf(resources[0].Configs))
+		places = append(places, s.controllers())
 	}
 	f.meetingPlace(places)
 	return nil
-}
-
-// controllersOf are the addresses at which a broker looks for controllers.
-func controllersOf(configs []kmsg.DescribeConfigsResponseResourceConfig) (addresses []string) {
-	for _, name := range []string{"controller.quorum.bootstrap.servers", "controller.quorum.voters"} {
-		for _, c := range configs {
-			if c.Name != name || c.Value == nil || len(addresses) > 0 {
-				continue
-			}
-			for server := range strings.SplitSeq(*c.Value, ",") {
-				if server = strings.TrimSpace(server[strings.IndexByte(server, '@')+1:]); server != "" {
-					addresses = append(addresses, server)
-				}
-			}
-		}
-	}
-	return addresses
 }
 
 // meetingPlace wants an address at which all brokers look: a broker that finds no new controller is fenced.

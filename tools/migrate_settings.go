@@ -28,15 +28,9 @@ func (a *admin) sameSettings(to map[int32]int32) error {
 	for _, old := range slices.Sorted(maps.Keys(to)) {
 		var both [2]brokerSettings
 		for i, id := range []int32{old, to[old]} {
-			resources, err := a.configsOf(kmsg.ConfigResourceTypeBroker, nil, strconv.Itoa(int(id)))
-			if err != nil {
+			var err error
+			if both[i], err = a.settingsOf(id); err != nil {
 				return fmt.Errorf("the settings of broker %d cannot be compared (--other-settings goes on without): %w", id, err)
-			}
-			both[i] = brokerSettings{id, map[string]string{}}
-			for _, c := range resources[0].Configs {
-				if c.Value != nil {
-					both[i].values[c.Name] = *c.Value
-				}
 			}
 		}
 		differences = append(differences, both[0].differences(both[1])...)
@@ -52,6 +46,30 @@ func (a *admin) sameSettings(to map[int32]int32) error {
 type brokerSettings struct {
 	id     int32
 	values map[string]string
+}
+
+func (a *admin) settingsOf(id int32) (brokerSettings, error) {
+	s := brokerSettings{id, map[string]string{}}
+	resources, err := a.configsOf(kmsg.ConfigResourceTypeBroker, nil, strconv.Itoa(int(id)))
+	if err != nil {
+		return s, err
+	}
+	for _, c := range resources[0].Configs {
+		if c.Value != nil {
+			s.values[c.Name] = *c.Value
+		}
+	}
+	return s, nil
+}
+
+// controllers are the addresses at which a broker looks for them.
+func (s brokerSettings) controllers() (addresses []string) {
+	for server := range strings.SplitSeq(cmp.Or(s.values["controller.quorum.bootstrap.servers"], s.values["controller.quorum.voters"]), ",") {
+		if server = strings.TrimSpace(server[strings.IndexByte(server, '@')+1:]); server != "" {
+			addresses = append(addresses, server)
+		}
+	}
+	return addresses
 }
 
 // differences says in what a successor differs, one line for each. It may have more listeners.
@@ -78,9 +96,12 @@ func (s brokerSettings) listeners() map[string]string {
 		protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
 	}
 	ways := map[string]string{}
-	for _, listener := range s.upper("listeners") {
+	for _, listener := range sortedUpper(cmp.Or(s.values["advertised.listeners"], s.values["listeners"])) {
 		if name, _, _ := strings.Cut(listener, "://"); !slices.Contains(s.upper("controller.listener.names"), name) {
 			ways[name] = s.wayIn(name, protocols[name])
+			if class := s.ofListener(name, principalBuilder); !slices.Contains(ourSettings()[principalBuilder], class) {
+				ways[name] += ", " + class
+			}
 		}
 	}
 	return ways
@@ -88,18 +109,41 @@ func (s brokerSettings) listeners() map[string]string {
 
 // wayIn is a listener's protocol, and the settings that say who a client is there.
 func (s brokerSettings) wayIn(listener, protocol string) string {
-	own := "listener.name." + strings.ToLower(listener) + "."
-	value := func(name string) string { return cmp.Or(s.values[own+name], s.values[name]) }
+	value := func(name string) string { return s.ofListener(listener, name) }
 	switch protocol {
 	case "SSL":
 		return fmt.Sprintf("SSL, ssl.client.auth=%s, ssl.principal.mapping.rules=%s", strings.ToLower(value("ssl.client.auth")), value("ssl.principal.mapping.rules"))
 	case "SASL_SSL": // which heeds only its own ssl.client.auth (KIP-684)
-		protocol += ", ssl.client.auth=" + strings.ToLower(cmp.Or(s.values[own+"ssl.client.auth"], "none"))
+		protocol += ", ssl.client.auth=" + strings.ToLower(cmp.Or(s.values[listenerPrefix+strings.ToLower(listener)+".ssl.client.auth"], "none"))
 	case "SASL_PLAINTEXT":
 	default:
 		return protocol
 	}
 	return protocol + ", sasl.enabled.mechanisms=" + strings.Join(sortedUpper(value("sasl.enabled.mechanisms")), ",")
+}
+
+const listenerPrefix, principalBuilder = "listener.name.", "principal.builder.class"
+
+func (s brokerSettings) ofListener(listener, name string) string {
+	return cmp.Or(s.values[listenerPrefix+strings.ToLower(listener)+"."+name], s.values[name])
+}
+
+// unserved says for which of these settings there is nothing here, one line for each.
+func (s brokerSettings) unserved() (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.values)) {
+		for setting, allowed := range ourSettings() { // it may be a listener's, or one mechanism's of a listener
+			if (name == setting || strings.HasPrefix(name, listenerPrefix) && strings.HasSuffix(name, "."+setting)) && !slices.Contains(allowed, s.values[name]) {
+				lines = append(lines, name+"="+s.values[name])
+			}
+		}
+	}
+	ways := s.listeners()
+	for _, name := range slices.Sorted(maps.Keys(ways)) {
+		if strings.Contains(ways[name], "GSSAPI") {
+			lines = append(lines, "Kerberos (GSSAPI) on the listener "+name)
+		}
+	}
+	return lines
 }
 
 func (s brokerSettings) upper(name string) []string { return sortedUpper(s.values[name]) }

@@ -44,7 +44,7 @@ func TestMigrationIsCheckedAndPlanned(t *testing.T) {
 
 func TestBrokersHaveToFindTheSameNewController(t *testing.T) {
 	looks := func(name, value string) []string {
-		return controllersOf([]kmsg.DescribeConfigsResponseResourceConfig{{Name: "controller.quorum.voters"}, {Name: name, Value: &value}})
+		return brokerSettings{1, map[string]string{name: value}}.controllers()
 	}
 	one, other, old := looks("controller.quorum.bootstrap.servers", "a:1, b:1"), looks("controller.quorum.bootstrap.servers", "c:1"), looks("controller.quorum.voters", "1@b:1,2@c:1")
 	for want, places := range map[string][][]string{
@@ -91,18 +91,29 @@ func TestNoPlanMovesRecordsToABrokerThatWouldDeleteThem(t *testing.T) {
 	require.Contains(t, s.run(MigratePlan(), "", "$B --move 1:2"), `"t1"`)
 }
 
-func TestNoPlanMovesRecordsToWhereClientsDoNotGetIn(t *testing.T) {
-	with := func(id int32, changes ...string) brokerSettings {
-		s := brokerSettings{id, map[string]string{}}
-		for _, line := range append([]string{
-			"listeners=USERS://:1,NODES://:2,CONTROLLER://:3", "controller.listener.names=CONTROLLER", "ssl.client.auth=required",
-			"listener.security.protocol.map=USERS:SASL_SSL,NODES:SSL,CONTROLLER:SSL,MORE:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
-		}, changes...) {
-			name, value, _ := strings.Cut(line, "=")
-			s.values[name] = value
-		}
-		return s
+func with(id int32, changes ...string) brokerSettings {
+	s := brokerSettings{id, map[string]string{}}
+	for _, line := range append([]string{
+		"listeners=USERS://:1,NODES://:2,CONTROLLER://:3", "controller.listener.names=CONTROLLER", "ssl.client.auth=required",
+		"listener.security.protocol.map=USERS:SASL_SSL,NODES:SSL,CONTROLLER:SSL,MORE:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+	}, changes...) {
+		name, value, _ := strings.Cut(line, "=")
+		s.values[name] = value
 	}
+	return s
+}
+
+func TestJavaClassesAndKerberosStopAMigration(t *testing.T) {
+	require.Empty(t, with(1, "listener.name.more.sasl.enabled.mechanisms=GSSAPI", "authorizer.class.name=").unserved())
+	for _, line := range []string{
+		"authorizer.class.name=acme.X", "listener.name.users.principal.builder.class=acme.X", "listener.name.users.plain.sasl.server.callback.handler.class=acme.X",
+	} {
+		require.Equal(t, []string{line}, with(1, line).unserved())
+	}
+	require.Equal(t, []string{"Kerberos (GSSAPI) on the listener USERS"}, with(1, "sasl.enabled.mechanisms=PLAIN,GSSAPI").unserved())
+}
+
+func TestNoPlanMovesRecordsToWhereClientsDoNotGetIn(t *testing.T) {
 	for change, want := range map[string]string{
 		"listeners=nodes://new:7, users://new:8,MORE://:9":         "",
 		"sasl.enabled.mechanisms=SCRAM-SHA-512, PLAIN":             "",
@@ -110,6 +121,8 @@ func TestNoPlanMovesRecordsToWhereClientsDoNotGetIn(t *testing.T) {
 		"listener.security.protocol.map=USERS:PLAINTEXT,NODES:SSL": "USERS .* broker 2 has PLAINTEXT$",
 		"listener.name.users.sasl.enabled.mechanisms=PLAIN":        "USERS .*=PLAIN,SCRAM-SHA-512, broker 2 .*=PLAIN$",
 		"listener.name.users.ssl.client.auth=required":             "USERS .*auth=none.* broker 2 .*auth=required",
+		"advertised.listeners=NODES://:2":                          "USERS .* broker 2 has none of that name",
+		"listener.name.nodes.principal.builder.class=acme.X":       "NODES .* broker 2 .*, acme.X$",
 		"ssl.client.auth=none":                                     "NODES .*auth=required.* broker 2 .*auth=none",
 		"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/":           "NODES .* broker 2 .*rules=RULE",
 	} {

@@ -42,6 +42,9 @@ func successorCommand() *cobra.Command {
 			if !config.IsController(values) {
 				return fmt.Errorf("%s is not a controller's: process.roles has to name that role", file)
 			}
+			if own, err := config.ParseProperties(text); err != nil || own["log.dirs"]+own["log.dir"] == "" {
+				return fmt.Errorf("%s has no log.dirs: name the directory there, as each program has a default of its own", file)
+			}
 			dirs := config.Get(values, config.LogDirs)
 			if own := config.Get(values, config.MetadataLogDir); own != "" {
 				dirs = append([]string{own}, dirs...)
