@@ -154,7 +154,7 @@ faults: build
 # What a producer notices of such faults, beside three brokers of Apache Kafka. Wants an idle machine.
 faults-beside: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -tags kafka -timeout 1h ./cluster \
-	  -run TestPausesBesideApacheKafka -faults $(or $(FAULTS),30) -kafka-faults $(or $(KAFKA_FAULTS),9) -seed $(or $(SEED),0) -pause 15s
+	  -run TestPausesBesideApacheKafka -faults $(or $(FAULTS),30) -kafka-faults $(or $(KAFKA_FAULTS),9) -seed $(or $(SEED),0) -pause 15s $(ARGS)
 
 # The active one of three controllers is killed FAULTS times: how long until metadata changes again, and what clients notice.
 # First in the brokers' processes, then apart from them.

@@ -63,7 +63,7 @@ func TestClusterMovesFromUs(t *testing.T) {
 	moveUnderLoad(t, ours, func(r *roundTrip) {
 		r.check(`Apache Kafka 4\.4 or later.*STOP .* are brokers, too.*\n1 of these must change`)
 		r.moveAll(apache, 4, 200, r.first, r.dropBrokerRole)
-		require.NoError(t, r.at(r.seeds[0], r.broker(apache, 7)).Run()) // the checks have new clients, which know only the first addresses
+		r.join(apache, 7) // the checks have new clients, which know only the first addresses
 	})
 }
 
@@ -201,20 +201,14 @@ func (r *roundTrip) join(of kind, firstID int) (brokers []*brokerproc.Broker) {
 	for i, seed := range r.seeds {
 		b := r.broker(of, firstID+i)
 		if firstID > 6 {
-			r.at(seed, b)
+			b.Addr = seed
+			require.NoError(r.t, b.Configure("listeners=PLAINTEXT://"+seed, "advertised.listeners=PLAINTEXT://"+seed))
 		}
 		brokers = append(brokers, b)
 	}
 	require.NoError(r.t, brokerproc.AtOnce(brokers, (*brokerproc.Broker).Run))
 	r.bootstrap = brokers[0].Addr
 	return brokers
-}
-
-// at has a broker listen at an address.
-func (r *roundTrip) at(addr string, b *brokerproc.Broker) *brokerproc.Broker {
-	b.Addr = addr
-	require.NoError(r.t, b.Configure("listeners=PLAINTEXT://"+addr, "advertised.listeners=PLAINTEXT://"+addr))
-	return b
 }
 
 // move has brokers take over all replicas of others. The coordinators of transactions go first and alone: an Apache Kafka that is busy
