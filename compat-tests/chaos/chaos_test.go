@@ -62,7 +62,7 @@ func TestNothingIsLostInChaos(t *testing.T) {
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
-		"log.segment.bytes=16777216")
+		"log.segment.bytes=16777216", "log.segment.delete.delay.ms=5000")
 	n := &nemesis{cluster: c, rng: rand.New(rand.NewPCG(*seed, 9)), seen: map[string]int{}}
 	side := c.side(t)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
@@ -92,13 +92,17 @@ func TestNothingIsLostInChaos(t *testing.T) {
 	require.Positive(t, report.Plain)
 	side.check(t)
 	require.EventuallyWithT(t, c.nothingIsLeft, 2*time.Minute, time.Second, "the clients are gone")
+	for _, x := range c.nodes {
+		resident, peak, _ := x.RSS()
+		t.Logf("node %d has %d MiB, and had %d since its last start", x.id, resident>>20, peak>>20)
+	}
 	committed := n.highWatermarks(t)
 	require.NoError(t, c.Stop())
 	c.sameReplicas(t, committed)
 }
 
 // More than a node needs for itself, and for the others of a small cluster.
-const mostSockets, mostGoroutines = 100, 300
+const mostSockets, mostGoroutines, mostBytes = 100, 300, 256 << 20
 
 // nothingIsLeft looks for leaks. Each node has the logs that the metadata says it has, and no others.
 func (c *cluster) nothingIsLeft(t *assert.CollectT) {
@@ -112,6 +116,9 @@ func (c *cluster) nothingIsLeft(t *assert.CollectT) {
 		require.Zero(t, deleted, "deleted files that node %d has open", x.id)
 		if !*apacheKafka {
 			require.Less(t, x.goroutines(t), mostGoroutines, "goroutines of node %d", x.id)
+			resident, _, err := x.RSS()
+			require.NoError(t, err)
+			require.Less(t, resident, int64(mostBytes), "memory of node %d", x.id)
 		}
 		want := []string{metadataLog}
 		topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -123,7 +130,7 @@ func (c *cluster) nothingIsLeft(t *assert.CollectT) {
 		require.NoError(t, err)
 		var has []string
 		for _, e := range entries {
-			if e.IsDir() && !strings.Contains(e.Name(), ".") { // or it is about to be deleted, or a stray, which waits for a human
+			if e.IsDir() && !strings.HasSuffix(e.Name(), "-stray") { // which waits for a human
 				has = append(has, e.Name())
 			}
 		}

@@ -156,6 +156,18 @@ func (l *load) notice(f fault, b *brokerproc.Broker) (worst time.Duration) {
 	return worst
 }
 
+// ledBy counts the partitions that a broker leads. A producer waits for an answer from a leader that stands still, also when another one leads by then.
+func (l *load) ledBy(broker int32) (n int) {
+	topics, err := l.admin.ListTopics(l.t.Context(), "t")
+	require.NoError(l.t, err)
+	for _, p := range topics["t"].Partitions {
+		if p.Leader == broker {
+			n++
+		}
+	}
+	return n
+}
+
 // kind is that of the i-th fault: all in turn, or the one that is wanted.
 func kind(i int) fault {
 	kinds := slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return *only != "" && f.name != *only })
@@ -170,9 +182,10 @@ func (l *load) suffer(nodes []*brokerproc.Broker, from, count int, random *rand.
 	noticed := pauses{}
 	for i := range count {
 		f, victim := kind(i), from+random.IntN(3-from)
+		led := l.ledBy(int32(victim + 1))
 		worst := l.notice(f, nodes[victim])
 		noticed[f.name] = append(noticed[f.name], worst)
-		l.t.Logf("%s of broker %d: %v", f.name, victim+1, worst.Round(time.Millisecond))
+		l.t.Logf("%s of broker %d, which led %d partitions: %v", f.name, victim+1, led, worst.Round(time.Millisecond))
 	}
 	return noticed
 }

@@ -232,7 +232,8 @@ func TestMetadataIsOneWhileControllersFail(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	failed := make(chan error, 1)
 	go func() { failed <- d.run(ctx) }()
-	records, decisions := pauses{}, pauses{}
+	consumer := follow(ctx, l)
+	records, polls, decisions := pauses{}, pauses{}, pauses{}
 	for i := range *faults {
 		f, victim := kind(i), random.IntN(len(nodes))
 		if *active {
@@ -241,15 +242,19 @@ func TestMetadataIsOneWhileControllersFail(t *testing.T) {
 		d.takePause()
 		noticed := l.notice(f, nodes[victim])
 		records[f.name] = append(records[f.name], noticed)
+		polls[f.name] = append(polls[f.name], consumer.takePause(t))
 		decisions[f.name] = append(decisions[f.name], d.takePause())
 		t.Logf("%s of node %d: no record for %v, no change of metadata for %v", f.name, victim+1, noticed.Round(time.Millisecond),
 			decisions[f.name][len(decisions[f.name])-1].Round(time.Millisecond))
 	}
+	troubles := consumer.troubles.Load()
 	stop()
 	require.NoError(t, <-failed)
 	l.end()
 	d.check(t, nodes)
 	records.log(t)
+	t.Logf("the same for a group's consumer, which had %d errors and rebalances:", troubles)
+	polls.log(t)
 	t.Logf("%d changes of metadata, all there; the same for them:", d.total)
 	decisions.log(t)
 	for _, node := range nodes {
