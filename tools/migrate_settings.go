@@ -73,16 +73,16 @@ func (s brokerSettings) controllers() (addresses []string) {
 }
 
 // differences says in what a successor differs, one line for each. It may have more listeners.
-func (old brokerSettings) differences(next brokerSettings) (lines []string) {
+func (s brokerSettings) differences(next brokerSettings) (lines []string) {
 	for _, name := range keptSettings() {
-		if was, is := old.values[name], next.values[name]; was != is {
-			lines = append(lines, fmt.Sprintf("broker %d has %s=%s, broker %d has %s", old.id, name, was, next.id, cmp.Or(is, "none")))
+		if was, is := s.values[name], next.values[name]; was != is {
+			lines = append(lines, fmt.Sprintf("broker %d has %s=%s, broker %d has %s", s.id, name, was, next.id, cmp.Or(is, "none")))
 		}
 	}
-	were, are := old.listeners(), next.listeners()
+	were, are := s.listeners(), next.listeners()
 	for _, name := range slices.Sorted(maps.Keys(were)) {
 		if was, is := were[name], are[name]; was != is {
-			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", old.id, name, was, next.id, cmp.Or(is, "none of that name")))
+			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", s.id, name, was, next.id, cmp.Or(is, "none of that name")))
 		}
 	}
 	return lines

@@ -193,7 +193,7 @@ func (l *load) suffer(nodes []*brokerproc.Broker, from, count int, random *rand.
 func (p pauses) log(t *testing.T) {
 	for _, f := range all {
 		if list := slices.Sorted(slices.Values(p[f.name])); len(list) > 0 {
-			t.Logf("%-8s longest pause of a producer: median %v, worst %v (%d times)", f.name, list[len(list)/2].Round(time.Millisecond),
+			t.Logf("%-8s longest pause: median %v, worst %v (%d times)", f.name, list[len(list)/2].Round(time.Millisecond),
 				list[len(list)-1].Round(time.Millisecond), len(list))
 		}
 	}
