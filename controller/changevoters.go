@@ -104,19 +104,13 @@ func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, r
 	if c.machine.refuseRemoval(image, req) != nil {
 		return nil // the reason is given when the request's turn has come
 	}
-	left, asked := voters(image.Voters).without(req.VoterID), c.o.Clock.Now()
-	// A voter has to speak twice: the first words may have left it before it ended. It says the next ones only when those are answered.
-	// And it has to hear: one behind a firewall asks for votes all the time.
+	left, asked, began := voters(image.Voters).without(req.VoterID), c.o.Clock.Now(), time.Now()
+	// A voter has to speak, and to answer. Its words alone may be its last ones, or come from behind a firewall that lets nothing in.
 	var silent voters
-	spoke := map[int32]time.Time{}
 	enough := func() bool {
 		silent = slices.DeleteFunc(slices.Clone(left), func(v metadata.KRaftVoter) bool {
-			first, again := spoke[v.VoterID]
-			if !again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, asked) {
-				spoke[v.VoterID] = c.o.Clock.Now()
-			}
-			lives := again && c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, first)
-			return v.VoterID == c.o.NodeID || lives && c.replica.peers.reaches(raftID(v.VoterID, v.VoterDirectoryID))
+			return v.VoterID == c.o.NodeID ||
+				c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, asked) && c.replica.peers.tookSince(raftID(v.VoterID, v.VoterDirectoryID), began)
 		})
 		return len(silent) <= (len(left)-1)/2
 	}

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,12 +28,12 @@ func refuseAny(image *metadata.Image, clusterID *string, voter int32, directory 
 	return nil
 }
 
-// The voters are one record, which has to fit a batch, and a part of what controllers tell each other of themselves.
-const mostListeners, longestListener = 8, 320 // bytes of name and host
+// mostEndpointBytes bounds a voter's listeners. All voters are one record, which has to fit a batch, and a part of an introduction, which is JSON.
+const mostEndpointBytes = 3000
 
 func endpointsFit(endpoints []metadata.KRaftVoterEndpoint) bool {
-	return len(endpoints) <= mostListeners &&
-		!slices.ContainsFunc(endpoints, func(e metadata.KRaftVoterEndpoint) bool { return len(e.Name)+len(e.Host) > longestListener })
+	text, err := json.Marshal(endpoints)
+	return err == nil && len(text) <= mostEndpointBytes
 }
 
 // refuseVoter says why a controller cannot become a voter; nil: it can, if it has the log. The checks are in Kafka's order.
@@ -69,7 +70,7 @@ func (m *machine) addRaftVoter(v view, req *kmsg.AddRaftVoterRequest) ([]metadat
 		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
 	}
 	if !endpointsFit(added.Endpoints) {
-		r := protocol.Refuse(kerr.InvalidRequest, "A voter may have %d listeners, each with %d bytes of name and host", mostListeners, longestListener)
+		r := protocol.Refuse(kerr.InvalidRequest, "The listeners of a voter may have %d bytes in all: name fewer, or shorter ones", mostEndpointBytes)
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}

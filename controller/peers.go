@@ -102,6 +102,8 @@ type peer struct {
 	poke   chan struct{}
 	stop   context.CancelFunc
 	deaf   atomic.Bool // it did not take what was said last
+	// took is when this node began to say the last thing that it took.
+	took atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	waiting []*raftpb.Message
@@ -169,6 +171,16 @@ func (p *peers) reaches(id uint64) bool {
 	return to != nil && !to.deaf.Load()
 }
 
+// tookSince says whether a node has answered to something that was said after this time: it lived then, and heard.
+func (p *peers) tookSince(id uint64, then time.Time) bool {
+	to := p.get(id)
+	if to == nil {
+		return false
+	}
+	took := to.took.Load()
+	return took != nil && took.After(then)
+}
+
 // tell has a voter know how much this node has applied.
 func (p *peers) tell(id uint64) {
 	if to := p.get(id); to != nil {
@@ -195,8 +207,11 @@ func (p *peers) carry(ctx context.Context, to *peer) {
 		content, err := p.words(to)
 		if err == nil {
 			var answer []byte
+			began := time.Now()
 			answer, err = askPeer(ctx, &to.client, saysRaft, content)
-			to.deaf.Store(err != nil || len(answer) > 0)
+			if to.deaf.Store(err != nil || len(answer) > 0); !to.deaf.Load() {
+				to.took.Store(&began)
+			}
 		}
 		if err == nil {
 			heard, told = time.Now(), false

@@ -137,13 +137,13 @@ func TestControllerLooksForALeaderThatDoesNotHearIt(t *testing.T) {
 // Nor could they if it speaks, and hears nothing.
 func TestLastWordsOfAVoterDoNotLetAnotherGo(t *testing.T) {
 	for _, voter := range []struct {
-		words         int
-		deaf, refused bool
-	}{{0, false, true}, {1, false, true}, {2, false, false}, {2, true, true}} {
+		words            int
+		answers, refused bool
+	}{{0, true, true}, {1, false, true}, {2, false, true}, {1, true, false}} {
 		synctest.Test(t, func(t *testing.T) {
 			o, words, refused := testOptions(t, nil), voter.words, voter.refused
 			other := &peer{}
-			other.deaf.Store(voter.deaf)
+			other.took.Store(new(time.Now())) // all was well until the request came
 			c := &Controller{o: o, feed: &feed{}, machine: &machine{nodeID: o.NodeID}, replica: &replica{member: &member{
 				peers: &peers{list: map[uint64]*peer{raftID(2, metadata.UUID{2}): other}},
 			}}}
@@ -151,6 +151,9 @@ func TestLastWordsOfAVoterDoNotLetAnotherGo(t *testing.T) {
 			image.KRaftVersion = 1
 			image.Voters = voters{voterAt(o.NodeID, o.DirectoryID, nil), voterAt(2, metadata.UUID{2}, nil), voterAt(3, metadata.UUID{3}, nil)}
 			go func() {
+				if time.Sleep(tick); voter.answers {
+					other.took.Store(new(time.Now()))
+				}
 				for range words {
 					time.Sleep(tick)
 					c.feed.observers.fetched(2, metadata.UUID{2}, 0, o.Clock.Now())

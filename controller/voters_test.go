@@ -117,7 +117,7 @@ func TestVotersHaveFewAndShortListeners(t *testing.T) {
 	for _, c := range []struct {
 		listeners, bytes int
 		want             int16
-	}{{mostListeners, 255, 0}, {mostListeners + 1, 1, kerr.InvalidRequest.Code}, {1, 70_000, kerr.InvalidRequest.Code}} {
+	}{{8, 255, 0}, {100, 1, kerr.InvalidRequest.Code}, {1, 70_000, kerr.InvalidRequest.Code}} {
 		var controls []metadata.ControlRecord
 		m, v, host := &machine{nodeID: 1}, view{image: image, controls: &controls}, strings.Repeat("h", c.bytes)
 		_, added := m.addRaftVoter(v, &kmsg.AddRaftVoterRequest{

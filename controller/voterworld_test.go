@@ -289,7 +289,8 @@ func (w *voterWorld) requireCommits() {
 func TestLeaderEndsWhileItRemovesAVoter(t *testing.T) {
 	w := newVoterWorld(t, 1)
 	var leader *citizen
-	for leader == nil || len(leader.q.members) != 4 || len(w.air) > 0 {
+	for steps := 0; leader == nil || len(leader.q.members) != 4 || len(w.air) > 0; steps++ {
+		require.Less(t, steps, 200_000, "there never are four voters")
 		w.step(true)
 		leader = nil
 		if i := slices.IndexFunc(w.nodes, (*citizen).decides); i >= 0 {
