@@ -45,6 +45,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Cleaner:                cleanerConfig(v),
 		OnDirFailure:           b.dirFailed,
 		OpenFiles:              files,
+		AllDirs:                b.o.formats,
 		Lazy:                   true,
 		Metadata:               forms,
 		MetadataDirID:          logstore.UUID(controller.DirectoryOf(b.o.initial, b.nodeID)),

@@ -59,6 +59,7 @@ type Options struct {
 	Fatal func(error)
 
 	credentials []*metadata.UserScramCredentialRecord // of Users
+	formats     bool                                  // Format asks, and no start
 	initial     []metadata.KRaftVoter                 // of InitialControllers
 }
 

@@ -58,7 +58,23 @@ func (s *Store) claim() error {
 			}
 		}
 	}
-	return s.format()
+	if err := s.unusable(); err != nil {
+		return err
+	}
+	if err := s.format(); err != nil {
+		return err
+	}
+	return s.unusable()
+}
+
+// unusable says why directories cannot be used, where all are wanted.
+func (s *Store) unusable() (err error) {
+	for _, d := range s.dirs {
+		if s.o.AllDirs {
+			err = errors.Join(err, d.usable())
+		}
+	}
+	return err
 }
 
 // found is what a directory held before the start changed anything.

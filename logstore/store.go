@@ -41,6 +41,8 @@ type Options struct {
 	Cleaner CleanerConfig
 	// Lazy leaves the logs on disk unloaded until Log or LoadAll asks for them.
 	Lazy bool
+	// AllDirs: Open fails where one directory cannot be used, before it formats another.
+	AllDirs bool
 	// Untended: the store has no goroutine for what is due now and then. Its owner calls Tend.
 	Untended bool
 	// OnDirFailure is called once for each directory that went offline.
@@ -196,14 +198,6 @@ func (s *Store) MetadataDir() string { return s.o.MetadataDir }
 
 // MetadataDirID is the directory.id of MetadataDir.
 func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
-
-// Offline says why directories are not in use, that of the metadata too; nil: all are.
-func (s *Store) Offline() (err error) {
-	for _, d := range s.dirs {
-		err = errors.Join(err, d.usable())
-	}
-	return err
-}
 
 // Dirs lists the log directories.
 func (s *Store) Dirs() []DirInfo {

@@ -142,6 +142,8 @@ func ourSettings() map[string][]string {
 		},
 		"authorizer.class.name":            {"", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
 		principalBuilder:                   {"", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"},
+		"ssl.engine.factory.class":         {"", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"},
+		"sasl.login.class":                 {""},
 		"create.topic.policy.class.name":   {""},
 		"alter.config.policy.class.name":   {""},
 		"remote.log.storage.system.enable": {"", "false"},
@@ -159,6 +161,9 @@ func (f *findings) settings(a *admin, brokers []int32) error {
 		}
 		for _, what := range s.unserved() {
 			f.stop("broker %d has %s, for which there is nothing in Mini Kafka", id, what)
+		}
+		for _, doubt := range s.doubts() {
+			f.stop("%s", doubt)
 		}
 		places = append(places, s.controllers())
 	}

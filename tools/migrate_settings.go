@@ -85,16 +85,12 @@ func (s brokerSettings) differences(next brokerSettings) (lines []string) {
 			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", s.id, name, was, next.id, cmp.Or(is, "none of that name")))
 		}
 	}
-	return lines
+	return append(lines, next.doubts()...)
 }
 
 // listeners says by their names how clients get in. A client is told only of brokers that have a listener with the name of the one that it called.
 func (s brokerSettings) listeners() map[string]string {
-	protocols := map[string]string{}
-	for _, pair := range s.upper("listener.security.protocol.map") {
-		name, protocol, _ := strings.Cut(pair, ":")
-		protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
-	}
+	protocols := s.protocols()
 	ways := map[string]string{}
 	for _, listener := range sortedUpper(cmp.Or(s.values["advertised.listeners"], s.values["listeners"])) {
 		if name, _, _ := strings.Cut(listener, "://"); !slices.Contains(s.upper("controller.listener.names"), name) {
@@ -105,6 +101,16 @@ func (s brokerSettings) listeners() map[string]string {
 		}
 	}
 	return ways
+}
+
+// protocols are those of the listeners, by their names.
+func (s brokerSettings) protocols() map[string]string {
+	protocols := map[string]string{}
+	for _, pair := range s.upper("listener.security.protocol.map") {
+		name, protocol, _ := strings.Cut(pair, ":")
+		protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
+	}
+	return protocols
 }
 
 // wayIn is a listener's protocol, and the settings that say who a client is there.
@@ -119,7 +125,31 @@ func (s brokerSettings) wayIn(listener, protocol string) string {
 	default:
 		return protocol
 	}
-	return protocol + ", sasl.enabled.mechanisms=" + strings.Join(sortedUpper(value("sasl.enabled.mechanisms")), ",")
+	mechanisms := sortedUpper(value("sasl.enabled.mechanisms"))
+	way := protocol + ", sasl.enabled.mechanisms=" + strings.Join(mechanisms, ",")
+	if !slices.Contains(mechanisms, "OAUTHBEARER") {
+		return way
+	}
+	way += ", " + cmp.Or(value("oauthbearer.sasl.server.callback.handler.class"), noTokenClass)
+	for _, name := range []string{"sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.sub.claim.name"} {
+		way += ", " + name + "=" + cmp.Or(value("oauthbearer."+name), value(name))
+	}
+	return way
+}
+
+const noTokenClass = "no class for tokens"
+
+// doubts are listeners whose settings mean something else to each program. Without a class Mini Kafka checks the signatures of tokens where it
+// has an address of keys, and Apache Kafka takes unsigned ones.
+func (s brokerSettings) doubts() (lines []string) {
+	ways := s.listeners()
+	for _, name := range slices.Sorted(maps.Keys(ways)) {
+		if strings.Contains(ways[name], noTokenClass) {
+			lines = append(lines, fmt.Sprintf("broker %d has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: name it, or "+
+				"Apache Kafka takes unsigned tokens there, by which everybody is whom he likes", s.id, listenerPrefix, strings.ToLower(name)))
+		}
+	}
+	return lines
 }
 
 const listenerPrefix, principalBuilder = "listener.name.", "principal.builder.class"
@@ -140,6 +170,11 @@ func (s brokerSettings) unserved() (lines []string) {
 	ways := s.listeners()
 	for _, name := range slices.Sorted(maps.Keys(ways)) {
 		if strings.Contains(ways[name], "GSSAPI") {
+			lines = append(lines, "Kerberos (GSSAPI) on the listener "+name)
+		}
+	}
+	for _, name := range s.upper("controller.listener.names") {
+		if strings.HasPrefix(s.protocols()[name], "SASL") && s.values["sasl.mechanism.controller.protocol"] == "GSSAPI" {
 			lines = append(lines, "Kerberos (GSSAPI) on the listener "+name)
 		}
 	}

@@ -111,6 +111,22 @@ func TestJavaClassesAndKerberosStopAMigration(t *testing.T) {
 		require.Equal(t, []string{line}, with(1, line).unserved())
 	}
 	require.Equal(t, []string{"Kerberos (GSSAPI) on the listener USERS"}, with(1, "sasl.enabled.mechanisms=PLAIN,GSSAPI").unserved())
+	require.Equal(t, []string{"Kerberos (GSSAPI) on the listener CONTROLLER"},
+		with(1, "listener.security.protocol.map=CONTROLLER:SASL_SSL", "sasl.mechanism.controller.protocol=GSSAPI").unserved())
+}
+
+// With the same settings Mini Kafka checks the signatures of tokens, and Apache Kafka does not.
+func TestNoMigrationOpensAListenerToUnsignedTokens(t *testing.T) {
+	const class = "listener.name.users.oauthbearer.sasl.server.callback.handler.class"
+	tokens := []string{"sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://a"}
+	require.Regexp(t, "^broker 2 has OAUTHBEARER without "+class, strings.Join(with(1, tokens...).differences(with(2, tokens...)), "\n"))
+	tokens = append(tokens, class+"=org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler")
+	require.Empty(t, with(1, tokens...).differences(with(2, tokens...)))
+	require.Empty(t, with(1, tokens...).unserved())
+	require.Len(t, with(1, tokens...).differences(with(2, append(tokens, "sasl.oauthbearer.expected.issuer=other")...)), 1)
+
+	c := brokertest.Nodes(t, 1, tokens[2])
+	require.Contains(t, shell{t, c.Node(1).Addr}.run(Configs(), "", "$B --describe --broker 1 --all"), tokens[2], "the class is no secret")
 }
 
 func TestNoPlanMovesRecordsToWhereClientsDoNotGetIn(t *testing.T) {

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -35,17 +36,18 @@ func successorCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			values, _, err := config.Load(config.Sources{Defaults: config.Dev(containerData), File: text, Environ: os.Environ()})
+			const unnamed = "not named"
+			values, _, err := config.Load(config.Sources{Defaults: config.Dev(unnamed), File: text, Environ: os.Environ()})
 			if err != nil {
 				return err
 			}
 			if !config.IsController(values) {
 				return fmt.Errorf("%s is not a controller's: process.roles has to name that role", file)
 			}
-			if own, err := config.ParseProperties(text); err != nil || own["log.dirs"]+own["log.dir"] == "" {
+			dirs := config.Get(values, config.LogDirs)
+			if slices.Contains(dirs, unnamed) {
 				return fmt.Errorf("%s has no log.dirs: name the directory there, as each program has a default of its own", file)
 			}
-			dirs := config.Get(values, config.LogDirs)
 			if own := config.Get(values, config.MetadataLogDir); own != "" {
 				dirs = append([]string{own}, dirs...)
 			}

@@ -26,4 +26,5 @@ func TestNewControllerNeedsDirectoriesOfItsOwn(t *testing.T) {
 		cmd.SetArgs([]string{"controller", "--config", file, "--from", taken})
 		require.ErrorContains(t, cmd.Execute(), want)
 	}
+	require.False(t, isFormatted(dir+"/other"), "the next try would be refused")
 }
