@@ -69,10 +69,11 @@ func (s *Store) claim() error {
 
 // unusable says why directories cannot be used, where all are wanted.
 func (s *Store) unusable() (err error) {
+	if !s.o.AllDirs {
+		return nil
+	}
 	for _, d := range s.dirs {
-		if s.o.AllDirs {
-			err = errors.Join(err, d.usable())
-		}
+		err = errors.Join(err, d.usable())
 	}
 	return err
 }

@@ -173,6 +173,10 @@ func (f *findings) settings(a *admin, brokers []int32) error {
 
 // meetingPlace wants an address at which all brokers look: a broker that finds no new controller is fenced.
 func (f *findings) meetingPlace(places [][]string) {
+	if len(places) == 1 && len(places[0]) == 0 {
+		f.stop("this node is a cluster by itself: stop it, and start the other program with its server.properties (docs/interop.md)")
+		return
+	}
 	common := places[0]
 	for _, others := range places[1:] {
 		common = slices.DeleteFunc(slices.Clone(common), func(server string) bool { return !slices.Contains(others, server) })

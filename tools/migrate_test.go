@@ -50,6 +50,7 @@ func TestBrokersHaveToFindTheSameNewController(t *testing.T) {
 	for want, places := range map[string][][]string{
 		"ok    the brokers look for controllers at b:1: ":         {one, old},
 		"STOP  the brokers look for controllers at different add": {one, old, other},
+		"STOP  this node is a cluster by itself":                  {nil},
 	} {
 		var out bytes.Buffer
 		f := &findings{line: &line{out: bufio.NewWriter(&out)}}
