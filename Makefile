@@ -15,9 +15,13 @@ export CGO_ENABLED ?= 0
 
 all: build lint test
 
+# Packages that no record passes through in a broker. They are built without inlining: 0.4 MB less.
+COLD := minikafka/cli/... minikafka/tools/... minikafka/web/... net/http/... google.golang.org/protobuf/... \
+  github.com/twmb/franz-go/pkg/kadm github.com/spf13/... github.com/xdg-go/... github.com/go-jose/...
+
 # HTTP/2 is only there over TLS, which our HTTP port does not have: half a megabyte less.
 build:
-	$(GO) build -trimpath -tags nethttpomithttp2 -pgo=bench/minikafka.pgo -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/minikafka
+	$(GO) build -trimpath -tags nethttpomithttp2 $(COLD:%=-gcflags=%=-l) -pgo=bench/minikafka.pgo -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/minikafka
 
 # A broker on 127.0.0.1:9092 with its data in ./minikafka-data.
 run: build
