@@ -21,8 +21,10 @@ GLOBL oneBlock<>(SB), RODATA|NOPTR, $16
 	CRC32Q (at+16)(SI), AX; \
 	CRC32Q (at+24)(SI), AX
 
-// FOLD moves sum one block on, and adds the 64 bytes at at(SI) to it.
+// FOLD moves sum one block on, and adds the 64 bytes at at(SI) to it. It also asks for bytes that come later: a large batch is no
+// longer in the nearest caches, and the processor's own look-ahead ends with each page. Asking behind the end does no harm.
 #define FOLD(at, sum) \
+	PREFETCHT0 (at+2048)(SI);       \
 	CRC4(at);                       \
 	VMOVD      AX, X5;              \
 	XORL       AX, AX;              \
