@@ -81,6 +81,11 @@ func TestMovesThatAStopEndedGoOn(t *testing.T) {
 		require.NoError(t, err)
 		n.firstApply()
 		n.opening.Wait()
+		if p := n.find("t", 0); p != nil {
+			require.True(t, p.Unopened(), "%s: the first image is of the broker's last life, whose term must not begin again", c.name)
+		}
+		n.OpenAll()
+		n.opening.Wait()
 		require.Equal(t, []string{c.left}, names(t, fs), c.name)
 		if c.known {
 			log := n.Partition("t", 0).Log()

@@ -149,9 +149,6 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	}
 	values := m.o.Config()
 	m.applyTopics(image, delta, values, first)
-	if first {
-		m.resumeMoves()
-	}
 	if !first && len(delta.Brokers) > 0 {
 		m.applyBrokers(image, delta)
 	}

@@ -212,8 +212,10 @@ func (m *Manager) settleTopicID(p *Partition, log *logstore.Log, state *metadata
 	return nil
 }
 
-// OpenAll opens, in the background and num.recovery.threads.per.data.dir at once, what was left to its first use.
+// OpenAll opens, in the background and num.recovery.threads.per.data.dir at once, what was left to its first use, and has moves go on.
+// The broker calls it once it has registered: an earlier image is of its last life, whose terms as leader must not begin again.
 func (m *Manager) OpenAll() {
+	m.resumeMoves()
 	waiting, next := m.unopened(), new(atomic.Int64)
 	for range min(int(config.Get(m.o.Config(), config.NumRecoveryThreadsPerDataDir)), len(waiting)) {
 		m.inBackground(func() { m.openEach(m.closing, waiting, next) })
