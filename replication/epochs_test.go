@@ -33,11 +33,11 @@ func TestNothingOfOneLeaderEpochCountsInAnother(t *testing.T) {
 
 	n.apply(elected(2, 2)) // broker 2 leads, and never had these records, but others
 	_, following, _ := p.Leader()
-	require.NoError(t, p.truncate(following, 0, false))
+	require.NoError(t, p.truncate(p.position(following), 0, false))
 	others := testBatch(t, 7)
-	require.NoError(t, p.replicate(following, others, 7, 0))
+	require.NoError(t, p.replicate(p.position(following), others, 7, 0))
 	require.EqualValues(t, -1, p.HighWatermarkOf(epoch), "a coordinator would answer that its records are committed")
-	require.NoError(t, p.truncate(following, 2, false))
+	require.NoError(t, p.truncate(p.position(following), 2, false))
 
 	n.apply(elected(1, 1))
 	p.appended(result.LastOffset+1, epoch, nil) // the first append's thread had to wait for a processor all the time

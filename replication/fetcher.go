@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -28,6 +29,7 @@ type fetcher struct {
 	mu         sync.Mutex
 	partitions map[partitionKey]*followed
 	news       []*followed                // whose part of the next request differs from what the session has
+	later      []*followed                // news that are put off, and not in the session meanwhile
 	asked      map[partitionKey]*followed // what the session has: an answer is to these, whoever follows by now
 	opening    map[*followed]struct{}     // whose logs are not there yet
 	interrupt  context.CancelFunc
@@ -63,10 +65,13 @@ type followed struct {
 	following
 	p      *Partition
 	key    partitionKey
-	inNews bool
+	inNews bool // or in later
 	gone   bool // it follows somebody else by now, or in another epoch
 	// keepsUp: it had all below the leader's high watermark when records came last.
 	keepsUp bool
+	// asked is what the session has of it. The leader answers to that again if a request has no room for something newer.
+	asked fetchPosition
+	begun bool // it was asked for in this epoch
 }
 
 // mostNamed is how many partitions a request to another node names: one that names all of a large cluster's is refused. The others are in
@@ -263,21 +268,15 @@ func (f *fetcher) request(interrupt context.CancelFunc) (req *kmsg.FetchRequest,
 		switch {
 		case p.gone || p.p.Unopened() || p.p.isBroken(): // a broken one must not get into the ISR, either
 			b.forget(p)
-		case !p.due(now):
+		case f.putOff(p, now):
 			b.forget(p)
-			f.changed(p)
-			if p.after.Before(next) {
-				next = p.after
-			}
-		case p.p.waitsAsFollower(f.o.nodeID).After(now):
-			b.forget(p)
-			f.changed(p)
-			if again := now.Add(throttledPause); again.Before(next) {
-				next = again
-			}
+			p.inNews, f.later = true, append(f.later, p)
 		default:
 			b.ask(p)
 		}
+	}
+	for _, p := range f.later {
+		next = earliest(next, p.after)
 	}
 	if len(f.asked) == 0 && len(b.req.ForgottenTopics) == 0 {
 		return nil, next
@@ -292,6 +291,20 @@ func (f *fetcher) request(interrupt context.CancelFunc) (req *kmsg.FetchRequest,
 	return b.req, next
 }
 
+// putOff says that the partition cannot be asked for before p.after.
+func (f *fetcher) putOff(p *followed, now time.Time) bool {
+	switch {
+	case !p.due(now):
+	case p.p.waitsAsFollower(f.o.nodeID).After(now):
+		p.after = now.Add(throttledPause)
+	case !p.begun && !p.p.atRest(): // a truncation for the leader before may still take away what this one would count on
+		p.wait(now)
+	default:
+		return false
+	}
+	return true
+}
+
 // takeNews has the logs opened that the next request needs: without the lock, as that takes a moment. One that takes longer is news again once it
 // is there, whoever opened it.
 func (f *fetcher) takeNews() (news []*followed) {
@@ -302,6 +315,13 @@ func (f *fetcher) takeNews() (news []*followed) {
 			f.changed(p)
 		}
 	}
+	now := f.o.clock.Now()
+	f.later = slices.DeleteFunc(f.later, func(p *followed) (over bool) {
+		if over = p.gone || p.due(now); over {
+			f.news = append(f.news, p)
+		}
+		return over
+	})
 	n := min(len(f.news), mostNamed)
 	news, f.news = f.news[:n:n], f.news[n:]
 	var unopened []*Partition
@@ -326,10 +346,10 @@ type fetchBuilder struct {
 }
 
 func (b *fetchBuilder) ask(p *followed) {
-	log := p.p.log
+	p.asked, p.begun = p.p.position(p.leaderEpoch), true
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, log.LogEndOffset()
-	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = log.LatestEpoch(), log.LogStartOffset(), partitionMaxBytes
+	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.asked.end
+	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.asked.lastEpoch, p.p.log.LogStartOffset(), partitionMaxBytes
 	if p.keepsUp {
 		q.PartitionMaxBytes = keepingUpMaxBytes
 	}
@@ -375,9 +395,6 @@ func (f *fetcher) take(resp *kmsg.FetchResponse) (lost []*followed) {
 			f.mu.Lock()
 			p := f.partitions[key]
 			late := f.asked[key] != p
-			if p != nil && p.inNews && p.backoff == 0 { // the request had no room for its new offset: these records are from the one before
-				answer.RecordBatches = nil
-			}
 			f.mu.Unlock()
 			if p == nil || late {
 				continue
@@ -401,7 +418,7 @@ func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPart
 	switch what {
 	case deedAppend:
 		start := p.p.log.LogStartOffset()
-		if err = p.p.replicate(p.leaderEpoch, answer.RecordBatches, answer.HighWatermark, answer.LogStartOffset); err == nil {
+		if err = p.p.replicate(p.asked, answer.RecordBatches, answer.HighWatermark, answer.LogStartOffset); err == nil {
 			p.calm()
 			p.p.fetched(f.o.nodeID, len(answer.RecordBatches))
 			if len(answer.RecordBatches) == 0 && start == p.p.log.LogStartOffset() {
@@ -410,7 +427,7 @@ func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPart
 			p.keepsUp = p.p.Lag() == 0
 		}
 	case deedTruncate:
-		if err = p.p.truncate(p.leaderEpoch, offset, false); err == nil {
+		if err = p.p.truncate(p.asked, offset, false); err == nil {
 			p.calm()
 		}
 	case deedLeave:

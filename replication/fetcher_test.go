@@ -24,14 +24,24 @@ import (
 // followsTwo is the fetcher of broker 1 from broker 2, without its goroutine, and the partition that it follows.
 func followsTwo(t *testing.T) (*fetcher, *Partition) {
 	n := newNode(t)
-	topic := topicRecords("t", 1, 1, 2)
-	p := topic[1].(*metadata.PartitionRecord)
-	p.Replicas, p.Directories = []int32{2, 1}, make([]metadata.UUID, 2)
-	n.apply(topic...)
-	f := newFetcher(&fetcherOptions{
+	n.apply(ledByTwo(1)...)
+	return n.fetcherFrom(2), n.Partition("t", 0)
+}
+
+// ledByTwo is a topic on brokers 2, 1 and 3.
+func ledByTwo(partitions int) []metadata.Record {
+	records := topicRecords("t", 7, partitions, 2)
+	for _, r := range records[1:] {
+		p := r.(*metadata.PartitionRecord)
+		p.Replicas, p.Directories = []int32{2, 1, 3}, make([]metadata.UUID, 3)
+	}
+	return records
+}
+
+func (n *node) fetcherFrom(leader int32) *fetcher {
+	return newFetcher(&fetcherOptions{
 		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, epoch: func() int64 { return 1 }, open: n.openFollowed,
-	}, 2, "")
-	return f, n.Partition("t", 0)
+	}, leader, "")
 }
 
 // ask is the fetcher's next request, which has to name its one partition.
@@ -190,15 +200,8 @@ func TestRecordsThatComeAgainAreNoError(t *testing.T) {
 // Nodes refuse requests that name very many partitions.
 func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
 	n := newNode(t)
-	records := topicRecords("t", 1, mostNamed+1, 2)
-	for _, r := range records[1:] {
-		p := r.(*metadata.PartitionRecord)
-		p.Replicas, p.Directories = []int32{2, 1}, make([]metadata.UUID, 2)
-	}
-	n.apply(records...)
-	f := newFetcher(&fetcherOptions{
-		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, epoch: func() int64 { return 1 }, open: n.openFollowed,
-	}, 2, "")
+	n.apply(ledByTwo(mostNamed + 1)...)
+	f := n.fetcherFrom(2)
 	for i := range int32(mostNamed + 1) {
 		f.add(n.Partition("t", i), 0)
 	}
@@ -210,4 +213,86 @@ func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
 	require.Len(t, second.Topics[0].Partitions, 1)
 	require.EqualValues(t, []int32{7, 1}, []int32{second.SessionID, second.SessionEpoch})
 	require.NotZero(t, second.MaxWaitMillis)
+}
+
+func TestFetcherRestsWhileManyPartitionsArePutOff(t *testing.T) {
+	n := newNode(t)
+	n.apply(ledByTwo(mostNamed + 1)...)
+	f := n.fetcherFrom(2)
+	for i := range int32(mostNamed + 1) {
+		f.add(n.Partition("t", i), 0)
+	}
+	due := time.Now().Add(time.Hour)
+	for _, p := range f.partitions {
+		p.after = due
+	}
+	f.request(func() {})
+	req, next := f.request(func() {})
+	require.Nil(t, req)
+	require.True(t, next.After(time.Now()), "the fetcher spins")
+
+	f.partitions[partitionKey{metadata.UUID{7}, 5}].calm()
+	require.EqualValues(t, 5, ask(t, f, 0).Topics[0].Partitions[0].Partition)
+}
+
+// takeBatch has the follower ask, and answers with three records of an epoch.
+func takeBatch(t *testing.T, f *fetcher, p *Partition, epoch int32) {
+	t.Helper()
+	answer := answerTo(ask(t, f, p.role.Load().leaderEpoch), 0)
+	batch := protocol.Batch(testBatch(t, 3))
+	batch.SetBaseOffset(p.log.LogEndOffset())
+	batch.SetLeaderEpoch(epoch)
+	answer.Topics[0].Partitions[0].RecordBatches = batch
+	f.take(answer)
+}
+
+// diverging is a leader's answer that an epoch of its log ends at an offset.
+func diverging(req *kmsg.FetchRequest, epoch int32, end int64) *kmsg.FetchResponse {
+	answer := answerTo(req, 0)
+	at := &answer.Topics[0].Partitions[0].DivergingEpoch
+	at.Epoch, at.EndOffset = epoch, end
+	return answer
+}
+
+// As with records that come again. The log has no epoch as high as the leader's by then, which looked as if nothing was in common.
+func TestDivergenceThatIsToldAgainCutsNothingMore(t *testing.T) {
+	n := newNode(t)
+	n.apply(ledByTwo(1)...)
+	n.apply(leaderIs(0, 3), leaderIs(0, 2))
+	f, p := n.fetcherFrom(2), n.Partition("t", 0)
+	f.add(p, 2)
+	takeBatch(t, f, p, 0)
+	takeBatch(t, f, p, 2)
+	answer := diverging(ask(t, f, 2), 1, 9)
+	for range 2 {
+		f.take(answer)
+		require.EqualValues(t, 3, p.log.LogEndOffset())
+	}
+}
+
+// Else the next leader counts records that are about to go, and sends what follows them: the log has a hole for good.
+func TestFollowerAsksItsNextLeaderWhenTheTruncationForTheLastIsOver(t *testing.T) {
+	n, disk := newStallingNode(t)
+	n.apply(ledByTwo(1)...)
+	f, p := n.fetcherFrom(2), n.Partition("t", 0)
+	f.add(p, 0)
+	takeBatch(t, f, p, 0)
+	takeBatch(t, f, p, 0)
+	require.NoError(t, p.log.Flush())
+	answer := diverging(ask(t, f, 0), 0, 3)
+	end := disk.stall(t, "")
+	var cutting sync.WaitGroup
+	cutting.Go(func() { f.take(answer) })
+	<-disk.waited
+	require.EqualValues(t, 6, p.log.LogEndOffset(), "the disk is to stand still before the cut")
+
+	n.apply(leaderIs(0, 3))
+	next := n.fetcherFrom(3)
+	next.add(p, 1)
+	req, again := next.request(func() {})
+	require.Nil(t, req)
+	end()
+	cutting.Wait()
+	time.Sleep(time.Until(again))
+	require.EqualValues(t, 3, ask(t, next, 1).Topics[0].Partitions[0].FetchOffset)
 }

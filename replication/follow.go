@@ -6,8 +6,28 @@ import (
 	"minikafka/logstore"
 )
 
-// What a follower's fetcher does with its partition. Everything names the leader epoch that it belongs to: an answer of
-// an earlier leader changes nothing.
+// What a follower's fetcher does with its partition. Everything names the fetch that it answers. So an answer of an earlier
+// leader changes nothing, and neither does one about a log that has changed since.
+
+// fetchPosition is what a fetch said: whom the partition follows, and how its log ends.
+type fetchPosition struct {
+	leaderEpoch int32
+	lastEpoch   int32 // of the log; -1: none
+	end         int64
+}
+
+func (p *Partition) position(leaderEpoch int32) fetchPosition {
+	return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.LatestEpoch(), end: p.log.LogEndOffset()}
+}
+
+// atRest says that nobody changes the log just now. Whoever begins later sees the present role.
+func (p *Partition) atRest() bool {
+	if !p.disk.TryLock() {
+		return false
+	}
+	p.disk.Unlock()
+	return true
+}
 
 // checkFollowing is nil while the partition follows the leader of that epoch.
 func (p *Partition) checkFollowing(leaderEpoch int32) error {
@@ -22,14 +42,14 @@ func (p *Partition) checkFollowing(leaderEpoch int32) error {
 }
 
 // replicate appends what the leader sent, and takes over its high watermark and log start.
-func (p *Partition) replicate(leaderEpoch int32, batches []byte, highWatermark, logStart int64) error {
+func (p *Partition) replicate(asked fetchPosition, batches []byte, highWatermark, logStart int64) error {
 	p.disk.Lock()
 	defer p.disk.Unlock()
-	if err := p.checkFollowing(leaderEpoch); err != nil {
+	if err := p.checkFollowing(asked.leaderEpoch); err != nil {
 		return err
 	}
-	if len(batches) > 0 {
-		if _, err := p.log.Append(batches, leaderEpoch, logstore.OriginReplication, -1); err != nil {
+	if len(batches) > 0 && asked == p.position(asked.leaderEpoch) {
+		if _, err := p.log.Append(batches, asked.leaderEpoch, logstore.OriginReplication, -1); err != nil {
 			return fmt.Errorf("replicating %v: %w", p.tp, err)
 		}
 		p.Count(ReplicaBytesIn, int64(len(batches)))
@@ -45,10 +65,10 @@ func (p *Partition) replicate(leaderEpoch int32, batches []byte, highWatermark, 
 }
 
 // truncate goes back to an offset, or begins anew at one.
-func (p *Partition) truncate(leaderEpoch int32, offset int64, restart bool) error {
+func (p *Partition) truncate(asked fetchPosition, offset int64, restart bool) error {
 	p.disk.Lock()
 	defer p.disk.Unlock()
-	if err := p.checkFollowing(leaderEpoch); err != nil {
+	if err := p.checkFollowing(asked.leaderEpoch); err != nil || asked != p.position(asked.leaderEpoch) {
 		return err
 	}
 	cut := p.log.TruncateTo

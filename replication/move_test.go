@@ -100,7 +100,7 @@ func TestACopyGoesBackWithItsLog(t *testing.T) {
 			b := protocol.Batch(testBatch(t, 1))
 			b.SetBaseOffset(end + int64(i))
 			b.SetLeaderEpoch(epoch)
-			require.NoError(t, p.replicate(p.role.Load().leaderEpoch, b, 1, 0))
+			require.NoError(t, p.replicate(p.position(p.role.Load().leaderEpoch), b, 1, 0))
 		}
 	}
 	epoch := p.role.Load().leaderEpoch
@@ -110,7 +110,7 @@ func TestACopyGoesBackWithItsLog(t *testing.T) {
 	next := n.store.Future(p.tp)
 	require.EqualValues(t, 10, next.LogEndOffset())
 
-	require.NoError(t, p.truncate(epoch, 4, false))
+	require.NoError(t, p.truncate(p.position(epoch), 4, false))
 	n.apply(elected(2, 1, 2))
 	require.Greater(t, p.role.Load().leaderEpoch, epoch)
 	replicate(p.role.Load().leaderEpoch, 9)

@@ -97,7 +97,7 @@ func TestTopicOfAnotherIDIsStrayWhenItIsOpened(t *testing.T) {
 func TestLostReplicaBeginsAnewOnceItIsOutOfTheISR(t *testing.T) {
 	n := newNode(t)
 	n.apply(replicatedTopic(2, 1, 2)...)
-	require.NoError(t, n.Partition("t", 0).replicate(0, testBatch(t, 3), 3, 0))
+	require.NoError(t, n.Partition("t", 0).replicate(fetchPosition{lastEpoch: -1}, testBatch(t, 3), 3, 0))
 	require.NoError(t, n.store.Close(1))
 	require.NoError(t, n.fs.RemoveAll("/d/t-0"))
 	n.startLazily(n.fs, "/d")

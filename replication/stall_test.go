@@ -184,8 +184,8 @@ func TestNoFollowerWritesBesideItsAppendsAsLeader(t *testing.T) {
 	next.SetBaseOffset(1)
 	next.SetLeaderEpoch(1)
 	for what, write := range map[string]func(*Partition) error{
-		"replicate": func(p *Partition) error { return p.replicate(1, next, 0, 0) },
-		"truncate":  func(p *Partition) error { return p.truncate(1, 0, false) },
+		"replicate": func(p *Partition) error { return p.replicate(p.position(1), next, 0, 0) },
+		"truncate":  func(p *Partition) error { return p.truncate(p.position(1), 0, false) },
 	} {
 		n := newNode(t)
 		n.apply(topicRecords("t", 7, 1, 1)...)

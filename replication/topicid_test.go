@@ -123,7 +123,7 @@ func TestTornTopicIDIsTheMetadataLogsAgain(t *testing.T) {
 func TestRecordsOfAnUncertainTopicAreFetchedAgainWhereAnotherReplicaLeads(t *testing.T) {
 	n := newNode(t)
 	n.apply(replicatedTopic(2, 1, 2)...)
-	require.NoError(t, n.Partition("t", 0).replicate(0, testBatch(t, 3), 3, 0))
+	require.NoError(t, n.Partition("t", 0).replicate(fetchPosition{lastEpoch: -1}, testBatch(t, 3), 3, 0))
 	require.NoError(t, n.store.Close(1))
 	f, err := n.fs.OpenFile("/d/t-0/partition.metadata", os.O_WRONLY, 0)
 	require.NoError(t, err)

@@ -225,10 +225,17 @@ var table = []bug{
 		test:   "TestATermBeginsBehindTheAppendsOfTheOneBefore",
 	},
 	{
+		breaks: "a follower tells its next leader of no records that it is cutting off",
+		file:   "replication/fetcher.go",
+		old:    "case !p.begun && !p.p.atRest():",
+		new:    "case p.begun && !p.p.atRest():",
+		test:   "TestFollowerAsksItsNextLeaderWhenTheTruncationForTheLastIsOver",
+	},
+	{
 		breaks: "who follows another leader writes nothing beside its own last append",
 		file:   "replication/follow.go",
-		old:    "func (p *Partition) replicate(leaderEpoch int32, batches []byte, highWatermark, logStart int64) error {\n\tp.disk.Lock()\n\tdefer p.disk.Unlock()\n",
-		new:    "func (p *Partition) replicate(leaderEpoch int32, batches []byte, highWatermark, logStart int64) error {\n",
+		old:    "func (p *Partition) replicate(asked fetchPosition, batches []byte, highWatermark, logStart int64) error {\n\tp.disk.Lock()\n\tdefer p.disk.Unlock()\n",
+		new:    "func (p *Partition) replicate(asked fetchPosition, batches []byte, highWatermark, logStart int64) error {\n",
 		test:   "TestNoFollowerWritesBesideItsAppendsAsLeader",
 	},
 	{
