@@ -64,7 +64,7 @@ func TestClientsNoticeNothingOfControllersApart(t *testing.T) {
 	d := &decrees{admin: kadm.NewClient(newClient(t, l.addrs)), made: map[string]kadm.TopicID{}, gone: map[string]bool{}, last: time.Now()}
 	failed := make(chan error, 1)
 	go func() { failed <- d.run(ctx) }()
-	turns := []fault{{"nothing", func(*testing.T, *brokerproc.Broker) { time.Sleep(time.Second) }}, all[0]}
+	turns := []fault{{"nothing", func(*testing.T, *brokerproc.Broker, func()) { time.Sleep(time.Second) }}, all[0]}
 	noticed := pauses{}
 	for i := range *kills * len(turns) {
 		f := turns[i%len(turns)]

@@ -81,20 +81,21 @@ func newClient(t *testing.T, addrs []string, opts ...kgo.Opt) *kgo.Client {
 // fault does something to a broker, and returns when the broker is well again.
 type fault struct {
 	name string
-	do   func(t *testing.T, b *brokerproc.Broker)
+	do   func(t *testing.T, b *brokerproc.Broker, whileDead func())
 }
 
 var all = []fault{
-	{"kill -9", func(t *testing.T, b *brokerproc.Broker) {
+	{"kill -9", func(t *testing.T, b *brokerproc.Broker, whileDead func()) {
 		require.NoError(t, b.Kill())
 		time.Sleep(time.Second)
+		whileDead()
 		require.NoError(t, b.Run())
 	}},
-	{"restart", func(t *testing.T, b *brokerproc.Broker) {
+	{"restart", func(t *testing.T, b *brokerproc.Broker, _ func()) {
 		require.NoError(t, b.Stop())
 		require.NoError(t, b.Run())
 	}},
-	{"SIGSTOP", func(t *testing.T, b *brokerproc.Broker) {
+	{"SIGSTOP", func(t *testing.T, b *brokerproc.Broker, _ func()) {
 		require.NoError(t, syscall.Kill(b.Pid(), syscall.SIGSTOP))
 		time.Sleep(*pause)
 		require.NoError(t, syscall.Kill(b.Pid(), syscall.SIGCONT))
@@ -133,6 +134,11 @@ func startLoad(t *testing.T, nodes []*brokerproc.Broker) *load {
 func (l *load) settle() {
 	l.t.Helper()
 	awaitISR(l.t, l.admin)
+	l.awaitProducers()
+}
+
+func (l *load) awaitProducers() {
+	l.t.Helper()
 	since := time.Now()
 	for _, p := range l.producers {
 		require.Eventually(l.t, func() bool {
@@ -148,7 +154,7 @@ func (l *load) notice(f fault, b *brokerproc.Broker) (worst time.Duration) {
 	for _, p := range l.producers {
 		p.takePause()
 	}
-	f.do(l.t, b)
+	f.do(l.t, b, l.awaitProducers) // a killed broker does not help them by coming back
 	l.settle()
 	for _, p := range l.producers {
 		worst = max(worst, p.takePause())
@@ -156,16 +162,22 @@ func (l *load) notice(f fault, b *brokerproc.Broker) (worst time.Duration) {
 	return worst
 }
 
-// ledBy counts the partitions that a broker leads. A producer waits for an answer from a leader that stands still, also when another one leads by then.
-func (l *load) ledBy(broker int32) (n int) {
-	topics, err := l.admin.ListTopics(l.t.Context(), "t")
-	require.NoError(l.t, err)
-	for _, p := range topics["t"].Partitions {
-		if p.Leader == broker {
-			n++
+// balance has each broker lead its share again. A fault of one that leads nothing would flatter the figures.
+func (l *load) balance() {
+	require.Eventually(l.t, func() bool {
+		topics, err := l.admin.ListTopics(l.t.Context(), "t")
+		led := 0
+		for _, p := range topics["t"].Partitions {
+			if p.Leader == p.Replicas[0] {
+				led++
+			}
 		}
-	}
-	return n
+		if err == nil && led < partitions {
+			_, _ = l.admin.ElectLeaders(l.t.Context(), kadm.ElectPreferredReplica, topics.TopicsSet()) // the next round sees what came of it
+		}
+		return led == partitions
+	}, patience, 50*time.Millisecond, "the preferred replicas lead")
+	l.settle()
 }
 
 // kind is that of the i-th fault: all in turn, or the one that is wanted.
@@ -182,10 +194,10 @@ func (l *load) suffer(nodes []*brokerproc.Broker, from, count int, random *rand.
 	noticed := pauses{}
 	for i := range count {
 		f, victim := kind(i), from+random.IntN(3-from)
-		led := l.ledBy(int32(victim + 1))
+		l.balance()
 		worst := l.notice(f, nodes[victim])
 		noticed[f.name] = append(noticed[f.name], worst)
-		l.t.Logf("%s of broker %d, which led %d partitions: %v", f.name, victim+1, led, worst.Round(time.Millisecond))
+		l.t.Logf("%s of broker %d: %v", f.name, victim+1, worst.Round(time.Millisecond))
 	}
 	return noticed
 }

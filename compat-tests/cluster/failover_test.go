@@ -22,7 +22,7 @@ var (
 // The time counts from the kill until a client that asks a living broker finds another leader for each partition, and until
 // each has taken a record with acks=all.
 func TestPartitionsOfAKilledBrokerGetNewLeaders(t *testing.T) {
-	nodes := brokerproc.StartCluster(t, 3)
+	nodes := brokerproc.StartCluster(t, 3, "broker.session.timeout.ms=600000") // no time-out is to help
 	addrs := []string{nodes[0].Addr, nodes[2].Addr}
 	client := newClient(t, addrs, kgo.RequestRetries(0))
 	topics := createLedBy(t, client, 2, *led)

@@ -92,7 +92,7 @@ func TestTransactionsAreWholeWhileBrokersFail(t *testing.T) {
 	for i := range *faults {
 		awaitISR(t, admin)
 		start := time.Now()
-		all[i%len(all)].do(t, nodes[1+random.IntN(2)]) // the first is the only controller
+		all[i%len(all)].do(t, nodes[1+random.IntN(2)], func() {}) // the first is the only controller
 		t.Logf("%s: %v", all[i%len(all)].name, time.Since(start).Round(time.Millisecond))
 	}
 	awaitISR(t, admin)

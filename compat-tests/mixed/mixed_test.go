@@ -3,6 +3,7 @@
 package mixed
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"syscall"
@@ -29,11 +30,13 @@ func TestMixedClusters(t *testing.T) {
 				c.step("configurations through", n, c.configs)
 			}
 			c.transactions()
+			end := c.leaveOpen()
 			for _, n := range c.nodes {
 				c.step("kill -9 of", n, c.diverge)
 				c.step("restart of", n, c.fallBehind)
 			}
 			c.balance()
+			end()
 			c.transactions()
 			l.end("load")
 			c.requireSameLogs()
@@ -236,8 +239,9 @@ func (c *cluster) fallBehind(n *node) {
 	c.write(topic, kgo.AllISRAcks(), "before")
 	c.write(gone, kgo.AllISRAcks(), "before", "before")
 	require.NoError(c.t, n.Stop())
-	large := string(make([]byte, 900_000))
-	c.write(topic, kgo.LeaderAck(), slices.Repeat([]string{large}, 12)...)
+	large := make([]byte, 900_000)
+	_, _ = rand.Read(large) // the producer compresses
+	c.write(topic, kgo.LeaderAck(), slices.Repeat([]string{string(large)}, 12)...)
 	if n != c.nodes[0] {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = int32(patience.Milliseconds())

@@ -53,6 +53,37 @@ func onBoth(topic, value string) []*kgo.Record {
 	return []*kgo.Record{{Topic: topic, Value: []byte(value)}, {Topic: topic, Partition: 1, Value: []byte(value)}}
 }
 
+// leaveOpen begins two transactions at each of the coordinators, for faults to meet. end commits one of each and aborts the other.
+func (c *cluster) leaveOpen() (end func()) {
+	c.t.Helper()
+	c.create(c.nodes[0], "open", "2", []int32{1, 2}, []int32{2, 1})
+	ctx, cancel := c.within()
+	defer cancel()
+	commits := map[*kgo.Client]kgo.TransactionEndTry{}
+	var want []string
+	for _, n := range c.nodes {
+		for _, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
+			id := c.transactionalIDAt(n, fmt.Sprint("open-", commit))
+			cl := c.client(kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute))
+			require.NoError(c.t, cl.BeginTransaction())
+			require.NoError(c.t, cl.ProduceSync(ctx, onBoth("open", id)...).FirstErr(), id)
+			if commits[cl] = commit; commit {
+				want = append(want, id)
+			}
+		}
+	}
+	return func() {
+		ctx, cancel := c.within()
+		defer cancel()
+		for cl, commit := range commits {
+			require.NoError(c.t, cl.EndTransaction(ctx, commit))
+		}
+		for p := range int32(2) {
+			require.Equal(c.t, want, c.committed(ctx, "open", p))
+		}
+	}
+}
+
 // writeTransactions commits every second one.
 func (c *cluster) writeTransactions(id string, opts []kgo.Opt) {
 	c.t.Helper()
