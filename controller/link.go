@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/metadata"
 	"minikafka/protocol"
 )
 
@@ -116,6 +117,7 @@ type forwarder struct {
 	leader  *leaderMark
 	links   links
 	applied *awaiting
+	image   func() *metadata.Image
 	// here answers in this process, while its controller is the active one; nil: it has none.
 	here func(context.Context, kmsg.Request) (kmsg.Response, error)
 }
@@ -193,10 +195,47 @@ func (f *forwarder) ask(ctx context.Context, to *link, address string, req kmsg.
 		return resp, err
 	}
 	resp, applied, err := to.ask(ctx, address, req, inEnvelope)
-	if err == nil {
-		f.applied.wait(ctx, f.o.Clock, applied+1, appliedWithin) // others may use the connection meanwhile
+	if err != nil {
+		return nil, err
 	}
-	return resp, err
+	if applied < 0 {
+		applied = f.awaitTopics(ctx, req, resp)
+	}
+	f.applied.wait(ctx, f.o.Clock, applied+1, appliedWithin) // others may use the connection meanwhile
+	return resp, nil
+}
+
+// awaitTopics is for Apache Kafka's controller, which does not say from which offset on a change is true. It waits until this
+// broker's metadata shows the topics that were made or deleted, and returns that offset; -1: none is to be waited for.
+func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg.Response) int64 {
+	creation, creates := req.(*kmsg.CreateTopicsRequest)
+	if creates && creation.ValidateOnly || !creates && req.Key() != kmsg.DeleteTopics.Int16() {
+		return -1
+	}
+	for until := f.o.Clock.Now().Add(appliedWithin); ctx.Err() == nil && f.o.Clock.Now().Before(until); {
+		image := f.image()
+		if showsTopics(image, resp) {
+			return image.Offset
+		}
+		f.applied.wait(ctx, f.o.Clock, image.Offset+2, until.Sub(f.o.Clock.Now()))
+	}
+	return -1
+}
+
+// showsTopics says that the image agrees with an answer to CreateTopics or DeleteTopics. Old versions have no topic ids.
+func showsTopics(image *metadata.Image, resp kmsg.Response) bool {
+	has := func(name *string, id metadata.UUID) bool {
+		if id == (metadata.UUID{}) && name != nil {
+			return image.TopicByName(*name) != nil
+		}
+		return image.TopicByID(id) != nil
+	}
+	if created, ok := resp.(*kmsg.CreateTopicsResponse); ok {
+		return !slices.ContainsFunc(created.Topics, func(t kmsg.CreateTopicsResponseTopic) bool { return t.ErrorCode == 0 && !has(&t.Topic, t.TopicID) })
+	}
+	return !slices.ContainsFunc(resp.(*kmsg.DeleteTopicsResponse).Topics, func(t kmsg.DeleteTopicsResponseTopic) bool {
+		return t.ErrorCode == 0 && has(t.Topic, t.TopicID)
+	})
 }
 
 // inThisProcess is the active controller's address where that is this node.

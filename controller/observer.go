@@ -91,7 +91,7 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 		o: o, servers: servers, log: log, dir: dir, state: found.state, applier: newApplier(log, found.image, found.snapshot.id.EndOffset),
 		client: protocol.Client{ID: "raft-client-" + strconv.Itoa(int(o.NodeID)), AskVersions: true, Dial: o.dialController()}, ended: make(chan struct{}),
 	}
-	ob.way = &forwarder{o: o, leader: &ob.leader, links: newLinks(o), applied: &ob.applier.reached}
+	ob.way = &forwarder{o: o, leader: &ob.leader, links: newLinks(o), applied: &ob.applier.reached, image: ob.Image}
 	ob.state.version, ob.first = 1, make(chan int64, 1)
 	ob.snapshots = &snapshots{
 		o: o, dir: dir, log: log, publisher: ob.applier.publisher, written: make(chan snapshotDone, 1), bytesSince: found.bytes,

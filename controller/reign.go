@@ -217,7 +217,7 @@ func (c *Controller) bereave(id int32) {
 
 // newForwarder is the way from this node's broker to the active controller, which may be this one.
 func newForwarder(c *Controller) *forwarder {
-	return &forwarder{o: c.o, leader: &leaderMark{}, links: newLinks(c.o), applied: &c.applier.reached, here: c.Decide}
+	return &forwarder{o: c.o, leader: &leaderMark{}, links: newLinks(c.o), applied: &c.applier.reached, image: c.Image, here: c.Decide}
 }
 
 // led tells the node's broker who the active controller is.
