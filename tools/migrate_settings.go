@@ -81,23 +81,33 @@ func (s brokerSettings) differences(next brokerSettings) (lines []string) {
 	}
 	were, are := s.listeners(), next.listeners()
 	for _, name := range slices.Sorted(maps.Keys(were)) {
-		if was, is := were[name], are[name]; was != is {
+		if was, is := were[name].text, are[name].text; was != is {
 			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", s.id, name, was, next.id, cmp.Or(is, "none of that name")))
 		}
 	}
 	return append(lines, next.doubts()...)
 }
 
+// way is how clients get in at a listener.
+type way struct {
+	text       string   // all that counts, to compare and to show
+	mechanisms []string // none without SASL
+	tokenClass string   // what checks the tokens of OAUTHBEARER
+}
+
+func (w way) has(mechanism string) bool { return slices.Contains(w.mechanisms, mechanism) }
+
 // listeners says by their names how clients get in. A client is told only of brokers that have a listener with the name of the one that it called.
-func (s brokerSettings) listeners() map[string]string {
+func (s brokerSettings) listeners() map[string]way {
 	protocols := s.protocols()
-	ways := map[string]string{}
+	ways := map[string]way{}
 	for _, listener := range sortedUpper(cmp.Or(s.values["advertised.listeners"], s.values["listeners"])) {
 		if name, _, _ := strings.Cut(listener, "://"); !slices.Contains(s.upper("controller.listener.names"), name) {
-			ways[name] = s.wayIn(name, protocols[name])
+			w := s.wayIn(name, protocols[name])
 			if class := s.ofListener(name, principalBuilder); !slices.Contains(ourSettings()[principalBuilder], class) {
-				ways[name] += ", " + class
+				w.text += ", " + class
 			}
+			ways[name] = w
 		}
 	}
 	return ways
@@ -114,37 +124,36 @@ func (s brokerSettings) protocols() map[string]string {
 }
 
 // wayIn is a listener's protocol, and the settings that say who a client is there.
-func (s brokerSettings) wayIn(listener, protocol string) string {
+func (s brokerSettings) wayIn(listener, protocol string) way {
 	value := func(name string) string { return s.ofListener(listener, name) }
 	switch protocol {
 	case "SSL":
-		return fmt.Sprintf("SSL, ssl.client.auth=%s, ssl.principal.mapping.rules=%s", strings.ToLower(value("ssl.client.auth")), value("ssl.principal.mapping.rules"))
+		return way{text: fmt.Sprintf("SSL, ssl.client.auth=%s, ssl.principal.mapping.rules=%s", strings.ToLower(value("ssl.client.auth")), value("ssl.principal.mapping.rules"))}
 	case "SASL_SSL": // which heeds only its own ssl.client.auth (KIP-684)
 		protocol += ", ssl.client.auth=" + strings.ToLower(cmp.Or(s.values[listenerPrefix+strings.ToLower(listener)+".ssl.client.auth"], "none"))
 	case "SASL_PLAINTEXT":
 	default:
-		return protocol
+		return way{text: protocol}
 	}
-	mechanisms := sortedUpper(value("sasl.enabled.mechanisms"))
-	way := protocol + ", sasl.enabled.mechanisms=" + strings.Join(mechanisms, ",")
-	if !slices.Contains(mechanisms, "OAUTHBEARER") {
-		return way
+	w := way{mechanisms: sortedUpper(value("sasl.enabled.mechanisms"))}
+	w.text = protocol + ", sasl.enabled.mechanisms=" + strings.Join(w.mechanisms, ",")
+	if !w.has("OAUTHBEARER") {
+		return w
 	}
-	way += ", " + cmp.Or(value("oauthbearer.sasl.server.callback.handler.class"), noTokenClass)
+	w.tokenClass = value("oauthbearer.sasl.server.callback.handler.class")
+	w.text += ", " + cmp.Or(w.tokenClass, "no class for tokens")
 	for _, name := range []string{"sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.sub.claim.name"} {
-		way += ", " + name + "=" + cmp.Or(value("oauthbearer."+name), value(name))
+		w.text += ", " + name + "=" + cmp.Or(value("oauthbearer."+name), value(name))
 	}
-	return way
+	return w
 }
-
-const noTokenClass = "no class for tokens"
 
 // doubts are listeners whose settings mean something else to each program. Without a class Mini Kafka checks the signatures of tokens where it
 // has an address of keys, and Apache Kafka takes unsigned ones.
 func (s brokerSettings) doubts() (lines []string) {
 	ways := s.listeners()
 	for _, name := range slices.Sorted(maps.Keys(ways)) {
-		if strings.Contains(ways[name], noTokenClass) {
+		if w := ways[name]; w.has("OAUTHBEARER") && w.tokenClass == "" {
 			lines = append(lines, fmt.Sprintf("broker %d has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: name it, or "+
 				"Apache Kafka takes unsigned tokens there, by which everybody is whom he likes", s.id, listenerPrefix, strings.ToLower(name)))
 		}
@@ -169,7 +178,7 @@ func (s brokerSettings) unserved() (lines []string) {
 	}
 	ways := s.listeners()
 	for _, name := range slices.Sorted(maps.Keys(ways)) {
-		if strings.Contains(ways[name], "GSSAPI") {
+		if ways[name].has("GSSAPI") {
 			lines = append(lines, "Kerberos (GSSAPI) on the listener "+name)
 		}
 	}

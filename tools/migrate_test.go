@@ -105,6 +105,7 @@ func with(id int32, changes ...string) brokerSettings {
 }
 
 func TestJavaClassesAndKerberosStopAMigration(t *testing.T) {
+	require.Empty(t, with(1, "ssl.principal.mapping.rules=RULE:^CN=(.*),OU=GSSAPI$/$1/").unserved(), "a name is no mechanism")
 	require.Empty(t, with(1, "listener.name.more.sasl.enabled.mechanisms=GSSAPI", "authorizer.class.name=").unserved())
 	for _, line := range []string{
 		"authorizer.class.name=acme.X", "listener.name.users.principal.builder.class=acme.X", "listener.name.users.plain.sasl.server.callback.handler.class=acme.X",
