@@ -2,6 +2,7 @@ package tools
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
 )
 
 // keptSettings decide which records a broker takes, from whom, and how long it keeps them. They are each broker's own: no replica brings them along.
@@ -149,16 +152,37 @@ func (s brokerSettings) wayIn(listener, protocol string) way {
 }
 
 // doubts are listeners whose settings mean something else to each program. Without a class Mini Kafka checks the signatures of tokens where it
-// has an address of keys, and Apache Kafka takes unsigned ones.
-func (s brokerSettings) doubts() (lines []string) {
-	ways := s.listeners()
-	for _, name := range slices.Sorted(maps.Keys(ways)) {
-		if w := ways[name]; w.has("OAUTHBEARER") && w.tokenClass == "" {
-			lines = append(lines, fmt.Sprintf("broker %d has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: name it, or "+
-				"Apache Kafka takes unsigned tokens there, by which everybody is whom he likes", s.id, listenerPrefix, strings.ToLower(name)))
+// has an address of keys, and Apache Kafka takes unsigned ones. All that are bound count: those of controllers, and those that are not advertised.
+func (s brokerSettings) doubts() []string { return s.doubtsAbout(fmt.Sprint("broker ", s.id)) }
+
+func (s brokerSettings) doubtsAbout(who string) (lines []string) {
+	protocols := s.protocols()
+	for _, listener := range s.upper("listeners") {
+		name, _, _ := strings.Cut(listener, "://")
+		if w := s.wayIn(name, protocols[name]); w.has("OAUTHBEARER") && w.tokenClass == "" {
+			lines = append(lines, fmt.Sprintf("%s has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: name it, or "+
+				"Apache Kafka takes unsigned tokens there, by which everybody is whom he likes", who, listenerPrefix, strings.ToLower(name)))
 		}
 	}
 	return lines
+}
+
+// MigrateDoubts refuses the settings of a node that does not run yet, read from file, if they would let in more with Apache Kafka than with Mini Kafka.
+func MigrateDoubts(file string, values *config.Values) error {
+	s := brokerSettings{values: map[string]string{}}
+	for _, e := range values.DescribeBroker() {
+		if e.Value != nil {
+			s.values[e.Name] = *e.Value
+		}
+	}
+	return refuseDoubts(s.doubtsAbout(file))
+}
+
+func refuseDoubts(lines []string) error {
+	if len(lines) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(lines, "\n"))
 }
 
 const listenerPrefix, principalBuilder = "listener.name.", "principal.builder.class"

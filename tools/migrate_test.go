@@ -131,6 +131,21 @@ func TestNoMigrationOpensAListenerToUnsignedTokens(t *testing.T) {
 	require.Contains(t, shell{t, c.Node(1).Addr}.run(Configs(), "", "$B --describe --broker 1 --all"), tokens[2], "the class is no secret")
 }
 
+// Whoever reaches a listener gets in there, whether he was told of it or not.
+func TestListenersThatNoClientIsToldOfTakeNoUnsignedTokens(t *testing.T) {
+	for name, changes := range map[string][]string{
+		"users":      {"advertised.listeners=NODES://:2"},
+		"controller": {"listener.security.protocol.map=USERS:SSL,NODES:SSL,CONTROLLER:SASL_SSL"},
+	} {
+		changes = append(changes, "sasl.enabled.mechanisms=OAUTHBEARER")
+		class := "listener.name." + name + ".oauthbearer.sasl.server.callback.handler.class"
+		doubts := with(1, changes...).doubts()
+		require.Len(t, doubts, 1, name)
+		require.Contains(t, doubts[0], class)
+		require.Empty(t, with(1, append(changes, class+"=x.OAuthBearerValidatorCallbackHandler")...).doubts(), name)
+	}
+}
+
 func TestNoPlanMovesRecordsToWhereClientsDoNotGetIn(t *testing.T) {
 	for change, want := range map[string]string{
 		"listeners=nodes://new:7, users://new:8,MORE://:9":         "",

@@ -44,6 +44,9 @@ func successorCommand() *cobra.Command {
 			if !config.IsController(values) {
 				return fmt.Errorf("%s is not a controller's: process.roles has to name that role", file)
 			}
+			if err := tools.MigrateDoubts(file, values); err != nil {
+				return err
+			}
 			dirs := config.Get(values, config.LogDirs)
 			if slices.Contains(dirs, unnamed) {
 				return fmt.Errorf("%s has no log.dirs: name the directory there, as each program has a default of its own", file)

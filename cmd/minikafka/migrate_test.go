@@ -28,3 +28,22 @@ func TestNewControllerNeedsDirectoriesOfItsOwn(t *testing.T) {
 	}
 	require.False(t, isFormatted(dir+"/other"), "the next try would be refused")
 }
+
+// Apache Kafka may start on the directory, with the same file.
+func TestNewControllerTakesNoUnsignedTokens(t *testing.T) {
+	const class = "listener.name.c.oauthbearer.sasl.server.callback.handler.class"
+	prepare := func(more string) error {
+		dir := t.TempDir()
+		file := filepath.Join(dir, "controller.properties")
+		require.NoError(t, os.WriteFile(file, []byte("process.roles=controller\nnode.id=200\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:0\n"+
+			"listener.security.protocol.map=C:SASL_PLAINTEXT\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\nlog.dirs="+dir+"/logs\n"+
+			"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\nsasl.mechanism.controller.protocol=PLAIN\nsasl.oauthbearer.jwks.endpoint.url=https://a\n"+
+			"listener.name.c.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;\n"+more), 0o600))
+		cmd := migrateCommand()
+		cmd.SilenceErrors, cmd.SilenceUsage = true, true
+		cmd.SetArgs([]string{"controller", "--config", file, "--from", dir + "/no-predecessor"})
+		return cmd.Execute()
+	}
+	require.ErrorContains(t, prepare(""), "has OAUTHBEARER without "+class)
+	require.ErrorContains(t, prepare(class+"=org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"), "no-predecessor", "it goes on")
+}
