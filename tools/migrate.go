@@ -341,6 +341,9 @@ func planMigration(l *line, a *admin) error {
 	if _, err := a.placed(plan); err != nil { // all brokers are there
 		return err
 	}
+	if err := a.noDoubts(giving); err != nil {
+		return err
+	}
 	if l.value("other-settings") != "true" {
 		if err := a.sameSettings(giving); err != nil {
 			return err

@@ -25,6 +25,19 @@ func keptSettings() []string {
 	}
 }
 
+// noDoubts refuses successors that would take unsigned tokens. No flag goes around it: one that is given for a retention must not open a listener.
+func (a *admin) noDoubts(to map[int32]int32) error {
+	var doubts []string
+	for _, id := range slices.Compact(slices.Sorted(maps.Values(to))) {
+		s, err := a.settingsOf(id)
+		if err != nil {
+			return fmt.Errorf("broker %d does not say how clients get in: %w", id, err)
+		}
+		doubts = append(doubts, s.doubts()...)
+	}
+	return refuseDoubts(doubts)
+}
+
 // sameSettings refuses successors that would treat records or clients otherwise: with the default retention they delete all that is older than a week.
 func (a *admin) sameSettings(to map[int32]int32) error {
 	var differences []string
@@ -88,7 +101,7 @@ func (s brokerSettings) differences(next brokerSettings) (lines []string) {
 			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", s.id, name, was, next.id, cmp.Or(is, "none of that name")))
 		}
 	}
-	return append(lines, next.doubts()...)
+	return lines
 }
 
 // way is how clients get in at a listener.

@@ -121,9 +121,10 @@ func TestJavaClassesAndKerberosStopAMigration(t *testing.T) {
 func TestNoMigrationOpensAListenerToUnsignedTokens(t *testing.T) {
 	const class = "listener.name.users.oauthbearer.sasl.server.callback.handler.class"
 	tokens := []string{"sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://a"}
-	require.Regexp(t, "^broker 2 has OAUTHBEARER without "+class, strings.Join(with(1, tokens...).differences(with(2, tokens...)), "\n"))
+	require.Regexp(t, "^broker 2 has OAUTHBEARER without "+class, strings.Join(with(2, tokens...).doubts(), "\n"))
 	tokens = append(tokens, class+"=org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler")
 	require.Empty(t, with(1, tokens...).differences(with(2, tokens...)))
+	require.Empty(t, with(2, tokens...).doubts())
 	require.Empty(t, with(1, tokens...).unserved())
 	require.Len(t, with(1, tokens...).differences(with(2, append(tokens, "sasl.oauthbearer.expected.issuer=other")...)), 1)
 
@@ -143,6 +144,21 @@ func TestListenersThatNoClientIsToldOfTakeNoUnsignedTokens(t *testing.T) {
 		require.Len(t, doubts, 1, name)
 		require.Contains(t, doubts[0], class)
 		require.Empty(t, with(1, append(changes, class+"=x.OAuthBearerValidatorCallbackHandler")...).doubts(), name)
+	}
+}
+
+func TestNoPlanWithOtherSettingsTakesUnsignedTokens(t *testing.T) {
+	const prefix = "listener.name.controller."
+	c := brokertest.Nodes(t, 2, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol=PLAIN",
+		prefix+"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER", prefix+"plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;",
+		prefix+"oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=a;")
+	s := shell{t, c.Node(1).Addr}
+	s.run(Topics(), "", "$B --create --topic t1 --replica-assignment 2")
+	for _, words := range []string{"$B --move 2:1 --other-settings", "$B --move 2:1"} {
+		out, err := s.try(MigratePlan(), "", words)
+		require.ErrorContains(t, err, "broker 1 has OAUTHBEARER without "+prefix, words)
+		require.NotContains(t, err.Error(), "--other-settings", "that is no way around it")
+		require.NotContains(t, out, `"t1"`)
 	}
 }
 
