@@ -36,6 +36,7 @@ func MigratePlan() *cobra.Command {
 type findings struct {
 	*line
 	stops int
+	alone bool // the only broker is the only voter, too
 }
 
 func (f *findings) good(format string, args ...any) { f.printf("ok    "+format+"\n", args...) }
@@ -118,6 +119,10 @@ func (f *findings) controllers(a *admin, brokers []int32) error {
 			combined = append(combined, v.ReplicaID)
 		}
 	}
+	if f.alone = len(brokers) == 1 && slices.Equal(voters, brokers); f.alone { // static or not: either program starts on its directories
+		f.stop("this node is a cluster by itself: stop it, and start the other program with its server.properties (docs/interop.md)")
+		return nil
+	}
 	slices.Sort(voters)
 	if static {
 		f.stop("the controllers %s are a static quorum (kraft.version 0): raise it with `kafka-features upgrade --feature kraft.version=1`, and give "+
@@ -173,8 +178,11 @@ func (f *findings) settings(a *admin, brokers []int32) error {
 
 // meetingPlace wants an address at which all brokers look: a broker that finds no new controller is fenced.
 func (f *findings) meetingPlace(places [][]string) {
-	if len(places) == 1 && len(places[0]) == 0 {
-		f.stop("this node is a cluster by itself: stop it, and start the other program with its server.properties (docs/interop.md)")
+	if f.alone { // no new controller comes
+		if len(places[0]) == 0 {
+			f.stop("Apache Kafka does not start without the address of a controller: before it takes over, give this node a controller's listener " +
+				"(listeners, controller.listener.names), and name its address in controller.quorum.bootstrap.servers")
+		}
 		return
 	}
 	common := places[0]

@@ -42,6 +42,31 @@ func TestMigrationIsCheckedAndPlanned(t *testing.T) {
 	}
 }
 
+func TestNodeThatIsAloneGetsOnlyAdviceThatItCanFollow(t *testing.T) {
+	for name, c := range map[string]struct {
+		start func(*testing.T) *brokertest.Broker
+		stops int
+	}{
+		"bootstrap servers": {func(t *testing.T) *brokertest.Broker { return brokertest.Nodes(t, 1).Node(1) }, 1},
+		"static voters":     {func(t *testing.T) *brokertest.Broker { return brokertest.Quorum(t, 1).Node(1) }, 1},
+		"neither":           {func(t *testing.T) *brokertest.Broker { return brokertest.Start(t) }, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out, err := shell{t, c.start(t).Addr}.try(MigrateCheck(func(string, int16) error { return nil }), "", "$B")
+			require.ErrorIs(t, err, errSaid)
+			require.Contains(t, out, "STOP  this node is a cluster by itself")
+			require.NotRegexp(t, "move their replicas|static quorum|the new ones|different addresses", out)
+			require.Equal(t, c.stops, strings.Count(out, "STOP"), out)
+			require.Equal(t, c.stops == 2, strings.Contains(out, "STOP  Apache Kafka does not start without"), out)
+		})
+	}
+}
+
+func TestOneBrokerBesideItsControllerIsNotAlone(t *testing.T) {
+	s := shell{t, brokertest.Apart(t, 1).Node(1).Addr}
+	require.Contains(t, s.run(MigrateCheck(func(string, int16) error { return nil }), "", "$B"), "Nothing stops a migration.")
+}
+
 func TestBrokersHaveToFindTheSameNewController(t *testing.T) {
 	looks := func(name, value string) []string {
 		return brokerSettings{1, map[string]string{name: value}}.controllers()
@@ -50,7 +75,6 @@ func TestBrokersHaveToFindTheSameNewController(t *testing.T) {
 	for want, places := range map[string][][]string{
 		"ok    the brokers look for controllers at b:1: ":         {one, old},
 		"STOP  the brokers look for controllers at different add": {one, old, other},
-		"STOP  this node is a cluster by itself":                  {nil},
 	} {
 		var out bytes.Buffer
 		f := &findings{line: &line{out: bufio.NewWriter(&out)}}
