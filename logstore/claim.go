@@ -64,7 +64,28 @@ func (s *Store) claim() error {
 	if err := s.format(); err != nil {
 		return err
 	}
-	return s.unusable()
+	if err := s.unusable(); err != nil {
+		return errors.Join(err, s.halfFormatted())
+	}
+	return nil
+}
+
+// halfFormatted says how to take back a format that failed in some directories: the others would be refused as formatted.
+// Only what held nothing before may be emptied.
+func (s *Store) halfFormatted() (err error) {
+	var empty []string
+	for _, d := range s.dirs {
+		switch {
+		case !slices.ContainsFunc(d.found.entries, foreign):
+			empty = append(empty, d.path)
+		case !d.found.formatted && d.usable() == nil:
+			err = errors.Join(err, fmt.Errorf("before the next try, remove %s", filepath.Join(d.path, metaPropertiesFile)))
+		}
+	}
+	if len(empty) > 0 {
+		err = errors.Join(fmt.Errorf("before the next try, empty %s, which held nothing", strings.Join(empty, ", ")), err)
+	}
+	return err
 }
 
 // unusable says why directories cannot be used, where all are wanted.
