@@ -98,7 +98,8 @@ func TestLoginsEndUnderLoad(t *testing.T) {
 			len(before[i]), strings.Count(b.Log(), "credential's own end)\" client=\""+w.name+" "))
 	}
 	for _, w := range crews {
-		w.finish(t, []string{b.Addr})
+		w.drain(t, []string{b.Addr})
+		w.dismiss(t)
 	}
 }
 

@@ -5,6 +5,7 @@ package langs
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -28,10 +30,24 @@ type crew struct {
 	topic   string
 	writer  *process
 	readers []*process
-	again   bool // the writer is not idempotent: when a broker is killed, records may come twice, and behind later ones
+	again   bool // the writer is not idempotent: when a leader changes, records may be written twice, and behind later ones
+
+	committed offsets // what the group's coordinator said last
 }
 
-// TestRollingRestart: applications notice nothing when the brokers of a cluster are restarted one after the other.
+// offsets has one for each partition.
+type offsets [crewPartitions]int64
+
+// next is one more in every partition.
+func (o offsets) next() offsets {
+	for p := range o {
+		o[p]++
+	}
+	return o
+}
+
+// TestRollingRestart: applications notice nothing when the brokers of a cluster are restarted one after the other, and what a group
+// has committed stays so.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	nodes := brokerproc.StartCluster(t, 3)
@@ -58,28 +74,52 @@ func TestRollingRestart(t *testing.T) {
 		w.awaitMembers(t, admin, len(w.readers))
 		w.writer = play(clients[i], w, "write")
 	}
-	for _, w := range crews {
-		w.awaitAll(t, "all read")
-	}
-	for round := range 3 {
+	// roll ends and starts each broker in turn.
+	roll := func(how string, end func(*brokerproc.Broker) error, reading []*crew) {
 		for i, b := range nodes {
-			began := time.Now()
-			require.NoError(t, b.Stop())
+			what, began := fmt.Sprintf("node %d was %s", i+1, how), time.Now()
+			require.NoError(t, end(b))
 			require.NoError(t, b.Run())
-			settled(t, admin, crews, began, fmt.Sprintf("round %d: node %d was restarted", round, i+1))
+			settled(t, admin, reading, began, what)
+			for _, w := range crews {
+				w.requireCommitsKept(t, admin, what)
+			}
 		}
 	}
-	for _, w := range crews {
+	first := make([]offsets, len(crews))
+	for i, w := range crews {
+		w.awaitCommits(t, admin, offsets{}.next(), "before the restarts")
+		first[i] = w.committed
+	}
+	for round := range 3 {
+		roll(fmt.Sprintf("restarted in round %d", round), (*brokerproc.Broker).Stop, crews)
+	}
+	for i, w := range crews {
 		w.requireOnce(t)
+		w.requireOrder(t, w.log(t, addrs), "after the clean restarts")
+		w.awaitCommits(t, admin, first[i].next(), "after the clean restarts")
 	}
-	for i, b := range nodes {
-		began := time.Now()
-		require.NoError(t, b.Kill())
-		require.NoError(t, b.Run())
-		settled(t, admin, crews, began, fmt.Sprintf("node %d was killed", i+1))
+	roll("killed", (*brokerproc.Broker).Kill, crews)
+	ends := make([]offsets, len(crews))
+	for i, w := range crews {
+		ends[i] = w.drain(t, addrs)
 	}
-	for _, w := range crews {
-		w.finish(t, addrs)
+	for i, w := range crews {
+		w.awaitCommits(t, admin, ends[i], "at the end")
+		require.Equal(t, ends[i], w.committed, "%s has committed more than there is", w.name)
+		w.dismiss(t)
+	}
+
+	// A reader knows its position by itself, and its next commit mends one that was lost. Now there is none: only the brokers know.
+	for _, b := range nodes {
+		require.NoError(t, b.Configure("group.initial.rebalance.delay.ms=0")) // saves three seconds
+	}
+	roll("restarted without readers", (*brokerproc.Broker).Stop, nil)
+	for i, w := range crews {
+		w.readers = []*process{play(clients[i], w, "read")}
+	}
+	for i, w := range crews {
+		w.requireResumes(t, addrs, ends[i])
 	}
 }
 
@@ -153,44 +193,113 @@ func (w *crew) requireOnce(t *testing.T) {
 	}
 }
 
-// finish ends the writer, and then the readers when they have all. The log has what was written, and in its order if that is promised.
-func (w *crew) finish(t *testing.T, addrs []string) {
+// requireCommitsKept reads the group's offsets: none is gone, or less than it was.
+func (w *crew) requireCommitsKept(t *testing.T, admin *kadm.Client, what string) {
+	t.Helper()
+	var answer kadm.OffsetResponses
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // a coordinator may still load
+		var err error
+		answer, err = admin.FetchOffsets(t.Context(), w.topic)
+		require.NoError(c, err)
+		require.NoError(c, answer.Error())
+	}, within, 20*time.Millisecond, "%s: the offsets of %s cannot be read", what, w.name)
+	for p, before := range w.committed {
+		now := max(0, answer[w.topic][int32(p)].At) // 0 if there is none
+		require.GreaterOrEqual(t, now, before, "%s: %s, partition %d: the committed offset went back", what, w.name, p)
+		w.committed[p] = now
+	}
+}
+
+// awaitCommits waits until the group has committed at least these offsets. All three libraries commit every five seconds.
+func (w *crew) awaitCommits(t *testing.T, admin *kadm.Client, least offsets, what string) {
+	t.Helper()
+	began := time.Now()
+	for p := range least {
+		for w.committed[p] < least[p] {
+			require.Less(t, time.Since(began), within, "%s: %s has committed %v, not %v", what, w.name, w.committed, least)
+			time.Sleep(50 * time.Millisecond)
+			w.requireCommitsKept(t, admin, what)
+		}
+	}
+}
+
+// requireResumes writes one more record to each partition. The group's new reader is given those, and none that was committed.
+func (w *crew) requireResumes(t *testing.T, addrs []string, ends offsets) {
+	t.Helper()
+	cl := franz(t, strings.Join(addrs, ","), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	want := map[record]int{}
+	for p := range int32(crewPartitions) {
+		require.NoError(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: w.topic, Partition: p, Value: []byte("last")}).FirstErr())
+		want[record{p, ends[p]}] = 1
+	}
+	require.Eventually(t, func() bool { return len(records("got", w.readers...)) >= len(want) }, within, 20*time.Millisecond,
+		"%s: the new reader is not given the new records", w.name)
+	w.dismiss(t)
+	require.True(t, maps.Equal(want, records("got", w.readers...)), "%s had committed %v, and its new reader %v", w.name, ends, w.readers[0].said("got"))
+}
+
+// requireOrder: the log has each record once and in its order, if that is promised. Else it tells how many are not.
+func (w *crew) requireOrder(t *testing.T, log [crewPartitions][]int, what string) {
+	t.Helper()
+	total, twice, late := 0, 0, 0
+	for p, list := range log {
+		found, last := map[int]bool{}, -1
+		for _, n := range list {
+			require.True(t, w.again || n == last+1, "%s: %s, partition %d: %d follows %d", what, w.name, p, n, last)
+			if found[n] {
+				twice++
+			} else if n < last {
+				late++
+			}
+			found[n], last = true, max(last, n)
+		}
+		total += len(list)
+	}
+	t.Logf("%s: %s: %d records, %d written twice, %d behind later ones", what, w.name, total, twice, late)
+}
+
+// drain ends the writer, and waits until the readers have all. The log has what was written; its ends are returned.
+func (w *crew) drain(t *testing.T, addrs []string) (ends offsets) {
 	t.Helper()
 	w.writer.leave()
 	var wrote int
 	_, err := fmt.Sscanf(w.writer.said("wrote")[0], "wrote %d", &wrote)
 	require.NoError(t, err)
-	total, late := 0, 0
-	for p, list := range w.log(t, addrs) {
-		found, last := map[int]bool{}, -1
-		for _, n := range list {
-			require.True(t, w.again || n == last+1, "%s, partition %d: %d follows %d", w.name, p, n, last)
-			if n < last && !found[n] {
-				late++
-			}
-			found[n], last = true, max(last, n)
-		}
+	log, total := w.log(t, addrs), 0
+	w.requireOrder(t, log, "at the end")
+	for p, list := range log {
 		for n := range wrote {
-			require.True(t, found[n], "%s, partition %d: record %d of %d is missing", w.name, p, n, wrote)
+			require.True(t, slices.Contains(list, n), "%s, partition %d: record %d of %d is missing", w.name, p, n, wrote)
 		}
+		ends[p] = int64(len(list))
 		total += len(list)
 	}
 	require.Eventually(t, func() bool { return len(records("got", w.readers...)) == total }, within, 20*time.Millisecond,
 		"%s has not read all of %d records", w.name, total)
+	return ends
+}
+
+// dismiss judges the readers, and ends them.
+func (w *crew) dismiss(t *testing.T) {
+	t.Helper()
 	w.requireOnce(t)
 	for _, r := range w.readers {
 		r.leave()
 	}
-	t.Logf("%s: %d records, %d written twice, %d behind later ones, no error", w.name, total, total-wrote*crewPartitions, late)
 }
 
-// log is what is in each partition.
+// log is what is in each partition now. The writer may go on.
 func (w *crew) log(t *testing.T, addrs []string) (found [crewPartitions][]int) {
 	t.Helper()
 	cl := franz(t, strings.Join(addrs, ","), kgo.ConsumeTopics(w.topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	ends, err := kadm.NewClient(cl).ListEndOffsets(t.Context(), w.topic)
-	require.NoError(t, err)
-	require.NoError(t, ends.Error())
+	defer cl.Close()
+	var ends kadm.ListedOffsets
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // a leader may be new
+		var err error
+		ends, err = kadm.NewClient(cl).ListEndOffsets(t.Context(), w.topic)
+		require.NoError(c, err)
+		require.NoError(c, ends.Error())
+	}, within, 20*time.Millisecond)
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	defer cancel()
 	missing := int64(0)
@@ -199,6 +308,9 @@ func (w *crew) log(t *testing.T, addrs []string) (found [crewPartitions][]int) {
 		fetches := cl.PollFetches(ctx)
 		require.NoError(t, fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) {
+			if r.Offset >= ends[w.topic][r.Partition].Offset {
+				return
+			}
 			n, err := strconv.Atoi(string(r.Value))
 			require.NoError(t, err)
 			found[r.Partition] = append(found[r.Partition], n)
