@@ -126,15 +126,12 @@ func (c *Controller) closed(endpoints []metadata.Endpoint) bool {
 func (c *Controller) refuses(ctx context.Context, e metadata.Endpoint) bool {
 	for {
 		conn, err := c.o.dial(ctx, hostPort(e))
-		if err != nil {
+		switch {
+		case errors.Is(err, syscall.ECONNRESET): // it accepted, and hung up before the dial had returned
+		case err != nil:
 			var unknown *net.DNSError
 			return errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &unknown) && unknown.IsNotFound
-		}
-		end, _ := ctx.Deadline()
-		_ = conn.SetReadDeadline(end)
-		_, err = conn.Read(make([]byte, 1)) // nobody speaks before he is asked
-		_ = conn.Close()
-		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		case !hangsUp(ctx, conn):
 			return false
 		}
 		select {
@@ -143,4 +140,13 @@ func (c *Controller) refuses(ctx context.Context, e metadata.Endpoint) bool {
 			return false
 		}
 	}
+}
+
+// hangsUp says whether the other side ends a new connection before ctx's deadline. It closes the connection.
+func hangsUp(ctx context.Context, conn net.Conn) bool {
+	end, _ := ctx.Deadline()
+	_ = conn.SetReadDeadline(end)
+	_, err := conn.Read(make([]byte, 1)) // nobody speaks before he is asked
+	_ = conn.Close()
+	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -133,6 +133,17 @@ func TestPortThatIsAboutToCloseCountsAsClosed(t *testing.T) {
 	require.True(t, (&Controller{}).gone(&metadata.Broker{Endpoints: []metadata.Endpoint{{Host: "127.0.0.1", Port: uint16(port)}}}))
 }
 
+// A port that closes just after the handshake resets the connection before the dial has returned. About one kill in a hundred meets that.
+func TestPortThatResetsIsAskedAgain(t *testing.T) {
+	answers := []error{syscall.ECONNRESET, syscall.ECONNREFUSED}
+	c := &Controller{o: Options{Dial: func(context.Context, string, string) (_ net.Conn, err error) {
+		err, answers = answers[0], answers[1:]
+		return nil, &net.OpError{Op: "dial", Err: err}
+	}}}
+	require.True(t, c.gone(&metadata.Broker{Endpoints: []metadata.Endpoint{{Host: "a", Port: 1}}}))
+	require.Empty(t, answers, "a reset alone says nothing")
+}
+
 // A broker is fenced at once where it is certain that its process has ended.
 func TestProcessHasEndedWhenNobodyListensAnywhere(t *testing.T) {
 	second := &metadata.Broker{ID: 2, Endpoints: []metadata.Endpoint{{Name: "OUTSIDE", Host: "localhost", Port: 1}, {Name: "INSIDE", Host: "second", Port: 1}}}
