@@ -213,11 +213,12 @@ func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg
 		return -1
 	}
 	for until := f.o.Clock.Now().Add(appliedWithin); ctx.Err() == nil && f.o.Clock.Now().Before(until); {
+		end := f.applied.now() // before the image, so that no change slips between them
 		image := f.image()
 		if showsTopics(image, resp) {
 			return image.Offset
 		}
-		f.applied.wait(ctx, f.o.Clock, image.Offset+2, until.Sub(f.o.Clock.Now()))
+		f.applied.wait(ctx, f.o.Clock, end+1, until.Sub(f.o.Clock.Now()))
 	}
 	return -1
 }

@@ -58,3 +58,15 @@ func TestTopicsOfApacheKafkasControllerAreTrueHereWhenTheyAreAnswered(t *testing
 	require.NoError(t, ob.Close())
 	require.NoError(t, c.Close())
 }
+
+// While a transaction of the metadata is open, more is applied than the image shows.
+func TestWhoAwaitsTopicsRestsUntilMoreIsApplied(t *testing.T) {
+	looks := 0
+	f := &forwarder{o: Options{Clock: clock.Real()}, applied: &awaiting{end: 5}, image: func() *metadata.Image {
+		looks++
+		return metadata.Empty("c")
+	}}
+	made := &kmsg.CreateTopicsResponse{Topics: []kmsg.CreateTopicsResponseTopic{{Topic: "t"}}}
+	require.EqualValues(t, -1, f.awaitTopics(t.Context(), &kmsg.CreateTopicsRequest{}, made))
+	require.LessOrEqual(t, looks, 1)
+}

@@ -65,13 +65,13 @@ type followed struct {
 	following
 	p      *Partition
 	key    partitionKey
-	inNews bool // or in later
+	inNews bool // it is in news or in later, and must not be added again
 	gone   bool // it follows somebody else by now, or in another epoch
 	// keepsUp: it had all below the leader's high watermark when records came last.
 	keepsUp bool
-	// asked is what the session has of it. The leader answers to that again if a request has no room for something newer.
-	asked fetchPosition
-	begun bool // it was asked for in this epoch
+	// position is what the session has of it. The leader answers to that again if a request has no room for something newer.
+	position fetchPosition
+	begun    bool // it was asked for in this epoch
 }
 
 // mostNamed is how many partitions a request to another node names: one that names all of a large cluster's is refused. The others are in
@@ -298,7 +298,7 @@ func (f *fetcher) putOff(p *followed, now time.Time) bool {
 	case p.p.waitsAsFollower(f.o.nodeID).After(now):
 		p.after = now.Add(throttledPause)
 	case !p.begun && !p.p.atRest(): // a truncation for the leader before may still take away what this one would count on
-		p.wait(now)
+		p.after = now.Add(leastBackoff)
 	default:
 		return false
 	}
@@ -346,10 +346,10 @@ type fetchBuilder struct {
 }
 
 func (b *fetchBuilder) ask(p *followed) {
-	p.asked, p.begun = p.p.position(p.leaderEpoch), true
+	p.position, p.begun = p.p.position(p.leaderEpoch), true
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.asked.end
-	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.asked.lastEpoch, p.p.log.LogStartOffset(), partitionMaxBytes
+	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.position.end
+	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(), partitionMaxBytes
 	if p.keepsUp {
 		q.PartitionMaxBytes = keepingUpMaxBytes
 	}
@@ -418,7 +418,7 @@ func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPart
 	switch what {
 	case deedAppend:
 		start := p.p.log.LogStartOffset()
-		if err = p.p.replicate(p.asked, answer.RecordBatches, answer.HighWatermark, answer.LogStartOffset); err == nil {
+		if err = p.p.replicate(p.position, answer.RecordBatches, answer.HighWatermark, answer.LogStartOffset); err == nil {
 			p.calm()
 			p.p.fetched(f.o.nodeID, len(answer.RecordBatches))
 			if len(answer.RecordBatches) == 0 && start == p.p.log.LogStartOffset() {
@@ -427,7 +427,7 @@ func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPart
 			p.keepsUp = p.p.Lag() == 0
 		}
 	case deedTruncate:
-		if err = p.p.truncate(p.asked, offset, false); err == nil {
+		if err = p.p.truncate(p.position, offset, false); err == nil {
 			p.calm()
 		}
 	case deedLeave:

@@ -296,3 +296,20 @@ func TestFollowerAsksItsNextLeaderWhenTheTruncationForTheLastIsOver(t *testing.T
 	time.Sleep(time.Until(again))
 	require.EqualValues(t, 3, ask(t, next, 1).Topics[0].Partitions[0].FetchOffset)
 }
+
+// A log that moves to another directory is read most of the time. Producers wait for the follower meanwhile.
+func TestFollowerThatWaitsForItsLogLooksOften(t *testing.T) {
+	f, p := followsTwo(t)
+	hands := clock.NewManual(time.Unix(1, 0))
+	f.o.clock = hands
+	f.add(p, 0)
+	p.disk.RLock()
+	for range 10 {
+		req, next := f.request(func() {})
+		require.Nil(t, req)
+		require.Equal(t, leastBackoff, next.Sub(hands.Now()))
+		hands.Advance(leastBackoff)
+	}
+	p.disk.RUnlock()
+	ask(t, f, 0)
+}

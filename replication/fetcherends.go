@@ -79,7 +79,7 @@ func (l *lostLogs) answered(timestamp int64, resp kmsg.Response, err error) (mor
 		what, offset := p.ends(p.p.ownLog(), e.start, e.end)
 		var err error
 		if what != deedAppend {
-			err = p.p.truncate(p.asked, offset, what == deedRestart)
+			err = p.p.truncate(p.position, offset, what == deedRestart)
 		}
 		l.f.settle(p, err)
 	}

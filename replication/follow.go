@@ -7,7 +7,8 @@ import (
 )
 
 // What a follower's fetcher does with its partition. Everything names the fetch that it answers. So an answer of an earlier
-// leader changes nothing, and neither does one about a log that has changed since.
+// leader changes nothing. One about a log that has changed since neither appends nor cuts. Its high watermark still counts:
+// once the leader has agreed with a log, only that leader's records are added to it.
 
 // fetchPosition is what a fetch said: whom the partition follows, and how its log ends.
 type fetchPosition struct {
