@@ -55,8 +55,8 @@ var quorum = []bug{
 	{
 		breaks: "a killed broker is missed although its port is closed a moment after its connections",
 		file:   "controller/presence.go",
-		old:    "if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {",
-		new:    "if err == nil || errors.Is(err, os.ErrDeadlineExceeded) || conn != nil {",
+		old:    "case !hangsUp(ctx, conn):",
+		new:    "case !hangsUp(ctx, conn) || conn != nil:",
 		test:   "TestPortThatIsAboutToCloseCountsAsClosed",
 	},
 	{
