@@ -197,14 +197,20 @@ func TestRecordsThatComeAgainAreNoError(t *testing.T) {
 	require.EqualValues(t, 2, ask(t, f, 0).Topics[0].Partitions[0].FetchOffset)
 }
 
-// Nodes refuse requests that name very many partitions.
-func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
+// followsMany is a fetcher with one partition more than a request names.
+func followsMany(t *testing.T) *fetcher {
 	n := newNode(t)
 	n.apply(ledByTwo(mostNamed + 1)...)
 	f := n.fetcherFrom(2)
 	for i := range int32(mostNamed + 1) {
 		f.add(n.Partition("t", i), 0)
 	}
+	return f
+}
+
+// Nodes refuse requests that name very many partitions.
+func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
+	f := followsMany(t)
 	first, _ := f.request(func() {})
 	require.Len(t, first.Topics[0].Partitions, mostNamed)
 	require.Zero(t, first.MaxWaitMillis, "the others do not wait until records come")
@@ -216,12 +222,7 @@ func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
 }
 
 func TestFetcherRestsWhileManyPartitionsArePutOff(t *testing.T) {
-	n := newNode(t)
-	n.apply(ledByTwo(mostNamed + 1)...)
-	f := n.fetcherFrom(2)
-	for i := range int32(mostNamed + 1) {
-		f.add(n.Partition("t", i), 0)
-	}
+	f := followsMany(t)
 	due := time.Now().Add(time.Hour)
 	for _, p := range f.partitions {
 		p.after = due
