@@ -75,11 +75,16 @@ func (s *Store) claim() error {
 func (s *Store) halfFormatted() (err error) {
 	var empty []string
 	for _, d := range s.dirs {
-		switch {
-		case !slices.ContainsFunc(d.found.entries, foreign):
+		if !slices.ContainsFunc(d.found.entries, foreign) {
 			empty = append(empty, d.path)
-		case !d.found.formatted && d.usable() == nil:
+			continue
+		}
+		if !d.found.formatted && d.usable() == nil {
 			err = errors.Join(err, fmt.Errorf("before the next try, remove %s", filepath.Join(d.path, metaPropertiesFile)))
+		}
+		hadLog := slices.ContainsFunc(d.found.entries, func(e fs.DirEntry) bool { return e.Name() == metadataLogDir })
+		if s.o.Metadata != nil && d == s.metadataDir() && !hadLog { // its voter has a directory id that the next try does not draw
+			err = errors.Join(err, fmt.Errorf("before the next try, remove %s, which this one made", filepath.Join(d.path, metadataLogDir)))
 		}
 	}
 	if len(empty) > 0 {

@@ -25,3 +25,21 @@ func TestFormatThatFailsHalfWaySaysWhatToEmpty(t *testing.T) {
 	require.ErrorContains(t, err, "before the next try, remove /shared/meta.properties")
 	require.NotContains(t, err.Error(), "/old", "it may hold records")
 }
+
+// newCluster is a metadata log that admits every directory.
+type newCluster struct{}
+
+func (newCluster) Admit(string) ([]UUID, error) { return nil, nil }
+func (newCluster) Format(string, UUID) error    { return nil }
+
+// The new metadata log names the directory's id as its voter, and the next try draws another id.
+func TestFormatThatFailsHalfWaySaysToRemoveItsMetadataLog(t *testing.T) {
+	for _, fails := range []string{"/shared", "/b"} {
+		mem := vfs.NewMem()
+		require.NoError(t, mem.MkdirAll("/shared", 0o755))
+		require.NoError(t, WriteAtomic(mem, "/shared/notes", []byte("of somebody else")))
+		failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, fails+"/"+metaPropertiesFile, 1, true, errors.New("broken")))
+		_, err := testStore(t, failing, Options{Dirs: []string{"/shared", "/b"}, MetadataDir: "/shared", Metadata: newCluster{}, AllDirs: true})
+		require.ErrorContains(t, err, "before the next try, remove /shared/__cluster_metadata-0, which this one made", fails)
+	}
+}
