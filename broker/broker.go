@@ -197,7 +197,7 @@ func (b *Broker) serveClients(ctx context.Context) error {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.o.Logger, LogLevel: b.o.LogLevel, Clock: b.o.Clock,
 		Config: b.values.Load, Image: b.cluster.Image,
-		CutOff:     b.life.Load().cutOff,
+		CutOff: b.life.Load().cutOff, AwaitElection: b.partitions.AwaitElection,
 		Partitions: b.partitions, Store: b.store, Controller: &patientController{Controller: b.cluster, waiting: budget{limit: workMemory}}, Groups: b.groups,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.adding, Markers: b.markers.here, ProducerIDs: ids,
 	}

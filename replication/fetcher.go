@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -53,6 +54,8 @@ type fetcherOptions struct {
 	open func(logs []*Partition)
 	// corrupt is told of a log that was found so while it was truncated.
 	corrupt func(*Partition)
+	// election is a channel that closes when it is settled what became of the leader that was lost last.
+	election atomic.Value
 }
 
 type partitionKey struct {
@@ -174,7 +177,8 @@ func (f *fetcher) hurry() {
 func (f *fetcher) run(ctx context.Context) {
 	defer f.client.Close()
 	asked, interrupt := context.WithCancel(ctx)
-	defer func() { interrupt() }()
+	connected, settle := false, func() {}
+	defer func() { interrupt(); settle() }()
 	for ctx.Err() == nil {
 		if asked.Err() != nil {
 			interrupt()
@@ -186,7 +190,15 @@ func (f *fetcher) run(ctx context.Context) {
 			continue
 		}
 		resp, err := f.client.Do(asked, req)
-		lost, next := f.answered(resp, err, asked.Err() != nil)
+		interrupted := asked.Err() != nil
+		switch {
+		case err == nil && !connected:
+			connected = true
+			settle()
+		case err != nil && connected && !interrupted:
+			connected, settle = false, f.loseLeader(ctx)
+		}
+		lost, next := f.answered(resp, err, interrupted)
 		if !next.IsZero() {
 			f.rest(ctx, next)
 		}
