@@ -61,8 +61,9 @@ func (b *Broker) openHTTP() error {
 		return fmt.Errorf("%s: %w", config.HTTPListeners.Name(), err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
+	handler := sync.OnceValue(b.httpHandler) // most brokers of tests are never asked, and start sooner without it
 	p := &httpPort{cancel: cancel, server: &http.Server{
-		Handler:     b.httpHandler(),
+		Handler:     http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler().ServeHTTP(w, r) }),
 		ReadTimeout: httpRequestTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: httpHeaderBytes,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog:    slog.NewLogLogger(b.o.Logger.Handler(), slog.LevelDebug),

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // perListenerOnly are security configs that can change only with a listener's prefix.
@@ -156,11 +157,13 @@ func groupBounds(name string) (low, high *Row) {
 // offsetReset is share.auto.offset.reset: two words, or a duration as ISO 8601 writes it.
 type offsetReset struct{}
 
-var isoDuration = regexp.MustCompile(`(?i)^by_duration:[-+]?P([-+]?[0-9]+D)?(T([-+]?[0-9]+H)?([-+]?[0-9]+M)?([-+]?[0-9]+([.,][0-9]{0,9})?S)?)?$`)
+var isoDuration = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)^by_duration:[-+]?P([-+]?[0-9]+D)?(T([-+]?[0-9]+H)?([-+]?[0-9]+M)?([-+]?[0-9]+([.,][0-9]{0,9})?S)?)?$`)
+})
 
 func (offsetReset) check(name string, value any) error {
 	s, _ := value.(string)
-	if s == "latest" || s == "earliest" || isoDuration.MatchString(s) && strings.ContainsAny(s[len("by_duration:"):], "0123456789") {
+	if s == "latest" || s == "earliest" || isoDuration().MatchString(s) && strings.ContainsAny(s[len("by_duration:"):], "0123456789") {
 		return nil
 	}
 	return invalid(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+

@@ -98,7 +98,7 @@ func newQuorum(o Options, dir string, store *raftStore, state quorumState, membe
 // no vote beside the leader. All that the only voter has on disk is committed; several agree on that anew.
 func (q *quorum) hardState() *raftpb.HardState {
 	term, vote, commit := uint64(q.state.leaderEpoch), raft.None, q.store.snapIndex
-	if len(q.members) == 1 && q.members.member(q.id) != nil {
+	if q.alone() {
 		commit = q.lastIndex()
 	}
 	if last := q.store.lastTerm(); last > term {
@@ -110,6 +110,9 @@ func (q *quorum) hardState() *raftpb.HardState {
 	}
 	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
 }
+
+// alone says that this node is the only voter.
+func (q *quorum) alone() bool { return len(q.members) == 1 && q.members.member(q.id) != nil }
 
 // voted is whom this node voted for. Static voters have no directory on disk, and never get another one.
 func (q *quorum) voted() uint64 {
@@ -274,7 +277,11 @@ func (q *quorum) saveState(rd raft.Ready) error {
 		}
 	}
 	if rd.SoftState != nil {
-		if leader := q.known(rd.Lead); leader != nil {
+		lead := rd.Lead
+		if rd.RaftState == raft.StateCandidate && q.alone() { // its own vote elects it: one write of the file does for both
+			lead = q.id
+		}
+		if leader := q.known(lead); leader != nil {
 			next.leaderID, next.votedID, next.votedDir = leader.VoterID, -1, metadata.UUID{}
 		}
 	}

@@ -3,7 +3,6 @@ package security
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 )
@@ -76,18 +75,18 @@ func (o *oauth) Next(message []byte) ([]byte, *Identity, error) {
 
 // Forms of the client's message: n,a=NAME,\x01KEY=VALUE\x01…\x01, where the value of auth is "Bearer TOKEN".
 var (
-	bearerMessage = regexp.MustCompile(`^n,(?:a=((?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)*)\x01$`)
-	bearerToken   = regexp.MustCompile(`^(?i:bearer) +([-_.a-zA-Z0-9]+)$`)
+	bearerMessage = lazyRegexp(`^n,(?:a=((?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)*)\x01$`)
+	bearerToken   = lazyRegexp(`^(?i:bearer) +([-_.a-zA-Z0-9]+)$`)
 )
 
 func readBearer(message string) (as, token string, err error) {
-	m := bearerMessage.FindStringSubmatch(message)
+	m := bearerMessage().FindStringSubmatch(message)
 	if m == nil {
 		return "", "", errors.New("the client's message is none of OAUTHBEARER")
 	}
 	for pair := range strings.SplitSeq(m[2], "\x01") {
 		if value, ok := strings.CutPrefix(pair, "auth="); ok {
-			if t := bearerToken.FindStringSubmatch(value); t != nil {
+			if t := bearerToken().FindStringSubmatch(value); t != nil {
 				return strings.NewReplacer("=2C", ",", "=3D", "=").Replace(m[1]), t[1], nil
 			}
 		}

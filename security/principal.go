@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // Anonymous is a client that has not said who it is.
@@ -87,15 +88,20 @@ type mappingRule struct {
 	change         func(string) string
 }
 
+// lazyRegexp is compiled at its first use: most brokers need none, and each would delay their start.
+func lazyRegexp(text string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(text) })
+}
+
 // ruleForm is one rule.
-var ruleForm = regexp.MustCompile(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
+var ruleForm = lazyRegexp(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
 
 const ruleSpace = " \t\r\n"
 
 // ParseMappingRules reads RULE:pattern/replacement/[L|U] and DEFAULT, with commas between.
 func ParseMappingRules(text string) (rules MappingRules, err error) {
 	for rest := strings.Trim(text, ruleSpace); rest != ""; {
-		m := ruleForm.FindStringSubmatch(rest)
+		m := ruleForm().FindStringSubmatch(rest)
 		if m == nil {
 			return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s", rest)
 		}

@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 
 	"minikafka/metadata"
@@ -16,19 +15,19 @@ import (
 
 // Forms of kafka-storage's --add-scram.
 var (
-	newUser       = regexp.MustCompile(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
-	newUserOption = regexp.MustCompile(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
+	newUser       = lazyRegexp(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
+	newUserOption = lazyRegexp(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
 )
 
 // NewUser reads SCRAM-SHA-256=[name=alice,password=pw,iterations=8192], or with salt and saltedpassword in Base64 in the password's
 // place. Errors never show the password.
 func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
-	m := newUser.FindStringSubmatch(text)
+	m := newUser().FindStringSubmatch(text)
 	if m == nil {
 		return nil, errors.New("a new user is written SCRAM-SHA-256=[name=alice,password=…]")
 	}
 	options := map[string]string{"iterations": strconv.Itoa(LeastIterations)}
-	for _, o := range newUserOption.FindAllStringSubmatch(m[2], -1) {
+	for _, o := range newUserOption().FindAllStringSubmatch(m[2], -1) {
 		options[o[1]] = o[2] + o[3]
 	}
 	name := options["name"]
