@@ -214,7 +214,7 @@ tools-beside: build
 
 # The test suites of sarama and librdkafka against clusters of five and three brokers, and those that log in: an hour.
 client-suites: build
-	failed=0; for suite in sarama librdkafka logins; do compat-tests/suites/run $$suite || failed=1; done; exit $$failed
+	failed=0; for suite in sarama races librdkafka logins; do compat-tests/suites/run $$suite || failed=1; done; exit $$failed
 
 # Power failures, full disks, failing syncs and directories: on loop-mounted ext4, as root. CYCLES is how many.
 powerloss: build
