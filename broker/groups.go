@@ -16,7 +16,7 @@ func (b *Broker) newGroups() *groupcoord.Service {
 	return groupcoord.NewService(groupcoord.ServiceOptions{
 		NodeID: b.nodeID, Clock: b.o.Clock, Logger: b.o.Logger, Config: b.o.Config, Values: b.values.Load,
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
-			return b.coordinatorLog(groupcoord.Topic, partition, leaderEpoch)
+			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
 		NewMemberID: randomUUID,
 	})
@@ -38,13 +38,14 @@ type coordinatorLog struct {
 	open        func(*replication.Partition)
 }
 
-// coordinatorLog is nil when the partition cannot be used.
-func (b *Broker) coordinatorLog(topic string, partition, leaderEpoch int32) coordinator.Log {
-	p, isNew := b.partitions.Hosted(topic, partition)
+// CoordinatorLog is what a broker gives the coordinator of a partition that it leads in an epoch; nil: the partition cannot be used.
+// The simulated brokers (internal/sim) use it, too.
+func CoordinatorLog(partitions *replication.Manager, topic string, partition, leaderEpoch int32) coordinator.Log {
+	p, isNew := partitions.Hosted(topic, partition)
 	if p == nil {
 		return nil
 	}
-	return &coordinatorLog{p, leaderEpoch, isNew, b.partitions.Open}
+	return &coordinatorLog{p, leaderEpoch, isNew, partitions.Open}
 }
 
 // Admit comes before every use of the log.

@@ -19,7 +19,7 @@ func (b *Broker) newTransactions(ids *txncoord.ProducerIDs) *txncoord.Service {
 		NodeID: b.nodeID, Clock: b.o.Clock, Logger: b.o.Logger, Config: b.o.Config,
 		Level: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
-			return b.coordinatorLog(txncoord.Topic, partition, leaderEpoch)
+			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)
 		},
 		ProducerIDs: ids, Markers: b.markers,
 	})

@@ -20,10 +20,8 @@ func (s *Shard[M]) load() error {
 	start, end := s.o.Log.LogStartOffset(), s.o.Log.LogEndOffset()
 	began, skipped := s.o.Clock.Now(), 0
 	for offset := start; offset < end; {
-		select {
-		case <-s.stop:
+		if s.stopped() {
 			return ErrNotCoordinator
-		default:
 		}
 		b, err := s.o.Log.Read(offset, s.o.LoadBufferBytes)
 		if err != nil {

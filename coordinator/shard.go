@@ -40,6 +40,8 @@ type Options[M Machine] struct {
 	LoadBufferBytes int32
 	// Act gets the machine's actions, on the loop: it must not wait. nil: the machine has none.
 	Act func(action any)
+	// Steps get the shard's loop; nil: it has a goroutine.
+	Steps Steps
 }
 
 // Step is one request on the machine. Its reply carries the token, in this outcome or a later one.
@@ -70,6 +72,7 @@ type Shard[M Machine] struct {
 	// producer is whose transaction the batch that is built belongs to; nil: nobody's.
 	producer *Producer
 	rest     []op[M] // of the round: not yet decided
+	spare    []op[M] // the queue of the round before, to be used again
 }
 
 type op[M Machine] struct {
@@ -108,6 +111,10 @@ func Start[M Machine](o Options[M]) *Shard[M] {
 	if o.Log.LogStartOffset() == o.Log.LogEndOffset() {
 		loaded = s.load() == nil
 	}
+	if o.Steps != nil {
+		o.Steps.Started(newLoop(s, loaded))
+		return s
+	}
 	go s.run(loaded)
 	return s
 }
@@ -115,7 +122,18 @@ func Start[M Machine](o Options[M]) *Shard[M] {
 // Stop ends the shard: whatever waits is answered with ErrNotCoordinator.
 func (s *Shard[M]) Stop() {
 	close(s.stop)
-	<-s.done
+	if s.o.Steps == nil {
+		<-s.done
+	}
+}
+
+func (s *Shard[M]) stopped() bool {
+	select {
+	case <-s.stop:
+		return true
+	default:
+		return false
+	}
 }
 
 // Write posts a request that may write.
@@ -176,20 +194,23 @@ func (s *Shard[M]) run(loaded bool) {
 	for {
 		err := s.life(loaded)
 		loaded = false
-		select {
-		case <-s.stop:
+		if s.stopped() {
 			s.refuse(ErrNotCoordinator)
 			return
-		default:
 		}
-		s.o.Logger.Error("coordinator shard failed, loading anew", "error", err)
-		s.refuse(err)
+		s.fail(err)
 		if !s.sleep(retryDelay) {
 			s.refuse(ErrNotCoordinator)
 			return
 		}
 		s.setState(ErrLoading)
 	}
+}
+
+// fail ends a life after which there will be another.
+func (s *Shard[M]) fail(err error) {
+	s.o.Logger.Error("coordinator shard failed, loading anew", "error", err)
+	s.refuse(err)
 }
 
 func (s *Shard[M]) life(loaded bool) (err error) {
@@ -203,27 +224,30 @@ func (s *Shard[M]) life(loaded bool) (err error) {
 			return err
 		}
 	}
-	var spare []op[M]
-	for {
-		select {
-		case <-s.stop:
-			return ErrNotCoordinator
-		default:
-		}
-		s.mu.Lock()
-		ops := s.queue
-		s.queue, s.queued = spare[:0], 0
-		s.mu.Unlock()
-		began := clock.Steady(s.o.Clock).Now()
-		retry, err := s.round(ops)
+	for !s.stopped() {
+		retry, err := s.turn()
 		if err != nil {
 			return err
 		}
-		s.notice(began)
-		clear(ops)
-		spare = ops
 		s.idle(retry)
 	}
+	return ErrNotCoordinator
+}
+
+// turn takes the queue, and has a round with it.
+func (s *Shard[M]) turn() (retry bool, err error) {
+	s.mu.Lock()
+	ops := s.queue
+	s.queue, s.queued, s.spare = s.spare[:0], 0, nil
+	s.mu.Unlock()
+	began := clock.Steady(s.o.Clock).Now()
+	if retry, err = s.round(ops); err != nil {
+		return false, err
+	}
+	s.notice(began)
+	clear(ops)
+	s.spare = ops
+	return retry, nil
 }
 
 // notice looks whether the loop is later than it should be.
@@ -390,29 +414,37 @@ func (s *Shard[M]) release(now time.Time) {
 	s.parked = s.parked[:0]
 }
 
-// idle waits for a request, the high watermark, the machine's next deadline, or Stop.
-func (s *Shard[M]) idle(retry bool) {
+// untilDue is how long the loop may wait without news; false: for ever.
+func (s *Shard[M]) untilDue(retry bool) (time.Duration, bool) {
 	at := s.machine.Wake()
 	if len(s.parked) > 0 && (at.IsZero() || s.parked[0].deadline.Before(at)) {
 		at = s.parked[0].deadline
 	}
+	if at.IsZero() {
+		return 0, false
+	}
+	wait := at.Sub(s.o.Clock.Now())
+	if retry {
+		wait = max(wait, retryDelay)
+	}
+	return max(wait, 0), true
+}
+
+// idle waits for a request, the high watermark, the machine's next deadline, or Stop.
+func (s *Shard[M]) idle(retry bool) {
 	select { // without a timer when there is work already
 	case <-s.wake:
 		return
 	default:
 	}
-	if at.IsZero() {
+	wait, timed := s.untilDue(retry)
+	if !timed {
 		select {
 		case <-s.wake:
 		case <-s.stop:
 		}
 		return
 	}
-	wait := at.Sub(s.o.Clock.Now())
-	if retry {
-		wait = max(wait, retryDelay)
-	}
-	wait = max(wait, 0)
 	defer s.notice(clock.Steady(s.o.Clock).Now().Add(wait))
 	timer := s.o.Clock.NewTimer(wait)
 	defer timer.Stop()

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -18,6 +19,8 @@ type ShardsOptions[S Stopper] struct {
 	Partitions int32
 	// Start is a shard of a led partition; false: the partition cannot be used.
 	Start func(partition, leaderEpoch int32) (S, bool)
+	// Steps end the old shards; nil: goroutines do.
+	Steps Steps
 }
 
 // Shards are the shards of an internal topic on this broker: one for each partition that it leads. They are
@@ -88,9 +91,13 @@ func (s *Shards[S]) Lead(epochs []int32) {
 	}
 	kept := maps.Clone(next)
 	s.led.Store(&kept)
-	for p, l := range have {
+	beside := s.stopping.Go
+	if s.o.Steps != nil {
+		beside = s.o.Steps.Beside
+	}
+	for _, p := range slices.Sorted(maps.Keys(have)) { // a map has no order, and Steps need one
 		if _, stays := kept[p]; !stays {
-			s.stopping.Go(l.shard.Stop)
+			beside(have[p].shard.Stop)
 		}
 	}
 	for i, epoch := range epochs {

@@ -32,6 +32,8 @@ type ServiceOptions struct {
 	OpenLog func(partition, leaderEpoch int32) coordinator.Log
 	// NewMemberID makes the random part of a member id.
 	NewMemberID func() string
+	// Steps run the shards; nil: goroutines do.
+	Steps coordinator.Steps
 }
 
 // Service finds the shard of a group. It is safe for concurrent use.
@@ -79,6 +81,7 @@ func NewService(o ServiceOptions) *Service {
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),
 		Start:      s.start,
+		Steps:      o.Steps,
 	})
 	return s
 }
@@ -119,7 +122,7 @@ func (s *Service) start(partition, leaderEpoch int32) (*shard, bool) {
 	share := &memoryShare{of: &s.memory}
 	settings.memory = share
 	return &shard{memory: share, Shard: coordinator.Start(coordinator.Options[*Machine]{
-		Log: log, Clock: s.o.Clock,
+		Log: log, Clock: s.o.Clock, Steps: s.o.Steps,
 		NewMachine: func() *Machine {
 			share.set(0)
 			return NewMachine(settings)
