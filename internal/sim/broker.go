@@ -35,11 +35,12 @@ type brokerNode struct {
 
 // running is what one process of a broker has in memory.
 type running struct {
-	store     *logstore.Store
-	copy      *controller.ObserverSteps // of the metadata log
-	lifecycle *controller.Lifecycle
-	replicas  *replication.Steps // nil until the first image is complete
-	handlers  *handlers.Handlers
+	store         *logstore.Store
+	copy          *controller.ObserverSteps // of the metadata log
+	lifecycle     *controller.Lifecycle
+	replicas      *replication.Steps // nil until the first image is complete
+	handlers      *handlers.Handlers
+	*coordinators // nil until it serves
 
 	listens bool // it was unfenced once
 	beating bool // a request of the lifecycle is under way
@@ -153,13 +154,17 @@ func (b *brokerNode) serveReplicas() {
 	b.lifecycle.Ready()
 }
 
-// serve answers other brokers as any of our brokers does, and clients that write.
+// serve answers other brokers as any of our brokers does, and clients.
 func (b *brokerNode) serve(request any, reply func(any)) {
 	if !b.listens {
 		return
 	}
 	if w, ok := request.(*write); ok {
 		b.write(w, reply)
+		return
+	}
+	if q, ok := request.(question); ok {
+		b.hear(q, reply)
 		return
 	}
 	body := request.(kmsg.Request)
@@ -217,6 +222,7 @@ func (b *brokerNode) settle() {
 		}
 		b.story.check.broker(b)
 		b.completeWrites()
+		next = b.coordinate(next)
 	}
 	if next.IsZero() {
 		return

@@ -21,6 +21,8 @@ type checker struct {
 	topics     map[metadata.UUID]bool // that were committed
 	active     map[int32]int32        // controllers, by epoch
 	newest     int32                  // of these epochs
+	answers    int                    // of coordinators
+	owners     int                    // shards that were loaded
 }
 
 // history is what clients have seen of a partition: committed once, committed for ever.
@@ -35,6 +37,8 @@ type history struct {
 	sequence map[int64]int32
 	// lossy: the topic allows unclean elections. It has no promise but that its replicas become equal again.
 	lossy bool
+	// kept is what coordinators keep in it; nil: it is not theirs.
+	kept *kept
 }
 
 // committed is a batch below the high watermark: its place, and all that makes it this one.
@@ -59,6 +63,9 @@ func (c *checker) of(id partitionID) *history {
 	h := c.partitions[id]
 	if h == nil {
 		h = &history{id: id, leaders: map[int32]int32{}, sequence: map[int64]int32{}, lossy: id.name == lossyTopic}
+		if coordinated(id.name) {
+			h.kept = newKept()
+		}
 		c.partitions[id] = h
 	}
 	return h
@@ -156,11 +163,7 @@ func (c *checker) compare(b *brokerNode, h *hosted, to int64) {
 		case next == len(h.batches) && !h.commits:
 			c.fail("broker %d, a follower, shows offset %d of %v, which no leader has committed", b.id, has.base, h.id)
 		case next == len(h.batches):
-			if batch.BaseSequence() != h.sequence[batch.ProducerID()] {
-				c.fail("broker %d committed sequence %d of producer %d to %v after %d: it is there twice, or something is missing",
-					b.id, batch.BaseSequence(), batch.ProducerID(), h.id, h.sequence[batch.ProducerID()]-1)
-			}
-			h.sequence[batch.ProducerID()] = batch.LastSequence() + 1
+			c.follows(b, h.history, batch)
 			h.batches = append(h.batches, has)
 			h.history.end = batch.NextOffset()
 		}
@@ -171,6 +174,19 @@ func (c *checker) compare(b *brokerNode, h *hosted, to int64) {
 		c.fail("broker %d cannot read %v: %v", b.id, h.id, err)
 	}
 	h.compared = to
+}
+
+// follows: a batch that is committed now is the next one of its producer, or a coordinator's.
+func (c *checker) follows(b *brokerNode, h *history, batch protocol.Batch) {
+	if h.kept != nil {
+		c.keep(h, batch)
+		return
+	}
+	if batch.BaseSequence() != h.sequence[batch.ProducerID()] {
+		c.fail("broker %d committed sequence %d of producer %d to %v after %d: it is there twice, or something is missing",
+			b.id, batch.BaseSequence(), batch.ProducerID(), h.id, h.sequence[batch.ProducerID()]-1)
+	}
+	h.sequence[batch.ProducerID()] = batch.LastSequence() + 1
 }
 
 // at is the batch that has an offset, or will have.

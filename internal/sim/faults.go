@@ -277,7 +277,7 @@ func (s *story) remakeTopic() {
 // reassign moves a partition to other brokers.
 func (s *story) reassign() {
 	image := s.seen
-	t := image.TopicByName(topics[s.random.IntN(len(topics))])
+	t := image.TopicByName(allTopics[s.random.IntN(len(allTopics))])
 	if t == nil {
 		return
 	}

@@ -16,10 +16,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/groupcoord"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
+	"minikafka/txncoord"
 )
 
 // The cluster of every story.
@@ -30,7 +32,19 @@ const (
 	lossyTopic        = "lossy" // unclean leader elections are allowed, min.insync.replicas is 1
 )
 
-var topics = []string{"a", "b", lossyTopic} //nolint:gochecknoglobals // a constant
+//nolint:gochecknoglobals // constants
+var (
+	topics    = []string{"a", "b", lossyTopic} // that clients write to, and delete
+	allTopics = append([]string{groupcoord.Topic, txncoord.Topic}, topics...)
+)
+
+// partitionsOf is how many a topic has. One of transactions is enough: groups show a broker with several shards.
+func partitionsOf(topic string) int32 {
+	if topic == txncoord.Topic {
+		return 1
+	}
+	return partitionCount
+}
 
 // Length is how long a story lasts before peace: then nothing goes wrong any more.
 const Length = 20 * time.Minute
@@ -47,6 +61,8 @@ type story struct {
 	brokers     map[int32]*brokerNode
 	client      *process
 	writers     map[partitionID]*writer
+	askers      []*asker
+	arrivals    int                      // of commits at brokers
 	deleted     map[string]time.Duration // topics, and when that was asked for last
 	producers   int64                    // ids that were given out
 
@@ -59,6 +75,8 @@ type story struct {
 type Result struct {
 	Virtual                     time.Duration
 	Steps, Faults, Acknowledged int
+	// Answered is how many commits, fetches and producers' epochs the coordinators answered; Owners is how many shards were loaded.
+	Answered, Owners int
 	// Reigns is how many controllers were active, one after the other.
 	Reigns int
 	// Digest is another one whenever anything in the story happened at another time.
@@ -93,11 +111,15 @@ func Tell(seed uint64, length time.Duration) (Result, error) {
 		s.brokers[id+1].start()
 	}
 	s.after(time.Second, s.makeTopics)
+	s.after(2*time.Second, s.startAskers)
 	s.after(5*time.Second, func() { s.trouble(length) })
 	s.run(length)
 	s.makePeace()
 	s.awaitPeace()
-	return Result{Virtual: s.now, Steps: s.steps, Faults: s.faults, Acknowledged: s.acknowledged, Reigns: len(s.check.active), Digest: s.digest, Trace: s.past()}, s.failed
+	return Result{
+		Virtual: s.now, Steps: s.steps, Faults: s.faults, Acknowledged: s.acknowledged, Answered: s.check.answers, Owners: s.check.owners,
+		Reigns: len(s.check.active), Digest: s.digest, Trace: s.past(),
+	}, s.failed
 }
 
 // fiveFrom is the seed from which on some stories have five controllers. Those before it find the planted bugs, which five would hide longer.
@@ -149,6 +171,7 @@ func newMachine(w *world, id int32) *machine {
 func configOf(id int32, lag int) *config.Values {
 	p := config.Dev("/data")
 	p["node.id"], p["min.insync.replicas"], p["replica.lag.time.max.ms"] = fmt.Sprint(id), "2", fmt.Sprint(lag)
+	p["offsets.load.buffer.size"] = "4096" // so that a log is loaded in parts
 	return config.New(p)
 }
 
@@ -157,9 +180,9 @@ func (s *story) makeTopics() {
 	asked := s.now
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
-	for _, name := range topics {
+	for _, name := range allTopics {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitionCount, replicationFactor
+		t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitionsOf(name), replicationFactor
 		minISR, unclean, segment := "2", "false", "60000"
 		if name == lossyTopic {
 			minISR, unclean = "1", "true"
@@ -287,7 +310,8 @@ func (s *story) wrong(since time.Duration) string {
 		}
 	}
 	all = append(all, s.others(image)...)
-	for _, name := range topics {
+	all = append(all, s.unserved(since)...)
+	for _, name := range allTopics {
 		t := image.TopicByName(name)
 		if t == nil {
 			all = append(all, "there is no topic "+name)
@@ -296,7 +320,7 @@ func (s *story) wrong(since time.Duration) string {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; len(p.ISR) != replicationFactor || p.Leader == metadata.NoLeader {
 				all = append(all, fmt.Sprintf("%s-%d: %+v", name, i, *p))
-			} else if w := s.writers[partitionID{t.ID, name, int32(i)}]; w == nil || w.last <= since {
+			} else if w := s.writers[partitionID{t.ID, name, int32(i)}]; !coordinated(name) && (w == nil || w.last <= since) {
 				all = append(all, fmt.Sprintf("nobody can write to %s-%d", name, i))
 			} else if !s.equal(partitionID{t.ID, name, int32(i)}, p) {
 				all = append(all, fmt.Sprintf("the replicas of %s-%d are not equal", name, i))

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,7 +24,7 @@ type summary struct {
 	mu                                   sync.Mutex
 	virtual                              time.Duration
 	stories, steps, faults, acknowledged int
-	reigns                               int
+	reigns, answered, owners             int
 }
 
 func (s *summary) add(r sim.Result) {
@@ -35,6 +36,8 @@ func (s *summary) add(r sim.Result) {
 	s.faults += r.Faults
 	s.acknowledged += r.Acknowledged
 	s.reigns += r.Reigns
+	s.answered += r.Answered
+	s.owners += r.Owners
 }
 
 // progressEvery so many stories a line says how far it is.
@@ -84,15 +87,20 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(os.Stdout, "%.1f virtual hours in %d stories from seed %d on: %d faults, %d elections of controllers, %d batches acknowledged, %d steps, no promise broken (%v)\n",
-		sum.virtual.Hours(), sum.stories, *seed, sum.faults, sum.reigns, sum.acknowledged, sum.steps, time.Since(began).Round(time.Second))
+	_, _ = fmt.Fprintf(os.Stdout, "%.1f virtual hours in %d stories from seed %d on: %d faults, %d elections of controllers, %d batches acknowledged, "+
+		"%d answers of %d coordinators, %d steps, no promise broken (%v)\n",
+		sum.virtual.Hours(), sum.stories, *seed, sum.faults, sum.reigns, sum.acknowledged, sum.answered, sum.owners, sum.steps, time.Since(began).Round(time.Second))
 	if *planted == "" {
 		return nil
 	}
 	return plantAll(strings.TrimPrefix(*planted, "all"))
 }
 
+// gcPercent spends memory on time. A story keeps little and drops much: with Go's 100 it takes a fifth longer.
+const gcPercent = 400
+
 func main() {
+	debug.SetGCPercent(gcPercent)
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "sim:", err)
 		os.Exit(1)

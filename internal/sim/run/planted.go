@@ -1,6 +1,6 @@
 package main
 
-// bugs are what a simulation has to find: each breaks one rule of replication that reads like a detail.
+// bugs are what a simulation has to find: each breaks one rule of replication, or of coordinators, that reads like a detail.
 var bugs = []bug{ //nolint:gochecknoglobals // a table
 	{
 		name: "high watermark", breaks: "a new follower truncates to its high watermark, not by leader epochs (KIP-101)",
@@ -207,5 +207,55 @@ var bugs = []bug{ //nolint:gochecknoglobals // a table
 		file: "controller/applier.go",
 		old:  "\t\ta.reached.jump(a.next, id.Epoch)\n",
 		new:  "\t\ta.reached.jump(a.next, id.Epoch)\n\t\tif planted(\"left out\") {\n\t\t\ta.next += 2\n\t\t}\n",
+	},
+
+	// Of coordinators.
+	{
+		name: "coordinator: early reply", breaks: "a reply does not wait for the high watermark",
+		file: "coordinator/shard.go",
+		old:  "\t\tcase p.end <= highWatermark:\n",
+		new:  "\t\tcase p.end <= highWatermark || planted(\"coordinator: early reply\"):\n",
+	},
+	{
+		name: "coordinator: dirty read", breaks: "a reply without records does not wait for those that it saw",
+		file: "coordinator/shard.go",
+		old:  "\t\tdelete(s.waiting, r.Token)\n",
+		new:  "\t\tdelete(s.waiting, r.Token)\n\t\tif planted(\"coordinator: dirty read\") && len(o.Records) == 0 {\n\t\t\tcall.finish(r.Answer, nil)\n\t\t\tcontinue\n\t\t}\n",
+	},
+	{
+		name: "coordinator: short load", breaks: "a new owner loads up to its high watermark, which is behind that of the one before",
+		file: "coordinator/load.go",
+		old:  "\t\tif offset < from {\n",
+		new:  "\t\tif offset < from || planted(\"coordinator: short load\") && offset >= s.o.Log.HighWatermark() {\n",
+	},
+	{
+		name: "coordinator: first offset", breaks: "a new owner keeps the first of a group's offsets in the log, not the last",
+		file: "groupcoord/machine.go",
+		old:  "\to.recordedAt = at\n",
+		new:  "\to.recordedAt = at\n\tif planted(\"coordinator: first offset\") && !m.loaded && m.offsets.has(p.group, p.topic, p.partition) {\n\t\treturn nil\n\t}\n",
+	},
+	{
+		name: "coordinator: deposed", breaks: "an old owner takes the high watermark of the next leader's records for that of its own",
+		file: "replication/coordinated.go",
+		old:  "\tif p.role.Load().check(leaderEpoch) != nil {\n",
+		new:  "\tif p.role.Load().check(leaderEpoch) != nil && !planted(\"coordinator: deposed\") {\n",
+	},
+	{
+		name: "coordinator: second owner", breaks: "any change of the topic starts a shard beside the one that is there",
+		file: "coordinator/shards.go",
+		old:  "stays || epoch == NotLed {",
+		new:  "stays && !planted(\"coordinator: second owner\") || epoch == NotLed {",
+	},
+	{
+		name: "coordinator: follower", breaks: "a follower loads its replica, too",
+		file: "coordinator/shards.go",
+		old:  "|| epoch == NotLed {",
+		new:  "|| epoch == NotLed && !planted(\"coordinator: follower\") {",
+	},
+	{
+		name: "coordinator: old owner", breaks: "a shard stays for as long as its broker leads, whatever the epoch",
+		file: "coordinator/shards.go",
+		old:  "&& epochs[p] == l.epoch {",
+		new:  "&& (epochs[p] == l.epoch || planted(\"coordinator: old owner\") && epochs[p] != NotLed) {",
 	},
 }
