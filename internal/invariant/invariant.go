@@ -6,9 +6,12 @@ package invariant
 
 import "fmt"
 
+// Prefix begins the panic of a broken invariant.
+const Prefix = "invariant: "
+
 // Check panics with the formatted message when cond is false. Keep the arguments cheap.
 func Check(cond bool, format string, args ...any) {
 	if !cond {
-		panic("invariant: " + fmt.Sprintf(format, args...))
+		panic(Prefix + fmt.Sprintf(format, args...))
 	}
 }

@@ -71,11 +71,14 @@ func (c *checker) of(id partitionID) *history {
 	return h
 }
 
-// host notes which replicas a broker has from now on.
+// host notes which replicas a broker has from now on. It knows a topic whole, or not at all.
 func (c *checker) host(b *brokerNode, image *metadata.Image) {
 	old := b.hosted
 	b.hosted = nil
 	for t := range image.Topics() {
+		if made := int(partitionsOf(t.Name)); len(t.Partitions) != made {
+			c.fail("broker %d knows %d partitions of topic %s, which was made with %d", b.id, len(t.Partitions), t.Name, made)
+		}
 		for i := range t.Partitions {
 			id := partitionID{t.ID, t.Name, int32(i)}
 			if !slices.Contains(t.Partitions[i].Replicas, b.id) {

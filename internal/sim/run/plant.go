@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/internal/invariant"
 	"minikafka/internal/sim"
 )
 
@@ -27,6 +28,23 @@ type bug struct {
 	file     string
 	old, new string // old is in the file exactly once
 	several  bool   // it shows where there are several controllers
+	panics   string // a part of the text or the stack of the panic that is expected of it; "": none is
+}
+
+// verdict is the line of a failed story's output by which the bug was found, or else all of it. A panic may come of a row's own
+// clumsy text. So only one of internal/invariant counts, or the one that the row expects.
+func (b *bug) verdict(out string) (why string, found bool) {
+	for line := range strings.Lines(out) {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, "BROKEN: ") {
+			return line, true
+		}
+		text, panicked := strings.CutPrefix(line, "panic: ")
+		if panicked && (strings.HasPrefix(text, invariant.Prefix) || b.panics != "" && strings.Contains(out, b.panics)) {
+			return line, true
+		}
+	}
+	return out, false
 }
 
 // fits says whether a bug can be planted in its file's text.
@@ -74,7 +92,7 @@ func plantAll(names string) error {
 				found, seed, why := search(program, b)
 				result := fmt.Sprintf("found by story %d (%v)", seed, time.Since(began).Round(time.Millisecond))
 				if !found {
-					result = fmt.Sprintf("NOT FOUND in %v", budget*sim.Length)
+					result = "NOT FOUND"
 					missed <- b.name
 				}
 				_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s: %s\n", b.file, b.breaks, result, why)
@@ -161,12 +179,10 @@ func search(program string, b bug) (found bool, seed int, why string) {
 		if err == nil {
 			continue
 		}
-		for line := range strings.Lines(string(out)) {
-			if strings.HasPrefix(line, "BROKEN: ") || strings.HasPrefix(line, "panic: ") {
-				return true, seed, strings.TrimSpace(line)
-			}
+		if why, found = b.verdict(string(out)); !found {
+			why = fmt.Sprintf("story %d ended without a broken promise: %s", seed, why)
 		}
-		return false, seed, "it ended without a broken promise: " + string(out)
+		return found, seed, why
 	}
-	return false, budget, ""
+	return false, budget, fmt.Sprintf("no promise was broken in %v", budget*sim.Length)
 }

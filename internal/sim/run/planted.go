@@ -144,9 +144,10 @@ var bugs = []bug{ //nolint:gochecknoglobals // a table
 	},
 	{
 		name: "index", breaks: "a snapshot says that it has one entry more than it has", several: true,
-		file: "controller/snapshots.go",
-		old:  "\tindex, ok := s.index(end)\n",
-		new:  "\tindex, ok := s.index(end)\n\tif planted(\"index\") {\n\t\tindex++\n\t}\n",
+		panics: "controller.(*raftStore).compact", // it looks for that entry
+		file:   "controller/snapshots.go",
+		old:    "\tindex, ok := s.index(end)\n",
+		new:    "\tindex, ok := s.index(end)\n\tif planted(\"index\") {\n\t\tindex++\n\t}\n",
 	},
 	{
 		name: "incomplete", breaks: "a snapshot lacks the newest topic", several: true,
@@ -162,9 +163,10 @@ var bugs = []bug{ //nolint:gochecknoglobals // a table
 	},
 	{
 		name: "behind a snapshot", breaks: "raft goes on one entry too far behind a snapshot of the leader", several: true,
-		file: "controller/raftstore.go",
-		old:  "\ts.snapIndex, s.snapTerm, s.entries = index, term, nil\n",
-		new:  "\ts.snapIndex, s.snapTerm, s.entries = index, term, nil\n\tif planted(\"behind a snapshot\") {\n\t\ts.snapIndex++\n\t}\n",
+		panics: "controller.raftLogger.Panicf", // raft's own checks
+		file:   "controller/raftstore.go",
+		old:    "\ts.snapIndex, s.snapTerm, s.entries = index, term, nil\n",
+		new:    "\ts.snapIndex, s.snapTerm, s.entries = index, term, nil\n\tif planted(\"behind a snapshot\") {\n\t\ts.snapIndex++\n\t}\n",
 	},
 	{
 		name: "old image", breaks: "what follows a snapshot is applied to what was there before it", several: true,
