@@ -197,12 +197,13 @@ func (b *Broker) serveClients(ctx context.Context) error {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.o.Logger, LogLevel: b.o.LogLevel, Clock: b.o.Clock,
 		Config: b.values.Load, Image: b.cluster.Image,
-		CutOff: b.life.Load().cutOff, AwaitElection: b.partitions.AwaitElection,
+		CutOff:     b.life.Load().cutOff,
 		Partitions: b.partitions, Store: b.store, Controller: &patientController{Controller: b.cluster, waiting: budget{limit: workMemory}}, Groups: b.groups,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.adding, Markers: b.markers.here, ProducerIDs: ids,
 	}
 	b.cluster.Subscribe("deletions", h.Published)
 	b.srv.lookup, b.srv.serve, b.srv.answerMemory = handlers.Lookup, h.Serve, h.AnswerMemory
+	b.srv.awaitElection = b.partitions.AwaitElection
 	if b.faults != nil {
 		b.srv.serve, b.faults.forgetDeletions = b.faults.around(h.Serve, b.topicName), h.ForgetDeletions
 	}

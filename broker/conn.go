@@ -32,6 +32,8 @@ type server struct {
 	serve  func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Answer
 	// answerMemory is what the answer to a request takes beyond what the request names, in bytes.
 	answerMemory func(kmsg.Request) int
+	// awaitElection is called before a request for leaders, and waits if one has just died; nil: these listeners name no leaders.
+	awaitElection func(context.Context)
 	// frameLimit is the largest request of an API in bytes, without the size field.
 	frameLimit func(key int16) int
 	limits     limits
@@ -310,6 +312,9 @@ func (c *conn) handle(key int16, frame []byte) error {
 			return c.answers.add(h, handlers.Answer{Now: refused})
 		}
 		return &badRequest{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(key), version, err)}
+	}
+	if c.srv.awaitElection != nil && (key == kmsg.Metadata.Int16() || key == kmsg.FindCoordinator.Int16()) {
+		c.srv.awaitElection(c.ctx) // here the request holds no memory of others yet, and no quota counts the time
 	}
 	answer, err := c.serveWithin(api, h, body, elements)
 	if changed {

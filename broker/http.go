@@ -61,9 +61,8 @@ func (b *Broker) openHTTP() error {
 		return fmt.Errorf("%s: %w", config.HTTPListeners.Name(), err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	handler := sync.OnceValue(b.httpHandler) // most brokers of tests are never asked, and start sooner without it
 	p := &httpPort{cancel: cancel, server: &http.Server{
-		Handler:     http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler().ServeHTTP(w, r) }),
+		Handler:     b.httpHandler(),
 		ReadTimeout: httpRequestTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: httpHeaderBytes,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog:    slog.NewLogLogger(b.o.Logger.Handler(), slog.LevelDebug),
@@ -131,7 +130,8 @@ func (b *Broker) httpHandler() http.Handler {
 	b.mountMetrics(mux)
 	b.mountForTests(mux)
 	if b.o.HTTP != nil {
-		mux.Handle("/", b.o.HTTP(b))
+		others := sync.OnceValue(func() http.Handler { return b.o.HTTP(b) }) // most brokers are never asked, and start sooner so
+		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { others().ServeHTTP(w, r) })
 	}
 	return b.forOwnHosts(forOwnPages(mux))
 }

@@ -51,7 +51,7 @@ type Options struct {
 	// warns and goes without.
 	HTTPDefault string
 	// HTTP makes the handler of what the HTTP port does not serve itself (/livez, /readyz, /startupz, /metrics, /debug/pprof/).
-	// It is called at the begin of Start, and asked before the logs are read: of the Broker only its health is valid then.
+	// It is called at the first such request. That may come before the logs are read: of the Broker only its health is valid then.
 	// At a stop the contexts of its requests end first. nil: nothing else is served.
 	HTTP func(*Broker) http.Handler
 	// Fatal is called, at most once, when the broker cannot go on (an fsync of the metadata log failed, no

@@ -49,7 +49,7 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 // WithDynamic is v with the dynamic broker configs replaced: of this broker, and the cluster-wide default.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topics: &inherited{}}
-	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 { // as at most starts
+	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 { // nothing dynamic is set, as is usual at a start
 		n.effective = v.effective
 		return n
 	}

@@ -23,7 +23,7 @@ type Loop interface {
 	Step() bool
 }
 
-// loop has what Shard.run has on its stack.
+// loop keeps between two steps what Shard.run keeps in its variables.
 type loop[M Machine] struct {
 	s       *Shard[M]
 	unwatch func()

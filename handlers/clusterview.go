@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"slices"
 
@@ -21,13 +20,6 @@ type clusterView struct {
 }
 
 func (h *Handlers) view(r *Request) clusterView { return clusterView{h.Image(), r, h.NodeID} }
-
-// awaitElection comes before an answer that names leaders.
-func (h *Handlers) awaitElection(ctx context.Context) {
-	if h.AwaitElection != nil {
-		h.AwaitElection(ctx)
-	}
-}
 
 // alive says whether a broker serves at all, and here whether this listener has an endpoint of it.
 func (v clusterView) alive(id int32) (alive, here bool) {

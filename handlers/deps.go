@@ -81,8 +81,6 @@ type Handlers struct {
 	Markers Markers
 	// CutOff says that the controller may take this broker for dead, and have others lead its partitions; nil: it never does.
 	CutOff func() bool
-	// AwaitElection waits for a moment where a leader seems to have died just now; nil: none does.
-	AwaitElection func(context.Context)
 	// Beside runs what a change has to be followed by and whoever made it must not wait for; nil: a goroutine does.
 	Beside func(func())
 	// AlwaysQuiet: also small sessions of followers have quiet partitions. It is for the simulation, which has no large ones.

@@ -40,7 +40,6 @@ func notFound(e *kerr.Error) found { return found{node: -1, port: -1, code: e} }
 // FindCoordinator v0-v6. Kafka makes the internal topic and answers COORDINATOR_NOT_AVAILABLE until it is
 // there; here the answer waits for it, which saves the client's first group a back-off.
 func (h *Handlers) findCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest) Answer {
-	h.awaitElection(ctx)
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < findInBatches {
 		h.findOne(ctx, r, req, resp)

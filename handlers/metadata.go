@@ -45,7 +45,6 @@ func (h *Handlers) metadata(ctx context.Context, r *Request, req *kmsg.MetadataR
 	if req.Version >= 8 && req.Version <= 10 && req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = r.clusterOperations()
 	}
-	h.awaitElection(ctx)
 	view := h.view(r)
 	resp.Topics = []kmsg.MetadataResponseTopic{}
 	if asksForAll(req) {

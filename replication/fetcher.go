@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -40,6 +39,7 @@ type fetcher struct {
 	session     struct{ id, epoch int32 }
 	pause       following // after errors of the connection
 	interrupted bool      // the last fetch was: the next one waits for nothing, and comes to its end
+	connected   bool      // the leader has answered since the last error; until then a fetch waits for nothing, so that this is soon known
 }
 
 // fetcherOptions are what all fetchers of a broker share.
@@ -54,8 +54,7 @@ type fetcherOptions struct {
 	open func(logs []*Partition)
 	// corrupt is told of a log that was found so while it was truncated.
 	corrupt func(*Partition)
-	// election is a channel that closes when it is settled what became of the leader that was lost last.
-	election atomic.Value
+	lost    lostLeaders
 }
 
 type partitionKey struct {
@@ -177,8 +176,8 @@ func (f *fetcher) hurry() {
 func (f *fetcher) run(ctx context.Context) {
 	defer f.client.Close()
 	asked, interrupt := context.WithCancel(ctx)
-	connected, settle := false, func() {}
-	defer func() { interrupt(); settle() }()
+	found := func() {}
+	defer func() { interrupt(); found() }()
 	for ctx.Err() == nil {
 		if asked.Err() != nil {
 			interrupt()
@@ -190,15 +189,14 @@ func (f *fetcher) run(ctx context.Context) {
 			continue
 		}
 		resp, err := f.client.Do(asked, req)
-		interrupted := asked.Err() != nil
+		was := f.connected
+		lost, next := f.answered(resp, err, asked.Err() != nil)
 		switch {
-		case err == nil && !connected:
-			connected = true
-			settle()
-		case err != nil && connected && !interrupted:
-			connected, settle = false, f.loseLeader(ctx)
+		case was && !f.connected:
+			found = f.o.lost.add(ctx, f.o.clock)
+		case !was && f.connected:
+			found()
 		}
-		lost, next := f.answered(resp, err, interrupted)
 		if !next.IsZero() {
 			f.rest(ctx, next)
 		}
@@ -211,7 +209,9 @@ func (f *fetcher) run(ctx context.Context) {
 // answered takes the answer to a fetch, or why there is none; interrupted: because this side wanted none. lost are the
 // partitions whose ends have to be asked for. next is when to fetch again; zero: now.
 func (f *fetcher) answered(resp kmsg.Response, err error, interrupted bool) (lost []*followed, next time.Time) {
-	f.interrupted = err != nil && interrupted
+	if f.interrupted = err != nil && interrupted; !f.interrupted {
+		f.connected = err == nil
+	}
 	f.mu.Lock()
 	f.interrupt = nil
 	f.mu.Unlock()
@@ -294,7 +294,7 @@ func (f *fetcher) request(interrupt context.CancelFunc) (req *kmsg.FetchRequest,
 		return nil, next
 	}
 	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18, int32(min(followerWait, next.Sub(now)).Milliseconds()), 1
-	if interrupt == nil {
+	if interrupt == nil || !f.connected {
 		b.req.MaxWaitMillis = 0
 	}
 	b.req.MaxBytes, b.req.SessionID, b.req.SessionEpoch = followerMaxBytes, f.session.id, f.session.epoch

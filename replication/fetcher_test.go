@@ -202,6 +202,7 @@ func followsMany(t *testing.T) *fetcher {
 	n := newNode(t)
 	n.apply(ledByTwo(mostNamed + 1)...)
 	f := n.fetcherFrom(2)
+	f.connected = true // else no fetch waits
 	for i := range int32(mostNamed + 1) {
 		f.add(n.Partition("t", i), 0)
 	}

@@ -19,7 +19,7 @@ func TestPromisesHoldWhateverGoesWrong(t *testing.T) {
 		require.Greater(t, r.Acknowledged, 300)
 		require.Greater(t, r.Reigns, 1)
 		require.Greater(t, r.Answered, 100)
-		require.Greater(t, r.Owners, 5, "coordinators move")
+		require.Greater(t, r.Owners, 5, "coordinators are loaded anew")
 	}
 }
 
