@@ -146,7 +146,7 @@ bench: build
 
 # Three nodes of this broker beside three of Apache Kafka: what replication costs, and an idle cluster. About ten minutes.
 bench-cluster: build
-	cd bench && $(GO) build -o ../bin/bench . && ../bin/bench -cluster -pairs 3 -heat 90s $(ARGS)
+	cd bench && $(GO) build -o ../bin/bench . && ../bin/bench -cluster -heat 90s $(ARGS)
 
 .PHONY: elections faults faults-beside
 

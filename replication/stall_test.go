@@ -354,6 +354,7 @@ func TestWhoIsToFollowWhileLogsAreOpenedDoesNotWait(t *testing.T) {
 	n := newNode(t)
 	n.apply(topicOfAnother("t", 7, 2)...)
 	f := n.asking(n.find("t", 0))
+	f.connected = true // else no fetch waits
 	f.o.open = func(logs []*Partition) {
 		f.add(n.find("t", 1), 0)
 		n.openFollowed(logs)

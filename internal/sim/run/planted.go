@@ -183,8 +183,8 @@ var bugs = []bug{ //nolint:gochecknoglobals // a table
 	{
 		name: "all committed", breaks: "after a restart a controller takes all that it has for committed", several: true,
 		file: "controller/quorum.go",
-		old:  "\tif len(q.members) == 1 && q.members.member",
-		new:  "\tif (len(q.members) == 1 || planted(\"all committed\")) && q.members.member",
+		old:  "\tif q.alone() {\n\t\tcommit",
+		new:  "\tif q.alone() || planted(\"all committed\") && q.members.member(q.id) != nil {\n\t\tcommit",
 	},
 	{
 		name: "epoch of a snapshot", breaks: "a snapshot has the epoch before its last entry's", several: true,
