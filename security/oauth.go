@@ -74,6 +74,8 @@ func (o *oauth) Next(message []byte) ([]byte, *Identity, error) {
 }
 
 // Forms of the client's message: n,a=NAME,\x01KEY=VALUE\x01…\x01, where the value of auth is "Bearer TOKEN".
+//
+//nolint:gochecknoglobals // never changed
 var (
 	bearerMessage = lazyRegexp(`^n,(?:a=((?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)*)\x01$`)
 	bearerToken   = lazyRegexp(`^(?i:bearer) +([-_.a-zA-Z0-9]+)$`)

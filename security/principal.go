@@ -94,6 +94,8 @@ func lazyRegexp(text string) func() *regexp.Regexp {
 }
 
 // ruleForm is one rule.
+//
+//nolint:gochecknoglobals // never changed
 var ruleForm = lazyRegexp(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
 
 const ruleSpace = " \t\r\n"

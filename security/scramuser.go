@@ -14,6 +14,8 @@ import (
 )
 
 // Forms of kafka-storage's --add-scram.
+//
+//nolint:gochecknoglobals // never changed
 var (
 	newUser       = lazyRegexp(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
 	newUserOption = lazyRegexp(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
