@@ -313,9 +313,7 @@ func (c *conn) handle(key int16, frame []byte) error {
 		}
 		return &badRequest{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(key), version, err)}
 	}
-	if c.srv.awaitElection != nil && (key == kmsg.Metadata.Int16() || key == kmsg.FindCoordinator.Int16()) {
-		c.srv.awaitElection(c.ctx) // here the request holds no memory of others yet, and no quota counts the time
-	}
+	c.awaitElection(key)
 	answer, err := c.serveWithin(api, h, body, elements)
 	if changed {
 		c.introduce()
@@ -329,6 +327,15 @@ func (c *conn) handle(key int16, frame []byte) error {
 		return err
 	}
 	return errors.Join(c.login.failure, c.answers.flush())
+}
+
+// awaitElection holds a request for leaders while one that has just died is replaced. It comes before serveWithin, where a request
+// takes shared memory and quotas count its time. A large frame has such memory already, and a stranger is told of no leader.
+func (c *conn) awaitElection(key int16) {
+	forLeaders := key == kmsg.Metadata.Int16() || key == kmsg.FindCoordinator.Int16()
+	if forLeaders && c.srv.awaitElection != nil && c.frames.share.bytes == 0 && (c.login == nil || c.login.done) {
+		c.srv.awaitElection(c.ctx)
+	}
 }
 
 // serveWithin decodes a request and calls its handler, when there is memory for what it names and for what it is answered.

@@ -89,6 +89,14 @@ func TestHowLongALostLeaderIsWaitedFor(t *testing.T) {
 	}
 }
 
+func TestAFetchThatIsInterruptedLosesNoLeader(t *testing.T) {
+	f, p := followsTwo(t)
+	f.add(p, 0)
+	f.answered(answerTo(ask(t, f, 0), 0), nil, false)
+	f.answered(nil, context.Canceled, true)
+	require.True(t, f.connected)
+}
+
 func TestOneLeaderThatIsFoundDoesNotHideAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l lostLeaders

@@ -29,7 +29,10 @@ var (
 	anyOne = flag.Bool("quorum", false, "all three nodes are controllers, so that any may fail; else the first is the only one, and is spared")
 )
 
-const partitions = 6
+const (
+	partitions  = 6
+	metadataAge = 100 * time.Millisecond
+)
 
 // producer sends numbered records to one partition, one after the other, and notes the longest time without an answer.
 type producer struct {
@@ -71,7 +74,7 @@ func (p *producer) takePause() (pause time.Duration) {
 func newClient(t *testing.T, addrs []string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(addrs...), kgo.MetadataMinAge(100 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.SeedBrokers(addrs...), kgo.MetadataMinAge(metadataAge), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 	}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
@@ -164,6 +167,7 @@ func (l *load) notice(f fault, b *brokerproc.Broker) (worst time.Duration) {
 
 // balance has each broker lead its share again. A fault of one that leads nothing would flatter the figures.
 func (l *load) balance() {
+	time.Sleep(2 * metadataAge) // kadm answers from the client's cache, which may be older than a quick restart
 	require.Eventually(l.t, func() bool {
 		topics, err := l.admin.ListTopics(l.t.Context(), "t")
 		led := 0
