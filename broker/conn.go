@@ -330,10 +330,10 @@ func (c *conn) handle(key int16, frame []byte) error {
 }
 
 // awaitElection holds a request for leaders while one that has just died is replaced. It comes before serveWithin, where a request
-// takes shared memory and quotas count its time. A large frame has such memory already, and a stranger is told of no leader.
+// takes shared memory and quotas count its time. A frame of more than 64 KiB has such memory already, so it does not wait.
 func (c *conn) awaitElection(key int16) {
 	forLeaders := key == kmsg.Metadata.Int16() || key == kmsg.FindCoordinator.Int16()
-	if forLeaders && c.srv.awaitElection != nil && c.frames.share.bytes == 0 && (c.login == nil || c.login.done) {
+	if forLeaders && c.srv.awaitElection != nil && c.frames.share.bytes == 0 {
 		c.srv.awaitElection(c.ctx)
 	}
 }

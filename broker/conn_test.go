@@ -149,6 +149,27 @@ func empty(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.A
 	return handlers.Answer{Now: body.ResponseKind()}
 }
 
+func TestOnlySmallRequestsForLeadersWaitForAnElectionAndBeforeTheirHandlers(t *testing.T) {
+	var waits, seen atomic.Int32
+	nc := serve(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+		seen.Store(waits.Swap(0)) // quotas count from here
+		return empty(ctx, r, body)
+	}, func(s *server, _ *gate) { s.awaitElection = func(context.Context) { waits.Add(1) } }).dial()
+	waited := func(req kmsg.Request) bool {
+		_, err := nc.Write(request(0, req))
+		require.NoError(t, err)
+		answerOf(t, nc)
+		return seen.Load() > 0
+	}
+	topic := kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr(strings.Repeat("x", 30_000))}
+	large := &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{topic, topic, topic}}
+
+	require.True(t, waited(metadataRequest()))
+	require.False(t, waited(large))
+	require.True(t, waited(kmsg.NewPtrFindCoordinatorRequest()))
+	require.False(t, waited(produceRequest()))
+}
+
 func TestAnswersComeInRequestOrderWhateverCompletesFirst(t *testing.T) {
 	gates := []chan struct{}{make(chan struct{}), make(chan struct{}), make(chan struct{})}
 	var seen atomic.Int32

@@ -209,7 +209,8 @@ func (f *fetcher) run(ctx context.Context) {
 // answered takes the answer to a fetch, or why there is none; interrupted: because this side wanted none. lost are the
 // partitions whose ends have to be asked for. next is when to fetch again; zero: now.
 func (f *fetcher) answered(resp kmsg.Response, err error, interrupted bool) (lost []*followed, next time.Time) {
-	if f.interrupted = err != nil && interrupted; !f.interrupted {
+	f.interrupted = err != nil && interrupted
+	if !f.interrupted {
 		f.connected = err == nil
 	}
 	f.mu.Lock()

@@ -10,7 +10,7 @@ import (
 )
 
 // electionWithin is how long an election is waited for after a leader's connection broke. Our controller needs milliseconds, and some
-// more if it has to be elected first. Apache Kafka's needs seconds, and nobody waits for that.
+// more if it has to be elected first. Apache Kafka's needs seconds: under it, requests wait all this time and are told the dead leader.
 const electionWithin = 500 * time.Millisecond
 
 // lostLeaders are the leaders whose connections have just broken, perhaps with their processes.
