@@ -18,6 +18,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 )
 
@@ -122,6 +123,8 @@ func stopped(t *testing.T, killed bool, properties ...string) *vfs.Mem {
 // TestNoOrderOfLogDirsLosesARecord: every start with other directories has all records, or is refused, names the
 // places, and changes nothing. Afterwards the first configuration has all records, and those that were sent meanwhile.
 func TestNoOrderOfLogDirsLosesARecord(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	const ab, abm = "log.dirs=/a,/b", "log.dirs=/a,/b metadata.log.dir=/m"
 	for _, c := range []struct {
 		name, first, then string
@@ -211,6 +214,8 @@ func crashes(t *testing.T, disk *vfs.Mem, use func(vfs.FS)) (clones []*vfs.Mem, 
 // TestACrashWhileTheDirectoriesAreOthersLosesNothing crashes before every change that a start with other directories,
 // and the stop after it, make on disk.
 func TestACrashWhileTheDirectoriesAreOthersLosesNothing(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	const first = "log.dirs=/a,/b"
 	for _, then := range []string{"log.dirs=/b,/a", "log.dirs=/c,/b,/a", "log.dirs=/a"} {
 		t.Run(then, func(t *testing.T) {
@@ -232,6 +237,8 @@ func TestACrashWhileTheDirectoriesAreOthersLosesNothing(t *testing.T) {
 
 // TestACrashDuringTheFirstStartIsNoCluster: what is half formatted is formatted again, whatever comes first in log.dirs.
 func TestACrashDuringTheFirstStartIsNoCluster(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for _, metadataDir := range []string{"", "/m"} {
 		metadataDir = "metadata.log.dir=" + metadataDir
 		clones, before := crashes(t, vfs.NewMem(), func(fsys vfs.FS) {
@@ -252,6 +259,8 @@ func TestACrashDuringTheFirstStartIsNoCluster(t *testing.T) {
 // TestACrashWhileAControllerIsReplacedLosesNoMetadata: what the crash left is all of the metadata log, or is refused, or there is
 // nothing of it yet.
 func TestACrashWhileAControllerIsReplacedLosesNoMetadata(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	old := stopped(t, true, "log.dirs=/old")
 	properties := []string{"log.dirs=/new", "node.id=2"}
 	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)})
@@ -351,6 +360,8 @@ func TestATopicMadeAgainWhileADirectoryWasAway(t *testing.T) {
 
 // TestADeletedLogIsNotMissed crashes before every change that deleting a topic and making it again make on disk.
 func TestADeletedLogIsNotMissed(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	clones, before := crashes(t, stopped(t, false, "log.dirs=/a,/b"), func(fsys vfs.FS) {
 		b, err := startWith(t, fsys, "log.dirs=/a,/b", "log.segment.delete.delay.ms=0")
 		require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 )
 
@@ -37,6 +38,8 @@ func startLogging(t *testing.T, fsys vfs.FS, logger *slog.Logger, properties ...
 // Logs of a new topic are made after the answer. Whatever of them a crash finds, the topic is there afterwards:
 // the metadata log is the truth, and what is missing is made again.
 func TestANewTopicSurvivesACrashAtEveryStepOfItsMaking(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	const partitions = 3
 	for name, options := range map[string]vfs.CrashOptions{
 		"kill": {Unsynced: vfs.KeepAll}, "power": {Unsynced: vfs.KeepNone},

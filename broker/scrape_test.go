@@ -20,6 +20,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 // scraped are all series of a node, as "name{label=value,…}", with the labels in the order of their names.
@@ -156,6 +157,8 @@ func TestMetricsSayWhatClientsDid(t *testing.T) {
 
 // TestAScrapeOfManyPartitionsIsQuick prints what it takes: 20 ms is the aim, the bound is of processor time, which other programs do not change.
 func TestAScrapeOfManyPartitionsIsQuick(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	const partitions = 4900                                                     // and 50 of __consumer_offsets, where that is made
 	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0") // no disk: that of a loaded machine takes minutes
 	c := client(t, b.Endpoints()[0].Address())

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -110,6 +111,8 @@ func crashes(t *testing.T, options vfs.CrashOptions) (out []crash, disk *vfs.Mem
 
 // Whatever the crash kept of unsynced writes, the next start has every answered change.
 func TestEveryAnsweredChangeSurvivesACrashAtEveryOperation(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for name, options := range map[string]vfs.CrashOptions{
 		"nothing unsynced survives":    {Unsynced: vfs.KeepNone},
 		"everything unsynced survives": {Unsynced: vfs.KeepAll},

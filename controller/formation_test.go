@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/metadata"
 )
 
@@ -119,6 +120,8 @@ func (w world) quorum() disks {
 }
 
 func TestFormationMakesOneQuorumInEveryOrder(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	// was is the quorum that there has been on the way to a world: no other may come into being.
 	type reached struct {
 		world

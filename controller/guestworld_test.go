@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -313,6 +314,8 @@ func (w *guestWorld) spares(n *guestNode) bool {
 
 // Seeds of the environment variable GUEST_SEEDS (from:to) are run instead of a few.
 func TestGuestsAndVotersTakeSnapshotsWhileNodesLoseTheirPower(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	from, to, steps := seedsOf(t, "GUEST_SEEDS", 4)
 	for seed := from; seed <= to; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {

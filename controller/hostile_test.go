@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/testtier"
 	"minikafka/metadata"
 )
 
@@ -62,6 +63,8 @@ func (r hostile) fill(v reflect.Value) {
 
 // Whoever reaches a listener can ask for anything. The controller decides, and the partitions stay as they have to be.
 func TestNoRequestBreaksTheMetadata(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	var keys []kmsg.Key
 	for key := range rules {
 		keys = append(keys, key)

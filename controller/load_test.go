@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 )
@@ -162,6 +163,8 @@ func TestNextControllerFinishesAChangeThatWasWrittenInPart(t *testing.T) {
 }
 
 func TestThousandsOfTopics(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	dir := t.TempDir()
 	start := time.Now()
 	c := onDisk(t, dir)
@@ -311,6 +314,8 @@ func TestSnapshotIsTakenByTimeIfAnythingChanged(t *testing.T) {
 }
 
 func TestBrokerWithMorePartitionsThanOneBatchTakesRegisters(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	fsys := newDataDir(t)
 	c := open(t, testOptions(t, fsys))
 	boot(t, c)

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -326,6 +327,8 @@ func TestSeedsOfVotersReplay(t *testing.T) {
 
 // Seeds of the environment variable VOTER_SEEDS (from:to) are run instead of a few.
 func TestVotersChangeWhileNodesLoseTheirPower(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	from, to, steps := seedsOf(t, "VOTER_SEEDS", 12)
 	changes, crashes := 0, 0
 	for seed := from; seed <= to; seed++ {

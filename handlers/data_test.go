@@ -16,6 +16,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/clock"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -472,6 +473,8 @@ func TestSessionHoldsLittleOfWhatThereIsNot(t *testing.T) {
 // TestLookupsByTimeDecompressWithinOneLimit: a request of a kilobyte took five seconds of processor time. A client that asks for the rest
 // again gets it, also one that asks for everything again.
 func TestLookupsByTimeDecompressWithinOneLimit(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	n := newDataNode(t)
 	var b protocol.Builder
 	o := protocol.NoProducer()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
@@ -50,6 +51,8 @@ func TestMalformedCheckpointsAreErrors(t *testing.T) {
 // TestCrashDuringACheckpointLeavesTheOldOrTheNewOne crashes before each file system operation, in every
 // way that a crash can end.
 func TestCrashDuringACheckpointLeavesTheOldOrTheNewOne(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	m := vfs.NewMem()
 	require.NoError(t, m.MkdirAll("/d", 0o755))
 	require.NoError(t, m.SyncDir("/"))

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
@@ -288,6 +289,8 @@ func (w *compactWorld) checkCleaned(l *Log) {
 }
 
 func TestCompactionKeepsTheLastValueOfEachKey(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for seed := range uint64(12) {
 		w := newCompactWorld(t, seed)
 		var before, after int64
@@ -317,6 +320,8 @@ func TestCompactionKeepsTheLastValueOfEachKey(t *testing.T) {
 
 // TestCompactionKeepsWhatProducersNeed rebuilds the producer state from the batches alone.
 func TestCompactionKeepsWhatProducersNeed(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for seed := range uint64(10) {
 		w := newCompactWorld(t, seed)
 		for range 4 {
@@ -460,6 +465,8 @@ func testBatchOfKey(t testing.TB, key, value string) []byte {
 // TestCrashDuringCompactionLeavesAValidLog clones the disk at every write, sync, rename and removal of a
 // clean, reopens each clone, and finds each key's last value.
 func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	crashes := 0
 	for seed := range uint64(2) {
 		w := newCompactWorld(t, seed)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
@@ -207,6 +208,8 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 // kill (everything stays), a power failure (nothing unsynced stays) and a torn one (some of it does), and
 // reopens each clone.
 func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for seed := range uint64(6) {
 		var d *driver
 		mem := vfs.NewMem()

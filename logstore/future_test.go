@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
@@ -150,6 +151,8 @@ func partitionDirs(t testing.TB, fs vfs.FS, name string) (found []string) {
 // TestNoCrashInTheMiddleOfAMoveLosesRecords takes the disk as it is before each write, sync, rename and removal of two
 // moves: after a kill, and after a power failure that leaves nothing or some of what was not synced.
 func TestNoCrashInTheMiddleOfAMoveLosesRecords(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	mem := vfs.NewMem()
 	var m *mover
 	busy, crashes := false, 0

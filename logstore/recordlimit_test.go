@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
@@ -55,6 +56,8 @@ func TestRecordsAboveTheDecompressedLimitFailWhereTheyAreDecompressed(t *testing
 
 // TestALookupByTimeHoldsNoLargeRecord: a few kilobytes in the log can decompress to 256 MiB.
 func TestALookupByTimeHoldsNoLargeRecord(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	const size = 64 << 20
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)

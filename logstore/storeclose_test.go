@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 )
 
@@ -44,6 +45,8 @@ func stopping(t *testing.T, fs vfs.FS, syncEach int) (*Store, []*Log) {
 // TestCrashDuringACleanStop crashes before every operation of a stop, whose logs are synced each by itself or all
 // at once: what was flushed is there, and with the mark of a clean stop on disk everything is.
 func TestCrashDuringACleanStop(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for _, syncEach := range []int{0, 100} {
 		mem := vfs.NewMem()
 		watching, busy, crashes, marked := false, false, 0, 0

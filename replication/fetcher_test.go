@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/testtier"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -211,6 +212,8 @@ func followsMany(t *testing.T) *fetcher {
 
 // Nodes refuse requests that name very many partitions.
 func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	f := followsMany(t)
 	first, _ := f.request(func() {})
 	require.Len(t, first.Topics[0].Partitions, mostNamed)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
 )
 
 func anyReplica(int32) bool { return true }
@@ -108,6 +110,8 @@ func runISR(t *testing.T, sp **isr, d *datadriven.TestData) string {
 // with two records, min.insync.replicas 1 and 2, a controller that accepts or refuses and may keep the
 // leader waiting, followers that fetch one by one, and time that passes the lag limit.
 func TestISRKeepsItsInvariantsInEverySmallWorld(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for _, minInsync := range []int32{1, 2} {
 		w := isrWorld{
 			isr: lead(leadership{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -38,6 +39,8 @@ func strays(t *testing.T, fs vfs.FS) (names []string) {
 // TestCrashWhileATopicIsMadeLeavesNoStray crashes before every operation from the creation of two logs to the first
 // records of one of them. The metadata log had the topic before.
 func TestCrashWhileATopicIsMadeLeavesNoStray(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	mem := vfs.NewMem()
 	watching, busy, crashes, written := false, false, 0, int64(0)
 	rule := func(op vfs.Op, name string, _ int) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 	"minikafka/web"
 )
 
@@ -194,6 +195,8 @@ func TestAnExportGoesOnWhenALeaderMoves(t *testing.T) {
 }
 
 func TestALargeRecordTakesLittleMemoryAsALine(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	control := []byte(strings.Repeat("\x01", 16<<20))
 	r := web.Record{Value: control, Headers: func(func(_, _ []byte) bool) {}}
 	before := heapInUse()

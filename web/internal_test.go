@@ -28,9 +28,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	for codec, option := range map[int16]kgo.CompressionCodec{
 		1: kgo.GzipCompression(), 2: kgo.SnappyCompression(), 3: kgo.Lz4Compression(), 4: kgo.ZstdCompression(),
 	} {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
 )
 
 // each runs a test on the operating system's and on the memory file system: they must agree.
@@ -169,6 +171,8 @@ func TestSyncFSCoversFilesThatAreClosed(t *testing.T) {
 }
 
 func TestCrashKeepsOnlyWhatWasSynced(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	m := NewMem()
 	require.NoError(t, m.MkdirAll("/d", 0o755))
 	require.NoError(t, m.SyncDir("/"))
@@ -201,6 +205,8 @@ func TestCrashKeepsOnlyWhatWasSynced(t *testing.T) {
 }
 
 func TestCrashBeforeSyncDirUndoesARename(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
 	m := NewMem()
 	require.NoError(t, put(t, m, "/a", "old").Sync())
 	require.NoError(t, m.SyncDir("/"))
