@@ -29,7 +29,7 @@ run: build
 
 # Packages without goroutines of their own, or whose tests count what a request costs: the race detector finds nothing
 # there and takes five times as long. `make race` looks at them, too.
-SINGLE := brokertest config groupcoord internal/archtest internal/exercise internal/gen internal/mutate internal/sim internal/sim/run metadata protocol
+SINGLE := brokertest config groupcoord devtools/archtest devtools/exercise devtools/gen devtools/mutate devtools/sim devtools/sim/run metadata protocol
 
 # Tests whose names begin with one of these crash at every write, try every order, or take a great deal of something: with the race detector they
 # took a third of all time. Some have goroutines; so only `make race` sees races that no other test meets. Their packages are found by these names.
@@ -105,9 +105,9 @@ man:
 	SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct)} $(GO) test -count=1 -run TestManPages \
 	  -ldflags '-X minikafka/cmd/minikafka.version=$(VERSION)' ./cmd/minikafka -share '$(abspath $(or $(DIR),bin/share))'
 
-# Plants the bugs of internal/mutate one by one: each must make its test fail. ARGS: a part of a file's or test's name.
+# Plants the bugs of devtools/mutate one by one: each must make its test fail. ARGS: a part of a file's or test's name.
 mutate:
-	$(GO) run ./internal/mutate $(ARGS)
+	$(GO) run ./devtools/mutate $(ARGS)
 
 # What the costliest requests take of a broker, and that no other client waits more than 250 ms beside them. Wants an idle machine.
 .PHONY: limits
@@ -127,12 +127,12 @@ dashboards:
 
 # A rule to write: N=range, for example (docs/learn/en/README.md).
 exercise:
-	@$(GO) run ./internal/exercise $(N)
+	@$(GO) run ./devtools/exercise $(N)
 
 # A cluster simulated from seeds (docs/simulation.md): 20 virtual hours, then planted bugs that such hours must find.
 # HOURS=n: so many, without bugs. SEED=s: the story of that seed, or HOURS from it on. BUG=word: the bugs with that in their name.
 sim:
-	$(GO) run ./internal/sim/run -seed $(or $(SEED),1) \
+	$(GO) run ./devtools/sim/run -seed $(or $(SEED),1) \
 	  $(if $(HOURS)$(SEED)$(BUG),-hours $(or $(HOURS),0) $(if $(BUG),-planted '$(BUG)'),-hours 20 -planted all)
 
 # Micro benchmarks in benchstat's format.
@@ -221,10 +221,10 @@ powerloss: build
 	MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) CYCLES=$(or $(CYCLES),50) ./compat-tests/killtest/powerloss
 
 # Three machines that lose their power, network, disk and processes for MINUTES, under clients whose every record is accounted for
-# (docs/simulation.md). As root. ARGS: -seed, -only 'disk', -kafka for three nodes of Apache Kafka. BUG: one of internal/sim/run/planted.go.
+# (docs/simulation.md). As root. ARGS: -seed, -only 'disk', -kafka for three nodes of Apache Kafka. BUG: one of devtools/sim/run/planted.go.
 .PHONY: chaos
 chaos: build
-	$(if $(BUG),$(GO) run ./internal/sim/run -broker $(BIN)-planted)
+	$(if $(BUG),$(GO) run ./devtools/sim/run -broker $(BIN)-planted)
 	$(if $(BUG),SIM_PLANTED='$(BUG)') MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN)$(if $(BUG),-planted) compat-tests/chaos/run -duration $(or $(MINUTES),10)m $(ARGS)
 
 # Transactions through a proxy that holds, repeats and cuts off requests, with kills: DURATION of it, SEED of an old run.

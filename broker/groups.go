@@ -39,7 +39,7 @@ type coordinatorLog struct {
 }
 
 // CoordinatorLog is what a broker gives the coordinator of a partition that it leads in an epoch; nil: the partition cannot be used.
-// The simulated brokers (internal/sim) use it, too.
+// The simulated brokers (devtools/sim) use it, too.
 func CoordinatorLog(partitions *replication.Manager, topic string, partition, leaderEpoch int32) coordinator.Log {
 	p, isNew := partitions.Hosted(topic, partition)
 	if p == nil {

@@ -6,7 +6,7 @@
 //
 // Nodes, Apart and Quorum run a Cluster, whose nodes can be killed and parted. examples/unittest shows both.
 //
-// Next: [minikafka/internal/sim], a cluster without real disks, network and time.
+// Next: [minikafka/devtools/sim], a cluster without real disks, network and time.
 package brokertest
 
 import (

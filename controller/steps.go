@@ -15,7 +15,7 @@ import (
 )
 
 // Steps is a Controller without goroutines: its parts do what they do when its owner wants. So a cluster runs on one
-// goroutine, in an order that one seed decides (internal/sim).
+// goroutine, in an order that one seed decides (devtools/sim).
 type Steps struct {
 	*Controller
 	open   []asked

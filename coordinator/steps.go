@@ -3,7 +3,7 @@ package coordinator
 import "time"
 
 // Steps do, one at a time and when they want, what the goroutines of shards do. So many brokers run on one goroutine, in an
-// order that one seed decides (internal/sim).
+// order that one seed decides (devtools/sim).
 type Steps interface {
 	// Started is given the loop of a new shard.
 	Started(Loop)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Readers of the guide write rules anew (internal/exercise). What they see of a wrong answer is the first thing that
+// Readers of the guide write rules anew (devtools/exercise). What they see of a wrong answer is the first thing that
 // fails here: what their rule did, and what that would have cost.
 
 func TestRangeLessons(t *testing.T) {

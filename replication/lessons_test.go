@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Readers of the guide write rules anew (internal/exercise). What they see of a wrong answer is the first thing that
+// Readers of the guide write rules anew (devtools/exercise). What they see of a wrong answer is the first thing that
 // fails here: what their rule did, and what that would have cost.
 
 func TestWatermarkLessons(t *testing.T) {

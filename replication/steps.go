@@ -15,7 +15,7 @@ import (
 
 // Steps does, one at a time and when its owner wants, what the goroutines of a Manager do: fetch from leaders, ask the
 // controller for other in-sync replicas, watch who keeps up. So many brokers run on one goroutine, in an order that one
-// seed decides (internal/sim).
+// seed decides (devtools/sim).
 type Steps struct {
 	*Manager
 	fetches    map[*fetcher]*fetchStep

@@ -171,7 +171,7 @@ func TestEveryMetadataRecordIsPrintedInEveryVersion(t *testing.T) {
 }
 
 func TestRecordSchemasAreTheGenerators(t *testing.T) {
-	source, err := os.ReadFile("../../internal/gen/record-schemas-4.4.0.txt")
+	source, err := os.ReadFile("../../devtools/gen/record-schemas-4.4.0.txt")
 	require.NoError(t, err)
 	require.Equal(t, string(source), recordSchemaText, "go generate ./cmd/minikafka")
 }

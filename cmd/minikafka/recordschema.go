@@ -8,10 +8,10 @@ import (
 )
 
 // The layouts of Kafka's records, each version: the same text that the record codecs are generated from
-// (internal/gen; a test compares the two). Here it is read as it is, so that records of any version are
+// (devtools/gen; a test compares the two). Here it is read as it is, so that records of any version are
 // printed with all their fields, and nothing of the codecs can hide an error of theirs.
 //
-//go:generate cp ../../internal/gen/record-schemas-4.4.0.txt .
+//go:generate cp ../../devtools/gen/record-schemas-4.4.0.txt .
 //go:embed record-schemas-4.4.0.txt
 var recordSchemaText string
 

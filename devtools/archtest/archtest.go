@@ -2,7 +2,7 @@
 // import whom, how long files and functions may be, and that every package says what it is for. It
 // parses files itself: `go list` behind a cached test result would not notice a new import.
 //
-// Next: [minikafka/internal/gen], for the source that nobody writes.
+// Next: [minikafka/devtools/gen], for the source that nobody writes.
 package archtest
 
 import (
@@ -209,7 +209,7 @@ func (l Layers) below(pkg string) map[string]bool {
 
 // tool says whether a package is not part of the program: generators and this test.
 func tool(pkg string) bool {
-	return pkg == "internal/archtest" || pkg == "internal/mutate" || pkg == "internal/exercise" || pkg == "internal/gen" || strings.HasPrefix(pkg, "internal/gen/")
+	return pkg == "devtools/archtest" || pkg == "devtools/mutate" || pkg == "devtools/exercise" || pkg == "devtools/gen" || strings.HasPrefix(pkg, "devtools/gen/")
 }
 
 // Violations lists the imports that break the policy. A test may reach whatever its package reaches,

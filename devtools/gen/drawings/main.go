@@ -10,7 +10,7 @@
 //
 // Each text gives one SVG for each language of the guide. `make gen` runs it; a test says which picture is old.
 //
-// Next: [minikafka/internal/exercise], where you write a part of the project yourself.
+// Next: [minikafka/devtools/exercise], where you write a part of the project yourself.
 package main
 
 //go:generate go run .

@@ -18,7 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"minikafka/internal/archtest"
+	"minikafka/devtools/archtest"
 )
 
 // exercise is a function to write.

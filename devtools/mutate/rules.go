@@ -1,6 +1,6 @@
 package main
 
-// rules are wrong answers to the exercises of the guide (internal/exercise).
+// rules are wrong answers to the exercises of the guide (devtools/exercise).
 var rules = []bug{
 	{
 		breaks: "a record is confirmed only when all in-sync replicas have it",

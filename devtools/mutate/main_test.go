@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/archtest"
+	"minikafka/devtools/archtest"
 )
 
 // A line that was rewritten takes its row along: `make mutate` takes minutes, and is not run with every change.

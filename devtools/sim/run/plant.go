@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/devtools/sim"
 	"minikafka/internal/invariant"
-	"minikafka/internal/sim"
 )
 
 // bug is one line of the program made wrong. Its new text asks planted("…") whether it is the bug's turn, so that one
@@ -80,7 +80,7 @@ func plantAll(names string) error {
 	}
 	defer func() { _ = os.RemoveAll(temp) }()
 	program := filepath.Join(temp, "sim")
-	if err := build(program, "./internal/sim/run", temp); err != nil {
+	if err := build(program, "./devtools/sim/run", temp); err != nil {
 		return err
 	}
 	work, missed := make(chan bug), make(chan string, len(bugs))

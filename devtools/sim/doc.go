@@ -16,5 +16,5 @@
 //
 // docs/simulation.md says how to read a story that failed.
 //
-// Next: [minikafka/internal/sim/run], which tells such stories.
+// Next: [minikafka/devtools/sim/run], which tells such stories.
 package sim

@@ -5,7 +5,7 @@
 // `make mutate` runs all rows; `make mutate ARGS=replication` those that have the word in their file or test.
 // No file of the tree is changed: the compiler reads the bug from a temporary file (go test -overlay).
 //
-// Next: [minikafka/internal/archtest], what is asked of the source itself.
+// Next: [minikafka/devtools/archtest], what is asked of the source itself.
 package main
 
 import (

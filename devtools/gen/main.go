@@ -4,10 +4,10 @@
 // untrusted requests pass before they are decoded (protocol/schema_gen.go).
 //
 // Its input lies beside it: the layouts of every request, response and record of Apache Kafka 4.4.0,
-// dumped from its released jars. `go run ./internal/gen` (or `go generate ./...`) rewrites the
+// dumped from its released jars. `go run ./devtools/gen` (or `go generate ./...`) rewrites the
 // files; a test fails when what is committed is not what it writes.
 //
-// Next: [minikafka/internal/gen/drawings], for the pictures of the guide.
+// Next: [minikafka/devtools/gen/drawings], for the pictures of the guide.
 package main
 
 //go:generate go run .

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/archtest"
+	"minikafka/devtools/archtest"
 )
 
 const root = "../.."

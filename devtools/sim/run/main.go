@@ -1,7 +1,7 @@
-// Command run tells stories of a simulated cluster (internal/sim) until they have lasted for some virtual hours, and then
+// Command run tells stories of a simulated cluster (devtools/sim) until they have lasted for some virtual hours, and then
 // plants the bugs of planted.go, which such stories must find. `make sim` calls it.
 //
-// Next: [minikafka/internal/mutate], which plants bugs for the unit tests.
+// Next: [minikafka/devtools/mutate], which plants bugs for the unit tests.
 package main
 
 import (
@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/sim"
+	"minikafka/devtools/sim"
 )
 
 // summary is what all stories had together.
