@@ -16,7 +16,7 @@ export CGO_ENABLED ?= 0
 all: build lint test
 
 # Packages that no record passes through in a broker. They are built without inlining: 0.4 MB less.
-COLD := minikafka/cli/... minikafka/tools/... minikafka/web/... net/http/... google.golang.org/protobuf/... \
+COLD := minikafka/cli/... minikafka/cli/kafkatools/... minikafka/web/... net/http/... google.golang.org/protobuf/... \
   github.com/twmb/franz-go/pkg/kadm github.com/spf13/... github.com/xdg-go/... github.com/go-jose/...
 
 # HTTP/2 is only there over TLS, which our HTTP port does not have: half a megabyte less.

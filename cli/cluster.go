@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/tools"
+	"minikafka/cli/kafkatools"
 	"minikafka/web"
 )
 
@@ -85,7 +85,7 @@ func clusterQuorum() *cobra.Command {
 	return asks(&cobra.Command{
 		Use: "quorum", Short: "Show the controllers, and how far each node is in the metadata log", Args: named("", 0, 0), Example: "minikafka cluster quorum",
 	}, func(s *session, _ []string) error {
-		q, err := tools.Quorum(s.ctx, s.client)
+		q, err := kafkatools.Quorum(s.ctx, s.client)
 		if err != nil {
 			return err
 		}
@@ -215,7 +215,7 @@ const clockError = 2 * time.Second
 func (s *session) checkClock() check {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
-	q, err := tools.Quorum(ctx, s.client)
+	q, err := kafkatools.Quorum(ctx, s.client)
 	if err != nil {
 		return check{false, "the controller does not tell its time: " + err.Error(), "Your user needs Describe on the cluster, and the brokers have to reach the controller."}
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/tools"
+	"minikafka/cli/kafkatools"
 )
 
 func perfCommand() *cobra.Command {
@@ -41,11 +41,11 @@ type load struct {
 	own        bool // topic is made for this run
 
 	mu       sync.Mutex
-	all      *tools.Meter
-	lately   *tools.Meter // since the last line
-	last     time.Time    // when a record was done
-	failures int64        // records that are not written
-	failure  error        // the first
+	all      *kafkatools.Meter
+	lately   *kafkatools.Meter // since the last line
+	last     time.Time         // when a record was done
+	failures int64             // records that are not written
+	failure  error             // the first
 }
 
 func (l *load) register(flags *pflag.FlagSet) {
@@ -157,7 +157,7 @@ func (l *load) remove() error {
 func (l *load) measure(ctx context.Context, connect func() (*kgo.Client, error), do func(context.Context, *kgo.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, l.limit)
 	defer cancel()
-	l.all, l.lately, l.last = tools.NewMeter(), tools.NewMeter(), time.Now()
+	l.all, l.lately, l.last = kafkatools.NewMeter(), kafkatools.NewMeter(), time.Now()
 	ended := make(chan error, l.clients)
 	for range l.clients {
 		client, err := connect()
@@ -199,7 +199,7 @@ func (l *load) tell(now time.Time) {
 		text += fmt.Sprintf(", %s not written", plural(l.failures, "record"))
 	}
 	l.note("%s", text)
-	l.lately = tools.NewMeter()
+	l.lately = kafkatools.NewMeter()
 }
 
 // add counts a record that is done. Whoever calls it has mu.
@@ -222,7 +222,7 @@ type measured struct {
 
 func latencies() []string { return []string{"p50", "p95", "p99", "p999", "max"} }
 
-func newMeasured(m *tools.Meter, until time.Time) *measured {
+func newMeasured(m *kafkatools.Meter, until time.Time) *measured {
 	round := func(x float64) float64 { return math.Round(x*1000) / 1000 }
 	records, bytes := m.Rates(until)
 	v := &measured{m.Records, m.Bytes, round(until.Sub(m.Start).Seconds()), round(records), round(bytes), map[string]float64{}, 0}

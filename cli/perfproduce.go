@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/tools"
+	"minikafka/cli/kafkatools"
 )
 
 // batchHead is more than a batch has beside the value of its only record.
@@ -101,7 +101,7 @@ func (w *writing) client(ctx context.Context, client *kgo.Client) error {
 			}
 			begin = time.Now()
 		}
-		tools.KeepPace(ctx, begin, sent, w.rate/float64(w.clients))
+		kafkatools.KeepPace(ctx, begin, sent, w.rate/float64(w.clients))
 	}
 	return client.Flush(whole)
 }

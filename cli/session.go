@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/tools"
+	"minikafka/cli/kafkatools"
 	"minikafka/web"
 )
 
@@ -38,7 +38,7 @@ type session struct {
 	*web.Cluster
 	ctx     context.Context
 	client  *kgo.Client
-	props   tools.Properties
+	props   kafkatools.Properties
 	output  string // as --output has it
 	in      io.Reader
 	out     *bufio.Writer
@@ -61,7 +61,7 @@ func (a *away) String() string {
 
 // open connects. That no broker answers is known at once.
 func (o *options) open(cmd *cobra.Command) (*session, error) {
-	props, err := tools.ReadProperties(o.config)
+	props, err := kafkatools.ReadProperties(o.config)
 	if err != nil {
 		return nil, misuse("--command-config: %v", err)
 	}

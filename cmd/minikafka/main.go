@@ -4,7 +4,7 @@
 //
 // server.go leads from the command line to a Broker.
 //
-// Next: [minikafka/tools], which are in the same binary.
+// Next: [minikafka/cli/kafkatools], which are in the same binary.
 package main
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/cli"
-	"minikafka/tools"
+	"minikafka/cli/kafkatools"
 )
 
 // version is set by the linker.
@@ -40,30 +40,30 @@ func main() {
 // not: both work. The image links all of them.
 func programs() map[string]func() *cobra.Command {
 	return map[string]func() *cobra.Command{
-		"kafka-acls":                tools.ACLs,
-		"kafka-broker-api-versions": tools.BrokerAPIVersions,
-		"kafka-cluster":             tools.Cluster,
-		"kafka-configs":             tools.Configs,
-		"kafka-console-consumer":    tools.ConsoleConsumer,
-		"kafka-console-producer":    tools.ConsoleProducer,
-		"kafka-consumer-groups":     tools.ConsumerGroups,
-		"kafka-consumer-perf-test":  tools.ConsumerPerf,
-		"kafka-delegation-tokens":   tools.DelegationTokens,
-		"kafka-delete-records":      tools.DeleteRecords,
+		"kafka-acls":                kafkatools.ACLs,
+		"kafka-broker-api-versions": kafkatools.BrokerAPIVersions,
+		"kafka-cluster":             kafkatools.Cluster,
+		"kafka-configs":             kafkatools.Configs,
+		"kafka-console-consumer":    kafkatools.ConsoleConsumer,
+		"kafka-console-producer":    kafkatools.ConsoleProducer,
+		"kafka-consumer-groups":     kafkatools.ConsumerGroups,
+		"kafka-consumer-perf-test":  kafkatools.ConsumerPerf,
+		"kafka-delegation-tokens":   kafkatools.DelegationTokens,
+		"kafka-delete-records":      kafkatools.DeleteRecords,
 		"kafka-dump-log":            dumpLogCommand,
-		"kafka-features":            tools.Features,
-		"kafka-get-offsets":         tools.GetOffsets,
-		"kafka-groups":              tools.Groups,
-		"kafka-leader-election":     tools.LeaderElection,
-		"kafka-log-dirs":            tools.LogDirs,
-		"kafka-metadata-quorum":     tools.MetadataQuorum,
-		"kafka-producer-perf-test":  tools.ProducerPerf,
-		"kafka-reassign-partitions": tools.ReassignPartitions,
+		"kafka-features":            kafkatools.Features,
+		"kafka-get-offsets":         kafkatools.GetOffsets,
+		"kafka-groups":              kafkatools.Groups,
+		"kafka-leader-election":     kafkatools.LeaderElection,
+		"kafka-log-dirs":            kafkatools.LogDirs,
+		"kafka-metadata-quorum":     kafkatools.MetadataQuorum,
+		"kafka-producer-perf-test":  kafkatools.ProducerPerf,
+		"kafka-reassign-partitions": kafkatools.ReassignPartitions,
 		"kafka-server-start":        serverStartCommand,
 		"kafka-server-stop":         func() *cobra.Command { return serverStopCommand(procDir) },
 		"kafka-storage":             storageCommand,
-		"kafka-topics":              tools.Topics,
-		"kafka-transactions":        tools.Transactions,
+		"kafka-topics":              kafkatools.Topics,
+		"kafka-transactions":        kafkatools.Transactions,
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/cli/kafkatools"
 	"minikafka/config"
 	"minikafka/metadata"
-	"minikafka/tools"
 )
 
 // migrateCommand takes a running cluster from Apache Kafka to Mini Kafka, or back: docs/migration.md has the steps.
@@ -19,7 +19,7 @@ func migrateCommand() *cobra.Command {
 		Use:   "migrate",
 		Short: "Move a running cluster from Apache Kafka to Mini Kafka, and back, while its clients go on",
 	}
-	cmd.AddCommand(tools.MigrateCheck(metadata.CheckWritten), tools.MigratePlan(), successorCommand())
+	cmd.AddCommand(kafkatools.MigrateCheck(metadata.CheckWritten), kafkatools.MigratePlan(), successorCommand())
 	return cmd
 }
 
@@ -44,7 +44,7 @@ func successorCommand() *cobra.Command {
 			if !config.IsController(values) {
 				return fmt.Errorf("%s is not a controller's: process.roles has to name that role", file)
 			}
-			if err := tools.MigrateDoubts(file, values); err != nil {
+			if err := kafkatools.MigrateDoubts(file, values); err != nil {
 				return err
 			}
 			dirs := config.Get(values, config.LogDirs)

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/cli/kafkatools"
 	"minikafka/config"
 	"minikafka/security"
-	"minikafka/tools"
 )
 
 // hosts are the names of containers in a network. "localhost" is the host, with the published ports.
@@ -87,7 +87,7 @@ func (h *hosts) dial(ctx context.Context, network, address string) (net.Conn, er
 }
 
 // dialAs connects as a client with these properties does.
-func (h *hosts) dialAs(properties tools.Properties) func(context.Context, string, string) (net.Conn, error) {
+func (h *hosts) dialAs(properties kafkatools.Properties) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := h.dial(ctx, network, address)
 		if err != nil || !strings.HasSuffix(properties["security.protocol"], "SSL") {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/tools"
+	"minikafka/cli/kafkatools"
 )
 
 // What `docker compose up` does with the file happens here in one process: each node makes the secrets, and starts.
@@ -78,7 +78,7 @@ func requireRuns(t *testing.T, text string) {
 		require.NoError(t, <-started)
 	}
 
-	properties, err := tools.ReadProperties(filepath.Join(dir, "client.properties"))
+	properties, err := kafkatools.ReadProperties(filepath.Join(dir, "client.properties"))
 	require.NoError(t, err)
 	properties["bootstrap.servers"] = "localhost:9092"
 	client := func() *kgo.Client {

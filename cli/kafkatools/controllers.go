@@ -1,0 +1,165 @@
+package kafkatools
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// addController makes a controller a voter. --command-config is that controller's own configuration, and the client's.
+func addController(l *line, a *admin) error {
+	file := l.value("command-config") + l.value("config")
+	if file == "" {
+		return errors.New("You must supply the configuration file of the controller you are adding when using add-controller.")
+	}
+	props, err := ReadProperties(file)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrAddRaftVoterRequest()
+	if req.VoterID, err = props.controllerID(); err != nil {
+		return err
+	}
+	if req.VoterDirectoryID, err = props.metadataDirectoryID(); err != nil {
+		return err
+	}
+	if req.Listeners, err = props.controllerListeners(); err != nil {
+		return err
+	}
+	done := "DRY RUN of adding"
+	if !l.has("dry-run") {
+		done, req.TimeoutMillis = "Added", int32(props.Millis("request.timeout.ms", 30*time.Second).Milliseconds())
+		resp, err := ask[*kmsg.AddRaftVoterResponse](a, req)
+		if err == nil {
+			err = refusal(resp.ErrorCode, resp.ErrorMessage)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	endpoints := make([]string, len(req.Listeners))
+	for i, e := range req.Listeners {
+		endpoints[i] = e.Name + "://" + net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
+	}
+	l.printf("%s controller %d with directory id %s and endpoints: %s\n", done, req.VoterID, uuid(req.VoterDirectoryID), strings.Join(endpoints, ", "))
+	return nil
+}
+
+func (p Properties) controllerID() (int32, error) {
+	const doubt = " in configuration file. Is this a valid controller configuration file?"
+	text, ok := p["node.id"]
+	if !ok {
+		return 0, errors.New("node.id not found" + doubt)
+	}
+	id, err := strconv.ParseInt(text, 10, 32)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("For input string: %q", text)
+	case id < 0:
+		return 0, errors.New("node.id was negative" + doubt)
+	case !strings.Contains(p["process.roles"], "controller"):
+		return 0, errors.New("process.roles did not contain 'controller'" + doubt)
+	}
+	return int32(id), nil
+}
+
+// metadataDirectoryID reads the id that a controller's directory has since its first start.
+func (p Properties) metadataDirectoryID() (id [16]byte, err error) {
+	dir, ok := p["metadata.log.dir"]
+	if !ok {
+		if dir, ok = p["log.dirs"]; !ok {
+			return id, errors.New("Neither metadata.log.dir nor log.dirs were found. Is this a valid controller configuration file?")
+		}
+		dir, _, _ = strings.Cut(strings.TrimSpace(dir), ",")
+	}
+	if _, err := os.Stat(filepath.Join(dir, "meta.properties")); err != nil {
+		return id, fmt.Errorf("Unable to read meta.properties from %s", dir)
+	}
+	meta, err := ReadProperties(filepath.Join(dir, "meta.properties"))
+	if err != nil {
+		return id, err
+	}
+	if meta["directory.id"] == "" {
+		return id, fmt.Errorf("No directory id found in %s", dir)
+	}
+	return parseUUID(meta["directory.id"])
+}
+
+// controllerListeners are where others find a controller: those that are advertised, else those that it binds.
+func (p Properties) controllerListeners() (list []kmsg.AddRaftVoterRequestListener, err error) {
+	known := map[string]kmsg.AddRaftVoterRequestListener{}
+	for _, property := range []string{"listeners", "advertised.listeners"} {
+		for _, text := range strings.Split(p[property], ",") {
+			name, address, ok := strings.Cut(strings.TrimSpace(text), "://")
+			if !ok {
+				continue
+			}
+			host, port, err := net.SplitHostPort(address)
+			if err != nil {
+				return nil, fmt.Errorf("Error creating broker listeners from '%s': %w", p[property], err)
+			}
+			number, err := strconv.ParseUint(port, 10, 16)
+			if err != nil {
+				return nil, fmt.Errorf("Error creating broker listeners from '%s': %w", p[property], err)
+			}
+			if host == "" {
+				host = "localhost"
+			}
+			name = strings.ToUpper(name)
+			known[name] = kmsg.AddRaftVoterRequestListener{Name: name, Host: host, Port: uint16(number)}
+		}
+	}
+	names, ok := p["controller.listener.names"]
+	if !ok {
+		return nil, errors.New("controller.listener.names was not found. Is this a valid controller configuration file?")
+	}
+	for _, name := range strings.Split(names, ",") {
+		name = strings.ToUpper(strings.TrimSpace(name))
+		one, ok := known[name]
+		if !ok {
+			return nil, fmt.Errorf("Cannot find information about controller listener name: %s", name)
+		}
+		list = append(list, one)
+	}
+	return list, nil
+}
+
+func parseUUID(text string) (id [16]byte, err error) {
+	raw, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(raw) != len(id) {
+		return id, fmt.Errorf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID", text, len(raw))
+	}
+	return [16]byte(raw), nil
+}
+
+func removeController(l *line, a *admin) error {
+	req := kmsg.NewPtrRemoveRaftVoterRequest()
+	if req.VoterID = int32(l.number("controller-id")); req.VoterID < 0 {
+		return fmt.Errorf("Invalid negative --controller-id: %d", req.VoterID)
+	}
+	var err error
+	if req.VoterDirectoryID, err = parseUUID(l.value("controller-directory-id")); err != nil {
+		return fmt.Errorf("Failed to parse --controller-directory-id: %w", err)
+	}
+	done := "DRY RUN of removing "
+	if !l.has("dry-run") {
+		done = "Removed "
+		resp, err := ask[*kmsg.RemoveRaftVoterResponse](a, req)
+		if err == nil {
+			err = refusal(resp.ErrorCode, resp.ErrorMessage)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	l.printf("%s KRaft controller %d with directory id %s\n", done, req.VoterID, uuid(req.VoterDirectoryID))
+	return nil
+}

@@ -1,0 +1,193 @@
+package kafkatools
+
+import (
+	"bufio"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// The formatters of Kafka that are built in.
+const (
+	defaultFormatter = "org.apache.kafka.tools.consumer.DefaultMessageFormatter"
+	noFormatter      = "org.apache.kafka.tools.consumer.NoOpMessageFormatter"
+)
+
+// formatter prints records as Kafka's DefaultMessageFormatter does.
+type formatter struct {
+	silent                                                   bool
+	timestamp, partition, offset, epoch, headers, key, value bool
+	delivery                                                 bool
+	keySeparator, lineSeparator, headersSeparator            string
+	null                                                     []byte
+	readKey, readValue, readHeader                           func([]byte) (string, error)
+}
+
+func newFormatter(l *line) (*formatter, error) {
+	f := &formatter{value: true, keySeparator: "\t", lineSeparator: "\n", headersSeparator: ",", null: []byte("null")}
+	switch class := l.value("formatter"); class {
+	case defaultFormatter, "kafka.tools.DefaultMessageFormatter":
+	case noFormatter, "kafka.tools.NoOpMessageFormatter":
+		f.silent = true
+	default:
+		return nil, l.usage("%s\n--formatter: this tool has no Java; %s and %s are built in", class, defaultFormatter, noFormatter)
+	}
+	props, err := ReadProperties(l.value("formatter-config"))
+	if err != nil {
+		return nil, err
+	}
+	for option, name := range map[string]string{"key-deserializer": "key.deserializer", "value-deserializer": "value.deserializer"} {
+		if l.value(option) != "" {
+			props[name] = l.value(option)
+		}
+	}
+	props.set(append(l.values("formatter-property"), l.values("property")...))
+	for name, field := range map[string]*bool{
+		"print.timestamp": &f.timestamp, "print.partition": &f.partition, "print.offset": &f.offset, "print.epoch": &f.epoch,
+		"print.headers": &f.headers, "print.key": &f.key, "print.value": &f.value, "print.delivery": &f.delivery,
+	} {
+		if text, ok := props[name]; ok {
+			*field = strings.EqualFold(strings.TrimSpace(text), "true")
+		}
+	}
+	for name, field := range map[string]*string{
+		"key.separator": &f.keySeparator, "line.separator": &f.lineSeparator, "headers.separator": &f.headersSeparator,
+	} {
+		if text, ok := props[name]; ok {
+			*field = text
+		}
+	}
+	if text, ok := props["null.literal"]; ok {
+		f.null = []byte(text)
+	}
+	for name, field := range map[string]*func([]byte) (string, error){
+		"key.deserializer": &f.readKey, "value.deserializer": &f.readValue, "headers.deserializer": &f.readHeader,
+	} {
+		if *field, err = deserializer(props[name]); err != nil {
+			return nil, l.usage("%s: %v", name, err)
+		}
+	}
+	return f, nil
+}
+
+// deserializer is one of Kafka's own classes; nil leaves bytes as they are.
+func deserializer(class string) (func([]byte) (string, error), error) {
+	name, _ := strings.CutPrefix(class, "org.apache.kafka.common.serialization.")
+	number := func(size int, text func([]byte) string) func([]byte) (string, error) {
+		return func(b []byte) (string, error) {
+			if len(b) != size {
+				return "", fmt.Errorf("Size of data received by %s is not %d", name, size)
+			}
+			return text(b), nil
+		}
+	}
+	switch name {
+	case "", "StringDeserializer", "ByteArrayDeserializer":
+		return nil, nil
+	case "ShortDeserializer":
+		return number(2, func(b []byte) string { return strconv.Itoa(int(int16(binary.BigEndian.Uint16(b)))) }), nil
+	case "IntegerDeserializer":
+		return number(4, func(b []byte) string { return strconv.Itoa(int(int32(binary.BigEndian.Uint32(b)))) }), nil
+	case "LongDeserializer":
+		return number(8, func(b []byte) string { return strconv.FormatInt(int64(binary.BigEndian.Uint64(b)), 10) }), nil
+	case "FloatDeserializer":
+		return number(4, func(b []byte) string { return javaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32) }), nil
+	case "DoubleDeserializer":
+		return number(8, func(b []byte) string { return javaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64) }), nil
+	}
+	return nil, fmt.Errorf("%s: this tool has no Java; String, Short, Integer, Long, Float and DoubleDeserializer are built in", class)
+}
+
+// javaFloat is a number as Java prints it: always with a decimal point; with an exponent from 10^7 and below 10^-3.
+func javaFloat(x float64, bits int) string {
+	if a := math.Abs(x); a == 0 || a >= 1e-3 && a < 1e7 {
+		text := strconv.FormatFloat(x, 'f', -1, bits)
+		if !strings.Contains(text, ".") {
+			text += ".0"
+		}
+		return text
+	}
+	if math.IsInf(x, 0) || math.IsNaN(x) {
+		return strings.TrimPrefix(strings.Replace(strconv.FormatFloat(x, 'f', -1, bits), "Inf", "Infinity", 1), "+")
+	}
+	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(x, 'E', -1, bits), "E")
+	if !strings.Contains(mantissa, ".") {
+		mantissa += ".0"
+	}
+	n, _ := strconv.Atoi(exponent)
+	return mantissa + "E" + strconv.Itoa(n)
+}
+
+func (f *formatter) print(out *bufio.Writer, r *kgo.Record) {
+	if f.silent {
+		return
+	}
+	var fields []func()
+	text := func(shown bool, format string, args ...any) {
+		if shown {
+			fields = append(fields, func() { _, _ = fmt.Fprintf(out, format, args...) })
+		}
+	}
+	switch r.Attrs.TimestampType() {
+	case 0:
+		text(f.timestamp, "CreateTime:%d", r.Timestamp.UnixMilli())
+	case 1:
+		text(f.timestamp, "LogAppendTime:%d", r.Timestamp.UnixMilli())
+	default:
+		text(f.timestamp, "NO_TIMESTAMP")
+	}
+	text(f.partition, "Partition:%d", r.Partition)
+	text(f.offset, "Offset:%d", r.Offset)
+	text(f.delivery, "Delivery:NOT_PRESENT")
+	text(f.epoch, "Epoch:NOT_PRESENT") // the console consumer of Kafka loses it
+	if f.headers {
+		fields = append(fields, func() { f.printHeaders(out, r.Headers) })
+	}
+	if f.key {
+		fields = append(fields, func() { f.field(out, r.Key, f.readKey) })
+	}
+	if f.value {
+		fields = append(fields, func() { f.field(out, r.Value, f.readValue) })
+	}
+	for i, print := range fields {
+		print()
+		if i < len(fields)-1 {
+			_, _ = out.WriteString(f.keySeparator)
+		} else {
+			_, _ = out.WriteString(f.lineSeparator)
+		}
+	}
+}
+
+func (f *formatter) printHeaders(out *bufio.Writer, headers []kgo.RecordHeader) {
+	if len(headers) == 0 {
+		_, _ = out.WriteString("NO_HEADERS")
+	}
+	for i, h := range headers {
+		if i > 0 {
+			_, _ = out.WriteString(f.headersSeparator)
+		}
+		_, _ = io.WriteString(out, h.Key+":")
+		f.field(out, h.Value, f.readHeader)
+	}
+}
+
+func (f *formatter) field(out *bufio.Writer, data []byte, read func([]byte) (string, error)) {
+	if data == nil {
+		data = f.null
+	}
+	if read == nil {
+		_, _ = out.Write(data)
+		return
+	}
+	text, err := read(data)
+	if err != nil {
+		text = err.Error()
+	}
+	_, _ = out.WriteString(text)
+}

@@ -1,0 +1,219 @@
+package kafkatools
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// quotaType is what the protocol calls a kind of entities.
+func quotaType(kind string) string {
+	return map[string]string{"users": "user", "clients": "client-id", "ips": "ip"}[kind]
+}
+
+// quotas are those of just these entities.
+func (a *admin) quotas(entities []entity) ([]kmsg.DescribeClientQuotasResponseEntry, error) {
+	req := kmsg.NewPtrDescribeClientQuotasRequest()
+	req.Strict = true
+	for _, e := range entities {
+		c := kmsg.NewDescribeClientQuotasRequestComponent()
+		c.EntityType = quotaType(e.kind)
+		switch {
+		case e.all:
+			c.MatchType = kmsg.QuotasMatchTypeAny
+		case e.name == "":
+			c.MatchType = kmsg.QuotasMatchTypeDefault
+		default:
+			c.MatchType, c.Match = kmsg.QuotasMatchTypeExact, &e.name
+		}
+		req.Components = append(req.Components, c)
+	}
+	resp, err := ask[*kmsg.DescribeClientQuotasResponse](a, req)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Entries, refusal(resp.ErrorCode, resp.ErrorMessage)
+}
+
+func describeQuotas(l *line, a *admin, entities []entity) error {
+	entries, err := a.quotas(entities)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		var whose, what []string
+		for _, kind := range []string{"user", "client-id", "ip"} {
+			for _, e := range entry.Entity {
+				called := strings.Replace(kind, "user", "user-principal", 1)
+				switch {
+				case e.Type != kind:
+				case e.Name == nil:
+					whose = append(whose, "the default "+called)
+				default:
+					whose = append(whose, fmt.Sprintf("%s '%s'", called, *e.Name))
+				}
+			}
+		}
+		for _, v := range entry.Values {
+			what = append(what, v.Key+"="+javaFloat(v.Value, 64))
+		}
+		l.printf("Quota configs for %s are %s\n", strings.Join(whose, ", "), strings.Join(what, ", "))
+	}
+	if slices.ContainsFunc(entities, func(e entity) bool { return e.kind != "users" || e.name == "" && !e.all }) {
+		return nil
+	}
+	return describeScram(l, a, entities[0])
+}
+
+func describeScram(l *line, a *admin, user entity) error {
+	var names []string
+	if !user.all {
+		names = append(names, user.name)
+	}
+	users, err := kadm.NewClient(a.Client).DescribeUserSCRAMs(a.ctx, names...)
+	if err != nil {
+		return err
+	}
+	for _, u := range users.Sorted() {
+		if errors.Is(u.Err, kerr.ResourceNotFound) {
+			continue // a user with quotas alone
+		}
+		if u.Err != nil {
+			l.printf("Error retrieving SCRAM credential configs for user-principal '%s': ResourceNotFoundException: %s\n", u.User, u.ErrMessage)
+			continue
+		}
+		var credentials []string
+		for _, c := range u.CredInfos {
+			credentials = append(credentials, c.String())
+		}
+		l.printf("SCRAM credential configs for user-principal '%s' are %s\n", u.User, strings.Join(credentials, ", "))
+	}
+	return nil
+}
+
+// configsOf are the configs that each kind of entities may have, and what Kafka's tool calls them.
+var configsOf = map[string]struct { //nolint:gochecknoglobals // a table
+	called string
+	names  []string
+}{
+	"ips":     {"connection quota", []string{"connection_creation_rate"}},
+	"clients": {"quota", clientQuotas},
+	"users":   {"quota and SCRAM credential", append([]string{"SCRAM-SHA-256", "SCRAM-SHA-512"}, clientQuotas...)},
+}
+
+var clientQuotas = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"} //nolint:gochecknoglobals // a table
+
+// checkQuotaNames refuses configs that entities of this kind cannot have.
+func checkQuotaNames(kind, done string, names []string) error {
+	known := configsOf[kind]
+	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(known.names, name) })
+	if len(unknown) == 0 {
+		return nil
+	}
+	if kind == "ips" {
+		done = "added" // so says Kafka's tool of both
+	}
+	return fmt.Errorf("Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s", known.called, done, kind, strings.Join(unknown, ","))
+}
+
+func alterQuotas(l *line, a *admin, entities []entity, set Properties) error {
+	remove := l.toDelete()
+	kind := entities[0].kind
+	if len(entities) == 2 {
+		kind = "clients"
+	}
+	added := slices.Sorted(maps.Keys(set))
+	if err := cmp.Or(checkQuotaNames(kind, "added", added), checkQuotaNames(kind, "deleted", remove)); err != nil {
+		return err
+	}
+	scram := func(name string) bool { return strings.HasPrefix(name, "SCRAM") }
+	if slices.ContainsFunc(slices.Concat(added, remove), scram) {
+		if entities[0].name == "" {
+			return errors.New("The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.")
+		}
+		if err := alterScram(a, entities[0].name, set, remove); err != nil {
+			return err
+		}
+		l.completed(entities[0])
+		return nil
+	}
+	entry := kmsg.NewAlterClientQuotasRequestEntry()
+	for _, e := range entities {
+		re := kmsg.NewAlterClientQuotasRequestEntryEntity()
+		re.Type = quotaType(e.kind)
+		if e.name != "" {
+			re.Name = &e.name
+		}
+		entry.Entity = append(entry.Entity, re)
+	}
+	for _, name := range added {
+		value, err := strconv.ParseFloat(set[name], 64)
+		if err != nil {
+			return fmt.Errorf("Cannot parse quota configuration value for %s: %s", name, set[name])
+		}
+		entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: name, Value: value})
+	}
+	for _, name := range remove {
+		entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: name, Remove: true})
+	}
+	req := kmsg.NewPtrAlterClientQuotasRequest()
+	req.Entries = append(req.Entries, entry)
+	resp, err := ask[*kmsg.AlterClientQuotasResponse](a, req)
+	if err != nil {
+		return err
+	}
+	err = firstRefusal(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) (int16, *string) { return e.ErrorCode, e.ErrorMessage })
+	if err == nil {
+		l.completed(entities[0])
+	}
+	return err
+}
+
+// alterScram reads SCRAM-SHA-256=[iterations=8192,password=secret].
+func alterScram(a *admin, user string, set Properties, remove []string) error {
+	mechanisms := map[string]kadm.ScramMechanism{"SCRAM-SHA-256": kadm.ScramSha256, "SCRAM-SHA-512": kadm.ScramSha512}
+	var deletions []kadm.DeleteSCRAM
+	var additions []kadm.UpsertSCRAM
+	for _, name := range remove {
+		if mechanisms[name] == 0 {
+			return errors.New("Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.")
+		}
+		deletions = append(deletions, kadm.DeleteSCRAM{User: user, Mechanism: mechanisms[name]})
+	}
+	for name, value := range set {
+		if mechanisms[name] == 0 {
+			return errors.New("Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.")
+		}
+		match := regexp.MustCompile(`^(?:iterations=(-?[0-9]*),)?password=(.*)$`).FindStringSubmatch(value)
+		if match == nil {
+			return fmt.Errorf("Invalid credential property %s=%s", name, value)
+		}
+		iterations := int64(4096)
+		if match[1] != "" && match[1] != "-1" {
+			iterations, _ = strconv.ParseInt(match[1], 10, 32)
+		}
+		if iterations < 4096 {
+			return fmt.Errorf("Iterations %d is less than the minimum 4096 required for %s", iterations, name)
+		}
+		additions = append(additions, kadm.UpsertSCRAM{User: user, Mechanism: mechanisms[name], Iterations: int32(iterations), Password: match[2]})
+	}
+	altered, err := kadm.NewClient(a.Client).AlterUserSCRAMs(a.ctx, deletions, additions)
+	if err != nil {
+		return err
+	}
+	for _, u := range altered {
+		if u.Err != nil {
+			return fmt.Errorf("%s: %w", u.ErrMessage, u.Err)
+		}
+	}
+	return nil
+}
