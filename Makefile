@@ -129,7 +129,7 @@ dashboards:
 exercise:
 	@$(GO) run ./devtools/exercise $(N)
 
-# A cluster simulated from seeds (docs/simulation.md): 20 virtual hours, then planted bugs that such hours must find.
+# A cluster simulated from seeds (docs/internals/simulation.md): 20 virtual hours, then planted bugs that such hours must find.
 # HOURS=n: so many, without bugs. SEED=s: the story of that seed, or HOURS from it on. BUG=word: the bugs with that in their name.
 sim:
 	$(GO) run ./devtools/sim/run -seed $(or $(SEED),1) \
@@ -166,7 +166,7 @@ elections: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -timeout 1h ./cluster \
 	  -run 'TestMetadataIsOne|TestClientsNoticeNothing' -faults $(or $(FAULTS),100) -kills $(or $(FAULTS),100) -only 'kill -9' -active $(ARGS)
 
-# Three nodes of Apache Kafka become ours and Apache Kafka's again, under transactions and groups (docs/migration.md). Some minutes; needs Java.
+# Three nodes of Apache Kafka become ours and Apache Kafka's again, under transactions and groups (docs/operations/migration.md). Some minutes; needs Java.
 .PHONY: migration
 migration: build
 	cd compat-tests && MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) $(GO) test -count=1 -v -tags kafka -timeout 60m ./mixed -run TestClusterMoves -migration $(ARGS)
@@ -221,7 +221,7 @@ powerloss: build
 	MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) CYCLES=$(or $(CYCLES),50) ./compat-tests/killtest/powerloss
 
 # Three machines that lose their power, network, disk and processes for MINUTES, under clients whose every record is accounted for
-# (docs/simulation.md). As root. ARGS: -seed, -only 'disk', -kafka for three nodes of Apache Kafka. BUG: one of devtools/sim/run/planted.go.
+# (docs/internals/simulation.md). As root. ARGS: -seed, -only 'disk', -kafka for three nodes of Apache Kafka. BUG: one of devtools/sim/run/planted.go.
 .PHONY: chaos
 chaos: build
 	$(if $(BUG),$(GO) run ./devtools/sim/run -broker $(BIN)-planted)
@@ -267,7 +267,7 @@ startup: build
 testcontainers:
 	compat-tests/testcontainers/run $(ARGS)
 
-# Products that work with Kafka (docs/works-with.md), unchanged, on this broker, which is killed while they work. ARGS: which of them.
+# Products that work with Kafka (docs/guides/integrations.md), unchanged, on this broker, which is killed while they work. ARGS: which of them.
 .PHONY: ecosystem
 ecosystem: build
 	MINIKAFKA_TEST_BINARY=$(CURDIR)/$(BIN) compat-tests/ecosystem/run $(ARGS)
@@ -281,7 +281,7 @@ image:
 image-start:
 	docker/start.sh
 
-# What people download, into bin/dist (docs/install.md): archives, .deb, .rpm. Ten minutes, or TARGETS="linux/amd64 windows/arm64".
+# What people download, into bin/dist (docs/getting-started/install.md): archives, .deb, .rpm. Ten minutes, or TARGETS="linux/amd64 windows/arm64".
 .PHONY: dist dist-test
 dist:
 	@NFPM='$(NFPM)' packaging/build.sh '$(VERSION)' $(TARGETS)

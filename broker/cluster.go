@@ -198,7 +198,7 @@ func (b *Broker) bind(configured []config.Listener, srv *server, g *gate) (bound
 		}
 		bound = append(bound, serving)
 		if open(l, d, ln, config.ClientAuth(b.o.Config, l)) {
-			b.o.Logger.Warn("anybody who reaches this listener may do everything: let it listen on 127.0.0.1, or see docs/security.md",
+			b.o.Logger.Warn("anybody who reaches this listener may do everything: let it listen on 127.0.0.1, or see docs/operations/security.md",
 				"listener", l.Name, "address", ln.Addr().String(), "protocol", l.Protocol.String())
 		}
 		host, port := l.AdvertisedHost, l.AdvertisedPort

@@ -43,7 +43,7 @@ type panel struct {
 	Panels  []panel // a row's, while it is folded
 }
 
-// TestDashboardsFill asks a real Prometheus, which scrapes three loaded brokers as docs/observing.md says, for what each panel wants, and prints
+// TestDashboardsFill asks a real Prometheus, which scrapes three loaded brokers as docs/operations/monitoring.md says, for what each panel wants, and prints
 // which find nothing. No panel that wants a metric of Kafka may be among them. `make dashboards FILES=…`.
 func TestDashboardsFill(t *testing.T) {
 	require.NotEmpty(t, *dashboards, "make dashboards FILES=… names them")
@@ -84,7 +84,7 @@ func TestDashboardsFill(t *testing.T) {
 // kubernetesJob is the one in the documentation, with brokers in the place of pods.
 func kubernetesJob(t *testing.T, nodes *brokertest.Cluster) string {
 	t.Helper()
-	text, err := os.ReadFile("../docs/observing.md")
+	text, err := os.ReadFile("../docs/operations/monitoring.md")
 	require.NoError(t, err)
 	job := regexp.MustCompile(`(?s)  - job_name: kubernetes\n.*?\n` + "```").FindString(string(text))
 	require.NotEmpty(t, job)

@@ -17,7 +17,7 @@ import (
 	"minikafka/protocol"
 )
 
-// fault is what happens to some requests of clients, for tests of these (docs/faults.md). What is not set does not matter.
+// fault is what happens to some requests of clients, for tests of these (docs/guides/fault-injection.md). What is not set does not matter.
 type fault struct {
 	ID int `json:"id"`
 

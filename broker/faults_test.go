@@ -35,14 +35,14 @@ func askForTests(t *testing.T, b *broker.Broker, method, path, body string) (sta
 	return resp.StatusCode, string(text)
 }
 
-// TestDocumentedFaultsHappen runs the curl lines of docs/faults.md, with a producer and a group that meet what they ask for.
+// TestDocumentedFaultsHappen runs the curl lines of docs/guides/fault-injection.md, with a producer and a group that meet what they ask for.
 func TestDocumentedFaultsHappen(t *testing.T) {
 	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", forTests)
 	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.MetadataMinAge(10*time.Millisecond)) // it asks again at once
 	require.NoError(t, err)
 	t.Cleanup(producer.Close)
 	createTopic(t, producer, "orders", 1)
-	doc, err := os.ReadFile("../docs/faults.md")
+	doc, err := os.ReadFile("../docs/guides/fault-injection.md")
 	require.NoError(t, err)
 	examples := regexp.MustCompile(`(?m)^\$ curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8080(/\w+)\n(\W.*\n)`).FindAllStringSubmatch(string(doc), -1)
 	require.Len(t, examples, 9)
@@ -66,7 +66,7 @@ func TestDocumentedFaultsHappen(t *testing.T) {
 
 // TestDocumentedTestsAreThoseThatRun: compat-tests/clients/langs runs them.
 func TestDocumentedTestsAreThoseThatRun(t *testing.T) {
-	doc, err := os.ReadFile("../docs/faults.md")
+	doc, err := os.ReadFile("../docs/guides/fault-injection.md")
 	require.NoError(t, err)
 	indent := regexp.MustCompile(`(?m)^ +`)
 	for language, name := range map[string]string{"python": "orders_test.py", "js": "orders.test.js", "java": "OrdersTest.java"} {

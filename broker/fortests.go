@@ -17,7 +17,7 @@ import (
 	"minikafka/metadata"
 )
 
-// What tests in any language have this broker do, where minikafka.http.faults is set (docs/faults.md):
+// What tests in any language have this broker do, where minikafka.http.faults is set (docs/guides/fault-injection.md):
 //
 //	/faults   requests go wrong, see faults.go
 //	/clock    time passes

@@ -29,7 +29,7 @@ type metric struct {
 }
 
 // metricTable is every metric beside Go's own and the process's. Names are those that jmx_exporter gives Apache Kafka's with the usual rules,
-// and kafka_exporter's; what neither has begins with minikafka_. docs/metrics.md derives from it.
+// and kafka_exporter's; what neither has begins with minikafka_. docs/reference/metrics.md derives from it.
 func metricTable() []metric {
 	return slices.Concat(brokerMetrics(), clusterMetrics(), requestMetrics())
 }

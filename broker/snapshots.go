@@ -20,7 +20,7 @@ import (
 	"minikafka/txncoord"
 )
 
-// snapshot is all that a test begins with (docs/faults.md): topics with their configurations, their records as they were on disk,
+// snapshot is all that a test begins with (docs/guides/fault-injection.md): topics with their configurations, their records as they were on disk,
 // and what groups had committed. It is in memory, and never changes.
 type snapshot struct {
 	topics  []kmsg.CreateTopicsRequestTopic

@@ -1,4 +1,4 @@
-// Package cli has the program's own commands for people who use a cluster: topic, produce, consume, group (docs/cli.md). They are
+// Package cli has the program's own commands for people who use a cluster: topic, produce, consume, group (docs/reference/cli.md). They are
 // Kafka clients like Apache Kafka's tools in package tools, which they have their connection from, and work with any broker.
 //
 // Next: [minikafka/web], whose view of the cluster they print.

@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/cli.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/cli.md")
 
-// TestDocsAreCurrent makes the second part of docs/cli.md of the commands' own help.
+// TestDocsAreCurrent makes the second part of docs/reference/cli.md of the commands' own help.
 func TestDocsAreCurrent(t *testing.T) {
-	const path, mark = "../docs/cli.md", "do not edit. -->\n"
+	const path, mark = "../docs/reference/cli.md", "do not edit. -->\n"
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	byHand, _, found := strings.Cut(string(text), mark)

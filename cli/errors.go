@@ -12,7 +12,7 @@ import (
 	"minikafka/web"
 )
 
-// The statuses that the program ends with (docs/cli.md).
+// The statuses that the program ends with (docs/reference/cli.md).
 const (
 	failed   = 1
 	misused  = 2 // the command line is wrong: nothing was asked
@@ -62,7 +62,7 @@ func (s *session) unanswered(err error) error {
 		return fmt.Errorf("%s does not let you in: %w\nIt looks at security.protocol, sasl.mechanism and sasl.jaas.config of --command-config", s.servers, err)
 	case errors.As(err, &closed):
 		return fail(noBroker, "%s ends the connection at once: it may want TLS or a log-in, or have none\n"+
-			"security.protocol and others in the file of --command-config say so (docs/cli.md)", s.servers)
+			"security.protocol and others in the file of --command-config say so (docs/reference/cli.md)", s.servers)
 	}
 	return fail(noBroker, "no broker answers at %s: %w\n"+
 		"Start one with: minikafka\nOr say where one is: --brokers host:port, or %s", s.servers, cause(err), brokersVariable)

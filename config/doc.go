@@ -1,5 +1,5 @@
 // Package config is the table of configurations: one declaration is one row, and the typed key is the
-// row. server.properties, the environment, DescribeConfigs, validation and docs/configs.md derive from it.
+// row. server.properties, the environment, DescribeConfigs, validation and docs/reference/configs.md derive from it.
 //
 // A node's Values come from Load (or Static); WithDynamic puts the dynamic broker configs of the metadata
 // image on top, and Topic makes a topic's view. All are immutable: make them once per image, not per

@@ -13,9 +13,9 @@ var (
 	HTTPHosts = list(ownPrefix+"http.hosts", "",
 		"Host names by which the HTTP port may be called, beside the broker's own: that of a proxy before it.", unlisted)
 	HTTPLogin = boolean(ownPrefix+"http.login", true,
-		"Whether people may log in to the console with the passwords of Kafka clients (docs/console.md), where a listener has them.", unlisted)
+		"Whether people may log in to the console with the passwords of Kafka clients (docs/guides/console.md), where a listener has them.", unlisted)
 	HTTPFaults = boolean(ownPrefix+"http.faults", false,
-		"Whether whoever reaches the HTTP port may have requests of clients fail, move the broker's clock and delete all topics (docs/faults.md): for tests alone.", unlisted)
+		"Whether whoever reaches the HTTP port may have requests of clients fail, move the broker's clock and delete all topics (docs/guides/fault-injection.md): for tests alone.", unlisted)
 )
 
 // isOwn says that a row is none of Kafka's.

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: rule_files: [alerts.yml]. The metrics are those of docs/metrics.md. A job is a cluster.
+# Alert rules for Prometheus: rule_files: [alerts.yml]. The metrics are those of docs/reference/metrics.md. A job is a cluster.
 groups:
   - name: minikafka
     rules:

@@ -139,7 +139,7 @@ func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Reque
 	return a.handle(h, ctx, r, body)
 }
 
-// Table is every API that is served, by key. ApiVersions, dispatch, docs/apis.md and the coverage test derive from it.
+// Table is every API that is served, by key. ApiVersions, dispatch, docs/reference/apis.md and the coverage test derive from it.
 var Table = []API{
 	advertised(0, api(kmsg.Produce, 3, 13, manyPartitions, (*Handlers).produce, need(onTopic, opWrite), need(onTransactionalID, opWrite))),
 	api(kmsg.Fetch, 4, 18, manyFetches, (*Handlers).fetch, need(onTopic, opRead), need(onCluster, opClusterAction)),

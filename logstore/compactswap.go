@@ -103,7 +103,7 @@ func (l *Log) discardCleaned(c *cleanedSegment) {
 
 // replaceSegments puts a cleaned segment in the place of the group that it was made of. On disk every
 // step leaves either the group or, once its .swap names are durable, the new segment
-// (docs/format.md); in memory the list changes at once, and readers of the group keep its files.
+// (docs/internals/storage-format.md); in memory the list changes at once, and readers of the group keep its files.
 //
 // Holding flushMu keeps truncation, deletion and flushes away for the few renames that this takes;
 // appends go on.

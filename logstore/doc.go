@@ -1,5 +1,5 @@
 // Package logstore is Kafka's log on disk: segments, indexes, the leader-epoch cache, producer state,
-// checkpoints, recovery and retention, in Kafka's own formats (docs/format.md).
+// checkpoints, recovery and retention, in Kafka's own formats (docs/internals/storage-format.md).
 //
 // A Store owns the log directories and every partition's Log; OpenLog opens one log without a store (the
 // metadata log). An append is append.go: stamp, check producers, roll, one write, index, publish. A read

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFormatDocumentNamesFilesThatExist(t *testing.T) {
-	text, err := os.ReadFile("../docs/format.md")
+	text, err := os.ReadFile("../docs/internals/storage-format.md")
 	require.NoError(t, err)
 	names := regexp.MustCompile("`((?:logstore|protocol|internal)/[a-z/]+\\.go)`").FindAllSubmatch(text, -1)
 	require.Greater(t, len(names), 10)

@@ -30,7 +30,7 @@ type loading struct {
 }
 
 // load opens a partition's directory: what is whole and trusted is only looked at, what a kill may have
-// torn is read and verified (docs/format.md). A *CorruptError leaves everything as it was.
+// torn is read and verified (docs/internals/storage-format.md). A *CorruptError leaves everything as it was.
 func (l *Log) load(was checkpointed) error {
 	files, err := l.sweep()
 	if err != nil {

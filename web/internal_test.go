@@ -119,9 +119,9 @@ func shape(v any) any {
 	return v
 }
 
-// The curl lines of docs/console.md are sent to a broker that has what they ask for: the answers look as they do there.
+// The curl lines of docs/guides/console.md are sent to a broker that has what they ask for: the answers look as they do there.
 func TestDocumentedRequestsAnswerAsDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/console.md")
+	doc, err := os.ReadFile("../docs/guides/console.md")
 	require.NoError(t, err)
 	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"))
@@ -177,7 +177,7 @@ func TestDocumentedRequestsAnswerAsDocumented(t *testing.T) {
 	require.Equal(t, 1, strings.Count(w.Body.String(), "\n"), w.Body)
 	require.Equal(t, "attachment; filename=orders.jsonl", w.Result().Header.Get("Content-Disposition"))
 	for pattern := range console.routes() {
-		require.True(t, asked[pattern], "docs/console.md has no example of %s", pattern)
+		require.True(t, asked[pattern], "docs/guides/console.md has no example of %s", pattern)
 	}
 }
 

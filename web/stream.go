@@ -25,7 +25,7 @@ const (
 	progressPause = 200 * time.Millisecond
 )
 
-// streams is the table of requests that go on: see docs/console.md.
+// streams is the table of requests that go on: see docs/guides/console.md.
 func streams() map[string]stream {
 	return map[string]stream{
 		"GET /api/v1/topics/{topic}/tail":   {tail, 4, 2},

@@ -1,5 +1,5 @@
 // Package web is the console that ships in the broker: pages for a browser, and the JSON API that they are made of
-// (docs/console.md).
+// (docs/guides/console.md).
 //
 // It is a Kafka client like any other: it knows what a client may know, and all rules of the broker hold for it. A user who logs in to it
 // has a client of his own. A broker at which nobody looks does nothing for any.
@@ -86,7 +86,7 @@ func New(o Options) *Console {
 	c.mux.HandleFunc("POST /api/v1/session", c.logIn)
 	c.mux.HandleFunc("DELETE /api/v1/session", func(w http.ResponseWriter, r *http.Request) { c.logOut(w, r, nil) })
 	c.mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, problemf(http.StatusNotFound, "%s %s is not in the API: docs/console.md lists it", r.Method, r.URL.Path))
+		fail(w, problemf(http.StatusNotFound, "%s %s is not in the API: docs/guides/console.md lists it", r.Method, r.URL.Path))
 	})
 	c.mux.Handle("/", pages())
 	return c

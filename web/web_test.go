@@ -294,7 +294,7 @@ func TestWrongRequestsAreToldWhatIsWrong(t *testing.T) {
 		"/api/v1/topics/t/messages?from=noon":             `400 {"error":"from=noon: it has to be newest, oldest, an offset, -5 for the last five, or a time as 2026-01-31T12:00:00Z"}`,
 		"/api/v1/topics?sort=colour":                      `400 {"error":"sort=colour: it has to be name, partitions or trouble"}`,
 		"/api/v1/brokers/77":                              `404 {"error":"the cluster has no broker 77, or it is away"}`,
-		"/api/v1/nothing":                                 `404 {"error":"GET /api/v1/nothing is not in the API: docs/console.md lists it"}`,
+		"/api/v1/nothing":                                 `404 {"error":"GET /api/v1/nothing is not in the API: docs/guides/console.md lists it"}`,
 	} {
 		status, body := s.get(path)
 		require.Equal(t, want, fmt.Sprintf("%d %s", status, strings.TrimSpace(body)), path)

@@ -1,5 +1,5 @@
 // Package kafkatools has Apache Kafka's command-line tools: the same options, output and exit status. Each is a Kafka client and knows
-// nothing of the broker that it is linked with. docs/tools.md says what is missing.
+// nothing of the broker that it is linked with. docs/reference/kafka-tools.md says what is missing.
 //
 // Next: [minikafka/cli], the same for people.
 package kafkatools

@@ -120,7 +120,7 @@ func (f *findings) controllers(a *admin, brokers []int32) error {
 		}
 	}
 	if f.alone = len(brokers) == 1 && slices.Equal(voters, brokers); f.alone { // static or not: either program starts on its directories
-		f.stop("this node is a cluster by itself: stop it, and start the other program with its server.properties (docs/interop.md)")
+		f.stop("this node is a cluster by itself: stop it, and start the other program with its server.properties (docs/reference/compatibility.md)")
 		return nil
 	}
 	slices.Sort(voters)
@@ -133,7 +133,7 @@ func (f *findings) controllers(a *admin, brokers []int32) error {
 			"and start them as controllers alone", ids(combined, ", "))
 	}
 	if !static && len(combined) == 0 {
-		f.good("the controllers %s can be replaced. Their own settings are not seen from here: docs/migration.md says which count", ids(voters, ", "))
+		f.good("the controllers %s can be replaced. Their own settings are not seen from here: docs/operations/migration.md says which count", ids(voters, ", "))
 	}
 	return nil
 }

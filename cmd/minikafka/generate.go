@@ -31,10 +31,10 @@ Or one that watches them: Prometheus' configuration and alert rules, and a dashb
 				return fmt.Errorf("--nodes %d: a cluster decides by majority, so it has 3 or 5 nodes, or 1", nodes)
 			}
 			if nodes > 1 && (args[0] == "systemd" || args[0] == "properties") {
-				return fmt.Errorf("--nodes %d: this file is for one machine; docs/configs.md says how nodes are told of each other", nodes)
+				return fmt.Errorf("--nodes %d: this file is for one machine; docs/reference/configs.md says how nodes are told of each other", nodes)
 			}
 			if (tls || sasl) && args[0] != "compose" {
-				return errors.New("--tls and --sasl are for compose; docs/security.md says how brokers have them elsewhere")
+				return errors.New("--tls and --sasl are for compose; docs/operations/security.md says how brokers have them elsewhere")
 			}
 			text, err := generated.ReadFile("generate/" + args[0])
 			if errors.Is(err, fs.ErrNotExist) {

@@ -15,7 +15,7 @@ import (
 
 var share = flag.String("share", "", "write the man pages and completions below this directory, each where packages have it below /usr/share")
 
-// TestManPagesTellWhatHelpTells writes them, too: `make man` (docs/cli.md). The program cannot, for cobra's doc has text/template.
+// TestManPagesTellWhatHelpTells writes them, too: `make man` (docs/reference/cli.md). The program cannot, for cobra's doc has text/template.
 func TestManPagesTellWhatHelpTells(t *testing.T) {
 	dir := *share
 	if dir == "" {

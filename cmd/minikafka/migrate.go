@@ -13,7 +13,7 @@ import (
 	"minikafka/metadata"
 )
 
-// migrateCommand takes a running cluster from Apache Kafka to Mini Kafka, or back: docs/migration.md has the steps.
+// migrateCommand takes a running cluster from Apache Kafka to Mini Kafka, or back: docs/operations/migration.md has the steps.
 func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "migrate",

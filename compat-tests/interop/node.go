@@ -46,7 +46,7 @@ const (
 )
 
 // kafkaVersion is of the jars in KAFKA_CACHE/broker-<version>. The tests run with 4.4.0; others are for looking at by
-// hand what docs/interop.md says of them.
+// hand what docs/reference/compatibility.md says of them.
 var kafkaVersion = cmp.Or(os.Getenv("INTEROP_KAFKA_VERSION"), "4.4.0")
 
 var kafkaJars = "broker-" + kafkaVersion

@@ -59,7 +59,7 @@ func newMigration(t *testing.T) *migration {
 	return m
 }
 
-// replaceControllers is step 3 of docs/migration.md: n controllers of a kind take over. create makes a topic, which shows that one is active.
+// replaceControllers is step 3 of docs/operations/migration.md: n controllers of a kind take over. create makes a topic, which shows that one is active.
 func (m *migration) replaceControllers(old []*brokerproc.Broker, by kind, firstID, n int, create func(topic string)) []*brokerproc.Broker {
 	t := m.t
 	first := m.newController(ours, firstID, 0) // Apache Kafka would format its directory

@@ -39,7 +39,7 @@ type roundTrip struct {
 	pause time.Duration        // the longest between two commits of one client, in this step
 }
 
-// TestClusterMovesToUsAndBack follows docs/migration.md from what most have: three nodes of Apache Kafka, each broker and controller,
+// TestClusterMovesToUsAndBack follows docs/operations/migration.md from what most have: three nodes of Apache Kafka, each broker and controller,
 // in a static quorum. Half way no process of Apache Kafka is left, and in the end none of ours.
 func TestClusterMovesToUsAndBack(t *testing.T) {
 	moveUnderLoad(t, apache, func(r *roundTrip) {

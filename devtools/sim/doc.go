@@ -14,7 +14,7 @@
 //	owners.go      those of coordinators
 //	faults.go      what goes wrong
 //
-// docs/simulation.md says how to read a story that failed.
+// docs/internals/simulation.md says how to read a story that failed.
 //
 // Next: [minikafka/devtools/sim/run], which tells such stories.
 package sim

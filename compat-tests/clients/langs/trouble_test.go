@@ -14,7 +14,7 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestProgramsMeetTrouble runs the tests of docs/faults.md, in each language with what it has for tests: by HTTP they ask the broker
+// TestProgramsMeetTrouble runs the tests of docs/guides/fault-injection.md, in each language with what it has for tests: by HTTP they ask the broker
 // for a leader that moves, a lost answer, a coordinator that loads, and an hour that passes; the clients go on by themselves.
 func TestProgramsMeetTrouble(t *testing.T) {
 	t.Parallel()

@@ -1,4 +1,4 @@
-// A program meets trouble that its tests ask for. docs/faults.md shows parts of this file.
+// A program meets trouble that its tests ask for. docs/guides/fault-injection.md shows parts of this file.
 const assert = require('node:assert')
 const { afterEach, beforeEach, test } = require('node:test')
 const { Kafka, logLevel } = require('kafkajs')
