@@ -1,11 +1,13 @@
 package protocol
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"math"
 )
 
@@ -75,6 +77,22 @@ func (r *Record) Headers(dst []RecordHeader) []RecordHeader {
 	return dst
 }
 
+// AllHeaders returns an iterator over the record's header keys and values, which alias the
+// record's bytes. Unlike Headers it allocates nothing per header; a record can have millions.
+func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
+	return func(yield func(key, value []byte) bool) {
+		i := 0
+		for range r.HeaderCount {
+			var key, value []byte
+			key, i = bytesAt(r.headers, i)
+			value, i = bytesAt(r.headers, i)
+			if !yield(key, value) {
+				return
+			}
+		}
+	}
+}
+
 // RecordIterator walks the records of a batch, decompressing as it goes. Errors: ErrInvalidRecord for
 // records that break the format or do not agree with the header's count, ErrUndecodable for a body that
 // does not decompress, ErrTooLarge for one of more than MaxDecompressedBytes.
@@ -109,6 +127,35 @@ func (b Batch) IterateWithin(most int32) RecordIterator {
 		it.stream, it.err = openStream(b.Codec(), b.Body(), all)
 	}
 	return it
+}
+
+// IterateBuffered is like Iterate, but decompresses the entire batch first, so a slow caller does
+// not hold a pooled decoder. If a compressed batch expands to more than maxBytes, the iterator
+// yields no records and Err returns ErrTooLarge.
+func (b Batch) IterateBuffered(maxBytes int) RecordIterator {
+	it := RecordIterator{left: b.Count(), body: b.Body()}
+	if b.Codec() != CodecNone && it.left > 0 {
+		it.body, it.err = decompressBody(b.Codec(), b.Body(), maxBytes)
+	}
+	return it
+}
+
+// decompressBody returns the decompressed body of a batch, or ErrTooLarge if it exceeds maxBytes.
+func decompressBody(codec Codec, body []byte, maxBytes int) ([]byte, error) {
+	// The snappy decoder allocates a full block before the stream's limit applies.
+	if codec == CodecSnappy && largestBlock(body) > maxBytes {
+		return nil, fmt.Errorf("%w: decompresses to more than %d bytes", ErrTooLarge, maxBytes)
+	}
+	s, err := openStream(codec, body, int64(maxBytes))
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	var out bytes.Buffer
+	if err := s.copyTo(&out, math.MaxInt64); !errors.Is(err, io.EOF) {
+		return nil, endOfStream(err)
+	}
+	return out.Bytes(), nil
 }
 
 // SkimWithin is IterateWithin for offsets and timestamps alone: records whose keys and values are large are not held. It may
