@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/broker/lifecycle"
 	"minikafka/config"
-	"minikafka/controller"
 )
 
 // What programs ask that look after a process: restart it (/livez), send clients to it (/readyz), wait for it (/startupz).
@@ -117,7 +117,7 @@ func (b *Broker) brokerHealth(h *Health) {
 		switch {
 		case unregistered:
 			h.Reasons = append(h.Reasons, "the broker was taken out of the cluster: start it again to bring it back")
-		case state != controller.BrokerRunning:
+		case state != lifecycle.BrokerRunning:
 			h.Reasons = append(h.Reasons, "the controllers have not unfenced the broker: its state is "+h.State)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
@@ -17,7 +18,7 @@ import (
 	"minikafka/protocol"
 )
 
-// life is the shell of the broker's life under the controller (controller.Lifecycle): its goroutine sends what is due.
+// life is the shell of the broker's life under the controller (lifecycle.Machine): its goroutine sends what is due.
 type life struct {
 	controller cluster
 	clock      clock.Clock
@@ -25,7 +26,7 @@ type life struct {
 	own bool
 
 	mu      sync.Mutex
-	machine *controller.Lifecycle
+	machine *lifecycle.Machine
 	lease   lease
 	changed chan struct{} // closed and replaced when machine changed
 	err     error         // of the last request
@@ -45,7 +46,7 @@ func (b *Broker) newLife(stop context.Context, own bool) *life {
 	l := &life{
 		controller: b.cluster, clock: clock.Steady(b.o.Clock), own: own, registered: b.store.Registered,
 		lease:   lease{session: session},
-		machine: controller.NewLifecycle(b.registration(), interval), changed: make(chan struct{}), ended: make(chan struct{}),
+		machine: lifecycle.NewMachine(b.registration(), interval), changed: make(chan struct{}), ended: make(chan struct{}),
 	}
 	b.cordon(l.machine)
 	go l.run(stop)
@@ -88,7 +89,7 @@ func (l *life) run(stop context.Context) {
 		l.mu.Lock()
 		state, due, changed := l.machine.State(), l.machine.Due(), l.changed
 		l.mu.Unlock()
-		if state == controller.BrokerShuttingDown {
+		if state == lifecycle.BrokerShuttingDown {
 			return
 		}
 		if wait := due.Sub(l.clock.Now()); wait > 0 {
@@ -109,7 +110,7 @@ func (l *life) run(stop context.Context) {
 		if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok && err == nil && r.ErrorCode == 0 {
 			l.registered(r.BrokerEpoch)
 		}
-		l.change(func(m *controller.Lifecycle) {
+		l.change(func(m *lifecycle.Machine) {
 			if l.err = m.Answer(l.clock.Now(), resp, err); l.err == nil {
 				l.lease.answered(renewal{asked, controller.Applied(resp)}, l.controller.Image().Offset)
 			}
@@ -121,7 +122,7 @@ func (l *life) run(stop context.Context) {
 }
 
 // change changes the machine, and has everybody look at it.
-func (l *life) change(f func(*controller.Lifecycle)) {
+func (l *life) change(f func(*lifecycle.Machine)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f(l.machine)
@@ -130,7 +131,7 @@ func (l *life) change(f func(*controller.Lifecycle)) {
 }
 
 // await returns when the broker has reached a point of its life.
-func (l *life) await(ctx context.Context, reached func(*controller.Lifecycle) bool) error {
+func (l *life) await(ctx context.Context, reached func(*lifecycle.Machine) bool) error {
 	for {
 		l.mu.Lock()
 		done, err, changed := reached(l.machine), l.err, l.changed
@@ -171,7 +172,7 @@ func (l *life) epoch() int64 {
 }
 
 // state is where the broker stands, and whether an operator has taken it out of the cluster.
-func (l *life) state() (s controller.BrokerState, unregistered bool) {
+func (l *life) state() (s lifecycle.BrokerState, unregistered bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.machine.State(), l.machine.Unregistered()
@@ -184,7 +185,7 @@ const registrationTimeout = time.Minute
 func (l *life) register(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registrationTimeout)
 	defer cancel()
-	if err := l.await(ctx, func(m *controller.Lifecycle) bool { return m.Epoch() >= 0 }); err != nil {
+	if err := l.await(ctx, func(m *lifecycle.Machine) bool { return m.Epoch() >= 0 }); err != nil {
 		return fmt.Errorf("registering the broker: %w", err)
 	}
 	return nil
@@ -192,8 +193,8 @@ func (l *life) register(ctx context.Context) error {
 
 // serve asks for the broker's partitions, and returns when it may serve.
 func (l *life) serve(ctx context.Context) error {
-	l.change((*controller.Lifecycle).Ready)
-	if err := l.await(ctx, (*controller.Lifecycle).Serves); err != nil {
+	l.change((*lifecycle.Machine).Ready)
+	if err := l.await(ctx, (*lifecycle.Machine).Serves); err != nil {
 		return fmt.Errorf("unfencing the broker: %w", err)
 	}
 	return nil
@@ -201,8 +202,8 @@ func (l *life) serve(ctx context.Context) error {
 
 // leave gives the leaderships to others, and returns when the broker may stop.
 func (l *life) leave(ctx context.Context) error {
-	l.change((*controller.Lifecycle).Stop)
-	if err := l.await(ctx, func(m *controller.Lifecycle) bool { return m.State() == controller.BrokerShuttingDown }); err != nil {
+	l.change((*lifecycle.Machine).Stop)
+	if err := l.await(ctx, func(m *lifecycle.Machine) bool { return m.State() == lifecycle.BrokerShuttingDown }); err != nil {
 		return fmt.Errorf("giving up leaderships: %w", err)
 	}
 	return nil
@@ -213,7 +214,7 @@ var errReplaced = errors.New("another process has registered with this node.id")
 
 // published is a metadata.Subscriber.
 func (b *Broker) published(image *metadata.Image, _ *metadata.Delta) {
-	b.life.Load().change(func(m *controller.Lifecycle) {
+	b.life.Load().change(func(m *lifecycle.Machine) {
 		before := m.Unregistered()
 		m.Published(image)
 		if m.Replaced() {

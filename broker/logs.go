@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/logstore"
@@ -92,7 +93,7 @@ func (b *Broker) dirFailed(dir string, cause error) {
 		return
 	}
 	if l := b.life.Load(); l != nil { // else the registration says which are online
-		l.change(func(m *controller.Lifecycle) { m.Offline(offline) })
+		l.change(func(m *lifecycle.Machine) { m.Offline(offline) })
 	}
 }
 
@@ -110,7 +111,7 @@ func (b *Broker) findStaleLogs() error {
 }
 
 // cordon has new logs made in the directories alone that are not in cordoned.log.dirs.
-func (b *Broker) cordon(m *controller.Lifecycle) {
+func (b *Broker) cordon(m *lifecycle.Machine) {
 	m.Cordoned(b.store.Cordon(config.Get(b.values.Load(), config.CordonedLogDirs)))
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
@@ -37,7 +38,7 @@ type brokerNode struct {
 type running struct {
 	store         *logstore.Store
 	copy          *controller.ObserverSteps // of the metadata log
-	lifecycle     *controller.Lifecycle
+	lifecycle     *lifecycle.Machine
 	replicas      *replication.Steps // nil until the first image is complete
 	handlers      *handlers.Handlers
 	*coordinators // nil until it serves
@@ -77,7 +78,7 @@ func (b *brokerNode) start() {
 		b.story.fail("broker %d cannot open its copy of the metadata: %v", b.id, err)
 		return
 	}
-	b.lifecycle = controller.NewLifecycle(b.registration(), config.Get(b.config, config.BrokerHeartbeatIntervalMs))
+	b.lifecycle = lifecycle.NewMachine(b.registration(), config.Get(b.config, config.BrokerHeartbeatIntervalMs))
 	b.process = p
 	b.story.tell("broker %d starts; its last stop was clean: %t", b.id, store.PreviousBrokerEpoch() >= 0)
 	p.do(b.follow)
@@ -266,7 +267,7 @@ func (b *brokerNode) exchange(x *replication.Exchange) {
 
 // live does the next step of the broker's life under the controller, and says when another is due.
 func (b *brokerNode) live() (next time.Time) {
-	if b.lifecycle.State() == controller.BrokerShuttingDown {
+	if b.lifecycle.State() == lifecycle.BrokerShuttingDown {
 		b.leave()
 		return next
 	}
@@ -285,7 +286,7 @@ func (b *brokerNode) live() (next time.Time) {
 			b.store.Tend()
 		}
 		_ = b.lifecycle.Answer(b.clock.Now(), resp, err) // it is tried again
-		b.listens = b.listens || b.lifecycle.State() == controller.BrokerRunning
+		b.listens = b.listens || b.lifecycle.State() == lifecycle.BrokerRunning
 	})
 	return next
 }

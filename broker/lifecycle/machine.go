@@ -1,4 +1,4 @@
-package controller
+package lifecycle
 
 import (
 	"time"
@@ -36,9 +36,9 @@ const (
 	shutdownAlone = 2 * time.Second
 )
 
-// Lifecycle is a broker's half of its life under a controller: it says which request is due, and learns from the
+// Machine is a broker's half of its life under a controller: it says which request is due, and learns from the
 // answers. It is pure; its shell sends the requests, one at a time. The controller's half is in sessions.go.
-type Lifecycle struct {
+type Machine struct {
 	registration kmsg.BrokerRegistrationRequest
 	interval     time.Duration // broker.heartbeat.interval.ms
 
@@ -61,158 +61,158 @@ type Lifecycle struct {
 	news         bool      // the controller has to hear of something that the last request did not say
 }
 
-// NewLifecycle begins with the request by which the broker registers.
-func NewLifecycle(registration kmsg.BrokerRegistrationRequest, interval time.Duration) *Lifecycle {
-	return &Lifecycle{registration: registration, interval: interval, epoch: -1, offset: -1}
+// NewMachine begins with the request by which the broker registers.
+func NewMachine(registration kmsg.BrokerRegistrationRequest, interval time.Duration) *Machine {
+	return &Machine{registration: registration, interval: interval, epoch: -1, offset: -1}
 }
 
 // State is where the broker stands.
-func (l *Lifecycle) State() BrokerState { return l.state }
+func (m *Machine) State() BrokerState { return m.state }
 
 // Epoch is the broker's epoch; -1 before it is registered.
-func (l *Lifecycle) Epoch() int64 { return l.epoch }
+func (m *Machine) Epoch() int64 { return m.epoch }
 
 // CaughtUp says that the controller has seen the broker know its own registration: its image is not an old one.
-func (l *Lifecycle) CaughtUp() bool { return l.caughtUp }
+func (m *Machine) CaughtUp() bool { return m.caughtUp }
 
 // Due is when the next request is to be sent; zero: now.
-func (l *Lifecycle) Due() time.Time {
-	if l.news {
+func (m *Machine) Due() time.Time {
+	if m.news {
 		return time.Time{}
 	}
-	return l.due
+	return m.due
 }
 
 // Ready says that the broker can serve.
-func (l *Lifecycle) Ready() { l.ready, l.news = true, true }
+func (m *Machine) Ready() { m.ready, m.news = true, true }
 
 // Stop says that it wants to stop.
-func (l *Lifecycle) Stop() {
-	l.stopping, l.news = true, true
-	if l.epoch < 0 || l.unregistered {
-		l.state = BrokerShuttingDown // nobody knows of it
+func (m *Machine) Stop() {
+	m.stopping, m.news = true, true
+	if m.epoch < 0 || m.unregistered {
+		m.state = BrokerShuttingDown // nobody knows of it
 	}
 }
 
 // Offline says which of its directories are broken.
-func (l *Lifecycle) Offline(dirs []metadata.UUID) { l.offline, l.news = dirs, true }
+func (m *Machine) Offline(dirs []metadata.UUID) { m.offline, m.news = dirs, true }
 
 // Cordoned says which of its directories take no new partitions.
-func (l *Lifecycle) Cordoned(dirs [][16]byte) { l.cordoned, l.news = dirs, true }
+func (m *Machine) Cordoned(dirs [][16]byte) { m.cordoned, m.news = dirs, true }
 
 // Replaced says that another process has registered as this broker: two must not lead under one id.
-func (l *Lifecycle) Replaced() bool { return l.replaced }
+func (m *Machine) Replaced() bool { return m.replaced }
 
 // Abandoned says that the broker stops without leave: no controller took its leaderships.
-func (l *Lifecycle) Abandoned() bool { return l.abandoned }
+func (m *Machine) Abandoned() bool { return m.abandoned }
 
 // Unregistered says that the broker was taken out of the cluster while it ran.
-func (l *Lifecycle) Unregistered() bool { return l.unregistered }
+func (m *Machine) Unregistered() bool { return m.unregistered }
 
 // Serves says that the broker may serve, and that its clients see it among the others.
-func (l *Lifecycle) Serves() bool { return l.state == BrokerRunning && l.visible }
+func (m *Machine) Serves() bool { return m.state == BrokerRunning && m.visible }
 
 // Published takes the broker's image. One that knows no more of its registration than the id makes it register again, in
 // place: a new controller asks so for it.
-func (l *Lifecycle) Published(image *metadata.Image) {
-	l.offset = image.Offset
-	if l.epoch < 0 || image.Offset < l.epoch {
+func (m *Machine) Published(image *metadata.Image) {
+	m.offset = image.Offset
+	if m.epoch < 0 || image.Offset < m.epoch {
 		return
 	}
-	b := image.Broker(l.registration.BrokerID)
-	if b != nil && b.Epoch > l.epoch && b.IncarnationID != l.registration.IncarnationID {
-		l.replaced, l.state = true, BrokerShuttingDown
+	b := image.Broker(m.registration.BrokerID)
+	if b != nil && b.Epoch > m.epoch && b.IncarnationID != m.registration.IncarnationID {
+		m.replaced, m.state = true, BrokerShuttingDown
 		return
 	}
-	l.visible = b != nil && !b.Fenced
+	m.visible = b != nil && !b.Fenced
 	switch {
 	case b == nil:
-		if l.unregistered = true; l.stopping {
-			l.state = BrokerShuttingDown
+		if m.unregistered = true; m.stopping {
+			m.state = BrokerShuttingDown
 		}
 	case len(b.Directories) == 0:
-		l.epoch, l.caughtUp, l.state = -1, false, min(l.state, BrokerStarting)
+		m.epoch, m.caughtUp, m.state = -1, false, min(m.state, BrokerStarting)
 	}
-	l.news = l.news || !l.caughtUp
+	m.news = m.news || !m.caughtUp
 }
 
 // Next is the request that is due now.
-func (l *Lifecycle) Next() kmsg.Request {
-	l.news = false
-	if l.epoch < 0 {
-		req := l.registration
+func (m *Machine) Next() kmsg.Request {
+	m.news = false
+	if m.epoch < 0 {
+		req := m.registration
 		return &req
 	}
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 2
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = l.registration.BrokerID, l.epoch, l.offset
-	req.WantFence, req.WantShutdown = !l.ready && !l.stopping, l.stopping
-	for _, d := range l.offline {
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = m.registration.BrokerID, m.epoch, m.offset
+	req.WantFence, req.WantShutdown = !m.ready && !m.stopping, m.stopping
+	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
-	if l.caughtUp {
-		req.CordonedLogDirs = append([][16]byte{}, l.cordoned...)
+	if m.caughtUp {
+		req.CordonedLogDirs = append([][16]byte{}, m.cordoned...)
 	}
 	return req
 }
 
 // Answer takes the answer to the last request, or why there is none.
-func (l *Lifecycle) Answer(now time.Time, resp kmsg.Response, err error) error {
+func (m *Machine) Answer(now time.Time, resp kmsg.Response, err error) error {
 	if err == nil {
 		switch r := resp.(type) {
 		case *kmsg.BrokerRegistrationResponse:
-			err = l.registered(now, r)
+			err = m.registered(now, r)
 		case *kmsg.BrokerHeartbeatResponse:
-			err = l.heard(now, r)
+			err = m.heard(now, r)
 		}
 		if err == nil {
-			l.alone = time.Time{}
+			m.alone = time.Time{}
 			return nil
 		}
 	}
-	l.due = now.Add(l.interval)
-	if l.epoch < 0 || l.stopping {
-		l.due = now.Add(min(registerAgain, l.interval))
+	m.due = now.Add(m.interval)
+	if m.epoch < 0 || m.stopping {
+		m.due = now.Add(min(registerAgain, m.interval))
 	}
-	if l.stopping {
-		l.stopAlone(now)
+	if m.stopping {
+		m.stopAlone(now)
 	}
 	return err
 }
 
 // stopAlone ends the wait for a controller that is not there.
-func (l *Lifecycle) stopAlone(now time.Time) {
-	if l.alone.IsZero() {
-		l.alone = now
+func (m *Machine) stopAlone(now time.Time) {
+	if m.alone.IsZero() {
+		m.alone = now
 	}
-	if now.Sub(l.alone) >= shutdownAlone {
-		l.state, l.abandoned = BrokerShuttingDown, true
+	if now.Sub(m.alone) >= shutdownAlone {
+		m.state, m.abandoned = BrokerShuttingDown, true
 	}
 }
 
-func (l *Lifecycle) registered(now time.Time, r *kmsg.BrokerRegistrationResponse) error {
+func (m *Machine) registered(now time.Time, r *kmsg.BrokerRegistrationResponse) error {
 	if r.ErrorCode != 0 {
 		return kerr.ErrorForCode(r.ErrorCode)
 	}
-	l.epoch, l.due, l.state = r.BrokerEpoch, now, max(l.state, BrokerRecovery)
+	m.epoch, m.due, m.state = r.BrokerEpoch, now, max(m.state, BrokerRecovery)
 	return nil
 }
 
-func (l *Lifecycle) heard(now time.Time, r *kmsg.BrokerHeartbeatResponse) error {
+func (m *Machine) heard(now time.Time, r *kmsg.BrokerHeartbeatResponse) error {
 	if r.ErrorCode != 0 {
 		return kerr.ErrorForCode(r.ErrorCode)
 	}
-	l.caughtUp = l.caughtUp || r.IsCaughtUp
-	l.due = now.Add(l.interval)
+	m.caughtUp = m.caughtUp || r.IsCaughtUp
+	m.due = now.Add(m.interval)
 	switch {
 	case r.ShouldShutdown:
-		l.state = BrokerShuttingDown
-	case l.stopping:
-		l.state, l.due = BrokerControlledShutdown, now.Add(min(shutdownPause, l.interval))
+		m.state = BrokerShuttingDown
+	case m.stopping:
+		m.state, m.due = BrokerControlledShutdown, now.Add(min(shutdownPause, m.interval))
 	case !r.IsFenced:
-		l.state = BrokerRunning
-	case l.ready && !l.caughtUp:
-		l.due = now.Add(min(catchUpInterval, l.interval))
+		m.state = BrokerRunning
+	case m.ready && !m.caughtUp:
+		m.due = now.Add(min(catchUpInterval, m.interval))
 	}
 	return nil
 }
