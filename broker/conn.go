@@ -343,7 +343,7 @@ func (c *conn) serveWithin(api handlers.API, h protocol.Header, body []byte, ele
 	memory := &c.answers.memory
 	if bytes := elements * elementMemory; bytes >= largeBuffer {
 		of := &c.srv.work
-		if api.AsksCoordinators {
+		if api.Pool == handlers.PoolCoordinator {
 			of, memory.asked, memory.encoded = &c.srv.asking, true, elements*encodedName
 		}
 		var err error
@@ -394,9 +394,9 @@ func (c *conn) reserveAnswer(api handlers.API, req kmsg.Request) (err error) {
 		return nil
 	}
 	of := &c.srv.listing
-	if api.Key == kmsg.DescribeConfigs.Int16() {
+	if api.Pool == handlers.PoolConfigs {
 		of = &c.srv.describing
-	} else if !api.AsksCoordinators {
+	} else if api.Pool == handlers.PoolDefault {
 		of, memory.encoded = &c.srv.answering, min(bytes/madeToEncoded, largeBuffer)
 	}
 	memory.answer, err = c.roomFor(bytes, of)

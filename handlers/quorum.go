@@ -29,7 +29,7 @@ var ControllerTable = []API{
 	forCluster(api(kmsg.DescribeACLs, 1, 3, fewOptions, (*Handlers).describeACLs), opDescribe),
 	api(kmsg.CreateACLs, 1, 3, manyACLs, (*Handlers).createACLs, need(onCluster, opAlter)),
 	api(kmsg.DeleteACLs, 1, 3, fewOptions, (*Handlers).deleteACLs, need(onCluster, opAlter)),
-	api(kmsg.DescribeConfigs, 1, 4, manyTopics, (*Handlers).describeConfigs, needConfigs(opDescribeConfigs)),
+	inPool(PoolConfigs, api(kmsg.DescribeConfigs, 1, 4, manyTopics, (*Handlers).describeConfigs, needConfigs(opDescribeConfigs))),
 	api(kmsg.AlterConfigs, 0, 2, manyTopics, (*Handlers).alterConfigs, needConfigs(opAlterConfigs)),
 	api(kmsg.SASLAuthenticate, 0, 2, fewOptions, (*Handlers).saslAuthenticate, forEveryone),
 	api(kmsg.CreatePartitions, 0, 3, manyTopics, (*Handlers).createPartitions, need(onTopic, opAlter)),

@@ -65,8 +65,8 @@ type API struct {
 	AdvertisedMin int16
 	// MostElements is how many elements all arrays of a request may have together.
 	MostElements int
-	// AsksCoordinators: they make the answer of what they have, and may have to wait for other brokers.
-	AsksCoordinators bool
+	// Pool selects the memory pools that large requests and responses reserve from.
+	Pool PoolClass
 	// Needs are the operations that the handler asks for: all others are refused.
 	Needs []Need
 	// whole: a client that has none of these rights is refused before the handler, by the code on top of the answer.
@@ -98,9 +98,23 @@ func advertised(from int16, a API) API {
 	return a
 }
 
-// asksCoordinators makes a row whose answer coordinators make of what they have.
-func asksCoordinators(a API) API {
-	a.AsksCoordinators = true
+// PoolClass groups APIs that share memory pools in the network layer, so that slow APIs cannot
+// starve the others of memory.
+type PoolClass uint8
+
+// Memory pool classes.
+const (
+	// PoolDefault is the class of APIs that need no isolation.
+	PoolDefault PoolClass = iota
+	// PoolCoordinator is for APIs that query coordinators, which may wait for disks or other brokers.
+	PoolCoordinator
+	// PoolConfigs is for DescribeConfigs, whose slow, large responses must not delay Metadata.
+	PoolConfigs
+)
+
+// inPool returns a with the given memory pool class.
+func inPool(class PoolClass, a API) API {
+	a.Pool = class
 	return a
 }
 
@@ -146,14 +160,14 @@ var Table = []API{
 	api(kmsg.ListOffsets, 1, 11, manyPartitions, (*Handlers).listOffsets, need(onTopic, opDescribe)),
 	api(kmsg.Metadata, 0, 13, manyTopics, (*Handlers).metadata, need(onTopic, opDescribe, opCreate), need(onCluster, opDescribe, opCreate)),
 	api(kmsg.OffsetCommit, 2, 10, manyOffsets, (*Handlers).offsetCommit, need(onGroup, opRead), need(onTopic, opRead)),
-	asksCoordinators(api(kmsg.OffsetFetch, 1, 10, manyPartitions, (*Handlers).offsetFetch, need(onGroup, opDescribe), need(onTopic, opDescribe))),
+	inPool(PoolCoordinator, api(kmsg.OffsetFetch, 1, 10, manyPartitions, (*Handlers).offsetFetch, need(onGroup, opDescribe), need(onTopic, opDescribe))),
 	api(kmsg.FindCoordinator, 0, 6, manyGroups, (*Handlers).findCoordinator, need(onGroup, opDescribe), need(onTransactionalID, opDescribe), need(onCluster, opClusterAction)),
 	api(kmsg.JoinGroup, 0, 9, fewOptions, (*Handlers).joinGroup, need(onGroup, opRead)),
 	api(kmsg.Heartbeat, 0, 4, fewOptions, (*Handlers).heartbeat, need(onGroup, opRead)),
 	api(kmsg.LeaveGroup, 0, 5, manyGroups, (*Handlers).leaveGroup, need(onGroup, opRead)),
 	api(kmsg.SyncGroup, 0, 5, manyGroups, (*Handlers).syncGroup, need(onGroup, opRead)),
-	asksCoordinators(api(kmsg.DescribeGroups, 0, 6, manyGroups, (*Handlers).describeGroups, need(onGroup, opDescribe))),
-	asksCoordinators(api(kmsg.ListGroups, 0, 5, fewOptions, (*Handlers).listGroups, need(onCluster, opDescribe), need(onGroup, opDescribe))),
+	inPool(PoolCoordinator, api(kmsg.DescribeGroups, 0, 6, manyGroups, (*Handlers).describeGroups, need(onGroup, opDescribe))),
+	inPool(PoolCoordinator, api(kmsg.ListGroups, 0, 5, fewOptions, (*Handlers).listGroups, need(onCluster, opDescribe), need(onGroup, opDescribe))),
 	api(kmsg.SASLHandshake, 0, 1, fewOptions, (*Handlers).saslHandshake, forEveryone),
 	api(kmsg.ApiVersions, 0, 5, fewOptions, (*Handlers).apiVersions, forEveryone),
 	api(kmsg.CreateTopics, 2, 7, manyTopics, (*Handlers).createTopics, need(onCluster, opCreate), need(onTopic, opCreate, opDescribeConfigs)),
@@ -169,7 +183,7 @@ var Table = []API{
 	forCluster(api(kmsg.DescribeACLs, 1, 3, fewOptions, (*Handlers).describeACLs), opDescribe),
 	api(kmsg.CreateACLs, 1, 3, manyACLs, (*Handlers).createACLs, need(onCluster, opAlter)),
 	api(kmsg.DeleteACLs, 1, 3, fewOptions, (*Handlers).deleteACLs, need(onCluster, opAlter)),
-	api(kmsg.DescribeConfigs, 1, 4, manyTopics, (*Handlers).describeConfigs, needConfigs(opDescribeConfigs)),
+	inPool(PoolConfigs, api(kmsg.DescribeConfigs, 1, 4, manyTopics, (*Handlers).describeConfigs, needConfigs(opDescribeConfigs))),
 	api(kmsg.AlterConfigs, 0, 2, manyTopics, (*Handlers).alterConfigs, needConfigs(opAlterConfigs)),
 	api(kmsg.AlterReplicaLogDirs, 1, 2, manyPartitions, (*Handlers).alterReplicaLogDirs, need(onCluster, opAlter)),
 	forCluster(api(kmsg.DescribeLogDirs, 1, 5, manyPartitions, (*Handlers).describeLogDirs), opDescribe),
@@ -179,7 +193,7 @@ var Table = []API{
 	api(kmsg.RenewDelegationToken, 1, 2, fewOptions, (*Handlers).renewDelegationToken, forEveryone),
 	api(kmsg.ExpireDelegationToken, 1, 2, fewOptions, (*Handlers).expireDelegationToken, forEveryone),
 	api(kmsg.DescribeDelegationToken, 1, 3, fewOptions, (*Handlers).describeDelegationToken, need(onToken, opDescribe), need(onUser, opDescribeTokens)),
-	asksCoordinators(api(kmsg.DeleteGroups, 0, 3, manyGroups, (*Handlers).deleteGroups, need(onGroup, opDelete))),
+	inPool(PoolCoordinator, api(kmsg.DeleteGroups, 0, 3, manyGroups, (*Handlers).deleteGroups, need(onGroup, opDelete))),
 	api(kmsg.ElectLeaders, 0, 2, manyPartitions, (*Handlers).electLeaders, need(onCluster, opAlter)),
 	api(kmsg.IncrementalAlterConfigs, 0, 1, manyTopics, (*Handlers).incrementalAlterConfigs, needConfigs(opAlterConfigs)),
 	api(kmsg.AlterPartitionAssignments, 0, 1, manyPartitions, (*Handlers).alterPartitionReassignments, need(onCluster, opAlter)),
@@ -194,10 +208,10 @@ var Table = []API{
 	api(kmsg.DescribeCluster, 0, 2, fewOptions, (*Handlers).describeCluster, need(onCluster, opDescribe)),
 	api(kmsg.DescribeProducers, 0, 0, manyPartitions, (*Handlers).describeProducers, need(onTopic, opRead)),
 	forCluster(api(kmsg.UnregisterBroker, 0, 0, fewOptions, (*Handlers).unregisterBroker), opAlter),
-	asksCoordinators(api(kmsg.DescribeTransactions, 0, 0, manyGroups, (*Handlers).describeTransactions, need(onTransactionalID, opDescribe), need(onTopic, opDescribe))),
-	asksCoordinators(api(kmsg.ListTransactions, 0, 2, fewOptions, (*Handlers).listTransactions, need(onTransactionalID, opDescribe))),
+	inPool(PoolCoordinator, api(kmsg.DescribeTransactions, 0, 0, manyGroups, (*Handlers).describeTransactions, need(onTransactionalID, opDescribe), need(onTopic, opDescribe))),
+	inPool(PoolCoordinator, api(kmsg.ListTransactions, 0, 2, fewOptions, (*Handlers).listTransactions, need(onTransactionalID, opDescribe))),
 	api(kmsg.ConsumerGroupHeartbeat, 0, 1, manyPartitions, (*Handlers).consumerGroupHeartbeat, need(onGroup, opRead), need(onTopic, opDescribe)),
-	asksCoordinators(api(kmsg.ConsumerGroupDescribe, 0, 1, manyGroups, (*Handlers).consumerGroupDescribe, need(onGroup, opDescribe), need(onTopic, opDescribe))),
+	inPool(PoolCoordinator, api(kmsg.ConsumerGroupDescribe, 0, 1, manyGroups, (*Handlers).consumerGroupDescribe, need(onGroup, opDescribe), need(onTopic, opDescribe))),
 	forCluster(api(kmsg.ListConfigResources, 0, 1, fewOptions, (*Handlers).listConfigResources), opDescribeConfigs),
 	api(kmsg.DescribeTopicPartitions, 0, 0, manyTopics, (*Handlers).describeTopicPartitions, need(onTopic, opDescribe)),
 	forCluster(api(kmsg.AddRaftVoter, 0, 1, fewOptions, changeQuorum[*kmsg.AddRaftVoterRequest]), opAlter),
