@@ -64,12 +64,12 @@ func ParsePattern(pattern string) (*Pattern, error) {
 }
 
 // Begin comes before the first match. It may have to wait for its turn, until the context ends; the error is then the context's.
-// What it returns comes after the last match. host is whose pattern it is: see patternTurns.
+// What it returns comes after the last match. host is whose pattern it is: see costlyPatterns.
 func (p *Pattern) Begin(ctx context.Context, host string) (end func(), err error) {
 	if p.instructions < costlyPattern {
 		return func() {}, nil
 	}
-	done, err := costlyPatterns.take(ctx, host)
+	done, err := costlyPatterns.Acquire(ctx, host)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/coordinator"
+	"minikafka/internal/limit"
 )
 
 func TestPatternsMatchWholeNames(t *testing.T) {
@@ -114,20 +115,20 @@ func TestTheWaitForCostlyPatternsEnds(t *testing.T) {
 	require.Nil(t, ask(t.Context()))
 	defer beginCostly(t, "a")()
 	require.Nil(t, ask(t.Context()), "what was matched is known")
-	require.Len(t, costlyPatterns.hosts, 1, "nothing is left of those who gave up")
+	require.Equal(t, 1, costlyPatterns.ActiveKeys(), "nothing is left of those who gave up")
 }
 
 // TestAHostWithManyCostlyPatternsHoldsUpOthersForOne of them, not for all.
 func TestAHostWithManyCostlyPatternsHoldsUpOthersForOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := patternTurns{turn: make(chan struct{}, 1), hosts: map[string]*hostTurn{}}
-		end, err := turns.take(t.Context(), "many")
+		turns := limit.NewKeyed(1, 1)
+		end, err := turns.Acquire(t.Context(), "many")
 		require.NoError(t, err)
 		var order []string // the turn guards it
 		var all sync.WaitGroup
 		for _, host := range append(slices.Repeat([]string{"many"}, 20), "one") {
 			all.Go(func() {
-				done, err := turns.take(t.Context(), host)
+				done, err := turns.Acquire(t.Context(), host)
 				if assert.NoError(t, err) {
 					order = append(order, host)
 					done()
