@@ -28,7 +28,7 @@ type Asking[S Stopper, T, A any] struct {
 }
 
 // Ask calls each shard that has one of the things.
-func Ask[S Stopper, T, A any](shards *Shards[S], things []T, how Asking[S, T, A]) *Asked[T, A] {
+func Ask[S Handle[M], M Machine, T, A any](shards *Shards[S, M], things []T, how Asking[S, T, A]) *Asked[T, A] {
 	asked, partOf := &Asked[T, A]{failed: how.Failed}, map[int32]int{}
 	for i, thing := range things {
 		partition := shards.PartitionFor(how.Key(thing))

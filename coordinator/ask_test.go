@@ -9,7 +9,10 @@ import (
 )
 
 // asks counts how often a shard is asked.
-type asks struct{ calls int }
+type asks struct {
+	Handle[Machine]
+	calls int
+}
 
 func (*asks) Stop() {}
 

@@ -9,6 +9,7 @@ import (
 
 // life is a shard that notes when it stops.
 type life struct {
+	Handle[Machine]
 	partition, epoch int32
 	stopped          atomic.Bool
 }
@@ -16,7 +17,7 @@ type life struct {
 func (l *life) Stop() { l.stopped.Store(true) }
 
 // lives are the shards that were started and have not stopped, by partition.
-func newLives(t *testing.T) (s *Shards[*life], running func() map[int32]*life) {
+func newLives(t *testing.T) (s *Shards[*life, Machine], running func() map[int32]*life) {
 	t.Helper()
 	var started []*life
 	s = NewShards(ShardsOptions[*life]{Partitions: 7, Start: func(p, epoch int32) (*life, bool) {
@@ -75,17 +76,20 @@ func TestNewLeaderEpochIsANewLife(t *testing.T) {
 }
 
 // slowLife stops when it is told to: it waits for its disk.
-type slowLife chan struct{}
+type slowLife struct {
+	Handle[Machine]
+	unblock chan struct{}
+}
 
-func (l slowLife) Stop() { <-l }
+func (l slowLife) Stop() { <-l.unblock }
 
 func TestAShardThatStopsSlowlyHoldsUpNobody(t *testing.T) {
-	end := make(slowLife)
+	end := slowLife{unblock: make(chan struct{})}
 	s := NewShards(ShardsOptions[slowLife]{Start: func(int32, int32) (slowLife, bool) { return end, true }})
 	s.Lead([]int32{5, 5})
 	s.Lead([]int32{6, NotLed})
 	require.Len(t, s.All(), 1)
-	close(end)
+	close(end.unblock)
 	s.Close()
 }
 

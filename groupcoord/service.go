@@ -40,7 +40,7 @@ type ServiceOptions struct {
 type Service struct {
 	o        ServiceOptions
 	settings Settings
-	shards   *coordinator.Shards[*shard]
+	shards   *coordinator.Shards[*shard, *Machine]
 	seen     atomic.Pointer[imageTopics] // of the present image
 	patterns patterns
 	memory   memory
@@ -142,20 +142,6 @@ func (s *Service) PartitionFor(group string) int32 { return s.shards.PartitionFo
 
 type step = coordinator.Step[*Machine]
 
-func (s *Service) write(group string, do step) *Call {
-	if sh, ok := s.shards.For(group); ok {
-		return sh.Write(do)
-	}
-	return coordinator.Answered(nil, coordinator.ErrNotCoordinator)
-}
-
-func (s *Service) read(group string, do step) *Call {
-	if sh, ok := s.shards.For(group); ok {
-		return sh.Read(do)
-	}
-	return coordinator.Answered(nil, coordinator.ErrNotCoordinator)
-}
-
 // CheckJoin is what is wrong with a JoinGroup whatever the group; nil: nothing.
 func (s *Service) CheckJoin(req *kmsg.JoinGroupRequest) *kerr.Error { return s.settings.CheckJoin(req) }
 
@@ -164,7 +150,7 @@ func (s *Service) JoinGroup(c Client, req *kmsg.JoinGroupRequest) *Call {
 	for i := range req.Protocols {
 		req.Protocols[i].Metadata = slices.Clone(req.Protocols[i].Metadata)
 	}
-	return s.write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.JoinGroup(now, t, c, req)
 	})
 }
@@ -174,35 +160,35 @@ func (s *Service) SyncGroup(req *kmsg.SyncGroupRequest) *Call {
 	for i := range req.GroupAssignment {
 		req.GroupAssignment[i].MemberAssignment = slices.Clone(req.GroupAssignment[i].MemberAssignment)
 	}
-	return s.write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.SyncGroup(now, t, req)
 	})
 }
 
 // Heartbeat is Machine.Heartbeat.
 func (s *Service) Heartbeat(req *kmsg.HeartbeatRequest) *Call {
-	return s.read(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Read(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.Heartbeat(now, t, req)
 	})
 }
 
 // LeaveGroup is Machine.LeaveGroup.
 func (s *Service) LeaveGroup(req *kmsg.LeaveGroupRequest) *Call {
-	return s.write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.LeaveGroup(now, t, req)
 	})
 }
 
 // OffsetCommit is Machine.OffsetCommit.
 func (s *Service) OffsetCommit(c *Commit) *Call {
-	return s.write(c.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(c.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.OffsetCommit(now, t, c)
 	})
 }
 
 // OffsetDelete is Machine.OffsetDelete.
 func (s *Service) OffsetDelete(req *kmsg.OffsetDeleteRequest) *Call {
-	return s.write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.OffsetDelete(now, t, req)
 	})
 }

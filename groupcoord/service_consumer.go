@@ -46,7 +46,7 @@ func (s *Service) ConsumerGroupHeartbeat(ctx context.Context, c Client, req *kms
 		}
 		match = found.seenBy(c)
 	}
-	return s.write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.ConsumerGroupHeartbeat(now, t, c, req, match)
 	})
 }
@@ -72,7 +72,7 @@ func (s *Service) tellMatches(stale Stale) *Call {
 			matches[pattern] = match.seenBy(stale.Client)
 		}
 	}
-	return s.write(stale.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(stale.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.PatternsMatched(now, t, stale.Group, matches)
 	})
 }

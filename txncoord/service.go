@@ -39,7 +39,7 @@ type ServiceOptions struct {
 type Service struct {
 	o        ServiceOptions
 	settings Settings
-	shards   *coordinator.Shards[*shard]
+	shards   *coordinator.Shards[*shard, *Machine]
 }
 
 type shard struct {
@@ -116,20 +116,6 @@ func (s *Service) PartitionFor(id string) int32 { return s.shards.PartitionFor(i
 
 type step = coordinator.Step[*Machine]
 
-func (s *Service) write(id string, do step) *Call {
-	if sh, ok := s.shards.For(id); ok {
-		return sh.Write(do)
-	}
-	return coordinator.Answered(nil, coordinator.ErrNotCoordinator)
-}
-
-func (s *Service) read(id string, do step) *Call {
-	if sh, ok := s.shards.For(id); ok {
-		return sh.Read(do)
-	}
-	return coordinator.Answered(nil, coordinator.ErrNotCoordinator)
-}
-
 // CheckInit is what is wrong with a time-out whatever the id; nil: nothing.
 func (s *Service) CheckInit(timeoutMs int32) *kerr.Error {
 	if timeoutMs <= 0 || time.Duration(timeoutMs)*time.Millisecond > config.Get(s.o.Config, config.TransactionMaxTimeoutMs) {
@@ -155,7 +141,7 @@ func (s *Service) EndTxn(ctx context.Context, r End) Identity {
 // identify runs a step, again when there is a producer id if it turns out to need one.
 func (s *Service) identify(ctx context.Context, id string, do step) Identity {
 	for {
-		identity, e := Wait[Identity](ctx, s.write(id, do))
+		identity, e := Wait[Identity](ctx, s.shards.Write(id, do))
 		switch {
 		case e != nil:
 			return refuse(e)
@@ -172,9 +158,9 @@ func (s *Service) identify(ctx context.Context, id string, do step) Identity {
 // AddPartitions is Machine.AddPartitions; its answer is an Added. A mere check is answered while the log takes no writes, too: a producer
 // goes on with the partitions that it has added.
 func (s *Service) AddPartitions(r Add) *Call {
-	post := s.write
+	post := s.shards.Write
 	if r.VerifyOnly {
-		post = s.read
+		post = s.shards.Read
 	}
 	return post(r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.AddPartitions(now, t, r)

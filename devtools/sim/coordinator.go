@@ -23,7 +23,7 @@ func coordinated(topic string) bool { return topic == groupcoord.Topic || topic 
 type coordinators struct {
 	groups *groupcoord.Service
 	// transactions are the machine's shards without its service, whose requests wait and whose markers have goroutines.
-	transactions *coordinator.Shards[*txnShard]
+	transactions *coordinator.Shards[*txnShard, *txncoord.Machine]
 	owners       []*owner
 	heard        []*heard
 }
