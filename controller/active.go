@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -34,7 +35,7 @@ type active struct {
 	// controls are the control records of the change that was decided last.
 	controls []metadata.ControlRecord
 	// sessions of the brokers. expiry fires when the next may have ended.
-	sessions *sessions
+	sessions *fsm.HeartbeatManager
 	expiry   clock.Timer
 	steady   clock.Clock // theirs
 	stalled  func() bool // replica.stalled
@@ -67,7 +68,7 @@ func (a *active) run(quit <-chan struct{}) {
 	defer a.balance.Stop()
 	a.sweep = a.o.Clock.NewTimer(a.sweepInterval())
 	defer a.sweep.Stop()
-	a.takeOwn(finish)
+	a.takeOwn(fsm.ReconcilePartitions)
 	for {
 		a.awaitExpiry()
 		idle, queue := a.idle, a.queue
@@ -88,10 +89,10 @@ func (a *active) run(quit <-chan struct{}) {
 			a.fenceSilent()
 		case <-a.balance.C():
 			a.balance.Reset(a.balanceInterval())
-			a.takeOwn(balance)
+			a.takeOwn(fsm.BalanceLeaders)
 		case <-a.sweep.C():
 			a.sweep.Reset(a.sweepInterval())
-			a.takeOwn(removeExpiredTokens)
+			a.takeOwn(fsm.RemoveExpiredTokens)
 		case <-quit:
 			a.takeWaiting()
 			if a.group.changes == 0 || !a.flush() {
@@ -165,16 +166,16 @@ func (a *active) decide(t *change) (records []metadata.Record, err error) {
 	return t.decide(a.view())
 }
 
-func (a *active) view() view {
+func (a *active) view() fsm.View {
 	a.controls = nil
-	return view{
-		image: a.proposed.Image(), next: a.next, values: a.values, sessions: a.sessions, now: a.steady.Now(), wall: a.o.Clock.Now(), controls: &a.controls,
+	return fsm.View{
+		Image: a.proposed.Image(), NextOffset: a.next, Config: a.values, Heartbeats: a.sessions, Now: a.steady.Now(), WallTime: a.o.Clock.Now(), ControlRecords: &a.controls,
 	}
 }
 
 // awaitExpiry sets the timer to the end of the next session.
 func (a *active) awaitExpiry() {
-	next := a.sessions.nextExpiry(a.proposed.Image())
+	next := a.sessions.NextExpiry(a.proposed.Image())
 	if next.IsZero() {
 		a.expiry.Reset(never)
 		return
@@ -186,22 +187,22 @@ func (a *active) awaitExpiry() {
 func (a *active) fenceSilent() {
 	now := a.steady.Now()
 	if a.stalled() { // heartbeats are refused then
-		a.sessions.renew(now)
+		a.sessions.RenewAll(now)
 		return
 	}
-	if a.sessions.woke(a.proposed.Image(), now) {
+	if a.sessions.RenewAfterStall(a.proposed.Image(), now) {
 		a.o.Logger.Warn("this controller stood still: all brokers get a new session")
 		return
 	}
-	for _, b := range a.sessions.expired(a.proposed.Image(), now) {
+	for _, b := range a.sessions.ExpiredBrokers(a.proposed.Image(), now) {
 		a.o.Logger.Warn("broker is fenced: it has not been heard of in time, or its process has ended", "broker", b.ID, "epoch", b.Epoch)
-		a.takeOwn(func(v view) []metadata.Record { return fence(v, b) })
+		a.takeOwn(func(v fsm.View) []metadata.Record { return fsm.FenceBroker(v, b) })
 	}
 }
 
 // takeOwn takes a change that nobody has asked for.
-func (a *active) takeOwn(decide func(view) []metadata.Record) {
-	a.take(&change{divisible: true, done: make(chan error, 1), decide: func(v view) ([]metadata.Record, error) { return decide(v), nil }})
+func (a *active) takeOwn(decide func(fsm.View) []metadata.Record) {
+	a.take(&change{divisible: true, done: make(chan error, 1), decide: func(v fsm.View) ([]metadata.Record, error) { return decide(v), nil }})
 }
 
 func (a *active) balanceInterval() time.Duration {
@@ -299,43 +300,16 @@ func (a *active) refreshValues(delta *metadata.Delta) {
 	}
 	for r := range delta.Configs {
 		if r.Type == metadata.ResourceBroker {
-			a.values = brokerValues(a.o.Config, a.proposed.Image(), a.o.NodeID)
+			a.values = fsm.BrokerConfig(a.o.Config, a.proposed.Image(), a.o.NodeID)
 			return
 		}
 	}
 }
 
-func brokerValues(static *config.Values, image *metadata.Image, node int32) *config.Values {
-	return static.WithDynamic(
-		image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: fmt.Sprint(node)}),
-		image.Configs(metadata.Resource{Type: metadata.ResourceBroker}))
-}
-
-// view is what a change is decided on.
-type view struct {
-	image    *metadata.Image
-	next     int64 // offset of the first record that the change writes
-	values   *config.Values
-	sessions *sessions
-	now      time.Time // of a clock that never steps: for sessions
-	wall     time.Time // what people's clocks show: for times that are written down
-	asks     Asker     // the client for whom the change is; none: a node asks for itself
-	// controls gets the control records of a change of the quorum: they stand behind its others, in a batch of their own.
-	controls *[]metadata.ControlRecord
-}
-
-// mayChange counts partitions for the quota of the client that asks.
-func (v view) mayChange(partitions int) *refusal {
-	if v.asks.Spend == nil || v.asks.Spend(partitions) {
-		return nil
-	}
-	return protocol.Refuse(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
-}
-
 // change is one request on its way through the active controller.
 type change struct {
 	// decide is pure; no records: the change is answered when what it saw is published.
-	decide   func(view) ([]metadata.Record, error)
+	decide   func(fsm.View) ([]metadata.Record, error)
 	deadline time.Time  // zero: none
 	done     chan error // one slot
 	// divisible: its records are right in parts as well, and may be too many for one batch.

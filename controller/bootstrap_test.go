@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestWhatANodeWasFormattedWithIsNotTheClusters(t *testing.T) {
 	leading, following := newDataDir(t), newDataDir(t)
 	o := testOptions(t, leading)
-	o.Features = map[string]int16{featureELR: 0}
+	o.Features = map[string]int16{fsm.FeatureELR: 0}
 	c := open(t, o)
 	boot(t, c)
 	require.NoError(t, c.Close())
@@ -41,12 +42,12 @@ func TestBootstrapThatKafkaLeftOpenIsWrittenAnew(t *testing.T) {
 	found, err := Inspect(o)
 	require.NoError(t, err)
 	require.NoError(t, found.Format(o))
-	half, err := encodeRecords(append([]metadata.Record{&metadata.BeginTransactionRecord{}}, defaultFeatures()[:2]...), 33, 0)
+	half, err := encodeRecords(append([]metadata.Record{&metadata.BeginTransactionRecord{}}, fsm.DefaultFeatures()[:2]...), 33, 0)
 	require.NoError(t, err)
 	put(t, fsys, filepath.Join(logDir, "00000000000000000000.log"), stamped(half, 0, 1))
 	for range 2 {
 		c := open(t, o)
-		require.Len(t, c.Image().Features(), len(defaultFeatures()))
+		require.Len(t, c.Image().Features(), len(fsm.DefaultFeatures()))
 		require.NoError(t, c.Close())
 	}
 }
@@ -61,7 +62,7 @@ func TestFirstImageOfANewClusterHasItsFeatures(t *testing.T) {
 		require.NoError(t, a.applyBatch(stamped(controlBatch(0, &metadata.LeaderChangeMessage{LeaderID: 1}), 0, 1)))
 		synctest.Wait()
 		require.Empty(t, ended)
-		records, err := encodeRecords(defaultFeatures(), 33, 0)
+		records, err := encodeRecords(fsm.DefaultFeatures(), 33, 0)
 		require.NoError(t, err)
 		require.NoError(t, a.applyBatch(stamped(records, 1, 1)))
 		require.NoError(t, <-ended)

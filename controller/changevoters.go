@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -43,7 +44,7 @@ const (
 // awaitCandidate waits until a controller that is to vote has what is committed now: as a voter it is needed for the next change. It answers for
 // one that does not get there.
 func (c *Controller) awaitCandidate(ctx context.Context, image *metadata.Image, req *kmsg.AddRaftVoterRequest) kmsg.Response {
-	if c.machine.refuseVoter(image, req) != nil {
+	if c.machine.ValidateAddVoter(image, req) != nil {
 		return nil // the reason is given when the request's turn has come
 	}
 	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.applier.reached.now()
@@ -62,7 +63,7 @@ func (c *Controller) awaitCandidate(ctx context.Context, image *metadata.Image, 
 		why = "the controller was started to be alone. Name all controllers in its controller.quorum.bootstrap.servers, and start it again"
 	}
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	r := protocol.Refuse(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", replicaKey(req.VoterID, req.VoterDirectoryID), why)
+	r := protocol.Refuse(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), why)
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
 }
@@ -79,10 +80,10 @@ func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, listen 
 		if refused := listen(heard); refused != nil {
 			return refused, nil
 		}
-		t := c.change(rules[kmsg.Key(req.Key())], req, Asker{}, &resp)
+		t := c.change(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, &resp)
 		decide := t.decide
-		t.decide = func(v view) ([]metadata.Record, error) {
-			if v.image.KRaftVersion != heard.KRaftVersion || !slices.Equal(voters(v.image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
+		t.decide = func(v fsm.View) ([]metadata.Record, error) {
+			if v.Image.KRaftVersion != heard.KRaftVersion || !slices.Equal(voters(v.Image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
 				return nil, nil
 			}
 			return decide(v)
@@ -101,7 +102,7 @@ func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, listen 
 // awaitMajority hears whether the voters that stay can decide without the one that is to be removed. Else the quorum would end with that: they
 // count from then on, and could not even take it back. It answers for one that is needed.
 func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
-	if c.machine.refuseRemoval(image, req) != nil {
+	if c.machine.ValidateRemoveVoter(image, req) != nil {
 		return nil // the reason is given when the request's turn has come
 	}
 	left, asked, began := voters(image.Voters).without(req.VoterID), c.o.Clock.Now(), time.Now()

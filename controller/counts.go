@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 )
 
@@ -128,7 +129,7 @@ func (r *replica) countElection(s raft.BasicStatus) {
 // countUnclean counts leaders that were elected although they may lack records.
 func (n *counts) countUnclean(records []metadata.Record) {
 	for _, r := range records {
-		if p, ok := r.(*metadata.PartitionChangeRecord); ok && p.LeaderRecoveryState != nil && *p.LeaderRecoveryState == leaderRecovering {
+		if p, ok := r.(*metadata.PartitionChangeRecord); ok && p.LeaderRecoveryState != nil && *p.LeaderRecoveryState == fsm.LeaderRecovering {
 			n.unclean.Add(1)
 		}
 	}

@@ -9,8 +9,7 @@
 //	replica.go        the part that stores: raft, the log, snapshots
 //	applier.go        the part that publishes: committed batches in, images and answers out
 //	requests.go       the requests that only the active controller answers, as a table
-//	sessions.go       which brokers are alive; pure. lifecycle.go: a broker's half of that; pure
-//	fsm*.go           what they decide: a view of the metadata and a request in, records and an answer out; pure
+//	fsm/              what they decide: a view of the metadata and a request in, records and an answer out; pure
 //	quorum.go         raft: term and vote, what to store, what is committed
 //	raftstore.go      raft's storage: one record batch of the log is one entry
 //	quorumstate.go    the file quorum-state

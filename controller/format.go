@@ -6,31 +6,18 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/logstore"
 	"minikafka/metadata"
 )
-
-// defaultFeatures are the feature levels of a new cluster, those of Kafka 4.4's `storage format`,
-// metadata.version first.
-func defaultFeatures() []metadata.Record {
-	return []metadata.Record{
-		&metadata.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
-		&metadata.FeatureLevelRecord{Name: featureELR, FeatureLevel: 1},
-		&metadata.FeatureLevelRecord{Name: "group.version", FeatureLevel: 1},
-		&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 2},
-		&metadata.FeatureLevelRecord{Name: "streams.version", FeatureLevel: 1},
-		&metadata.FeatureLevelRecord{Name: "transaction.version", FeatureLevel: 2},
-	}
-}
 
 // newFeatures are those of a new cluster with other levels for some. As with `storage format --feature`, the
 // metadata's version is not one of them, and level 0 is a feature that is not there.
 func newFeatures(levels map[string]int16) ([]metadata.Record, error) {
 	known := map[string]bool{}
-	records := slices.DeleteFunc(defaultFeatures(), func(r metadata.Record) bool {
+	records := slices.DeleteFunc(fsm.DefaultFeatures(), func(r metadata.Record) bool {
 		f := r.(*metadata.FeatureLevelRecord)
 		if level, ok := levels[f.Name]; ok && f.Name != metadata.MetadataVersion {
 			known[f.Name], f.FeatureLevel = true, level
@@ -121,17 +108,4 @@ func (f *Inspection) formatted(o Options) (records []metadata.Record, err error)
 		return nil, fmt.Errorf("bootstrap.checkpoint: %w", err)
 	}
 	return s.records, nil
-}
-
-// bootstrapTransaction is the first batch of Kafka's controller. With eligible leader replicas it makes
-// the cluster's min.insync.replicas explicit.
-func bootstrapTransaction(records []metadata.Record, minISR int32) []metadata.Record {
-	name, value := "Bootstrap records", strconv.Itoa(int(minISR))
-	out := append([]metadata.Record{&metadata.BeginTransactionRecord{Name: &name}}, records...)
-	for _, r := range records {
-		if f, ok := r.(*metadata.FeatureLevelRecord); ok && f.Name == featureELR && f.FeatureLevel > 0 {
-			out = append(out, &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: configMinISR, Value: &value})
-		}
-	}
-	return append(out, &metadata.EndTransactionRecord{})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
@@ -208,7 +209,7 @@ func (n *guestNode) decide(name string, t *change) error {
 func (n *guestNode) makeTopic() error {
 	n.w.made++
 	name := fmt.Sprint("t", n.w.made)
-	return n.decide(name, &change{done: make(chan error, 1), decide: func(view) ([]metadata.Record, error) {
+	return n.decide(name, &change{done: make(chan error, 1), decide: func(fsm.View) ([]metadata.Record, error) {
 		return []metadata.Record{&metadata.TopicRecord{Name: name, TopicID: metadata.UUID{1, byte(n.w.made >> 8), byte(n.w.made)}}}, nil
 	}})
 }
@@ -239,7 +240,7 @@ func (n *guestNode) alter() error {
 		req = add
 	}
 	var resp kmsg.Response
-	return n.decide(aboutVoters, n.steps.change(rules[kmsg.Key(req.Key())], req, Asker{}, &resp))
+	return n.decide(aboutVoters, n.steps.change(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, &resp))
 }
 
 func (n *guestNode) tick() error {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
@@ -109,7 +110,7 @@ func TestRequestThatIsGivenUpBeforeItsTurnLeavesNothing(t *testing.T) {
 	c := open(t, testOptions(t, newDataDir(t)))
 	boot(t, c)
 	blocked, release := make(chan struct{}), make(chan struct{})
-	go c.commit(context.Background(), func(view) ([]metadata.Record, error) { //nolint:errcheck // it keeps the active part busy, that is all
+	go c.commit(context.Background(), func(fsm.View) ([]metadata.Record, error) { //nolint:errcheck // it keeps the active part busy, that is all
 		close(blocked)
 		<-release
 		return nil, nil
@@ -133,11 +134,11 @@ func TestRequestThatIsGivenUpBeforeItsTurnLeavesNothing(t *testing.T) {
 func TestLargeChangeIsAnsweredWhenItsLeaderIsDeposed(t *testing.T) {
 	c := open(t, testOptions(t, newDataDir(t)))
 	var a *active
-	c.applier.between(func() { a = c.newActive(c.active.epoch, noBroker, nil) }) // a batch is on its way
+	c.applier.between(func() { a = c.newActive(c.active.epoch, fsm.NoBroker, nil) }) // a batch is on its way
 	over := make(chan struct{})
 	close(over)
 	a.over = over
-	large := &change{divisible: true, done: make(chan error, 1), decide: func(view) (records []metadata.Record, _ error) {
+	large := &change{divisible: true, done: make(chan error, 1), decide: func(fsm.View) (records []metadata.Record, _ error) {
 		return slices.Repeat([]metadata.Record{&metadata.NoOpRecord{}}, recordsPerEntry+1), nil
 	}}
 	a.take(large)
@@ -153,8 +154,10 @@ func TestNextControllerFinishesAChangeThatWasWrittenInPart(t *testing.T) {
 	require.NoError(t, err)
 	_, err = createTopic(c, "a", 1)
 	require.NoError(t, err)
-	require.NoError(t, c.commit(t.Context(), func(v view) ([]metadata.Record, error) { return fence(v, v.image.Broker(2)), nil }))
-	require.NoError(t, c.commit(t.Context(), func(v view) ([]metadata.Record, error) { return unfence(v, v.image.Broker(2))[:1], nil }))
+	require.NoError(t, c.commit(t.Context(), func(v fsm.View) ([]metadata.Record, error) { return fsm.FenceBroker(v, v.Image.Broker(2)), nil }))
+	require.NoError(t, c.commit(t.Context(), func(v fsm.View) ([]metadata.Record, error) {
+		return []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: v.Image.Broker(2).Epoch, Fenced: metadata.ChangeUnfence}}, nil
+	}))
 	require.EqualValues(t, metadata.NoLeader, c.Image().TopicByName("a").Partitions[0].Leader)
 	require.NoError(t, c.Close())
 	c = open(t, testOptions(t, fsys))
@@ -344,4 +347,14 @@ func TestBrokerWithMorePartitionsThanOneBatchTakesRegisters(t *testing.T) {
 			require.Equal(t, []int32{1, 2}, []int32{p.Leader, p.LeaderEpoch})
 		}
 	}
+}
+
+func TestPanicInADecisionEndsItsRequestAlone(t *testing.T) {
+	c := open(t, testOptions(t, newDataDir(t)))
+	boot(t, c)
+	err := c.commit(t.Context(), func(fsm.View) ([]metadata.Record, error) { panic("a bug") })
+	require.ErrorIs(t, err, kerr.UnknownServerError)
+	_, err = createTopic(c, "t", 1)
+	require.NoError(t, err)
+	require.NoError(t, c.Close())
 }

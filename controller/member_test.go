@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"minikafka/controller/fsm"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -171,7 +172,7 @@ func TestVoterKeepsWhatCameAfterASnapshotThatItTookOverLate(t *testing.T) {
 	store, found := tail(t, fsys)
 	require.NoError(t, store.log.Close())
 	id := snapshotID{EndOffset: found.end + 1000, Epoch: 3}
-	content, err := (&snapshot{id: id, level: 33, records: defaultFeatures()}).encode(0)
+	content, err := (&snapshot{id: id, level: 33, records: fsm.DefaultFeatures()}).encode(0)
 	require.NoError(t, err)
 	require.NoError(t, writeSnapshot(fsys, logDir, id, raftIndexFile{Index: 1000, TakesOver: true}, content))
 	c := open(t, testOptions(t, fsys))

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -39,7 +40,7 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 	}
 	first := c.begin(c.active)
 	go c.run()
-	if err = c.commit(ctx, func(view) ([]metadata.Record, error) { return nil, nil }); err == nil { // it waits for all before it
+	if err = c.commit(ctx, func(fsm.View) ([]metadata.Record, error) { return nil, nil }); err == nil { // it waits for all before it
 		err = <-first
 	}
 	if err != nil {
@@ -95,7 +96,7 @@ func prepare(ctx context.Context, o Options) (c *Controller, found *Inspection, 
 	}
 	c = assemble(o, dir, found, log)
 	c.named = named
-	c.bootstrap = bootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
+	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
 	return c, found, nil
 }
 
@@ -180,7 +181,7 @@ func (c *Controller) lead(found *Inspection) (err error) {
 	r.ready()
 	self := c.o.NodeID
 	if c.o.NoBroker {
-		self = noBroker
+		self = fsm.NoBroker
 	}
 	c.active = c.newActive(r.quorum.epoch(), self, r.idle)
 	return nil
@@ -191,8 +192,8 @@ func (c *Controller) lead(found *Inspection) (err error) {
 func (c *Controller) newActive(epoch, self int32, idle <-chan struct{}) *active {
 	proposed := *c.applier.replay
 	steady := clock.Steady(c.o.Clock)
-	alive := newSessions(proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), steady.Now())
-	alive.fetched = func(id int32) int64 {
+	alive := fsm.NewHeartbeatManager(proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), steady.Now())
+	alive.FetchOffset = func(id int32) int64 {
 		if id == c.o.NodeID {
 			return c.applier.reached.now()
 		}
@@ -200,7 +201,7 @@ func (c *Controller) newActive(epoch, self int32, idle <-chan struct{}) *active 
 	}
 	return &active{
 		o: c.o, queue: c.queue, reached: &c.applier.reached, failed: c.failed,
-		epoch: epoch, proposed: &proposed, values: brokerValues(c.o.Config, proposed.Image(), c.o.NodeID), next: c.applier.next,
+		epoch: epoch, proposed: &proposed, values: fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID), next: c.applier.next,
 		batches: c.replica.batches, idle: idle,
 		sessions: alive, steady: steady, stalled: c.replica.stalled, counts: &c.replica.counts,
 	}
@@ -208,7 +209,7 @@ func (c *Controller) newActive(epoch, self int32, idle <-chan struct{}) *active 
 
 // begin gives an active part that does not run yet its first change. Nothing may be applied meanwhile.
 func (c *Controller) begin(a *active) <-chan error {
-	first := &change{done: make(chan error, 1), decide: func(view) ([]metadata.Record, error) { return c.firstRecords(), nil }}
+	first := &change{done: make(chan error, 1), decide: func(fsm.View) ([]metadata.Record, error) { return c.firstRecords(), nil }}
 	a.take(first)
 	return first.done
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 )
 
@@ -69,8 +70,8 @@ func (c *Controller) hungUp(conn context.Context, id int32, epoch int64) {
 }
 
 func (c *Controller) vanished(id int32, epoch int64, ended bool) {
-	err := c.submit(context.Background(), &change{divisible: true, done: make(chan error, 1), decide: func(v view) ([]metadata.Record, error) {
-		return c.machine.vanish(v, id, epoch, ended), nil
+	err := c.submit(context.Background(), &change{divisible: true, done: make(chan error, 1), decide: func(v fsm.View) ([]metadata.Record, error) {
+		return c.machine.HandleBrokerDisconnect(v, id, epoch, ended), nil
 	}}, 0)
 	if err != nil && !errors.Is(err, kerr.NotController) { // another one does it, or this one has ended
 		c.o.Logger.Error("fencing a broker", "broker", id, "error", err)

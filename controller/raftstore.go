@@ -3,7 +3,6 @@ package controller
 import (
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -56,14 +55,6 @@ type raftStore struct {
 	leaderChange func() []byte
 	// offered names the snapshot that ends at snapIndex, for voters that need what is before it.
 	offered func() snapshotID
-}
-
-// raftID is a voter's id in raft: a hash of node id and directory id, so that a node that lost its disk
-// never comes back under the id that had promised something.
-func raftID(node int32, directory metadata.UUID) uint64 {
-	h := fnv.New64a()
-	_, _ = fmt.Fprintf(h, "%d %s", node, directory) // a hash never fails
-	return h.Sum64()>>2 + 1                         // above zero, below raft's local ids
 }
 
 // InitialState implements raft.Storage.

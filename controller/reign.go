@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 )
 
@@ -61,9 +62,9 @@ func (c *Controller) govern(t tenure) {
 
 // ascend makes the active part of a tenure. Nothing may be applied meanwhile.
 func (c *Controller) ascend(t tenure) *active {
-	a := c.newActive(t.epoch, noBroker, t.idle)
+	a := c.newActive(t.epoch, fsm.NoBroker, t.idle)
 	a.over = t.over
-	a.sessions.unheard()
+	a.sessions.MarkAllDisconnected()
 	c.begin(a)
 	return a
 }

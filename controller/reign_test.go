@@ -144,7 +144,7 @@ func TestLastWordsOfAVoterDoNotLetAnotherGo(t *testing.T) {
 			o, words, refused := testOptions(t, nil), voter.words, voter.refused
 			other := &peer{}
 			other.took.Store(new(time.Now())) // all was well until the request came
-			c := &Controller{o: o, feed: &feed{}, machine: &machine{nodeID: o.NodeID}, replica: &replica{member: &member{
+			c := &Controller{o: o, feed: &feed{}, machine: newMachine(o), replica: &replica{member: &member{
 				peers: &peers{list: map[uint64]*peer{raftID(2, metadata.UUID{2}): other}},
 			}}}
 			image := metadata.Empty("")

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
@@ -110,7 +111,7 @@ var (
 // controllers, the active part is there only as long as this one leads.
 type Controller struct {
 	o         Options
-	machine   *machine
+	machine   *fsm.Machine
 	active    *active // of the only voter
 	replica   *replica
 	applier   *applier
@@ -186,7 +187,7 @@ func (c *Controller) Subscribe(name string, s metadata.Subscriber) {
 }
 
 // commit runs a change through the active part. Only ctx bounds the wait.
-func (c *Controller) commit(ctx context.Context, decide func(view) ([]metadata.Record, error)) error {
+func (c *Controller) commit(ctx context.Context, decide func(fsm.View) ([]metadata.Record, error)) error {
 	return c.submit(ctx, &change{decide: decide, done: make(chan error, 1)}, 0)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -79,13 +80,13 @@ func JoinSteps(
 }
 
 func (s *Steps) draw(random *rand.Rand) {
-	s.machine.rand = random
-	s.machine.newID = func() (id metadata.UUID) {
+	newID := func() (id metadata.UUID) {
 		for i := range id {
 			id[i] = byte(1 + random.IntN(255))
 		}
 		return id
 	}
+	s.machine = fsm.New(s.o.NodeID, metadata.VoterSet(ownVoter(s.o, nil)), newID, random)
 }
 
 // Tick lets time go on for one of several controllers; due once a TickEvery.
@@ -224,7 +225,7 @@ func (s *Steps) Ask(req kmsg.Request, answer func(kmsg.Response)) {
 		return
 	}
 	a := asked{resp: new(kmsg.Response), answer: answer}
-	a.change = s.change(rules[kmsg.Key(req.Key())], req, Asker{}, a.resp)
+	a.change = s.change(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, a.resp)
 	s.open = append(s.open, a)
 	s.decide(a.change)
 }
@@ -293,22 +294,22 @@ func (s *Steps) Expire() (next time.Time) {
 	if s.active == nil {
 		return next
 	}
-	next = s.active.sessions.nextExpiry(s.active.proposed.Image())
+	next = s.active.sessions.NextExpiry(s.active.proposed.Image())
 	if next.IsZero() || next.After(s.o.Clock.Now()) {
 		return next
 	}
 	s.active.fenceSilent()
-	return s.active.sessions.nextExpiry(s.active.proposed.Image())
+	return s.active.sessions.NextExpiry(s.active.proposed.Image())
 }
 
 // Balance gives partitions back to the replicas that should lead them.
 func (s *Steps) Balance() {
-	s.decide(&change{divisible: true, done: make(chan error, 1), decide: func(v view) ([]metadata.Record, error) { return balance(v), nil }})
+	s.decide(&change{divisible: true, done: make(chan error, 1), decide: func(v fsm.View) ([]metadata.Record, error) { return fsm.BalanceLeaders(v), nil }})
 }
 
 // Vanished tells that a broker's connection was closed; ended: its process is gone, too.
 func (s *Steps) Vanished(id int32, epoch int64, ended bool) {
-	s.decide(&change{divisible: true, done: make(chan error, 1), decide: func(v view) ([]metadata.Record, error) {
-		return s.machine.vanish(v, id, epoch, ended), nil
+	s.decide(&change{divisible: true, done: make(chan error, 1), decide: func(v fsm.View) ([]metadata.Record, error) {
+		return s.machine.HandleBrokerDisconnect(v, id, epoch, ended), nil
 	}})
 }

@@ -72,23 +72,17 @@ func DirectoryOf(all []metadata.KRaftVoter, id int32) (directory metadata.UUID) 
 
 // node is the voter with a node id; nil: there is none.
 func (v voters) node(id int32) *metadata.KRaftVoter {
-	if i := slices.IndexFunc(v, func(m metadata.KRaftVoter) bool { return m.VoterID == id }); i >= 0 {
-		return &v[i]
-	}
-	return nil
+	return metadata.VoterSet(v).ByNodeID(id)
 }
 
 // member is the voter with an id in raft; nil: there is none.
 func (v voters) member(id uint64) *metadata.KRaftVoter {
-	if i := slices.IndexFunc(v, func(m metadata.KRaftVoter) bool { return raftID(m.VoterID, m.VoterDirectoryID) == id }); i >= 0 {
-		return &v[i]
-	}
-	return nil
+	return metadata.VoterSet(v).ByRaftID(id)
 }
 
 // without are the others.
 func (v voters) without(id int32) voters {
-	return slices.DeleteFunc(slices.Clone(v), func(m metadata.KRaftVoter) bool { return m.VoterID == id })
+	return voters(metadata.VoterSet(v).Without(id))
 }
 
 func (v voters) ids() []int32 {
@@ -121,8 +115,12 @@ func (v voters) common() (names []string) {
 
 // controls are the control records by which a log names its voters.
 func (v voters) controls() []metadata.ControlRecord {
-	return []metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: 1}, &metadata.VotersRecord{Voters: v}}
+	return metadata.VoterSet(v).ControlRecords()
 }
+
+func (v voters) keys() string { return metadata.VoterSet(v).ReplicaKeys() }
+
+func raftID(node int32, directory metadata.UUID) uint64 { return metadata.RaftID(node, directory) }
 
 // several says that raft has somebody to talk to.
 func (v voters) several() bool { return len(v) > 1 }
@@ -137,14 +135,7 @@ func addressOf(v *metadata.KRaftVoter) string {
 
 // voterAt is a node as a voter. Both versions of the quorum are known here.
 func voterAt(id int32, directory metadata.UUID, endpoints []metadata.Endpoint) metadata.KRaftVoter {
-	v := metadata.KRaftVoter{
-		VoterID: id, VoterDirectoryID: directory, Endpoints: []metadata.KRaftVoterEndpoint{},
-		KRaftVersionFeature: metadata.KRaftVersionRange{MaxSupportedVersion: 1},
-	}
-	for _, e := range endpoints {
-		v.Endpoints = append(v.Endpoints, metadata.KRaftVoterEndpoint{Name: e.Name, Host: e.Host, Port: e.Port})
-	}
-	return v
+	return metadata.NewVoter(id, directory, endpoints)
 }
 
 func endpointsOf(v *metadata.KRaftVoter) []metadata.Endpoint {

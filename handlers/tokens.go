@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/controller"
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 	"minikafka/security"
 )
@@ -19,7 +19,7 @@ import (
 
 // createDelegationToken is CreateDelegationToken v1-v3. The controller makes the token.
 func (h *Handlers) createDelegationToken(ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest) Answer {
-	owner := controller.TokenOwner(req, r.Principal)
+	owner := fsm.TokenOwner(req, r.Principal)
 	code := kerr.DelegationTokenRequestNotAllowed
 	switch {
 	case r.Proof != security.OwnProof:

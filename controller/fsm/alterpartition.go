@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"slices"
@@ -11,9 +11,9 @@ import (
 
 // alterPartition takes the in-sync replicas that leaders propose (KIP-497). Each partition is answered with its state
 // after the change, or with the reason against it.
-func (m *machine) alterPartition(v view, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
+func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
-	if _, err := registered(v.image, req.BrokerID, req.BrokerEpoch); err != nil {
+	if _, err := registered(v.Image, req.BrokerID, req.BrokerEpoch); err != nil {
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
@@ -22,7 +22,7 @@ func (m *machine) alterPartition(v view, req *kmsg.AlterPartitionRequest) ([]met
 		t := &req.Topics[i]
 		answers := kmsg.NewAlterPartitionResponseTopic()
 		answers.TopidID = t.TopicID
-		topic := v.image.TopicByID(t.TopicID)
+		topic := v.Image.TopicByID(t.TopicID)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			answer := kmsg.NewAlterPartitionResponseTopicPartition()
@@ -49,7 +49,7 @@ func (m *machine) alterPartition(v view, req *kmsg.AlterPartitionRequest) ([]met
 }
 
 // alterISR decides one partition. A change may come with an error: the caller lost its leadership by it.
-func alterISR(v view, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, by *kmsg.AlterPartitionRequest) (*metadata.PartitionChangeRecord, *kerr.Error) {
+func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, by *kmsg.AlterPartitionRequest) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	if t == nil {
 		return nil, kerr.UnknownTopicID
 	}
@@ -58,10 +58,10 @@ func alterISR(v view, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPar
 	}
 	p := &t.Partitions[req.Partition]
 	wanted := proposedISR(req)
-	if code := checkProposal(v.image, p, req, by, wanted); code != nil {
+	if code := checkProposal(v.Image, p, req, by, wanted); code != nil {
 		return nil, code
 	}
-	c := changeOf(v, t, req.Partition, func(id int32) bool { return canLead(v.image, p, id) })
+	c := changeOf(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
 	c.wanted.ISR, c.wanted.LeaderRecoveryState = make([]int32, len(wanted)), req.LeaderRecoveryState
 	for i, w := range wanted {
 		c.wanted.ISR[i] = w.BrokerID
@@ -89,7 +89,7 @@ func proposedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPart
 func checkProposal(image *metadata.Image, p *metadata.Partition, req *kmsg.AlterPartitionRequestTopicPartition, by *kmsg.AlterPartitionRequest,
 	wanted []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
 ) *kerr.Error {
-	recovering := req.LeaderRecoveryState == leaderRecovering
+	recovering := req.LeaderRecoveryState == LeaderRecovering
 	names := func(id int32) bool {
 		return slices.ContainsFunc(wanted, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool { return w.BrokerID == id })
 	}
@@ -105,7 +105,7 @@ func checkProposal(image *metadata.Image, p *metadata.Partition, req *kmsg.Alter
 	case slices.ContainsFunc(wanted, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 		return !slices.Contains(p.Replicas, w.BrokerID)
 	}),
-		!names(p.Leader), twice(wanted), recovering && len(wanted) > 1, recovering && p.LeaderRecoveryState != leaderRecovering:
+		!names(p.Leader), twice(wanted), recovering && len(wanted) > 1, recovering && p.LeaderRecoveryState != LeaderRecovering:
 		return kerr.InvalidRequest
 	}
 	for _, w := range wanted {
@@ -127,69 +127,4 @@ func twice(wanted []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 		seen[w.BrokerID] = true
 	}
 	return false
-}
-
-// assignReplicasToDirs notes in which of its directories a broker has put replicas (KIP-858).
-func (m *machine) assignReplicasToDirs(v view, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
-	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
-	b, err := registered(v.image, req.BrokerID, req.BrokerEpoch)
-	if err != nil {
-		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
-		return nil, resp
-	}
-	var records []metadata.Record
-	for _, d := range req.Directories {
-		directory := kmsg.NewAssignReplicasToDirsResponseDirectory()
-		directory.ID = d.ID
-		for _, t := range d.Topics {
-			topic := kmsg.NewAssignReplicasToDirsResponseDirectoryTopic()
-			topic.TopicID = t.TopicID
-			for _, p := range t.Partitions {
-				answer := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
-				answer.Partition = p.Partition
-				change, code := assignDirectory(v, b, d.ID, t.TopicID, p.Partition)
-				if code != nil {
-					answer.ErrorCode = code.Code
-				}
-				records = appendChange(records, change)
-				topic.Partitions = append(topic.Partitions, answer)
-			}
-			directory.Topics = append(directory.Topics, topic)
-		}
-		resp.Directories = append(resp.Directories, directory)
-	}
-	return records, resp
-}
-
-func assignDirectory(v view, b *metadata.Broker, directory, topicID metadata.UUID, partition int32) (*metadata.PartitionChangeRecord, *kerr.Error) {
-	t := v.image.TopicByID(topicID)
-	switch {
-	case t == nil:
-		return nil, kerr.UnknownTopicID
-	case partition < 0 || int(partition) >= len(t.Partitions):
-		return nil, kerr.UnknownTopicOrPartition
-	}
-	p := &t.Partitions[partition]
-	at := slices.Index(p.Replicas, b.ID)
-	if at < 0 {
-		return nil, kerr.NotLeaderForPartition
-	}
-	moved := *p
-	moved.Directories = slices.Clone(p.Directories)
-	moved.Directories[at] = directory
-	alive := func(id int32) bool {
-		if id == b.ID {
-			return b.Active() && hasDirectory(b, &moved)
-		}
-		return canLead(v.image, p, id)
-	}
-	c := changeOf(v, t, partition, alive)
-	c.wanted.Directories = moved.Directories
-	if !alive(b.ID) {
-		c.without(b.ID)
-		if directory == metadata.LostDirectory && (len(c.wanted.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
-			c.unclean = []int32{b.ID} // others have the records; what it had is lost, and may be empty when it is back
-		}
-	}
-	return c.record(), nil
 }

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -41,9 +41,9 @@ type partitionChange struct {
 }
 
 // changeOf starts from a partition as it is.
-func changeOf(v view, t *metadata.Topic, partition int32, alive func(id int32) bool) *partitionChange {
+func changeOf(v View, t *metadata.Topic, partition int32, alive func(id int32) bool) *partitionChange {
 	c := &partitionChange{
-		topic: t, partition: partition, wanted: t.Partitions[partition], alive: alive, electing: electAny, elr: elr(v.image), minISR: minISR(v.image, t.Name),
+		topic: t, partition: partition, wanted: t.Partitions[partition], alive: alive, electing: electAny, elr: elr(v.Image), minISR: minISR(v.Image, t.Name),
 	}
 	if allowsUnclean(v, t.Name) {
 		c.electing = electUnclean
@@ -162,7 +162,7 @@ func (c *partitionChange) elect(old *metadata.Partition) {
 	switch {
 	case leader == metadata.NoLeader:
 	case c.uncleanLeader:
-		c.wanted.ISR, c.wanted.LeaderRecoveryState = []int32{leader}, leaderRecovering
+		c.wanted.ISR, c.wanted.LeaderRecoveryState = []int32{leader}, LeaderRecovering
 		c.wanted.ELR, c.wanted.LastKnownELR = nil, nil
 	case !slices.Contains(c.wanted.ISR, leader): // from the eligible ones
 		c.wanted.ISR = []int32{leader}
@@ -175,7 +175,7 @@ func (c *partitionChange) elect(old *metadata.Partition) {
 
 // leaderRecovering is the state of a leader that was elected although it may lack records; it says itself when it is
 // ready (KIP-704).
-const leaderRecovering int8 = 1
+const LeaderRecovering int8 = 1
 
 func (c *partitionChange) choose(old *metadata.Partition) int32 {
 	complete := func(id int32) bool {
@@ -203,12 +203,12 @@ func (c *partitionChange) choose(old *metadata.Partition) int32 {
 }
 
 // allowsUnclean is a topic's unclean.leader.election.enable: its own, or the brokers'.
-func allowsUnclean(v view, topic string) bool {
-	own, ok := v.image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})[config.UncleanLeaderElectionEnable.Name()]
+func allowsUnclean(v View, topic string) bool {
+	own, ok := v.Image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})[config.UncleanLeaderElectionEnable.Name()]
 	if ok {
 		return strings.EqualFold(own, "true")
 	}
-	return config.Get(v.values, config.UncleanLeaderElectionEnable)
+	return config.Get(v.Config, config.UncleanLeaderElectionEnable)
 }
 
 // minISR is a topic's min.insync.replicas: its own, the cluster's, or 1.
@@ -220,4 +220,11 @@ func minISR(image *metadata.Image, topic string) int {
 		}
 	}
 	return 1
+}
+
+func appendChange(records []metadata.Record, r *metadata.PartitionChangeRecord) []metadata.Record {
+	if r == nil {
+		return records
+	}
+	return append(records, r)
 }

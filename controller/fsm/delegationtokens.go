@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"slices"
@@ -33,21 +33,21 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, asks string) string {
 }
 
 // createDelegationToken makes a token. The handler has looked whether the client may have one for somebody else.
-func (m *machine) createDelegationToken(v view, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
-	owner := TokenOwner(req, v.asks.Principal)
+func (m *Machine) createDelegationToken(v View, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
+	owner := TokenOwner(req, v.Caller.Principal)
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
-	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(v.asks.Principal, ":")
+	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(v.Caller.Principal, ":")
 	resp.HMAC = []byte{}
-	token := &metadata.DelegationTokenRecord{Owner: owner, Requester: v.asks.Principal, Renewers: []string{}}
+	token := &metadata.DelegationTokenRecord{Owner: owner, Requester: v.Caller.Principal, Renewers: []string{}}
 	for _, r := range req.Renewers {
 		token.Renewers = append(token.Renewers, r.PrincipalType+":"+r.PrincipalName)
 	}
-	secret := config.Get(v.values, config.DelegationTokenSecretKey)
+	secret := config.Get(v.Config, config.DelegationTokenSecretKey)
 	switch {
 	case secret == "":
 		resp.ErrorCode = kerr.DelegationTokenAuthDisabled.Code
-	case v.asks.ByToken:
+	case v.Caller.TokenAuthenticated:
 		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
 	case !v.hasRoomFor(token):
 		resp.ErrorCode = kerr.PolicyViolation.Code
@@ -55,25 +55,25 @@ func (m *machine) createDelegationToken(v view, req *kmsg.CreateDelegationTokenR
 	if resp.ErrorCode != 0 {
 		return nil, resp
 	}
-	lifetime := config.Get(v.values, config.DelegationTokenMaxLifetimeMs).Milliseconds()
+	lifetime := config.Get(v.Config, config.DelegationTokenMaxLifetimeMs).Milliseconds()
 	if req.MaxLifetimeMillis > 0 {
 		lifetime = min(lifetime, req.MaxLifetimeMillis)
 	}
 	token.TokenID = m.newID().String()
-	token.IssueTimestamp = v.wall.UnixMilli()
+	token.IssueTimestamp = v.WallTime.UnixMilli()
 	token.MaxTimestamp = token.IssueTimestamp + lifetime
-	token.ExpirationTimestamp = min(token.MaxTimestamp, token.IssueTimestamp+config.Get(v.values, config.DelegationTokenExpiryTimeMs).Milliseconds())
+	token.ExpirationTimestamp = min(token.MaxTimestamp, token.IssueTimestamp+config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds())
 	resp.IssueTimestamp, resp.MaxTimestamp, resp.ExpiryTimestamp = token.IssueTimestamp, token.MaxTimestamp, token.ExpirationTimestamp
 	resp.TokenID, resp.HMAC = token.TokenID, metadata.TokenHMAC(string(secret), token.TokenID)
 	return []metadata.Record{token}, resp
 }
 
-func (v view) hasRoomFor(token *metadata.DelegationTokenRecord) bool {
+func (v View) hasRoomFor(token *metadata.DelegationTokenRecord) bool {
 	names, made := len(token.Owner)+len(token.Requester), 0
 	for _, who := range token.Renewers {
 		names += len(who)
 	}
-	for other := range v.image.DelegationTokens() {
+	for other := range v.Image.DelegationTokens() {
 		if other.Requester == token.Requester {
 			made++
 		}
@@ -81,71 +81,54 @@ func (v view) hasRoomFor(token *metadata.DelegationTokenRecord) bool {
 	return names <= mostTokenNames && made < mostTokens
 }
 
-// tokenOf is the id of the token that a request is about. It looks at all tokens, so it does that before the request's turn.
-func (c *Controller) tokenOf(req kmsg.Request) string {
-	var mac []byte
-	switch r := req.(type) {
-	case *kmsg.RenewDelegationTokenRequest:
-		mac = r.HMAC
-	case *kmsg.ExpireDelegationTokenRequest:
-		mac = r.HMAC
-	default:
-		return ""
-	}
-	if token := c.Image().TokenOf(string(config.Get(c.o.Config, config.DelegationTokenSecretKey)), mac); token != nil {
-		return token.TokenID
-	}
-	return ""
-}
-
 // renewDelegationToken puts off the token's end, as far as its greatest age allows.
-func (*machine) renewDelegationToken(v view, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
+func (*Machine) renewDelegationToken(v View, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	token, refused := v.ownToken()
-	if refused == nil && tokenExpired(token, v.wall) {
+	if refused == nil && tokenExpired(token, v.WallTime) {
 		refused = kerr.DelegationTokenExpired
 	}
 	if refused != nil {
 		resp.ErrorCode = refused.Code
 		return nil, resp
 	}
-	period := config.Get(v.values, config.DelegationTokenExpiryTimeMs).Milliseconds()
+	period := config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds()
 	if req.RenewTimeMillis > 0 {
 		period = min(period, req.RenewTimeMillis)
 	}
-	return endToken(token, v.wall.UnixMilli()+period, &resp.ExpiryTimestamp), resp
+	return endToken(token, v.WallTime.UnixMilli()+period, &resp.ExpiryTimestamp), resp
 }
 
 // expireDelegationToken sets the token's end, or deletes it at once: period < 0.
-func (*machine) expireDelegationToken(v view, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
+func (*Machine) expireDelegationToken(v View, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	token, refused := v.ownToken()
 	switch {
 	case refused != nil:
 	case req.ExpiryPeriodMillis < 0:
-		resp.ExpiryTimestamp = v.wall.UnixMilli()
+		resp.ExpiryTimestamp = v.WallTime.UnixMilli()
 		return []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: token.TokenID}}, resp
-	case tokenExpired(token, v.wall):
+	case tokenExpired(token, v.WallTime):
 		refused = kerr.DelegationTokenExpired
 	}
 	if refused != nil {
 		resp.ErrorCode = refused.Code
 		return nil, resp
 	}
-	age := token.MaxTimestamp - v.wall.UnixMilli()
-	return endToken(token, v.wall.UnixMilli()+min(age, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
+	age := token.MaxTimestamp - v.WallTime.UnixMilli()
+	return endToken(token, v.WallTime.UnixMilli()+min(age, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
 }
 
 // ownToken is the token that the request is about, if the client that asks may change it.
-func (v view) ownToken() (*metadata.DelegationTokenRecord, *kerr.Error) {
-	if config.Get(v.values, config.DelegationTokenSecretKey) == "" {
+func (v View) ownToken() (*metadata.DelegationTokenRecord, *kerr.Error) {
+	if config.Get(v.Config, config.DelegationTokenSecretKey) == "" {
 		return nil, kerr.DelegationTokenAuthDisabled
 	}
-	token := v.image.DelegationToken(v.asks.token)
+	token := v.Image.DelegationToken(v.Caller.TokenID)
 	switch {
 	case token == nil:
 		return nil, kerr.DelegationTokenNotFound
-	case token.Owner != v.asks.Principal && !slices.Contains(token.Renewers, v.asks.Principal):
+	case token.Owner != v.Caller.Principal && !slices.Contains(token.Renewers, v.Caller.Principal):
 		return nil, kerr.DelegationTokenOwnerMismatch
 	}
 	return token, nil
@@ -164,9 +147,9 @@ func tokenExpired(token *metadata.DelegationTokenRecord, now time.Time) bool {
 }
 
 // removeExpiredTokens deletes those that nobody can use any more.
-func removeExpiredTokens(v view) (records []metadata.Record) {
-	for token := range v.image.DelegationTokens() {
-		if tokenExpired(token, v.wall) {
+func RemoveExpiredTokens(v View) (records []metadata.Record) {
+	for token := range v.Image.DelegationTokens() {
+		if tokenExpired(token, v.WallTime) {
 			records = append(records, &metadata.RemoveDelegationTokenRecord{TokenID: token.TokenID})
 		}
 	}

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -16,7 +16,7 @@ const uncleanElection = 1
 
 // electLeaders elects leaders for the partitions that are named, or for all. Of all, those that need no election are not
 // in the answer.
-func (m *machine) electLeaders(v view, req *kmsg.ElectLeadersRequest) (records []metadata.Record, _ *kmsg.ElectLeadersResponse) {
+func (m *Machine) electLeaders(v View, req *kmsg.ElectLeadersRequest) (records []metadata.Record, _ *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	resp.Topics = []kmsg.ElectLeadersResponseTopic{}
 	elect := func(name string, t *metadata.Topic, partitions []int32) {
@@ -35,10 +35,10 @@ func (m *machine) electLeaders(v view, req *kmsg.ElectLeadersRequest) (records [
 		resp.Topics = append(resp.Topics, answers)
 	}
 	for _, t := range req.Topics {
-		elect(t.Topic, v.image.TopicByName(t.Topic), t.Partitions)
+		elect(t.Topic, v.Image.TopicByName(t.Topic), t.Partitions)
 	}
 	if req.Topics == nil {
-		for t := range sortedTopics(v.image) {
+		for t := range sortedTopics(v.Image) {
 			elect(t.Name, t, allPartitions(t))
 		}
 	}
@@ -53,7 +53,7 @@ func allPartitions(t *metadata.Topic) []int32 {
 	return all
 }
 
-func electLeader(v view, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *refusal) {
+func electLeader(v View, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *refusal) {
 	switch {
 	case t == nil:
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", shortened(name))
@@ -64,7 +64,7 @@ func electLeader(v view, name string, t *metadata.Topic, partition int32, unclea
 	if unclean && p.Leader != metadata.NoLeader || !unclean && p.Leader == p.Replicas[0] {
 		return nil, protocol.Refuse(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
-	c := changeOf(v, t, partition, func(id int32) bool { return canLead(v.image, p, id) })
+	c := changeOf(v, t, partition, func(id int32) bool { return canLead(v.Image, p, id) })
 	c.electing = electPreferred
 	nobody := protocol.Refuse(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	if unclean {
@@ -90,15 +90,15 @@ const maxBalanced = 1000
 
 // balance gives partitions back to their preferred leaders where these are in sync, and an unclean leader to those without
 // any whose topic allows it: that may have been set after the last replica in sync was lost.
-func balance(v view) (records []metadata.Record) {
-	preferred := config.Get(v.values, config.AutoLeaderRebalanceEnable)
-	for t := range sortedTopics(v.image) {
+func BalanceLeaders(v View) (records []metadata.Record) {
+	preferred := config.Get(v.Config, config.AutoLeaderRebalanceEnable)
+	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if p.Leader == p.Replicas[0] || p.Leader != metadata.NoLeader && !preferred {
 				continue
 			}
-			c := changeOf(v, t, int32(i), func(id int32) bool { return canLead(v.image, p, id) })
+			c := changeOf(v, t, int32(i), func(id int32) bool { return canLead(v.Image, p, id) })
 			if p.Leader != metadata.NoLeader {
 				c.electing = electPreferred
 			}

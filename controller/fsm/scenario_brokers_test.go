@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -121,12 +121,12 @@ func (s *story) silence(d *datadriven.TestData) (records []metadata.Record) {
 		panic(err)
 	}
 	s.now = s.now.Add(duration)
-	if d.HasArg("asleep") && s.sessions.woke(s.image, s.now) {
+	if d.HasArg("asleep") && s.sessions.RenewAfterStall(s.image, s.now) {
 		fmt.Fprintln(&s.out, "new sessions")
 	}
-	for _, b := range s.sessions.expired(s.image, s.now) {
+	for _, b := range s.sessions.ExpiredBrokers(s.image, s.now) {
 		fmt.Fprintln(&s.out, "expired", b.ID)
-		records = append(records, fence(s.view(), b)...)
+		records = append(records, FenceBroker(s.view(), b)...)
 	}
 	return records
 }
@@ -149,7 +149,7 @@ func (s *story) isr(d *datadriven.TestData) []metadata.Record {
 		p.PartitionEpoch = int32(number(one(d, "partition-epoch")))
 	}
 	if d.HasArg("recovering") {
-		p.LeaderRecoveryState = leaderRecovering
+		p.LeaderRecoveryState = LeaderRecovering
 	}
 	for _, m := range list(d, "members") {
 		member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()

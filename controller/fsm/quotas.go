@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"maps"
@@ -28,7 +28,7 @@ var (
 )
 
 // alterClientQuotas sets and removes quotas, each entity by itself. Of an entity that comes again only the first one counts.
-func (*machine) alterClientQuotas(v view, req *kmsg.AlterClientQuotasRequest) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
+func (*Machine) alterClientQuotas(v View, req *kmsg.AlterClientQuotasRequest) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
 	rows := map[string]int{} // of the answer, by entity
@@ -46,7 +46,7 @@ func (*machine) alterClientQuotas(v view, req *kmsg.AlterClientQuotasRequest) (r
 		case again, repeatsKey(operations):
 			refused = protocol.Refuse(kerr.InvalidRequest, "Ignoring duplicate entity ClientQuotaEntity(entries=%s)", quotaEntityText(entity))
 		case refused == nil:
-			changes, refused = changedQuotas(v.image, entity, operations)
+			changes, refused = changedQuotas(v.Image, entity, operations)
 		}
 		if refused != nil {
 			resp.Entries[row].ErrorCode, resp.Entries[row].ErrorMessage = refused.Code.Code, refused.Message()

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"encoding/json"
@@ -37,35 +37,35 @@ func endpointsFit(endpoints []metadata.KRaftVoterEndpoint) bool {
 }
 
 // refuseVoter says why a controller cannot become a voter; nil: it can, if it has the log. The checks are in Kafka's order.
-func (m *machine) refuseVoter(image *metadata.Image, req *kmsg.AddRaftVoterRequest) *refusal {
+func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoterRequest) *refusal {
 	if r := refuseAny(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Add"); r != nil {
 		return r
 	}
-	members := voters(image.Voters)
+	members := metadata.VoterSet(image.Voters)
 	var names, given []string
 	for _, l := range req.Listeners {
 		names, given = append(names, l.Name), append(given, fmt.Sprintf("ListenerName(%s)=%s/<unresolved>:%d", l.Name, l.Host, l.Port))
 	}
-	if wanted := members.listener(m.nodeID); !slices.Contains(names, wanted) {
+	if wanted := defaultListener(members, m.nodeID); !slices.Contains(names, wanted) {
 		return protocol.Refuse(kerr.InvalidRequest, "Add voter request didn't include the endpoint (Endpoints(endpoints={%s})) for the default listener ListenerName(%s)",
 			strings.Join(given, ", "), wanted)
 	}
 	if image.KRaftVersion == 0 {
 		return protocol.Refuse(kerr.UnsupportedVersion, "Cluster doesn't support adding voter because the kraft.version feature is 0")
 	}
-	if members.node(req.VoterID) != nil {
-		return protocol.Refuse(kerr.DuplicateVoter, "The voter id for %s is already part of the set of voters %s.", replicaKey(req.VoterID, req.VoterDirectoryID), members.keys())
+	if members.ByNodeID(req.VoterID) != nil {
+		return protocol.Refuse(kerr.DuplicateVoter, "The voter id for %s is already part of the set of voters %s.", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), members.ReplicaKeys())
 	}
 	return nil
 }
 
-func (m *machine) addRaftVoter(v view, req *kmsg.AddRaftVoterRequest) ([]metadata.Record, *kmsg.AddRaftVoterResponse) {
+func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadata.Record, *kmsg.AddRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	if r := m.refuseVoter(v.image, req); r != nil {
+	if r := m.ValidateAddVoter(v.Image, req); r != nil {
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}
-	added := voterAt(req.VoterID, req.VoterDirectoryID, nil)
+	added := metadata.NewVoter(req.VoterID, req.VoterDirectoryID, nil)
 	for _, l := range req.Listeners {
 		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
 	}
@@ -74,20 +74,20 @@ func (m *machine) addRaftVoter(v view, req *kmsg.AddRaftVoterRequest) ([]metadat
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}
-	v.name(append(slices.Clone(v.image.Voters), added))
+	v.name(append(slices.Clone(v.Image.Voters), added))
 	return nil, resp
 }
 
 // refuseRemoval says why a voter cannot be removed; nil: it can, if enough of the others are there.
-func (m *machine) refuseRemoval(image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *refusal {
-	members := voters(image.Voters)
+func (m *Machine) ValidateRemoveVoter(image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *refusal {
+	members := metadata.VoterSet(image.Voters)
 	r := refuseAny(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Remove")
 	switch {
 	case r != nil:
 	case image.KRaftVersion == 0:
 		r = protocol.Refuse(kerr.UnsupportedVersion, "Cluster doesn't support removing voter because the kraft.version feature is 0")
-	case members.member(raftID(req.VoterID, req.VoterDirectoryID)) == nil:
-		r = protocol.Refuse(kerr.VoterNotFound, "Cannot remove voter %s from the set of voters %s", replicaKey(req.VoterID, req.VoterDirectoryID), members.keys())
+	case members.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID)) == nil:
+		r = protocol.Refuse(kerr.VoterNotFound, "Cannot remove voter %s from the set of voters %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), members.ReplicaKeys())
 	case len(members) == 1:
 		r = protocol.Refuse(kerr.InvalidRequest, "Controller %d is the only voter: add another one before this one is removed", req.VoterID)
 	case req.VoterID == m.nodeID:
@@ -96,33 +96,33 @@ func (m *machine) refuseRemoval(image *metadata.Image, req *kmsg.RemoveRaftVoter
 	return r
 }
 
-func (m *machine) removeRaftVoter(v view, req *kmsg.RemoveRaftVoterRequest) ([]metadata.Record, *kmsg.RemoveRaftVoterResponse) {
+func (m *Machine) removeRaftVoter(v View, req *kmsg.RemoveRaftVoterRequest) ([]metadata.Record, *kmsg.RemoveRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	if r := m.refuseRemoval(v.image, req); r != nil {
+	if r := m.ValidateRemoveVoter(v.Image, req); r != nil {
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}
-	v.name(voters(v.image.Voters).without(req.VoterID))
+	v.name(metadata.VoterSet(v.Image.Voters).Without(req.VoterID))
 	return nil, resp
 }
 
 // updateRaftVoter takes what a voter says of itself, as a rule that it listens elsewhere. The answer has no text.
-func (m *machine) updateRaftVoter(v view, req *kmsg.UpdateRaftVoterRequest) ([]metadata.Record, *kmsg.UpdateRaftVoterResponse) {
+func (m *Machine) updateRaftVoter(v View, req *kmsg.UpdateRaftVoterRequest) ([]metadata.Record, *kmsg.UpdateRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	members, supported := voters(slices.Clone(v.image.Voters)), req.KRaftVersionFeature
+	members, supported := metadata.VoterSet(slices.Clone(v.Image.Voters)), req.KRaftVersionFeature
 	var names []string
 	for _, l := range req.Listeners {
 		names = append(names, l.Name)
 	}
-	known := members.member(raftID(req.VoterID, req.VoterDirectoryID))
+	known := members.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID))
 	var r *refusal
-	switch r = refuseAny(v.image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Update"); {
+	switch r = refuseAny(v.Image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Update"); {
 	case r != nil:
-	case supported.MinSupportedVersion < 0 || supported.MaxSupportedVersion < supported.MinSupportedVersion || !slices.Contains(names, members.listener(m.nodeID)):
+	case supported.MinSupportedVersion < 0 || supported.MaxSupportedVersion < supported.MinSupportedVersion || !slices.Contains(names, defaultListener(members, m.nodeID)):
 		r = protocol.Refuse(kerr.InvalidRequest, "")
-	case v.image.KRaftVersion == 0:
+	case v.Image.KRaftVersion == 0:
 		r = protocol.Refuse(kerr.UnsupportedVersion, "")
-	case supported.MinSupportedVersion > v.image.KRaftVersion || supported.MaxSupportedVersion < v.image.KRaftVersion:
+	case supported.MinSupportedVersion > v.Image.KRaftVersion || supported.MaxSupportedVersion < v.Image.KRaftVersion:
 		r = protocol.Refuse(kerr.InvalidRequest, "")
 	case known == nil:
 		r = protocol.Refuse(kerr.VoterNotFound, "")
@@ -145,36 +145,23 @@ func (m *machine) updateRaftVoter(v view, req *kmsg.UpdateRaftVoterRequest) ([]m
 }
 
 // listener is the name of the listener by which controllers speak: the first of the active one, self. Where that has none, it is the usual name.
-func (v voters) listener(self int32) string {
-	if one := v.node(self); one != nil && len(one.Endpoints) > 0 {
+func defaultListener(v metadata.VoterSet, self int32) string {
+	if one := v.ByNodeID(self); one != nil && len(one.Endpoints) > 0 {
 		return one.Endpoints[0].Name
 	}
 	return "CONTROLLER"
 }
 
 // name has the log name other voters.
-func (v view) name(members voters) {
+func (v View) name(members metadata.VoterSet) {
 	slices.SortFunc(members, func(a, b metadata.KRaftVoter) int { return int(a.VoterID) - int(b.VoterID) })
-	*v.controls = []metadata.ControlRecord{&metadata.VotersRecord{Voters: members}}
-}
-
-// replicaKey is a voter in Kafka's words.
-func replicaKey(id int32, directory metadata.UUID) string {
-	return fmt.Sprintf("ReplicaKey(id=%d, directoryId=%s)", id, directory)
-}
-
-func (v voters) keys() string {
-	all := make([]string, len(v))
-	for i, m := range v {
-		all[i] = replicaKey(m.VoterID, m.VoterDirectoryID)
-	}
-	return "[" + strings.Join(all, ", ") + "]"
+	*v.ControlRecords = []metadata.ControlRecord{&metadata.VotersRecord{Voters: members}}
 }
 
 // unregisterController forgets a controller that will not come back (KIP-1312). Ours do not register: those there are come from Apache Kafka.
-func (m *machine) unregisterController(v view, req *kmsg.UnregisterControllerRequest) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
+func (m *Machine) unregisterController(v View, req *kmsg.UnregisterControllerRequest) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
-	for r := range v.image.Records() {
+	for r := range v.Image.Records() {
 		if c, ok := r.(*metadata.RegisterControllerRecord); ok && c.ControllerID == req.ControllerID {
 			return []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: req.ControllerID}}, resp
 		}

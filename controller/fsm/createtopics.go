@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -23,10 +23,10 @@ type refusal = protocol.Refusal
 
 // createTopics decides each topic of a request, in Kafka's order of checks. The records of all of them
 // are one batch.
-func (m *machine) createTopics(v view, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
+func (m *Machine) createTopics(v View, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	resp.Topics = []kmsg.CreateTopicsResponseTopic{}
-	whole, configs := tooManyPartitions(v, req.Topics), &createdConfigs{values: v.values}
+	whole, configs := tooManyPartitions(v, req.Topics), &createdConfigs{values: v.Config}
 	var records []metadata.Record
 	for i := range req.Topics {
 		answer := kmsg.NewCreateTopicsResponseTopic()
@@ -49,14 +49,14 @@ func (m *machine) createTopics(v view, req *kmsg.CreateTopicsRequest) ([]metadat
 	return records, resp
 }
 
-func tooManyPartitions(v view, topics []kmsg.CreateTopicsRequestTopic) *refusal {
+func tooManyPartitions(v View, topics []kmsg.CreateTopicsRequestTopic) *refusal {
 	total := int64(0)
 	for i := range topics {
 		switch t := &topics[i]; {
 		case len(t.ReplicaAssignment) > 0:
 			total += int64(len(t.ReplicaAssignment))
 		case t.NumPartitions == -1:
-			total += int64(config.Get(v.values, config.NumPartitions))
+			total += int64(config.Get(v.Config, config.NumPartitions))
 		case t.NumPartitions > 0:
 			total += int64(t.NumPartitions)
 		}
@@ -67,10 +67,10 @@ func tooManyPartitions(v view, topics []kmsg.CreateTopicsRequestTopic) *refusal 
 	return nil
 }
 
-func (m *machine) createTopic(
-	v view, t *kmsg.CreateTopicsRequestTopic, answer *kmsg.CreateTopicsResponseTopic, described *createdConfigs,
+func (m *Machine) createTopic(
+	v View, t *kmsg.CreateTopicsRequestTopic, answer *kmsg.CreateTopicsResponseTopic, described *createdConfigs,
 ) ([]metadata.Record, *refusal) {
-	if r := checkNewName(v.image, t.Topic); r != nil {
+	if r := checkNewName(v.Image, t.Topic); r != nil {
 		return nil, r
 	}
 	configs, configRecords, r := newTopicConfigs(v, t)
@@ -87,7 +87,7 @@ func (m *machine) createTopic(
 	id := m.newID()
 	records := append([]metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configRecords...)
 	for p, replicas := range assignments {
-		records = append(records, newPartition(v.image, id, int32(p), replicas))
+		records = append(records, newPartition(v.Image, id, int32(p), replicas))
 	}
 	answer.TopicID = id
 	answer.NumPartitions, answer.ReplicationFactor = int32(len(assignments)), int16(len(assignments[0]))
@@ -149,7 +149,7 @@ func invalidName(name string) string {
 }
 
 // newTopicConfigs checks the configs of a new topic and makes their records.
-func newTopicConfigs(v view, t *kmsg.CreateTopicsRequestTopic) (configs map[string]string, records []metadata.Record, r *refusal) {
+func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[string]string, records []metadata.Record, r *refusal) {
 	configs = make(map[string]string, len(t.Configs))
 	var null []string
 	for _, c := range t.Configs {
@@ -166,14 +166,14 @@ func newTopicConfigs(v view, t *kmsg.CreateTopicsRequestTopic) (configs map[stri
 }
 
 // assign is the replicas of each new partition: those that were asked for, or placed.
-func (m *machine) assign(v view, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *refusal) {
+func (m *Machine) assign(v View, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *refusal) {
 	switch {
 	case len(t.ReplicaAssignment) > 0 && t.ReplicationFactor != -1:
 		return nil, protocol.Refuse(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
 	case len(t.ReplicaAssignment) > 0 && t.NumPartitions != -1:
 		return nil, protocol.Refuse(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
 	case len(t.ReplicaAssignment) > 0:
-		return manualAssignment(v.image, t.ReplicaAssignment)
+		return manualAssignment(v.Image, t.ReplicaAssignment)
 	case t.ReplicationFactor < -1 || t.ReplicationFactor == 0:
 		return nil, protocol.Refuse(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	case t.NumPartitions < -1 || t.NumPartitions == 0:
@@ -181,16 +181,16 @@ func (m *machine) assign(v view, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *
 	}
 	partitions, replicas := t.NumPartitions, t.ReplicationFactor
 	if partitions == -1 {
-		partitions = config.Get(v.values, config.NumPartitions)
+		partitions = config.Get(v.Config, config.NumPartitions)
 	}
 	if replicas == -1 {
-		replicas = int16(config.Get(v.values, config.DefaultReplicationFactor))
+		replicas = int16(config.Get(v.Config, config.DefaultReplicationFactor))
 	}
-	return m.placed(v.image, int(partitions), int(replicas))
+	return m.placed(v.Image, int(partitions), int(replicas))
 }
 
 // placed places new partitions, and says why it cannot.
-func (m *machine) placed(image *metadata.Image, partitions, replicas int) ([][]int32, *refusal) {
+func (m *Machine) placed(image *metadata.Image, partitions, replicas int) ([][]int32, *refusal) {
 	assignments, problem := place(image, m.rand, partitions, replicas)
 	if problem == "" && slices.ContainsFunc(assignments, func(replicas []int32) bool { return len(activeOf(image, replicas)) == 0 }) {
 		problem = "All brokers are currently fenced or in controlled shutdown."

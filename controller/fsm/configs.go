@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"errors"
@@ -25,7 +25,7 @@ const maxConfigValueBytes = 32767
 
 // incrementalAlterConfigs changes resources, each alone: one that is refused does not hinder the others.
 // What a broker checks before it forwards (twice, null, BROKER values) is handlers'.
-func (m *machine) incrementalAlterConfigs(v view, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
+func (m *Machine) incrementalAlterConfigs(v View, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	var records []metadata.Record
 	for i := range req.Resources {
@@ -47,11 +47,11 @@ func (m *machine) incrementalAlterConfigs(v view, req *kmsg.IncrementalAlterConf
 	if req.ValidateOnly {
 		return nil, resp
 	}
-	return keepEligible(v.image, records), resp
+	return keepEligible(v.Image, records), resp
 }
 
 // alterConfigs replaces the whole set of each resource's dynamic configs.
-func (m *machine) alterConfigs(v view, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
+func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	var records []metadata.Record
 	for i := range req.Resources {
@@ -64,7 +64,7 @@ func (m *machine) alterConfigs(v view, req *kmsg.AlterConfigsRequest) ([]metadat
 				touched = append(touched, c.Name)
 			}
 		}
-		if old, ok := v.image.Configs(resource)[configMinISR]; ok && isClusterDefault(resource) && elr(v.image) && next[configMinISR] == "" {
+		if old, ok := v.Image.Configs(resource)[configMinISR]; ok && isClusterDefault(resource) && elr(v.Image) && next[configMinISR] == "" {
 			next[configMinISR] = old // with ELR the cluster has one, always
 		}
 		answer := kmsg.NewAlterConfigsResponseResource()
@@ -79,7 +79,7 @@ func (m *machine) alterConfigs(v view, req *kmsg.AlterConfigsRequest) ([]metadat
 	if req.ValidateOnly {
 		return nil, resp
 	}
-	return keepEligible(v.image, records), resp
+	return keepEligible(v.Image, records), resp
 }
 
 func isClusterDefault(r metadata.Resource) bool {
@@ -87,11 +87,11 @@ func isClusterDefault(r metadata.Resource) bool {
 }
 
 // incremented is the set that the operations make of the present one, and the names they touch.
-func incremented(v view, resource metadata.Resource, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (
+func incremented(v View, resource metadata.Resource, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (
 	next map[string]string, touched []string, refused *refusal,
 ) {
 	next = map[string]string{}
-	maps.Copy(next, v.image.Configs(resource))
+	maps.Copy(next, v.Image.Configs(resource))
 	for _, op := range ops {
 		value := ""
 		if op.Value != nil {
@@ -138,12 +138,12 @@ func scopeOf(resourceType int8) config.Scope {
 
 // alterResource checks a resource's whole next set and makes the records that lead there. A broker's
 // touched values are written even when they are the same: that makes it load key stores anew.
-func alterResource(v view, resource metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *refusal) {
+func alterResource(v View, resource metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *refusal) {
 	if r := checkResource(resource); r != nil {
 		return nil, r
 	}
-	present := v.image.Configs(resource)
-	if r := checkMinISR(v.image, resource, present, next); r != nil {
+	present := v.Image.Configs(resource)
+	if r := checkMinISR(v.Image, resource, present, next); r != nil {
 		return nil, r
 	}
 	if r := checkConfigs(v, resource, next); r != nil {
@@ -160,7 +160,7 @@ func alterResource(v view, resource metadata.Resource, next map[string]string, t
 			}
 		}
 	}
-	if elr(v.image) && present[configMinISR] != next[configMinISR] {
+	if elr(v.Image) && present[configMinISR] != next[configMinISR] {
 		switch resource.Type {
 		case metadata.ResourceTopic:
 			records = append(records, &metadata.ClearElrRecord{TopicName: resource.Name})
@@ -257,15 +257,15 @@ func checkResource(r metadata.Resource) *refusal {
 }
 
 // checkExists: is there such a topic or broker? Groups and subscriptions need not exist.
-func checkExists(v view, r metadata.Resource) *refusal {
+func checkExists(v View, r metadata.Resource) *refusal {
 	switch r.Type {
 	case metadata.ResourceTopic:
-		if v.image.TopicByName(r.Name) == nil {
+		if v.Image.TopicByName(r.Name) == nil {
 			return protocol.Refuse(kerr.UnknownTopicOrPartition, "The topic '%s' does not exist.", r.Name)
 		}
 	case metadata.ResourceBroker:
 		id, err := strconv.ParseInt(r.Name, 10, 32)
-		if err == nil && v.image.Broker(int32(id)) == nil {
+		if err == nil && v.Image.Broker(int32(id)) == nil {
 			return protocol.Refuse(kerr.BrokerIDNotRegistered, "No broker with id %d found.", id)
 		}
 	}
@@ -288,7 +288,7 @@ func checkMinISR(image *metadata.Image, r metadata.Resource, present, next map[s
 }
 
 // checkConfigs checks a resource's whole set.
-func checkConfigs(v view, r metadata.Resource, next map[string]string) *refusal {
+func checkConfigs(v View, r metadata.Resource, next map[string]string) *refusal {
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		if len(next[name]) > maxConfigValueBytes {
 			return protocol.Refuse(kerr.InvalidConfig, "The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValueBytes)
@@ -297,9 +297,9 @@ func checkConfigs(v view, r metadata.Resource, next map[string]string) *refusal 
 	var err error
 	switch r.Type {
 	case metadata.ResourceTopic:
-		err = v.values.ValidateTopic(next)
+		err = v.Config.ValidateTopic(next)
 	case resourceGroup:
-		err = v.values.ValidateGroup(next)
+		err = v.Config.ValidateGroup(next)
 	case resourceClientMetrics:
 		err = config.ValidateClientMetrics(next)
 	}
@@ -314,6 +314,6 @@ func checkConfigs(v view, r metadata.Resource, next map[string]string) *refusal 
 }
 
 // checkTopicConfigs checks the configs of a topic that is being created.
-func checkTopicConfigs(v view, configs map[string]string) *refusal {
+func checkTopicConfigs(v View, configs map[string]string) *refusal {
 	return checkConfigs(v, metadata.Resource{Type: metadata.ResourceTopic}, configs)
 }

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -33,34 +33,34 @@ func TestScenarios(t *testing.T) {
 }
 
 type story struct {
-	machine *machine
+	machine *Machine
 	image   *metadata.Image
 	static  map[string]string
 	out     strings.Builder
 
 	controls    []metadata.ControlRecord
-	sessions    *sessions
+	sessions    *HeartbeatManager
 	now         time.Time
-	asks        Asker
+	asks        Caller
 	incarnation byte
 }
 
 func newStory(t *testing.T) *story {
 	n := byte(0)
 	s := &story{
-		machine: &machine{nodeID: 1, rand: rand.New(rand.NewPCG(1, 2)), newID: func() metadata.UUID {
+		machine: &Machine{nodeID: 1, rand: rand.New(rand.NewPCG(1, 2)), newID: func() metadata.UUID {
 			n++
 			return metadata.UUID{0: 0xff, 15: n}
 		}},
 		image: metadata.Empty("cluster"), now: time.Unix(1_800_000_000, 0),
 	}
-	s.sessions = newSessions(s.image, 99, 9*time.Second, s.now)
-	s.apply(t, bootstrapTransaction(defaultFeatures(), 1))
+	s.sessions = NewHeartbeatManager(s.image, 99, 9*time.Second, s.now)
+	s.apply(t, BootstrapTransaction(DefaultFeatures(), 1))
 	return s
 }
 
-func (s *story) view() view {
-	return view{image: s.image, next: s.image.Offset + 1, values: brokerValues(config.New(s.static), s.image, 1), sessions: s.sessions, now: s.now, wall: s.now, asks: s.asks, controls: &s.controls}
+func (s *story) view() View {
+	return View{Image: s.image, NextOffset: s.image.Offset + 1, Config: BrokerConfig(config.New(s.static), s.image, 1), Heartbeats: s.sessions, Now: s.now, WallTime: s.now, Caller: s.asks, ControlRecords: &s.controls}
 }
 
 func (s *story) apply(t *testing.T, records []metadata.Record) {
@@ -87,11 +87,11 @@ func (s *story) run(t *testing.T, d *datadriven.TestData) {
 		records = s.silence(d)
 	case "vanish": // ID [listens]: its connection is closed, and its port refuses or not
 		id, epoch := s.epochOf(d)
-		records = s.machine.vanish(s.view(), id, epoch, !d.HasArg("listens"))
+		records = s.machine.HandleBrokerDisconnect(s.view(), id, epoch, !d.HasArg("listens"))
 	case "balance":
-		records = balance(s.view())
+		records = BalanceLeaders(s.view())
 	case "finish":
-		records = finish(s.view())
+		records = ReconcilePartitions(s.view())
 	case "place":
 		records = s.place(d)
 	case "reassign":

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/testtier"
@@ -89,7 +88,7 @@ func TestNoRequestBreaksTheMetadata(t *testing.T) {
 			s.aim(r, req)
 			what := fmt.Sprintf("seed %d: %s %+v", seed, key.Name(), req)
 			require.NotPanics(t, func() {
-				records, _ := rules[key].decide(s.machine, s.view(), req)
+				records, _ := rules[key].Handle(s.machine, s.view(), req)
 				if len(records) == 0 {
 					return
 				}
@@ -106,16 +105,6 @@ func TestNoRequestBreaksTheMetadata(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestPanicInADecisionEndsItsRequestAlone(t *testing.T) {
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
-	err := c.commit(t.Context(), func(view) ([]metadata.Record, error) { panic("a bug") })
-	require.ErrorIs(t, err, kerr.UnknownServerError)
-	_, err = createTopic(c, "t", 1)
-	require.NoError(t, err)
-	require.NoError(t, c.Close())
 }
 
 // aim has some requests come from who may send them.

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,7 +15,7 @@ const (
 )
 
 // alterUserScramCredentials deletes and sets credentials, each user by itself. A user may come once, even with two mechanisms.
-func (*machine) alterUserScramCredentials(v view, req *kmsg.AlterUserSCRAMCredentialsRequest) (records []metadata.Record, _ *kmsg.AlterUserSCRAMCredentialsResponse) {
+func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCredentialsRequest) (records []metadata.Record, _ *kmsg.AlterUserSCRAMCredentialsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
 	times := map[string]int{}
@@ -44,7 +44,7 @@ func (*machine) alterUserScramCredentials(v view, req *kmsg.AlterUserSCRAMCreden
 	}
 	for _, d := range req.Deletions {
 		refused := checkScramUser(d.Name, d.Mechanism)
-		if refused == nil && v.image.ScramCredential(d.Mechanism, d.Name) == nil {
+		if refused == nil && v.Image.ScramCredential(d.Mechanism, d.Name) == nil {
 			refused = protocol.Refuse(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		answer(d.Name, refused, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism})

@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"slices"
@@ -12,7 +12,7 @@ import (
 
 // alterPartitionReassignments moves partitions to other brokers (KIP-455). The new replicas join the old ones; when all of
 // them are in sync, the old ones go (completeReassignment).
-func (m *machine) alterPartitionReassignments(v view, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
+func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange, resp.Topics = req.AllowReplicationFactorChange, []kmsg.AlterPartitionAssignmentsResponseTopic{}
 	type partition struct {
@@ -45,8 +45,8 @@ func (m *machine) alterPartitionReassignments(v view, req *kmsg.AlterPartitionAs
 	return records, resp
 }
 
-func reassign(v view, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyFactor bool) (*metadata.PartitionChangeRecord, *refusal) {
-	t := v.image.TopicByName(topic)
+func reassign(v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyFactor bool) (*metadata.PartitionChangeRecord, *refusal) {
+	t := v.Image.TopicByName(topic)
 	switch {
 	case t == nil:
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", shortened(topic))
@@ -54,11 +54,11 @@ func reassign(v view, topic string, req kmsg.AlterPartitionAssignmentsRequestTop
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
 	}
 	p := &t.Partitions[req.Partition]
-	c := changeOf(v, t, req.Partition, func(id int32) bool { return canLead(v.image, p, id) })
+	c := changeOf(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
 	if req.Replicas == nil {
 		return cancelReassignment(c, p)
 	}
-	if r := checkReplicas(v.image, req.Replicas, -1); r != nil {
+	if r := checkReplicas(v.Image, req.Replicas, -1); r != nil {
 		return nil, r
 	}
 	if have := len(p.Replicas) - len(p.Removing); !anyFactor && have != len(req.Replicas) {
@@ -74,7 +74,7 @@ func reassign(v view, topic string, req kmsg.AlterPartitionAssignmentsRequestTop
 	c.wanted.Directories = directoriesOf(*p, c.wanted.Replicas)
 	for i, id := range c.wanted.Replicas {
 		if c.wanted.Directories[i] == metadata.UnassignedDirectory {
-			c.wanted.Directories[i] = firstDirectory(v.image, id)
+			c.wanted.Directories[i] = firstDirectory(v.Image, id)
 		}
 	}
 	return c.record(), nil
@@ -101,7 +101,7 @@ func less(a, b []int32) []int32 {
 }
 
 // listPartitionReassignments lists those that run, of the partitions that are named or of all.
-func (m *machine) listPartitionReassignments(v view, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
+func (m *Machine) listPartitionReassignments(v View, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	resp.Topics = []kmsg.ListPartitionReassignmentsResponseTopic{}
 	list := func(t *metadata.Topic, partitions []int32) {
@@ -124,12 +124,12 @@ func (m *machine) listPartitionReassignments(v view, req *kmsg.ListPartitionReas
 		}
 	}
 	for _, t := range req.Topics {
-		if topic := v.image.TopicByName(t.Topic); topic != nil {
+		if topic := v.Image.TopicByName(t.Topic); topic != nil {
 			list(topic, t.Partitions)
 		}
 	}
 	if req.Topics == nil {
-		for t := range sortedTopics(v.image) {
+		for t := range sortedTopics(v.Image) {
 			list(t, allPartitions(t))
 		}
 	}

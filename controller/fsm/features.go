@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ const (
 
 // updateFeatures sets the levels of features, all or none. Versions 0 and 1 answer each feature, if all went well. The level of
 // kraft.version is no metadata record: view.controls is told of it.
-func (m *machine) updateFeatures(v view, req *kmsg.UpdateFeaturesRequest) (records []metadata.Record, _ *kmsg.UpdateFeaturesResponse) {
+func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (records []metadata.Record, _ *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	resp.Results = []kmsg.UpdateFeaturesResponseResult{}
 	for i, u := range req.FeatureUpdates {
@@ -34,21 +34,21 @@ func (m *machine) updateFeatures(v view, req *kmsg.UpdateFeaturesRequest) (recor
 		if req.Version == 0 {
 			u.UpgradeType = upgrade // it has another field for that, which Kafka does not read
 		}
-		if r := m.checkUpdate(v.image, u); r != nil {
+		if r := m.checkUpdate(v.Image, u); r != nil {
 			text := "The update failed for all features since the following feature had an error: " + r.Text
 			resp.ErrorCode, resp.ErrorMessage, resp.Results = r.Code.Code, &text, nil
 			return nil, resp
 		}
 		if u.Feature == metadata.KRaftVersion {
-			if !req.ValidateOnly && u.MaxVersionLevel > v.image.KRaftVersion {
-				*v.controls = m.own.controls()
+			if !req.ValidateOnly && u.MaxVersionLevel > v.Image.KRaftVersion {
+				*v.ControlRecords = m.own.ControlRecords()
 			}
 			continue
 		}
-		if u.MaxVersionLevel != v.image.Features()[u.Feature] {
+		if u.MaxVersionLevel != v.Image.Features()[u.Feature] {
 			records = append(records, &metadata.FeatureLevelRecord{Name: u.Feature, FeatureLevel: u.MaxVersionLevel})
-			if u.Feature == featureELR {
-				records = append(append(records, explicitMinISR(v)...), forgetEligible(v.image)...)
+			if u.Feature == FeatureELR {
+				records = append(append(records, explicitMinISR(v)...), forgetEligible(v.Image)...)
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func (m *machine) updateFeatures(v view, req *kmsg.UpdateFeaturesRequest) (recor
 }
 
 // checkUpdate has Kafka's checks in Kafka's order. Every registered broker, this node first, must know the level.
-func (m *machine) checkUpdate(image *metadata.Image, u kmsg.UpdateFeaturesRequestFeatureUpdate) *refusal {
+func (m *Machine) checkUpdate(image *metadata.Image, u kmsg.UpdateFeaturesRequestFeatureUpdate) *refusal {
 	bad := func(format string, args ...any) *refusal {
 		return protocol.Refuse(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, fmt.Sprintf(format, args...))
 	}
@@ -117,14 +117,14 @@ func changesRecords(to, from int16) bool {
 
 // explicitMinISR makes min.insync.replicas one for the whole cluster, as eligible leader replicas need it: all nodes must
 // agree on who is eligible.
-func explicitMinISR(v view) (records []metadata.Record) {
-	if _, ok := v.image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[configMinISR]; !ok {
-		value := strconv.Itoa(int(config.Get(v.values, config.MinInsyncReplicas)))
+func explicitMinISR(v View) (records []metadata.Record) {
+	if _, ok := v.Image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[configMinISR]; !ok {
+		value := strconv.Itoa(int(config.Get(v.Config, config.MinInsyncReplicas)))
 		records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: configMinISR, Value: &value})
 	}
-	for b := range v.image.Brokers() {
+	for b := range v.Image.Brokers() {
 		id := strconv.Itoa(int(b.ID))
-		if _, ok := v.image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: id})[configMinISR]; ok {
+		if _, ok := v.Image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: id})[configMinISR]; ok {
 			records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: id, Name: configMinISR})
 		}
 	}

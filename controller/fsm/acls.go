@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"fmt"
@@ -26,7 +26,7 @@ const (
 
 // createACLs adds entries, each alone: one that is refused does not hinder the others, and one that is there already is
 // not added again.
-func (m *machine) createACLs(v view, req *kmsg.CreateACLsRequest) (records []metadata.Record, _ *kmsg.CreateACLsResponse) {
+func (m *Machine) createACLs(v View, req *kmsg.CreateACLsRequest) (records []metadata.Record, _ *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = []kmsg.CreateACLsResponseResult{}
 	named := map[string]bool{}
@@ -34,7 +34,7 @@ func (m *machine) createACLs(v view, req *kmsg.CreateACLsRequest) (records []met
 		named[req.Creations[i].ResourceName] = true
 	}
 	there := map[metadata.AccessControlEntryRecord]bool{} // without their ids
-	for e := range v.image.ACLs() {
+	for e := range v.Image.ACLs() {
 		if !named[e.ResourceName] {
 			continue
 		}
@@ -49,7 +49,7 @@ func (m *machine) createACLs(v view, req *kmsg.CreateACLsRequest) (records []met
 			ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
 			Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
 		}
-		if r := checkACL(v.image, c); r != nil {
+		if r := checkACL(v.Image, c); r != nil {
 			result.ErrorCode, result.ErrorMessage = r.Code.Code, r.Message()
 		} else if !there[wanted] {
 			there[wanted] = true
@@ -123,7 +123,7 @@ func checkNetwork(network string) string {
 }
 
 // deleteACLs removes what each filter finds. An entry that several find is in the answer of each.
-func (m *machine) deleteACLs(v view, req *kmsg.DeleteACLsRequest) (records []metadata.Record, _ *kmsg.DeleteACLsResponse) {
+func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []metadata.Record, _ *kmsg.DeleteACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = []kmsg.DeleteACLsResponseResult{}
 	removed, found := map[metadata.UUID]bool{}, 0
@@ -133,7 +133,7 @@ func (m *machine) deleteACLs(v view, req *kmsg.DeleteACLsRequest) (records []met
 			named[*name] = nil
 		}
 	}
-	for e := range v.image.ACLs() {
+	for e := range v.Image.ACLs() {
 		if list, asked := named[e.ResourceName]; asked {
 			named[e.ResourceName] = append(list, e)
 		}
@@ -150,7 +150,7 @@ func (m *machine) deleteACLs(v view, req *kmsg.DeleteACLsRequest) (records []met
 			ResourceType: int8(f.ResourceType), PatternType: int8(f.ResourcePatternType), ResourceName: f.ResourceName,
 			Principal: f.Principal, Host: f.Host, Operation: int8(f.Operation), PermissionType: int8(f.PermissionType),
 		}
-		candidates := v.image.ACLs()
+		candidates := v.Image.ACLs()
 		if f.ResourceName != nil && filter.PatternType != metadata.PatternMatch {
 			candidates = slices.Values(named[*f.ResourceName])
 		}

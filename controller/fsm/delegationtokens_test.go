@@ -1,4 +1,4 @@
-package controller
+package fsm
 
 import (
 	"strconv"
@@ -16,7 +16,7 @@ import (
 func TestOneClientCannotFillTheMetadataWithTokens(t *testing.T) {
 	s := newStory(t)
 	s.static = map[string]string{"delegation.token.secret.key": "secret"}
-	s.asks = Asker{Principal: "User:a"}
+	s.asks = Caller{Principal: "User:a"}
 	create := func(renewer string) int16 {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
 		req.Renewers = []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: renewer}}

@@ -1,0 +1,19 @@
+package controller
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	mathrand "math/rand/v2"
+
+	"minikafka/controller/fsm"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// newMachine returns this node's metadata state machine with randomly seeded replica placement.
+func newMachine(o Options) *fsm.Machine {
+	var seed [16]byte
+	_, _ = rand.Read(seed[:])                                                                                 // crypto/rand.Read never fails
+	rng := mathrand.New(mathrand.NewPCG(binary.BigEndian.Uint64(seed[:]), binary.BigEndian.Uint64(seed[8:]))) //nolint:gosec // replica placement is not security-sensitive
+	return fsm.New(o.NodeID, metadata.VoterSet(ownVoter(o, nil)), func() metadata.UUID { return protocol.NewUUID() }, rng)
+}
