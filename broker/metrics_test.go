@@ -86,7 +86,7 @@ func TestTheDashboardAsksForWhatThereIs(t *testing.T) {
 	for _, m := range metricTable() {
 		there[m.name] = true
 	}
-	text, err := os.ReadFile("../cmd/minikafka/generate/grafana")
+	text, err := os.ReadFile("../cli/server/generate/grafana")
 	require.NoError(t, err)
 	var dashboard struct {
 		Panels []struct {

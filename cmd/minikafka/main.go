@@ -19,7 +19,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/cli"
+	"minikafka/cli/dumplog"
 	"minikafka/cli/kafkatools"
+	"minikafka/cli/server"
 )
 
 // version is set by the linker.
@@ -27,7 +29,7 @@ var version = "dev"
 
 func main() {
 	name := filepath.Base(os.Args[0])
-	beShell(name)
+	server.ExecShell(name)
 	if err := command(name).Execute(); err != nil {
 		if err.Error() != "" { // a tool that has said it
 			fmt.Fprintln(os.Stderr, err)
@@ -50,7 +52,7 @@ func programs() map[string]func() *cobra.Command {
 		"kafka-consumer-perf-test":  kafkatools.ConsumerPerf,
 		"kafka-delegation-tokens":   kafkatools.DelegationTokens,
 		"kafka-delete-records":      kafkatools.DeleteRecords,
-		"kafka-dump-log":            dumpLogCommand,
+		"kafka-dump-log":            dumplog.Command,
 		"kafka-features":            kafkatools.Features,
 		"kafka-get-offsets":         kafkatools.GetOffsets,
 		"kafka-groups":              kafkatools.Groups,
@@ -59,9 +61,9 @@ func programs() map[string]func() *cobra.Command {
 		"kafka-metadata-quorum":     kafkatools.MetadataQuorum,
 		"kafka-producer-perf-test":  kafkatools.ProducerPerf,
 		"kafka-reassign-partitions": kafkatools.ReassignPartitions,
-		"kafka-server-start":        serverStartCommand,
-		"kafka-server-stop":         func() *cobra.Command { return serverStopCommand(procDir) },
-		"kafka-storage":             storageCommand,
+		"kafka-server-start":        func() *cobra.Command { return server.StartCommand(version) },
+		"kafka-server-stop":         server.StopCommand,
+		"kafka-storage":             server.StorageCommand,
 		"kafka-topics":              kafkatools.Topics,
 		"kafka-transactions":        kafkatools.Transactions,
 	}
@@ -81,32 +83,9 @@ func command(name string) *cobra.Command {
 }
 
 func root() *cobra.Command {
-	var s serverFlags
-	cmd := &cobra.Command{
-		Use:   "minikafka",
-		Short: "A broker that speaks Apache Kafka's protocol",
-		Long: `A broker that speaks Apache Kafka's protocol.
-
-Without arguments: one node for development on 127.0.0.1:9092, with its data in ./minikafka-data.`,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), true) },
-	}
-	s.register(cmd)
-	cmd.AddCommand(serverCommand(), containerCommand(), healthCommand(), devCommand(), dumpLogCommand(), storageCommand(), migrateCommand(), generateCommand(), secretsCommand(), versionCommand(), toolsCommand())
+	cmd := server.RootCommand(version)
+	cmd.AddCommand(dumplog.Command(), versionCommand(), toolsCommand())
 	cli.Add(cmd)
-	return cmd
-}
-
-func serverCommand() *cobra.Command {
-	var s serverFlags
-	cmd := &cobra.Command{
-		Use:   "server",
-		Short: "Run a broker by Kafka's configuration: file, then KAFKA_* environment, then --override",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), false) },
-	}
-	s.register(cmd)
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -36,9 +37,23 @@ func built(t *testing.T) string {
 	return path
 }
 
+// freePort returns an unused loopback address below the ephemeral port range. A UDP socket on the same
+// port reserves it against concurrent test runs, as in the tests of cli/server.
 func freePort(t *testing.T) string {
 	t.Helper()
-	return fmt.Sprint("127.0.0.1:", freePorts(t, 1))
+	for range 100 {
+		addr := fmt.Sprint("127.0.0.1:", 23_000+rand.IntN(1_000))
+		reservation, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { _ = reservation.Close() })
+		if l, err := net.Listen("tcp", addr); err == nil && l.Close() == nil {
+			return addr
+		}
+	}
+	t.Fatal("no free port")
+	return ""
 }
 
 // metadataAnswered asks until the broker answers.

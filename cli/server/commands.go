@@ -1,0 +1,40 @@
+// Package server implements the minikafka subcommands that run or provision a broker: server, dev,
+// container, health, storage, migrate, generate and secrets, plus kafka-server-start and
+// kafka-server-stop.
+//
+// server.go turns flags, environment variables and server.properties into a running [broker.Broker].
+package server
+
+import "github.com/spf13/cobra"
+
+// RootCommand returns the minikafka command with this package's subcommands. Without a subcommand it
+// runs a single-node development broker. The version is logged at startup.
+func RootCommand(version string) *cobra.Command {
+	s := serverFlags{version: version}
+	cmd := &cobra.Command{
+		Use:   "minikafka",
+		Short: "A Kafka-compatible message broker",
+		Long: `A Kafka-compatible message broker.
+
+Without arguments, runs a single-node development broker on 127.0.0.1:9092 and stores data in ./minikafka-data.`,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		RunE:          func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), true) },
+	}
+	s.register(cmd)
+	cmd.AddCommand(serverCommand(version), containerCommand(version), healthCommand(), devCommand(),
+		StorageCommand(), migrateCommand(), generateCommand(), secretsCommand())
+	return cmd
+}
+
+func serverCommand(version string) *cobra.Command {
+	s := serverFlags{version: version}
+	cmd := &cobra.Command{
+		Use:   "server",
+		Short: "Run a broker configured by a properties file, KAFKA_* variables and --override (highest precedence)",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), false) },
+	}
+	s.register(cmd)
+	return cmd
+}

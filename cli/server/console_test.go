@@ -1,0 +1,160 @@
+package server
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"io"
+	"log/slog"
+	"math/big"
+	"net"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/broker"
+	"minikafka/config"
+	"minikafka/security"
+)
+
+func TestConsoleShowsOthersOnlyWhatAnyClientMaySee(t *testing.T) {
+	const here, elsewhere = "127.0.0.1:5000", "192.0.2.7:5000"
+	const loopback, all, lan, wan = "127.0.0.1", "::", "192.0.2.1", "203.0.113.1"
+	for _, c := range []struct {
+		name, from string
+		bound      string // the listener of clients
+		at         string // the address of the HTTP port that was asked
+		forwarded  string
+		refused    bool
+		properties []string
+	}{
+		{name: "open to all", from: elsewhere, bound: all, at: wan},
+		{name: "listener for this machine", from: elsewhere, bound: loopback, at: wan, refused: true},
+		{name: "the same from here", from: here, bound: loopback, at: loopback},
+		{name: "through a proxy here", from: here, forwarded: "192.0.2.7", bound: loopback, at: loopback, refused: true},
+		{name: "listener for one network, from there", from: elsewhere, bound: lan, at: lan},
+		{name: "listener for one network, from another", from: elsewhere, bound: lan, at: wan, refused: true},
+		{name: "authorizer", from: elsewhere, bound: all, at: wan, refused: true, properties: []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"}},
+		{name: "one listener with a log-in", from: elsewhere, bound: all, at: wan, refused: true, properties: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2"}},
+		{name: "log-ins alone", from: here, bound: all, at: loopback, refused: true, properties: []string{
+			"listeners=SASL_PLAINTEXT://:2", "security.inter.broker.protocol=SASL_PLAINTEXT"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			v, _, err := config.Load(config.Sources{Defaults: map[string]string{"node.id": "1", "process.roles": "broker",
+				"controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": "127.0.0.1:3", "listeners": "PLAINTEXT://:1"}, Overrides: c.properties})
+			require.NoError(t, err)
+			if _, err = consoleListener(v); err == nil {
+				ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.at)})
+				r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/topics", nil)
+				r.RemoteAddr, r.Host = c.from, "localhost:8080"
+				if c.forwarded != "" {
+					r.Header.Set("X-Forwarded-For", c.forwarded)
+				}
+				err = admitted(v, &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
+			}
+			require.Equal(t, c.refused, err != nil, "%v", err)
+		})
+	}
+}
+
+func TestConsoleIsOnTheHTTPPort(t *testing.T) {
+	v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0", "minikafka.http.listeners=127.0.0.1:0"}})
+	require.NoError(t, err)
+	b, err := broker.New(broker.Options{Config: v, HTTP: console(v, slog.New(slog.DiscardHandler))})
+	require.NoError(t, err)
+	require.NoError(t, b.Start(t.Context()))
+	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
+	for path, want := range map[string]string{"/": "<title>Mini Kafka</title>", "/api/v1/cluster": `"id":"` + b.ClusterID(), "/api/v1/connections": `"client":"minikafka-console","software":"kgo `} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+path, nil)
+		require.NoError(t, err)
+		resp, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		body, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Contains(t, string(body), want)
+	}
+}
+
+func TestLogInsCanBeSwitchedOff(t *testing.T) {
+	for login, want := range map[string]bool{"true": true, "false": false} {
+		v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2",
+			"sasl.enabled.mechanisms=SCRAM-SHA-256", "minikafka.http.login=" + login}})
+		require.NoError(t, err)
+		require.Equal(t, want, consoleLogin(v, nil, nil) != nil, login)
+	}
+}
+
+func TestPeopleLogInAtTheListenerOfTheClients(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"kafka.example.org"}, NotAfter: time.Now().Add(time.Hour)}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	require.NoError(t, err)
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	require.NoError(t, err)
+	store := filepath.Join(t.TempDir(), "broker.pem")
+	require.NoError(t, os.WriteFile(store, slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})), 0o600))
+	v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{
+		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "advertised.listeners=PLAINTEXT://localhost:0,SASL_SSL://kafka.example.org:9093", "minikafka.http.listeners=127.0.0.1:0",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "sasl.enabled.mechanisms=PLAIN",
+		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`}})
+	require.NoError(t, err)
+	b, err := broker.New(broker.Options{Config: v, HTTP: console(v, slog.New(slog.DiscardHandler))})
+	require.NoError(t, err)
+	require.NoError(t, b.Start(t.Context()))
+	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
+	browser := &http.Client{}
+	browser.Jar, err = cookiejar.New(nil)
+	require.NoError(t, err)
+	ask := func(method, path, body string, headers ...string) string {
+		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+b.HTTPAddress()+"/api/v1/"+path, strings.NewReader(body))
+		require.NoError(t, err)
+		req.Header.Set("Content-Type", "application/json")
+		for i := 0; i < len(headers); i += 2 {
+			req.Header.Set(headers[i], headers[i+1])
+		}
+		resp, err := browser.Do(req)
+		require.NoError(t, err)
+		defer func() { _ = resp.Body.Close() }()
+		text, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return strconv.Itoa(resp.StatusCode) + " " + string(text)
+	}
+	const alice = `{"user":"alice","password":"secret"}`
+	require.Contains(t, ask(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), `403 {"error":"others on the way could read your password`)
+	require.Contains(t, ask(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), "start it with --network host", "localhost does not help who uses docker run -p")
+	require.Contains(t, ask(http.MethodPost, "session", alice, "Origin", "http://example.org"), "403 ")
+	require.Contains(t, ask(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
+	require.Contains(t, ask(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"refused":"where a broker asks`)
+	require.Contains(t, ask(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
+	require.Contains(t, ask(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"user":"User:alice","listener":"SASL_SSL"`)
+	require.Contains(t, ask(http.MethodPost, "topics", `{"name":"orders"}`, "X-Forwarded-For", "192.0.2.7"), `200 {"name":"orders"`)
+}
+
+func TestTheListenerOfTheBrokersIsTheLastToLogInAt(t *testing.T) {
+	for listeners, want := range map[string][]string{
+		"B://:1,O://:2,C://:3": {security.ScramSHA256},
+		"O://:2,C://:3,B://:1": {security.ScramSHA256},
+		"O://:2,B://:1":        {security.Plain},
+	} {
+		v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=" + listeners,
+			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,B:SASL_PLAINTEXT,O:SASL_PLAINTEXT,C:SASL_PLAINTEXT", "inter.broker.listener.name=B",
+			"listener.name.b.sasl.enabled.mechanisms=PLAIN", "listener.name.o.sasl.enabled.mechanisms=OAUTHBEARER", "listener.name.c.sasl.enabled.mechanisms=SCRAM-SHA-256"}})
+		require.NoError(t, err)
+		require.Equal(t, want, consoleLogin(v, nil, nil).Mechanisms, listeners)
+	}
+}

@@ -1,0 +1,106 @@
+package server
+
+import (
+	"bytes"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
+)
+
+func generate(t *testing.T, args ...string) string {
+	t.Helper()
+	var out bytes.Buffer
+	cmd := RootCommand("dev")
+	cmd.SetOut(&out)
+	cmd.SetArgs(append([]string{"generate"}, args...))
+	require.NoError(t, cmd.Execute())
+	return out.String()
+}
+
+func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
+	setting := regexp.MustCompile(`(KAFKA_[A-Z_]+)(?:, value)?: "(.*)"`)
+	for _, c := range []struct {
+		args      []string
+		variables int
+	}{
+		{[]string{"compose"}, 4},
+		{[]string{"compose", "--nodes", "3"}, 6 + 3*2},
+		{[]string{"k8s"}, 3},
+		{[]string{"k8s", "--nodes", "3"}, 9},
+		{[]string{"systemd"}, 0},
+	} {
+		text := generate(t, c.args...)
+		require.Contains(t, text, "minikafka")
+		text = strings.NewReplacer("$(INDEX)", "1", "$(POD)", "minikafka-1").Replace(text)
+		var environ []string
+		for _, m := range setting.FindAllStringSubmatch(text, -1) {
+			environ = append(environ, m[1]+"="+m[2])
+		}
+		require.Len(t, environ, c.variables, c.args)
+		values, warnings, err := config.Load(config.Sources{Defaults: config.Dev("/d"), Environ: environ})
+		require.NoError(t, err, c.args)
+		require.Empty(t, warnings)
+		if len(c.args) > 1 {
+			voters, err := config.QuorumVoters(values)
+			require.NoError(t, err)
+			require.Len(t, voters, 3)
+		}
+		_, err = firstTopics(variable(environ, "KAFKA_CREATE_TOPICS"))
+		require.NoError(t, err)
+	}
+}
+
+func TestGeneratedPropertiesShowTheDefaults(t *testing.T) {
+	text := generate(t, "properties")
+	broker := func(file string) map[string]string {
+		v, warnings, err := config.Load(config.Sources{Defaults: config.Dev("/var/lib/minikafka"), File: []byte(file)})
+		require.NoError(t, err)
+		require.Empty(t, warnings)
+		values := map[string]string{}
+		for _, e := range v.DescribeBroker() {
+			if e.Value != nil {
+				values[e.Name] = *e.Value
+			}
+		}
+		return values
+	}
+	defaults, set := broker(text), broker(regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(text, "$1"))
+	names := regexp.MustCompile(`(?m)^#([a-z.]+)=`).FindAllStringSubmatch(text, -1)
+	require.NotEmpty(t, names)
+	for _, n := range names {
+		require.Equal(t, defaults[n[1]], set[n[1]], n[1])
+	}
+}
+
+// Whoever follows the Dockerfile has the image that the other files want.
+func TestImageHasOneName(t *testing.T) {
+	dockerfile, err := os.ReadFile("../../docker/Dockerfile")
+	require.NoError(t, err)
+	built := regexp.MustCompile(`docker build .* -t (\S+) `).FindSubmatch(dockerfile)
+	require.NotNil(t, built)
+	for _, file := range []string{"compose", "k8s"} {
+		require.Contains(t, generate(t, file), "image: "+string(built[1])+"\n")
+	}
+	require.Contains(t, generate(t, "k8s"), "push it to a registry")
+}
+
+// systemd gives up after five failures in ten seconds, if it is not told otherwise.
+func TestGeneratedServiceIsStartedUntilItRuns(t *testing.T) {
+	text := generate(t, "systemd")
+	unit, service, found := strings.Cut(text, "\n[Service]\n")
+	require.True(t, found)
+	require.Contains(t, unit, "\nStartLimitIntervalSec=0\n")
+	require.Contains(t, service, "\nRestartSec=2\n")
+	require.Contains(t, unit, "install -d -m 750 -g minikafka /etc/minikafka\n", "passwords are there")
+}
+
+func TestGeneratedAlertsAreThoseOfTheDocumentation(t *testing.T) {
+	source, err := os.ReadFile("../../docs/alerts.yml")
+	require.NoError(t, err)
+	require.Equal(t, string(source), generate(t, "alerts"), "go generate ./cli/server")
+}

@@ -1,0 +1,68 @@
+package server
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+
+	"minikafka/config"
+	"minikafka/security"
+)
+
+var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config=(\S+)`)
+
+// mechanismsOf has the SASL mechanisms that a login module of Java serves, as names of properties have them.
+func mechanismsOf(module string) []string {
+	switch module[strings.LastIndexByte(module, '.')+1:] {
+	case "PlainLoginModule":
+		return []string{"plain"}
+	case "ScramLoginModule":
+		return []string{"scram-sha-256", "scram-sha-512"}
+	case "OAuthBearerLoginModule":
+		return []string{"oauthbearer"}
+	}
+	return nil
+}
+
+// jaasProperties are a JAAS file, which KAFKA_OPTS names (-Djava.security.auth.login.config=FILE), as the properties that say
+// the same: listener.name.{listener}.{mechanism}.sasl.jaas.config for each listener with SASL.
+func jaasProperties(options string, v *config.Values) (map[string]string, error) {
+	m := jaasOption.FindStringSubmatch(options)
+	if m == nil {
+		return nil, nil
+	}
+	text, err := os.ReadFile(m[1])
+	if err != nil {
+		return nil, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
+	}
+	sections, err := security.ParseLoginFile(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", m[1], err)
+	}
+	brokers, err := config.Listeners(v)
+	if err != nil {
+		return nil, err
+	}
+	controllers, err := config.ControllerListeners(v)
+	if err != nil {
+		return nil, err
+	}
+	properties := map[string]string{}
+	for _, l := range append(brokers, controllers...) {
+		if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
+			continue
+		}
+		name := strings.ToLower(l.Name)
+		logins, ok := sections[name+".KafkaServer"]
+		if !ok {
+			logins = sections["KafkaServer"]
+		}
+		for _, login := range logins {
+			for _, mechanism := range mechanismsOf(login.Module) {
+				properties["listener.name."+name+"."+mechanism+".sasl.jaas.config"] = login.String()
+			}
+		}
+	}
+	return properties, nil
+}

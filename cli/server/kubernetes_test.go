@@ -1,0 +1,89 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/assert/yaml"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/broker"
+)
+
+// pod has the variables of a pod of `minikafka generate k8s`.
+func pod(t *testing.T, text string, index int) (name string, environment map[string]string) {
+	t.Helper()
+	_, text, found := strings.Cut(text, "\nkind: StatefulSet\n")
+	require.True(t, found)
+	var set struct {
+		Spec struct {
+			Template struct {
+				Spec struct {
+					Containers []struct {
+						Env []struct{ Name, Value string }
+					}
+				}
+			}
+		}
+	}
+	require.NoError(t, yaml.Unmarshal([]byte(text), &set))
+	name = fmt.Sprint("minikafka-", index)
+	environment = map[string]string{}
+	for _, v := range set.Spec.Template.Spec.Containers[0].Env {
+		environment[v.Name] = strings.NewReplacer("$(POD)", name, "$(INDEX)", fmt.Sprint(index)).Replace(v.Value)
+	}
+	return name + ".minikafka-nodes", environment
+}
+
+// The file for three nodes is applied over that for one. The new pods wait for the old one, which somebody starts again.
+func TestOneNodeInKubernetesBecomesThree(t *testing.T) {
+	network, three := &hosts{bound: map[string]string{}}, generate(t, "k8s", "--nodes", "3")
+	data := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	start := func(file string, index int) <-chan *broker.Broker {
+		name, environment := pod(t, file, index)
+		started := make(chan *broker.Broker, 1)
+		go func() {
+			b, err := network.start(t.Context(), name, environment, data[index], nil)
+			if !assert.NoError(t, err, name) {
+				b = nil
+			}
+			started <- b
+		}()
+		return started
+	}
+	stop := func(b *broker.Broker) {
+		require.NotNil(t, b)
+		require.NoError(t, b.Stop(context.Background()))
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers("minikafka-0.minikafka-nodes:9092", "minikafka-1.minikafka-nodes:9092", "minikafka-2.minikafka-nodes:9092"), kgo.Dialer(network.dial),
+		kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond))
+	require.NoError(t, err)
+	defer client.Close()
+	produce := func(topic string) {
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
+	}
+
+	alone := <-start(generate(t, "k8s"), 0)
+	produce("old")
+	second, third := start(three, 1), start(three, 2)
+	stop(alone)
+	first := <-start(three, 0)
+	nodes := []*broker.Broker{first, <-second, <-third}
+	quorum := kmsg.NewPtrDescribeQuorumRequest()
+	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	require.Eventually(t, func() bool {
+		resp, err := quorum.RequestWith(t.Context(), client)
+		return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions[0].CurrentVoters) == 3
+	}, time.Minute, 10*time.Millisecond)
+	produce("new")
+	stop(nodes[0]) // also as a controller: the other two are more than half
+	produce("new")
+	stop(nodes[1])
+	stop(nodes[2])
+}

@@ -1,0 +1,95 @@
+package server
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert/yaml"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/cli/kafkatools"
+)
+
+// What `docker compose up` does with the file happens here in one process: each node makes the secrets, and starts.
+func TestSecuredComposeFilesRun(t *testing.T) {
+	for _, flags := range []string{"--nodes 1 --tls", "--nodes 1 --sasl", "--nodes 3 --tls --sasl"} {
+		t.Run(flags, func(t *testing.T) {
+			requireRuns(t, generate(t, append([]string{"compose"}, strings.Fields(flags)...)...))
+		})
+	}
+}
+
+// A volume outlives the file that made it: one node's secrets may be there when three start.
+func TestSecretsThatAreThereHaveToFit(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "cluster")
+	secrets := func(flags ...string) error {
+		cmd := RootCommand("dev")
+		cmd.SetArgs(append([]string{"secrets", dir + "/"}, flags...))
+		return cmd.Execute()
+	}
+	require.NoError(t, secrets("--tls", "localhost,minikafka,127.0.0.1"))
+	made, err := os.ReadFile(filepath.Join(dir, "node.pem"))
+	require.NoError(t, err)
+	require.NoError(t, secrets("--tls", "localhost,minikafka,127.0.0.1"))
+	require.ErrorContains(t, secrets("--tls", "localhost,minikafka-1"), "not minikafka-1")
+	require.ErrorContains(t, secrets("--tls", "localhost", "--sasl"), "users: no such file")
+	still, err := os.ReadFile(filepath.Join(dir, "node.pem"))
+	require.NoError(t, err)
+	require.Equal(t, made, still)
+
+	dir = t.TempDir()
+	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: no such file", "an empty directory is not a success")
+}
+
+type composeService struct {
+	Command, Ports []string
+	Environment    map[string]string
+}
+
+func requireRuns(t *testing.T, text string) {
+	dir, network := filepath.Join(t.TempDir(), "cluster"), &hosts{bound: map[string]string{}}
+	var file struct{ Services map[string]composeService }
+	require.NoError(t, yaml.Unmarshal([]byte(strings.ReplaceAll(text, "/etc/kafka/secrets/cluster", dir)), &file))
+	require.NotEmpty(t, file.Services)
+	started := make(chan error, len(file.Services))
+	for name, service := range file.Services {
+		data := t.TempDir()
+		go func() {
+			words, flags, _ := strings.Cut(service.Command[2], " && exec /etc/kafka/docker/run")
+			secrets := RootCommand("dev")
+			secrets.SetArgs(strings.Fields(words)[1:])
+			if err := secrets.Execute(); err != nil {
+				started <- err
+				return
+			}
+			b, err := network.start(t.Context(), name, service.Environment, data, service.Ports, strings.Fields(flags)...)
+			if err == nil {
+				t.Cleanup(func() { _ = b.Stop(context.Background()) })
+			}
+			started <- err
+		}()
+	}
+	for range file.Services {
+		require.NoError(t, <-started)
+	}
+
+	properties, err := kafkatools.ReadProperties(filepath.Join(dir, "client.properties"))
+	require.NoError(t, err)
+	properties["bootstrap.servers"] = "localhost:9092"
+	client := func() *kgo.Client {
+		c, err := properties.Client(kgo.Dialer(network.dialAs(properties)), kgo.AllowAutoTopicCreation())
+		require.NoError(t, err)
+		t.Cleanup(c.Close)
+		return c
+	}
+	require.NoError(t, client().ProduceSync(t.Context(), &kgo.Record{Topic: "greetings", Value: []byte("hello")}).FirstErr())
+	if login := properties["sasl.jaas.config"]; login != "" {
+		properties["sasl.jaas.config"] = strings.Replace(login, `password="`, `password="x`, 1)
+		require.ErrorIs(t, client().Ping(t.Context()), kerr.SaslAuthenticationFailed)
+	}
+}
