@@ -142,15 +142,15 @@ func TestEveryMetadataRecordIsPrintedInEveryVersion(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, len(schemas.metadata), 25)
 	for key, schema := range schemas.metadata {
-		for version := int64(0); version <= schema.most; version++ {
+		for version := int64(0); version <= int64(schema.MaxVersion); version++ {
 			bare := []byte{1, byte(key), byte(version)}
 			bare = append(bare, make([]byte, 200)...) // no field is longer than this, and all zero is valid for none but lengths
 			_, _, err := metadata.DecodeRecord(bare)
 			var unknown *metadata.UnknownRecordError
-			require.False(t, err != nil && errors.As(err, &unknown), "%s v%d is unknown to the codecs", schema.name, version)
+			require.False(t, err != nil && errors.As(err, &unknown), "%s v%d is unknown to the codecs", schema.Name, version)
 			layout, err := schema.layout(version)
 			require.NoError(t, err)
-			require.True(t, layout.flexible)
+			require.True(t, layout.Flexible)
 		}
 	}
 	rack := "r1 \"quoted\" é"
@@ -169,12 +169,6 @@ func TestEveryMetadataRecordIsPrintedInEveryVersion(t *testing.T) {
 	require.ErrorContains(t, err, "garbage")
 	_, err = schemas.metadataJSON([]byte{1, 120, 0})
 	require.ErrorContains(t, err, "unknown metadata id 120")
-}
-
-func TestRecordSchemasAreTheGenerators(t *testing.T) {
-	source, err := os.ReadFile("../../devtools/gen/record-schemas-4.4.0.txt")
-	require.NoError(t, err)
-	require.Equal(t, string(source), recordSchemaText, "go generate ./cmd/minikafka")
 }
 
 func TestDoublesArePrintedAsJavaDoes(t *testing.T) {

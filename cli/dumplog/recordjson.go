@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"minikafka/internal/schemadef"
 	"minikafka/protocol"
 )
 
@@ -44,9 +45,9 @@ func (s *recordSchemas) metadataJSON(value []byte) (string, error) {
 	}
 	data := r.object(layout)
 	if r.err == nil && len(r.b) > 0 {
-		r.err = fmt.Errorf("found %d byte(s) of garbage after %s", len(r.b), schema.name)
+		r.err = fmt.Errorf("found %d byte(s) of garbage after %s", len(r.b), schema.Name)
 	}
-	return fmt.Sprintf(`{"type":"%s","version":%d,"data":%s}`, typeName(schema.name), version, data), r.err
+	return fmt.Sprintf(`{"type":"%s","version":%d,"data":%s}`, typeName(schema.Name), version, data), r.err
 }
 
 // coordinatorRecord is a record of a coordinator's topic as JSON: key and value.
@@ -67,7 +68,7 @@ var errUnknownType = errors.New("Unknown record type") //nolint:staticcheck // i
 func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (keyJSON, valueJSON string, err error) {
 	r := recordReader{b: key}
 	number := uint16(r.fixed(2))
-	keySchema, valueSchema := s.keys[coordinatorType{coordinator, number}], s.values[coordinatorType{coordinator, number}]
+	keySchema, valueSchema := s.keys[coordinatorRecordType{coordinator, number}], s.values[coordinatorRecordType{coordinator, number}]
 	if r.err == nil && (keySchema == nil || valueSchema == nil) {
 		return "", "", fmt.Errorf("%w %d", errUnknownType, number)
 	}
@@ -104,7 +105,7 @@ func (s *recordSchemas) consumerProtocol(field string, b []byte) (string, bool) 
 		return "", false
 	}
 	r := recordReader{b: b}
-	layout, err := schema.layout(min(int64(r.fixed(2)), schema.most))
+	layout, err := schema.layout(min(int64(r.fixed(2)), int64(schema.MaxVersion)))
 	if err != nil {
 		return "", false
 	}
@@ -176,7 +177,7 @@ func (s *recordSchemas) controlJSON(name string, value []byte) (string, error) {
 		return "{}", errEndOfRecord
 	}
 	schema := s.byName[name]
-	layout, err := schema.layout(min(int64(binary.BigEndian.Uint16(value)), schema.most))
+	layout, err := schema.layout(min(int64(binary.BigEndian.Uint16(value)), int64(schema.MaxVersion)))
 	if err != nil {
 		return "{}", err
 	}
@@ -233,28 +234,28 @@ var taggedAfter = map[string]string{ //nolint:gochecknoglobals // a constant tab
 
 // object decodes a struct. Kafka leaves tagged fields that have their default value out of both the wire
 // and its JSON.
-func (r *recordReader) object(l *recordLayout) string {
+func (r *recordReader) object(l *schemadef.Layout) string {
 	var names, parts []string
-	add := func(f *recordField, value string) {
+	add := func(f *schemadef.Field, value string) {
 		at := len(parts)
-		if after := slices.Index(names, taggedAfter[f.name]); after >= 0 && f.tagged {
+		if after := slices.Index(names, taggedAfter[f.Name]); after >= 0 && f.Tag >= 0 {
 			at = after + 1
 		}
-		names = slices.Insert(names, at, f.name)
-		parts = slices.Insert(parts, at, strconv.Quote(jsonName(f.name))+":"+value)
+		names = slices.Insert(names, at, f.Name)
+		parts = slices.Insert(parts, at, strconv.Quote(jsonName(f.Name))+":"+value)
 	}
-	for i := range l.fields {
-		add(&l.fields[i], r.value(&l.fields[i]))
+	for i := range l.Fields {
+		add(&l.Fields[i], r.value(&l.Fields[i]))
 	}
-	if l.flexible {
+	if l.Flexible {
 		for n := r.uvarint(); n > 0 && r.err == nil; n-- {
 			tag, size := r.uvarint(), r.uvarint()
 			inner := recordReader{b: r.take(size)}
-			f, known := l.tags[tag]
-			if !known || r.err != nil {
+			i := slices.IndexFunc(l.Tags, func(f schemadef.Field) bool { return uint64(f.Tag) == tag })
+			if i < 0 || r.err != nil {
 				continue
 			}
-			add(&f, inner.value(&f))
+			add(&l.Tags[i], inner.value(&l.Tags[i]))
 			r.err = inner.err
 		}
 	}
@@ -262,8 +263,8 @@ func (r *recordReader) object(l *recordLayout) string {
 }
 
 // length is that of a string, bytes or array; null is true for the null value.
-func (r *recordReader) length(f *recordField, size uint64) (n uint64, null bool) {
-	if f.compact {
+func (r *recordReader) length(f *schemadef.Field, size uint64) (n uint64, null bool) {
+	if f.Type.Compact {
 		n = r.uvarint()
 		return n - 1, n == 0
 	}
@@ -271,8 +272,8 @@ func (r *recordReader) length(f *recordField, size uint64) (n uint64, null bool)
 	return n, n == 1<<(8*size)-1
 }
 
-func (r *recordReader) value(f *recordField) string {
-	switch f.kind {
+func (r *recordReader) value(f *schemadef.Field) string {
+	switch f.Type.Kind {
 	case "boolean":
 		return strconv.FormatBool(r.fixed(1) != 0)
 	case "int8":
@@ -300,7 +301,7 @@ func (r *recordReader) value(f *recordField) string {
 		}
 		b := r.take(n)
 		if r.protocols != nil && r.consumer {
-			if text, ok := r.protocols.consumerProtocol(f.name, b); ok {
+			if text, ok := r.protocols.consumerProtocol(f.Name, b); ok {
 				return text
 			}
 		}
@@ -308,13 +309,13 @@ func (r *recordReader) value(f *recordField) string {
 	case "array":
 		return r.array(f)
 	case "struct":
-		return r.object(f.layout)
+		return r.object(f.Type.Layout)
 	}
-	r.err = fmt.Errorf("field %s has the unknown type %s", f.name, f.kind)
+	r.err = fmt.Errorf("field %s has the unknown type %s", f.Name, f.Type.Kind)
 	return "null"
 }
 
-func (r *recordReader) text(f *recordField) string {
+func (r *recordReader) text(f *schemadef.Field) string {
 	n, null := r.length(f, 2)
 	if null {
 		return "null"
@@ -323,21 +324,21 @@ func (r *recordReader) text(f *recordField) string {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	s := string(r.take(n))
-	r.consumer = r.consumer || f.name == "protocol_type" && s == "consumer"
+	r.consumer = r.consumer || f.Name == "protocol_type" && s == "consumer"
 	if err := e.Encode(s); err != nil {
 		r.err = err
 	}
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-func (r *recordReader) array(f *recordField) string {
+func (r *recordReader) array(f *schemadef.Field) string {
 	n, null := r.length(f, 4)
 	if null {
 		return "null"
 	}
 	var parts []string
 	for ; n > 0 && r.err == nil; n-- {
-		parts = append(parts, r.value(f.elem))
+		parts = append(parts, r.value(&schemadef.Field{Tag: -1, Type: f.Type.Elem}))
 	}
 	return "[" + strings.Join(parts, ",") + "]"
 }

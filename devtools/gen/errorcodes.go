@@ -7,22 +7,24 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/schemadef"
 )
 
 // errorCodes writes protocol/errorcodes_gen.go: loops over the error codes of each API's answer, as kmsg has them.
-func errorCodes(all []*message) string {
+func errorCodes(all []*schemadef.Message) string {
 	c := &codec{}
 	c.p("%s\npackage protocol\n", generated)
 	c.p("import \"github.com/twmb/franz-go/pkg/kmsg\"\n")
 	c.p("// eachErrorCode calls failed for each error code of an answer in its version, and returns how many others are 0.")
 	c.p("func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (fine int) {\nswitch r := resp.(type) {")
 	for _, m := range all {
-		resp := kmsg.ResponseForKey(m.key)
-		if m.max < m.min || resp == nil {
+		resp := kmsg.ResponseForKey(m.Key)
+		if m.MaxVersion < m.MinVersion || resp == nil {
 			continue
 		}
 		t := reflect.TypeOf(resp).Elem()
-		if loops := codesIn(t, "r", 0, m.codeOnTop()); loops != "" {
+		if loops := codesIn(t, "r", 0, codeOnTop(m)); loops != "" {
 			c.p("case *kmsg.%s:\n%s", t.Name(), loops)
 		}
 	}
@@ -31,21 +33,21 @@ func errorCodes(all []*message) string {
 }
 
 // codeOnTop is the condition under which an answer has an error code for all of it; "": in every version.
-func (m *message) codeOnTop() string {
+func codeOnTop(m *schemadef.Message) string {
 	var with []int16
-	for v := m.min; v <= m.max; v++ {
-		if l := m.at("response", v); l != nil && slices.ContainsFunc(l.fields, func(f field) bool { return f.name == "error_code" }) {
+	for v := m.MinVersion; v <= m.MaxVersion; v++ {
+		if l := m.LayoutAt("response", v); l != nil && slices.ContainsFunc(l.Fields, func(f schemadef.Field) bool { return f.Name == "error_code" }) {
 			with = append(with, v)
 		}
 	}
 	switch {
 	case len(with) == 0:
 		return "false"
-	case with[0] == m.min && with[len(with)-1] == m.max:
+	case with[0] == m.MinVersion && with[len(with)-1] == m.MaxVersion:
 		return ""
-	case with[0] == m.min:
+	case with[0] == m.MinVersion:
 		return fmt.Sprintf("version <= %d", with[len(with)-1])
-	case with[len(with)-1] == m.max:
+	case with[len(with)-1] == m.MaxVersion:
 		return fmt.Sprintf("version >= %d", with[0])
 	}
 	return fmt.Sprintf("version >= %d && version <= %d", with[0], with[len(with)-1])

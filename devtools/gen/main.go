@@ -18,17 +18,16 @@ import (
 	"go/format"
 	"os"
 	"path/filepath"
+
+	"minikafka/internal/schemadef"
 )
 
 //go:embed api-schemas-4.4.0.txt
 var apiSchemas string
 
-//go:embed record-schemas-4.4.0.txt
-var recordSchemas string
-
 // outputs are the generated files by their path in the module.
 func outputs() (map[string][]byte, error) {
-	records, err := parse(recordSchemas)
+	records, err := schemadef.Records()
 	if err != nil {
 		return nil, fmt.Errorf("record schemas: %w", err)
 	}
@@ -42,7 +41,7 @@ func outputs() (map[string][]byte, error) {
 	if out["groupcoord/record_gen.go"], err = groupRecords(records); err != nil {
 		return nil, fmt.Errorf("group records: %w", err)
 	}
-	apis, err := parse(apiSchemas)
+	apis, err := schemadef.Parse(apiSchemas)
 	if err != nil {
 		return nil, fmt.Errorf("api schemas: %w", err)
 	}

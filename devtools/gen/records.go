@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 	"strings"
+
+	"minikafka/internal/schemadef"
 )
 
 // merged is a struct over all versions of a record: the Go type.
@@ -18,10 +20,10 @@ type merged struct {
 type mergedField struct {
 	name    string // Kafka's, snake case
 	tag     int
-	typ     *typ // of the last version that has it
+	typ     *schemadef.Type // of the last version that has it
 	sub     *merged
 	wires   map[int16]string // encoding by version
-	types   map[int16]*typ
+	types   map[int16]*schemadef.Type
 	present versionSet
 }
 
@@ -85,18 +87,18 @@ var structNames = map[string]string{
 }
 
 // mergeMessage is the Go type of a record.
-func mergeMessage(m *message) (*merged, versionSet, error) {
-	byVersion := map[int16]*layout{}
+func mergeMessage(m *schemadef.Message) (*merged, versionSet, error) {
+	byVersion := map[int16]*schemadef.Layout{}
 	all := versionSet{}
-	for v := m.min; v <= m.max; v++ {
-		byVersion[v], all[v] = m.at("record", v), true
+	for v := m.MinVersion; v <= m.MaxVersion; v++ {
+		byVersion[v], all[v] = m.LayoutAt("record", v), true
 	}
-	s, err := mergeLayouts(m.name, byVersion)
+	s, err := mergeLayouts(m.Name, byVersion)
 	return s, all, err
 }
 
 // mergeLayouts unites the layouts of all versions; their fields keep the wire order.
-func mergeLayouts(name string, byVersion map[int16]*layout) (*merged, error) {
+func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*merged, error) {
 	s := &merged{name: name, flexible: versionSet{}}
 	versions := make([]int16, 0, len(byVersion))
 	for v := range byVersion {
@@ -105,22 +107,22 @@ func mergeLayouts(name string, byVersion map[int16]*layout) (*merged, error) {
 	slices.Sort(versions)
 	for _, v := range versions {
 		l := byVersion[v]
-		if l.flexible {
+		if l.Flexible {
 			s.flexible[v] = true
 		}
 		at := 0
-		for _, f := range slices.Concat(l.fields, l.tags) {
-			i := slices.IndexFunc(s.fields, func(m *mergedField) bool { return m.name == f.name })
+		for _, f := range slices.Concat(l.Fields, l.Tags) {
+			i := slices.IndexFunc(s.fields, func(m *mergedField) bool { return m.name == f.Name })
 			if i < 0 {
 				i = at
-				s.fields = slices.Insert(s.fields, i, &mergedField{name: f.name, tag: f.tag,
-					wires: map[int16]string{}, types: map[int16]*typ{}, present: versionSet{}})
+				s.fields = slices.Insert(s.fields, i, &mergedField{name: f.Name, tag: f.Tag,
+					wires: map[int16]string{}, types: map[int16]*schemadef.Type{}, present: versionSet{}})
 			}
 			m := s.fields[i]
-			if f.tag < 0 && i < at || m.tag != f.tag {
-				return nil, fmt.Errorf("%s.%s v%d: another order or tag than before", name, f.name, v)
+			if f.Tag < 0 && i < at || m.tag != f.Tag {
+				return nil, fmt.Errorf("%s.%s v%d: another order or tag than before", name, f.Name, v)
 			}
-			m.typ, m.types[v], m.wires[v], m.present[v] = f.typ, f.typ, f.typ.wire(), true
+			m.typ, m.types[v], m.wires[v], m.present[v] = f.Type, f.Type, f.Type.Signature(), true
 			at = i + 1
 		}
 	}
@@ -135,13 +137,13 @@ func mergeLayouts(name string, byVersion map[int16]*layout) (*merged, error) {
 
 // mergeStruct unites the layouts of a field that is a struct or an array of structs.
 func (f *mergedField) mergeStruct(owner string) error {
-	byVersion := map[int16]*layout{}
+	byVersion := map[int16]*schemadef.Layout{}
 	for v, t := range f.types {
-		if t.kind == "array" {
-			t = t.elem
+		if t.Kind == "array" {
+			t = t.Elem
 		}
-		if t.layout != nil {
-			byVersion[v] = t.layout
+		if t.Layout != nil {
+			byVersion[v] = t.Layout
 		}
 	}
 	if len(byVersion) == 0 {
@@ -185,7 +187,7 @@ var goPrimitives = map[string]string{"boolean": "bool", "int8": "int8", "int16":
 
 func (f *mergedField) nullable() bool {
 	for _, t := range f.types {
-		if t.nullable {
+		if t.Nullable {
 			return true
 		}
 	}
@@ -195,20 +197,20 @@ func (f *mergedField) nullable() bool {
 // goType is the field's type and a remark for its comment.
 func (f *mergedField) goType(owner string) (typ, remark string) {
 	switch {
-	case f.typ.kind == "array" && f.sub != nil:
+	case f.typ.Kind == "array" && f.sub != nil:
 		typ = "[]" + f.sub.name
-	case f.typ.kind == "array":
-		typ = "[]" + goPrimitives[f.typ.elem.kind]
+	case f.typ.Kind == "array":
+		typ = "[]" + goPrimitives[f.typ.Elem.Kind]
 	case f.sub != nil:
 		typ = f.sub.name
 	default:
-		typ = goPrimitives[f.typ.kind]
+		typ = goPrimitives[f.typ.Kind]
 	}
 	if d, ok := nonZeroDefaults[owner+"."+f.name]; ok {
 		return "*" + typ, "nil: absent, which means " + d
 	}
 	if f.nullable() {
-		if f.typ.kind == "string" || f.sub != nil && f.typ.kind == "struct" {
+		if f.typ.Kind == "string" || f.sub != nil && f.typ.Kind == "struct" {
 			typ = "*" + typ
 		}
 		remark = "nil is null"

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"minikafka/internal/schemadef"
 )
 
 // tables writes protocol/schema_gen.go. Equal layouts are written once.
@@ -16,42 +18,42 @@ type tables struct {
 
 // place is what is known of one struct over all versions of a request.
 type place struct {
-	goSizes  map[string]int // by field, for the size of kmsg's struct, which has the fields of all versions
-	tags     map[int]field  // Kafka refuses a tag before its first version; kmsg reads it there
+	goSizes  map[string]int          // by field, for the size of kmsg's struct, which has the fields of all versions
+	tags     map[int]schemadef.Field // Kafka refuses a tag before its first version; kmsg reads it there
 	flexible bool
 }
 
 // requestTables is protocol/schema_gen.go.
-func requestTables(all []*message) (string, error) {
+func requestTables(all []*schemadef.Message) (string, error) {
 	t := &tables{names: map[string]string{}, paths: map[string]*place{}}
 	var rows strings.Builder
 	for _, m := range all {
-		if m.max < m.min {
+		if m.MaxVersion < m.MinVersion {
 			continue // Kafka has dropped it
 		}
-		for _, l := range m.layouts["request"] {
-			t.survey(m.name, l.layout)
+		for _, l := range m.Layouts["request"] {
+			t.survey(m.Name, l.Layout)
 		}
-		row := fmt.Sprintf("%d: {name: %q, min: %d, max: %d, ", m.key, m.name, m.min, m.max)
+		row := fmt.Sprintf("%d: {name: %q, min: %d, max: %d, ", m.Key, m.Name, m.MinVersion, m.MaxVersion)
 		large := false
 		var versions []string
 		first := int16(0)
-		for v := m.min; v <= m.max; v++ {
-			l := m.at("request", v)
+		for v := m.MinVersion; v <= m.MaxVersion; v++ {
+			l := m.LayoutAt("request", v)
 			if l == nil {
-				return "", fmt.Errorf("%s has no layout for version %d", m.name, v)
+				return "", fmt.Errorf("%s has no layout for version %d", m.Name, v)
 			}
-			name, err := t.layout(m.name, l)
+			name, err := t.layout(m.Name, l)
 			if err != nil {
-				return "", fmt.Errorf("%s version %d: %w", m.name, v, err)
+				return "", fmt.Errorf("%s version %d: %w", m.Name, v, err)
 			}
 			versions = append(versions, "&"+name)
 			large = large || grows(l)
-			if !l.flexible {
+			if !l.Flexible {
 				first = v + 1
 			}
 		}
-		fmt.Fprintf(&rows, "%sflexible: %d, large: %t, layouts: []*layout{%s}},\n", row, max(first, m.min), large, strings.Join(versions, ", "))
+		fmt.Fprintf(&rows, "%sflexible: %d, large: %t, layouts: []*layout{%s}},\n", row, max(first, m.MinVersion), large, strings.Join(versions, ", "))
 	}
 	return generated + "\npackage protocol\n\n" +
 		"// requests are the APIs that Kafka 4.4 serves on a listener of either kind, by key.\n" +
@@ -59,43 +61,43 @@ func requestTables(all []*message) (string, error) {
 }
 
 // grows says that a request can be large: it has an array or bytes.
-func grows(l *layout) bool {
-	return slices.ContainsFunc(slices.Concat(l.fields, l.tags), func(f field) bool {
-		return f.typ.kind == "array" || f.typ.kind == "bytes" || f.typ.kind == "records" || f.typ.layout != nil && grows(f.typ.layout)
+func grows(l *schemadef.Layout) bool {
+	return slices.ContainsFunc(slices.Concat(l.Fields, l.Tags), func(f schemadef.Field) bool {
+		return f.Type.Kind == "array" || f.Type.Kind == "bytes" || f.Type.Kind == "records" || f.Type.Layout != nil && grows(f.Type.Layout)
 	})
 }
 
 // survey notes what a layout adds to what is known of its place.
-func (t *tables) survey(path string, l *layout) {
+func (t *tables) survey(path string, l *schemadef.Layout) {
 	p := t.paths[path]
 	if p == nil {
-		p = &place{goSizes: map[string]int{}, tags: map[int]field{}}
+		p = &place{goSizes: map[string]int{}, tags: map[int]schemadef.Field{}}
 		t.paths[path] = p
 	}
-	p.flexible = p.flexible || l.flexible
-	for _, f := range slices.Concat(l.fields, l.tags) {
-		s := f.typ
-		if s.kind == "array" {
-			s = s.elem
+	p.flexible = p.flexible || l.Flexible
+	for _, f := range slices.Concat(l.Fields, l.Tags) {
+		s := f.Type
+		if s.Kind == "array" {
+			s = s.Elem
 		}
-		if s.layout != nil {
-			t.survey(path+"."+f.name, s.layout)
+		if s.Layout != nil {
+			t.survey(path+"."+f.Name, s.Layout)
 		}
-		if f.tag >= 0 {
-			p.tags[f.tag] = f
+		if f.Tag >= 0 {
+			p.tags[f.Tag] = f
 		}
-		p.goSizes[f.name] = max(p.goSizes[f.name], t.goSize(path+"."+f.name, f.typ))
+		p.goSizes[f.Name] = max(p.goSizes[f.Name], t.goSize(path+"."+f.Name, f.Type))
 	}
 }
 
 // goSize is the size of kmsg's Go type in bytes, each field padded to a word.
-func (t *tables) goSize(path string, s *typ) int {
+func (t *tables) goSize(path string, s *schemadef.Type) int {
 	switch {
-	case s.kind == "array" || s.kind == "bytes" || s.kind == "records":
+	case s.Kind == "array" || s.Kind == "bytes" || s.Kind == "records":
 		return 24
-	case s.kind == "string" || s.kind == "uuid":
+	case s.Kind == "string" || s.Kind == "uuid":
 		return 16
-	case s.layout != nil && !s.nullable:
+	case s.Layout != nil && !s.Nullable:
 		return t.structSize(path)
 	}
 	return 8
@@ -114,20 +116,20 @@ func (t *tables) structSize(path string) int {
 func allocated(size int) int { return (size*9 + 7) / 8 }
 
 // layout is the variable of a layout.
-func (t *tables) layout(path string, l *layout) (string, error) {
+func (t *tables) layout(path string, l *schemadef.Layout) (string, error) {
 	var fields []string
-	for i := 0; i < len(l.fields); i++ {
+	for i := 0; i < len(l.Fields); i++ {
 		run := 0 // bytes of the fields of fixed size from here on, which are checked as one
 		j := i
-		for ; j < len(l.fields) && fixedSizes[l.fields[j].typ.kind] > 0; j++ {
-			run += fixedSizes[l.fields[j].typ.kind]
+		for ; j < len(l.Fields) && fixedSizes[l.Fields[j].Type.Kind] > 0; j++ {
+			run += fixedSizes[l.Fields[j].Type.Kind]
 		}
 		if run > 0 {
-			fields = append(fields, fmt.Sprintf("{name: %q, kind: fixed, size: %d}", l.fields[i].name, run))
+			fields = append(fields, fmt.Sprintf("{name: %q, kind: fixed, size: %d}", l.Fields[i].Name, run))
 			i = j - 1
 			continue
 		}
-		text, err := t.field(path, l.fields[i])
+		text, err := t.field(path, l.Fields[i])
 		if err != nil {
 			return "", err
 		}
@@ -138,13 +140,13 @@ func (t *tables) layout(path string, l *layout) (string, error) {
 	if len(fields) > 0 {
 		fmt.Fprintf(&b, "fields: []layoutField{\n%s,\n}, ", strings.Join(fields, ",\n"))
 	}
-	if l.flexible {
+	if l.Flexible {
 		b.WriteString("flexible: true, ")
 		p := t.paths[path]
 		var tags []string
 		for _, n := range slices.Sorted(maps.Keys(p.tags)) {
-			if !slices.ContainsFunc(l.tags, func(f field) bool { return f.tag == n }) {
-				tags = append(tags, fmt.Sprintf("{name: %q, tag: %d, kind: forbidden}", p.tags[n].name, n))
+			if !slices.ContainsFunc(l.Tags, func(f schemadef.Field) bool { return f.Tag == n }) {
+				tags = append(tags, fmt.Sprintf("{name: %q, tag: %d, kind: forbidden}", p.tags[n].Name, n))
 				continue
 			}
 			text, err := t.field(path, p.tags[n])
@@ -160,21 +162,21 @@ func (t *tables) layout(path string, l *layout) (string, error) {
 	if size := fixedLayout(l); size > 0 {
 		fmt.Fprintf(&b, "size: %d, ", size)
 	}
-	fmt.Fprintf(&b, "least: %d}", minimum(&typ{kind: "struct", layout: l}))
+	fmt.Fprintf(&b, "least: %d}", minimum(&schemadef.Type{Kind: "struct", Layout: l}))
 	return t.variable(b.String()), nil
 }
 
 // fixedLayout is the size of a struct that has no other; 0 if it varies.
-func fixedLayout(l *layout) int {
+func fixedLayout(l *schemadef.Layout) int {
 	n := 0
-	for _, f := range l.fields {
-		size := fixedSizes[f.typ.kind]
+	for _, f := range l.Fields {
+		size := fixedSizes[f.Type.Kind]
 		if size == 0 {
 			return 0
 		}
 		n += size
 	}
-	if l.flexible {
+	if l.Flexible {
 		return 0
 	}
 	return n
@@ -192,43 +194,43 @@ func (t *tables) variable(text string) string {
 }
 
 // field is the text of one field that is not part of a run of fixed size, or of a tagged one.
-func (t *tables) field(path string, f field) (string, error) {
-	path += "." + f.name
+func (t *tables) field(path string, f schemadef.Field) (string, error) {
+	path += "." + f.Name
 	var b strings.Builder
-	fmt.Fprintf(&b, "{name: %q, ", f.name)
-	if f.tag >= 0 {
-		fmt.Fprintf(&b, "tag: %d, ", f.tag)
+	fmt.Fprintf(&b, "{name: %q, ", f.Name)
+	if f.Tag >= 0 {
+		fmt.Fprintf(&b, "tag: %d, ", f.Tag)
 	}
-	s := f.typ
+	s := f.Type
 	switch {
-	case fixedSizes[s.kind] > 0:
-		fmt.Fprintf(&b, "kind: fixed, size: %d", fixedSizes[s.kind])
-	case s.kind == "string":
+	case fixedSizes[s.Kind] > 0:
+		fmt.Fprintf(&b, "kind: fixed, size: %d", fixedSizes[s.Kind])
+	case s.Kind == "string":
 		b.WriteString("kind: text")
-	case s.kind == "bytes" || s.kind == "records":
+	case s.Kind == "bytes" || s.Kind == "records":
 		b.WriteString("kind: blob")
-	case s.kind == "array":
-		elem, memory, err := t.element(path, s.elem)
+	case s.Kind == "array":
+		elem, memory, err := t.element(path, s.Elem)
 		if err != nil {
 			return "", err
 		}
 		fmt.Fprintf(&b, "kind: array, elem: &%s, memory: %d", elem, memory)
-	case s.layout != nil:
-		elem, err := t.layout(path, s.layout)
+	case s.Layout != nil:
+		elem, err := t.layout(path, s.Layout)
 		if err != nil {
 			return "", err
 		}
 		fmt.Fprintf(&b, "kind: object, elem: &%s", elem)
-		if s.nullable {
+		if s.Nullable {
 			fmt.Fprintf(&b, ", memory: %d", allocated(t.structSize(path)))
 		}
 	default:
-		return "", fmt.Errorf("%s: type %q", f.name, s.kind)
+		return "", fmt.Errorf("%s: type %q", f.Name, s.Kind)
 	}
-	if s.compact {
+	if s.Compact {
 		b.WriteString(", compact: true")
 	}
-	if s.nullable {
+	if s.Nullable {
 		b.WriteString(", nullable: true")
 	}
 	b.WriteString("}")
@@ -236,21 +238,21 @@ func (t *tables) field(path string, f field) (string, error) {
 }
 
 // element is the layout of an array's element and the memory that one takes.
-func (t *tables) element(path string, s *typ) (name string, memory int, err error) {
-	if s.layout != nil {
-		if s.nullable {
+func (t *tables) element(path string, s *schemadef.Type) (name string, memory int, err error) {
+	if s.Layout != nil {
+		if s.Nullable {
 			return "", 0, fmt.Errorf("%s: an array of nullable structs", path)
 		}
-		name, err = t.layout(path, s.layout)
+		name, err = t.layout(path, s.Layout)
 		return name, allocated(t.structSize(path)), err
 	}
-	if s.elem != nil {
+	if s.Elem != nil {
 		return "", 0, fmt.Errorf("%s: an array of arrays", path)
 	}
-	if size := fixedSizes[s.kind]; size > 0 {
+	if size := fixedSizes[s.Kind]; size > 0 {
 		return t.variable(fmt.Sprintf("layout{size: %d, least: %d}", size, size)), allocated(size), nil
 	}
-	one, err := t.field(path, field{name: "", tag: -1, typ: s})
+	one, err := t.field(path, schemadef.Field{Name: "", Tag: -1, Type: s})
 	if err != nil {
 		return "", 0, err
 	}
