@@ -89,7 +89,7 @@ func loadAborted(fsys vfs.FS, path string, base int64) (*abortedIndex, error) {
 // append adds a row, to the file too (not synced: sync does that before a recovery point passes it).
 func (x *abortedIndex) append(e abortedEntry) error {
 	if n := len(x.entries); n > 0 && e.LastOffset <= x.entries[n-1].LastOffset {
-		return fmt.Errorf("%s: marker offset %d is not after the last one, %d", x.path, e.LastOffset, x.entries[n-1].LastOffset)
+		return fmt.Errorf("%w: %s: marker offset %d is not after the last one, %d", errInvalidIndexEntry, x.path, e.LastOffset, x.entries[n-1].LastOffset)
 	}
 	if x.draft {
 		x.entries = append(x.entries, e)

@@ -3,12 +3,15 @@ package logstore
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
-	"minikafka/protocol"
+	"minikafka/internal/vfs"
 )
 
 // CleanerConfig says how compaction runs: the broker's log.cleaner.* keys. It can change while it runs.
@@ -44,24 +47,41 @@ type cleaner struct {
 	config atomic.Pointer[CleanerConfig]
 	quit   chan struct{}
 	wg     sync.WaitGroup
+	// maxSegmentBytes limits a cleaned segment, because index positions are int32. Tests lower it.
+	maxSegmentBytes int64
 
-	mu          sync.Mutex
-	running     int           // threads
-	inProgress  map[*Log]bool // being cleaned
-	uncleanable map[*Log]bool // until the next start
-	aborted     map[*Log]bool // until the next round: there may be no room
-	spent       float64       // bytes of I/O since throttleFrom
-	spentFrom   time.Time
+	mu         sync.Mutex
+	running    int           // threads
+	inProgress map[*Log]bool // being cleaned
+	aborted    map[*Log]bool // until the next round: there may be no room
+	spent      float64       // bytes of I/O since throttleFrom
+	spentFrom  time.Time
 }
 
 func newCleaner(s *Store, c CleanerConfig) *cleaner {
-	k := &cleaner{s: s, quit: make(chan struct{}), inProgress: map[*Log]bool{}, uncleanable: map[*Log]bool{}, aborted: map[*Log]bool{}}
+	k := &cleaner{s: s, quit: make(chan struct{}), inProgress: map[*Log]bool{}, aborted: map[*Log]bool{}}
+	k.maxSegmentBytes = math.MaxInt32
 	k.set(c)
 	return k
 }
 
 // SetCleanerConfig puts changed log.cleaner.* keys in force.
 func (s *Store) SetCleanerConfig(c CleanerConfig) { s.cleaner.set(c) }
+
+// UncleanablePartitions returns, by log directory path, the number of partitions that the cleaner
+// skips until restart because compaction failed (Kafka's uncleanable-partitions-count).
+func (s *Store) UncleanablePartitions() map[string]int {
+	counts := map[string]int{}
+	for _, d := range s.dirs[:len(s.o.Dirs)] {
+		counts[d.path] = 0
+	}
+	for _, l := range s.Logs() {
+		if l.uncleanable.Load() && l.usable() == nil {
+			counts[l.Dir()]++
+		}
+	}
+	return counts
+}
 
 func (k *cleaner) set(c CleanerConfig) {
 	c = c.withDefaults()
@@ -152,7 +172,7 @@ func (k *cleaner) take() (cleanable, bool) {
 	now := k.s.o.Clock.Now()
 	var due []cleanable
 	for _, l := range k.s.Logs() {
-		if !l.config.Load().CleanupCompact || k.inProgress[l] || k.uncleanable[l] || k.aborted[l] || k.s.future(l.tp) != nil || l.usable() != nil {
+		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] || k.s.future(l.tp) != nil || l.usable() != nil {
 			continue
 		}
 		c, err := l.cleanableNow(now)
@@ -178,11 +198,6 @@ func (k *cleaner) release(l *Log, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.inProgress, l)
-	for old := range k.uncleanable {
-		if old.usable() != nil {
-			delete(k.uncleanable, old) // deleted
-		}
-	}
 	k.failed(l, err)
 }
 
@@ -194,21 +209,20 @@ func (k *cleaner) failed(l *Log, err error) {
 		k.aborted[l] = true
 		l.logger.Info("compaction was aborted", "err", err)
 	default:
-		k.uncleanable[l] = true
-		l.logger.Error("the log cannot be compacted and stays as it is", "err", err)
+		l.uncleanable.Store(true)
+		l.logger.Error("compaction failed; partition is uncleanable until restart", "error", err)
 	}
 }
 
 // cleanFailed sorts an error of a clean: what the bytes of the log are to blame for leaves the log as it
 // is, anything else is the disk's and takes the directory offline.
 func (l *Log) cleanFailed(err error) error {
-	for _, ours := range []error{
-		errCleanAborted, errRemoved, errShort, errFrame, errChecksum, errCorruptIndex,
-		protocol.ErrCorrupt, protocol.ErrInvalidRecord, protocol.ErrTooLarge, protocol.ErrUndecodable, protocol.ErrUnknownCodec, ErrStorage,
-	} {
-		if errors.Is(err, ours) {
-			return err
-		}
+	switch {
+	case errors.Is(err, errCleanAborted), errors.Is(err, errRemoved), errors.Is(err, ErrStorage), isContentError(err):
+		return err
+	case vfs.NoDescriptors(err), errors.Is(err, syscall.ENOSPC):
+		// Only temporary files were being written, so compaction can be retried.
+		return fmt.Errorf("%w: %w", errCleanAborted, err)
 	}
 	return l.ioFailed("compacting", err)
 }
@@ -221,11 +235,16 @@ func (k *cleaner) clean(c *cleanable) (CleanResult, error) {
 		keys:       newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
 		checkpoint: func() error { return k.s.checkpoint(l.disk(), cleanerFile) },
 		pause:      k.pause,
+
+		maxSegmentBytes: k.maxSegmentBytes,
 	}
 	if c.lastCleanBroken {
 		l.logger.Warn("the cleaner's checkpoint is beyond the log end: all of the log counts as dirty", "logEndOffset", l.leo.Load())
 	}
 	if err := run.clean(); err != nil {
+		if isContentError(err) && l.cuts.Load() != c.cuts {
+			err = errCleanAborted // The read raced with a truncation.
+		}
 		return run.result, l.cleanFailed(err)
 	}
 	r := run.result

@@ -39,6 +39,8 @@ type cleaning struct {
 	buf, out   []byte
 	converted  []byte // a message set as a batch
 	result     CleanResult
+
+	maxSegmentBytes int64 // Size limit of a cleaned segment.
 }
 
 // clean compacts what c says and returns the offset up to which the log is clean.
@@ -178,6 +180,7 @@ func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (
 	r := batchReader{f: f, position: first.position, end: size, buf: k.buf[:0]}
 	defer func() { k.buf = r.buf }()
 	unread := r.position
+	minOffset, endOffset := s.base, k.segmentEndOffset(s)
 	for {
 		h, b, err := r.next()
 		if errors.Is(err, io.EOF) {
@@ -188,12 +191,16 @@ func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (
 			return errCleanAborted
 		case err != nil:
 			return fmt.Errorf("%s at %d: %w", f.Name(), r.position, err)
+		case h.lastOffset < minOffset || h.lastOffset >= endOffset: // The CRC does not cover offsets.
+			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
+			return positioned(err, f.Name(), h.position)
 		case h.magic != 2: // what stays of it is written as a batch
 			if k.converted, err = protocol.AppendConverted(k.converted[:0], b, k.l.config.Load().MaxDecompressedMessageBytes); err != nil {
 				return positioned(err, f.Name(), h.position)
 			}
 			b = k.converted
 		}
+		minOffset = h.lastOffset + 1
 		if more, err := fn(b); err != nil || !more {
 			return positioned(err, f.Name(), h.position)
 		}
@@ -204,6 +211,31 @@ func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (
 			}
 		}
 	}
+}
+
+// segmentEndOffset returns the exclusive upper bound of the offsets in the inactive segment s.
+func (k *cleaning) segmentEndOffset(s *segment) int64 {
+	all := k.l.segments()
+	if i := all.floor(s.base); i+1 < len(all) {
+		return all[i+1].base
+	}
+	return k.c.firstUncleable
+}
+
+// checkOutputSize returns an error if n more bytes must not be appended to the cleaned segment.
+// The output can exceed the input because batches are recompressed and gain a delete horizon.
+func (k *cleaning) checkOutputSize(to *cleanedSegment, n int64) error {
+	size := to.segment.size.Load() + n
+	if size > k.maxSegmentBytes {
+		return fmt.Errorf("%w: segment of %d bytes would grow beyond %d", errCompactionOverflow, to.inputBytes, k.maxSegmentBytes)
+	}
+	// Free space is checked again because other logs write to the same disk.
+	err := k.l.disk().roomToClean(n)
+	if err != nil && size > 2*to.inputBytes {
+		// Every retry would fill the disk again and block producers of other partitions.
+		return fmt.Errorf("%w: segment of %d bytes grew to %d and filled the disk", errCompactionOverflow, to.inputBytes, size)
+	}
+	return err
 }
 
 func positioned(err error, file string, position int64) error {
@@ -269,6 +301,7 @@ func (k *cleaning) cleanGroup(group segmentList, txns *cleanedTxns) (err error) 
 			k.l.discardCleaned(to)
 		}
 	}()
+	to.inputBytes = before
 	txns.kept = to.txns().append
 	k.l.appendMu.Lock()
 	producers := k.l.producers.lastDataOffsets()
@@ -284,12 +317,15 @@ func (k *cleaning) cleanGroup(group segmentList, txns *cleanedTxns) (err error) 
 		}
 	}
 	if err := to.finishCleaned(); err != nil {
-		return k.l.ioFailed("writing a cleaned segment of", err)
+		return fmt.Errorf("writing cleaned segment: %w", err)
+	}
+	if w.skippedHorizons > 0 {
+		k.l.logger.Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
 	}
 	last := group[len(group)-1]
 	if info, err := k.l.fs.Stat(last.filePath(logSuffix)); err == nil {
 		if err := k.l.fs.SetModTime(to.segment.filePath(logSuffix+cleanedSuffix), info.ModTime()); err != nil {
-			return k.l.ioFailed("dating a cleaned segment of", err)
+			return fmt.Errorf("setting modification time of cleaned segment: %w", err)
 		}
 	}
 	k.result.BytesBefore += before
@@ -299,12 +335,8 @@ func (k *cleaning) cleanGroup(group segmentList, txns *cleanedTxns) (err error) 
 
 // cleanSegment appends what is left of s.
 func (k *cleaning) cleanSegment(s *segment, to *cleanedSegment, txns *cleanedTxns, w *batchRewriter) error {
-	all := k.l.segments()
-	end := k.c.firstUncleable
-	if i := all.floor(s.base); i+1 < len(all) {
-		end = all[i+1].base
-	}
-	aborted, err := k.l.abortedEntries(all, s.base, func() (int64, error) { return end, nil })
+	end := k.segmentEndOffset(s)
+	aborted, err := k.l.abortedEntries(k.l.segments(), s.base, func() (int64, error) { return end, nil })
 	if err != nil {
 		return err
 	}
@@ -315,11 +347,11 @@ func (k *cleaning) cleanSegment(s *segment, to *cleanedSegment, txns *cleanedTxn
 		if len(k.out) == 0 {
 			return nil
 		}
-		if err := k.l.disk().roomToClean(int64(len(k.out))); err != nil { // others write, too
+		if err := k.checkOutputSize(to, int64(len(k.out))); err != nil {
 			return err
 		}
 		if err := to.append(k.out, interval); err != nil {
-			return k.l.ioFailed("writing a cleaned segment of", err)
+			return fmt.Errorf("writing cleaned segment: %w", err)
 		}
 		n := len(k.out)
 		k.out = k.out[:0]
@@ -349,15 +381,15 @@ func (k *cleaning) newCleaned(first *segment) (*cleanedSegment, error) {
 	s.maxTimestamp.Store(-1)
 	for _, suffix := range segmentSuffixes {
 		if err := l.fs.Remove(s.filePath(suffix + cleanedSuffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, l.ioFailed("cleaning", err)
+			return nil, fmt.Errorf("removing stale cleaned segment: %w", err)
 		}
 	}
 	if _, err := s.log.acquire(true); err != nil {
-		return nil, l.ioFailed("creating a cleaned segment of", err)
+		return nil, fmt.Errorf("creating cleaned segment: %w", err)
 	}
 	s.log.release()
 	size := l.config.Load().SegmentIndexBytes
 	s.offsets, s.times = newOffsetIndex(s.base, size), newTimeIndex(s.base, size)
 	s.aborted = &abortedIndex{fs: l.fs, path: s.filePath(txnIndexSuffix + cleanedSuffix)}
-	return &cleanedSegment{s}, nil
+	return &cleanedSegment{segment: s}, nil
 }

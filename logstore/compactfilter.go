@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"fmt"
 	"time"
 
 	"minikafka/protocol"
@@ -94,7 +95,20 @@ type batchRewriter struct {
 	most    int32 // max.decompressed.message.bytes
 	keep    []bool
 	scratch []byte
+
+	skippedHorizons int // Batches left without a delete horizon to avoid inflating them.
 }
+
+// Recompression can inflate a batch, because the producer's encoder may find matches that the
+// broker's does not.
+const (
+	// maxBatchGrowth is the number of bytes by which compaction may grow a batch. It is well below
+	// the response size limits of clients and replica fetchers.
+	maxBatchGrowth = 32 << 20
+	// maxHorizonGrowth is the number of bytes by which a batch may exceed three times its size when
+	// only its delete horizon is set. The longer timestamp deltas alone can double a batch.
+	maxHorizonGrowth = 1 << 20
+)
 
 // rewrite appends to dst what is left of b: b itself, b with fewer records, its header, or nothing.
 func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
@@ -121,8 +135,20 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	} else if kept == len(w.keep) {
 		return append(dst, b...), nil
 	}
+	start := len(dst)
 	dst, w.scratch, err = protocol.AppendRetained(dst, b, func(i int) bool { return w.keep[i] }, horizon, w.most, w.scratch)
-	return dst, err
+	if err != nil {
+		return dst, err
+	}
+	switch growth := len(dst) - start - len(b); {
+	case kept == len(w.keep) && growth > min(2*len(b)+maxHorizonGrowth, maxBatchGrowth):
+		w.skippedHorizons++ // Retaining a tombstone for longer is safe.
+		return append(dst[:start], b...), nil
+	case growth > maxBatchGrowth:
+		// Retaining a superseded record is not safe: it would reappear once its tombstone expires.
+		return dst[:start], fmt.Errorf("%w: batch of %d bytes would grow by %d", errCompactionOverflow, len(b), growth)
+	}
+	return dst, nil
 }
 
 // judge fills keep, and says how many records stay and whether a tombstone is among them.

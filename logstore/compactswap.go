@@ -16,7 +16,10 @@ var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIn
 
 // cleanedSegment is a segment that a clean writes. Until it is in place its files carry a suffix, and its
 // indexes are in memory only.
-type cleanedSegment struct{ segment *segment }
+type cleanedSegment struct {
+	segment    *segment
+	inputBytes int64 // Total size of the segments that it replaces.
+}
 
 // append writes batches behind what is there.
 func (c *cleanedSegment) append(b []byte, indexInterval int32) error {

@@ -1,6 +1,12 @@
 package logstore
 
-import "errors"
+import (
+	"errors"
+	"io"
+	"slices"
+
+	"minikafka/protocol"
+)
 
 // Errors that callers map to Kafka's codes (handlers/errors.go).
 var (
@@ -14,3 +20,22 @@ var (
 	ErrLookupLimit      = errors.New("the request had enough batches decompressed") // it may ask again
 	ErrCoordinatorEpoch = errors.New("transaction coordinator epoch is older than the known one")
 )
+
+var (
+	// errInvalidIndexEntry means that an offset or position is out of order or overflows an index.
+	errInvalidIndexEntry = errors.New("invalid index entry")
+	// errCompactionOverflow means that compaction would grow a batch or segment beyond its limit.
+	errCompactionOverflow = errors.New("compacted data is too large")
+)
+
+// isContentError reports whether err was caused by the data in one partition rather than by the
+// disk. Such an error must never take the log directory offline: it would recur after a restart,
+// and possibly on every replica.
+func isContentError(err error) bool {
+	return slices.ContainsFunc([]error{
+		errShort, errFrame, errChecksum, errCorruptIndex, errIndexBeyond, errInvalidIndexEntry,
+		errCompactionOverflow, io.ErrUnexpectedEOF,
+		protocol.ErrCorrupt, protocol.ErrInvalidRecord, protocol.ErrTooLarge,
+		protocol.ErrUndecodable, protocol.ErrUnknownCodec,
+	}, func(target error) bool { return errors.Is(err, target) })
+}

@@ -101,11 +101,11 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 	relative := lastOffset - x.base
 	switch {
 	case x.isFull():
-		return fmt.Errorf("offset index of segment %d is full (%d entries)", x.base, len(x.entries))
+		return fmt.Errorf("%w: offset index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32 || position < 0 || position > math.MaxInt32:
-		return fmt.Errorf("offset index of segment %d: entry (%d, %d) does not fit", x.base, lastOffset, position)
+		return fmt.Errorf("%w: offset index of segment %d: entry (%d, %d) does not fit", errInvalidIndexEntry, x.base, lastOffset, position)
 	case len(x.entries) > 0 && int32(relative) <= x.entries[len(x.entries)-1].relative:
-		return fmt.Errorf("offset index of segment %d: offset %d is not after the last one, %d", x.base, lastOffset, x.lastOffset())
+		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last one, %d", errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
 	}
 	x.entries = append(x.entries, offsetEntry{int32(relative), int32(position)})
 	return nil
@@ -239,11 +239,11 @@ func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 	relative := offset - x.base
 	switch {
 	case !closing && x.isFull():
-		return fmt.Errorf("time index of segment %d is full (%d entries)", x.base, len(x.entries))
+		return fmt.Errorf("%w: time index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32:
-		return fmt.Errorf("time index of segment %d: offset %d does not fit", x.base, offset)
+		return fmt.Errorf("%w: time index of segment %d: offset %d does not fit", errInvalidIndexEntry, x.base, offset)
 	case offset < lastOffset:
-		return fmt.Errorf("time index of segment %d: offset %d is before the last one, %d", x.base, offset, lastOffset)
+		return fmt.Errorf("%w: time index of segment %d: offset %d is before the last one, %d", errInvalidIndexEntry, x.base, offset, lastOffset)
 	}
 	x.entries = append(x.entries, timeEntry{timestamp, int32(relative)})
 	return nil

@@ -35,6 +35,7 @@ type Log struct {
 	recoveryPoint atomic.Int64 // everything below is on disk
 	cleanedTo     atomic.Int64 // everything below was compacted; -1: never
 	lastFlush     atomic.Int64 // ms
+	uncleanable   atomic.Bool  // Compaction failed and is not retried until restart.
 
 	// cuts is odd while records are cut off, and grows by two each time. What a reader that met a cut makes of the
 	// bytes says nothing of the disk, and a clean that spans one is void.
@@ -103,8 +104,20 @@ func (l *Log) ioFailed(doing string, cause error) error {
 	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	l.disk().fail(err)
+	if isContentError(cause) {
+		l.markCorrupt(err)
+	} else {
+		l.disk().fail(err)
+	}
 	return fmt.Errorf("%w: %w", ErrStorage, err)
+}
+
+// markCorrupt takes this log offline and forces a full recovery of its directory at the next start.
+// The other logs in the directory stay online.
+func (l *Log) markCorrupt(cause error) {
+	l.logger.Error("log is corrupt; taking the partition offline", "error", cause)
+	l.offline.CompareAndSwap(nil, &offlineError{cause})
+	l.disk().forgetLifetime()
 }
 
 // TopicPartition is whose log it is.

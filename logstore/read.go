@@ -209,7 +209,7 @@ func (l *Log) readFailed(err error) error {
 	switch {
 	case errors.Is(err, errRemoved), errors.Is(err, protocol.ErrRecordSize), errors.Is(err, ErrLookupLimit):
 		return err
-	case errors.Is(err, errShort), errors.Is(err, errFrame):
+	case isContentError(err):
 		return fmt.Errorf("%w: %s: %w", protocol.ErrCorrupt, l.tp, err)
 	case vfs.NoDescriptors(err):
 		l.logger.Error("no file descriptor is left to read with: raise the limit (ulimit -n)", "err", err)

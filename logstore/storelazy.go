@@ -110,8 +110,8 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 	}
 	var corrupt *CorruptError
 	switch {
-	case errors.As(err, &corrupt):
-		l.offline.Store(&offlineError{corrupt})
+	case errors.As(err, &corrupt), isContentError(err):
+		l.offline.Store(&offlineError{err})
 		d.forgetLifetime()
 		l.closeFiles()
 		l.epochs = &epochCache{}
@@ -119,6 +119,10 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 		l.recoveryPoint.Store(c.recoveryPoint)
 		l.logStart.Store(c.logStart)
 		l.highWatermark.Store(c.highWatermark)
+		if corrupt == nil {
+			l.logger.Error("failed to load corrupt log; the partition stays offline", "error", err)
+			break
+		}
 		l.logger.Error("the log is corrupt and stays offline; nothing was changed", "file", corrupt.File, "position", corrupt.Position,
 			"err", corrupt, "remedy", corrupt.Remedy())
 	case err != nil:

@@ -80,9 +80,7 @@ func (l *Log) truncateFailed(s *segment, err error) error {
 		return l.ioFailed("truncating", err)
 	}
 	corrupt := &CorruptError{File: s.filePath(logSuffix), Offset: s.base, Cause: err, Reason: "found while truncating"}
-	l.logger.Error("the log is corrupt and goes offline", "file", corrupt.File, "err", corrupt)
-	l.offline.CompareAndSwap(nil, &offlineError{corrupt})
-	l.disk().forgetLifetime()
+	l.markCorrupt(corrupt)
 	return l.usable()
 }
 
