@@ -10,14 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 func aclCommand() *cobra.Command {
 	return family("acl", "List, add and delete the rules of who may do what", listRules(), addRules(true), addRules(false), deleteRules())
 }
 
-func (s *session) showRules(rules []web.Rule) error {
+func (s *session) showRules(rules []admin.Rule) error {
 	return s.show(rules, func() {
 		rows := [][]string{{"USER", "MAY", "OPERATION", "ON", "FROM"}}
 		for _, r := range rules {
@@ -45,7 +45,7 @@ func listRules() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rules = slices.DeleteFunc(rules, func(r web.Rule) bool { return len(args) > 0 && r.User != args[0] && r.User != "*" })
+		rules = slices.DeleteFunc(rules, func(r admin.Rule) bool { return len(args) > 0 && r.User != args[0] && r.User != "*" })
 		return s.showRules(rules)
 	}), (*session).userNames)
 }
@@ -110,9 +110,9 @@ func addRules(allow bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rules, errs := []web.Rule{}, []error{}
+		rules, errs := []admin.Rule{}, []error{}
 		for _, a := range answers {
-			r := web.NewRule(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
+			r := admin.NewRule(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
 			if a.Err != nil {
 				errs = append(errs, fmt.Errorf("no rule for %s on %s %s: %w", r.Operation, r.Kind, r.Name, told(a.Err, a.ErrMessage)))
 			} else {
@@ -143,13 +143,13 @@ func deleteRules() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rules := []web.Rule{}
+		rules := []admin.Rule{}
 		for _, a := range answers {
 			if a.Err != nil {
 				return told(a.Err, a.ErrMessage)
 			}
 			for _, d := range a.Deleted {
-				rules = append(rules, web.NewRule(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
+				rules = append(rules, admin.NewRule(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
 			}
 		}
 		if len(rules) == 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/cli/kafkatools"
-	"minikafka/web"
 )
 
 func clusterCommand() *cobra.Command {
@@ -179,7 +179,7 @@ partitions in trouble, full disks, clocks that differ, and how many files a brok
 	})
 }
 
-func (s *session) checkAddress(b web.Broker) check {
+func (s *session) checkAddress(b admin.Broker) check {
 	begin := time.Now()
 	if _, err := s.client.Broker(int(b.ID)).Request(s.ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
 		return check{false, fmt.Sprintf("broker %d is not reached at %s, where it tells its clients to come: %v", b.ID, b.Address, cause(err)),
@@ -191,7 +191,7 @@ func (s *session) checkAddress(b web.Broker) check {
 // leastFree is the part of a disk that has to be free: below it, one more segment of each partition can be too much.
 const leastFree = 0.1
 
-func checkDirectory(b web.Broker, d web.LogDir) check {
+func checkDirectory(b admin.Broker, d admin.LogDir) check {
 	found := fmt.Sprintf("%s on broker %d has %s free of %s", d.Path, b.ID, size(d.Usable), size(d.Total))
 	switch {
 	case d.Error != "":
@@ -202,7 +202,7 @@ func checkDirectory(b web.Broker, d web.LogDir) check {
 	return check{true, found, ""}
 }
 
-func checkPartitions(o *web.Overview) check {
+func checkPartitions(o *admin.Overview) check {
 	if len(o.Trouble) > 0 {
 		return check{false, strings.Join(o.Trouble, "; "), "minikafka topic show TOPIC says why."}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 func configCommand() *cobra.Command {
@@ -38,7 +38,7 @@ func showConfig() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		b.Configs = slices.DeleteFunc(b.Configs, func(c web.Config) bool {
+		b.Configs = slices.DeleteFunc(b.Configs, func(c admin.Config) bool {
 			return len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG" || !strings.Contains(c.Name, strings.Join(args, ""))
 		})
 		return s.show(b.Configs, func() {

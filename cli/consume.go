@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 // consuming is what consume's flags say, and how far it is.
@@ -132,11 +132,11 @@ func (c *consuming) run(topic string) error {
 
 // await finds the topic. A consumer that follows it may start before it exists.
 func (c *consuming) await(topic string) (err error) {
-	if c.topic, err = c.FindTopic(c.ctx, topic); !c.follow || !web.IsMissing(err) {
+	if c.topic, err = c.FindTopic(c.ctx, topic); !c.follow || !admin.IsNotFound(err) {
 		return c.missing(err, "topic", topic, c.topicNames)
 	}
 	_, _ = fmt.Fprintf(c.err, "waiting for topic %s, which does not exist yet\n", topic)
-	for web.IsMissing(err) {
+	for admin.IsNotFound(err) {
 		select {
 		case <-c.ctx.Done():
 			return c.ctx.Err()
@@ -150,10 +150,10 @@ func (c *consuming) await(topic string) (err error) {
 // begin finds where the partitions are to be read from, and where they end now.
 func (c *consuming) begin() (ends map[int32]int64, err error) {
 	err = c.within(answerTime, func() error {
-		if c.at, err = c.Positions(c.ctx, c.topic, c.from); err != nil {
+		if c.at, err = c.ResolveOffsets(c.ctx, c.topic, c.from); err != nil {
 			return err
 		}
-		if ends, err = c.Positions(c.ctx, c.topic, "newest"); err != nil || c.group == "" {
+		if ends, err = c.ResolveOffsets(c.ctx, c.topic, "newest"); err != nil || c.group == "" {
 			return err
 		}
 		return c.resume()
@@ -178,7 +178,7 @@ func (c *consuming) begin() (ends map[int32]int64, err error) {
 // resume moves the begin to where the group is.
 func (c *consuming) resume() error {
 	g, err := c.Group(c.ctx, c.group)
-	if web.IsMissing(err) { // it begins here
+	if admin.IsNotFound(err) { // it begins here
 		return nil
 	}
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 // The statuses that the program ends with (docs/reference/cli.md).
@@ -74,7 +74,7 @@ func (s *session) explain(err error) error {
 	switch a := s.away.Load(); {
 	case err == nil && a == nil, errors.As(err, &f):
 		return err
-	case web.IsMissing(err):
+	case admin.IsNotFound(err):
 		return &failure{notThere, err}
 	case errors.As(err, &code) && !code.Retriable:
 		return refusal(err, code)

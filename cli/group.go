@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 func groupCommand() *cobra.Command {
@@ -26,7 +26,7 @@ func listGroups() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		groups = slices.DeleteFunc(groups, func(g web.Group) bool { return !strings.Contains(g.Name, strings.Join(args, "")) })
+		groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return !strings.Contains(g.Name, strings.Join(args, "")) })
 		return s.show(groups, func() {
 			if len(groups) == 0 {
 				s.note("There is no such group. One begins with its first consumer: minikafka consume TOPIC --group NAME")
@@ -42,8 +42,8 @@ func listGroups() *cobra.Command {
 
 // shownGroup is a group, and what holds it up.
 type shownGroup struct {
-	*web.GroupDetail
-	Findings []web.Finding `json:"findings"`
+	*admin.GroupDetail
+	Findings []admin.Finding `json:"findings"`
 }
 
 func showGroup() *cobra.Command {
@@ -70,7 +70,7 @@ func showGroup() *cobra.Command {
 	}), (*session).groupNames)
 }
 
-func offsetRows(g *web.GroupDetail) [][]string {
+func offsetRows(g *admin.GroupDetail) [][]string {
 	who := map[string]string{"": "nobody"}
 	for _, m := range g.Members {
 		who[m.ID] = m.Client + " on " + strings.TrimPrefix(m.Host, "/")
@@ -103,7 +103,7 @@ func resetGroup() *cobra.Command {
 		if err != nil {
 			return misuse("--to %w", err)
 		}
-		moves, err := s.reset(args[0], topics, web.Reset{To: where, DryRun: dry})
+		moves, err := s.reset(args[0], topics, admin.Reset{To: where, DryRun: dry})
 		if err != nil {
 			return err
 		}
@@ -126,11 +126,11 @@ func resetGroup() *cobra.Command {
 
 type topicMove struct {
 	Topic string `json:"topic"`
-	web.Move
+	admin.Move
 }
 
 // reset moves a group in these topics; none: in all of which it has offsets.
-func (s *session) reset(group string, topics []string, how web.Reset) ([]topicMove, error) {
+func (s *session) reset(group string, topics []string, how admin.Reset) ([]topicMove, error) {
 	g, err := s.Group(s.ctx, group)
 	if err != nil {
 		return nil, s.missing(err, "group", group, s.groupNames)

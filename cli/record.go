@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 // message is what produce --json reads of a line that consume, or an export of the console, has written.
@@ -60,7 +60,7 @@ func (m *message) record() (*kgo.Record, error) {
 type printer func(*bufio.Writer, *kgo.Record) error
 
 func printJSON(out *bufio.Writer, r *kgo.Record) error {
-	whole := web.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, Key: r.Key, Value: r.Value,
+	whole := admin.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, Key: r.Key, Value: r.Value,
 		Headers: func(yield func(name, value []byte) bool) {
 			for _, h := range r.Headers {
 				if !yield([]byte(h.Key), h.Value) {

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/cli/kafkatools"
-	"minikafka/web"
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 
 // session is a command while it runs.
 type session struct {
-	*web.Cluster
+	*admin.Cluster
 	ctx     context.Context
 	client  *kgo.Client
 	props   kafkatools.Properties
@@ -73,7 +73,7 @@ func (o *options) open(cmd *cobra.Command) (*session, error) {
 	if s.client, err = s.connect(); err != nil {
 		return nil, misuse("--command-config %s: %v", o.config, err)
 	}
-	s.Cluster = web.NewCluster(s.client)
+	s.Cluster = admin.NewCluster(s.client)
 	err = s.within(pingTime, func() error { return s.client.Ping(s.ctx) })
 	if err != nil {
 		s.client.Close()
@@ -171,7 +171,7 @@ func (s *session) find(topic string) (kadm.TopicDetail, error) {
 
 // missing adds to the error about a thing that is not there the names that may be meant.
 func (s *session) missing(err error, kind, name string, names func() []string) error {
-	if err == nil || !web.IsMissing(err) {
+	if err == nil || !admin.IsNotFound(err) {
 		return err
 	}
 	if similar := near(name, names()); len(similar) > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 func topicCommand() *cobra.Command {
@@ -44,7 +44,7 @@ func listTopics() *cobra.Command {
 	})
 }
 
-func health(t *web.Topic) string {
+func health(t *admin.Topic) string {
 	switch {
 	case t.Offline > 0:
 		return plural(t.Offline, "partition") + " without a leader"
@@ -123,8 +123,8 @@ func (e *explained) Unwrap() error { return e.error }
 
 // shownTopic is a topic, and what holds up its clients.
 type shownTopic struct {
-	*web.TopicDetail
-	Findings []web.Finding `json:"findings"`
+	*admin.TopicDetail
+	Findings []admin.Finding `json:"findings"`
 }
 
 func showTopic() *cobra.Command {
@@ -162,7 +162,7 @@ func showTopic() *cobra.Command {
 	}), (*session).topicNames)
 }
 
-func (s *session) printFindings(all []web.Finding) {
+func (s *session) printFindings(all []admin.Finding) {
 	for _, f := range all {
 		s.printf("\n%s\n  Cause: %s\n  Remedy: %s\n", f.Problem, f.Cause, f.Remedy)
 	}
@@ -314,7 +314,7 @@ func purgeTopics() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ends, err := s.Positions(s.ctx, t, "newest")
+			ends, err := s.ResolveOffsets(s.ctx, t, "newest")
 			if err != nil {
 				return err
 			}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"minikafka/web"
+	"minikafka/admin"
 )
 
 func userCommand() *cobra.Command {
@@ -69,7 +69,7 @@ func deleteUsers() *cobra.Command {
 		return s.each("Deleted user %s.\n", args, func(name string) error {
 			err := s.DeleteUser(s.ctx, name)
 			switch {
-			case web.IsMissing(err):
+			case admin.IsNotFound(err):
 				return fail(notThere, "there is no user %q: minikafka user list shows those that there are", name)
 			case err != nil:
 				return fmt.Errorf("user %s is not deleted: %w", name, err)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
 )
 
 // access is a way to the cluster: that of everybody, or of a person who has logged in. Its client is made at the first request and
@@ -88,7 +90,7 @@ func newClient(broker string, dial dialer, more ...kgo.Opt) (*kgo.Client, error)
 	options := append([]kgo.Opt{
 		kgo.SeedBrokers(broker), kgo.ClientID("minikafka-console"), kgo.DisableClientMetrics(),
 		kgo.RetryTimeout(retryTime), kgo.MetadataMinAge(10 * time.Millisecond), // else pages show what was 5 seconds ago
-		kgo.BrokerMaxReadBytes(answerBytes), kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxPartitionBytes(fetchBytes),
+		kgo.BrokerMaxReadBytes(answerBytes), kgo.FetchMaxBytes(admin.FetchMaxBytes), kgo.FetchMaxPartitionBytes(admin.FetchMaxBytes),
 		kgo.AllowIdempotentProduceCancellation(), // else a record waits for its answer beyond its request's time
 	}, more...)
 	if dial != nil {

@@ -6,16 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
-	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/admin"
 )
 
 // answer is what a request to the API does: it returns what is written as JSON.
-type answer func(ctx context.Context, c *Cluster, r *http.Request) (any, error)
+type answer func(ctx context.Context, c *clusterClient, r *http.Request) (any, error)
 
 // routes is the table of the API.
 func (c *Console) routes() map[string]answer {
@@ -96,89 +95,28 @@ func write(w http.ResponseWriter, status int, body any) {
 }
 
 func fail(w http.ResponseWriter, err error) {
-	p := asProblem(err)
-	write(w, p.status, struct {
+	write(w, httpStatus(err), struct {
 		Error string `json:"error"`
-	}{p.text})
+	}{admin.ErrorMessage(err)})
 }
 
-func asProblem(err error) *problem {
-	if p := new(problem); errors.As(err, &p) {
-		return p
+// httpStatus returns the HTTP status code for err.
+func httpStatus(err error) int {
+	switch httpErr := new(problem); {
+	case errors.As(err, &httpErr):
+		return httpErr.status
+	case errors.Is(err, admin.ErrInvalidArgument):
+		return http.StatusBadRequest
+	case admin.IsAuthorizationError(err):
+		return http.StatusForbidden
+	case admin.IsNotFound(err):
+		return http.StatusNotFound
+	case errors.Is(err, admin.ErrRejected):
+		return http.StatusConflict
+	case errors.Is(err, admin.ErrUnavailable):
+		return http.StatusServiceUnavailable
+	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*kerr.Error)):
+		return http.StatusGatewayTimeout
 	}
-	code := new(kerr.Error)
-	switch known := errors.As(err, &code); {
-	case known && isRefusal(code):
-		return &problem{http.StatusForbidden, code.Message + ": no ACL allows it for this user"}
-	case known && (code.Code == kerr.UnknownTopicOrPartition.Code || code.Code == kerr.GroupIDNotFound.Code):
-		return &problem{http.StatusNotFound, code.Message + ": " + code.Description}
-	case known:
-		return &problem{http.StatusBadGateway, code.Message + ": " + code.Description}
-	case errors.Is(err, context.DeadlineExceeded):
-		return &problem{http.StatusGatewayTimeout, "no answer from the brokers in time: one may be starting or away"}
-	}
-	return &problem{http.StatusBadGateway, err.Error()}
-}
-
-// IsMissing says that an error is about something that does not exist.
-func IsMissing(err error) bool { return err != nil && asProblem(err).status == http.StatusNotFound }
-
-func isRefusal(err *kerr.Error) bool {
-	switch err.Code {
-	case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code,
-		kerr.TransactionalIDAuthorizationFailed.Code:
-		return true
-	}
-	return false
-}
-
-// whole is err, unless some brokers have answered: their part is shown.
-func whole(err error) error {
-	if shards := new(kadm.ShardErrors); errors.As(err, &shards) && !shards.AllFailed {
-		return nil
-	}
-	return err
-}
-
-// message is the text of a part's own error; "" for none.
-func message(err error) string {
-	if err == nil {
-		return ""
-	}
-	return asProblem(err).text
-}
-
-// page is a part of a list: ?offset=0&limit=50.
-type page struct{ offset, limit int }
-
-const (
-	defaultPage = 50
-	maxPage     = 500
-)
-
-func pageOf(q url.Values) (page, error) {
-	offset, err := number(q, "offset", 0, 0, 1<<31-1)
-	if err != nil {
-		return page{}, err
-	}
-	limit, err := number(q, "limit", defaultPage, 1, maxPage)
-	return page{int(offset), int(limit)}, err
-}
-
-// cut is the page of a list, never nil: that would be null in JSON.
-func cut[T any](p page, all []T) []T {
-	from := min(p.offset, len(all))
-	return append([]T{}, all[from:min(from+p.limit, len(all))]...)
-}
-
-// number is a query's parameter between two bounds.
-func number(q url.Values, name string, otherwise, least, most int64) (int64, error) {
-	if !q.Has(name) {
-		return otherwise, nil
-	}
-	n, err := strconv.ParseInt(q.Get(name), 10, 64)
-	if err != nil || n < least || n > most {
-		return 0, problemf(http.StatusBadRequest, "%s=%s: it has to be a number from %d to %d", name, q.Get(name), least, most)
-	}
-	return n, nil
+	return http.StatusBadGateway
 }

@@ -28,7 +28,7 @@ type Connection struct {
 const shownName = 256
 
 // listConnections: ?filter=a part of the client id, software, address or user&sort=client|requests|since.
-func (c *Console) listConnections(ctx context.Context, cluster *Cluster, r *http.Request) (any, error) {
+func (c *Console) listConnections(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
 	if err := cluster.mayDescribe(ctx); err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (c *Console) listConnections(ctx context.Context, cluster *Cluster, r *http
 }
 
 // mayDescribe is an error for users who may not DESCRIBE the cluster: Kafka shows them neither users nor ACLs.
-func (c *Cluster) mayDescribe(ctx context.Context) error {
+func (c *clusterClient) mayDescribe(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, c.raw)
@@ -68,12 +68,4 @@ func (c *Cluster) mayDescribe(ctx context.Context) error {
 		return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), error(kerr.ClusterAuthorizationFailed))
 	}
 	return nil
-}
-
-// filtered is the page of those that have ?filter= in their text.
-func filtered[T any](r *http.Request, all []T, text func(T) string) (list[T], error) {
-	q := r.URL.Query()
-	p, err := pageOf(q)
-	all = slices.DeleteFunc(all, func(item T) bool { return !strings.Contains(text(item), q.Get("filter")) })
-	return list[T]{Total: len(all), Items: cut(p, all)}, err
 }

@@ -13,8 +13,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/admin"
 )
 
 const (
@@ -45,7 +46,7 @@ type exporting struct {
 }
 
 // export: ?from=oldest&to=newest&partition=0&q=text&limit=100&format=json|keys|values&uncommitted=true.
-func export(ctx context.Context, c *Cluster, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+func export(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query()
 	limit, err := number(q, "limit", math.MaxInt64, 1, math.MaxInt64)
 	if err != nil {
@@ -58,11 +59,11 @@ func export(ctx context.Context, c *Cluster, r *http.Request) (func(context.Cont
 	q.Del("limit") // that of a page is another
 	q.Set("bytes", "0")
 	r.URL.RawQuery = q.Encode()
-	var bounds map[int32]extent
+	var bounds map[int32]admin.OffsetRange
 	if x.reading, bounds, err = onward(ctx, c, r); err != nil {
 		return nil, err
 	}
-	if x.ends, err = c.Positions(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
+	if x.ends, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
 		return nil, err
 	}
 	if !x.all {
@@ -92,9 +93,9 @@ func (x *exporting) choose(q string) {
 // endAtStable ends each partition at its first open transaction, as for a consumer of committed records: what becomes of that one, and so
 // what is behind it, will be known later. Partitions without a leader lose their end.
 func (x *exporting) endAtStable(ctx context.Context) {
-	stable := x.listOffsets(ctx, kadm.TopicDetails{x.topic.Topic: x.topic}, endOffset, true)
+	stable := x.LastStableOffsets(ctx, x.topic)
 	for p, end := range x.ends {
-		if last, ok := stable[partitionKey{x.topic.Topic, p}]; ok {
+		if last, ok := stable[p]; ok {
 			x.ends[p] = min(end, last)
 		} else {
 			delete(x.ends, p)
@@ -126,7 +127,7 @@ func (x *exporting) run(ctx context.Context, w http.ResponseWriter) {
 		fail(w, err)
 		return
 	case x.format == "json": // who has it from a proxy may not notice the broken connection
-		reason, _ := json.Marshal(asProblem(err).text)
+		reason, _ := json.Marshal(admin.ErrorMessage(err))
 		_, _ = fmt.Fprintf(x.out, `{"error":%s}`+"\n", reason)
 		x.flush() // else the server throws away what it still has
 	}
@@ -195,7 +196,10 @@ func (x *exporting) put(m *record) bool {
 	case !x.all && (m.Transaction == "aborted" || m.Transaction == "open"):
 		return true
 	case x.format == "json":
-		r := Record{x.topic.Topic, m.Partition, m.Offset, m.Time, m.whole.key, m.whole.value, m.whole.headers()}
+		r := admin.Record{
+			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time,
+			Key: m.whole.key, Value: m.whole.value, Headers: m.whole.headers(),
+		}
 		x.broken = r.WriteJSON(x.out)
 	default:
 		field := m.whole.value

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
-	"minikafka/web"
 )
 
 // line is a record of an export, with its fields as strings of the same bytes; nil: null.
@@ -198,7 +198,7 @@ func TestALargeRecordTakesLittleMemoryAsALine(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	control := []byte(strings.Repeat("\x01", 16<<20))
-	r := web.Record{Value: control, Headers: func(func(_, _ []byte) bool) {}}
+	r := admin.Record{Value: control, Headers: func(func(_, _ []byte) bool) {}}
 	before := heapInUse()
 	var out heapPeak
 	require.NoError(t, r.WriteJSON(bufio.NewWriter(&out)))

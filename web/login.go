@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"minikafka/admin"
 )
 
 const (
@@ -148,7 +150,7 @@ func (c *Console) showSession(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		v.Refused = err.Error()
 	} else {
-		v.User, v.ReadOnly = who.user, message(who.fixed)
+		v.User, v.ReadOnly = who.user, admin.ErrorMessage(who.fixed)
 	}
 	write(w, http.StatusOK, v)
 }

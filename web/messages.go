@@ -10,19 +10,17 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
 )
 
 const (
-	// fetchBytes are asked for at once. One batch comes whole, as in Kafka.
-	fetchBytes = 1 << 20
 	// maxRecords is the largest page of records.
 	maxRecords = 200
 	// shownBytes of a key, a value and the headers are shown where the request does not say.
@@ -45,7 +43,7 @@ type messagesView struct {
 
 // reading is one request for records.
 type reading struct {
-	*Cluster
+	*clusterClient
 	topic kadm.TopicDetail
 	limit int // records
 	bytes int // shown of each field
@@ -58,7 +56,7 @@ type reading struct {
 }
 
 // readMessages: ?partition=0&from=newest|oldest|an offset|a time&limit=50&bytes=4096, or &cursor=…
-func readMessages(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
+func readMessages(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	read, bounds, err := newReading(ctx, c, r)
 	if err != nil {
 		return nil, err
@@ -66,7 +64,7 @@ func readMessages(ctx context.Context, c *Cluster, r *http.Request) (any, error)
 	return read.page(ctx, bounds)
 }
 
-func newReading(ctx context.Context, c *Cluster, r *http.Request) (*reading, map[int32]extent, error) {
+func newReading(ctx context.Context, c *clusterClient, r *http.Request) (*reading, map[int32]admin.OffsetRange, error) {
 	t, err := c.FindTopic(ctx, r.PathValue("topic"))
 	if err != nil {
 		return nil, nil, err
@@ -80,11 +78,11 @@ func newReading(ctx context.Context, c *Cluster, r *http.Request) (*reading, map
 	if err != nil {
 		return nil, nil, err
 	}
-	read := &reading{Cluster: c, topic: t, limit: int(limit), bytes: int(shown)}
+	read := &reading{clusterClient: c, topic: t, limit: int(limit), bytes: int(shown)}
 	if err := read.begin(ctx, q); err != nil {
 		return nil, nil, err
 	}
-	bounds, err := read.bounds(ctx)
+	bounds, err := c.ClampOffsets(ctx, t, read.at)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -118,42 +116,7 @@ func (r *reading) begin(ctx context.Context, q url.Values) error {
 	}
 	from := cmp.Or(q.Get("from"), "newest")
 	r.older = from == "newest"
-	return r.place(ctx, from)
-}
-
-// place moves the cursor to what from means. It may then be outside of a log, and page looks for the nearest end.
-func (r *reading) place(ctx context.Context, from string) error {
-	var all int64
-	offset, notNumber := strconv.ParseInt(from, 10, 64)
-	switch {
-	case from == "newest":
-		all = math.MaxInt64
-	case from == "oldest":
-	case notNumber == nil: // below 0: so many before the end, see bounds
-		all = offset
-	default:
-		when, err := time.Parse(time.RFC3339, from)
-		if err != nil {
-			return problemf(http.StatusBadRequest, "from=%s: it has to be newest, oldest, an offset, -5 for the last five, or a time as 2026-01-31T12:00:00Z", from)
-		}
-		listed := r.listOffsets(ctx, kadm.TopicDetails{r.topic.Topic: r.topic}, max(when.UnixMilli(), 0), false)
-		for p := range r.at {
-			offset, ok := listed[partitionKey{r.topic.Topic, p}]
-			switch {
-			case !ok: // nobody says where it would begin
-				delete(r.at, p)
-			case offset < 0:
-				r.at[p] = math.MaxInt64
-			default:
-				r.at[p] = offset
-			}
-		}
-		return nil
-	}
-	for p := range r.at {
-		r.at[p] = all
-	}
-	return nil
+	return r.SeekOffsets(ctx, r.topic, r.at, from)
 }
 
 // A cursor is the direction and the offsets: older-0:17,1:4.
@@ -190,7 +153,7 @@ func (r *reading) parse(cursor string) error {
 }
 
 // page merges the partitions by time, the newest first where it goes back.
-func (r *reading) page(ctx context.Context, bounds map[int32]extent) (*messagesView, error) {
+func (r *reading) page(ctx context.Context, bounds map[int32]admin.OffsetRange) (*messagesView, error) {
 	var merged []*record
 	read := map[int32]int{}
 	reached := maps.Clone(r.at)
@@ -202,16 +165,16 @@ func (r *reading) page(ctx context.Context, bounds map[int32]extent) (*messagesV
 		var records []*record
 		var err error
 		if r.older {
-			records, reached[p], err = r.backward(ctx, p, e.start)
+			records, reached[p], err = r.backward(ctx, p, e.LogStartOffset)
 		} else {
-			records, reached[p], err = r.forward(ctx, p, e.end)
+			records, reached[p], err = r.forward(ctx, p, e.HighWatermark)
 		}
 		if err != nil {
 			return nil, err
 		}
 		read[p] = len(records)
 		merged = r.merge(merged, records)
-		if r.older && reached[p] == e.start && e.start > 0 {
+		if r.older && reached[p] == e.LogStartOffset && e.LogStartOffset > 0 {
 			reached[p] = 0 // nothing is left below it
 		}
 	}
@@ -220,7 +183,7 @@ func (r *reading) page(ctx context.Context, bounds map[int32]extent) (*messagesV
 }
 
 // afford lowers the limit where records are large.
-func (r *reading) afford(ctx context.Context, bounds map[int32]extent) {
+func (r *reading) afford(ctx context.Context, bounds map[int32]admin.OffsetRange) {
 	set := kadm.TopicsSet{}
 	for p := range bounds {
 		set.Add(r.topic.Topic, p)
@@ -229,46 +192,12 @@ func (r *reading) afford(ctx context.Context, bounds map[int32]extent) {
 	dirs, _ := r.DescribeAllLogDirs(ctx, set)
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if e := bounds[p.Partition]; e.end > e.start {
-				largest = max(largest, p.Size/(e.end-e.start))
+			if e := bounds[p.Partition]; e.HighWatermark > e.LogStartOffset {
+				largest = max(largest, p.Size/(e.HighWatermark-e.LogStartOffset))
 			}
 		})
 	})
 	r.limit = min(r.limit, max(1, int(readBytes/largest)/max(1, len(bounds))))
-}
-
-// bounds are where the partitions begin and end, and move the cursor to between them. Those without a leader are not there.
-func (r *reading) bounds(ctx context.Context) (map[int32]extent, error) {
-	topics := kadm.TopicDetails{r.topic.Topic: r.topic}
-	starts, ends := r.listOffsets(ctx, topics, firstOffset, false), r.listOffsets(ctx, topics, endOffset, false)
-	found := map[int32]extent{}
-	for p := range r.at {
-		start, ok := starts[partitionKey{r.topic.Topic, p}]
-		end, also := ends[partitionKey{r.topic.Topic, p}]
-		if ok && also {
-			found[p] = extent{start: start, end: end}
-			if r.at[p] < 0 {
-				r.at[p] += end
-			}
-			r.at[p] = min(max(r.at[p], start), end)
-		}
-	}
-	return found, ctx.Err()
-}
-
-// Positions are the offsets from which to read a topic's partitions, within their logs; from is as the API has it: oldest, newest, an offset, a time.
-// Partitions without a leader are not there.
-func (c *Cluster) Positions(ctx context.Context, topic kadm.TopicDetail, from string) (map[int32]int64, error) {
-	read := &reading{Cluster: c, topic: topic, at: map[int32]int64{}}
-	for p := range topic.Partitions {
-		read.at[p] = 0
-	}
-	if err := read.place(ctx, from); err != nil {
-		return nil, err
-	}
-	bounds, err := read.bounds(ctx)
-	maps.DeleteFunc(read.at, func(p int32, _ int64) bool { _, ok := bounds[p]; return !ok })
-	return read.at, err
 }
 
 // merge keeps the first records of the page. Those of a partition keep their order, whatever their times.
@@ -399,7 +328,7 @@ func (r *reading) inTurn(look func()) {
 
 // overtaken goes on where the log begins now, if retention has deleted records that were to be read.
 func (r *reading) overtaken(ctx context.Context, s *stretch) bool {
-	start := r.listOffsets(ctx, kadm.TopicDetails{r.topic.Topic: r.topic}, firstOffset, false)[partitionKey{r.topic.Topic, s.partition}]
+	start := r.LogStartOffsets(ctx, r.topic)[s.partition]
 	if start <= s.from {
 		return false
 	}
@@ -434,33 +363,4 @@ func (r *reading) show(batch *kmsg.RecordBatch, transaction string, s *stretch) 
 	if s.more || err != nil {
 		s.from = last + 1
 	}
-}
-
-// Fetch asks a partition's leader for the batches from an offset on; committed: up to the first open transaction.
-func (c *Cluster) Fetch(ctx context.Context, topic kadm.TopicDetail, p int32, offset int64, committed bool) (*kmsg.FetchResponseTopicPartition, error) {
-	part := kmsg.NewFetchRequestTopicPartition()
-	part.Partition, part.FetchOffset, part.PartitionMaxBytes = p, offset, fetchBytes
-	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{part}
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.Topics = fetchBytes, []kmsg.FetchRequestTopic{t}
-	if committed {
-		req.IsolationLevel = 1
-	}
-	answer, err := c.raw.Broker(int(topic.Partitions[p].Leader)).RetriableRequest(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	resp := answer.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, err
-	}
-	if len(resp.Topics) == 0 && resp.ThrottleMillis > 0 { // a quota: the client waits so long before it asks again
-		return c.Fetch(ctx, topic, p, offset, committed)
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, fmt.Errorf("the broker says nothing of %s-%d", topic.Topic, p)
-	}
-	found := &resp.Topics[0].Partitions[0]
-	return found, kerr.ErrorForCode(found.ErrorCode)
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/admin"
 )
 
 // Quota is what somebody may use.
@@ -22,13 +24,13 @@ type Quota struct {
 func (q Quota) whose() string {
 	var parts []string
 	for _, kind := range slices.Sorted(maps.Keys(q.Entity)) {
-		parts = append(parts, kind+"="+textOf(q.Entity[kind]))
+		parts = append(parts, kind+"="+string(bytesOf(q.Entity[kind])))
 	}
 	return strings.Join(parts, "\n")
 }
 
 // listQuotas: ?filter=a part of a name.
-func listQuotas(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
+func listQuotas(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	found, err := c.DescribeClientQuotas(ctx, false, nil)
 	if err != nil {
 		return nil, err
@@ -48,7 +50,7 @@ func listQuotas(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
 	return filtered(r, all, Quota.whose)
 }
 
-func changeQuota(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
+func changeQuota(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var q Quota
 	if err := body(r, &q); err != nil {
 		return nil, err
@@ -73,7 +75,7 @@ func changeQuota(ctx context.Context, c *Cluster, r *http.Request) (any, error) 
 	}
 	for _, a := range altered {
 		if a.Err != nil {
-			return nil, refused(a.Err, a.ErrMessage)
+			return nil, admin.MutationError(a.Err, a.ErrMessage)
 		}
 	}
 	return q, nil

@@ -82,7 +82,7 @@ func TestARecordWithoutAnAnswerHoldsNoPlace(t *testing.T) {
 }
 
 // withTopic is a console, a client of it, and an empty topic t.
-func withTopic(t *testing.T, o Options) (*Console, *Cluster) {
+func withTopic(t *testing.T, o Options) (*Console, *clusterClient) {
 	t.Helper()
 	c := New(o)
 	t.Cleanup(c.Close)
@@ -281,7 +281,7 @@ func TestRecordsThatANewLeaderDoesNotShowYetAreNotTakenForDeleted(t *testing.T) 
 	require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	topic, err := client.FindTopic(t.Context(), "t")
 	require.NoError(t, err)
-	r := &reading{Cluster: client, topic: topic}
+	r := &reading{clusterClient: client, topic: topic}
 	next, err := r.read(t.Context(), 0, 0, 2, func(*record) bool { return true }) // the old leader had two
 	require.ErrorIs(t, err, kerr.OffsetNotAvailable)
 	require.EqualValues(t, 1, next, "to go on there")

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"minikafka/admin"
 )
 
 const (
@@ -37,7 +39,7 @@ func streams() map[string]stream {
 // stream is a request that goes on.
 type stream struct {
 	// begin makes the checks, whose error is an ordinary answer. What it returns answers until it ends.
-	begin func(ctx context.Context, c *Cluster, r *http.Request) (func(context.Context, http.ResponseWriter), error)
+	begin func(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error)
 	most  int // at once
 	own   int // of one user, or of one address without a log-in
 }
@@ -56,7 +58,7 @@ func sending(run func(context.Context, *events) error) func(context.Context, htt
 		w.Header().Set("X-Accel-Buffering", "no") // else nginx keeps events until it has many
 		e := &events{w, http.NewResponseController(w)}
 		if err := run(ctx, e); err != nil && ctx.Err() == nil {
-			_ = e.send("problem", asProblem(err).text) // or the reader has gone
+			_ = e.send("problem", admin.ErrorMessage(err)) // or the reader has gone
 		}
 	}
 }
@@ -112,7 +114,7 @@ type skipped struct {
 }
 
 // tail sends new records as they come. Where there are more than a page each time, it leaves the older ones out and says how many.
-func tail(ctx context.Context, c *Cluster, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+func tail(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
 	read, _, err := newReading(ctx, c, r)
 	if err != nil {
 		return nil, err
@@ -168,7 +170,7 @@ func (r *reading) news(ctx context.Context) (over int64, records []*record, err 
 		return 0, nil, err
 	}
 	r.topic = t
-	bounds, err := r.bounds(ctx)
+	bounds, err := r.ClampOffsets(ctx, t, r.at)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -181,11 +183,11 @@ func (r *reading) news(ctx context.Context) (over int64, records []*record, err 
 }
 
 // skip moves the cursor towards the end, so that a page reaches it, and returns over how many offsets.
-func (r *reading) skip(bounds map[int32]extent) (left int64) {
+func (r *reading) skip(bounds map[int32]admin.OffsetRange) (left int64) {
 	waiting := map[int32]int64{}
 	var all int64
 	for p, e := range bounds {
-		waiting[p] = e.end - r.at[p]
+		waiting[p] = e.HighWatermark - r.at[p]
 		all += waiting[p]
 	}
 	if all <= int64(r.limit) {
@@ -223,7 +225,7 @@ type searching struct {
 }
 
 // onward is a reading that goes on from the oldest record, or another place.
-func onward(ctx context.Context, c *Cluster, r *http.Request) (*reading, map[int32]extent, error) {
+func onward(ctx context.Context, c *clusterClient, r *http.Request) (*reading, map[int32]admin.OffsetRange, error) {
 	if q := r.URL.Query(); !q.Has("from") {
 		q.Set("from", "oldest")
 		r.URL.RawQuery = q.Encode()
@@ -239,7 +241,7 @@ func onward(ctx context.Context, c *Cluster, r *http.Request) (*reading, map[int
 }
 
 // search reads a topic from its oldest record on, and sends those that have q in their key, value or a header.
-func search(ctx context.Context, c *Cluster, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+func search(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query().Get("q")
 	if q == "" {
 		return nil, problemf(http.StatusBadRequest, "q is missing: the text to search for")
@@ -251,8 +253,8 @@ func search(ctx context.Context, c *Cluster, r *http.Request) (func(context.Cont
 	s := &searching{reading: read, text: []byte(q), ends: map[int32]int64{}}
 	read.wanted, read.processor = s.matches, c.searching
 	for p, e := range bounds {
-		s.ends[p] = e.end
-		s.report.Total += e.end - read.at[p]
+		s.ends[p] = e.HighWatermark
+		s.report.Total += e.HighWatermark - read.at[p]
 	}
 	return sending(s.run), nil
 }

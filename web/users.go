@@ -1,48 +1,22 @@
 package web
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"net/http"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
+	"minikafka/admin"
 )
 
-// User logs in with a password (SCRAM). Those of other kinds are not known to the cluster.
-type User struct {
-	Name       string   `json:"name"`
-	Mechanisms []string `json:"mechanisms"`
-}
-
 // listUsers: ?filter=a part of the name.
-func listUsers(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
+func listUsers(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	all, err := c.Users(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return filtered(r, all, func(u User) string { return u.Name })
+	return filtered(r, all, func(u admin.User) string { return u.Name })
 }
 
-// Users are all, by name.
-func (c *Cluster) Users(ctx context.Context) ([]User, error) {
-	found, err := c.DescribeUserSCRAMs(ctx)
-	if err != nil {
-		return nil, err
-	}
-	users := []User{}
-	for _, u := range found.Sorted() {
-		one := User{u.User, []string{}}
-		for _, info := range u.CredInfos {
-			one.Mechanisms = append(one.Mechanisms, info.Mechanism.String())
-		}
-		users = append(users, one)
-	}
-	return users, nil
-}
-
-func (c *Console) putUser(ctx context.Context, cluster *Cluster, r *http.Request) (any, error) {
+func (c *Console) putUser(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
 	if err := c.o.Login.overheard(r); err != nil {
 		return nil, err
 	}
@@ -59,38 +33,7 @@ func (c *Console) putUser(ctx context.Context, cluster *Cluster, r *http.Request
 	return cluster.SetPassword(ctx, u.Name, u.Password)
 }
 
-// SetPassword creates a user, or gives one another password. What leaves this process is salted and hashed.
-func (c *Cluster) SetPassword(ctx context.Context, name, password string) (User, error) {
-	u := User{name, []string{}}
-	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} { // Kafka takes one of a user at a time
-		answers, err := c.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: name, Mechanism: mechanism, Iterations: 4096, Password: password}})
-		if err := cmp.Or(err, refused(answers[name].Err, answers[name].ErrMessage)); err != nil {
-			return u, err
-		}
-		u.Mechanisms = append(u.Mechanisms, mechanism.String())
-	}
-	return u, nil
-}
-
-func deleteUser(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
+func deleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("user")
 	return named{name}, c.DeleteUser(ctx, name)
-}
-
-// DeleteUser takes all passwords of a user away.
-func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
-	found, err := c.DescribeUserSCRAMs(ctx, name)
-	if err != nil {
-		return err
-	}
-	if errors.Is(found[name].Err, kerr.ResourceNotFound) {
-		return problemf(http.StatusNotFound, "there is no user %q", name)
-	}
-	for _, info := range found[name].CredInfos {
-		answers, err := c.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: info.Mechanism}}, nil)
-		if err := cmp.Or(err, refused(answers[name].Err, answers[name].ErrMessage)); err != nil {
-			return err
-		}
-	}
-	return found[name].Err
 }

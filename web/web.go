@@ -17,8 +17,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
 )
 
 // Limits of what requests may use of the broker's process.
@@ -106,9 +107,9 @@ func (c *Console) Close() {
 	}
 }
 
-// Cluster is the cluster as one of its clients sees it. The API answers with it, and package cli prints the same at a terminal.
-type Cluster struct {
-	*kadm.Client
+// clusterClient gives one HTTP request access to the cluster with its caller's permissions.
+type clusterClient struct {
+	*admin.Cluster
 	raw   *kgo.Client
 	fixed error // why the user may change nothing; nil: he may
 
@@ -116,11 +117,6 @@ type Cluster struct {
 }
 
 var errReadOnly = errors.New("this console changes nothing")
-
-// NewCluster asks with a client that stays the caller's.
-func NewCluster(client *kgo.Client) *Cluster {
-	return &Cluster{Client: kadm.NewClient(client), raw: client, fixed: errReadOnly, searching: new(sync.Mutex)}
-}
 
 // visitor is who sends a request, with his way to the cluster.
 type visitor struct {
@@ -160,12 +156,10 @@ func (v *visitor) name(r *http.Request) string {
 }
 
 // connect lends the visitor's client. done must be called.
-func (c *Console) connect(v *visitor) (_ *Cluster, done func(), err error) {
+func (c *Console) connect(v *visitor) (_ *clusterClient, done func(), err error) {
 	client, done, err := v.connect()
 	if err != nil {
 		return nil, nil, &problem{http.StatusServiceUnavailable, err.Error()}
 	}
-	lent := NewCluster(client)
-	lent.fixed, lent.searching = v.fixed, &c.searching
-	return lent, done, nil
+	return &clusterClient{admin.NewCluster(client), client, v.fixed, &c.searching}, done, nil
 }

@@ -1,10 +1,9 @@
-package web
+package admin
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -24,35 +23,17 @@ type Group struct {
 	Lag int64 `json:"lag"`
 }
 
-// listGroups: ?filter=a part of the name&state=Stable.
-func listGroups(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	q := r.URL.Query()
-	p, err := pageOf(q)
-	if err != nil {
-		return nil, err
-	}
-	all, err := c.groups(ctx)
-	if err != nil {
-		return nil, err
-	}
-	all = slices.DeleteFunc(all, func(g Group) bool {
-		return !strings.Contains(g.Name, q.Get("filter")) || q.Has("state") && !strings.EqualFold(g.State, q.Get("state"))
-	})
-	items := cut(p, all)
-	return list[Group]{len(all), items}, c.measureLag(ctx, items)
-}
-
 // Groups are all of the cluster by name, with their lag.
 func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
-	all, err := c.groups(ctx)
+	all, err := c.GroupSummaries(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return all, c.measureLag(ctx, all)
+	return all, c.FillGroupLag(ctx, all)
 }
 
-// groups are those without their lag.
-func (c *Cluster) groups(ctx context.Context) ([]Group, error) {
+// GroupSummaries are those without their lag.
+func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 	var all []Group
 	var failed error
 	answered := false
@@ -78,8 +59,8 @@ func (c *Cluster) groups(ctx context.Context) ([]Group, error) {
 	return all, nil
 }
 
-// measureLag fills in the lag of some groups, with one request to each coordinator and two to each leader.
-func (c *Cluster) measureLag(ctx context.Context, views []Group) error {
+// FillGroupLag fills in the lag of some groups, with one request to each coordinator and two to each leader.
+func (c *Cluster) FillGroupLag(ctx context.Context, views []Group) error {
 	names := make([]string, 0, len(views))
 	for _, v := range views {
 		names = append(names, v.Name)
@@ -144,19 +125,15 @@ type GroupDetail struct {
 	Offsets  []Offset `json:"offsets"`
 }
 
-func describeGroup(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	return c.Group(ctx, r.PathValue("group"))
-}
-
 // Group is one of them, with its members and offsets.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
-	all, err := c.groups(ctx)
+	all, err := c.GroupSummaries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
 	if i < 0 {
-		return nil, problemf(http.StatusNotFound, "there is no group %q", name)
+		return nil, errorf(ErrNotFound, "there is no group %q", name)
 	}
 	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []Offset{}}
 	if v.Type == "consumer" {

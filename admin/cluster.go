@@ -1,11 +1,10 @@
-package web
+package admin
 
 import (
 	"cmp"
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,8 +30,6 @@ type Overview struct {
 	Offline         int      `json:"offline"`
 	UnderReplicated int      `json:"underReplicated"`
 	Trouble         []string `json:"trouble"`
-	// ReadOnly says why the user of this request may change nothing; "": he may.
-	ReadOnly string `json:"readOnly"`
 }
 
 // Broker is one of the cluster's.
@@ -55,8 +52,6 @@ type LogDir struct {
 	Error  string `json:"error,omitempty"`
 }
 
-func overview(ctx context.Context, c *Cluster, _ *http.Request) (any, error) { return c.Overview(ctx) }
-
 // Overview asks all brokers.
 func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	var dirs []kgo.ResponseShard
@@ -68,9 +63,6 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 		return nil, err
 	}
 	view := &Overview{ID: textOf(m.ClusterID), Controller: m.ControllerID, Trouble: []string{}}
-	if c.fixed != nil {
-		view.ReadOnly = c.fixed.Error()
-	}
 	leads, replicas := map[int32]int{}, map[int32]int{}
 	var troubled []*kmsg.MetadataResponseTopic
 	for i := range m.Topics {
@@ -162,12 +154,12 @@ func (b *Broker) describe(answer kmsg.Response, err error) {
 	if err == nil && ok {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	if b.Error = message(err); err != nil || !ok {
+	if b.Error = ErrorMessage(err); err != nil || !ok {
 		return
 	}
 	for i := range resp.Dirs {
 		d := &resp.Dirs[i]
-		v := LogDir{Path: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Error: message(kerr.ErrorForCode(d.ErrorCode))}
+		v := LogDir{Path: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Error: ErrorMessage(kerr.ErrorForCode(d.ErrorCode))}
 		for j := range d.Topics {
 			for k := range d.Topics[j].Partitions {
 				v.Bytes += d.Topics[j].Partitions[k].Size
@@ -192,14 +184,6 @@ type BrokerDetail struct {
 	Configs []Config `json:"configs"`
 }
 
-func describeBroker(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	id, err := strconv.ParseInt(r.PathValue("broker"), 10, 32)
-	if err != nil {
-		return nil, problemf(http.StatusBadRequest, "%q is not a broker's id", r.PathValue("broker"))
-	}
-	return c.Broker(ctx, int32(id))
-}
-
 // Broker is one of the cluster.
 func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	m, err := c.BrokerMetadata(ctx)
@@ -208,7 +192,7 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	}
 	i := slices.IndexFunc(m.Brokers, func(b kadm.BrokerDetail) bool { return b.NodeID == id })
 	if i < 0 {
-		return nil, problemf(http.StatusNotFound, "the cluster has no broker %d, or it is away", id)
+		return nil, errorf(ErrNotFound, "the cluster has no broker %d, or it is away", id)
 	}
 	described, err := c.DescribeBrokerConfigs(ctx, id)
 	configs, err := configsOf(described, err)

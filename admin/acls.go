@@ -1,11 +1,9 @@
-package web
+package admin
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -38,24 +36,6 @@ func word(constant fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(constant.String()), "_", "-")
 }
 
-type rulesView struct {
-	list[Rule]
-	Off string `json:"off,omitempty"` // why there are no rules at all
-}
-
-// listRules: ?filter=a part of the user or the name.
-func listRules(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	all, err := c.Rules(ctx)
-	if errors.Is(err, kerr.SecurityDisabled) {
-		return rulesView{list[Rule]{Items: []Rule{}}, "The cluster has no authorizer.class.name: whoever reaches it may do everything."}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	found, err := filtered(r, all, func(rule Rule) string { return rule.User + "\n" + rule.Name })
-	return rulesView{list: found}, err
-}
-
 // Rules are all.
 func (c *Cluster) Rules(ctx context.Context) ([]Rule, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
@@ -86,15 +66,15 @@ func (r *Rule) entry() (kmsg.CreateACLsRequestCreation, error) {
 	e.Operation, also = kmsg.ParseACLOperation(r.Operation)
 	switch {
 	case unknown != nil || e.ResourceType == kmsg.ACLResourceTypeAny:
-		return e, problemf(http.StatusBadRequest, "kind %q: it has to be topic, group, cluster, transactional-id, delegation-token or user", r.Kind)
+		return e, errorf(ErrInvalidArgument, "kind %q: it has to be topic, group, cluster, transactional-id, delegation-token or user", r.Kind)
 	case also != nil || e.Operation == kmsg.ACLOperationAny:
-		return e, problemf(http.StatusBadRequest, "operation %q: it has to be read, write, create, delete, alter, describe, describe-configs, alter-configs or all, for example", r.Operation)
+		return e, errorf(ErrInvalidArgument, "operation %q: it has to be read, write, create, delete, alter, describe, describe-configs, alter-configs or all, for example", r.Operation)
 	case r.User == "":
-		return e, problemf(http.StatusBadRequest, "user is missing; * is everybody")
+		return e, errorf(ErrInvalidArgument, "user is missing; * is everybody")
 	case e.ResourceType == kmsg.ACLResourceTypeCluster:
 		r.Name = cmp.Or(r.Name, "kafka-cluster")
 	case r.Name == "":
-		return e, problemf(http.StatusBadRequest, "name is missing: that of the %s; * is all", r.Kind)
+		return e, errorf(ErrInvalidArgument, "name is missing: that of the %s; * is all", r.Kind)
 	}
 	r.Host = cmp.Or(r.Host, "*")
 	e.ResourceName, e.Principal, e.Host = r.Name, userPrefix+r.User, r.Host
@@ -108,37 +88,39 @@ func (r *Rule) entry() (kmsg.CreateACLsRequestCreation, error) {
 	return e, nil
 }
 
-func createRule(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	var rule Rule
-	if err := body(r, &rule); err != nil {
-		return nil, err
+func textOf(s *string) string {
+	if s == nil {
+		return ""
 	}
+	return *s
+}
+
+// CreateACL creates one ACL and returns it with its defaults filled in.
+func (c *Cluster) CreateACL(ctx context.Context, rule Rule) (Rule, error) {
 	entry, err := rule.entry()
 	if err != nil {
-		return nil, err
+		return Rule{}, err
 	}
 	req := kmsg.NewPtrCreateACLsRequest()
 	req.Creations = append(req.Creations, entry)
 	resp, err := req.RequestWith(ctx, c.raw)
 	if err != nil {
-		return nil, err
+		return Rule{}, err
 	}
 	for _, made := range resp.Results {
 		if err := kerr.ErrorForCode(made.ErrorCode); err != nil {
-			return nil, refused(err, textOf(made.ErrorMessage))
+			return Rule{}, MutationError(err, textOf(made.ErrorMessage))
 		}
 	}
 	return rule, nil
 }
 
-func deleteRule(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	var rule Rule
-	if err := body(r, &rule); err != nil {
-		return nil, err
-	}
+// DeleteACL deletes the ACL that matches acl exactly and returns it with its defaults filled in.
+// It returns ErrNotFound if there is no match.
+func (c *Cluster) DeleteACL(ctx context.Context, rule Rule) (Rule, error) {
 	e, err := rule.entry()
 	if err != nil {
-		return nil, err
+		return Rule{}, err
 	}
 	req := kmsg.NewPtrDeleteACLsRequest()
 	req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
@@ -147,22 +129,15 @@ func deleteRule(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
 	})
 	resp, err := req.RequestWith(ctx, c.raw)
 	if err != nil {
-		return nil, err
+		return Rule{}, err
 	}
 	for _, gone := range resp.Results {
 		if err := kerr.ErrorForCode(gone.ErrorCode); err != nil {
-			return nil, refused(err, textOf(gone.ErrorMessage))
+			return Rule{}, MutationError(err, textOf(gone.ErrorMessage))
 		}
 		if len(gone.MatchingACLs) == 0 {
-			return nil, problemf(http.StatusNotFound, "there is no such rule")
+			return Rule{}, errorf(ErrNotFound, "there is no such rule")
 		}
 	}
 	return rule, nil
-}
-
-func textOf(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
 }

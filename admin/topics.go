@@ -1,11 +1,10 @@
-package web
+package admin
 
 import (
 	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -14,12 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
-
-// list is a page of something.
-type list[T any] struct {
-	Total int `json:"total"` // that match the filter
-	Items []T `json:"items"`
-}
 
 // Topic is one of a list.
 type Topic struct {
@@ -33,32 +26,14 @@ type Topic struct {
 	Bytes           int64  `json:"bytes"`   // of one replica of each partition; -1: unknown
 }
 
-// listTopics: ?filter=a part of the name&sort=name|partitions|trouble&internal=true.
-func listTopics(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	q := r.URL.Query()
-	p, err := pageOf(q)
-	if err != nil {
-		return nil, err
-	}
-	all, err := c.topics(ctx, q.Get("filter"), q.Get("internal") == "true")
-	if err != nil {
-		return nil, err
-	}
-	if err := sortTopics(all, q.Get("sort")); err != nil {
-		return nil, err
-	}
-	items := cut(p, all)
-	return list[*Topic]{len(all), items}, c.measure(ctx, items)
-}
-
 // Topics are those with filter in their name, by name.
 func (c *Cluster) Topics(ctx context.Context, filter string, internal bool) ([]*Topic, error) {
-	all, err := c.topics(ctx, filter, internal)
+	all, err := c.TopicSummaries(ctx, filter, internal)
 	if err != nil {
 		return nil, err
 	}
-	_ = sortTopics(all, "name")
-	return all, c.measure(ctx, all)
+	_ = SortTopics(all, "name")
+	return all, c.FillTopicSizes(ctx, all)
 }
 
 // everything is the metadata of all topics, in no order. Metadata would copy each twice, and make a map of it; and the client keeps a copy of
@@ -71,8 +46,8 @@ func (c *Cluster) everything(ctx context.Context) (*kmsg.MetadataResponse, error
 	return req.RequestWith(ctx, c.raw) // which tries others, and again
 }
 
-// topics are those without their size, in no order.
-func (c *Cluster) topics(ctx context.Context, filter string, internal bool) ([]*Topic, error) {
+// TopicSummaries are those without their size, in no order.
+func (c *Cluster) TopicSummaries(ctx context.Context, filter string, internal bool) ([]*Topic, error) {
 	m, err := c.everything(ctx)
 	if err != nil {
 		return nil, err
@@ -100,7 +75,7 @@ func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
 	return v
 }
 
-func sortTopics(all []*Topic, by string) error {
+func SortTopics(all []*Topic, by string) error {
 	var order func(a, b *Topic) int
 	switch by {
 	case "", "name":
@@ -112,7 +87,7 @@ func sortTopics(all []*Topic, by string) error {
 			return cmp.Or(cmp.Compare(b.Offline, a.Offline), cmp.Compare(b.UnderReplicated, a.UnderReplicated))
 		}
 	default:
-		return problemf(http.StatusBadRequest, "sort=%s: it has to be name, partitions or trouble", by)
+		return errorf(ErrInvalidArgument, "sort=%s: it has to be name, partitions or trouble", by)
 	}
 	slices.SortFunc(all, func(a, b *Topic) int {
 		if first := order(a, b); first != 0 {
@@ -174,60 +149,8 @@ func (c *Cluster) extents(ctx context.Context, topics kadm.TopicDetails) (extent
 	return found, nil
 }
 
-// Times that stand for offsets in ListOffsets.
-const (
-	endOffset   = -1
-	firstOffset = -2
-)
-
-type partitionKey struct {
-	topic     string
-	partition int32
-}
-
-// listOffsets asks the leaders for the offset of a time in milliseconds, which is -1 where all records are older; committed: up to the
-// first open transaction. Partitions without a leader are not asked for: the client would wait for one. They, and those whose leader does
-// not answer, are not in the result.
-func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, timestamp int64, committed bool) map[partitionKey]int64 {
-	req := kmsg.NewPtrListOffsetsRequest()
-	if committed {
-		req.IsolationLevel = 1
-	}
-	for _, t := range topics {
-		topic := kmsg.NewListOffsetsRequestTopic()
-		topic.Topic = t.Topic
-		for _, p := range t.Partitions {
-			if p.Leader >= 0 {
-				partition := kmsg.NewListOffsetsRequestTopicPartition()
-				partition.Partition, partition.Timestamp = p.Partition, timestamp
-				topic.Partitions = append(topic.Partitions, partition)
-			}
-		}
-		if len(topic.Partitions) > 0 {
-			req.Topics = append(req.Topics, topic)
-		}
-	}
-	found := map[partitionKey]int64{}
-	if len(req.Topics) == 0 {
-		return found
-	}
-	for _, shard := range c.raw.RequestSharded(ctx, req) {
-		if shard.Err != nil {
-			continue
-		}
-		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode == 0 {
-					found[partitionKey{t.Topic, p.Partition}] = p.Offset
-				}
-			}
-		}
-	}
-	return found
-}
-
-// measure fills in what the metadata do not say.
-func (c *Cluster) measure(ctx context.Context, views []*Topic) error {
+// FillTopicSizes fills in what the metadata do not say.
+func (c *Cluster) FillTopicSizes(ctx context.Context, views []*Topic) error {
 	if len(views) == 0 {
 		return nil
 	}
@@ -278,10 +201,6 @@ type TopicDetail struct {
 	Configs    []Config    `json:"configs"` // empty where the user may not see them
 }
 
-func describeTopic(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	return c.Topic(ctx, r.PathValue("topic"))
-}
-
 // Topic is one with its partitions and settings.
 func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 	t, err := c.FindTopic(ctx, name)
@@ -299,7 +218,7 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	}
 	described, err := c.DescribeTopicConfigs(ctx, t.Topic)
 	v.Configs, err = configsOf(described, err)
-	if err != nil && asProblem(err).status != http.StatusForbidden {
+	if err != nil && !IsAuthorizationError(err) {
 		return nil, err
 	}
 	return v, nil
@@ -313,7 +232,7 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 	}
 	t, ok := m.Topics[name]
 	if !ok || errors.Is(t.Err, kerr.UnknownTopicOrPartition) || errors.Is(t.Err, kerr.InvalidTopicException) {
-		return t, problemf(http.StatusNotFound, "there is no topic %q", name)
+		return t, errorf(ErrNotFound, "there is no topic %q", name)
 	}
 	return t, t.Err
 }

@@ -1,23 +1,13 @@
-package web
+package admin
 
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
-
-func whyGroup(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	g, err := c.Group(ctx, r.PathValue("group"))
-	if err != nil {
-		return nil, err
-	}
-	all, err := c.WhyGroup(ctx, g)
-	return newFindings(all), err
-}
 
 // WhyGroup says what holds up a group.
 func (c *Cluster) WhyGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {

@@ -1,9 +1,8 @@
-package web
+package admin
 
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -16,25 +15,6 @@ type Finding struct {
 	Problem string `json:"problem"`
 	Cause   string `json:"cause"`
 	Remedy  string `json:"remedy"`
-}
-
-// maxFindings are told; more have the same cause, as a rule.
-const maxFindings = 20
-
-type findings struct {
-	Findings []Finding `json:"findings"` // empty: nothing is seen that holds anybody up
-}
-
-func newFindings(all []Finding) findings {
-	return findings{append([]Finding{}, all[:min(maxFindings, len(all))]...)}
-}
-
-func whyTopic(ctx context.Context, c *Cluster, r *http.Request) (any, error) {
-	all, err := c.WhyTopic(ctx, r.PathValue("topic"))
-	if err != nil {
-		return nil, err
-	}
-	return newFindings(all), nil
 }
 
 // WhyTopic says what holds up the clients of a topic.

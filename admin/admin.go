@@ -1,0 +1,22 @@
+// Package admin implements the administrative operations and diagnostics that the command line and
+// the web console share. It uses only the Kafka protocol, through franz-go, so it also works with
+// Apache Kafka. The JSON encoding of its result types is the public format of the console API and
+// of the CLI's --output json.
+package admin
+
+import (
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Cluster runs administrative operations with the permissions of one Kafka client. It is safe for
+// concurrent use.
+type Cluster struct {
+	*kadm.Client
+	raw *kgo.Client
+}
+
+// NewCluster returns a Cluster that sends its requests through client. The caller closes client.
+func NewCluster(client *kgo.Client) *Cluster {
+	return &Cluster{Client: kadm.NewClient(client), raw: client}
+}

@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// Error categories, for use with errors.Is. Operations can also return a *kerr.Error, a network
+// error or a context error.
+var (
+	ErrInvalidArgument = errors.New("invalid argument")
+	ErrNotFound        = errors.New("resource not found")
+	ErrRejected        = errors.New("change rejected")
+	ErrUnavailable     = errors.New("partition leader unavailable")
+)
+
+// categorizedError is a user-facing message that unwraps to one of the error categories.
+type categorizedError struct {
+	category error
+	message  string
+}
+
+func (e *categorizedError) Error() string { return e.message }
+func (e *categorizedError) Unwrap() error { return e.category }
+
+func errorf(category error, format string, args ...any) error {
+	return &categorizedError{category, fmt.Sprintf(format, args...)}
+}
+
+// IsNotFound reports whether err is ErrNotFound or Kafka's error for an unknown topic or group.
+func IsNotFound(err error) bool {
+	return errors.Is(err, ErrNotFound) || hasErrorCode(err, kerr.UnknownTopicOrPartition, kerr.GroupIDNotFound)
+}
+
+// IsAuthorizationError reports whether the broker denied access to a topic, a group, a
+// transactional ID or the cluster.
+func IsAuthorizationError(err error) bool {
+	return hasErrorCode(err, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		kerr.TransactionalIDAuthorizationFailed)
+}
+
+// hasErrorCode reports whether the first Kafka error in err's chain has one of the given codes.
+func hasErrorCode(err error, codes ...*kerr.Error) bool {
+	kafkaErr := new(kerr.Error)
+	return errors.As(err, &kafkaErr) && slices.ContainsFunc(codes, func(c *kerr.Error) bool { return c.Code == kafkaErr.Code })
+}
+
+// MutationError converts the Kafka error of a mutating request to ErrRejected, using brokerMessage
+// as the description if it is not empty. It returns nil, retriable errors, authorization errors and
+// non-Kafka errors unchanged.
+func MutationError(err error, brokerMessage string) error {
+	kafkaErr := new(kerr.Error)
+	if !errors.As(err, &kafkaErr) || IsAuthorizationError(err) || kafkaErr.Retriable {
+		return err
+	}
+	return errorf(ErrRejected, "%s: %s", kafkaErr.Message, cmp.Or(brokerMessage, kafkaErr.Description))
+}
+
+// ErrorMessage returns a user-facing description of err, or "" if err is nil.
+func ErrorMessage(err error) string {
+	kafkaErr := new(kerr.Error)
+	switch isKafkaErr := errors.As(err, &kafkaErr); {
+	case err == nil:
+		return ""
+	case IsAuthorizationError(err):
+		return kafkaErr.Message + ": no ACL allows it for this user"
+	case isKafkaErr:
+		return kafkaErr.Message + ": " + kafkaErr.Description
+	case errors.Is(err, context.DeadlineExceeded):
+		return "request timed out: a broker may be starting or unreachable"
+	}
+	return err.Error()
+}
+
+// whole is err, unless some brokers have answered: their part is shown.
+func whole(err error) error {
+	if shards := new(kadm.ShardErrors); errors.As(err, &shards) && !shards.AllFailed {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Times that stand for offsets in ListOffsets.
+const (
+	endOffset   = -1
+	firstOffset = -2
+)
+
+type partitionKey struct {
+	topic     string
+	partition int32
+}
+
+// listOffsets asks the leaders for the offset of a time in milliseconds, which is -1 where all records are older; committed: up to the
+// first open transaction. Partitions without a leader are not asked for: the client would wait for one. They, and those whose leader does
+// not answer, are not in the result.
+func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, timestamp int64, committed bool) map[partitionKey]int64 {
+	req := kmsg.NewPtrListOffsetsRequest()
+	if committed {
+		req.IsolationLevel = 1
+	}
+	for _, t := range topics {
+		topic := kmsg.NewListOffsetsRequestTopic()
+		topic.Topic = t.Topic
+		for _, p := range t.Partitions {
+			if p.Leader >= 0 {
+				partition := kmsg.NewListOffsetsRequestTopicPartition()
+				partition.Partition, partition.Timestamp = p.Partition, timestamp
+				topic.Partitions = append(topic.Partitions, partition)
+			}
+		}
+		if len(topic.Partitions) > 0 {
+			req.Topics = append(req.Topics, topic)
+		}
+	}
+	found := map[partitionKey]int64{}
+	if len(req.Topics) == 0 {
+		return found
+	}
+	for _, shard := range c.raw.RequestSharded(ctx, req) {
+		if shard.Err != nil {
+			continue
+		}
+		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+			for _, p := range t.Partitions {
+				if p.ErrorCode == 0 {
+					found[partitionKey{t.Topic, p.Partition}] = p.Offset
+				}
+			}
+		}
+	}
+	return found
+}
+
+// listTopicOffsets calls listOffsets for one topic and returns the offsets by partition.
+func (c *Cluster) listTopicOffsets(ctx context.Context, topic kadm.TopicDetail, timestamp int64, readCommitted bool) map[int32]int64 {
+	offsets := map[int32]int64{}
+	for key, offset := range c.listOffsets(ctx, kadm.TopicDetails{topic.Topic: topic}, timestamp, readCommitted) {
+		offsets[key.partition] = offset
+	}
+	return offsets
+}
+
+// LogStartOffsets returns the log start offset of each partition whose leader is available.
+func (c *Cluster) LogStartOffsets(ctx context.Context, topic kadm.TopicDetail) map[int32]int64 {
+	return c.listTopicOffsets(ctx, topic, firstOffset, false)
+}
+
+// LastStableOffsets returns the last stable offset of each partition whose leader is available.
+func (c *Cluster) LastStableOffsets(ctx context.Context, topic kadm.TopicDetail) map[int32]int64 {
+	return c.listTopicOffsets(ctx, topic, endOffset, true)
+}
+
+// OffsetRange is the half-open range of offsets that consumers can read from a partition.
+type OffsetRange struct {
+	LogStartOffset, HighWatermark int64
+}
+
+// ResolveOffsets returns the offset of position in each partition of topic, clamped to the readable
+// range. Partitions whose leader is unavailable are omitted. See SeekOffsets for position's syntax.
+func (c *Cluster) ResolveOffsets(ctx context.Context, topic kadm.TopicDetail, position string) (map[int32]int64, error) {
+	offsets := map[int32]int64{}
+	for p := range topic.Partitions {
+		offsets[p] = 0
+	}
+	if err := c.SeekOffsets(ctx, topic, offsets, position); err != nil {
+		return nil, err
+	}
+	ranges, err := c.ClampOffsets(ctx, topic, offsets)
+	maps.DeleteFunc(offsets, func(p int32, _ int64) bool { _, ok := ranges[p]; return !ok })
+	return offsets, err
+}
+
+// SeekOffsets sets every entry of offsets (keyed by partition) to position, which is "oldest",
+// "newest", an offset, a negative distance from the high watermark, or an RFC 3339 timestamp. Other
+// values return ErrInvalidArgument. Partitions whose timestamp lookup fails are removed from the
+// map. The resulting offsets can be out of range; pass them to ClampOffsets before fetching.
+func (c *Cluster) SeekOffsets(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string) error {
+	target, parseErr := strconv.ParseInt(position, 10, 64)
+	switch {
+	case position == "newest":
+		target = math.MaxInt64
+	case position == "oldest":
+		target = 0
+	case parseErr != nil:
+		return c.seekToTimestamp(ctx, topic, offsets, position)
+	}
+	for p := range offsets {
+		offsets[p] = target
+	}
+	return nil
+}
+
+func (c *Cluster) seekToTimestamp(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string) error {
+	timestamp, err := time.Parse(time.RFC3339, position)
+	if err != nil {
+		return errorf(ErrInvalidArgument, "from=%s: it has to be newest, oldest, an offset, -5 for the last five, or a time as 2026-01-31T12:00:00Z", position)
+	}
+	listed := c.listTopicOffsets(ctx, topic, max(timestamp.UnixMilli(), 0), false)
+	for p := range offsets {
+		switch offset, ok := listed[p]; {
+		case !ok:
+			delete(offsets, p)
+		case offset < 0: // All records are older than the timestamp.
+			offsets[p] = math.MaxInt64
+		default:
+			offsets[p] = offset
+		}
+	}
+	return nil
+}
+
+// ClampOffsets clamps every entry of offsets to its partition's readable range and returns the
+// ranges. A negative offset is relative to the high watermark. Partitions whose leader is
+// unavailable keep their offset and are omitted from the result.
+func (c *Cluster) ClampOffsets(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64) (map[int32]OffsetRange, error) {
+	starts, highWatermarks := c.LogStartOffsets(ctx, topic), c.listTopicOffsets(ctx, topic, endOffset, false)
+	ranges := map[int32]OffsetRange{}
+	for p := range offsets {
+		start, hasStart := starts[p]
+		highWatermark, hasHighWatermark := highWatermarks[p]
+		if hasStart && hasHighWatermark {
+			ranges[p] = OffsetRange{start, highWatermark}
+			if offsets[p] < 0 {
+				offsets[p] += highWatermark
+			}
+			offsets[p] = min(max(offsets[p], start), highWatermark)
+		}
+	}
+	return ranges, ctx.Err()
+}
