@@ -57,8 +57,8 @@ func (c *Console) api(do answer) http.Handler {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
 		defer cancel()
-		over, ok := c.asking.await(ctx, map[string]int{"all": requestsAtOnce, who.name(r): requestsOfOne})
-		if !ok {
+		over, err := c.asking.Acquire(ctx, who.name(r))
+		if err != nil {
 			fail(w, problemf(http.StatusServiceUnavailable, "the console is busy with other requests, or with %d of yours: try again", requestsOfOne))
 			return
 		}

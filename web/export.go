@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
+	"minikafka/protocol"
 )
 
 const (
@@ -82,11 +83,11 @@ func export(ctx context.Context, c *clusterClient, r *http.Request) (func(contex
 // choose has those records written that have a text, and none of them wait for long.
 func (x *exporting) choose(q string) {
 	text := []byte(q)
-	x.wanted = func(_ int64, e *entry) bool { // control records never are
+	x.wanted = func(_ int64, e *protocol.Record) bool { // control records never are
 		if time.Since(x.taker.sent) > exportPause {
 			x.flush()
 		}
-		return e.has(text) // "" is in all
+		return recordContains(e, text) // "" is in all
 	}
 }
 
@@ -198,13 +199,13 @@ func (x *exporting) put(m *record) bool {
 	case x.format == "json":
 		r := admin.Record{
 			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time,
-			Key: m.whole.key, Value: m.whole.value, Headers: m.whole.headers(),
+			Key: m.whole.Key, Value: m.whole.Value, Headers: m.whole.AllHeaders(),
 		}
 		x.broken = r.WriteJSON(x.out)
 	default:
-		field := m.whole.value
+		field := m.whole.Value
 		if x.format == "keys" {
-			field = m.whole.key
+			field = m.whole.Key
 		}
 		if x.some {
 			_ = x.out.WriteByte('\n') // between them: one alone is its bytes, and nothing else

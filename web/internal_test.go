@@ -29,7 +29,26 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
+	"minikafka/protocol"
 )
+
+// newTestBatch wraps encoded records in a batch header. It does not set the CRC.
+func newTestBatch(codec int16, count int32, records []byte) protocol.Batch {
+	length := int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(records))
+	return (&kmsg.RecordBatch{Length: length, Magic: 2, Attributes: codec, NumRecords: count, Records: records}).AppendTo(nil)
+}
+
+// encodeRecordOfSize returns a record whose encoding is size bytes long, and the record's value.
+func encodeRecordOfSize(size int) (encoded, value []byte) {
+	if size == 0 {
+		return nil, nil
+	}
+	const oneByteFields = 5 // Attributes, timestamp delta, offset delta, key length, header count.
+	varintLen := func(n int) int { return len(binary.AppendVarint(nil, int64(n))) }
+	length := size - varintLen(size-oneByteFields)
+	value = bytes.Repeat([]byte("a"), length-oneByteFields-varintLen(length))
+	return (&kmsg.Record{Length: int32(length), Value: value}).AppendTo(nil), value
+}
 
 func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
 	testtier.Slow(t)
@@ -40,9 +59,11 @@ func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
 		c, err := kgo.DefaultCompressor(option)
 		require.NoError(t, err)
 		for _, size := range []int{0, 100, maxBatchBytes, maxBatchBytes + 1, 8 * maxBatchBytes} {
-			text := bytes.Repeat([]byte("a"), size)
-			small, _ := c.Compress(new(bytes.Buffer), text)
-			got, err := decompress(small, codec)
+			encoded, text := encodeRecordOfSize(size)
+			require.Len(t, encoded, size)
+			small, _ := c.Compress(new(bytes.Buffer), encoded)
+			var got []byte
+			err := eachRecord(newTestBatch(codec, int32(min(size, 1)), small), func(r *protocol.Record) bool { got = bytes.Clone(r.Value); return true })
 			if size > maxBatchBytes {
 				require.ErrorIs(t, err, errLargeBatch, "codec %d, %d bytes", codec, size)
 				continue
@@ -54,10 +75,10 @@ func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
 }
 
 func FuzzBatchesOfStrangersAreReadOrRefused(f *testing.F) {
-	f.Add(make([]byte, batchHead))
+	f.Add(make([]byte, protocol.BatchHeaderSize))
 	f.Fuzz(func(_ *testing.T, b []byte) {
-		_ = eachBatch(b, func(batch *kmsg.RecordBatch) bool {
-			return eachRecord(batch, func(r *entry) bool { return newRecord(0, batch, r, 10) != nil }) == nil
+		_ = eachBatch(b, func(batch protocol.Batch) bool {
+			return eachRecord(batch, func(r *protocol.Record) bool { return newRecord(0, batch, r, 10) != nil }) == nil
 		})
 	})
 }
@@ -210,11 +231,11 @@ func TestRecordsThatClaimManyHeadersTakeNoRoomForThem(t *testing.T) {
 	n := binary.PutVarint(records, int64(len(records)-4)) // 4: the length itself
 	at := n + 5                                           // attributes, time, offset, key and value
 	binary.PutVarint(records[at:], int64(len(records)-at-4)/2)
-	batch := &kmsg.RecordBatch{NumRecords: 1, Records: records}
+	batch := newTestBatch(0, 1, records)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	var shown *record
-	require.NoError(t, eachRecord(batch, func(r *entry) bool { shown = newRecord(0, batch, r, 100); return true }))
+	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool { shown = newRecord(0, batch, r, 100); return true }))
 	runtime.ReadMemStats(&after)
 	require.Len(t, shown.Headers, maxHeaders)
 	require.Greater(t, shown.Skipped, 8<<20-100)

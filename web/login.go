@@ -253,8 +253,7 @@ func (l *Login) overheard(r *http.Request) error {
 
 // placeToLogIn is one of loginsAtOnce. leave must be called.
 func (c *Console) placeToLogIn(r *http.Request) (leave func(), err error) {
-	machine, client := origin(r)
-	done, ok := c.logins.take(map[string]int{machine: loginsOfProxy, client: loginsOfOne})
+	done, ok := c.tryEnqueueLogin(r)
 	if !ok {
 		return nil, problemf(http.StatusTooManyRequests, "other log-ins from your address are not over yet: try again")
 	}
@@ -267,6 +266,21 @@ func (c *Console) placeToLogIn(r *http.Request) (leave func(), err error) {
 		done()
 		return nil, problemf(http.StatusServiceUnavailable, "too many people log in: try again")
 	}
+}
+
+// tryEnqueueLogin takes a permit from both per-address login limits, or from neither.
+func (c *Console) tryEnqueueLogin(r *http.Request) (release func(), ok bool) {
+	peer, client := origin(r)
+	releaseClient, ok := c.loginsByClient.TryAcquire(client)
+	if !ok {
+		return nil, false
+	}
+	releasePeer, ok := c.loginsByPeer.TryAcquire(peer)
+	if !ok {
+		releaseClient()
+		return nil, false
+	}
+	return func() { releasePeer(); releaseClient() }, true
 }
 
 // try connects once.

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/protocol"
 )
 
 // Of a record's headers so many are shown.
@@ -30,8 +32,8 @@ type record struct {
 	// Error says why a whole batch, which begins at Offset, cannot be shown.
 	Error string `json:"error,omitempty"`
 
-	whole *entry // while it is visited
-	order int64  // among partitions: its time, or that of a neighbour where times go backwards
+	whole *protocol.Record // while it is visited
+	order int64            // among partitions: its time, or that of a neighbour where times go backwards
 }
 
 type header struct {
@@ -74,10 +76,10 @@ func newContent(b []byte, limit int) *content {
 }
 
 // unreadable stands for a batch.
-func unreadable(partition int32, batch *kmsg.RecordBatch, err error) *record {
+func unreadable(partition int32, batch protocol.Batch, err error) *record {
 	return &record{
-		Partition: partition, Offset: batch.FirstOffset, Time: timeOf(batch.MaxTimestamp), order: batch.MaxTimestamp,
-		Headers: []header{}, Producer: batch.ProducerID, Error: err.Error(),
+		Partition: partition, Offset: batch.BaseOffset(), Time: timeOf(batch.MaxTimestamp()), order: batch.MaxTimestamp(),
+		Headers: []header{}, Producer: batch.ProducerID(), Error: err.Error(),
 	}
 }
 
@@ -91,22 +93,22 @@ func timeOf(ms int64) time.Time {
 }
 
 // newRecord copies what is shown: at most limit bytes of the key, of the value and of all headers.
-func newRecord(partition int32, batch *kmsg.RecordBatch, r *entry, limit int) *record {
-	ms := batch.FirstTimestamp + r.timeDelta
-	if batch.Attributes&logAppendTimeBit != 0 {
-		ms = batch.MaxTimestamp
+func newRecord(partition int32, batch protocol.Batch, r *protocol.Record, limit int) *record {
+	ms := batch.BaseTimestamp() + r.TimestampDelta
+	if batch.IsLogAppendTime() {
+		ms = batch.MaxTimestamp()
 	}
 	v := &record{
-		Partition: partition, Offset: batch.FirstOffset + r.offsetDelta, Time: timeOf(ms), order: ms,
-		Headers: []header{}, Producer: batch.ProducerID, whole: r,
+		Partition: partition, Offset: batch.BaseOffset() + int64(r.OffsetDelta), Time: timeOf(ms), order: ms,
+		Headers: []header{}, Producer: batch.ProducerID(), whole: r,
 	}
-	if batch.Attributes&controlBit != 0 {
-		v.Control = control(r.key)
+	if batch.IsControl() {
+		v.Control = control(r.Key)
 		return v
 	}
-	v.Key, v.Value = newContent(r.key, limit), newContent(r.value, limit)
+	v.Key, v.Value = newContent(r.Key, limit), newContent(r.Value, limit)
 	left := limit
-	for key, value := range r.headers() {
+	for key, value := range r.AllHeaders() {
 		if left <= 0 || len(v.Headers) == maxHeaders {
 			break
 		}
@@ -115,7 +117,7 @@ func newRecord(partition int32, batch *kmsg.RecordBatch, r *entry, limit int) *r
 		v.Headers = append(v.Headers, header{name, newContent(value, max(left, 0))})
 		left -= len(value)
 	}
-	v.Skipped = r.headerCount - len(v.Headers)
+	v.Skipped = r.HeaderCount - len(v.Headers)
 	return v
 }
 
@@ -136,20 +138,20 @@ func control(key []byte) string {
 type aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 
 // state is what has become of a batch's transaction. Batches come in their order.
-func (a *aborted) state(batch *kmsg.RecordBatch, committed bool) string {
-	if batch.Attributes&transactionalBit == 0 {
+func (a *aborted) state(batch protocol.Batch, committed bool) string {
+	if !batch.IsTransactional() {
 		return ""
 	}
 	if !committed {
 		return "open"
 	}
 	i := slices.IndexFunc(*a, func(t kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
-		return t.ProducerID == batch.ProducerID && t.FirstOffset <= batch.FirstOffset
+		return t.ProducerID == batch.ProducerID() && t.FirstOffset <= batch.BaseOffset()
 	})
 	if i < 0 {
 		return "committed"
 	}
-	if batch.Attributes&controlBit != 0 { // its marker: the producer's next transaction may be another's fate
+	if batch.IsControl() { // its marker: the producer's next transaction may be another's fate
 		*a = slices.Delete(*a, i, i+1)
 	}
 	return "aborted"

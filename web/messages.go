@@ -15,9 +15,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/protocol"
 )
 
 const (
@@ -49,7 +49,7 @@ type reading struct {
 	bytes int // shown of each field
 	older bool
 	// wanted says whether a record is shown, by its offset and itself; nil: each is.
-	wanted func(int64, *entry) bool
+	wanted func(int64, *protocol.Record) bool
 	at     map[int32]int64 // where to go on: the first offset to read, or for older the one behind the last
 	// processor is held while records are looked at; nil: nobody else does so for long.
 	processor sync.Locker
@@ -298,7 +298,7 @@ func (r *reading) read(ctx context.Context, p int32, from, to int64, visit func(
 			return s.from, err
 		}
 		begin, ended := s.from, aborted(resp.AbortedTransactions)
-		err = eachBatch(resp.RecordBatches, func(batch *kmsg.RecordBatch) bool {
+		err = eachBatch(resp.RecordBatches, func(batch protocol.Batch) bool {
 			r.inTurn(func() { r.show(batch, ended.state(batch, committed), s) })
 			return s.more && s.from < to && ctx.Err() == nil // a small batch can be much work
 		})
@@ -337,18 +337,18 @@ func (r *reading) overtaken(ctx context.Context, s *stretch) bool {
 }
 
 // show visits the records of a batch that are in the stretch.
-func (r *reading) show(batch *kmsg.RecordBatch, transaction string, s *stretch) {
-	begin, last := s.from, batch.FirstOffset+int64(batch.LastOffsetDelta)
+func (r *reading) show(batch protocol.Batch, transaction string, s *stretch) {
+	begin, last := s.from, batch.LastOffset()
 	if last < begin {
 		return
 	}
-	err := eachRecord(batch, func(rec *entry) bool {
-		offset := batch.FirstOffset + rec.offsetDelta
+	err := eachRecord(batch, func(rec *protocol.Record) bool {
+		offset := batch.BaseOffset() + int64(rec.OffsetDelta)
 		if offset < begin || offset >= s.to {
 			return offset < s.to
 		}
 		s.from = offset + 1
-		if r.wanted != nil && (batch.Attributes&controlBit != 0 || !r.wanted(offset, rec)) {
+		if r.wanted != nil && (batch.IsControl() || !r.wanted(offset, rec)) {
 			return true
 		}
 		m := newRecord(s.partition, batch, rec, r.bytes)

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
+	"minikafka/protocol"
 )
 
 // deaf is a connection that gets no answer any more once it has sent records.
@@ -260,11 +261,11 @@ func TestAnExportSendsSomethingNowAndThen(t *testing.T) {
 	x.out = bufio.NewWriter(x.taker)
 	x.choose("tea")
 	_, _ = x.out.WriteString("found before")
-	require.False(t, x.wanted(0, &entry{}))
+	require.False(t, x.wanted(0, &protocol.Record{}))
 	require.Equal(t, "found before", w.Body.String())
 	require.True(t, w.Flushed)
 	_, _ = x.out.WriteString(", and now")
-	require.False(t, x.wanted(1, &entry{}))
+	require.False(t, x.wanted(1, &protocol.Record{}))
 	require.Equal(t, "found before", w.Body.String(), "not each by itself")
 }
 

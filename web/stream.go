@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"minikafka/admin"
+	"minikafka/internal/limit"
+	"minikafka/protocol"
 )
 
 const (
@@ -76,14 +78,14 @@ func (e *events) send(name string, data any) error {
 }
 
 func (c *Console) stream(s stream) http.Handler {
-	open := new(turns)
+	open := limit.NewKeyed(s.most, s.own)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, err := c.visitor(r)
 		if err != nil {
 			fail(w, err)
 			return
 		}
-		over, ok := open.take(map[string]int{"all": s.most, who.name(r): s.own})
+		over, ok := open.TryAcquire(who.name(r))
 		if !ok {
 			fail(w, problemf(http.StatusServiceUnavailable, "this broker has %d places for this, %d of them for you, and they are taken: close another one, or wait until it ends", s.most, s.own))
 			return
@@ -259,12 +261,12 @@ func search(ctx context.Context, c *clusterClient, r *http.Request) (func(contex
 	return sending(s.run), nil
 }
 
-func (s *searching) matches(offset int64, r *entry) bool {
+func (s *searching) matches(offset int64, r *protocol.Record) bool {
 	if offset%1024 == 0 && time.Since(s.told) > progressPause {
 		s.report.Searched = offset - s.begin
 		s.tellOutOfTurn()
 	}
-	return r.has(s.text)
+	return recordContains(r, s.text)
 }
 
 // tellOutOfTurn lets others search meanwhile: the reader may take his time. The next fetch notices when he has gone.
@@ -275,11 +277,11 @@ func (s *searching) tellOutOfTurn() {
 }
 
 // has says that a record has a text in its key, its value or that of a header.
-func (e *entry) has(text []byte) bool {
-	if bytes.Contains(e.value, text) || bytes.Contains(e.key, text) {
+func recordContains(e *protocol.Record, text []byte) bool {
+	if bytes.Contains(e.Value, text) || bytes.Contains(e.Key, text) {
 		return true
 	}
-	for _, value := range e.headers() {
+	for _, value := range e.AllHeaders() {
 		if bytes.Contains(value, text) {
 			return true
 		}

@@ -14,12 +14,14 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/limit"
 )
 
 // Limits of what requests may use of the broker's process.
@@ -59,9 +61,10 @@ type Options struct {
 type Console struct {
 	o      Options
 	mux    *http.ServeMux
-	asking turns         // of requests to the API
+	asking *limit.Keyed  // of requests to the API
 	trying chan struct{} // one taken by each log-in that is tried
-	logins turns         // of those, and of those that wait for it
+	// Limits on running and queued login attempts, per TCP peer and per forwarded client.
+	loginsByPeer, loginsByClient *limit.Keyed
 
 	searching sync.Mutex // see reading.processor
 
@@ -71,7 +74,8 @@ type Console struct {
 
 // New makes a console that does nothing before its first request.
 func New(o Options) *Console {
-	c := &Console{o: o, mux: http.NewServeMux(),
+	c := &Console{o: o, mux: http.NewServeMux(), asking: limit.NewKeyed(requestsAtOnce, requestsOfOne),
+		loginsByPeer: limit.NewKeyed(limit.Unlimited, loginsOfProxy), loginsByClient: limit.NewKeyed(limit.Unlimited, loginsOfOne),
 		trying: make(chan struct{}, loginsAtOnce), sessions: sessions{all: map[string]*session{}}}
 	c.anybody = &access{idle: idleTime, newClient: func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) }}
 	for pattern, answer := range c.routes() {
@@ -162,4 +166,11 @@ func (c *Console) connect(v *visitor) (_ *clusterClient, done func(), err error)
 		return nil, nil, &problem{http.StatusServiceUnavailable, err.Error()}
 	}
 	return &clusterClient{admin.NewCluster(client), client, v.fixed, &c.searching}, done, nil
+}
+
+// origin is the machine that sent a request, and for whom: a proxy puts the address of its client behind what that said itself.
+func origin(r *http.Request) (machine, client string) {
+	machine, _, _ = net.SplitHostPort(r.RemoteAddr)
+	forwarded := strings.Join(r.Header.Values("X-Forwarded-For"), ",")
+	return machine, machine + " for " + strings.TrimSpace(forwarded[strings.LastIndexByte(forwarded, ',')+1:])
 }
