@@ -20,6 +20,22 @@ var (
 		"Where a quorum with changing members is found, host:port each.", valid(ListOf{Shown: "non-empty list"}))
 	QuorumAutoJoin = boolean("controller.quorum.auto.join.enable", false,
 		"Whether a controller that does not vote becomes a voter by itself.")
+
+	// QuorumFetchTimeoutMs is the failure detection timeout between the raft leader and its followers.
+	QuorumFetchTimeoutMs = millis("controller.quorum.fetch.timeout.ms", 2000,
+		"Time without contact after which a voter starts an election or the active controller resigns, and the "+
+			"longest tolerated fsync of the metadata log. Values below 500 are treated as 500.", asInt, atLeast(0))
+	// QuorumElectionTimeoutMs is the initial timeout of a controller election.
+	QuorumElectionTimeoutMs = millis("controller.quorum.election.timeout.ms", 1000,
+		"Time after which an undecided controller election is retried. It doubles with each failed election, up "+
+			"to 8 times this value. Values below 500 are treated as 500.", asInt, atLeast(0))
+	// QuorumRequestTimeoutMs is the timeout of a request to a controller.
+	QuorumRequestTimeoutMs = millis("controller.quorum.request.timeout.ms", 2000,
+		"Timeout of a node's request to a controller, excluding the time to commit records. Values below 500 "+
+			"are treated as 500.", asInt, atLeast(0))
+	// QuorumRetryBackoffMs is the delay before a failed raft request or metadata fetch is retried.
+	QuorumRetryBackoffMs = millis("controller.quorum.retry.backoff.ms", 20,
+		"Delay before a failed raft request or metadata fetch is retried.", asInt, atLeast(0))
 )
 
 // The network.
