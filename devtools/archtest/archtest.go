@@ -251,8 +251,8 @@ func outside() map[string][]string {
 		"github.com/spf13/cobra":             {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
 		"github.com/spf13/cobra/doc":         {}, // it has text/template, too: man pages are made by a test
 		"github.com/HdrHistogram/":           {"cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kgo":   {"web", "cli", "cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kadm":  {"web", "cli", "cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "web", "cli", "cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "web", "cli", "cli/kafkatools"},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		"text/template":                      {}, // for it the linker keeps every method of every type: 4 MB
 	}
