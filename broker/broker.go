@@ -4,45 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net"
-	"runtime"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"minikafka/broker/internal/httpserver"
+	"minikafka/broker/internal/interbroker"
+	"minikafka/broker/internal/network"
+	"minikafka/broker/internal/testapi"
+	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/logstore"
 	"minikafka/metadata"
-	"minikafka/protocol"
 	"minikafka/replication"
 	"minikafka/security"
 	"minikafka/txncoord"
 )
 
-const (
-	// defaultRequestMemory bounds large requests in work where neither queued.max.request.bytes nor
-	// GOMEMLIMIT says anything; with GOMEMLIMIT it is a quarter of that.
-	defaultRequestMemory = 256 << 20
-	// drainTime is what answers in work have at a stop whose context has no earlier end.
-	drainTime = 5 * time.Second
-)
-
-// Times that a peer has. Those that Kafka has a configuration for come from there.
-const (
-	firstByteTimeout = 30 * time.Second
-	frameTimeout     = 30 * time.Second
-	writeTimeout     = 30 * time.Second
-)
+// drainTimeout is the maximum time that Stop waits for in-flight requests.
+const drainTimeout = 5 * time.Second
 
 // Broker is one node: a broker, a controller, or both in one process.
 type Broker struct {
@@ -51,8 +36,8 @@ type Broker struct {
 	values atomic.Pointer[config.Values] // with dynamic broker configs applied
 
 	store        *logstore.Store
-	storeOpened  chan struct{}          // closed when store is there, or will not be
-	inspected    *controller.Inspection // what the metadata log held before anything was written
+	storeOpened  chan struct{} // closed when store is there, or will not be
+	metadataLog  metadataLog
 	cluster      cluster
 	alone        bool                 // this node is the only controller
 	authorizer   *security.Authorizer // nil: everybody may do everything
@@ -62,30 +47,20 @@ type Broker struct {
 	untold       untold
 	groups       *groupcoord.Service
 	transactions *txncoord.Service
-	markers      *markerSender
-	adding       *partitionAdder
-	srv          *server
-	listeners    []*listener
-	endpoints    []metadata.Endpoint
-	// Where this node's controller listens to other nodes, if it has that role.
-	quorumSrv       *server
-	quorumListeners []*listener
-	quorumEndpoints []metadata.Endpoint
+	markers      *interbroker.MarkerSender
+	adding       *interbroker.PartitionAdder
+	handlers     *handlers.Handlers
+	life         atomic.Pointer[lifecycle.Manager]
 
-	http      *httpPort
-	faults    *faults // nil: there are none
-	progress  progress
-	snapshots snapshots
-	// It was said that there are too many partitions, or groups, for metrics of each.
-	crowded, crowdedGroups sync.Once
-	samples                samples
-	life                   atomic.Pointer[life]
-	interBroker            string // the listener where brokers meet
-	// How this node connects to others' listeners.
-	dialBroker, dialController dialer
-	quorumTraffic              quorumTraffic
-	endLife                    context.CancelFunc
-	known                      atomic.Pointer[func() *metadata.Image] // who may log in
+	network                    *network.Server
+	interBroker                string // Name of the inter-broker listener.
+	dialBroker, dialController network.DialFunc
+	quorumTraffic              network.QuorumTraffic
+	known                      atomic.Pointer[func() *metadata.Image] // Source of SCRAM credentials and tokens.
+
+	http     *httpserver.Server
+	testAPI  *testapi.API // Nil unless the test API is enabled.
+	progress progress
 
 	fatalOnce sync.Once
 	stopOnce  sync.Once
@@ -105,9 +80,16 @@ func New(o Options) (*Broker, error) {
 	b.audit = security.NewAudit(o.Logger.With("logger", "kafka.authorizer.logger"), o.Clock.Now)
 	b.quotas = security.NewQuotas(o.Config)
 	b.values.Store(o.Config)
+	b.metadataLog.options = b.controllerOptions
+	b.network = network.New(network.Options{
+		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.values.Load, Quotas: b.quotas,
+		Image:          func() *metadata.Image { return (*b.known.Load())() },
+		DelayListening: !b.soleController(),
+		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: o.Logger,
+	})
 	if config.Get(o.Config, config.HTTPFaults) {
 		o.Logger.Warn("whoever reaches the HTTP port may have requests fail and delete all topics", "setting", config.HTTPFaults.Name())
-		b.faults = &faults{}
+		b.testAPI = b.newTestAPI()
 	}
 	return b, nil
 }
@@ -117,7 +99,7 @@ func New(o Options) (*Broker, error) {
 func (b *Broker) Start(ctx context.Context) error {
 	err := b.start(ctx)
 	if err != nil {
-		cleanUp, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime) // ctx may have ended the start
+		cleanUp, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout) // ctx may have ended the start
 		defer cancel()
 		_ = b.Stop(cleanUp)
 	}
@@ -125,23 +107,11 @@ func (b *Broker) Start(ctx context.Context) error {
 }
 
 func (b *Broker) start(ctx context.Context) error {
-	b.srv, b.quorumSrv = b.newServer(), b.newServer()
-	b.samples.last.at = time.Now()
-	b.samples.next.at = b.samples.last.at
-	b.srv.quotas = b.quotas // a controller lets everybody in
-	b.srv.newPerSecond = func() int { return int(config.Get(b.values.Load(), config.MaxConnectionCreationRate)) }
-	ordinary := b.quorumSrv.frameLimit
-	b.quorumSrv.frameLimit = func(key int16) int {
-		if kmsg.Key(key) == kmsg.Envelope {
-			return controller.PeerFrameBytes
-		}
-		return ordinary(key)
-	}
 	var err error
-	if err := b.listen(); err != nil { // ports that are taken show before anything is written
+	if err := b.network.Bind(); err != nil { // ports that are taken show before anything is written
 		return err
 	}
-	if err = b.openHTTP(); err != nil {
+	if err = b.startHTTP(); err != nil {
 		return err
 	}
 	if err = b.findPeers(); err != nil {
@@ -181,12 +151,17 @@ func (b *Broker) serveClients(ctx context.Context) error {
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
 	b.groups = b.newGroups()
 	ids := txncoord.NewProducerIDs(b.allocateProducerIDs)
-	b.markers, b.adding = newMarkerSender(b), newPartitionAdder(b)
-	b.cluster.Subscribe("nodes", func(image *metadata.Image, delta *metadata.Delta) {
-		b.markers.Apply(image, delta)
-		b.adding.nodes.Apply(image, delta)
-	})
+	peers := interbroker.Options{
+		NodeID: b.nodeID, Config: b.o.Config, Clock: b.o.Clock, Image: b.cluster.Image, Listener: b.interBroker, Dial: b.dialBroker,
+	}
+	localMarkers := &interbroker.MarkerWriter{Partitions: b.partitions, Groups: b.groups, Clock: b.o.Clock}
+	b.markers = interbroker.NewMarkerSender(peers, localMarkers)
 	b.transactions = b.newTransactions(ids)
+	b.adding = interbroker.NewPartitionAdder(peers, b.transactions)
+	b.cluster.Subscribe("interbroker", func(image *metadata.Image, delta *metadata.Delta) {
+		b.markers.Apply(image, delta)
+		b.adding.Apply(image, delta)
+	})
 	if err := b.enter(ctx); err != nil {
 		return err
 	}
@@ -197,102 +172,18 @@ func (b *Broker) serveClients(ctx context.Context) error {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.o.Logger, LogLevel: b.o.LogLevel, Clock: b.o.Clock,
 		Config: b.values.Load, Image: b.cluster.Image,
-		CutOff:     b.life.Load().cutOff,
-		Partitions: b.partitions, Store: b.store, Controller: &patientController{Controller: b.cluster, waiting: budget{limit: workMemory}}, Groups: b.groups,
-		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.adding, Markers: b.markers.here, ProducerIDs: ids,
+		CutOff:     b.life.Load().MayBeFenced,
+		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
+		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.adding, Markers: localMarkers, ProducerIDs: ids,
 	}
 	b.cluster.Subscribe("deletions", h.Published)
-	b.srv.lookup, b.srv.serve, b.srv.answerMemory = handlers.Lookup, h.Serve, h.AnswerMemory
-	b.srv.awaitElection = b.partitions.AwaitElection
-	if b.faults != nil {
-		b.srv.serve, b.faults.forgetDeletions = b.faults.around(h.Serve, b.topicName), h.ForgetDeletions
-	}
-	for _, l := range b.listeners {
-		l.start()
-	}
+	b.handlers = h
+	b.network.Broker.Serve(network.Dispatch{
+		Lookup: handlers.Lookup, Serve: b.testAPI.Wrap(h.Serve, b.cluster.Image),
+		ResponseMemory: h.AnswerMemory, AwaitElection: b.partitions.AwaitElection,
+	})
 	b.partitions.OpenAll()
 	return nil
-}
-
-// newServer is what the connections of all listeners share.
-func (b *Broker) newServer() *server {
-	return &server{
-		frameLimit: func(key int16) int {
-			if key == saslAuthenticate { // a new login is no larger than the first one
-				return strangersFrame
-			}
-			v := b.values.Load()
-			return int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, config.Get(v, config.MaxMessageBytes))))
-		},
-		limits: peerLimits(config.Get(b.o.Config, config.ConnectionsMaxIdleMs)),
-		budget: &budget{limit: requestMemory(b.o.Config)}, lanes: newLanes(runtime.GOMAXPROCS(0)), making: newLanes(runtime.GOMAXPROCS(0)),
-		named: &budget{limit: min(namedMemory, requestMemory(b.o.Config)), inTurn: true},
-		work:  budget{limit: workMemory, inTurn: true}, answering: budget{limit: answerMemory, inTurn: true},
-		listing: budget{limit: answerMemory, inTurn: true}, asking: budget{limit: workMemory, inTurn: true},
-		describing: budget{limit: answerMemory, inTurn: true}, unread: unreadAnswers{limit: requestMemory(b.o.Config)},
-		log:   b.o.Logger,
-		clock: b.o.Clock,
-		told:  told{log: b.o.Logger},
-	}
-}
-
-// peerLimits are the times that a peer has when it may be idle for so long; a negative one is for ever.
-func peerLimits(idle time.Duration) limits {
-	l := limits{firstByte: firstByteTimeout, idle: idle, frame: frameTimeout, write: writeTimeout, login: authenticationTimeout}
-	if idle < 0 {
-		l.firstByte, l.idle = math.MaxInt64, math.MaxInt64
-	}
-	return l
-}
-
-// leastConnections are always allowed, in all and per address, unless the node's own configuration says less: a dynamic one can
-// only be changed back by somebody who can connect, and Kafka's tools need several connections.
-const leastConnections = 16
-
-func requestMemory(v *config.Values) int {
-	if n := config.Get(v, config.QueuedMaxRequestBytes); n > 0 {
-		return int(n)
-	}
-	if limit := debug.SetMemoryLimit(-1); limit < 1<<50 {
-		return int(limit / 4)
-	}
-	return defaultRequestMemory
-}
-
-// listen binds every listener of brokers and clients; none accepts yet.
-func (b *Broker) listen() error {
-	configured, err := config.Listeners(b.o.Config)
-	if err != nil {
-		return err
-	}
-	limit := func(k config.Key[int32]) func() int {
-		least := min(config.Get(b.o.Config, k), leastConnections)
-		return func() int { return int(max(config.Get(b.values.Load(), k), least)) }
-	}
-	_, most := descriptorShares()
-	reserve := most / 10
-	maxConnections := limit(config.MaxConnections)
-	perIP, others := limit(config.MaxConnectionsPerIP), &addressLimits{log: b.o.Logger}
-	g := newGate(func() int { return min(most-reserve, maxConnections()) }, func(ip string) int {
-		text := config.Get(b.values.Load(), config.MaxConnectionsPerIPOverrides)
-		most, ok := others.of(ip, text)
-		switch {
-		case !ok:
-			return perIP()
-		case text != config.Get(b.o.Config, config.MaxConnectionsPerIPOverrides):
-			return max(most, leastConnections)
-		}
-		return most
-	})
-	g.reserve = reserve
-	if b.listeners, b.endpoints, err = b.bind(configured, b.srv, g); err != nil || !config.IsController(b.o.Config) {
-		return err
-	}
-	if configured, err = config.ControllerListeners(b.o.Config); err != nil {
-		return err
-	}
-	b.quorumListeners, b.quorumEndpoints, err = b.bind(configured, b.quorumSrv, g)
-	return err
 }
 
 func (b *Broker) fatal(err error) {
@@ -311,7 +202,7 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 	return controller.Options{
 		FS: b.o.FS, Clock: b.o.Clock, Logger: b.o.Logger, Dir: dir, Config: b.o.Config,
 		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.o.Config),
-		Standalone: b.o.Standalone, Initial: b.o.initial, Predecessors: b.o.Predecessors, Features: b.o.Features, Credentials: b.o.credentials, Fatal: b.fatal, Endpoints: b.quorumEndpoints, Dial: b.o.Dial, DialController: b.dialController,
+		Standalone: b.o.Standalone, Initial: b.o.initial, Predecessors: b.o.Predecessors, Features: b.o.Features, Credentials: b.o.credentials, Fatal: b.fatal, Endpoints: b.network.Controller.Endpoints(), Dial: b.o.Dial, DialController: b.dialController,
 	}
 }
 
@@ -325,61 +216,10 @@ func (b *Broker) applyConfig(image *metadata.Image, delta *metadata.Delta) {
 		b.values.Store(v)
 		b.store.SetCleanerConfig(cleanerConfig(v))
 		if l := b.life.Load(); l != nil {
-			l.change(b.cordon)
+			l.RefreshCordonedDirs()
 		}
-		for _, l := range slices.Concat(b.listeners, b.quorumListeners) {
-			if l.door != nil && l.door.base != nil {
-				l.door.reload(true)
-			}
-		}
+		b.network.ReloadTLS()
 	}
-}
-
-// enter makes the broker known, and lets it serve: its partitions are there by then.
-func (b *Broker) enter(ctx context.Context) error {
-	// Before the registration: once that names other directories, nobody knows any more which ones there were.
-	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
-		if err := b.writePlaces(ctx, last.Epoch, b.partitions.Places(last, b.cluster.Image())); err != nil {
-			return fmt.Errorf("writing down the directories of the logs: %w", err)
-		}
-	}
-	var stop context.Context
-	stop, b.endLife = context.WithCancel(context.Background())
-	l := b.newLife(stop, b.alone)
-	b.life.Store(l)
-	if err := l.register(ctx); err != nil {
-		return err
-	}
-	b.cluster.Subscribe("life", b.published)
-	// Whoever learns that this broker leads may come before it knows itself, and a controller takes one whose port refuses for dead.
-	for _, listener := range b.listeners {
-		if listener.again != nil {
-			if err := listener.again(); err != nil {
-				return fmt.Errorf("listener %s: %w", listener.name, err)
-			}
-		}
-	}
-	return l.serve(ctx)
-}
-
-// epoch is the broker's; -1 before it is registered.
-func (b *Broker) epoch() int64 {
-	if l := b.life.Load(); l != nil {
-		return l.epoch()
-	}
-	return -1
-}
-
-// allocateProducerIDs gets a block from the controller.
-func (b *Broker) allocateProducerIDs(ctx context.Context) (first int64, count int32, err error) {
-	req := kmsg.NewPtrAllocateProducerIDsRequest()
-	req.BrokerID, req.BrokerEpoch = b.nodeID, b.epoch()
-	resp, err := b.cluster.Request(ctx, req)
-	if err != nil {
-		return 0, 0, err
-	}
-	block := resp.(*kmsg.AllocateProducerIDsResponse)
-	return block.ProducerIDStart, block.ProducerIDLen, kerr.ErrorForCode(block.ErrorCode)
 }
 
 // announce writes what scripts and test containers wait for, whatever the format of the log.
@@ -403,16 +243,20 @@ type Endpoint struct {
 func (e Endpoint) Address() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
 
 // Endpoints are where clients find the broker; valid after Start.
-func (b *Broker) Endpoints() []Endpoint { return endpointsOf(b.endpoints) }
+func (b *Broker) Endpoints() []Endpoint { return endpointsOf(b.network.Broker.Endpoints()) }
 
 // BoundAddress is what a listener of clients or brokers is bound to; nil: there is none of that name. Valid when Options.HTTP is called.
 func (b *Broker) BoundAddress(listener string) net.Addr {
-	for _, l := range b.listeners {
-		if l.name == listener {
-			return l.ln.Addr()
-		}
-	}
-	return nil
+	return b.network.Broker.BoundAddress(listener)
+}
+
+// Connection describes an open connection to a broker listener.
+type Connection = network.Connection
+
+// Connections returns the open connections from clients and other brokers, in no particular order.
+// Connections to controller listeners are not included.
+func (b *Broker) Connections() []Connection {
+	return b.network.Broker.Connections()
 }
 
 func endpointsOf(endpoints []metadata.Endpoint) []Endpoint {
@@ -424,7 +268,9 @@ func endpointsOf(endpoints []metadata.Endpoint) []Endpoint {
 }
 
 // ControllerEndpoints are where other nodes find this node's controller; empty when it has none. Valid after Start.
-func (b *Broker) ControllerEndpoints() []Endpoint { return endpointsOf(b.quorumEndpoints) }
+func (b *Broker) ControllerEndpoints() []Endpoint {
+	return endpointsOf(b.network.Controller.Endpoints())
+}
 
 // ClusterID is the cluster's id; valid after Start.
 func (b *Broker) ClusterID() string { return b.store.ClusterID() }
@@ -442,7 +288,7 @@ func (b *Broker) Stop(ctx context.Context) error {
 func (b *Broker) stop(ctx context.Context) error {
 	var errs []error
 	b.progress.enter(phaseStopping)
-	b.http.end()
+	b.http.CancelRequests()
 	var epoch int64
 	if b.onlyBroker() {
 		b.drain(ctx)
@@ -456,8 +302,8 @@ func (b *Broker) stop(ctx context.Context) error {
 	if b.cluster != nil {
 		if b.transactions != nil {
 			b.transactions.Close()
-			b.markers.nodes.close()
-			b.adding.nodes.close()
+			b.markers.Close()
+			b.adding.Close()
 		}
 		if b.groups != nil {
 			b.groups.Close()
@@ -469,16 +315,14 @@ func (b *Broker) stop(ctx context.Context) error {
 	if c, ok := b.cluster.(*controller.Controller); ok {
 		c.Resign(ctx)
 	}
-	for _, l := range b.quorumListeners {
-		l.close(ctx)
-	}
+	b.network.Controller.Shutdown(ctx)
 	if b.cluster != nil {
 		errs = append(errs, b.cluster.Close())
 	}
 	if b.store != nil {
 		errs = append(errs, b.store.Close(epoch))
 	}
-	return errors.Join(append(errs, b.http.close())...)
+	return errors.Join(append(errs, b.http.Close())...)
 }
 
 // onlyBroker says that this node is the whole cluster, but for brokers that are fenced.
@@ -496,28 +340,7 @@ func (b *Broker) onlyBroker() bool {
 
 // drain ends the connections, each when it has answered what is in work.
 func (b *Broker) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTime)
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	var closing sync.WaitGroup
-	for _, l := range b.listeners {
-		closing.Go(func() { l.close(ctx) })
-	}
-	closing.Wait()
-	b.srv.told.end()
-}
-
-// leave gives up the broker's leaderships, and returns the epoch of the life that ends.
-func (b *Broker) leave(ctx context.Context, errs *[]error) (epoch int64) {
-	l := b.life.Load()
-	if l == nil {
-		return -1
-	}
-	epoch = l.epoch()
-	*errs = append(*errs, l.leave(ctx))
-	b.endLife()
-	<-l.ended
-	if l.machine.Abandoned() {
-		b.o.Logger.Warn("no controller answers: the broker stops without giving up its leaderships")
-	}
-	return epoch
+	b.network.Broker.Shutdown(ctx)
 }

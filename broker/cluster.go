@@ -13,12 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
+	"minikafka/security"
 )
 
 // cluster is a node's view of the cluster's metadata, and its way to the active controller: the node's own controller,
@@ -33,13 +35,13 @@ type cluster interface {
 // openCluster leads the quorum, where this node has the controller's role, or follows it.
 func (b *Broker) openCluster(ctx context.Context) error {
 	o := b.controllerOptions(b.store.MetadataDir())
-	o.ClusterID, o.Inspected = b.store.ClusterID(), b.inspected
+	o.ClusterID, o.Inspected = b.store.ClusterID(), b.metadataLog.inspected
 	o.DirectoryID = metadata.UUID(b.store.MetadataDirID())
 	for _, d := range b.store.Dirs() {
 		o.LogDirectoryIDs = append(o.LogDirectoryIDs, d.ID)
 	}
-	inspected := b.inspected
-	b.inspected = nil
+	inspected := b.metadataLog.inspected
+	b.metadataLog.inspected = nil
 	if !config.IsController(b.o.Config) {
 		observer, err := controller.Observe(ctx, o, config.QuorumServers(b.o.Config))
 		if err != nil {
@@ -103,10 +105,7 @@ func (b *Broker) serveQuorum(c *controller.Controller) {
 		Logger: b.o.Logger, LogLevel: b.o.LogLevel, Clock: b.o.Clock, Config: b.values.Load, Image: c.Image,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: decider{c}, Quorum: c,
 	}
-	b.quorumSrv.lookup, b.quorumSrv.serve, b.quorumSrv.answerMemory = handlers.LookupController, h.Serve, h.AnswerMemory
-	for _, l := range b.quorumListeners {
-		l.start()
-	}
+	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.AnswerMemory})
 }
 
 // findClusterTimeout is how long a new broker looks for the controllers of its cluster.
@@ -126,7 +125,7 @@ func (b *Broker) newClusterID(ctx context.Context) (string, error) {
 	if err != nil || !config.IsController(b.o.Config) {
 		return "", err
 	}
-	if others := controller.OtherControllers(b.o.Config, b.quorumEndpoints); len(others) > 0 && !b.o.Standalone {
+	if others := controller.OtherControllers(b.o.Config, b.network.Controller.Endpoints()); len(others) > 0 && !b.o.Standalone {
 		id, err := b.findCluster(ctx, others)
 		if err != nil {
 			err = fmt.Errorf("%w. To begin a cluster with several controllers at once, name them in controller.quorum.voters instead of "+
@@ -174,49 +173,38 @@ func (b *Broker) findCluster(ctx context.Context, servers []string) (id string, 
 	}
 }
 
-// bind binds listeners, and returns where others find them; none accepts yet.
-func (b *Broker) bind(configured []config.Listener, srv *server, g *gate) (bound []*listener, endpoints []metadata.Endpoint, err error) {
-	among, err := config.InterBrokerListener(b.o.Config)
-	if err != nil {
-		return nil, nil, err
+// findPeers learns where brokers and controllers meet, and how to connect there.
+func (b *Broker) findPeers() (err error) {
+	if b.interBroker, err = config.InterBrokerListener(b.o.Config); err != nil {
+		return err
 	}
-	for _, l := range configured {
-		d, err := b.newDoor(l)
-		if err != nil {
-			return bound, nil, fmt.Errorf("listener %s: %w", l.Name, err)
+	b.dialBroker, b.dialController = b.o.Dial, b.o.Dial
+	if config.IsBroker(b.o.Config) {
+		if b.dialBroker, err = b.network.NewDialer(b.interBroker); err != nil {
+			return err
 		}
-		ln, err := b.o.Listen("tcp", net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))))
-		if err != nil {
-			return bound, nil, fmt.Errorf("listener %s: %w", l.Name, err)
-		}
-		serving := newListener(l.Name, ln, srv, g)
-		serving.door, serving.own = d, ownAddresses(l, b.nodeID)
-		serving.node = srv == b.quorumSrv || l.Name == among && len(configured) > 1
-		if l.Port != 0 && srv == b.srv && !b.soleController() {
-			// Clients go on to another broker instead of waiting for this one, and others lead what it led.
-			serving.again = refuseConnections(ln)
-		}
-		bound = append(bound, serving)
-		if open(l, d, ln, config.ClientAuth(b.o.Config, l)) {
-			b.o.Logger.Warn("anybody who reaches this listener may do everything: let it listen on 127.0.0.1, or see docs/operations/security.md",
-				"listener", l.Name, "address", ln.Addr().String(), "protocol", l.Protocol.String())
-		}
-		host, port := l.AdvertisedHost, l.AdvertisedPort
-		if !l.Advertised {
-			if srv != b.quorumSrv {
-				continue
-			}
-			host, port = l.Host, l.Port // controllers need not be advertised
-			if host == "" {
-				host = "localhost"
-			}
-		}
-		if tcp, ok := ln.Addr().(*net.TCPAddr); ok && port == 0 {
-			port = int32(tcp.Port)
-		}
-		endpoints = append(endpoints, metadata.Endpoint{
-			Name: l.Name, Host: host, Port: uint16(port), SecurityProtocol: int16(l.Protocol),
-		})
 	}
-	return bound, endpoints, nil
+	if name := config.ControllerListener(b.o.Config); name != "" && !b.soleController() {
+		if b.dialController, err = b.network.NewDialer(name); err != nil {
+			return err
+		}
+	}
+	b.dialController = b.quorumTraffic.WrapDialer(b.dialController)
+	return b.network.VerifyCertificate(b.interBroker)
+}
+
+// soleController says whether this node's configuration knows no other controller.
+func (b *Broker) soleController() bool {
+	return config.IsController(b.o.Config) && len(config.QuorumServers(b.o.Config)) <= 1 && !config.QuorumChanges(b.o.Config)
+}
+
+// quorumUser is the user as whom controllers log in to each other by SCRAM; nil: they do not. This node lets in whoever knows the password that it uses itself:
+// the password may have been changed while it was down, and then only the others can tell it.
+func (b *Broker) quorumUser() *metadata.UserScramCredentialRecord {
+	mechanism := config.Get(b.o.Config, config.SaslMechanismControllerProtocol)
+	login, err := security.FindLogin(b.o.Config, config.ControllerListener(b.o.Config), mechanism)
+	if err != nil || b.soleController() {
+		return nil
+	}
+	return security.UserOf(mechanism, login)
 }

@@ -2,13 +2,13 @@ package broker
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
 )
@@ -112,7 +112,7 @@ func (b *Broker) brokerHealth(h *Health) {
 		h.Logs.SecondsLeft = time.Since(time.Unix(0, b.progress.opened.Load())).Seconds() * float64(left) / float64(h.Logs.Opened)
 	}
 	if l := b.life.Load(); l != nil {
-		state, unregistered := l.state()
+		state, unregistered := l.State()
 		h.State = state.String()
 		switch {
 		case unregistered:
@@ -165,12 +165,5 @@ func answerHealth(w http.ResponseWriter, ok bool, body any) {
 	if !ok {
 		status = http.StatusServiceUnavailable
 	}
-	writeJSON(w, status, body)
-}
-
-func writeJSON(w http.ResponseWriter, status int, body any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body)
+	httpserver.WriteJSON(w, status, body)
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 
+	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
@@ -101,7 +102,7 @@ func (o Options) validate() (Options, error) {
 		o.Listen = net.Listen
 	}
 	if o.Dial == nil {
-		o.Dial = dialNode
+		o.Dial = network.DialTCP
 	}
 	if o.Announce == nil {
 		o.Announce = io.Discard

@@ -204,7 +204,7 @@ func (w *txnWorld) call(req kmsg.Request, version int16) (resp kmsg.Response, lo
 	l := w.alive()
 	req.SetVersion(version)
 	a, _ := handlers.Lookup(req.Key())
-	answer := l.b.srv.serve(l.ctx, a, &handlers.Request{
+	answer := l.b.handlers.Serve(l.ctx, a, &handlers.Request{
 		Header: protocol.Header{Key: req.Key(), Version: version}, Listener: "PLAINTEXT", Principal: "User:ANONYMOUS",
 	}, req)
 	if resp = answer.Now; answer.Later != nil {

@@ -1,0 +1,102 @@
+// Package metrics serves a node's metrics in the Prometheus text format, under the names that
+// jmx_exporter and kafka_exporter use for Apache Kafka. table.go declares every metric; values are
+// read from the node's components at scrape time.
+package metrics
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+
+	"minikafka/broker/internal/network"
+	"minikafka/broker/lifecycle"
+	"minikafka/controller"
+	"minikafka/groupcoord"
+	"minikafka/internal/limit"
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/replication"
+)
+
+// Sources holds the components that one scrape reads. A pointer is nil if the component has not
+// started yet or the node's roles do not include it.
+type Sources struct {
+	NodeID        int32
+	Running       bool // Whether startup has completed.
+	Network       network.Stats
+	QuorumTraffic *network.QuorumTraffic
+	Lifecycle     *lifecycle.Manager
+	Image         *metadata.Image
+	Controller    *controller.Controller
+	Store         *logstore.Store
+	Partitions    *replication.Manager
+	Groups        *groupcoord.Service
+}
+
+// exporter holds the state that persists between scrapes.
+type exporter struct {
+	sources func() Sources
+	log     *slog.Logger
+	samples samples
+	// Each cardinality warning is logged only once.
+	warnTooManyPartitions, warnTooManyGroups sync.Once
+}
+
+// Handler returns the /metrics handler, which also exports Go runtime and process metrics. It calls
+// sources on every scrape, because the HTTP server starts before most components exist.
+func Handler(log *slog.Logger, sources func() Sources) http.Handler {
+	e := &exporter{sources: sources, log: log}
+	e.samples.last.at = time.Now()
+	e.samples.next.at = e.samples.last.at
+	process := sync.OnceValue(processMetrics)
+	limiter := limit.NewKeyed(scrapes, scrapes-1)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), scrapeTime)
+		defer cancel()
+		from, _, _ := net.SplitHostPort(r.RemoteAddr)
+		release, ok := limiter.AcquireUnlessKeyFull(ctx, from)
+		if !ok {
+			http.Error(w, "there are other scrapes already: try again", http.StatusServiceUnavailable)
+			return
+		}
+		defer release()
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(scrapeTime))
+		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
+		families, err := process().Gather()
+		if err != nil {
+			log.Warn("some metrics of the process cannot be had", "error", err)
+		}
+		if e.look(ctx, w, cpuSeconds(families)).run() != nil {
+			return
+		}
+		for _, f := range families {
+			if _, err := expfmt.MetricFamilyToText(w, f); err != nil {
+				return
+			}
+		}
+	})
+}
+
+// processMetrics are those of Go and of the process. Nobody pays for them before the first scrape.
+func processMetrics() *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return r
+}
+
+func cpuSeconds(process []*dto.MetricFamily) float64 {
+	for _, f := range process {
+		if f.GetName() == "process_cpu_seconds_total" {
+			return f.GetMetric()[0].GetCounter().GetValue()
+		}
+	}
+	return 0
+}

@@ -1,0 +1,99 @@
+package network
+
+import (
+	"runtime/debug"
+
+	"minikafka/config"
+	"minikafka/handlers"
+)
+
+// poolID identifies a memory pool. Separate pools keep one class of requests from starving another.
+type poolID int
+
+const (
+	// framePool holds the read buffers of large requests.
+	framePool poolID = iota
+	// nonRecordFramePool holds the read buffers of requests above 1 MiB that carry no records. It is
+	// small: they grow many times larger when decoded, and so must wait for each other anyway.
+	nonRecordFramePool
+	// requestPool holds decoded requests with many elements while their handlers run.
+	requestPool
+	// responsePool holds large responses to small requests until they are encoded.
+	responsePool
+	// coordinatorRequestPool holds large decoded requests until the coordinators have responded.
+	coordinatorRequestPool
+	// coordinatorResponsePool holds responses built by coordinators, which may block on disk I/O or
+	// replication.
+	coordinatorResponsePool
+	// configsResponsePool holds large DescribeConfigs responses. They are slow to build and must not
+	// delay Metadata responses.
+	configsResponsePool
+	// controllerWaitPool takes over the reservations of requests that wait for the controller.
+	controllerWaitPool
+	poolCount
+)
+
+// Sizes of the memory pools, in bytes.
+const (
+	defaultRequestMemory    = 256 << 20
+	nonRecordFramePoolBytes = 8 << 20
+	requestPoolBytes        = 64 << 20
+	responsePoolBytes       = 24 << 20
+)
+
+// memoryPools holds the memory pools of a ListenerGroup, indexed by poolID.
+type memoryPools [poolCount]*budget
+
+func newMemoryPools(requestMemory int) memoryPools {
+	return memoryPools{
+		framePool:               {limit: requestMemory},
+		nonRecordFramePool:      {limit: min(nonRecordFramePoolBytes, requestMemory), inTurn: true},
+		requestPool:             {limit: requestPoolBytes, inTurn: true},
+		responsePool:            {limit: responsePoolBytes, inTurn: true},
+		coordinatorRequestPool:  {limit: requestPoolBytes, inTurn: true},
+		coordinatorResponsePool: {limit: responsePoolBytes, inTurn: true},
+		configsResponsePool:     {limit: responsePoolBytes, inTurn: true},
+		controllerWaitPool:      {limit: requestPoolBytes},
+	}
+}
+
+// poolPolicy describes how the APIs of one handlers.PoolClass reserve memory.
+type poolPolicy struct {
+	request, response poolID
+	// retainRequest keeps the request's reservation until its deferred response is encoded.
+	retainRequest bool
+	// cpuBound limits how many responses are built concurrently, and presizes their buffers.
+	cpuBound bool
+}
+
+//nolint:gochecknoglobals // Read-only table.
+var poolPolicies = [...]poolPolicy{
+	handlers.PoolDefault:     {request: requestPool, response: responsePool, cpuBound: true},
+	handlers.PoolCoordinator: {request: coordinatorRequestPool, response: coordinatorResponsePool, retainRequest: true},
+	handlers.PoolConfigs:     {request: requestPool, response: configsResponsePool},
+}
+
+// queuedRequests returns the number of requests that wait for memory before they can be handled.
+func (p *memoryPools) queuedRequests() (n int) {
+	for id, pool := range p {
+		if poolID(id) == controllerWaitPool { // These requests are already being handled.
+			continue
+		}
+		pool.mu.Lock()
+		n += len(pool.waiters)
+		pool.mu.Unlock()
+	}
+	return n
+}
+
+// MaxRequestMemory returns the memory limit for in-flight large requests, in bytes:
+// queued.max.request.bytes if set, otherwise a quarter of GOMEMLIMIT if set, otherwise 256 MiB.
+func MaxRequestMemory(v *config.Values) int {
+	if n := config.Get(v, config.QueuedMaxRequestBytes); n > 0 {
+		return int(n)
+	}
+	if limit := debug.SetMemoryLimit(-1); limit < 1<<50 {
+		return int(limit / 4)
+	}
+	return defaultRequestMemory
+}
