@@ -213,6 +213,9 @@ func (b *Broker) applyConfig(image *metadata.Image, delta *metadata.Delta) {
 	_, changed := delta.Configs[own]
 	if _, ok := delta.Configs[all]; ok || changed {
 		v := b.o.Config.WithDynamic(image.Configs(own), image.Configs(all))
+		if names := v.IgnoredDynamic(); len(names) > 0 {
+			b.o.Logger.Warn("ignoring dynamic configs that use config providers; move them to the static configuration", "names", names)
+		}
 		b.values.Store(v)
 		b.store.SetCleanerConfig(cleanerConfig(v))
 		if l := b.life.Load(); l != nil {

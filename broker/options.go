@@ -68,6 +68,9 @@ func (o Options) validate() (Options, error) {
 	if o.Config == nil {
 		return o, errors.New("broker: Options.Config is missing")
 	}
+	if err := o.Config.CheckResolved(); err != nil {
+		return o, fmt.Errorf("broker: %w", err)
+	}
 	for _, user := range o.Users {
 		credential, err := security.NewUser(user)
 		if err != nil {

@@ -62,6 +62,9 @@ func (a *away) String() string {
 // open connects. That no broker answers is known at once.
 func (o *options) open(cmd *cobra.Command) (*session, error) {
 	props, err := kafkatools.ReadProperties(o.config)
+	if err == nil {
+		err = props.ResolveReferences()
+	}
 	if err != nil {
 		return nil, misuse("--command-config: %v", err)
 	}

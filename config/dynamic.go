@@ -28,6 +28,10 @@ var threadPools = []string{
 // all brokers), against v as it is now. Names that are not Kafka's pass: plug-ins may read them. The
 // error is an *Error with Kafka's text: INVALID_REQUEST (KAFKA-13609), never INVALID_CONFIG.
 func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
+	if uses := dynamicProviderUses(props, providerAliases(v.static)); len(uses) > 0 {
+		return &Error{Text: "Config providers and ${...} placeholders are supported only in the static configuration; " +
+			"delete these dynamic configs or use literal values: [" + strings.Join(uses, ", ") + "]"}
+	}
 	names := slices.Sorted(maps.Keys(props))
 	if err := refuse(names, "Cannot update these configs dynamically", func(name string) bool {
 		r := Lookup(BrokerScope, name)

@@ -9,7 +9,6 @@ var known = []Row{
 	knownBroker("alter.log.dirs.replication.quota.window.size.seconds", Int, "1", ReadOnly, Range{1, open}),
 	knownBroker("background.threads", Int, "10", ClusterWide, Range{1, open}),
 	knownBroker("client.quota.callback.class", Class, null, ReadOnly, nil),
-	knownBroker("config.providers", List, "", ClusterWide, ListOf{NonEmpty: false, Shown: ""}),
 	knownBroker("controlled.shutdown.enable", Boolean, "true", ReadOnly, nil),
 	knownBroker("controller.quorum.append.linger.ms", Int, "25", ReadOnly, Range{0, open}),
 	knownBroker("controller.quorum.election.backoff.max.ms", Int, "1000", ReadOnly, Range{0, open}),

@@ -70,32 +70,45 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if err != nil {
 		return nil, Warnings{}, err
 	}
-	env, err := environment(s.Environ)
-	if err != nil {
-		return nil, Warnings{}, err
-	}
-	maps.Copy(given, env)
+	env, overrides := environment(s.Environ), map[string]string{}
 	for _, o := range s.Overrides {
 		name, value, ok := strings.Cut(o, "=")
 		if !ok {
 			return nil, Warnings{}, fmt.Errorf("override %q is not of the form name=value", o)
 		}
-		given[strings.TrimSpace(name)] = value
+		overrides[strings.TrimSpace(name)] = value
+	}
+	resolver, err := newReferenceResolver(mergeProperties(s.Defaults, given, env, overrides), s.Environ)
+	if err != nil {
+		return nil, Warnings{}, err
+	}
+	if err := deriveListeners(env, resolver); err != nil {
+		return nil, Warnings{}, err
+	}
+	given = mergeProperties(given, env, overrides)
+	resolved, err := resolver.resolveAll(given)
+	if err != nil {
+		return nil, Warnings{}, err
 	}
 	props := maps.Clone(s.Defaults)
 	for name, dropped := range replaced {
-		if _, ok := given[name]; ok && (name != quorumVoters.Name() || !s.aloneAtBitnami(given)) {
+		if _, ok := given[name]; ok && (name != quorumVoters.Name() || !s.aloneAtBitnami(resolved)) {
 			for _, d := range dropped {
 				delete(props, d)
 			}
 		}
 	}
-	if props == nil {
-		props = map[string]string{}
-	}
-	maps.Copy(props, given)
-	v, err := Static(props)
+	v, err := resolver.loadStatic(mergeProperties(props, given))
 	return v, warnings(given), err
+}
+
+// mergeProperties returns the union of the layers. Later layers take precedence.
+func mergeProperties(layers ...map[string]string) map[string]string {
+	merged := map[string]string{}
+	for _, layer := range layers {
+		maps.Copy(merged, layer)
+	}
+	return merged
 }
 
 // aloneAtBitnami says whether Bitnami's variables name this node, a broker, too, as the only controller. There may be other brokers, but
@@ -112,7 +125,15 @@ func (s Sources) aloneAtBitnami(given map[string]string) bool {
 
 // Static validates static properties and makes values of them.
 func Static(props map[string]string) (*Values, error) {
-	props = maps.Clone(props)
+	resolver, err := newReferenceResolver(props, nil)
+	if err != nil {
+		return nil, err
+	}
+	return resolver.loadStatic(props)
+}
+
+// newValidated validates resolved static properties and returns their Values. It modifies props.
+func newValidated(props map[string]string, fromProvider map[string]bool) (*Values, error) {
 	if err := foldNodeID(props); err != nil {
 		return nil, err
 	}
@@ -135,6 +156,7 @@ func Static(props map[string]string) (*Values, error) {
 		}
 	}
 	v := New(props)
+	v.fromProvider = fromProvider
 	return v, v.validateStatic()
 }
 
@@ -166,7 +188,7 @@ var notProperties = []string{
 var hostOfListener = regexp.MustCompile(`://[^:]*:`)
 
 // environment maps KAFKA_* variables to properties as Kafka's image does.
-func environment(environ []string) (map[string]string, error) {
+func environment(environ []string) map[string]string {
 	props := map[string]string{}
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")
@@ -174,9 +196,15 @@ func environment(environ []string) (map[string]string, error) {
 			props[property] = value
 		}
 	}
-	advertised := props[advertisedListeners.Name()]
-	if advertised == "" {
-		return props, nil
+	return props
+}
+
+// deriveListeners validates KAFKA_ADVERTISED_LISTENERS and, if KAFKA_LISTENERS is not set, derives
+// listeners from it, as Kafka's image does.
+func deriveListeners(props map[string]string, resolver referenceResolver) error {
+	advertised, err := resolver.resolveValue(advertisedListeners.Name(), props[advertisedListeners.Name()])
+	if err != nil || advertised == "" {
+		return err
 	}
 	names := strings.Split(strings.ToUpper(props[controllerListeners.Name()]), ",")
 	forClients := func(listener string) bool {
@@ -185,12 +213,12 @@ func environment(environ []string) (map[string]string, error) {
 	}
 	// Kafka's example of a dynamic quorum advertises the controllers' own listener.
 	if props[processRoles.Name()] == "controller" && slices.ContainsFunc(strings.Split(advertised, ","), forClients) {
-		return nil, &Error{Text: "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."}
+		return &Error{Text: "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."}
 	}
 	if props[listeners.Name()] == "" {
 		props[listeners.Name()] = hostOfListener.ReplaceAllString(advertised, "://0.0.0.0:")
 	}
-	return props, nil
+	return nil
 }
 
 // propertyOfVariable has the rule of Kafka's image. Bitnami's has the same with KAFKA_CFG_ before the name.
@@ -208,6 +236,7 @@ func warnings(given map[string]string) (w Warnings) {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		switch r := Lookup(BrokerScope, baseName(name)); {
 		case r == nil && (name == SuperUsers || name == AllowEveryone): // the authorizer's own
+		case configuresDeclaredProvider(name, given):
 		case r == nil:
 			w.Unknown = append(w.Unknown, name)
 		case !r.Effect, !inLowerCase(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():

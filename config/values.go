@@ -9,6 +9,9 @@ type Values struct {
 	topic, broker, cluster, static map[string]string
 	effective                      []any // by slot, as the key's Go type
 	topics                         *inherited
+
+	fromProvider   map[string]bool // Static configs that had a provider reference.
+	ignoredDynamic []string        // Dynamic configs dropped because they need a provider.
 }
 
 // New makes the node's values from its static properties alone. Nothing is validated (see Load):
@@ -49,6 +52,8 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 // WithDynamic is v with the dynamic broker configs replaced: of this broker, and the cluster-wide default.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topics: &inherited{}}
+	n.fromProvider = v.fromProvider
+	n.dropDynamicProviderUses()
 	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 { // nothing dynamic is set, as is usual at a start
 		n.effective = v.effective
 		return n

@@ -9,6 +9,11 @@ import (
 	"strings"
 )
 
+// ErrInvalidResolvedJAAS replaces the syntax error of a JAAS configuration that contains values from
+// a config provider, because the syntax error may quote part of a secret.
+var ErrInvalidResolvedJAAS = errors.New("invalid JAAS configuration after resolving config provider references; " +
+	"check the syntax, enclose each reference in double quotes, and escape quotes and backslashes in its value")
+
 // Login is one module of Java's JAAS: a class, which is a label here, and its options.
 type Login struct {
 	Module  string

@@ -150,6 +150,9 @@ func FindLogin(v *config.Values, listener, mechanism string) (Login, error) {
 			mechanism, name)
 	}
 	login, err := ParseLogin(text)
+	if err != nil && v.FromProvider(name) {
+		err = ErrInvalidResolvedJAAS
+	}
 	if err != nil {
 		return Login{}, fmt.Errorf("%s: %w", name, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"minikafka/config"
 	"minikafka/metadata"
 )
 
@@ -50,6 +51,9 @@ func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	password, given := options["password"], options["saltedpassword"]
 	if (password == "") == (given == "") {
 		return nil, fmt.Errorf("user %s: one of password and saltedpassword must be given", name)
+	}
+	if config.HasPlaceholder(password) {
+		return nil, fmt.Errorf("user %s: password contains an unresolved ${...} placeholder; pass the password itself, or salt and saltedpassword", name)
 	}
 	id, salted, err := saltPassword(m[1], password, salt, int(iterations))
 	if given != "" {

@@ -110,6 +110,9 @@ func (l *line) connect(file, servers string) (*admin, error) {
 		return nil, err
 	}
 	props["bootstrap.servers"] = servers
+	if err := props.ResolveReferences(); err != nil {
+		return nil, err
+	}
 	timeout := props.Millis("default.api.timeout.ms", time.Minute)
 	client, err := props.Client(kgo.RetryTimeout(timeout))
 	if err != nil {

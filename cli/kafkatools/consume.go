@@ -144,7 +144,7 @@ func (l *line) consumerProperties() (Properties, error) {
 	if len(groups) > 0 {
 		props["group.id"] = groups[0]
 	}
-	return props, nil
+	return props, props.ResolveReferences()
 }
 
 // startOffset is where --partition starts.

@@ -136,6 +136,9 @@ func perfConsumer(l *line, formed func()) (*kgo.Client, Properties, error) {
 		return nil, nil, err
 	}
 	props.set(l.values("command-property"))
+	if err := props.ResolveReferences(); err != nil {
+		return nil, nil, err
+	}
 	props["bootstrap.servers"], props["group.id"] = l.value("bootstrap-server"), l.value("group")
 	props["client.id"] = cmp.Or(props["client.id"], "perf-consumer-client")
 	props["auto.offset.reset"] = "earliest"

@@ -24,6 +24,9 @@ func addController(l *line, a *admin) error {
 	if err != nil {
 		return err
 	}
+	if err := props.ResolveReferences(); err != nil {
+		return err
+	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
 	if req.VoterID, err = props.controllerID(); err != nil {
 		return err

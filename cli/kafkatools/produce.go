@@ -91,6 +91,9 @@ func (l *line) producer() (*kgo.Client, error) {
 		return nil, err
 	}
 	props.set(append(l.values("command-property"), l.values("producer-property")...))
+	if err := props.ResolveReferences(); err != nil {
+		return nil, err
+	}
 	props["bootstrap.servers"] = l.value("bootstrap-server")
 	for option, name := range map[string]string{
 		"timeout": "linger.ms", "request-required-acks": "acks", "message-send-max-retries": "retries", "retry-backoff-ms": "retry.backoff.ms",

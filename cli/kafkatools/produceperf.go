@@ -148,6 +148,9 @@ func perfProducer(l *line, largest int) (*kgo.Client, string, error) {
 		return nil, "", fmt.Errorf("java.lang.IllegalArgumentException: Invalid property: %s", pairs[i])
 	}
 	props.set(pairs)
+	if err := props.ResolveReferences(); err != nil {
+		return nil, "", err
+	}
 	if l.has("bootstrap-server") {
 		props["bootstrap.servers"] = l.value("bootstrap-server")
 	}

@@ -1,0 +1,64 @@
+package kafkatools
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/broker"
+	"minikafka/brokertest"
+	"minikafka/config"
+	"minikafka/config/provider"
+	"minikafka/security"
+)
+
+func envProviderClientProperties() Properties {
+	return Properties{
+		"config.providers": "env", "config.providers.env.class": provider.EnvVarClass,
+		"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
+		"sasl.jaas.config": `PlainLoginModule required username="admin" password="${env:PW}";`,
+	}
+}
+
+func TestProviderPasswordAuthenticatesAndPlaceholderDoesNot(t *testing.T) {
+	t.Setenv("PW", "s3cret")
+	b := brokertest.Start(t, "config.providers=env", "config.providers.env.class="+provider.EnvVarClass,
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		`listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required username="admin" password="${env:PW}" user_admin="${env:PW}";`)
+	props := envProviderClientProperties()
+	props["bootstrap.servers"] = b.Endpoints()[0].Address()
+	ping := func() error {
+		client, err := props.Client()
+		require.NoError(t, err)
+		defer client.Close()
+		return client.Ping(t.Context())
+	}
+	require.ErrorContains(t, ping(), "SASL_AUTHENTICATION_FAILED")
+	require.NoError(t, props.ResolveReferences())
+	require.NoError(t, ping())
+}
+
+func TestJAASSyntaxErrorDoesNotLeakResolvedSecret(t *testing.T) {
+	t.Setenv("PW", `a"s3cret"b`)
+	props := envProviderClientProperties()
+	require.ErrorIs(t, props.ResolveReferences(), security.ErrInvalidResolvedJAAS)
+
+	sources := config.Sources{Defaults: config.Dev("data")}
+	for name, value := range props {
+		sources.Defaults[strings.Replace(name, "sasl.jaas", "listener.name.ext.plain.sasl.jaas", 1)] = value
+	}
+	values, _, err := config.Load(sources)
+	require.NoError(t, err)
+	_, err = security.FindLogin(values, "EXT", "PLAIN")
+	require.ErrorIs(t, err, security.ErrInvalidResolvedJAAS)
+}
+
+func TestEmbeddedBrokerRejectsPlaceholderPasswords(t *testing.T) {
+	props := config.Dev(t.TempDir())
+	_, err := broker.New(broker.Options{Config: config.New(props), Users: []string{"SCRAM-SHA-256=[name=a,password=${env:PW}]"}})
+	require.ErrorContains(t, err, "placeholder")
+	props["delegation.token.secret.key"] = "${env:PW}"
+	_, err = broker.New(broker.Options{Config: config.New(props)})
+	require.ErrorContains(t, err, "placeholder")
+}
