@@ -15,106 +15,111 @@ import (
 )
 
 const (
-	clusterName = "kafka-cluster"
-	// maxACLsPerRequest is Kafka's limit of the records that one request of an operator may make.
+	clusterResourceName = "kafka-cluster"
+	// maxACLsPerRequest is Kafka's limit on the number of records that one admin request may
+	// generate.
 	maxACLsPerRequest = 10_000
-	// mostMatchingACLs bounds an answer, where many filters find the same.
-	mostMatchingACLs = 10 * maxACLsPerRequest
-	// levelNetworks is the metadata.version 4.4-IV1, from which on hosts may be networks.
-	levelNetworks = 32
+	// maxMatchingACLs bounds the size of a DeleteAcls response when many filters match the same
+	// ACLs.
+	maxMatchingACLs = 10 * maxACLsPerRequest
+	// minMetadataVersionForCIDR is 4.4-IV1, the first metadata.version that allows CIDR hosts in
+	// ACLs.
+	minMetadataVersionForCIDR = 32
 )
 
-// createACLs adds entries, each alone: one that is refused does not hinder the others, and one that is there already is
-// not added again.
+// createACLs handles CreateAcls. Each creation succeeds or fails independently, and an ACL that
+// already exists is not added again.
 func (m *Machine) createACLs(v View, req *kmsg.CreateACLsRequest) (records []metadata.Record, _ *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = []kmsg.CreateACLsResponseResult{}
-	named := map[string]bool{}
+	resourceNames := map[string]bool{}
 	for i := range req.Creations {
-		named[req.Creations[i].ResourceName] = true
+		resourceNames[req.Creations[i].ResourceName] = true
 	}
-	there := map[metadata.AccessControlEntryRecord]bool{} // without their ids
+	existing := map[metadata.AccessControlEntryRecord]bool{} // keyed by ACL with the ID zeroed
 	for e := range v.Image.ACLs() {
-		if !named[e.ResourceName] {
+		if !resourceNames[e.ResourceName] {
 			continue
 		}
-		known := *e
-		known.ID = metadata.UUID{}
-		there[known] = true
+		key := *e
+		key.ID = metadata.UUID{}
+		existing[key] = true
 	}
 	for i := range req.Creations {
 		c := &req.Creations[i]
 		result := kmsg.CreateACLsResponseResult{ErrorMessage: new(string)}
-		wanted := metadata.AccessControlEntryRecord{
+		acl := metadata.AccessControlEntryRecord{
 			ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
 			Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
 		}
-		if r := checkACL(v.Image, c); r != nil {
+		if r := validateACL(v.Image, c); r != nil {
 			result.ErrorCode, result.ErrorMessage = r.Code.Code, r.Message()
-		} else if !there[wanted] {
-			there[wanted] = true
-			made := wanted
-			made.ID = m.newID()
-			records = append(records, &made)
+		} else if !existing[acl] {
+			existing[acl] = true
+			record := acl
+			record.ID = m.newID()
+			records = append(records, &record)
 		}
 		resp.Results = append(resp.Results, result)
 	}
 	return records, resp
 }
 
-// checkACL has Kafka's checks in Kafka's order.
-func checkACL(image *metadata.Image, c *kmsg.CreateACLsRequestCreation) *refusal {
-	bad := func(format string, args ...any) *refusal {
+// validateACL validates a new ACL with the same checks, in the same order, as Apache Kafka.
+func validateACL(image *metadata.Image, c *kmsg.CreateACLsRequestCreation) *apiError {
+	invalid := func(format string, args ...any) *apiError {
 		return protocol.Refuse(kerr.InvalidRequest, format, args...)
 	}
 	switch {
-	case c.ResourceType == kmsg.ACLResourceTypeCluster && c.ResourceName != clusterName:
-		return bad("The only valid name for the CLUSTER resource is " + clusterName)
+	case c.ResourceType == kmsg.ACLResourceTypeCluster && c.ResourceName != clusterResourceName:
+		return invalid("The only valid name for the CLUSTER resource is " + clusterResourceName)
 	case c.ResourceName == "":
-		return bad("Invalid empty resource name")
+		return invalid("Invalid empty resource name")
 	case c.ResourceType < kmsg.ACLResourceTypeTopic || c.ResourceType > kmsg.ACLResourceTypeUser:
-		return bad("Invalid resourceType UNKNOWN")
+		return invalid("Invalid resourceType UNKNOWN")
 	case c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && c.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
-		return bad("Invalid patternType UNKNOWN")
-	case !knownOperation(c.Operation):
-		return bad("Invalid operation UNKNOWN")
-	case !knownPermission(c.PermissionType):
-		return bad("Invalid permissionType UNKNOWN")
+		return invalid("Invalid patternType UNKNOWN")
+	case !isValidACLOperation(c.Operation):
+		return invalid("Invalid operation UNKNOWN")
+	case !isValidACLPermission(c.PermissionType):
+		return invalid("Invalid permissionType UNKNOWN")
 	case !strings.Contains(c.Principal, ":"):
-		return bad("Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
+		return invalid("Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
 	case c.Host == "":
-		return bad("Host pattern cannot be null or empty")
-	case strings.Contains(c.Host, "/") && image.MetadataVersion() < levelNetworks:
-		return protocol.Refuse(kerr.UnsupportedVersion, "Networks as hosts need metadata.version 4.4-IV1 (%d); the cluster has %d.", levelNetworks, image.MetadataVersion())
+		return invalid("Host pattern cannot be null or empty")
+	case strings.Contains(c.Host, "/") && image.MetadataVersion() < minMetadataVersionForCIDR:
+		return protocol.Refuse(kerr.UnsupportedVersion, "CIDR hosts require metadata.version 4.4-IV1 (%d); the cluster has %d.", minMetadataVersionForCIDR, image.MetadataVersion())
 	case strings.Contains(c.Host, "/"):
-		if wrong := checkNetwork(c.Host); wrong != "" {
-			return bad("Invalid CIDR notation '%s': %s", c.Host, wrong)
+		if reason := validateCIDR(c.Host); reason != "" {
+			return invalid("Invalid CIDR notation '%s': %s", c.Host, reason)
 		}
 	}
 	return nil
 }
 
-func knownOperation(op kmsg.ACLOperation) bool {
-	return op >= kmsg.ACLOperationAll && op <= maxOperation
+func isValidACLOperation(op kmsg.ACLOperation) bool {
+	return op >= kmsg.ACLOperationAll && op <= maxACLOperation
 }
 
-// maxOperation is TWO_PHASE_COMMIT (KIP-939), which kmsg does not name yet.
-const maxOperation kmsg.ACLOperation = 15
+// maxACLOperation is TWO_PHASE_COMMIT (KIP-939), for which kmsg has no constant yet.
+const maxACLOperation kmsg.ACLOperation = 15
 
-func knownPermission(p kmsg.ACLPermissionType) bool {
+func isValidACLPermission(p kmsg.ACLPermissionType) bool {
 	return p == kmsg.ACLPermissionTypeAllow || p == kmsg.ACLPermissionTypeDeny
 }
 
-// checkNetwork says what is wrong with a network like 10.1.2.0/24, in Kafka's words.
-func checkNetwork(network string) string {
-	if p, err := netip.ParsePrefix(network); err == nil && !p.Addr().Is4In6() { // clients' addresses are IPv4 then, and would never match
+// validateCIDR returns Kafka's error message for an invalid CIDR block, or "" for a valid block
+// such as 10.1.2.0/24.
+func validateCIDR(network string) string {
+	// An IPv4-mapped prefix would never match, because such clients appear with IPv4 addresses.
+	if p, err := netip.ParsePrefix(network); err == nil && !p.Addr().Is4In6() {
 		return ""
 	}
 	address, bits, _ := strings.Cut(network, "/")
 	ip, err := netip.ParseAddr(address)
-	n, notNumber := strconv.Atoi(bits)
+	n, parseErr := strconv.Atoi(bits)
 	switch {
-	case err != nil || notNumber != nil:
+	case err != nil || parseErr != nil:
 		return "Could not parse [" + network + "]"
 	case ip.Is4():
 		return fmt.Sprintf("Value [%d] not in range [0,32]", n)
@@ -122,26 +127,28 @@ func checkNetwork(network string) string {
 	return "Could not parse [" + network + "] - prefix length must be between 0 and 128"
 }
 
-// deleteACLs removes what each filter finds. An entry that several find is in the answer of each.
+// deleteACLs handles DeleteAcls. An ACL that matches several filters is listed in each filter's
+// result.
 func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []metadata.Record, _ *kmsg.DeleteACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = []kmsg.DeleteACLsResponseResult{}
-	removed, found := map[metadata.UUID]bool{}, 0
-	named := map[string][]*metadata.AccessControlEntryRecord{} // by the names that filters ask for: one request may have a thousand
+	removed, matches := map[metadata.UUID]bool{}, 0
+	// Index the ACLs by the filters' resource names: a request may have a thousand filters.
+	aclsByName := map[string][]*metadata.AccessControlEntryRecord{}
 	for i := range req.Filters {
 		if name := req.Filters[i].ResourceName; name != nil {
-			named[*name] = nil
+			aclsByName[*name] = nil
 		}
 	}
 	for e := range v.Image.ACLs() {
-		if list, asked := named[e.ResourceName]; asked {
-			named[e.ResourceName] = append(list, e)
+		if list, ok := aclsByName[e.ResourceName]; ok {
+			aclsByName[e.ResourceName] = append(list, e)
 		}
 	}
 	for i := range req.Filters {
 		f := &req.Filters[i]
 		result := kmsg.DeleteACLsResponseResult{MatchingACLs: []kmsg.DeleteACLsResponseResultMatchingACL{}}
-		if r := checkACLFilter(f); r != nil {
+		if r := validateACLFilter(f); r != nil {
 			result.ErrorCode, result.ErrorMessage = r.Code.Code, r.Message()
 			resp.Results = append(resp.Results, result)
 			continue
@@ -152,23 +159,23 @@ func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []met
 		}
 		candidates := v.Image.ACLs()
 		if f.ResourceName != nil && filter.PatternType != metadata.PatternMatch {
-			candidates = slices.Values(named[*f.ResourceName])
+			candidates = slices.Values(aclsByName[*f.ResourceName])
 		}
 		for e := range candidates {
-			if found > mostMatchingACLs || !filter.Matches(e) {
+			if matches > maxMatchingACLs || !filter.Matches(e) {
 				continue
 			}
-			found++
+			matches++
 			if !removed[e.ID] {
 				removed[e.ID] = true
 				records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: e.ID})
 			}
-			result.MatchingACLs = append(result.MatchingACLs, deletedACL(e))
+			result.MatchingACLs = append(result.MatchingACLs, toMatchingACL(e))
 		}
 		resp.Results = append(resp.Results, result)
 	}
-	if len(records) > maxACLsPerRequest || found > mostMatchingACLs {
-		text := fmt.Sprintf("The filters match more than %d entries. Delete them in parts.", maxACLsPerRequest)
+	if len(records) > maxACLsPerRequest || matches > maxMatchingACLs {
+		text := fmt.Sprintf("The filters match more than %d ACLs. Delete them in smaller batches.", maxACLsPerRequest)
 		for i := range resp.Results {
 			resp.Results[i] = kmsg.DeleteACLsResponseResult{
 				ErrorCode: kerr.InvalidRequest.Code, ErrorMessage: &text, MatchingACLs: []kmsg.DeleteACLsResponseResultMatchingACL{},
@@ -179,18 +186,18 @@ func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []met
 	return records, resp
 }
 
-func checkACLFilter(f *kmsg.DeleteACLsRequestFilter) *refusal {
-	known := func(code, most int8) bool { return code >= 1 && code <= most }
+func validateACLFilter(f *kmsg.DeleteACLsRequestFilter) *apiError {
+	inRange := func(code, maxCode int8) bool { return code >= 1 && code <= maxCode }
 	switch {
-	case !known(int8(f.ResourceType), int8(kmsg.ACLResourceTypeUser)), !known(int8(f.ResourcePatternType), metadata.PatternPrefixed):
+	case !inRange(int8(f.ResourceType), int8(kmsg.ACLResourceTypeUser)), !inRange(int8(f.ResourcePatternType), metadata.PatternPrefixed):
 		return protocol.Refuse(kerr.InvalidRequest, "Unknown patternFilter.")
-	case !known(int8(f.Operation), int8(maxOperation)), !known(int8(f.PermissionType), int8(kmsg.ACLPermissionTypeAllow)):
+	case !inRange(int8(f.Operation), int8(maxACLOperation)), !inRange(int8(f.PermissionType), int8(kmsg.ACLPermissionTypeAllow)):
 		return protocol.Refuse(kerr.InvalidRequest, "Unknown entryFilter.")
 	}
 	return nil
 }
 
-func deletedACL(e *metadata.AccessControlEntryRecord) kmsg.DeleteACLsResponseResultMatchingACL {
+func toMatchingACL(e *metadata.AccessControlEntryRecord) kmsg.DeleteACLsResponseResultMatchingACL {
 	return kmsg.DeleteACLsResponseResultMatchingACL{
 		ResourceType: kmsg.ACLResourceType(e.ResourceType), ResourceName: e.ResourceName, ResourcePatternType: kmsg.ACLResourcePatternType(e.PatternType),
 		Principal: e.Principal, Host: e.Host, Operation: kmsg.ACLOperation(e.Operation), PermissionType: kmsg.ACLPermissionType(e.PermissionType),

@@ -9,47 +9,48 @@ import (
 	"minikafka/metadata"
 )
 
-// alterPartition takes the in-sync replicas that leaders propose (KIP-497). Each partition is answered with its state
-// after the change, or with the reason against it.
+// alterPartition handles the ISR changes that partition leaders propose (KIP-497). The response has
+// each partition's new state or an error code.
 func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
-	if _, err := registered(v.Image, req.BrokerID, req.BrokerEpoch); err != nil {
+	if _, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch); err != nil {
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
 	var records []metadata.Record
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		answers := kmsg.NewAlterPartitionResponseTopic()
-		answers.TopidID = t.TopicID
+		topicResp := kmsg.NewAlterPartitionResponseTopic()
+		topicResp.TopidID = t.TopicID
 		topic := v.Image.TopicByID(t.TopicID)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			answer := kmsg.NewAlterPartitionResponseTopicPartition()
-			answer.Partition = p.Partition
+			result := kmsg.NewAlterPartitionResponseTopicPartition()
+			result.Partition = p.Partition
 			change, code := alterISR(v, topic, p, req)
 			if change != nil {
 				records = append(records, change)
 			}
 			if code != nil {
-				answer.ErrorCode = code.Code
+				result.ErrorCode = code.Code
 			} else {
 				after := topic.Partitions[p.Partition]
 				if change != nil {
 					after = after.Changed(change)
 				}
-				answer.LeaderID, answer.LeaderEpoch, answer.PartitionEpoch = after.Leader, after.LeaderEpoch, after.PartitionEpoch
-				answer.ISR, answer.LeaderRecoveryState = after.ISR, after.LeaderRecoveryState
+				result.LeaderID, result.LeaderEpoch, result.PartitionEpoch = after.Leader, after.LeaderEpoch, after.PartitionEpoch
+				result.ISR, result.LeaderRecoveryState = after.ISR, after.LeaderRecoveryState
 			}
-			answers.Partitions = append(answers.Partitions, answer)
+			topicResp.Partitions = append(topicResp.Partitions, result)
 		}
-		resp.Topics = append(resp.Topics, answers)
+		resp.Topics = append(resp.Topics, topicResp)
 	}
 	return records, resp
 }
 
-// alterISR decides one partition. A change may come with an error: the caller lost its leadership by it.
-func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, by *kmsg.AlterPartitionRequest) (*metadata.PartitionChangeRecord, *kerr.Error) {
+// alterISR handles the ISR change of one partition. It returns both a record and NEW_LEADER_ELECTED
+// if the change moves leadership away from the requesting broker.
+func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, request *kmsg.AlterPartitionRequest) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	if t == nil {
 		return nil, kerr.UnknownTopicID
 	}
@@ -57,23 +58,24 @@ func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPar
 		return nil, kerr.UnknownTopicOrPartition
 	}
 	p := &t.Partitions[req.Partition]
-	wanted := proposedISR(req)
-	if code := checkProposal(v.Image, p, req, by, wanted); code != nil {
+	newISR := proposedISR(req)
+	if code := validateISRChange(v.Image, p, req, request, newISR); code != nil {
 		return nil, code
 	}
-	c := changeOf(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
-	c.wanted.ISR, c.wanted.LeaderRecoveryState = make([]int32, len(wanted)), req.LeaderRecoveryState
-	for i, w := range wanted {
-		c.wanted.ISR[i] = w.BrokerID
+	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
+	c.target.ISR, c.target.LeaderRecoveryState = make([]int32, len(newISR)), req.LeaderRecoveryState
+	for i, w := range newISR {
+		c.target.ISR[i] = w.BrokerID
 	}
-	change := c.record()
-	if change != nil && change.Leader != nil && *change.Leader != by.BrokerID {
+	change := c.buildRecord()
+	if change != nil && change.Leader != nil && *change.Leader != request.BrokerID {
 		return change, kerr.NewLeaderElected
 	}
 	return change, nil
 }
 
-// proposedISR has the brokers' epochs from version 3 on; -1 is not checked.
+// proposedISR returns the requested ISR with broker epochs. Requests before v3 carry no epochs and
+// get -1, which disables the epoch check.
 func proposedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR {
 	if len(req.NewEpochISR) > 0 {
 		return req.NewEpochISR
@@ -85,30 +87,31 @@ func proposedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPart
 	return out
 }
 
-// checkProposal has Kafka's checks in Kafka's order (ReplicationControlManager.validateAlterPartitionData).
-func checkProposal(image *metadata.Image, p *metadata.Partition, req *kmsg.AlterPartitionRequestTopicPartition, by *kmsg.AlterPartitionRequest,
-	wanted []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
+// validateISRChange applies the checks of Kafka's
+// ReplicationControlManager.validateAlterPartitionData, in the same order.
+func validateISRChange(image *metadata.Image, p *metadata.Partition, req *kmsg.AlterPartitionRequestTopicPartition, request *kmsg.AlterPartitionRequest,
+	newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
 ) *kerr.Error {
 	recovering := req.LeaderRecoveryState == LeaderRecovering
-	names := func(id int32) bool {
-		return slices.ContainsFunc(wanted, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool { return w.BrokerID == id })
+	inNewISR := func(id int32) bool {
+		return slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool { return w.BrokerID == id })
 	}
 	switch {
 	case req.LeaderEpoch > p.LeaderEpoch || req.PartitionEpoch > p.PartitionEpoch:
-		return kerr.NotController // this one is behind
+		return kerr.NotController // this controller's metadata is stale
 	case req.LeaderEpoch < p.LeaderEpoch:
 		return kerr.FencedLeaderEpoch
-	case by.BrokerID != p.Leader:
+	case request.BrokerID != p.Leader:
 		return kerr.InvalidRequest
 	case req.PartitionEpoch < p.PartitionEpoch:
 		return kerr.InvalidUpdateVersion
-	case slices.ContainsFunc(wanted, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
+	case slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 		return !slices.Contains(p.Replicas, w.BrokerID)
 	}),
-		!names(p.Leader), twice(wanted), recovering && len(wanted) > 1, recovering && p.LeaderRecoveryState != LeaderRecovering:
+		!inNewISR(p.Leader), hasDuplicateReplica(newISR), recovering && len(newISR) > 1, recovering && p.LeaderRecoveryState != LeaderRecovering:
 		return kerr.InvalidRequest
 	}
-	for _, w := range wanted {
+	for _, w := range newISR {
 		b := image.Broker(w.BrokerID)
 		if b == nil || !b.Active() || w.BrokerEpoch != -1 && w.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
@@ -117,10 +120,11 @@ func checkProposal(image *metadata.Image, p *metadata.Partition, req *kmsg.Alter
 	return nil
 }
 
-// twice says whether a replica is named more than once: it would count so for min.insync.replicas.
-func twice(wanted []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
+// hasDuplicateReplica reports whether the ISR lists a replica more than once. A duplicate would
+// count twice toward min.insync.replicas.
+func hasDuplicateReplica(newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 	seen := map[int32]bool{}
-	for _, w := range wanted {
+	for _, w := range newISR {
 		if seen[w.BrokerID] {
 			return true
 		}

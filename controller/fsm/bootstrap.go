@@ -6,8 +6,8 @@ import (
 	"minikafka/metadata"
 )
 
-// defaultFeatures are the feature levels of a new cluster, those of Kafka 4.4's `storage format`,
-// metadata.version first.
+// DefaultFeatures returns the FeatureLevelRecords of a new cluster, metadata.version first. The
+// levels match those of Kafka 4.4's `kafka-storage format`.
 func DefaultFeatures() []metadata.Record {
 	return []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
@@ -19,8 +19,9 @@ func DefaultFeatures() []metadata.Record {
 	}
 }
 
-// bootstrapTransaction is the first batch of Kafka's controller. With eligible leader replicas it makes
-// the cluster's min.insync.replicas explicit.
+// BootstrapTransaction wraps the bootstrap records in a metadata transaction, like the first batch
+// that Kafka's controller writes. If the records enable eligible leader replicas, it also sets the
+// cluster-level min.insync.replicas to minISR.
 func BootstrapTransaction(records []metadata.Record, minISR int32) []metadata.Record {
 	name, value := "Bootstrap records", strconv.Itoa(int(minISR))
 	out := append([]metadata.Record{&metadata.BeginTransactionRecord{Name: &name}}, records...)

@@ -14,43 +14,45 @@ import (
 	"minikafka/protocol"
 )
 
-// Config resource types beside those of package metadata.
+// Config resource types that package metadata does not define.
 const (
 	resourceClientMetrics int8 = 16
 	resourceGroup         int8 = 32
 )
 
-// maxConfigValueBytes is Kafka's limit of one value.
+// maxConfigValueBytes is Kafka's size limit for a config value.
 const maxConfigValueBytes = 32767
 
-// incrementalAlterConfigs changes resources, each alone: one that is refused does not hinder the others.
-// What a broker checks before it forwards (twice, null, BROKER values) is handlers'.
+// incrementalAlterConfigs handles IncrementalAlterConfigs. Each resource succeeds or fails
+// independently. Package handlers checks for duplicates, null values and invalid broker configs
+// before it forwards the request.
 func (m *Machine) incrementalAlterConfigs(v View, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	var records []metadata.Record
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}
-		answer := kmsg.NewIncrementalAlterConfigsResponseResource()
-		answer.ResourceType, answer.ResourceName = r.ResourceType, r.ResourceName
-		next, touched, refused := incremented(v, resource, r.Configs)
-		if refused == nil {
-			var made []metadata.Record
-			made, refused = alterResource(v, resource, next, touched)
-			records = append(records, made...)
+		result := kmsg.NewIncrementalAlterConfigsResponseResource()
+		result.ResourceType, result.ResourceName = r.ResourceType, r.ResourceName
+		next, touched, apiErr := applyConfigOps(v, resource, r.Configs)
+		if apiErr == nil {
+			var newRecords []metadata.Record
+			newRecords, apiErr = alterResourceConfigs(v, resource, next, touched)
+			records = append(records, newRecords...)
 		}
-		if refused != nil {
-			answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+		if apiErr != nil {
+			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		}
-		resp.Resources = append(resp.Resources, answer)
+		resp.Resources = append(resp.Resources, result)
 	}
 	if req.ValidateOnly {
 		return nil, resp
 	}
-	return keepEligible(v.Image, records), resp
+	return preserveELR(v.Image, records), resp
 }
 
-// alterConfigs replaces the whole set of each resource's dynamic configs.
+// alterConfigs handles the legacy AlterConfigs API, which replaces all dynamic configs of a
+// resource.
 func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	var records []metadata.Record
@@ -64,31 +66,31 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 				touched = append(touched, c.Name)
 			}
 		}
-		if old, ok := v.Image.Configs(resource)[configMinISR]; ok && isClusterDefault(resource) && elr(v.Image) && next[configMinISR] == "" {
-			next[configMinISR] = old // with ELR the cluster has one, always
+		if old, ok := v.Image.Configs(resource)[configMinISR]; ok && isClusterDefault(resource) && elrEnabled(v.Image) && next[configMinISR] == "" {
+			next[configMinISR] = old // ELR requires a cluster-level min.insync.replicas
 		}
-		answer := kmsg.NewAlterConfigsResponseResource()
-		answer.ResourceType, answer.ResourceName = r.ResourceType, r.ResourceName
-		made, refused := alterResource(v, resource, next, touched)
-		if refused != nil {
-			answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+		result := kmsg.NewAlterConfigsResponseResource()
+		result.ResourceType, result.ResourceName = r.ResourceType, r.ResourceName
+		newRecords, apiErr := alterResourceConfigs(v, resource, next, touched)
+		if apiErr != nil {
+			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		}
-		records = append(records, made...)
-		resp.Resources = append(resp.Resources, answer)
+		records = append(records, newRecords...)
+		resp.Resources = append(resp.Resources, result)
 	}
 	if req.ValidateOnly {
 		return nil, resp
 	}
-	return keepEligible(v.Image, records), resp
+	return preserveELR(v.Image, records), resp
 }
 
 func isClusterDefault(r metadata.Resource) bool {
 	return r.Type == metadata.ResourceBroker && r.Name == ""
 }
 
-// incremented is the set that the operations make of the present one, and the names they touch.
-func incremented(v View, resource metadata.Resource, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (
-	next map[string]string, touched []string, refused *refusal,
+// applyConfigOps returns the resource's configs after applying ops, and the keys that ops touch.
+func applyConfigOps(v View, resource metadata.Resource, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (
+	next map[string]string, touched []string, apiErr *apiError,
 ) {
 	next = map[string]string{}
 	maps.Copy(next, v.Image.Configs(resource))
@@ -104,18 +106,18 @@ func incremented(v View, resource metadata.Resource, ops []kmsg.IncrementalAlter
 		case kmsg.IncrementalAlterConfigOpDelete:
 			delete(next, op.Name)
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-			row := config.Lookup(scopeOf(resource.Type), op.Name)
-			if row == nil || row.Type != config.List {
+			def := config.Lookup(configScope(resource.Type), op.Name)
+			if def == nil || def.Type != config.List {
 				return nil, nil, protocol.Refuse(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", op.Op, op.Name)
 			}
-			present, ok := next[op.Name]
+			current, ok := next[op.Name]
 			if !ok {
-				present, _ = row.Default()
+				current, _ = def.Default()
 			}
 			if op.Op == kmsg.IncrementalAlterConfigOpAppend {
-				next[op.Name] = config.AppendToList(present, value)
+				next[op.Name] = config.AppendToList(current, value)
 			} else {
-				next[op.Name] = config.SubtractFromList(present, value)
+				next[op.Name] = config.SubtractFromList(current, value)
 			}
 		default:
 			return nil, nil, protocol.Refuse(kerr.InvalidRequest, "Unknown operations type %d", op.Op)
@@ -124,7 +126,7 @@ func incremented(v View, resource metadata.Resource, ops []kmsg.IncrementalAlter
 	return next, touched, nil
 }
 
-func scopeOf(resourceType int8) config.Scope {
+func configScope(resourceType int8) config.Scope {
 	switch resourceType {
 	case metadata.ResourceTopic:
 		return config.TopicScope
@@ -136,31 +138,33 @@ func scopeOf(resourceType int8) config.Scope {
 	return config.BrokerScope
 }
 
-// alterResource checks a resource's whole next set and makes the records that lead there. A broker's
-// touched values are written even when they are the same: that makes it load key stores anew.
-func alterResource(v View, resource metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *refusal) {
-	if r := checkResource(resource); r != nil {
+// alterResourceConfigs validates a resource's complete new config set and returns the records that
+// apply it. Touched broker configs are written even if unchanged, which makes the broker reload its
+// keystores.
+func alterResourceConfigs(v View, resource metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *apiError) {
+	if r := validateConfigResource(resource); r != nil {
 		return nil, r
 	}
-	present := v.Image.Configs(resource)
-	if r := checkMinISR(v.Image, resource, present, next); r != nil {
+	current := v.Image.Configs(resource)
+	if r := validateMinISRChange(v.Image, resource, current, next); r != nil {
 		return nil, r
 	}
-	if r := checkConfigs(v, resource, next); r != nil {
+	if r := validateConfigs(v, resource, next); r != nil {
 		return nil, r
 	}
-	if r := checkExists(v, resource); r != nil { // Kafka looks at the values first
+	// Kafka validates the values before existence.
+	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}
-	records := configChanges(resource, present, next)
+	records := diffConfigs(resource, current, next)
 	if resource.Type == metadata.ResourceBroker {
 		for _, name := range touched {
-			if old, had := present[name]; had && next[name] == old {
+			if old, had := current[name]; had && next[name] == old {
 				records = append(records, &metadata.ConfigRecord{ResourceType: resource.Type, ResourceName: resource.Name, Name: name, Value: &old})
 			}
 		}
 	}
-	if elr(v.Image) && present[configMinISR] != next[configMinISR] {
+	if elrEnabled(v.Image) && current[configMinISR] != next[configMinISR] {
 		switch resource.Type {
 		case metadata.ResourceTopic:
 			records = append(records, &metadata.ClearElrRecord{TopicName: resource.Name})
@@ -171,21 +175,23 @@ func alterResource(v View, resource metadata.Resource, next map[string]string, t
 	return records, nil
 }
 
-// keepEligible adds to a change of min.insync.replicas the replicas from which it takes nothing: where too few are in sync after it, too, no
-// leader can have gone on without them. Kafka forgets them, and a partition that nobody leads then waits for ever.
-func keepEligible(image *metadata.Image, change []metadata.Record) []metadata.Record {
+// preserveELR appends records that restore the ELR of partitions whose ISR is still below
+// min.insync.replicas after that config changes. Their high watermark cannot have advanced, so the
+// ELR members still have all committed records. Kafka clears the ELR, which can leave a leaderless
+// partition offline indefinitely.
+func preserveELR(image *metadata.Image, change []metadata.Record) []metadata.Record {
 	if !slices.ContainsFunc(change, func(r metadata.Record) bool { return r.Key() == metadata.KeyClearElr }) {
 		return change
 	}
 	after, _, err := metadata.Apply(image, change, metadata.Position{})
 	if err != nil {
-		return change // it is refused
+		return change // the active controller will reject these records
 	}
-	for _, t := range clearedTopics(after, change) {
-		before, least := image.TopicByID(t.ID), minISR(after, t.Name)
+	for _, t := range topicsWithClearedELR(after, change) {
+		before, newMinISR := image.TopicByID(t.ID), minISR(after, t.Name)
 		for i := range t.Partitions {
 			p := &before.Partitions[i]
-			if p.PartitionEpoch != t.Partitions[i].PartitionEpoch && len(p.ISR) < min(least, len(p.Replicas)) {
+			if p.PartitionEpoch != t.Partitions[i].PartitionEpoch && len(p.ISR) < min(newMinISR, len(p.Replicas)) {
 				change = append(change, &metadata.PartitionChangeRecord{
 					TopicID: t.ID, PartitionID: int32(i), EligibleLeaderReplicas: p.ELR, LastKnownELR: p.LastKnownELR,
 				})
@@ -195,12 +201,12 @@ func keepEligible(image *metadata.Image, change []metadata.Record) []metadata.Re
 	return change
 }
 
-// clearedTopics are those whose eligible replicas a change has forgotten.
-func clearedTopics(after *metadata.Image, change []metadata.Record) (topics []*metadata.Topic) {
+// topicsWithClearedELR returns the topics affected by the ClearElrRecords in change.
+func topicsWithClearedELR(after *metadata.Image, change []metadata.Record) (topics []*metadata.Topic) {
 	for _, r := range change {
 		switch r, ok := r.(*metadata.ClearElrRecord); {
 		case !ok:
-		case r.TopicName == "": // a broker's min.insync.replicas counts for all
+		case r.TopicName == "": // a cluster-level min.insync.replicas affects all topics
 			return slices.Collect(sortedTopics(after))
 		default:
 			topics = append(topics, after.TopicByName(r.TopicName))
@@ -209,10 +215,10 @@ func clearedTopics(after *metadata.Image, change []metadata.Record) (topics []*m
 	return topics
 }
 
-// configChanges are the records from one set to another, by name.
-func configChanges(r metadata.Resource, present, next map[string]string) (records []metadata.Record) {
+// diffConfigs returns the ConfigRecords that turn current into next, sorted by key.
+func diffConfigs(r metadata.Resource, current, next map[string]string) (records []metadata.Record) {
 	names := slices.Collect(maps.Keys(next))
-	for name := range present {
+	for name := range current {
 		if _, ok := next[name]; !ok {
 			names = append(names, name)
 		}
@@ -221,7 +227,7 @@ func configChanges(r metadata.Resource, present, next map[string]string) (record
 	for _, name := range names {
 		rec := &metadata.ConfigRecord{ResourceType: r.Type, ResourceName: r.Name, Name: name}
 		if value, ok := next[name]; ok {
-			if old, had := present[name]; had && old == value {
+			if old, had := current[name]; had && old == value {
 				continue
 			}
 			rec.Value = &value
@@ -231,8 +237,8 @@ func configChanges(r metadata.Resource, present, next map[string]string) (record
 	return records
 }
 
-// checkResource: is it one that can have configs?
-func checkResource(r metadata.Resource) *refusal {
+// validateConfigResource checks that the resource's type and name support dynamic configs.
+func validateConfigResource(r metadata.Resource) *apiError {
 	switch r.Type {
 	case metadata.ResourceTopic:
 		if r.Name == "" {
@@ -256,8 +262,9 @@ func checkResource(r metadata.Resource) *refusal {
 	return nil
 }
 
-// checkExists: is there such a topic or broker? Groups and subscriptions need not exist.
-func checkExists(v View, r metadata.Resource) *refusal {
+// checkResourceExists checks that a topic or broker resource exists. Groups and client metrics
+// subscriptions need not exist.
+func checkResourceExists(v View, r metadata.Resource) *apiError {
 	switch r.Type {
 	case metadata.ResourceTopic:
 		if v.Image.TopicByName(r.Name) == nil {
@@ -272,10 +279,10 @@ func checkExists(v View, r metadata.Resource) *refusal {
 	return nil
 }
 
-// checkMinISR: with eligible leader replicas, min.insync.replicas is the cluster's or a topic's, and the
-// cluster's cannot be taken away.
-func checkMinISR(image *metadata.Image, r metadata.Resource, present, next map[string]string) *refusal {
-	if r.Type != metadata.ResourceBroker || !elr(image) || present[configMinISR] == next[configMinISR] {
+// validateMinISRChange enforces the ELR restrictions: min.insync.replicas cannot be set per broker,
+// and the cluster-level value cannot be removed.
+func validateMinISRChange(image *metadata.Image, r metadata.Resource, current, next map[string]string) *apiError {
+	if r.Type != metadata.ResourceBroker || !elrEnabled(image) || current[configMinISR] == next[configMinISR] {
 		return nil
 	}
 	if r.Name != "" {
@@ -287,8 +294,8 @@ func checkMinISR(image *metadata.Image, r metadata.Resource, present, next map[s
 	return nil
 }
 
-// checkConfigs checks a resource's whole set.
-func checkConfigs(v View, r metadata.Resource, next map[string]string) *refusal {
+// validateConfigs validates the complete config set of a resource.
+func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiError {
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		if len(next[name]) > maxConfigValueBytes {
 			return protocol.Refuse(kerr.InvalidConfig, "The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValueBytes)
@@ -306,14 +313,14 @@ func checkConfigs(v View, r metadata.Resource, next map[string]string) *refusal 
 	if err == nil {
 		return nil
 	}
-	var known *config.Error
-	if errors.As(err, &known) && known.Request {
+	var configErr *config.Error
+	if errors.As(err, &configErr) && configErr.Request {
 		return protocol.Refuse(kerr.InvalidRequest, "%s", err)
 	}
 	return protocol.Refuse(kerr.InvalidConfig, "%s", err)
 }
 
-// checkTopicConfigs checks the configs of a topic that is being created.
-func checkTopicConfigs(v View, configs map[string]string) *refusal {
-	return checkConfigs(v, metadata.Resource{Type: metadata.ResourceTopic}, configs)
+// validateTopicConfigs validates the configs of a topic that is being created.
+func validateTopicConfigs(v View, configs map[string]string) *apiError {
+	return validateConfigs(v, metadata.Resource{Type: metadata.ResourceTopic}, configs)
 }

@@ -8,21 +8,22 @@ import (
 	"minikafka/protocol"
 )
 
-// createPartitions grows topics. Topics that are refused leave no record; the others are one batch.
+// createPartitions handles CreatePartitions. Rejected topics generate no records; the records of
+// the accepted topics form one batch.
 func (m *Machine) createPartitions(v View, req *kmsg.CreatePartitionsRequest) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
 	var records []metadata.Record
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		answer := kmsg.NewCreatePartitionsResponseTopic()
-		answer.Topic = t.Topic
-		made, refused := m.growTopic(v, t, maxPartitionsPerRequest-len(records))
-		if refused != nil {
-			answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+		result := kmsg.NewCreatePartitionsResponseTopic()
+		result.Topic = t.Topic
+		newRecords, apiErr := m.addPartitions(v, t, maxPartitionsPerRequest-len(records))
+		if apiErr != nil {
+			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		}
-		records = append(records, made...)
-		resp.Topics = append(resp.Topics, answer)
+		records = append(records, newRecords...)
+		resp.Topics = append(resp.Topics, result)
 	}
 	if req.ValidateOnly {
 		records = nil
@@ -30,49 +31,50 @@ func (m *Machine) createPartitions(v View, req *kmsg.CreatePartitionsRequest) ([
 	return records, resp
 }
 
-func (m *Machine) growTopic(v View, t *kmsg.CreatePartitionsRequestTopic, limit int) ([]metadata.Record, *refusal) {
+func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, limit int) ([]metadata.Record, *apiError) {
 	topic := v.Image.TopicByName(t.Topic)
 	if topic == nil {
-		return nil, &refusal{Code: kerr.UnknownTopicOrPartition}
+		return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
 	}
-	have := len(topic.Partitions)
+	current := len(topic.Partitions)
 	switch {
-	case int(t.Count) == have:
-		return nil, protocol.Refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
-	case int(t.Count) < have:
-		return nil, protocol.Refuse(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, have, t.Count)
+	case int(t.Count) == current:
+		return nil, protocol.Refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", current)
+	case int(t.Count) < current:
+		return nil, protocol.Refuse(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, current, t.Count)
 	}
-	more := int(t.Count) - have
-	if t.Assignment != nil && len(t.Assignment) != more {
+	additional := int(t.Count) - current
+	if t.Assignment != nil && len(t.Assignment) != additional {
 		return nil, protocol.Refuse(kerr.InvalidReplicaAssignment,
-			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", more, len(t.Assignment))
+			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", additional, len(t.Assignment))
 	}
-	if more > limit {
+	if additional > limit {
 		return nil, protocol.Refuse(kerr.PolicyViolation, "Excessively large number of additional partitions per request.")
 	}
-	if r := v.mayChange(more); r != nil {
+	if r := v.chargeMutationQuota(additional); r != nil {
 		return nil, r
 	}
-	assignments, r := m.moreReplicas(v, t, topic, more)
+	assignments, r := m.assignAdditionalPartitions(v, t, topic, additional)
 	if r != nil {
 		return nil, r
 	}
 	var records []metadata.Record
 	for i, replicas := range assignments {
-		records = append(records, newPartition(v.Image, topic.ID, int32(have+i), replicas))
+		records = append(records, newPartitionRecord(v.Image, topic.ID, int32(current+i), replicas))
 	}
 	return records, nil
 }
 
-// moreReplicas is the replicas of the partitions that a topic grows by; it keeps its replication factor.
-func (m *Machine) moreReplicas(v View, t *kmsg.CreatePartitionsRequestTopic, topic *metadata.Topic, more int) ([][]int32, *refusal) {
+// assignAdditionalPartitions returns the replicas of each added partition, keeping the topic's
+// replication factor.
+func (m *Machine) assignAdditionalPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, topic *metadata.Topic, additional int) ([][]int32, *apiError) {
 	factor := len(topic.Partitions[0].Replicas)
 	if t.Assignment == nil {
-		return m.placed(v.Image, more, factor)
+		return m.placePartitions(v.Image, additional, factor)
 	}
 	var out [][]int32
 	for i, a := range t.Assignment {
-		if r := checkAssignment(v.Image, int32(len(topic.Partitions)+i), a.Replicas, factor); r != nil {
+		if r := validateManualAssignment(v.Image, int32(len(topic.Partitions)+i), a.Replicas, factor); r != nil {
 			return nil, r
 		}
 		out = append(out, a.Replicas)

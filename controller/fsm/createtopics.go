@@ -13,35 +13,35 @@ import (
 	"minikafka/protocol"
 )
 
-// Kafka's limits of one request, and of a name.
+// Kafka's limits on the partitions created per request and on the length of a topic name.
 const (
 	maxPartitionsPerRequest = 10_000
-	maxNameLength           = 249
+	maxTopicNameLength      = 249
 )
 
-type refusal = protocol.Refusal
+type apiError = protocol.Refusal
 
-// createTopics decides each topic of a request, in Kafka's order of checks. The records of all of them
-// are one batch.
+// createTopics handles CreateTopics, validating each topic in the same order as Kafka. The records
+// of all topics form one batch.
 func (m *Machine) createTopics(v View, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	resp.Topics = []kmsg.CreateTopicsResponseTopic{}
-	whole, configs := tooManyPartitions(v, req.Topics), &createdConfigs{values: v.Config}
+	requestErr, configs := checkPartitionLimit(v, req.Topics), &topicConfigDescriber{values: v.Config}
 	var records []metadata.Record
 	for i := range req.Topics {
-		answer := kmsg.NewCreateTopicsResponseTopic()
-		answer.Topic, answer.Configs = req.Topics[i].Topic, []kmsg.CreateTopicsResponseTopicConfig{}
-		refused := whole
-		if refused == nil {
-			var made []metadata.Record
-			if made, refused = m.createTopic(v, &req.Topics[i], &answer, configs); refused == nil {
-				records = append(records, made...)
+		result := kmsg.NewCreateTopicsResponseTopic()
+		result.Topic, result.Configs = req.Topics[i].Topic, []kmsg.CreateTopicsResponseTopicConfig{}
+		apiErr := requestErr
+		if apiErr == nil {
+			var newRecords []metadata.Record
+			if newRecords, apiErr = m.createTopic(v, &req.Topics[i], &result, configs); apiErr == nil {
+				records = append(records, newRecords...)
 			}
 		}
-		if refused != nil {
-			answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+		if apiErr != nil {
+			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		}
-		resp.Topics = append(resp.Topics, answer)
+		resp.Topics = append(resp.Topics, result)
 	}
 	if req.ValidateOnly {
 		records = nil
@@ -49,7 +49,7 @@ func (m *Machine) createTopics(v View, req *kmsg.CreateTopicsRequest) ([]metadat
 	return records, resp
 }
 
-func tooManyPartitions(v View, topics []kmsg.CreateTopicsRequestTopic) *refusal {
+func checkPartitionLimit(v View, topics []kmsg.CreateTopicsRequestTopic) *apiError {
 	total := int64(0)
 	for i := range topics {
 		switch t := &topics[i]; {
@@ -68,60 +68,62 @@ func tooManyPartitions(v View, topics []kmsg.CreateTopicsRequestTopic) *refusal 
 }
 
 func (m *Machine) createTopic(
-	v View, t *kmsg.CreateTopicsRequestTopic, answer *kmsg.CreateTopicsResponseTopic, described *createdConfigs,
-) ([]metadata.Record, *refusal) {
-	if r := checkNewName(v.Image, t.Topic); r != nil {
+	v View, t *kmsg.CreateTopicsRequestTopic, result *kmsg.CreateTopicsResponseTopic, describer *topicConfigDescriber,
+) ([]metadata.Record, *apiError) {
+	if r := validateNewTopicName(v.Image, t.Topic); r != nil {
 		return nil, r
 	}
 	configs, configRecords, r := newTopicConfigs(v, t)
 	if r != nil {
 		return nil, r
 	}
-	assignments, r := m.assign(v, t)
+	assignments, r := m.assignReplicas(v, t)
 	if r != nil {
 		return nil, r
 	}
-	if r := v.mayChange(len(assignments)); r != nil {
+	if r := v.chargeMutationQuota(len(assignments)); r != nil {
 		return nil, r
 	}
 	id := m.newID()
 	records := append([]metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configRecords...)
 	for p, replicas := range assignments {
-		records = append(records, newPartition(v.Image, id, int32(p), replicas))
+		records = append(records, newPartitionRecord(v.Image, id, int32(p), replicas))
 	}
-	answer.TopicID = id
-	answer.NumPartitions, answer.ReplicationFactor = int32(len(assignments)), int16(len(assignments[0]))
-	answer.Configs = described.of(configs)
+	result.TopicID = id
+	result.NumPartitions, result.ReplicationFactor = int32(len(assignments)), int16(len(assignments[0]))
+	result.Configs = describer.describe(configs)
 	return records, nil
 }
 
-// createdConfigs are the configurations of new topics, as answers show them. Those of topics that set none are made once.
-type createdConfigs struct {
-	values *config.Values
-	plain  []kmsg.CreateTopicsResponseTopicConfig
+// topicConfigDescriber builds the config entries of a CreateTopics response. It caches the entries
+// for topics without config overrides.
+type topicConfigDescriber struct {
+	values   *config.Values
+	defaults []kmsg.CreateTopicsResponseTopicConfig
 }
 
-func (c *createdConfigs) of(configs map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
-	if len(configs) == 0 && c.plain != nil {
-		return c.plain
+func (c *topicConfigDescriber) describe(configs map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
+	if len(configs) == 0 && c.defaults != nil {
+		return c.defaults
 	}
 	entries := c.values.CreatedTopic(configs)
-	rows := make([]kmsg.CreateTopicsResponseTopicConfig, len(entries))
+	out := make([]kmsg.CreateTopicsResponseTopicConfig, len(entries))
 	for i, e := range entries {
-		rows[i].Name, rows[i].Value, rows[i].ReadOnly, rows[i].Source, rows[i].IsSensitive = e.Name, e.Value, e.ReadOnly, int8(e.Source), e.Sensitive
+		out[i].Name, out[i].Value, out[i].ReadOnly, out[i].Source, out[i].IsSensitive = e.Name, e.Value, e.ReadOnly, int8(e.Source), e.Sensitive
 	}
 	if len(configs) == 0 {
-		c.plain = rows
+		c.defaults = out
 	}
-	return rows
+	return out
 }
 
-// checkNewName: a name that exists beats everything else that may be wrong with it.
-func checkNewName(image *metadata.Image, name string) *refusal {
+// validateNewTopicName checks that a topic name is unused and legal. TOPIC_ALREADY_EXISTS takes
+// precedence over other errors.
+func validateNewTopicName(image *metadata.Image, name string) *apiError {
 	if image.TopicByName(name) != nil {
 		return protocol.Refuse(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
 	}
-	if reason := invalidName(name); reason != "" {
+	if reason := invalidTopicNameReason(name); reason != "" {
 		return protocol.Refuse(kerr.InvalidTopicException, "Topic name is invalid: %s", reason)
 	}
 	if other, found := image.Collision(name); found {
@@ -130,9 +132,10 @@ func checkNewName(image *metadata.Image, name string) *refusal {
 	return nil
 }
 
-// invalidName is Kafka's reason why a topic cannot have this name; empty for a good one.
-func invalidName(name string) string {
-	bad := func(r rune) bool {
+// invalidTopicNameReason returns Kafka's message for an illegal topic name, or "" if the name is
+// legal.
+func invalidTopicNameReason(name string) string {
+	invalid := func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-", r)
 	}
 	switch {
@@ -140,16 +143,16 @@ func invalidName(name string) string {
 		return "the empty string is not allowed"
 	case name == "." || name == "..":
 		return "'" + name + "' is not allowed"
-	case len(name) > maxNameLength:
-		return fmt.Sprintf("the length of '%s' is longer than the max allowed length %d", name, maxNameLength)
-	case strings.ContainsFunc(name, bad):
+	case len(name) > maxTopicNameLength:
+		return fmt.Sprintf("the length of '%s' is longer than the max allowed length %d", name, maxTopicNameLength)
+	case strings.ContainsFunc(name, invalid):
 		return "'" + name + "' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
 	}
 	return ""
 }
 
-// newTopicConfigs checks the configs of a new topic and makes their records.
-func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[string]string, records []metadata.Record, r *refusal) {
+// newTopicConfigs validates the configs of a new topic and returns them with their ConfigRecords.
+func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[string]string, records []metadata.Record, r *apiError) {
 	configs = make(map[string]string, len(t.Configs))
 	var null []string
 	for _, c := range t.Configs {
@@ -162,11 +165,12 @@ func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[stri
 	if len(null) > 0 {
 		return nil, nil, protocol.Refuse(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
 	}
-	return configs, configChanges(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs), checkTopicConfigs(v, configs)
+	return configs, diffConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs), validateTopicConfigs(v, configs)
 }
 
-// assign is the replicas of each new partition: those that were asked for, or placed.
-func (m *Machine) assign(v View, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *refusal) {
+// assignReplicas returns the replicas of each partition of a new topic, from the request's manual
+// assignment or by automatic placement.
+func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *apiError) {
 	switch {
 	case len(t.ReplicaAssignment) > 0 && t.ReplicationFactor != -1:
 		return nil, protocol.Refuse(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
@@ -186,13 +190,14 @@ func (m *Machine) assign(v View, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *
 	if replicas == -1 {
 		replicas = int16(config.Get(v.Config, config.DefaultReplicationFactor))
 	}
-	return m.placed(v.Image, int(partitions), int(replicas))
+	return m.placePartitions(v.Image, int(partitions), int(replicas))
 }
 
-// placed places new partitions, and says why it cannot.
-func (m *Machine) placed(image *metadata.Image, partitions, replicas int) ([][]int32, *refusal) {
-	assignments, problem := place(image, m.rand, partitions, replicas)
-	if problem == "" && slices.ContainsFunc(assignments, func(replicas []int32) bool { return len(activeOf(image, replicas)) == 0 }) {
+// placePartitions places the replicas of new partitions. It fails with INVALID_REPLICATION_FACTOR
+// if there are too few usable brokers.
+func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas int) ([][]int32, *apiError) {
+	assignments, problem := placeReplicas(image, m.rng, partitions, replicas)
+	if problem == "" && slices.ContainsFunc(assignments, func(replicas []int32) bool { return len(activeReplicas(image, replicas)) == 0 }) {
 		problem = "All brokers are currently fenced or in controlled shutdown."
 	}
 	if problem != "" {
@@ -201,14 +206,14 @@ func (m *Machine) placed(image *metadata.Image, partitions, replicas int) ([][]i
 	return assignments, nil
 }
 
-func manualAssignment(image *metadata.Image, wanted []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, *refusal) {
+func manualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, *apiError) {
 	byPartition := map[int32][]int32{}
 	factor := -1
-	for _, a := range wanted {
-		if _, twice := byPartition[a.Partition]; twice {
+	for _, a := range requested {
+		if _, duplicate := byPartition[a.Partition]; duplicate {
 			return nil, protocol.Refuse(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
-		if r := checkAssignment(image, a.Partition, a.Replicas, factor); r != nil {
+		if r := validateManualAssignment(image, a.Partition, a.Replicas, factor); r != nil {
 			return nil, r
 		}
 		factor = len(a.Replicas)
@@ -225,20 +230,22 @@ func manualAssignment(image *metadata.Image, wanted []kmsg.CreateTopicsRequestTo
 	return out, nil
 }
 
-// checkAssignment checks the replicas that were asked for one partition; factor -1: any number.
-func checkAssignment(image *metadata.Image, partition int32, replicas []int32, factor int) *refusal {
-	if r := checkReplicas(image, replicas, factor); r != nil {
+// validateManualAssignment validates the replicas requested for a new partition; at least one must
+// be active. A factor of -1 allows any replication factor.
+func validateManualAssignment(image *metadata.Image, partition int32, replicas []int32, factor int) *apiError {
+	if r := validateReplicas(image, replicas, factor); r != nil {
 		return r
 	}
-	if len(activeOf(image, replicas)) == 0 {
+	if len(activeReplicas(image, replicas)) == 0 {
 		return protocol.Refuse(kerr.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d "+
 			"are fenced or in controlled shutdown.", partition)
 	}
 	return nil
 }
 
-// checkReplicas wants brokers that are registered, each once; factor -1: any number of them.
-func checkReplicas(image *metadata.Image, replicas []int32, factor int) *refusal {
+// validateReplicas checks that replicas lists distinct, registered brokers. A factor of -1 allows
+// any replication factor.
+func validateReplicas(image *metadata.Image, replicas []int32, factor int) *apiError {
 	if len(replicas) == 0 {
 		return protocol.Refuse(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
 	}
@@ -258,16 +265,17 @@ func checkReplicas(image *metadata.Image, replicas []int32, factor int) *refusal
 	return nil
 }
 
-func activeOf(image *metadata.Image, replicas []int32) []int32 {
-	return slices.DeleteFunc(slices.Clone(replicas), func(id int32) bool { return !isActive(image, id) })
+func activeReplicas(image *metadata.Image, replicas []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(replicas), func(id int32) bool { return !isBrokerActive(image, id) })
 }
 
-// newPartition is led by the first active replica; the active ones are its ISR.
-func newPartition(image *metadata.Image, topic metadata.UUID, id int32, replicas []int32) *metadata.PartitionRecord {
-	isr := activeOf(image, replicas)
+// newPartitionRecord returns the record for a new partition. The active replicas form the ISR, and
+// the first of them is the leader.
+func newPartitionRecord(image *metadata.Image, topic metadata.UUID, id int32, replicas []int32) *metadata.PartitionRecord {
+	isr := activeReplicas(image, replicas)
 	dirs := make([]metadata.UUID, len(replicas))
 	for i, r := range replicas {
-		dirs[i] = firstDirectory(image, r)
+		dirs[i] = defaultLogDir(image, r)
 	}
 	return &metadata.PartitionRecord{
 		PartitionID: id, TopicID: topic, Replicas: replicas, ISR: isr, RemovingReplicas: []int32{}, AddingReplicas: []int32{},
@@ -275,8 +283,9 @@ func newPartition(image *metadata.Image, topic metadata.UUID, id int32, replicas
 	}
 }
 
-// firstDirectory is where a broker's new replica lies: in its directory if it has one, else it chooses.
-func firstDirectory(image *metadata.Image, id int32) metadata.UUID {
+// defaultLogDir returns the directory ID for a new replica: the broker's only log directory, or
+// UnassignedDirectory to let the broker choose.
+func defaultLogDir(image *metadata.Image, id int32) metadata.UUID {
 	if b := image.Broker(id); b != nil && len(b.Directories) == 1 {
 		return b.Directories[0]
 	}

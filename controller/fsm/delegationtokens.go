@@ -12,19 +12,22 @@ import (
 	"minikafka/metadata"
 )
 
-// Delegation tokens (KIP-48): a client that has logged in makes one for programs that should not know its password.
+// An authenticated client can create delegation tokens (KIP-48) for programs that should not have
+// its credentials.
 
-// Whoever has logged in may make tokens, and every node keeps them. Apache Kafka has no bounds.
+// Limits on delegation tokens. Any authenticated client can create tokens, and every node stores
+// them. Apache Kafka has no such limits.
 const (
-	mostTokens     = 10_000  // that one client has made. Those that are over count until they are swept
-	mostTokenNames = 4 << 10 // bytes of the names in a token
+	maxTokensPerRequester  = 10_000  // expired tokens count until they are removed
+	maxTokenPrincipalBytes = 4 << 10 // total size of a token's principal names
 )
 
-// TokenOwner is the principal to whom a new token will belong: the one that is asked for, or who asks.
-func TokenOwner(req *kmsg.CreateDelegationTokenRequest, asks string) string {
+// TokenOwner returns the principal ("User:alice") that will own a new delegation token: the owner
+// in the request, or else the requester.
+func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string {
 	name, kind := req.OwnerPrincipalName, req.OwnerPrincipalType
 	if name == nil || *name == "" {
-		return asks
+		return requester
 	}
 	if kind == nil {
 		return ":" + *name
@@ -32,7 +35,8 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, asks string) string {
 	return *kind + ":" + *name
 }
 
-// createDelegationToken makes a token. The handler has looked whether the client may have one for somebody else.
+// createDelegationToken handles CreateDelegationToken. If the owner is not the requester, package
+// handlers has already authorized the request.
 func (m *Machine) createDelegationToken(v View, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
 	owner := TokenOwner(req, v.Caller.Principal)
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
@@ -49,7 +53,7 @@ func (m *Machine) createDelegationToken(v View, req *kmsg.CreateDelegationTokenR
 		resp.ErrorCode = kerr.DelegationTokenAuthDisabled.Code
 	case v.Caller.TokenAuthenticated:
 		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
-	case !v.hasRoomFor(token):
+	case !v.withinTokenLimits(token):
 		resp.ErrorCode = kerr.PolicyViolation.Code
 	}
 	if resp.ErrorCode != 0 {
@@ -68,59 +72,60 @@ func (m *Machine) createDelegationToken(v View, req *kmsg.CreateDelegationTokenR
 	return []metadata.Record{token}, resp
 }
 
-func (v View) hasRoomFor(token *metadata.DelegationTokenRecord) bool {
-	names, made := len(token.Owner)+len(token.Requester), 0
-	for _, who := range token.Renewers {
-		names += len(who)
+func (v View) withinTokenLimits(token *metadata.DelegationTokenRecord) bool {
+	nameBytes, count := len(token.Owner)+len(token.Requester), 0
+	for _, renewer := range token.Renewers {
+		nameBytes += len(renewer)
 	}
 	for other := range v.Image.DelegationTokens() {
 		if other.Requester == token.Requester {
-			made++
+			count++
 		}
 	}
-	return names <= mostTokenNames && made < mostTokens
+	return nameBytes <= maxTokenPrincipalBytes && count < maxTokensPerRequester
 }
 
-// renewDelegationToken puts off the token's end, as far as its greatest age allows.
+// renewDelegationToken extends a token's expiry time, up to its maximum lifetime.
 func (*Machine) renewDelegationToken(v View, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
-	token, refused := v.ownToken()
-	if refused == nil && tokenExpired(token, v.WallTime) {
-		refused = kerr.DelegationTokenExpired
+	token, apiErr := v.authorizedToken()
+	if apiErr == nil && tokenExpired(token, v.WallTime) {
+		apiErr = kerr.DelegationTokenExpired
 	}
-	if refused != nil {
-		resp.ErrorCode = refused.Code
+	if apiErr != nil {
+		resp.ErrorCode = apiErr.Code
 		return nil, resp
 	}
 	period := config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds()
 	if req.RenewTimeMillis > 0 {
 		period = min(period, req.RenewTimeMillis)
 	}
-	return endToken(token, v.WallTime.UnixMilli()+period, &resp.ExpiryTimestamp), resp
+	return setTokenExpiry(token, v.WallTime.UnixMilli()+period, &resp.ExpiryTimestamp), resp
 }
 
-// expireDelegationToken sets the token's end, or deletes it at once: period < 0.
+// expireDelegationToken sets a token's expiry time, or deletes the token if the period is negative.
 func (*Machine) expireDelegationToken(v View, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
-	token, refused := v.ownToken()
+	token, apiErr := v.authorizedToken()
 	switch {
-	case refused != nil:
+	case apiErr != nil:
 	case req.ExpiryPeriodMillis < 0:
 		resp.ExpiryTimestamp = v.WallTime.UnixMilli()
 		return []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: token.TokenID}}, resp
 	case tokenExpired(token, v.WallTime):
-		refused = kerr.DelegationTokenExpired
+		apiErr = kerr.DelegationTokenExpired
 	}
-	if refused != nil {
-		resp.ErrorCode = refused.Code
+	if apiErr != nil {
+		resp.ErrorCode = apiErr.Code
 		return nil, resp
 	}
-	age := token.MaxTimestamp - v.WallTime.UnixMilli()
-	return endToken(token, v.WallTime.UnixMilli()+min(age, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
+	remaining := token.MaxTimestamp - v.WallTime.UnixMilli()
+	return setTokenExpiry(token, v.WallTime.UnixMilli()+min(remaining, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
 }
 
-// ownToken is the token that the request is about, if the client that asks may change it.
-func (v View) ownToken() (*metadata.DelegationTokenRecord, *kerr.Error) {
+// authorizedToken returns the token that the request refers to, if the caller is its owner or a
+// renewer.
+func (v View) authorizedToken() (*metadata.DelegationTokenRecord, *kerr.Error) {
 	if config.Get(v.Config, config.DelegationTokenSecretKey) == "" {
 		return nil, kerr.DelegationTokenAuthDisabled
 	}
@@ -134,11 +139,12 @@ func (v View) ownToken() (*metadata.DelegationTokenRecord, *kerr.Error) {
 	return token, nil
 }
 
-// endToken writes the token with another end, which it also answers.
-func endToken(token *metadata.DelegationTokenRecord, end int64, answered *int64) []metadata.Record {
+// setTokenExpiry returns the record that sets a token's expiry time (Unix ms), capped at its
+// maximum lifetime. It stores the effective time in respExpiry.
+func setTokenExpiry(token *metadata.DelegationTokenRecord, expiry int64, respExpiry *int64) []metadata.Record {
 	changed := *token
-	changed.ExpirationTimestamp = min(end, token.MaxTimestamp)
-	*answered = changed.ExpirationTimestamp
+	changed.ExpirationTimestamp = min(expiry, token.MaxTimestamp)
+	*respExpiry = changed.ExpirationTimestamp
 	return []metadata.Record{&changed}
 }
 
@@ -146,7 +152,7 @@ func tokenExpired(token *metadata.DelegationTokenRecord, now time.Time) bool {
 	return min(token.ExpirationTimestamp, token.MaxTimestamp) < now.UnixMilli()
 }
 
-// removeExpiredTokens deletes those that nobody can use any more.
+// RemoveExpiredTokens returns the records that delete all expired delegation tokens.
 func RemoveExpiredTokens(v View) (records []metadata.Record) {
 	for token := range v.Image.DelegationTokens() {
 		if tokenExpired(token, v.WallTime) {

@@ -12,11 +12,12 @@ import (
 	"minikafka/metadata"
 )
 
-// Tokens need no right, and every node keeps them in memory and on its disk.
-func TestOneClientCannotFillTheMetadataWithTokens(t *testing.T) {
-	s := newStory(t)
+// Creating a delegation token requires no ACL, and every node stores each token in memory and on
+// disk.
+func TestCreateDelegationTokenEnforcesLimits(t *testing.T) {
+	s := newScenario(t)
 	s.static = map[string]string{"delegation.token.secret.key": "secret"}
-	s.asks = Caller{Principal: "User:a"}
+	s.caller = Caller{Principal: "User:a"}
 	create := func(renewer string) int16 {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
 		req.Renewers = []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: renewer}}
@@ -28,11 +29,11 @@ func TestOneClientCannotFillTheMetadataWithTokens(t *testing.T) {
 	require.Equal(t, kerr.PolicyViolation.Code, create(strings.Repeat("b", 1<<20)))
 
 	var tokens []metadata.Record
-	for i := range mostTokens {
+	for i := range maxTokensPerRequester {
 		tokens = append(tokens, &metadata.DelegationTokenRecord{TokenID: strconv.Itoa(i), Owner: "User:a", Requester: "User:a", Renewers: []string{}})
 	}
 	s.apply(t, tokens)
 	require.Equal(t, kerr.PolicyViolation.Code, create("b"))
-	s.asks.Principal = "User:b"
-	require.Zero(t, create("b"), "others may go on")
+	s.caller.Principal = "User:b"
+	require.Zero(t, create("b"), "the limit must not affect other principals")
 }

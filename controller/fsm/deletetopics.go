@@ -8,36 +8,36 @@ import (
 	"minikafka/protocol"
 )
 
-// deleteTopics removes topics by name, or by id from v6 on.
+// deleteTopics handles DeleteTopics. Topics are identified by name or, from v6, by topic ID.
 func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.Topics = []kmsg.DeleteTopicsResponseTopic{}
 	var records []metadata.Record
-	gone := map[metadata.UUID]bool{}
-	for _, t := range deletions(req) {
-		answer := kmsg.NewDeleteTopicsResponseTopic()
-		answer.Topic, answer.TopicID = t.Topic, t.TopicID
-		topic, refused := findTopic(v.Image, t)
-		if refused == nil && gone[topic.ID] {
-			refused = protocol.Refuse(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
+	deleted := map[metadata.UUID]bool{}
+	for _, t := range topicsToDelete(req) {
+		result := kmsg.NewDeleteTopicsResponseTopic()
+		result.Topic, result.TopicID = t.Topic, t.TopicID
+		topic, apiErr := findTopic(v.Image, t)
+		if apiErr == nil && deleted[topic.ID] {
+			apiErr = protocol.Refuse(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
 		}
-		if refused == nil {
-			refused = v.mayChange(len(topic.Partitions))
+		if apiErr == nil {
+			apiErr = v.chargeMutationQuota(len(topic.Partitions))
 		}
-		if refused != nil {
-			answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+		if apiErr != nil {
+			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		} else {
-			gone[topic.ID] = true
-			answer.Topic, answer.TopicID = &topic.Name, topic.ID
+			deleted[topic.ID] = true
+			result.Topic, result.TopicID = &topic.Name, topic.ID
 			records = append(records, &metadata.RemoveTopicRecord{TopicID: topic.ID})
 		}
-		resp.Topics = append(resp.Topics, answer)
+		resp.Topics = append(resp.Topics, result)
 	}
 	return records, resp
 }
 
-// deletions is what a request of any version names.
-func deletions(req *kmsg.DeleteTopicsRequest) []kmsg.DeleteTopicsRequestTopic {
+// topicsToDelete returns the topics of a DeleteTopics request of any version in the v6 format.
+func topicsToDelete(req *kmsg.DeleteTopicsRequest) []kmsg.DeleteTopicsRequestTopic {
 	if req.Version >= 6 {
 		return req.Topics
 	}
@@ -48,7 +48,7 @@ func deletions(req *kmsg.DeleteTopicsRequest) []kmsg.DeleteTopicsRequestTopic {
 	return out
 }
 
-func findTopic(image *metadata.Image, t kmsg.DeleteTopicsRequestTopic) (*metadata.Topic, *refusal) {
+func findTopic(image *metadata.Image, t kmsg.DeleteTopicsRequestTopic) (*metadata.Topic, *apiError) {
 	if t.Topic != nil {
 		if topic := image.TopicByName(*t.Topic); topic != nil {
 			return topic, nil

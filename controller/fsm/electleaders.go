@@ -11,28 +11,29 @@ import (
 	"minikafka/protocol"
 )
 
-// uncleanElection is ElectLeaders' type of an election in which records may be lost; the other is 0, preferred.
+// uncleanElection is the ElectLeaders election type that may lose records. Type 0 is a preferred
+// leader election.
 const uncleanElection = 1
 
-// electLeaders elects leaders for the partitions that are named, or for all. Of all, those that need no election are not
-// in the answer.
+// electLeaders handles ElectLeaders. A null topic list selects all partitions; the response then
+// omits partitions that need no election.
 func (m *Machine) electLeaders(v View, req *kmsg.ElectLeadersRequest) (records []metadata.Record, _ *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	resp.Topics = []kmsg.ElectLeadersResponseTopic{}
 	elect := func(name string, t *metadata.Topic, partitions []int32) {
-		answers := kmsg.ElectLeadersResponseTopic{Topic: name, Partitions: []kmsg.ElectLeadersResponseTopicPartition{}}
+		topicResp := kmsg.ElectLeadersResponseTopic{Topic: name, Partitions: []kmsg.ElectLeadersResponseTopicPartition{}}
 		for _, p := range partitions {
-			change, refused := electLeader(v, name, t, p, req.ElectionType == uncleanElection)
-			records = appendChange(records, change)
-			answer := kmsg.ElectLeadersResponseTopicPartition{Partition: p}
-			if refused != nil {
-				answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+			change, apiErr := electLeader(v, name, t, p, req.ElectionType == uncleanElection)
+			records = appendPartitionChange(records, change)
+			result := kmsg.ElectLeadersResponseTopicPartition{Partition: p}
+			if apiErr != nil {
+				result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 			}
-			if req.Topics != nil || answer.ErrorCode != kerr.ElectionNotNeeded.Code {
-				answers.Partitions = append(answers.Partitions, answer)
+			if req.Topics != nil || result.ErrorCode != kerr.ElectionNotNeeded.Code {
+				topicResp.Partitions = append(topicResp.Partitions, result)
 			}
 		}
-		resp.Topics = append(resp.Topics, answers)
+		resp.Topics = append(resp.Topics, topicResp)
 	}
 	for _, t := range req.Topics {
 		elect(t.Topic, v.Image.TopicByName(t.Topic), t.Partitions)
@@ -53,10 +54,10 @@ func allPartitions(t *metadata.Topic) []int32 {
 	return all
 }
 
-func electLeader(v View, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *refusal) {
+func electLeader(v View, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *apiError) {
 	switch {
 	case t == nil:
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", shortened(name))
+		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", truncateTopicName(name))
 	case partition < 0 || int(partition) >= len(t.Partitions):
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, partition)
 	}
@@ -64,32 +65,36 @@ func electLeader(v View, name string, t *metadata.Topic, partition int32, unclea
 	if unclean && p.Leader != metadata.NoLeader || !unclean && p.Leader == p.Replicas[0] {
 		return nil, protocol.Refuse(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
-	c := changeOf(v, t, partition, func(id int32) bool { return canLead(v.Image, p, id) })
-	c.electing = electPreferred
-	nobody := protocol.Refuse(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
+	c := newPartitionChange(v, t, partition, func(id int32) bool { return canLead(v.Image, p, id) })
+	c.election = electPreferred
+	errUnavailable := protocol.Refuse(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	if unclean {
-		c.electing = electUnclean
-		nobody = protocol.Refuse(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+		c.election = electUnclean
+		errUnavailable = protocol.Refuse(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
 	}
-	if change := c.record(); change != nil {
+	if change := c.buildRecord(); change != nil {
 		return change, nil
 	}
-	return nil, nobody
+	return nil, errUnavailable
 }
 
-// shortened is a name for a message that each partition of a request gets: of one that no topic can have, only the beginning.
-func shortened(name string) string {
+// truncateTopicName shortens an illegally long topic name, so that error messages do not repeat it
+// in full for every partition of a request.
+func truncateTopicName(name string) string {
 	if len(name) <= metadata.MaxTopicNameLength {
 		return name
 	}
 	return fmt.Sprintf("%.20s...", name)
 }
 
-// maxBalanced is how many partitions get another leader at once, Kafka's number: clients look for each of them anew.
-const maxBalanced = 1000
+// maxElectionsPerBalance limits the leader changes per BalanceLeaders call, as in Kafka. Each
+// change forces clients to rediscover a leader.
+const maxElectionsPerBalance = 1000
 
-// balance gives partitions back to their preferred leaders where these are in sync, and an unclean leader to those without
-// any whose topic allows it: that may have been set after the last replica in sync was lost.
+// BalanceLeaders returns the records that move leadership back to in-sync preferred replicas, if
+// auto.leader.rebalance.enable is set. It also elects unclean leaders for offline partitions whose
+// topic allows it, because that config may have been enabled after the last in-sync replica was
+// lost.
 func BalanceLeaders(v View) (records []metadata.Record) {
 	preferred := config.Get(v.Config, config.AutoLeaderRebalanceEnable)
 	for t := range sortedTopics(v.Image) {
@@ -98,14 +103,14 @@ func BalanceLeaders(v View) (records []metadata.Record) {
 			if p.Leader == p.Replicas[0] || p.Leader != metadata.NoLeader && !preferred {
 				continue
 			}
-			c := changeOf(v, t, int32(i), func(id int32) bool { return canLead(v.Image, p, id) })
+			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return canLead(v.Image, p, id) })
 			if p.Leader != metadata.NoLeader {
-				c.electing = electPreferred
+				c.election = electPreferred
 			}
-			if r := c.record(); r != nil && r.Leader != nil {
+			if r := c.buildRecord(); r != nil && r.Leader != nil {
 				records = append(records, r)
 			}
-			if len(records) == maxBalanced {
+			if len(records) == maxElectionsPerBalance {
 				return records
 			}
 		}

@@ -9,108 +9,114 @@ import (
 	"minikafka/metadata"
 )
 
-// heartbeat takes a broker through its life: fenced → unfenced → in controlled shutdown → told to stop.
-func (m *Machine) heartbeat(v View, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+// brokerHeartbeat handles BrokerHeartbeat and drives the broker's state: fenced → unfenced →
+// controlled shutdown → shut down.
+func (m *Machine) brokerHeartbeat(v View, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerHeartbeatResponse)
-	b, err := registered(v.Image, req.BrokerID, req.BrokerEpoch)
+	b, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch)
 	if err != nil {
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
-	session := v.Heartbeats.touch(b.ID, b.Epoch, req.CurrentMetadataOffset, v.Now)
-	online := withoutOffline(b, req)
-	records := directoryChanges(v, b, online, req)
-	caughtUp := req.CurrentMetadataOffset >= session.registered
+	session := v.Heartbeats.recordHeartbeat(b.ID, b.Epoch, req.CurrentMetadataOffset, v.Now)
+	online := withoutOfflineDirs(b, req)
+	records := logDirChangeRecords(v, b, online, req)
+	caughtUp := req.CurrentMetadataOffset >= session.registrationOffset
 	resp.IsCaughtUp, resp.IsFenced = caughtUp, b.Fenced
 	switch {
 	case b.Fenced && req.WantShutdown, req.WantFence && req.WantShutdown:
-		return m.stopNow(v, b, records, resp)
+		return m.approveShutdown(v, b, records, resp)
 	case b.Fenced && !req.WantFence && caughtUp:
 		resp.IsFenced = false
-		return append(records, unfence(v, online)...), resp
+		return append(records, unfenceBroker(v, online)...), resp
 	case b.Fenced:
 		return records, resp
 	case b.InControlledShutdown:
-		if leadsAny(v.Image, b.ID) || !v.Heartbeats.seenByOthers(v.Image, b.ID, session.shutdownOffset) {
+		if leadsAnyPartition(v.Image, b.ID) || !v.Heartbeats.otherBrokersCaughtUp(v.Image, b.ID, session.shutdownOffset) {
 			return records, resp
 		}
-		return m.stopNow(v, b, records, resp)
+		return m.approveShutdown(v, b, records, resp)
 	case req.WantFence:
 		resp.IsFenced = true
 		return append(records, FenceBroker(v, b)...), resp
-	case req.WantShutdown && leadsAny(v.Image, b.ID):
+	case req.WantShutdown && leadsAnyPartition(v.Image, b.ID):
 		records = append(append(records, &metadata.BrokerRegistrationChangeRecord{
 			BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: metadata.ChangeShutdown,
-		}), takeAway(v, b.ID, false)...)
+		}), removeFromISRs(v, b.ID, false)...)
 		session.shutdownOffset = v.NextOffset + int64(len(records)) - 1
 		return records, resp
 	case req.WantShutdown:
-		return m.stopNow(v, b, records, resp)
+		return m.approveShutdown(v, b, records, resp)
 	}
 	return records, resp
 }
 
-// stopNow fences a broker and tells it to stop. Its session ends here, so that its next life can register at once.
-func (m *Machine) stopNow(v View, b *metadata.Broker, records []metadata.Record, resp *kmsg.BrokerHeartbeatResponse) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+// approveShutdown fences a broker and sets ShouldShutdown in the heartbeat response. It removes the
+// session so that the broker's next incarnation can register immediately.
+func (m *Machine) approveShutdown(v View, b *metadata.Broker, records []metadata.Record, resp *kmsg.BrokerHeartbeatResponse) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp.IsFenced, resp.ShouldShutdown = true, true
-	v.Heartbeats.end(b.ID)
+	v.Heartbeats.removeSession(b.ID)
 	if b.Fenced {
 		return records, resp
 	}
 	return append(records, FenceBroker(v, b)...), resp
 }
 
-// vanish takes the news that a broker's connection is closed, so that its next life need not wait for its session's end;
-// ended: its process is gone, too, and others take its partitions at once.
-func (m *Machine) HandleBrokerDisconnect(v View, id int32, epoch int64, ended bool) []metadata.Record {
-	b, err := registered(v.Image, id, epoch)
+// HandleBrokerDisconnect records that a broker's heartbeat connection closed, so that its next
+// incarnation can register before the session expires. If the broker's process has exited, it also
+// returns the records that fence the broker. A stale broker epoch is ignored.
+func (m *Machine) HandleBrokerDisconnect(v View, id int32, epoch int64, exited bool) []metadata.Record {
+	b, err := registeredBroker(v.Image, id, epoch)
 	if err != nil {
 		return nil
 	}
-	if !ended {
-		v.Heartbeats.close(id, epoch)
+	if !exited {
+		v.Heartbeats.markDisconnected(id, epoch)
 		return nil
 	}
-	v.Heartbeats.end(id)
+	v.Heartbeats.removeSession(id)
 	if b.Fenced {
 		return nil
 	}
 	return FenceBroker(v, b)
 }
 
-// fence takes the partitions from a broker, then its right to serve.
+// FenceBroker returns the records that remove a broker from all ISRs, elect new leaders for its
+// partitions, and then mark it as fenced.
 func FenceBroker(v View, b *metadata.Broker) []metadata.Record {
-	return append(takeAway(v, b.ID, false),
+	return append(removeFromISRs(v, b.ID, false),
 		&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.ChangeFence})
 }
 
-// unfence lets a broker serve, and gives leaders to the partitions that waited for it.
-func unfence(v View, b *metadata.Broker) []metadata.Record {
+// unfenceBroker returns the records that unfence a broker and elect leaders for offline partitions.
+func unfenceBroker(v View, b *metadata.Broker) []metadata.Record {
 	records := []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.ChangeUnfence}}
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Leader == metadata.NoLeader {
-				alive := func(id int32) bool { return canLead(v.Image, p, id) || id == b.ID && hasDirectory(b, p) }
-				records = appendChange(records, changeOf(v, t, int32(i), alive).record())
+				isAvailable := func(id int32) bool { return canLead(v.Image, p, id) || id == b.ID && isReplicaDirOnline(b, p) }
+				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).buildRecord())
 			}
 		}
 	}
 	return records
 }
 
-// finish does what is left of a large change of a broker, when the controller before this one ended between two parts. Where the broker's own
-// record comes first, its next heartbeat changes nothing. Replicas that cannot lead leave their ISR, and partitions get leaders.
+// ReconcilePartitions returns the records that remove unavailable replicas from ISRs and elect
+// leaders for offline partitions. A new active controller calls it because its predecessor may have
+// failed partway through a broker state change that spanned several batches. If the broker's own
+// record was already written, further heartbeats would not complete the change.
 func ReconcilePartitions(v View) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			away := func(id int32) bool { return !canLead(v.Image, p, id) }
-			if p.Leader != metadata.NoLeader && !slices.ContainsFunc(p.ISR, away) {
+			unavailable := func(id int32) bool { return !canLead(v.Image, p, id) }
+			if p.Leader != metadata.NoLeader && !slices.ContainsFunc(p.ISR, unavailable) {
 				continue
 			}
-			c := changeOf(v, t, int32(i), func(id int32) bool { return !away(id) })
-			c.wanted.ISR = slices.DeleteFunc(slices.Clone(p.ISR), away)
-			if r := c.record(); r != nil && (r.Leader != nil || p.Leader != metadata.NoLeader) {
+			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return !unavailable(id) })
+			c.target.ISR = slices.DeleteFunc(slices.Clone(p.ISR), unavailable)
+			if r := c.buildRecord(); r != nil && (r.Leader != nil || p.Leader != metadata.NoLeader) {
 				records = append(records, r)
 			}
 		}
@@ -118,18 +124,18 @@ func ReconcilePartitions(v View) (records []metadata.Record) {
 	return records
 }
 
-func isActive(image *metadata.Image, id int32) bool {
+func isBrokerActive(image *metadata.Image, id int32) bool {
 	b := image.Broker(id)
 	return b != nil && b.Active()
 }
 
-// canLead says whether a replica's broker is active and has the replica's directory.
+// canLead reports whether a replica's broker is active and its log directory is online.
 func canLead(image *metadata.Image, p *metadata.Partition, id int32) bool {
 	b := image.Broker(id)
-	return b != nil && b.Active() && hasDirectory(b, p)
+	return b != nil && b.Active() && isReplicaDirOnline(b, p)
 }
 
-func leadsAny(image *metadata.Image, id int32) bool {
+func leadsAnyPartition(image *metadata.Image, id int32) bool {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			if t.Partitions[i].Leader == id {
@@ -140,21 +146,21 @@ func leadsAny(image *metadata.Image, id int32) bool {
 	return false
 }
 
-// takeAway takes a broker out of every ISR, and the leadership where it has it. One that stopped without flushing is
-// not eligible any more, either.
-func takeAway(v View, id int32, unclean bool) (records []metadata.Record) {
+// removeFromISRs returns the records that remove a broker from every ISR and elect new leaders for
+// its partitions. After an unclean shutdown the broker is also removed from every ELR.
+func removeFromISRs(v View, id int32, unclean bool) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			concerned := p.Leader == id || slices.Contains(p.ISR, id) || unclean && slices.Contains(p.ELR, id)
-			if !concerned {
+			affected := p.Leader == id || slices.Contains(p.ISR, id) || unclean && slices.Contains(p.ELR, id)
+			if !affected {
 				continue
 			}
-			c := changeOf(v, t, int32(i), func(other int32) bool { return other != id && canLead(v.Image, p, other) }).without(id)
+			c := newPartitionChange(v, t, int32(i), func(other int32) bool { return other != id && canLead(v.Image, p, other) }).removeFromISR(id)
 			if unclean {
-				c.unclean = []int32{id}
+				c.uncleanShutdown = []int32{id}
 			}
-			records = appendChange(records, c.record())
+			records = appendPartitionChange(records, c.buildRecord())
 		}
 	}
 	return records

@@ -9,93 +9,102 @@ import (
 	"minikafka/metadata"
 )
 
-// sessions is which brokers are alive, as the active controller sees it. It is pure: time comes in as an argument. It
-// is soft state: a new active controller gives every unfenced broker a whole new session.
+// HeartbeatManager tracks broker sessions on the active controller, like Kafka's
+// BrokerHeartbeatManager. Sessions are not replicated: a new active controller gives every unfenced
+// broker a full session timeout. The caller supplies the time. It is not safe for concurrent use.
 type HeartbeatManager struct {
-	self    int32         // a broker in this node's own process is alive as long as this is; noBroker: there is none
-	timeout time.Duration // broker.session.timeout.ms
-	brokers map[int32]*session
-	// fetched is where a broker's copy of the metadata log ends, which may be newer than what it said; nil: not known.
+	// ID of the in-process broker, whose session never expires, or NoBroker.
+	localBroker int32
+	timeout     time.Duration // broker.session.timeout.ms
+	brokers     map[int32]*brokerSession
+	// FetchOffset, if not nil, returns the end offset of a broker's copy of the metadata log. It
+	// may be more recent than the offset in the broker's last heartbeat.
 	FetchOffset func(id int32) int64
 }
 
-// noBroker is no broker's id.
+// NoBroker is passed to NewHeartbeatManager if no broker is exempt from session expiry.
 const NoBroker = -1
 
-type session struct {
-	epoch       int64 // the broker's
-	registered  int64 // offset of its registration record: it serves once it has seen that
-	lastContact time.Time
-	// offset is the last one of the metadata that the broker said it has; -1 before it said so.
-	offset int64
-	// shutdownOffset is that of the last record of the broker's controlled shutdown; -1: none is under way.
+type brokerSession struct {
+	epoch int64 // broker epoch
+	// The broker must replay its registration record, at this offset, before it is unfenced.
+	registrationOffset int64
+	lastContact        time.Time
+	// metadataOffset is the highest metadata offset that the broker has reported, or -1.
+	metadataOffset int64
+	// shutdownOffset is the offset of the last record of the broker's controlled shutdown, or -1 if
+	// no shutdown is in progress.
 	shutdownOffset int64
-	// closed: so is the connection by which the broker said that it lives. The session goes on, but the broker's next
-	// life need not wait for its end.
-	closed bool
+	// disconnected is true if the broker's heartbeat connection closed. The session stays valid but
+	// no longer blocks the registration of a new incarnation.
+	disconnected bool
 }
 
-// newSessions begins with the unfenced brokers of an image, but for this node's own: what the image knows of that is
-// its last life, and it is about to register anew.
-func NewHeartbeatManager(image *metadata.Image, self int32, timeout time.Duration, now time.Time) *HeartbeatManager {
-	s := &HeartbeatManager{self: self, timeout: timeout, brokers: map[int32]*session{}}
+// NewHeartbeatManager starts a session for each unfenced broker in image. It skips the in-process
+// broker, localBroker: its registration belongs to a previous incarnation and is about to be
+// replaced.
+func NewHeartbeatManager(image *metadata.Image, localBroker int32, timeout time.Duration, now time.Time) *HeartbeatManager {
+	h := &HeartbeatManager{localBroker: localBroker, timeout: timeout, brokers: map[int32]*brokerSession{}}
 	for b := range image.Brokers() {
-		if !b.Fenced && b.ID != self {
-			s.begin(b.ID, b.Epoch, b.Epoch, now)
+		if !b.Fenced && b.ID != localBroker {
+			h.startSession(b.ID, b.Epoch, b.Epoch, now)
 		}
 	}
-	return s
+	return h
 }
 
-// unheard is told at the beginning of a tenure: no broker has said yet that it lives, so none is in the way of its own next life.
-func (s *HeartbeatManager) MarkAllDisconnected() {
-	for _, b := range s.brokers {
-		b.closed = true
+// MarkAllDisconnected is called when a controller becomes active. No broker has sent it a heartbeat
+// yet, so no inherited session should block the registration of a new incarnation.
+func (h *HeartbeatManager) MarkAllDisconnected() {
+	for _, b := range h.brokers {
+		b.disconnected = true
 	}
 }
 
-// begin starts the session of a new broker epoch, or goes on with that of the same.
-func (s *HeartbeatManager) begin(id int32, epoch, registered int64, now time.Time) {
-	if b := s.brokers[id]; b != nil && b.epoch == epoch {
-		b.lastContact, b.closed = now, false
+// startSession starts a session for a new broker epoch, or renews the session of the same epoch.
+func (h *HeartbeatManager) startSession(id int32, epoch, registrationOffset int64, now time.Time) {
+	if b := h.brokers[id]; b != nil && b.epoch == epoch {
+		b.lastContact, b.disconnected = now, false
 		return
 	}
-	s.brokers[id] = &session{epoch: epoch, registered: registered, lastContact: now, offset: -1, shutdownOffset: -1}
+	h.brokers[id] = &brokerSession{epoch: epoch, registrationOffset: registrationOffset, lastContact: now, metadataOffset: -1, shutdownOffset: -1}
 }
 
-// touch takes a sign of life of a registered broker; offset is the last one of its metadata, -1 if it did not say.
-func (s *HeartbeatManager) touch(id int32, epoch, offset int64, now time.Time) *session {
-	s.begin(id, epoch, epoch, now)
-	b := s.brokers[id]
-	b.offset = max(b.offset, offset)
+// recordHeartbeat renews a registered broker's session. offset is the broker's current metadata
+// offset, or -1 if unknown.
+func (h *HeartbeatManager) recordHeartbeat(id int32, epoch, offset int64, now time.Time) *brokerSession {
+	h.startSession(id, epoch, epoch, now)
+	b := h.brokers[id]
+	b.metadataOffset = max(b.metadataOffset, offset)
 	return b
 }
 
-// end forgets a broker that was told to stop, or that is not registered any more.
-func (s *HeartbeatManager) end(id int32) { delete(s.brokers, id) }
+// removeSession deletes the session of a broker that shut down or was unregistered.
+func (h *HeartbeatManager) removeSession(id int32) { delete(h.brokers, id) }
 
-// close takes the news that a broker's connection is closed.
-func (s *HeartbeatManager) close(id int32, epoch int64) {
-	if b := s.brokers[id]; b != nil && b.epoch == epoch {
-		b.closed = true
+// markDisconnected records that a broker's heartbeat connection closed.
+func (h *HeartbeatManager) markDisconnected(id int32, epoch int64) {
+	if b := h.brokers[id]; b != nil && b.epoch == epoch {
+		b.disconnected = true
 	}
 }
 
-// inPlace says whether no other process may register as this broker yet.
-func (s *HeartbeatManager) inPlace(id int32, epoch int64, now time.Time) bool {
-	return s.alive(id, epoch, now) && !s.brokers[id].closed
+// blocksRegistration reports whether a live session prevents another process from registering with
+// this broker ID.
+func (h *HeartbeatManager) blocksRegistration(id int32, epoch int64, now time.Time) bool {
+	return h.hasValidSession(id, epoch, now) && !h.brokers[id].disconnected
 }
 
-// alive says whether a broker has a valid session of this epoch.
-func (s *HeartbeatManager) alive(id int32, epoch int64, now time.Time) bool {
-	b := s.brokers[id]
-	return b != nil && b.epoch == epoch && (id == s.self || now.Sub(b.lastContact) < s.timeout)
+// hasValidSession reports whether a broker has an unexpired session for the given broker epoch.
+func (h *HeartbeatManager) hasValidSession(id int32, epoch int64, now time.Time) bool {
+	b := h.brokers[id]
+	return b != nil && b.epoch == epoch && (id == h.localBroker || now.Sub(b.lastContact) < h.timeout)
 }
 
-// unfenced are the sessions of brokers that serve.
-func (s *HeartbeatManager) unfenced(image *metadata.Image) func(func(*metadata.Broker, *session) bool) {
-	return func(yield func(*metadata.Broker, *session) bool) {
-		for id, b := range s.brokers {
+// unfencedSessions iterates over the unfenced brokers and their sessions.
+func (h *HeartbeatManager) unfencedSessions(image *metadata.Image) func(func(*metadata.Broker, *brokerSession) bool) {
+	return func(yield func(*metadata.Broker, *brokerSession) bool) {
+		for id, b := range h.brokers {
 			if r := image.Broker(id); r != nil && !r.Fenced && r.Epoch == b.epoch && !yield(r, b) {
 				return
 			}
@@ -103,43 +112,45 @@ func (s *HeartbeatManager) unfenced(image *metadata.Image) func(func(*metadata.B
 	}
 }
 
-// nextExpiry is when the next session of an unfenced broker ends; zero: none will.
-func (s *HeartbeatManager) NextExpiry(image *metadata.Image) (next time.Time) {
-	for r, b := range s.unfenced(image) {
-		if r.ID == s.self {
+// NextExpiry returns the earliest session expiry among unfenced brokers, or the zero time if no
+// session can expire.
+func (h *HeartbeatManager) NextExpiry(image *metadata.Image) (next time.Time) {
+	for r, b := range h.unfencedSessions(image) {
+		if r.ID == h.localBroker {
 			continue
 		}
-		if at := b.lastContact.Add(s.timeout); next.IsZero() || at.Before(next) {
-			next = at
+		if expiry := b.lastContact.Add(h.timeout); next.IsZero() || expiry.Before(next) {
+			next = expiry
 		}
 	}
 	return next
 }
 
-// stoodStill is how late this node looks at a session's end at most, unless it was stopped, or waited for its disk.
-const stoodStill = time.Second
+// stallThreshold is the maximum normal delay in noticing an expired session. A longer delay means
+// that the controller was paused or blocked on disk I/O.
+const stallThreshold = time.Second
 
-// woke gives everybody a whole new session when the controller itself stood still: it heard nobody meanwhile, and would
-// fence brokers that are well.
-func (s *HeartbeatManager) RenewAfterStall(image *metadata.Image, now time.Time) bool {
-	if next := s.NextExpiry(image); next.IsZero() || now.Sub(next) <= stoodStill {
+// RenewAfterStall renews all sessions if the controller itself stalled, and reports whether it did.
+// A stalled controller processes no heartbeats and would otherwise fence healthy brokers.
+func (h *HeartbeatManager) RenewAfterStall(image *metadata.Image, now time.Time) bool {
+	if next := h.NextExpiry(image); next.IsZero() || now.Sub(next) <= stallThreshold {
 		return false
 	}
-	s.RenewAll(now)
+	h.RenewAll(now)
 	return true
 }
 
-// renew gives everybody a whole new session.
-func (s *HeartbeatManager) RenewAll(now time.Time) {
-	for _, b := range s.brokers {
+// RenewAll restarts the session timeout of every broker.
+func (h *HeartbeatManager) RenewAll(now time.Time) {
+	for _, b := range h.brokers {
 		b.lastContact = now
 	}
 }
 
-// expired are the unfenced brokers whose sessions have ended, by id.
-func (s *HeartbeatManager) ExpiredBrokers(image *metadata.Image, now time.Time) (out []*metadata.Broker) {
-	for r := range s.unfenced(image) {
-		if !s.alive(r.ID, r.Epoch, now) {
+// ExpiredBrokers returns the unfenced brokers whose sessions have expired, sorted by ID.
+func (h *HeartbeatManager) ExpiredBrokers(image *metadata.Image, now time.Time) (out []*metadata.Broker) {
+	for r := range h.unfencedSessions(image) {
+		if !h.hasValidSession(r.ID, r.Epoch, now) {
 			out = append(out, r)
 		}
 	}
@@ -147,17 +158,18 @@ func (s *HeartbeatManager) ExpiredBrokers(image *metadata.Image, now time.Time) 
 	return out
 }
 
-// seenByOthers says whether all other active brokers have the metadata up to an offset. This node's own has it when
-// the answer leaves.
-func (s *HeartbeatManager) seenByOthers(image *metadata.Image, id int32, offset int64) bool {
+// otherBrokersCaughtUp reports whether all active brokers except id have the metadata log up to
+// offset. The in-process broker is skipped because it applies the records before the response is
+// sent.
+func (h *HeartbeatManager) otherBrokersCaughtUp(image *metadata.Image, id int32, offset int64) bool {
 	lowest := int64(math.MaxInt64)
 	for other := range image.Brokers() {
-		if b := s.brokers[other.ID]; other.ID != id && other.ID != s.self && other.Active() && b != nil {
-			has := b.offset
-			if s.FetchOffset != nil {
-				has = max(has, s.FetchOffset(other.ID)-1)
+		if b := h.brokers[other.ID]; other.ID != id && other.ID != h.localBroker && other.Active() && b != nil {
+			brokerOffset := b.metadataOffset
+			if h.FetchOffset != nil {
+				brokerOffset = max(brokerOffset, h.FetchOffset(other.ID)-1)
 			}
-			lowest = min(lowest, has)
+			lowest = min(lowest, brokerOffset)
 		}
 	}
 	return lowest >= offset

@@ -8,67 +8,67 @@ import (
 	"minikafka/metadata"
 )
 
-// Readers of the guide write rules anew (devtools/exercise). What they see of a wrong answer is the first thing that
-// fails here: what their rule did, and what that would have cost.
+// Readers of the learning guide reimplement chooseLeader (see devtools/exercise) and are shown the
+// first failure of this test. Its message explains the wrong result and the consequence.
 
 func TestLeaderLessons(t *testing.T) {
 	for _, c := range []struct {
-		isr, elr, last []int32 // of the replicas 1, 2 and 3
+		isr, elr, last []int32 // subsets of replicas 1, 2 and 3
 		alive          []int32
 		old            int32
-		electing       electing
+		election       electionType
 		want           int32
 		unclean        bool
 	}{
 		{isr: []int32{1, 3}, alive: []int32{2, 3}, old: 1, want: 3},
 		{isr: []int32{1, 2, 3}, alive: []int32{1, 2, 3}, old: 2, want: 2},
-		{isr: []int32{1, 2, 3}, alive: []int32{1, 2, 3}, old: 2, electing: electPreferred, want: 1},
-		{isr: []int32{2, 3}, alive: []int32{1, 2, 3}, old: 3, electing: electPreferred, want: 3},
+		{isr: []int32{1, 2, 3}, alive: []int32{1, 2, 3}, old: 2, election: electPreferred, want: 1},
+		{isr: []int32{2, 3}, alive: []int32{1, 2, 3}, old: 3, election: electPreferred, want: 3},
 		{elr: []int32{3}, alive: []int32{2, 3}, old: metadata.NoLeader, want: 3},
 		{isr: []int32{1}, alive: []int32{2, 3}, old: 1, want: metadata.NoLeader},
-		{isr: []int32{1}, alive: []int32{2, 3}, old: 1, electing: electUnclean, want: 2, unclean: true},
+		{isr: []int32{1}, alive: []int32{2, 3}, old: 1, election: electUnclean, want: 2, unclean: true},
 		{last: []int32{3}, alive: []int32{2, 3}, old: metadata.NoLeader, want: 3, unclean: true},
 	} {
 		replicas := []int32{1, 2, 3}
 		old := metadata.Partition{Replicas: replicas, ISR: c.isr, ELR: c.elr, LastKnownELR: c.last, Leader: c.old}
 		change := &partitionChange{
-			wanted: old, electing: c.electing, elr: true,
-			alive: func(id int32) bool { return slices.Contains(c.alive, id) },
+			target: old, election: c.election, elrEnabled: true,
+			isAvailable: func(id int32) bool { return slices.Contains(c.alive, id) },
 		}
-		got := change.choose(&old)
+		got := change.chooseLeader(&old)
 		if got == c.want && change.uncleanLeader == c.unclean {
 			continue
 		}
-		t.Fatalf("replicas %v, ISR %v, ELR %v, LastKnownELR %v, electing %s; alive are %v, and %s led.\n"+
-			"Now %s should lead, and uncleanLeader be %t. The answer was %s, and %t.\n%s",
-			replicas, c.isr, c.elr, c.last, []string{"electAny", "electPreferred", "electUnclean"}[c.electing], c.alive, broker(c.old),
-			broker(c.want), c.unclean, broker(got), change.uncleanLeader, leaderLesson(change, c.old, got, c.want))
+		t.Fatalf("replicas %v, ISR %v, ELR %v, LastKnownELR %v, election %s, available replicas %v, previous leader: %s.\n"+
+			"Want %s with uncleanLeader=%t, got %s with uncleanLeader=%t.\n%s",
+			replicas, c.isr, c.elr, c.last, []string{"electAny", "electPreferred", "electUnclean"}[c.election], c.alive, formatLeader(c.old),
+			formatLeader(c.want), c.unclean, formatLeader(got), change.uncleanLeader, explainWrongLeader(change, c.old, got, c.want))
 	}
 }
 
-func broker(id int32) string {
+func formatLeader(id int32) string {
 	if id == metadata.NoLeader {
-		return "nobody"
+		return "no leader"
 	}
 	return fmt.Sprint("broker ", id)
 }
 
-// leaderLesson is what it costs that got leads, and not want.
-func leaderLesson(c *partitionChange, old, got, want int32) string {
-	complete := append(slices.Clone(c.wanted.ISR), c.wanted.ELR...)
+// explainWrongLeader describes the consequence of electing got instead of want.
+func explainWrongLeader(c *partitionChange, old, got, want int32) string {
+	complete := append(slices.Clone(c.target.ISR), c.target.ELR...)
 	switch {
 	case got == want:
-		return "uncleanLeader says that the new leader may lack records. All others have to throw away what it does not have."
+		return "uncleanLeader must be set exactly when the new leader may lack committed records. Followers truncate the records that it lacks."
 	case got == metadata.NoLeader:
-		return "Nobody could read or write the partition, although somebody can lead it."
-	case !c.alive(got):
-		return "A dead leader answers nobody: the partition could not be read or written."
+		return "The partition would be offline although a replica is eligible to lead it."
+	case !c.isAvailable(got):
+		return "The elected leader is unavailable, so clients could not produce or fetch."
 	case want == metadata.NoLeader:
-		return "Nobody alive has all confirmed records. They would be lost, although whoever made the topic wants to wait for them."
+		return "No available replica has all committed records. They would be lost although unclean leader election is disabled."
 	case !slices.Contains(complete, got):
-		return "It lacks records that were confirmed to their producers, and all other replicas would throw them away to be like it."
+		return "The elected leader lacks acknowledged records, and the other replicas would truncate their logs to match it."
 	case want == old:
-		return "All clients would have to look for the new leader, although the old one can go on."
+		return "All clients would have to discover a new leader although the current leader is healthy."
 	}
-	return "Leaders would not be spread over the brokers as planned: one has all the work, and others have none."
+	return "Ignoring the replica order would distribute leadership unevenly across the brokers."
 }

@@ -9,10 +9,11 @@ import (
 	"minikafka/metadata"
 )
 
-// assignReplicasToDirs notes in which of its directories a broker has put replicas (KIP-858).
+// assignReplicasToDirs handles AssignReplicasToDirs, which records the log directory of each
+// replica (KIP-858).
 func (m *Machine) assignReplicasToDirs(v View, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
-	b, err := registered(v.Image, req.BrokerID, req.BrokerEpoch)
+	b, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch)
 	if err != nil {
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
@@ -25,14 +26,14 @@ func (m *Machine) assignReplicasToDirs(v View, req *kmsg.AssignReplicasToDirsReq
 			topic := kmsg.NewAssignReplicasToDirsResponseDirectoryTopic()
 			topic.TopicID = t.TopicID
 			for _, p := range t.Partitions {
-				answer := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
-				answer.Partition = p.Partition
+				result := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
+				result.Partition = p.Partition
 				change, code := assignDirectory(v, b, d.ID, t.TopicID, p.Partition)
 				if code != nil {
-					answer.ErrorCode = code.Code
+					result.ErrorCode = code.Code
 				}
-				records = appendChange(records, change)
-				topic.Partitions = append(topic.Partitions, answer)
+				records = appendPartitionChange(records, change)
+				topic.Partitions = append(topic.Partitions, result)
 			}
 			directory.Topics = append(directory.Topics, topic)
 		}
@@ -50,47 +51,52 @@ func assignDirectory(v View, b *metadata.Broker, directory, topicID metadata.UUI
 		return nil, kerr.UnknownTopicOrPartition
 	}
 	p := &t.Partitions[partition]
-	at := slices.Index(p.Replicas, b.ID)
-	if at < 0 {
+	index := slices.Index(p.Replicas, b.ID)
+	if index < 0 {
 		return nil, kerr.NotLeaderForPartition
 	}
 	moved := *p
 	moved.Directories = slices.Clone(p.Directories)
-	moved.Directories[at] = directory
-	alive := func(id int32) bool {
+	moved.Directories[index] = directory
+	isAvailable := func(id int32) bool {
 		if id == b.ID {
-			return b.Active() && hasDirectory(b, &moved)
+			return b.Active() && isReplicaDirOnline(b, &moved)
 		}
 		return canLead(v.Image, p, id)
 	}
-	c := changeOf(v, t, partition, alive)
-	c.wanted.Directories = moved.Directories
-	if !alive(b.ID) {
-		c.without(b.ID)
-		if directory == metadata.LostDirectory && (len(c.wanted.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
-			c.unclean = []int32{b.ID} // others have the records; what it had is lost, and may be empty when it is back
+	c := newPartitionChange(v, t, partition, isAvailable)
+	c.target.Directories = moved.Directories
+	if !isAvailable(b.ID) {
+		c.removeFromISR(b.ID)
+		if directory == metadata.LostDirectory && (len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
+			// The replica's log is lost and may come back empty, and other replicas have the
+			// records.
+			c.uncleanShutdown = []int32{b.ID}
 		}
 	}
-	return c.record(), nil
+	return c.buildRecord(), nil
 }
 
-// withoutOffline is a broker with the directories alone that work now. One that has none is about to end.
-func withoutOffline(b *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) *metadata.Broker {
+// withoutOfflineDirs returns a copy of b without the log directories that the heartbeat reports
+// offline. It returns b itself if none are offline, or if all are, since the broker is then about
+// to exit.
+func withoutOfflineDirs(b *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) *metadata.Broker {
 	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d metadata.UUID) bool { return slices.Contains(req.OfflineLogDirs, [16]byte(d)) })
 	if len(online) == 0 || len(online) == len(b.Directories) {
 		return b
 	}
-	left := *b
-	left.Directories = online
-	return &left
+	updated := *b
+	updated.Directories = online
+	return &updated
 }
 
-// directoryChanges follows what a broker says of its directories: replicas in one that broke are led by others.
-func directoryChanges(v View, b, left *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) []metadata.Record {
+// logDirChangeRecords returns the records for the offline and cordoned log directories in a
+// heartbeat. Replicas in a failed directory lose leadership and leave the ISR.
+func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) []metadata.Record {
 	change := metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
-	changed := left != b
+	changed := updated != b
 	if changed {
-		change.LogDirs = left.Directories
+		change.LogDirs = updated.Directories
 	}
 	if req.CordonedLogDirs != nil {
 		cordoned := make([]metadata.UUID, len(req.CordonedLogDirs))
@@ -111,17 +117,18 @@ func directoryChanges(v View, b, left *metadata.Broker, req *kmsg.BrokerHeartbea
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if slices.Contains(p.Replicas, b.ID) && hasDirectory(b, p) && !hasDirectory(left, p) {
-				alive := func(id int32) bool { return id != b.ID && canLead(v.Image, p, id) }
-				records = appendChange(records, changeOf(v, t, int32(i), alive).without(b.ID).record())
+			if slices.Contains(p.Replicas, b.ID) && isReplicaDirOnline(b, p) && !isReplicaDirOnline(updated, p) {
+				isAvailable := func(id int32) bool { return id != b.ID && canLead(v.Image, p, id) }
+				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(b.ID).buildRecord())
 			}
 		}
 	}
 	return records
 }
 
-// hasDirectory says whether the directory of b's replica works; one that is not assigned yet does.
-func hasDirectory(b *metadata.Broker, p *metadata.Partition) bool {
+// isReplicaDirOnline reports whether the log directory of b's replica is online. An unassigned
+// directory counts as online.
+func isReplicaDirOnline(b *metadata.Broker, p *metadata.Partition) bool {
 	i := slices.Index(p.Replicas, b.ID)
 	if i < 0 || i >= len(p.Directories) {
 		return i >= 0

@@ -7,24 +7,25 @@ import (
 )
 
 const (
+	// FeatureELR is the feature that enables eligible leader replicas (KIP-966).
 	FeatureELR   = "eligible.leader.replicas.version"
 	configMinISR = "min.insync.replicas"
 )
 
-// machine decides requests: a view of the metadata and a request in, records and a response out. It does
-// no I/O and knows no clock; ids and the order of placement come from its sources of randomness.
+// Machine is the metadata state machine: it maps a View and a request to records and a response. It
+// does no I/O and reads no clock. IDs and replica placement come from injected random sources.
 type Machine struct {
-	nodeID int32
-	own    metadata.VoterSet // this node alone
-	newID  func() metadata.UUID
-	rand   *rand.Rand
+	nodeID     int32
+	localVoter metadata.VoterSet // voter set containing only this node
+	newID      func() metadata.UUID
+	rng        *rand.Rand
 }
 
-// elr says whether eligible leader replicas (KIP-966) are on.
-func elr(image *metadata.Image) bool { return image.Features()[FeatureELR] > 0 }
+// elrEnabled reports whether eligible leader replicas (KIP-966) are enabled.
+func elrEnabled(image *metadata.Image) bool { return image.Features()[FeatureELR] > 0 }
 
 // New returns the state machine of controller nodeID. localVoter is the voter set that contains
 // only that controller. newID generates topic, ACL and token IDs; rng drives replica placement.
 func New(nodeID int32, localVoter metadata.VoterSet, newID func() metadata.UUID, rng *rand.Rand) *Machine {
-	return &Machine{nodeID: nodeID, own: localVoter, newID: newID, rand: rng}
+	return &Machine{nodeID: nodeID, localVoter: localVoter, newID: newID, rng: rng}
 }

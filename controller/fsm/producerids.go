@@ -7,17 +7,17 @@ import (
 	"minikafka/metadata"
 )
 
-// producerIDBlock is the number of producer ids that a broker gets at once, Kafka's number.
-const producerIDBlock = 1000
+// producerIDBlockSize is the number of producer IDs allocated to a broker per request, as in Kafka.
+const producerIDBlockSize = 1000
 
 func (m *Machine) allocateProducerIDs(v View, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
 	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
-	if _, err := registered(v.Image, req.BrokerID, req.BrokerEpoch); err != nil {
+	if _, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch); err != nil {
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
-	resp.ProducerIDStart, resp.ProducerIDLen = v.Image.NextProducerID, producerIDBlock
+	resp.ProducerIDStart, resp.ProducerIDLen = v.Image.NextProducerID, producerIDBlockSize
 	return []metadata.Record{&metadata.ProducerIdsRecord{
-		BrokerID: req.BrokerID, BrokerEpoch: req.BrokerEpoch, NextProducerID: v.Image.NextProducerID + producerIDBlock,
+		BrokerID: req.BrokerID, BrokerEpoch: req.BrokerEpoch, NextProducerID: v.Image.NextProducerID + producerIDBlockSize,
 	}}, resp
 }

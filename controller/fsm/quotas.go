@@ -13,43 +13,45 @@ import (
 	"minikafka/protocol"
 )
 
-// quotaKind is what a quota's value may be. Rates of bytes and connections are whole numbers.
-type quotaKind struct {
-	most float64 // 0: any number
-	name string  // of the type, in Kafka's words
+// quotaValueType describes the valid values of a quota. Byte rates and connection rates must be
+// integers.
+type quotaValueType struct {
+	maxValue float64 // upper bound of an integer quota; 0 for floating-point quotas
+	name     string  // type name in Kafka's error message
 }
 
 var (
-	clientQuotas = map[string]quotaKind{ //nolint:gochecknoglobals // a table
+	clientQuotas = map[string]quotaValueType{ //nolint:gochecknoglobals // read-only lookup table
 		"producer_byte_rate": {math.MaxInt64, "a LONG"}, "consumer_byte_rate": {math.MaxInt64, "a LONG"},
 		"request_percentage": {}, "controller_mutation_rate": {},
 	}
-	ipQuotas = map[string]quotaKind{"connection_creation_rate": {math.MaxInt32, "an INT"}} //nolint:gochecknoglobals // a table
+	ipQuotas = map[string]quotaValueType{"connection_creation_rate": {math.MaxInt32, "an INT"}} //nolint:gochecknoglobals // read-only lookup table
 )
 
-// alterClientQuotas sets and removes quotas, each entity by itself. Of an entity that comes again only the first one counts.
+// alterClientQuotas handles AlterClientQuotas. Each entity succeeds or fails independently. If an
+// entity is repeated, only its first entry is applied.
 func (*Machine) alterClientQuotas(v View, req *kmsg.AlterClientQuotasRequest) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
-	rows := map[string]int{} // of the answer, by entity
+	indexByEntity := map[string]int{} // index into resp.Entries, by entity ID
 	for i := range req.Entries {
-		entity, operations := quotaEntity(req.Entries[i].Entity), req.Entries[i].Ops
+		entity, operations := normalizeQuotaEntity(req.Entries[i].Entity), req.Entries[i].Ops
 		id := metadata.QuotaEntityID(entity)
-		row, again := rows[id]
-		if !again {
-			row = len(resp.Entries)
-			rows[id], resp.Entries = row, append(resp.Entries, quotaAnswer(entity))
+		index, duplicate := indexByEntity[id]
+		if !duplicate {
+			index = len(resp.Entries)
+			indexByEntity[id], resp.Entries = index, append(resp.Entries, newQuotaResponseEntry(entity))
 		}
 		var changes []metadata.Record
-		refused := checkQuotaEntity(entity)
+		apiErr := validateQuotaEntity(entity)
 		switch {
-		case again, repeatsKey(operations):
-			refused = protocol.Refuse(kerr.InvalidRequest, "Ignoring duplicate entity ClientQuotaEntity(entries=%s)", quotaEntityText(entity))
-		case refused == nil:
-			changes, refused = changedQuotas(v.Image, entity, operations)
+		case duplicate, hasDuplicateQuotaKey(operations):
+			apiErr = protocol.Refuse(kerr.InvalidRequest, "Ignoring duplicate entity ClientQuotaEntity(entries=%s)", formatQuotaEntity(entity))
+		case apiErr == nil:
+			changes, apiErr = quotaChangeRecords(v.Image, entity, operations)
 		}
-		if refused != nil {
-			resp.Entries[row].ErrorCode, resp.Entries[row].ErrorMessage = refused.Code.Code, refused.Message()
+		if apiErr != nil {
+			resp.Entries[index].ErrorCode, resp.Entries[index].ErrorMessage = apiErr.Code.Code, apiErr.Message()
 			continue
 		}
 		records = append(records, changes...)
@@ -60,8 +62,9 @@ func (*Machine) alterClientQuotas(v View, req *kmsg.AlterClientQuotasRequest) (r
 	return records, resp
 }
 
-// quotaEntity has each type once, with the name that came last, in the order in which Kafka writes them.
-func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) []metadata.QuotaEntity {
+// normalizeQuotaEntity sorts an entity's components by type, as Kafka writes them. If a type is
+// repeated, the last name wins.
+func normalizeQuotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) []metadata.QuotaEntity {
 	names := make(map[string]*string, len(parts))
 	for _, p := range parts {
 		names[p.Type] = p.Name
@@ -73,7 +76,7 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) []metadata.Qu
 	return entity
 }
 
-func quotaEntityText(entity []metadata.QuotaEntity) string {
+func formatQuotaEntity(entity []metadata.QuotaEntity) string {
 	parts := make([]string, 0, len(entity))
 	for _, e := range entity {
 		name := "null"
@@ -85,15 +88,15 @@ func quotaEntityText(entity []metadata.QuotaEntity) string {
 	return "{" + strings.Join(parts, ", ") + "}"
 }
 
-func quotaAnswer(entity []metadata.QuotaEntity) kmsg.AlterClientQuotasResponseEntry {
-	var row kmsg.AlterClientQuotasResponseEntry
+func newQuotaResponseEntry(entity []metadata.QuotaEntity) kmsg.AlterClientQuotasResponseEntry {
+	var entry kmsg.AlterClientQuotasResponseEntry
 	for _, e := range entity {
-		row.Entity = append(row.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: e.EntityType, Name: e.EntityName})
+		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: e.EntityType, Name: e.EntityName})
 	}
-	return row
+	return entry
 }
 
-func repeatsKey(operations []kmsg.AlterClientQuotasRequestEntryOp) bool {
+func hasDuplicateQuotaKey(operations []kmsg.AlterClientQuotasRequestEntryOp) bool {
 	seen := map[string]bool{}
 	for _, op := range operations {
 		if seen[op.Key] {
@@ -104,8 +107,9 @@ func repeatsKey(operations []kmsg.AlterClientQuotasRequestEntryOp) bool {
 	return false
 }
 
-// checkQuotaEntity has Kafka's checks. That the name of an address is known is looked up before (package handlers).
-func checkQuotaEntity(entity []metadata.QuotaEntity) *refusal {
+// validateQuotaEntity applies Kafka's checks to a quota entity. Package handlers has already
+// checked that the name of an IP entity resolves.
+func validateQuotaEntity(entity []metadata.QuotaEntity) *apiError {
 	for _, e := range entity {
 		switch e.EntityType {
 		case metadata.QuotaUser, metadata.QuotaClientID, metadata.QuotaIP:
@@ -120,37 +124,37 @@ func checkQuotaEntity(entity []metadata.QuotaEntity) *refusal {
 	case len(entity) == 0:
 		return protocol.Refuse(kerr.InvalidRequest, "Invalid empty client quota entity")
 	case len(entity) > 1 && slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool { return e.EntityType == metadata.QuotaIP }):
-		return protocol.Refuse(kerr.InvalidRequest, "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // Kafka's words
+		return protocol.Refuse(kerr.InvalidRequest, "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // the typo is in Kafka's message
 	}
 	return nil
 }
 
-// changedQuotas are the records of one entity's operations: none for what is so already.
-func changedQuotas(image *metadata.Image, entity []metadata.QuotaEntity, operations []kmsg.AlterClientQuotasRequestEntryOp) (records []metadata.Record, _ *refusal) {
-	known := clientQuotas
+// quotaChangeRecords returns the records for one entity's quota operations, omitting no-ops.
+func quotaChangeRecords(image *metadata.Image, entity []metadata.QuotaEntity, operations []kmsg.AlterClientQuotasRequestEntryOp) (records []metadata.Record, _ *apiError) {
+	valueTypes := clientQuotas
 	if entity[0].EntityType == metadata.QuotaIP {
-		known = ipQuotas
+		valueTypes = ipQuotas
 	}
 	for _, op := range operations {
-		value, there := image.ClientQuota(entity, op.Key)
+		value, exists := image.ClientQuota(entity, op.Key)
 		if op.Remove {
-			if there {
+			if exists {
 				records = append(records, &metadata.ClientQuotaRecord{Entity: entity, QuotaKey: op.Key, Remove: true})
 			}
 			continue
 		}
-		if refused := checkQuota(known, op.Key, op.Value); refused != nil {
-			return nil, refused
+		if apiErr := validateQuotaValue(valueTypes, op.Key, op.Value); apiErr != nil {
+			return nil, apiErr
 		}
-		if !there || value != op.Value {
+		if !exists || value != op.Value {
 			records = append(records, &metadata.ClientQuotaRecord{Entity: entity, QuotaKey: op.Key, Value: op.Value})
 		}
 	}
 	return records, nil
 }
 
-func checkQuota(known map[string]quotaKind, key string, value float64) *refusal {
-	kind, ok := known[key]
+func validateQuotaValue(valueTypes map[string]quotaValueType, key string, value float64) *apiError {
+	kind, ok := valueTypes[key]
 	switch {
 	case !ok:
 		return protocol.Refuse(kerr.InvalidRequest, "Invalid configuration key %s", key)
@@ -158,9 +162,9 @@ func checkQuota(known map[string]quotaKind, key string, value float64) *refusal 
 		return protocol.Refuse(kerr.InvalidRequest, "Quota %s must be a finite number", key)
 	case value <= 0:
 		return protocol.Refuse(kerr.InvalidRequest, "Quota %s must be greater than 0", key)
-	case kind.most == 0:
+	case kind.maxValue == 0:
 		return nil
-	case value > kind.most:
+	case value > kind.maxValue:
 		return protocol.Refuse(kerr.InvalidRequest, "Proposed value for %s is too large for %s.", key, kind.name)
 	case math.Mod(value, 1) > 1e-6:
 		return protocol.Refuse(kerr.InvalidRequest, "%s cannot be a fractional value.", key)

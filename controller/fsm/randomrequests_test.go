@@ -16,19 +16,19 @@ import (
 	"minikafka/metadata"
 )
 
-// hostile fills requests with values of the right types, some of which mean something.
-type hostile struct {
+// requestFuzzer fills request fields with random values, some of which refer to existing resources.
+type requestFuzzer struct {
 	*rand.Rand
 	ids [][16]byte
 }
 
-func pick[T any](r hostile, from ...T) T { return from[r.IntN(len(from))] }
+func pickRandom[T any](r requestFuzzer, from ...T) T { return from[r.IntN(len(from))] }
 
-func (r hostile) fill(v reflect.Value) {
-	switch v.Kind() { //nolint:exhaustive // requests have no others
+func (r requestFuzzer) fill(v reflect.Value) {
+	switch v.Kind() { //nolint:exhaustive // other kinds keep their zero value
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		v.SetInt(0)
-		if n := pick(r, -2, -1, 0, 0, 0, 1, 1, 1, 2, 2, 3, 3, 4, math.MaxInt64, math.MinInt64); !v.OverflowInt(int64(n)) {
+		if n := pickRandom(r, -2, -1, 0, 0, 0, 1, 1, 1, 2, 2, 3, 3, 4, math.MaxInt64, math.MinInt64); !v.OverflowInt(int64(n)) {
 			v.SetInt(int64(n))
 		}
 	case reflect.Uint16:
@@ -36,16 +36,16 @@ func (r hostile) fill(v reflect.Value) {
 	case reflect.Bool:
 		v.SetBool(r.IntN(2) == 0)
 	case reflect.String:
-		v.SetString(pick(r, "", "t", "t", "u", "u", "1", "cluster", "min.insync.replicas", "cleanup.policy", "metadata.version", "\xff", "7"))
+		v.SetString(pickRandom(r, "", "t", "t", "u", "u", "1", "cluster", "min.insync.replicas", "cleanup.policy", "metadata.version", "\xff", "7"))
 	case reflect.Pointer:
 		if r.IntN(3) > 0 {
 			v.Set(reflect.New(v.Type().Elem()))
 			r.fill(v.Elem())
 		}
 	case reflect.Array:
-		v.Set(reflect.ValueOf(pick(r, r.ids...)).Convert(v.Type()))
+		v.Set(reflect.ValueOf(pickRandom(r, r.ids...)).Convert(v.Type()))
 	case reflect.Slice:
-		if n := pick(r, -1, 0, 1, 1, 1, 2, 3); n >= 0 {
+		if n := pickRandom(r, -1, 0, 1, 1, 1, 2, 3); n >= 0 {
 			v.Set(reflect.MakeSlice(v.Type(), n, n))
 			for i := range n {
 				r.fill(v.Index(i))
@@ -60,8 +60,9 @@ func (r hostile) fill(v reflect.Value) {
 	}
 }
 
-// Whoever reaches a listener can ask for anything. The controller decides, and the partitions stay as they have to be.
-func TestNoRequestBreaksTheMetadata(t *testing.T) {
+// Any client that reaches a listener can send arbitrary requests. They must not cause a panic or
+// violate the partition invariants.
+func TestRandomRequestsPreservePartitionInvariants(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	var keys []kmsg.Key
@@ -70,50 +71,52 @@ func TestNoRequestBreaksTheMetadata(t *testing.T) {
 	}
 	slices.Sort(keys)
 	for seed := range uint64(20) {
-		s := newStory(t)
-		r := hostile{Rand: rand.New(rand.NewPCG(seed, 7))}
+		s := newScenario(t)
+		r := requestFuzzer{Rand: rand.New(rand.NewPCG(seed, 7))}
 		for range 500 {
 			s.now = s.now.Add(time.Duration(r.IntN(5)) * time.Second)
 			r.ids = [][16]byte{{}, {15: 1}, {15: 2}, {15: 101}, {15: 102}, {15: 103}}
 			for topic := range sortedTopics(s.image) {
 				r.ids = append(r.ids, topic.ID, topic.ID, topic.ID)
 			}
-			key := pick(r, keys...)
+			key := pickRandom(r, keys...)
 			if rare := key == kmsg.DeleteTopics || key == kmsg.UnregisterBroker; rare && r.IntN(8) > 0 {
 				continue
 			}
 			req := key.Request()
 			r.fill(reflect.ValueOf(req).Elem())
 			req.SetVersion(int16(r.IntN(int(req.MaxVersion()) + 1)))
-			s.aim(r, req)
-			what := fmt.Sprintf("seed %d: %s %+v", seed, key.Name(), req)
+			s.fixUpRequest(r, req)
+			description := fmt.Sprintf("seed %d: %s %+v", seed, key.Name(), req)
 			require.NotPanics(t, func() {
 				records, _ := rules[key].Handle(s.machine, s.view(), req)
 				if len(records) == 0 {
 					return
 				}
-				at := metadata.Position{Offset: s.image.Offset + int64(len(records)), Epoch: 1}
-				if image, _, err := metadata.NewReplay(s.image).Batch(records, at); err == nil { // else the active part refuses it
+				position := metadata.Position{Offset: s.image.Offset + int64(len(records)), Epoch: 1}
+				// The active controller rejects records that fail to apply.
+				if image, _, err := metadata.NewReplay(s.image).Batch(records, position); err == nil {
 					s.image = image
 				}
-			}, what)
+			}, description)
 			for topic := range s.image.Topics() {
 				for i := range topic.Partitions {
 					p := &topic.Partitions[i]
-					require.Empty(t, broken(p), "%s-%d is %+v after %s", topic.Name, i, *p, what)
+					require.Empty(t, partitionInvariantViolation(p), "%s-%d is %+v after %s", topic.Name, i, *p, description)
 				}
 			}
 		}
 	}
 }
 
-// aim has some requests come from who may send them.
-func (s *story) aim(r hostile, req kmsg.Request) {
+// fixUpRequest gives three in four random requests valid IDs and epochs, so that they get past
+// validation.
+func (s *scenario) fixUpRequest(r requestFuzzer, req kmsg.Request) {
 	if r.IntN(4) == 0 {
 		return
 	}
 	v := reflect.ValueOf(req).Elem()
-	switch f := v.FieldByName("ClusterID"); f.Kind() { //nolint:exhaustive // Kafka has it as one of these, or not at all
+	switch f := v.FieldByName("ClusterID"); f.Kind() { //nolint:exhaustive // ClusterID is a string, a *string or absent
 	case reflect.String:
 		f.SetString("cluster")
 	case reflect.Pointer:
@@ -148,10 +151,10 @@ func (s *story) aim(r hostile, req kmsg.Request) {
 			t := s.image.TopicByID(q.Topics[i].TopicID)
 			for j := range q.Topics[i].Partitions {
 				if p := &q.Topics[i].Partitions[j]; t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
-					is := &t.Partitions[p.Partition]
-					p.LeaderEpoch, p.PartitionEpoch = is.LeaderEpoch, is.PartitionEpoch
+					current := &t.Partitions[p.Partition]
+					p.LeaderEpoch, p.PartitionEpoch = current.LeaderEpoch, current.PartitionEpoch
 					p.NewEpochISR = nil
-					for _, id := range is.Replicas[:1+r.IntN(len(is.Replicas))] {
+					for _, id := range current.Replicas[:1+r.IntN(len(current.Replicas))] {
 						p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: -1})
 					}
 				}
@@ -160,22 +163,22 @@ func (s *story) aim(r hostile, req kmsg.Request) {
 	}
 }
 
-// broken is what others rely on and does not hold.
-func broken(p *metadata.Partition) string {
+// partitionInvariantViolation describes an invariant that p violates, or returns "".
+func partitionInvariantViolation(p *metadata.Partition) string {
 	for name, set := range map[string][]int32{"replicas": p.Replicas, "isr": p.ISR, "elr": p.ELR} {
 		for i, id := range set {
 			if slices.Contains(set[:i], id) || !slices.Contains(p.Replicas, id) {
-				return name + " has one twice, or one that is no replica"
+				return name + " contains a duplicate or a broker that is not a replica"
 			}
 		}
 	}
 	switch {
 	case len(p.Replicas) == 0 || len(p.Directories) != len(p.Replicas):
-		return "replicas and directories"
+		return "replica list is empty or differs in length from the directory list"
 	case p.Leader != metadata.NoLeader && !slices.Contains(p.ISR, p.Leader):
-		return "the leader is not in sync"
+		return "leader is not in the ISR"
 	case slices.ContainsFunc(p.ELR, func(id int32) bool { return slices.Contains(p.ISR, id) }):
-		return "in sync and eligible"
+		return "ISR and ELR overlap"
 	}
 	return ""
 }

@@ -10,8 +10,8 @@ import (
 	"minikafka/protocol"
 )
 
-// alterPartitionReassignments moves partitions to other brokers (KIP-455). The new replicas join the old ones; when all of
-// them are in sync, the old ones go (completeReassignment).
+// alterPartitionReassignments starts or cancels partition reassignments (KIP-455). The new replicas
+// are added first; completeReassignment removes the old replicas once all new ones are in the ISR.
 func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange, resp.Topics = req.AllowReplicationFactorChange, []kmsg.AlterPartitionAssignmentsResponseTopic{}
@@ -22,91 +22,95 @@ func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAs
 	changed := map[partition]bool{}
 	var records []metadata.Record
 	for _, t := range req.Topics {
-		answers := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		answers.Topic, answers.Partitions = t.Topic, []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
+		topicResp := kmsg.NewAlterPartitionAssignmentsResponseTopic()
+		topicResp.Topic, topicResp.Partitions = t.Topic, []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
 		for _, p := range t.Partitions {
-			answer := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			answer.Partition = p.Partition
-			change, refused := reassign(v, t.Topic, p, req.AllowReplicationFactorChange)
+			result := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
+			result.Partition = p.Partition
+			change, apiErr := reassignPartition(v, t.Topic, p, req.AllowReplicationFactorChange)
 			if change != nil && changed[partition{t.Topic, p.Partition}] {
-				change, refused = nil, protocol.Refuse(kerr.InvalidRequest, "The request names this partition twice.")
+				change, apiErr = nil, protocol.Refuse(kerr.InvalidRequest, "Duplicate partition in the request.")
 			}
 			if change != nil {
 				changed[partition{t.Topic, p.Partition}] = true
 				records = append(records, change)
 			}
-			if refused != nil {
-				answer.ErrorCode, answer.ErrorMessage = refused.Code.Code, refused.Message()
+			if apiErr != nil {
+				result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 			}
-			answers.Partitions = append(answers.Partitions, answer)
+			topicResp.Partitions = append(topicResp.Partitions, result)
 		}
-		resp.Topics = append(resp.Topics, answers)
+		resp.Topics = append(resp.Topics, topicResp)
 	}
 	return records, resp
 }
 
-func reassign(v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyFactor bool) (*metadata.PartitionChangeRecord, *refusal) {
+func reassignPartition(v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowFactorChange bool) (*metadata.PartitionChangeRecord, *apiError) {
 	t := v.Image.TopicByName(topic)
 	switch {
 	case t == nil:
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", shortened(topic))
+		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", truncateTopicName(topic))
 	case req.Partition < 0 || int(req.Partition) >= len(t.Partitions):
 		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
 	}
 	p := &t.Partitions[req.Partition]
-	c := changeOf(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
+	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
 	if req.Replicas == nil {
 		return cancelReassignment(c, p)
 	}
-	if r := checkReplicas(v.Image, req.Replicas, -1); r != nil {
+	if r := validateReplicas(v.Image, req.Replicas, -1); r != nil {
 		return nil, r
 	}
-	if have := len(p.Replicas) - len(p.Removing); !anyFactor && have != len(req.Replicas) {
-		return nil, protocol.Refuse(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", have, len(req.Replicas))
+	if current := len(p.Replicas) - len(p.Removing); !allowFactorChange && current != len(req.Replicas) {
+		return nil, protocol.Refuse(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", current, len(req.Replicas))
 	}
-	c.wanted.Adding, c.wanted.Removing = less(req.Replicas, p.Replicas), less(p.Replicas, req.Replicas)
-	if len(c.wanted.Adding) == 0 { // the request may have come twice: to cancel still takes away what it adds
-		c.wanted.Adding = less(p.Adding, c.wanted.Removing)
+	c.target.Adding, c.target.Removing = subtractReplicas(req.Replicas, p.Replicas), subtractReplicas(p.Replicas, req.Replicas)
+	// The request may be a retry. Keep the adding replicas so that a cancellation still removes
+	// them.
+	if len(c.target.Adding) == 0 {
+		c.target.Adding = subtractReplicas(p.Adding, c.target.Removing)
 	}
-	slices.Sort(c.wanted.Adding)
-	slices.Sort(c.wanted.Removing)
-	c.wanted.Replicas = slices.Concat(req.Replicas, c.wanted.Removing)
-	c.wanted.Directories = directoriesOf(*p, c.wanted.Replicas)
-	for i, id := range c.wanted.Replicas {
-		if c.wanted.Directories[i] == metadata.UnassignedDirectory {
-			c.wanted.Directories[i] = firstDirectory(v.Image, id)
+	slices.Sort(c.target.Adding)
+	slices.Sort(c.target.Removing)
+	c.target.Replicas = slices.Concat(req.Replicas, c.target.Removing)
+	c.target.Directories = replicaDirectories(*p, c.target.Replicas)
+	for i, id := range c.target.Replicas {
+		if c.target.Directories[i] == metadata.UnassignedDirectory {
+			c.target.Directories[i] = defaultLogDir(v.Image, id)
 		}
 	}
-	return c.record(), nil
+	return c.buildRecord(), nil
 }
 
-// cancelReassignment goes back to the replicas that were there before. They must have what was committed since.
-func cancelReassignment(c *partitionChange, p *metadata.Partition) (*metadata.PartitionChangeRecord, *refusal) {
+// cancelReassignment reverts a partition to its original replicas. One of them must be in the ISR
+// unless unclean leader election is enabled.
+func cancelReassignment(c *partitionChange, p *metadata.Partition) (*metadata.PartitionChangeRecord, *apiError) {
 	if len(p.Adding) == 0 && len(p.Removing) == 0 {
-		return nil, &refusal{Code: kerr.NoReassignmentInProgress}
+		return nil, &apiError{Code: kerr.NoReassignmentInProgress}
 	}
-	c.wanted.Replicas, c.wanted.ISR = less(p.Replicas, p.Adding), less(p.ISR, p.Adding)
-	if len(c.wanted.ISR) == 0 && c.electing != electUnclean {
+	c.target.Replicas, c.target.ISR = subtractReplicas(p.Replicas, p.Adding), subtractReplicas(p.ISR, p.Adding)
+	if len(c.target.ISR) == 0 && c.election != electUnclean {
 		return nil, protocol.Refuse(kerr.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 			c.topic.Name, c.partition)
 	}
-	c.wanted.Adding, c.wanted.Removing = nil, nil
-	c.wanted.Directories = directoriesOf(*p, c.wanted.Replicas)
-	return c.record(), nil
+	c.target.Adding, c.target.Removing = nil, nil
+	c.target.Directories = replicaDirectories(*p, c.target.Replicas)
+	return c.buildRecord(), nil
 }
 
-// less is a without the members of b.
-func less(a, b []int32) []int32 {
+// subtractReplicas returns the broker IDs in a that are not in b.
+func subtractReplicas(a, b []int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(a), func(id int32) bool { return slices.Contains(b, id) })
 }
 
-// listPartitionReassignments lists those that run, of the partitions that are named or of all.
+// listPartitionReassignments lists the ongoing reassignments of the requested partitions, or of all
+// partitions if the topic list is null.
 func (m *Machine) listPartitionReassignments(v View, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	resp.Topics = []kmsg.ListPartitionReassignmentsResponseTopic{}
 	list := func(t *metadata.Topic, partitions []int32) {
-		running := kmsg.NewListPartitionReassignmentsResponseTopic()
-		running.Topic = t.Name
+		ongoing := kmsg.NewListPartitionReassignmentsResponseTopic()
+		ongoing.Topic = t.Name
 		for _, i := range partitions {
 			if i < 0 || int(i) >= len(t.Partitions) {
 				continue
@@ -115,12 +119,12 @@ func (m *Machine) listPartitionReassignments(v View, req *kmsg.ListPartitionReas
 			if len(p.Adding)+len(p.Removing) == 0 {
 				continue
 			}
-			answer := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-			answer.Partition, answer.Replicas, answer.AddingReplicas, answer.RemovingReplicas = i, p.Replicas, p.Adding, p.Removing
-			running.Partitions = append(running.Partitions, answer)
+			result := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
+			result.Partition, result.Replicas, result.AddingReplicas, result.RemovingReplicas = i, p.Replicas, p.Adding, p.Removing
+			ongoing.Partitions = append(ongoing.Partitions, result)
 		}
-		if len(running.Partitions) > 0 {
-			resp.Topics = append(resp.Topics, running)
+		if len(ongoing.Partitions) > 0 {
+			resp.Topics = append(resp.Topics, ongoing)
 		}
 	}
 	for _, t := range req.Topics {

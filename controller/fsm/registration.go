@@ -11,31 +11,33 @@ import (
 	"minikafka/protocol"
 )
 
-// registerBroker writes a registration, fenced, or amends that of the same incarnation. A broker's epoch is the offset
-// of the batch's first record, as in Kafka. One that was unregistered may come back with an empty disk: it counts as stopped uncleanly.
+// registerBroker handles BrokerRegistration. A new incarnation starts fenced; the same incarnation
+// amends its registration. As in Kafka, the broker epoch is the offset of the first record
+// generated. A previously unregistered broker may return with an empty disk, so it is treated as
+// having shut down uncleanly.
 func (m *Machine) registerBroker(v View, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	old := v.Image.Broker(req.BrokerID)
-	if r := checkRegistration(v, old, req); r != nil {
+	if r := validateRegistration(v, old, req); r != nil {
 		resp.ErrorCode = r.Code.Code
 		return nil, resp
 	}
-	b := registration(req)
+	b := brokerFromRequest(req)
 	if old != nil && old.IncarnationID == b.IncarnationID {
 		b.Epoch, b.Fenced, b.InControlledShutdown, b.CordonedDirectories = old.Epoch, old.Fenced, old.InControlledShutdown, old.CordonedDirectories
 		resp.BrokerEpoch = b.Epoch
-		v.Heartbeats.begin(b.ID, b.Epoch, v.NextOffset, v.Now)
+		v.Heartbeats.startSession(b.ID, b.Epoch, v.NextOffset, v.Now)
 		return []metadata.Record{b.Registration()}, resp
 	}
 	b.Epoch, b.Fenced = v.NextOffset, true
 	resp.BrokerEpoch = b.Epoch
 	clean := old != nil && req.Version >= 3 && req.PreviousBrokerEpoch == old.Epoch
-	records := takeAway(v, b.ID, elr(v.Image) && !clean)
-	v.Heartbeats.begin(b.ID, b.Epoch, v.NextOffset+int64(len(records)), v.Now)
+	records := removeFromISRs(v, b.ID, elrEnabled(v.Image) && !clean)
+	v.Heartbeats.startSession(b.ID, b.Epoch, v.NextOffset+int64(len(records)), v.Now)
 	return append(records, b.Registration()), resp
 }
 
-func registration(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
+func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 	b := metadata.Broker{ID: req.BrokerID, IncarnationID: req.IncarnationID, Rack: req.Rack}
 	for _, l := range req.Listeners {
 		b.Endpoints = append(b.Endpoints, metadata.Endpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
@@ -49,24 +51,26 @@ func registration(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 	return b
 }
 
-// checkRegistration has Kafka's checks in Kafka's order (ClusterControlManager.registerBroker).
-func checkRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *refusal {
+// validateRegistration applies the checks of Kafka's ClusterControlManager.registerBroker, in the
+// same order.
+func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.ClusterID != v.Image.ClusterID {
 		return protocol.Refuse(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", v.Image.ClusterID, req.ClusterID)
 	}
-	if old != nil && old.IncarnationID != req.IncarnationID && v.Heartbeats.inPlace(old.ID, old.Epoch, v.Now) {
+	if old != nil && old.IncarnationID != req.IncarnationID && v.Heartbeats.blocksRegistration(old.ID, old.Epoch, v.Now) {
 		return protocol.Refuse(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
 	}
-	if r := checkDirectories(v.Image, req); r != nil {
+	if r := validateLogDirs(v.Image, req); r != nil {
 		return r
 	}
-	return checkFeatures(v.Image, req)
+	return validateBrokerFeatures(v.Image, req)
 }
 
-// reservedDirectories is how many of the lowest directory ids mean something else than a directory.
-const reservedDirectories = 100
+// reservedDirectoryIDs is the number of low directory IDs reserved for sentinels such as
+// UnassignedDirectory.
+const reservedDirectoryIDs = 100
 
-func checkDirectories(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *refusal {
+func validateLogDirs(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.Version < 2 {
 		return nil
 	}
@@ -75,25 +79,25 @@ func checkDirectories(image *metadata.Image, req *kmsg.BrokerRegistrationRequest
 	}
 	seen := map[metadata.UUID]bool{}
 	for _, d := range req.LogDirs {
-		if seen[d] || isReserved(d) {
-			return protocol.Refuse(kerr.InvalidRegistration, "Directory %s is reserved or named twice", metadata.UUID(d))
+		if seen[d] || isReservedDirectoryID(d) {
+			return protocol.Refuse(kerr.InvalidRegistration, "Directory %s is reserved or duplicated", metadata.UUID(d))
 		}
 		seen[d] = true
 	}
 	for b := range image.Brokers() {
 		if b.ID != req.BrokerID && slices.ContainsFunc(b.Directories, func(d metadata.UUID) bool { return seen[d] }) {
-			return protocol.Refuse(kerr.InvalidRegistration, "Broker %d registers with a directory of broker %d", req.BrokerID, b.ID)
+			return protocol.Refuse(kerr.InvalidRegistration, "Broker %d cannot register a directory that belongs to broker %d", req.BrokerID, b.ID)
 		}
 	}
 	return nil
 }
 
-func isReserved(d metadata.UUID) bool {
-	return [15]byte(d[:15]) == [15]byte{} && d[15] < reservedDirectories
+func isReservedDirectoryID(d metadata.UUID) bool {
+	return [15]byte(d[:15]) == [15]byte{} && d[15] < reservedDirectoryIDs
 }
 
-// checkFeatures wants the finalized level of every feature to be in the broker's range.
-func checkFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *refusal {
+// validateBrokerFeatures checks that the broker supports the finalized level of every feature.
+func validateBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *apiError {
 	ranges := map[string]kmsg.BrokerRegistrationRequestFeature{}
 	for _, f := range req.Features {
 		ranges[f.Name] = f
@@ -110,8 +114,9 @@ func checkFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *
 	return nil
 }
 
-// registered finds a broker by id and epoch. Kafka has one code for both errors.
-func registered(image *metadata.Image, id int32, epoch int64) (*metadata.Broker, error) {
+// registeredBroker returns the broker with the given ID and epoch. As in Kafka, both an unknown ID
+// and a wrong epoch fail with STALE_BROKER_EPOCH.
+func registeredBroker(image *metadata.Image, id int32, epoch int64) (*metadata.Broker, error) {
 	b := image.Broker(id)
 	if b == nil || b.Epoch != epoch {
 		return nil, fmt.Errorf("%w: broker %d with epoch %d is not registered", kerr.StaleBrokerEpoch, id, epoch)
@@ -119,7 +124,8 @@ func registered(image *metadata.Image, id int32, epoch int64) (*metadata.Broker,
 	return b, nil
 }
 
-// unregisterBroker forgets a broker that will not come back. Its replicas stay where they are named, for whoever takes its id.
+// unregisterBroker removes a decommissioned broker. Replica assignments keep its ID, so a
+// replacement broker with that ID inherits them.
 func (m *Machine) unregisterBroker(v View, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b := v.Image.Broker(req.BrokerID)
@@ -128,7 +134,7 @@ func (m *Machine) unregisterBroker(v View, req *kmsg.UnregisterBrokerRequest) ([
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}
-	resp.ErrorMessage = new(string) // Kafka's is empty, not null
-	v.Heartbeats.end(b.ID)
-	return append(takeAway(v, b.ID, false), &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
+	resp.ErrorMessage = new(string) // Kafka sends an empty message, not null
+	v.Heartbeats.removeSession(b.ID)
+	return append(removeFromISRs(v, b.ID, false), &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
 }

@@ -8,11 +8,12 @@ import (
 	"minikafka/metadata"
 )
 
-// place is Kafka's StripedReplicaPlacer: leaders go round the racks, the replicas of a partition to
-// different racks as far as they reach, and within a rack round its brokers, those that serve before
-// those that are fenced. problem is Kafka's text of why it cannot be done.
-func place(image *metadata.Image, random *rand.Rand, partitions, replicas int) (assignments [][]int32, problem string) {
-	racks := newRackList(image, random)
+// placeReplicas implements Kafka's StripedReplicaPlacer. Leaders are assigned to racks round-robin,
+// and a partition's replicas are spread over as many racks as possible. Within a rack, brokers are
+// used round-robin, unfenced before fenced. If placement is impossible, problem is Kafka's error
+// message.
+func placeReplicas(image *metadata.Image, rng *rand.Rand, partitions, replicas int) (assignments [][]int32, problem string) {
+	racks := newRackList(image, rng)
 	switch {
 	case replicas <= 0:
 		return nil, fmt.Sprintf("Invalid replication factor %d: the replication factor must be positive.", replicas)
@@ -24,26 +25,27 @@ func place(image *metadata.Image, random *rand.Rand, partitions, replicas int) (
 			replicas, racks.total)
 	}
 	for range partitions {
-		assignments = append(assignments, racks.place(replicas))
+		assignments = append(assignments, racks.placePartition(replicas))
 	}
 	return assignments, ""
 }
 
-// brokerRing hands out its brokers one after the other, once a round; each round starts one further.
+// brokerRing yields each of its brokers once per placement round. Each round starts one position
+// later.
 type brokerRing struct {
 	brokers              []int32
 	round, index, offset int
 }
 
-func (r *brokerRing) shuffleInto(random *rand.Rand) {
+func (r *brokerRing) randomizeStart(rng *rand.Rand) {
 	slices.Sort(r.brokers)
 	if len(r.brokers) > 0 {
-		r.offset = random.IntN(len(r.brokers))
+		r.offset = rng.IntN(len(r.brokers))
 	}
 	r.round = -1
 }
 
-// next is -1 when all were handed out in this round.
+// next returns the next broker ID, or -1 if all brokers were used in this round.
 func (r *brokerRing) next(round int) int32 {
 	if len(r.brokers) == 0 {
 		return -1
@@ -60,7 +62,7 @@ func (r *brokerRing) next(round int) int32 {
 	return id
 }
 
-// rack is the brokers of one rack.
+// rack holds the brokers that share a broker.rack value.
 type rack struct {
 	name             string
 	unfenced, fenced brokerRing
@@ -73,16 +75,16 @@ func (r *rack) next(round int) int32 {
 	return r.fenced.next(round)
 }
 
-// rackList is the racks by name; brokers without one are a rack of their own.
+// rackList holds the racks, sorted by name. Brokers without a rack are grouped into one extra rack.
 type rackList struct {
 	racks           []*rack
 	total, unfenced int
 	round, offset   int
-	random          *rand.Rand
+	rng             *rand.Rand
 }
 
-func newRackList(image *metadata.Image, random *rand.Rand) *rackList {
-	l := &rackList{random: random}
+func newRackList(image *metadata.Image, rng *rand.Rand) *rackList {
+	l := &rackList{rng: rng}
 	byName := map[string]*rack{}
 	for b := range image.Brokers() {
 		if b.InControlledShutdown || len(b.CordonedDirectories) > 0 && len(b.CordonedDirectories) >= len(b.Directories) {
@@ -90,7 +92,7 @@ func newRackList(image *metadata.Image, random *rand.Rand) *rackList {
 		}
 		name := ""
 		if b.Rack != nil {
-			name = "r" + *b.Rack // apart from "no rack"
+			name = "r" + *b.Rack // the prefix distinguishes an empty rack name from no rack
 		}
 		r := byName[name]
 		if r == nil {
@@ -119,16 +121,17 @@ func newRackList(image *metadata.Image, random *rand.Rand) *rackList {
 func (l *rackList) shuffle() {
 	l.round = 0
 	for _, r := range l.racks {
-		r.unfenced.shuffleInto(l.random)
-		r.fenced.shuffleInto(l.random)
+		r.unfenced.randomizeStart(l.rng)
+		r.fenced.randomizeStart(l.rng)
 	}
 	if len(l.racks) > 0 {
-		l.offset = l.random.IntN(len(l.racks))
+		l.offset = l.rng.IntN(len(l.racks))
 	}
 }
 
-// place is the replicas of one partition; the first is never fenced. There are at least so many brokers.
-func (l *rackList) place(replicas int) []int32 {
+// placePartition returns the replicas of one partition; the first is never fenced. The caller must
+// ensure that there are enough brokers.
+func (l *rackList) placePartition(replicas int) []int32 {
 	if l.round == l.unfenced {
 		l.shuffle()
 	}
@@ -142,13 +145,13 @@ func (l *rackList) place(replicas int) []int32 {
 		}
 		first = (first + 1) % len(l.racks)
 	}
-	at := l.offset
-	for skip := true; len(out) < replicas; at = (at + 1) % len(l.racks) {
-		if skip && at == first { // its rack has had its turn
+	rackIndex := l.offset
+	for skip := true; len(out) < replicas; rackIndex = (rackIndex + 1) % len(l.racks) {
+		if skip && rackIndex == first { // skip the leader's rack on the first pass
 			skip = false
 			continue
 		}
-		if id := l.racks[at].next(l.round); id >= 0 {
+		if id := l.racks[rackIndex].next(l.round); id >= 0 {
 			out = append(out, id)
 		}
 	}

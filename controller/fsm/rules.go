@@ -6,70 +6,76 @@ import (
 	"minikafka/metadata"
 )
 
-// rule is how the active controller decides a request that changes metadata.
+// Rule describes how the active controller handles one API.
 type Rule struct {
+	// Handle returns the records to append and the response to send once they are committed. It
+	// panics if the request belongs to another API.
 	Handle func(*Machine, View, kmsg.Request) ([]metadata.Record, kmsg.Response)
-	// divisible: the records are right in parts as well, and may be too many for one batch.
+	// Splittable is true if every prefix of the records leaves the metadata consistent, so that a
+	// large result may be split across batches.
 	Splittable bool
-	// everywhere: the answer waits until the other brokers have the change. A client that makes a topic and asks another
-	// broker for it finds it, and finds no topic of that name from before.
+	// AwaitBrokers delays the response until the other brokers have the change. A client that
+	// creates a topic then finds it on any broker, and does not see an earlier topic of the same
+	// name.
 	AwaitBrokers bool
-	// atOnce: an answer that changes nothing waits for no writes, and for nobody who applies them.
+	// SkipCommitWait sends a response that generated no records immediately, without waiting for
+	// earlier writes to be committed and applied.
 	SkipCommitWait bool
 }
 
-func decides[Req kmsg.Request, Resp kmsg.Response](decide func(*Machine, View, Req) ([]metadata.Record, Resp)) Rule {
+func newRule[Req kmsg.Request, Resp kmsg.Response](handle func(*Machine, View, Req) ([]metadata.Record, Resp)) Rule {
 	return Rule{Handle: func(m *Machine, v View, req kmsg.Request) ([]metadata.Record, kmsg.Response) {
-		return decide(m, v, req.(Req))
+		return handle(m, v, req.(Req))
 	}}
 }
 
-func inParts(r Rule) Rule {
+func splittable(r Rule) Rule {
 	r.Splittable = true
 	return r
 }
 
-func everywhere(r Rule) Rule {
+func awaitBrokers(r Rule) Rule {
 	r.AwaitBrokers = true
 	return r
 }
 
-func atOnce(r Rule) Rule {
+func skipCommitWait(r Rule) Rule {
 	r.SkipCommitWait = true
 	return r
 }
 
-// rules are the requests that only the active controller answers: those that brokers send for themselves, then those
-// that they forward.
-var rules = map[kmsg.Key]Rule{ //nolint:gochecknoglobals // a table
-	kmsg.BrokerRegistration:   inParts(decides((*Machine).registerBroker)),
-	kmsg.BrokerHeartbeat:      atOnce(inParts(decides((*Machine).heartbeat))),
-	kmsg.AlterPartition:       inParts(decides((*Machine).alterPartition)),
-	kmsg.AllocateProducerIDs:  decides((*Machine).allocateProducerIDs),
-	kmsg.AssignReplicasToDirs: inParts(decides((*Machine).assignReplicasToDirs)),
+// rules lists the APIs that only the active controller handles: first the brokers' own requests,
+// then forwarded client requests.
+var rules = map[kmsg.Key]Rule{ //nolint:gochecknoglobals // read-only lookup table
+	kmsg.BrokerRegistration:   splittable(newRule((*Machine).registerBroker)),
+	kmsg.BrokerHeartbeat:      skipCommitWait(splittable(newRule((*Machine).brokerHeartbeat))),
+	kmsg.AlterPartition:       splittable(newRule((*Machine).alterPartition)),
+	kmsg.AllocateProducerIDs:  newRule((*Machine).allocateProducerIDs),
+	kmsg.AssignReplicasToDirs: splittable(newRule((*Machine).assignReplicasToDirs)),
 
-	kmsg.CreateTopics:            everywhere(decides((*Machine).createTopics)),
-	kmsg.DeleteTopics:            everywhere(decides((*Machine).deleteTopics)),
-	kmsg.CreatePartitions:        everywhere(decides((*Machine).createPartitions)),
-	kmsg.AlterConfigs:            everywhere(decides((*Machine).alterConfigs)),
-	kmsg.IncrementalAlterConfigs: everywhere(decides((*Machine).incrementalAlterConfigs)),
-	kmsg.CreateACLs:              everywhere(inParts(decides((*Machine).createACLs))),
-	kmsg.DeleteACLs:              everywhere(inParts(decides((*Machine).deleteACLs))),
-	kmsg.ElectLeaders:            inParts(decides((*Machine).electLeaders)),
+	kmsg.CreateTopics:            awaitBrokers(newRule((*Machine).createTopics)),
+	kmsg.DeleteTopics:            awaitBrokers(newRule((*Machine).deleteTopics)),
+	kmsg.CreatePartitions:        awaitBrokers(newRule((*Machine).createPartitions)),
+	kmsg.AlterConfigs:            awaitBrokers(newRule((*Machine).alterConfigs)),
+	kmsg.IncrementalAlterConfigs: awaitBrokers(newRule((*Machine).incrementalAlterConfigs)),
+	kmsg.CreateACLs:              awaitBrokers(splittable(newRule((*Machine).createACLs))),
+	kmsg.DeleteACLs:              awaitBrokers(splittable(newRule((*Machine).deleteACLs))),
+	kmsg.ElectLeaders:            splittable(newRule((*Machine).electLeaders)),
 
-	kmsg.AlterPartitionAssignments:  inParts(decides((*Machine).alterPartitionReassignments)),
-	kmsg.ListPartitionReassignments: decides((*Machine).listPartitionReassignments),
-	kmsg.UpdateFeatures:             decides((*Machine).updateFeatures),
-	kmsg.UnregisterBroker:           inParts(decides((*Machine).unregisterBroker)),
-	kmsg.AlterClientQuotas:          decides((*Machine).alterClientQuotas),
-	kmsg.AlterUserSCRAMCredentials:  everywhere(decides((*Machine).alterUserScramCredentials)),
-	kmsg.CreateDelegationToken:      everywhere(decides((*Machine).createDelegationToken)),
-	kmsg.RenewDelegationToken:       everywhere(decides((*Machine).renewDelegationToken)),
-	kmsg.ExpireDelegationToken:      everywhere(decides((*Machine).expireDelegationToken)),
-	kmsg.AddRaftVoter:               decides((*Machine).addRaftVoter), // a running controller listens first (changeVoters)
-	kmsg.RemoveRaftVoter:            decides((*Machine).removeRaftVoter),
-	kmsg.UpdateRaftVoter:            decides((*Machine).updateRaftVoter),
-	kmsg.UnregisterController:       decides((*Machine).unregisterController),
+	kmsg.AlterPartitionAssignments:  splittable(newRule((*Machine).alterPartitionReassignments)),
+	kmsg.ListPartitionReassignments: newRule((*Machine).listPartitionReassignments),
+	kmsg.UpdateFeatures:             newRule((*Machine).updateFeatures),
+	kmsg.UnregisterBroker:           splittable(newRule((*Machine).unregisterBroker)),
+	kmsg.AlterClientQuotas:          newRule((*Machine).alterClientQuotas),
+	kmsg.AlterUserSCRAMCredentials:  awaitBrokers(newRule((*Machine).alterUserScramCredentials)),
+	kmsg.CreateDelegationToken:      awaitBrokers(newRule((*Machine).createDelegationToken)),
+	kmsg.RenewDelegationToken:       awaitBrokers(newRule((*Machine).renewDelegationToken)),
+	kmsg.ExpireDelegationToken:      awaitBrokers(newRule((*Machine).expireDelegationToken)),
+	// Package controller first waits for the new voter to catch up.
+	kmsg.AddRaftVoter:         newRule((*Machine).addRaftVoter),
+	kmsg.RemoveRaftVoter:      newRule((*Machine).removeRaftVoter),
+	kmsg.UpdateRaftVoter:      newRule((*Machine).updateRaftVoter),
+	kmsg.UnregisterController: newRule((*Machine).unregisterController),
 }
 
 // RuleFor returns the rule for an API, or nil if the state machine does not handle the API.

@@ -10,29 +10,31 @@ import (
 	"minikafka/metadata"
 )
 
-// reassign: reassign TOPIC-PARTITION [to=(1,2)] [same-factor]: without brokers, it is cancelled.
-func (s *story) reassign(d *datadriven.TestData) []metadata.Record {
+// reassign starts a reassignment, or cancels it if "to" is omitted.
+//
+//	reassign TOPIC-PARTITION [to=(1,2)] [same-factor]
+func (s *scenario) reassign(d *datadriven.TestData) []metadata.Record {
 	name, partition, _ := strings.Cut(d.CmdArgs[0].Key, "-")
 	p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-	p.Partition = int32(number(partition))
-	for _, id := range list(d, "to") {
-		p.Replicas = append(p.Replicas, int32(number(id)))
+	p.Partition = int32(mustAtoi(partition))
+	for _, id := range argValues(d, "to") {
+		p.Replicas = append(p.Replicas, int32(mustAtoi(id)))
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.AllowReplicationFactorChange = !d.HasArg("same-factor")
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
 	records, resp := s.machine.alterPartitionReassignments(s.view(), req)
-	answer := resp.Topics[0].Partitions[0]
-	s.answer(d.CmdArgs[0].Key, answer.ErrorCode, answer.ErrorMessage)
+	result := resp.Topics[0].Partitions[0]
+	s.printResult(d.CmdArgs[0].Key, result.ErrorCode, result.ErrorMessage)
 	return records
 }
 
-// reassignments [TOPIC-PARTITION …] lists those that run.
-func (s *story) reassignments(d *datadriven.TestData) {
+// listReassignments prints the ongoing reassignments: reassignments [TOPIC-PARTITION ...]
+func (s *scenario) listReassignments(d *datadriven.TestData) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	for _, a := range d.CmdArgs {
 		name, partition, _ := strings.Cut(a.Key, "-")
-		req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: name, Partitions: []int32{int32(number(partition))}})
+		req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: name, Partitions: []int32{int32(mustAtoi(partition))}})
 	}
 	_, resp := s.machine.listPartitionReassignments(s.view(), req)
 	for _, t := range resp.Topics {

@@ -19,51 +19,51 @@ import (
 	"minikafka/metadata"
 )
 
-// TestScenarios runs the stories in testdata/scenarios. Every command decides on the image that the ones before
-// made, prints the answer and the records, and applies the records.
+// TestScenarios runs the scripts in testdata/scenarios. Each command runs against the current
+// metadata image, prints the response and the records, and applies the records.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
-		s := newStory(t)
+		s := newScenario(t)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s.out.Reset()
-			s.run(t, d)
+			s.runCommand(t, d)
 			return s.out.String()
 		})
 	})
 }
 
-type story struct {
+type scenario struct {
 	machine *Machine
 	image   *metadata.Image
 	static  map[string]string
 	out     strings.Builder
 
 	controls    []metadata.ControlRecord
-	sessions    *HeartbeatManager
+	heartbeats  *HeartbeatManager
 	now         time.Time
-	asks        Caller
+	caller      Caller
 	incarnation byte
 }
 
-func newStory(t *testing.T) *story {
+func newScenario(t *testing.T) *scenario {
 	n := byte(0)
-	s := &story{
-		machine: &Machine{nodeID: 1, rand: rand.New(rand.NewPCG(1, 2)), newID: func() metadata.UUID {
+	s := &scenario{
+		machine: &Machine{nodeID: 1, rng: rand.New(rand.NewPCG(1, 2)), newID: func() metadata.UUID {
 			n++
 			return metadata.UUID{0: 0xff, 15: n}
 		}},
 		image: metadata.Empty("cluster"), now: time.Unix(1_800_000_000, 0),
 	}
-	s.sessions = NewHeartbeatManager(s.image, 99, 9*time.Second, s.now)
+	s.heartbeats = NewHeartbeatManager(s.image, 99, 9*time.Second, s.now)
 	s.apply(t, BootstrapTransaction(DefaultFeatures(), 1))
 	return s
 }
 
-func (s *story) view() View {
-	return View{Image: s.image, NextOffset: s.image.Offset + 1, Config: BrokerConfig(config.New(s.static), s.image, 1), Heartbeats: s.sessions, Now: s.now, WallTime: s.now, Caller: s.asks, ControlRecords: &s.controls}
+func (s *scenario) view() View {
+	return View{Image: s.image, NextOffset: s.image.Offset + 1, Config: BrokerConfig(config.New(s.static), s.image, 1), Heartbeats: s.heartbeats, Now: s.now, WallTime: s.now, Caller: s.caller, ControlRecords: &s.controls}
 }
 
-func (s *story) apply(t *testing.T, records []metadata.Record) {
+func (s *scenario) apply(t *testing.T, records []metadata.Record) {
 	t.Helper()
 	if len(records) == 0 {
 		return
@@ -74,60 +74,61 @@ func (s *story) apply(t *testing.T, records []metadata.Record) {
 	s.image = image
 }
 
-func (s *story) run(t *testing.T, d *datadriven.TestData) {
+func (s *scenario) runCommand(t *testing.T, d *datadriven.TestData) {
 	var records []metadata.Record
 	switch d.Cmd {
 	case "config":
 		s.static = keyValues(d, "set")
 	case "register":
-		records = s.register(d)
+		records = s.registerBroker(d)
 	case "heartbeat":
 		records = s.heartbeat(d)
-	case "silence":
-		records = s.silence(d)
-	case "vanish": // ID [listens]: its connection is closed, and its port refuses or not
-		id, epoch := s.epochOf(d)
-		records = s.machine.HandleBrokerDisconnect(s.view(), id, epoch, !d.HasArg("listens"))
+	case "advance":
+		records = s.advanceClock(d)
+	case "disconnect":
+		// disconnect ID [listening]; without "listening", the broker process has exited.
+		id, epoch := s.brokerIDAndEpoch(d)
+		records = s.machine.HandleBrokerDisconnect(s.view(), id, epoch, !d.HasArg("listening"))
 	case "balance":
 		records = BalanceLeaders(s.view())
-	case "finish":
+	case "reconcile":
 		records = ReconcilePartitions(s.view())
-	case "place":
-		records = s.place(d)
+	case "assign-dir":
+		records = s.assignDir(d)
 	case "reassign":
 		records = s.reassign(d)
 	case "reassignments":
-		s.reassignments(d)
+		s.listReassignments(d)
 	case "features":
-		records = s.features(d)
+		records = s.updateFeatures(d)
 	case "unregister":
-		records = s.unregister(d)
+		records = s.unregisterBroker(d)
 	case "elect":
-		records = s.elect(d)
+		records = s.electLeaders(d)
 	case "isr":
-		records = s.isr(d)
+		records = s.alterISR(d)
 	case "producer-ids":
-		records = s.producerIDs(d)
+		records = s.allocateProducerIDs(d)
 	case "create":
-		records = s.create(d)
-	case "grow":
-		records = s.grow(d)
+		records = s.createTopics(d)
+	case "add-partitions":
+		records = s.createPartitions(d)
 	case "delete":
-		records = s.delete(d)
+		records = s.deleteTopics(d)
 	case "alter":
-		records = s.alter(d)
+		records = s.incrementalAlterConfigs(d)
 	case "replace":
-		records = s.replace(d)
+		records = s.alterConfigs(d)
 	case "show":
-		s.show(d)
+		s.printPartitions(d)
 	default:
 		t.Fatalf("%s: unknown command %s", d.Pos, d.Cmd)
 	}
-	if d.HasArg("first") { // the controller ends when it has written so many
-		records = records[:number(one(d, "first"))]
+	if d.HasArg("first") { // simulate a controller failure after the first N records
+		records = records[:mustAtoi(argValue(d, "first"))]
 	}
 	for _, r := range records {
-		fmt.Fprintln(&s.out, describe(r))
+		fmt.Fprintln(&s.out, formatRecord(r))
 	}
 	if d.HasArg("validate-only") {
 		require.Empty(t, records)
@@ -135,36 +136,39 @@ func (s *story) run(t *testing.T, d *datadriven.TestData) {
 	s.apply(t, records)
 }
 
-// create: create NAME... [partitions=N] [factor=N] [assign=(0:1/2,1:2/1)] [config=(k=v)] [null=(k)] [validate-only]
-func (s *story) create(d *datadriven.TestData) []metadata.Record {
+// createTopics sends CreateTopics.
+//
+//	create NAME... [partitions=N] [factor=N] [assign=(0:1/2,1:2/1)] [config=(k=v)]
+//	    [null=(k)] [validate-only]
+func (s *scenario) createTopics(d *datadriven.TestData) []metadata.Record {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.ValidateOnly = 7, d.HasArg("validate-only")
-	for _, name := range names(d) {
+	for _, name := range topicNameArgs(d) {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
 		if d.HasArg("partitions") {
-			topic.NumPartitions = int32(number(one(d, "partitions")))
+			topic.NumPartitions = int32(mustAtoi(argValue(d, "partitions")))
 		}
 		if d.HasArg("factor") {
-			topic.ReplicationFactor = int16(number(one(d, "factor")))
+			topic.ReplicationFactor = int16(mustAtoi(argValue(d, "factor")))
 		}
-		for _, a := range list(d, "assign") {
+		for _, a := range argValues(d, "assign") {
 			p, replicas, _ := strings.Cut(a, ":")
 			topic.ReplicaAssignment = append(topic.ReplicaAssignment,
-				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(number(p)), Replicas: ids(replicas)})
+				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(mustAtoi(p)), Replicas: parseBrokerIDs(replicas)})
 		}
 		for _, k := range slices.Sorted(maps.Keys(keyValues(d, "config"))) {
 			value := keyValues(d, "config")[k]
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: k, Value: &value})
 		}
-		for _, k := range list(d, "null") {
+		for _, k := range argValues(d, "null") {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: k})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
 	records, resp := s.machine.createTopics(s.view(), req)
 	for _, r := range resp.Topics {
-		s.answer(r.Topic, r.ErrorCode, r.ErrorMessage)
+		s.printResult(r.Topic, r.ErrorCode, r.ErrorMessage)
 		if r.ErrorCode == 0 {
 			fmt.Fprintf(&s.out, "  id %s, %d partitions, factor %d, %d configs\n", shortID(r.TopicID), r.NumPartitions, r.ReplicationFactor, len(r.Configs))
 		}
@@ -172,31 +176,31 @@ func (s *story) create(d *datadriven.TestData) []metadata.Record {
 	return records
 }
 
-func (s *story) grow(d *datadriven.TestData) []metadata.Record {
+func (s *scenario) createPartitions(d *datadriven.TestData) []metadata.Record {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.Version, req.ValidateOnly = 3, d.HasArg("validate-only")
-	for _, name := range names(d) {
-		topic := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: int32(number(one(d, "to")))}
-		for _, a := range list(d, "assign") {
-			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: ids(a)})
+	for _, name := range topicNameArgs(d) {
+		topic := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: int32(mustAtoi(argValue(d, "to")))}
+		for _, a := range argValues(d, "assign") {
+			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: parseBrokerIDs(a)})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
 	records, resp := s.machine.createPartitions(s.view(), req)
 	for _, r := range resp.Topics {
-		s.answer(r.Topic, r.ErrorCode, r.ErrorMessage)
+		s.printResult(r.Topic, r.ErrorCode, r.ErrorMessage)
 	}
 	return records
 }
 
-func (s *story) delete(d *datadriven.TestData) []metadata.Record {
+func (s *scenario) deleteTopics(d *datadriven.TestData) []metadata.Record {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
-	for _, name := range names(d) {
+	for _, name := range topicNameArgs(d) {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	for _, id := range list(d, "ids") {
-		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: metadata.UUID{0: 0xff, 15: byte(number(id))}})
+	for _, id := range argValues(d, "ids") {
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: metadata.UUID{0: 0xff, 15: byte(mustAtoi(id))}})
 	}
 	records, resp := s.machine.deleteTopics(s.view(), req)
 	for _, r := range resp.Topics {
@@ -204,15 +208,17 @@ func (s *story) delete(d *datadriven.TestData) []metadata.Record {
 		if r.Topic != nil {
 			name = *r.Topic
 		}
-		s.answer(name+" "+shortID(r.TopicID), r.ErrorCode, r.ErrorMessage)
+		s.printResult(name+" "+shortID(r.TopicID), r.ErrorCode, r.ErrorMessage)
 	}
 	return records
 }
 
-// alter: alter topic|broker|group|metrics NAME [set=(k=v)] [delete=(k)] [append=(k=v)] [subtract=(k=v)]
-func (s *story) alter(d *datadriven.TestData) []metadata.Record {
+// incrementalAlterConfigs sends IncrementalAlterConfigs.
+//
+//	alter topic|broker|group|metrics NAME [set=(k=v)] [delete=(k)] [append=(k=v)] [subtract=(k=v)]
+func (s *scenario) incrementalAlterConfigs(d *datadriven.TestData) []metadata.Record {
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = resource(d)
+	r.ResourceType, r.ResourceName = configResourceArg(d)
 	for _, op := range []kmsg.IncrementalAlterConfigOp{
 		kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete,
 		kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract,
@@ -227,13 +233,13 @@ func (s *story) alter(d *datadriven.TestData) []metadata.Record {
 	req.ValidateOnly = d.HasArg("validate-only")
 	req.Resources = append(req.Resources, r)
 	records, resp := s.machine.incrementalAlterConfigs(s.view(), req)
-	s.answer(d.CmdArgs[0].Key, resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+	s.printResult(d.CmdArgs[0].Key, resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
 	return records
 }
 
-func (s *story) replace(d *datadriven.TestData) []metadata.Record {
+func (s *scenario) alterConfigs(d *datadriven.TestData) []metadata.Record {
 	r := kmsg.NewAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = resource(d)
+	r.ResourceType, r.ResourceName = configResourceArg(d)
 	values := keyValues(d, "set")
 	for _, k := range slices.Sorted(maps.Keys(values)) {
 		value := values[k]
@@ -242,11 +248,11 @@ func (s *story) replace(d *datadriven.TestData) []metadata.Record {
 	req := kmsg.NewPtrAlterConfigsRequest()
 	req.Resources = append(req.Resources, r)
 	records, resp := s.machine.alterConfigs(s.view(), req)
-	s.answer(d.CmdArgs[0].Key, resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+	s.printResult(d.CmdArgs[0].Key, resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
 	return records
 }
 
-func resource(d *datadriven.TestData) (kmsg.ConfigResourceType, string) {
+func configResourceArg(d *datadriven.TestData) (kmsg.ConfigResourceType, string) {
 	name := ""
 	if len(d.CmdArgs) > 1 && len(d.CmdArgs[1].Vals) == 0 && d.CmdArgs[1].Key != "validate-only" {
 		name = d.CmdArgs[1].Key
@@ -256,8 +262,8 @@ func resource(d *datadriven.TestData) (kmsg.ConfigResourceType, string) {
 	}[d.CmdArgs[0].Key], name
 }
 
-// show: the partitions of all topics, and the brokers.
-func (s *story) show(*datadriven.TestData) {
+// printPartitions prints the leader, epochs, replicas, ISR and ELR of every partition.
+func (s *scenario) printPartitions(*datadriven.TestData) {
 	for t := range sortedTopics(s.image) {
 		for i, p := range t.Partitions {
 			fmt.Fprintf(&s.out, "%s-%d leader=%d epoch=%d/%d replicas=%v isr=%v elr=%v\n",
@@ -266,20 +272,20 @@ func (s *story) show(*datadriven.TestData) {
 	}
 }
 
-func (s *story) answer(what string, code int16, message *string) {
+func (s *scenario) printResult(label string, code int16, message *string) {
 	if code == 0 {
-		fmt.Fprintf(&s.out, "%s: ok\n", what)
+		fmt.Fprintf(&s.out, "%s: ok\n", label)
 		return
 	}
 	text := "null"
 	if message != nil {
 		text = *message
 	}
-	fmt.Fprintf(&s.out, "%s: %s %q\n", what, kerr.TypedErrorForCode(code).Message, text)
+	fmt.Fprintf(&s.out, "%s: %s %q\n", label, kerr.TypedErrorForCode(code).Message, text)
 }
 
-// describe is a record in one line.
-func describe(rec metadata.Record) string {
+// formatRecord formats a metadata record as one line of script output.
+func formatRecord(rec metadata.Record) string {
 	switch r := rec.(type) {
 	case *metadata.TopicRecord:
 		return fmt.Sprintf("+ topic %s %s", r.Name, shortID(r.TopicID))
@@ -289,7 +295,7 @@ func describe(rec metadata.Record) string {
 		return fmt.Sprintf("+ partition %s-%d replicas=%v isr=%v leader=%d epochs=%d,%d",
 			shortID(r.TopicID), r.PartitionID, r.Replicas, r.ISR, r.Leader, r.LeaderEpoch, r.PartitionEpoch)
 	case *metadata.PartitionChangeRecord:
-		return "~ partition " + shortID(r.TopicID) + "-" + fmt.Sprint(r.PartitionID) + changes(r)
+		return "~ partition " + shortID(r.TopicID) + "-" + fmt.Sprint(r.PartitionID) + formatPartitionChange(r)
 	case *metadata.ConfigRecord:
 		if r.Value == nil {
 			return fmt.Sprintf("- config %d/%s %s", r.ResourceType, r.ResourceName, r.Name)
@@ -307,7 +313,7 @@ func describe(rec metadata.Record) string {
 	return fmt.Sprintf("%T %+v", rec, rec)
 }
 
-func changes(r *metadata.PartitionChangeRecord) string {
+func formatPartitionChange(r *metadata.PartitionChangeRecord) string {
 	var b strings.Builder
 	for _, f := range []struct {
 		name string
@@ -328,7 +334,7 @@ func changes(r *metadata.PartitionChangeRecord) string {
 
 func shortID(id metadata.UUID) string { return fmt.Sprintf("#%d", id[15]) }
 
-func number(s string) int {
+func mustAtoi(s string) int {
 	n, err := strconv.Atoi(s)
 	if err != nil {
 		panic(err)
@@ -336,7 +342,7 @@ func number(s string) int {
 	return n
 }
 
-func names(d *datadriven.TestData) (out []string) {
+func topicNameArgs(d *datadriven.TestData) (out []string) {
 	for _, a := range d.CmdArgs {
 		if len(a.Vals) == 0 && a.Key != "validate-only" {
 			out = append(out, a.Key)
@@ -348,9 +354,9 @@ func names(d *datadriven.TestData) (out []string) {
 	return out
 }
 
-func one(d *datadriven.TestData, key string) string { return list(d, key)[0] }
+func argValue(d *datadriven.TestData, key string) string { return argValues(d, key)[0] }
 
-func list(d *datadriven.TestData, key string) []string {
+func argValues(d *datadriven.TestData, key string) []string {
 	for _, a := range d.CmdArgs {
 		if a.Key == key {
 			return a.Vals
@@ -359,19 +365,19 @@ func list(d *datadriven.TestData, key string) []string {
 	return nil
 }
 
-// keyValues reads key=(a=b, c=d); the value may be missing.
+// keyValues parses a script argument of the form key=(a=b, c=d). Values are optional.
 func keyValues(d *datadriven.TestData, key string) map[string]string {
 	out := map[string]string{}
-	for _, kv := range list(d, key) {
+	for _, kv := range argValues(d, key) {
 		k, v, _ := strings.Cut(kv, "=")
 		out[k] = v
 	}
 	return out
 }
 
-func ids(s string) (out []int32) {
+func parseBrokerIDs(s string) (out []int32) {
 	for _, id := range strings.FieldsFunc(s, func(r rune) bool { return r == '/' }) {
-		out = append(out, int32(number(id)))
+		out = append(out, int32(mustAtoi(id)))
 	}
 	return out
 }

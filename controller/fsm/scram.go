@@ -8,62 +8,63 @@ import (
 	"minikafka/protocol"
 )
 
-// Iterations that a new credential may have.
+// Bounds on the iteration count of a new SCRAM credential.
 const (
-	leastIterations = 4096
-	mostIterations  = 16384
+	minScramIterations = 4096
+	maxScramIterations = 16384
 )
 
-// alterUserScramCredentials deletes and sets credentials, each user by itself. A user may come once, even with two mechanisms.
+// alterUserScramCredentials deletes and upserts SCRAM credentials. Each user succeeds or fails
+// independently and may appear only once per request, even with different mechanisms.
 func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCredentialsRequest) (records []metadata.Record, _ *kmsg.AlterUserSCRAMCredentialsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
-	times := map[string]int{}
+	occurrences := map[string]int{}
 	for _, d := range req.Deletions {
-		times[d.Name]++
+		occurrences[d.Name]++
 	}
 	for _, u := range req.Upsertions {
-		times[u.Name]++
+		occurrences[u.Name]++
 	}
-	answered := map[string]bool{}
-	answer := func(name string, refused *refusal, record metadata.Record) {
-		if answered[name] {
+	hasResult := map[string]bool{}
+	addResult := func(name string, apiErr *apiError, record metadata.Record) {
+		if hasResult[name] {
 			return
 		}
-		answered[name] = true
-		if times[name] > 1 {
-			refused = protocol.Refuse(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
+		hasResult[name] = true
+		if occurrences[name] > 1 {
+			apiErr = protocol.Refuse(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
 		}
 		result := kmsg.AlterUserSCRAMCredentialsResponseResult{User: name}
-		if refused != nil {
-			result.ErrorCode, result.ErrorMessage = refused.Code.Code, &refused.Text
+		if apiErr != nil {
+			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, &apiErr.Text
 		} else {
 			records = append(records, record)
 		}
 		resp.Results = append(resp.Results, result)
 	}
 	for _, d := range req.Deletions {
-		refused := checkScramUser(d.Name, d.Mechanism)
-		if refused == nil && v.Image.ScramCredential(d.Mechanism, d.Name) == nil {
-			refused = protocol.Refuse(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+		apiErr := validateScramUser(d.Name, d.Mechanism)
+		if apiErr == nil && v.Image.ScramCredential(d.Mechanism, d.Name) == nil {
+			apiErr = protocol.Refuse(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
-		answer(d.Name, refused, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism})
+		addResult(d.Name, apiErr, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism})
 	}
 	for _, u := range req.Upsertions {
-		refused := checkScramUser(u.Name, u.Mechanism)
+		apiErr := validateScramUser(u.Name, u.Mechanism)
 		switch {
-		case refused != nil:
-		case u.Iterations < leastIterations:
-			refused = protocol.Refuse(kerr.UnacceptableCredential, "Too few iterations")
-		case u.Iterations > mostIterations:
-			refused = protocol.Refuse(kerr.UnacceptableCredential, "Too many iterations")
+		case apiErr != nil:
+		case u.Iterations < minScramIterations:
+			apiErr = protocol.Refuse(kerr.UnacceptableCredential, "Too few iterations")
+		case u.Iterations > maxScramIterations:
+			apiErr = protocol.Refuse(kerr.UnacceptableCredential, "Too many iterations")
 		}
-		answer(u.Name, refused, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations))
+		addResult(u.Name, apiErr, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations))
 	}
 	return records, resp
 }
 
-func checkScramUser(name string, mechanism int8) *refusal {
+func validateScramUser(name string, mechanism int8) *apiError {
 	switch {
 	case name == "":
 		return protocol.Refuse(kerr.UnacceptableCredential, "Username must not be empty")

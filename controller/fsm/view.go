@@ -13,27 +13,32 @@ import (
 	"minikafka/protocol"
 )
 
+// BrokerConfig returns a node's effective config: static, overlaid with the per-broker and
+// cluster-level dynamic configs in image.
 func BrokerConfig(static *config.Values, image *metadata.Image, node int32) *config.Values {
 	return static.WithDynamic(
 		image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: fmt.Sprint(node)}),
 		image.Configs(metadata.Resource{Type: metadata.ResourceBroker}))
 }
 
-// view is what a change is decided on.
+// View is the controller state against which a request or timer is handled. Image includes records
+// that are proposed but not yet committed.
 type View struct {
 	Image      *metadata.Image
-	NextOffset int64 // offset of the first record that the change writes
+	NextOffset int64 // offset of the first record generated
 	Config     *config.Values
 	Heartbeats *HeartbeatManager
-	Now        time.Time // of a clock that never steps: for sessions
-	WallTime   time.Time // what people's clocks show: for times that are written down
-	Caller     Caller    // the client for whom the change is; none: a node asks for itself
-	// controls gets the control records of a change of the quorum: they stand behind its others, in a batch of their own.
+	Now        time.Time // monotonic time, for broker sessions
+	WallTime   time.Time // wall-clock time, for timestamps in records
+	Caller     Caller    // zero for a node's own requests
+	// ControlRecords receives the control records of a quorum change. They are written in a
+	// separate batch after the metadata records.
 	ControlRecords *[]metadata.ControlRecord
 }
 
-// mayChange counts partitions for the quota of the client that asks.
-func (v View) mayChange(partitions int) *refusal {
+// chargeMutationQuota charges partitions to the caller's controller mutation quota. It returns
+// THROTTLING_QUOTA_EXCEEDED if the quota does not allow them.
+func (v View) chargeMutationQuota(partitions int) *apiError {
 	if v.Caller.ChargeMutations == nil || v.Caller.ChargeMutations(partitions) {
 		return nil
 	}
@@ -49,11 +54,13 @@ type Caller struct {
 	// ChargeMutations charges created or deleted partitions to the client's controller mutation
 	// quota (KIP-599) and reports whether the quota allows them. It is nil if no quota applies.
 	ChargeMutations func(partitions int) bool
-	// TokenID is the ID of the delegation token that matches the request's HMAC, or "" if none does.
+	// TokenID is the ID of the delegation token that matches the request's HMAC, or "" if none
+	// does.
 	TokenID string
 }
 
-// sortedTopics visits the topics by name, so that the same image gives the same records.
+// sortedTopics iterates over the topics in name order, so that the generated records are
+// deterministic.
 func sortedTopics(image *metadata.Image) func(func(*metadata.Topic) bool) {
 	topics := slices.SortedFunc(image.Topics(), func(a, b *metadata.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return slices.Values(topics)

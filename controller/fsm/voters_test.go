@@ -12,7 +12,7 @@ import (
 	"minikafka/metadata"
 )
 
-func TestVotersHaveFewAndShortListeners(t *testing.T) {
+func TestAddAndUpdateVoterRejectOversizedListeners(t *testing.T) {
 	image := metadata.Empty("")
 	image.KRaftVersion, image.Voters = 1, metadata.VoterSet{metadata.NewVoter(1, metadata.UUID{1}, nil)}
 	for _, c := range []struct {
