@@ -3,6 +3,8 @@ GO       ?= go
 BIN      := bin/minikafka
 VERSION  := $(shell git describe --always --dirty 2>/dev/null || echo dev)
 FUZZTIME ?= 20s
+# Some systems export NAME as the host name; only the command line may set it.
+NAME     :=
 # The linter is built from its module so that every checkout uses the same version.
 LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GOLANGCI ?= $(GO) run $(LINTER)
