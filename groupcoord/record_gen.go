@@ -8,7 +8,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Types of the records of consumer groups: the int16 that their key begins with.
+// Consumer group record types, stored in the first int16 of the record key.
 const (
 	keyConsumerGroupMetadata                 int16 = 3
 	keyConsumerGroupMemberMetadata           int16 = 5
@@ -18,7 +18,7 @@ const (
 	keyConsumerGroupRegularExpression        int16 = 16
 )
 
-// consumerGroupValue is the value of the record of key 3, version 0.
+// consumerGroupValue is the value of __consumer_offsets record type 3, version 0.
 type consumerGroupValue struct {
 	Epoch        int32
 	MetadataHash int64
@@ -49,17 +49,17 @@ func (x *consumerGroupValue) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// consumerMemberValue is the value of the record of key 5, version 0.
+// consumerMemberValue is the value of __consumer_offsets record type 5, version 0.
 type consumerMemberValue struct {
-	InstanceID            *string // nil is null
-	RackID                *string // nil is null
+	InstanceID            *string // nullable
+	RackID                *string // nullable
 	ClientID              string
 	ClientHost            string
 	SubscribedTopicNames  []string
-	SubscribedTopicRegex  *string // nil is null
+	SubscribedTopicRegex  *string // nullable
 	RebalanceTimeoutMs    int32
-	ServerAssignor        *string             // nil is null
-	ClassicMemberMetadata *classicMemberValue // nil is null
+	ServerAssignor        *string             // nullable
+	ClassicMemberMetadata *classicMemberValue // nullable
 }
 
 func (x *consumerMemberValue) encode(dst []byte, v int16) []byte {
@@ -160,7 +160,7 @@ func (x *classicProtocolValue) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// consumerTargetValue is the value of the record of key 6, version 0.
+// consumerTargetValue is the value of __consumer_offsets record type 6, version 0.
 type consumerTargetValue struct {
 	AssignmentEpoch     int32
 	AssignmentTimestamp int64
@@ -191,7 +191,7 @@ func (x *consumerTargetValue) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// consumerTargetMemberValue is the value of the record of key 7, version 0.
+// consumerTargetMemberValue is the value of __consumer_offsets record type 7, version 0.
 type consumerTargetMemberValue struct {
 	TopicPartitions []targetPartitions
 }
@@ -242,7 +242,7 @@ func (x *targetPartitions) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// consumerCurrentValue is the value of the record of key 8, version 0.
+// consumerCurrentValue is the value of __consumer_offsets record type 8, version 0.
 type consumerCurrentValue struct {
 	MemberEpoch                 int32
 	PreviousMemberEpoch         int32
@@ -290,7 +290,7 @@ func (x *consumerCurrentValue) decode(r *protocol.FieldReader, v int16) {
 type currentPartitions struct {
 	TopicID          UUID
 	Partitions       []int32
-	AssignmentEpochs []int32 // nil is null
+	AssignmentEpochs []int32 // nullable
 }
 
 func (x *currentPartitions) encode(dst []byte, v int16) []byte {
@@ -336,7 +336,7 @@ func (x *currentPartitions) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// consumerRegexValue is the value of the record of key 16, version 0.
+// consumerRegexValue is the value of __consumer_offsets record type 16, version 0.
 type consumerRegexValue struct {
 	Topics    []string
 	Version   int64

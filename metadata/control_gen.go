@@ -8,7 +8,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Types of control records, the second int16 of their key.
+// Control record types, stored in the second int16 of the record key.
 const (
 	ControlLeaderChange   int16 = 2
 	ControlSnapshotHeader int16 = 3
@@ -78,7 +78,7 @@ func (x *LeaderChangeVoter) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// ControlType is 2.
+// ControlType returns the control record type, 2.
 func (*LeaderChangeMessage) ControlType() int16 { return ControlLeaderChange }
 
 // SnapshotHeaderRecord is the control record of type 3, versions 0 to 0.
@@ -97,7 +97,7 @@ func (x *SnapshotHeaderRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// ControlType is 3.
+// ControlType returns the control record type, 3.
 func (*SnapshotHeaderRecord) ControlType() int16 { return ControlSnapshotHeader }
 
 // SnapshotFooterRecord is the control record of type 4, versions 0 to 0.
@@ -112,7 +112,7 @@ func (x *SnapshotFooterRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// ControlType is 4.
+// ControlType returns the control record type, 4.
 func (*SnapshotFooterRecord) ControlType() int16 { return ControlSnapshotFooter }
 
 // KRaftVersionRecord is the control record of type 5, versions 0 to 0.
@@ -131,7 +131,7 @@ func (x *KRaftVersionRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// ControlType is 5.
+// ControlType returns the control record type, 5.
 func (*KRaftVersionRecord) ControlType() int16 { return ControlKRaftVersion }
 
 // VotersRecord is the control record of type 6, versions 0 to 0.
@@ -232,10 +232,11 @@ func (x *KRaftVersionRange) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// ControlType is 6.
+// ControlType returns the control record type, 6.
 func (*VotersRecord) ControlType() int16 { return ControlKRaftVoters }
 
-// newControl is an empty control record of a type and its highest version; nil for an unknown type.
+// newControl returns an empty control record of the given type and its highest supported version,
+// or nil if the type is unknown.
 func newControl(controlType int16) (rec ControlRecord, maxVersion int16) {
 	switch controlType {
 	case ControlLeaderChange:

@@ -8,7 +8,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Keys of the metadata log's records.
+// Record type IDs (API keys) of the metadata log.
 const (
 	KeyRegisterBroker            int16 = 0
 	KeyUnregisterBroker          int16 = 1
@@ -39,7 +39,8 @@ const (
 	KeyUnregisterController      int16 = 29
 )
 
-// newRecord is an empty record of a key and the highest version of it that Kafka knows; nil for an unknown key.
+// newRecord returns an empty record of the given type and its highest supported version, or nil if
+// the type is unknown.
 func newRecord(key int16) (rec Record, maxVersion int16) {
 	switch key {
 	case KeyRegisterBroker:
@@ -100,7 +101,7 @@ func newRecord(key int16) (rec Record, maxVersion int16) {
 	return nil, 0
 }
 
-// RegisterBrokerRecord is the metadata record of key 0, versions 0 to 4.
+// RegisterBrokerRecord is metadata record type 0, versions 0 to 4.
 type RegisterBrokerRecord struct {
 	BrokerID             int32
 	IsMigratingZkBroker  bool // v2+
@@ -108,11 +109,11 @@ type RegisterBrokerRecord struct {
 	BrokerEpoch          int64
 	EndPoints            []BrokerEndpoint
 	Features             []BrokerFeature
-	Rack                 *string // nil is null
+	Rack                 *string // nullable
 	Fenced               bool
 	InControlledShutdown bool   // v1+
 	LogDirs              []UUID // v3+
-	CordonedLogDirs      []UUID // v4+; nil is null
+	CordonedLogDirs      []UUID // v4+; nullable
 }
 
 func (x *RegisterBrokerRecord) encode(dst []byte, v int16) []byte {
@@ -251,10 +252,10 @@ func (x *BrokerFeature) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 0.
+// Key returns the record type ID, 0.
 func (*RegisterBrokerRecord) Key() int16 { return KeyRegisterBroker }
 
-// UnregisterBrokerRecord is the metadata record of key 1, versions 0 to 0.
+// UnregisterBrokerRecord is metadata record type 1, versions 0 to 0.
 type UnregisterBrokerRecord struct {
 	BrokerID    int32
 	BrokerEpoch int64
@@ -273,10 +274,10 @@ func (x *UnregisterBrokerRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 1.
+// Key returns the record type ID, 1.
 func (*UnregisterBrokerRecord) Key() int16 { return KeyUnregisterBroker }
 
-// TopicRecord is the metadata record of key 2, versions 0 to 0.
+// TopicRecord is metadata record type 2, versions 0 to 0.
 type TopicRecord struct {
 	Name    string
 	TopicID UUID
@@ -295,10 +296,10 @@ func (x *TopicRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 2.
+// Key returns the record type ID, 2.
 func (*TopicRecord) Key() int16 { return KeyTopic }
 
-// PartitionRecord is the metadata record of key 3, versions 0 to 2.
+// PartitionRecord is metadata record type 3, versions 0 to 2.
 type PartitionRecord struct {
 	PartitionID            int32
 	TopicID                UUID
@@ -311,8 +312,8 @@ type PartitionRecord struct {
 	PartitionEpoch         int32
 	Directories            []UUID // v1+
 	LeaderRecoveryState    int8
-	EligibleLeaderReplicas []int32 // v2+; nil is null
-	LastKnownELR           []int32 // v2+; nil is null
+	EligibleLeaderReplicas []int32 // v2+; nullable
+	LastKnownELR           []int32 // v2+; nullable
 }
 
 func (x *PartitionRecord) encode(dst []byte, v int16) []byte {
@@ -434,15 +435,15 @@ func (x *PartitionRecord) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// Key is 3.
+// Key returns the record type ID, 3.
 func (*PartitionRecord) Key() int16 { return KeyPartition }
 
-// ConfigRecord is the metadata record of key 4, versions 0 to 0.
+// ConfigRecord is metadata record type 4, versions 0 to 0.
 type ConfigRecord struct {
 	ResourceType int8
 	ResourceName string
 	Name         string
-	Value        *string // nil is null
+	Value        *string // nullable
 }
 
 func (x *ConfigRecord) encode(dst []byte, v int16) []byte {
@@ -462,22 +463,22 @@ func (x *ConfigRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 4.
+// Key returns the record type ID, 4.
 func (*ConfigRecord) Key() int16 { return KeyConfig }
 
-// PartitionChangeRecord is the metadata record of key 5, versions 0 to 2.
+// PartitionChangeRecord is metadata record type 5, versions 0 to 2.
 type PartitionChangeRecord struct {
 	PartitionID            int32
 	TopicID                UUID
-	ISR                    []int32 // nil is null
-	Leader                 *int32  // nil: absent, which means -2
-	Replicas               []int32 // nil is null
-	RemovingReplicas       []int32 // nil is null
-	AddingReplicas         []int32 // nil is null
-	LeaderRecoveryState    *int8   // nil: absent, which means -1
-	EligibleLeaderReplicas []int32 // v2+; nil is null
-	LastKnownELR           []int32 // v2+; nil is null
-	Directories            []UUID  // v1+; nil is null
+	ISR                    []int32 // nullable
+	Leader                 *int32  // nil if absent; the default is -2
+	Replicas               []int32 // nullable
+	RemovingReplicas       []int32 // nullable
+	AddingReplicas         []int32 // nullable
+	LeaderRecoveryState    *int8   // nil if absent; the default is -1
+	EligibleLeaderReplicas []int32 // v2+; nullable
+	LastKnownELR           []int32 // v2+; nullable
+	Directories            []UUID  // v1+; nullable
 }
 
 func (x *PartitionChangeRecord) encode(dst []byte, v int16) []byte {
@@ -629,10 +630,10 @@ func (x *PartitionChangeRecord) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// Key is 5.
+// Key returns the record type ID, 5.
 func (*PartitionChangeRecord) Key() int16 { return KeyPartitionChange }
 
-// FenceBrokerRecord is the metadata record of key 7, versions 0 to 0.
+// FenceBrokerRecord is metadata record type 7, versions 0 to 0.
 type FenceBrokerRecord struct {
 	ID    int32
 	Epoch int64
@@ -651,10 +652,10 @@ func (x *FenceBrokerRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 7.
+// Key returns the record type ID, 7.
 func (*FenceBrokerRecord) Key() int16 { return KeyFenceBroker }
 
-// UnfenceBrokerRecord is the metadata record of key 8, versions 0 to 0.
+// UnfenceBrokerRecord is metadata record type 8, versions 0 to 0.
 type UnfenceBrokerRecord struct {
 	ID    int32
 	Epoch int64
@@ -673,10 +674,10 @@ func (x *UnfenceBrokerRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 8.
+// Key returns the record type ID, 8.
 func (*UnfenceBrokerRecord) Key() int16 { return KeyUnfenceBroker }
 
-// RemoveTopicRecord is the metadata record of key 9, versions 0 to 0.
+// RemoveTopicRecord is metadata record type 9, versions 0 to 0.
 type RemoveTopicRecord struct {
 	TopicID UUID
 }
@@ -692,10 +693,10 @@ func (x *RemoveTopicRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 9.
+// Key returns the record type ID, 9.
 func (*RemoveTopicRecord) Key() int16 { return KeyRemoveTopic }
 
-// DelegationTokenRecord is the metadata record of key 10, versions 0 to 0.
+// DelegationTokenRecord is metadata record type 10, versions 0 to 0.
 type DelegationTokenRecord struct {
 	Owner               string
 	Requester           string
@@ -737,10 +738,10 @@ func (x *DelegationTokenRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 10.
+// Key returns the record type ID, 10.
 func (*DelegationTokenRecord) Key() int16 { return KeyDelegationToken }
 
-// UserScramCredentialRecord is the metadata record of key 11, versions 0 to 0.
+// UserScramCredentialRecord is metadata record type 11, versions 0 to 0.
 type UserScramCredentialRecord struct {
 	Name       string
 	Mechanism  int8
@@ -771,10 +772,10 @@ func (x *UserScramCredentialRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 11.
+// Key returns the record type ID, 11.
 func (*UserScramCredentialRecord) Key() int16 { return KeyUserScramCredential }
 
-// FeatureLevelRecord is the metadata record of key 12, versions 0 to 0.
+// FeatureLevelRecord is metadata record type 12, versions 0 to 0.
 type FeatureLevelRecord struct {
 	Name         string
 	FeatureLevel int16
@@ -793,10 +794,10 @@ func (x *FeatureLevelRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 12.
+// Key returns the record type ID, 12.
 func (*FeatureLevelRecord) Key() int16 { return KeyFeatureLevel }
 
-// ClientQuotaRecord is the metadata record of key 14, versions 0 to 0.
+// ClientQuotaRecord is metadata record type 14, versions 0 to 0.
 type ClientQuotaRecord struct {
 	Entity   []QuotaEntity
 	QuotaKey string
@@ -832,7 +833,7 @@ func (x *ClientQuotaRecord) decode(r *protocol.FieldReader, v int16) {
 // QuotaEntity is an element of ClientQuotaRecord's Entity.
 type QuotaEntity struct {
 	EntityType string
-	EntityName *string // nil is null
+	EntityName *string // nullable
 }
 
 func (x *QuotaEntity) encode(dst []byte, v int16) []byte {
@@ -848,10 +849,10 @@ func (x *QuotaEntity) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 14.
+// Key returns the record type ID, 14.
 func (*ClientQuotaRecord) Key() int16 { return KeyClientQuota }
 
-// ProducerIdsRecord is the metadata record of key 15, versions 0 to 0.
+// ProducerIdsRecord is metadata record type 15, versions 0 to 0.
 type ProducerIdsRecord struct {
 	BrokerID       int32
 	BrokerEpoch    int64
@@ -873,17 +874,17 @@ func (x *ProducerIdsRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 15.
+// Key returns the record type ID, 15.
 func (*ProducerIdsRecord) Key() int16 { return KeyProducerIds }
 
-// BrokerRegistrationChangeRecord is the metadata record of key 17, versions 0 to 3.
+// BrokerRegistrationChangeRecord is metadata record type 17, versions 0 to 3.
 type BrokerRegistrationChangeRecord struct {
 	BrokerID             int32
 	BrokerEpoch          int64
 	Fenced               int8
 	InControlledShutdown int8   // v1+
 	LogDirs              []UUID // v2+
-	CordonedLogDirs      []UUID // v3+; nil is null
+	CordonedLogDirs      []UUID // v3+; nullable
 }
 
 func (x *BrokerRegistrationChangeRecord) encode(dst []byte, v int16) []byte {
@@ -953,10 +954,10 @@ func (x *BrokerRegistrationChangeRecord) decode(r *protocol.FieldReader, v int16
 	}
 }
 
-// Key is 17.
+// Key returns the record type ID, 17.
 func (*BrokerRegistrationChangeRecord) Key() int16 { return KeyBrokerRegistrationChange }
 
-// AccessControlEntryRecord is the metadata record of key 18, versions 0 to 0.
+// AccessControlEntryRecord is metadata record type 18, versions 0 to 0.
 type AccessControlEntryRecord struct {
 	ID             UUID
 	ResourceType   int8
@@ -993,10 +994,10 @@ func (x *AccessControlEntryRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 18.
+// Key returns the record type ID, 18.
 func (*AccessControlEntryRecord) Key() int16 { return KeyAccessControlEntry }
 
-// RemoveAccessControlEntryRecord is the metadata record of key 19, versions 0 to 0.
+// RemoveAccessControlEntryRecord is metadata record type 19, versions 0 to 0.
 type RemoveAccessControlEntryRecord struct {
 	ID UUID
 }
@@ -1012,10 +1013,10 @@ func (x *RemoveAccessControlEntryRecord) decode(r *protocol.FieldReader, v int16
 	r.SkipTags()
 }
 
-// Key is 19.
+// Key returns the record type ID, 19.
 func (*RemoveAccessControlEntryRecord) Key() int16 { return KeyRemoveAccessControlEntry }
 
-// NoOpRecord is the metadata record of key 20, versions 0 to 0.
+// NoOpRecord is metadata record type 20, versions 0 to 0.
 type NoOpRecord struct{}
 
 func (x *NoOpRecord) encode(dst []byte, v int16) []byte {
@@ -1027,10 +1028,10 @@ func (x *NoOpRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 20.
+// Key returns the record type ID, 20.
 func (*NoOpRecord) Key() int16 { return KeyNoOp }
 
-// ZkMigrationStateRecord is the metadata record of key 21, versions 0 to 0.
+// ZkMigrationStateRecord is metadata record type 21, versions 0 to 0.
 type ZkMigrationStateRecord struct {
 	ZkMigrationState int8
 }
@@ -1046,10 +1047,10 @@ func (x *ZkMigrationStateRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 21.
+// Key returns the record type ID, 21.
 func (*ZkMigrationStateRecord) Key() int16 { return KeyZkMigrationState }
 
-// RemoveUserScramCredentialRecord is the metadata record of key 22, versions 0 to 0.
+// RemoveUserScramCredentialRecord is metadata record type 22, versions 0 to 0.
 type RemoveUserScramCredentialRecord struct {
 	Name      string
 	Mechanism int8
@@ -1068,12 +1069,12 @@ func (x *RemoveUserScramCredentialRecord) decode(r *protocol.FieldReader, v int1
 	r.SkipTags()
 }
 
-// Key is 22.
+// Key returns the record type ID, 22.
 func (*RemoveUserScramCredentialRecord) Key() int16 { return KeyRemoveUserScramCredential }
 
-// BeginTransactionRecord is the metadata record of key 23, versions 0 to 0.
+// BeginTransactionRecord is metadata record type 23, versions 0 to 0.
 type BeginTransactionRecord struct {
-	Name *string // nil is null
+	Name *string // nullable
 }
 
 func (x *BeginTransactionRecord) encode(dst []byte, v int16) []byte {
@@ -1099,10 +1100,10 @@ func (x *BeginTransactionRecord) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// Key is 23.
+// Key returns the record type ID, 23.
 func (*BeginTransactionRecord) Key() int16 { return KeyBeginTransaction }
 
-// EndTransactionRecord is the metadata record of key 24, versions 0 to 0.
+// EndTransactionRecord is metadata record type 24, versions 0 to 0.
 type EndTransactionRecord struct{}
 
 func (x *EndTransactionRecord) encode(dst []byte, v int16) []byte {
@@ -1114,12 +1115,12 @@ func (x *EndTransactionRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 24.
+// Key returns the record type ID, 24.
 func (*EndTransactionRecord) Key() int16 { return KeyEndTransaction }
 
-// AbortTransactionRecord is the metadata record of key 25, versions 0 to 0.
+// AbortTransactionRecord is metadata record type 25, versions 0 to 0.
 type AbortTransactionRecord struct {
-	Reason *string // nil is null
+	Reason *string // nullable
 }
 
 func (x *AbortTransactionRecord) encode(dst []byte, v int16) []byte {
@@ -1145,10 +1146,10 @@ func (x *AbortTransactionRecord) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// Key is 25.
+// Key returns the record type ID, 25.
 func (*AbortTransactionRecord) Key() int16 { return KeyAbortTransaction }
 
-// RemoveDelegationTokenRecord is the metadata record of key 26, versions 0 to 0.
+// RemoveDelegationTokenRecord is metadata record type 26, versions 0 to 0.
 type RemoveDelegationTokenRecord struct {
 	TokenID string
 }
@@ -1164,10 +1165,10 @@ func (x *RemoveDelegationTokenRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 26.
+// Key returns the record type ID, 26.
 func (*RemoveDelegationTokenRecord) Key() int16 { return KeyRemoveDelegationToken }
 
-// RegisterControllerRecord is the metadata record of key 27, versions 0 to 0.
+// RegisterControllerRecord is metadata record type 27, versions 0 to 0.
 type RegisterControllerRecord struct {
 	ControllerID     int32
 	IncarnationID    UUID
@@ -1258,10 +1259,10 @@ func (x *ControllerFeature) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 27.
+// Key returns the record type ID, 27.
 func (*RegisterControllerRecord) Key() int16 { return KeyRegisterController }
 
-// ClearElrRecord is the metadata record of key 28, versions 0 to 0.
+// ClearElrRecord is metadata record type 28, versions 0 to 0.
 type ClearElrRecord struct {
 	TopicName string
 }
@@ -1277,10 +1278,10 @@ func (x *ClearElrRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 28.
+// Key returns the record type ID, 28.
 func (*ClearElrRecord) Key() int16 { return KeyClearElr }
 
-// UnregisterControllerRecord is the metadata record of key 29, versions 0 to 0.
+// UnregisterControllerRecord is metadata record type 29, versions 0 to 0.
 type UnregisterControllerRecord struct {
 	ControllerID int32
 }
@@ -1296,5 +1297,5 @@ func (x *UnregisterControllerRecord) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// Key is 29.
+// Key returns the record type ID, 29.
 func (*UnregisterControllerRecord) Key() int16 { return KeyUnregisterController }

@@ -4,7 +4,8 @@ package protocol
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// eachErrorCode calls failed for each error code of an answer in its version, and returns how many others are 0.
+// eachErrorCode calls failed for each nonzero error code in a response of the given version, and
+// returns the number of zero codes.
 func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (fine int) {
 	switch r := resp.(type) {
 	case *kmsg.ProduceResponse:

@@ -2,7 +2,7 @@
 
 package protocol
 
-// requests are the APIs that Kafka 4.4 serves on a listener of either kind, by key.
+// requests holds the request layouts of Kafka 4.4's broker and controller APIs, by API key.
 var requests = [...]requestLayouts{
 	0:  {name: "Produce", min: 3, max: 13, flexible: 9, large: true, layouts: []*layout{&layout2, &layout2, &layout2, &layout2, &layout2, &layout2, &layout5, &layout5, &layout5, &layout5, &layout7}},
 	1:  {name: "Fetch", min: 4, max: 18, flexible: 12, large: true, layouts: []*layout{&layout10, &layout13, &layout13, &layout16, &layout16, &layout19, &layout19, &layout20, &layout24, &layout27, &layout27, &layout29, &layout29, &layout32, &layout35}},

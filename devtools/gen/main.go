@@ -1,13 +1,12 @@
-// Command gen writes the Go files that follow from Kafka's own wire layouts: the codecs of the metadata
-// log's records (metadata/record_gen.go, metadata/control_gen.go), those of consumer groups
-// (groupcoord/record_gen.go), and the tables of the check that
-// untrusted requests pass before they are decoded (protocol/schema_gen.go).
+// Command gen generates Go code from Apache Kafka's wire schemas:
+//   - metadata/record_gen.go and metadata/control_gen.go: metadata log record codecs
+//   - groupcoord/record_gen.go: consumer group record codecs
+//   - protocol/schema_gen.go: tables for validating untrusted requests before decoding
+//   - protocol/errorcodes_gen.go: iteration over the error codes of a response
 //
-// Its input lies beside it: the layouts of every request, response and record of Apache Kafka 4.4.0,
-// dumped from its released jars. `go run ./devtools/gen` (or `go generate ./...`) rewrites the
-// files; a test fails when what is committed is not what it writes.
-//
-// Next: [minikafka/devtools/gen/drawings], for the pictures of the guide.
+// The inputs are api-schemas-4.4.0.txt and the record schemas in [minikafka/internal/schemadef],
+// both extracted from the Apache Kafka 4.4.0 release jars. Run `go run ./devtools/gen` or `go
+// generate ./...` to regenerate. A test fails if the committed files are stale.
 package main
 
 //go:generate go run .
@@ -25,30 +24,31 @@ import (
 //go:embed api-schemas-4.4.0.txt
 var apiSchemas string
 
-// outputs are the generated files by their path in the module.
-func outputs() (map[string][]byte, error) {
+// generateFiles returns the formatted source of each generated file, keyed by its path in the
+// module.
+func generateFiles() (map[string][]byte, error) {
 	records, err := schemadef.Records()
 	if err != nil {
 		return nil, fmt.Errorf("record schemas: %w", err)
 	}
 	out := map[string]string{}
-	if out["metadata/record_gen.go"], err = metadataRecords(records); err != nil {
+	if out["metadata/record_gen.go"], err = generateMetadataRecords(records); err != nil {
 		return nil, fmt.Errorf("metadata records: %w", err)
 	}
-	if out["metadata/control_gen.go"], err = controlRecords(records); err != nil {
+	if out["metadata/control_gen.go"], err = generateControlRecords(records); err != nil {
 		return nil, fmt.Errorf("control records: %w", err)
 	}
-	if out["groupcoord/record_gen.go"], err = groupRecords(records); err != nil {
+	if out["groupcoord/record_gen.go"], err = generateGroupRecords(records); err != nil {
 		return nil, fmt.Errorf("group records: %w", err)
 	}
 	apis, err := schemadef.Parse(apiSchemas)
 	if err != nil {
 		return nil, fmt.Errorf("api schemas: %w", err)
 	}
-	if out["protocol/schema_gen.go"], err = requestTables(apis); err != nil {
+	if out["protocol/schema_gen.go"], err = generateRequestTables(apis); err != nil {
 		return nil, fmt.Errorf("request tables: %w", err)
 	}
-	out["protocol/errorcodes_gen.go"] = errorCodes(apis)
+	out["protocol/errorcodes_gen.go"] = generateErrorCodes(apis)
 	formatted := map[string][]byte{}
 	for path, text := range out {
 		b, err := format.Source([]byte(text))
@@ -60,7 +60,7 @@ func outputs() (map[string][]byte, error) {
 	return formatted, nil
 }
 
-// moduleRoot is the nearest directory upwards that holds go.mod.
+// moduleRoot returns the nearest directory at or above the working directory that contains go.mod.
 func moduleRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -83,7 +83,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	files, err := outputs()
+	files, err := generateFiles()
 	if err != nil {
 		return err
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCommittedFilesAreWhatTheGeneratorWrites(t *testing.T) {
+func TestGeneratedFilesAreUpToDate(t *testing.T) {
 	root, err := moduleRoot()
 	require.NoError(t, err)
-	files, err := outputs()
+	files, err := generateFiles()
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for path, want := range files {

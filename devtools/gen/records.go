@@ -9,34 +9,35 @@ import (
 	"minikafka/internal/schemadef"
 )
 
-// merged is a struct over all versions of a record: the Go type.
-type merged struct {
+// mergedStruct describes a generated Go struct: the union of a record's fields across all versions.
+type mergedStruct struct {
 	name     string
 	fields   []*mergedField
 	flexible versionSet
 }
 
-// mergedField is one field over all versions.
+// mergedField describes one record field across all versions.
 type mergedField struct {
-	name    string // Kafka's, snake case
-	tag     int
-	typ     *schemadef.Type // of the last version that has it
-	sub     *merged
-	wires   map[int16]string // encoding by version
-	types   map[int16]*schemadef.Type
-	present versionSet
+	name       string // Kafka's field name, in snake_case
+	tag        int
+	typ        *schemadef.Type // type in the latest version that has the field
+	nested     *mergedStruct
+	signatures map[int16]string // type signature by version
+	types      map[int16]*schemadef.Type
+	present    versionSet
 }
 
-// versionSet are the versions that have something.
+// versionSet is a set of schema versions.
 type versionSet map[int16]bool
 
-// condition is the Go expression of "v is in the set", "" when that is always so.
-func (s versionSet) condition(of versionSet) string {
-	if len(s) == len(of) {
+// condition returns a Go expression that tests whether version v is in s, or "" if s contains all
+// supported versions.
+func (s versionSet) condition(supported versionSet) string {
+	if len(s) == len(supported) {
 		return ""
 	}
 	low, high := s.bounds()
-	all, last := of.bounds()
+	all, last := supported.bounds()
 	switch {
 	case low == high:
 		return fmt.Sprintf("v == %d", low)
@@ -57,17 +58,18 @@ func (s versionSet) bounds() (low, high int16) {
 	return versions[0], versions[len(versions)-1]
 }
 
-// nonZeroDefaults are tagged fields whose absence is not Go's zero value: they become pointers, nil when absent.
+// nonZeroDefaults lists the tagged fields whose default is not Go's zero value. They are generated
+// as pointers that are nil if the field is absent.
 //
-//nolint:gochecknoglobals // a table
+//nolint:gochecknoglobals // read-only lookup table
 var nonZeroDefaults = map[string]string{
 	"PartitionChangeRecord.leader":                "-2",
 	"PartitionChangeRecord.leader_recovery_state": "-1",
 }
 
-// structNames are the Go names of nested structs, after Kafka's.
+// structNames maps "Owner.field" to the Go type name of the nested struct.
 //
-//nolint:gochecknoglobals // a table
+//nolint:gochecknoglobals // read-only lookup table
 var structNames = map[string]string{
 	"RegisterBrokerRecord.end_points":                                         "BrokerEndpoint",
 	"RegisterBrokerRecord.features":                                           "BrokerFeature",
@@ -86,8 +88,9 @@ var structNames = map[string]string{
 	"KRaftVoter.kraft_version_feature":                                        "KRaftVersionRange",
 }
 
-// mergeMessage is the Go type of a record.
-func mergeMessage(m *schemadef.Message) (*merged, versionSet, error) {
+// mergeMessage merges all versions of a record into one struct and returns it with the set of
+// versions.
+func mergeMessage(m *schemadef.Message) (*mergedStruct, versionSet, error) {
 	byVersion := map[int16]*schemadef.Layout{}
 	all := versionSet{}
 	for v := m.MinVersion; v <= m.MaxVersion; v++ {
@@ -97,9 +100,9 @@ func mergeMessage(m *schemadef.Message) (*merged, versionSet, error) {
 	return s, all, err
 }
 
-// mergeLayouts unites the layouts of all versions; their fields keep the wire order.
-func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*merged, error) {
-	s := &merged{name: name, flexible: versionSet{}}
+// mergeLayouts merges the layouts of all versions, preserving the wire order of the fields.
+func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*mergedStruct, error) {
+	s := &mergedStruct{name: name, flexible: versionSet{}}
 	versions := make([]int16, 0, len(byVersion))
 	for v := range byVersion {
 		versions = append(versions, v)
@@ -110,20 +113,20 @@ func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*merged, 
 		if l.Flexible {
 			s.flexible[v] = true
 		}
-		at := 0
+		pos := 0
 		for _, f := range slices.Concat(l.Fields, l.Tags) {
 			i := slices.IndexFunc(s.fields, func(m *mergedField) bool { return m.name == f.Name })
 			if i < 0 {
-				i = at
+				i = pos
 				s.fields = slices.Insert(s.fields, i, &mergedField{name: f.Name, tag: f.Tag,
-					wires: map[int16]string{}, types: map[int16]*schemadef.Type{}, present: versionSet{}})
+					signatures: map[int16]string{}, types: map[int16]*schemadef.Type{}, present: versionSet{}})
 			}
 			m := s.fields[i]
-			if f.Tag < 0 && i < at || m.tag != f.Tag {
-				return nil, fmt.Errorf("%s.%s v%d: another order or tag than before", name, f.Name, v)
+			if f.Tag < 0 && i < pos || m.tag != f.Tag {
+				return nil, fmt.Errorf("%s.%s v%d: field order or tag differs from earlier versions", name, f.Name, v)
 			}
-			m.typ, m.types[v], m.wires[v], m.present[v] = f.Type, f.Type, f.Type.Signature(), true
-			at = i + 1
+			m.typ, m.types[v], m.signatures[v], m.present[v] = f.Type, f.Type, f.Type.Signature(), true
+			pos = i + 1
 		}
 	}
 	for _, f := range s.fields {
@@ -135,7 +138,7 @@ func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*merged, 
 	return s, nil
 }
 
-// mergeStruct unites the layouts of a field that is a struct or an array of structs.
+// mergeStruct merges the nested layouts of a field that is a struct or an array of structs.
 func (f *mergedField) mergeStruct(owner string) error {
 	byVersion := map[int16]*schemadef.Layout{}
 	for v, t := range f.types {
@@ -154,16 +157,17 @@ func (f *mergedField) mergeStruct(owner string) error {
 		return fmt.Errorf("no Go name for the struct %s.%s", owner, f.name)
 	}
 	var err error
-	f.sub, err = mergeLayouts(name, byVersion)
+	f.nested, err = mergeLayouts(name, byVersion)
 	return err
 }
 
-// acronyms are words that Go spells otherwise.
+// acronyms lists the words that need special capitalization in Go names.
 //
-//nolint:gochecknoglobals // a table
+//nolint:gochecknoglobals // read-only lookup table
 var acronyms = map[string]string{"id": "ID", "ids": "IDs", "isr": "ISR", "elr": "ELR", "zk": "Zk", "kraft": "KRaft"}
 
-// goName is Kafka's name in Go's spelling. A field named key would hide the method Key.
+// goName converts a snake_case field name to an exported Go name. "key" becomes QuotaKey to avoid a
+// conflict with the Key method.
 func goName(name string) string {
 	if name == "key" {
 		return "QuotaKey"
@@ -179,9 +183,9 @@ func goName(name string) string {
 	return b.String()
 }
 
-// goPrimitives are the Go types of primitives.
+// goPrimitives maps schema primitive types to Go types.
 //
-//nolint:gochecknoglobals // a table
+//nolint:gochecknoglobals // read-only lookup table
 var goPrimitives = map[string]string{"boolean": "bool", "int8": "int8", "int16": "int16", "uint16": "uint16",
 	"int32": "int32", "uint32": "uint32", "int64": "int64", "float64": "float64", "uuid": "UUID", "string": "string", "bytes": "[]byte"}
 
@@ -194,32 +198,33 @@ func (f *mergedField) nullable() bool {
 	return false
 }
 
-// goType is the field's type and a remark for its comment.
+// goType returns the field's Go type and the text of its trailing comment, if any.
 func (f *mergedField) goType(owner string) (typ, remark string) {
 	switch {
-	case f.typ.Kind == "array" && f.sub != nil:
-		typ = "[]" + f.sub.name
+	case f.typ.Kind == "array" && f.nested != nil:
+		typ = "[]" + f.nested.name
 	case f.typ.Kind == "array":
 		typ = "[]" + goPrimitives[f.typ.Elem.Kind]
-	case f.sub != nil:
-		typ = f.sub.name
+	case f.nested != nil:
+		typ = f.nested.name
 	default:
 		typ = goPrimitives[f.typ.Kind]
 	}
 	if d, ok := nonZeroDefaults[owner+"."+f.name]; ok {
-		return "*" + typ, "nil: absent, which means " + d
+		return "*" + typ, "nil if absent; the default is " + d
 	}
 	if f.nullable() {
-		if f.typ.Kind == "string" || f.sub != nil && f.typ.Kind == "struct" {
+		if f.typ.Kind == "string" || f.nested != nil && f.typ.Kind == "struct" {
 			typ = "*" + typ
 		}
-		remark = "nil is null"
+		remark = "nullable"
 	}
 	return typ, remark
 }
 
-// versionRemark says since or until when a field is there.
-func (f *mergedField) versionRemark(all versionSet) string {
+// versionComment returns the field's version range, such as "v2+", or "" if all versions have the
+// field.
+func (f *mergedField) versionComment(all versionSet) string {
 	if len(f.present) == len(all) {
 		return ""
 	}

@@ -9,30 +9,33 @@ import (
 	"minikafka/internal/schemadef"
 )
 
-// tables writes protocol/schema_gen.go. Equal layouts are written once.
-type tables struct {
-	codec
-	names map[string]string // by the text of a layout, the variable that holds it
-	paths map[string]*place // by api and path of field names
+// schemaTableWriter generates protocol/schema_gen.go. Identical layouts are emitted once.
+type schemaTableWriter struct {
+	codeWriter
+	names map[string]string      // layout literal to the name of its variable
+	paths map[string]*structInfo // keyed by API name and dotted field path
 }
 
-// place is what is known of one struct over all versions of a request.
-type place struct {
-	goSizes  map[string]int          // by field, for the size of kmsg's struct, which has the fields of all versions
-	tags     map[int]schemadef.Field // Kafka refuses a tag before its first version; kmsg reads it there
+// structInfo aggregates the fields of one request struct across all versions.
+type structInfo struct {
+	// Go size in bytes by field name; kmsg's struct has the fields of all versions.
+	goSizes map[string]int
+	// Tagged fields of all versions. Kafka rejects a tag in versions that predate it, but kmsg
+	// would decode it.
+	tags     map[int]schemadef.Field
 	flexible bool
 }
 
-// requestTables is protocol/schema_gen.go.
-func requestTables(all []*schemadef.Message) (string, error) {
-	t := &tables{names: map[string]string{}, paths: map[string]*place{}}
+// generateRequestTables returns the source of protocol/schema_gen.go.
+func generateRequestTables(all []*schemadef.Message) (string, error) {
+	t := &schemaTableWriter{names: map[string]string{}, paths: map[string]*structInfo{}}
 	var rows strings.Builder
 	for _, m := range all {
 		if m.MaxVersion < m.MinVersion {
-			continue // Kafka has dropped it
+			continue // The API was removed from Kafka.
 		}
 		for _, l := range m.Layouts["request"] {
-			t.survey(m.Name, l.Layout)
+			t.collectStructInfo(m.Name, l.Layout)
 		}
 		row := fmt.Sprintf("%d: {name: %q, min: %d, max: %d, ", m.Key, m.Name, m.MinVersion, m.MaxVersion)
 		large := false
@@ -43,35 +46,35 @@ func requestTables(all []*schemadef.Message) (string, error) {
 			if l == nil {
 				return "", fmt.Errorf("%s has no layout for version %d", m.Name, v)
 			}
-			name, err := t.layout(m.Name, l)
+			name, err := t.emitLayout(m.Name, l)
 			if err != nil {
 				return "", fmt.Errorf("%s version %d: %w", m.Name, v, err)
 			}
 			versions = append(versions, "&"+name)
-			large = large || grows(l)
+			large = large || hasUnboundedSize(l)
 			if !l.Flexible {
 				first = v + 1
 			}
 		}
 		fmt.Fprintf(&rows, "%sflexible: %d, large: %t, layouts: []*layout{%s}},\n", row, max(first, m.MinVersion), large, strings.Join(versions, ", "))
 	}
-	return generated + "\npackage protocol\n\n" +
-		"// requests are the APIs that Kafka 4.4 serves on a listener of either kind, by key.\n" +
+	return generatedHeader + "\npackage protocol\n\n" +
+		"// requests holds the request layouts of Kafka 4.4's broker and controller APIs, by API key.\n" +
 		"var requests = [...]requestLayouts{\n" + rows.String() + "}\n\n" + t.String(), nil
 }
 
-// grows says that a request can be large: it has an array or bytes.
-func grows(l *schemadef.Layout) bool {
+// hasUnboundedSize reports whether a layout contains an array, bytes or records field.
+func hasUnboundedSize(l *schemadef.Layout) bool {
 	return slices.ContainsFunc(slices.Concat(l.Fields, l.Tags), func(f schemadef.Field) bool {
-		return f.Type.Kind == "array" || f.Type.Kind == "bytes" || f.Type.Kind == "records" || f.Type.Layout != nil && grows(f.Type.Layout)
+		return f.Type.Kind == "array" || f.Type.Kind == "bytes" || f.Type.Kind == "records" || f.Type.Layout != nil && hasUnboundedSize(f.Type.Layout)
 	})
 }
 
-// survey notes what a layout adds to what is known of its place.
-func (t *tables) survey(path string, l *schemadef.Layout) {
+// collectStructInfo records the field sizes and tags of a layout and its nested structs in t.paths.
+func (t *schemaTableWriter) collectStructInfo(path string, l *schemadef.Layout) {
 	p := t.paths[path]
 	if p == nil {
-		p = &place{goSizes: map[string]int{}, tags: map[int]schemadef.Field{}}
+		p = &structInfo{goSizes: map[string]int{}, tags: map[int]schemadef.Field{}}
 		t.paths[path] = p
 	}
 	p.flexible = p.flexible || l.Flexible
@@ -81,7 +84,7 @@ func (t *tables) survey(path string, l *schemadef.Layout) {
 			s = s.Elem
 		}
 		if s.Layout != nil {
-			t.survey(path+"."+f.Name, s.Layout)
+			t.collectStructInfo(path+"."+f.Name, s.Layout)
 		}
 		if f.Tag >= 0 {
 			p.tags[f.Tag] = f
@@ -90,8 +93,8 @@ func (t *tables) survey(path string, l *schemadef.Layout) {
 	}
 }
 
-// goSize is the size of kmsg's Go type in bytes, each field padded to a word.
-func (t *tables) goSize(path string, s *schemadef.Type) int {
+// goSize returns the size of kmsg's Go type in bytes, with each field padded to a word.
+func (t *schemaTableWriter) goSize(path string, s *schemadef.Type) int {
 	switch {
 	case s.Kind == "array" || s.Kind == "bytes" || s.Kind == "records":
 		return 24
@@ -103,23 +106,24 @@ func (t *tables) goSize(path string, s *schemadef.Type) int {
 	return 8
 }
 
-// structSize is the size of kmsg's struct at a path, with room for fields that only older versions had.
-func (t *tables) structSize(path string) int {
-	n := 8 + 16 // UnknownTags, older fields
+// structSize returns the size in bytes of the kmsg struct at path, including an allowance for
+// fields of removed versions.
+func (t *schemaTableWriter) structSize(path string) int {
+	n := 8 + 16 // UnknownTags plus fields of removed versions
 	for _, size := range t.paths[path].goSizes {
 		n += size
 	}
 	return n
 }
 
-// allocated is what an allocator takes for a size: an eighth more, for its size classes.
-func allocated(size int) int { return (size*9 + 7) / 8 }
+// allocationSize adds one eighth to size to account for the Go allocator's size classes.
+func allocationSize(size int) int { return (size*9 + 7) / 8 }
 
-// layout is the variable of a layout.
-func (t *tables) layout(path string, l *schemadef.Layout) (string, error) {
+// emitLayout emits the table entry for a layout and returns its variable name.
+func (t *schemaTableWriter) emitLayout(path string, l *schemadef.Layout) (string, error) {
 	var fields []string
 	for i := 0; i < len(l.Fields); i++ {
-		run := 0 // bytes of the fields of fixed size from here on, which are checked as one
+		run := 0 // total bytes of consecutive fixed-size fields, which are validated together
 		j := i
 		for ; j < len(l.Fields) && fixedSizes[l.Fields[j].Type.Kind] > 0; j++ {
 			run += fixedSizes[l.Fields[j].Type.Kind]
@@ -129,7 +133,7 @@ func (t *tables) layout(path string, l *schemadef.Layout) (string, error) {
 			i = j - 1
 			continue
 		}
-		text, err := t.field(path, l.Fields[i])
+		text, err := t.fieldLiteral(path, l.Fields[i])
 		if err != nil {
 			return "", err
 		}
@@ -149,7 +153,7 @@ func (t *tables) layout(path string, l *schemadef.Layout) (string, error) {
 				tags = append(tags, fmt.Sprintf("{name: %q, tag: %d, kind: forbidden}", p.tags[n].Name, n))
 				continue
 			}
-			text, err := t.field(path, p.tags[n])
+			text, err := t.fieldLiteral(path, p.tags[n])
 			if err != nil {
 				return "", err
 			}
@@ -159,15 +163,15 @@ func (t *tables) layout(path string, l *schemadef.Layout) (string, error) {
 			fmt.Fprintf(&b, "tags: []layoutField{\n%s,\n}, ", strings.Join(tags, ",\n"))
 		}
 	}
-	if size := fixedLayout(l); size > 0 {
+	if size := fixedLayoutSize(l); size > 0 {
 		fmt.Fprintf(&b, "size: %d, ", size)
 	}
-	fmt.Fprintf(&b, "least: %d}", minimum(&schemadef.Type{Kind: "struct", Layout: l}))
-	return t.variable(b.String()), nil
+	fmt.Fprintf(&b, "least: %d}", minWireSize(&schemadef.Type{Kind: "struct", Layout: l}))
+	return t.internLayout(b.String()), nil
 }
 
-// fixedLayout is the size of a struct that has no other; 0 if it varies.
-func fixedLayout(l *schemadef.Layout) int {
+// fixedLayoutSize returns the encoded size of a struct in bytes, or 0 if the size varies.
+func fixedLayoutSize(l *schemadef.Layout) int {
 	n := 0
 	for _, f := range l.Fields {
 		size := fixedSizes[f.Type.Kind]
@@ -182,19 +186,20 @@ func fixedLayout(l *schemadef.Layout) int {
 	return n
 }
 
-// variable names a layout's text; equal ones share it.
-func (t *tables) variable(text string) string {
+// internLayout returns the name of the variable that holds a layout literal, emitting the variable
+// on first use.
+func (t *schemaTableWriter) internLayout(text string) string {
 	name, ok := t.names[text]
 	if !ok {
 		name = fmt.Sprintf("layout%d", len(t.names))
 		t.names[text] = name
-		t.p("var %s = %s\n", name, text)
+		t.linef("var %s = %s\n", name, text)
 	}
 	return name
 }
 
-// field is the text of one field that is not part of a run of fixed size, or of a tagged one.
-func (t *tables) field(path string, f schemadef.Field) (string, error) {
+// fieldLiteral returns the Go literal for a variable-size or tagged field.
+func (t *schemaTableWriter) fieldLiteral(path string, f schemadef.Field) (string, error) {
 	path += "." + f.Name
 	var b strings.Builder
 	fmt.Fprintf(&b, "{name: %q, ", f.Name)
@@ -210,22 +215,22 @@ func (t *tables) field(path string, f schemadef.Field) (string, error) {
 	case s.Kind == "bytes" || s.Kind == "records":
 		b.WriteString("kind: blob")
 	case s.Kind == "array":
-		elem, memory, err := t.element(path, s.Elem)
+		elem, memory, err := t.emitElementLayout(path, s.Elem)
 		if err != nil {
 			return "", err
 		}
 		fmt.Fprintf(&b, "kind: array, elem: &%s, memory: %d", elem, memory)
 	case s.Layout != nil:
-		elem, err := t.layout(path, s.Layout)
+		elem, err := t.emitLayout(path, s.Layout)
 		if err != nil {
 			return "", err
 		}
 		fmt.Fprintf(&b, "kind: object, elem: &%s", elem)
 		if s.Nullable {
-			fmt.Fprintf(&b, ", memory: %d", allocated(t.structSize(path)))
+			fmt.Fprintf(&b, ", memory: %d", allocationSize(t.structSize(path)))
 		}
 	default:
-		return "", fmt.Errorf("%s: type %q", f.Name, s.Kind)
+		return "", fmt.Errorf("%s: unsupported type %q", f.Name, s.Kind)
 	}
 	if s.Compact {
 		b.WriteString(", compact: true")
@@ -237,25 +242,26 @@ func (t *tables) field(path string, f schemadef.Field) (string, error) {
 	return b.String(), nil
 }
 
-// element is the layout of an array's element and the memory that one takes.
-func (t *tables) element(path string, s *schemadef.Type) (name string, memory int, err error) {
+// emitElementLayout emits the layout of an array element and returns its variable name and the
+// decoded size of one element in bytes.
+func (t *schemaTableWriter) emitElementLayout(path string, s *schemadef.Type) (name string, memory int, err error) {
 	if s.Layout != nil {
 		if s.Nullable {
-			return "", 0, fmt.Errorf("%s: an array of nullable structs", path)
+			return "", 0, fmt.Errorf("%s: arrays of nullable structs are not supported", path)
 		}
-		name, err = t.layout(path, s.Layout)
-		return name, allocated(t.structSize(path)), err
+		name, err = t.emitLayout(path, s.Layout)
+		return name, allocationSize(t.structSize(path)), err
 	}
 	if s.Elem != nil {
-		return "", 0, fmt.Errorf("%s: an array of arrays", path)
+		return "", 0, fmt.Errorf("%s: nested arrays are not supported", path)
 	}
 	if size := fixedSizes[s.Kind]; size > 0 {
-		return t.variable(fmt.Sprintf("layout{size: %d, least: %d}", size, size)), allocated(size), nil
+		return t.internLayout(fmt.Sprintf("layout{size: %d, least: %d}", size, size)), allocationSize(size), nil
 	}
-	one, err := t.field(path, schemadef.Field{Name: "", Tag: -1, Type: s})
+	literal, err := t.fieldLiteral(path, schemadef.Field{Name: "", Tag: -1, Type: s})
 	if err != nil {
 		return "", 0, err
 	}
-	text := fmt.Sprintf("layout{fields: []layoutField{%s}, least: %d}", one, minimum(s))
-	return t.variable(text), allocated(t.goSize(path, s)), nil
+	text := fmt.Sprintf("layout{fields: []layoutField{%s}, least: %d}", literal, minWireSize(s))
+	return t.internLayout(text), allocationSize(t.goSize(path, s)), nil
 }
