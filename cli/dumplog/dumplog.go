@@ -18,26 +18,27 @@ import (
 	"minikafka/logstore"
 )
 
-// dumper is one run of dump-log: Apache Kafka's DumpLogSegments, line for line, and an exit status that
-// says whether anything was wrong.
+// dumper holds the options and state of one dump-log run. The output matches Apache Kafka's
+// DumpLogSegments; in addition, the exit status reports whether verification failed.
 type dumper struct {
-	fs       vfs.FS
-	out      *bufio.Writer
-	errOut   io.Writer
-	files    []string
-	deep     bool
-	print    bool // record contents
-	metadata bool // records of the metadata log
-	// coordinator is whose topic the records are of: group-coordinator, transaction-coordinator, share-coordinator.
+	fs        vfs.FS
+	out       *bufio.Writer
+	errOut    io.Writer
+	files     []string
+	deep      bool
+	printData bool // print record keys and values
+	metadata  bool // decode records as cluster metadata
+	// coordinator selects the internal topic decoder: "group-coordinator",
+	// "transaction-coordinator", "share-coordinator", or "" for none.
 	coordinator                  string
 	offsets, transactions, share bool
-	skipMeta                     bool // of records
-	sanity                       bool
-	verify                       bool
+	skipMeta                     bool // omit each record's offset, timestamp and sizes
+	sanityCheckOnly              bool
+	verifyOnly                   bool
 	maxBytes                     int64
-	maxBatch                     int64 // what is read of a batch that an index points at
-	wrong                        int   // things that are wrong
-	notes                        notes
+	maxBatch                     int64 // max bytes to read at an index entry's position
+	errorCount                   int   // number of verification errors found
+	mismatches                   mismatchReport
 	schema                       recordSchemas
 }
 
@@ -51,7 +52,7 @@ func Command() *cobra.Command {
 
 Files: .log, .index, .timeindex, .txnindex and .snapshot of a partition, leader-epoch-checkpoint and
 partition.metadata; the offset checkpoints of a data directory; .log and .checkpoint of the metadata log.
-Everything that is read is verified: the exit status is 1 when anything is wrong.`,
+All data that is read is verified. The exit status is 1 if verification fails.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			d.out, d.errOut = bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), cmd.ErrOrStderr()
@@ -59,24 +60,24 @@ Everything that is read is verified: the exit status is 1 when anything is wrong
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&d.files, "files", nil, "the files, comma-separated")
+	f.StringSliceVar(&d.files, "files", nil, "comma-separated files to dump")
 	f.BoolVar(&d.deep, "deep-iteration", false, "print each record, not only each batch")
-	f.BoolVar(&d.print, "print-data-log", false, "print the contents of records")
-	f.BoolVar(&d.metadata, "cluster-metadata-decoder", false, "the records are of the metadata log")
-	f.BoolVar(&d.offsets, "offsets-decoder", false, "the records are of __consumer_offsets")
-	f.BoolVar(&d.transactions, "transaction-log-decoder", false, "the records are of __transaction_state")
-	f.BoolVar(&d.share, "share-group-state-decoder", false, "the records are of __share_group_state")
-	f.BoolVar(&d.skipMeta, "skip-record-metadata", false, "print the contents of records alone, and no control records")
-	f.BoolVar(&d.sanity, "index-sanity-check", false, "check only what a start checks of an index")
-	f.BoolVar(&d.verify, "verify-index-only", false, "verify indexes without printing them")
-	f.Int64Var(&d.maxBytes, "max-bytes", math.MaxInt32, "bytes of each .log to read")
-	f.Int64Var(&d.maxBatch, "max-message-size", 5<<20, "size of the largest batch")
+	f.BoolVar(&d.printData, "print-data-log", false, "print the contents of records")
+	f.BoolVar(&d.metadata, "cluster-metadata-decoder", false, "decode records as cluster metadata")
+	f.BoolVar(&d.offsets, "offsets-decoder", false, "decode records as __consumer_offsets data")
+	f.BoolVar(&d.transactions, "transaction-log-decoder", false, "decode records as __transaction_state data")
+	f.BoolVar(&d.share, "share-group-state-decoder", false, "decode records as __share_group_state data")
+	f.BoolVar(&d.skipMeta, "skip-record-metadata", false, "print only record contents, and skip control records")
+	f.BoolVar(&d.sanityCheckOnly, "index-sanity-check", false, "run only the index checks that the broker runs at startup")
+	f.BoolVar(&d.verifyOnly, "verify-index-only", false, "verify indexes without printing them")
+	f.Int64Var(&d.maxBytes, "max-bytes", math.MaxInt32, "maximum bytes to read from each .log file")
+	f.Int64Var(&d.maxBatch, "max-message-size", 5<<20, "maximum batch size in bytes")
 	_ = cmd.MarkFlagRequired("files")
 	return cmd
 }
 
-// errDump is why the exit status is 1; what was wrong is printed by then.
-var errDump = errors.New("dump-log: something is wrong with the files")
+// errVerificationFailed sets exit status 1 after the individual errors have been printed.
+var errVerificationFailed = errors.New("dump-log: file verification failed")
 
 func (d *dumper) run() error {
 	switch {
@@ -87,8 +88,8 @@ func (d *dumper) run() error {
 	case d.share:
 		d.coordinator = "share-coordinator"
 	}
-	d.print = d.print || d.metadata || d.coordinator != ""
-	d.deep = d.deep || d.print
+	d.printData = d.printData || d.metadata || d.coordinator != ""
+	d.deep = d.deep || d.printData
 	if d.metadata || d.coordinator != "" {
 		var err error
 		if d.schema, err = loadRecordSchemas(); err != nil {
@@ -97,39 +98,39 @@ func (d *dumper) run() error {
 	}
 	for _, file := range d.files {
 		d.printf("Dumping %s\n", file)
-		if err := d.file(file); err != nil {
-			d.complain("%s: %v\n", file, err)
+		if err := d.dumpFile(file); err != nil {
+			d.reportError("%s: %v\n", file, err)
 		}
 	}
-	d.notes.print(d)
+	d.mismatches.print(d)
 	if err := d.out.Flush(); err != nil {
 		return err
 	}
-	if d.wrong > 0 {
-		return errDump
+	if d.errorCount > 0 {
+		return errVerificationFailed
 	}
 	return nil
 }
 
-func (d *dumper) file(path string) error {
+func (d *dumper) dumpFile(path string) error {
 	name := filepath.Base(path)
 	switch filepath.Ext(name) {
 	case ".log", ".checkpoint":
-		return d.log(path)
+		return d.dumpSegment(path)
 	case ".index":
-		return d.index(path)
+		return d.dumpOffsetIndex(path)
 	case ".timeindex":
-		return d.timeIndex(path)
+		return d.dumpTimeIndex(path)
 	case ".txnindex":
-		return d.txnIndex(path)
+		return d.dumpTxnIndex(path)
 	case ".snapshot":
-		return d.snapshot(path)
+		return d.dumpProducerSnapshot(path)
 	}
 	switch {
 	case name == logstore.LeaderEpochFile:
-		return d.checkpoint(path, "epoch", "startOffset")
+		return d.dumpCheckpoint(path, "epoch", "startOffset")
 	case slices.Contains(logstore.CheckpointFiles(), name):
-		return d.checkpoint(path, "topic", "partition", "offset")
+		return d.dumpCheckpoint(path, "topic", "partition", "offset")
 	case name == logstore.PartitionMetadataFile:
 		id, err := logstore.InspectTopicID(d.fs, filepath.Dir(path))
 		if err == nil {
@@ -142,13 +143,13 @@ func (d *dumper) file(path string) error {
 	return nil
 }
 
-func (d *dumper) checkpoint(path string, names ...string) error {
-	rows, err := logstore.InspectCheckpoint(d.fs, path, len(names))
+func (d *dumper) dumpCheckpoint(path string, names ...string) error {
+	entries, err := logstore.InspectCheckpoint(d.fs, path, len(names))
 	if err != nil {
 		return err
 	}
-	for _, row := range rows {
-		for i, value := range row {
+	for _, entry := range entries {
+		for i, value := range entry {
 			if i > 0 {
 				d.printf(" ")
 			}
@@ -161,37 +162,39 @@ func (d *dumper) checkpoint(path string, names ...string) error {
 
 func (d *dumper) printf(format string, args ...any) { _, _ = fmt.Fprintf(d.out, format, args...) }
 
-// complain says what is wrong, on the error output, after what was printed so far.
-func (d *dumper) complain(format string, args ...any) {
-	d.wrong++
+// reportError counts a verification error and prints it to stderr. It flushes stdout first to keep
+// the output in order.
+func (d *dumper) reportError(format string, args ...any) {
+	d.errorCount++
 	_ = d.out.Flush()
 	_, _ = fmt.Fprintf(d.errOut, format, args...)
 }
 
-// notes are findings that Kafka prints at the end, by file.
-type notes struct {
-	list []note
+// mismatchReport collects index mismatches and offset gaps per file. As in Kafka, they are printed
+// after all files.
+type mismatchReport struct {
+	sections []reportSection
 }
 
-type note struct {
+type reportSection struct {
 	title, file string
 	lines       []string
 }
 
-// add keeps one line; title and file are the heading.
-func (n *notes) add(title, file, line string) {
-	for i := range n.list {
-		if n.list[i].title == title && n.list[i].file == file {
-			n.list[i].lines = append(n.list[i].lines, line)
+// add appends line to the section identified by title and file.
+func (n *mismatchReport) add(title, file, line string) {
+	for i := range n.sections {
+		if n.sections[i].title == title && n.sections[i].file == file {
+			n.sections[i].lines = append(n.sections[i].lines, line)
 			return
 		}
 	}
-	n.list = append(n.list, note{title, file, []string{line}})
+	n.sections = append(n.sections, reportSection{title, file, []string{line}})
 }
 
-func (n *notes) print(d *dumper) {
+func (n *mismatchReport) print(d *dumper) {
 	_ = d.out.Flush()
-	for _, note := range n.list {
+	for _, note := range n.sections {
 		_, _ = fmt.Fprintf(d.errOut, "%s%s\n  %s\n", note.title, note.file, strings.Join(note.lines, "\n  "))
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"minikafka/protocol"
 )
 
-// dump runs kafka-dump-log.
-func dump(args ...string) (out, errOut string, err error) {
+// runDumpLog runs dump-log and returns its stdout, stderr and error.
+func runDumpLog(args ...string) (out, errOut string, err error) {
 	cmd := Command()
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	var o, e bytes.Buffer
@@ -30,8 +30,8 @@ func dump(args ...string) (out, errOut string, err error) {
 	return o.String(), e.String(), err
 }
 
-// someLog is a closed log with two segments of batches, and returns its directory.
-func someLog(t *testing.T) string {
+// writeTestLog writes and closes a log with two segments, and returns its directory.
+func writeTestLog(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "topic-0")
 	l, err := logstore.OpenLog(context.Background(), logstore.LogOptions{
@@ -53,7 +53,7 @@ func someLog(t *testing.T) string {
 	return dir
 }
 
-func all(t *testing.T, dir string) string {
+func listLogFiles(t *testing.T, dir string) string {
 	t.Helper()
 	var files []string
 	entries, err := os.ReadDir(dir)
@@ -66,8 +66,8 @@ func all(t *testing.T, dir string) string {
 }
 
 func TestDumpLogPrintsBatchesRecordsAndIndexes(t *testing.T) {
-	dir := someLog(t)
-	out, errOut, err := dump("--files", all(t, dir), "--print-data-log")
+	dir := writeTestLog(t)
+	out, errOut, err := runDumpLog("--files", listLogFiles(t, dir), "--print-data-log")
 	require.NoError(t, err, errOut)
 	require.Empty(t, errOut)
 	for _, want := range []string{
@@ -84,12 +84,12 @@ func TestDumpLogPrintsBatchesRecordsAndIndexes(t *testing.T) {
 	}
 }
 
-// TestDumpLogFailsWhenAnythingIsWrong damages one file at a time.
-func TestDumpLogFailsWhenAnythingIsWrong(t *testing.T) {
-	for name, damage := range map[string]struct {
-		file  string
-		do    func(b []byte) []byte
-		finds string
+// Each subtest corrupts one file of an otherwise valid log.
+func TestDumpLogDetectsCorruptFiles(t *testing.T) {
+	for name, tc := range map[string]struct {
+		file       string
+		corrupt    func(b []byte) []byte
+		wantOutput string
 	}{
 		"checksum":            {"00000000000000000000.log", func(b []byte) []byte { b[100] ^= 1; return b }, "wrong checksum"},
 		"torn tail":           {"00000000000000000000.log", func(b []byte) []byte { return b[:len(b)-3] }, "invalid bytes at the end of 00000000000000000000.log"},
@@ -103,48 +103,49 @@ func TestDumpLogFailsWhenAnythingIsWrong(t *testing.T) {
 		"topic id":            {"partition.metadata", func([]byte) []byte { return []byte("version: 0\n") }, "partition.metadata"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := someLog(t)
-			path := filepath.Join(dir, damage.file)
+			dir := writeTestLog(t)
+			path := filepath.Join(dir, tc.file)
 			data, err := os.ReadFile(path)
 			require.NoError(t, err)
-			require.NoError(t, os.WriteFile(path, damage.do(data), 0o600))
-			out, errOut, err := dump("--files", all(t, dir))
-			require.ErrorIs(t, err, errDump)
-			require.Contains(t, out+errOut, damage.finds)
+			require.NoError(t, os.WriteFile(path, tc.corrupt(data), 0o600))
+			out, errOut, err := runDumpLog("--files", listLogFiles(t, dir))
+			require.ErrorIs(t, err, errVerificationFailed)
+			require.Contains(t, out+errOut, tc.wantOutput)
 		})
 	}
 }
 
-func TestDumpLogLimitsAndQuietModes(t *testing.T) {
-	dir := someLog(t)
+func TestDumpLogMaxBytesAndIndexCheckFlags(t *testing.T) {
+	dir := writeTestLog(t)
 	log, index := filepath.Join(dir, "00000000000000000000.log"), filepath.Join(dir, "00000000000000000000.index")
-	out, _, err := dump("--files", log, "--max-bytes", "400")
+	out, _, err := runDumpLog("--files", log, "--max-bytes", "400")
 	require.NoError(t, err)
 	require.Equal(t, 2, strings.Count(out, "baseOffset: "))
-	out, _, err = dump("--files", index, "--verify-index-only")
+	out, _, err = runDumpLog("--files", index, "--verify-index-only")
 	require.NoError(t, err)
 	require.Equal(t, "Dumping "+index+"\n", out)
-	out, _, err = dump("--files", index, "--index-sanity-check")
+	out, _, err = runDumpLog("--files", index, "--index-sanity-check")
 	require.NoError(t, err)
 	require.Equal(t, "Dumping "+index+"\n"+index+" passed sanity check.\n", out)
-	_, _, err = dump("--files", filepath.Join(dir, "missing.log"))
+	_, _, err = runDumpLog("--files", filepath.Join(dir, "missing.log"))
 	require.Error(t, err)
-	_, errOut, err := dump("--files", os.Args[0])
+	_, errOut, err := runDumpLog("--files", os.Args[0])
 	require.NoError(t, err)
 	require.Contains(t, errOut, "Ignoring unknown file")
-	_, _, err = dump()
+	_, _, err = runDumpLog()
 	require.Error(t, err)
 }
 
-// TestEveryMetadataRecordIsPrintedInEveryVersion takes the codecs' word for what a record is.
-func TestEveryMetadataRecordIsPrintedInEveryVersion(t *testing.T) {
+// Every metadata record type and version in the schemas must also be known to the generated codecs.
+func TestMetadataJSONSupportsAllRecordVersions(t *testing.T) {
 	schemas, err := loadRecordSchemas()
 	require.NoError(t, err)
 	require.Greater(t, len(schemas.metadata), 25)
 	for key, schema := range schemas.metadata {
 		for version := int64(0); version <= int64(schema.MaxVersion); version++ {
 			bare := []byte{1, byte(key), byte(version)}
-			bare = append(bare, make([]byte, 200)...) // no field is longer than this, and all zero is valid for none but lengths
+			// Zero padding is enough: only the record type and version must be recognized.
+			bare = append(bare, make([]byte, 200)...)
 			_, _, err := metadata.DecodeRecord(bare)
 			var unknown *metadata.UnknownRecordError
 			require.False(t, err != nil && errors.As(err, &unknown), "%s v%d is unknown to the codecs", schema.Name, version)
@@ -171,11 +172,11 @@ func TestEveryMetadataRecordIsPrintedInEveryVersion(t *testing.T) {
 	require.ErrorContains(t, err, "unknown metadata id 120")
 }
 
-func TestDoublesArePrintedAsJavaDoes(t *testing.T) {
+func TestFormatJavaDouble(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0.0", 1: "1.0", -2.5: "-2.5", 1024: "1024.0", 1e7: "1.0E7", 12345678: "1.2345678E7", 0.001: "0.001", 0.0001: "1.0E-4", 9999999: "9999999.0",
 	} {
-		require.Equal(t, want, javaDouble(v))
+		require.Equal(t, want, formatJavaDouble(v))
 	}
 }
 

@@ -16,11 +16,12 @@ import (
 	"minikafka/protocol"
 )
 
-// metadataRecord is a record of the metadata log as JSON, as Kafka prints it.
-func (d *dumper) metadataRecord(value []byte, offset int64) string {
+// formatMetadataRecord returns a metadata log record in Kafka's JSON format, or an error line if it
+// cannot be decoded.
+func (d *dumper) formatMetadataRecord(value []byte, offset int64) string {
 	text, err := d.schema.metadataJSON(value)
 	if err != nil {
-		d.wrong++
+		d.errorCount++
 		return fmt.Sprintf("Error at %d, skipping. %v", offset, err)
 	}
 	return text
@@ -28,12 +29,12 @@ func (d *dumper) metadataRecord(value []byte, offset int64) string {
 
 func (s *recordSchemas) metadataJSON(value []byte) (string, error) {
 	r := recordReader{b: value}
-	frame, key, version := r.uvarint(), r.uvarint(), r.uvarint()
+	frame, key, version := r.readUvarint(), r.readUvarint(), r.readUvarint()
 	if r.err != nil {
 		return "", r.err
 	}
 	if frame != 1 {
-		return "", fmt.Errorf("frame version %d", frame)
+		return "", fmt.Errorf("unsupported frame version %d", frame)
 	}
 	schema := s.metadata[key]
 	if schema == nil {
@@ -43,34 +44,35 @@ func (s *recordSchemas) metadataJSON(value []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	data := r.object(layout)
+	data := r.readStruct(layout)
 	if r.err == nil && len(r.b) > 0 {
 		r.err = fmt.Errorf("found %d byte(s) of garbage after %s", len(r.b), schema.Name)
 	}
-	return fmt.Sprintf(`{"type":"%s","version":%d,"data":%s}`, typeName(schema.Name), version, data), r.err
+	return fmt.Sprintf(`{"type":"%s","version":%d,"data":%s}`, upperSnakeCase(schema.Name), version, data), r.err
 }
 
-// coordinatorRecord is a record of a coordinator's topic as JSON: key and value.
-func (d *dumper) coordinatorRecord(r *protocol.Record, offset int64) (key, value string) {
+// formatCoordinatorRecord returns the key and value of a record from a coordinator's internal topic
+// as JSON.
+func (d *dumper) formatCoordinatorRecord(r *protocol.Record, offset int64) (key, value string) {
 	key, value, err := d.schema.coordinatorJSON(d.coordinator, r.Key, r.Value)
 	if errors.Is(err, errUnknownType) {
 		return fmt.Sprintf("%v at offset %d, skipping.", err, offset), ""
 	}
 	if err != nil {
-		d.wrong++
+		d.errorCount++
 		return fmt.Sprintf("Error at offset %d, skipping. %v", offset, err), ""
 	}
 	return key, value
 }
 
-var errUnknownType = errors.New("Unknown record type") //nolint:staticcheck // it is printed as Kafka prints it
+var errUnknownType = errors.New("Unknown record type") //nolint:staticcheck // matches Apache Kafka's message
 
 func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (keyJSON, valueJSON string, err error) {
 	r := recordReader{b: key}
-	number := uint16(r.fixed(2))
-	keySchema, valueSchema := s.keys[coordinatorRecordType{coordinator, number}], s.values[coordinatorRecordType{coordinator, number}]
+	recordType := uint16(r.readUint(2))
+	keySchema, valueSchema := s.keys[coordinatorRecordType{coordinator, recordType}], s.values[coordinatorRecordType{coordinator, recordType}]
 	if r.err == nil && (keySchema == nil || valueSchema == nil) {
-		return "", "", fmt.Errorf("%w %d", errUnknownType, number)
+		return "", "", fmt.Errorf("%w %d", errUnknownType, recordType)
 	}
 	if r.err != nil {
 		return "", "", r.err
@@ -79,42 +81,42 @@ func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (
 	if err != nil {
 		return "", "", err
 	}
-	data := r.object(layout)
+	data := r.readStruct(layout)
 	if r.err != nil {
 		return "", "", r.err
 	}
-	keyJSON = fmt.Sprintf(`{"type":"%d","data":%s}`, number, data)
+	keyJSON = fmt.Sprintf(`{"type":"%d","data":%s}`, recordType, data)
 	if value == nil {
 		return keyJSON, "<DELETE>", nil
 	}
 	r = recordReader{b: value, protocols: s}
-	version := int16(r.fixed(2))
+	version := int16(r.readUint(2))
 	if layout, err = valueSchema.layout(int64(version)); err != nil {
 		return "", "", err
 	}
-	data = r.object(layout)
+	data = r.readStruct(layout)
 	return keyJSON, fmt.Sprintf(`{"version":"%d","data":%s}`, version, data), r.err
 }
 
-// consumerProtocol decodes what a classic group's member said in the consumer protocol; false when it is no
-// such thing.
-func (s *recordSchemas) consumerProtocol(field string, b []byte) (string, bool) {
+// consumerProtocolJSON decodes a classic group member's subscription or assignment. It returns
+// false for other fields and for malformed data.
+func (s *recordSchemas) consumerProtocolJSON(field string, b []byte) (string, bool) {
 	name := map[string]string{"subscription": "ConsumerProtocolSubscription", "assignment": "ConsumerProtocolAssignment"}[field]
 	schema := s.byName[name]
 	if schema == nil || len(b) < 2 {
 		return "", false
 	}
 	r := recordReader{b: b}
-	layout, err := schema.layout(min(int64(r.fixed(2)), int64(schema.MaxVersion)))
+	layout, err := schema.layout(min(int64(r.readUint(2)), int64(schema.MaxVersion)))
 	if err != nil {
 		return "", false
 	}
-	text := r.object(layout)
+	text := r.readStruct(layout)
 	return text, r.err == nil
 }
 
-// typeName is TopicRecord as TOPIC_RECORD.
-func typeName(name string) string {
+// upperSnakeCase converts a name such as TopicRecord to TOPIC_RECORD.
+func upperSnakeCase(name string) string {
 	var b strings.Builder
 	for i, c := range name {
 		if i > 0 && c >= 'A' && c <= 'Z' {
@@ -125,8 +127,9 @@ func typeName(name string) string {
 	return strings.ToUpper(b.String())
 }
 
-// controls are the control records that have a layout, with the name that Kafka prints.
-var controls = map[protocol.ControlType]struct{ title, schema string }{ //nolint:gochecknoglobals // a constant table
+// controlRecordSchemas maps each KRaft control record type to its label in Kafka's output and its
+// schema name.
+var controlRecordSchemas = map[protocol.ControlType]struct{ title, schema string }{ //nolint:gochecknoglobals // read-only lookup table
 	protocol.ControlLeaderChange:   {"LeaderChange:", "LeaderChangeMessage"},
 	protocol.ControlSnapshotHeader: {"SnapshotHeader", "SnapshotHeaderRecord"},
 	protocol.ControlSnapshotFooter: {"SnapshotFooter", "SnapshotFooterRecord"},
@@ -134,10 +137,10 @@ var controls = map[protocol.ControlType]struct{ title, schema string }{ //nolint
 	protocol.ControlKRaftVoters:    {"KRaftVoters", "VotersRecord"},
 }
 
-func (d *dumper) printControl(r *protocol.Record) {
+func (d *dumper) printControlRecord(r *protocol.Record) {
 	kind, err := protocol.ControlTypeOf(r.Key)
 	if err != nil {
-		d.complain("%v\n", err)
+		d.reportError("%v\n", err)
 		return
 	}
 	if kind == protocol.ControlAbort || kind == protocol.ControlCommit {
@@ -146,32 +149,32 @@ func (d *dumper) printControl(r *protocol.Record) {
 			name = "COMMIT"
 		}
 		if len(r.Value) < 6 {
-			d.complain("transaction marker of %d bytes\n", len(r.Value))
+			d.reportError("transaction marker too short: %d bytes\n", len(r.Value))
 			return
 		}
 		d.printf(" endTxnMarker: %s coordinatorEpoch: %d", name, int32(binary.BigEndian.Uint32(r.Value[2:])))
 		return
 	}
-	control, known := controls[kind]
+	control, known := controlRecordSchemas[kind]
 	if !known {
 		d.printf(" controlType: UNKNOWN(%d)", kind)
 		return
 	}
 	if d.schema.byName == nil {
 		if d.schema, err = loadRecordSchemas(); err != nil {
-			d.complain("%v\n", err)
+			d.reportError("%v\n", err)
 			return
 		}
 	}
 	text, err := d.schema.controlJSON(control.schema, r.Value)
 	if err != nil {
-		d.complain("%s: %v\n", control.schema, err)
+		d.reportError("%s: %v\n", control.schema, err)
 	}
 	d.printf(" %s %s", control.title, text)
 }
 
-// controlJSON decodes a control record's value; its first field is its version. Of a version that is newer
-// than ours the rest is left out.
+// controlJSON decodes a control record value, which starts with its version. An unknown newer
+// version is decoded with the latest known layout, ignoring trailing bytes.
 func (s *recordSchemas) controlJSON(name string, value []byte) (string, error) {
 	if len(value) < 2 {
 		return "{}", errEndOfRecord
@@ -182,22 +185,24 @@ func (s *recordSchemas) controlJSON(name string, value []byte) (string, error) {
 		return "{}", err
 	}
 	r := recordReader{b: value}
-	text := r.object(layout)
+	text := r.readStruct(layout)
 	return text, r.err
 }
 
-var errEndOfRecord = errors.New("the record ends within a field")
+var errEndOfRecord = errors.New("unexpected end of record")
 
-// recordReader decodes a record's fields to JSON. After an error all reads are zero.
+// recordReader decodes a record's fields to JSON. After the first error, all reads return zero
+// values.
 type recordReader struct {
 	b   []byte
 	err error
-	// protocols, when set, decodes the members of a group that says that it speaks the consumer protocol.
+	// protocols, if non-nil, is used to decode member metadata in groups whose protocol type is
+	// "consumer".
 	protocols *recordSchemas
 	consumer  bool
 }
 
-func (r *recordReader) take(n uint64) []byte {
+func (r *recordReader) readBytes(n uint64) []byte {
 	if r.err != nil || n > uint64(len(r.b)) {
 		r.err = errEndOfRecord
 		return nil
@@ -207,7 +212,7 @@ func (r *recordReader) take(n uint64) []byte {
 	return b
 }
 
-func (r *recordReader) uvarint() uint64 {
+func (r *recordReader) readUvarint() uint64 {
 	v, n := binary.Uvarint(r.b)
 	if r.err != nil || n <= 0 {
 		r.err = errEndOfRecord
@@ -217,113 +222,114 @@ func (r *recordReader) uvarint() uint64 {
 	return v
 }
 
-func (r *recordReader) fixed(n uint64) (v uint64) {
-	for _, c := range r.take(n) {
+func (r *recordReader) readUint(n uint64) (v uint64) {
+	for _, c := range r.readBytes(n) {
 		v = v<<8 | uint64(c)
 	}
 	return v
 }
 
-// taggedAfter are the tagged fields that Kafka prints before the end: each after the field that it stands
-// behind in Kafka's definition. The wire does not say.
-var taggedAfter = map[string]string{ //nolint:gochecknoglobals // a constant table
+// taggedFieldPredecessor maps a tagged field to the field that precedes it in Kafka's message
+// definition. Kafka prints fields in definition order, which the wire format does not preserve.
+var taggedFieldPredecessor = map[string]string{ //nolint:gochecknoglobals // read-only lookup table
 	"previous_producer_id": "producer_id",
 	"next_producer_id":     "previous_producer_id",
 	"next_producer_epoch":  "producer_epoch",
 }
 
-// object decodes a struct. Kafka leaves tagged fields that have their default value out of both the wire
-// and its JSON.
-func (r *recordReader) object(l *schemadef.Layout) string {
+// readStruct decodes a struct to a JSON object. Kafka omits tagged fields with default values from
+// both the wire format and the JSON.
+func (r *recordReader) readStruct(l *schemadef.Layout) string {
 	var names, parts []string
 	add := func(f *schemadef.Field, value string) {
-		at := len(parts)
-		if after := slices.Index(names, taggedAfter[f.Name]); after >= 0 && f.Tag >= 0 {
-			at = after + 1
+		pos := len(parts)
+		if after := slices.Index(names, taggedFieldPredecessor[f.Name]); after >= 0 && f.Tag >= 0 {
+			pos = after + 1
 		}
-		names = slices.Insert(names, at, f.Name)
-		parts = slices.Insert(parts, at, strconv.Quote(jsonName(f.Name))+":"+value)
+		names = slices.Insert(names, pos, f.Name)
+		parts = slices.Insert(parts, pos, strconv.Quote(jsonName(f.Name))+":"+value)
 	}
 	for i := range l.Fields {
-		add(&l.Fields[i], r.value(&l.Fields[i]))
+		add(&l.Fields[i], r.readValue(&l.Fields[i]))
 	}
 	if l.Flexible {
-		for n := r.uvarint(); n > 0 && r.err == nil; n-- {
-			tag, size := r.uvarint(), r.uvarint()
-			inner := recordReader{b: r.take(size)}
+		for n := r.readUvarint(); n > 0 && r.err == nil; n-- {
+			tag, size := r.readUvarint(), r.readUvarint()
+			inner := recordReader{b: r.readBytes(size)}
 			i := slices.IndexFunc(l.Tags, func(f schemadef.Field) bool { return uint64(f.Tag) == tag })
 			if i < 0 || r.err != nil {
 				continue
 			}
-			add(&l.Tags[i], inner.value(&l.Tags[i]))
+			add(&l.Tags[i], inner.readValue(&l.Tags[i]))
 			r.err = inner.err
 		}
 	}
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// length is that of a string, bytes or array; null is true for the null value.
-func (r *recordReader) length(f *schemadef.Field, size uint64) (n uint64, null bool) {
+// readLength reads the length prefix of a string, bytes or array field and reports whether the
+// value is null. size is the width of a non-compact prefix in bytes.
+func (r *recordReader) readLength(f *schemadef.Field, size uint64) (n uint64, null bool) {
 	if f.Type.Compact {
-		n = r.uvarint()
+		n = r.readUvarint()
 		return n - 1, n == 0
 	}
-	n = r.fixed(size)
+	n = r.readUint(size)
 	return n, n == 1<<(8*size)-1
 }
 
-func (r *recordReader) value(f *schemadef.Field) string {
+func (r *recordReader) readValue(f *schemadef.Field) string {
 	switch f.Type.Kind {
 	case "boolean":
-		return strconv.FormatBool(r.fixed(1) != 0)
+		return strconv.FormatBool(r.readUint(1) != 0)
 	case "int8":
-		return strconv.Itoa(int(int8(r.fixed(1))))
+		return strconv.Itoa(int(int8(r.readUint(1))))
 	case "int16":
-		return strconv.Itoa(int(int16(r.fixed(2))))
+		return strconv.Itoa(int(int16(r.readUint(2))))
 	case "uint16":
-		return strconv.Itoa(int(r.fixed(2)))
+		return strconv.Itoa(int(r.readUint(2)))
 	case "int32":
-		return strconv.Itoa(int(int32(r.fixed(4))))
+		return strconv.Itoa(int(int32(r.readUint(4))))
 	case "uint32":
-		return strconv.FormatUint(r.fixed(4), 10)
+		return strconv.FormatUint(r.readUint(4), 10)
 	case "int64":
-		return strconv.FormatInt(int64(r.fixed(8)), 10)
+		return strconv.FormatInt(int64(r.readUint(8)), 10)
 	case "float64":
-		return javaDouble(math.Float64frombits(r.fixed(8)))
+		return formatJavaDouble(math.Float64frombits(r.readUint(8)))
 	case "uuid":
-		return strconv.Quote(base64.RawURLEncoding.EncodeToString(r.take(16)))
+		return strconv.Quote(base64.RawURLEncoding.EncodeToString(r.readBytes(16)))
 	case "string":
-		return r.text(f)
+		return r.readString(f)
 	case "bytes":
-		n, null := r.length(f, 4)
+		n, null := r.readLength(f, 4)
 		if null {
 			return "null"
 		}
-		b := r.take(n)
+		b := r.readBytes(n)
 		if r.protocols != nil && r.consumer {
-			if text, ok := r.protocols.consumerProtocol(f.Name, b); ok {
+			if text, ok := r.protocols.consumerProtocolJSON(f.Name, b); ok {
 				return text
 			}
 		}
 		return strconv.Quote(base64.StdEncoding.EncodeToString(b))
 	case "array":
-		return r.array(f)
+		return r.readArray(f)
 	case "struct":
-		return r.object(f.Type.Layout)
+		return r.readStruct(f.Type.Layout)
 	}
 	r.err = fmt.Errorf("field %s has the unknown type %s", f.Name, f.Type.Kind)
 	return "null"
 }
 
-func (r *recordReader) text(f *schemadef.Field) string {
-	n, null := r.length(f, 2)
+func (r *recordReader) readString(f *schemadef.Field) string {
+	n, null := r.readLength(f, 2)
 	if null {
 		return "null"
 	}
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	s := string(r.take(n))
+	s := string(r.readBytes(n))
 	r.consumer = r.consumer || f.Name == "protocol_type" && s == "consumer"
 	if err := e.Encode(s); err != nil {
 		r.err = err
@@ -331,19 +337,19 @@ func (r *recordReader) text(f *schemadef.Field) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-func (r *recordReader) array(f *schemadef.Field) string {
-	n, null := r.length(f, 4)
+func (r *recordReader) readArray(f *schemadef.Field) string {
+	n, null := r.readLength(f, 4)
 	if null {
 		return "null"
 	}
 	var parts []string
 	for ; n > 0 && r.err == nil; n-- {
-		parts = append(parts, r.value(&schemadef.Field{Tag: -1, Type: f.Type.Elem}))
+		parts = append(parts, r.readValue(&schemadef.Field{Tag: -1, Type: f.Type.Elem}))
 	}
 	return "[" + strings.Join(parts, ",") + "]"
 }
 
-// jsonName is a schema's snake_case name as Kafka's camelCase one.
+// jsonName converts a snake_case schema field name to the camelCase name in Kafka's JSON.
 func jsonName(name string) string {
 	words := strings.Split(name, "_")
 	if words[0] == "kraft" {
@@ -357,8 +363,9 @@ func jsonName(name string) string {
 	return strings.Join(words, "")
 }
 
-// javaDouble is a double as Java prints it: with a fraction, and an exponent outside 10^-3 to 10^7.
-func javaDouble(v float64) string {
+// formatJavaDouble formats v like Java's Double.toString: always with a fraction, and with an
+// exponent outside [1e-3, 1e7).
+func formatJavaDouble(v float64) string {
 	abs := math.Abs(v)
 	if abs != 0 && (abs < 1e-3 || abs >= 1e7) {
 		mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(v, 'E', -1, 64), "E")

@@ -50,8 +50,8 @@ func loadRecordSchemas() (recordSchemas, error) {
 	return schemas, nil
 }
 
-// add indexes a schema by name and record type. Type IDs are unique only within a Kafka module, which
-// is parsed from the jar name "kafka-<module>-4.4.0.jar".
+// add indexes a schema by name and record type. Type IDs are unique only within a Kafka module,
+// which is parsed from the jar name "kafka-<module>-4.4.0.jar".
 func (s *recordSchemas) add(r *recordSchema) {
 	s.byName[r.Name] = r
 	module := strings.TrimPrefix(r.Jar, "kafka-")

@@ -2,13 +2,14 @@
 // container, health, storage, migrate, generate and secrets, plus kafka-server-start and
 // kafka-server-stop.
 //
-// server.go turns flags, environment variables and server.properties into a running [broker.Broker].
+// server.go turns flags, environment variables and server.properties into a running
+// [broker.Broker].
 package server
 
 import "github.com/spf13/cobra"
 
-// RootCommand returns the minikafka command with this package's subcommands. Without a subcommand it
-// runs a single-node development broker. The version is logged at startup.
+// RootCommand returns the minikafka command with this package's subcommands. Without a subcommand
+// it runs a single-node development broker. The version is logged at startup.
 func RootCommand(version string) *cobra.Command {
 	s := serverFlags{version: version}
 	cmd := &cobra.Command{

@@ -20,77 +20,83 @@ import (
 	"minikafka/web"
 )
 
-// console makes what a node serves by HTTP beside its health: package web, as a client of the node's own listeners.
-func console(v *config.Values, log *slog.Logger) func(*broker.Broker) http.Handler {
+// consoleHandler returns a constructor for the web console's HTTP handler. The console connects to
+// this node's listeners as an ordinary Kafka client.
+func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) http.Handler {
 	return func(b *broker.Broker) http.Handler {
 		l, err := consoleListener(v)
 		login := consoleLogin(v, b, log)
 		return web.New(web.Options{
-			Admit: func(r *http.Request) error { return cmp.Or(err, admitted(v, b.BoundAddress(l.Name), r)) },
+			Admit: func(r *http.Request) error { return cmp.Or(err, authorizeAnonymous(v, b.BoundAddress(l.Name), r)) },
 			Change: func(r *http.Request) error {
 				switch {
 				case broker.FromThisMachine(r):
 					return nil
 				case login != nil:
-					return errors.New("log in to change something")
+					return errors.New("log in to make changes")
 				}
-				return errors.New("nobody can log in here: only programs on its own machine may change something, at localhost")
+				return errors.New("console login is not available; changes are allowed only from the broker host, via localhost")
 			},
 			Broker:      func() string { return boundAddress(b, l) },
-			Connections: func() []web.Connection { return connections(b) },
-			Dial:        dialTo(v, b, l),
+			Connections: func() []web.Connection { return consoleConnections(b) },
+			Dial:        consoleDialer(v, b, l),
 			Login:       login,
 		})
 	}
 }
 
-// dialTo connects to a listener of this broker, or to those of the same name that others have.
-func dialTo(v *config.Values, b *broker.Broker, l config.Listener) func(context.Context, string, string) (net.Conn, error) {
+// consoleDialer returns a dial function for listener l on this broker or on other brokers. It
+// performs the TLS handshake for SASL_SSL listeners.
+func consoleDialer(v *config.Values, b *broker.Broker, l config.Listener) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)
-		if own := endpoint(b, l.Name); own != nil && own.Address() == address { // perhaps a name that is known outside only
+		// The advertised host name may not resolve locally.
+		if advertised := advertisedEndpoint(b, l.Name); advertised != nil && advertised.Address() == address {
 			address = boundAddress(b, l)
 		}
 		nc, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err != nil || l.Protocol != config.SASLSSL {
 			return nc, err
 		}
-		secure, err := consoleTLS(v, l, host)
+		tlsConfig, err := consoleTLSConfig(v, l, host)
 		if err == nil {
-			ready := tls.Client(nc, secure)
-			if err = ready.HandshakeContext(ctx); err == nil {
-				return ready, nil
+			tlsConn := tls.Client(nc, tlsConfig)
+			if err = tlsConn.HandshakeContext(ctx); err == nil {
+				return tlsConn, nil
 			}
 		}
 		_ = nc.Close()
-		return nil, fmt.Errorf("the console's connection to listener %s of %s: %w", l.Name, address, err)
+		return nil, fmt.Errorf("console failed to establish TLS with listener %s at %s: %w", l.Name, address, err)
 	}
 }
 
-// consoleTLS trusts whoever has this broker's own certificate, and whom brokers trust.
-func consoleTLS(v *config.Values, l config.Listener, host string) (*tls.Config, error) {
+// consoleTLSConfig returns a client TLS configuration that accepts this broker's own certificate
+// and any certificate that the listener's truststore accepts.
+func consoleTLSConfig(v *config.Values, l config.Listener, host string) (*tls.Config, error) {
 	c, err := security.ClientTLS(v.Listener(l.Name, ""), host, os.ReadFile)
 	if err != nil {
 		return nil, err
 	}
-	trusted := c.VerifyConnection
+	verify := c.VerifyConnection
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		if slices.ContainsFunc(c.Certificates, func(own tls.Certificate) bool { return own.Leaf.Equal(state.PeerCertificates[0]) }) {
+		if slices.ContainsFunc(c.Certificates, func(cert tls.Certificate) bool { return cert.Leaf.Equal(state.PeerCertificates[0]) }) {
 			return nil
 		}
-		return trusted(state)
+		return verify(state)
 	}
 	return c, nil
 }
 
-// consoleLogin is at a listener that asks for a password: that of the clients, if the brokers have another one. nil: there is none.
+// consoleLogin selects a SCRAM or PLAIN listener to authenticate console users against, using the
+// inter-broker listener only as a last resort. It returns nil if login is disabled or no listener
+// qualifies.
 func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Login {
 	if !config.Get(v, config.HTTPLogin) {
 		return nil
 	}
-	all, _ := config.Listeners(v) // the broker says what is wrong with them
+	all, _ := config.Listeners(v) // The broker reports invalid listeners at startup.
 	interBroker, _ := config.InterBrokerListener(v)
-	var ofBrokers *web.Login
+	var interBrokerLogin *web.Login
 	for _, l := range all {
 		if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
 			continue
@@ -100,26 +106,27 @@ func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Log
 		if len(mechanisms) == 0 {
 			continue
 		}
-		login := &web.Login{Mechanisms: mechanisms, Broker: func() string { return boundAddress(b, l) }, Dial: dialTo(v, b, l), Refuse: overheard, Logger: log}
+		login := &web.Login{Mechanisms: mechanisms, Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(v, b, l), Refuse: requireSecureTransport, Logger: log}
 		if l.Name != interBroker {
 			return login
 		}
-		ofBrokers = login
+		interBrokerLogin = login
 	}
-	return ofBrokers
+	return interBrokerLogin
 }
 
-// overheard refuses passwords that come over a network in clear.
-func overheard(r *http.Request) error {
+// requireSecureTransport rejects login requests that would send a password over the network in
+// cleartext.
+func requireSecureTransport(r *http.Request) error {
 	if broker.FromThisMachine(r) || web.OverTLS(r) {
 		return nil
 	}
-	return errors.New("others on the way could read your password: come by https, through a proxy that sends X-Forwarded-Proto, " +
-		"or by ssh -L 8080:127.0.0.1:8080 to http://localhost:8080; a broker in a container takes who comes through docker run -p " +
-		"for another machine, also from localhost: start it with --network host")
+	return errors.New("login over unencrypted HTTP would expose your password: use HTTPS through a proxy that sets X-Forwarded-Proto, " +
+		"or run ssh -L 8080:127.0.0.1:8080 and open http://localhost:8080; a containerized broker treats connections through docker run -p " +
+		"as remote, even from localhost: start it with --network host")
 }
 
-func connections(b *broker.Broker) []web.Connection {
+func consoleConnections(b *broker.Broker) []web.Connection {
 	var all []web.Connection
 	for _, c := range b.Connections() {
 		all = append(all, web.Connection{Client: c.ClientID, Software: strings.TrimSpace(c.Software + " " + c.Version),
@@ -128,54 +135,58 @@ func connections(b *broker.Broker) []web.Connection {
 	return all
 }
 
-// consoleListener is one where clients need no log-in: that of the brokers if it can be, since they reach each other there.
+// consoleListener returns the PLAINTEXT listener used for anonymous console access. It prefers the
+// inter-broker listener, because the other brokers are known to be reachable on it.
 func consoleListener(v *config.Values) (config.Listener, error) {
 	all, err := config.Listeners(v)
 	if err != nil {
 		return config.Listener{}, err
 	}
 	if len(all) == 0 {
-		return config.Listener{}, errors.New("this node is a controller alone: open the console of a broker")
+		return config.Listener{}, errors.New("this node is a dedicated controller; open the console on a broker")
 	}
 	interBroker, err := config.InterBrokerListener(v)
 	if err != nil {
 		return config.Listener{}, err
 	}
-	open := slices.DeleteFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
-	if len(open) == 0 {
-		return config.Listener{}, errors.New("every listener of this broker asks who its clients are: log in, or add a PLAINTEXT listener on 127.0.0.1, " +
-			"which lets the console in on the broker's own machine")
+	plaintext := slices.DeleteFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
+	if len(plaintext) == 0 {
+		return config.Listener{}, errors.New("this broker has no PLAINTEXT listener: log in, or add one on 127.0.0.1 " +
+			"to allow anonymous console access from the broker host")
 	}
-	return open[max(0, slices.IndexFunc(open, func(l config.Listener) bool { return l.Name == interBroker }))], nil
+	return plaintext[max(0, slices.IndexFunc(plaintext, func(l config.Listener) bool { return l.Name == interBroker }))], nil
 }
 
-// admitted lets others than the broker's own machine in only where any client of theirs could see the same without a log-in: there is no
-// authorizer, every listener is open to all, and the console's own one is bound to the address at which they came.
-func admitted(v *config.Values, own net.Addr, r *http.Request) error {
+// authorizeAnonymous returns an error unless r may use the console without logging in. Local
+// requests are always allowed. A remote request is allowed only if a Kafka client on that host
+// could read the same data: there is no authorizer, all listeners are PLAINTEXT, and the console's
+// listener is bound to the address that received the request.
+func authorizeAnonymous(v *config.Values, listenerAddr net.Addr, r *http.Request) error {
 	all, err := config.Listeners(v)
 	if err != nil || broker.FromThisMachine(r) {
 		return err
 	}
-	guarded := slices.ContainsFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
-	if guarded || config.Get(v, config.AuthorizerClassName) != "" || !reaches(r, own) {
-		return errors.New("where a broker asks who its clients are, or its clients have another address to come to, the console is for those " +
-			"who log in, and for the broker's own machine, at localhost (ssh -L 8080:127.0.0.1:8080 leads there)")
+	secured := slices.ContainsFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
+	if secured || config.Get(v, config.AuthorizerClassName) != "" || !canReachListener(r, listenerAddr) {
+		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
+			"log in, or connect from the broker host via localhost (for example with ssh -L 8080:127.0.0.1:8080)")
 	}
 	return nil
 }
 
-// reaches says that who sent the request could have come to a listener as well.
-func reaches(r *http.Request, listener net.Addr) bool {
+// canReachListener reports whether the remote sender of r could also connect to the Kafka listener.
+func canReachListener(r *http.Request, listener net.Addr) bool {
 	bound, ok := listener.(*net.TCPAddr)
 	if !ok || bound.IP.IsLoopback() {
 		return false
 	}
-	here, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return bound.IP.IsUnspecified() || ok && here.IP.Equal(bound.IP)
+	localAddr, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return bound.IP.IsUnspecified() || ok && localAddr.IP.Equal(bound.IP)
 }
 
-// endpoint is what the node advertises for a listener; nil: nothing.
-func endpoint(b *broker.Broker, listener string) *broker.Endpoint {
+// advertisedEndpoint returns the endpoint that the node advertises for a listener, or nil if there
+// is none.
+func advertisedEndpoint(b *broker.Broker, listener string) *broker.Endpoint {
 	for _, e := range b.Endpoints() {
 		if e.Listener == listener {
 			return &e
@@ -184,7 +195,7 @@ func endpoint(b *broker.Broker, listener string) *broker.Endpoint {
 	return nil
 }
 
-// boundAddress is where this process reaches its own listener.
+// boundAddress returns the host:port at which this process can dial its own listener l.
 func boundAddress(b *broker.Broker, l config.Listener) string {
 	bound := b.BoundAddress(l.Name)
 	if a, ok := bound.(*net.TCPAddr); ok && a.IP.IsUnspecified() {

@@ -29,26 +29,26 @@ import (
 	"minikafka/security"
 )
 
-func TestConsoleShowsOthersOnlyWhatAnyClientMaySee(t *testing.T) {
-	const here, elsewhere = "127.0.0.1:5000", "192.0.2.7:5000"
+func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
+	const local, remote = "127.0.0.1:5000", "192.0.2.7:5000"
 	const loopback, all, lan, wan = "127.0.0.1", "::", "192.0.2.1", "203.0.113.1"
 	for _, c := range []struct {
 		name, from string
-		bound      string // the listener of clients
-		at         string // the address of the HTTP port that was asked
+		bound      string // bind address of the Kafka listener
+		httpAddr   string // local address that received the HTTP request
 		forwarded  string
-		refused    bool
+		wantDenied bool
 		properties []string
 	}{
-		{name: "open to all", from: elsewhere, bound: all, at: wan},
-		{name: "listener for this machine", from: elsewhere, bound: loopback, at: wan, refused: true},
-		{name: "the same from here", from: here, bound: loopback, at: loopback},
-		{name: "through a proxy here", from: here, forwarded: "192.0.2.7", bound: loopback, at: loopback, refused: true},
-		{name: "listener for one network, from there", from: elsewhere, bound: lan, at: lan},
-		{name: "listener for one network, from another", from: elsewhere, bound: lan, at: wan, refused: true},
-		{name: "authorizer", from: elsewhere, bound: all, at: wan, refused: true, properties: []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"}},
-		{name: "one listener with a log-in", from: elsewhere, bound: all, at: wan, refused: true, properties: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2"}},
-		{name: "log-ins alone", from: here, bound: all, at: loopback, refused: true, properties: []string{
+		{name: "wildcard listener, remote client", from: remote, bound: all, httpAddr: wan},
+		{name: "loopback listener, remote client", from: remote, bound: loopback, httpAddr: wan, wantDenied: true},
+		{name: "loopback listener, local client", from: local, bound: loopback, httpAddr: loopback},
+		{name: "loopback listener, local proxy", from: local, forwarded: "192.0.2.7", bound: loopback, httpAddr: loopback, wantDenied: true},
+		{name: "LAN listener, same interface", from: remote, bound: lan, httpAddr: lan},
+		{name: "LAN listener, other interface", from: remote, bound: lan, httpAddr: wan, wantDenied: true},
+		{name: "authorizer", from: remote, bound: all, httpAddr: wan, wantDenied: true, properties: []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"}},
+		{name: "PLAINTEXT and SASL listeners", from: remote, bound: all, httpAddr: wan, wantDenied: true, properties: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2"}},
+		{name: "SASL listener only", from: local, bound: all, httpAddr: loopback, wantDenied: true, properties: []string{
 			"listeners=SASL_PLAINTEXT://:2", "security.inter.broker.protocol=SASL_PLAINTEXT"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -56,23 +56,23 @@ func TestConsoleShowsOthersOnlyWhatAnyClientMaySee(t *testing.T) {
 				"controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": "127.0.0.1:3", "listeners": "PLAINTEXT://:1"}, Overrides: c.properties})
 			require.NoError(t, err)
 			if _, err = consoleListener(v); err == nil {
-				ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.at)})
+				ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.httpAddr)})
 				r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/topics", nil)
 				r.RemoteAddr, r.Host = c.from, "localhost:8080"
 				if c.forwarded != "" {
 					r.Header.Set("X-Forwarded-For", c.forwarded)
 				}
-				err = admitted(v, &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
+				err = authorizeAnonymous(v, &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
 			}
-			require.Equal(t, c.refused, err != nil, "%v", err)
+			require.Equal(t, c.wantDenied, err != nil, "%v", err)
 		})
 	}
 }
 
-func TestConsoleIsOnTheHTTPPort(t *testing.T) {
+func TestConsoleIsServedOnHTTPListener(t *testing.T) {
 	v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0", "minikafka.http.listeners=127.0.0.1:0"}})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: v, HTTP: console(v, slog.New(slog.DiscardHandler))})
+	b, err := broker.New(broker.Options{Config: v, HTTP: consoleHandler(v, slog.New(slog.DiscardHandler))})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
@@ -88,7 +88,7 @@ func TestConsoleIsOnTheHTTPPort(t *testing.T) {
 	}
 }
 
-func TestLogInsCanBeSwitchedOff(t *testing.T) {
+func TestConsoleLoginCanBeDisabled(t *testing.T) {
 	for login, want := range map[string]bool{"true": true, "false": false} {
 		v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2",
 			"sasl.enabled.mechanisms=SCRAM-SHA-256", "minikafka.http.login=" + login}})
@@ -97,7 +97,7 @@ func TestLogInsCanBeSwitchedOff(t *testing.T) {
 	}
 }
 
-func TestPeopleLogInAtTheListenerOfTheClients(t *testing.T) {
+func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"kafka.example.org"}, NotAfter: time.Now().Add(time.Hour)}
@@ -113,14 +113,14 @@ func TestPeopleLogInAtTheListenerOfTheClients(t *testing.T) {
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "sasl.enabled.mechanisms=PLAIN",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`}})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: v, HTTP: console(v, slog.New(slog.DiscardHandler))})
+	b, err := broker.New(broker.Options{Config: v, HTTP: consoleHandler(v, slog.New(slog.DiscardHandler))})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
 	browser := &http.Client{}
 	browser.Jar, err = cookiejar.New(nil)
 	require.NoError(t, err)
-	ask := func(method, path, body string, headers ...string) string {
+	send := func(method, path, body string, headers ...string) string {
 		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+b.HTTPAddress()+"/api/v1/"+path, strings.NewReader(body))
 		require.NoError(t, err)
 		req.Header.Set("Content-Type", "application/json")
@@ -135,17 +135,17 @@ func TestPeopleLogInAtTheListenerOfTheClients(t *testing.T) {
 		return strconv.Itoa(resp.StatusCode) + " " + string(text)
 	}
 	const alice = `{"user":"alice","password":"secret"}`
-	require.Contains(t, ask(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), `403 {"error":"others on the way could read your password`)
-	require.Contains(t, ask(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), "start it with --network host", "localhost does not help who uses docker run -p")
-	require.Contains(t, ask(http.MethodPost, "session", alice, "Origin", "http://example.org"), "403 ")
-	require.Contains(t, ask(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
-	require.Contains(t, ask(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"refused":"where a broker asks`)
-	require.Contains(t, ask(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
-	require.Contains(t, ask(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"user":"User:alice","listener":"SASL_SSL"`)
-	require.Contains(t, ask(http.MethodPost, "topics", `{"name":"orders"}`, "X-Forwarded-For", "192.0.2.7"), `200 {"name":"orders"`)
+	require.Contains(t, send(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), `403 {"error":"login over unencrypted HTTP would expose your password`)
+	require.Contains(t, send(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), "start it with --network host", "the hint must cover docker run -p, where localhost counts as remote")
+	require.Contains(t, send(http.MethodPost, "session", alice, "Origin", "http://example.org"), "403 ")
+	require.Contains(t, send(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
+	require.Contains(t, send(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"refused":"anonymous remote access is disabled`)
+	require.Contains(t, send(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
+	require.Contains(t, send(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"user":"User:alice","listener":"SASL_SSL"`)
+	require.Contains(t, send(http.MethodPost, "topics", `{"name":"orders"}`, "X-Forwarded-For", "192.0.2.7"), `200 {"name":"orders"`)
 }
 
-func TestTheListenerOfTheBrokersIsTheLastToLogInAt(t *testing.T) {
+func TestConsoleLoginPrefersClientOverInterBrokerListener(t *testing.T) {
 	for listeners, want := range map[string][]string{
 		"B://:1,O://:2,C://:3": {security.ScramSHA256},
 		"O://:2,C://:3,B://:1": {security.ScramSHA256},

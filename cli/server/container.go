@@ -14,57 +14,60 @@ import (
 	"minikafka/broker"
 )
 
-// Places in Apache Kafka's image, which are the same in ours.
+// Paths in the container image. They match the apache/kafka image.
 const (
-	containerConfig = "/mnt/shared/config/server.properties"
-	containerFiles  = "/etc/kafka/secrets"
-	containerData   = "/var/lib/kafka/data"
+	containerConfigFile = "/mnt/shared/config/server.properties"
+	containerSecretsDir = "/etc/kafka/secrets"
+	containerDataDir    = "/var/lib/kafka/data"
 )
 
-// containerClusterID is what every cluster of Apache Kafka's image has that is given no other.
+// containerClusterID is the default cluster ID of the apache/kafka image.
 const containerClusterID = "5L6g3nShT-eMCtK--X86sw"
 
-// containerCommand is the broker of the image. What Apache Kafka's image does with scripts before the broker starts, and what
-// those of Confluent, Bitnami and wurstmeister have beside it, is done here.
+// containerCommand returns the container image's entry point. It replaces the startup scripts of
+// the apache/kafka image and supports the extra environment variables of the Confluent, Bitnami and
+// wurstmeister images.
 func containerCommand(version string) *cobra.Command {
 	s := serverFlags{version: version}
 	cmd := &cobra.Command{
 		Use:   "container [VARIABLE=VALUE…]",
-		Short: "Run a broker as a container: " + containerConfig + ", then KAFKA_* environment, then arguments",
+		Short: "Run a broker in a container, configured by " + containerConfigFile + ", KAFKA_* variables and arguments (highest precedence)",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			for _, a := range args {
 				if !strings.Contains(a, "=") {
 					return fmt.Errorf("argument %q is not of the form VARIABLE=VALUE", a)
 				}
 			}
-			if s.environ, err = withSecrets(append(os.Environ(), args...), containerFiles); err != nil {
+			if s.environ, err = resolveSecretFiles(append(os.Environ(), args...), containerSecretsDir); err != nil {
 				return err
 			}
-			s.inContainer()
+			s.applyContainerDefaults()
 			if !cmd.Flags().Changed("data-dir") {
 				mounts, _ := os.ReadFile("/proc/self/mountinfo")
-				s.dataDir, s.dataOfOthers = dataOfOthers(containerData, otherImages(), string(mounts))
+				s.dataDir, s.usesFallbackDataDir = findFallbackDataDir(containerDataDir, fallbackDataDirs(), string(mounts))
 			}
 			return s.run(cmd.Context(), cmd.OutOrStdout(), false)
 		},
 	}
 	s.register(cmd)
-	cmd.Flags().Lookup("data-dir").DefValue, s.dataDir = containerData, containerData
+	cmd.Flags().Lookup("data-dir").DefValue, s.dataDir = containerDataDir, containerDataDir
 	return cmd
 }
 
-// inContainer is where the image's broker looks, and what it begins with.
-func (s *serverFlags) inContainer() {
-	if _, err := os.Stat(containerConfig); s.config == "" && err == nil {
-		s.config = containerConfig
+// applyContainerDefaults sets the image's default config file, listener, cluster ID and HTTP
+// address.
+func (s *serverFlags) applyContainerDefaults() {
+	if _, err := os.Stat(containerConfigFile); s.config == "" && err == nil {
+		s.config = containerConfigFile
 	}
-	// Without advertised.listeners each client is told the address that it can reach.
+	// With advertised.listeners unset, the broker advertises a reachable address to each client.
 	s.defaults = map[string]string{"listeners": "PLAINTEXT://:9092"}
 	s.defaultClusterID, s.defaultHTTP = containerClusterID, ":8080"
 }
 
-// variable is the last value of an environment variable, as a shell that exports them in turn has it.
-func variable(environ []string, name string) string {
+// lookupEnv returns the value of name in environ, or "" if it is unset. The last assignment wins,
+// as in a shell.
+func lookupEnv(environ []string, name string) string {
 	for i := len(environ) - 1; i >= 0; i-- {
 		if value, ok := strings.CutPrefix(environ[i], name+"="); ok {
 			return value
@@ -73,38 +76,39 @@ func variable(environ []string, name string) string {
 	return ""
 }
 
-// withSecrets adds what the image's variables with names of files in dir stand for: where a key store is, and the passwords
-// that the _CREDENTIALS files hold.
-func withSecrets(environ []string, dir string) ([]string, error) {
-	if strings.Contains(variable(environ, "KAFKA_ADVERTISED_LISTENERS"), "SSL://") && !strings.Contains(strings.Join(environ, "\n"), "SSL_KEYSTORE_") {
+// resolveSecretFiles replaces the KAFKA_SSL_*_FILENAME and *_CREDENTIALS variables, which name
+// files in dir, with the corresponding *_LOCATION paths and *_PASSWORD values.
+func resolveSecretFiles(environ []string, dir string) ([]string, error) {
+	if strings.Contains(lookupEnv(environ, "KAFKA_ADVERTISED_LISTENERS"), "SSL://") && !strings.Contains(strings.Join(environ, "\n"), "SSL_KEYSTORE_") {
 		return nil, errors.New("KAFKA_SSL_KEYSTORE_FILENAME environment variable not set")
 	}
-	kept := make([]string, 0, len(environ))
+	resolved := make([]string, 0, len(environ))
 	for _, kv := range environ {
 		name, file, _ := strings.Cut(kv, "=")
-		wanted, isFile := secretVariable(name)
+		target, isFile := secretTargetVariable(name)
 		if !isFile || file == "" {
-			kept = append(kept, kv)
+			resolved = append(resolved, kv)
 			continue
 		}
 		value := filepath.Join(dir, file)
 		content, err := os.ReadFile(value)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s file does not exist: %s names it", value, name)
+			return nil, fmt.Errorf("%s file does not exist (set by %s)", value, name)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		if strings.HasSuffix(wanted, "_PASSWORD") {
+		if strings.HasSuffix(target, "_PASSWORD") {
 			value = strings.TrimRight(string(content), "\r\n")
 		}
-		kept = append(kept, wanted+"="+value)
+		resolved = append(resolved, target+"="+value)
 	}
-	return kept, nil
+	return resolved, nil
 }
 
-// secretVariable is the variable for what the file that name names holds.
-func secretVariable(name string) (wanted string, ok bool) {
+// secretTargetVariable maps a *_FILENAME or *_CREDENTIALS variable to the *_LOCATION or *_PASSWORD
+// variable that replaces it.
+func secretTargetVariable(name string) (target string, ok bool) {
 	switch name {
 	case "KAFKA_SSL_KEYSTORE_FILENAME":
 		return "KAFKA_SSL_KEYSTORE_LOCATION", true
@@ -116,8 +120,9 @@ func secretVariable(name string) (wanted string, ok bool) {
 	return "", false
 }
 
-// firstTopics reads KAFKA_CREATE_TOPICS: name:partitions:replicas[:cleanup.policy], with commas between.
-func firstTopics(text string) (topics []broker.Topic, err error) {
+// parseInitialTopics parses KAFKA_CREATE_TOPICS, a comma-separated list of
+// name:partitions:replicas[:cleanup.policy].
+func parseInitialTopics(text string) (topics []broker.Topic, err error) {
 	for entry := range strings.SplitSeq(text, ",") {
 		entry = strings.TrimSpace(entry)
 		if entry == "" {
@@ -128,14 +133,14 @@ func firstTopics(text string) (topics []broker.Topic, err error) {
 		if len(f) > 1 {
 			n, err := strconv.ParseInt(f[1], 10, 32)
 			if err != nil {
-				return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: %q is no number of partitions", entry, f[1])
+				return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: invalid partition count %q", entry, f[1])
 			}
 			t.Partitions = int32(n)
 		}
 		if len(f) > 2 {
 			n, err := strconv.ParseInt(f[2], 10, 16)
 			if err != nil {
-				return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: %q is no number of replicas", entry, f[2])
+				return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: invalid replication factor %q", entry, f[2])
 			}
 			t.Replicas = int16(n)
 		}
@@ -143,7 +148,7 @@ func firstTopics(text string) (topics []broker.Topic, err error) {
 			t.Configs = map[string]string{"cleanup.policy": f[3]}
 		}
 		if len(f) > 4 {
-			return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q is not name:partitions:replicas:cleanup.policy", entry)
+			return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: expected name:partitions:replicas:cleanup.policy", entry)
 		}
 		topics = append(topics, t)
 	}

@@ -21,17 +21,17 @@ import (
 	"minikafka/metadata"
 )
 
-func file(t *testing.T, dir, name, content string) string {
+func writeFile(t *testing.T, dir, name, content string) string {
 	path := filepath.Join(dir, name)
 	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 	return path
 }
 
-func TestNamesOfSecretFilesBecomeWhatTheyHold(t *testing.T) {
+func TestSecretFileVariablesResolveToPathsAndPasswords(t *testing.T) {
 	dir := t.TempDir()
-	store := file(t, dir, "store.jks", "binary")
-	file(t, dir, "creds", "secret\n")
-	got, err := withSecrets([]string{"PATH=/bin", "KAFKA_ADVERTISED_LISTENERS=SSL://h:1", "KAFKA_SSL_KEYSTORE_FILENAME=store.jks",
+	store := writeFile(t, dir, "store.jks", "binary")
+	writeFile(t, dir, "creds", "secret\n")
+	got, err := resolveSecretFiles([]string{"PATH=/bin", "KAFKA_ADVERTISED_LISTENERS=SSL://h:1", "KAFKA_SSL_KEYSTORE_FILENAME=store.jks",
 		"KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=creds", "KAFKA_SSL_TRUSTSTORE_FILENAME=store.jks",
 		"KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds"}, dir)
 	require.NoError(t, err)
@@ -39,14 +39,14 @@ func TestNamesOfSecretFilesBecomeWhatTheyHold(t *testing.T) {
 		"KAFKA_SSL_KEYSTORE_PASSWORD=secret", "KAFKA_SSL_KEY_PASSWORD=secret", "KAFKA_SSL_TRUSTSTORE_LOCATION=" + store,
 		"KAFKA_SSL_TRUSTSTORE_PASSWORD=secret"}, got)
 
-	_, err = withSecrets([]string{"KAFKA_ADVERTISED_LISTENERS=SASL_SSL://h:1"}, dir)
+	_, err = resolveSecretFiles([]string{"KAFKA_ADVERTISED_LISTENERS=SASL_SSL://h:1"}, dir)
 	require.EqualError(t, err, "KAFKA_SSL_KEYSTORE_FILENAME environment variable not set")
-	_, err = withSecrets([]string{"KAFKA_SSL_KEYSTORE_FILENAME=other"}, dir)
+	_, err = resolveSecretFiles([]string{"KAFKA_SSL_KEYSTORE_FILENAME=other"}, dir)
 	require.ErrorContains(t, err, filepath.Join(dir, "other")+" file does not exist")
 }
 
-func TestTopicsOfTheStart(t *testing.T) {
-	got, err := firstTopics("ping:3:1, events:6:2:compact,plain,")
+func TestParseInitialTopics(t *testing.T) {
+	got, err := parseInitialTopics("ping:3:1, events:6:2:compact,plain,")
 	require.NoError(t, err)
 	require.Equal(t, []broker.Topic{
 		{Name: "ping", Partitions: 3, Replicas: 1},
@@ -54,14 +54,14 @@ func TestTopicsOfTheStart(t *testing.T) {
 		{Name: "plain", Partitions: -1, Replicas: -1},
 	}, got)
 	for _, bad := range []string{"a:x", "a:1:x", "a:1:1:compact:more"} {
-		_, err := firstTopics(bad)
+		_, err := parseInitialTopics(bad)
 		require.ErrorContains(t, err, "KAFKA_CREATE_TOPICS: \""+bad+"\"")
 	}
 }
 
-func TestJAASFileOfKafkaOptsGivesEachListenerItsUsers(t *testing.T) {
-	path := file(t, t.TempDir(), "jaas.conf", `
-// who may come in
+func TestJAASFileFromKafkaOptsConfiguresSASLListeners(t *testing.T) {
+	path := writeFile(t, t.TempDir(), "jaas.conf", `
+// allowed users
 KafkaServer {
   org.apache.kafka.common.security.plain.PlainLoginModule required
     username="admin" /* the broker */
@@ -93,13 +93,13 @@ KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required u
 	require.ErrorContains(t, err, "KAFKA_OPTS")
 }
 
-// ready calls f once the last line that scripts wait for is there.
-type ready struct {
+// startupLogWatcher is an io.Writer that calls f when the broker prints its final startup line.
+type startupLogWatcher struct {
 	text string
 	f    func()
 }
 
-func (r *ready) Write(p []byte) (int, error) {
+func (r *startupLogWatcher) Write(p []byte) (int, error) {
 	r.text += string(p)
 	if strings.Contains(r.text, "[KafkaServer id=7] started") {
 		r.f()
@@ -107,13 +107,13 @@ func (r *ready) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestContainerServesWithItsTopicsAndKeepsItsCluster(t *testing.T) {
+func TestContainerCreatesInitialTopicsAndKeepsClusterID(t *testing.T) {
 	dir := t.TempDir()
 	for _, clusterID := range []string{"JZ3J4QtuT5eqYioB6w01NQ", "AAAAAAAAQACEAAAAAAAAAA"} {
 		address := freePort(t)
 		ctx, stop := context.WithCancel(t.Context())
 		var resp *kmsg.MetadataResponse
-		out := &ready{f: func() {
+		out := &startupLogWatcher{f: func() {
 			defer stop()
 			c, err := kgo.NewClient(kgo.SeedBrokers(address))
 			require.NoError(t, err)
@@ -130,28 +130,29 @@ func TestContainerServesWithItsTopicsAndKeepsItsCluster(t *testing.T) {
 		require.NoError(t, cmd.ExecuteContext(ctx))
 		require.Len(t, resp.Topics, 1)
 		require.Len(t, resp.Topics[0].Partitions, 3)
-		require.Equal(t, "JZ3J4QtuT5eqYioB6w01NQ", *resp.ClusterID, "the variable is for an empty directory")
+		require.Equal(t, "JZ3J4QtuT5eqYioB6w01NQ", *resp.ClusterID, "CLUSTER_ID must apply only to an unformatted directory")
 		for _, line := range []string{"Transitioning from RECOVERY to RUNNING", "Kafka Server started", "[KafkaServer id=7] started"} {
 			require.Equal(t, 1, strings.Count(out.text, line), line)
 		}
 	}
 }
 
-// Two brokers with the same ZooKeeper were one cluster once.
-func TestBrokerWithAZooKeeperIsToldThatItIsAlone(t *testing.T) {
+// Users may expect brokers with the same zookeeper.connect to form one cluster, as they did before
+// KRaft.
+func TestZooKeeperConfigLogsSingleNodeWarning(t *testing.T) {
 	var text bytes.Buffer
 	s := serverFlags{dataDir: t.TempDir(), environ: []string{"KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181"}}
-	s.inContainer()
-	_, err := s.load(slog.New(slog.NewTextHandler(&text, nil)))
-	require.NoError(t, err, "it serves: test containers have one broker")
-	require.Contains(t, text.String(), "a cluster of its own")
+	s.applyContainerDefaults()
+	_, err := s.loadConfig(slog.New(slog.NewTextHandler(&text, nil)))
+	require.NoError(t, err, "zookeeper.connect must not be fatal: Testcontainers sets it for single brokers")
+	require.Contains(t, text.String(), "single-node cluster")
 	require.Contains(t, text.String(), "minikafka generate compose --nodes 3")
 }
 
-func TestStorageToolFormatsWhatABrokerStartsOn(t *testing.T) {
+func TestStorageToolFormatsLogDirs(t *testing.T) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")
-	properties := file(t, dir, "server.properties", "log.dirs="+data)
+	properties := writeFile(t, dir, "server.properties", "log.dirs="+data)
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
 		cmd := StorageCommand()
@@ -167,7 +168,7 @@ func TestStorageToolFormatsWhatABrokerStartsOn(t *testing.T) {
 	out, err := run("format", "-t", id, "-c", properties, "--standalone")
 	require.NoError(t, err)
 	require.Contains(t, out, "Formatting")
-	text, err := os.ReadFile(filepath.Join(data, metaProperties))
+	text, err := os.ReadFile(filepath.Join(data, metaPropertiesFile))
 	require.NoError(t, err)
 	require.Contains(t, string(text), "cluster.id="+id)
 
@@ -179,28 +180,29 @@ func TestStorageToolFormatsWhatABrokerStartsOn(t *testing.T) {
 	_, err = run("format", "-t", "x", "-c", properties)
 	require.ErrorContains(t, err, "Cluster ID string x does not appear to be a valid UUID")
 
-	static := file(t, dir, "static.properties", "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n"+
+	static := writeFile(t, dir, "static.properties", "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n"+
 		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@localhost:9093,2@localhost:9095\nlog.dirs="+filepath.Join(dir, "static"))
 	_, err = run("format", "-t", id, "-c", static, "--standalone")
-	require.ErrorContains(t, err, "remove controller.quorum.voters", "each of the two would begin a cluster of its own")
+	require.ErrorContains(t, err, "remove controller.quorum.voters", "each voter would bootstrap a separate cluster")
 	require.NoDirExists(t, filepath.Join(dir, "static"))
 }
 
-func TestFormatArgumentsThatCannotBeReadEndTheStart(t *testing.T) {
-	_, _, err := (&serverFlags{environ: []string{"STORAGE_FORMAT_ARGS=--initial-controllers"}}).formatArguments()
+func TestInvalidStorageFormatArgsAreRejected(t *testing.T) {
+	_, _, err := (&serverFlags{environ: []string{"STORAGE_FORMAT_ARGS=--initial-controllers"}}).parseStorageFormatArgs()
 	require.ErrorContains(t, err, "STORAGE_FORMAT_ARGS")
 }
 
-// Three containers whose quorum can change.
-func TestThreeNodesBeginWithTheControllersOfTheirFormat(t *testing.T) {
-	network, started := &hosts{bound: map[string]string{}}, make(chan error, 3)
+// Three containers bootstrap a dynamic quorum (KIP-853) from STORAGE_FORMAT_ARGS.
+func TestInitialControllersBootstrapDynamicQuorum(t *testing.T) {
+	t.Parallel()
+	network, started := &containerNetwork{bound: map[string]string{}}, make(chan error, 3)
 	directories := []string{"1kAEUiavFNA51a9ULJXkYg", "PXGwIzzud543yD-NPVRZhw", "llIB5TSJAXI8pYOaBw1QHw"}
 	var voters, servers []string
 	for i, directory := range directories {
 		servers = append(servers, fmt.Sprintf("kafka-%d:9093", i+1))
 		voters = append(voters, fmt.Sprintf("%d@%s:%s", i+1, servers[i], directory))
 	}
-	begin := func(i int, data string) (*broker.Broker, error) {
+	startNode := func(i int, data string) (*broker.Broker, error) {
 		name := fmt.Sprint("kafka-", i+1)
 		return network.start(t.Context(), name, map[string]string{
 			"KAFKA_NODE_ID": strconv.Itoa(i + 1), "KAFKA_PROCESS_ROLES": "broker,controller", "CLUSTER_ID": "4L6g3nShT-eMCtK--X86sw",
@@ -214,11 +216,11 @@ func TestThreeNodesBeginWithTheControllersOfTheirFormat(t *testing.T) {
 	for i, directory := range directories {
 		data := t.TempDir()
 		go func() {
-			b, err := begin(i, data)
+			b, err := startNode(i, data)
 			if brokers[i] = b; err == nil {
 				t.Cleanup(func() { _ = b.Stop(context.Background()) })
 				var meta []byte
-				if meta, err = os.ReadFile(filepath.Join(data, metaProperties)); err == nil && !strings.Contains(string(meta), "directory.id="+directory) {
+				if meta, err = os.ReadFile(filepath.Join(data, metaPropertiesFile)); err == nil && !strings.Contains(string(meta), "directory.id="+directory) {
 					err = errors.New(string(meta))
 				}
 			}
@@ -237,11 +239,11 @@ func TestThreeNodesBeginWithTheControllersOfTheirFormat(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, resp.Topics[0].Partitions[0].CurrentVoters, 3)
 
-	// One of them loses its disk, and the environment names it with the same directory.id.
+	// One voter loses its disk and restarts with the same directory.id in its environment.
 	lost := (int(resp.Topics[0].Partitions[0].LeaderID) + 1) % 3
 	require.NoError(t, brokers[lost].Stop(t.Context()))
 	data := t.TempDir()
-	_, err = begin(lost, data)
+	_, err = startNode(lost, data)
 	require.ErrorContains(t, err, "remove-controller --controller-id "+strconv.Itoa(lost+1)+" --controller-directory-id "+directories[lost])
 	remove := kmsg.NewPtrRemoveRaftVoterRequest()
 	remove.VoterID = int32(lost + 1)
@@ -251,7 +253,7 @@ func TestThreeNodesBeginWithTheControllersOfTheirFormat(t *testing.T) {
 	removed, err := remove.RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	require.Zero(t, removed.ErrorCode)
-	b, err := begin(lost, data)
+	b, err := startNode(lost, data)
 	require.NoError(t, err)
 	require.NoError(t, b.Stop(t.Context()))
 }

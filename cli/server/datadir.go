@@ -8,31 +8,33 @@ import (
 	"strings"
 )
 
-// otherImages are where other images keep their data, the directory itself first, then where its volume may be instead:
-// Apache Kafka's, Kafka's without a container, Bitnami's.
-func otherImages() [][]string {
+// fallbackDataDirs returns the default data directories of the apache/kafka image, a plain Kafka
+// installation and the Bitnami image. Each entry lists the data directory, followed by any other
+// mount point that may contain it.
+func fallbackDataDirs() [][]string {
 	return [][]string{{"/tmp/kraft-combined-logs"}, {"/tmp/kafka-logs"}, {"/bitnami/kafka/data", "/bitnami/kafka"}}
 }
 
-// dataOfOthers finds the data of somebody who comes from another image: own is empty, and another's directory is formatted or
-// a volume. mounts has the lines of /proc/self/mountinfo.
-func dataOfOthers(own string, others [][]string, mounts string) (dir string, found bool) {
-	if entries, err := os.ReadDir(own); err != nil && !errors.Is(err, fs.ErrNotExist) ||
+// findFallbackDataDir supports users who switch from another Kafka image. If defaultDir is empty
+// and a fallback directory is formatted or mounted as a volume, it returns that directory and true.
+// Otherwise it returns defaultDir. mounts is the content of /proc/self/mountinfo.
+func findFallbackDataDir(defaultDir string, fallbacks [][]string, mounts string) (dir string, found bool) {
+	if entries, err := os.ReadDir(defaultDir); err != nil && !errors.Is(err, fs.ErrNotExist) ||
 		slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
-		return own, false
+		return defaultDir, false
 	}
-	for _, places := range others {
-		if isFormatted(places[0]) {
-			return places[0], true
+	for _, paths := range fallbacks {
+		if isFormatted(paths[0]) {
+			return paths[0], true
 		}
 	}
 	for line := range strings.Lines(mounts) {
-		fields := strings.Fields(line) // the fifth is where it is mounted
-		for _, places := range others {
-			if len(fields) > 4 && slices.Contains(places, fields[4]) {
-				return places[0], true
+		fields := strings.Fields(line) // The fifth field is the mount point.
+		for _, paths := range fallbacks {
+			if len(fields) > 4 && slices.Contains(paths, fields[4]) {
+				return paths[0], true
 			}
 		}
 	}
-	return own, false
+	return defaultDir, false
 }

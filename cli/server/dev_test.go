@@ -14,13 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// greeted calls f once the last line of the greeting is there.
-type greeted struct {
+// bannerWatcher is an io.Writer that calls f when the last line of the startup banner is written.
+type bannerWatcher struct {
 	text strings.Builder
 	f    func(text string)
 }
 
-func (g *greeted) Write(p []byte) (int, error) {
+func (g *bannerWatcher) Write(p []byte) (int, error) {
 	g.text.Write(p)
 	if strings.Contains(string(p), "Ctrl-C") {
 		g.f(g.text.String())
@@ -28,24 +28,25 @@ func (g *greeted) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// freePorts is the first of n ports that are free, as is the controller's. They lie below those that the kernel gives to clients. Other runs
-// of these tests see that they are taken: by a UDP socket.
+// freePorts reserves n consecutive ports and the matching controller port, all below the ephemeral
+// range, and returns the first. A UDP socket on each port reserves it against concurrent test runs.
 func freePorts(t *testing.T, n int) int {
-	take := func(port int) bool {
+	reserve := func(port int) bool {
 		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-		claim, err := net.ListenPacket("udp", address)
+		reservation, err := net.ListenPacket("udp", address)
 		if err != nil {
 			return false
 		}
-		t.Cleanup(func() { _ = claim.Close() })
+		t.Cleanup(func() { _ = reservation.Close() })
 		l, err := net.Listen("tcp", address)
 		return err == nil && l.Close() == nil
 	}
 	for range 100 {
-		port := 23_000 + rand.IntN(1_000) // the controller is a thousand above: both beside the ports of compat-tests
-		free := take(port + quorumPortOffset)
+		// This range and the controller range above it avoid the ports of compat-tests.
+		port := 23_000 + rand.IntN(1_000)
+		free := reserve(port + controllerPortOffset)
 		for i := range n {
-			free = free && take(port+i)
+			free = free && reserve(port+i)
 		}
 		if free {
 			return port
@@ -60,14 +61,14 @@ func freePort(t *testing.T) string {
 	return fmt.Sprint("127.0.0.1:", freePorts(t, 1))
 }
 
-func TestDevRunsAClusterOfSeveralBrokers(t *testing.T) {
+func TestDevCommandStartsMultiBrokerCluster(t *testing.T) {
 	port := freePorts(t, 3)
 	ctx, stop := context.WithCancel(t.Context())
 	s := serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"}
 	brokers := 0
-	out := &greeted{f: func(text string) {
+	out := &bannerWatcher{f: func(text string) {
 		defer stop()
-		require.Contains(t, text, "node 3 serves on 127.0.0.1:")
+		require.Contains(t, text, "node 3 is listening on 127.0.0.1:")
 		addresses := strings.Fields(text[strings.Index(text, "produce greetings -b"):])[3]
 		c, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(addresses, ",")...))
 		require.NoError(t, err)
@@ -76,6 +77,6 @@ func TestDevRunsAClusterOfSeveralBrokers(t *testing.T) {
 		require.NoError(t, err)
 		brokers = len(resp.Brokers)
 	}}
-	require.NoError(t, s.runNodes(ctx, out, 3, port, 0))
+	require.NoError(t, s.runDevCluster(ctx, out, 3, port, 0))
 	require.Equal(t, 3, brokers)
 }

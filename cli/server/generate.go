@@ -9,36 +9,37 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Those for 1, 3 and 5 nodes are made by plans_test.go.
+// generatedFiles holds the output of `minikafka generate`. templates_test.go renders the 1-, 3- and
+// 5-node variants from testdata/generate.
 //
 //go:generate cp ../../docs/alerts.yml generate/alerts
 //go:embed generate
-var generated embed.FS
+var generatedFiles embed.FS
 
-// generateCommand prints a file to begin with.
+// generateCommand returns the command that prints deployment and monitoring configuration files.
 func generateCommand() *cobra.Command {
 	var nodes int
 	var tls, sasl bool
 	cmd := &cobra.Command{
 		Use:   "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
-		Short: "Print a file that runs a broker, or several, or that watches them",
-		Long: `Print a file that runs a broker, or several: for Docker's compose, for systemd with its server.properties, for Kubernetes.
-Or one that watches them: Prometheus' configuration and alert rules, and a dashboard to import into Grafana.`,
+		Short: "Print a deployment or monitoring configuration file",
+		Long: `Print a deployment file (Docker Compose, systemd unit, server.properties, Kubernetes manifest)
+or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).`,
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"compose", "systemd", "properties", "k8s", "prometheus", "alerts", "grafana"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if nodes != 1 && nodes != 3 && nodes != 5 {
-				return fmt.Errorf("--nodes %d: a cluster decides by majority, so it has 3 or 5 nodes, or 1", nodes)
+				return fmt.Errorf("invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority", nodes)
 			}
 			if nodes > 1 && (args[0] == "systemd" || args[0] == "properties") {
-				return fmt.Errorf("--nodes %d: this file is for one machine; docs/reference/configs.md says how nodes are told of each other", nodes)
+				return fmt.Errorf("invalid --nodes %d: this file configures a single node; see docs/reference/configs.md for the cluster configs", nodes)
 			}
 			if (tls || sasl) && args[0] != "compose" {
-				return errors.New("--tls and --sasl are for compose; docs/operations/security.md says how brokers have them elsewhere")
+				return errors.New("--tls and --sasl apply only to compose; see docs/operations/security.md for other deployments")
 			}
-			text, err := generated.ReadFile("generate/" + args[0])
+			text, err := generatedFiles.ReadFile("generate/" + args[0])
 			if errors.Is(err, fs.ErrNotExist) {
-				text, err = generated.ReadFile("generate/" + planFile(args[0], nodes, tls, sasl))
+				text, err = generatedFiles.ReadFile("generate/" + deploymentFileName(args[0], nodes, tls, sasl))
 			}
 			if err != nil {
 				return err
@@ -47,14 +48,14 @@ Or one that watches them: Prometheus' configuration and alert rules, and a dashb
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&nodes, "nodes", 1, "1, 3 or 5")
-	cmd.Flags().BoolVar(&tls, "tls", false, "for compose: all connections use TLS, by a certificate that the first start makes")
-	cmd.Flags().BoolVar(&sasl, "sasl", false, "for compose: clients and nodes log in by SCRAM, with passwords that the first start makes")
+	cmd.Flags().IntVar(&nodes, "nodes", 1, "number of nodes: 1, 3 or 5")
+	cmd.Flags().BoolVar(&tls, "tls", false, "compose only: encrypt all connections with a TLS certificate generated on first start")
+	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose only: authenticate clients and nodes with SCRAM passwords generated on first start")
 	return cmd
 }
 
-// planFile is the file for so many nodes.
-func planFile(kind string, nodes int, tls, sasl bool) string {
+// deploymentFileName returns the name of the embedded file for a node count and security options.
+func deploymentFileName(kind string, nodes int, tls, sasl bool) string {
 	name := fmt.Sprintf("%s-%d", kind, nodes)
 	if tls {
 		name += "-tls"

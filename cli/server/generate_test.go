@@ -12,7 +12,7 @@ import (
 	"minikafka/config"
 )
 
-func generate(t *testing.T, args ...string) string {
+func runGenerate(t *testing.T, args ...string) string {
 	t.Helper()
 	var out bytes.Buffer
 	cmd := RootCommand("dev")
@@ -34,7 +34,7 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 		{[]string{"k8s", "--nodes", "3"}, 9},
 		{[]string{"systemd"}, 0},
 	} {
-		text := generate(t, c.args...)
+		text := runGenerate(t, c.args...)
 		require.Contains(t, text, "minikafka")
 		text = strings.NewReplacer("$(INDEX)", "1", "$(POD)", "minikafka-1").Replace(text)
 		var environ []string
@@ -50,13 +50,13 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, voters, 3)
 		}
-		_, err = firstTopics(variable(environ, "KAFKA_CREATE_TOPICS"))
+		_, err = parseInitialTopics(lookupEnv(environ, "KAFKA_CREATE_TOPICS"))
 		require.NoError(t, err)
 	}
 }
 
-func TestGeneratedPropertiesShowTheDefaults(t *testing.T) {
-	text := generate(t, "properties")
+func TestGeneratedPropertiesMatchConfigDefaults(t *testing.T) {
+	text := runGenerate(t, "properties")
 	broker := func(file string) map[string]string {
 		v, warnings, err := config.Load(config.Sources{Defaults: config.Dev("/var/lib/minikafka"), File: []byte(file)})
 		require.NoError(t, err)
@@ -77,30 +77,31 @@ func TestGeneratedPropertiesShowTheDefaults(t *testing.T) {
 	}
 }
 
-// Whoever follows the Dockerfile has the image that the other files want.
-func TestImageHasOneName(t *testing.T) {
+// The build command documented in the Dockerfile must produce the image name that the generated
+// files use.
+func TestGeneratedFilesUseDockerfileImageName(t *testing.T) {
 	dockerfile, err := os.ReadFile("../../docker/Dockerfile")
 	require.NoError(t, err)
 	built := regexp.MustCompile(`docker build .* -t (\S+) `).FindSubmatch(dockerfile)
 	require.NotNil(t, built)
 	for _, file := range []string{"compose", "k8s"} {
-		require.Contains(t, generate(t, file), "image: "+string(built[1])+"\n")
+		require.Contains(t, runGenerate(t, file), "image: "+string(built[1])+"\n")
 	}
-	require.Contains(t, generate(t, "k8s"), "push it to a registry")
+	require.Contains(t, runGenerate(t, "k8s"), "push it to a registry")
 }
 
-// systemd gives up after five failures in ten seconds, if it is not told otherwise.
-func TestGeneratedServiceIsStartedUntilItRuns(t *testing.T) {
-	text := generate(t, "systemd")
+// By default systemd stops restarting a unit after five failures in ten seconds.
+func TestGeneratedSystemdUnitRestartsIndefinitely(t *testing.T) {
+	text := runGenerate(t, "systemd")
 	unit, service, found := strings.Cut(text, "\n[Service]\n")
 	require.True(t, found)
 	require.Contains(t, unit, "\nStartLimitIntervalSec=0\n")
 	require.Contains(t, service, "\nRestartSec=2\n")
-	require.Contains(t, unit, "install -d -m 750 -g minikafka /etc/minikafka\n", "passwords are there")
+	require.Contains(t, unit, "install -d -m 750 -g minikafka /etc/minikafka\n", "the config directory holds passwords and must not be world-readable")
 }
 
-func TestGeneratedAlertsAreThoseOfTheDocumentation(t *testing.T) {
+func TestGeneratedAlertsMatchDocs(t *testing.T) {
 	source, err := os.ReadFile("../../docs/alerts.yml")
 	require.NoError(t, err)
-	require.Equal(t, string(source), generate(t, "alerts"), "go generate ./cli/server")
+	require.Equal(t, string(source), runGenerate(t, "alerts"), "go generate ./cli/server")
 }

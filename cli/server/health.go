@@ -20,51 +20,54 @@ import (
 	"minikafka/protocol"
 )
 
-// healthTry is how long one attempt may take.
-const healthTry = 2 * time.Second
+// healthProbeTimeout is the timeout of one health check attempt.
+const healthProbeTimeout = 2 * time.Second
 
-// healthCommand is what the image's HEALTHCHECK runs: it asks the broker that the same configuration describes.
+// healthCommand returns the command behind the image's HEALTHCHECK. It finds the listener to probe
+// by loading the same configuration as the broker.
 func healthCommand() *cobra.Command {
 	var s serverFlags
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Ask the broker of this configuration whether it serves; the exit status says so",
+		Short: "Check whether the locally configured broker is serving requests; exit nonzero if not",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := s.likeContainer(cmd.Flags(), procDir); err != nil {
+			if err := s.inheritContainerConfig(cmd.Flags(), procDir); err != nil {
 				return err
 			}
-			s.inContainer()
-			v, err := s.load(slog.New(slog.DiscardHandler))
+			s.applyContainerDefaults()
+			v, err := s.loadConfig(slog.New(slog.DiscardHandler))
 			if err != nil {
 				return err
 			}
-			l, err := anyListener(v)
+			l, err := healthCheckListener(v)
 			if err != nil {
 				return err
 			}
 			for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
-				if err = answers(cmd.Context(), l); err == nil || time.Now().After(deadline) {
+				if err = probeListener(cmd.Context(), l); err == nil || time.Now().After(deadline) {
 					return err
 				}
 			}
 		},
 	}
 	s.register(cmd)
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait until it serves")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to retry until the broker is healthy")
 	return cmd
 }
 
-// likeContainer takes the configuration of the container's broker: its arguments and what a script exported before it are known to nobody else.
-func (s *serverFlags) likeContainer(flags *pflag.FlagSet, proc string) error {
-	found := slices.DeleteFunc(brokerProcesses(proc), func(p process) bool { return len(p.args) == 0 || p.args[0] != "container" })
+// inheritContainerConfig copies the arguments and environment of the running `minikafka container`
+// process from procfs. A health check process does not otherwise see those arguments, or variables
+// that a startup script exported.
+func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) error {
+	found := slices.DeleteFunc(findBrokerProcesses(proc), func(p brokerProcess) bool { return len(p.args) == 0 || p.args[0] != "container" })
 	if len(found) != 1 {
 		return nil
 	}
-	environ := zeroEnded(filepath.Join(found[0].dir, "environ"))
+	environ := readNULSeparated(filepath.Join(found[0].dir, "environ"))
 	if environ == nil {
-		return nil // it belongs to another user
+		return nil // The broker process belongs to another user.
 	}
 	if err := flags.Parse(found[0].args[1:]); err != nil {
 		return err
@@ -73,8 +76,9 @@ func (s *serverFlags) likeContainer(flags *pflag.FlagSet, proc string) error {
 	return nil
 }
 
-// anyListener is the first listener of clients, or of the controller where there is no broker.
-func anyListener(v *config.Values) (config.Listener, error) {
+// healthCheckListener returns the first broker listener, or the first controller listener on a
+// dedicated controller.
+func healthCheckListener(v *config.Values) (config.Listener, error) {
 	list, err := config.Listeners(v)
 	if err == nil && len(list) == 0 {
 		list, err = config.ControllerListeners(v)
@@ -85,19 +89,19 @@ func anyListener(v *config.Values) (config.Listener, error) {
 	return list[0], nil
 }
 
-// answers asks for the API versions, which needs no authentication. A TLS alert is an answer, too: that of a broker that
-// wants to see a certificate.
-func answers(ctx context.Context, l config.Listener) error {
+// probeListener sends an ApiVersions request, which needs no authentication. A TLS alert also
+// counts as healthy, because a broker that requires a client certificate sends one.
+func probeListener(ctx context.Context, l config.Listener) error {
 	host := l.Host
 	if host == "" || host == "0.0.0.0" || host == "::" {
 		host = "localhost"
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthTry)
+	ctx, cancel := context.WithTimeout(ctx, healthProbeTimeout)
 	defer cancel()
 	client := protocol.Client{ID: "health", Address: net.JoinHostPort(host, strconv.Itoa(int(l.Port)))}
 	defer client.Close()
 	if l.Protocol == config.SSL || l.Protocol == config.SASLSSL {
-		dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // nothing is told to the broker, nothing believed
+		dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // the probe sends no secrets and only checks liveness
 		client.Dial = dialer.DialContext
 	}
 	resp, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
@@ -109,7 +113,7 @@ func answers(ctx context.Context, l config.Listener) error {
 		return err
 	}
 	if code := resp.(*kmsg.ApiVersionsResponse).ErrorCode; code != 0 {
-		return fmt.Errorf("%s answers with error %d", client.Address, code)
+		return fmt.Errorf("ApiVersions request to %s failed with error code %d", client.Address, code)
 	}
 	return nil
 }

@@ -12,8 +12,9 @@ import (
 
 var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config=(\S+)`)
 
-// mechanismsOf has the SASL mechanisms that a login module of Java serves, as names of properties have them.
-func mechanismsOf(module string) []string {
+// loginModuleMechanisms returns the SASL mechanisms of a Java login module, in the lowercase form
+// used in config keys.
+func loginModuleMechanisms(module string) []string {
 	switch module[strings.LastIndexByte(module, '.')+1:] {
 	case "PlainLoginModule":
 		return []string{"plain"}
@@ -25,8 +26,9 @@ func mechanismsOf(module string) []string {
 	return nil
 }
 
-// jaasProperties are a JAAS file, which KAFKA_OPTS names (-Djava.security.auth.login.config=FILE), as the properties that say
-// the same: listener.name.{listener}.{mechanism}.sasl.jaas.config for each listener with SASL.
+// jaasProperties converts the JAAS file named in KAFKA_OPTS
+// (-Djava.security.auth.login.config=FILE) to listener.name.{listener}.{mechanism}.sasl.jaas.config
+// properties for each SASL listener.
 func jaasProperties(options string, v *config.Values) (map[string]string, error) {
 	m := jaasOption.FindStringSubmatch(options)
 	if m == nil {
@@ -59,7 +61,7 @@ func jaasProperties(options string, v *config.Values) (map[string]string, error)
 			logins = sections["KafkaServer"]
 		}
 		for _, login := range logins {
-			for _, mechanism := range mechanismsOf(login.Module) {
+			for _, mechanism := range loginModuleMechanisms(login.Module) {
 				properties["listener.name."+name+"."+mechanism+".sasl.jaas.config"] = login.String()
 			}
 		}

@@ -16,8 +16,9 @@ import (
 	"minikafka/broker"
 )
 
-// pod has the variables of a pod of `minikafka generate k8s`.
-func pod(t *testing.T, text string, index int) (name string, environment map[string]string) {
+// podEnvironment returns the DNS name and environment of a pod in the `minikafka generate k8s`
+// manifest.
+func podEnvironment(t *testing.T, text string, index int) (name string, environment map[string]string) {
 	t.Helper()
 	_, text, found := strings.Cut(text, "\nkind: StatefulSet\n")
 	require.True(t, found)
@@ -41,12 +42,14 @@ func pod(t *testing.T, text string, index int) (name string, environment map[str
 	return name + ".minikafka-nodes", environment
 }
 
-// The file for three nodes is applied over that for one. The new pods wait for the old one, which somebody starts again.
-func TestOneNodeInKubernetesBecomesThree(t *testing.T) {
-	network, three := &hosts{bound: map[string]string{}}, generate(t, "k8s", "--nodes", "3")
+// The three-node manifest is applied over the single-node one. The new pods wait until the original
+// pod is restarted.
+func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
+	t.Parallel()
+	network, three := &containerNetwork{bound: map[string]string{}}, runGenerate(t, "k8s", "--nodes", "3")
 	data := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	start := func(file string, index int) <-chan *broker.Broker {
-		name, environment := pod(t, file, index)
+		name, environment := podEnvironment(t, file, index)
 		started := make(chan *broker.Broker, 1)
 		go func() {
 			b, err := network.start(t.Context(), name, environment, data[index], nil)
@@ -69,10 +72,10 @@ func TestOneNodeInKubernetesBecomesThree(t *testing.T) {
 		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
 	}
 
-	alone := <-start(generate(t, "k8s"), 0)
+	standalone := <-start(runGenerate(t, "k8s"), 0)
 	produce("old")
 	second, third := start(three, 1), start(three, 2)
-	stop(alone)
+	stop(standalone)
 	first := <-start(three, 0)
 	nodes := []*broker.Broker{first, <-second, <-third}
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
@@ -82,7 +85,7 @@ func TestOneNodeInKubernetesBecomesThree(t *testing.T) {
 		return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions[0].CurrentVoters) == 3
 	}, time.Minute, 10*time.Millisecond)
 	produce("new")
-	stop(nodes[0]) // also as a controller: the other two are more than half
+	stop(nodes[0]) // The remaining two controllers still form a majority.
 	produce("new")
 	stop(nodes[1])
 	stop(nodes[2])

@@ -18,14 +18,15 @@ import (
 	"minikafka/security"
 )
 
-// hosts are the names of containers in a network. "localhost" is the host, with the published ports.
-type hosts struct {
+// containerNetwork simulates a Docker network on loopback. Containers are addressed by name, and
+// published ports by "localhost".
+type containerNetwork struct {
 	sync.Mutex
-	bound map[string]string // by name:port, where it is in truth
+	bound map[string]string // simulated name:port to actual loopback address
 }
 
-// start starts a container's broker, with its variables and flags.
-func (h *hosts) start(ctx context.Context, name string, environment map[string]string, data string, published []string, flags ...string) (*broker.Broker, error) {
+// start starts a broker as `minikafka container` would, with the given environment and flags.
+func (h *containerNetwork) start(ctx context.Context, name string, environment map[string]string, data string, published []string, flags ...string) (*broker.Broker, error) {
 	var s serverFlags
 	container := new(cobra.Command)
 	s.register(container)
@@ -36,21 +37,21 @@ func (h *hosts) start(ctx context.Context, name string, environment map[string]s
 	for variable, value := range environment {
 		s.environ = append(s.environ, variable+"="+value)
 	}
-	s.inContainer()
-	values, err := s.load(slog.New(slog.DiscardHandler))
+	s.applyContainerDefaults()
+	values, err := s.loadConfig(slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
-	users, err := s.firstUsers()
+	users, err := s.initialSCRAMUsers()
 	if err != nil {
 		return nil, err
 	}
-	initial, alone, err := s.formatArguments()
+	initial, standalone, err := s.parseStorageFormatArgs()
 	if err != nil {
 		return nil, err
 	}
 	b, err := broker.New(broker.Options{
-		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: alone, Users: users, Dial: h.dial, Listen: h.listen(name, published),
+		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Users: users, Dial: h.dial, Listen: h.listen(name, published),
 	})
 	if err != nil {
 		return nil, err
@@ -58,7 +59,7 @@ func (h *hosts) start(ctx context.Context, name string, environment map[string]s
 	return b, b.Start(ctx)
 }
 
-func (h *hosts) listen(name string, published []string) func(string, string) (net.Listener, error) {
+func (h *containerNetwork) listen(name string, published []string) func(string, string) (net.Listener, error) {
 	return func(_, address string) (net.Listener, error) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -68,26 +69,28 @@ func (h *hosts) listen(name string, published []string) func(string, string) (ne
 		defer h.Unlock()
 		h.bound[name+address] = l.Addr().String()
 		for _, p := range published {
-			if outside, found := strings.CutSuffix(p, address); found {
-				h.bound["localhost:"+outside] = l.Addr().String()
+			if hostPort, found := strings.CutSuffix(p, address); found {
+				h.bound["localhost:"+hostPort] = l.Addr().String()
 			}
 		}
-		return struct{ net.Listener }{l}, nil // a listener of TCP is closed until the broker is ready, and loses a port that nobody has chosen
+		// Hide the *net.TCPListener type: the broker would stop listening until it is ready and
+		// lose the ephemeral port.
+		return struct{ net.Listener }{l}, nil
 	}
 }
 
-func (h *hosts) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (h *containerNetwork) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	h.Lock()
 	bound, ok := h.bound[address]
 	h.Unlock()
 	if !ok {
-		return nil, errors.New(address + " is not yet there")
+		return nil, errors.New(address + " is not listening yet")
 	}
 	return new(net.Dialer).DialContext(ctx, network, bound)
 }
 
-// dialAs connects as a client with these properties does.
-func (h *hosts) dialAs(properties kafkatools.Properties) func(context.Context, string, string) (net.Conn, error) {
+// clientDialer returns a dial function that uses TLS if the client properties require it.
+func (h *containerNetwork) clientDialer(properties kafkatools.Properties) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := h.dial(ctx, network, address)
 		if err != nil || !strings.HasSuffix(properties["security.protocol"], "SSL") {

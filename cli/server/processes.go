@@ -8,19 +8,20 @@ import (
 	"strings"
 )
 
-// procDir is where Linux shows its processes. Other systems have none: no broker is found there.
+// procDir is the Linux procfs mount point. On other systems no broker processes are found.
 const procDir = "/proc"
 
-// process is a broker that runs beside this program, not in a container of its own.
-type process struct {
-	id   int
-	args []string // without the program's name
-	dir  string   // in procDir
+// brokerProcess is a running broker in the same PID namespace as this process.
+type brokerProcess struct {
+	pid  int
+	args []string // command-line arguments, excluding the program name
+	dir  string   // /proc/<pid> directory
 }
 
-// brokerProcesses are those that this user may look at.
-func brokerProcesses(proc string) (found []process) {
-	here, err := os.Readlink(filepath.Join(proc, "self", "ns", "pid"))
+// findBrokerProcesses returns the brokers in this PID namespace whose procfs entries the current
+// user can read.
+func findBrokerProcesses(proc string) (found []brokerProcess) {
+	selfNamespace, err := os.Readlink(filepath.Join(proc, "self", "ns", "pid"))
 	if err != nil {
 		return nil
 	}
@@ -31,25 +32,26 @@ func brokerProcesses(proc string) (found []process) {
 			continue
 		}
 		dir := filepath.Join(proc, e.Name())
-		if there, err := os.Readlink(filepath.Join(dir, "ns", "pid")); err != nil || there != here {
+		if namespace, err := os.Readlink(filepath.Join(dir, "ns", "pid")); err != nil || namespace != selfNamespace {
 			continue
 		}
-		if line := zeroEnded(filepath.Join(dir, "cmdline")); len(line) > 0 && isBroker(filepath.Base(line[0]), line[1:]) {
-			found = append(found, process{id, line[1:], dir})
+		if line := readNULSeparated(filepath.Join(dir, "cmdline")); len(line) > 0 && isBrokerCommandLine(filepath.Base(line[0]), line[1:]) {
+			found = append(found, brokerProcess{id, line[1:], dir})
 		}
 	}
 	return found
 }
 
-func isBroker(name string, args []string) bool {
+func isBrokerCommandLine(name string, args []string) bool {
 	if name != "minikafka" {
 		return strings.TrimSuffix(name, ".sh") == "kafka-server-start"
 	}
 	return len(args) == 0 || strings.HasPrefix(args[0], "-") || slices.Contains([]string{"server", "container", "dev"}, args[0])
 }
 
-// zeroEnded reads a list as the kernel writes it.
-func zeroEnded(path string) []string {
+// readNULSeparated reads a file of NUL-terminated strings, such as /proc/<pid>/cmdline. It returns
+// nil on error.
+func readNULSeparated(path string) []string {
 	text, err := os.ReadFile(path)
 	if err != nil || len(text) == 0 {
 		return nil

@@ -22,75 +22,79 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// certificateYears is how long a certificate is good. Nobody renews it: a cluster that lives as long has others by then.
-const certificateYears = 10
+// certValidityYears is the validity period of generated certificates. They are never renewed; a
+// long-lived cluster is expected to replace them.
+const certValidityYears = 10
 
-// secretsCommand makes what a cluster with TLS and passwords begins with, for whoever has no certificate and no users yet.
-// `minikafka generate compose --tls --sasl` has every node call it.
+// secretsCommand returns the command that generates a TLS certificate and SCRAM credentials for a
+// new cluster. Every node of `minikafka generate compose --tls --sasl` runs it at startup.
 func secretsCommand() *cobra.Command {
 	var hosts []string
 	var sasl bool
 	cmd := &cobra.Command{
 		Use:   "secrets DIR",
-		Short: "Make a certificate and passwords for a new cluster",
-		Long: `Make a certificate and passwords for a new cluster, in a new directory. One that is there stays as it is.
-Only the user who makes them can read them: for a broker with another user, chown -R them to it.
+		Short: "Generate a TLS certificate and SCRAM passwords for a new cluster",
+		Long: `Generate a TLS certificate and SCRAM passwords in a new directory. An existing directory is never modified.
+The files are readable only by their owner; use chown -R if the broker runs as another user.
 
-client.properties  for clients: minikafka's --command-config, and programs in Java
+client.properties  client configuration for --command-config and Java clients
 node.pem           with --tls: the nodes' certificate and its key (ssl.keystore.location)
-ca.pem             with --tls: who signed it (ssl.truststore.location; ssl.ca.location of librdkafka)
-users              with --sasl: the clients' user, admin, and the nodes' own (--add-scram @users)
-jaas.conf          with --sasl: how nodes log in (KAFKA_OPTS=-Djava.security.auth.login.config=jaas.conf)`,
+ca.pem             with --tls: the CA certificate (ssl.truststore.location; ssl.ca.location of librdkafka)
+users              with --sasl: SCRAM credentials of the users admin and node (--add-scram @users)
+jaas.conf          with --sasl: inter-node credentials (KAFKA_OPTS=-Djava.security.auth.login.config=jaas.conf)`,
 		Example: "minikafka secrets /etc/minikafka/secrets --tls broker.example.com,localhost --sasl",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(hosts) == 0 && !sasl {
-				return errors.New("--tls HOST,… or --sasl, or both, say what to make")
+				return errors.New("specify --tls HOST,…, --sasl, or both")
 			}
-			return makeSecrets(args[0], hosts, sasl)
+			return ensureSecrets(args[0], hosts, sasl)
 		},
 	}
-	cmd.Flags().StringSliceVar(&hosts, "tls", nil, "a certificate for nodes with these names or addresses")
-	cmd.Flags().BoolVar(&sasl, "sasl", false, "passwords, for SCRAM-SHA-512")
+	cmd.Flags().StringSliceVar(&hosts, "tls", nil, "generate a node certificate for these host names or IP addresses")
+	cmd.Flags().BoolVar(&sasl, "sasl", false, "generate SCRAM-SHA-512 passwords")
 	return cmd
 }
 
-// makeSecrets has the directory appear whole: of several nodes that start together the first one makes it for all.
-func makeSecrets(dir string, hosts []string, sasl bool) error {
+// ensureSecrets creates the secrets directory atomically, or validates it if it exists. When
+// several nodes start concurrently, the first rename wins and all nodes use that directory.
+func ensureSecrets(dir string, hosts []string, sasl bool) error {
 	dir = filepath.Clean(dir)
 	if _, err := os.Stat(dir); err == nil {
-		if err := fits(dir, hosts, sasl); err != nil {
-			return fmt.Errorf("%s is there, and stays as it is, but does not fit: %w. A new cluster needs a new directory", dir, err)
+		if err := validateSecrets(dir, hosts, sasl); err != nil {
+			return fmt.Errorf("existing secrets in %s do not match the requested options and were left unchanged: %w. Use a new directory for a new cluster", dir, err)
 		}
 		return nil
 	}
-	files, err := newSecrets(hosts, sasl)
+	files, err := generateSecretFiles(hosts, sasl)
 	if err != nil {
 		return err
 	}
-	unfinished, err := os.MkdirTemp(filepath.Dir(dir), ".secrets-")
+	tmpDir, err := os.MkdirTemp(filepath.Dir(dir), ".secrets-")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(unfinished) }()
+	defer func() { _ = os.RemoveAll(tmpDir) }()
 	for name, text := range files {
-		if err := writeSecret(filepath.Join(unfinished, name), text); err != nil {
+		if err := writeSecret(filepath.Join(tmpDir, name), text); err != nil {
 			return err
 		}
 	}
-	if err := vfs.OS().SyncDir(unfinished); err != nil {
+	if err := vfs.OS().SyncDir(tmpDir); err != nil {
 		return err
 	}
-	if err := os.Rename(unfinished, dir); err != nil {
-		if _, missing := os.Stat(dir); missing != nil {
+	if err := os.Rename(tmpDir, dir); err != nil {
+		if _, statErr := os.Stat(dir); statErr != nil {
 			return err
-		} // else another node was faster
+		} // Otherwise another node created the directory first.
 	}
-	return vfs.OS().SyncDir(filepath.Dir(dir)) // a cluster must not outlive its passwords
+	// The passwords must be durable before the cluster uses them.
+	return vfs.OS().SyncDir(filepath.Dir(dir))
 }
 
-// fits is an error where secrets lack what is asked for: they may be those of a cluster with fewer nodes, or without TLS.
-func fits(dir string, hosts []string, sasl bool) error {
+// validateSecrets returns an error if the secrets in dir do not cover the requested hosts or SASL,
+// for example because they were generated for fewer nodes or without TLS.
+func validateSecrets(dir string, hosts []string, sasl bool) error {
 	if sasl {
 		if _, err := os.Stat(filepath.Join(dir, "users")); err != nil {
 			return err
@@ -112,7 +116,8 @@ func fits(dir string, hosts []string, sasl bool) error {
 	return nil
 }
 
-// writeSecret returns when the file is on disk. A power failure could leave an empty one, and nobody makes it again.
+// writeSecret writes and fsyncs a file. Without the fsync, a power failure could leave an empty
+// file that is never regenerated.
 func writeSecret(name, text string) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -122,17 +127,17 @@ func writeSecret(name, text string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// newSecrets are the files, by name.
-func newSecrets(hosts []string, sasl bool) (map[string]string, error) {
+// generateSecretFiles returns the contents of the secret files, keyed by file name.
+func generateSecretFiles(hosts []string, sasl bool) (map[string]string, error) {
 	files, client, protocol := map[string]string{}, "", "PLAINTEXT"
 	if len(hosts) > 0 {
-		node, authority, err := newCertificate(hosts)
+		node, caPEM, err := newCertificate(hosts)
 		if err != nil {
 			return nil, err
 		}
-		files["node.pem"], files["ca.pem"] = node, authority
-		// In the file itself, which can then be copied anywhere.
-		client += "ssl.truststore.type=PEM\nssl.truststore.certificates=" + strings.ReplaceAll(strings.TrimSpace(authority), "\n", "\\n\\\n") + "\n"
+		files["node.pem"], files["ca.pem"] = node, caPEM
+		// Inline the CA certificate so that client.properties is self-contained.
+		client += "ssl.truststore.type=PEM\nssl.truststore.certificates=" + strings.ReplaceAll(strings.TrimSpace(caPEM), "\n", "\\n\\\n") + "\n"
 		protocol = "SSL"
 	}
 	if sasl {
@@ -147,13 +152,13 @@ func newSecrets(hosts []string, sasl bool) (map[string]string, error) {
 	return files, nil
 }
 
-// newCertificate makes one for nodes, with its key, and the authority that has signed it. The authority's key is forgotten:
-// nobody can make another certificate that the clients trust.
-func newCertificate(hosts []string) (node, authority string, err error) {
+// newCertificate returns a PEM node certificate with its private key, and the CA certificate that
+// signed it. The CA key is discarded, so no further trusted certificate can be issued.
+func newCertificate(hosts []string) (node, caPEM string, err error) {
 	now := time.Now()
 	signer := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Mini Kafka's authority for " + hosts[0]},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(certificateYears, 0, 0),
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Mini Kafka CA for " + hosts[0]},
+		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(certValidityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	leaf := &x509.Certificate{
@@ -179,7 +184,8 @@ func newCertificate(hosts []string) (node, authority string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	if signer, err = x509.ParseCertificate(signerDER); err != nil { // with its key's id, to which the other one refers
+	// Parsing fills in the CA's subject key ID, which the leaf references.
+	if signer, err = x509.ParseCertificate(signerDER); err != nil {
 		return "", "", err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, signer, &key.PublicKey, signerKey)

@@ -15,17 +15,20 @@ import (
 	"minikafka/cli/kafkatools"
 )
 
-// What `docker compose up` does with the file happens here in one process: each node makes the secrets, and starts.
-func TestSecuredComposeFilesRun(t *testing.T) {
+// This test simulates `docker compose up` in one process: each node generates the secrets and then
+// starts.
+func TestComposeFilesWithTLSAndSASLStart(t *testing.T) {
+	t.Parallel()
 	for _, flags := range []string{"--nodes 1 --tls", "--nodes 1 --sasl", "--nodes 3 --tls --sasl"} {
 		t.Run(flags, func(t *testing.T) {
-			requireRuns(t, generate(t, append([]string{"compose"}, strings.Fields(flags)...)...))
+			requireComposeClusterServes(t, runGenerate(t, append([]string{"compose"}, strings.Fields(flags)...)...))
 		})
 	}
 }
 
-// A volume outlives the file that made it: one node's secrets may be there when three start.
-func TestSecretsThatAreThereHaveToFit(t *testing.T) {
+// A volume can outlive its Compose file, so a three-node cluster may find secrets generated for a
+// single node.
+func TestSecretsCommandValidatesExistingDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	secrets := func(flags ...string) error {
 		cmd := RootCommand("dev")
@@ -33,17 +36,17 @@ func TestSecretsThatAreThereHaveToFit(t *testing.T) {
 		return cmd.Execute()
 	}
 	require.NoError(t, secrets("--tls", "localhost,minikafka,127.0.0.1"))
-	made, err := os.ReadFile(filepath.Join(dir, "node.pem"))
+	before, err := os.ReadFile(filepath.Join(dir, "node.pem"))
 	require.NoError(t, err)
 	require.NoError(t, secrets("--tls", "localhost,minikafka,127.0.0.1"))
 	require.ErrorContains(t, secrets("--tls", "localhost,minikafka-1"), "not minikafka-1")
 	require.ErrorContains(t, secrets("--tls", "localhost", "--sasl"), "users: no such file")
-	still, err := os.ReadFile(filepath.Join(dir, "node.pem"))
+	after, err := os.ReadFile(filepath.Join(dir, "node.pem"))
 	require.NoError(t, err)
-	require.Equal(t, made, still)
+	require.Equal(t, before, after)
 
 	dir = t.TempDir()
-	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: no such file", "an empty directory is not a success")
+	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: no such file", "an existing empty directory must be rejected")
 }
 
 type composeService struct {
@@ -51,8 +54,8 @@ type composeService struct {
 	Environment    map[string]string
 }
 
-func requireRuns(t *testing.T, text string) {
-	dir, network := filepath.Join(t.TempDir(), "cluster"), &hosts{bound: map[string]string{}}
+func requireComposeClusterServes(t *testing.T, text string) {
+	dir, network := filepath.Join(t.TempDir(), "cluster"), &containerNetwork{bound: map[string]string{}}
 	var file struct{ Services map[string]composeService }
 	require.NoError(t, yaml.Unmarshal([]byte(strings.ReplaceAll(text, "/etc/kafka/secrets/cluster", dir)), &file))
 	require.NotEmpty(t, file.Services)
@@ -82,7 +85,7 @@ func requireRuns(t *testing.T, text string) {
 	require.NoError(t, err)
 	properties["bootstrap.servers"] = "localhost:9092"
 	client := func() *kgo.Client {
-		c, err := properties.Client(kgo.Dialer(network.dialAs(properties)), kgo.AllowAutoTopicCreation())
+		c, err := properties.Client(kgo.Dialer(network.clientDialer(properties)), kgo.AllowAutoTopicCreation())
 		require.NoError(t, err)
 		t.Cleanup(c.Close)
 		return c

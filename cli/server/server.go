@@ -25,16 +25,18 @@ import (
 	"minikafka/config"
 )
 
-// stopTimeout is how long a clean stop may take.
-const stopTimeout = 30 * time.Second
+// shutdownTimeout is the time limit for a graceful shutdown.
+const shutdownTimeout = 30 * time.Second
 
-// featuresEnv has the levels of --feature, with spaces between, where no flag can be given.
+// featuresEnv names the environment variable that holds space-separated --feature values, for
+// deployments that cannot pass flags.
 const featuresEnv = "MINIKAFKA_FEATURES"
 
-// defaultHTTP is where a broker without a configuration file has its HTTP port, unless somebody else is there.
-const defaultHTTP = "127.0.0.1:8080"
+// defaultHTTPAddr is the HTTP address of a broker started without a config file. It is skipped if
+// the port is in use.
+const defaultHTTPAddr = "127.0.0.1:8080"
 
-// serverFlags are the flags of everything that runs a broker.
+// serverFlags holds the flags and defaults shared by all commands that run a broker.
 type serverFlags struct {
 	config    string
 	listen    string
@@ -47,121 +49,126 @@ type serverFlags struct {
 	http      string
 
 	version  string            // build version, logged at startup
-	defaults map[string]string // over those of a broker for development
-	environ  []string          // as os.Environ has it
-	// defaultClusterID is that of a new cluster; "": a random one.
+	defaults map[string]string // config defaults, applied on top of config.Dev
+	environ  []string          // environment in os.Environ format
+	// defaultClusterID is the ID of a new cluster. If empty, a random ID is generated.
 	defaultClusterID string
-	defaultHTTP      string // "": none
-	// dataOfOthers: dataDir is where another image has its data.
-	dataOfOthers bool
+	defaultHTTP      string // HTTP address to use if none is configured; may be empty
+	// usesFallbackDataDir is true if dataDir is the data directory of another Kafka image.
+	usesFallbackDataDir bool
 }
 
 func (s *serverFlags) register(cmd *cobra.Command) {
 	s.environ = os.Environ()
 	f := cmd.Flags()
-	f.StringVar(&s.config, "config", "", "a server.properties file")
+	f.StringVar(&s.config, "config", "", "path to a server.properties file")
 	f.StringVar(&s.listen, "listen", "", "host:port to serve clients on; short for --override listeners=PLAINTEXT://host:port")
-	f.StringArrayVar(&s.overrides, "override", nil, "a property, name=value; stronger than file and environment")
+	f.StringArrayVar(&s.overrides, "override", nil, "set a config, as name=value; takes precedence over the file and the environment")
 	f.StringArrayVar(&s.features, "feature", strings.Fields(os.Getenv(featuresEnv)),
-		"a feature's level, name=level, for a new cluster, as kafka-storage format has it; also "+featuresEnv)
+		"feature level of a new cluster, as name=level (like kafka-storage format); also read from "+featuresEnv)
 	f.StringArrayVar(&s.users, "add-scram", nil,
-		"a user that a new cluster begins with, SCRAM-SHA-256=[name=alice,password=...], as kafka-storage format has it, or @FILE with one a line")
-	f.StringVar(&s.dataDir, "data-dir", "minikafka-data", "where the data are kept when log.dirs is not set")
-	f.StringVar(&s.logFormat, "log-format", "text", "text or json")
+		"SCRAM user of a new cluster, as SCRAM-SHA-256=[name=alice,password=...] (like kafka-storage format), or @FILE with one user per line")
+	f.StringVar(&s.dataDir, "data-dir", "minikafka-data", "data directory to use if log.dirs is not set")
+	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	f.StringVar(&s.http, "http", "",
-		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+defaultHTTP+" if that is free)")
-	f.StringVar(&s.logLevel, "log-level", "info", "debug, info, warn or error")
+		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+defaultHTTPAddr+" if that is free)")
+	f.StringVar(&s.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 }
 
-// run serves until a signal. dev: tell a newcomer what to do next.
+// run starts a broker and serves until SIGINT or SIGTERM. If dev is true it prints a
+// getting-started banner.
 func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	level := new(slog.LevelVar)
-	log, err := s.logger(level)
+	log, err := s.newLogger(level)
 	if err != nil {
 		return err
 	}
-	values, err := s.load(log)
+	values, err := s.loadConfig(log)
 	if err != nil {
 		return err
 	}
-	if s.dataOfOthers && slices.Equal(config.Get(values, config.LogDirs), []string{s.dataDir}) {
-		log.Info("the data are where another image keeps them, as "+containerData+" is empty; KAFKA_LOG_DIRS names another directory", "dir", s.dataDir)
+	if s.usesFallbackDataDir && slices.Equal(config.Get(values, config.LogDirs), []string{s.dataDir}) {
+		log.Info("using another Kafka image's data directory because "+containerDataDir+" is empty; set KAFKA_LOG_DIRS to override", "dir", s.dataDir)
 	}
 	features, err := s.featureLevels()
 	if err != nil {
 		return err
 	}
-	topics, err := firstTopics(variable(s.environ, "KAFKA_CREATE_TOPICS"))
+	topics, err := parseInitialTopics(lookupEnv(s.environ, "KAFKA_CREATE_TOPICS"))
 	if err != nil {
 		return err
 	}
-	users, err := s.firstUsers()
+	users, err := s.initialSCRAMUsers()
 	if err != nil {
 		return err
 	}
-	initial, alone, err := s.formatArguments()
+	initial, standalone, err := s.parseStorageFormatArgs()
 	if err != nil {
 		return err
 	}
-	limitMemory(log)
+	applyCgroupMemoryLimit(log)
 	if s.config == "" && s.defaultHTTP == "" {
-		s.defaultHTTP = defaultHTTP
+		s.defaultHTTP = defaultHTTPAddr
 	}
 	b, err := broker.New(broker.Options{
-		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: alone, Features: features, Topics: topics, Users: users,
-		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: console(values, log),
-		Fatal: func(error) { os.Exit(1) }, // it is logged; a flush or an answer now could be a lie
+		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Features: features, Topics: topics, Users: users,
+		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log),
+		// The error is already logged. Exit now: a later flush or response could falsely report
+		// success.
+		Fatal: func(error) { os.Exit(1) },
 	})
 	if err != nil {
 		return err
 	}
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
-	return withHint(config.Get(values, config.LogDirs), serveUntil(ctx, b, signals, log, func() {
-		log.Info("serving", "cluster", b.ClusterID(), "endpoints", addresses(b), "version", s.version)
+	return withErrorHint(config.Get(values, config.LogDirs), serveUntilSignal(ctx, b, signals, log, func() {
+		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if dev {
-			greet(out, b, config.Get(values, config.LogDirs))
+			printBanner(out, b, config.Get(values, config.LogDirs))
 		}
 	}))
 }
 
-// startStopper is a broker.
+// startStopper is implemented by broker.Broker and devCluster.
 type startStopper interface {
 	Start(ctx context.Context) error
 	Stop(ctx context.Context) error
 }
 
-// serveUntil runs a broker until the first signal, which ends a start, too. A second Ctrl-C ends the process at once.
-func serveUntil(ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, started func()) error {
-	starting, interrupt := context.WithCancel(ctx)
+// serveUntilSignal starts b and shuts it down on the first signal, which also cancels a startup in
+// progress. A second SIGINT exits the process immediately.
+func serveUntilSignal(ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, started func()) error {
+	runCtx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	go func() {
 		first := <-signals
 		log.Info("stopping", "signal", first.String())
 		interrupt()
 		awaitSecondInterrupt(first, signals)
-		log.Warn("stopping at once, after a second interrupt")
+		log.Warn("received second interrupt; exiting immediately")
 		os.Exit(1)
 	}()
-	if err := b.Start(starting); err != nil {
-		if starting.Err() == nil {
+	if err := b.Start(runCtx); err != nil {
+		if runCtx.Err() == nil {
 			return err
 		}
-		log.Info("stopped during the start", "reason", err)
+		log.Info("startup canceled", "reason", err)
 		return nil
 	}
 	started()
-	<-starting.Done()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	<-runCtx.Done()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	if err := b.Stop(ctx); err != nil {
-		return fmt.Errorf("stopping: %w", err)
+		return fmt.Errorf("shutdown failed: %w", err)
 	}
 	log.Info("stopped")
 	return nil
 }
 
-// awaitSecondInterrupt passes over every SIGTERM: the first process of a container sends one to all, and a script's trap sends it again.
+// awaitSecondInterrupt blocks until the second SIGINT. It ignores repeated SIGTERMs, because a
+// container's init process and a wrapper script's trap may each send one.
 func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	for interrupted := first == os.Interrupt; ; {
 		if s := <-signals; s == os.Interrupt {
@@ -173,51 +180,52 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	}
 }
 
-// withHint says what to do about an error that a newcomer meets.
-func withHint(logDirs []string, err error) error {
+// withErrorHint appends a suggested fix to permission and address-in-use errors.
+func withErrorHint(logDirs []string, err error) error {
 	var denied *fs.PathError
 	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
 		for _, dir := range logDirs {
 			if strings.HasPrefix(denied.Path, dir) || strings.HasPrefix(dir, denied.Path) {
 				return fmt.Errorf(`%w
-This program runs as user %[2]d, which may not write there. As root, give it the directory:
+The broker runs as user %[2]d, which lacks write permission. To fix this, run as root:
   mkdir -p %[3]s && chown -R %[2]d %[3]s`, err, os.Getuid(), dir)
 			}
 		}
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf(`%w
-Another program has this address, perhaps a Kafka or another minikafka. Stop it, or choose another address:
+Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
   minikafka --listen 127.0.0.1:9093 --http 127.0.0.1:8081 --data-dir minikafka-data-2`, err)
 	}
 	return err
 }
 
-// clusterID is what the environment wants of a fresh directory. As in Kafka's image, one that is formatted keeps its own.
+// clusterID returns the cluster ID from the environment for formatting new log directories. It
+// returns "" if a directory is already formatted: as in the apache/kafka image, the stored ID wins.
 func (s *serverFlags) clusterID(v *config.Values) string {
 	for _, dir := range config.Get(v, config.LogDirs) {
 		if isFormatted(dir) {
 			return ""
 		}
 	}
-	id := cmp.Or(variable(s.environ, "CLUSTER_ID"), variable(s.environ, "KAFKA_KRAFT_CLUSTER_ID"))
+	id := cmp.Or(lookupEnv(s.environ, "CLUSTER_ID"), lookupEnv(s.environ, "KAFKA_KRAFT_CLUSTER_ID"))
 	if id == "" && config.IsController(v) {
 		return s.defaultClusterID
 	}
 	return id
 }
 
-// formatArguments are those of kafka-storage format that say who votes in a new cluster, in the variable that KAFKA-21277 proposes for Apache
-// Kafka's image.
-func (s *serverFlags) formatArguments() (initial string, alone bool, err error) {
+// parseStorageFormatArgs reads the initial quorum options of kafka-storage format from
+// STORAGE_FORMAT_ARGS, the variable that KAFKA-21277 proposes for the apache/kafka image.
+func (s *serverFlags) parseStorageFormatArgs() (initial string, standalone bool, err error) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.StringVarP(&initial, "initial-controllers", "I", "", "")
-	flags.BoolVarP(&alone, "standalone", "s", false, "")
-	if err = flags.Parse(strings.Fields(variable(s.environ, "STORAGE_FORMAT_ARGS"))); err != nil {
+	flags.BoolVarP(&standalone, "standalone", "s", false, "")
+	if err = flags.Parse(strings.Fields(lookupEnv(s.environ, "STORAGE_FORMAT_ARGS"))); err != nil {
 		err = fmt.Errorf("STORAGE_FORMAT_ARGS: %w", err)
 	}
-	return initial, alone, err
+	return initial, standalone, err
 }
 
 func (s *serverFlags) featureLevels() (map[string]int16, error) {
@@ -226,15 +234,16 @@ func (s *serverFlags) featureLevels() (map[string]int16, error) {
 		name, text, found := strings.Cut(f, "=")
 		level, err := strconv.ParseInt(text, 10, 16)
 		if !found || err != nil {
-			return nil, fmt.Errorf("--feature: %q is not name=level", f)
+			return nil, fmt.Errorf("invalid --feature %q: expected name=level", f)
 		}
 		levels[name] = int16(level)
 	}
 	return levels, nil
 }
 
-// firstUsers reads the files of --add-scram, too: everybody on a machine sees its command lines.
-func (s *serverFlags) firstUsers() (users []string, err error) {
+// initialSCRAMUsers returns the --add-scram values with @FILE arguments expanded. Files keep
+// passwords out of the command line, which all local users can read.
+func (s *serverFlags) initialSCRAMUsers() (users []string, err error) {
 	for _, user := range s.users {
 		file, ok := strings.CutPrefix(user, "@")
 		if !ok {
@@ -250,7 +259,7 @@ func (s *serverFlags) firstUsers() (users []string, err error) {
 	return users, nil
 }
 
-func (s *serverFlags) logger(level *slog.LevelVar) (*slog.Logger, error) {
+func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(s.logLevel)); err != nil {
 		return nil, fmt.Errorf("--log-level: %w", err)
@@ -266,7 +275,7 @@ func (s *serverFlags) logger(level *slog.LevelVar) (*slog.Logger, error) {
 	return nil, fmt.Errorf("--log-format: %q is neither text nor json", s.logFormat)
 }
 
-func (s *serverFlags) load(log *slog.Logger) (*config.Values, error) {
+func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	sources := config.Sources{Defaults: config.Dev(s.dataDir), Environ: s.environ, Overrides: s.overrides}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")
@@ -292,7 +301,7 @@ func (s *serverFlags) load(log *slog.Logger) (*config.Values, error) {
 	if err != nil {
 		return nil, err
 	}
-	if users, err := jaasProperties(variable(s.environ, "KAFKA_OPTS"), values); err != nil {
+	if users, err := jaasProperties(lookupEnv(s.environ, "KAFKA_OPTS"), values); err != nil {
 		return nil, err
 	} else if len(users) > 0 {
 		maps.Copy(sources.Defaults, users)
@@ -302,19 +311,19 @@ func (s *serverFlags) load(log *slog.Logger) (*config.Values, error) {
 	}
 	for _, name := range warnings.Unknown {
 		if name == "zookeeper.connect" && config.IsController(values) && config.IsBroker(values) {
-			log.Warn("there is no ZooKeeper any more, as in Apache Kafka 4: this broker is a cluster of its own. "+
-				"Several brokers are one cluster by controller.quorum.voters: `minikafka generate compose --nodes 3` shows how", "name", name)
+			log.Warn("ZooKeeper is not supported, as in Apache Kafka 4; running as a single-node cluster. "+
+				"To form a multi-broker cluster, set controller.quorum.voters (see `minikafka generate compose --nodes 3`)", "name", name)
 			continue
 		}
-		log.Warn("unknown configuration, ignored", "name", name)
+		log.Warn("ignoring unknown configuration", "name", name)
 	}
 	for _, name := range warnings.NoEffect {
-		log.Warn("configuration has no effect here", "name", name)
+		log.Warn("configuration has no effect in Mini Kafka", "name", name)
 	}
 	return values, nil
 }
 
-func addresses(b *broker.Broker) []string {
+func listenerAddresses(b *broker.Broker) []string {
 	var list []string
 	for _, e := range append(b.Endpoints(), b.ControllerEndpoints()...) {
 		list = append(list, e.Listener+"://"+e.Address())
@@ -322,26 +331,26 @@ func addresses(b *broker.Broker) []string {
 	return list
 }
 
-func greet(out io.Writer, b *broker.Broker, dirs []string) {
+func printBanner(out io.Writer, b *broker.Broker, dirs []string) {
 	addr := "localhost:9092"
 	if e := b.Endpoints(); len(e) > 0 {
 		addr = e[0].Address()
 	}
-	where := "" // else the commands find it by themselves
+	bootstrapFlag := "" // The CLI connects to port 9092 by default.
 	if _, port, _ := net.SplitHostPort(addr); port != "9092" {
-		where = " -b " + addr
+		bootstrapFlag = " -b " + addr
 	}
 	_, _ = fmt.Fprintf(out, `
-Mini Kafka serves on %[1]s, data in %[2]s%[3]s. Try in another terminal:
+Mini Kafka is listening on %[1]s, data in %[2]s%[3]s. Try in another terminal:
 
   echo hello | %[4]s produce greetings%[5]s
   %[4]s consume greetings%[5]s
 
-Ctrl-C stops it.
-`, addr, strings.Join(dirs, ", "), consoleAt(b), os.Args[0], where)
+Press Ctrl-C to stop.
+`, addr, strings.Join(dirs, ", "), consoleBannerSuffix(b), os.Args[0], bootstrapFlag)
 }
 
-func consoleAt(b *broker.Broker) string {
+func consoleBannerSuffix(b *broker.Broker) string {
 	if a := b.HTTPAddress(); a != "" {
 		return ", console on http://" + a
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestInvalidConfigurationStopsWithKafkasMessage(t *testing.T) {
+func TestInvalidConfigFailsWithKafkaErrorMessage(t *testing.T) {
 	for _, c := range []struct{ args, message string }{
 		{"log.retention.ms=abc", "Invalid value abc for configuration log.retention.ms: Not a number of type LONG"},
 		{"nonsense", `override "nonsense" is not of the form name=value`},
@@ -30,72 +30,76 @@ func TestInvalidConfigurationStopsWithKafkasMessage(t *testing.T) {
 	require.ErrorContains(t, cmd.Execute(), `"xml" is neither text nor json`)
 }
 
-// waitingBroker is one whose start takes for ever.
-type waitingBroker struct{ starts chan struct{} }
+// blockedStartBroker is a fake broker whose Start blocks until it is canceled.
+type blockedStartBroker struct{ starts chan struct{} }
 
-func (b waitingBroker) Start(ctx context.Context) error {
+func (b blockedStartBroker) Start(ctx context.Context) error {
 	close(b.starts)
 	<-ctx.Done()
 	return ctx.Err()
 }
-func (waitingBroker) Stop(context.Context) error { return errors.New("Start has cleaned up already") }
+func (blockedStartBroker) Stop(context.Context) error {
+	return errors.New("Stop must not be called after a failed Start")
+}
 
-func TestSignalEndsAStart(t *testing.T) {
-	b, signals, ended := waitingBroker{make(chan struct{})}, make(chan os.Signal, 1), make(chan error)
+func TestSignalCancelsStartup(t *testing.T) {
+	b, signals, done := blockedStartBroker{make(chan struct{})}, make(chan os.Signal, 1), make(chan error)
 	go func() {
-		ended <- serveUntil(t.Context(), b, signals, slog.New(slog.DiscardHandler), func() { t.Error("it has not started") })
+		done <- serveUntilSignal(t.Context(), b, signals, slog.New(slog.DiscardHandler), func() { t.Error("started callback ran although startup was canceled") })
 	}()
 	<-b.starts
 	signals <- os.Interrupt
 	select {
-	case err := <-ended:
+	case err := <-done:
 		require.NoError(t, err)
 	case <-time.After(10 * time.Second):
-		t.Fatal("Ctrl-C does nothing")
+		t.Fatal("SIGINT did not cancel startup")
 	}
 }
 
-// stoppingBroker is one whose clean stop lasts until its signals are read.
-type stoppingBroker struct{ signals chan os.Signal }
+// sigtermOnStopBroker is a fake broker whose Stop blocks until three more SIGTERMs have been
+// consumed.
+type sigtermOnStopBroker struct{ signals chan os.Signal }
 
-func (stoppingBroker) Start(context.Context) error { return nil }
-func (b stoppingBroker) Stop(context.Context) error {
+func (sigtermOnStopBroker) Start(context.Context) error { return nil }
+func (b sigtermOnStopBroker) Stop(context.Context) error {
 	for range 3 {
 		b.signals <- syscall.SIGTERM
 	}
 	return nil
 }
 
-// Before, the second signal ended the process, and this test with it.
-func TestMoreThanOneSIGTERMIsACleanStop(t *testing.T) {
+// If a repeated SIGTERM forced an exit, it would terminate this test binary.
+func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 	terms := make(chan os.Signal)
 	started := func() { terms <- syscall.SIGTERM }
-	require.NoError(t, serveUntil(t.Context(), stoppingBroker{terms}, terms, slog.New(slog.DiscardHandler), started))
+	require.NoError(t, serveUntilSignal(t.Context(), sigtermOnStopBroker{terms}, terms, slog.New(slog.DiscardHandler), started))
 
-	signals, insisted := make(chan os.Signal), make(chan struct{})
+	signals, done := make(chan os.Signal), make(chan struct{})
 	go func() {
 		awaitSecondInterrupt(os.Interrupt, signals)
-		close(insisted)
+		close(done)
 	}()
 	signals <- os.Interrupt
 	select {
-	case <-insisted:
+	case <-done:
 	case <-time.After(10 * time.Second):
-		t.Fatal("a second Ctrl-C does nothing")
+		t.Fatal("second SIGINT was ignored")
 	}
 }
 
-func TestDirectoryOfAnotherUserComesWithARemedy(t *testing.T) {
+func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withHint([]string{"/disk1", "/disk2/data"}, fmt.Errorf("start: %w", &fs.PathError{Op: "open", Path: path, Err: syscall.EACCES})).Error()
+		return withErrorHint([]string{"/disk1", "/disk2/data"}, fmt.Errorf("start: %w", &fs.PathError{Op: "open", Path: path, Err: syscall.EACCES})).Error()
 	}
-	for _, path := range []string{"/disk2/data/.lock", "/disk2"} { // the second: it cannot be made
+	// "/disk2" is the case where the log directory cannot be created.
+	for _, path := range []string{"/disk2/data/.lock", "/disk2"} {
 		require.Contains(t, denied(path), fmt.Sprintf("mkdir -p /disk2/data && chown -R %d /disk2/data", os.Getuid()))
 	}
 	require.NotContains(t, denied("/etc/key.pem"), "chown")
 }
 
-func TestPortInUseComesWithARemedy(t *testing.T) {
+func TestAddressInUseErrorIncludesHint(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = ln.Close() }()

@@ -9,21 +9,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// realShell is bash, in the image. What it is called by says whether it is sh.
-const realShell = "/usr/lib/minikafka/bash"
+// bashPath is the location of bash in the container image. Bash emulates sh when argv[0] is "sh".
+const bashPath = "/usr/lib/minikafka/bash"
 
-// ExecShell does not return when the program is called sh or bash, as the image's shells are. They are the real shell, but for one
-// thing: as the first process of a container a shell ignores SIGTERM and passes it to nobody, and the container
-// is killed after ten seconds. So the first process is an init, with the shell as its child.
+// ExecShell runs bash and never returns if name is sh or bash; otherwise it does nothing. The image
+// links both shells to this binary because a shell running as PID 1 neither handles nor forwards
+// SIGTERM, so the container would be killed after ten seconds. As PID 1, ExecShell therefore acts
+// as an init process with the shell as its child.
 func ExecShell(name string) {
 	if name != "sh" && name != "bash" && name != "-sh" && name != "-bash" {
 		return
 	}
-	if os.Getpid() == 1 && !isTerminal(os.Stdin) { // at a terminal somebody types "exit"
-		os.Exit(initWith(realShell, os.Args))
+	if os.Getpid() == 1 && !isTerminal(os.Stdin) { // An interactive shell needs no init process.
+		os.Exit(runAsInit(bashPath, os.Args))
 	}
-	err := syscall.Exec(realShell, os.Args, os.Environ()) //nolint:gosec // a shell runs what it is told
-	fmt.Fprintln(os.Stderr, realShell+":", err)
+	err := syscall.Exec(bashPath, os.Args, os.Environ()) //nolint:gosec // a shell runs arbitrary commands by design
+	fmt.Fprintln(os.Stderr, bashPath+":", err)
 	os.Exit(127)
 }
 
@@ -32,31 +33,32 @@ func isTerminal(f *os.File) bool {
 	return err == nil
 }
 
-// initWith runs a program in a process group that gets all signals, and returns its exit status. After a signal it waits for
-// the others, too: a broker that the shell started is to stop cleanly.
-func initWith(program string, args []string) int {
+// runAsInit runs program in a new process group, forwards signals to the group and returns the
+// program's exit status. After a signal it also waits for all remaining children, so that a broker
+// started by the shell can shut down gracefully.
+func runAsInit(program string, args []string) int {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
-	child, err := syscall.ForkExec(program, args, &syscall.ProcAttr{ //nolint:gosec // as above
+	child, err := syscall.ForkExec(program, args, &syscall.ProcAttr{ //nolint:gosec // a shell runs arbitrary commands by design
 		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setpgid: true},
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, program+":", err)
 		return 127
 	}
-	ended := make(chan int)
-	go func() { // whoever loses its parent becomes a child of the first process
+	exited := make(chan int)
+	go func() { // Reap all children, including orphans reparented to PID 1.
 		for {
 			var status syscall.WaitStatus
 			pid, err := syscall.Wait4(-1, &status, 0, nil)
 			switch {
 			case err == syscall.ECHILD:
-				close(ended)
+				close(exited)
 				return
 			case pid == child && status.Signaled():
-				ended <- 128 + int(status.Signal())
+				exited <- 128 + int(status.Signal())
 			case pid == child:
-				ended <- status.ExitStatus()
+				exited <- status.ExitStatus()
 			}
 		}
 	}()
@@ -65,9 +67,9 @@ func initWith(program string, args []string) int {
 		case s := <-signals:
 			signaled = true
 			_ = syscall.Kill(-child, s.(syscall.Signal))
-		case status := <-ended:
+		case status := <-exited:
 			if signaled {
-				<-ended
+				<-exited
 			}
 			return status
 		}

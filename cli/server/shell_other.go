@@ -2,5 +2,5 @@
 
 package server
 
-// ExecShell is for the image, which has Linux.
+// ExecShell does nothing on this platform. Only the Linux container image needs it.
 func ExecShell(string) {}

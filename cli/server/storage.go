@@ -13,15 +13,16 @@ import (
 	"minikafka/protocol"
 )
 
-// metaProperties is the file that a formatted log directory has.
-const metaProperties = "meta.properties"
+// metaPropertiesFile is the file whose presence marks a log directory as formatted.
+const metaPropertiesFile = "meta.properties"
 
 func isFormatted(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, metaProperties))
+	_, err := os.Stat(filepath.Join(dir, metaPropertiesFile))
 	return err == nil
 }
 
-// StorageCommand is kafka-storage. A broker formats its directories by itself: this is for scripts that do so before.
+// StorageCommand returns kafka-storage. The broker formats its log directories automatically; the
+// command exists for scripts that format them explicitly.
 func StorageCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "storage",
@@ -29,7 +30,7 @@ func StorageCommand() *cobra.Command {
 	}
 	cmd.AddCommand(formatCommand(), &cobra.Command{
 		Use:   "random-uuid",
-		Short: "Print a random id for a cluster",
+		Short: "Print a random cluster ID",
 		Args:  cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
 			id := protocol.NewUUID()
@@ -39,13 +40,13 @@ func StorageCommand() *cobra.Command {
 	return cmd
 }
 
-// formatFlags are kafka-storage format's.
+// formatFlags holds the flags of kafka-storage format.
 type formatFlags struct {
-	server    serverFlags
-	clusterID string
-	ignore    bool
-	alone     bool
-	initial   string
+	server             serverFlags
+	clusterID          string
+	ignoreFormatted    bool
+	standalone         bool
+	initialControllers string
 }
 
 func formatCommand() *cobra.Command {
@@ -57,14 +58,14 @@ func formatCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&f.server.config, "config", "c", "", "server.properties; KAFKA_* variables are stronger")
-	flags.StringVarP(&f.clusterID, "cluster-id", "t", "", "the cluster's id")
-	flags.BoolVarP(&f.ignore, "ignore-formatted", "g", false, "leave directories that are formatted as they are")
-	flags.StringArrayVarP(&f.server.features, "feature", "f", nil, "a feature's level, name=level")
-	flags.StringArrayVarP(&f.server.users, "add-scram", "S", nil, "a user of the new cluster, SCRAM-SHA-256=[name=alice,password=...], or @FILE with one a line")
-	flags.BoolVarP(&f.alone, "standalone", "s", false, "the node begins a new cluster as its only controller; others can join it")
-	flags.StringVarP(&f.initial, "initial-controllers", "I", "", "the controllers that vote in a new cluster, id@host:port:directory.id, with commas between; the same for each of them")
-	flags.BoolP("no-initial-controllers", "N", false, "the node joins the controllers that there are, as it does where it is told of others")
+	flags.StringVarP(&f.server.config, "config", "c", "", "path to server.properties; KAFKA_* variables take precedence")
+	flags.StringVarP(&f.clusterID, "cluster-id", "t", "", "cluster ID")
+	flags.BoolVarP(&f.ignoreFormatted, "ignore-formatted", "g", false, "skip directories that are already formatted")
+	flags.StringArrayVarP(&f.server.features, "feature", "f", nil, "feature level, as name=level")
+	flags.StringArrayVarP(&f.server.users, "add-scram", "S", nil, "SCRAM user of the new cluster, as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
+	flags.BoolVarP(&f.standalone, "standalone", "s", false, "bootstrap a new cluster with this node as the only voter; more controllers can join later")
+	flags.StringVarP(&f.initialControllers, "initial-controllers", "I", "", "comma-separated initial voters, as id@host:port:directory.id; must be the same on every controller")
+	flags.BoolP("no-initial-controllers", "N", false, "join an existing quorum (the default if other controllers are configured)")
 	for _, name := range []string{"config", "cluster-id"} {
 		_ = cmd.MarkFlagRequired(name)
 	}
@@ -76,39 +77,39 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev(containerData), File: file, Environ: os.Environ()})
+	values, _, err := config.Load(config.Sources{Defaults: config.Dev(containerDataDir), File: file, Environ: os.Environ()})
 	if err != nil {
 		return err
 	}
 	id, err := base64.RawURLEncoding.DecodeString(f.clusterID)
 	if err != nil || len(id) != 16 {
-		return fmt.Errorf("Cluster ID string %s does not appear to be a valid UUID: 16 bytes in URL-safe base64 are wanted, as kafka-storage random-uuid prints them", f.clusterID) //nolint:staticcheck // Kafka's words
+		return fmt.Errorf("Cluster ID string %s does not appear to be a valid UUID: expected 16 bytes in URL-safe base64, as printed by kafka-storage random-uuid", f.clusterID) //nolint:staticcheck // matches Apache Kafka's message
 	}
 	features, err := f.server.featureLevels()
 	if err != nil {
 		return err
 	}
-	var empty []string
+	var unformatted []string
 	for _, dir := range config.Get(values, config.LogDirs) {
 		switch {
 		case !isFormatted(dir):
-			empty = append(empty, dir)
-		case !f.ignore:
-			return fmt.Errorf("Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir) //nolint:staticcheck // Kafka's words
+			unformatted = append(unformatted, dir)
+		case !f.ignoreFormatted:
+			return fmt.Errorf("Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir) //nolint:staticcheck // matches Apache Kafka's message
 		}
 	}
-	if len(empty) == 0 {
+	if len(unformatted) == 0 {
 		_, _ = fmt.Fprintln(cmd.OutOrStdout(), "All of the log directories are already formatted.")
 		return nil
 	}
-	users, err := f.server.firstUsers()
+	users, err := f.server.initialSCRAMUsers()
 	if err != nil {
 		return err
 	}
-	if err := broker.Format(cmd.Context(), broker.Options{Config: values, ClusterID: f.clusterID, Standalone: f.alone, InitialControllers: f.initial, Features: features, Users: users}); err != nil {
+	if err := broker.Format(cmd.Context(), broker.Options{Config: values, ClusterID: f.clusterID, Standalone: f.standalone, InitialControllers: f.initialControllers, Features: features, Users: users}); err != nil {
 		return err
 	}
-	for _, dir := range empty {
+	for _, dir := range unformatted {
 		_, _ = fmt.Fprintln(cmd.OutOrStdout(), "Formatting", dir)
 	}
 	return nil

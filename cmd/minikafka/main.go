@@ -1,10 +1,11 @@
-// Command minikafka is the Mini Kafka broker. Without arguments it is a broker for development on
-// 127.0.0.1:9092. `minikafka server --config server.properties` runs one as Kafka's configuration says. Called by the name
-// of one of Kafka's tools, it is that tool.
+// Command minikafka is the Mini Kafka broker and its command-line tools.
 //
-// server.go leads from the command line to a Broker.
+// Without arguments it runs a development broker on 127.0.0.1:9092. `minikafka server --config
+// server.properties` runs a broker from a Kafka configuration file. When invoked through a symlink
+// such as kafka-topics, it behaves as that Apache Kafka tool.
 //
-// Next: [minikafka/cli/kafkatools], which are in the same binary.
+// This package only dispatches on the program name. The commands are implemented in [minikafka/cli]
+// and its subpackages.
 package main
 
 import (
@@ -30,17 +31,17 @@ var version = "dev"
 func main() {
 	name := filepath.Base(os.Args[0])
 	server.ExecShell(name)
-	if err := command(name).Execute(); err != nil {
-		if err.Error() != "" { // a tool that has said it
+	if err := commandForProgram(name).Execute(); err != nil {
+		if err.Error() != "" { // The message is empty if the tool already printed the error.
 			fmt.Fprintln(os.Stderr, err)
 		}
 		os.Exit(cli.Status(err))
 	}
 }
 
-// programs are what the binary also is, by the name that it is called with. Apache Kafka's end in .sh, Confluent's do
-// not: both work. The image links all of them.
-func programs() map[string]func() *cobra.Command {
+// kafkaTools maps each supported Apache Kafka tool name to its command constructor. The container
+// image has a symlink for each name.
+func kafkaTools() map[string]func() *cobra.Command {
 	return map[string]func() *cobra.Command{
 		"kafka-acls":                kafkatools.ACLs,
 		"kafka-broker-api-versions": kafkatools.BrokerAPIVersions,
@@ -69,11 +70,12 @@ func programs() map[string]func() *cobra.Command {
 	}
 }
 
-// command is the one that the program's name asks for.
-func command(name string) *cobra.Command {
-	tool, ok := programs()[strings.TrimSuffix(name, ".sh")]
+// commandForProgram returns the Kafka tool with the given program name, or the root command if
+// there is none. The .sh suffix is optional: Apache Kafka's scripts have it and Confluent's do not.
+func commandForProgram(name string) *cobra.Command {
+	tool, ok := kafkaTools()[strings.TrimSuffix(name, ".sh")]
 	if !ok {
-		return root()
+		return rootCommand()
 	}
 	cmd := tool()
 	_, arguments, _ := strings.Cut(cmd.Use, " ")
@@ -82,7 +84,7 @@ func command(name string) *cobra.Command {
 	return cmd
 }
 
-func root() *cobra.Command {
+func rootCommand() *cobra.Command {
 	cmd := server.RootCommand(version)
 	cmd.AddCommand(dumplog.Command(), versionCommand(), toolsCommand())
 	cli.Add(cmd)
@@ -104,15 +106,16 @@ func versionCommand() *cobra.Command {
 	}
 }
 
-// toolsCommand is for whoever installs the binary: a link for each name makes it that program.
+// toolsCommand returns a hidden command that lists the tool names, so that install scripts can
+// create a symlink for each.
 func toolsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "tools",
-		Short:  "Print the names of Apache Kafka's tools that this program is when it is called by them",
+		Short:  "List the Apache Kafka tool names that this binary can be invoked as",
 		Args:   cobra.NoArgs,
 		Hidden: true,
 		Run: func(cmd *cobra.Command, _ []string) {
-			for _, name := range slices.Sorted(maps.Keys(programs())) {
+			for _, name := range slices.Sorted(maps.Keys(kafkaTools())) {
 				_, _ = fmt.Fprintln(cmd.OutOrStdout(), name)
 			}
 		},

@@ -9,31 +9,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestVersionIsPrinted(t *testing.T) {
+func TestVersionCommandPrintsVersion(t *testing.T) {
 	var out bytes.Buffer
-	cmd := root()
+	cmd := rootCommand()
 	cmd.SetOut(&out)
 	cmd.SetArgs([]string{"version"})
 	require.NoError(t, cmd.Execute())
 	require.Contains(t, out.String(), "minikafka dev go1.")
 }
 
-func TestCalledByAToolsNameItIsThatTool(t *testing.T) {
-	for name := range programs() {
-		for _, called := range []string{name, name + ".sh"} {
-			cmd := command(called)
-			require.Equal(t, called, cmd.Name())
-			require.Nil(t, cmd.Flags().Lookup("listen"), "it is no server")
+func TestProgramNameSelectsKafkaTool(t *testing.T) {
+	for name := range kafkaTools() {
+		for _, programName := range []string{name, name + ".sh"} {
+			cmd := commandForProgram(programName)
+			require.Equal(t, programName, cmd.Name())
+			require.Nil(t, cmd.Flags().Lookup("listen"), "a tool must not have the server's flags")
 		}
 	}
-	require.Equal(t, "minikafka", command("minikafka").Name())
-	require.Equal(t, "minikafka", command("broker").Name())
+	require.Equal(t, "minikafka", commandForProgram("minikafka").Name())
+	require.Equal(t, "minikafka", commandForProgram("broker").Name())
 }
 
 func TestKafkaServerStartValidatesArguments(t *testing.T) {
 	properties := filepath.Join(t.TempDir(), "server.properties")
 	require.NoError(t, os.WriteFile(properties, []byte("num.partitions=2\n"), 0o600))
-	start := command("kafka-server-start.sh")
+	start := commandForProgram("kafka-server-start.sh")
 	start.SetArgs([]string{properties, "--override", "log.retention.ms=abc"})
 	require.ErrorContains(t, start.Execute(), "Invalid value abc for configuration log.retention.ms")
 	start.SetArgs([]string{})

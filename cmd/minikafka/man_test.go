@@ -13,11 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var share = flag.String("share", "", "write the man pages and completions below this directory, each where packages have it below /usr/share")
+var shareDir = flag.String("share", "", "write man pages and shell completions to this directory, in the layout of /usr/share")
 
-// TestManPagesTellWhatHelpTells writes them, too: `make man` (docs/reference/cli.md). The program cannot, for cobra's doc has text/template.
-func TestManPagesTellWhatHelpTells(t *testing.T) {
-	dir := *share
+// With -share, this test also generates the man pages for packaging/build.sh. The binary does not
+// generate them because cobra/doc uses text/template, which prevents the linker from removing
+// unused methods.
+func TestManPagesMatchHelpText(t *testing.T) {
+	dir := *shareDir
 	if dir == "" {
 		dir = t.TempDir()
 	}
@@ -26,7 +28,7 @@ func TestManPagesTellWhatHelpTells(t *testing.T) {
 		require.NoError(t, os.MkdirAll(filepath.Join(path[:len(path)-1]...), 0o755))
 		return filepath.Join(path...)
 	}
-	program := root()
+	program := rootCommand()
 	program.DisableAutoGenTag = true
 	program.InitDefaultCompletionCmd()
 	require.NoError(t, program.GenBashCompletionFileV2(file("bash-completion", "completions", "minikafka"), true))
@@ -35,18 +37,18 @@ func TestManPagesTellWhatHelpTells(t *testing.T) {
 	header := &doc.GenManHeader{Source: "minikafka " + version, Manual: "Mini Kafka"}
 	require.NoError(t, doc.GenManTree(program, header, filepath.Dir(file("man", "man1", "minikafka.1"))))
 
-	plain := strings.NewReplacer(`\-`, "-", `\\`, `\`, `\&`, "", `\fB`, "", `\fP`, "", `\fI`, "")
+	unescapeRoff := strings.NewReplacer(`\-`, "-", `\\`, `\`, `\&`, "", `\fB`, "", `\fP`, "", `\fI`, "")
 	var check func(*cobra.Command)
 	check = func(c *cobra.Command) {
 		page, err := os.ReadFile(file("man", "man1", strings.ReplaceAll(c.CommandPath(), " ", "-")+".1"))
 		require.NoError(t, err)
-		text := plain.Replace(string(page))
+		text := unescapeRoff.Replace(string(page))
 		require.Contains(t, text, c.Short)
 		require.Contains(t, text, c.Example)
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) { require.Contains(t, text, f.Usage, "%s --%s", c.CommandPath(), f.Name) })
-		for _, below := range c.Commands() {
-			if below.IsAvailableCommand() {
-				check(below)
+		for _, subcommand := range c.Commands() {
+			if subcommand.IsAvailableCommand() {
+				check(subcommand)
 			}
 		}
 	}

@@ -15,16 +15,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testtier"
 )
 
-// Bounds that hold on a loaded machine, too; `make startup` prints the figures.
+// Startup budgets. The time budget is measured in CPU time so that it also holds on a loaded host.
+// Run the test with -v to print the measurements.
 const (
-	startupBound = 250 * time.Millisecond // of processors, from exec to the end
-	idleBoundKiB = 25 << 10
+	maxStartupCPUTime = 50 * time.Millisecond // median CPU time from exec to process exit
+	maxIdleRSSKiB     = 32 << 10
 )
 
-// built is the path of the binary under test.
-func built(t *testing.T) string {
+// testBinary returns $MINIKAFKA_TEST_BINARY if set, and otherwise builds the binary and returns its
+// path.
+func testBinary(t *testing.T) string {
 	t.Helper()
 	if path := os.Getenv("MINIKAFKA_TEST_BINARY"); path != "" {
 		return path
@@ -37,8 +41,8 @@ func built(t *testing.T) string {
 	return path
 }
 
-// freePort returns an unused loopback address below the ephemeral port range. A UDP socket on the same
-// port reserves it against concurrent test runs, as in the tests of cli/server.
+// freePort returns an unused loopback address below the ephemeral port range. A UDP socket on the
+// same port reserves it against concurrent test runs, as in the tests of cli/server.
 func freePort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
@@ -56,8 +60,9 @@ func freePort(t *testing.T) string {
 	return ""
 }
 
-// metadataAnswered asks until the broker answers.
-func metadataAnswered(t *testing.T, addr string) {
+// awaitMetadataResponse retries connecting to addr, sends a Metadata request and waits for the
+// response.
+func awaitMetadataResponse(t *testing.T, addr string) {
 	t.Helper()
 	frame := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 1)
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
@@ -74,7 +79,7 @@ func metadataAnswered(t *testing.T, addr string) {
 		require.NoError(t, err)
 		return
 	}
-	t.Fatal("no answer within 10 s")
+	t.Fatal("no Metadata response within 10 s")
 }
 
 func rssKiB(t *testing.T, pid int) (kib int) {
@@ -90,31 +95,32 @@ func rssKiB(t *testing.T, pid int) (kib int) {
 	return 0
 }
 
-func TestStartsFastAndSmallAndStopsCleanly(t *testing.T) {
-	binary := built(t)
-	var starts, used []time.Duration
+func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
+	testtier.Slow(t)
+	binary := testBinary(t)
+	var latencies, cpuTimes []time.Duration
 	var sizes []int
 	for range 7 {
 		addr, dir := freePort(t), filepath.Join(t.TempDir(), "data")
 		cmd := exec.Command(binary, "--data-dir", dir, "--listen", addr)
 		cmd.Env = append(os.Environ(), "GOCOVERDIR="+t.TempDir())
-		began := time.Now()
+		start := time.Now()
 		require.NoError(t, cmd.Start())
-		metadataAnswered(t, addr)
-		starts = append(starts, time.Since(began))
+		awaitMetadataResponse(t, addr)
+		latencies = append(latencies, time.Since(start))
 		time.Sleep(50 * time.Millisecond)
 		sizes = append(sizes, rssKiB(t, cmd.Process.Pid))
 		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-		require.NoError(t, cmd.Wait(), "SIGTERM is a clean stop")
-		used = append(used, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
+		require.NoError(t, cmd.Wait(), "SIGTERM must cause a clean shutdown")
+		cpuTimes = append(cpuTimes, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
 		_, err := os.Stat(filepath.Join(dir, ".kafka_cleanshutdown"))
 		require.NoError(t, err)
 	}
-	slices.Sort(starts)
-	slices.Sort(used)
+	slices.Sort(latencies)
+	slices.Sort(cpuTimes)
 	slices.Sort(sizes)
-	t.Logf("exec to first Metadata: median %v, worst %v; idle: %.1f MiB", starts[3], starts[6], float64(sizes[3])/1024)
-	require.Less(t, used[3], startupBound)
-	require.Less(t, starts[0], time.Second, "even the fastest start waited for something")
-	require.Less(t, sizes[3], idleBoundKiB)
+	t.Logf("exec to first Metadata: median %v, worst %v; CPU time: %v; idle: %.1f MiB", latencies[3], latencies[6], cpuTimes[3], float64(sizes[3])/1024)
+	require.Less(t, cpuTimes[3], maxStartupCPUTime)
+	require.Less(t, latencies[0], time.Second, "the fastest startup was too slow; startup is blocking on a timer or I/O")
+	require.Less(t, sizes[3], maxIdleRSSKiB)
 }

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Parse parses a schema file and returns its messages in file order. Errors include the line number.
+// Parse parses a schema file and returns its messages in file order. Errors include the line
+// number.
 func Parse(text string) ([]*Message, error) {
 	var all []*Message
 	var jar string
@@ -115,8 +116,8 @@ func (p *parser) parseWord() string {
 	return w
 }
 
-// parseLayout parses fields up to and including the delimiter end, or to the end of the line if end is
-// empty.
+// parseLayout parses fields up to and including the delimiter end, or to the end of the line if end
+// is empty.
 func (p *parser) parseLayout(end string) *Layout {
 	l := &Layout{}
 	for p.err == nil && (end == "" && p.text != "" || end != "" && !p.consume(end)) {

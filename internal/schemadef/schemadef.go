@@ -1,6 +1,6 @@
-// Package schemadef parses the text format that describes the wire layouts of Apache Kafka's requests,
-// responses and records, and embeds the record schemas. devtools/gen generates codecs from the schemas;
-// cli/dumplog interprets them at run time.
+// Package schemadef parses the text format that describes the wire layouts of Apache Kafka's
+// requests, responses and records, and embeds the record schemas. devtools/gen generates codecs
+// from the schemas; cli/dumplog interprets them at run time.
 //
 // The grammar is documented at the top of devtools/gen/api-schemas-4.4.0.txt.
 package schemadef
@@ -15,15 +15,17 @@ func Records() ([]*Message, error) { return Parse(recordSchemas) }
 
 // Message is the schema of one API (request and response) or one record type, in all versions.
 type Message struct {
-	Name                   string
-	Jar                    string // file name of the Apache Kafka jar that defines the message
-	Key                    int16  // API key or record type ID
-	MinVersion, MaxVersion int16  // inclusive; MaxVersion < MinVersion for APIs that Kafka has removed
+	Name string
+	Jar  string // file name of the Apache Kafka jar that defines the message
+	Key  int16  // API key or record type ID
+	// inclusive; MaxVersion < MinVersion for APIs that Kafka has removed.
+	MinVersion, MaxVersion int16
 	// Layouts maps "request", "response" or "record" to its layouts in ascending version order.
 	Layouts map[string][]VersionedLayout
 }
 
-// VersionedLayout is a layout that applies from FirstVersion until the next layout of the same kind.
+// VersionedLayout is a layout that applies from FirstVersion until the next layout of the same
+// kind.
 type VersionedLayout struct {
 	FirstVersion int16
 	Layout       *Layout
@@ -45,15 +47,16 @@ type Field struct {
 
 // Type is the wire type of a field: a primitive, an array or a struct.
 type Type struct {
-	Kind     string // "array", "struct", or a primitive's name without its compact_ and nullable_ prefixes
-	Compact  bool   // whether the length prefix is an unsigned varint
+	// "array", "struct", or a primitive's name without its compact_ and nullable_ prefixes.
+	Kind     string
+	Compact  bool // whether the length prefix is an unsigned varint
 	Nullable bool
 	Elem     *Type   // element type if Kind is "array"
 	Layout   *Layout // struct layout if Kind is "struct"
 }
 
-// Signature returns a string that is equal for types with the same encoding. It omits struct fields,
-// which the caller must compare individually.
+// Signature returns a string that is equal for types with the same encoding. It omits struct
+// fields, which the caller must compare individually.
 func (t *Type) Signature() string {
 	s := t.Kind
 	if t.Compact {

@@ -13,35 +13,35 @@ import (
 	"minikafka/protocol"
 )
 
-const gapTitle = "Non-consecutive offsets in "
+const offsetGapTitle = "Non-consecutive offsets in "
 
-// log dumps a segment, or a snapshot of the metadata.
-func (d *dumper) log(path string) error {
-	d.printLogHead(path)
+// dumpSegment prints and verifies a log segment or a metadata snapshot.
+func (d *dumper) dumpSegment(path string) error {
+	d.printSegmentHeader(path)
 	f, err := d.fs.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file is read-only, so a close error is harmless.
 	lastRecord, lastBatch := int64(-1), int64(-1)
 	end, err := logstore.InspectBatches(f, 0, d.maxBytes, func(b logstore.InspectedBatch) error {
 		d.printBatch(b)
 		if !b.Valid {
-			d.complain("%s: the batch at position %d (offset %d) has a wrong checksum\n", path, b.Position, b.BaseOffset)
+			d.reportError("%s: the batch at position %d (offset %d) has a wrong checksum\n", path, b.Position, b.BaseOffset)
 		}
 		if b.BaseOffset <= lastBatch {
-			d.complain("%s: the batch at position %d has offset %d after %d\n", path, b.Position, b.BaseOffset, lastBatch)
+			d.reportError("%s: the batch at position %d has offset %d after %d\n", path, b.Position, b.BaseOffset, lastBatch)
 		}
 		lastBatch = b.LastOffset
 		if !d.deep {
 			return nil
 		}
 		if b.Batch == nil {
-			d.complain("%s: the message set at position %d is of an old format: its records are not printed\n", path, b.Position)
+			d.reportError("%s: the message set at position %d uses a legacy format; skipping its records\n", path, b.Position)
 			return nil
 		}
-		if err := d.records(path, b.Batch, &lastRecord); err != nil {
-			d.complain("%s: the batch at position %d (offset %d): %v\n", path, b.Position, b.BaseOffset, err)
+		if err := d.dumpRecords(path, b.Batch, &lastRecord); err != nil {
+			d.reportError("%s: invalid batch at position %d (offset %d): %v\n", path, b.Position, b.BaseOffset, err)
 		}
 		return nil
 	})
@@ -53,13 +53,13 @@ func (d *dumper) log(path string) error {
 		return err
 	}
 	if end < size && d.maxBytes == math.MaxInt32 {
-		d.wrong++
+		d.errorCount++
 		d.printf("Found %d invalid bytes at the end of %s\n", size-end, filepath.Base(path))
 	}
 	return nil
 }
 
-func (d *dumper) printLogHead(path string) {
+func (d *dumper) printSegmentHeader(path string) {
 	name := filepath.Base(path)
 	if base, suffix, ok := logstore.SegmentFile(path); ok && suffix == ".log" {
 		d.printf("Log starting offset: %d\n", base)
@@ -93,7 +93,7 @@ func (d *dumper) printBatch(b logstore.InspectedBatch) {
 			"partitionLeaderEpoch: %d isTransactional: %t isControl: %t deleteHorizonMs: %s",
 			p.BaseOffset(), p.LastOffset(), p.Count(), p.BaseSequence(), p.LastSequence(), p.ProducerID(), p.ProducerEpoch(),
 			p.LeaderEpoch(), p.IsTransactional(), p.IsControl(), horizon)
-		timestampType, codec, crc, largest = timestampTypeOf(p), p.Codec(), p.CRC(), p.MaxTimestamp()
+		timestampType, codec, crc, largest = timestampTypeName(p), p.Codec(), p.CRC(), p.MaxTimestamp()
 	} else {
 		d.printf("offset: %d", b.LastOffset)
 		codec = protocol.Codec(b.Bytes[17] & 7)
@@ -105,24 +105,25 @@ func (d *dumper) printBatch(b logstore.InspectedBatch) {
 		b.Position, timestampType, largest, b.Size, b.Magic, codec, crc, b.Valid)
 }
 
-func timestampTypeOf(b protocol.Batch) string {
+func timestampTypeName(b protocol.Batch) string {
 	if b.IsLogAppendTime() {
 		return "LogAppendTime"
 	}
 	return "CreateTime"
 }
 
-// records prints a batch's records; last is the offset of the record before.
-func (d *dumper) records(path string, b protocol.Batch, last *int64) error {
+// dumpRecords prints the records of a batch. *last holds the previous record's offset and is
+// updated.
+func (d *dumper) dumpRecords(path string, b protocol.Batch, last *int64) error {
 	it := b.Iterate()
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
 		offset := b.BaseOffset() + int64(r.OffsetDelta)
-		if *last != -1 && offset != *last+1 { // compaction leaves gaps
-			d.notes.add(gapTitle, path, fmt.Sprintf("%d is followed by %d", *last, offset))
+		if *last != -1 && offset != *last+1 { // Offset gaps are normal after compaction.
+			d.mismatches.add(offsetGapTitle, path, fmt.Sprintf("%d is followed by %d", *last, offset))
 			if offset <= *last {
-				d.complain("%s: offset %d comes after %d\n", path, offset, *last)
+				d.reportError("%s: offset %d comes after %d\n", path, offset, *last)
 			}
 		}
 		*last = offset
@@ -153,21 +154,21 @@ func (d *dumper) printRecord(b protocol.Batch, r *protocol.Record, offset int64)
 			keys[i] = h.Key
 		}
 		d.printf("| offset: %d %s: %d keySize: %d valueSize: %d sequence: %d headerKeys: [%s]",
-			offset, timestampTypeOf(b), timestamp, sizeOf(r.Key), sizeOf(r.Value), sequence, strings.Join(keys, ","))
+			offset, timestampTypeName(b), timestamp, nullableSize(r.Key), nullableSize(r.Value), sequence, strings.Join(keys, ","))
 		if b.IsControl() {
-			d.printControl(r)
+			d.printControlRecord(r)
 		}
 		prefix = " "
 	}
-	if !d.print || b.IsControl() {
+	if !d.printData || b.IsControl() {
 		return
 	}
 	if d.metadata {
-		d.printf("%spayload: %s", prefix, d.metadataRecord(r.Value, offset))
+		d.printf("%spayload: %s", prefix, d.formatMetadataRecord(r.Value, offset))
 		return
 	}
 	if d.coordinator != "" {
-		key, value := d.coordinatorRecord(r, offset)
+		key, value := d.formatCoordinatorRecord(r, offset)
 		d.printf("%skey: %s", prefix, key)
 		if value != "" {
 			d.printf(" payload: %s", value)
@@ -183,7 +184,7 @@ func (d *dumper) printRecord(b protocol.Batch, r *protocol.Record, offset int64)
 	}
 }
 
-func sizeOf(b []byte) int {
+func nullableSize(b []byte) int {
 	if b == nil {
 		return -1
 	}

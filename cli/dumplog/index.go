@@ -12,7 +12,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Headings of what is wrong with an index, as Kafka prints them.
+// Section titles for index mismatches. They match Apache Kafka's output.
 const (
 	mismatchTitle     = "Mismatches in :"
 	timeMismatchTitle = "Found timestamp mismatch in :"
@@ -20,13 +20,14 @@ const (
 	notFoundTitle     = "The following indexed offsets are not found in the log: "
 )
 
-// siblingLog opens the .log of an index.
-func (d *dumper) siblingLog(path string) (vfs.File, error) {
+// openSegmentForIndex opens the .log file that the index file at path belongs to.
+func (d *dumper) openSegmentForIndex(path string) (vfs.File, error) {
 	return d.fs.OpenFile(strings.TrimSuffix(path, path[strings.LastIndexByte(path, '.'):])+".log", os.O_RDONLY, 0)
 }
 
-// index dumps an .index: each entry names the last offset of the batch at its position.
-func (d *dumper) index(path string) error {
+// dumpOffsetIndex prints an .index file and verifies that each entry holds the last offset of the
+// batch at its position.
+func (d *dumper) dumpOffsetIndex(path string) error {
 	entries, err := logstore.InspectIndex(d.fs, path)
 	if err != nil {
 		return err
@@ -35,45 +36,45 @@ func (d *dumper) index(path string) error {
 		d.printf("%s is empty.\n", path)
 		return nil
 	}
-	if d.sanity {
+	if d.sanityCheckOnly {
 		d.printf("%s passed sanity check.\n", path)
 		return nil
 	}
-	f, err := d.siblingLog(path)
+	f, err := d.openSegmentForIndex(path)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file is read-only, so a close error is harmless.
 	for _, e := range entries {
 		found := int64(-1)
 		_, err := logstore.InspectBatches(f, e.Position, e.Position+d.maxBatch, func(b logstore.InspectedBatch) error {
 			found = b.LastOffset
-			return errEnough
+			return errStopIteration
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil && !errors.Is(err, errStopIteration) {
 			return err
 		}
 		if found != e.Offset {
-			d.wrong++
-			d.notes.add(mismatchTitle, path, fmt.Sprintf("Index offset: %d, log offset: %d", e.Offset, found))
+			d.errorCount++
+			d.mismatches.add(mismatchTitle, path, fmt.Sprintf("Index offset: %d, log offset: %d", e.Offset, found))
 		}
-		if !d.verify {
+		if !d.verifyOnly {
 			d.printf("offset: %d position: %d\n", e.Offset, e.Position)
 		}
 	}
 	return nil
 }
 
-var errEnough = errors.New("enough")
+var errStopIteration = errors.New("stop iteration")
 
-// timeIndex dumps a .timeindex: each entry names a batch by its last offset, and the largest timestamp of
-// the batch's records; timestamps rise.
-func (d *dumper) timeIndex(path string) error {
+// dumpTimeIndex prints a .timeindex file and verifies that each entry holds a batch's last offset
+// and max record timestamp, and that timestamps increase.
+func (d *dumper) dumpTimeIndex(path string) error {
 	entries, err := logstore.InspectTimeIndex(d.fs, path)
 	if err != nil {
 		return err
 	}
-	if d.sanity {
+	if d.sanityCheckOnly {
 		d.printf("%s passed sanity check.\n", path)
 		return nil
 	}
@@ -81,11 +82,11 @@ func (d *dumper) timeIndex(path string) error {
 	if err != nil {
 		return err
 	}
-	f, err := d.siblingLog(path)
+	f, err := d.openSegmentForIndex(path)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file is read-only, so a close error is harmless.
 	previous := int64(-1)
 	for _, e := range entries {
 		position := int64(0)
@@ -95,10 +96,10 @@ func (d *dumper) timeIndex(path string) error {
 			}
 			position = o.Position
 		}
-		if err := d.timeEntry(f, path, position, e, previous); err != nil {
+		if err := d.verifyTimeIndexEntry(f, path, position, e, previous); err != nil {
 			return err
 		}
-		if !d.verify {
+		if !d.verifyOnly {
 			d.printf("timestamp: %d offset: %d\n", e.Timestamp, e.Offset)
 		}
 		previous = e.Timestamp
@@ -106,7 +107,7 @@ func (d *dumper) timeIndex(path string) error {
 	return nil
 }
 
-func (d *dumper) timeEntry(f vfs.File, path string, position int64, e logstore.InspectedTimeEntry, previous int64) error {
+func (d *dumper) verifyTimeIndexEntry(f vfs.File, path string, position int64, e logstore.InspectedTimeEntry, previous int64) error {
 	last, timestamp, emptied := int64(-1), int64(-1), false
 	_, err := logstore.InspectBatches(f, position, math.MaxInt64, func(b logstore.InspectedBatch) error {
 		if b.LastOffset < e.Offset {
@@ -116,49 +117,50 @@ func (d *dumper) timeEntry(f vfs.File, path string, position int64, e logstore.I
 		if b.Batch != nil {
 			emptied = b.Batch.Count() == 0 && b.Batch.MaxTimestamp() == e.Timestamp
 			var err error
-			if timestamp, err = largestTimestamp(b.Batch); err != nil {
+			if timestamp, err = maxRecordTimestamp(b.Batch); err != nil {
 				return err
 			}
 		}
-		return errEnough
+		return errStopIteration
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errStopIteration) {
 		return err
 	}
 	switch {
 	case last != e.Offset:
-		d.wrong++
-		d.notes.add(notFoundTitle, path, fmt.Sprintf("Indexed offset: %d, found log offset: %d", e.Offset, last))
+		d.errorCount++
+		d.mismatches.add(notFoundTitle, path, fmt.Sprintf("Indexed offset: %d, found log offset: %d", e.Offset, last))
 		return nil
 	case timestamp != e.Timestamp:
-		if !emptied { // Kafka's cleaner indexes the timestamp that a batch had before it was emptied
-			d.wrong++
+		// Kafka's log cleaner indexes an emptied batch under its original max timestamp.
+		if !emptied {
+			d.errorCount++
 		}
-		d.notes.add(timeMismatchTitle, path, fmt.Sprintf("Index timestamp: %d, log timestamp: %d", e.Timestamp, timestamp))
+		d.mismatches.add(timeMismatchTitle, path, fmt.Sprintf("Index timestamp: %d, log timestamp: %d", e.Timestamp, timestamp))
 	}
 	if previous >= e.Timestamp {
-		d.wrong++
-		d.notes.add(timeOrderTitle, path, fmt.Sprintf("Index timestamp: %d, Previously indexed timestamp: %d", e.Timestamp, previous))
+		d.errorCount++
+		d.mismatches.add(timeOrderTitle, path, fmt.Sprintf("Index timestamp: %d, Previously indexed timestamp: %d", e.Timestamp, previous))
 	}
 	return nil
 }
 
-// largestTimestamp is that of the records, -1 without any.
-func largestTimestamp(b protocol.Batch) (int64, error) {
+// maxRecordTimestamp returns the largest record timestamp in b, or -1 if b has no records.
+func maxRecordTimestamp(b protocol.Batch) (int64, error) {
 	if b.IsLogAppendTime() && b.Count() > 0 {
 		return b.MaxTimestamp(), nil
 	}
-	most := protocol.NoTimestamp
+	maxTimestamp := protocol.NoTimestamp
 	it := b.Iterate()
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
-		most = max(most, b.BaseTimestamp()+r.TimestampDelta)
+		maxTimestamp = max(maxTimestamp, b.BaseTimestamp()+r.TimestampDelta)
 	}
-	return most, it.Err()
+	return maxTimestamp, it.Err()
 }
 
-func (d *dumper) txnIndex(path string) error {
+func (d *dumper) dumpTxnIndex(path string) error {
 	entries, err := logstore.InspectTxnIndex(d.fs, path)
 	for _, e := range entries {
 		d.printf("version: 0 producerId: %d firstOffset: %d lastOffset: %d lastStableOffset: %d\n",
@@ -167,7 +169,7 @@ func (d *dumper) txnIndex(path string) error {
 	return err
 }
 
-func (d *dumper) snapshot(path string) error {
+func (d *dumper) dumpProducerSnapshot(path string) error {
 	producers, err := logstore.InspectSnapshot(d.fs, path)
 	for _, p := range producers {
 		txn := "OptionalLong.empty"

@@ -1,0 +1,72 @@
+package server
+
+import (
+	"io/fs"
+	"log/slog"
+	"os"
+	"path"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// applyCgroupMemoryLimit derives the Go runtime's soft memory limit from the cgroup limit of the
+// container or systemd unit, unless GOMEMLIMIT is set. The open file limit needs no such handling:
+// Go raises it to the hard limit at startup.
+func applyCgroupMemoryLimit(log *slog.Logger) {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return
+	}
+	if limit, source := cgroupMemoryLimit(os.DirFS("/")); limit > 0 {
+		debug.SetMemoryLimit(limit)
+		log.Debug("set Go memory limit from cgroup", "bytes", limit, "from", source)
+	}
+}
+
+// cgroupMemoryLimit returns 90% of the lowest memory limit, in bytes, among the process's cgroup
+// and its ancestors, and the file that sets it. It returns 0 if there is no limit. root is the root
+// file system.
+func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
+	cgroups, _ := fs.ReadFile(root, "proc/self/cgroup")
+	// id:controllers:path; controllers is empty in cgroup v2.
+	for line := range strings.Lines(string(cgroups)) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(fields) < 3 {
+			continue
+		}
+		mountPoint, file := "sys/fs/cgroup", "memory.max"
+		if fields[1] != "" {
+			mountPoint, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+			if !slices.Contains(strings.Split(fields[1], ","), "memory") {
+				continue
+			}
+		}
+		// Walk up to the root, where a container's cgroup may be mounted regardless of the listed
+		// path.
+		for group := path.Clean("/" + fields[2]); ; group = path.Dir(group) {
+			name := path.Join(mountPoint, group, file)
+			if n := readCgroupLimit(root, name); n > 0 && (limit == 0 || n < limit) {
+				limit, source = n, "/"+name
+			}
+			if group == "/" {
+				break
+			}
+		}
+	}
+	return limit / 10 * 9, source
+}
+
+// readCgroupLimit returns the byte limit in a cgroup file, or 0 if the file is missing or means
+// unlimited ("max" in v2, a value near 2^63 in v1).
+func readCgroupLimit(root fs.FS, name string) int64 {
+	text, err := fs.ReadFile(root, name)
+	if err != nil {
+		return 0
+	}
+	n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	if err != nil || n > 1<<50 {
+		return 0
+	}
+	return n
+}
