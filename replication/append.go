@@ -9,53 +9,55 @@ import (
 	"minikafka/protocol"
 )
 
-// Append validates and appends as leader. With flush.messages reached it returns when the records are on
-// disk. Errors: ErrNotLeader, ErrNotEnoughReplicas, *protocol.RecordErrors and the other protocol.Err*,
-// logstore.Err*.
+// Append validates a batch and appends it to the leader's log. If flush.messages is reached, it
+// returns only after the records are flushed. It fails with ErrNotLeader, ErrNotEnoughReplicas,
+// *protocol.RecordErrors, or another protocol or logstore error.
 func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	p.Count(Produces, 1)
 	role := p.role.Load()
-	if err := role.check(r.decidedIn()); err != nil {
+	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
 	}
-	v := p.validate(r)
+	v := p.validateBatch(r)
 	for {
-		result, err := p.appendInRole(r, v)
-		if !errors.Is(err, errToBegin) {
+		result, err := p.appendAsLeader(r, v)
+		if !errors.Is(err, errEpochNotStarted) {
 			return result, err
 		}
-		if err := p.begin(); err != nil {
+		if err := p.startLeaderEpoch(); err != nil {
 			return result, err
 		}
 	}
 }
 
-// errToBegin: the term has to begin before anything is appended in it.
-var errToBegin = errors.New("the leader epoch has not begun in the log")
+// errEpochNotStarted signals that startLeaderEpoch must run before the append is retried.
+var errEpochNotStarted = errors.New("leader epoch start offset is not assigned yet")
 
-// decidedIn is the leader epoch that an append demands; -1 is any.
-func (r *AppendRequest) decidedIn() int32 {
+// requiredLeaderEpoch returns the leader epoch that the append requires, or -1 for any epoch.
+func (r *AppendRequest) requiredLeaderEpoch() int32 {
 	if r.LeaderEpoch == nil {
 		return -1
 	}
 	return *r.LeaderEpoch
 }
 
-// validated is a batch as the log takes it, or why it does not.
-type validated struct {
+// validatedBatch holds a batch that is ready to append, or its validation error.
+type validatedBatch struct {
 	batch      []byte
-	appendTime int64 // -1: the records' own times count
+	appendTime int64 // LogAppendTime in ms, or -1 for CreateTime.
 	err        error
 }
 
-// validate holds no lock: decompressing takes long, and may have to wait for memory.
-func (p *Partition) validate(r AppendRequest) validated {
-	o := p.settings.Load().validate
+// validateBatch validates the request's batch. It holds no lock, because decompression is slow and
+// may block on memory.
+func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
+	o := p.config.Load().validate
 	o.Partition, o.ProduceVersion, o.Internal = p.tp.Partition, r.ProduceVersion, r.Internal
 	o.Decompression = r.Decompression
 	o.NowMs = p.clock.Now().UnixMilli()
-	o.BeforeMaxMs += min(clock.Ahead(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs) // nobody has moved the clients' clocks
-	v := validated{appendTime: -1}
+	// Tests can advance the broker's clock, but client clocks do not advance with it.
+	o.BeforeMaxMs += min(clock.Ahead(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs)
+	v := validatedBatch{appendTime: -1}
 	if o.LogAppendTime {
 		v.appendTime = o.NowMs
 	}
@@ -63,33 +65,37 @@ func (p *Partition) validate(r AppendRequest) validated {
 	return v
 }
 
-// appendInRole appends in the role that the partition has now. That may end while the disk is written to; the log is
-// nobody else's before the append is done. The broker goes on after a panic, so no lock may outlive one.
-func (p *Partition) appendInRole(r AppendRequest, v validated) (result AppendResult, err error) {
-	p.disk.RLock()
-	defer p.disk.RUnlock()
-	if result, err = p.append(p.role.Load(), r, v); err != nil {
+// appendAsLeader appends under the current role. Leadership may be lost during the write; diskMu
+// keeps the next role from modifying the log until the append completes. Unlocks are deferred
+// because the broker recovers from panics.
+func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result AppendResult, err error) {
+	p.diskMu.RLock()
+	defer p.diskMu.RUnlock()
+	if result, err = p.appendToLog(p.role.Load(), r, v); err != nil {
 		return result, err
 	}
 	p.Count(Messages, result.LastOffset-result.FirstOffset+1)
 	p.Count(BytesIn, int64(len(v.batch)))
-	p.appended(result.LastOffset+1, result.LeaderEpoch, r.Woken) // not the log end: another append's records may not be on disk yet
-	if now := p.role.Load(); !now.isLeader {
-		return result, now.check(-1) // the next leader does not have the records, and they will go
+	// Do not use the log end offset: a concurrent append may not be flushed yet.
+	p.onLeaderAppend(result.LastOffset+1, result.LeaderEpoch, r.Woken)
+	if current := p.role.Load(); !current.isLeader {
+		// Leadership was lost. The new leader lacks these records, so they will be truncated.
+		return result, current.checkLeader(-1)
 	}
 	return result, nil
 }
 
-// append looks at the role first: as in Apache Kafka, its errors go before those of the records.
-func (p *Partition) append(role *role, r AppendRequest, v validated) (AppendResult, error) {
+// appendToLog writes a validated batch. As in Apache Kafka, leadership errors take precedence over
+// validation errors.
+func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedBatch) (AppendResult, error) {
 	result := AppendResult{LeaderEpoch: role.leaderEpoch}
-	if err := role.check(r.decidedIn()); err != nil {
+	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
 		return result, err
 	}
-	if role.toBegin() {
-		return result, errToBegin
+	if role.needsEpochStart() {
+		return result, errEpochNotStarted
 	}
-	if r.Acks == -1 && !role.alone && p.underMin() {
+	if r.Acks == -1 && !role.soleReplica && p.underMinISR() {
 		return result, ErrNotEnoughReplicas
 	}
 	if v.err != nil {
@@ -106,36 +112,38 @@ func (p *Partition) append(role *role, r AppendRequest, v validated) (AppendResu
 	return result, err
 }
 
-// appended tells the ISR and the followers of a new log end. If the term has ended meanwhile the next one counts the records
-// as it begins.
-func (p *Partition) appended(logEnd int64, leaderEpoch int32, by *Woken) {
-	if p.appendedAlone(logEnd, leaderEpoch, by) {
+// onLeaderAppend reports a new log end offset to the ISR tracker and wakes follower fetches. If the
+// leader epoch has changed, the next epoch accounts for the records when it starts.
+func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *Woken) {
+	if p.commitIfSoleReplica(logEnd, leaderEpoch, actions) {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isr != nil && p.isr.leaderEpoch == leaderEpoch && p.isr.onAppend(logEnd, p.now()) {
-		p.publish(p.isr.highWatermark, by)
+		p.publishHighWatermark(p.isr.highWatermark, actions)
 		return
 	}
-	p.watchers.wake(by) // followers wait for the log's end, not for the high watermark
+	// Follower fetches wait for the log end offset, not the high watermark.
+	p.watchers.wake(actions)
 }
 
-// appendedAlone is appended where there is no other replica: what is appended is committed. Appends share the lock.
-func (p *Partition) appendedAlone(logEnd int64, leaderEpoch int32, by *Woken) bool {
+// commitIfSoleReplica advances the high watermark to logEnd if this leader is the only replica, and
+// reports whether it is. It takes only the read lock, so appends do not serialize.
+func (p *Partition) commitIfSoleReplica(logEnd int64, leaderEpoch int32, actions *Woken) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	role := p.role.Load()
-	if !role.alone || !role.isLeader || role.leaderEpoch != leaderEpoch {
+	if !role.soleReplica || !role.isLeader || role.leaderEpoch != leaderEpoch {
 		return false
 	}
-	p.publish(logEnd, by)
+	p.publishHighWatermark(logEnd, actions)
 	return true
 }
 
-// underMin says whether there are too few in-sync replicas for a write that needs them.
-func (p *Partition) underMin() bool {
+// underMinISR reports whether the ISR is too small to accept acks=all writes.
+func (p *Partition) underMinISR() bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.isr != nil && p.isr.underMin()
+	return p.isr != nil && p.isr.underMinISR()
 }

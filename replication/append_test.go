@@ -14,39 +14,39 @@ import (
 	"minikafka/protocol"
 )
 
-// heldSyncs is a file system whose syncs of records say that they have begun, and wait to be let go.
-type heldSyncs struct {
+// blockingSyncFS signals the start of each segment fsync and blocks it until released.
+type blockingSyncFS struct {
 	vfs.FS
-	begun, letGo chan struct{}
+	started, release chan struct{}
 }
 
-type heldFile struct {
+type blockingSyncFile struct {
 	vfs.File
-	fs *heldSyncs
+	fs *blockingSyncFS
 }
 
-func (h *heldSyncs) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+func (h *blockingSyncFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	f, err := h.FS.OpenFile(name, flag, perm)
 	if err != nil || !strings.HasSuffix(name, ".log") {
 		return f, err
 	}
-	return heldFile{f, h}, nil
+	return blockingSyncFile{f, h}, nil
 }
 
-func (f heldFile) Sync() error {
-	f.fs.begun <- struct{}{}
-	<-f.fs.letGo
+func (f blockingSyncFile) Sync() error {
+	f.fs.started <- struct{}{}
+	<-f.fs.release
 	return f.File.Sync()
 }
 
-// Two appends with flush.messages=1: the first is synced and answered while the second one's sync is under way.
-func TestHighWatermarkDoesNotCoverWhatAnotherAppendSyncs(t *testing.T) {
-	held := &heldSyncs{begun: make(chan struct{}, 16), letGo: make(chan struct{})}
-	n := newNodeOn(t, func(mem *vfs.Mem) vfs.FS {
+// With flush.messages=1, the first append completes while the second is still in fsync.
+func TestHighWatermarkExcludesUnflushedConcurrentAppend(t *testing.T) {
+	held := &blockingSyncFS{started: make(chan struct{}, 16), release: make(chan struct{})}
+	n := newTestNodeWithFS(t, func(mem *vfs.Mem) vfs.FS {
 		held.FS = mem
 		return held
 	})
-	t.Cleanup(func() { close(held.letGo) })
+	t.Cleanup(func() { close(held.release) })
 	each := "1"
 	n.apply(append(topicRecords("t", 7, 1, 1),
 		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "flush.messages", Value: &each})...)
@@ -57,42 +57,42 @@ func TestHighWatermarkDoesNotCoverWhatAnotherAppendSyncs(t *testing.T) {
 		appended <- err
 	}
 	go appendOne()
-	<-held.begun
+	<-held.started
 	go appendOne()
 	require.Eventually(t, func() bool { return p.Log().LogEndOffset() == 2 }, time.Minute, time.Millisecond)
-	held.letGo <- struct{}{}
+	held.release <- struct{}{}
 	require.NoError(t, <-appended)
-	<-held.begun // of the second append
+	<-held.started // The second append's fsync has started.
 	_, highWatermark, _, _ := p.Offsets()
 	require.EqualValues(t, 1, highWatermark)
-	held.letGo <- struct{}{}
+	held.release <- struct{}{}
 	require.NoError(t, <-appended)
 	_, highWatermark, _, _ = p.Offsets()
 	require.EqualValues(t, 2, highWatermark)
 }
 
-// TestPanicInAnAppendHoldsNoLock: the broker recovers, closes the connection and goes on.
-func TestPanicInAnAppendHoldsNoLock(t *testing.T) {
-	n := newNode(t)
+// The broker recovers from a panic by closing the connection, so no lock may stay held.
+func TestAppendReleasesLockOnPanic(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	good := p.log
 	p.log = nil
 	require.Panics(t, func() { _, _ = p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: 1, ProduceVersion: 9}) })
 	p.log = good
-	require.True(t, p.mu.TryLock(), "a role could never change again")
+	require.True(t, p.mu.TryLock(), "the partition lock was not released")
 	p.mu.Unlock()
 	mustAppend(t, p, 1)
 }
 
-// lockClock notes whether the partition is locked while its time is read.
-type lockClock struct {
+// lockProbeClock records whether the partition lock is held when Now is called.
+type lockProbeClock struct {
 	clock.Clock
 	p      *Partition
 	locked bool
 }
 
-func (c *lockClock) Now() time.Time {
+func (c *lockProbeClock) Now() time.Time {
 	if c.p.mu.TryLock() {
 		c.p.mu.Unlock()
 	} else {
@@ -101,21 +101,21 @@ func (c *lockClock) Now() time.Time {
 	return c.Clock.Now()
 }
 
-// A batch that decompresses slowly, or waits for memory, must hold up neither other appends nor a change of the role. The
-// time is read as a batch's validation begins.
-func TestBatchesAreValidatedWithoutTheLock(t *testing.T) {
-	n := newNode(t)
+// Slow decompression must not block other appends or role changes. Validation starts by reading the
+// clock, which lets the test probe the lock.
+func TestAppendValidatesBatchWithoutPartitionLock(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
-	c := &lockClock{Clock: p.clock, p: p}
+	c := &lockProbeClock{Clock: p.clock, p: p}
 	p.clock = c
 	_, err := p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: 1, ProduceVersion: 9})
 	require.NoError(t, err)
 	require.False(t, c.locked)
 }
 
-func TestClientsTimesAreHeldAgainstTheirClocks(t *testing.T) {
-	n := newNode(t)
+func TestTimestampValidationAllowsForAdvancedBrokerClock(t *testing.T) {
+	n := newTestNode(t)
 	hour := "3600000"
 	n.apply(append(topicRecords("t", 7, 1, 1),
 		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "message.timestamp.before.max.ms", Value: &hour})...)

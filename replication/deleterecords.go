@@ -2,15 +2,15 @@ package replication
 
 import "minikafka/logstore"
 
-// DeleteRecords moves the log start to an offset; -1 is the high watermark. The records are gone when the low watermark has
-// reached what is returned.
+// DeleteRecords advances the log start offset to offset, or to the high watermark if offset is -1.
+// The deletion is complete once LowWatermark reaches the returned offset.
 func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
-	p.disk.RLock()
-	defer p.disk.RUnlock()
-	if err := p.role.Load().check(-1); err != nil {
+	p.diskMu.RLock()
+	defer p.diskMu.RUnlock()
+	if err := p.role.Load().checkLeader(-1); err != nil {
 		return -1, err
 	}
-	if !p.settings.Load().deletable {
+	if !p.config.Load().deletable {
 		return -1, ErrPolicyViolation
 	}
 	highWatermark := p.highWatermark.Load()
@@ -29,11 +29,11 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	return offset, nil
 }
 
-// LowWatermark is the lowest log start of the partition's live replicas: nobody serves anything below it any more.
+// LowWatermark returns the lowest log start offset among the partition's live replicas.
 func (p *Partition) LowWatermark() (int64, error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	if err := p.role.Load().check(-1); err != nil {
+	if err := p.role.Load().checkLeader(-1); err != nil {
 		return -1, err
 	}
 	return p.isr.lowWatermark(p.log.LogStartOffset()), nil

@@ -1,8 +1,9 @@
-// Package replication is the partition: role, epoch, ISR and high watermark, append and read as leader, following
-// another broker, and the delayed operations that wait for all that.
+// Package replication manages the partition replicas on a broker: leader and follower roles, leader
+// epochs, the ISR and high watermark, appends, reads, replica fetchers, and the watchers that
+// complete delayed operations.
 //
-// The Manager has the Partitions of this broker, and makes them follow the metadata. The rules are in files of their own,
-// without disk, clock and network: isr.go for the leader, following.go for a follower.
-//
-// Next: [minikafka/logstore], a partition's files.
+// [Manager], like Kafka's ReplicaManager, owns each [Partition] and applies metadata updates to it.
+// The replication rules are pure state machines without disk, clock or network access: isr.go and
+// isr_shrink_expand.go for the leader, fetchstate.go for the follower. Truncation of a diverged
+// follower is in follower_truncation.go.
 package replication

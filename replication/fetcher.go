@@ -18,43 +18,49 @@ import (
 	"minikafka/protocol"
 )
 
-// fetcher fetches from one leader all partitions that follow it, over one connection and in one fetch session
-// (KIP-227): a request names only what changed since the last one. Its goroutine appends what comes.
+// fetcher replicates all partitions that follow one leader, over one connection and one incremental
+// fetch session (KIP-227). Its goroutine appends the fetched records. It corresponds to Kafka's
+// ReplicaFetcherThread.
 type fetcher struct {
 	o       *fetcherOptions
 	leader  int32
-	address string // host:port
+	address string // The leader's host:port.
 	client  protocol.Client
 
 	mu         sync.Mutex
-	partitions map[partitionKey]*followed
-	news       []*followed                // whose part of the next request differs from what the session has
-	later      []*followed                // news that are put off, and not in the session meanwhile
-	asked      map[partitionKey]*followed // what the session has: an answer is to these, whoever follows by now
-	opening    map[*followed]struct{}     // whose logs are not there yet
-	interrupt  context.CancelFunc
-	wake       chan struct{} // one slot
+	partitions map[partitionKey]*fetcherPartition
+	dirty      []*fetcherPartition // Partitions to update in the fetch session.
+	delayed    []*fetcherPartition // Partitions in backoff, outside the session.
+	// Session contents. Responses refer to these entries, even if partitions has newer ones.
+	inSession map[partitionKey]*fetcherPartition
+	opening   map[*fetcherPartition]struct{} // Partitions whose logs are being opened.
+	interrupt context.CancelFunc
+	wake      chan struct{} // Wakes the fetch loop; capacity 1.
 
-	// The goroutine's.
+	// The remaining fields are owned by the fetcher goroutine.
 	session     struct{ id, epoch int32 }
-	pause       following // after errors of the connection
-	interrupted bool      // the last fetch was: the next one waits for nothing, and comes to its end
-	connected   bool      // the leader has answered since the last error; until then a fetch waits for nothing, so that this is soon known
+	connBackoff partitionFetchState // Backoff state for connection errors.
+	// The last fetch was interrupted. To guarantee progress, the next fetch has no max wait and
+	// cannot be interrupted.
+	interrupted bool
+	// The leader has responded since the last error. While false, fetches have no max wait, so a
+	// reconnect is detected quickly.
+	connected bool
 }
 
-// fetcherOptions are what all fetchers of a broker share.
+// fetcherOptions holds the dependencies shared by all fetchers of a broker.
 type fetcherOptions struct {
 	clock  clock.Clock
 	logger *slog.Logger
 	nodeID int32
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
-	// epoch is this broker's.
-	epoch func() int64
-	// open has logs opened. It does not wait long for them.
-	open func(logs []*Partition)
-	// corrupt is told of a log that was found so while it was truncated.
-	corrupt func(*Partition)
-	lost    lostLeaders
+	// brokerEpoch returns this broker's epoch, or -1 before registration.
+	brokerEpoch func() int64
+	// openLogs starts opening the given logs and waits only briefly for them.
+	openLogs func(logs []*Partition)
+	// onCorruptLog is called when a failed truncation or append reveals a corrupt log.
+	onCorruptLog func(*Partition)
+	disconnected disconnectedLeaders
 }
 
 type partitionKey struct {
@@ -62,48 +68,51 @@ type partitionKey struct {
 	partition int32
 }
 
-// followed is one partition of a fetcher.
-type followed struct {
-	following
-	p      *Partition
-	key    partitionKey
-	inNews bool // it is in news or in later, and must not be added again
-	gone   bool // it follows somebody else by now, or in another epoch
-	// keepsUp: it had all below the leader's high watermark when records came last.
-	keepsUp bool
-	// position is what the session has of it. The leader answers to that again if a request has no room for something newer.
+// fetcherPartition is a fetcher's state for one partition in one leader epoch.
+type fetcherPartition struct {
+	partitionFetchState
+	p       *Partition
+	key     partitionKey
+	queued  bool // Already in the dirty or delayed list.
+	removed bool // The leader or leader epoch has changed.
+	// caughtUp is true if the last append reached the leader's high watermark.
+	caughtUp bool
+	// position is the fetch position stored in the session. The leader serves it again if the newer
+	// position did not fit into the request.
 	position fetchPosition
-	begun    bool // it was asked for in this epoch
+	started  bool // Fetched at least once in this leader epoch.
 }
 
-// mostNamed is how many partitions a request to another node names: one that names all of a large cluster's is refused. The others are in
-// the requests that follow at once.
-const mostNamed = 10_000
+// maxPartitionsPerRequest limits the partitions in one inter-node request, because nodes reject
+// very large requests. The remaining partitions follow immediately in further requests.
+const maxPartitionsPerRequest = 10_000
 
-// Limits of a follower's fetch, Kafka's (replica.fetch.*).
+// Follower fetch limits, matching Kafka's replica.fetch.* defaults.
 const (
-	followerWait      = 500 * time.Millisecond
-	followerTimeout   = 30 * time.Second
-	followerMaxBytes  = 10 << 20
-	partitionMaxBytes = 1 << 20
-	throttledPause    = 100 * time.Millisecond // until a throttled partition is looked at again
+	replicaFetchMaxWait          = 500 * time.Millisecond
+	replicaFetchTimeout          = 30 * time.Second
+	replicaFetchResponseMaxBytes = 10 << 20
+	partitionMaxBytes            = 1 << 20
+	// Delay before a throttled partition is checked again.
+	throttledFetchBackoff = 100 * time.Millisecond
 )
 
-// keepingUpMaxBytes is the limit of a partition that keeps up. Producers wait for it, and have up to five requests under way.
-// Within partitionMaxBytes an answer has one batch of a megabyte, and the beginning of the next, which has to come again.
-// Replicas that are copied keep the smaller limit: a throttle lets answers through whole.
-const keepingUpMaxBytes = 4 << 20
+// caughtUpPartitionMaxBytes is the fetch size for a caught-up partition, on which producers wait
+// with up to five requests in flight. Under partitionMaxBytes, a response would hold one 1 MB batch
+// and a partial batch that must be fetched again. Lagging replicas keep the smaller limit, because
+// the throttle admits only whole responses.
+const caughtUpPartitionMaxBytes = 4 << 20
 
 func newFetcher(o *fetcherOptions, leader int32, address string) *fetcher {
 	return &fetcher{
 		o: o, leader: leader, address: address, wake: make(chan struct{}, 1),
-		partitions: map[partitionKey]*followed{}, asked: map[partitionKey]*followed{}, opening: map[*followed]struct{}{},
-		client: protocol.Client{ID: "broker-" + strconv.Itoa(int(o.nodeID)) + "-fetcher-0", Address: address, Dial: o.dial, Timeout: followerTimeout},
+		partitions: map[partitionKey]*fetcherPartition{}, inSession: map[partitionKey]*fetcherPartition{}, opening: map[*fetcherPartition]struct{}{},
+		client: protocol.Client{ID: "broker-" + strconv.Itoa(int(o.nodeID)) + "-fetcher-0", Address: address, Dial: o.dial, Timeout: replicaFetchTimeout},
 	}
 }
 
-// add begins to follow, or goes on in a newer epoch.
-func (f *fetcher) add(p *Partition, leaderEpoch int32) {
+// addPartition starts fetching p, or restarts fetching it in a newer leader epoch.
+func (f *fetcher) addPartition(p *Partition, leaderEpoch int32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := partitionKey{p.topicID, p.tp.Partition}
@@ -111,58 +120,59 @@ func (f *fetcher) add(p *Partition, leaderEpoch int32) {
 		if old.leaderEpoch == leaderEpoch && old.p == p {
 			return
 		}
-		old.gone = true
+		old.removed = true
 	}
-	next := &followed{p: p, key: key, following: following{leaderEpoch: leaderEpoch}}
+	next := &fetcherPartition{p: p, key: key, partitionFetchState: partitionFetchState{leaderEpoch: leaderEpoch}}
 	f.partitions[key] = next
-	f.changed(next)
-	f.hurry()
+	f.markDirty(next)
+	f.interruptFetch()
 }
 
-// adopt takes over what another fetcher followed.
-func (f *fetcher) adopt(other *fetcher) {
+// takeOverPartitions moves all partitions from other to f.
+func (f *fetcher) takeOverPartitions(other *fetcher) {
 	other.mu.Lock()
-	var all []*followed
+	var all []*fetcherPartition
 	for _, p := range other.partitions {
-		p.gone = true
+		p.removed = true
 		all = append(all, p)
 	}
-	clear(other.partitions) // what it is answered yet changes nothing
+	clear(other.partitions) // Late responses to the old fetcher are now ignored.
 	other.mu.Unlock()
 	for _, p := range all {
-		f.add(p.p, p.leaderEpoch)
+		f.addPartition(p.p, p.leaderEpoch)
 	}
 }
 
-// remove ends it, and says whether anybody is left.
-func (f *fetcher) remove(p *Partition) (left bool) {
+// removePartition stops fetching p and reports whether any partitions remain.
+func (f *fetcher) removePartition(p *Partition) (hasPartitions bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if old := f.partitions[partitionKey{p.topicID, p.tp.Partition}]; old != nil && old.p == p {
-		f.drop(old)
+		f.removeLocked(old)
 	}
 	return len(f.partitions) > 0
 }
 
-// drop is called with mu held. If the partition is followed in a newer epoch, that goes on.
-func (f *fetcher) drop(p *followed) {
+// removeLocked removes p unless an entry for a newer epoch has replaced it. The caller holds mu.
+func (f *fetcher) removeLocked(p *fetcherPartition) {
 	if f.partitions[p.key] == p {
-		p.gone = true
+		p.removed = true
 		delete(f.partitions, p.key)
-		f.changed(p)
+		f.markDirty(p)
 	}
 }
 
-// changed notes a partition for the next request. Caller holds mu.
-func (f *fetcher) changed(p *followed) {
-	if !p.inNews {
-		p.inNews = true
-		f.news = append(f.news, p)
+// markDirty queues p for the next fetch request. The caller holds mu.
+func (f *fetcher) markDirty(p *fetcherPartition) {
+	if !p.queued {
+		p.queued = true
+		f.dirty = append(f.dirty, p)
 	}
 }
 
-// hurry ends a fetch that only waits: new partitions are not to wait with it. Caller holds mu.
-func (f *fetcher) hurry() {
+// interruptFetch cancels a long-polling fetch so that new partitions are not delayed by it. The
+// caller holds mu.
+func (f *fetcher) interruptFetch() {
 	if f.interrupt != nil {
 		f.interrupt()
 	}
@@ -172,43 +182,44 @@ func (f *fetcher) hurry() {
 	}
 }
 
-// run fetches until ctx ends.
+// run fetches from the leader until ctx is canceled.
 func (f *fetcher) run(ctx context.Context) {
 	defer f.client.Close()
-	asked, interrupt := context.WithCancel(ctx)
-	found := func() {}
-	defer func() { interrupt(); found() }()
+	fetchCtx, interrupt := context.WithCancel(ctx)
+	reconnected := func() {}
+	defer func() { interrupt(); reconnected() }()
 	for ctx.Err() == nil {
-		if asked.Err() != nil {
+		if fetchCtx.Err() != nil {
 			interrupt()
-			asked, interrupt = context.WithCancel(ctx)
+			fetchCtx, interrupt = context.WithCancel(ctx)
 		}
-		req, next := f.request(interrupt)
+		req, next := f.buildRequest(interrupt)
 		if req == nil {
-			f.rest(ctx, next)
+			f.sleepUntil(ctx, next)
 			continue
 		}
-		resp, err := f.client.Do(asked, req)
-		was := f.connected
-		lost, next := f.answered(resp, err, asked.Err() != nil)
+		resp, err := f.client.Do(fetchCtx, req)
+		wasConnected := f.connected
+		outOfRange, next := f.handleResponse(resp, err, fetchCtx.Err() != nil)
 		switch {
-		case was && !f.connected:
-			found = f.o.lost.add(ctx, f.o.clock)
-		case !was && f.connected:
-			found()
+		case wasConnected && !f.connected:
+			reconnected = f.o.disconnected.add(ctx, f.o.clock)
+		case !wasConnected && f.connected:
+			reconnected()
 		}
 		if !next.IsZero() {
-			f.rest(ctx, next)
+			f.sleepUntil(ctx, next)
 		}
-		if len(lost) > 0 {
-			f.askEnds(ctx, lost)
+		if len(outOfRange) > 0 {
+			f.recoverOutOfRange(ctx, outOfRange)
 		}
 	}
 }
 
-// answered takes the answer to a fetch, or why there is none; interrupted: because this side wanted none. lost are the
-// partitions whose ends have to be asked for. next is when to fetch again; zero: now.
-func (f *fetcher) answered(resp kmsg.Response, err error, interrupted bool) (lost []*followed, next time.Time) {
+// handleResponse processes a Fetch response or transport error; interrupted is true if this broker
+// canceled the request. It returns the partitions whose fetch offset is out of range and the time
+// of the next fetch, which is zero for immediately.
+func (f *fetcher) handleResponse(resp kmsg.Response, err error, interrupted bool) (outOfRange []*fetcherPartition, next time.Time) {
 	f.interrupted = err != nil && interrupted
 	if !f.interrupted {
 		f.connected = err == nil
@@ -216,24 +227,25 @@ func (f *fetcher) answered(resp kmsg.Response, err error, interrupted bool) (los
 	f.mu.Lock()
 	f.interrupt = nil
 	f.mu.Unlock()
-	if err == nil && f.session.epoch == 0 { // a leader that refuses a new session would refuse the next one, too
+	// Back off: a leader that rejects a new fetch session would also reject an immediate retry.
+	if err == nil && f.session.epoch == 0 {
 		err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)
 	}
 	if err == nil {
-		f.pause.calm()
-		return f.take(resp.(*kmsg.FetchResponse)), time.Time{}
+		f.connBackoff.resetBackoff()
+		return f.applyResponse(resp.(*kmsg.FetchResponse)), time.Time{}
 	}
-	f.forgetSession()
+	f.resetSession()
 	if interrupted {
 		return nil, time.Time{}
 	}
-	f.o.logger.Debug("cannot fetch from a leader", "leader", f.leader, "error", err)
-	f.pause.wait(f.o.clock.Now())
-	return nil, f.pause.after
+	f.o.logger.Debug("failed to fetch from leader", "leader", f.leader, "error", err)
+	f.connBackoff.scheduleRetry(f.o.clock.Now())
+	return nil, f.connBackoff.retryAt
 }
 
-// rest waits until a time, or for news.
-func (f *fetcher) rest(ctx context.Context, until time.Time) {
+// sleepUntil blocks until the given time, a wake-up, or the cancellation of ctx.
+func (f *fetcher) sleepUntil(ctx context.Context, until time.Time) {
 	timer := f.o.clock.NewTimer(until.Sub(f.o.clock.Now()))
 	defer timer.Stop()
 	select {
@@ -243,128 +255,134 @@ func (f *fetcher) rest(ctx context.Context, until time.Time) {
 	}
 }
 
-// forgetSession has the next request name every partition. It names the old session, too, which the leader then ends.
-func (f *fetcher) forgetSession() {
+// resetSession makes the next request a full fetch. That request still carries the old session ID,
+// so the leader closes the old session.
+func (f *fetcher) resetSession() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.session.epoch = 0
-	clear(f.asked)
+	clear(f.inSession)
 	for _, p := range f.partitions {
-		f.changed(p)
+		f.markDirty(p)
 	}
 }
 
-// request is the next fetch; nil when no partition may be asked for before next. interrupt ends its wait for records.
-func (f *fetcher) request(interrupt context.CancelFunc) (req *kmsg.FetchRequest, next time.Time) {
-	if f.o.epoch() < 0 { // a leader must not take this life of the broker for its last one
-		return nil, f.o.clock.Now().Add(leastBackoff)
+// buildRequest returns the next Fetch request, or nil if no partition can be fetched before next.
+// interrupt must cancel the returned request.
+func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchRequest, next time.Time) {
+	// Wait for registration, so the leader cannot mistake this broker for its previous incarnation.
+	if f.o.brokerEpoch() < 0 {
+		return nil, f.o.clock.Now().Add(minFetchBackoff)
 	}
 	if f.interrupted {
 		interrupt = nil
 	}
-	news := f.takeNews()
+	dirty := f.dequeueDirty()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.o.clock.Now()
 	switch next = now.Add(time.Minute); {
-	case len(f.news) > 0: // others are in the request after this one
+	case len(f.dirty) > 0: // More partitions are queued for the following request.
 		next = now
 	case len(f.opening) > 0:
-		next = now.Add(openPatience)
+		next = now.Add(maxLogOpenWait)
 	}
 	b := fetchBuilder{f: f, topics: map[metadata.UUID]int{}, forgotten: map[metadata.UUID]int{}, req: kmsg.NewPtrFetchRequest()}
-	for _, p := range news {
-		p.inNews = false
+	for _, p := range dirty {
+		p.queued = false
 		if !p.p.Unopened() {
 			delete(f.opening, p)
 		}
 		switch {
-		case p.gone || p.p.Unopened() || p.p.isBroken(): // a broken one must not get into the ISR, either
-			b.forget(p)
-		case f.putOff(p, now):
-			b.forget(p)
-			p.inNews, f.later = true, append(f.later, p)
+		case p.removed || p.p.Unopened() || p.p.isLogUnusable():
+			// A replica with an unusable log must not fetch, or it could join the ISR.
+			b.forgetPartition(p)
+		case f.maybeDelay(p, now):
+			b.forgetPartition(p)
+			p.queued, f.delayed = true, append(f.delayed, p)
 		default:
-			b.ask(p)
+			b.addPartition(p)
 		}
 	}
-	for _, p := range f.later {
-		next = earliest(next, p.after)
+	for _, p := range f.delayed {
+		next = minTime(next, p.retryAt)
 	}
-	if len(f.asked) == 0 && len(b.req.ForgottenTopics) == 0 {
+	if len(f.inSession) == 0 && len(b.req.ForgottenTopics) == 0 {
 		return nil, next
 	}
-	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18, int32(min(followerWait, next.Sub(now)).Milliseconds()), 1
+	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18, int32(min(replicaFetchMaxWait, next.Sub(now)).Milliseconds()), 1
 	if interrupt == nil || !f.connected {
 		b.req.MaxWaitMillis = 0
 	}
-	b.req.MaxBytes, b.req.SessionID, b.req.SessionEpoch = followerMaxBytes, f.session.id, f.session.epoch
-	b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = f.o.nodeID, f.o.epoch()
+	b.req.MaxBytes, b.req.SessionID, b.req.SessionEpoch = replicaFetchResponseMaxBytes, f.session.id, f.session.epoch
+	b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = f.o.nodeID, f.o.brokerEpoch()
 	f.interrupt = interrupt
 	return b.req, next
 }
 
-// putOff says that the partition cannot be asked for before p.after.
-func (f *fetcher) putOff(p *followed, now time.Time) bool {
+// maybeDelay reports whether fetching p must wait until p.retryAt, which it may set.
+func (f *fetcher) maybeDelay(p *fetcherPartition, now time.Time) bool {
 	switch {
-	case !p.due(now):
-	case p.p.waitsAsFollower(f.o.nodeID).After(now):
-		p.after = now.Add(throttledPause)
-	case !p.begun && !p.p.atRest(): // a truncation for the leader before may still take away what this one would count on
-		p.after = now.Add(leastBackoff)
+	case !p.readyToFetch(now):
+	case p.p.followerThrottledUntil(f.o.nodeID).After(now):
+		p.retryAt = now.Add(throttledFetchBackoff)
+	case !p.started && !p.p.logIsIdle():
+		// A truncation for the previous leader may still remove records that the new leader would
+		// count as replicated.
+		p.retryAt = now.Add(minFetchBackoff)
 	default:
 		return false
 	}
 	return true
 }
 
-// takeNews has the logs opened that the next request needs: without the lock, as that takes a moment. One that takes longer is news again once it
-// is there, whoever opened it.
-func (f *fetcher) takeNews() (news []*followed) {
+// dequeueDirty returns the partitions for the next request and opens their logs without holding mu.
+// A partition whose log opens slowly is marked dirty again once the log is open.
+func (f *fetcher) dequeueDirty() (dirty []*fetcherPartition) {
 	f.mu.Lock()
 	for p := range f.opening {
 		if !p.p.Unopened() {
 			delete(f.opening, p)
-			f.changed(p)
+			f.markDirty(p)
 		}
 	}
 	now := f.o.clock.Now()
-	f.later = slices.DeleteFunc(f.later, func(p *followed) (over bool) {
-		if over = p.gone || p.due(now); over {
-			f.news = append(f.news, p)
+	f.delayed = slices.DeleteFunc(f.delayed, func(p *fetcherPartition) (finished bool) {
+		if finished = p.removed || p.readyToFetch(now); finished {
+			f.dirty = append(f.dirty, p)
 		}
-		return over
+		return finished
 	})
-	n := min(len(f.news), mostNamed)
-	news, f.news = f.news[:n:n], f.news[n:]
+	n := min(len(f.dirty), maxPartitionsPerRequest)
+	dirty, f.dirty = f.dirty[:n:n], f.dirty[n:]
 	var unopened []*Partition
-	for _, p := range news {
-		if _, begun := f.opening[p]; !begun && !p.gone && p.p.Unopened() {
+	for _, p := range dirty {
+		if _, opening := f.opening[p]; !opening && !p.removed && p.p.Unopened() {
 			f.opening[p] = struct{}{}
 			unopened = append(unopened, p.p)
 		}
 	}
 	f.mu.Unlock()
 	if len(unopened) > 0 {
-		f.o.open(unopened)
+		f.o.openLogs(unopened)
 	}
-	return news
+	return dirty
 }
 
-// fetchBuilder gathers partitions by topic.
+// fetchBuilder builds a Fetch request, grouping partitions by topic.
 type fetchBuilder struct {
 	f                 *fetcher
 	req               *kmsg.FetchRequest
 	topics, forgotten map[metadata.UUID]int
 }
 
-func (b *fetchBuilder) ask(p *followed) {
-	p.position, p.begun = p.p.position(p.leaderEpoch), true
+func (b *fetchBuilder) addPartition(p *fetcherPartition) {
+	p.position, p.started = p.p.currentFetchPosition(p.leaderEpoch), true
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.position.end
+	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.position.logEndOffset
 	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(), partitionMaxBytes
-	if p.keepsUp {
-		q.PartitionMaxBytes = keepingUpMaxBytes
+	if p.caughtUp {
+		q.PartitionMaxBytes = caughtUpPartitionMaxBytes
 	}
 	i, ok := b.topics[p.key.topic]
 	if !ok {
@@ -373,16 +391,16 @@ func (b *fetchBuilder) ask(p *followed) {
 		b.req.Topics = append(b.req.Topics, kmsg.FetchRequestTopic{TopicID: p.key.topic})
 	}
 	b.req.Topics[i].Partitions = append(b.req.Topics[i].Partitions, q)
-	b.f.asked[p.key] = p
+	b.f.inSession[p.key] = p
 }
 
-// forget takes a partition out of the session, but not one that is followed anew: the leader would forget it after it
-// took in what is asked now.
-func (b *fetchBuilder) forget(p *followed) {
-	if b.f.asked[p.key] == nil || p.gone && b.f.partitions[p.key] != nil {
+// forgetPartition removes p from the fetch session unless the partition was added again. The leader
+// applies forgotten partitions last, so it would drop the new entry.
+func (b *fetchBuilder) forgetPartition(p *fetcherPartition) {
+	if b.f.inSession[p.key] == nil || p.removed && b.f.partitions[p.key] != nil {
 		return
 	}
-	delete(b.f.asked, p.key)
+	delete(b.f.inSession, p.key)
 	i, ok := b.forgotten[p.key.topic]
 	if !ok {
 		i = len(b.req.ForgottenTopics)
@@ -392,82 +410,84 @@ func (b *fetchBuilder) forget(p *followed) {
 	b.req.ForgottenTopics[i].Partitions = append(b.req.ForgottenTopics[i].Partitions, p.key.partition)
 }
 
-// take appends what came, and does what else the answer asks for. lost are the partitions whose offset the leader does not
-// have.
-func (f *fetcher) take(resp *kmsg.FetchResponse) (lost []*followed) {
+// applyResponse appends or truncates for each partition in resp. It returns the partitions that
+// failed with OFFSET_OUT_OF_RANGE.
+func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcherPartition) {
 	if resp.ErrorCode != 0 {
-		f.o.logger.Debug("a leader ends the fetch session", "leader", f.leader, "error", kerr.ErrorForCode(resp.ErrorCode))
-		f.forgetSession()
+		f.o.logger.Debug("leader rejected the fetch session; sending a full fetch", "leader", f.leader, "error", kerr.ErrorForCode(resp.ErrorCode))
+		f.resetSession()
 		return nil
 	}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
-			answer := &t.Partitions[j]
-			key := partitionKey{t.TopicID, answer.Partition}
+			partResp := &t.Partitions[j]
+			key := partitionKey{t.TopicID, partResp.Partition}
 			f.mu.Lock()
 			p := f.partitions[key]
-			late := f.asked[key] != p
+			stale := f.inSession[key] != p
 			f.mu.Unlock()
-			if p == nil || late {
+			if p == nil || stale {
 				continue
 			}
-			f.takePartition(p, answer)
-			if p.lost {
-				lost = append(lost, p)
+			f.applyPartitionResponse(p, partResp)
+			if p.outOfRange {
+				outOfRange = append(outOfRange, p)
 			}
 		}
 	}
 	f.session.id, f.session.epoch = resp.SessionID, max(1, f.session.epoch+1)
-	if resp.SessionID == 0 { // the leader keeps none
-		f.forgetSession()
+	if resp.SessionID == 0 { // The leader did not create a fetch session.
+		f.resetSession()
 	}
-	return lost
+	return outOfRange
 }
 
-func (f *fetcher) takePartition(p *followed, answer *kmsg.FetchResponseTopicPartition) {
-	what, offset := p.fetched(f.o.clock.Now(), p.p.ownLog(), answer.ErrorCode, answer.DivergingEpoch.Epoch, answer.DivergingEpoch.EndOffset)
+func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.FetchResponseTopicPartition) {
+	action, offset := p.onFetchResponse(f.o.clock.Now(), p.p.localLogView(), partResp.ErrorCode, partResp.DivergingEpoch.Epoch, partResp.DivergingEpoch.EndOffset)
 	var err error
-	switch what {
-	case deedAppend:
+	switch action {
+	case actionAppend:
 		start := p.p.log.LogStartOffset()
-		if err = p.p.replicate(p.position, answer.RecordBatches, answer.HighWatermark, answer.LogStartOffset); err == nil {
-			p.calm()
-			p.p.fetched(f.o.nodeID, len(answer.RecordBatches))
-			if len(answer.RecordBatches) == 0 && start == p.p.log.LogStartOffset() {
-				return // the next request need not name it
+		if err = p.p.appendAsFollower(p.position, partResp.RecordBatches, partResp.HighWatermark, partResp.LogStartOffset); err == nil {
+			p.resetBackoff()
+			p.p.recordFetchedBytes(f.o.nodeID, len(partResp.RecordBatches))
+			if len(partResp.RecordBatches) == 0 && start == p.p.log.LogStartOffset() {
+				// The fetch position is unchanged, so the next request can omit the partition.
+				return
 			}
-			p.keepsUp = p.p.Lag() == 0
+			p.caughtUp = p.p.Lag() == 0
 		}
-	case deedTruncate:
-		if err = p.p.truncate(p.position, offset, false); err == nil {
-			p.calm()
+	case actionTruncate:
+		if err = p.p.truncateAsFollower(p.position, offset, false); err == nil {
+			p.resetBackoff()
 		}
-	case deedLeave:
+	case actionStopFetching:
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.drop(p)
+		f.removeLocked(p)
 		return
-	case deedRestart, deedAsk, deedWait:
+	case actionTruncateFully, actionListOffsets, actionBackOff:
 	}
-	f.settle(p, err)
+	f.requeuePartition(p, err)
 }
 
-// settle notes what the next request has to say of a partition, and puts one off that failed.
-func (f *fetcher) settle(p *followed, err error) {
+// requeuePartition marks p dirty. If err is not nil, it logs the error and backs off.
+func (f *fetcher) requeuePartition(p *fetcherPartition, err error) {
 	if err != nil {
 		level := slog.LevelWarn
-		if errors.Is(err, ErrFencedLeaderEpoch) { // the answer came after the metadata of the next epoch
+		// Expected when the response arrives after the leader epoch has changed.
+		if errors.Is(err, ErrFencedLeaderEpoch) {
 			level = slog.LevelDebug
 		}
-		f.o.logger.Log(context.Background(), level, "cannot follow a leader", "topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader,
+		f.o.logger.Log(context.Background(), level, "failed to replicate partition from leader", "topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader,
 			"epoch", p.leaderEpoch, "error", err)
-		p.wait(f.o.clock.Now())
+		p.scheduleRetry(f.o.clock.Now())
 		if isCorrupt(p.p.log) {
-			f.o.corrupt(p.p)
+			f.o.onCorruptLog(p.p)
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.changed(p)
+	f.markDirty(p)
 }

@@ -22,15 +22,15 @@ import (
 	"minikafka/protocol"
 )
 
-// followsTwo is the fetcher of broker 1 from broker 2, without its goroutine, and the partition that it follows.
-func followsTwo(t *testing.T) (*fetcher, *Partition) {
-	n := newNode(t)
-	n.apply(ledByTwo(1)...)
+// newTestFetcher returns broker 1's unstarted fetcher for leader 2, and a follower partition.
+func newTestFetcher(t *testing.T) (*fetcher, *Partition) {
+	n := newTestNode(t)
+	n.apply(topicLedByBroker2(1)...)
 	return n.fetcherFrom(2), n.Partition("t", 0)
 }
 
-// ledByTwo is a topic on brokers 2, 1 and 3.
-func ledByTwo(partitions int) []metadata.Record {
+// topicLedByBroker2 returns the records for a topic with replicas 2, 1 and 3.
+func topicLedByBroker2(partitions int) []metadata.Record {
 	records := topicRecords("t", 7, partitions, 2)
 	for _, r := range records[1:] {
 		p := r.(*metadata.PartitionRecord)
@@ -39,75 +39,76 @@ func ledByTwo(partitions int) []metadata.Record {
 	return records
 }
 
-func (n *node) fetcherFrom(leader int32) *fetcher {
+func (n *testNode) fetcherFrom(leader int32) *fetcher {
 	return newFetcher(&fetcherOptions{
-		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, epoch: func() int64 { return 1 }, open: n.openFollowed,
+		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
 	}, leader, "")
 }
 
-// ask is the fetcher's next request, which has to name its one partition.
-func ask(t *testing.T, f *fetcher, epoch int32) *kmsg.FetchRequest {
+// requireNextFetch returns the next Fetch request, which must have one topic in the given epoch.
+func requireNextFetch(t *testing.T, f *fetcher, epoch int32) *kmsg.FetchRequest {
 	t.Helper()
-	req, _ := f.request(func() {})
+	req, _ := f.buildRequest(func() {})
 	require.NotNil(t, req)
 	require.Len(t, req.Topics, 1)
 	require.Equal(t, epoch, req.Topics[0].Partitions[0].CurrentLeaderEpoch)
 	return req
 }
 
-// answerTo is a leader's answer, in a session.
-func answerTo(req *kmsg.FetchRequest, code int16) *kmsg.FetchResponse {
+// fetchResponseFor returns a response to req in fetch session 7 with the given partition error
+// code.
+func fetchResponseFor(req *kmsg.FetchRequest, code int16) *kmsg.FetchResponse {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.SessionID = 7
 	for _, t := range req.Topics {
-		row := kmsg.NewFetchResponseTopicPartition()
-		row.Partition, row.ErrorCode = t.Partitions[0].Partition, code
-		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{TopicID: t.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{row}})
+		partResp := kmsg.NewFetchResponseTopicPartition()
+		partResp.Partition, partResp.ErrorCode = t.Partitions[0].Partition, code
+		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{TopicID: t.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{partResp}})
 	}
 	return resp
 }
 
-// A leader takes the forgotten partitions out of a session after it took the others in: one that is both is not fetched
-// any more, and nobody hears of it.
-func TestFetchDoesNotForgetWhatItAsksFor(t *testing.T) {
-	f, p := followsTwo(t)
-	f.add(p, 0)
-	f.take(answerTo(ask(t, f, 0), 0))
-	f.remove(p) // the partition has no leader for a moment
-	f.add(p, 2)
-	require.Empty(t, ask(t, f, 2).ForgottenTopics)
+// The leader applies forgotten partitions last, so a partition in both lists would silently stop
+// replicating.
+func TestFetcherOmitsReaddedPartitionFromForgottenTopics(t *testing.T) {
+	f, p := newTestFetcher(t)
+	f.addPartition(p, 0)
+	f.applyResponse(fetchResponseFor(requireNextFetch(t, f, 0), 0))
+	f.removePartition(p) // The partition is briefly leaderless.
+	f.addPartition(p, 2)
+	require.Empty(t, requireNextFetch(t, f, 2).ForgottenTopics)
 }
 
-func TestAnswerToAnEarlierEpochsFetchChangesNothing(t *testing.T) {
-	f, p := followsTwo(t)
-	f.add(p, 0)
-	late := answerTo(ask(t, f, 0), kerr.FencedLeaderEpoch.Code)
-	f.add(p, 1) // the metadata is faster than the answer
-	f.take(late)
-	ask(t, f, 1)
+func TestFetcherIgnoresResponseFromStaleLeaderEpoch(t *testing.T) {
+	f, p := newTestFetcher(t)
+	f.addPartition(p, 0)
+	late := fetchResponseFor(requireNextFetch(t, f, 0), kerr.FencedLeaderEpoch.Code)
+	f.addPartition(p, 1) // The metadata update arrives before the response.
+	f.applyResponse(late)
+	requireNextFetch(t, f, 1)
 }
 
-func TestFetcherPausesWhenANewSessionIsRefusedToo(t *testing.T) {
-	f, p := followsTwo(t)
-	f.add(p, 0)
-	f.take(answerTo(ask(t, f, 0), 0))
-	refused := &kmsg.FetchResponse{ErrorCode: kerr.FetchSessionIDNotFound.Code}
-	_, next := f.answered(refused, nil, false)
-	require.Zero(t, next, "a session that is lost is begun anew at once")
-	ask(t, f, 0)
-	_, next = f.answered(refused, nil, false)
+func TestFetcherBacksOffWhenNewSessionIsRejected(t *testing.T) {
+	f, p := newTestFetcher(t)
+	f.addPartition(p, 0)
+	f.applyResponse(fetchResponseFor(requireNextFetch(t, f, 0), 0))
+	rejected := &kmsg.FetchResponse{ErrorCode: kerr.FetchSessionIDNotFound.Code}
+	_, next := f.handleResponse(rejected, nil, false)
+	require.Zero(t, next, "a lost fetch session must be recreated without backoff")
+	requireNextFetch(t, f, 0)
+	_, next = f.handleResponse(rejected, nil, false)
 	require.NotZero(t, next)
-	ask(t, f, 0)
+	requireNextFetch(t, f, 0)
 }
 
-// While partitions come and go faster than a leader answers, those that are there are replicated.
-func TestFetchIsNotInterruptedForEver(t *testing.T) {
-	f, p := followsTwo(t)
+// Replication must progress even if partitions are added faster than the leader responds.
+func TestFetcherProgressesDespiteRepeatedInterrupts(t *testing.T) {
+	f, p := newTestFetcher(t)
 	ctx, stop := context.WithCancel(t.Context())
-	var ended sync.WaitGroup
-	defer ended.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer stop()
-	asked, epoch := make(chan *kmsg.FetchRequest, 100), atomic.Int32{}
+	requests, epoch := make(chan *kmsg.FetchRequest, 100), atomic.Int32{}
 	serve := func(conn net.Conn) {
 		defer func() { _ = conn.Close() }()
 		for {
@@ -128,12 +129,12 @@ func TestFetchIsNotInterruptedForEver(t *testing.T) {
 			}
 			tries := epoch.Add(1)
 			if req.SessionEpoch > 0 || tries == 20 {
-				asked <- req
+				requests <- req
 				return
 			}
-			f.add(p, tries)
-			time.Sleep(5 * time.Millisecond) // the interruption is faster than the answer
-			resp := answerTo(req, 0)
+			f.addPartition(p, tries)
+			time.Sleep(5 * time.Millisecond) // Let the interrupt arrive before the response.
+			resp := fetchResponseFor(req, 0)
 			resp.Version = req.Version
 			out := resp.AppendTo(protocol.AppendResponseHeader(make([]byte, 4), header))
 			binary.BigEndian.PutUint32(out, uint32(len(out)-4))
@@ -144,177 +145,181 @@ func TestFetchIsNotInterruptedForEver(t *testing.T) {
 	}
 	f.client.Dial = func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
-		ended.Go(func() { serve(theirs) })
+		wg.Go(func() { serve(theirs) })
 		return ours, nil
 	}
-	f.add(p, 0)
-	ended.Go(func() { f.run(ctx) })
-	require.Positive(t, (<-asked).SessionEpoch, "no fetch came to its end")
+	f.addPartition(p, 0)
+	wg.Go(func() { f.run(ctx) })
+	require.Positive(t, (<-requests).SessionEpoch, "no fetch completed")
 }
 
-func TestFollowerThatCannotTakeAnAnswerInAsksLessAndLess(t *testing.T) {
-	f, p := followsTwo(t)
-	f.add(p, 0)
-	answer := answerTo(ask(t, f, 0), 0)
-	answer.Topics[0].Partitions[0].RecordBatches = make([]byte, 100)
+func TestFetcherBacksOffAfterAppendErrors(t *testing.T) {
+	f, p := newTestFetcher(t)
+	f.addPartition(p, 0)
+	resp := fetchResponseFor(requireNextFetch(t, f, 0), 0)
+	resp.Topics[0].Partitions[0].RecordBatches = make([]byte, 100)
 	followed := f.partitions[partitionKey{p.topicID, 0}]
 	for range 3 {
 		before := followed.backoff
-		f.take(answer)
+		f.applyResponse(resp)
 		require.Greater(t, followed.backoff, before)
 	}
 }
 
-func TestFollowerThatKeepsUpTakesMoreAtOnce(t *testing.T) {
-	f, p := followsTwo(t)
-	f.add(p, 0)
-	req := ask(t, f, 0)
+func TestCaughtUpFollowerUsesLargerFetchSize(t *testing.T) {
+	f, p := newTestFetcher(t)
+	f.addPartition(p, 0)
+	req := requireNextFetch(t, f, 0)
 	for _, c := range []struct {
 		highWatermark int64
 		limit         int32
-	}{{100, partitionMaxBytes}, {6, keepingUpMaxBytes}, {100, partitionMaxBytes}} {
-		answer := answerTo(req, 0)
-		row := &answer.Topics[0].Partitions[0]
-		row.RecordBatches, row.HighWatermark = testBatch(t, 3), c.highWatermark
-		protocol.Batch(row.RecordBatches).SetBaseOffset(p.log.LogEndOffset())
-		f.take(answer)
-		req = ask(t, f, 0)
+	}{{100, partitionMaxBytes}, {6, caughtUpPartitionMaxBytes}, {100, partitionMaxBytes}} {
+		resp := fetchResponseFor(req, 0)
+		partResp := &resp.Topics[0].Partitions[0]
+		partResp.RecordBatches, partResp.HighWatermark = testBatch(t, 3), c.highWatermark
+		protocol.Batch(partResp.RecordBatches).SetBaseOffset(p.log.LogEndOffset())
+		f.applyResponse(resp)
+		req = requireNextFetch(t, f, 0)
 		require.Equal(t, c.limit, req.Topics[0].Partitions[0].PartitionMaxBytes, "high watermark %d", c.highWatermark)
 	}
 }
 
-// Behind more than mostNamed others a partition's new offset is not in the next request. The leader sends the same records again then.
-func TestRecordsThatComeAgainAreNoError(t *testing.T) {
-	f, p := followsTwo(t)
-	f.add(p, 0)
-	answer := answerTo(ask(t, f, 0), 0)
-	row := &answer.Topics[0].Partitions[0]
-	row.RecordBatches = testBatch(t, 2)
-	f.take(answer)
-	row.HighWatermark = 2
-	f.take(answer)
+// With more than maxPartitionsPerRequest dirty partitions, a new fetch offset may miss the next
+// request, so the leader resends the same records.
+func TestFetcherIgnoresResentRecords(t *testing.T) {
+	f, p := newTestFetcher(t)
+	f.addPartition(p, 0)
+	resp := fetchResponseFor(requireNextFetch(t, f, 0), 0)
+	partResp := &resp.Topics[0].Partitions[0]
+	partResp.RecordBatches = testBatch(t, 2)
+	f.applyResponse(resp)
+	partResp.HighWatermark = 2
+	f.applyResponse(resp)
 	_, highWatermark, _, end := p.Offsets()
 	require.Equal(t, []int64{2, 2}, []int64{highWatermark, end})
-	require.EqualValues(t, 2, ask(t, f, 0).Topics[0].Partitions[0].FetchOffset)
+	require.EqualValues(t, 2, requireNextFetch(t, f, 0).Topics[0].Partitions[0].FetchOffset)
 }
 
-// followsMany is a fetcher with one partition more than a request names.
-func followsMany(t *testing.T) *fetcher {
-	n := newNode(t)
-	n.apply(ledByTwo(mostNamed + 1)...)
+// newOversizedFetcher returns a fetcher with maxPartitionsPerRequest+1 partitions.
+func newOversizedFetcher(t *testing.T) *fetcher {
+	n := newTestNode(t)
+	n.apply(topicLedByBroker2(maxPartitionsPerRequest + 1)...)
 	f := n.fetcherFrom(2)
-	f.connected = true // else no fetch waits
-	for i := range int32(mostNamed + 1) {
-		f.add(n.Partition("t", i), 0)
+	f.connected = true // A disconnected fetcher never long-polls.
+	for i := range int32(maxPartitionsPerRequest + 1) {
+		f.addPartition(n.Partition("t", i), 0)
 	}
 	return f
 }
 
-// Nodes refuse requests that name very many partitions.
-func TestFollowersOfManyPartitionsNameThemBitByBit(t *testing.T) {
+// Nodes reject requests with too many partitions.
+func TestFetcherSplitsPartitionsAcrossRequests(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
-	f := followsMany(t)
-	first, _ := f.request(func() {})
-	require.Len(t, first.Topics[0].Partitions, mostNamed)
-	require.Zero(t, first.MaxWaitMillis, "the others do not wait until records come")
-	f.take(answerTo(first, 0))
-	second, _ := f.request(func() {})
+	f := newOversizedFetcher(t)
+	first, _ := f.buildRequest(func() {})
+	require.Len(t, first.Topics[0].Partitions, maxPartitionsPerRequest)
+	require.Zero(t, first.MaxWaitMillis, "the fetch must not long-poll while more partitions are queued")
+	f.applyResponse(fetchResponseFor(first, 0))
+	second, _ := f.buildRequest(func() {})
 	require.Len(t, second.Topics[0].Partitions, 1)
 	require.EqualValues(t, []int32{7, 1}, []int32{second.SessionID, second.SessionEpoch})
 	require.NotZero(t, second.MaxWaitMillis)
 }
 
-func TestFetcherRestsWhileManyPartitionsArePutOff(t *testing.T) {
-	f := followsMany(t)
+func TestFetcherSleepsWhileAllPartitionsBackOff(t *testing.T) {
+	f := newOversizedFetcher(t)
 	due := time.Now().Add(time.Hour)
 	for _, p := range f.partitions {
-		p.after = due
+		p.retryAt = due
 	}
-	f.request(func() {})
-	req, next := f.request(func() {})
+	f.buildRequest(func() {})
+	req, next := f.buildRequest(func() {})
 	require.Nil(t, req)
-	require.True(t, next.After(time.Now()), "the fetcher spins")
+	require.True(t, next.After(time.Now()), "the fetcher busy-loops")
 
-	f.partitions[partitionKey{metadata.UUID{7}, 5}].calm()
-	require.EqualValues(t, 5, ask(t, f, 0).Topics[0].Partitions[0].Partition)
+	f.partitions[partitionKey{metadata.UUID{7}, 5}].resetBackoff()
+	require.EqualValues(t, 5, requireNextFetch(t, f, 0).Topics[0].Partitions[0].Partition)
 }
 
-// takeBatch has the follower ask, and answers with three records of an epoch.
-func takeBatch(t *testing.T, f *fetcher, p *Partition, epoch int32) {
+// replicateBatch runs one fetch that returns three records of the given leader epoch.
+func replicateBatch(t *testing.T, f *fetcher, p *Partition, epoch int32) {
 	t.Helper()
-	answer := answerTo(ask(t, f, p.role.Load().leaderEpoch), 0)
+	resp := fetchResponseFor(requireNextFetch(t, f, p.role.Load().leaderEpoch), 0)
 	batch := protocol.Batch(testBatch(t, 3))
 	batch.SetBaseOffset(p.log.LogEndOffset())
 	batch.SetLeaderEpoch(epoch)
-	answer.Topics[0].Partitions[0].RecordBatches = batch
-	f.take(answer)
+	resp.Topics[0].Partitions[0].RecordBatches = batch
+	f.applyResponse(resp)
 }
 
-// diverging is a leader's answer that an epoch of its log ends at an offset.
-func diverging(req *kmsg.FetchRequest, epoch int32, end int64) *kmsg.FetchResponse {
-	answer := answerTo(req, 0)
-	at := &answer.Topics[0].Partitions[0].DivergingEpoch
+// divergingResponse returns a Fetch response with the given diverging epoch and end offset.
+func divergingResponse(req *kmsg.FetchRequest, epoch int32, end int64) *kmsg.FetchResponse {
+	resp := fetchResponseFor(req, 0)
+	at := &resp.Topics[0].Partitions[0].DivergingEpoch
 	at.Epoch, at.EndOffset = epoch, end
-	return answer
+	return resp
 }
 
-// As with records that come again. The log has no epoch as high as the leader's by then, which looked as if nothing was in common.
-func TestDivergenceThatIsToldAgainCutsNothingMore(t *testing.T) {
-	n := newNode(t)
-	n.apply(ledByTwo(1)...)
-	n.apply(leaderIs(0, 3), leaderIs(0, 2))
+// The leader may repeat a diverging epoch. After the first truncation the log has no epoch that
+// high, which must not be mistaken for having no common prefix.
+func TestRepeatedDivergingEpochTruncatesOnce(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(topicLedByBroker2(1)...)
+	n.apply(leaderChangeRecord(0, 3), leaderChangeRecord(0, 2))
 	f, p := n.fetcherFrom(2), n.Partition("t", 0)
-	f.add(p, 2)
-	takeBatch(t, f, p, 0)
-	takeBatch(t, f, p, 2)
-	answer := diverging(ask(t, f, 2), 1, 9)
+	f.addPartition(p, 2)
+	replicateBatch(t, f, p, 0)
+	replicateBatch(t, f, p, 2)
+	resp := divergingResponse(requireNextFetch(t, f, 2), 1, 9)
 	for range 2 {
-		f.take(answer)
+		f.applyResponse(resp)
 		require.EqualValues(t, 3, p.log.LogEndOffset())
 	}
 }
 
-// Else the next leader counts records that are about to go, and sends what follows them: the log has a hole for good.
-func TestFollowerAsksItsNextLeaderWhenTheTruncationForTheLastIsOver(t *testing.T) {
+// Otherwise the new leader would count records that are about to be truncated and send the
+// following ones, leaving a permanent gap in the log.
+func TestFetchFromNewLeaderWaitsForPendingTruncation(t *testing.T) {
 	n, disk := newStallingNode(t)
-	n.apply(ledByTwo(1)...)
+	n.apply(topicLedByBroker2(1)...)
 	f, p := n.fetcherFrom(2), n.Partition("t", 0)
-	f.add(p, 0)
-	takeBatch(t, f, p, 0)
-	takeBatch(t, f, p, 0)
+	f.addPartition(p, 0)
+	replicateBatch(t, f, p, 0)
+	replicateBatch(t, f, p, 0)
 	require.NoError(t, p.log.Flush())
-	answer := diverging(ask(t, f, 0), 0, 3)
+	resp := divergingResponse(requireNextFetch(t, f, 0), 0, 3)
 	end := disk.stall(t, "")
-	var cutting sync.WaitGroup
-	cutting.Go(func() { f.take(answer) })
-	<-disk.waited
-	require.EqualValues(t, 6, p.log.LogEndOffset(), "the disk is to stand still before the cut")
+	var truncating sync.WaitGroup
+	truncating.Go(func() { f.applyResponse(resp) })
+	<-disk.blocked
+	require.EqualValues(t, 6, p.log.LogEndOffset(), "the disk must stall before the truncation")
 
-	n.apply(leaderIs(0, 3))
+	n.apply(leaderChangeRecord(0, 3))
 	next := n.fetcherFrom(3)
-	next.add(p, 1)
-	req, again := next.request(func() {})
+	next.addPartition(p, 1)
+	req, retryAt := next.buildRequest(func() {})
 	require.Nil(t, req)
 	end()
-	cutting.Wait()
-	time.Sleep(time.Until(again))
-	require.EqualValues(t, 3, ask(t, next, 1).Topics[0].Partitions[0].FetchOffset)
+	truncating.Wait()
+	time.Sleep(time.Until(retryAt))
+	require.EqualValues(t, 3, requireNextFetch(t, next, 1).Topics[0].Partitions[0].FetchOffset)
 }
 
-// A log that moves to another directory is read most of the time. Producers wait for the follower meanwhile.
-func TestFollowerThatWaitsForItsLogLooksOften(t *testing.T) {
-	f, p := followsTwo(t)
-	hands := clock.NewManual(time.Unix(1, 0))
-	f.o.clock = hands
-	f.add(p, 0)
-	p.disk.RLock()
+// A log directory move holds diskMu most of the time. The follower must retry quickly, because
+// producers are waiting for it.
+func TestFetcherPollsLockedLogAtMinBackoff(t *testing.T) {
+	f, p := newTestFetcher(t)
+	clk := clock.NewManual(time.Unix(1, 0))
+	f.o.clock = clk
+	f.addPartition(p, 0)
+	p.diskMu.RLock()
 	for range 10 {
-		req, next := f.request(func() {})
+		req, next := f.buildRequest(func() {})
 		require.Nil(t, req)
-		require.Equal(t, leastBackoff, next.Sub(hands.Now()))
-		hands.Advance(leastBackoff)
+		require.Equal(t, minFetchBackoff, next.Sub(clk.Now()))
+		clk.Advance(minFetchBackoff)
 	}
-	p.disk.RUnlock()
-	ask(t, f, 0)
+	p.diskMu.RUnlock()
+	requireNextFetch(t, f, 0)
 }

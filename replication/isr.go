@@ -7,123 +7,133 @@ import (
 	"time"
 )
 
-// isrState says whether the controller has been asked to change the ISR.
+// isrState records whether an ISR change is pending at the controller.
 type isrState int8
 
 const (
-	isrCommitted     isrState = iota // what we have is what the controller has
-	isrPendingExpand                 // a proposal with one more member is under way
-	isrPendingShrink                 // a proposal with fewer members is under way
+	isrCommitted     isrState = iota // The ISR matches the controller's.
+	isrPendingExpand                 // An ISR expansion is in flight.
+	isrPendingShrink                 // An ISR shrink is in flight.
 )
 
-// follower is what the leader knows of another replica, from its fetches.
-type follower struct {
+// followerState is the leader's record of a follower's progress, derived from its fetches.
+type followerState struct {
 	id           int32
-	logEndOffset int64 // the offset it last fetched at; -1 before its first fetch
-	logStart     int64 // as it said with that fetch; -1 before it
-	brokerEpoch  int64 // -1 unknown
-	// proposedEpoch is its broker epoch when the last proposal was made: a later life of it may have lost the records (KIP-903).
+	logEndOffset int64 // Last fetch offset; -1 before the first fetch.
+	logStart     int64 // Log start offset; -1 before the first fetch.
+	brokerEpoch  int64 // Broker epoch of the last fetch; -1 if unknown.
+	// proposedEpoch is the follower's broker epoch at the time of the last ISR proposal. A later
+	// incarnation may have lost the records (KIP-903).
 	proposedEpoch int64
-	// eligible is false while the replica is fenced or shutting down: it cannot join the ISR.
+	// eligible is false while the broker is fenced or shutting down and so cannot join the ISR.
 	eligible bool
 
 	lastFetch          time.Time
-	lastFetchLeaderEnd int64     // the leader's log end offset at that fetch
-	lastCaughtUp       time.Time // when it last had all that the leader had
+	lastFetchLeaderEnd int64     // The leader's log end offset at lastFetch.
+	lastCaughtUp       time.Time // Last time the follower was fully caught up.
 }
 
-// caughtUp says that the replica has everything, or had it not longer ago than lagMax.
-func (f *follower) caughtUp(leaderEnd int64, now time.Time, lagMax time.Duration) bool {
-	return f.logEndOffset == leaderEnd || now.Sub(f.lastCaughtUp) <= lagMax
+// isCaughtUp reports whether the follower is at the leader's log end offset, or was within maxLag.
+func (f *followerState) isCaughtUp(leaderEnd int64, now time.Time, maxLag time.Duration) bool {
+	return f.logEndOffset == leaderEnd || now.Sub(f.lastCaughtUp) <= maxLag
 }
 
-// forgetProgress: the replica is not about to join, and holds up no high watermark, until it fetches again.
-func (f *follower) forgetProgress() { f.lastCaughtUp, f.lastFetch = time.Time{}, time.Time{} }
+// resetCaughtUp stops an out-of-sync follower from holding back the high watermark until it fetches
+// again.
+func (f *followerState) resetCaughtUp() { f.lastCaughtUp, f.lastFetch = time.Time{}, time.Time{} }
 
-// isr is the leader's view of its followers: progress, in-sync replicas, high watermark. It is pure:
-// time comes in as an argument, a wish to change the ISR goes out as a result.
+// isrTracker is the leader's state machine for follower progress, the ISR and the high watermark.
+// It is pure: time is an argument and ISR proposals are return values.
 //
-// Invariants: highWatermark never falls; every member of the maximal ISR has all records below it; while
-// the committed ISR is smaller than min.insync.replicas it stands still (KIP-966).
-type isr struct {
+// Invariants:
+//   - The high watermark never decreases.
+//   - Every member of the maximal ISR has all records below the high watermark.
+//   - The high watermark does not advance while the committed ISR is smaller than
+//     min.insync.replicas (KIP-966).
+type isrTracker struct {
 	self        int32
-	lagMax      time.Duration // replica.lag.time.max.ms
-	minInsync   int32         // min.insync.replicas as configured
+	maxLag      time.Duration // Value of replica.lag.time.max.ms.
+	minInsync   int32         // Configured min.insync.replicas.
 	leaderEpoch int32
-	epochStart  int64 // log end offset when this leadership began; notBegun before that
+	epochStart  int64 // Leader epoch start offset, or epochNotStarted.
 
 	partitionEpoch int32
-	committed      []int32 // as the controller has it
+	committed      []int32 // The ISR committed by the controller.
 	state          isrState
-	proposed       []int32    // while pending
-	proposal       int        // counts proposals, so that a late answer is not taken for a newer one's
-	followers      []follower // all other replicas
+	proposed       []int32         // The proposed ISR while a change is pending.
+	proposalSeq    int             // Proposal sequence number, used to ignore stale responses.
+	followers      []followerState // All replicas except the leader.
 
 	logEnd, highWatermark int64
 }
 
-// leadership is how a term as leader begins.
-type leadership struct {
+// isrTrackerOptions holds the partition state at the start of a leader epoch.
+type isrTrackerOptions struct {
 	self                        int32
 	replicas, isr               []int32
 	leaderEpoch, partitionEpoch int32
 	logEnd                      int64
 	minInsync                   int32
-	lagMax                      time.Duration
-	eligible                    func(id int32) bool // alive and not shutting down
-	now                         time.Time
+	maxLag                      time.Duration
+	// Reports whether a broker is unfenced and not shutting down.
+	eligible func(id int32) bool
+	now      time.Time
 }
 
-// notBegun is an offset that nobody reaches: so nobody joins the ISR.
-const notBegun = math.MaxInt64
+// epochNotStarted is an unreachable epoch start offset, so no follower can join the ISR.
+const epochNotStarted = math.MaxInt64
 
-// lead takes over. Members of the ISR are taken to be caught up now; of the others nothing is known. The high watermark
-// stands still until begin says where the log ends: an append of the term before may be under way.
-func lead(l leadership) *isr {
-	s := &isr{
-		self: l.self, lagMax: l.lagMax, minInsync: l.minInsync, leaderEpoch: l.leaderEpoch,
-		epochStart: notBegun, partitionEpoch: l.partitionEpoch, committed: slices.Clone(l.isr), logEnd: l.logEnd,
+// newISRTracker returns the tracker for a new leader epoch. ISR members count as caught up; the
+// progress of other replicas is unknown. The high watermark does not advance until startEpoch,
+// because an append from the previous epoch may be in flight.
+func newISRTracker(opts isrTrackerOptions) *isrTracker {
+	s := &isrTracker{
+		self: opts.self, maxLag: opts.maxLag, minInsync: opts.minInsync, leaderEpoch: opts.leaderEpoch,
+		epochStart: epochNotStarted, partitionEpoch: opts.partitionEpoch, committed: slices.Clone(opts.isr), logEnd: opts.logEnd,
 	}
-	for _, id := range l.replicas {
-		if id == l.self {
+	for _, id := range opts.replicas {
+		if id == opts.self {
 			continue
 		}
-		f := follower{id: id, logEndOffset: -1, logStart: -1, brokerEpoch: -1, eligible: l.eligible(id)}
-		if slices.Contains(l.isr, id) {
-			f.lastCaughtUp = l.now
+		f := followerState{id: id, logEndOffset: -1, logStart: -1, brokerEpoch: -1, eligible: opts.eligible(id)}
+		if slices.Contains(opts.isr, id) {
+			f.lastCaughtUp = opts.now
 		}
 		s.followers = append(s.followers, f)
 	}
 	return s
 }
 
-// begin begins the term at the log's end. highWatermark is the last one that is known. Until now records may have been cut off, as
-// the leader before had told this broker: that a follower had them counts for nothing.
-func (s *isr) begin(logEnd, highWatermark int64, now time.Time) {
+// startEpoch starts the leader epoch at logEnd, with the last known high watermark. Follower
+// offsets are capped at logEnd, because a truncation for the previous leader may have just removed
+// records that the followers reported.
+func (s *isrTracker) startEpoch(logEnd, highWatermark int64, now time.Time) {
 	s.epochStart, s.logEnd, s.highWatermark = logEnd, logEnd, min(highWatermark, logEnd)
 	for i := range s.followers {
 		f := &s.followers[i]
 		f.logEndOffset = min(f.logEndOffset, logEnd)
 	}
-	s.advance(now)
+	s.advanceHighWatermark(now)
 }
 
-// effectiveMin is min.insync.replicas, but not more than there are replicas.
-func (s *isr) effectiveMin() int { return min(int(s.minInsync), len(s.followers)+1) }
+// effectiveMinISR returns min.insync.replicas, capped at the replication factor.
+func (s *isrTracker) effectiveMinISR() int { return min(int(s.minInsync), len(s.followers)+1) }
 
-// underMin says that a write with acks=all cannot be accepted.
-func (s *isr) underMin() bool { return len(s.committed) < s.effectiveMin() }
+// underMinISR reports whether acks=all writes must be rejected.
+func (s *isrTracker) underMinISR() bool { return len(s.committed) < s.effectiveMinISR() }
 
-// inMaximal says whether a replica is in the ISR or might be, whatever the controller decides: a pending
-// member counts at once, one that is to leave counts until it has left.
-func (s *isr) inMaximal(id int32) bool {
+// inMaximalISR reports whether a replica is in the ISR under either outcome of the pending
+// proposal. An added replica counts immediately; a removed one counts until the change is
+// committed.
+func (s *isrTracker) inMaximalISR(id int32) bool {
 	return slices.Contains(s.committed, id) || s.state == isrPendingExpand && slices.Contains(s.proposed, id)
 }
 
-// advance raises the high watermark to what every replica that counts has, and says whether it moved.
-// Beside the maximal ISR a replica counts that is caught up and about to join.
-func (s *isr) advance(now time.Time) bool {
-	if s.underMin() || s.epochStart == notBegun {
+// advanceHighWatermark raises the high watermark to the lowest log end offset among the maximal ISR
+// and the eligible, caught-up followers about to join it. It reports whether the high watermark
+// advanced.
+func (s *isrTracker) advanceHighWatermark(now time.Time) bool {
+	if s.underMinISR() || s.epochStart == epochNotStarted {
 		return false
 	}
 	hw := s.logEnd
@@ -132,7 +142,7 @@ func (s *isr) advance(now time.Time) bool {
 		if f.logEndOffset >= hw {
 			continue
 		}
-		if s.inMaximal(f.id) || f.eligible && f.caughtUp(s.logEnd, now, s.lagMax) {
+		if s.inMaximalISR(f.id) || f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag) {
 			hw = f.logEndOffset
 		}
 	}
@@ -143,52 +153,52 @@ func (s *isr) advance(now time.Time) bool {
 	return true
 }
 
-// onAppend tells of the leader's new log end offset, and says whether the high watermark moved.
-func (s *isr) onAppend(logEnd int64, now time.Time) bool {
+// onAppend records the leader's new log end offset and reports whether the high watermark advanced.
+func (s *isrTracker) onAppend(logEnd int64, now time.Time) bool {
 	s.logEnd = max(s.logEnd, logEnd)
-	return s.advance(now)
+	return s.advanceHighWatermark(now)
 }
 
-// followerFetch is a fetch of another replica: Offset is its log end.
+// followerFetch describes a follower's fetch. offset is the follower's log end offset.
 type followerFetch struct {
 	replica     int32
 	offset      int64
 	logStart    int64
-	brokerEpoch int64 // -1: not told
-	// eligible: alive, not shutting down, and of the broker epoch that the metadata knows.
+	brokerEpoch int64 // -1 if the request has no broker epoch.
+	// eligible is true if the broker is unfenced, not shutting down, and registered with
+	// brokerEpoch.
 	eligible bool
 	now      time.Time
 }
 
-// onFetch takes a follower's report. proposal is the ISR to ask the controller for, nil for none; known
-// is false when the replica is not in the assignment or an older broker epoch than before is reported:
-// then nothing changes.
-func (s *isr) onFetch(r followerFetch) (proposal []int32, known bool) {
-	f := s.follower(r.replica)
+// onFetch updates a follower's progress and returns the expanded ISR to propose, if any. If the
+// replica is not assigned or its broker epoch is stale, known is false and nothing changes.
+func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
+	f := s.findFollower(r.replica)
 	if f == nil || f.brokerEpoch > r.brokerEpoch {
 		return nil, false
 	}
 	switch {
 	case r.offset >= s.logEnd:
-		f.lastCaughtUp = later(f.lastCaughtUp, r.now)
+		f.lastCaughtUp = maxTime(f.lastCaughtUp, r.now)
 	case r.offset >= f.lastFetchLeaderEnd && !f.lastFetch.IsZero():
-		f.lastCaughtUp = later(f.lastCaughtUp, f.lastFetch)
+		f.lastCaughtUp = maxTime(f.lastCaughtUp, f.lastFetch)
 	}
 	f.logEndOffset, f.logStart, f.brokerEpoch, f.eligible = r.offset, r.logStart, r.brokerEpoch, r.eligible
 	f.lastFetchLeaderEnd, f.lastFetch = max(s.logEnd, f.lastFetchLeaderEnd), r.now
-	proposal = s.expand(f)
-	s.advance(r.now)
+	proposal = s.maybeExpand(f)
+	s.advanceHighWatermark(r.now)
 	return proposal, true
 }
 
-func later(a, b time.Time) time.Time {
+func maxTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-func (s *isr) follower(id int32) *follower {
+func (s *isrTracker) findFollower(id int32) *followerState {
 	for i := range s.followers {
 		if s.followers[i].id == id {
 			return &s.followers[i]
@@ -197,122 +207,64 @@ func (s *isr) follower(id int32) *follower {
 	return nil
 }
 
-// furthest is the follower in the ISR that has most of the log, among those for which admits says true and whose log reaches from below offset
-// to it; -1: there is none. Followers out of sync may be far behind, and their readers would wait.
-func (s *isr) furthest(offset int64, admits func(id int32) bool) int32 {
-	best := &follower{id: -1, logEndOffset: -1}
+// selectReadReplica returns the ISR follower with the highest log end offset among those that
+// pass filter and whose offset range includes offset, or -1. Out-of-sync followers are excluded
+// because they would delay their consumers.
+func (s *isrTracker) selectReadReplica(offset int64, filter func(id int32) bool) int32 {
+	best := &followerState{id: -1, logEndOffset: -1}
 	for i := range s.followers {
 		f := &s.followers[i]
-		if f.logStart <= offset && offset <= f.logEndOffset && f.compare(best) > 0 && slices.Contains(s.committed, f.id) && admits(f.id) {
+		if f.logStart <= offset && offset <= f.logEndOffset && f.compareProgress(best) > 0 && slices.Contains(s.committed, f.id) && filter(f.id) {
 			best = f
 		}
 	}
 	return best.id
 }
 
-// compare says who has more of the log, or had all of it later.
-func (f *follower) compare(other *follower) int {
+// compareProgress orders followers by log end offset, then last caught-up time, then ID.
+func (f *followerState) compareProgress(other *followerState) int {
 	return cmp.Or(cmp.Compare(f.logEndOffset, other.logEndOffset), f.lastCaughtUp.Compare(other.lastCaughtUp), cmp.Compare(f.id, other.id))
 }
 
-// expand proposes a replica that has reached the high watermark and this term's first offset.
-func (s *isr) expand(f *follower) []int32 {
-	if s.state != isrCommitted || slices.Contains(s.committed, f.id) || !f.eligible ||
-		f.logEndOffset < s.highWatermark || f.logEndOffset < s.epochStart {
-		return nil
-	}
-	s.propose(isrPendingExpand, append(slices.Clone(s.committed), f.id))
-	return s.proposed
-}
-
-// checkShrink proposes the ISR without the members that are too far behind; nil when all keep up or a
-// proposal is under way. It is called every replica.lag.time.max.ms / 2.
-func (s *isr) checkShrink(now time.Time) []int32 {
-	if s.state != isrCommitted {
-		return nil
-	}
-	keep := make([]int32, 0, len(s.committed))
-	for _, id := range s.committed {
-		f := s.follower(id)
-		if id == s.self || f != nil && f.caughtUp(s.logEnd, now, s.lagMax) {
-			keep = append(keep, id)
-		}
-	}
-	if len(keep) == len(s.committed) {
-		return nil
-	}
-	s.propose(isrPendingShrink, keep)
-	return keep
-}
-
-func (s *isr) propose(state isrState, members []int32) {
-	s.state, s.proposed = state, members
-	s.proposal++
-	for i := range s.followers {
-		s.followers[i].proposedEpoch = s.followers[i].brokerEpoch
-	}
-}
-
-// commit takes the ISR that the controller has, from its answer or from the metadata log. What is not
-// newer than what we have changes nothing.
-func (s *isr) commit(members []int32, partitionEpoch int32, now time.Time) {
-	if partitionEpoch <= s.partitionEpoch {
-		return
-	}
-	for i := range s.followers {
-		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) { // its disk may be broken
-			f.forgetProgress()
-		}
-	}
-	s.committed, s.partitionEpoch = slices.Clone(members), partitionEpoch
-	s.state, s.proposed = isrCommitted, nil
-	s.advance(now)
-}
-
-// refuse takes the controller's no: the committed ISR stands (OPERATION_NOT_ATTEMPTED, INELIGIBLE_REPLICA).
-// After other answers the proposal stays pending until the metadata log tells the outcome.
-func (s *isr) refuse(now time.Time) {
-	s.state, s.proposed = isrCommitted, nil
-	s.advance(now)
-}
-
-// lowWatermark is the lowest log start of the replicas that are alive; own is the leader's.
-func (s *isr) lowWatermark(own int64) int64 {
+// lowWatermark returns the minimum of the leader's logStart and the log start offsets of the live
+// followers.
+func (s *isrTracker) lowWatermark(logStart int64) int64 {
 	for i := range s.followers {
 		if f := &s.followers[i]; f.eligible {
-			own = min(own, f.logStart)
+			logStart = min(logStart, f.logStart)
 		}
 	}
-	return own
+	return logStart
 }
 
-// setMinInsync takes a changed min.insync.replicas.
-func (s *isr) setMinInsync(n int32, now time.Time) bool {
+// setMinISR updates min.insync.replicas and reports whether the high watermark advanced.
+func (s *isrTracker) setMinISR(n int32, now time.Time) bool {
 	s.minInsync = n
-	return s.advance(now)
+	return s.advanceHighWatermark(now)
 }
 
-// setReplicas takes a changed assignment: what is known of replicas that stay is kept. New ones are not
-// eligible until setEligible says so.
-func (s *isr) setReplicas(replicas []int32) {
-	var kept []follower
+// setReplicas applies a new replica assignment, keeping the progress of retained replicas. Added
+// replicas are ineligible until setEligible is called.
+func (s *isrTracker) setReplicas(replicas []int32) {
+	var updated []followerState
 	for _, id := range replicas {
-		if f := s.follower(id); f != nil {
-			kept = append(kept, *f)
+		if f := s.findFollower(id); f != nil {
+			updated = append(updated, *f)
 		} else if id != s.self {
-			kept = append(kept, follower{id: id, logEndOffset: -1, logStart: -1, brokerEpoch: -1})
+			updated = append(updated, followerState{id: id, logEndOffset: -1, logStart: -1, brokerEpoch: -1})
 		}
 	}
-	s.followers = kept
+	s.followers = updated
 }
 
-// setEligible takes the metadata's word on which replicas could join the ISR.
-func (s *isr) setEligible(eligible func(id int32) bool) {
+// setEligible updates which followers may join the ISR.
+func (s *isrTracker) setEligible(eligible func(id int32) bool) {
 	for i := range s.followers {
 		f := &s.followers[i]
-		was := f.eligible
-		if f.eligible = eligible(f.id); f.eligible && !was && !s.inMaximal(f.id) { // its broker is back, and its log may not even be open
-			f.forgetProgress()
+		wasEligible := f.eligible
+		// The broker was just unfenced and may not have opened the log yet.
+		if f.eligible = eligible(f.id); f.eligible && !wasEligible && !s.inMaximalISR(f.id) {
+			f.resetCaughtUp()
 		}
 	}
 }

@@ -15,27 +15,28 @@ import (
 
 func anyReplica(int32) bool { return true }
 
-func at(seconds int) time.Time { return time.Unix(1000+int64(seconds), 0) }
+func testTime(seconds int) time.Time { return time.Unix(1000+int64(seconds), 0) }
 
-// TestISRScenarios runs testdata/isr. Commands:
+// TestISRScenarios runs the scripts in testdata/isr. Replica 1 leads and the maximum lag is 30 s.
+// Commands:
 //
-//	lead replicas=(1,2,3) isr=(1,2) end=5 hw=3 min=2 [now=0]   replica 1 leads; the lag limit is 30 s
-//	lead … later, and then begin end=6 hw=3   an append of the term before ends in between
+//	lead replicas=(1,2,3) isr=(1,2) end=5 hw=3 min=2 [now=0]
+//	lead ... deferred, then start-epoch end=6 hw=3
 //	append end=7 [now=0]
 //	fetch replica=2 offset=7 [start=0] [broker-epoch=1] [fenced] [now=0]
 //	shrink now=31
-//	furthest offset=5 [but=3]   whom a consumer is sent to
-//	commit isr=(1,2) epoch=1 | refuse | min n=1 | replicas ids=(1,2)
+//	preferred-replica offset=5 [exclude=3]
+//	commit isr=(1,2) epoch=1 | reject | unfence | min n=1 | replicas ids=(1,2)
 func TestISRScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/isr", func(t *testing.T, path string) {
-		var s *isr
+		var s *isrTracker
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			return runISR(t, &s, d)
+			return runISRCommand(t, &s, d)
 		})
 	})
 }
 
-func runISR(t *testing.T, sp **isr, d *datadriven.TestData) string {
+func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string {
 	number := func(name string, def int) int {
 		if d.HasArg(name) {
 			d.ScanArgs(t, name, &def)
@@ -53,21 +54,21 @@ func runISR(t *testing.T, sp **isr, d *datadriven.TestData) string {
 		}
 		return ids
 	}
-	s, now := *sp, at(number("now", 0))
+	s, now := *sp, testTime(number("now", 0))
 	var out strings.Builder
 	switch d.Cmd {
 	case "lead":
-		s = lead(leadership{
+		s = newISRTracker(isrTrackerOptions{
 			self: 1, replicas: list("replicas"), isr: list("isr"), leaderEpoch: 1,
 			logEnd:    int64(number("end", 0)),
-			minInsync: int32(number("min", 1)), lagMax: 30 * time.Second, now: now, eligible: anyReplica,
+			minInsync: int32(number("min", 1)), maxLag: 30 * time.Second, now: now, eligible: anyReplica,
 		})
 		*sp = s
-		if !d.HasArg("later") {
-			s.begin(s.logEnd, int64(number("hw", 0)), now)
+		if !d.HasArg("deferred") {
+			s.startEpoch(s.logEnd, int64(number("hw", 0)), now)
 		}
-	case "begin":
-		s.begin(int64(number("end", 0)), int64(number("hw", 0)), now)
+	case "start-epoch":
+		s.startEpoch(int64(number("end", 0)), int64(number("hw", 0)), now)
 	case "append":
 		s.onAppend(int64(number("end", 0)), now)
 	case "fetch":
@@ -82,143 +83,144 @@ func runISR(t *testing.T, sp **isr, d *datadriven.TestData) string {
 			fmt.Fprintf(&out, "propose %v\n", proposal)
 		}
 	case "shrink":
-		if proposal := s.checkShrink(now); proposal != nil {
+		if proposal := s.maybeShrink(now); proposal != nil {
 			fmt.Fprintf(&out, "propose %v\n", proposal)
 		}
-	case "furthest":
-		return fmt.Sprintln(s.furthest(int64(number("offset", 0)), func(id int32) bool { return int(id) != number("but", -1) }))
+	case "preferred-replica":
+		return fmt.Sprintln(s.selectReadReplica(int64(number("offset", 0)), func(id int32) bool { return int(id) != number("exclude", -1) }))
 	case "commit":
-		s.commit(list("isr"), int32(number("epoch", 1)), now)
+		s.commitISR(list("isr"), int32(number("epoch", 1)), now)
 	case "unfence":
 		s.setEligible(func(int32) bool { return true })
-	case "refuse":
-		s.refuse(now)
+	case "reject":
+		s.rejectProposal(now)
 	case "min":
-		s.setMinInsync(int32(number("n", 1)), now)
+		s.setMinISR(int32(number("n", 1)), now)
 	case "replicas":
 		s.setReplicas(list("ids"))
 	}
 	state := map[isrState]string{isrCommitted: "committed", isrPendingExpand: "pending expand", isrPendingShrink: "pending shrink"}
 	fmt.Fprintf(&out, "hw %d of %d, isr %v, %s", s.highWatermark, s.logEnd, s.committed, state[s.state])
-	if s.underMin() {
+	if s.underMinISR() {
 		out.WriteString(", under min")
 	}
 	return out.String() + "\n"
 }
 
-// TestISRKeepsItsInvariantsInEverySmallWorld walks every sequence of what can happen to three replicas
-// with two records, min.insync.replicas 1 and 2, a controller that accepts or refuses and may keep the
-// leader waiting, followers that fetch one by one, and time that passes the lag limit.
-func TestISRKeepsItsInvariantsInEverySmallWorld(t *testing.T) {
+// TestISRInvariantsModelCheck explores every short event sequence for three replicas and two
+// records with min.insync.replicas 1 and 2: appends, follower fetches, lag timeouts, and a
+// controller that accepts, rejects or delays proposals.
+func TestISRInvariantsModelCheck(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for _, minInsync := range []int32{1, 2} {
-		w := isrWorld{
-			isr: lead(leadership{
+		w := isrModel{
+			isr: newISRTracker(isrTrackerOptions{
 				self: 1, replicas: []int32{1, 2, 3}, isr: []int32{1, 2}, leaderEpoch: 1,
-				minInsync: minInsync, lagMax: 30 * time.Second, now: at(0), eligible: anyReplica,
+				minInsync: minInsync, maxLag: 30 * time.Second, now: testTime(0), eligible: anyReplica,
 			}),
 			controller: []int32{1, 2},
 		}
-		w.isr.begin(0, 0, at(0))
+		w.isr.startEpoch(0, 0, testTime(0))
 		seen := map[string]bool{}
-		walkISR(t, w, 9, seen)
+		exploreISRStates(t, w, 9, seen)
 		require.Greater(t, len(seen), 1000)
 	}
 }
 
-// isrWorld is the machine, what the controller has, and the clock.
-type isrWorld struct {
-	isr        *isr
+// isrModel is one model checker state: the leader's tracker, the controller's ISR and the clock.
+type isrModel struct {
+	isr        *isrTracker
 	controller []int32
 	epoch      int32
-	asked      []int32 // the proposal under way
-	ends       [4]int64
+	proposed   []int32 // The in-flight ISR proposal.
+	logEnds    [4]int64
 	seconds    int
 	path       string
 }
 
-func (w isrWorld) key() string {
+func (w isrModel) key() string {
 	return fmt.Sprint(w.isr.logEnd, w.isr.highWatermark, w.isr.committed, w.isr.state, w.isr.proposed, w.isr.followers,
-		w.controller, w.asked, w.ends, w.seconds)
+		w.controller, w.proposed, w.logEnds, w.seconds)
 }
 
-func (w isrWorld) clone() isrWorld {
+func (w isrModel) clone() isrModel {
 	s := *w.isr
 	s.followers = slices.Clone(s.followers)
 	w.isr = &s
 	return w
 }
 
-func walkISR(t *testing.T, w isrWorld, depth int, seen map[string]bool) {
+func exploreISRStates(t *testing.T, w isrModel, depth int, seen map[string]bool) {
 	if k := w.key() + fmt.Sprint(depth); depth == 0 || seen[k] {
 		return
 	} else {
 		seen[k] = true
 	}
-	step := func(name string, do func(w *isrWorld)) {
+	step := func(name string, do func(w *isrModel)) {
 		n := w.clone()
 		n.path += " " + name
-		before, under := n.isr.highWatermark, n.isr.underMin()
+		before, under := n.isr.highWatermark, n.isr.underMinISR()
 		do(&n)
-		checkISR(t, &n, before, under)
-		walkISR(t, n, depth-1, seen)
+		checkISRInvariants(t, &n, before, under)
+		exploreISRStates(t, n, depth-1, seen)
 	}
 	if w.isr.logEnd < 2 {
-		step("append", func(w *isrWorld) { w.isr.onAppend(w.isr.logEnd+1, at(w.seconds)) })
+		step("append", func(w *isrModel) { w.isr.onAppend(w.isr.logEnd+1, testTime(w.seconds)) })
 	}
 	for _, id := range []int32{2, 3} {
-		for _, offset := range []int64{w.ends[id], w.isr.logEnd} {
-			step(fmt.Sprintf("fetch(%d,%d)", id, offset), func(w *isrWorld) {
-				w.ends[id] = offset
-				proposal, known := w.isr.onFetch(followerFetch{replica: id, offset: offset, eligible: true, now: at(w.seconds)})
+		for _, offset := range []int64{w.logEnds[id], w.isr.logEnd} {
+			step(fmt.Sprintf("fetch(%d,%d)", id, offset), func(w *isrModel) {
+				w.logEnds[id] = offset
+				proposal, known := w.isr.onFetch(followerFetch{replica: id, offset: offset, eligible: true, now: testTime(w.seconds)})
 				require.True(t, known)
 				w.propose(proposal)
 			})
 		}
 	}
 	if w.seconds == 0 {
-		step("later", func(w *isrWorld) { w.seconds = 31 })
+		step("later", func(w *isrModel) { w.seconds = 31 })
 	}
-	step("shrink", func(w *isrWorld) { w.propose(w.isr.checkShrink(at(w.seconds))) })
-	if w.asked != nil {
-		step("decide", func(w *isrWorld) { w.controller, w.asked = w.asked, nil; w.epoch++ })
-		step("refuse", func(w *isrWorld) { w.asked = nil; w.isr.refuse(at(w.seconds)) })
+	step("shrink", func(w *isrModel) { w.propose(w.isr.maybeShrink(testTime(w.seconds))) })
+	if w.proposed != nil {
+		step("decide", func(w *isrModel) { w.controller, w.proposed = w.proposed, nil; w.epoch++ })
+		step("reject", func(w *isrModel) { w.proposed = nil; w.isr.rejectProposal(testTime(w.seconds)) })
 	}
 	if w.epoch > w.isr.partitionEpoch {
-		step("commit", func(w *isrWorld) { w.isr.commit(w.controller, w.epoch, at(w.seconds)) })
+		step("commit", func(w *isrModel) { w.isr.commitISR(w.controller, w.epoch, testTime(w.seconds)) })
 	}
 }
 
-func (w *isrWorld) propose(proposal []int32) {
+func (w *isrModel) propose(proposal []int32) {
 	if proposal != nil {
-		w.asked = slices.Clone(proposal)
+		w.proposed = slices.Clone(proposal)
 	}
 }
 
-func checkISR(t *testing.T, w *isrWorld, before int64, wasUnder bool) {
+func checkISRInvariants(t *testing.T, w *isrModel, before int64, wasUnder bool) {
 	s := w.isr
-	require.GreaterOrEqual(t, s.highWatermark, before, "the high watermark fell:%s", w.path)
+	require.GreaterOrEqual(t, s.highWatermark, before, "high watermark decreased:%s", w.path)
 	require.LessOrEqual(t, s.highWatermark, s.logEnd, w.path)
-	if wasUnder && s.underMin() {
-		require.Equal(t, before, s.highWatermark, "moved under min.insync.replicas:%s", w.path)
+	if wasUnder && s.underMinISR() {
+		require.Equal(t, before, s.highWatermark, "high watermark advanced below min.insync.replicas:%s", w.path)
 	}
 	require.Contains(t, s.committed, int32(1), w.path)
-	// Whoever the controller might elect, now or once it decides, has all committed records.
-	electable := slices.Concat(w.controller, w.asked)
+	// Every replica that is electable, now or after the pending proposal, has all committed
+	// records.
+	electable := slices.Concat(w.controller, w.proposed)
 	for _, id := range electable {
 		if id != 1 {
-			require.GreaterOrEqual(t, w.ends[id], s.highWatermark, "replica %d can lead and lacks committed records:%s", id, w.path)
+			require.GreaterOrEqual(t, w.logEnds[id], s.highWatermark, "electable replica %d lacks committed records:%s", id, w.path)
 		}
 	}
 }
 
-func TestProposalsGoToTheControllerBitByBit(t *testing.T) {
-	a := &alterer{waiting: map[*Partition]struct{}{}, wake: make(chan struct{}, 1)}
-	for range mostNamed + 1 {
-		a.waiting[&Partition{}] = struct{}{}
+func TestAlterPartitionLimitsPartitionsPerRequest(t *testing.T) {
+	a := &alterPartitionManager{pending: map[*Partition]struct{}{}, wake: make(chan struct{}, 1)}
+	for range maxPartitionsPerRequest + 1 {
+		a.pending[&Partition{}] = struct{}{}
 	}
-	require.Len(t, a.next(), mostNamed)
-	require.Len(t, a.wake, 1, "the last one is sent next")
-	require.Len(t, a.next(), 1)
+	require.Len(t, a.dequeueBatch(), maxPartitionsPerRequest)
+	require.Len(t, a.wake, 1, "the remaining proposal must trigger another request")
+	require.Len(t, a.dequeueBatch(), 1)
 }

@@ -5,7 +5,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Special timestamps of ListOffsets.
+// Sentinel ListOffsets timestamps.
 const (
 	TimestampLatest           int64 = -1
 	TimestampEarliest         int64 = -2
@@ -15,27 +15,29 @@ const (
 	TimestampEarliestToUpload int64 = -6
 )
 
-// ListOffsetsRequest is one partition's part of a ListOffsets request.
+// ListOffsetsRequest holds the ListOffsets parameters for one partition.
 type ListOffsetsRequest struct {
 	Timestamp          int64
 	Isolation          Isolation
-	CurrentLeaderEpoch int32 // -1: do not check
-	// Decompression is what the request may have decompressed; beyond that it is logstore.ErrLookupLimit.
+	CurrentLeaderEpoch int32 // -1 skips the leader epoch check.
+	// Decompression is the request's decompression budget. Exceeding it yields
+	// logstore.ErrLookupLimit.
 	Decompression *protocol.Decompression
 }
 
-// ListOffset finds the offset of a timestamp, or of a special one; Offset -1: none.
+// ListOffset returns the offset for a real or sentinel timestamp. Offset is -1 if no record
+// matches.
 func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
 	none := logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	role := p.role.Load()
-	if err := role.check(r.CurrentLeaderEpoch); err != nil {
+	if err := role.checkLeader(r.CurrentLeaderEpoch); err != nil {
 		return none, err
 	}
-	if err := p.begin(); err != nil {
+	if err := p.startLeaderEpoch(); err != nil {
 		return none, err
 	}
-	end := p.end(r.Isolation)
-	behind := r.Isolation != ReadLogEnd && p.behindEpoch()
+	end := p.readLimit(r.Isolation)
+	behind := r.Isolation != ReadLogEnd && p.highWatermarkBelowEpochStart()
 	switch {
 	case r.Timestamp == TimestampLatest:
 		if behind {
@@ -46,23 +48,24 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 		start := p.log.LogStartOffset()
 		return logstore.TimestampedOffset{Offset: start, Timestamp: -1, LeaderEpoch: p.log.EpochAt(start)}, nil
 	case r.Timestamp == TimestampLatestTiered, r.Timestamp == TimestampEarliestToUpload:
-		return none, nil // nothing is tiered
+		return none, nil // Tiered storage is not supported.
 	case r.Timestamp == TimestampMax:
 		found, err := p.log.MaxTimestamp(r.Decompression)
-		return p.visible(found, end, behind, err)
+		return p.filterVisibleOffset(found, end, behind, err)
 	case r.Timestamp < 0:
 		return none, ErrUnsupportedTimestamp
 	}
 	limit := end
 	if behind {
-		limit = p.log.LogEndOffset() // to know whether there is one that cannot be answered yet
+		// Search the whole log to distinguish "not found" from OFFSET_NOT_AVAILABLE.
+		limit = p.log.LogEndOffset()
 	}
 	found, err := p.log.OffsetForTimestamp(r.Timestamp, limit, r.Decompression)
-	return p.visible(found, end, behind, err)
+	return p.filterVisibleOffset(found, end, behind, err)
 }
 
-// visible hides a found offset that the reader must not see yet.
-func (p *Partition) visible(
+// filterVisibleOffset hides a lookup result at or above end, the client's read limit.
+func (p *Partition) filterVisibleOffset(
 	found logstore.TimestampedOffset, end int64, behind bool, err error,
 ) (logstore.TimestampedOffset, error) {
 	none := logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
@@ -79,9 +82,9 @@ func (p *Partition) visible(
 	return none, nil
 }
 
-// behindEpoch says that the high watermark has not reached this term's first offset: what the old leader
-// had committed is not known yet.
-func (p *Partition) behindEpoch() bool {
+// highWatermarkBelowEpochStart reports whether the high watermark is below the leader epoch start
+// offset, so that the previous leader may have committed more than this leader knows.
+func (p *Partition) highWatermarkBelowEpochStart() bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.isr != nil && p.highWatermark.Load() < p.isr.epochStart

@@ -8,21 +8,21 @@ import (
 	"minikafka/protocol"
 )
 
-// settings are a topic's configs as the data path reads them: made once for each change, shared by the
-// topic's partitions.
-type settings struct {
+// topicConfig is a topic's configuration, parsed for the data path. It is rebuilt on each change
+// and shared by the topic's partitions.
+type topicConfig struct {
 	log       logstore.Config
-	validate  protocol.ValidateOptions // without what differs from request to request
+	validate  protocol.ValidateOptions // Per-request fields are left unset.
 	minInsync int32
-	// deletable: DeleteRecords is allowed (cleanup.policy is not compact alone).
+	// deletable is true if DeleteRecords is allowed: cleanup.policy is not only "compact".
 	deletable bool
 
 	throttledLeaders, throttledFollowers throttledReplicas
 }
 
-func newSettings(topic string, v *config.Values) *settings {
+func newTopicConfig(topic string, v *config.Values) *topicConfig {
 	c := LogConfig(v)
-	return &settings{
+	return &topicConfig{
 		log: c,
 		validate: protocol.ValidateOptions{
 			Topic:                topic,
@@ -43,8 +43,8 @@ func newSettings(topic string, v *config.Values) *settings {
 	}
 }
 
-// compressionLevel is the level of the topic's own codec. Batches that keep their producer's codec and are made
-// anew all the same get its default.
+// compressionLevel returns the level for the topic's compression.type. Batches that are
+// recompressed with the producer's codec use that codec's default level.
 func compressionLevel(v *config.Values) int32 {
 	switch config.Get(v, config.CompressionType) {
 	case "gzip":
@@ -57,7 +57,7 @@ func compressionLevel(v *config.Values) int32 {
 	return 0
 }
 
-// LogConfig is what a log reads of a topic's view of the configuration.
+// LogConfig converts a topic's effective configuration to a log configuration.
 func LogConfig(v *config.Values) logstore.Config {
 	policy := config.Get(v, config.CleanupPolicy)
 	return logstore.Config{

@@ -18,99 +18,102 @@ import (
 	"minikafka/metadata"
 )
 
-// Options say what a manager stands on.
+// Options holds the dependencies of a Manager.
 type Options struct {
 	Store  *logstore.Store
 	NodeID int32
 	Clock  clock.Clock
 	Logger *slog.Logger
 	Config func() *config.Values
-	// Placed is told in which directories the logs of new partitions were made, where the metadata left that to us.
+	// AssignDirs reports to the controller the log directories of created, moved or lost replicas.
 	Placed func(context.Context, []Place)
 
-	// Controller is asked for changed in-sync replicas.
+	// Controller receives AlterPartition requests.
 	Controller Controller
-	// BrokerEpoch is this broker's; -1 before it is registered.
+	// BrokerEpoch returns this broker's epoch, or -1 before registration.
 	BrokerEpoch func() int64
-	// Listener is where leaders are found: inter.broker.listener.name.
+	// Listener is the inter.broker.listener.name used to reach leaders.
 	Listener string
-	// Dial connects to them; nil: by TCP.
+	// Dial connects to a leader. If nil, plain TCP is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Manager owns this broker's partitions and follows the metadata image.
+// Manager owns this broker's partitions and keeps them consistent with the metadata image. It
+// corresponds to Kafka's ReplicaManager.
 type Manager struct {
 	o Options
 
-	mu     sync.RWMutex // held for moments: nothing is waited for
-	topics map[string]*topic
+	mu     sync.RWMutex // Guards topics. Never held across blocking calls.
+	topics map[string]*hostedTopic
 
-	started bool // only Apply touches it
-	stepped bool // nothing runs in the background: Steps does it
+	started   bool // Accessed only by Apply.
+	simulated bool // SimDriver replaces the background goroutines.
 
-	closing   context.Context // ends what opens in the background
-	end       context.CancelFunc
-	openingMu sync.Mutex // nothing is added to opening once closing ended
-	opening   sync.WaitGroup
+	closing      context.Context // Canceled by Close to stop background tasks.
+	cancel       context.CancelFunc
+	backgroundMu sync.Mutex // Prevents starting a task after closing is canceled.
+	background   sync.WaitGroup
 
-	copies    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy] // see Fill
-	leaving   leaving
-	gone      Totals // of topics that are no longer here; under mu
-	mover     mover
-	followers *followers
-	alter     *alterer
-	throttles *throttles
-	replicate sync.Once // starts what only replicated partitions need
+	// Set by SetInitialLogs.
+	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy]
+	deletions      pendingDeletions
+	removedStats   Totals // Stats of removed topics; guarded by mu.
+	mover          logDirMover
+	fetchers       *fetcherManager
+	alterPartition *alterPartitionManager
+	throttles      *throttles
+	startISRTasks  sync.Once // Starts the ISR goroutines for the first replicated partition.
 }
 
-// topic is a topic of which this broker has replicas.
-type topic struct {
-	id       metadata.UUID
-	settings atomic.Pointer[settings]
-	// partitions by partition id; nil where this broker has no replica. Replaced whole.
-	partitions atomic.Pointer[[]*Partition]
-	gone       Totals // of its partitions that are no longer here; under the manager's mu
+// hostedTopic is a topic with at least one replica on this broker.
+type hostedTopic struct {
+	id     metadata.UUID
+	config atomic.Pointer[topicConfig]
+	// partitions is indexed by partition ID, with nil for partitions hosted elsewhere.
+	// Copy-on-write.
+	partitions   atomic.Pointer[[]*Partition]
+	removedStats Totals // Stats of removed partitions; guarded by Manager.mu.
 }
 
-// newLogDelay is when the logs of new partitions are made that nobody used yet. Whoever made the topic is about to
-// use some of them, and should not have to share processor and disk with the making of all the others.
-const newLogDelay = 100 * time.Millisecond
+// logCreationDelay postpones creating the logs of unused new partitions. The client that created
+// the topic is about to use some partitions and should not compete with the rest for CPU and disk.
+const logCreationDelay = 100 * time.Millisecond
 
-// NewManager makes a manager without partitions; Apply brings them.
+// NewManager returns a Manager with no partitions. Apply adds them.
 func NewManager(o Options) *Manager {
-	m := &Manager{o: o, topics: map[string]*topic{}, mover: mover{moves: map[*Partition]*moving{}}}
-	m.closing, m.end = context.WithCancel(context.Background())
+	m := &Manager{o: o, topics: map[string]*hostedTopic{}, mover: logDirMover{moves: map[*Partition]*logDirMove{}}}
+	m.closing, m.cancel = context.WithCancel(context.Background())
 	m.throttles = newThrottles(&m.o)
-	m.alter = &alterer{
-		controller: o.Controller, nodeID: o.NodeID, epoch: o.BrokerEpoch, clock: o.Clock, logger: o.Logger,
-		waiting: map[*Partition]struct{}{}, wake: make(chan struct{}, 1),
+	m.alterPartition = &alterPartitionManager{
+		controller: o.Controller, nodeID: o.NodeID, brokerEpoch: o.BrokerEpoch, clock: o.Clock, logger: o.Logger,
+		pending: map[*Partition]struct{}{}, wake: make(chan struct{}, 1),
 	}
-	m.followers = &followers{
+	m.fetchers = &fetcherManager{
 		o: fetcherOptions{
-			clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, epoch: o.BrokerEpoch, open: m.openFollowed, corrupt: m.giveUpFollowed,
+			clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs, onCorruptLog: m.reportFollowerLogLost,
 		},
-		listener: o.Listener, leader: map[int32]*runningFetcher{}, at: map[*Partition]int32{}, stop: m.closing,
+		listener: o.Listener, byLeader: map[int32]*runningFetcher{}, leaderByPartition: map[*Partition]int32{}, ctx: m.closing,
 	}
 	return m
 }
 
-// Partition finds a hosted partition, and loads or makes its log if that was left for later; nil when this
-// broker does not host it.
+// Partition returns the local replica, loading or creating its log on first use. It returns nil if
+// this broker does not host the partition.
 func (m *Manager) Partition(name string, partition int32) *Partition {
-	p := m.find(name, partition)
+	p := m.findPartition(name, partition)
 	if p != nil {
-		m.open(p)
+		m.openPartition(p)
 	}
 	return p
 }
 
-// Open returns when a partition from Hosted is settled, or out of service.
+// Open blocks until a partition returned by Lookup is initialized or offline.
 func (m *Manager) Open(p *Partition) {
-	m.open(p)
-	m.begin(p)
+	m.openPartition(p)
+	m.startLeaderEpoch(p)
 }
 
-func (m *Manager) find(name string, partition int32) *Partition {
+func (m *Manager) findPartition(name string, partition int32) *Partition {
 	m.mu.RLock()
 	t := m.topics[name]
 	m.mu.RUnlock()
@@ -126,71 +129,72 @@ func (m *Manager) find(name string, partition int32) *Partition {
 
 // Close stops background work; it does not close the store.
 func (m *Manager) Close() {
-	m.openingMu.Lock()
-	m.end()
-	m.openingMu.Unlock()
-	m.opening.Wait()
-	m.followers.ended.Wait()
+	m.backgroundMu.Lock()
+	m.cancel()
+	m.backgroundMu.Unlock()
+	m.background.Wait()
+	m.fetchers.wg.Wait()
 }
 
-// Apply is the metadata.Subscriber: it creates, leads, reconfigures and deletes partitions, and returns
-// when they can be produced to and fetched from. After the start it does not wait for a disk: logs are made or loaded on
-// their first use, new ones in the background as well, those of the start by OpenAll. The first call also marks logs stray that the image does not
-// know. Its work grows with the delta, except that a changed broker config reaches every topic.
+// Apply implements metadata.Subscriber. It creates, reconfigures and deletes partitions and changes
+// their roles; they can serve requests when it returns. After the first call it does no disk I/O:
+// logs are opened on first use, or else in the background (new logs) or by OpenAll (existing logs).
+// The first call also marks logs that are absent from the image as stray. The cost is proportional
+// to the delta, except that a broker config change affects every topic.
 func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	first := !m.started
 	if first {
 		m.started = true
-		m.settleFutures(image)
-		m.markStray(image)
+		m.recoverFutureLogs(image)
+		m.markStrayLogs(image)
 	}
-	for _, t := range byName(delta.DeletedTopics) {
-		m.drop(t)
+	for _, t := range sortedByName(delta.DeletedTopics) {
+		m.removeTopic(t)
 	}
 	values := m.o.Config()
 	m.applyTopics(image, delta, values, first)
 	if !first && len(delta.Brokers) > 0 {
 		m.applyBrokers(image, delta)
 	}
-	if !first { // else the topics have them already
+	if !first { // On the first call, topics were just created with their current configs.
 		m.applyConfigs(image, delta, values)
 	}
 }
 
-// byName are topics in an order that does not differ from run to run.
-func byName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
+// sortedByName returns the topics in a deterministic order.
+func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
 	return slices.SortedFunc(maps.Values(topics), func(a, b *metadata.Topic) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// markStray puts logs aside that belong to no replica of ours: a topic that was deleted while we were
-// away. A log of another topic id shows when it is opened.
-func (m *Manager) markStray(image *metadata.Image) {
+// markStrayLogs marks logs without a local replica as stray, such as those of a topic deleted while
+// the broker was down. A topic ID mismatch is detected later, when the log is opened.
+func (m *Manager) markStrayLogs(image *metadata.Image) {
 	for _, tp := range m.o.Store.Partitions() {
-		if t := image.TopicByName(tp.Topic); t == nil || !m.hosts(t, tp.Partition) {
-			m.stray(tp)
+		if t := image.TopicByName(tp.Topic); t == nil || !m.hasReplica(t, tp.Partition) {
+			m.markLogStray(tp)
 		}
 	}
 	for _, tp := range m.o.Store.Missing() {
-		if !m.hostsIn(image, tp) {
+		if !m.hasReplicaInImage(image, tp) {
 			m.o.Store.Forget(tp)
 		}
 	}
 }
 
-func (m *Manager) stray(tp logstore.TopicPartition) {
-	m.o.Logger.Warn("log belongs to no replica of this broker: marked stray", "topic", tp.Topic, "partition", tp.Partition)
+func (m *Manager) markLogStray(tp logstore.TopicPartition) {
+	m.o.Logger.Warn("marking log as stray: no matching replica is assigned to this broker", "topic", tp.Topic, "partition", tp.Partition)
 	if err := m.o.Store.MarkStray(tp); err != nil {
-		m.o.Logger.Error("cannot mark a log stray", "topic", tp.Topic, "partition", tp.Partition, "error", err)
+		m.o.Logger.Error("failed to mark log as stray", "topic", tp.Topic, "partition", tp.Partition, "error", err)
 	}
 }
 
-func (m *Manager) hosts(t *metadata.Topic, partition int32) bool {
+func (m *Manager) hasReplica(t *metadata.Topic, partition int32) bool {
 	return partition >= 0 && int(partition) < len(t.Partitions) &&
 		slices.Contains(t.Partitions[partition].Replicas, m.o.NodeID)
 }
 
-// drop removes a deleted topic. A topic that was made again under the same name stays.
-func (m *Manager) drop(deleted *metadata.Topic) {
+// removeTopic removes a deleted topic, but not a topic recreated with the same name.
+func (m *Manager) removeTopic(deleted *metadata.Topic) {
 	m.mu.Lock()
 	t := m.topics[deleted.Name]
 	if t == nil || t.id != deleted.ID {
@@ -198,28 +202,28 @@ func (m *Manager) drop(deleted *metadata.Topic) {
 		return
 	}
 	delete(m.topics, deleted.Name)
-	sum := t.totals()
-	m.gone.addAll(&sum)
+	sum := t.sumStats()
+	m.removedStats.merge(&sum)
 	m.mu.Unlock()
-	m.remove(*t.partitions.Load(), ErrUnknownPartition)
+	m.removePartitions(*t.partitions.Load(), ErrUnknownPartition)
 }
 
-// placement is one replica of ours whose metadata changed.
-type placement struct {
-	partition *Partition // nil: a new one
-	atStart   bool       // it was in the image that the broker started with: it had a log
+// replicaUpdate is a metadata change to one local replica.
+type replicaUpdate struct {
+	partition *Partition // Nil if the Partition must be created.
+	expectLog bool       // The replica was in the startup image, so its log should exist.
 	tp        logstore.TopicPartition
 	state     *metadata.Partition
-	topic     *topic
+	topic     *hostedTopic
 	slot      **Partition
 }
 
 func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, values *config.Values, first bool) {
-	var work []placement
-	changed := make(map[string]*topic, len(delta.Topics))
-	lists := make(map[*topic][]*Partition, len(delta.Topics))
-	for _, t := range byName(delta.Topics) {
-		hosted := m.host(image, t, values)
+	var updates []replicaUpdate
+	changed := make(map[string]*hostedTopic, len(delta.Topics))
+	lists := make(map[*hostedTopic][]*Partition, len(delta.Topics))
+	for _, t := range sortedByName(delta.Topics) {
+		hosted := m.getOrCreateTopic(image, t, values)
 		if hosted == nil {
 			continue
 		}
@@ -228,44 +232,45 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 		copy(list, *hosted.partitions.Load())
 		lists[hosted] = list
 		for i := range t.Partitions {
-			work = m.place(work, hosted, t, int32(i), &list[i])
+			updates = m.planReplicaUpdate(updates, hosted, t, int32(i), &list[i])
 		}
 	}
-	for i := range work {
-		work[i].atStart = work[i].atStart || first
+	for i := range updates {
+		updates[i].expectLog = updates[i].expectLog || first
 	}
-	c := term{nodeID: m.o.NodeID, lagMax: config.Get(values, config.ReplicaLagTimeMaxMs), eligible: eligible(image)}
-	for i := range work {
-		m.assign(&work[i], c)
+	c := roleContext{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), eligible: isrEligibility(image)}
+	for i := range updates {
+		m.applyReplicaUpdate(&updates[i], c)
 	}
 	m.mu.Lock()
 	for t, list := range lists {
-		t.replace(list)
+		t.setPartitions(list)
 	}
 	for name, t := range changed {
 		m.topics[name] = t
 	}
 	m.mu.Unlock()
-	m.followLeaders(image, work)
+	m.updateFetchers(image, updates)
 	if !first {
-		m.openNew(m.newOnes(work))
+		m.scheduleLogCreation(m.createdPartitions(updates))
 	}
 }
 
-// newOnes are the new partitions; unplaced says that the metadata has no directory for some of them.
-func (m *Manager) newOnes(work []placement) (list []*Partition, unplaced bool) {
-	for _, w := range work {
+// createdPartitions returns the new partitions and whether any lacks a directory assignment.
+func (m *Manager) createdPartitions(updates []replicaUpdate) (list []*Partition, unassigned bool) {
+	for _, w := range updates {
 		if w.partition == nil {
 			list = append(list, *w.slot)
-			unplaced = unplaced || !placed(w.state.DirectoryOf(m.o.NodeID))
+			unassigned = unassigned || !isDirAssigned(w.state.DirectoryOf(m.o.NodeID))
 		}
 	}
-	return list, unplaced
+	return list, unassigned
 }
 
-// host finds or makes the entry of a topic; nil when we have no replica of it. An entry of another id
-// under the same name goes: its deletion was not told, or is told in the same delta.
-func (m *Manager) host(image *metadata.Image, t *metadata.Topic, values *config.Values) *topic {
+// getOrCreateTopic returns the entry for t, or nil if this broker has no replica of it. An entry
+// with the same name and another topic ID is removed: its deletion was missed or is part of the
+// same delta.
+func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, values *config.Values) *hostedTopic {
 	m.mu.RLock()
 	hosted := m.topics[t.Name]
 	m.mu.RUnlock()
@@ -273,64 +278,66 @@ func (m *Manager) host(image *metadata.Image, t *metadata.Topic, values *config.
 		return hosted
 	}
 	if hosted != nil {
-		m.drop(&metadata.Topic{ID: hosted.id, Name: t.Name})
+		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name})
 	}
 	if !slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool { return slices.Contains(p.Replicas, m.o.NodeID) }) {
 		return nil
 	}
-	hosted = &topic{id: t.ID}
+	hosted = &hostedTopic{id: t.ID}
 	overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})
-	hosted.settings.Store(newSettings(t.Name, values.Topic(overrides)))
+	hosted.config.Store(newTopicConfig(t.Name, values.Topic(overrides)))
 	hosted.partitions.Store(&[]*Partition{})
 	return hosted
 }
 
-// place adds what is to do for one partition.
-func (m *Manager) place(work []placement, hosted *topic, t *metadata.Topic, id int32, slot **Partition) []placement {
-	state, present, lost := &t.Partitions[id], *slot, false
-	if !m.hosts(t, id) {
-		if present != nil {
-			m.remove([]*Partition{present}, ErrNotLeader) // others have it
+// planReplicaUpdate appends the update that one partition needs, if any, to updates.
+func (m *Manager) planReplicaUpdate(updates []replicaUpdate, hosted *hostedTopic, t *metadata.Topic, id int32, slot **Partition) []replicaUpdate {
+	state, existing, lost := &t.Partitions[id], *slot, false
+	if !m.hasReplica(t, id) {
+		if existing != nil {
+			// The partition was reassigned to other brokers.
+			m.removePartitions([]*Partition{existing}, ErrNotLeader)
 			*slot = nil
 		}
-		return work
+		return updates
 	}
-	if present != nil && present.unopened.Load() == nil {
-		if lost = present.isLost() && m.fetchesAgain(state); lost {
-			m.followers.leave(present)
-			present.retire(errLost) // some request may still hold it
-			present = nil
-		} else if r := present.role.Load(); r.partitionEpoch == state.PartitionEpoch && r.leaderEpoch == state.LeaderEpoch {
-			return work
+	if existing != nil && existing.pendingOpen.Load() == nil {
+		if lost = existing.isLogLost() && m.canRefetchLog(state); lost {
+			m.fetchers.removePartition(existing)
+			// In-flight requests may still reference the old Partition.
+			existing.markOffline(errLogLost)
+			existing = nil
+		} else if r := existing.role.Load(); r.partitionEpoch == state.PartitionEpoch && r.leaderEpoch == state.LeaderEpoch {
+			return updates
 		}
 	}
-	return append(work, placement{
-		partition: present, atStart: lost, tp: logstore.TopicPartition{Topic: t.Name, Partition: id},
+	return append(updates, replicaUpdate{
+		partition: existing, expectLog: lost, tp: logstore.TopicPartition{Topic: t.Name, Partition: id},
 		state: state, topic: hosted, slot: slot,
 	})
 }
 
-// applyConfigs gives changed configs to the topics that they concern.
+// applyConfigs applies topic and broker config changes to the affected topics.
 func (m *Manager) applyConfigs(image *metadata.Image, delta *metadata.Delta, values *config.Values) {
-	own := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(m.o.NodeID))}
-	_, forUs := delta.Configs[own]
-	_, forAll := delta.Configs[metadata.Resource{Type: metadata.ResourceBroker}]
+	thisBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(m.o.NodeID))}
+	_, brokerChanged := delta.Configs[thisBroker]
+	_, defaultChanged := delta.Configs[metadata.Resource{Type: metadata.ResourceBroker}]
 	m.mu.RLock()
-	concerned := make(map[string]*topic)
+	affected := make(map[string]*hostedTopic)
 	for r := range delta.Configs {
 		if t := m.topics[r.Name]; r.Type == metadata.ResourceTopic && t != nil {
-			concerned[r.Name] = t
+			affected[r.Name] = t
 		}
 	}
-	if forUs || forAll {
+	if brokerChanged || defaultChanged {
 		for name, t := range m.topics {
-			concerned[name] = t
+			affected[name] = t
 		}
 	}
 	m.mu.RUnlock()
-	for name, t := range concerned {
+	for name, t := range affected {
 		overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: name})
-		t.settings.Store(newSettings(name, values.Topic(overrides)))
+		t.config.Store(newTopicConfig(name, values.Topic(overrides)))
 		for _, p := range *t.partitions.Load() {
 			if p != nil {
 				p.reconfigure()

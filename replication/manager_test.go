@@ -17,11 +17,11 @@ import (
 	"minikafka/protocol"
 )
 
-// node is a manager over a store in memory, fed by a replay of metadata records.
-type node struct {
+// testNode is a Manager on an in-memory log store, driven by replayed metadata records.
+type testNode struct {
 	t     testing.TB
 	fs    *vfs.Mem
-	disk  vfs.FS // what the store sees of fs
+	disk  vfs.FS // fs, possibly wrapped for fault injection.
 	store *logstore.Store
 	*Manager
 	replay *metadata.Replay
@@ -29,17 +29,17 @@ type node struct {
 	values *config.Values
 }
 
-func newNode(t testing.TB) *node {
+func newTestNode(t testing.TB) *testNode {
 	t.Helper()
-	return newNodeOn(t, func(fs *vfs.Mem) vfs.FS { return fs })
+	return newTestNodeWithFS(t, func(fs *vfs.Mem) vfs.FS { return fs })
 }
 
-// newNodeOn is newNode on a disk that disk makes of the memory.
-func newNodeOn(t testing.TB, disk func(*vfs.Mem) vfs.FS) *node {
+// newTestNodeWithFS is like newTestNode but wraps the in-memory file system with disk.
+func newTestNodeWithFS(t testing.TB, disk func(*vfs.Mem) vfs.FS) *testNode {
 	t.Helper()
 	values, err := config.Static(config.Dev("/d"))
 	require.NoError(t, err)
-	n := &node{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: values}
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: values}
 	n.disk = disk(n.fs)
 	n.start()
 	t.Cleanup(func() { _ = n.store.Close(-1) })
@@ -47,7 +47,7 @@ func newNodeOn(t testing.TB, disk func(*vfs.Mem) vfs.FS) *node {
 }
 
 // start opens the store, as after a restart.
-func (n *node) start() {
+func (n *testNode) start() {
 	store, err := logstore.Open(context.Background(), logstore.Options{
 		FS: n.disk, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Dirs: []string{"/d"}, NodeID: 1,
 	})
@@ -59,8 +59,8 @@ func (n *node) start() {
 	})
 }
 
-// apply commits records and shows the change to the manager.
-func (n *node) apply(records ...metadata.Record) {
+// apply replays metadata records and applies the resulting delta to the Manager.
+func (n *testNode) apply(records ...metadata.Record) {
 	n.t.Helper()
 	n.offset += int64(len(records))
 	image, delta, err := n.replay.Batch(records, metadata.Position{Offset: n.offset, Epoch: 1})
@@ -98,8 +98,8 @@ func mustAppend(t testing.TB, p *Partition, n int) AppendResult {
 	return r
 }
 
-func TestAppliedPartitionIsUsableAtOnce(t *testing.T) {
-	n := newNode(t)
+func TestPartitionIsUsableImmediatelyAfterApply(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 2, 1)...)
 	p := n.Partition("t", 1)
 	require.NotNil(t, p)
@@ -127,7 +127,7 @@ func TestAppliedPartitionIsUsableAtOnce(t *testing.T) {
 }
 
 func TestEpochIsCheckedBeforeLeadership(t *testing.T) {
-	n := newNode(t)
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	n.apply(&metadata.PartitionChangeRecord{PartitionID: 0, TopicID: metadata.UUID{7}, Leader: ptr(int32(-1))})
@@ -139,25 +139,25 @@ func TestEpochIsCheckedBeforeLeadership(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotLeader)
 	n.apply(&metadata.PartitionChangeRecord{PartitionID: 0, TopicID: metadata.UUID{7}, Leader: ptr(int32(1))})
 	require.NoError(t, p.CheckEpoch(2))
-	n.opening.Wait()
-	require.EqualValues(t, 2, p.Log().LatestEpoch(), "a term begins in the log, even without records")
+	n.background.Wait()
+	require.EqualValues(t, 2, p.Log().LatestEpoch(), "the leader epoch must be recorded even without records")
 }
 
-// TestWhatWasDecidedInAnEarlierEpochIsNotAppended: another leader may have written in between.
-func TestWhatWasDecidedInAnEarlierEpochIsNotAppended(t *testing.T) {
-	n := newNode(t)
+// Another leader may have written to the partition since the stale epoch.
+func TestAppendRejectsStaleLeaderEpoch(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	for _, leader := range []int32{-1, 1} {
 		n.apply(&metadata.PartitionChangeRecord{PartitionID: 0, TopicID: metadata.UUID{7}, Leader: &leader})
 	}
-	decided := func(epoch int32) AppendRequest {
+	requestInEpoch := func(epoch int32) AppendRequest {
 		return AppendRequest{Batch: testBatch(t, 1), Acks: 1, Internal: true, LeaderEpoch: &epoch}
 	}
-	_, err := p.Append(decided(1))
+	_, err := p.Append(requestInEpoch(1))
 	require.ErrorIs(t, err, ErrFencedLeaderEpoch)
 	require.ErrorIs(t, p.Writable(1), ErrFencedLeaderEpoch)
-	_, err = p.Append(decided(2))
+	_, err = p.Append(requestInEpoch(2))
 	require.NoError(t, err)
 	require.NoError(t, p.Writable(2))
 }
@@ -165,20 +165,20 @@ func TestWhatWasDecidedInAnEarlierEpochIsNotAppended(t *testing.T) {
 func ptr[T any](v T) *T { return &v }
 
 func awaitCommit(ctx context.Context, p *Partition, lastOffset int64, leaderEpoch int32) error {
-	ended := make(chan error, 1)
-	p.OnCommit(ctx, lastOffset, leaderEpoch, func(err error) { ended <- err })
-	return <-ended
+	result := make(chan error, 1)
+	p.OnCommit(ctx, lastOffset, leaderEpoch, func(err error) { result <- err })
+	return <-result
 }
 
-func TestDeletedTopicEndsItsWaitersAndFreesItsName(t *testing.T) {
-	n := newNode(t)
+func TestTopicDeletionFailsWaitersAndAllowsRecreation(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	old := n.Partition("t", 0)
 	mustAppend(t, old, 5)
-	ended := make(chan error)
-	go func() { ended <- awaitCommit(t.Context(), old, 99, 0) }()
+	result := make(chan error)
+	go func() { result <- awaitCommit(t.Context(), old, 99, 0) }()
 	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
-	require.ErrorIs(t, <-ended, ErrUnknownPartition)
+	require.ErrorIs(t, <-result, ErrUnknownPartition)
 	require.Nil(t, n.Partition("t", 0))
 	n.apply(topicRecords("t", 8, 1, 1)...)
 	_, hw, _, end := n.Partition("t", 0).Offsets()
@@ -187,20 +187,20 @@ func TestDeletedTopicEndsItsWaitersAndFreesItsName(t *testing.T) {
 	require.ErrorIs(t, err, ErrUnknownPartition)
 }
 
-// The topic is still there, and others have the partition: clients are to look for its leader.
-func TestPartitionThatMovesAwayTellsItsWaitersThatItDoesNotLead(t *testing.T) {
-	n := newNode(t)
+// The topic still exists on other brokers, so clients must look up the new leader.
+func TestReassignmentFailsWaitersWithNotLeader(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
-	ended := make(chan error)
-	go func() { ended <- awaitCommit(t.Context(), p, 99, 0) }()
+	result := make(chan error)
+	go func() { result <- awaitCommit(t.Context(), p, 99, 0) }()
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Leader: ptr(int32(2)), Replicas: []int32{2}, ISR: []int32{2}, Directories: make([]metadata.UUID, 1)})
-	require.ErrorIs(t, <-ended, ErrNotLeader)
+	require.ErrorIs(t, <-result, ErrNotLeader)
 	require.Nil(t, n.Partition("t", 0))
 }
 
-func TestTopicMadeAgainWithinOneDeltaIsEmpty(t *testing.T) {
-	n := newNode(t)
+func TestTopicRecreatedInOneDeltaIsEmpty(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 5)
 	n.apply(append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}}}, topicRecords("t", 8, 1, 1)...)...)
@@ -209,8 +209,8 @@ func TestTopicMadeAgainWithinOneDeltaIsEmpty(t *testing.T) {
 	require.Zero(t, p.Log().LogEndOffset())
 }
 
-func TestRestartKeepsRecordsAndMarksStrayWhatIsNotOurs(t *testing.T) {
-	n := newNode(t)
+func TestRestartKeepsRecordsAndMarksUnassignedLogsStray(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("kept", 7, 1, 1)...)
 	n.apply(topicRecords("gone", 8, 1, 1)...)
 	n.apply(topicRecords("again", 9, 1, 1)...)
@@ -229,7 +229,7 @@ func TestRestartKeepsRecordsAndMarksStrayWhatIsNotOurs(t *testing.T) {
 }
 
 func TestConfigChangesReachLogsAndValidation(t *testing.T) {
-	n := newNode(t)
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	set := func(kind int8, resource, name, value string) {
@@ -259,7 +259,7 @@ func TestConfigChangesReachLogsAndValidation(t *testing.T) {
 }
 
 func TestHighWatermarkWaitsForFollowers(t *testing.T) {
-	n := newNode(t)
+	n := newTestNode(t)
 	n.apply(&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{7}},
 		&metadata.PartitionRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
 	p := n.Partition("t", 0)
@@ -284,50 +284,50 @@ func TestHighWatermarkWaitsForFollowers(t *testing.T) {
 	require.Equal(t, []int64{2, 3}, []int64{hw, end})
 }
 
-func TestWaitingForACommitEndsWithItsContext(t *testing.T) {
-	n := newNode(t)
+func TestOnCommitHonorsContextCancellation(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	ended := make(chan error, 2)
-	p.OnCommit(ctx, 5, 0, func(err error) { ended <- err })
-	require.Empty(t, ended)
+	result := make(chan error, 2)
+	p.OnCommit(ctx, 5, 0, func(err error) { result <- err })
+	require.Empty(t, result)
 	cancel()
-	p.OnCommit(ctx, 5, 0, func(err error) { ended <- err })
-	require.ErrorIs(t, <-ended, context.Canceled)
-	require.ErrorIs(t, <-ended, context.Canceled)
+	p.OnCommit(ctx, 5, 0, func(err error) { result <- err })
+	require.ErrorIs(t, <-result, context.Canceled)
+	require.ErrorIs(t, <-result, context.Canceled)
 	require.Eventually(t, func() bool { return p.watchers.count.Load() == 0 }, 5*time.Second, time.Millisecond)
 }
 
-func TestDivergence(t *testing.T) {
-	n := newNode(t)
+func TestReadReportsDivergingEpoch(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	mustAppend(t, p, 4)
-	for range 2 { // epoch 2 begins at 4
+	for range 2 { // Leader epoch 2 starts at offset 4.
 		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Leader: ptr(int32(1))})
 	}
 	mustAppend(t, p, 4)
-	ask := func(offset int64, epoch int32) (int32, int64, error) {
+	fetch := func(offset int64, epoch int32) (int32, int64, error) {
 		r, err := p.Read(ReadRequest{Offset: offset, MaxBytes: 1 << 20, CurrentLeaderEpoch: -1, LastFetchedEpoch: epoch})
 		if r.Records != nil {
 			r.Records.Release()
 		}
 		return r.DivergingEpoch, r.DivergingEndOffset, err
 	}
-	epoch, end, err := ask(6, 0)
+	epoch, end, err := fetch(6, 0)
 	require.NoError(t, err)
 	require.Equal(t, []int64{0, 4}, []int64{int64(epoch), end})
-	epoch, _, err = ask(4, 0)
+	epoch, _, err = fetch(4, 0)
 	require.NoError(t, err)
 	require.EqualValues(t, -1, epoch)
-	_, _, err = ask(6, 3)
+	_, _, err = fetch(6, 3)
 	require.ErrorIs(t, err, logstore.ErrOffsetOutOfRange)
 }
 
-func TestNoWakeUpIsLost(t *testing.T) {
-	n := newNode(t)
+func TestConcurrentAppendsWakeAllCommitWaiters(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	const writers, each = 4, 200
@@ -359,9 +359,9 @@ func TestNoWakeUpIsLost(t *testing.T) {
 }
 
 func TestAppendWithoutWaitersDoesNotAllocate(t *testing.T) {
-	n := newNode(t)
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	hw := int64(0)
-	require.Zero(t, testing.AllocsPerRun(100, func() { hw++; p.publish(hw, nil) }))
+	require.Zero(t, testing.AllocsPerRun(100, func() { hw++; p.publishHighWatermark(hw, nil) }))
 }

@@ -11,58 +11,60 @@ import (
 	"minikafka/protocol"
 )
 
-// Partition is one replica on this broker.
+// Partition is a partition replica on this broker.
 //
-// The role is read without a lock and changes under mu, which nobody holds while he waits for the disk: so a stalled disk
-// never holds up the metadata. What a role does to the log is done under disk, and looks at the role once it has the lock.
-// Lock order: disk, mu, publishMu.
+// The role is read without locking and changed under mu. mu is never held during disk I/O, so a
+// stalled disk cannot block metadata updates. Log writes hold diskMu and check the role after
+// acquiring it. The lock order is diskMu, mu, publishMu.
 type Partition struct {
-	tp        logstore.TopicPartition
-	topicID   metadata.UUID
-	settings  *atomic.Pointer[settings] // the topic's
-	log       *logstore.Log             // nil when its directory was broken from the start
-	clock     clock.Clock
-	alter     *alterer   // asks for another ISR
-	throttles *throttles // the broker's
-	role      atomic.Pointer[role]
+	tp             logstore.TopicPartition
+	topicID        metadata.UUID
+	config         *atomic.Pointer[topicConfig] // Shared by the topic's partitions.
+	log            *logstore.Log                // Nil if the log could not be opened.
+	clock          clock.Clock
+	alterPartition *alterPartitionManager // Sends ISR changes to the controller.
+	throttles      *throttles             // Broker-wide replication throttles.
+	role           atomic.Pointer[replicaRole]
 
-	// highWatermark never falls within a term. It is stored under publishMu, and the log is told before
-	// anybody else can store a higher one.
+	// highWatermark never decreases within a leader epoch. It is stored under publishMu together
+	// with the log's copy, so both are updated in the same order.
 	highWatermark atomic.Int64
-	// unopened is nil once the log is there, as it is for whoever got the partition from the manager.
-	unopened  atomic.Pointer[unopened]
-	publishMu sync.Mutex
-	watchers  watchers
+	// pendingOpen is nil once the log is open, which is always so after Manager.Partition returns.
+	pendingOpen atomic.Pointer[pendingOpen]
+	publishMu   sync.Mutex
+	watchers    watchers
 
-	// disk is held while the log is written to, which may take as long as the disk likes. Appends of a leader share it. Whoever
-	// opens the log, begins a term, or writes as a follower has it alone: so all appends of the term before have ended.
-	disk sync.RWMutex
-	mu   sync.RWMutex
-	isr  *isr // nil while not the leader
+	// diskMu is held during log writes, which can block indefinitely. Leader appends share it.
+	// Opening the log, starting a leader epoch and follower writes hold it exclusively, so they
+	// wait for all appends of the previous epoch.
+	diskMu sync.RWMutex
+	mu     sync.RWMutex
+	isr    *isrTracker // Nil unless this broker is the leader.
 
-	lag     atomic.Int64 // see Lag
-	traffic traffic
+	lag   atomic.Int64 // Follower lag in records; see Lag.
+	stats partitionStats
 }
 
-// role says which broker leads. It is replaced, never changed.
-type role struct {
+// replicaRole is an immutable snapshot of a partition's leadership state.
+type replicaRole struct {
 	leader, leaderEpoch, partitionEpoch int32
 	isLeader                            bool
-	// since is the first of the leader epochs in which this broker has led without a break.
-	since int32
-	// begun: the term as leader has its beginning in the log. Until then nothing is appended in it.
-	begun bool
-	// alone: this broker is the only replica, so that whatever is appended is committed.
-	alone bool
-	// gone is why the partition does not serve at all: deleted, or its log dir is offline.
-	gone error
+	// leaderSinceEpoch is the first epoch of this broker's uninterrupted leadership.
+	leaderSinceEpoch int32
+	// epochStarted is true once the leader epoch is recorded in the log. Appends require it.
+	epochStarted bool
+	// soleReplica is true if there are no other replicas, so every append commits immediately.
+	soleReplica bool
+	// offlineErr is set if the partition was deleted or its log is unavailable.
+	offlineErr error
 }
 
-// check fences as Kafka does: the epoch first, then leadership. Epoch -1 is not checked.
-func (r *role) check(currentLeaderEpoch int32) error {
+// checkLeader validates the leader epoch and then leadership, in Kafka's order. An epoch of -1
+// skips the epoch check.
+func (r *replicaRole) checkLeader(currentLeaderEpoch int32) error {
 	switch {
-	case r.gone != nil:
-		return r.gone
+	case r.offlineErr != nil:
+		return r.offlineErr
 	case currentLeaderEpoch != -1 && currentLeaderEpoch < r.leaderEpoch:
 		return ErrFencedLeaderEpoch
 	case currentLeaderEpoch > r.leaderEpoch:
@@ -73,59 +75,63 @@ func (r *role) check(currentLeaderEpoch int32) error {
 	return nil
 }
 
-// keeps says whether what was appended in a leader epoch is still in the log: nobody else has led since.
-func (r *role) keeps(leaderEpoch int32) bool {
-	return r.gone == nil && r.isLeader && r.since <= leaderEpoch && leaderEpoch <= r.leaderEpoch
+// hasLedSince reports whether this broker has led continuously since leaderEpoch, so that records
+// appended in that epoch cannot have been truncated.
+func (r *replicaRole) hasLedSince(leaderEpoch int32) bool {
+	return r.offlineErr == nil && r.isLeader && r.leaderSinceEpoch <= leaderEpoch && leaderEpoch <= r.leaderEpoch
 }
 
-// toBegin says that the log does not know of the term yet.
-func (r *role) toBegin() bool { return r.isLeader && !r.begun && r.gone == nil }
+// needsEpochStart reports whether this leader's epoch has yet to be recorded in the log.
+func (r *replicaRole) needsEpochStart() bool {
+	return r.isLeader && !r.epochStarted && r.offlineErr == nil
+}
 
-// CheckEpoch fences as Apache Kafka does: it looks at the epoch first, then at the leader.
+// CheckEpoch returns ErrFencedLeaderEpoch or ErrUnknownLeaderEpoch for a mismatched leader epoch,
+// and otherwise ErrNotLeader on a follower. An epoch of -1 skips the epoch check.
 func (p *Partition) CheckEpoch(currentLeaderEpoch int32) error {
-	return p.role.Load().check(currentLeaderEpoch)
+	return p.role.Load().checkLeader(currentLeaderEpoch)
 }
 
-// Leader is the present leader and epoch; isLeader says whether it is this broker.
+// Leader returns the current leader ID and leader epoch, and whether this broker is the leader.
 func (p *Partition) Leader() (id, epoch int32, isLeader bool) {
 	r := p.role.Load()
 	return r.leader, r.leaderEpoch, r.isLeader
 }
 
-// now is by the clock that tells how long a follower is silent.
+// now returns the steady-clock time used to measure follower lag.
 func (p *Partition) now() time.Time { return clock.Steady(p.clock).Now() }
 
-// TopicPartition is the partition's name.
+// TopicPartition returns the topic name and partition index.
 func (p *Partition) TopicPartition() logstore.TopicPartition { return p.tp }
 
-// TopicID is the id of the topic that the log belongs to.
+// TopicID returns the ID of the partition's topic.
 func (p *Partition) TopicID() metadata.UUID { return p.topicID }
 
-// Log is the local log; nil when its directory could not be used.
+// Log returns the local log, or nil if it could not be opened.
 func (p *Partition) Log() *logstore.Log { return p.log }
 
-// Offsets are the partition's present ends.
+// Offsets returns the partition's current offsets. All are -1 if it has no log.
 func (p *Partition) Offsets() (logStart, highWatermark, lastStable, logEnd int64) {
 	if p.log == nil {
 		return -1, -1, -1, -1
 	}
-	return p.log.LogStartOffset(), p.highWatermark.Load(), p.lastStable(), p.log.LogEndOffset()
+	return p.log.LogStartOffset(), p.highWatermark.Load(), p.lastStableOffset(), p.log.LogEndOffset()
 }
 
-// lastStable is the end of what read_committed may see: never above the high watermark.
-func (p *Partition) lastStable() int64 {
+// lastStableOffset returns the read_committed limit, which never exceeds the high watermark.
+func (p *Partition) lastStableOffset() int64 {
 	return min(p.log.LastStableOffset(), p.highWatermark.Load())
 }
 
-// publish raises the high watermark, tells the log, and wakes the waiters, except those that by takes upon itself.
-func (p *Partition) publish(highWatermark int64, by *Woken) {
-	if p.raise(highWatermark) {
-		p.watchers.wake(by)
+// publishHighWatermark raises the high watermark and wakes the waiters, or queues them in actions.
+func (p *Partition) publishHighWatermark(highWatermark int64, actions *Woken) {
+	if p.raiseHighWatermark(highWatermark) {
+		p.watchers.wake(actions)
 	}
 }
 
-// raise says whether the high watermark was lower.
-func (p *Partition) raise(highWatermark int64) bool {
+// raiseHighWatermark stores a higher high watermark and reports whether it changed.
+func (p *Partition) raiseHighWatermark(highWatermark int64) bool {
 	p.publishMu.Lock()
 	defer p.publishMu.Unlock()
 	if highWatermark <= p.highWatermark.Load() {
@@ -136,22 +142,23 @@ func (p *Partition) raise(highWatermark int64) bool {
 	return true
 }
 
-// AppendRequest is one partition's part of a produce request.
+// AppendRequest holds the Produce parameters for one partition.
 type AppendRequest struct {
-	Batch          []byte // one batch, changed in place; the caller's again when Append returns
+	Batch          []byte // One record batch. Append modifies it in place and does not retain it.
 	Acks           int16
 	ProduceVersion int16
-	Internal       bool // from a coordinator
-	// LeaderEpoch is the one in which the batch was decided: in another it is refused. Nil: any.
+	Internal       bool // The batch was written by a coordinator.
+	// LeaderEpoch, if not nil, makes the append fail in any other leader epoch.
 	LeaderEpoch   *int32
-	TransactionV2 bool // see logstore.AppendRules, for this and the following
+	TransactionV2 bool // For this and the next two fields, see logstore.AppendRules.
 	MarkerVersion int8
 	Verification  logstore.Verification
-	Woken         *Woken                  // takes what the append wakes; may be nil
-	Decompression *protocol.Decompression // of the request that the batch came in; may be nil
+	Woken         *Woken                  // Collects unblocked delayed operations; may be nil.
+	Decompression *protocol.Decompression // The request's decompression budget; may be nil.
 }
 
-// AppendResult is what an append did: LastOffset+1 is what the high watermark must reach for acks=-1.
+// AppendResult describes a completed append. With acks=all, the high watermark must reach
+// LastOffset+1 before the response is sent.
 type AppendResult struct {
 	logstore.AppendInfo
 	LeaderEpoch int32

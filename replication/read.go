@@ -6,87 +6,92 @@ import (
 	"minikafka/logstore"
 )
 
-// Isolation of a read.
+// Isolation selects the upper offset bound of a read.
 type Isolation int8
 
-// Isolations: up to the high watermark, the last stable offset, or (followers) the log end.
+// Reads stop at the high watermark (ReadUncommitted), the last stable offset (ReadCommitted) or,
+// for followers, the log end offset (ReadLogEnd).
 const (
 	ReadUncommitted Isolation = iota
 	ReadCommitted
 	ReadLogEnd
 )
 
-// ReadRequest is one partition's part of a fetch.
+// ReadRequest holds the Fetch parameters for one partition.
 type ReadRequest struct {
 	Offset             int64
 	MaxBytes           int32
 	MinOne             bool
 	Isolation          Isolation
-	CurrentLeaderEpoch int32 // -1: do not check
-	LastFetchedEpoch   int32 // -1: do not check
-	// KnownLogStart and KnownHighWatermark are what a follower was told last (ReadLogEnd): it does not wait for records to hear of newer ones.
+	CurrentLeaderEpoch int32 // -1 skips the leader epoch check.
+	LastFetchedEpoch   int32 // -1 skips the divergence check.
+	// KnownLogStart and KnownHighWatermark are the offsets last sent to a follower. Newer values
+	// complete its fetch even without records.
 	KnownLogStart, KnownHighWatermark int64
-	OnlyEnds                          bool // no records
-	// AnyReplica: a follower serves it, too, up to the high watermark that it knows.
+	OnlyEnds                          bool // Return offsets but no records.
+	// AnyReplica lets a follower serve the read, up to its own high watermark (KIP-392).
 	AnyReplica bool
 }
 
-// admits fences a reader.
-func (r *role) admits(q *ReadRequest) error {
-	err := r.check(q.CurrentLeaderEpoch)
-	if q.AnyReplica && r.gone == nil && errors.Is(err, ErrNotLeader) {
+// checkRead validates the leader epoch and this replica's role for a read.
+func (r *replicaRole) checkRead(q *ReadRequest) error {
+	err := r.checkLeader(q.CurrentLeaderEpoch)
+	if q.AnyReplica && r.offlineErr == nil && errors.Is(err, ErrNotLeader) {
 		return nil
 	}
 	return err
 }
 
-// HasNews says whether there is a log start or a high watermark that the follower was not told.
+// HasOffsetUpdate reports whether a follower has yet to receive logStart or highWatermark.
 func (r *ReadRequest) HasNews(logStart, highWatermark int64) bool {
 	return r.Isolation == ReadLogEnd && (r.KnownLogStart < logStart || r.KnownHighWatermark < highWatermark)
 }
 
-// ReadResult is what a fetch answers; the three offsets are valid with an error nil.
+// ReadResult is the result of a partition read. Its offsets are valid only if Read succeeded.
 type ReadResult struct {
-	Records                                         *logstore.Slice // nil: empty
+	Records                                         *logstore.Slice // Nil if no records were read.
 	HighWatermark, LastStableOffset, LogStartOffset int64
-	Aborted                                         []logstore.AbortedTxn // read_committed only, never nil then
-	DivergingEpoch                                  int32                 // -1: none
-	DivergingEndOffset                              int64
+	// Non-nil exactly for read_committed.
+	Aborted []logstore.AbortedTxn
+	// -1 if the logs do not diverge.
+	DivergingEpoch     int32
+	DivergingEndOffset int64
 }
 
-// end is the first offset that a reader must not see.
-func (p *Partition) end(i Isolation) int64 {
+// readLimit returns the exclusive upper offset bound for an isolation level.
+func (p *Partition) readLimit(i Isolation) int64 {
 	switch i {
 	case ReadLogEnd:
 		return p.log.LogEndOffset()
 	case ReadCommitted:
-		return p.lastStable()
+		return p.lastStableOffset()
 	case ReadUncommitted:
 	}
 	return p.highWatermark.Load()
 }
 
-// Ready says whether Read may return records or an error. It costs some atomic loads: a fetch that waits for many
-// partitions asks it before reading them all.
+// ReadyToRead reports whether Read may return records, new offsets or an error. It costs only a few
+// atomic loads, so a delayed fetch can poll many partitions before reading them.
 func (p *Partition) Ready(r *ReadRequest) bool {
-	if p.role.Load().admits(r) != nil {
+	if p.role.Load().checkRead(r) != nil {
 		return true
 	}
 	start := p.log.LogStartOffset()
-	return r.Offset < p.end(r.Isolation) || r.Offset < start || r.HasNews(start, p.highWatermark.Load())
+	return r.Offset < p.readLimit(r.Isolation) || r.Offset < start || r.HasNews(start, p.highWatermark.Load())
 }
 
-// Read reads as leader, or for AnyReplica. The caller releases the records.
+// Read reads from the leader's log, or from a follower's if r.AnyReplica is set. The caller must
+// release the records.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	p.Count(Fetches, 1)
-	if err := p.role.Load().admits(&r); err != nil {
+	if err := p.role.Load().checkRead(&r); err != nil {
 		return ReadResult{}, err
 	}
-	// The ends are taken before the records: what is answered as the last stable offset must not be
-	// above what the aborted list was made for.
-	end := p.end(r.Isolation)
+	// Capture the offsets before reading: the returned last stable offset must not exceed the range
+	// that the aborted transaction list covers.
+	end := p.readLimit(r.Isolation)
 	result := ReadResult{
-		HighWatermark: p.highWatermark.Load(), LastStableOffset: p.lastStable(),
+		HighWatermark: p.highWatermark.Load(), LastStableOffset: p.lastStableOffset(),
 		LogStartOffset: p.log.LogStartOffset(), DivergingEpoch: -1, DivergingEndOffset: -1,
 	}
 	if r.Isolation == ReadCommitted {
@@ -94,7 +99,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 		result.Aborted = []logstore.AbortedTxn{}
 	}
 	if r.LastFetchedEpoch >= 0 {
-		diverged, err := p.divergence(r, &result)
+		diverged, err := p.checkDivergence(r, &result)
 		if err != nil || diverged {
 			return result, err
 		}
@@ -102,11 +107,11 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	if r.OnlyEnds {
 		end = min(end, r.Offset)
 	}
-	from := p.log.Read
+	readLog := p.log.Read
 	if r.Isolation == ReadCommitted {
-		from = p.log.ReadCommitted
+		readLog = p.log.ReadCommitted
 	}
-	read, err := from(r.Offset, end, r.MaxBytes, r.MinOne)
+	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOne)
 	if err != nil {
 		if !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 			p.Count(FailedFetches, 1)
@@ -118,20 +123,20 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	return result, nil
 }
 
-// PreferredReplica is the follower that a consumer should read an offset from instead of this leader (KIP-392), among those for which admits
-// says true; -1: there is none.
-func (p *Partition) PreferredReplica(offset int64, admits func(replica int32) bool) int32 {
+// PreferredReplica returns the follower from which a consumer should read offset (KIP-392), among
+// those that pass filter, or -1 if there is none.
+func (p *Partition) PreferredReplica(offset int64, filter func(replica int32) bool) int32 {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if p.isr == nil {
 		return -1
 	}
-	return p.isr.furthest(offset, admits)
+	return p.isr.selectReadReplica(offset, filter)
 }
 
-// divergence compares the reader's last epoch with the log's: when they part before the reader's offset,
-// the answer says where, and nothing is read.
-func (p *Partition) divergence(r ReadRequest, result *ReadResult) (bool, error) {
+// checkDivergence compares the last fetched epoch with the log. If the logs diverge below the fetch
+// offset, it sets the diverging epoch in result and returns true.
+func (p *Partition) checkDivergence(r ReadRequest, result *ReadResult) (bool, error) {
 	epoch, endOffset := p.log.EndOffsetForEpoch(r.LastFetchedEpoch)
 	if epoch < 0 || endOffset < 0 || r.Offset < result.LogStartOffset {
 		return false, logstore.ErrOffsetOutOfRange
@@ -143,12 +148,12 @@ func (p *Partition) divergence(r ReadRequest, result *ReadResult) (bool, error) 
 	return true, nil
 }
 
-// EndOffsetForEpoch answers OffsetForLeaderEpoch: (-1, -1) when undefined.
+// EndOffsetForEpoch implements OffsetForLeaderEpoch. It returns (-1, -1) if the epoch is undefined.
 func (p *Partition) EndOffsetForEpoch(currentLeaderEpoch, epoch int32) (foundEpoch int32, endOffset int64, err error) {
-	if err := p.role.Load().check(currentLeaderEpoch); err != nil {
+	if err := p.role.Load().checkLeader(currentLeaderEpoch); err != nil {
 		return -1, -1, err
 	}
-	if err := p.begin(); err != nil {
+	if err := p.startLeaderEpoch(); err != nil {
 		return -1, -1, err
 	}
 	foundEpoch, endOffset = p.log.EndOffsetForEpoch(epoch)

@@ -11,21 +11,22 @@ import (
 	"minikafka/internal/clock"
 )
 
-// throttle keeps replicas that are copied from taking the network from everybody else (KIP-73): leader.replication.throttled.rate, or
-// the follower's. It delays nothing. What is too much stays out of an answer, or of a request, and comes with a later one.
+// throttle enforces leader.replication.throttled.rate or follower.replication.throttled.rate
+// (KIP-73). It never delays a request: throttled partitions are omitted and included in a later
+// fetch.
 type throttle struct {
-	limit func() int64 // bytes a second
+	limit func() int64 // Rate limit in bytes per second.
 	clock clock.Clock
 
 	mu sync.Mutex
-	// owed is until when what has been sent would take at the limit.
-	owed time.Time
+	// debtUntil is the time at which the recorded bytes would have been sent at the rate limit.
+	debtUntil time.Time
 }
 
-// throttleMemory is how long too much counts, whatever the limit is: it may be raised.
-const throttleMemory = 10 * time.Second
+// maxThrottleDebt caps the accumulated throttle time, so a raised limit takes effect soon.
+const maxThrottleDebt = 10 * time.Second
 
-func (t *throttle) add(bytes int) {
+func (t *throttle) recordBytes(bytes int) {
 	limit := t.limit()
 	if bytes == 0 || limit == math.MaxInt64 {
 		return
@@ -33,30 +34,30 @@ func (t *throttle) add(bytes int) {
 	now := t.clock.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.owed.Before(now) {
-		t.owed = now
+	if t.debtUntil.Before(now) {
+		t.debtUntil = now
 	}
-	took := min(float64(bytes)/float64(max(limit, 1)), throttleMemory.Seconds())
-	t.owed = t.owed.Add(time.Duration(took * float64(time.Second)))
-	if most := now.Add(throttleMemory); t.owed.After(most) {
-		t.owed = most
+	seconds := min(float64(bytes)/float64(max(limit, 1)), maxThrottleDebt.Seconds())
+	t.debtUntil = t.debtUntil.Add(time.Duration(seconds * float64(time.Second)))
+	if maxUntil := now.Add(maxThrottleDebt); t.debtUntil.After(maxUntil) {
+		t.debtUntil = maxUntil
 	}
 }
 
-// until is when more may be sent; zero: now.
-func (t *throttle) until() time.Time {
+// throttledUntil returns when more data may be sent, or the zero time if it may be sent now.
+func (t *throttle) throttledUntil() time.Time {
 	if t.limit() == math.MaxInt64 {
 		return time.Time{}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.owed.After(t.clock.Now()) {
+	if !t.debtUntil.After(t.clock.Now()) {
 		return time.Time{}
 	}
-	return t.owed
+	return t.debtUntil
 }
 
-// throttles are a broker's: of what it sends as leader, and of what it fetches as follower.
+// throttles holds a broker's leader-side and follower-side replication throttles.
 type throttles struct{ leader, follower throttle }
 
 func newThrottles(o *Options) *throttles {
@@ -69,16 +70,16 @@ func newThrottles(o *Options) *throttles {
 	}
 }
 
-// throttledReplicas are those of a topic that a throttle is for. Tools name each replica of it, and each fetch asks for each partition: so it
-// is a set.
+// throttledReplicas is a topic's set of throttled replicas. It is a map because reassignment tools
+// list every replica and every fetch looks up each of its partitions.
 type throttledReplicas map[throttledReplica]struct{}
 
 type throttledReplica struct{ partition, broker int32 }
 
-// everyReplica is "*" in a list.
-var everyReplica = throttledReplica{-1, -1} //nolint:gochecknoglobals // never changed
+// wildcardReplica represents "*" in a throttled replicas config.
+var wildcardReplica = throttledReplica{-1, -1} //nolint:gochecknoglobals // immutable
 
-// newThrottledReplicas reads a config: "*", or pairs of partition and broker.
+// newThrottledReplicas parses config entries of the form "partition:broker" or "*".
 func newThrottledReplicas(list []string) throttledReplicas {
 	if len(list) == 0 {
 		return nil
@@ -86,58 +87,61 @@ func newThrottledReplicas(list []string) throttledReplicas {
 	set := make(throttledReplicas, len(list))
 	for _, entry := range list {
 		p, b, _ := strings.Cut(entry, ":")
-		partition, noPartition := strconv.ParseInt(p, 10, 32)
-		broker, noBroker := strconv.ParseInt(b, 10, 32)
+		partition, partitionErr := strconv.ParseInt(p, 10, 32)
+		broker, brokerErr := strconv.ParseInt(b, 10, 32)
 		switch {
 		case entry == "*":
-			set[everyReplica] = struct{}{}
-		case noPartition == nil && noBroker == nil: // else it is too large for any replica
+			set[wildcardReplica] = struct{}{}
+		case partitionErr == nil && brokerErr == nil:
+			// Values that overflow int32 cannot match a replica.
 			set[throttledReplica{int32(partition), int32(broker)}] = struct{}{}
 		}
 	}
 	return set
 }
 
-func (s throttledReplicas) has(partition, broker int32) bool {
-	_, every := s[everyReplica]
-	_, this := s[throttledReplica{partition, broker}]
-	return every || this
+func (s throttledReplicas) contains(partition, broker int32) bool {
+	_, wildcard := s[wildcardReplica]
+	_, listed := s[throttledReplica{partition, broker}]
+	return wildcard || listed
 }
 
-// throttledAsLeader says whether the list names this replica, as the one that sends: tools name all that there were before a move.
-func (p *Partition) throttledAsLeader() bool {
-	return p.settings.Load().throttledLeaders.has(p.tp.Partition, p.alter.nodeID)
+// isLeaderThrottled reports whether this broker's replica is in
+// leader.replication.throttled.replicas. Reassignment tools list all source replicas there.
+func (p *Partition) isLeaderThrottled() bool {
+	return p.config.Load().throttledLeaders.contains(p.tp.Partition, p.alterPartition.nodeID)
 }
 
-// HoldsBack says whether a follower gets no records now: its leader is throttled, and it is not in sync.
+// ShouldThrottleFollower reports whether a fetch by follower must omit records: the leader's
+// throttle is exceeded and the follower is not in sync.
 func (p *Partition) HoldsBack(follower int32) bool {
-	if !p.throttledAsLeader() || p.throttles.leader.until().IsZero() {
+	if !p.isLeaderThrottled() || p.throttles.leader.throttledUntil().IsZero() {
 		return false
 	}
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.isr != nil && !p.isr.inMaximal(follower)
+	return p.isr != nil && !p.isr.inMaximalISR(follower)
 }
 
-// Sent counts records that are answered to a follower.
+// RecordReplicationBytesOut adds bytes sent to a follower to the stats and the leader throttle.
 func (p *Partition) Sent(bytes int) {
 	p.Count(ReplicaBytesOut, int64(bytes))
-	if p.throttledAsLeader() {
-		p.throttles.leader.add(bytes)
+	if p.isLeaderThrottled() {
+		p.throttles.leader.recordBytes(bytes)
 	}
 }
 
-// waitsAsFollower is until when this replica is not to be fetched; zero: it may be.
-func (p *Partition) waitsAsFollower(own int32) time.Time {
-	if p.Lag() <= 0 || !p.settings.Load().throttledFollowers.has(p.tp.Partition, own) {
+// followerThrottledUntil returns when this replica may fetch again, or the zero time if it may now.
+func (p *Partition) followerThrottledUntil(nodeID int32) time.Time {
+	if p.Lag() <= 0 || !p.config.Load().throttledFollowers.contains(p.tp.Partition, nodeID) {
 		return time.Time{}
 	}
-	return p.throttles.follower.until()
+	return p.throttles.follower.throttledUntil()
 }
 
-// fetched counts records that came from the leader.
-func (p *Partition) fetched(own int32, bytes int) {
-	if p.settings.Load().throttledFollowers.has(p.tp.Partition, own) {
-		p.throttles.follower.add(bytes)
+// recordFetchedBytes charges bytes fetched from the leader to the follower throttle.
+func (p *Partition) recordFetchedBytes(nodeID int32, bytes int) {
+	if p.config.Load().throttledFollowers.contains(p.tp.Partition, nodeID) {
+		p.throttles.follower.recordBytes(bytes)
 	}
 }

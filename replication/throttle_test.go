@@ -13,40 +13,40 @@ import (
 	"minikafka/metadata"
 )
 
-func TestAThrottleLetsThroughWhatItsLimitAllows(t *testing.T) {
+func TestThrottleEnforcesRateLimit(t *testing.T) {
 	now, limit := clock.NewManual(time.Unix(1_800_000_000, 0)), int64(1000)
 	throttle := &throttle{limit: func() int64 { return limit }, clock: now}
-	require.Zero(t, throttle.until())
+	require.Zero(t, throttle.throttledUntil())
 	sent := 0
-	for range 10_000 { // 100 s
-		if throttle.until().IsZero() {
-			throttle.add(1500)
+	for range 10_000 { // Simulate 100 seconds.
+		if throttle.throttledUntil().IsZero() {
+			throttle.recordBytes(1500)
 			sent += 1500
 		}
 		now.Advance(10 * time.Millisecond)
 	}
 	require.InDelta(t, 100_000, sent, 1500)
 
-	throttle.add(1 << 30)
-	require.Equal(t, now.Now().Add(throttleMemory), throttle.until(), "it does not count for days")
+	throttle.recordBytes(1 << 30)
+	require.Equal(t, now.Now().Add(maxThrottleDebt), throttle.throttledUntil(), "the throttle time must be capped")
 	limit = math.MaxInt64
-	require.Zero(t, throttle.until(), "there is no limit any more")
+	require.Zero(t, throttle.throttledUntil(), "removing the limit must end throttling")
 }
 
-func TestThrottledReplicasAreThoseOfTheList(t *testing.T) {
-	require.False(t, newThrottledReplicas(nil).has(0, 1))
-	require.True(t, newThrottledReplicas([]string{"*"}).has(5, 1))
+func TestThrottledReplicasParsing(t *testing.T) {
+	require.False(t, newThrottledReplicas(nil).contains(0, 1))
+	require.True(t, newThrottledReplicas([]string{"*"}).contains(5, 1))
 	list := newThrottledReplicas([]string{"0:1", "10:2", "99999999999:3"})
-	require.True(t, list.has(0, 1))
-	require.True(t, list.has(10, 2))
-	require.False(t, list.has(1, 2))
-	require.False(t, list.has(0, 2))
-	require.False(t, list.has(0, 3))
+	require.True(t, list.contains(0, 1))
+	require.True(t, list.contains(10, 2))
+	require.False(t, list.contains(1, 2))
+	require.False(t, list.contains(0, 2))
+	require.False(t, list.contains(0, 3))
 }
 
-// TestLongListsOfThrottledReplicasAreReadOnce: each partition of each fetch looks its replica up, and tools list all replicas of a topic.
-func TestLongListsOfThrottledReplicasAreReadOnce(t *testing.T) {
-	n := newNode(t)
+// Every fetch looks up each of its partitions, and reassignment tools list all replicas of a topic.
+func TestThrottledReplicaLookupDoesNotAllocate(t *testing.T) {
+	n := newTestNode(t)
 	list := make([]string, 1000)
 	for i := range list {
 		list[i] = fmt.Sprintf("%d:1", 1000+i)
@@ -54,6 +54,7 @@ func TestLongListsOfThrottledReplicasAreReadOnce(t *testing.T) {
 	n.apply(append(topicRecords("t", 7, 101, 1), &metadata.ConfigRecord{
 		ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "leader.replication.throttled.replicas", Value: ptr(strings.Join(list, ",")),
 	})...)
-	p := n.Partition("t", 100) // smaller numbers become text without an allocation
+	// Strconv formats numbers below 100 without allocating, which would hide a regression.
+	p := n.Partition("t", 100)
 	require.Zero(t, testing.AllocsPerRun(10, func() { p.HoldsBack(2) }))
 }

@@ -13,18 +13,18 @@ import (
 	"minikafka/metadata"
 )
 
-// reborn is a node on what a crash left, whose metadata log knows topic t.
-func reborn(t *testing.T, fs vfs.FS, topicID byte) *node {
+// restartAfterCrash starts a node on fs with metadata that contains topic t.
+func restartAfterCrash(t *testing.T, fs vfs.FS, topicID byte) *testNode {
 	t.Helper()
-	n := &node{t: t, fs: nil, replay: metadata.NewReplay(metadata.Empty("c")), values: newNode(t).values}
+	n := &testNode{t: t, fs: nil, replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
 	n.startLazily(fs, "/d")
 	_, _, err := n.replay.Batch(topicRecords("t", topicID, 2, 1), metadata.Position{Offset: 10, Epoch: 1})
 	require.NoError(t, err)
-	n.firstApply()
+	n.applyStartupImage()
 	return n
 }
 
-func strays(t *testing.T, fs vfs.FS) (names []string) {
+func strayDirs(t *testing.T, fs vfs.FS) (names []string) {
 	t.Helper()
 	entries, err := fs.ReadDir("/d")
 	require.NoError(t, err)
@@ -36,9 +36,9 @@ func strays(t *testing.T, fs vfs.FS) (names []string) {
 	return names
 }
 
-// TestCrashWhileATopicIsMadeLeavesNoStray crashes before every operation from the creation of two logs to the first
-// records of one of them. The metadata log had the topic before.
-func TestCrashWhileATopicIsMadeLeavesNoStray(t *testing.T) {
+// The test simulates a crash before each file operation, from creating two logs to appending the
+// first records. The topic is already in the metadata log.
+func TestCrashDuringTopicCreationLeavesNoStrayLog(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	mem := vfs.NewMem()
@@ -52,7 +52,7 @@ func TestCrashWhileATopicIsMadeLeavesNoStray(t *testing.T) {
 		for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom, vfs.KeepRandom} {
 			crashes++
 			clone := mem.CrashClone(vfs.CrashOptions{Unsynced: kept, Seed: uint64(crashes)})
-			n := reborn(t, clone, 7)
+			n := restartAfterCrash(t, clone, 7)
 			for p := range int32(2) {
 				log := n.Partition("t", p).Log()
 				require.NotNil(t, log, "before %s %s, %v", op, name, kept)
@@ -62,12 +62,12 @@ func TestCrashWhileATopicIsMadeLeavesNoStray(t *testing.T) {
 				}
 				mustAppend(t, n.Partition("t", p), 1)
 			}
-			require.Empty(t, strays(t, clone), "before %s %s, %v", op, name, kept)
+			require.Empty(t, strayDirs(t, clone), "before %s %s, %v", op, name, kept)
 			require.NoError(t, n.store.Close(1))
 		}
 		return nil
 	}
-	n := newNode(t)
+	n := newTestNode(t)
 	require.NoError(t, n.store.Close(1))
 	n.startLazily(vfs.Faulty(mem, rule), "/d")
 	watching = true
@@ -84,8 +84,9 @@ func TestCrashWhileATopicIsMadeLeavesNoStray(t *testing.T) {
 	require.Greater(t, crashes, 60)
 }
 
-// TestTornTopicIDIsTheMetadataLogsAgain: with records too, which nobody else has; another topic's is not.
-func TestTornTopicIDIsTheMetadataLogsAgain(t *testing.T) {
+// A torn partition.metadata file is rewritten and the sole replica's records are kept. A log with
+// another valid topic ID is marked stray.
+func TestTornTopicIDIsRestoredFromMetadata(t *testing.T) {
 	const whole = "version: 0\ntopic_id: BwAAAAAAAAAAAAAAAAAAAA"
 	for _, c := range []struct {
 		name, content string
@@ -93,9 +94,9 @@ func TestTornTopicIDIsTheMetadataLogsAgain(t *testing.T) {
 	}{
 		{name: "empty"}, {name: "short", content: whole[:20]}, {name: "garbled", content: "\x00\x00\x00"}, {name: "whole", content: whole},
 		{name: "missing", remove: true},
-		{name: "another topic's", content: strings.Replace(whole, "Bw", "CA", 1), stray: true},
+		{name: "different topic ID", content: strings.Replace(whole, "Bw", "CA", 1), stray: true},
 	} {
-		n := newNode(t)
+		n := newTestNode(t)
 		n.apply(topicRecords("t", 7, 2, 1)...)
 		mustAppend(t, n.Partition("t", 0), 2)
 		require.NoError(t, n.store.Close(1))
@@ -108,33 +109,34 @@ func TestTornTopicIDIsTheMetadataLogsAgain(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, f.Close())
 		}
-		again := reborn(t, n.fs, 7)
-		log := again.Partition("t", 0).Log()
+		restarted := restartAfterCrash(t, n.fs, 7)
+		log := restarted.Partition("t", 0).Log()
 		require.Equal(t, logstore.UUID{7}, log.TopicID(), c.name)
-		require.Len(t, strays(t, n.fs), map[bool]int{true: 1}[c.stray], c.name)
+		require.Len(t, strayDirs(t, n.fs), map[bool]int{true: 1}[c.stray], c.name)
 		if !c.stray {
 			require.EqualValues(t, 2, log.LogEndOffset(), c.name)
 		}
 		data, err := n.fs.ReadFile(path)
 		require.NoError(t, err)
 		require.Equal(t, whole, string(data), c.name)
-		require.NoError(t, again.store.Close(1))
+		require.NoError(t, restarted.store.Close(1))
 	}
 }
 
-// The torn id may be that of a deleted topic of the same name, whose deletion the power failure undid. Found by make sim.
-func TestRecordsOfAnUncertainTopicAreFetchedAgainWhereAnotherReplicaLeads(t *testing.T) {
-	n := newNode(t)
+// The torn ID may belong to a same-named topic whose deletion was undone by the power failure. The
+// simulator found this case.
+func TestFollowerRefetchesLogWithTornTopicID(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(replicatedTopic(2, 1, 2)...)
-	require.NoError(t, n.Partition("t", 0).replicate(fetchPosition{lastEpoch: -1}, testBatch(t, 3), 3, 0))
+	require.NoError(t, n.Partition("t", 0).appendAsFollower(fetchPosition{lastEpoch: -1}, testBatch(t, 3), 3, 0))
 	require.NoError(t, n.store.Close(1))
 	f, err := n.fs.OpenFile("/d/t-0/partition.metadata", os.O_WRONLY, 0)
 	require.NoError(t, err)
 	require.NoError(t, f.Truncate(0))
 	require.NoError(t, f.Close())
 	n.startLazily(n.fs, "/d")
-	n.apply(elected(2, 2)) // this broker is out of the ISR, as after every power failure
+	n.apply(electionRecord(2, 2)) // An unclean shutdown removes this broker from the ISR.
 	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
-	require.Len(t, strays(t, n.fs), 1)
+	require.Len(t, strayDirs(t, n.fs), 1)
 	n.Close()
 }

@@ -8,17 +8,17 @@ import (
 	"minikafka/metadata"
 )
 
-// TestTotalsNeverFall: whoever watches a counter takes a fall for a restart, and the next value for new traffic.
-func TestTotalsNeverFall(t *testing.T) {
-	n := newNode(t)
+// Monitoring systems treat a decreasing counter as a reset and count its next value as new traffic.
+func TestTopicStatsAreMonotonic(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 2, 1)...)
 	mustAppend(t, n.Partition("t", 0), 3)
 	mustAppend(t, n.Partition("t", 1), 2)
 	messages := func() (all int64, topics map[string]int64) {
-		sum, of := n.Totals()
+		sum, perTopic := n.Totals()
 		topics = map[string]int64{}
-		for i := range of {
-			topics[of[i].Topic] = of[i].Totals[Messages]
+		for i := range perTopic {
+			topics[perTopic[i].Topic] = perTopic[i].Totals[Messages]
 		}
 		return sum[Messages], topics
 	}

@@ -6,22 +6,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// counter is a waiter that cannot be compared with another: Go panics where somebody tries.
-type counter func()
+// funcWaiter is a non-comparable Waiter, so a search that compares waiters panics.
+type funcWaiter func()
 
-func (c counter) Wake() { c() }
+func (c funcWaiter) Wake() { c() }
 
-// TestAWaiterLeavesWithoutALookAtTheOthers: after an append thousands of consumers may leave, and the next append waits for them.
-func TestAWaiterLeavesWithoutALookAtTheOthers(t *testing.T) {
-	n := newNode(t)
+// Thousands of consumers may unregister after an append, and a linear scan would delay the next
+// append.
+func TestWaiterUnregistersWithoutScanningList(t *testing.T) {
+	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	var woken, want [5]int
 	var waiting [5]*Await
 	for i := range waiting {
 		waiting[i] = NewAwait(2)
-		for range 2 { // a fetch may name a partition twice
-			waiting[i].Add(p, counter(func() { woken[i]++ }))
+		for range 2 { // A Fetch request may list a partition twice.
+			waiting[i].Add(p, funcWaiter(func() { woken[i]++ }))
 		}
 		want[i] = 2
 	}

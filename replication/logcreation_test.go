@@ -11,16 +11,16 @@ import (
 	"minikafka/metadata"
 )
 
-// runningNode has seen the image of its start, which is empty.
-func runningNode(t *testing.T) *node {
+// newStartedNode returns a node that has applied an empty startup image.
+func newStartedNode(t *testing.T) *testNode {
 	t.Helper()
-	n := newNode(t)
-	n.firstApply()
+	n := newTestNode(t)
+	n.applyStartupImage()
 	return n
 }
 
-// directories are the names in the log directory that begin with prefix.
-func (n *node) directories(prefix string) []string {
+// dirsWithPrefix returns the entries of the log directory whose names start with prefix.
+func (n *testNode) dirsWithPrefix(prefix string) []string {
 	n.t.Helper()
 	entries, err := n.fs.ReadDir("/d")
 	require.NoError(n.t, err)
@@ -33,8 +33,8 @@ func (n *node) directories(prefix string) []string {
 	return names
 }
 
-func TestLogsOfANewTopicAreMadeOnTheirFirstUseOrInAWhile(t *testing.T) {
-	n := runningNode(t)
+func TestNewLogsAreCreatedOnFirstUseOrInBackground(t *testing.T) {
+	n := newStartedNode(t)
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 50, 1)...)
 	p, isNew := n.Hosted("t", 3)
@@ -43,48 +43,48 @@ func TestLogsOfANewTopicAreMadeOnTheirFirstUseOrInAWhile(t *testing.T) {
 	require.EqualValues(t, 0, mustAppend(t, n.Partition("t", 3), 2).FirstOffset)
 	_, isNew = n.Hosted("t", 3)
 	require.False(t, isNew)
-	require.Less(t, len(n.directories("t-")), 50, "whoever made the topic does not wait for all of them")
-	require.Eventually(t, func() bool { return len(n.directories("t-")) == 50 }, 5*time.Second, 10*time.Millisecond)
-	n.opening.Wait()
+	require.Less(t, len(n.dirsWithPrefix("t-")), 50, "topic creation must not wait for all logs")
+	require.Eventually(t, func() bool { return len(n.dirsWithPrefix("t-")) == 50 }, 5*time.Second, 10*time.Millisecond)
+	n.background.Wait()
 	require.Len(t, n.store.Logs(), 50)
 }
 
-func TestSettleMakesEveryLog(t *testing.T) {
-	n := runningNode(t)
+func TestOpenAndWaitCreatesAllLogs(t *testing.T) {
+	n := newStartedNode(t)
 	n.apply(topicRecords("t", 7, 20, 1)...)
 	n.Settle(context.Background(), nil)
 	require.Len(t, n.store.Logs(), 20)
 	n.Close()
 }
 
-func TestCloseEndsTheMakingOfNewLogs(t *testing.T) {
-	n := runningNode(t)
+func TestCloseStopsBackgroundLogCreation(t *testing.T) {
+	n := newStartedNode(t)
 	n.apply(topicRecords("t", 7, 20, 1)...)
 	n.Close()
 	n.apply(topicRecords("u", 8, 20, 1)...)
 	n.Close()
-	require.Empty(t, n.directories("t-"))
-	require.NotNil(t, n.Partition("u", 1), "what is used is there all the same")
+	require.Empty(t, n.dirsWithPrefix("t-"))
+	require.NotNil(t, n.Partition("u", 1), "logs must still be created on first use")
 }
 
-func TestConfigThatChangesBeforeTheFirstUseIsInForce(t *testing.T) {
-	n := runningNode(t)
+func TestConfigChangeAppliesToUnopenedPartition(t *testing.T) {
+	n := newStartedNode(t)
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 2, 1)...)
 	limit := "100"
 	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "max.message.bytes", Value: &limit})
-	require.Empty(t, n.directories("t-"), "a changed config makes no log")
+	require.Empty(t, n.dirsWithPrefix("t-"), "a config change must not create logs")
 	require.EqualValues(t, 100, n.Partition("t", 1).MaxMessageBytes())
 }
 
-func TestANewTopicThatIsDeletedLeavesNothing(t *testing.T) {
-	n := runningNode(t)
+func TestDeletingUnopenedTopicLeavesNoDirectories(t *testing.T) {
+	n := newStartedNode(t)
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 3, 1)...)
 	p, _ := n.Hosted("t", 0)
 	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
 	n.Open(p)
-	require.Empty(t, n.directories("t-"))
+	require.Empty(t, n.dirsWithPrefix("t-"))
 	_, err := p.Append(AppendRequest{Acks: 1})
 	require.ErrorIs(t, err, ErrUnknownPartition)
 	n.apply(topicRecords("t", 8, 3, 1)...)

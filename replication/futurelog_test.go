@@ -12,15 +12,16 @@ import (
 
 const futureName = "t-0.0123456789abcdef0123456789abcdef-future"
 
-// leftMoving is a disk that Kafka left in the middle of a move of t-0 from /a to /b: three records in both.
-func leftMoving(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
+// interruptedMoveFS returns a file system as Kafka leaves it midway through moving t-0 from /a to
+// /b, with three records in each log, and the ID of /b.
+func interruptedMoveFS(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
 	t.Helper()
-	n := &node{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: newNode(t).values}
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
 	n.startLazily(n.fs, "/a", "/b")
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 3)
 	require.Equal(t, "/a", n.Partition("t", 0).Log().Dir())
-	there := metadata.UUID(n.store.Dirs()[1].ID)
+	target := metadata.UUID(n.store.Dirs()[1].ID)
 	require.NoError(t, n.store.Close(1))
 	require.NoError(t, n.fs.Rename("/b/.kafka_cleanshutdown", "/b/.was"))
 	require.NoError(t, n.fs.Mkdir("/b/"+futureName, 0o755))
@@ -38,11 +39,11 @@ func leftMoving(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
 	if !current {
 		require.NoError(t, n.fs.RemoveAll("/a/t-0"))
 	}
-	return n.fs, there
+	return n.fs, target
 }
 
-// names of partition directories in /b, their random part left out.
-func names(t *testing.T, fs vfs.FS) (list []string) {
+// targetDirEntries returns the partition directory names in /b without their random IDs.
+func targetDirEntries(t *testing.T, fs vfs.FS) (list []string) {
 	t.Helper()
 	entries, err := fs.ReadDir("/b")
 	require.NoError(t, err)
@@ -55,46 +56,46 @@ func names(t *testing.T, fs vfs.FS) (list []string) {
 	return list
 }
 
-func TestMovesThatAStopEndedGoOn(t *testing.T) {
+func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 	for _, c := range []struct {
 		name                     string
 		known, assigned, current bool
-		dir, left                string // of the log; what is in /b
+		dir, left                string // Expected log directory, and expected entry in /b.
 		end                      int64
 	}{
-		{"being copied", true, false, true, "/b", "t-0", 3},
-		{"copied, and assigned, and the old log is there", true, true, true, "/b", "t-0", 3},
-		{"copied, and assigned, and the old log is gone", true, true, false, "/b", "t-0", 3},
-		{"of a topic that was deleted", false, false, false, "", "t-0-stray", 0},
+		{"copy in progress", true, false, true, "/b", "t-0", 3},
+		{"assigned to target, current log exists", true, true, true, "/b", "t-0", 3},
+		{"assigned to target, current log missing", true, true, false, "/b", "t-0", 3},
+		{"topic deleted", false, false, false, "", "t-0-stray", 0},
 	} {
-		fs, there := leftMoving(t, c.current)
-		n := &node{t: t, replay: metadata.NewReplay(metadata.Empty("c")), values: newNode(t).values}
+		fs, target := interruptedMoveFS(t, c.current)
+		n := &testNode{t: t, replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
 		n.startLazily(fs, "/a", "/b")
 		records := topicRecords("other", 9, 1, 1)
 		if c.known {
 			records = topicRecords("t", 7, 1, 1)
 			if c.assigned {
-				records[1].(*metadata.PartitionRecord).Directories = []metadata.UUID{there}
+				records[1].(*metadata.PartitionRecord).Directories = []metadata.UUID{target}
 			}
 		}
 		_, _, err := n.replay.Batch(records, metadata.Position{Offset: 10, Epoch: 1})
 		require.NoError(t, err)
-		n.firstApply()
-		n.opening.Wait()
-		if p := n.find("t", 0); p != nil {
-			require.True(t, p.Unopened(), "%s: the first image is of the broker's last life, whose term must not begin again", c.name)
+		n.applyStartupImage()
+		n.background.Wait()
+		if p := n.findPartition("t", 0); p != nil {
+			require.True(t, p.Unopened(), "%s: the previous incarnation's leader epoch must not be restarted", c.name)
 		}
 		n.OpenAll()
-		n.opening.Wait()
-		require.Equal(t, []string{c.left}, names(t, fs), c.name)
+		n.background.Wait()
+		require.Equal(t, []string{c.left}, targetDirEntries(t, fs), c.name)
 		if c.known {
 			log := n.Partition("t", 0).Log()
 			require.Equal(t, c.dir, log.Dir(), c.name)
 			require.Equal(t, c.end, log.LogEndOffset(), c.name)
 			mustAppend(t, n.Partition("t", 0), 1)
 			n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
-			n.opening.Wait()
-			require.NotContains(t, names(t, fs), "t-0-future", "the copy goes with its topic")
+			n.background.Wait()
+			require.NotContains(t, targetDirEntries(t, fs), "t-0-future", "the future log must be deleted with its topic")
 		}
 		require.NoError(t, n.store.Close(1))
 	}

@@ -1,0 +1,205 @@
+package replication
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
+	"minikafka/internal/vfs"
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// newTwoDirNode returns a node with log directories /a and /b, and its partition t-0.
+func newTwoDirNode(t *testing.T, records ...metadata.Record) (*testNode, *Partition) {
+	t.Helper()
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
+	n.startLazily(n.fs, "/a", "/b")
+	t.Cleanup(func() { _ = n.store.Close(1) })
+	n.applyStartupImage()
+	n.apply(records...)
+	return n, n.Partition("t", 0)
+}
+
+func otherDir(p *Partition) string {
+	if p.Log().Dir() == "/a" {
+		return "/b"
+	}
+	return "/a"
+}
+
+// readAllBatches returns the raw bytes of each batch in log.
+func readAllBatches(t *testing.T, log *logstore.Log) (list []string) {
+	t.Helper()
+	require.NoError(t, log.Batches(log.LogStartOffset(), log.LogEndOffset(), func(b protocol.Batch) error {
+		list = append(list, string(b))
+		return nil
+	}))
+	return list
+}
+
+// Several goroutines append while the log moves back and forth between directories.
+func TestLogDirMovePreservesConcurrentAppends(t *testing.T) {
+	n, p := newTwoDirNode(t, topicRecords("t", 7, 1, 1)...)
+	defer n.Close()
+	stop := make(chan struct{})
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	var offsets []int64
+	for range 3 {
+		wg.Go(func() {
+			for {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				r, err := p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: -1, ProduceVersion: 9})
+				if err != nil {
+					t.Errorf("append: %v", err)
+					return
+				}
+				mu.Lock()
+				offsets = append(offsets, r.FirstOffset)
+				mu.Unlock()
+			}
+		})
+	}
+	for range 10 {
+		to := otherDir(p)
+		require.NoError(t, n.AlterLogDir(p, to))
+		require.Eventually(t, func() bool { return p.Log().Dir() == to }, 20*time.Second, time.Millisecond)
+	}
+	close(stop)
+	wg.Wait()
+	slices.Sort(offsets)
+	require.Len(t, readAllBatches(t, p.Log()), len(offsets))
+	for i, offset := range offsets {
+		require.EqualValues(t, i, offset)
+	}
+}
+
+// startManualMove starts a log directory move that the test advances itself.
+func (n *testNode) startManualMove(p *Partition) *logDirMove {
+	n.simulated = true
+	require.NoError(n.t, n.AlterLogDir(p, otherDir(p)))
+	return n.mover.activeMoves()[0]
+}
+
+// During a move, a follower's log is truncated and gets different records at the same offsets.
+func TestFutureLogIsTruncatedWithCurrentLog(t *testing.T) {
+	n, p := newTwoDirNode(t, replicatedTopic(2, 1, 2)...)
+	replicate := func(epoch int32, count int) {
+		end := p.log.LogEndOffset()
+		for i := range count {
+			b := protocol.Batch(testBatch(t, 1))
+			b.SetBaseOffset(end + int64(i))
+			b.SetLeaderEpoch(epoch)
+			require.NoError(t, p.appendAsFollower(p.currentFetchPosition(p.role.Load().leaderEpoch), b, 1, 0))
+		}
+	}
+	epoch := p.role.Load().leaderEpoch
+	replicate(epoch, 10)
+	move := n.startManualMove(p)
+	require.False(t, n.advanceMove(&logDirMove{p: p}))
+	future := n.store.Future(p.tp)
+	require.EqualValues(t, 10, future.LogEndOffset())
+
+	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(epoch), 4, false))
+	n.apply(electionRecord(2, 1, 2))
+	require.Greater(t, p.role.Load().leaderEpoch, epoch)
+	replicate(p.role.Load().leaderEpoch, 9)
+	want, from := readAllBatches(t, p.log), p.log.Dir()
+	require.Len(t, want, 13)
+	for !n.advanceMove(move) {
+		require.NoError(t, future.Usable())
+	}
+	require.NotEqual(t, from, p.log.Dir())
+	require.Equal(t, want, readAllBatches(t, p.log))
+}
+
+func TestLogDirMoveStopsOnCancelOrTopicDeletion(t *testing.T) {
+	n, p := newTwoDirNode(t, topicRecords("t", 7, 1, 1)...)
+	mustAppend(t, p, 3)
+	source, target := p.Log().Dir(), otherDir(p)
+	move := n.startManualMove(p)
+	require.Equal(t, target, n.store.FutureDir(p.tp))
+	require.False(t, n.advanceMove(move))
+	require.NoError(t, n.AlterLogDir(p, source))
+	require.Empty(t, n.store.FutureDir(p.tp))
+	require.True(t, n.advanceMove(move))
+	require.Equal(t, source, p.Log().Dir())
+
+	move = n.startManualMove(p)
+	n.simulated = false
+	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
+	n.background.Wait()
+	require.Empty(t, n.store.FutureDir(p.tp))
+	require.True(t, n.advanceMove(move))
+	n.Close()
+}
+
+func TestLogDirMovesShareOneThrottle(t *testing.T) {
+	n, _ := newTwoDirNode(t)
+	n.mover.debtBytes = 1000
+	require.Zero(t, n.moveThrottleDelay())
+	require.Zero(t, n.mover.debtBytes, "an unlimited rate must clear the throttle debt")
+	n.values = n.values.WithDynamic(map[string]string{config.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name(): "400"}, nil)
+	n.mover.debtBytes = 1000
+	require.Equal(t, []time.Duration{time.Second, time.Second, time.Second / 2, 0}, []time.Duration{n.moveThrottleDelay(), n.moveThrottleDelay(), n.moveThrottleDelay(), n.moveThrottleDelay()})
+}
+
+// The topic is deleted and recreated with the same name while the broker is down.
+func TestRecreatedTopicIgnoresStaleFutureLog(t *testing.T) {
+	n, p := newTwoDirNode(t, topicRecords("t", 7, 1, 1)...)
+	for range 5 { // Use different batch boundaries than the recreated topic.
+		mustAppend(t, p, 1)
+	}
+	require.False(t, n.advanceMove(n.startManualMove(p)))
+	n.Close()
+	require.NoError(t, n.store.Close(1))
+
+	restarted := &testNode{t: t, fs: n.fs, replay: metadata.NewReplay(metadata.Empty("c")), values: n.values}
+	restarted.startLazily(n.fs, "/a", "/b")
+	defer func() { require.NoError(t, restarted.store.Close(1)) }()
+	defer restarted.Close()
+	restarted.simulated = true
+	_, _, err := restarted.replay.Batch(topicRecords("t", 8, 1, 1), metadata.Position{Offset: 2, Epoch: 1})
+	require.NoError(t, err)
+	restarted.applyStartupImage()
+	p = restarted.Partition("t", 0)
+	for range 2 {
+		_, err := p.Append(AppendRequest{Batch: testBatch(t, 5), Acks: -1, ProduceVersion: 9})
+		require.NoError(t, err)
+	}
+	want := readAllBatches(t, p.Log())
+	for _, move := range restarted.mover.activeMoves() {
+		for !restarted.advanceMove(move) {
+			require.EqualValues(t, 8, p.Log().TopicID()[0])
+		}
+	}
+	require.Equal(t, want, readAllBatches(t, p.Log()))
+	require.EqualValues(t, 8, p.Log().TopicID()[0])
+}
+
+func TestFutureLogTracksTopicConfigChanges(t *testing.T) {
+	n, p := newTwoDirNode(t, topicRecords("t", 7, 1, 1)...)
+	mustAppend(t, p, 5)
+	move := n.startManualMove(p)
+	require.False(t, n.advanceMove(move))
+	before := n.store.Future(p.tp).Config()
+	hours := "1234567"
+	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "retention.ms", Value: &hours})
+	mustAppend(t, p, 1)
+	future := n.store.Future(p.tp)
+	for !n.advanceMove(move) {
+		require.NoError(t, future.Usable())
+	}
+	require.NotEqual(t, before, future.Config())
+	require.Equal(t, p.Log().Config(), future.Config())
+}

@@ -1,0 +1,28 @@
+package replication
+
+// This file holds the Partition methods that coordinators use on their state partitions.
+
+// CheckWritable returns nil if an acks=all write in leaderEpoch would be accepted now.
+func (p *Partition) Writable(leaderEpoch int32) error {
+	role := p.role.Load()
+	if err := role.checkLeader(leaderEpoch); err != nil || role.soleReplica {
+		return err
+	}
+	if p.underMinISR() {
+		return ErrNotEnoughReplicas
+	}
+	return nil
+}
+
+// HighWatermarkInEpoch returns the high watermark, or -1 if this broker no longer leads in
+// leaderEpoch: another leader's records may then occupy the same offsets.
+func (p *Partition) HighWatermarkOf(leaderEpoch int32) int64 {
+	highWatermark := p.highWatermark.Load() // Load before the role, which may change concurrently.
+	if p.role.Load().checkLeader(leaderEpoch) != nil {
+		return -1
+	}
+	return highWatermark
+}
+
+// MaxMessageBytes returns the topic's max.message.bytes.
+func (p *Partition) MaxMessageBytes() int32 { return p.config.Load().validate.MaxMessageBytes }

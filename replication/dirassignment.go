@@ -1,0 +1,154 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"minikafka/logstore"
+	"minikafka/metadata"
+)
+
+// The metadata log records each replica's log directory (KIP-858). At startup this distinguishes a
+// log that was never created from a log whose directory is missing. The former is created. The
+// latter stays offline until the directory returns or another replica can supply the records. Kafka
+// creates an empty log in both cases and so loses the records.
+
+// DirAssignment maps a local replica to the ID of its log directory.
+type Place struct {
+	Topic     metadata.UUID
+	Partition int32
+	Directory metadata.UUID
+}
+
+// isDirAssigned reports whether directory is an actual assignment, including LostDirectory.
+func isDirAssigned(directory metadata.UUID) bool {
+	return directory != metadata.UnassignedDirectory && directory != metadata.MigratingDirectory
+}
+
+// checkLogNotLost returns an error if a missing log existed before and so must not be recreated
+// empty.
+func (m *Manager) checkLogNotLost(p *Partition, state *metadata.Partition) error {
+	name := p.tp.String()
+	if path := m.o.Store.MissingFrom(p.tp); path != "" {
+		return fmt.Errorf("%w: log is missing: restore %s, or create an empty directory there to continue without its records", logstore.ErrStorage, path)
+	}
+	directory := state.DirectoryOf(m.o.NodeID)
+	if !isDirAssigned(directory) || slices.Contains(m.onlineDirIDs(), directory) {
+		return nil
+	}
+	location := "a log directory that is"
+	if directory != metadata.LostDirectory {
+		location = "the log directory with directory.id=" + directory.String() + " in its meta.properties, which is"
+	}
+	return fmt.Errorf("%w: the log is in %s offline or not in log.dirs; to continue without its records, create an empty directory %s in one of log.dirs",
+		logstore.ErrStorage, location, name)
+}
+
+// isOutOfSyncFollower reports whether another broker leads and this replica is in neither the ISR
+// nor the ELR.
+func (m *Manager) isOutOfSyncFollower(state *metadata.Partition) bool {
+	return state.Leader != metadata.NoLeader && state.Leader != m.o.NodeID &&
+		!slices.Contains(state.ISR, m.o.NodeID) && !slices.Contains(state.ELR, m.o.NodeID)
+}
+
+// canRefetchLog reports whether a lost log may be recreated and replicated from the leader. As in
+// Kafka, logs are not recreated while a directory is offline, because it may hold them.
+func (m *Manager) canRefetchLog(state *metadata.Partition) bool {
+	return m.isOutOfSyncFollower(state) && !m.anyDirOffline()
+}
+
+// errLogLost fails requests to a Partition that is being replaced because its log is unusable.
+var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", logstore.ErrStorage)
+
+func isCorrupt(log *logstore.Log) bool {
+	var corrupt *logstore.CorruptError
+	return errors.As(log.Usable(), &corrupt)
+}
+
+// isLogLost reports whether an opened partition's log is missing or corrupt.
+func (p *Partition) isLogLost() bool { return p.log == nil || isCorrupt(p.log) }
+
+// isLogUnusable reports whether the log has failed. It is false for an unopened log.
+func (p *Partition) isLogUnusable() bool {
+	return !p.Unopened() && (p.log == nil || p.log.Usable() != nil)
+}
+
+// canRecoverFromPeers reports whether another replica has all committed records and no directory,
+// which might hold the log, is offline. Otherwise only an operator may decide to discard records.
+func (m *Manager) canRecoverFromPeers(state *metadata.Partition) bool {
+	other := func(id int32) bool { return id != m.o.NodeID }
+	return (slices.ContainsFunc(state.ISR, other) || slices.ContainsFunc(state.ELR, other)) && !m.anyDirOffline()
+}
+
+// reportLogLost assigns the replica to LostDirectory, so the controller removes it from leadership
+// and the ISR. planReplicaUpdate then recreates the log.
+func (m *Manager) reportLogLost(p *Partition) {
+	m.o.Logger.Warn("local log is lost; recovering from other replicas", "topic", p.tp.Topic, "partition", p.tp.Partition)
+	if m.o.Placed != nil {
+		m.o.Placed(m.closing, []Place{{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.LostDirectory}})
+	}
+}
+
+// reportFollowerLogLost calls reportLogLost for a follower, whose leader has all committed records.
+func (m *Manager) reportFollowerLogLost(p *Partition) {
+	if !m.anyDirOffline() {
+		m.runInBackground(func() { m.reportLogLost(p) })
+	}
+}
+
+func (m *Manager) anyDirOffline() bool {
+	return slices.ContainsFunc(m.o.Store.Dirs(), func(d logstore.DirInfo) bool { return d.Offline })
+}
+
+// onlineDirIDs returns the IDs of the online log directories.
+func (m *Manager) onlineDirIDs() (ids []metadata.UUID) {
+	for _, d := range m.o.Store.Dirs() {
+		if !d.Offline {
+			ids = append(ids, metadata.UUID(d.ID))
+		}
+	}
+	return ids
+}
+
+// MismatchedDirAssignments returns the local replicas whose actual directory differs from the
+// metadata. last is this broker's previous registration. An unassigned replica without a log is
+// reported as lost if a directory of that registration is missing; otherwise its log was never
+// created.
+func (m *Manager) Places(last *metadata.Broker, image *metadata.Image) (assignments []Place) {
+	online := m.onlineDirIDs()
+	dirMissing := slices.ContainsFunc(last.Directories, func(id metadata.UUID) bool { return !slices.Contains(online, id) })
+	for t := range image.Topics() {
+		for i := range t.Partitions {
+			if !m.hasReplica(t, int32(i)) {
+				continue
+			}
+			assigned := t.Partitions[i].DirectoryOf(m.o.NodeID)
+			dirID, found := m.o.Store.DirOf(logstore.TopicPartition{Topic: t.Name, Partition: int32(i)})
+			actual := metadata.UUID(dirID)
+			if !found {
+				if isDirAssigned(assigned) || !dirMissing {
+					continue
+				}
+				actual = metadata.LostDirectory
+			}
+			if actual != assigned {
+				assignments = append(assignments, Place{Topic: t.ID, Partition: int32(i), Directory: actual})
+			}
+		}
+	}
+	return assignments
+}
+
+// reportDirAssignments reports the log directories of the given open partitions.
+func (m *Manager) reportDirAssignments(partitions []*Partition) {
+	var assignments []Place
+	for _, p := range partitions {
+		if !p.Unopened() && p.log != nil {
+			assignments = append(assignments, Place{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.UUID(p.log.DirID())})
+		}
+	}
+	if len(assignments) > 0 && m.o.Placed != nil {
+		m.o.Placed(m.closing, assignments)
+	}
+}

@@ -1,0 +1,66 @@
+package replication
+
+import "fmt"
+
+// A follower truncates its log when the leader reports a diverging epoch (see checkDivergence for
+// the leader's side) or when its fetch offset is out of range (see outofrange.go).
+
+// logView is the read-only view of the local log that truncation decisions need.
+type logView struct {
+	endOffset int64
+	// endOffsetForEpoch returns the largest leader epoch not above epoch and its end offset, or
+	// (-1, -1) if there is none.
+	endOffsetForEpoch func(epoch int32) (found int32, end int64)
+}
+
+func (p *Partition) localLogView() logView {
+	return logView{endOffset: p.log.LogEndOffset(), endOffsetForEpoch: p.log.EndOffsetForEpoch}
+}
+
+// truncationOffset returns the offset to truncate to, given the leader's diverging epoch and its
+// end offset (KIP-101, KIP-595). If the local log lacks that epoch, it returns the end of the
+// preceding local epoch, and the next fetch repeats the comparison from there.
+func (f *partitionFetchState) truncationOffset(log logView, epoch int32, end int64) int64 {
+	localEpoch, localEnd := log.endOffsetForEpoch(epoch)
+	switch {
+	case localEpoch < 0:
+		return 0 // The logs have no common prefix.
+	case localEpoch == epoch:
+		return min(localEnd, end, log.endOffset)
+	}
+	return min(localEnd, log.endOffset)
+}
+
+// resolveOutOfRange returns the truncation needed when the local log end offset lies outside the
+// leader's offset range, or actionAppend if it lies inside.
+func (f *partitionFetchState) resolveOutOfRange(log logView, leaderStart, leaderEnd int64) (fetchAction, int64) {
+	f.outOfRange = false
+	switch {
+	case leaderEnd < log.endOffset:
+		return actionTruncate, leaderEnd
+	case leaderStart > log.endOffset:
+		return actionTruncateFully, leaderStart
+	}
+	return actionAppend, 0
+}
+
+// truncateAsFollower truncates the log to offset. If fully is set, it empties the log and restarts
+// it at offset. It is a no-op if the log has changed since the fetch.
+func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fully bool) error {
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	if err := p.checkFollowing(requested.leaderEpoch); err != nil || requested != p.currentFetchPosition(requested.leaderEpoch) {
+		return err
+	}
+	truncateLog := p.log.TruncateTo
+	if fully {
+		truncateLog = p.log.TruncateFullyAndStartAt
+	}
+	if err := truncateLog(offset); err != nil {
+		return fmt.Errorf("truncating %v to %d: %w", p.tp, offset, err)
+	}
+	p.publishMu.Lock()
+	p.highWatermark.Store(p.log.HighWatermark())
+	p.publishMu.Unlock()
+	return nil
+}

@@ -1,0 +1,62 @@
+package replication
+
+import "math"
+
+// FollowerFetch is the replica state that a follower reports in a Fetch request.
+type FollowerFetch struct {
+	Replica     int32
+	BrokerEpoch int64 // -1 if the request has no broker epoch.
+	Offset      int64 // The follower's log end offset.
+	LastEpoch   int32 // Leader epoch of the follower's last record, or -1.
+	LogStart    int64
+	// Eligible is true if the broker is registered with BrokerEpoch, unfenced and not shutting
+	// down.
+	Eligible bool
+	Woken    *Woken // Collects unblocked delayed operations; may be nil.
+}
+
+// UpdateFollowerState records a follower's progress, which may advance the high watermark or expand
+// the ISR. It returns the errors of CheckEpoch, which it also uses for an unassigned replica or a
+// stale broker epoch.
+func (p *Partition) Fetched(f FollowerFetch, currentLeaderEpoch int32) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.role.Load().checkLeader(currentLeaderEpoch); err != nil {
+		return err
+	}
+	if !p.isFollowerLogPrefix(f) {
+		// A diverged follower's offset does not count as progress. Read reports the divergence.
+		return nil
+	}
+	before := p.isr.lowWatermark(math.MaxInt64)
+	proposal, known := p.isr.onFetch(followerFetch{
+		replica: f.Replica, offset: f.Offset, logStart: f.LogStart, brokerEpoch: f.BrokerEpoch, eligible: f.Eligible, now: p.now(),
+	})
+	switch {
+	case !known && currentLeaderEpoch >= 0:
+		return ErrUnknownLeaderEpoch
+	case !known:
+		return ErrNotLeader
+	}
+	if proposal != nil {
+		p.alterPartition.changes.Expands.Add(1)
+		p.alterPartition.enqueue(p)
+	}
+	p.publishHighWatermark(p.isr.highWatermark, f.Woken)
+	if p.isr.lowWatermark(math.MaxInt64) > before {
+		p.watchers.wake(nil) // Delayed DeleteRecords requests wait for the low watermark.
+	}
+	return nil
+}
+
+// isFollowerLogPrefix reports whether the follower's log is a prefix of the leader's.
+func (p *Partition) isFollowerLogPrefix(f FollowerFetch) bool {
+	if f.Offset < p.log.LogStartOffset() || f.Offset > p.log.LogEndOffset() {
+		return false
+	}
+	if f.LastEpoch < 0 {
+		return true
+	}
+	epoch, end := p.log.EndOffsetForEpoch(f.LastEpoch)
+	return epoch == f.LastEpoch && end >= f.Offset
+}

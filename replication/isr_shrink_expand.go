@@ -1,0 +1,72 @@
+package replication
+
+import (
+	"slices"
+	"time"
+)
+
+// This file decides when the leader shrinks or expands the ISR. Manager.runISRShrinkLoop triggers
+// the periodic check, and alterpartition.go sends the proposals to the controller.
+
+// maybeShrink proposes an ISR without the lagging members. It returns nil if all members are caught
+// up or a proposal is pending. It is called every replica.lag.time.max.ms / 2.
+func (s *isrTracker) maybeShrink(now time.Time) []int32 {
+	if s.state != isrCommitted {
+		return nil
+	}
+	keep := make([]int32, 0, len(s.committed))
+	for _, id := range s.committed {
+		f := s.findFollower(id)
+		if id == s.self || f != nil && f.isCaughtUp(s.logEnd, now, s.maxLag) {
+			keep = append(keep, id)
+		}
+	}
+	if len(keep) == len(s.committed) {
+		return nil
+	}
+	s.propose(isrPendingShrink, keep)
+	return keep
+}
+
+// maybeExpand proposes adding f to the ISR once it has reached both the high watermark and the
+// leader epoch start offset. It returns the proposed ISR, or nil.
+func (s *isrTracker) maybeExpand(f *followerState) []int32 {
+	if s.state != isrCommitted || slices.Contains(s.committed, f.id) || !f.eligible ||
+		f.logEndOffset < s.highWatermark || f.logEndOffset < s.epochStart {
+		return nil
+	}
+	s.propose(isrPendingExpand, append(slices.Clone(s.committed), f.id))
+	return s.proposed
+}
+
+func (s *isrTracker) propose(state isrState, members []int32) {
+	s.state, s.proposed = state, members
+	s.proposalSeq++
+	for i := range s.followers {
+		s.followers[i].proposedEpoch = s.followers[i].brokerEpoch
+	}
+}
+
+// commitISR applies the controller's ISR, from an AlterPartition response or the metadata log. It
+// ignores partition epochs that are not newer than the current one.
+func (s *isrTracker) commitISR(members []int32, partitionEpoch int32, now time.Time) {
+	if partitionEpoch <= s.partitionEpoch {
+		return
+	}
+	for i := range s.followers {
+		// The controller may have removed the follower because its disk failed.
+		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) {
+			f.resetCaughtUp()
+		}
+	}
+	s.committed, s.partitionEpoch = slices.Clone(members), partitionEpoch
+	s.state, s.proposed = isrCommitted, nil
+	s.advanceHighWatermark(now)
+}
+
+// rejectProposal reverts to the committed ISR after OPERATION_NOT_ATTEMPTED or INELIGIBLE_REPLICA.
+// After other errors, the proposal stays pending until the metadata log resolves it.
+func (s *isrTracker) rejectProposal(now time.Time) {
+	s.state, s.proposed = isrCommitted, nil
+	s.advanceHighWatermark(now)
+}

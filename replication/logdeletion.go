@@ -1,0 +1,84 @@
+package replication
+
+import (
+	"sync"
+
+	"minikafka/logstore"
+)
+
+// pendingDeletions tracks the logs of removed partitions that are still on disk. A new partition
+// with the same name waits for the deletion before creating its log. The zero value is ready to
+// use.
+type pendingDeletions struct {
+	mu   sync.Mutex
+	logs map[logstore.TopicPartition]chan struct{} // Closed when the log is deleted.
+}
+
+// add registers a deletion and returns the done channel of the previous deletion of tp, or nil.
+func (l *pendingDeletions) add(tp logstore.TopicPartition, done chan struct{}) (previous chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.logs == nil {
+		l.logs = map[logstore.TopicPartition]chan struct{}{}
+	}
+	previous, l.logs[tp] = l.logs[tp], done
+	return previous
+}
+
+func (l *pendingDeletions) finish(tp logstore.TopicPartition, done chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	close(done)
+	if l.logs[tp] == done {
+		delete(l.logs, tp)
+	}
+}
+
+// doneChan returns a channel that is closed when tp's old log is deleted, or nil if none is
+// pending.
+func (l *pendingDeletions) doneChan(tp logstore.TopicPartition) <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.logs[tp]
+}
+
+// removePartitions takes partitions offline, fails their waiters with reason and deletes their logs
+// in the background. Nil entries are skipped.
+func (m *Manager) removePartitions(partitions []*Partition, reason error) {
+	type deletion struct {
+		p              *Partition
+		previous, done chan struct{}
+	}
+	var list []deletion
+	for _, p := range partitions {
+		if p == nil {
+			continue
+		}
+		m.fetchers.removePartition(p)
+		p.markOffline(reason)
+		done := make(chan struct{})
+		list = append(list, deletion{p, m.deletions.add(p.tp, done), done})
+	}
+	deleteAll := func() {
+		for _, d := range list {
+			if d.previous != nil {
+				<-d.previous
+			}
+			m.deleteLog(d.p)
+			m.deletions.finish(d.p.tp, d.done)
+		}
+	}
+	if len(list) > 0 && !m.runInBackground(deleteAll) {
+		deleteAll()
+	}
+}
+
+// deleteLog waits for in-flight writes and deletes p's log.
+func (m *Manager) deleteLog(p *Partition) {
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	p.pendingOpen.Store(nil)
+	if err := m.o.Store.Delete(p.tp); err != nil {
+		m.o.Logger.Error("failed to delete log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	}
+}

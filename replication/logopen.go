@@ -1,0 +1,370 @@
+package replication
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"minikafka/config"
+	"minikafka/logstore"
+	"minikafka/metadata"
+)
+
+// pendingOpen holds the state of a partition whose log is not loaded or created yet.
+type pendingOpen struct {
+	// Closed once the log of a deleted same-named partition is removed. Nil if there is none.
+	oldLogDeleted <-chan struct{}
+	expectLog     bool
+	// The log was lost or corrupt and is replicated again from the leader.
+	refetch bool
+	// Latest partition metadata. state and roleCtx are guarded by Partition.mu.
+	state   *metadata.Partition
+	roleCtx roleContext
+}
+
+// IsInitialized reports whether the log is open and, on a leader, the leader epoch has started. The
+// next append then lands at the log end offset.
+func (p *Partition) Settled() bool { return !p.Unopened() && !p.role.Load().needsEpochStart() }
+
+// applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
+// no disk I/O.
+func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c roleContext) {
+	p := w.partition
+	if p == nil {
+		p = &Partition{tp: w.tp, topicID: w.topic.id, config: &w.topic.config, clock: m.o.Clock, alterPartition: m.alterPartition, throttles: m.throttles}
+		p.pendingOpen.Store(&pendingOpen{oldLogDeleted: m.deletions.doneChan(w.tp), expectLog: w.expectLog, state: w.state, roleCtx: c})
+		*w.slot = p
+		return
+	}
+	if p.applyState(w.state, c); !p.Unopened() && p.role.Load().needsEpochStart() {
+		m.runInBackground(func() { m.startLeaderEpoch(p) })
+	}
+}
+
+func (p *Partition) applyState(state *metadata.Partition, c roleContext) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if u := p.pendingOpen.Load(); u != nil {
+		u.state, u.roleCtx = state, c
+		return
+	}
+	p.applyStateLocked(state, c)
+}
+
+// startLeaderEpoch starts p's leader epoch, waiting for appends of the previous epoch. On failure
+// it takes p offline.
+func (m *Manager) startLeaderEpoch(p *Partition) {
+	if err := p.startLeaderEpoch(); err != nil {
+		m.handleEpochStartError(p, err)
+	}
+}
+
+func (m *Manager) handleEpochStartError(p *Partition, err error) {
+	m.o.Logger.Error("failed to start leader epoch; taking partition offline", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	p.markOffline(err)
+}
+
+// Lookup is like Partition but does not open the log. isNew reports that the log has not been
+// created yet and has never had records.
+func (m *Manager) Hosted(name string, partition int32) (p *Partition, isNew bool) {
+	p = m.findPartition(name, partition)
+	if p == nil {
+		return nil, false
+	}
+	u := p.pendingOpen.Load()
+	return p, u != nil && !u.expectLog && !m.o.Store.Unloaded(p.tp) && m.initialLogFor(p.tp) == nil
+}
+
+// Unopened reports whether the partition's log still has to be loaded or created.
+func (p *Partition) Unopened() bool { return p.pendingOpen.Load() != nil }
+
+// awaitsLogDeletion reports whether the log of a deleted same-named topic blocks log creation.
+func (p *Partition) awaitsLogDeletion() bool {
+	u := p.pendingOpen.Load()
+	if u == nil || u.oldLogDeleted == nil {
+		return false
+	}
+	select {
+	case <-u.oldLogDeleted:
+		return false
+	default:
+		return true
+	}
+}
+
+// openPartition loads or creates the log and applies the partition's role, once. It returns when
+// the partition is usable or offline.
+func (m *Manager) openPartition(p *Partition) {
+	if !p.Unopened() {
+		return
+	}
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	u := p.pendingOpen.Load()
+	if u == nil {
+		return
+	}
+	err := m.openLog(p, u)
+	if err != nil {
+		m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	}
+	state := p.finishOpen(u, err)
+	if err := p.startLeaderEpochLocked(); err != nil {
+		m.handleEpochStartError(p, err)
+	}
+	if (err != nil || p.log != nil && isCorrupt(p.log)) && m.canRecoverFromPeers(state) {
+		m.runInBackground(func() { m.reportLogLost(p) })
+	}
+	if u.refetch {
+		m.runInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
+	}
+}
+
+// finishOpen applies the latest role and topic config after the log was opened.
+func (p *Partition) finishOpen(u *pendingOpen, err error) *metadata.Partition {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil && !p.isOffline() {
+		p.markOfflineLocked(err)
+	}
+	if p.log != nil {
+		p.applyConfigLocked()
+	}
+	p.applyStateLocked(u.state, u.roleCtx)
+	p.pendingOpen.Store(nil)
+	return u.state
+}
+
+// isOffline reports whether the partition is permanently out of service. It may be called before
+// the role is set.
+func (p *Partition) isOffline() bool {
+	r := p.role.Load()
+	return r != nil && r.offlineErr != nil
+}
+
+// openLog loads or creates the log. If it fails, requests to the partition return its error.
+func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
+	if u.oldLogDeleted != nil {
+		<-u.oldLogDeleted
+	}
+	if p.isOffline() {
+		return nil
+	}
+	p.mu.RLock()
+	state, c := u.state, p.config.Load().log
+	p.mu.RUnlock()
+	log := m.o.Store.LogOf(p.tp, c)
+	if log != nil && metadata.UUID(log.TopicID()) != p.topicID {
+		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {
+			return err
+		}
+	}
+	if log != nil && isCorrupt(log) && m.canRefetchLog(state) {
+		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader", "topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
+		if err := m.o.Store.MarkStray(p.tp); err != nil {
+			return err
+		}
+		u.refetch = true
+	}
+	// An out-of-sync follower must not restore a stray log: in a compacted topic it could resurrect
+	// keys whose tombstones have been removed.
+	if !m.isOutOfSyncFollower(state) {
+		if err := m.o.Store.TakeBack(p.tp, logstore.UUID(p.topicID)); err != nil {
+			return err
+		}
+	}
+	if log = m.o.Store.LogOf(p.tp, c); log != nil {
+		p.log = log
+		p.highWatermark.Store(log.HighWatermark())
+		return nil
+	}
+	if u.expectLog && !u.refetch {
+		if err := m.checkLogNotLost(p, state); err != nil {
+			if !m.canRefetchLog(state) {
+				return err
+			}
+			m.o.Logger.Warn("log is missing; replicating it again from the leader", "topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
+			m.o.Store.Forget(p.tp)
+			u.refetch = true
+		}
+	}
+	log, err := m.o.Store.Create(p.tp, p.topicID, c)
+	p.log = log
+	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
+		err = log.Fill(copied)
+		p.highWatermark.Store(log.HighWatermark())
+	}
+	return err
+}
+
+// SetInitialLogs sets the contents of logs created from now on. A log is filled completely before
+// its first use. With nil, new logs start empty again.
+func (m *Manager) Fill(copies map[logstore.TopicPartition]*logstore.Copy) {
+	m.initialLogs.Store(&copies)
+}
+
+func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Copy {
+	if copies := m.initialLogs.Load(); copies != nil {
+		return (*copies)[tp]
+	}
+	return nil
+}
+
+// resolveTopicIDMismatch handles a log whose stored topic ID differs from the metadata. A power
+// failure may have lost or torn partition.metadata, but may also have undone the deletion of a
+// same-named topic. So if another replica leads, the records are replicated again instead of
+// trusted.
+func (m *Manager) resolveTopicIDMismatch(p *Partition, log *logstore.Log, state *metadata.Partition) error {
+	if log.LogEndOffset() == 0 || !m.canRefetchLog(state) {
+		if adopted, err := log.AdoptTopicID(p.topicID); adopted || err != nil {
+			return err
+		}
+	}
+	// The topic may have been deleted and recreated while this broker was down.
+	m.markLogStray(p.tp)
+	return nil
+}
+
+// OpenAll opens all unopened logs on num.recovery.threads.per.data.dir background goroutines and
+// resumes log directory moves. Call it only after the broker has registered: earlier images
+// describe its previous incarnation, whose leader epochs must not be restarted.
+func (m *Manager) OpenAll() {
+	m.resumeLogDirMoves()
+	pending, next := m.unopenedPartitions(), new(atomic.Int64)
+	for range min(int(config.Get(m.o.Config(), config.NumRecoveryThreadsPerDataDir)), len(pending)) {
+		m.runInBackground(func() { m.runOpenWorker(m.closing, pending, next) })
+	}
+}
+
+// logOpenConcurrency is the number of logs that OpenAndWait or a fetcher opens in parallel.
+const logOpenConcurrency = 8
+
+// OpenAndWait opens the logs of the given partitions, or of all partitions if only is nil. It
+// returns when they are open or ctx is done.
+func (m *Manager) Settle(ctx context.Context, only map[logstore.TopicPartition]bool) {
+	var pending []*Partition
+	for tp := range only {
+		if p := m.findPartition(tp.Topic, tp.Partition); p != nil && p.Unopened() {
+			pending = append(pending, p)
+		}
+	}
+	if only == nil {
+		pending = m.unopenedPartitions()
+	}
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(logOpenConcurrency, len(pending)) {
+		workers.Go(func() { m.runOpenWorker(ctx, pending, &next) })
+	}
+	workers.Wait()
+}
+
+// maxLogOpenWait limits how long a fetcher blocks on opening logs. It is also the interval at which
+// the fetcher polls logs that are still opening.
+const maxLogOpenWait = 50 * time.Millisecond
+
+// openFollowerLogs opens the logs of follower partitions. It waits at most maxLogOpenWait, because
+// a log may need recovery.
+func (m *Manager) openFollowerLogs(logs []*Partition) {
+	ready := logs[:0:0]
+	// Logs blocked on a deletion get their own goroutines, so they do not occupy the workers.
+	for _, p := range logs {
+		if !p.awaitsLogDeletion() || !m.runInBackground(func() { m.openPartition(p) }) {
+			ready = append(ready, p)
+		}
+	}
+	var next atomic.Int64
+	done := make(chan struct{}, logOpenConcurrency)
+	open := func() {
+		m.runOpenWorker(m.closing, ready, &next)
+		done <- struct{}{}
+	}
+	workers := min(logOpenConcurrency, len(ready))
+	for range workers {
+		if !m.runInBackground(open) {
+			open()
+		}
+	}
+	timer := m.o.Clock.NewTimer(maxLogOpenWait)
+	defer timer.Stop()
+	for range workers {
+		select {
+		case <-done:
+		case <-timer.C():
+			return
+		}
+	}
+}
+
+func (m *Manager) unopenedPartitions() []*Partition {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	var pending []*Partition
+	for _, t := range m.topics {
+		for _, p := range *t.partitions.Load() {
+			if p != nil && p.pendingOpen.Load() != nil {
+				pending = append(pending, p)
+			}
+		}
+	}
+	return pending
+}
+
+// LoadProgress returns the number of local partitions and how many of them are loaded. New
+// partitions count as loaded, because only logs that existed at startup are slow to open.
+func (m *Manager) Opened() (total, opened int) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, t := range m.topics {
+		for _, p := range *t.partitions.Load() {
+			if p == nil {
+				continue
+			}
+			total++
+			if u := p.pendingOpen.Load(); u == nil || !u.expectLog {
+				opened++
+			}
+		}
+	}
+	return total, opened
+}
+
+// scheduleLogCreation creates the logs of new partitions after logCreationDelay, unless they are
+// used earlier, and then reports their directories if unassigned is set.
+func (m *Manager) scheduleLogCreation(partitions []*Partition, unassigned bool) {
+	if len(partitions) == 0 {
+		return
+	}
+	m.runInBackground(func() {
+		timer := m.o.Clock.NewTimer(logCreationDelay)
+		defer timer.Stop()
+		select {
+		case <-timer.C():
+			m.runOpenWorker(m.closing, partitions, new(atomic.Int64))
+			if unassigned {
+				m.reportDirAssignments(partitions)
+			}
+		case <-m.closing.Done():
+		}
+	})
+}
+
+// runInBackground runs f on a goroutine that Close waits for. It returns false without running f
+// after Close or in a simulation.
+func (m *Manager) runInBackground(f func()) bool {
+	m.backgroundMu.Lock()
+	defer m.backgroundMu.Unlock()
+	if m.closing.Err() != nil || m.simulated {
+		return false
+	}
+	m.background.Go(f)
+	return true
+}
+
+// runOpenWorker opens partitions until none remain. Concurrent workers share the index next.
+func (m *Manager) runOpenWorker(ctx context.Context, partitions []*Partition, next *atomic.Int64) {
+	for i := next.Add(1) - 1; int(i) < len(partitions) && ctx.Err() == nil; i = next.Add(1) - 1 {
+		m.openPartition(partitions[i])
+	}
+}

@@ -1,0 +1,115 @@
+package replication
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"minikafka/config"
+	"minikafka/metadata"
+)
+
+// This file holds the Manager's work for replicated partitions: fetcher assignment and periodic ISR
+// checks.
+
+// isrEligibility returns a predicate that reports whether a broker may join an ISR.
+func isrEligibility(image *metadata.Image) func(id int32) bool {
+	return func(id int32) bool { b := image.Broker(id); return b != nil && b.Active() }
+}
+
+// updateFetchers starts or stops fetching for each changed partition.
+func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate) {
+	for i := range updates {
+		w := &updates[i]
+		p, leader := *w.slot, image.Broker(w.state.Leader)
+		if len(w.state.Replicas) > 1 {
+			m.startISRTasks.Do(func() {
+				m.runInBackground(func() { m.alterPartition.run(m.closing) })
+				m.runInBackground(m.runISRShrinkLoop)
+			})
+		}
+		if leader == nil || leader.ID == m.o.NodeID {
+			m.fetchers.removePartition(p)
+			continue
+		}
+		m.fetchers.addPartition(p, leader, w.state.LeaderEpoch)
+	}
+}
+
+// applyBrokers applies broker registration changes. Fenced brokers outside the ISR stop holding
+// back high watermarks, and fetchers reconnect to leaders whose address changed.
+func (m *Manager) applyBrokers(image *metadata.Image, delta *metadata.Delta) {
+	for _, id := range slices.Sorted(maps.Keys(delta.Brokers)) {
+		if b := image.Broker(id); b != nil && id != m.o.NodeID {
+			m.fetchers.updateLeaderAddress(b)
+		}
+	}
+	eligible := isrEligibility(image)
+	m.forEachReplicatedLeader(func(p *Partition) {
+		p.isr.setEligible(eligible)
+		if p.isr.advanceHighWatermark(p.now()) {
+			p.publishHighWatermark(p.isr.highWatermark, nil)
+		}
+		p.watchers.wake(nil) // DeleteRecords waits only for live replicas.
+	})
+}
+
+// forEachReplicatedLeader calls f, with p.mu held, for each open leader partition that has
+// followers.
+func (m *Manager) forEachReplicatedLeader(f func(p *Partition)) {
+	m.mu.RLock()
+	lists := make([][]*Partition, 0, len(m.topics))
+	for _, t := range m.topics {
+		lists = append(lists, *t.partitions.Load())
+	}
+	m.mu.RUnlock()
+	for _, list := range lists {
+		for _, p := range list {
+			if p == nil || p.pendingOpen.Load() != nil {
+				continue
+			}
+			if r := p.role.Load(); r.isLeader && !r.soleReplica {
+				p.withLeaderLock(f)
+			}
+		}
+	}
+}
+
+func (p *Partition) withLeaderLock(f func(*Partition)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isr != nil {
+		f(p)
+	}
+}
+
+// runISRShrinkLoop removes lagging followers from ISRs every replica.lag.time.max.ms / 2.
+func (m *Manager) runISRShrinkLoop() {
+	for m.closing.Err() == nil {
+		m.sleep(config.Get(m.o.Config(), config.ReplicaLagTimeMaxMs) / 2)
+		m.maybeShrinkISRs()
+	}
+}
+
+func (m *Manager) maybeShrinkISRs() {
+	m.forEachReplicatedLeader(func(p *Partition) {
+		now := p.now()
+		if p.isr.maybeShrink(now) != nil {
+			m.alterPartition.changes.Shrinks.Add(1)
+			m.alterPartition.enqueue(p)
+		}
+		// A replica that was about to join the ISR may have stopped fetching.
+		if p.isr.advanceHighWatermark(now) {
+			p.publishHighWatermark(p.isr.highWatermark, nil)
+		}
+	})
+}
+
+func (m *Manager) sleep(d time.Duration) {
+	timer := m.o.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-m.closing.Done():
+	}
+}

@@ -1,0 +1,114 @@
+package replication
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Sentinel ListOffsets timestamps.
+const (
+	latestTimestamp   = -1
+	earliestTimestamp = -2
+)
+
+// outOfRangePartitions recovers partitions whose fetch failed with OFFSET_OUT_OF_RANGE. Two
+// sequential ListOffsets requests get the leader's log start and end offsets, which determine where
+// to resume.
+type outOfRangePartitions struct {
+	f          *fetcher
+	partitions []*fetcherPartition
+	offsets    map[*fetcherPartition]*leaderOffsets
+}
+
+// leaderOffsets holds the leader's log start and end offsets, or a ListOffsets error code.
+type leaderOffsets struct {
+	start, end int64
+	code       int16
+}
+
+func (f *fetcher) newOutOfRangePartitions(partitions []*fetcherPartition) *outOfRangePartitions {
+	l := &outOfRangePartitions{f: f, partitions: partitions, offsets: map[*fetcherPartition]*leaderOffsets{}}
+	for _, p := range partitions {
+		l.offsets[p] = &leaderOffsets{}
+	}
+	return l
+}
+
+// recoverOutOfRange queries the leader's offset range and truncates the local logs to fit it.
+func (f *fetcher) recoverOutOfRange(ctx context.Context, partitions []*fetcherPartition) {
+	l := f.newOutOfRangePartitions(partitions)
+	for _, timestamp := range []int64{earliestTimestamp, latestTimestamp} {
+		resp, err := f.client.Do(ctx, l.buildRequest(timestamp))
+		if !l.handleResponse(timestamp, resp, err) {
+			return
+		}
+	}
+}
+
+func (l *outOfRangePartitions) buildRequest(timestamp int64) *kmsg.ListOffsetsRequest {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Version, req.ReplicaID, req.TimeoutMillis = 11, l.f.o.nodeID, int32(replicaFetchTimeout.Milliseconds())
+	for _, p := range l.partitions {
+		q := kmsg.NewListOffsetsRequestTopicPartition()
+		q.Partition, q.CurrentLeaderEpoch, q.Timestamp = p.key.partition, p.leaderEpoch, timestamp
+		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.p.tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}})
+	}
+	return req
+}
+
+// handleResponse processes a ListOffsets response or transport error. It reports whether the
+// request for the latest offsets must follow.
+func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Response, err error) (more bool) {
+	if err != nil {
+		l.f.resetSession()
+		for _, p := range l.partitions {
+			l.f.requeuePartition(p, err)
+		}
+		return false
+	}
+	l.recordOffsets(timestamp, resp.(*kmsg.ListOffsetsResponse))
+	if timestamp == earliestTimestamp {
+		return true
+	}
+	for _, p := range l.partitions {
+		e := l.offsets[p]
+		if e.code != 0 {
+			l.f.requeuePartition(p, kerr.ErrorForCode(e.code))
+			continue
+		}
+		action, offset := p.resolveOutOfRange(p.p.localLogView(), e.start, e.end)
+		var err error
+		if action != actionAppend {
+			err = p.p.truncateAsFollower(p.position, offset, action == actionTruncateFully)
+		}
+		l.f.requeuePartition(p, err)
+	}
+	return false
+}
+
+func (l *outOfRangePartitions) recordOffsets(timestamp int64, resp *kmsg.ListOffsetsResponse) {
+	offsets := map[string]map[int32]*kmsg.ListOffsetsResponseTopicPartition{}
+	for _, t := range resp.Topics {
+		if offsets[t.Topic] == nil {
+			offsets[t.Topic] = map[int32]*kmsg.ListOffsetsResponseTopicPartition{}
+		}
+		for i := range t.Partitions {
+			offsets[t.Topic][t.Partitions[i].Partition] = &t.Partitions[i]
+		}
+	}
+	for _, p := range l.partitions {
+		partResp, e := offsets[p.p.tp.Topic][p.key.partition], l.offsets[p]
+		switch {
+		case partResp == nil:
+			e.code = kerr.UnknownServerError.Code
+		case partResp.ErrorCode != 0:
+			e.code = partResp.ErrorCode
+		case timestamp == latestTimestamp:
+			e.end = partResp.Offset
+		default:
+			e.start = partResp.Offset
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package replication
+
+import (
+	"fmt"
+
+	"minikafka/logstore"
+)
+
+// This file holds the Partition methods used by the replica fetcher. Each write carries the
+// position of the fetch it results from, so a response from a previous leader has no effect. If the
+// log has changed since the fetch, the response neither appends nor truncates, but its high
+// watermark still applies: once a log matches the leader's, only that leader's records are added to
+// it.
+
+// fetchPosition is the leader epoch, last fetched epoch and log end offset sent in a fetch.
+type fetchPosition struct {
+	leaderEpoch  int32
+	lastEpoch    int32 // Latest epoch in the log, or -1 if none.
+	logEndOffset int64
+}
+
+func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
+	return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.LatestEpoch(), logEndOffset: p.log.LogEndOffset()}
+}
+
+// logIsIdle reports whether no log write is in progress. Later writers see the current role.
+func (p *Partition) logIsIdle() bool {
+	if !p.diskMu.TryLock() {
+		return false
+	}
+	p.diskMu.Unlock()
+	return true
+}
+
+// checkFollowing returns an error unless the partition is a follower in leaderEpoch.
+func (p *Partition) checkFollowing(leaderEpoch int32) error {
+	r := p.role.Load()
+	switch {
+	case r.offlineErr != nil:
+		return r.offlineErr
+	case r.isLeader || r.leaderEpoch != leaderEpoch:
+		return ErrFencedLeaderEpoch
+	}
+	return nil
+}
+
+// appendAsFollower appends fetched batches and adopts the leader's high watermark and log start
+// offset.
+func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, highWatermark, logStart int64) error {
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	if err := p.checkFollowing(requested.leaderEpoch); err != nil {
+		return err
+	}
+	if len(batches) > 0 && requested == p.currentFetchPosition(requested.leaderEpoch) {
+		if _, err := p.log.Append(batches, requested.leaderEpoch, logstore.OriginReplication, -1); err != nil {
+			return fmt.Errorf("replicating %v: %w", p.tp, err)
+		}
+		p.Count(ReplicaBytesIn, int64(len(batches)))
+	}
+	p.lag.Store(max(0, highWatermark-p.log.LogEndOffset()))
+	p.publishHighWatermark(min(highWatermark, p.log.LogEndOffset()), nil)
+	if logStart = min(logStart, p.highWatermark.Load()); logStart > p.log.LogStartOffset() {
+		if err := p.log.IncrementLogStartOffset(logStart); err != nil {
+			return fmt.Errorf("advancing the log start offset of %v: %w", p.tp, err)
+		}
+	}
+	return nil
+}

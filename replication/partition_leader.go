@@ -1,0 +1,136 @@
+package replication
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"minikafka/metadata"
+)
+
+// roleContext holds the broker-wide inputs of a leader or follower transition.
+type roleContext struct {
+	nodeID   int32
+	maxLag   time.Duration
+	eligible func(broker int32) bool // Reports whether a broker may join an ISR.
+}
+
+// applyStateLocked makes the partition a leader or follower according to state. It does no disk
+// I/O: a new leader must still call startLeaderEpoch. The caller holds mu.
+func (p *Partition) applyStateLocked(state *metadata.Partition, c roleContext) {
+	defer p.watchers.wake(nil)
+	old := p.role.Load()
+	next := &replicaRole{
+		leader: state.Leader, leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch,
+		isLeader: state.Leader == c.nodeID, leaderSinceEpoch: state.LeaderEpoch,
+		soleReplica: len(state.Replicas) == 1 && slices.Equal(state.ISR, state.Replicas),
+	}
+	if old != nil {
+		next.offlineErr = old.offlineErr
+		// No other broker can have led in between, as that would have used a leader epoch.
+		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 {
+			next.leaderSinceEpoch = old.leaderSinceEpoch
+		}
+	}
+	switch {
+	case next.offlineErr != nil:
+	case !next.isLeader:
+		p.isr = nil
+	case old != nil && old.isLeader && old.leaderEpoch == next.leaderEpoch:
+		next.epochStarted = old.epochStarted
+		p.applyISRUpdate(state, c)
+	default:
+		p.isr = newISRTracker(isrTrackerOptions{
+			self: c.nodeID, replicas: state.Replicas, isr: state.ISR,
+			leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch, logEnd: p.log.LogEndOffset(),
+			minInsync: p.config.Load().minInsync, maxLag: c.maxLag, eligible: c.eligible, now: p.now(),
+		})
+	}
+	p.role.Store(next)
+}
+
+// applyISRUpdate applies replica and ISR changes within the current leader epoch.
+func (p *Partition) applyISRUpdate(state *metadata.Partition, c roleContext) {
+	now := p.now()
+	// A sole replica advances the high watermark without updating the ISR tracker.
+	if p.isr.epochStart != epochNotStarted {
+		p.isr.highWatermark = max(p.isr.highWatermark, p.highWatermark.Load())
+		p.isr.logEnd = max(p.isr.logEnd, p.isr.highWatermark)
+	}
+	p.isr.setReplicas(state.Replicas)
+	p.isr.setEligible(c.eligible)
+	p.isr.commitISR(state.ISR, state.PartitionEpoch, now)
+	p.isr.advanceHighWatermark(now)
+	p.publishHighWatermark(p.isr.highWatermark, nil)
+}
+
+// startLeaderEpoch records the log end offset as the start of a new leader epoch, even if no
+// records follow. It waits for the appends of the previous epoch.
+func (p *Partition) startLeaderEpoch() error {
+	if !p.role.Load().needsEpochStart() {
+		return nil
+	}
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	return p.startLeaderEpochLocked()
+}
+
+// startLeaderEpochLocked is like startLeaderEpoch, but the caller holds diskMu exclusively.
+func (p *Partition) startLeaderEpochLocked() error {
+	role := p.role.Load()
+	if !role.needsEpochStart() {
+		return nil
+	}
+	logEnd := p.log.LogEndOffset()
+	if err := p.log.AssignEpoch(role.leaderEpoch, logEnd); err != nil {
+		return fmt.Errorf("starting leader epoch %d of %v: %w", role.leaderEpoch, p.tp, err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	current := *p.role.Load()
+	if !current.needsEpochStart() || current.leaderEpoch != role.leaderEpoch {
+		return nil // The role changed concurrently; a newer leader epoch is started separately.
+	}
+	current.epochStarted = true
+	p.isr.startEpoch(logEnd, max(p.log.HighWatermark(), p.log.LogStartOffset()), p.now())
+	p.role.Store(&current)
+	p.publishHighWatermark(p.isr.highWatermark, nil)
+	p.watchers.wake(nil)
+	return nil
+}
+
+// reconfigure applies the current topic config if the log is open.
+func (p *Partition) reconfigure() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.pendingOpen.Load() == nil && p.log != nil {
+		p.applyConfigLocked()
+	}
+}
+
+// applyConfigLocked applies the topic config to the open log and the ISR. The caller holds mu.
+func (p *Partition) applyConfigLocked() {
+	s := p.config.Load()
+	p.log.SetConfig(s.log)
+	if p.isr != nil && p.isr.setMinISR(s.minInsync, p.now()) {
+		p.publishHighWatermark(p.isr.highWatermark, nil)
+	}
+}
+
+// markOffline permanently takes the partition out of service and fails its waiters with reason.
+func (p *Partition) markOffline(reason error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.markOfflineLocked(reason)
+}
+
+func (p *Partition) markOfflineLocked(reason error) {
+	next := replicaRole{leader: -1, leaderEpoch: -1, partitionEpoch: -1}
+	if old := p.role.Load(); old != nil {
+		next = *old
+	}
+	next.offlineErr, next.isLeader = reason, false
+	p.role.Store(&next)
+	p.isr = nil
+	p.watchers.wake(nil)
+}

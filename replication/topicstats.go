@@ -1,0 +1,135 @@
+package replication
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"minikafka/logstore"
+)
+
+// Stat identifies a per-partition counter, as in Kafka's BrokerTopicStats.
+type Count int
+
+// The write counters come first, then the read counters.
+const (
+	Produces        Count = iota // Attempted appends.
+	FailedProduces               // Appends rejected as invalid or under min ISR.
+	Messages                     // Records appended as leader.
+	BytesIn                      // Bytes appended as leader.
+	BytesRejected                // Bytes of oversized batches.
+	ReplicaBytesIn               // Bytes appended as follower.
+	Fetches                      // Attempted reads.
+	FailedFetches                // Reads that failed with a storage error.
+	BytesOut                     // Bytes sent to consumers.
+	ReplicaBytesOut              // Bytes sent to followers.
+	numStats
+)
+
+// partitionStats holds a partition's cumulative counters. Padding keeps the write and read counters
+// on separate cache lines.
+type partitionStats struct{ written, _, read [8]atomic.Int64 }
+
+func (t *partitionStats) counter(c Count) *atomic.Int64 {
+	if c < Fetches {
+		return &t.written[c]
+	}
+	return &t.read[c-Fetches]
+}
+
+// AddStat adds n to one of the partition's counters.
+func (p *Partition) Count(c Count, n int64) { p.stats.counter(c).Add(n) }
+
+// Stats holds counter sums, indexed by Stat. Removing a partition does not decrease them.
+type Totals [numStats]int64
+
+func (t *Totals) addPartition(p *Partition) {
+	for c := range numStats {
+		t[c] += p.stats.counter(c).Load()
+	}
+}
+
+func (t *Totals) merge(other *Totals) {
+	for c := range t {
+		t[c] += other[c]
+	}
+}
+
+// setPartitions replaces the topic's partitions. The caller holds Manager.mu, so readers count each
+// partition exactly once, either in the list or in removedStats.
+func (t *hostedTopic) setPartitions(list []*Partition) {
+	for i, old := range *t.partitions.Load() {
+		if old != nil && old != list[i] {
+			t.removedStats.addPartition(old)
+		}
+	}
+	t.partitions.Store(&list)
+}
+
+// sumStats returns the topic's counters. The caller holds Manager.mu.
+func (t *hostedTopic) sumStats() Totals {
+	sum := t.removedStats
+	for _, p := range *t.partitions.Load() {
+		if p != nil {
+			sum.addPartition(p)
+		}
+	}
+	return sum
+}
+
+// TopicStats holds the counters of one topic.
+type TopicTotals struct {
+	Topic string
+	Totals
+}
+
+// Stats returns the broker-wide counters, including removed topics, and the counters of each hosted
+// topic, sorted by name.
+func (m *Manager) Totals() (all Totals, topics []TopicTotals) {
+	m.mu.RLock()
+	all = m.removedStats
+	topics = make([]TopicTotals, 0, len(m.topics))
+	for name, t := range m.topics {
+		topics = append(topics, TopicTotals{name, t.sumStats()})
+	}
+	m.mu.RUnlock()
+	for i := range topics {
+		all.merge(&topics[i].Totals)
+	}
+	slices.SortFunc(topics, func(a, b TopicTotals) int { return cmp.Compare(a.Topic, b.Topic) })
+	return all, topics
+}
+
+// MinISR returns the topic's min.insync.replicas.
+func (p *Partition) MinInSync() int { return int(p.config.Load().minInsync) }
+
+// Lag returns how many records this follower was behind the leader's high watermark at its last
+// fetch.
+func (p *Partition) Lag() int64 { return p.lag.Load() }
+
+// ISRChangeCounts counts the ISR shrinks and expansions proposed by this broker.
+type Changes struct{ Shrinks, Expands atomic.Int64 }
+
+// ISRChanges returns the ISR change counters for all partitions.
+func (m *Manager) Changes() *Changes { return &m.alterPartition.changes }
+
+// Partitions returns all local partitions, sorted by topic and index, without opening their logs.
+func (m *Manager) Partitions() (list []*Partition) {
+	m.mu.RLock()
+	topics := slices.Collect(maps.Values(m.topics))
+	m.mu.RUnlock()
+	for _, t := range topics {
+		for _, p := range *t.partitions.Load() {
+			if p != nil {
+				list = append(list, p)
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b *Partition) int { return compareTopicPartitions(a.tp, b.tp) })
+	return list
+}
+
+func compareTopicPartitions(a, b logstore.TopicPartition) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+}

@@ -1,0 +1,249 @@
+package replication
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Delayed operations are level-triggered: register a waiter, check the condition, wait, and check
+// again. A wake-up only requests another check, so none is lost and spurious ones are harmless.
+
+// Waiter is notified when a partition's offsets or leadership change.
+type Waiter interface {
+	// Wake signals a possible change. It is called with locks held and must not lock or block.
+	Wake()
+}
+
+// ChanWaiter is a Waiter that wakes a goroutine through a channel of capacity 1. Wake-ups are
+// coalesced while the channel is full.
+type Signal chan struct{}
+
+// Wake implements Waiter.
+func (s Signal) Wake() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// DelayedOperation is a Waiter without its own goroutine. The goroutine that changed the partition
+// may complete it.
+type Operation interface {
+	Waiter
+	// MayComplete reports whether TryComplete could succeed. Like Wake, it is called with locks
+	// held.
+	Due() bool
+	// TryComplete completes the operation if its condition is met. It never blocks on a peer.
+	Look()
+}
+
+// ActionQueue collects the delayed operations unblocked by an append or a follower fetch. The
+// connection's goroutine completes them after releasing its locks, which saves a context switch per
+// response. It corresponds to Kafka's ActionQueue.
+type Woken struct{ operations []Operation }
+
+// maxQueuedActions limits the size of an ActionQueue. Further operations complete asynchronously.
+const maxQueuedActions = 4
+
+// tryEnqueue queues w if possible. It returns false if the caller must call w.Wake instead.
+func (o *Woken) tryEnqueue(w Waiter) bool {
+	operation, ok := w.(Operation)
+	switch {
+	case !ok:
+		return false
+	case !operation.Due():
+		return true
+	case o == nil:
+		return false
+	case slices.Contains(o.operations, operation):
+		return true
+	case len(o.operations) >= maxQueuedActions:
+		return false
+	}
+	o.operations = append(o.operations, operation)
+	return true
+}
+
+// HasPending reports whether any operation is queued. The receiver may be nil.
+func (o *Woken) Any() bool { return o != nil && len(o.operations) > 0 }
+
+// TryCompleteAll calls TryComplete on each queued operation and empties the queue.
+func (o *Woken) Look() {
+	for i, operation := range o.operations {
+		o.operations[i] = nil
+		operation.Look()
+	}
+	o.operations = o.operations[:0]
+}
+
+// watchers holds a partition's waiters. With no waiters, a wake-up costs one atomic load. An append
+// stores the high watermark and then loads count, while a waiter stores count and then loads the
+// high watermark, so at least one observes the other.
+type watchers struct {
+	count atomic.Int32
+	mu    sync.Mutex // Leaf lock: no other lock is taken while it is held.
+	list  []*registration
+}
+
+// registration links a waiter to a partition. It stores its list index for O(1) removal, because a
+// partition can have thousands of waiters.
+type registration struct {
+	watchers *watchers
+	waiter   Waiter
+	index    int // Index in watchers.list; guarded by watchers.mu.
+}
+
+func (r *registration) register() {
+	w := r.watchers
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r.index = len(w.list)
+	w.list = append(w.list, r)
+	w.count.Store(int32(len(w.list)))
+}
+
+// unregister removes the waiter. It is a no-op if the waiter is not registered.
+func (r *registration) unregister() {
+	w := r.watchers
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	last := len(w.list) - 1
+	if r.index > last || w.list[r.index] != r {
+		return
+	}
+	moved := w.list[last]
+	w.list[r.index], moved.index = moved, r.index
+	w.list[last] = nil
+	w.list = w.list[:last]
+	if last == 0 && cap(w.list) > maxRetainedWatcherCap {
+		w.list = nil
+	}
+	w.count.Store(int32(last))
+}
+
+// maxRetainedWatcherCap is the largest capacity that an empty watcher list retains.
+const maxRetainedWatcherCap = 64
+
+// wake wakes every waiter that is not queued in actions, which may be nil.
+func (w *watchers) wake(actions *Woken) {
+	if w.count.Load() == 0 {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range w.list {
+		if !actions.tryEnqueue(r.waiter) {
+			r.waiter.Wake()
+		}
+	}
+}
+
+// Watch signals c, a channel of capacity 1, whenever the high watermark, last stable offset, log
+// start offset or leadership may have changed. Call Watch before checking the condition, and cancel
+// to unregister.
+func (p *Partition) Watch(c chan struct{}) (cancel func()) {
+	r := &registration{watchers: &p.watchers, waiter: Signal(c)}
+	r.register()
+	return r.unregister
+}
+
+// WatchSet holds waiter registrations on several partitions so they can be removed together.
+type Await struct{ registrations []registration }
+
+// NewWatchSet returns an empty set. Add may be called at most n times.
+func NewAwait(n int) *Await { return &Await{make([]registration, 0, n)} }
+
+// Add registers w on p. The caller must check its condition after the last Add.
+func (a *Await) Add(p *Partition, w Waiter) {
+	n := len(a.registrations)
+	// Must not reallocate: the watcher lists point into this slice.
+	a.registrations = a.registrations[:n+1]
+	a.registrations[n] = registration{watchers: &p.watchers, waiter: w}
+	a.registrations[n].register()
+}
+
+// Close unregisters all waiters. It is idempotent.
+func (a *Await) Close() {
+	for i := range a.registrations {
+		a.registrations[i].unregister()
+	}
+	a.registrations = nil
+}
+
+// OnCommit calls done exactly once, with the final result of CheckCommitted for lastOffset or with
+// ctx's error. It blocks no goroutine, because transaction markers may wait on thousands of
+// partitions.
+func (p *Partition) OnCommit(ctx context.Context, lastOffset int64, leaderEpoch int32, done func(error)) {
+	if finished, err := p.Committed(lastOffset, leaderEpoch); finished {
+		done(err)
+		return
+	}
+	w := &commitWaiter{p: p, lastOffset: lastOffset, leaderEpoch: leaderEpoch, done: done}
+	w.registration = registration{watchers: &p.watchers, waiter: w}
+	w.stopAfterFunc = context.AfterFunc(ctx, func() { w.complete(ctx.Err()) })
+	w.registration.register()
+	w.tryComplete()
+	if w.completed.Load() { // ctx may have been canceled before the waiter was registered.
+		w.registration.unregister()
+	}
+}
+
+// commitWaiter is a pending OnCommit callback.
+type commitWaiter struct {
+	p             *Partition
+	registration  registration
+	lastOffset    int64
+	leaderEpoch   int32
+	done          func(error)
+	stopAfterFunc func() bool // Cancels the context.AfterFunc callback.
+	completed     atomic.Bool
+}
+
+// Wake implements Waiter. It filters first, because the high watermark is usually still too low.
+func (w *commitWaiter) Wake() {
+	if w.p.MayBeCommitted(w.lastOffset, w.leaderEpoch) {
+		go w.tryComplete()
+	}
+}
+
+func (w *commitWaiter) tryComplete() {
+	if finished, err := w.p.Committed(w.lastOffset, w.leaderEpoch); finished {
+		w.stopAfterFunc()
+		w.complete(err)
+	}
+}
+
+func (w *commitWaiter) complete(err error) {
+	if w.completed.CompareAndSwap(false, true) {
+		w.registration.unregister()
+		w.done(err)
+	}
+}
+
+// MayBeCommitted is a lock-free check of whether CheckCommitted could report done.
+func (p *Partition) MayBeCommitted(lastOffset int64, leaderEpoch int32) bool {
+	return p.highWatermark.Load() > lastOffset || !p.role.Load().hasLedSince(leaderEpoch)
+}
+
+// CheckCommitted reports whether the wait for lastOffset, appended in leaderEpoch, is done. When
+// done, err is nil if the high watermark passed the offset with enough in-sync replicas.
+func (p *Partition) Committed(lastOffset int64, leaderEpoch int32) (done bool, err error) {
+	// Load before the role: a later value could belong to another epoch with different records.
+	highWatermark := p.highWatermark.Load()
+	r := p.role.Load()
+	if err := r.checkLeader(-1); err != nil {
+		return true, err
+	}
+	if !r.hasLedSince(leaderEpoch) {
+		return true, ErrNotLeader
+	}
+	if highWatermark <= lastOffset {
+		return false, nil
+	}
+	if !r.soleReplica && p.underMinISR() {
+		return true, ErrNotEnoughAfter
+	}
+	return true, nil
+}
