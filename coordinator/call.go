@@ -8,103 +8,105 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Errors of a call; Wait has Kafka's codes of them.
+// Errors that a Call can fail with. Wait maps them to Kafka error codes.
 var (
 	ErrNotCoordinator = errors.New("not the coordinator")
 	ErrLoading        = errors.New("the coordinator is loading")
 	ErrUnavailable    = errors.New("too few in-sync replicas for a write")
-	ErrTimedOut       = errors.New("the records were not committed in time")
-	ErrBusy           = errors.New("too many requests wait for the coordinator")
-	ErrFailed         = errors.New("the coordinator failed and starts anew")
+	ErrTimedOut       = errors.New("timed out waiting for records to be committed")
+	ErrBusy           = errors.New("coordinator request queue is full")
+	ErrFailed         = errors.New("coordinator failed and is reloading")
 )
 
-// Passes says that an error is the coordinator's own, and the same request may succeed later, here or at the next coordinator.
+// IsRetriable reports whether err is a coordinator runtime error, after which the same request may
+// succeed on this or the next coordinator.
 func Passes(err error) bool {
-	for _, own := range []error{ErrNotCoordinator, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed} {
-		if errors.Is(err, own) {
+	for _, retriable := range []error{ErrNotCoordinator, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed} {
+		if errors.Is(err, retriable) {
 			return true
 		}
 	}
 	return false
 }
 
-// Call is a request that was posted.
+// Call is the future result of a request submitted to a shard.
 type Call struct {
-	done   chan struct{}
-	answer any
-	err    error
+	done chan struct{}
+	resp any
+	err  error
 }
 
 func newCall() *Call { return &Call{done: make(chan struct{})} }
 
-// Answered is a call that never went to a shard.
-func Answered(answer any, err error) *Call {
+// CompletedCall returns a Call that has already completed with the given response or error.
+func Answered(resp any, err error) *Call {
 	c := newCall()
-	c.finish(answer, err)
+	c.finish(resp, err)
 	return c
 }
 
-func (c *Call) finish(answer any, err error) {
-	c.answer, c.err = answer, err
+func (c *Call) finish(resp any, err error) {
+	c.resp, c.err = resp, err
 	close(c.done)
 }
 
-// Wait returns the answer, or why there is none. An answer that comes after ctx has ended is dropped.
+// Wait blocks until the call completes or ctx is done. Cancellation does not withdraw the request.
 func (c *Call) Wait(ctx context.Context) (any, error) {
 	select {
 	case <-c.done:
-		return c.answer, c.err
+		return c.resp, c.err
 	default:
 	}
 	select {
 	case <-c.done:
-		return c.answer, c.err
+		return c.resp, c.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// Ready is the answer if it is there already.
-func (c *Call) Ready() (answer any, err error, ready bool) {
+// Poll returns the result without blocking. ready is false if the call is still pending.
+func (c *Call) Ready() (resp any, err error, ready bool) {
 	select {
 	case <-c.done:
-		return c.answer, c.err, true
+		return c.resp, c.err, true
 	default:
 		return nil, nil, false
 	}
 }
 
-// brief is how long Soon waits: long enough for a step and its append on one broker.
-const brief = time.Millisecond
+// briefWaitTimeout bounds WaitBriefly. It covers one step and an unreplicated append.
+const briefWaitTimeout = time.Millisecond
 
-// Soon is the answer if it is there, or comes in a moment. A goroutine that would wait for it costs more
-// than the moment does.
-func (c *Call) Soon() (answer any, err error, ready bool) {
-	if answer, err, ready = c.Ready(); ready {
-		return answer, err, true
+// WaitBriefly is like Poll but waits up to 1 ms, which is cheaper than starting a goroutine to wait
+// for a fast call.
+func (c *Call) Soon() (resp any, err error, ready bool) {
+	if resp, err, ready = c.Ready(); ready {
+		return resp, err, true
 	}
-	timer := time.NewTimer(brief)
+	timer := time.NewTimer(briefWaitTimeout)
 	defer timer.Stop()
 	select {
 	case <-c.done:
-		return c.answer, c.err, true
+		return c.resp, c.err, true
 	case <-timer.C:
 		return nil, nil, false
 	}
 }
 
-// Wait is a call's answer, or the code of why there is none.
+// Wait blocks until c completes and returns its response as a T, or the Kafka error for its
+// failure.
 func Wait[T any](ctx context.Context, c *Call) (T, *kerr.Error) {
-	answer, err := c.Wait(ctx)
+	resp, err := c.Wait(ctx)
 	if err == nil {
-		return answer.(T), nil
+		return resp.(T), nil
 	}
-	var none T
+	var zero T
 	switch {
 	case errors.Is(err, ErrLoading), errors.Is(err, ErrBusy):
-		return none, kerr.CoordinatorLoadInProgress
+		return zero, kerr.CoordinatorLoadInProgress
 	case errors.Is(err, ErrTimedOut), errors.Is(err, ErrUnavailable), ctx.Err() != nil:
-		return none, kerr.CoordinatorNotAvailable
+		return zero, kerr.CoordinatorNotAvailable
 	}
-	return none, kerr.NotCoordinator
+	return zero, kerr.NotCoordinator
 }

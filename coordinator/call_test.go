@@ -8,25 +8,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSoonWaitsForAMomentOnly(t *testing.T) {
+func TestWaitBrieflyTimesOutOnSlowCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		quick, slow := newCall(), newCall()
 		go func() {
-			time.Sleep(brief / 2)
+			time.Sleep(briefWaitTimeout / 2)
 			quick.finish("quick", nil)
 			time.Sleep(time.Minute)
 			slow.finish("slow", nil)
 		}()
-		began := time.Now()
-		answer, err, ready := quick.Soon()
+		startTime := time.Now()
+		resp, err, ready := quick.Soon()
 		require.NoError(t, err)
 		require.True(t, ready)
-		require.Equal(t, "quick", answer)
+		require.Equal(t, "quick", resp)
 		_, _, ready = slow.Soon()
 		require.False(t, ready)
-		require.Equal(t, brief/2+brief, time.Since(began))
-		answer, err = slow.Wait(t.Context())
+		require.Equal(t, briefWaitTimeout/2+briefWaitTimeout, time.Since(startTime))
+		resp, err = slow.Wait(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, "slow", answer)
+		require.Equal(t, "slow", resp)
 	})
 }

@@ -5,45 +5,47 @@ import (
 	"time"
 )
 
-// Deadline is a point in time that may move or vanish; its zero value is "none". It belongs to what it is a
-// deadline of, and is set through Deadlines.
+// Deadline is an expiry time that can be moved or cleared. The zero value is unset. Store it in the
+// object that expires and set it with Deadlines.Set.
 type Deadline struct {
 	at    time.Time
-	armed time.Time // of the earliest reminder; zero: there is none
-	later time.Time // of the reminder after it, if that is known: it is used again when the earliest is gone
+	armed time.Time // Time of the earliest heap entry; zero if none.
+	// Time of the next heap entry, if known. It is reused once the earliest has fired.
+	nextArmed time.Time
 }
 
-// At is when it passes; zero: never.
+// At returns the expiry time, or the zero time if the deadline is unset.
 func (d *Deadline) At() time.Time { return d.at }
 
-// Clear makes it "none".
+// Clear unsets the deadline.
 func (d *Deadline) Clear() { d.at = time.Time{} }
 
-// Deadlines are those of a machine. K names what a deadline is of. The heap has reminders to look at a deadline;
-// one that has moved on meanwhile gets a new reminder. So a deadline that moves with every request costs nothing.
+// Deadlines is a state machine's timer heap. K identifies the owner of a deadline. Extending a
+// deadline does not touch the heap: the old entry is rescheduled when it fires. This makes it cheap
+// to extend a deadline on every request.
 type Deadlines[K any] struct {
-	heap  reminders[K]
-	count uint64 // of all reminders ever made
+	heap    timerHeap[K]
+	lastSeq uint64 // Last sequence number assigned.
 }
 
-type reminder[K any] struct {
-	at     time.Time
-	number uint64 // those of one time fire in the order in which they were made
-	of     K
+type timerEntry[K any] struct {
+	at  time.Time
+	seq uint64 // Entries with equal times fire in creation order.
+	key K
 }
 
-// Set moves a deadline.
-func (t *Deadlines[K]) Set(d *Deadline, at time.Time, of K) {
+// Set schedules d, identified by key, to expire at the given time.
+func (t *Deadlines[K]) Set(d *Deadline, at time.Time, key K) {
 	d.at = at
 	if !d.armed.IsZero() && !d.armed.After(at) {
 		return
 	}
-	d.armed, d.later = at, d.armed
-	t.count++
-	heap.Push(&t.heap, reminder[K]{at, t.count, of})
+	d.armed, d.nextArmed = at, d.armed
+	t.lastSeq++
+	heap.Push(&t.heap, timerEntry[K]{at, t.lastSeq, key})
 }
 
-// Next is when Fire has something to do; zero: never.
+// Next returns when Fire must be called next, or the zero time if the heap is empty.
 func (t *Deadlines[K]) Next() time.Time {
 	if len(t.heap) == 0 {
 		return time.Time{}
@@ -51,43 +53,43 @@ func (t *Deadlines[K]) Next() time.Time {
 	return t.heap[0].at
 }
 
-// Fire does what is due. Find is the deadline of a name, and what is done when it has passed; nil when what it was
-// of is no more.
-func (t *Deadlines[K]) Fire(now time.Time, find func(of K) (*Deadline, func())) {
+// Fire runs the callbacks of expired deadlines. find returns the deadline and callback for a key,
+// or nil if its owner no longer exists.
+func (t *Deadlines[K]) Fire(now time.Time, find func(key K) (*Deadline, func())) {
 	for len(t.heap) > 0 && !t.heap[0].at.After(now) {
-		r := heap.Pop(&t.heap).(reminder[K])
-		d, act := find(r.of)
+		r := heap.Pop(&t.heap).(timerEntry[K])
+		d, onExpiry := find(r.key)
 		if d == nil || !d.armed.Equal(r.at) {
-			continue // of another deadline that had this name, or made superfluous by an earlier reminder
+			continue // Stale entry: the key was reused, or an earlier entry superseded it.
 		}
-		d.armed, d.later = d.later, time.Time{}
+		d.armed, d.nextArmed = d.nextArmed, time.Time{}
 		switch {
 		case d.at.IsZero():
 		case d.at.After(now):
-			t.Set(d, d.at, r.of)
+			t.Set(d, d.at, r.key)
 		default:
 			d.Clear()
-			act()
+			onExpiry()
 		}
 	}
 }
 
-// reminders implement heap.Interface, the earliest first.
-type reminders[K any] []reminder[K]
+// timerHeap implements heap.Interface, ordered by earliest time.
+type timerHeap[K any] []timerEntry[K]
 
-func (h reminders[K]) Len() int { return len(h) }
-func (h reminders[K]) Less(i, j int) bool {
+func (h timerHeap[K]) Len() int { return len(h) }
+func (h timerHeap[K]) Less(i, j int) bool {
 	if !h[i].at.Equal(h[j].at) {
 		return h[i].at.Before(h[j].at)
 	}
-	return h[i].number < h[j].number
+	return h[i].seq < h[j].seq
 }
-func (h reminders[K]) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *reminders[K]) Push(x any)   { *h = append(*h, x.(reminder[K])) }
-func (h *reminders[K]) Pop() any {
+func (h timerHeap[K]) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *timerHeap[K]) Push(x any)   { *h = append(*h, x.(timerEntry[K])) }
+func (h *timerHeap[K]) Pop() any {
 	last := len(*h) - 1
 	r := (*h)[last]
-	(*h)[last] = reminder[K]{}
+	(*h)[last] = timerEntry[K]{}
 	*h = (*h)[:last]
 	return r
 }

@@ -8,45 +8,46 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDeadlinesFireOnceAndWhereTheyMovedTo(t *testing.T) {
+func TestDeadlinesFireOnceAtRescheduledTime(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	var timers Deadlines[string]
-	of := map[string]*Deadline{"moved": {}, "sooner": {}, "cleared": {}, "gone": {}, "same": {}}
+	byName := map[string]*Deadline{"moved": {}, "sooner": {}, "cleared": {}, "gone": {}, "same": {}}
 	var fired []string
 	fire := func(now int) []string {
 		fired = nil
 		timers.Fire(at(now), func(name string) (*Deadline, func()) {
-			if of[name] == nil {
+			if byName[name] == nil {
 				return nil, nil
 			}
-			return of[name], func() { fired = append(fired, name) }
+			return byName[name], func() { fired = append(fired, name) }
 		})
 		return fired
 	}
 	require.True(t, timers.Next().IsZero())
-	timers.Set(of["moved"], at(1), "moved")
-	timers.Set(of["moved"], at(5), "moved")
-	timers.Set(of["sooner"], at(9), "sooner")
-	timers.Set(of["sooner"], at(2), "sooner")
-	timers.Set(of["same"], at(2), "same")
-	timers.Set(of["cleared"], at(2), "cleared")
-	timers.Set(of["gone"], at(2), "gone")
-	of["cleared"].Clear()
-	delete(of, "gone")
+	timers.Set(byName["moved"], at(1), "moved")
+	timers.Set(byName["moved"], at(5), "moved")
+	timers.Set(byName["sooner"], at(9), "sooner")
+	timers.Set(byName["sooner"], at(2), "sooner")
+	timers.Set(byName["same"], at(2), "same")
+	timers.Set(byName["cleared"], at(2), "cleared")
+	timers.Set(byName["gone"], at(2), "gone")
+	byName["cleared"].Clear()
+	delete(byName, "gone")
 	require.Equal(t, at(1), timers.Next())
 	require.Empty(t, fire(1))
 	require.Equal(t, []string{"sooner", "same"}, fire(3))
-	require.Equal(t, at(5), of["moved"].At())
+	require.Equal(t, at(5), byName["moved"].At())
 	require.Equal(t, []string{"moved"}, fire(20))
 	require.True(t, timers.Next().IsZero())
 	for n := range 100 {
-		timers.Set(of["moved"], at(30+n), "moved")
+		timers.Set(byName["moved"], at(30+n), "moved")
 	}
-	require.Len(t, timers.heap, 1, "a deadline that moves on has one reminder")
+	require.Len(t, timers.heap, 1, "extending a deadline must not add heap entries")
 }
 
-// TestADeadlineThatIsSoonForAMomentKeepsItsReminder: a transaction has minutes, and a request that waits for its markers a second.
-func TestADeadlineThatIsSoonForAMomentKeepsItsReminder(t *testing.T) {
+// A transaction's deadline alternates between its timeout of minutes and the one-second timeout of
+// a request that waits for markers.
+func TestShortenedDeadlineReusesHeapEntry(t *testing.T) {
 	var timers Deadlines[string]
 	var d Deadline
 	at, fired := func(s int) time.Time { return time.Unix(int64(s), 0) }, 0
@@ -65,30 +66,30 @@ func TestADeadlineThatIsSoonForAMomentKeepsItsReminder(t *testing.T) {
 	require.Equal(t, 801, fire(1700))
 }
 
-// TestNoDeadlineIsMissed however they move.
-func TestNoDeadlineIsMissed(t *testing.T) {
+// Deadlines are set, moved and cleared at random.
+func TestRandomlyRescheduledDeadlinesAllFire(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	var timers Deadlines[int]
 	var all [3]Deadline
 	now := time.Unix(1, 0)
 	for range 10_000 {
-		of := random.IntN(len(all))
+		key := random.IntN(len(all))
 		if random.IntN(5) == 0 {
-			all[of].Clear()
+			all[key].Clear()
 		} else {
-			timers.Set(&all[of], now.Add(time.Duration(random.IntN(20))), of)
+			timers.Set(&all[key], now.Add(time.Duration(random.IntN(20))), key)
 		}
 		now = now.Add(time.Duration(random.IntN(4)))
 		due := map[int]bool{}
-		for of := range all {
-			if at := all[of].At(); !at.IsZero() && !at.After(now) {
-				due[of] = true
+		for key := range all {
+			if at := all[key].At(); !at.IsZero() && !at.After(now) {
+				due[key] = true
 			}
 		}
-		timers.Fire(now, func(of int) (*Deadline, func()) {
-			return &all[of], func() {
-				require.True(t, due[of])
-				delete(due, of)
+		timers.Fire(now, func(key int) (*Deadline, func()) {
+			return &all[key], func() {
+				require.True(t, due[key])
+				delete(due, key)
 			}
 		})
 		require.Empty(t, due)

@@ -7,18 +7,18 @@ import (
 	"minikafka/protocol"
 )
 
-// load makes a new machine from the log, up to the end that the log has now: as leader nobody but this
-// shard writes.
+// load builds a new state machine by replaying the log to its current end offset. On the leader,
+// this shard is the only writer.
 func (s *Shard[M]) load() error {
 	if s.o.Log.LogStartOffset() < s.o.Log.LogEndOffset() {
 		if err := s.o.Log.Admit(); err != nil {
-			s.o.Logger.Warn("loading a partition that takes no writes", "error", err)
+			s.o.Logger.Warn("loading coordinator partition that is not writable", "error", err)
 		}
 	}
-	s.machine, s.waiting, s.parked, s.actions, s.producer = s.o.NewMachine(), map[Token]*Call{}, nil, nil, nil
+	s.machine, s.waiting, s.deferred, s.actions, s.producer = s.o.NewMachine(), map[Token]*Call{}, nil, nil, nil
 	s.builder.Reset(protocol.NoProducer())
 	start, end := s.o.Log.LogStartOffset(), s.o.Log.LogEndOffset()
-	began, skipped := s.o.Clock.Now(), 0
+	startTime, skipped := s.o.Clock.Now(), 0
 	for offset := start; offset < end; {
 		if s.stopped() {
 			return ErrNotCoordinator
@@ -27,27 +27,27 @@ func (s *Shard[M]) load() error {
 		if err != nil {
 			return fmt.Errorf("loading at offset %d: %w", offset, err)
 		}
-		next, bad, err := s.replay(b, offset, end)
+		next, bad, err := s.replayBatches(b, offset, end)
 		if err != nil {
 			return fmt.Errorf("loading at offset %d: %w", offset, err)
 		}
-		if len(b) == 0 { // compaction took what was there
+		if len(b) == 0 { // Compaction removed the remaining records.
 			next = end
 		}
 		if next == offset {
-			return fmt.Errorf("loading: the log has nothing at offset %d, its end is %d", offset, end)
+			return fmt.Errorf("loading: no batch at offset %d, log end offset is %d", offset, end)
 		}
 		offset, skipped = next, skipped+bad
 	}
-	s.end = end
+	s.endOffset = end
 	now := s.o.Clock.Now()
 	if end > start {
-		s.o.Logger.Info("coordinator shard loaded", "logStartOffset", start, "logEndOffset", end, "took", now.Sub(began))
+		s.o.Logger.Info("coordinator shard loaded", "logStartOffset", start, "logEndOffset", end, "took", now.Sub(startTime))
 	}
 	if skipped > 0 {
-		s.o.Logger.Warn("records were passed over that are not understood", "count", skipped)
+		s.o.Logger.Warn("skipped unrecognized records while loading coordinator state", "count", skipped)
 	}
-	if err := s.absorb(s.machine.Loaded(now), now); err != nil {
+	if err := s.applyResult(s.machine.Loaded(now), now); err != nil {
 		return err
 	}
 	if s.builder.Count() > 0 {
@@ -59,9 +59,9 @@ func (s *Shard[M]) load() error {
 	return nil
 }
 
-// replay applies the whole batches of b that hold offsets from offset up to end (exclusive), and returns
-// the next offset. Records that the machine does not understand are counted and passed over.
-func (s *Shard[M]) replay(b []byte, offset, end int64) (next int64, skipped int, err error) {
+// replayBatches applies the complete batches of b in [offset, end) and returns the next offset.
+// Records that the state machine rejects are skipped and counted.
+func (s *Shard[M]) replayBatches(b []byte, offset, end int64) (next int64, skipped int, err error) {
 	for offset < end {
 		batch, rest, err := protocol.NextBatch(b)
 		if errors.Is(err, protocol.ErrShortBatch) {
@@ -102,7 +102,7 @@ func (s *Shard[M]) replayBatch(batch protocol.Batch, from int64) (skipped int, e
 		}
 		if err := s.machine.Replay(offset, producer, Record{r.Key, r.Value}); err != nil {
 			skipped++
-			s.o.Logger.Debug("record passed over", "offset", offset, "error", err)
+			s.o.Logger.Debug("skipping unrecognized coordinator record", "offset", offset, "error", err)
 		}
 	}
 	return skipped, records.Err()

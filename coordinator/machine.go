@@ -1,22 +1,21 @@
-// Package coordinator runs deterministic machines whose state is a log: one Shard per led partition of an
-// internal topic. The Machine decides. Its Outcome says what to write to the log, and what to answer.
+// Package coordinator runs deterministic state machines backed by a partition log, like Kafka's
+// CoordinatorRuntime. There is one [Shard] for each partition of an internal topic that this broker
+// leads. Its [Machine] handles requests and returns a [Result] with the records to append and the
+// replies to send.
 //
-// A shard's loop takes what is queued, lets the machine decide each request, replays the records that
-// the machine wants into it at once, appends the records of all of them as one batch, and gives the
-// replies out when the high watermark has passed what they saw. Outside of a round,
+// In each round, the shard's event loop drains its queue, runs each request, replays the resulting
+// records into the state machine immediately, and appends all of them as one batch. Replies are
+// released once the high watermark reaches the offset they observed. Between rounds, the in-memory
+// state equals a replay of the local log up to its end offset.
 //
-//	memory = replay of the local log up to its end offset.
-//
-// What is not obvious:
-//   - Replay comes before the append, so that the next request of the round sees what the one before it
-//     did. That is sound because a failed append, or one that lands elsewhere than expected (somebody
-//     else wrote to the partition), drops the machine with all its soft state and loads the log again.
-//   - A request without records is a read: its reply waits too, for the end offset that it saw, so that
-//     nobody learns of what is not committed.
-//   - Whether a write can succeed (leader, enough in-sync replicas) is asked before the machine sees it.
-//   - Nobody waits in the loop but the loop itself: replies go into a place that the waiter owns.
-//
-// Next: [minikafka/groupcoord], the larger one of its two machines.
+// Design notes:
+//   - Records are replayed before they are appended, so each request sees the effects of the
+//     previous one. This is safe because a failed append, or an append at an unexpected offset,
+//     discards the state machine, including its soft state, and reloads the log.
+//   - Replies to reads also wait for the high watermark, so clients never observe uncommitted
+//     state.
+//   - Leadership and min.insync.replicas are checked before a write reaches the state machine.
+//   - The event loop never blocks on a caller: it stores each reply in the caller's [Call].
 package coordinator
 
 import (
@@ -25,70 +24,75 @@ import (
 	"minikafka/internal/clock"
 )
 
-// Token names a request that waits for its reply, within one shard.
+// Token identifies a request awaiting its reply. It is unique within a shard.
 type Token uint64
 
 // Record is one record of the log; a nil Value is a tombstone.
 type Record struct{ Key, Value []byte }
 
-// Reply is a request's answer, of a type that machine and caller agree on.
+// Reply is the response to a request. The state machine and the caller agree on its type.
 type Reply struct {
 	Token  Token
 	Answer any
 }
 
-// Event is something to log: a message and slog's attributes.
+// LogEvent is a log message with slog attributes, emitted by the shard on behalf of the state
+// machine.
 type Event struct {
 	Message string
 	Args    []any
 }
 
-// Outcome is what a step decided. The records are atomic: all in one batch.
+// Result is the output of a state machine step. Its records are appended atomically in one batch,
+// unless they exceed the maximum batch size.
 type Outcome struct {
 	Records []Record
 	Replies []Reply
 	Events  []Event
-	// Actions are given to Options.Act, in order, when the records are committed. Those that are not when
-	// the shard ends are dropped: the machine finds them again in Loaded.
+	// Actions are passed to Options.RunAction, in order, once the records are committed.
+	// Uncommitted actions are dropped when the shard stops; the state machine must recreate them in
+	// OnLoaded.
 	Actions []any
 }
 
-// Machine is state without I/O, clock or goroutine. Its steps are calls on the machine itself.
+// Machine is a deterministic state machine without I/O, clocks or goroutines. Requests reach it as
+// Step functions.
 type Machine interface {
-	// Replay applies a record. Before Loaded it builds the state; after it, it is told of the records of
-	// its own steps. NoProducerID (-1) is a record outside of a transaction. An error says that the record
-	// is not understood; it is logged and passed over.
+	// Replay applies a record: from the log before OnLoaded, and from the machine's own steps
+	// afterward. producerID is -1 for non-transactional records. During loading, a record that
+	// returns an error is logged and skipped.
 	Replay(offset, producerID int64, r Record) error
-	// ReplayMarker ends a producer's transaction.
+	// ReplayMarker commits or aborts a producer's transaction.
 	ReplayMarker(producerID int64, commit bool)
-	// Loaded is called once, when the log has been replayed.
+	// OnLoaded is called once, after the log has been replayed.
 	Loaded(now time.Time) Outcome
-	// Tick does what is due. The zero Wake of a machine is "never".
+	// Tick processes expired timers.
 	Tick(now time.Time) Outcome
-	// Wake is when Tick has to be called, at the latest.
+	// NextDeadline returns when Tick must be called next, or the zero time for never.
 	Wake() time.Time
 }
 
-// Log is the partition as its leader sees it.
+// Log is the leader's view of the partition that stores a shard's state.
 type Log interface {
-	// Admit says whether a write can succeed now; the error is shown to the client's side as it is.
+	// CheckWritable returns nil if a write can succeed now. Its error is passed to callers
+	// unchanged.
 	Admit() error
-	// Append writes one batch. The offset is where its first record landed.
+	// Append writes one batch and returns the offset of its first record.
 	Append(batch []byte) (firstOffset int64, err error)
-	// CheckProducer says whether the producer's state takes a batch of a transaction: a header without
-	// records, or a marker.
+	// CheckProducer validates a transactional batch header or marker against the producer state.
 	CheckProducer(batch []byte, r ProducerRules) error
-	// Read returns bytes from the batch that holds offset, up to the log end; the last batch may be cut.
-	// At least one whole batch is returned however small maxBytes is, none at the log end.
+	// Read returns batches starting with the one that contains offset; the last may be partial. It
+	// returns at least one complete batch regardless of maxBytes, and nothing at the log end
+	// offset.
 	Read(offset int64, maxBytes int32) ([]byte, error)
 	LogStartOffset() int64
 	LogEndOffset() int64
 	HighWatermark() int64
-	// Watch registers a one-slot channel that gets a token when the high watermark may have moved.
+	// Watch signals c, a channel of capacity 1, when the high watermark may have advanced.
 	Watch(c chan struct{}) (cancel func())
-	// MaxBatchBytes is the largest batch that Append takes.
+	// MaxBatchBytes returns the size of the largest batch that Append accepts.
 	MaxBatchBytes() int
 }
 
-// Clock is what a shard's time comes from.
+// Clock is a shard's time source.
 type Clock = clock.Clock

@@ -7,35 +7,35 @@ import (
 	"minikafka/protocol"
 )
 
-// MemLog is a Log in memory that outlives its shards, for tests: its high watermark and its failures are set.
-// The zero MemLog is empty.
+// MemLog is an in-memory Log for tests, with a controllable high watermark and injectable errors.
+// It can outlive its shards. The zero value is an empty log.
 type MemLog struct {
-	mu        sync.Mutex
-	batches   []protocol.Batch
-	end       int64
-	held      bool // the high watermark stays
-	hw        int64
-	admit     error
-	fail      error
-	refuse    error // what the producer state says
-	watchers  []chan struct{}
-	appended  int
-	batchSize int
+	mu          sync.Mutex
+	batches     []protocol.Batch
+	end         int64
+	holdHW      bool // Appends do not advance the high watermark.
+	hw          int64
+	writableErr error
+	appendErr   error
+	producerErr error // Returned by CheckProducer.
+	watchers    []chan struct{}
+	appended    int
+	batchSize   int
 }
 
-// Admit implements Log.
+// CheckWritable implements Log.
 func (l *MemLog) Admit() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.admit
+	return l.writableErr
 }
 
 // Append implements Log.
 func (l *MemLog) Append(b []byte) (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.fail != nil {
-		return 0, l.fail
+	if l.appendErr != nil {
+		return 0, l.appendErr
 	}
 	if l.batchSize > 0 && len(b) > l.batchSize {
 		return 0, errors.New("batch is too large")
@@ -46,7 +46,7 @@ func (l *MemLog) Append(b []byte) (int64, error) {
 	l.end = batch.NextOffset()
 	l.batches = append(l.batches, batch)
 	l.appended++
-	if !l.held {
+	if !l.holdHW {
 		l.hw = l.end
 	}
 	return first, nil
@@ -56,7 +56,7 @@ func (l *MemLog) Append(b []byte) (int64, error) {
 func (l *MemLog) CheckProducer([]byte, ProducerRules) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.refuse
+	return l.producerErr
 }
 
 // Read implements Log.
@@ -69,7 +69,7 @@ func (l *MemLog) Read(offset int64, maxBytes int32) ([]byte, error) {
 			continue
 		}
 		if len(out) > 0 && len(out)+len(b) > int(maxBytes) {
-			return append(out, b[:len(b)/2]...), nil // a batch that is cut
+			return append(out, b[:len(b)/2]...), nil // End with a partial batch, as a real log may.
 		}
 		out = append(out, b...)
 	}
@@ -111,14 +111,14 @@ func (l *MemLog) MaxBatchBytes() int {
 	return 1 << 20
 }
 
-// RefuseWrites makes Admit say this; nil: writes are welcome.
-func (l *MemLog) RefuseWrites(err error) { l.set(func() { l.admit = err }) }
+// RejectWrites makes CheckWritable return err. A nil error allows writes again.
+func (l *MemLog) RefuseWrites(err error) { l.update(func() { l.writableErr = err }) }
 
-// LimitBatches makes larger batches fail.
-func (l *MemLog) LimitBatches(size int) { l.set(func() { l.batchSize = size }) }
+// SetMaxBatchBytes makes Append fail for batches larger than size.
+func (l *MemLog) LimitBatches(size int) { l.update(func() { l.batchSize = size }) }
 
-// set changes something under the lock and wakes the watchers.
-func (l *MemLog) set(change func()) {
+// update runs change under the lock and wakes the watchers.
+func (l *MemLog) update(change func()) {
 	l.mu.Lock()
 	change()
 	watchers := l.watchers

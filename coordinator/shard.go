@@ -13,22 +13,25 @@ import (
 )
 
 const (
-	// maxQueued is how many requests may wait for the loop, and how many things they may name together. What is more is refused with
-	// ErrBusy; of things, only requests are that name more than a few themselves.
-	maxQueued = 16384
-	fewThings = 100
-	// maxBatchBytes is where a round's batch is appended although more requests are queued.
+	// maxQueued limits both the queued requests and their total items, such as group IDs. Excess
+	// requests fail with ErrBusy. Requests with at most maxSmallRequestItems are exempt from the
+	// item limit.
+	maxQueued            = 16384
+	maxSmallRequestItems = 100
+	// maxBatchBytes is the size at which a batch is appended even if more requests are queued.
 	maxBatchBytes = 256 << 10
-	// retryDelay is how long the loop waits before it asks again for something that just failed.
-	retryDelay = 200 * time.Millisecond
-	// patience is how long nobody's time is up after requests were refused, or had to wait. Members that were not heard can try again first.
-	patience = 5 * time.Second
-	// standstill is how late the loop may be before members can seem silent that are not: the shortest session is six seconds, and its
-	// member comes every two. Its disk, or the whole process, stood still.
-	standstill = 4 * time.Second
+	// retryBackoff is the delay before the event loop retries a failed load or a postponed tick.
+	retryBackoff = 200 * time.Millisecond
+	// expiryGracePeriod suspends timers after requests were rejected or stalled, so that members
+	// can retry their heartbeats before their sessions expire.
+	expiryGracePeriod = 5 * time.Second
+	// stallThreshold is the event loop delay, from a stalled disk or paused process, beyond which
+	// live members could appear expired: the minimum session timeout is 6 s, with heartbeats every
+	// 2 s.
+	stallThreshold = 4 * time.Second
 )
 
-// Options say what a shard stands on.
+// Options holds the dependencies and limits of a Shard.
 type Options[M Machine] struct {
 	Log        Log
 	NewMachine func() M
@@ -36,75 +39,78 @@ type Options[M Machine] struct {
 	Logger     *slog.Logger
 	// CommitTimeout is how long a reply waits for the high watermark.
 	CommitTimeout time.Duration
-	// LoadBufferBytes is how much of the log is read at once while loading.
+	// LoadBufferBytes is the read size used while loading the log.
 	LoadBufferBytes int32
-	// Act gets the machine's actions, on the loop: it must not wait. nil: the machine has none.
+	// RunAction executes a committed action. It runs on the event loop and must not block. It may
+	// be nil if the state machine emits no actions.
 	Act func(action any)
-	// Steps get the shard's loop; nil: it has a goroutine.
+	// SimDriver, if not nil, runs the event loop instead of a goroutine.
 	Steps Steps
 }
 
-// Step is one request on the machine. Its reply carries the token, in this outcome or a later one.
+// Step runs one request on the state machine. The reply must carry the token, in this Result or a
+// later one.
 type Step[M Machine] func(m M, now time.Time, from Token) Outcome
 
-// Shard owns the machine of one partition.
+// Shard runs the state machine of one partition on an event loop. It is safe for concurrent use.
 type Shard[M Machine] struct {
 	o    Options[M]
-	wake chan struct{} // one slot: look again
+	wake chan struct{} // Wakes the event loop; capacity 1.
 	stop chan struct{}
 	done chan struct{}
 
-	mu     sync.Mutex
-	queue  []op[M]
-	queued int   // things that the queue's requests name
-	state  error // why requests are refused; nil: they are served
+	mu          sync.Mutex
+	queue       []queuedRequest[M]
+	queuedItems int   // Total items in the queued requests.
+	stateErr    error // Error for new requests; nil while serving.
 
-	// What follows belongs to the loop.
-	machine M
-	next    Token
-	waiting map[Token]*Call
-	builder protocol.Builder
-	batch   []byte
-	end     int64 // log end with the batch that is being built
-	parked  []parked
-	actions []pendingAction
-	refused time.Time // when writes were last refused, or the loop stood still
-	// producer is whose transaction the batch that is built belongs to; nil: nobody's.
-	producer *Producer
-	rest     []op[M] // of the round: not yet decided
-	spare    []op[M] // the queue of the round before, to be used again
+	// The remaining fields are owned by the event loop.
+	machine    M
+	lastToken  Token
+	waiting    map[Token]*Call
+	builder    protocol.Builder
+	batch      []byte
+	endOffset  int64 // Log end offset, including the pending batch.
+	deferred   []deferredReply
+	actions    []pendingAction
+	graceStart time.Time // Time of the last rejected write or stall.
+	// producer owns the pending batch if it is transactional, and is nil otherwise.
+	producer  *Producer
+	remaining []queuedRequest[M] // Requests of the current round not yet run.
+	spare     []queuedRequest[M] // The previous round's queue, kept for reuse.
 }
 
-type op[M Machine] struct {
-	step  Step[M]
-	named int // things, such as groups; 0: one
-	read  bool
-	waits bool // for the machine, while it is loaded
-	call  *Call
-	// Of a transaction: who writes, or the marker.
+type queuedRequest[M Machine] struct {
+	step        Step[M]
+	items       int // Number of items, such as groups; 0 for single-item requests.
+	read        bool
+	mustDeliver bool // Queue the request even if the shard is loading or full.
+	call        *Call
+	// For transactional requests, either producer or marker is set.
 	producer *Producer
 	marker   *Marker
 }
 
-// pendingAction waits for the high watermark to reach end.
+// pendingAction is an action deferred until the high watermark reaches endOffset.
 type pendingAction struct {
-	end    int64
-	action any
+	endOffset int64
+	action    any
 }
 
-// parked is a reply that waits for the high watermark to reach end.
-type parked struct {
-	end      int64
-	deadline time.Time
-	call     *Call
-	answer   any
+// deferredReply is a reply held until the high watermark reaches endOffset, as in Kafka's
+// DeferredEventQueue.
+type deferredReply struct {
+	endOffset int64
+	deadline  time.Time
+	call      *Call
+	resp      any
 }
 
-// Start runs a shard. With an empty log it serves when Start returns; otherwise it loads first, and
-// answers ErrLoading meanwhile.
+// Start starts a shard. With an empty log it serves requests immediately. Otherwise requests fail
+// with ErrLoading until the log is replayed.
 func Start[M Machine](o Options[M]) *Shard[M] {
 	s := &Shard[M]{
-		o: o, state: ErrLoading,
+		o: o, stateErr: ErrLoading,
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	loaded := false
@@ -112,14 +118,14 @@ func Start[M Machine](o Options[M]) *Shard[M] {
 		loaded = s.load() == nil
 	}
 	if o.Steps != nil {
-		o.Steps.Started(newLoop(s, loaded))
+		o.Steps.Started(newSimLoop(s, loaded))
 		return s
 	}
 	go s.run(loaded)
 	return s
 }
 
-// Stop ends the shard: whatever waits is answered with ErrNotCoordinator.
+// Stop stops the shard and fails pending calls with ErrNotCoordinator.
 func (s *Shard[M]) Stop() {
 	close(s.stop)
 	if s.o.Steps == nil {
@@ -136,34 +142,38 @@ func (s *Shard[M]) stopped() bool {
 	}
 }
 
-// Write posts a request that may write.
-func (s *Shard[M]) Write(step Step[M]) *Call { return s.post(op[M]{step: step}) }
+// Write submits a request that may produce records.
+func (s *Shard[M]) Write(step Step[M]) *Call { return s.submit(queuedRequest[M]{step: step}) }
 
-// Read posts a request that never has records: it is served although the partition takes no writes.
-func (s *Shard[M]) Read(step Step[M]) *Call { return s.post(op[M]{step: step, read: true}) }
-
-// WriteMany is Write of a request that names so many things.
-func (s *Shard[M]) WriteMany(named int, step Step[M]) *Call {
-	return s.post(op[M]{step: step, named: named})
+// Read submits a request that produces no records. It is served even if the partition is under min
+// ISR.
+func (s *Shard[M]) Read(step Step[M]) *Call {
+	return s.submit(queuedRequest[M]{step: step, read: true})
 }
 
-// ReadMany is Read of a request that names so many things.
-func (s *Shard[M]) ReadMany(named int, step Step[M]) *Call {
-	return s.post(op[M]{step: step, named: named, read: true})
+// WriteMany is like Write for a request with the given number of items.
+func (s *Shard[M]) WriteMany(items int, step Step[M]) *Call {
+	return s.submit(queuedRequest[M]{step: step, items: items})
 }
 
-// Tell is Read of what must not be missed: while the machine is loaded it waits, and is served before all that comes later.
+// ReadMany is like Read for a request with the given number of items.
+func (s *Shard[M]) ReadMany(items int, step Step[M]) *Call {
+	return s.submit(queuedRequest[M]{step: step, items: items, read: true})
+}
+
+// Notify is like Read for an event that must not be dropped. It bypasses the queue limit and,
+// during loading, waits to run before any later request.
 func (s *Shard[M]) Tell(step Step[M]) *Call {
-	return s.post(op[M]{step: step, read: true, waits: true})
+	return s.submit(queuedRequest[M]{step: step, read: true, mustDeliver: true})
 }
 
-func (s *Shard[M]) post(o op[M]) *Call {
+func (s *Shard[M]) submit(o queuedRequest[M]) *Call {
 	s.mu.Lock()
-	err := s.state
-	if o.waits && errors.Is(err, ErrLoading) {
+	err := s.stateErr
+	if o.mustDeliver && errors.Is(err, ErrLoading) {
 		err = nil
 	}
-	if err == nil && !o.waits && (len(s.queue) >= maxQueued || o.named > fewThings && s.queued >= maxQueued) {
+	if err == nil && !o.mustDeliver && (len(s.queue) >= maxQueued || o.items > maxSmallRequestItems && s.queuedItems >= maxQueued) {
 		err = ErrBusy
 	}
 	if err != nil {
@@ -171,49 +181,49 @@ func (s *Shard[M]) post(o op[M]) *Call {
 		return Answered(nil, err)
 	}
 	o.call = newCall()
-	s.queue, s.queued = append(s.queue, o), s.queued+o.named
+	s.queue, s.queuedItems = append(s.queue, o), s.queuedItems+o.items
 	first := len(s.queue) == 1
 	s.mu.Unlock()
 	if first {
-		s.poke()
+		s.wakeUp()
 	}
 	return o.call
 }
 
-func (s *Shard[M]) poke() {
+func (s *Shard[M]) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-// run is one life after another: a life ends with Stop, or with an error after which the log is loaded anew.
+// run is the shard's goroutine. It serves until Stop and reloads the log after each failure.
 func (s *Shard[M]) run(loaded bool) {
 	defer close(s.done)
 	defer s.o.Log.Watch(s.wake)()
 	for {
-		err := s.life(loaded)
+		err := s.loadAndServe(loaded)
 		loaded = false
 		if s.stopped() {
-			s.refuse(ErrNotCoordinator)
+			s.rejectAll(ErrNotCoordinator)
 			return
 		}
-		s.fail(err)
-		if !s.sleep(retryDelay) {
-			s.refuse(ErrNotCoordinator)
+		s.handleFailure(err)
+		if !s.sleep(retryBackoff) {
+			s.rejectAll(ErrNotCoordinator)
 			return
 		}
 		s.setState(ErrLoading)
 	}
 }
 
-// fail ends a life after which there will be another.
-func (s *Shard[M]) fail(err error) {
-	s.o.Logger.Error("coordinator shard failed, loading anew", "error", err)
-	s.refuse(err)
+// handleFailure logs err and fails the pending calls before the shard reloads.
+func (s *Shard[M]) handleFailure(err error) {
+	s.o.Logger.Error("coordinator shard failed; reloading from the log", "error", err)
+	s.rejectAll(err)
 }
 
-func (s *Shard[M]) life(loaded bool) (err error) {
+func (s *Shard[M]) loadAndServe(loaded bool) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%w: panic: %v\n%s", ErrFailed, r, debug.Stack())
@@ -225,86 +235,87 @@ func (s *Shard[M]) life(loaded bool) (err error) {
 		}
 	}
 	for !s.stopped() {
-		retry, err := s.turn()
+		retry, err := s.processQueue()
 		if err != nil {
 			return err
 		}
-		s.idle(retry)
+		s.waitForWork(retry)
 	}
 	return ErrNotCoordinator
 }
 
-// turn takes the queue, and has a round with it.
-func (s *Shard[M]) turn() (retry bool, err error) {
+// processQueue drains the request queue and runs one round.
+func (s *Shard[M]) processQueue() (retry bool, err error) {
 	s.mu.Lock()
 	ops := s.queue
-	s.queue, s.queued, s.spare = s.spare[:0], 0, nil
+	s.queue, s.queuedItems, s.spare = s.spare[:0], 0, nil
 	s.mu.Unlock()
-	began := clock.Steady(s.o.Clock).Now()
-	if retry, err = s.round(ops); err != nil {
+	startTime := clock.Steady(s.o.Clock).Now()
+	if retry, err = s.runRound(ops); err != nil {
 		return false, err
 	}
-	s.notice(began)
+	s.detectStall(startTime)
 	clear(ops)
 	s.spare = ops
 	return retry, nil
 }
 
-// notice looks whether the loop is later than it should be.
-func (s *Shard[M]) notice(due time.Time) {
-	if clock.Steady(s.o.Clock).Now().Sub(due) > standstill {
-		s.refused = s.o.Clock.Now()
+// detectStall starts the expiry grace period if the loop is more than stallThreshold past due.
+func (s *Shard[M]) detectStall(due time.Time) {
+	if clock.Steady(s.o.Clock).Now().Sub(due) > stallThreshold {
+		s.graceStart = s.o.Clock.Now()
 	}
 }
 
-// round serves what was queued and what is due. retry says that something is due that may write, and has to wait: writes are not
-// admitted, or were not a moment ago.
-func (s *Shard[M]) round(ops []op[M]) (retry bool, err error) {
+// runRound runs the given requests and any expired timers. retry reports that timers were
+// postponed, because the log is not writable or the grace period is active.
+func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	now := s.o.Clock.Now()
-	tick := due(s.machine.Wake(), now)
-	var admit error
+	tick := isDue(s.machine.Wake(), now)
+	var writableErr error
 	if len(ops) > 0 || tick {
-		if admit = s.o.Log.Admit(); admit != nil {
-			s.refused = now
+		if writableErr = s.o.Log.Admit(); writableErr != nil {
+			s.graceStart = now
 		}
 	}
-	late := admit != nil || now.Sub(s.refused) < patience
+	postponed := writableErr != nil || now.Sub(s.graceStart) < expiryGracePeriod
 	for i, o := range ops {
-		s.rest = ops[i+1:]
-		if admit != nil && (!o.read || errors.Is(admit, ErrNotCoordinator)) {
-			o.call.finish(nil, admit)
+		s.remaining = ops[i+1:]
+		if writableErr != nil && (!o.read || errors.Is(writableErr, ErrNotCoordinator)) {
+			o.call.finish(nil, writableErr)
 			continue
 		}
 		if o.producer != nil || o.marker != nil {
-			if err := s.transact(o, now); err != nil {
+			if err := s.runTransactional(o, now); err != nil {
 				return false, err
 			}
 			continue
 		}
-		s.next++
-		s.waiting[s.next] = o.call
-		if err := s.absorb(o.step(s.machine, now, s.next), now); err != nil {
+		s.lastToken++
+		s.waiting[s.lastToken] = o.call
+		if err := s.applyResult(o.step(s.machine, now, s.lastToken), now); err != nil {
 			return false, err
 		}
 	}
-	if tick && !late {
-		if err := s.absorb(s.machine.Tick(now), now); err != nil {
+	if tick && !postponed {
+		if err := s.applyResult(s.machine.Tick(now), now); err != nil {
 			return false, err
 		}
 	}
 	if err := s.flush(); err != nil {
 		return false, err
 	}
-	s.release(now)
-	return tick && late, nil
+	s.completeDeferred(now)
+	return tick && postponed, nil
 }
 
-func due(wake, now time.Time) bool { return !wake.IsZero() && !wake.After(now) }
+func isDue(wake, now time.Time) bool { return !wake.IsZero() && !wake.After(now) }
 
-// absorb replays an outcome's records, puts them into the batch, and parks the replies.
-func (s *Shard[M]) absorb(o Outcome, now time.Time) error {
+// applyResult replays a step's records, adds them to the pending batch and defers its replies and
+// actions.
+func (s *Shard[M]) applyResult(o Outcome, now time.Time) error {
 	if len(o.Records) > 0 {
-		if err := s.collect(o.Records, now.UnixMilli()); err != nil {
+		if err := s.stageRecords(o.Records, now.UnixMilli()); err != nil {
 			return err
 		}
 	}
@@ -314,10 +325,10 @@ func (s *Shard[M]) absorb(o Outcome, now time.Time) error {
 			continue
 		}
 		delete(s.waiting, r.Token)
-		s.parked = append(s.parked, parked{s.end, now.Add(s.o.CommitTimeout), call, r.Answer})
+		s.deferred = append(s.deferred, deferredReply{s.endOffset, now.Add(s.o.CommitTimeout), call, r.Answer})
 	}
 	for _, a := range o.Actions {
-		s.actions = append(s.actions, pendingAction{s.end, a})
+		s.actions = append(s.actions, pendingAction{s.endOffset, a})
 	}
 	for _, e := range o.Events {
 		s.o.Logger.Info(e.Message, e.Args...)
@@ -325,48 +336,50 @@ func (s *Shard[M]) absorb(o Outcome, now time.Time) error {
 	return nil
 }
 
-// collect puts records into one batch; only what is larger than a batch can be is appended in parts.
-func (s *Shard[M]) collect(records []Record, timestampMs int64) error {
+// stageRecords replays records and adds them to the pending batch. They are split only if they
+// exceed the log's maximum batch size.
+func (s *Shard[M]) stageRecords(records []Record, timestampMs int64) error {
 	size, limit := 0, s.o.Log.MaxBatchBytes()
 	for _, r := range records {
 		size += RecordSize(r)
 	}
-	if err := s.flushAbove(size, min(maxBatchBytes, limit)); err != nil {
+	if err := s.flushIfFull(size, min(maxBatchBytes, limit)); err != nil {
 		return err
 	}
 	for _, r := range records {
-		if err := s.flushAbove(RecordSize(r), limit); err != nil {
+		if err := s.flushIfFull(RecordSize(r), limit); err != nil {
 			return err
 		}
-		if err := s.machine.Replay(s.end, s.batchOptions().ProducerID, r); err != nil {
-			return fmt.Errorf("%w: a record of its own: %w", ErrFailed, err)
+		if err := s.machine.Replay(s.endOffset, s.batchOptions().ProducerID, r); err != nil {
+			return fmt.Errorf("%w: replaying a newly generated record: %w", ErrFailed, err)
 		}
 		s.builder.Append(timestampMs, r.Key, r.Value, nil)
-		s.end++
+		s.endOffset++
 	}
 	return nil
 }
 
-// flushAbove makes room for size bytes.
-func (s *Shard[M]) flushAbove(size, limit int) error {
+// flushIfFull appends the pending batch if adding size bytes would exceed limit.
+func (s *Shard[M]) flushIfFull(size, limit int) error {
 	if s.builder.Count() == 0 || s.builder.Size()+size <= limit {
 		return nil
 	}
 	return s.flush()
 }
 
-// recordOverhead is the most that a record takes beside its key and value.
+// recordOverhead is the maximum encoded size of a record, excluding its key and value.
 const recordOverhead = 32
 
-// RecordSize is an upper bound of a record's bytes in a batch.
+// RecordSize returns an upper bound on the encoded size of r in bytes.
 func RecordSize(r Record) int { return len(r.Key) + len(r.Value) + recordOverhead }
 
-// RoomForRecords is how much RecordSize says of the records that fit one batch, at present.
+// BatchCapacity returns a function that reports the total RecordSize that currently fits in one
+// batch.
 func RoomForRecords(l Log) func() int {
 	return func() int { return l.MaxBatchBytes() - protocol.BatchHeaderSize }
 }
 
-// flush appends the batch of the round.
+// flush appends the pending batch to the log.
 func (s *Shard[M]) flush() error {
 	count := int64(s.builder.Count())
 	if count == 0 {
@@ -381,8 +394,8 @@ func (s *Shard[M]) flush() error {
 	switch {
 	case err != nil:
 		return err
-	case first != s.end-count:
-		return fmt.Errorf("%w: appended at offset %d, expected %d: somebody else wrote", ErrFailed, first, s.end-count)
+	case first != s.endOffset-count:
+		return fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition", ErrFailed, first, s.endOffset-count)
 	}
 	if cap(s.batch) > maxBatchBytes {
 		s.batch = nil
@@ -390,54 +403,55 @@ func (s *Shard[M]) flush() error {
 	return nil
 }
 
-// release gives out the replies that are committed, and gives up those that waited too long.
-func (s *Shard[M]) release(now time.Time) {
+// completeDeferred runs committed actions, sends committed replies and fails replies that timed
+// out.
+func (s *Shard[M]) completeDeferred(now time.Time) {
 	highWatermark := s.o.Log.HighWatermark()
-	for len(s.actions) > 0 && s.actions[0].end <= highWatermark {
+	for len(s.actions) > 0 && s.actions[0].endOffset <= highWatermark {
 		s.o.Act(s.actions[0].action)
 		s.actions = s.actions[1:]
 	}
 	n := 0
-	for ; n < len(s.parked); n++ {
-		p := &s.parked[n]
+	for ; n < len(s.deferred); n++ {
+		p := &s.deferred[n]
 		switch {
-		case p.end <= highWatermark:
-			p.call.finish(p.answer, nil)
+		case p.endOffset <= highWatermark:
+			p.call.finish(p.resp, nil)
 		case !p.deadline.After(now):
 			p.call.finish(nil, ErrTimedOut)
 		default:
-			s.parked = append(s.parked[:0], s.parked[n:]...)
+			s.deferred = append(s.deferred[:0], s.deferred[n:]...)
 			return
 		}
 	}
-	clear(s.parked)
-	s.parked = s.parked[:0]
+	clear(s.deferred)
+	s.deferred = s.deferred[:0]
 }
 
-// untilDue is how long the loop may wait without news; false: for ever.
-func (s *Shard[M]) untilDue(retry bool) (time.Duration, bool) {
+// nextTimeout returns the time until the next deadline, or false if there is none.
+func (s *Shard[M]) nextTimeout(retry bool) (time.Duration, bool) {
 	at := s.machine.Wake()
-	if len(s.parked) > 0 && (at.IsZero() || s.parked[0].deadline.Before(at)) {
-		at = s.parked[0].deadline
+	if len(s.deferred) > 0 && (at.IsZero() || s.deferred[0].deadline.Before(at)) {
+		at = s.deferred[0].deadline
 	}
 	if at.IsZero() {
 		return 0, false
 	}
 	wait := at.Sub(s.o.Clock.Now())
 	if retry {
-		wait = max(wait, retryDelay)
+		wait = max(wait, retryBackoff)
 	}
 	return max(wait, 0), true
 }
 
-// idle waits for a request, the high watermark, the machine's next deadline, or Stop.
-func (s *Shard[M]) idle(retry bool) {
-	select { // without a timer when there is work already
+// waitForWork blocks until a request, a high watermark change, the next deadline or Stop.
+func (s *Shard[M]) waitForWork(retry bool) {
+	select { // Avoid creating a timer if work is already pending.
 	case <-s.wake:
 		return
 	default:
 	}
-	wait, timed := s.untilDue(retry)
+	wait, timed := s.nextTimeout(retry)
 	if !timed {
 		select {
 		case <-s.wake:
@@ -445,7 +459,7 @@ func (s *Shard[M]) idle(retry bool) {
 		}
 		return
 	}
-	defer s.notice(clock.Steady(s.o.Clock).Now().Add(wait))
+	defer s.detectStall(clock.Steady(s.o.Clock).Now().Add(wait))
 	timer := s.o.Clock.NewTimer(wait)
 	defer timer.Stop()
 	select {
@@ -455,7 +469,7 @@ func (s *Shard[M]) idle(retry bool) {
 	}
 }
 
-// sleep is false when the shard was stopped meanwhile.
+// sleep waits for d. It returns false if the shard is stopped first.
 func (s *Shard[M]) sleep(d time.Duration) bool {
 	timer := s.o.Clock.NewTimer(d)
 	defer timer.Stop()
@@ -469,30 +483,30 @@ func (s *Shard[M]) sleep(d time.Duration) bool {
 
 func (s *Shard[M]) setState(err error) {
 	s.mu.Lock()
-	s.state = err
+	s.stateErr = err
 	s.mu.Unlock()
 }
 
-// refuse answers everything that waits, and what comes from now on.
-func (s *Shard[M]) refuse(err error) {
+// rejectAll fails all pending calls and makes new requests fail too.
+func (s *Shard[M]) rejectAll(err error) {
 	if err == nil || !errors.Is(err, ErrNotCoordinator) && !errors.Is(err, ErrFailed) {
 		err = fmt.Errorf("%w: %w", ErrNotCoordinator, err)
 	}
 	s.mu.Lock()
-	s.state = err
+	s.stateErr = err
 	queue := s.queue
-	s.queue, s.queued = nil, 0
+	s.queue, s.queuedItems = nil, 0
 	s.mu.Unlock()
-	for _, o := range append(queue, s.rest...) {
+	for _, o := range append(queue, s.remaining...) {
 		o.call.finish(nil, err)
 	}
-	s.rest = nil
+	s.remaining = nil
 	for _, c := range s.waiting {
 		c.finish(nil, err)
 	}
 	s.waiting = nil
-	for _, p := range s.parked {
+	for _, p := range s.deferred {
 		p.call.finish(nil, err)
 	}
-	s.parked = nil
+	s.deferred = nil
 }

@@ -17,8 +17,8 @@ import (
 	"minikafka/protocol"
 )
 
-// counter is a machine that counts: each record is a number to add.
-type counter struct {
+// counterMachine is a test state machine that sums the lengths of record values.
+type counterMachine struct {
 	total  int
 	wake   time.Time
 	ticks  int
@@ -26,7 +26,7 @@ type counter struct {
 	aborts int
 }
 
-func (c *counter) Replay(_, producerID int64, r Record) error {
+func (c *counterMachine) Replay(_, producerID int64, r Record) error {
 	if string(r.Key) == "odd" {
 		return errors.New("not a number")
 	}
@@ -37,24 +37,24 @@ func (c *counter) Replay(_, producerID int64, r Record) error {
 	return nil
 }
 
-func (c *counter) ReplayMarker(_ int64, commit bool) {
+func (c *counterMachine) ReplayMarker(_ int64, commit bool) {
 	if !commit {
 		c.aborts++
 	}
 }
 
-func (c *counter) Loaded(time.Time) Outcome { c.loaded = true; return Outcome{} }
-func (c *counter) Wake() time.Time          { return c.wake }
+func (c *counterMachine) Loaded(time.Time) Outcome { c.loaded = true; return Outcome{} }
+func (c *counterMachine) Wake() time.Time          { return c.wake }
 
-func (c *counter) Tick(time.Time) Outcome {
+func (c *counterMachine) Tick(time.Time) Outcome {
 	c.ticks++
 	c.wake = time.Time{}
 	return Outcome{Records: []Record{{Key: []byte("tick"), Value: []byte{0}}}}
 }
 
-// add answers with the total after the addition.
-func add(n int) Step[*counter] {
-	return func(c *counter, _ time.Time, from Token) Outcome {
+// addStep returns a step that adds n and replies with the new total.
+func addStep(n int) Step[*counterMachine] {
+	return func(c *counterMachine, _ time.Time, from Token) Outcome {
 		return Outcome{
 			Records: []Record{{Key: []byte("add"), Value: make([]byte, n)}},
 			Replies: []Reply{{from, c.total + n}},
@@ -62,216 +62,226 @@ func add(n int) Step[*counter] {
 	}
 }
 
-func total(c *counter, _ time.Time, from Token) Outcome {
+func readTotal(c *counterMachine, _ time.Time, from Token) Outcome {
 	return Outcome{Replies: []Reply{{from, c.total}}}
 }
 
-func start(t *testing.T, l *MemLog) *Shard[*counter] {
+func startShard(t *testing.T, l *MemLog) *Shard[*counterMachine] {
 	t.Helper()
-	s := Start(options(l))
+	s := Start(testOptions(l))
 	t.Cleanup(s.Stop)
 	return s
 }
 
-func options(l *MemLog) Options[*counter] {
-	return Options[*counter]{
-		Log: l, NewMachine: func() *counter { return &counter{} }, Clock: clock.Real(),
+func testOptions(l *MemLog) Options[*counterMachine] {
+	return Options[*counterMachine]{
+		Log: l, NewMachine: func() *counterMachine { return &counterMachine{} }, Clock: clock.Real(),
 		Logger: slog.New(slog.DiscardHandler), CommitTimeout: 5 * time.Second, LoadBufferBytes: 100,
 	}
 }
 
-func answer(t *testing.T, c *Call) int {
+func mustWait(t *testing.T, c *Call) int {
 	t.Helper()
 	got, err := c.Wait(t.Context())
 	require.NoError(t, err)
 	return got.(int)
 }
 
-func TestStateIsTheReplayOfTheLog(t *testing.T) {
+func TestShardRestoresStateFromLog(t *testing.T) {
 	l := &MemLog{}
-	s := start(t, l)
+	s := startShard(t, l)
 	sum := 0
 	for n := range 20 {
 		sum += n
-		require.Equal(t, sum, answer(t, s.Write(add(n))))
+		require.Equal(t, sum, mustWait(t, s.Write(addStep(n))))
 	}
-	again := Start(options(l))
-	defer again.Stop()
+	reloaded := Start(testOptions(l))
+	defer reloaded.Stop()
 	require.Eventually(t, func() bool {
-		got, err := again.Read(total).Wait(t.Context())
+		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == sum
 	}, time.Second, time.Millisecond)
 }
 
-func TestRequestsThatWaitTogetherShareOneAppend(t *testing.T) {
+func TestQueuedWritesShareOneAppend(t *testing.T) {
 	l := &MemLog{}
-	s := start(t, l)
+	s := startShard(t, l)
 	block := make(chan struct{})
-	s.Read(func(*counter, time.Time, Token) Outcome { <-block; return Outcome{} })
+	s.Read(func(*counterMachine, time.Time, Token) Outcome { <-block; return Outcome{} })
 	var calls []*Call
 	for range 100 {
-		calls = append(calls, s.Write(add(1)))
+		calls = append(calls, s.Write(addStep(1)))
 	}
 	close(block)
 	for i, c := range calls {
-		require.Equal(t, i+1, answer(t, c), "each sees what the ones before it did")
+		require.Equal(t, i+1, mustWait(t, c), "each request must see the effects of earlier requests")
 	}
 	require.LessOrEqual(t, l.appended, 2)
 }
 
 func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &MemLog{held: true}
-		s := Start(options(l))
+		l := &MemLog{holdHW: true}
+		s := Start(testOptions(l))
 		defer s.Stop()
-		write, read := s.Write(add(7)), s.Read(total)
+		write, read := s.Write(addStep(7)), s.Read(readTotal)
 		synctest.Wait()
 		_, _, ready := write.Ready()
 		require.False(t, ready)
 		_, _, ready = read.Ready()
-		require.False(t, ready, "a read does not show what is not committed")
-		l.set(func() { l.hw = l.end })
-		require.Equal(t, 7, answer(t, write))
-		require.Equal(t, 7, answer(t, read))
+		require.False(t, ready, "a read must not expose uncommitted state")
+		l.update(func() { l.hw = l.end })
+		require.Equal(t, 7, mustWait(t, write))
+		require.Equal(t, 7, mustWait(t, read))
 	})
 }
 
-func TestReplyThatWaitsTooLongTimesOut(t *testing.T) {
+func TestUncommittedWriteTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := Start(options(&MemLog{held: true}))
+		s := Start(testOptions(&MemLog{holdHW: true}))
 		defer s.Stop()
-		began := time.Now()
-		_, err := s.Write(add(1)).Wait(t.Context())
+		startTime := time.Now()
+		_, err := s.Write(addStep(1)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrTimedOut)
-		require.Equal(t, 5*time.Second, time.Since(began))
+		require.Equal(t, 5*time.Second, time.Since(startTime))
 	})
 }
 
-func TestWriteIsRefusedBeforeTheMachineSeesIt(t *testing.T) {
-	l := &MemLog{admit: ErrUnavailable}
-	s := start(t, l)
-	_, err := s.Write(add(5)).Wait(t.Context())
+func TestUnwritableLogRejectsWriteWithoutStateChange(t *testing.T) {
+	l := &MemLog{writableErr: ErrUnavailable}
+	s := startShard(t, l)
+	_, err := s.Write(addStep(5)).Wait(t.Context())
 	require.ErrorIs(t, err, ErrUnavailable)
-	require.Equal(t, 0, answer(t, s.Read(total)))
+	require.Equal(t, 0, mustWait(t, s.Read(readTotal)))
 }
 
-func TestDeposedLeaderAnswersNoReads(t *testing.T) {
-	s := start(t, &MemLog{admit: ErrNotCoordinator})
-	_, err := s.Read(total).Wait(t.Context())
+func TestFormerLeaderRejectsReads(t *testing.T) {
+	s := startShard(t, &MemLog{writableErr: ErrNotCoordinator})
+	_, err := s.Read(readTotal).Wait(t.Context())
 	require.ErrorIs(t, err, ErrNotCoordinator)
 }
 
-func TestTickIsCalledWhenTheMachineWantsIt(t *testing.T) {
+func TestTickRunsAtNextDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
-		s := Start(options(l))
+		s := Start(testOptions(l))
 		defer s.Stop()
-		s.Read(func(c *counter, now time.Time, _ Token) Outcome { c.wake = now.Add(time.Hour); return Outcome{} })
+		s.Read(func(c *counterMachine, now time.Time, _ Token) Outcome { c.wake = now.Add(time.Hour); return Outcome{} })
 		time.Sleep(time.Hour + time.Second)
-		ticks := func(c *counter, _ time.Time, from Token) Outcome { return Outcome{Replies: []Reply{{from, c.ticks}}} }
-		require.Equal(t, 1, answer(t, s.Read(ticks)))
+		ticks := func(c *counterMachine, _ time.Time, from Token) Outcome {
+			return Outcome{Replies: []Reply{{from, c.ticks}}}
+		}
+		require.Equal(t, 1, mustWait(t, s.Read(ticks)))
 		require.Equal(t, int64(1), l.LogEndOffset())
 	})
 }
 
-func TestTickWaitsUntilWritesAreAdmitted(t *testing.T) {
+func TestTickWaitsUntilLogIsWritable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
-		s := Start(options(l))
+		s := Start(testOptions(l))
 		defer s.Stop()
-		s.Read(func(c *counter, now time.Time, _ Token) Outcome { c.wake = now.Add(time.Second); return Outcome{} })
-		l.set(func() { l.admit = ErrUnavailable })
+		s.Read(func(c *counterMachine, now time.Time, _ Token) Outcome {
+			c.wake = now.Add(time.Second)
+			return Outcome{}
+		})
+		l.update(func() { l.writableErr = ErrUnavailable })
 		time.Sleep(time.Minute)
 		require.Zero(t, l.LogEndOffset())
-		l.set(func() { l.admit = nil })
+		l.update(func() { l.writableErr = nil })
 		time.Sleep(time.Second)
-		require.Zero(t, l.LogEndOffset(), "who was refused comes first")
-		time.Sleep(patience)
+		require.Zero(t, l.LogEndOffset(), "timers must not fire during the grace period")
+		time.Sleep(expiryGracePeriod)
 		require.Equal(t, int64(1), l.LogEndOffset())
 	})
 }
 
-// slowLog is on a disk that takes its time for one append.
+// slowLog delays its first append.
 type slowLog struct {
 	*MemLog
-	takes time.Duration
+	delay time.Duration
 }
 
 func (l *slowLog) Append(b []byte) (int64, error) {
-	time.Sleep(l.takes)
-	l.takes = 0
+	time.Sleep(l.delay)
+	l.delay = 0
 	return l.MemLog.Append(b)
 }
 
-// Who waits for an answer meanwhile is not silent.
-func TestTickWaitsAfterTheLoopStoodStill(t *testing.T) {
+// Members that were waiting for a response during the stall must not expire.
+func TestTickIsPostponedAfterEventLoopStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &slowLog{&MemLog{}, time.Minute}
-		o := options(l.MemLog)
+		o := testOptions(l.MemLog)
 		o.Log = l
 		s := Start(o)
 		defer s.Stop()
-		s.Read(func(c *counter, now time.Time, _ Token) Outcome { c.wake = now.Add(10 * time.Second); return Outcome{} })
-		answer(t, s.Write(add(1)))
-		ticks := func(c *counter, _ time.Time, from Token) Outcome { return Outcome{Replies: []Reply{{from, c.ticks}}} }
-		time.Sleep(patience / 2)
-		require.Zero(t, answer(t, s.Read(ticks)))
-		time.Sleep(patience)
-		require.Equal(t, 1, answer(t, s.Read(ticks)))
+		s.Read(func(c *counterMachine, now time.Time, _ Token) Outcome {
+			c.wake = now.Add(10 * time.Second)
+			return Outcome{}
+		})
+		mustWait(t, s.Write(addStep(1)))
+		ticks := func(c *counterMachine, _ time.Time, from Token) Outcome {
+			return Outcome{Replies: []Reply{{from, c.ticks}}}
+		}
+		time.Sleep(expiryGracePeriod / 2)
+		require.Zero(t, mustWait(t, s.Read(ticks)))
+		time.Sleep(expiryGracePeriod)
+		require.Equal(t, 1, mustWait(t, s.Read(ticks)))
 	})
 }
 
-func TestTheQueueIsBoundedByWhatItsRequestsName(t *testing.T) {
+func TestQueueLimitsRequestsAndItems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := Start(options(&MemLog{}))
+		s := Start(testOptions(&MemLog{}))
 		defer s.Stop()
-		begun, goOn := make(chan struct{}), make(chan struct{})
-		busy := s.Read(func(*counter, time.Time, Token) Outcome { close(begun); <-goOn; return Outcome{} })
-		<-begun
-		large := s.ReadMany(maxQueued, total)
-		_, err := s.ReadMany(fewThings+1, total).Wait(t.Context())
+		started, resume := make(chan struct{}), make(chan struct{})
+		busy := s.Read(func(*counterMachine, time.Time, Token) Outcome { close(started); <-resume; return Outcome{} })
+		<-started
+		large := s.ReadMany(maxQueued, readTotal)
+		_, err := s.ReadMany(maxSmallRequestItems+1, readTotal).Wait(t.Context())
 		require.ErrorIs(t, err, ErrBusy)
-		small := s.ReadMany(fewThings, total)
+		small := s.ReadMany(maxSmallRequestItems, readTotal)
 		for range maxQueued - 2 {
-			s.Read(total)
+			s.Read(readTotal)
 		}
-		_, err = s.Read(total).Wait(t.Context())
+		_, err = s.Read(readTotal).Wait(t.Context())
 		require.ErrorIs(t, err, ErrBusy)
-		told := s.Tell(total)
-		close(goOn)
-		require.Equal(t, 0, answer(t, large))
-		require.Equal(t, 0, answer(t, small), "who names few things need not wait for those who name many")
-		require.Equal(t, 0, answer(t, told), "what must not be missed has room in any case")
-		require.Equal(t, 0, answer(t, s.ReadMany(fewThings+1, total)), "there is room again")
+		notified := s.Tell(readTotal)
+		close(resume)
+		require.Equal(t, 0, mustWait(t, large))
+		require.Equal(t, 0, mustWait(t, small), "small requests must be exempt from the item limit")
+		require.Equal(t, 0, mustWait(t, notified), "Notify must bypass the queue limit")
+		require.Equal(t, 0, mustWait(t, s.ReadMany(maxSmallRequestItems+1, readTotal)), "the drained queue must accept large requests")
 		_, _, ready := busy.Ready()
 		require.False(t, ready)
 	})
 }
 
-func TestFailedAppendDropsTheMachineAndLoadsAnew(t *testing.T) {
+func TestShardReloadsAfterFailedAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
-		s := Start(options(l))
+		s := Start(testOptions(l))
 		defer s.Stop()
-		require.Equal(t, 3, answer(t, s.Write(add(3))))
-		parked := s.Read(func(*counter, time.Time, Token) Outcome { return Outcome{} })
-		l.set(func() { l.fail = errors.New("broken disk") })
-		_, err := s.Write(add(4)).Wait(t.Context())
+		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
+		parked := s.Read(func(*counterMachine, time.Time, Token) Outcome { return Outcome{} })
+		l.update(func() { l.appendErr = errors.New("broken disk") })
+		_, err := s.Write(addStep(4)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)
 		_, err = parked.Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)
-		l.set(func() { l.fail = nil })
+		l.update(func() { l.appendErr = nil })
 		time.Sleep(time.Second)
-		require.Equal(t, 3, answer(t, s.Read(total)), "what was not appended never happened")
+		require.Equal(t, 3, mustWait(t, s.Read(readTotal)), "the failed write must be rolled back")
 	})
 }
 
-func TestForeignWriteIsReplayed(t *testing.T) {
+func TestShardReloadsAfterExternalAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
-		s := Start(options(l))
+		s := Start(testOptions(l))
 		defer s.Stop()
-		require.Equal(t, 3, answer(t, s.Write(add(3))))
+		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
 		var b protocol.Builder
 		b.Reset(protocol.NoProducer())
 		b.Append(1, []byte("add"), make([]byte, 10), nil)
@@ -279,19 +289,19 @@ func TestForeignWriteIsReplayed(t *testing.T) {
 		require.NoError(t, err)
 		_, err = l.Append(foreign)
 		require.NoError(t, err)
-		_, err = s.Write(add(1)).Wait(t.Context())
+		_, err = s.Write(addStep(1)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrFailed)
 		time.Sleep(time.Second)
-		require.Equal(t, 14, answer(t, s.Read(total)))
+		require.Equal(t, 14, mustWait(t, s.Read(readTotal)))
 	})
 }
 
-func TestPanicOfAStepEndsOnlyThisLife(t *testing.T) {
+func TestShardRecoversFromStepPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := Start(options(&MemLog{}))
+		s := Start(testOptions(&MemLog{}))
 		defer s.Stop()
-		bad := s.Write(func(*counter, time.Time, Token) Outcome { panic("a bug") })
-		behind := s.Write(add(2))
+		bad := s.Write(func(*counterMachine, time.Time, Token) Outcome { panic("a bug") })
+		behind := s.Write(addStep(2))
 		_, err := bad.Wait(t.Context())
 		require.ErrorIs(t, err, ErrFailed)
 		_, err = behind.Wait(t.Context())
@@ -299,27 +309,27 @@ func TestPanicOfAStepEndsOnlyThisLife(t *testing.T) {
 			require.ErrorIs(t, err, ErrFailed)
 		}
 		time.Sleep(time.Second)
-		_, err = s.Write(add(2)).Wait(t.Context())
+		_, err = s.Write(addStep(2)).Wait(t.Context())
 		require.NoError(t, err)
 	})
 }
 
-func TestOutcomeLargerThanABatchIsAppendedInParts(t *testing.T) {
+func TestOversizedResultIsSplitIntoBatches(t *testing.T) {
 	l := &MemLog{batchSize: 1000}
-	s := start(t, l)
-	call := s.Write(func(_ *counter, _ time.Time, from Token) Outcome {
+	s := startShard(t, l)
+	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Outcome {
 		o := Outcome{Replies: []Reply{{from, 0}}}
 		for i := range 50 {
 			o.Records = append(o.Records, Record{Key: fmt.Append(nil, i), Value: make([]byte, 100)})
 		}
 		return o
 	})
-	answer(t, call)
-	require.Equal(t, 5000, answer(t, s.Read(total)))
+	mustWait(t, call)
+	require.Equal(t, 5000, mustWait(t, s.Read(readTotal)))
 	require.Greater(t, l.appended, 5)
 }
 
-func TestLoadingPassesOverWhatItDoesNotKnow(t *testing.T) {
+func TestLoadSkipsUnrecognizedRecords(t *testing.T) {
 	l := &MemLog{}
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
@@ -331,64 +341,64 @@ func TestLoadingPassesOverWhatItDoesNotKnow(t *testing.T) {
 	require.NoError(t, err)
 	_, err = l.Append(protocol.AppendMarker(nil, 5, 0, protocol.Marker{}, 1))
 	require.NoError(t, err)
-	s := start(t, l)
+	s := startShard(t, l)
 	require.Eventually(t, func() bool {
-		got, err := s.Read(func(c *counter, _ time.Time, from Token) Outcome {
+		got, err := s.Read(func(c *counterMachine, _ time.Time, from Token) Outcome {
 			return Outcome{Replies: []Reply{{from, c.total + 100*c.aborts}}}
 		}).Wait(t.Context())
 		return err == nil && got == 104
 	}, time.Second, time.Millisecond)
 }
 
-func TestLoadingGoesOverTheGapsThatCompactionLeaves(t *testing.T) {
+func TestLoadHandlesCompactionGaps(t *testing.T) {
 	l := &MemLog{}
-	s := start(t, l)
+	s := startShard(t, l)
 	for range 10 {
-		answer(t, s.Write(add(1)))
+		mustWait(t, s.Write(addStep(1)))
 	}
-	l.set(func() { l.batches = slices.Concat(l.batches[1:3], l.batches[5:8]) })
-	again := start(t, l)
+	l.update(func() { l.batches = slices.Concat(l.batches[1:3], l.batches[5:8]) })
+	reloaded := startShard(t, l)
 	require.Eventually(t, func() bool {
-		got, err := again.Read(total).Wait(t.Context())
+		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == 5
 	}, time.Second, time.Millisecond)
-	require.Equal(t, 6, answer(t, again.Write(add(1))))
+	require.Equal(t, 6, mustWait(t, reloaded.Write(addStep(1))))
 	require.Equal(t, int64(11), l.LogEndOffset())
 }
 
-func TestStopAnswersWhoWaits(t *testing.T) {
-	l := &MemLog{held: true}
-	s := Start(options(l))
-	never := s.Read(func(*counter, time.Time, Token) Outcome { return Outcome{} })
-	uncommitted := s.Write(add(1))
+func TestStopFailsPendingCalls(t *testing.T) {
+	l := &MemLog{holdHW: true}
+	s := Start(testOptions(l))
+	never := s.Read(func(*counterMachine, time.Time, Token) Outcome { return Outcome{} })
+	uncommitted := s.Write(addStep(1))
 	s.Stop()
-	for _, c := range []*Call{never, uncommitted, s.Write(add(1))} {
+	for _, c := range []*Call{never, uncommitted, s.Write(addStep(1))} {
 		_, err := c.Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)
 	}
 }
 
-func TestWaitEndsWithItsContext(t *testing.T) {
-	s := start(t, &MemLog{held: true})
+func TestWaitHonorsContextCancellation(t *testing.T) {
+	s := startShard(t, &MemLog{holdHW: true})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := s.Write(add(1)).Wait(ctx)
+	_, err := s.Write(addStep(1)).Wait(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-func TestManyWritersAtOnce(t *testing.T) {
+func TestShardAppliesAllConcurrentWrites(t *testing.T) {
 	l := &MemLog{}
-	s := start(t, l)
+	s := startShard(t, l)
 	var g sync.WaitGroup
 	for range 16 {
 		g.Go(func() {
 			for range 500 {
-				_, err := s.Write(add(1)).Wait(t.Context())
+				_, err := s.Write(addStep(1)).Wait(t.Context())
 				require.NoError(t, err)
 			}
 		})
 	}
 	g.Wait()
-	require.Equal(t, 8000, answer(t, s.Read(total)))
+	require.Equal(t, 8000, mustWait(t, s.Read(readTotal)))
 	require.Equal(t, int64(8000), l.LogEndOffset())
 }

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 )
 
-// NotLed is the leader epoch of a partition that another broker leads.
+// NotLeaderEpoch stands in for the leader epoch of a partition that this broker does not lead.
 const NotLed int32 = -1
 
-// Stopper is what Shards hold: a Shard, or more that lives as long as one.
+// Stopper is a shard, possibly with associated resources, that can be stopped.
 type Stopper interface{ Stop() }
 
 // Handle is a *Shard[M], or a struct that embeds one.
@@ -20,50 +20,50 @@ type Handle[M Machine] interface {
 	Write(step Step[M]) *Call
 }
 
-// ShardsOptions say what Shards are of.
+// ShardsOptions configures Shards.
 type ShardsOptions[S Stopper] struct {
-	// Partitions is how many the topic will be made with; it counts until the topic is there.
+	// Partitions is the configured partition count, used until the topic exists.
 	Partitions int32
-	// Start is a shard of a led partition; false: the partition cannot be used.
+	// Start starts the shard for a partition. It returns false if the partition is unusable.
 	Start func(partition, leaderEpoch int32) (S, bool)
-	// Steps end the old shards; nil: goroutines do.
+	// SimDriver, if not nil, stops replaced shards instead of goroutines.
 	Steps Steps
 }
 
-// Shards are the shards of an internal topic on this broker: one for each partition that it leads. They are
-// safe for concurrent use.
+// Shards holds one shard for each partition of an internal topic that this broker leads. It is safe
+// for concurrent use.
 type Shards[S Handle[M], M Machine] struct {
 	o          ShardsOptions[S]
 	partitions atomic.Int32
-	led        atomic.Pointer[map[int32]led[S]] // by partition; replaced whole
+	active     atomic.Pointer[map[int32]activeShard[S]] // Keyed by partition; copy-on-write.
 
-	mu       sync.Mutex // held while led is replaced
+	mu       sync.Mutex // Serializes updates of active.
 	closed   bool
 	stopping sync.WaitGroup
 }
 
-type led[S Stopper] struct {
+type activeShard[S Stopper] struct {
 	shard S
 	epoch int32
 }
 
-// NewShards has none: Lead brings them.
+// NewShards returns an empty set. UpdateLeadership starts the shards.
 func NewShards[S Handle[M], M Machine](o ShardsOptions[S]) *Shards[S, M] {
 	s := &Shards[S, M]{o: o}
 	s.partitions.Store(o.Partitions)
-	s.led.Store(&map[int32]led[S]{})
+	s.active.Store(&map[int32]activeShard[S]{})
 	return s
 }
 
-// PartitionFor is the topic's partition that holds a key.
+// PartitionFor returns the partition that owns key.
 func (s *Shards[S, M]) PartitionFor(key string) int32 { return PartitionFor(key, s.partitions.Load()) }
 
-// For is the shard of a key; false: this broker is not its coordinator.
+// ForKey returns the shard that owns key, or false if this broker is not its coordinator.
 func (s *Shards[S, M]) For(key string) (S, bool) { return s.Of(s.PartitionFor(key)) }
 
-// Of is the shard of a partition; false: this broker is not its coordinator.
+// ForPartition returns a partition's shard, or false if it has none on this broker.
 func (s *Shards[S, M]) Of(partition int32) (S, bool) {
-	l, ok := (*s.led.Load())[partition]
+	l, ok := (*s.active.Load())[partition]
 	return l.shard, ok
 }
 
@@ -85,20 +85,23 @@ func (s *Shards[S, M]) Read(key string, step Step[M]) *Call {
 	return Answered(nil, ErrNotCoordinator)
 }
 
-// All are the shards by their partitions.
+// All returns the active shards, keyed by partition.
 func (s *Shards[S, M]) All() map[int32]S {
-	led := *s.led.Load()
-	all := make(map[int32]S, len(led))
-	for p, l := range led {
+	active := *s.active.Load()
+	all := make(map[int32]S, len(active))
+	for p, l := range active {
 		all[p] = l.shard
 	}
 	return all
 }
 
-// Lead makes the shards those of the partitions that this broker leads: epochs has the leader epoch of each
-// of the topic's partitions, or NotLed; nil: there is no topic. It comes after the partitions themselves. A new epoch is a
-// new life, although the leader is the same: this broker may not have heard of one between them, in which another wrote. The
-// old shard ends beside the new one, as it may wait for its disk; the log takes nothing of an old epoch.
+// UpdateLeadership starts and stops shards to match epochs, which holds each partition's leader
+// epoch or NotLeaderEpoch, and is nil if the topic does not exist. Call it after the replication
+// manager has applied the same update.
+//
+// A new leader epoch always restarts the shard, because another broker may have led and written in
+// a missed epoch. The old shard stops asynchronously, as it may be blocked on disk; the log rejects
+// its stale-epoch writes.
 func (s *Shards[S, M]) Lead(epochs []int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,36 +111,37 @@ func (s *Shards[S, M]) Lead(epochs []int32) {
 	if epochs != nil {
 		s.partitions.Store(int32(len(epochs)))
 	}
-	have, next := *s.led.Load(), map[int32]led[S]{}
-	for p, l := range have {
+	current, next := *s.active.Load(), map[int32]activeShard[S]{}
+	for p, l := range current {
 		if int(p) < len(epochs) && epochs[p] == l.epoch {
 			next[p] = l
 		}
 	}
-	kept := maps.Clone(next)
-	s.led.Store(&kept)
-	beside := s.stopping.Go
+	retained := maps.Clone(next)
+	s.active.Store(&retained)
+	stopAsync := s.stopping.Go
 	if s.o.Steps != nil {
-		beside = s.o.Steps.Beside
+		stopAsync = s.o.Steps.Beside
 	}
-	for _, p := range slices.Sorted(maps.Keys(have)) { // a map has no order, and Steps need one
-		if _, stays := kept[p]; !stays {
-			beside(have[p].shard.Stop)
+	// Sorted so that simulations are deterministic.
+	for _, p := range slices.Sorted(maps.Keys(current)) {
+		if _, ok := retained[p]; !ok {
+			stopAsync(current[p].shard.Stop)
 		}
 	}
 	for i, epoch := range epochs {
 		p := int32(i)
-		if _, stays := kept[p]; stays || epoch == NotLed {
+		if _, ok := retained[p]; ok || epoch == NotLed {
 			continue
 		}
 		if shard, ok := s.o.Start(p, epoch); ok {
-			next[p] = led[S]{shard, epoch}
+			next[p] = activeShard[S]{shard, epoch}
 		}
 	}
-	s.led.Store(&next)
+	s.active.Store(&next)
 }
 
-// Close stops all shards, for good; what waits is answered with ErrNotCoordinator.
+// Close permanently stops all shards and fails pending calls with ErrNotCoordinator.
 func (s *Shards[S, M]) Close() {
 	s.mu.Lock()
 	s.closed = true

@@ -7,36 +7,36 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// life is a shard that notes when it stops.
-type life struct {
+// fakeShard records whether it was stopped.
+type fakeShard struct {
 	Handle[Machine]
 	partition, epoch int32
 	stopped          atomic.Bool
 }
 
-func (l *life) Stop() { l.stopped.Store(true) }
+func (l *fakeShard) Stop() { l.stopped.Store(true) }
 
-// lives are the shards that were started and have not stopped, by partition.
-func newLives(t *testing.T) (s *Shards[*life, Machine], running func() map[int32]*life) {
+// newFakeShards returns a Shards and a function that lists its running shards by partition.
+func newFakeShards(t *testing.T) (s *Shards[*fakeShard, Machine], running func() map[int32]*fakeShard) {
 	t.Helper()
-	var started []*life
-	s = NewShards(ShardsOptions[*life]{Partitions: 7, Start: func(p, epoch int32) (*life, bool) {
-		if p == 3 { // its directory is broken
+	var started []*fakeShard
+	s = NewShards(ShardsOptions[*fakeShard]{Partitions: 7, Start: func(p, epoch int32) (*fakeShard, bool) {
+		if p == 3 { // Simulate an offline log directory.
 			return nil, false
 		}
-		started = append(started, &life{partition: p, epoch: epoch})
+		started = append(started, &fakeShard{partition: p, epoch: epoch})
 		return started[len(started)-1], true
 	}})
-	running = func() map[int32]*life {
+	running = func() map[int32]*fakeShard {
 		s.stopping.Wait()
-		left := map[int32]*life{}
+		active := map[int32]*fakeShard{}
 		for _, l := range started {
 			if !l.stopped.Load() {
-				require.NotContains(t, left, l.partition, "the shard of an old epoch goes on")
-				left[l.partition] = l
+				require.NotContains(t, active, l.partition, "a shard of an old leader epoch is still running")
+				active[l.partition] = l
 			}
 		}
-		return left
+		return active
 	}
 	t.Cleanup(func() {
 		s.Close()
@@ -45,9 +45,9 @@ func newLives(t *testing.T) (s *Shards[*life, Machine], running func() map[int32
 	return s, running
 }
 
-func TestShardsAreThoseOfTheLedPartitions(t *testing.T) {
-	s, running := newLives(t)
-	require.Equal(t, PartitionFor("key", 7), s.PartitionFor("key"), "until the topic is there, what it will be made with")
+func TestShardsFollowPartitionLeadership(t *testing.T) {
+	s, running := newFakeShards(t)
+	require.Equal(t, PartitionFor("key", 7), s.PartitionFor("key"), "the configured partition count applies until the topic exists")
 	s.Lead([]int32{5, NotLed, 5, 5})
 	require.Equal(t, running(), s.All())
 	require.Len(t, running(), 2)
@@ -58,14 +58,14 @@ func TestShardsAreThoseOfTheLedPartitions(t *testing.T) {
 	s.Lead([]int32{5, 6, NotLed, 5})
 	require.Equal(t, running(), s.All())
 	require.Len(t, running(), 2)
-	require.Same(t, zero, running()[0], "what stays is not touched")
+	require.Same(t, zero, running()[0], "a shard with an unchanged epoch must not restart")
 	s.Lead(nil)
 	require.Empty(t, running())
 	require.Equal(t, PartitionFor("key", 4), s.PartitionFor("key"), "the number of partitions is remembered")
 }
 
-func TestNewLeaderEpochIsANewLife(t *testing.T) {
-	s, running := newLives(t)
+func TestNewLeaderEpochRestartsShard(t *testing.T) {
+	s, running := newFakeShards(t)
 	s.Lead([]int32{5})
 	before := running()[0]
 	s.Lead([]int32{5})
@@ -75,26 +75,26 @@ func TestNewLeaderEpochIsANewLife(t *testing.T) {
 	require.EqualValues(t, 6, running()[0].epoch)
 }
 
-// slowLife stops when it is told to: it waits for its disk.
-type slowLife struct {
+// blockingShard blocks in Stop until unblock is closed, like a shard on a stalled disk.
+type blockingShard struct {
 	Handle[Machine]
 	unblock chan struct{}
 }
 
-func (l slowLife) Stop() { <-l.unblock }
+func (l blockingShard) Stop() { <-l.unblock }
 
-func TestAShardThatStopsSlowlyHoldsUpNobody(t *testing.T) {
-	end := slowLife{unblock: make(chan struct{})}
-	s := NewShards(ShardsOptions[slowLife]{Start: func(int32, int32) (slowLife, bool) { return end, true }})
+func TestSlowShardStopDoesNotBlockLeadershipUpdate(t *testing.T) {
+	shard := blockingShard{unblock: make(chan struct{})}
+	s := NewShards(ShardsOptions[blockingShard]{Start: func(int32, int32) (blockingShard, bool) { return shard, true }})
 	s.Lead([]int32{5, 5})
 	s.Lead([]int32{6, NotLed})
 	require.Len(t, s.All(), 1)
-	close(end.unblock)
+	close(shard.unblock)
 	s.Close()
 }
 
 func TestClosedShardsStayClosed(t *testing.T) {
-	s, running := newLives(t)
+	s, running := newFakeShards(t)
 	s.Lead([]int32{0})
 	s.Close()
 	s.Lead([]int32{0})

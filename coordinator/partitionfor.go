@@ -2,8 +2,8 @@ package coordinator
 
 import "unicode/utf16"
 
-// PartitionFor is the partition of the internal topic that a key's coordinator leads: Kafka's
-// abs(key.hashCode()) % partitions, where abs of the smallest int32 is 0.
+// PartitionFor returns the internal topic partition that owns key. It matches Kafka's
+// Utils.abs(key.hashCode()) % partitions, where the abs of math.MinInt32 is 0.
 func PartitionFor(key string, partitions int32) int32 {
 	h := javaHash(key)
 	switch {
@@ -15,7 +15,7 @@ func PartitionFor(key string, partitions int32) int32 {
 	return h % partitions
 }
 
-// javaHash is String.hashCode: over UTF-16 units, in wrapping 32 bits.
+// javaHash implements Java's String.hashCode over UTF-16 code units.
 func javaHash(s string) int32 {
 	var h int32
 	for _, r := range s {

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestKeysLieWhereJavaPutsThem(t *testing.T) {
+func TestPartitionForMatchesJavaHashCode(t *testing.T) {
 	require.Equal(t, int32(0), javaHash(""))
 	require.Equal(t, int32(97), javaHash("a"))
 	require.Equal(t, int32(-1<<31), javaHash("polygenelubricants"))

@@ -10,15 +10,15 @@ import (
 	"minikafka/protocol"
 )
 
-func TestBatchOfATransactionIsNotShared(t *testing.T) {
+func TestTransactionalWriteUsesSeparateBatch(t *testing.T) {
 	l := &MemLog{}
-	s := start(t, l)
-	require.Equal(t, 2, answer(t, s.Write(add(2))))
-	require.Equal(t, 5, answer(t, s.Transact(Producer{ID: 7, Epoch: 3}, add(3))))
-	require.Equal(t, 6, answer(t, s.Write(add(4))), "what is in a transaction does not count yet")
+	s := startShard(t, l)
+	require.Equal(t, 2, mustWait(t, s.Write(addStep(2))))
+	require.Equal(t, 5, mustWait(t, s.Transact(Producer{ID: 7, Epoch: 3}, addStep(3))))
+	require.Equal(t, 6, mustWait(t, s.Write(addStep(4))), "uncommitted transactional records must not be visible")
 	_, err := s.EndTransaction(Marker{ProducerID: 7, ProducerEpoch: 4, CoordinatorEpoch: 9}).Wait(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, 7, answer(t, s.Write(add(1))), "offsets go on behind the marker")
+	require.Equal(t, 7, mustWait(t, s.Write(addStep(1))), "appends must continue after the marker")
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var producers []int64
@@ -33,31 +33,31 @@ func TestBatchOfATransactionIsNotShared(t *testing.T) {
 	require.Equal(t, protocol.Marker{CoordinatorEpoch: 9}, marker)
 }
 
-func TestProducerThatMayNotWriteIsRefusedAndNothingElse(t *testing.T) {
+func TestFencedProducerIsRejectedWithoutFailingShard(t *testing.T) {
 	fenced := errors.New("fenced")
-	l := &MemLog{refuse: fenced}
-	s := start(t, l)
-	_, err := s.Transact(Producer{ID: 7}, add(3)).Wait(t.Context())
+	l := &MemLog{producerErr: fenced}
+	s := startShard(t, l)
+	_, err := s.Transact(Producer{ID: 7}, addStep(3)).Wait(t.Context())
 	require.ErrorIs(t, err, fenced)
 	_, err = s.EndTransaction(Marker{ProducerID: 7}).Wait(t.Context())
 	require.ErrorIs(t, err, fenced)
-	require.Equal(t, 2, answer(t, s.Write(add(2))))
+	require.Equal(t, 2, mustWait(t, s.Write(addStep(2))))
 	require.EqualValues(t, 1, l.LogEndOffset())
 }
 
 func TestActionsWaitForTheHighWatermark(t *testing.T) {
-	l := &MemLog{held: true}
-	o := options(l)
+	l := &MemLog{holdHW: true}
+	o := testOptions(l)
 	acted := make(chan any, 1)
 	o.Act = func(action any) { acted <- action }
 	s := Start(o)
 	defer s.Stop()
-	call := s.Write(func(_ *counter, _ time.Time, from Token) Outcome {
+	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Outcome {
 		return Outcome{Records: []Record{{Key: []byte("add")}}, Replies: []Reply{{from, 0}}, Actions: []any{"go"}}
 	})
 	require.Eventually(t, func() bool { return l.LogEndOffset() == 1 }, 5*time.Second, time.Millisecond)
 	require.Empty(t, acted)
-	l.set(func() { l.held, l.hw = false, l.end })
-	answer(t, call)
+	l.update(func() { l.holdHW, l.hw = false, l.end })
+	mustWait(t, call)
 	require.Equal(t, "go", <-acted)
 }

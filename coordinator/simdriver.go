@@ -1,0 +1,103 @@
+package coordinator
+
+import "time"
+
+// SimDriver schedules shard work in place of goroutines. It lets devtools/sim run many brokers
+// deterministically on one goroutine.
+type Steps interface {
+	// AddLoop receives the event loop of a new shard.
+	Started(Loop)
+	// StopAsync calls stop, immediately or later, to stop a replaced shard.
+	Beside(stop func())
+}
+
+// Loop is a shard's event loop, driven step by step by a SimDriver.
+type Loop interface {
+	// Log returns the shard's log.
+	Log() Log
+	// Loaded reports whether the shard has replayed its log and accepts requests.
+	Loaded() bool
+	// HasWork reports whether Step has work now. If not, next is its next deadline, or zero if
+	// none.
+	Due() (now bool, next time.Time)
+	// Step loads the log or runs one round. It returns false once the shard has stopped. It does
+	// not recover panics, so that simulations expose them.
+	Step() bool
+}
+
+// simLoop implements Loop. It holds the state that Shard.run keeps in local variables.
+type simLoop[M Machine] struct {
+	s       *Shard[M]
+	unwatch func()
+	loaded  bool
+	failed  bool      // Backing off until next; wake-ups are ignored.
+	next    time.Time // Next deadline; zero if none.
+}
+
+func newSimLoop[M Machine](s *Shard[M], loaded bool) *simLoop[M] {
+	return &simLoop[M]{s: s, unwatch: s.o.Log.Watch(s.wake), loaded: loaded, next: s.o.Clock.Now()}
+}
+
+func (l *simLoop[M]) Log() Log     { return l.s.o.Log }
+func (l *simLoop[M]) Loaded() bool { return l.loaded }
+
+func (l *simLoop[M]) Due() (now bool, next time.Time) {
+	return l.s.stopped() || !l.failed && len(l.s.wake) > 0 || isDue(l.next, l.s.o.Clock.Now()), l.next
+}
+
+func (l *simLoop[M]) Step() bool {
+	s := l.s
+	if s.stopped() {
+		s.rejectAll(ErrNotCoordinator)
+		l.unwatch()
+		l.loaded = false
+		return false
+	}
+	var err error
+	switch {
+	case l.failed:
+		l.failed = false
+		s.setState(ErrLoading)
+	case !l.loaded:
+		err = s.load()
+		l.loaded = err == nil
+	default:
+		err = l.runRound()
+	}
+	if err != nil {
+		s.handleFailure(err)
+		l.loaded, l.failed, l.next = false, true, s.o.Clock.Now().Add(retryBackoff)
+	}
+	return true
+}
+
+// runRound consumes the wake-up, processes the queue and computes the next deadline.
+func (l *simLoop[M]) runRound() error {
+	s := l.s
+	select {
+	case <-s.wake:
+	default:
+	}
+	if !l.next.IsZero() {
+		s.detectStall(l.next)
+	}
+	retry, err := s.processQueue()
+	if err != nil {
+		return err
+	}
+	l.next = time.Time{}
+	if wait, timed := s.nextTimeout(retry); timed {
+		l.next = s.o.Clock.Now().Add(wait)
+	}
+	return nil
+}
+
+// Ready reports whether all calls have completed, so that ForEach would not block.
+func (a *Asked[T, A]) Ready() bool {
+	for i := range a.parts {
+		if _, _, ready := a.parts[i].call.Ready(); !ready {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,64 @@
+package coordinator
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// manualDriver is a SimDriver for one shard.
+type manualDriver struct{ Loop }
+
+func (h *manualDriver) Started(l Loop)     { h.Loop = l }
+func (h *manualDriver) Beside(stop func()) { stop() }
+
+// runUntilIdle steps the shard while it has work. It returns false if the shard has stopped.
+func (h *manualDriver) runUntilIdle() bool {
+	for now, _ := h.Due(); now; now, _ = h.Due() {
+		if !h.Step() {
+			return false
+		}
+	}
+	return true
+}
+
+// The simulator does not inject append failures, so its scenarios rarely cover this path.
+func TestSimulatedShardReloadsAfterFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, driver := &MemLog{}, &manualDriver{}
+		o := testOptions(l)
+		o.Steps = driver
+		s := Start(o)
+		result := func(c *Call) (any, error) {
+			driver.runUntilIdle()
+			resp, err, ready := c.Ready()
+			require.True(t, ready)
+			return resp, err
+		}
+		_, err := result(s.Write(addStep(2)))
+		require.NoError(t, err)
+
+		broken := errors.New("the disk is broken")
+		l.update(func() { l.appendErr = broken })
+		_, err = result(s.Write(addStep(3)))
+		require.ErrorIs(t, err, broken)
+		l.update(func() { l.appendErr = nil })
+		driver.runUntilIdle()
+		require.False(t, driver.Loaded(), "a wake-up must not cut the backoff short")
+
+		time.Sleep(retryBackoff)
+		driver.runUntilIdle()
+		got, err := result(s.Read(readTotal))
+		require.NoError(t, err)
+		require.Equal(t, 2, got)
+
+		pending := s.Read(readTotal)
+		s.Stop()
+		require.False(t, driver.runUntilIdle())
+		_, err, _ = pending.Ready()
+		require.ErrorIs(t, err, ErrNotCoordinator)
+	})
+}

@@ -1,0 +1,120 @@
+package coordinator
+
+import (
+	"fmt"
+	"time"
+
+	"minikafka/protocol"
+)
+
+// Producer identifies the transaction that a step's records belong to. VerifiedSince is the log's
+// verification point from before the transaction was verified; a later marker of this producer
+// causes the step to be rejected.
+type Producer struct {
+	ID            int64
+	Epoch         int16
+	VerifiedSince int64
+}
+
+// Marker commits or aborts a producer's transaction on a partition.
+type Marker struct {
+	ProducerID       int64
+	ProducerEpoch    int16
+	Commit           bool
+	CoordinatorEpoch int32
+	Version          int8 // Transaction version; selects the producer epoch check.
+}
+
+// ProducerRules holds the parameters of Log.CheckProducer.
+type ProducerRules struct {
+	VerifiedSince int64
+	MarkerVersion int8
+}
+
+// WriteTransactional submits a request whose records are part of p's transaction. If the producer
+// state rejects the write, the step does not run and the call fails with the log's error.
+func (s *Shard[M]) Transact(p Producer, step Step[M]) *Call {
+	return s.submit(queuedRequest[M]{producer: &p, step: step})
+}
+
+// EndTransaction submits a transaction marker. The call has a nil response, and fails with the
+// log's error if the producer state rejects the marker.
+func (s *Shard[M]) EndTransaction(m Marker) *Call { return s.submit(queuedRequest[M]{marker: &m}) }
+
+// runTransactional runs a transactional write or marker in its own batch. An error makes the shard
+// reload.
+func (s *Shard[M]) runTransactional(o queuedRequest[M], now time.Time) error {
+	s.lastToken++
+	s.waiting[s.lastToken] = o.call
+	if err := s.flush(); err != nil {
+		return err
+	}
+	var rejected error
+	if o.marker != nil {
+		var err error
+		if rejected, err = s.appendMarker(o, now); err != nil {
+			return err
+		}
+	} else if rejected = s.checkProducer(o.producer); rejected == nil {
+		s.producer = o.producer
+		s.builder.Reset(s.batchOptions())
+		err := s.applyResult(o.step(s.machine, now, s.lastToken), now)
+		if err == nil {
+			err = s.flush()
+		}
+		s.producer = nil
+		s.builder.Reset(s.batchOptions())
+		if err != nil {
+			return err
+		}
+	}
+	if rejected != nil {
+		delete(s.waiting, s.lastToken)
+		o.call.finish(nil, rejected)
+	}
+	return nil
+}
+
+func (s *Shard[M]) checkProducer(p *Producer) error {
+	var b protocol.Builder
+	b.Reset(transactionalBatchOptions(p))
+	header, err := b.AppendTo(nil)
+	if err != nil {
+		return err
+	}
+	return s.o.Log.CheckProducer(header, ProducerRules{VerifiedSince: p.VerifiedSince})
+}
+
+// appendMarker appends a transaction marker. rejected fails only the call; err fails the shard.
+func (s *Shard[M]) appendMarker(o queuedRequest[M], now time.Time) (rejected, err error) {
+	m := o.marker
+	batch := protocol.AppendMarker(nil, m.ProducerID, m.ProducerEpoch,
+		protocol.Marker{Commit: m.Commit, CoordinatorEpoch: m.CoordinatorEpoch}, now.UnixMilli())
+	if err := s.o.Log.CheckProducer(batch, ProducerRules{MarkerVersion: m.Version}); err != nil {
+		return err, nil
+	}
+	first, err := s.o.Log.Append(batch)
+	switch {
+	case err != nil:
+		return nil, err
+	case first != s.endOffset:
+		return nil, fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition", ErrFailed, first, s.endOffset)
+	}
+	s.endOffset++
+	s.machine.ReplayMarker(m.ProducerID, m.Commit)
+	return nil, s.applyResult(Outcome{Replies: []Reply{{Token: s.lastToken}}}, now)
+}
+
+// batchOptions returns the builder options for the pending batch.
+func (s *Shard[M]) batchOptions() protocol.BuilderOptions {
+	if s.producer == nil {
+		return protocol.NoProducer()
+	}
+	return transactionalBatchOptions(s.producer)
+}
+
+func transactionalBatchOptions(p *Producer) protocol.BuilderOptions {
+	return protocol.BuilderOptions{
+		ProducerID: p.ID, ProducerEpoch: p.Epoch, BaseSequence: protocol.NoSequence, Transactional: true,
+	}
+}
