@@ -13,75 +13,79 @@ import (
 const (
 	noProducerID int64 = -1
 	noEpoch      int16 = -1
-	// exhaustedEpoch is the highest epoch that a client sees.
+	// exhaustedEpoch is the highest producer epoch returned to a client.
 	exhaustedEpoch int16 = math.MaxInt16 - 1
-	// maxWait is how long a request waits for the markers of the transaction before it.
-	maxWait = time.Second
-	// idRetry is when a transaction that timed out is looked at again, if it takes a producer id to end it.
-	idRetry = 100 * time.Millisecond
-	// versionTwo is the transaction version in which every transaction has an epoch of its own.
-	versionTwo int16 = 2
+	// maxMarkerWait limits how long a request waits for the previous transaction's markers.
+	maxMarkerWait = time.Second
+	// producerIDRetryBackoff is the retry delay when aborting a timed-out transaction requires a
+	// new producer ID and none is available.
+	producerIDRetryBackoff = 100 * time.Millisecond
+	// transactionV2 is the transaction version that bumps the epoch on every transaction (KIP-890).
+	transactionV2 int16 = 2
 )
 
-// TopicPartition names a partition.
+// TopicPartition identifies a partition by topic name and index.
 type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
 
-// Settings are what a machine reads of the configuration and the cluster.
+// Settings holds the configuration and cluster state that a Machine reads.
 type Settings struct {
 	Expiration, ExpiryInterval time.Duration
-	// Level is the finalized transaction.version.
+	// TransactionVersion returns the finalized transaction.version feature level.
 	Level func() int16
-	// ProducerID is a new producer id; false: there will be one soon.
+	// NextProducerID returns an unused producer ID, or false while a block is being allocated.
 	ProducerID func() (id int64, ok bool)
-	// MaxBatchBytes is the most that a record may take.
+	// MaxBatchBytes returns the maximum size of a transaction log record.
 	MaxBatchBytes func() int
 }
 
-// transaction is what is known of a transactional id.
+// transaction is the state of a transactional ID, like Kafka's TransactionMetadata.
 type transaction struct {
 	id         string
 	producerID int64
-	// previousProducerID is the one before the last step, by which a retry after a change of ids is known.
+	// previousProducerID is the producer ID before the last transition. It identifies retries after
+	// a producer ID rotation.
 	previousProducerID int64
-	nextProducerID     int64 // reserved for when the transaction has ended; -1: none
+	nextProducerID     int64 // Producer ID to use after this transaction, or -1.
 	epoch              int16
-	lastEpoch          int16 // the client's before the last step; not stored, -1: not known
+	lastEpoch          int16 // Epoch before the last bump, or -1. Not persisted.
 	timeoutMs          int32
 	state              State
-	partitions         []TopicPartition // by topic and number; replaced, never changed
+	partitions         []TopicPartition // Sorted by topic and index; copy-on-write.
 	updatedMs          int64
-	startedMs          int64 // -1: never
-	version            int16 // the client's transaction.version
+	startedMs          int64 // Transaction start time, or -1.
+	version            int16 // The client's transaction version.
 
-	waiting []waiter
-	look    coordinator.Deadline // when somebody's patience or the transaction's time ends
+	waiting []markerWaiter
+	timer   coordinator.Deadline // Earliest waiter deadline or transaction timeout.
 }
 
-// waiter is a request that waits for the markers.
-type waiter struct {
-	until time.Time
-	retry func()
-	busy  func()
-	// first: it is about the transaction that is ending, and must be answered before one begins anew. A
-	// commit that came twice would commit the next transaction else: in version 1 both have the same epoch.
-	first bool
+// markerWaiter is a request that waits for in-flight transaction markers.
+type markerWaiter struct {
+	deadline  time.Time
+	retry     func()
+	onTimeout func()
+	// isEndRetry marks a retried EndTxn for the completing transaction. It must run before the next
+	// transaction starts, or it would commit that transaction, which has the same epoch in version
+	// 1.
+	isEndRetry bool
 }
 
-// markers is an action: write these, then call Completed.
-type markers struct {
+// writeMarkersAction tells the service to write a transaction's markers and then call
+// OnMarkersWritten.
+type writeMarkersAction struct {
 	id         string
 	producerID int64
 	epoch      int16
 	commit     bool
 	version    int16
-	startedMs  int64 // of the transaction: with version 1 the next one has the same epoch
+	startedMs  int64 // Distinguishes version 1 transactions, which share an epoch.
 	partitions []TopicPartition
 }
 
-// Machine holds the transactions of one partition of __transaction_state.
+// Machine is the transaction state machine for one partition of __transaction_state.
 type Machine struct {
 	settings Settings
 	byID     map[string]*transaction
@@ -89,30 +93,30 @@ type Machine struct {
 	expireAt time.Time
 	loaded   bool
 
-	// Of the step that is running.
+	// Time and accumulated result of the current step.
 	now time.Time
 	out coordinator.Outcome
 }
 
-// NewMachine is a machine that has replayed nothing.
+// NewMachine returns an empty state machine, ready to replay the log.
 func NewMachine(s Settings) *Machine {
 	return &Machine{settings: s, byID: map[string]*transaction{}}
 }
 
-func (m *Machine) step(now time.Time, decide func()) coordinator.Outcome {
+func (m *Machine) runStep(now time.Time, decide func()) coordinator.Outcome {
 	m.now = now
 	decide()
 	out := m.out
-	m.out = coordinator.Outcome{} // a quiet machine keeps no answers
+	m.out = coordinator.Outcome{} // Do not retain responses while idle.
 	return out
 }
 
-func (m *Machine) reply(to coordinator.Token, answer any) {
-	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Answer: answer})
+func (m *Machine) reply(to coordinator.Token, resp any) {
+	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Answer: resp})
 }
 
-// put makes next the transaction's state: in the log and, as the same, in memory.
-func (m *Machine) put(next transaction) *transaction {
+// persist stores next in memory and emits the matching log record.
+func (m *Machine) persist(next transaction) *transaction {
 	next.updatedMs = m.now.UnixMilli()
 	t := m.byID[next.id]
 	if t == nil {
@@ -121,66 +125,68 @@ func (m *Machine) put(next transaction) *transaction {
 	} else {
 		next.previousProducerID = t.producerID
 	}
-	next.waiting, next.look = t.waiting, t.look
+	next.waiting, next.timer = t.waiting, t.timer
 	*t = next
-	m.out.Records = append(m.out.Records, t.record(m.settings.Level()))
+	m.out.Records = append(m.out.Records, t.toRecord(m.settings.Level()))
 	return t
 }
 
-// wait parks a request until the markers are written; its retry must come to an answer or wait again with
-// the same end.
-func (m *Machine) wait(t *transaction, w waiter) {
-	if !w.until.After(m.now) {
-		w.busy()
+// awaitMarkers defers a request until the markers are written. Its retry function must either reply
+// or wait again with the same deadline.
+func (m *Machine) awaitMarkers(t *transaction, w markerWaiter) {
+	if !w.deadline.After(m.now) {
+		w.onTimeout()
 		return
 	}
 	t.waiting = append(t.waiting, w)
-	m.arm(t, w.until)
+	m.armTimer(t, w.deadline)
 }
 
-// arm has the transaction looked at by then. One deadline is enough: it is set again when it has passed.
-func (m *Machine) arm(t *transaction, at time.Time) {
-	if t.look.At().IsZero() || at.Before(t.look.At()) {
-		m.timers.Set(&t.look, at, t.id)
+// armTimer ensures that t's timer fires no later than at. One timer suffices, because onTimer
+// rearms it.
+func (m *Machine) armTimer(t *transaction, at time.Time) {
+	if t.timer.At().IsZero() || at.Before(t.timer.At()) {
+		m.timers.Set(&t.timer, at, t.id)
 	}
 }
 
-// prepare decides how the transaction ends, and has the markers written.
-func (m *Machine) prepare(next transaction, commit bool) *transaction {
+// prepareEnd moves the transaction to PrepareCommit or PrepareAbort and emits its markers.
+func (m *Machine) prepareEnd(next transaction, commit bool) *transaction {
 	if commit {
-		next.state = next.state.to(PrepareCommit)
+		next.state = next.state.transitionTo(PrepareCommit)
 	} else {
-		next.state = next.state.to(PrepareAbort)
+		next.state = next.state.transitionTo(PrepareAbort)
 	}
-	t := m.put(next)
+	t := m.persist(next)
 	m.sendMarkers(t)
 	return t
 }
 
 func (m *Machine) sendMarkers(t *transaction) {
-	m.out.Actions = append(m.out.Actions, markers{
+	m.out.Actions = append(m.out.Actions, writeMarkersAction{
 		id: t.id, producerID: t.producerID, epoch: t.epoch, commit: t.state == PrepareCommit,
 		version: t.version, startedMs: t.startedMs, partitions: t.partitions,
 	})
 }
 
-// fence aborts the transaction of a producer that is not there any more, or not to be. How is decided by
-// the cluster's version, whatever the producer's. false: it needs a producer id, and there is none.
-func (m *Machine) fence(t *transaction) bool {
+// fenceAndAbort bumps the epoch and aborts the transaction of a timed-out or replaced producer,
+// using the cluster's transaction version rather than the client's. It returns false if a new
+// producer ID is needed but unavailable.
+func (m *Machine) fenceAndAbort(t *transaction) bool {
 	next := *t
-	next.state = next.state.to(PrepareEpochFence)
-	if m.settings.Level() < versionTwo {
-		next.version, next.epoch, next.lastEpoch = 0, bumped(t.epoch), noEpoch
-	} else if !m.newEpoch(&next) {
+	next.state = next.state.transitionTo(PrepareEpochFence)
+	if m.settings.Level() < transactionV2 {
+		next.version, next.epoch, next.lastEpoch = 0, nextEpoch(t.epoch), noEpoch
+	} else if !m.bumpEpochV2(&next) {
 		return false
 	}
-	m.prepare(next, false)
+	m.prepareEnd(next, false)
 	return true
 }
 
-// newEpoch is what ends a transaction of version 2: the epoch is bumped, and where it is used up a new
-// producer id is reserved. false: there is none.
-func (m *Machine) newEpoch(next *transaction) bool {
+// bumpEpochV2 bumps the epoch at the end of a version 2 transaction. If the epoch is exhausted it
+// reserves a new producer ID, and returns false if none is available.
+func (m *Machine) bumpEpochV2(next *transaction) bool {
 	if next.epoch >= exhaustedEpoch {
 		id, ok := m.settings.ProducerID()
 		if !ok {
@@ -188,36 +194,37 @@ func (m *Machine) newEpoch(next *transaction) bool {
 		}
 		next.nextProducerID = id
 	}
-	next.version, next.epoch, next.lastEpoch = versionTwo, bumped(next.epoch), next.epoch
+	next.version, next.epoch, next.lastEpoch = transactionV2, nextEpoch(next.epoch), next.epoch
 	return true
 }
 
-func bumped(epoch int16) int16 { return min(epoch, math.MaxInt16-1) + 1 }
+func nextEpoch(epoch int16) int16 { return min(epoch, math.MaxInt16-1) + 1 }
 
-// Completed says that all markers of an ended transaction are written and committed. Its answer is nil.
-func (m *Machine) Completed(now time.Time, from coordinator.Token, of markers) coordinator.Outcome {
-	return m.step(now, func() {
+// OnMarkersWritten completes a prepared transaction whose markers are all committed, and resumes
+// the waiting requests. The response is nil.
+func (m *Machine) Completed(now time.Time, from coordinator.Token, action writeMarkersAction) coordinator.Outcome {
+	return m.runStep(now, func() {
 		m.reply(from, nil)
-		t := m.byID[of.id]
-		if t == nil || !t.state.preparing() || t.producerID != of.producerID || t.epoch != of.epoch || t.startedMs != of.startedMs {
-			return // of another life, or said before
+		t := m.byID[action.id]
+		if t == nil || !t.state.isPreparing() || t.producerID != action.producerID || t.epoch != action.epoch || t.startedMs != action.startedMs {
+			return // Ignore a stale or duplicate notification.
 		}
 		next := *t
 		if t.state == PrepareCommit {
-			next.state = next.state.to(CompleteCommit)
+			next.state = next.state.transitionTo(CompleteCommit)
 		} else {
-			next.state = next.state.to(CompleteAbort)
+			next.state = next.state.transitionTo(CompleteAbort)
 		}
 		if t.nextProducerID != noProducerID {
 			next.producerID, next.epoch, next.nextProducerID = t.nextProducerID, 0, noProducerID
 		}
 		next.partitions = nil
-		t = m.put(next)
+		t = m.persist(next)
 		waiting := t.waiting
 		t.waiting = nil
-		for _, first := range []bool{true, false} {
+		for _, isEndRetry := range []bool{true, false} {
 			for _, w := range waiting {
-				if w.first == first {
+				if w.isEndRetry == isEndRetry {
 					w.retry()
 				}
 			}
@@ -225,15 +232,17 @@ func (m *Machine) Completed(now time.Time, from coordinator.Token, of markers) c
 	})
 }
 
-// Loaded has the markers of decided transactions written once more, and arms the time-outs.
+// OnLoaded resends the markers of prepared transactions and arms the timeouts of ongoing
+// transactions.
 func (m *Machine) Loaded(now time.Time) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runStep(now, func() {
 		m.loaded = true
 		m.expireAt = now.Add(m.settings.ExpiryInterval)
-		for _, id := range m.idsOf(func(t *transaction) bool { return !t.state.idle() }) {
+		for _, id := range m.sortedIDs(func(t *transaction) bool { return !t.state.isIdle() }) {
 			if t := m.byID[id]; t.state == Ongoing {
-				t.startedMs = min(t.startedMs, now.UnixMilli()) // the coordinator before may have had a clock that was ahead
-				m.arm(t, t.deadline())
+				// The previous coordinator's clock may have been ahead.
+				t.startedMs = min(t.startedMs, now.UnixMilli())
+				m.armTimer(t, t.deadline())
 			} else {
 				m.sendMarkers(t)
 			}
@@ -241,11 +250,11 @@ func (m *Machine) Loaded(now time.Time) coordinator.Outcome {
 	})
 }
 
-// idsOf are the ids of some transactions, sorted: what the machine decides must not depend on a map.
-func (m *Machine) idsOf(some func(*transaction) bool) []string {
+// sortedIDs returns the matching transactional IDs, sorted to keep the state machine deterministic.
+func (m *Machine) sortedIDs(match func(*transaction) bool) []string {
 	var ids []string
 	for id, t := range m.byID {
-		if some(t) {
+		if match(t) {
 			ids = append(ids, id)
 		}
 	}
@@ -257,7 +266,7 @@ func (t *transaction) deadline() time.Time {
 	return time.UnixMilli(t.startedMs + int64(t.timeoutMs))
 }
 
-// Wake is when Tick has something to do.
+// NextDeadline returns when Tick must be called next.
 func (m *Machine) Wake() time.Time {
 	if next := m.timers.Next(); !next.IsZero() && next.Before(m.expireAt) {
 		return next
@@ -265,23 +274,23 @@ func (m *Machine) Wake() time.Time {
 	return m.expireAt
 }
 
-// Tick aborts transactions that are open for too long, refuses those who waited too long, and forgets
-// ids that were not used for long.
+// Tick aborts timed-out transactions, rejects requests that waited too long for markers, and
+// expires idle transactional IDs.
 func (m *Machine) Tick(now time.Time) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runStep(now, func() {
 		m.timers.Fire(now, func(id string) (*coordinator.Deadline, func()) {
 			t := m.byID[id]
 			if t == nil {
 				return nil, nil
 			}
-			return &t.look, func() { m.fire(t) }
+			return &t.timer, func() { m.onTimer(t) }
 		})
 		if m.expireAt.After(now) {
 			return
 		}
 		m.expireAt = now.Add(m.settings.ExpiryInterval)
-		for _, id := range m.idsOf(func(t *transaction) bool {
-			return t.state.idle() && now.UnixMilli()-t.updatedMs >= m.settings.Expiration.Milliseconds()
+		for _, id := range m.sortedIDs(func(t *transaction) bool {
+			return t.state.isIdle() && now.UnixMilli()-t.updatedMs >= m.settings.Expiration.Milliseconds()
 		}) {
 			m.out.Records = append(m.out.Records, coordinator.Record{Key: transactionKey(id)})
 			delete(m.byID, id)
@@ -289,38 +298,39 @@ func (m *Machine) Tick(now time.Time) coordinator.Outcome {
 	})
 }
 
-func (m *Machine) fire(t *transaction) {
+func (m *Machine) onTimer(t *transaction) {
 	if t.state == Ongoing && !t.deadline().After(m.now) {
-		m.timeOut(t)
+		m.abortTimedOut(t)
 	}
-	kept := t.waiting[:0]
+	remaining := t.waiting[:0]
 	for _, w := range t.waiting {
-		if w.until.After(m.now) {
-			kept = append(kept, w)
+		if w.deadline.After(m.now) {
+			remaining = append(remaining, w)
 		} else {
-			w.busy()
+			w.onTimeout()
 		}
 	}
-	clear(t.waiting[len(kept):])
-	t.waiting = kept
-	for _, w := range kept {
-		m.arm(t, w.until)
+	clear(t.waiting[len(remaining):])
+	t.waiting = remaining
+	for _, w := range remaining {
+		m.armTimer(t, w.deadline)
 	}
 	if t.state == Ongoing && t.deadline().After(m.now) {
-		m.arm(t, t.deadline())
+		m.armTimer(t, t.deadline())
 	}
 }
 
-func (m *Machine) timeOut(t *transaction) {
+func (m *Machine) abortTimedOut(t *transaction) {
 	args := []any{"transactionalId", t.id, "producerId", t.producerID, "epoch", t.epoch, "timeoutMs", t.timeoutMs}
-	if !m.fence(t) {
-		m.arm(t, m.now.Add(idRetry))
+	if !m.fenceAndAbort(t) {
+		m.armTimer(t, m.now.Add(producerIDRetryBackoff))
 		return
 	}
 	m.out.Events = append(m.out.Events, coordinator.Event{Message: "transaction timed out", Args: args})
 }
 
-// Replay applies a record. Those of its own steps are applied already.
+// Replay applies a record during loading. Afterward it is a no-op, because steps update memory
+// directly.
 func (m *Machine) Replay(_, _ int64, r coordinator.Record) error {
 	if m.loaded {
 		return nil
@@ -341,11 +351,12 @@ func (m *Machine) Replay(_, _ int64, r coordinator.Record) error {
 	return nil
 }
 
-// ReplayMarker does nothing: nobody's transaction has a partition of __transaction_state.
+// ReplayMarker is a no-op: __transaction_state is never part of a transaction.
 func (m *Machine) ReplayMarker(int64, bool) {}
 
-// find is the transaction of a producer, or why it may not use it.
-func (m *Machine) find(id string, producerID int64) (*transaction, *kerr.Error) {
+// lookupTransaction returns the transaction for id, with an error if id is empty, unknown or mapped
+// to another producer ID.
+func (m *Machine) lookupTransaction(id string, producerID int64) (*transaction, *kerr.Error) {
 	if id == "" {
 		return nil, kerr.InvalidRequest
 	}

@@ -10,9 +10,10 @@ import (
 	"minikafka/coordinator"
 )
 
-// Describe tells of transactional ids. The answer is a []kmsg.DescribeTransactionsResponseTransactionState.
+// Describe implements DescribeTransactions. The response is a
+// []kmsg.DescribeTransactionsResponseTransactionState.
 func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runStep(now, func() {
 		list := make([]kmsg.DescribeTransactionsResponseTransactionState, 0, len(ids))
 		for _, id := range ids {
 			list = append(list, m.describe(id))
@@ -41,21 +42,21 @@ func (m *Machine) describe(id string) kmsg.DescribeTransactionsResponseTransacti
 	return d
 }
 
-// NotDescribed is a row of an error.
+// DescribeError returns the DescribeTransactions entry that reports e for id.
 func NotDescribed(id string, e *kerr.Error) kmsg.DescribeTransactionsResponseTransactionState {
 	return kmsg.DescribeTransactionsResponseTransactionState{
 		TransactionalID: id, ErrorCode: e.Code, Topics: []kmsg.DescribeTransactionsResponseTransactionStateTopic{},
 	}
 }
 
-// Filter says which transactions List is to tell of; its zero values let all pass.
+// ListFilter selects the transactions that List returns. Empty slices match everything.
 type Filter struct {
 	States      []State
 	ProducerIDs []int64
-	Duration    time.Duration // more than that since its start; negative: any
+	Duration    time.Duration // Matches transactions older than this; negative matches all.
 }
 
-// ParseStates are the states by their names, and the names that none has.
+// ParseStates converts state names to States and returns the unrecognized names separately.
 func ParseStates(names []string) (states []State, unknown []string) {
 	for _, name := range names {
 		if i := slices.Index(stateNames[:], name); i >= 0 {
@@ -67,12 +68,13 @@ func ParseStates(names []string) (states []State, unknown []string) {
 	return states, unknown
 }
 
-// List tells of the transactions that pass. The answer is a []kmsg.ListTransactionsResponseTransactionState.
+// List implements ListTransactions. The response is a
+// []kmsg.ListTransactionsResponseTransactionState.
 func (m *Machine) List(now time.Time, from coordinator.Token, f Filter) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runStep(now, func() {
 		list := []kmsg.ListTransactionsResponseTransactionState{}
 		for id, t := range m.byID {
-			if f.passes(t, now) {
+			if f.matches(t, now) {
 				list = append(list, kmsg.ListTransactionsResponseTransactionState{
 					TransactionalID: id, ProducerID: t.producerID, TransactionState: t.state.String(),
 				})
@@ -82,7 +84,7 @@ func (m *Machine) List(now time.Time, from coordinator.Token, f Filter) coordina
 	})
 }
 
-func (f *Filter) passes(t *transaction, now time.Time) bool {
+func (f *Filter) matches(t *transaction, now time.Time) bool {
 	switch {
 	case len(f.States) > 0 && !slices.Contains(f.States, t.state),
 		len(f.ProducerIDs) > 0 && !slices.Contains(f.ProducerIDs, t.producerID),

@@ -8,37 +8,39 @@ import (
 	"minikafka/coordinator"
 )
 
-// Identity answers Init and End: what the producer writes with from now on.
+// ProducerIDAndEpoch is the result of InitProducerID and EndTxn: the ID and epoch for the
+// producer's next writes.
 type Identity struct {
-	Code       *kerr.Error // nil: no error
+	Code       *kerr.Error // Nil on success.
 	ProducerID int64
 	Epoch      int16
-	// needsID: nothing was decided, the step needs a new producer id.
+	// needsID means that the step made no change and must be retried once a producer ID is
+	// available.
 	needsID bool
 }
 
-func refuse(e *kerr.Error) Identity {
+func errorResult(e *kerr.Error) Identity {
 	return Identity{Code: e, ProducerID: noProducerID, Epoch: noEpoch}
 }
 
-// Init is an InitProducerId with a transactional id.
+// InitProducerIDRequest is an InitProducerId request with a transactional ID.
 type Init struct {
 	TransactionalID string
 	TimeoutMs       int32
-	// ProducerID and Epoch are what the producer has; -1: none.
+	// ProducerID and Epoch are the producer's current values (KIP-360), or -1 for a new producer.
 	ProducerID int64
 	Epoch      int16
 }
 
-// InitProducerID fences the producers before, ends what they left open and gives an epoch to write with.
-// The answer is an Identity.
+// InitProducerID fences earlier producers, aborts their open transaction and assigns a new epoch.
+// The response is a ProducerIDAndEpoch.
 func (m *Machine) InitProducerID(now time.Time, from coordinator.Token, r Init) coordinator.Outcome {
-	return m.step(now, func() { m.init(from, r, now.Add(maxWait)) })
+	return m.runStep(now, func() { m.initProducerID(from, r, now.Add(maxMarkerWait)) })
 }
 
-func (m *Machine) init(from coordinator.Token, r Init, until time.Time) {
+func (m *Machine) initProducerID(from coordinator.Token, r Init, deadline time.Time) {
 	t := m.byID[r.TransactionalID]
-	retry, busy := func() { m.init(from, r, until) }, func() { m.reply(from, refuse(kerr.ConcurrentTransactions)) }
+	retry, onTimeout := func() { m.initProducerID(from, r, deadline) }, func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
 	case t == nil:
 		id, ok := m.settings.ProducerID()
@@ -46,28 +48,28 @@ func (m *Machine) init(from coordinator.Token, r Init, until time.Time) {
 			m.reply(from, Identity{needsID: true})
 			return
 		}
-		m.begin(from, r, transaction{
+		m.assignEpoch(from, r, transaction{
 			id: r.TransactionalID, producerID: id, previousProducerID: id, nextProducerID: noProducerID,
 			epoch: noEpoch, lastEpoch: noEpoch, startedMs: -1,
 		})
-	case !t.admitsInit(r):
-		m.reply(from, refuse(kerr.ProducerFenced))
-	case t.state == Ongoing && !m.fence(t):
+	case !t.isValidInitProducerID(r):
+		m.reply(from, errorResult(kerr.ProducerFenced))
+	case t.state == Ongoing && !m.fenceAndAbort(t):
 		m.reply(from, Identity{needsID: true})
-	case t.state.preparing(): // since just now, perhaps
-		m.wait(t, waiter{until: until, retry: retry, busy: busy})
+	case t.state.isPreparing(): // This includes an abort started by the previous case.
+		m.awaitMarkers(t, markerWaiter{deadline: deadline, retry: retry, onTimeout: onTimeout})
 	default:
-		m.begin(from, r, *t)
+		m.assignEpoch(from, r, *t)
 	}
 }
 
-func (t *transaction) admitsInit(r Init) bool {
+func (t *transaction) isValidInitProducerID(r Init) bool {
 	return r.ProducerID == noProducerID || t.epoch == noEpoch || r.ProducerID == t.producerID ||
 		r.ProducerID == t.previousProducerID && r.Epoch >= exhaustedEpoch
 }
 
-// begin bumps the epoch of an idle transactional id.
-func (m *Machine) begin(from coordinator.Token, r Init, next transaction) {
+// assignEpoch bumps the epoch of an idle transactional ID and replies.
+func (m *Machine) assignEpoch(from coordinator.Token, r Init, next transaction) {
 	known := r.Epoch != noEpoch
 	switch {
 	case next.epoch >= exhaustedEpoch && (!known || r.Epoch == next.epoch):
@@ -85,69 +87,71 @@ func (m *Machine) begin(from coordinator.Token, r Init, next transaction) {
 		next.epoch, next.lastEpoch = next.epoch+1, noEpoch
 	case next.epoch == noEpoch || r.Epoch == next.epoch:
 		next.epoch, next.lastEpoch = next.epoch+1, next.epoch
-	case r.Epoch == next.lastEpoch: // a retry of what was answered already
+	case r.Epoch == next.lastEpoch: // A retry of a completed bump keeps the current epoch.
 	default:
-		m.reply(from, refuse(kerr.ProducerFenced))
+		m.reply(from, errorResult(kerr.ProducerFenced))
 		return
 	}
-	next.state, next.timeoutMs, next.startedMs, next.partitions = next.state.to(Empty), r.TimeoutMs, -1, nil
-	t := m.put(next)
+	next.state, next.timeoutMs, next.startedMs, next.partitions = next.state.transitionTo(Empty), r.TimeoutMs, -1, nil
+	t := m.persist(next)
 	m.reply(from, Identity{ProducerID: t.producerID, Epoch: t.epoch})
 }
 
-// Add puts partitions into a transaction, or only asks whether they are in it.
+// AddPartitionsRequest adds partitions to a transaction or, with VerifyOnly, checks that it
+// contains them.
 type Add struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 	VerifyOnly      bool
-	Version         int16 // the client's transaction.version
-	// AtOnce: the answer does not wait for the transaction before. Others wait for it, too.
+	Version         int16 // The client's transaction version.
+	// NoWait fails the request instead of waiting for the previous transaction's markers. It is set
+	// when other transactions share the response.
 	AtOnce     bool
 	Partitions []TopicPartition
 }
 
-// Added answers Add: Code is of all partitions, Missing (of VerifyOnly) are those that the transaction
-// does not have.
+// AddPartitionsResult is the result of AddPartitions. Code applies to all partitions. With
+// VerifyOnly, Missing holds the partitions that are not in the transaction.
 type Added struct {
 	Code    *kerr.Error
 	Missing map[TopicPartition]bool
 }
 
-// AddPartitions is Add. The answer is an Added.
+// AddPartitions implements AddPartitionsToTxn. The response is an AddPartitionsResult.
 func (m *Machine) AddPartitions(now time.Time, from coordinator.Token, r Add) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runStep(now, func() {
 		if r.VerifyOnly {
-			m.reply(from, m.verify(r))
+			m.reply(from, m.verifyPartitions(r))
 			return
 		}
-		until := now
+		deadline := now
 		if !r.AtOnce {
-			until = now.Add(maxWait)
+			deadline = now.Add(maxMarkerWait)
 		}
-		m.add(from, r, until)
+		m.addPartitions(from, r, deadline)
 	})
 }
 
-func (m *Machine) add(from coordinator.Token, r Add, until time.Time) {
-	t, e := m.find(r.TransactionalID, r.ProducerID)
+func (m *Machine) addPartitions(from coordinator.Token, r Add, deadline time.Time) {
+	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
 	switch {
-	case e != nil && (t == nil || !t.reserved(r.ProducerID, r.Epoch)):
+	case e != nil && (t == nil || !t.isNextProducerID(r.ProducerID, r.Epoch)):
 		m.reply(from, Added{Code: e})
 		return
 	case e == nil && t.epoch != r.Epoch:
 		m.reply(from, Added{Code: kerr.ProducerFenced})
 		return
-	case t.state.preparing():
-		m.wait(t, waiter{
-			until: until,
-			retry: func() { m.add(from, r, until) },
-			busy:  func() { m.reply(from, Added{Code: kerr.ConcurrentTransactions}) },
+	case t.state.isPreparing():
+		m.awaitMarkers(t, markerWaiter{
+			deadline:  deadline,
+			retry:     func() { m.addPartitions(from, r, deadline) },
+			onTimeout: func() { m.reply(from, Added{Code: kerr.ConcurrentTransactions}) },
 		})
 		return
 	}
 	next := *t
-	next.partitions = t.with(r.Partitions)
+	next.partitions = t.mergePartitions(r.Partitions)
 	if t.state == Ongoing && len(next.partitions) == len(t.partitions) {
 		m.reply(from, Added{})
 		return
@@ -155,44 +159,45 @@ func (m *Machine) add(from coordinator.Token, r Add, until time.Time) {
 	if t.state != Ongoing {
 		next.startedMs = m.now.UnixMilli()
 	}
-	next.state, next.version = next.state.to(Ongoing), r.Version
-	if coordinator.RecordSize(next.record(m.settings.Level())) > m.settings.MaxBatchBytes() {
+	next.state, next.version = next.state.transitionTo(Ongoing), r.Version
+	if coordinator.RecordSize(next.toRecord(m.settings.Level())) > m.settings.MaxBatchBytes() {
 		m.reply(from, Added{Code: kerr.UnknownServerError})
 		return
 	}
-	began := t.state != Ongoing
-	t = m.put(next)
-	if began {
-		m.arm(t, t.deadline())
+	isNew := t.state != Ongoing
+	t = m.persist(next)
+	if isNew {
+		m.armTimer(t, t.deadline())
 	}
 	m.reply(from, Added{})
 }
 
-// reserved: with the markers under way the producer has its next id already.
-func (t *transaction) reserved(producerID int64, epoch int16) bool {
-	return t.state.preparing() && t.nextProducerID != noProducerID && producerID == t.nextProducerID && epoch == 0
+// isNextProducerID reports whether the client already uses its rotated producer ID while the
+// previous transaction's markers are in flight.
+func (t *transaction) isNextProducerID(producerID int64, epoch int16) bool {
+	return t.state.isPreparing() && t.nextProducerID != noProducerID && producerID == t.nextProducerID && epoch == 0
 }
 
-func (m *Machine) verify(r Add) Added {
-	t, e := m.find(r.TransactionalID, r.ProducerID)
+func (m *Machine) verifyPartitions(r Add) Added {
+	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
 	switch {
 	case e != nil:
 		return Added{Code: e}
 	case t.epoch != r.Epoch:
 		return Added{Code: kerr.ProducerFenced}
-	case t.state.preparing():
+	case t.state.isPreparing():
 		return Added{Code: kerr.ConcurrentTransactions}
 	}
 	missing := map[TopicPartition]bool{}
 	for _, p := range r.Partitions {
-		if !t.has(p) {
+		if !t.hasPartition(p) {
 			missing[p] = true
 		}
 	}
 	return Added{Missing: missing}
 }
 
-// End is an EndTxn. VersionTwo is that of v5 on.
+// EndTxnRequest is an EndTxn request. TransactionV2 is set for request version 5 and later.
 type End struct {
 	TransactionalID string
 	ProducerID      int64
@@ -201,42 +206,42 @@ type End struct {
 	VersionTwo      bool
 }
 
-// EndTxn decides how a transaction ends. The answer is an Identity: with version 2 what the next
-// transaction is to be written with.
+// EndTxn commits or aborts a transaction. The response is a ProducerIDAndEpoch, which in
+// transaction version 2 applies to the next transaction.
 func (m *Machine) EndTxn(now time.Time, from coordinator.Token, r End) coordinator.Outcome {
-	return m.step(now, func() { m.end(from, r, now.Add(maxWait)) })
+	return m.runStep(now, func() { m.endTxn(from, r, now.Add(maxMarkerWait)) })
 }
 
-func (m *Machine) end(from coordinator.Token, r End, until time.Time) {
-	verdict, e := m.judge(r)
+func (m *Machine) endTxn(from coordinator.Token, r End, deadline time.Time) {
+	outcome, e := m.validateEndTxn(r)
 	t := m.byID[r.TransactionalID]
 	switch {
 	case e != nil:
-		m.reply(from, refuse(e))
-	case verdict == alreadyEnded:
+		m.reply(from, errorResult(e))
+	case outcome == endCompleted:
 		m.reply(from, Identity{ProducerID: t.producerID, Epoch: t.epoch})
-	case verdict == stillEnding, verdict == early:
-		m.wait(t, waiter{
-			until: until, first: verdict == stillEnding,
-			retry: func() { m.end(from, r, until) },
-			busy:  func() { m.reply(from, refuse(kerr.ConcurrentTransactions)) },
+	case outcome == endInProgress, outcome == endPremature:
+		m.awaitMarkers(t, markerWaiter{
+			deadline: deadline, isEndRetry: outcome == endInProgress,
+			retry:     func() { m.endTxn(from, r, deadline) },
+			onTimeout: func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) },
 		})
 	default:
-		m.endNow(from, r, t)
+		m.applyEndTxn(from, r, t)
 	}
 }
 
-func (m *Machine) endNow(from coordinator.Token, r End, t *transaction) {
+func (m *Machine) applyEndTxn(from coordinator.Token, r End, t *transaction) {
 	next := *t
 	next.version = 0
-	if r.VersionTwo && !m.newEpoch(&next) {
+	if r.VersionTwo && !m.bumpEpochV2(&next) {
 		m.reply(from, Identity{needsID: true})
 		return
 	}
-	if t.state != Ongoing { // an abort without partitions
+	if t.state != Ongoing { // Version 2 allows aborting an empty transaction.
 		next.startedMs, next.partitions = m.now.UnixMilli(), nil
 	}
-	t = m.prepare(next, r.Commit)
+	t = m.prepareEnd(next, r.Commit)
 	if t.nextProducerID != noProducerID {
 		m.reply(from, Identity{ProducerID: t.nextProducerID})
 		return
@@ -244,59 +249,85 @@ func (m *Machine) endNow(from coordinator.Token, r End, t *transaction) {
 	m.reply(from, Identity{ProducerID: t.producerID, Epoch: t.epoch})
 }
 
-// verdict is what an EndTxn finds.
-type verdict int8
+// endTxnOutcome classifies an EndTxn request against the transaction state.
+type endTxnOutcome int8
 
 const (
-	invalid      verdict = iota // there is nothing to end so
-	fenced                      // the epoch is another producer's
-	ends                        // it ends the transaction
-	stillEnding                 // a retry: the markers are under way
-	early                       // it is about the next transaction, and the markers of the last are under way
-	alreadyEnded                // a retry
+	endInvalidState endTxnOutcome = iota // Not valid in this state.
+	endFenced                            // The producer epoch is stale.
+	endAccepted                          // Commits or aborts the transaction.
+	endInProgress                        // A retry while the markers are in flight.
+	// Targets the next transaction while markers are in flight.
+	endPremature
+	endCompleted // A retry after the transaction completed.
 )
 
-// ending are the verdicts on the two things that an EndTxn may ask for.
-type ending struct{ commit, abort verdict }
+// endTxnTransitions holds the outcomes of a commit request and an abort request.
+type endTxnTransitions struct{ commit, abort endTxnOutcome }
 
-// endings are Kafka's rules, by the state of the transactional id. With version 1 the epoch stays; with version 2 each
-// transaction has its own, so that a retry is known by the epoch before, and an abort without a transaction is welcome.
-// Kafka takes a producer that is early for a fenced one, which is the end of it; here it waits.
-var endings = [Dead]struct{ one, two, twoBefore ending }{ //nolint:gochecknoglobals // a table
-	Empty:          {ending{invalid, invalid}, ending{invalid, ends}, ending{fenced, fenced}},
-	Ongoing:        {ending{ends, ends}, ending{ends, ends}, ending{fenced, fenced}},
-	PrepareCommit:  {ending{stillEnding, invalid}, ending{early, early}, ending{stillEnding, invalid}},
-	PrepareAbort:   {ending{invalid, stillEnding}, ending{early, early}, ending{invalid, stillEnding}},
-	CompleteCommit: {ending{alreadyEnded, invalid}, ending{invalid, ends}, ending{alreadyEnded, invalid}},
-	CompleteAbort:  {ending{invalid, alreadyEnded}, ending{invalid, ends}, ending{invalid, alreadyEnded}},
+// endTxnTable holds Kafka's EndTxn rules by state, for version 1, version 2, and version 2 with the
+// previous epoch. Version 2 bumps the epoch per transaction, so the previous epoch identifies a
+// retry, and it allows an empty abort. Kafka fences the producer in the endPremature case, which is
+// fatal; here the request waits.
+var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{ //nolint:gochecknoglobals // immutable lookup table
+	Empty: {
+		v1:              endTxnTransitions{endInvalidState, endInvalidState},
+		v2:              endTxnTransitions{endInvalidState, endAccepted},
+		v2PreviousEpoch: endTxnTransitions{endFenced, endFenced},
+	},
+	Ongoing: {
+		v1:              endTxnTransitions{endAccepted, endAccepted},
+		v2:              endTxnTransitions{endAccepted, endAccepted},
+		v2PreviousEpoch: endTxnTransitions{endFenced, endFenced},
+	},
+	PrepareCommit: {
+		v1:              endTxnTransitions{endInProgress, endInvalidState},
+		v2:              endTxnTransitions{endPremature, endPremature},
+		v2PreviousEpoch: endTxnTransitions{endInProgress, endInvalidState},
+	},
+	PrepareAbort: {
+		v1:              endTxnTransitions{endInvalidState, endInProgress},
+		v2:              endTxnTransitions{endPremature, endPremature},
+		v2PreviousEpoch: endTxnTransitions{endInvalidState, endInProgress},
+	},
+	CompleteCommit: {
+		v1:              endTxnTransitions{endCompleted, endInvalidState},
+		v2:              endTxnTransitions{endInvalidState, endAccepted},
+		v2PreviousEpoch: endTxnTransitions{endCompleted, endInvalidState},
+	},
+	CompleteAbort: {
+		v1:              endTxnTransitions{endInvalidState, endCompleted},
+		v2:              endTxnTransitions{endInvalidState, endAccepted},
+		v2PreviousEpoch: endTxnTransitions{endInvalidState, endCompleted},
+	},
 }
 
-// judge holds an EndTxn against the state.
-func (m *Machine) judge(r End) (verdict, *kerr.Error) {
-	t, e := m.find(r.TransactionalID, r.ProducerID)
+// validateEndTxn classifies r and returns the error to respond with, if any.
+func (m *Machine) validateEndTxn(r End) (endTxnOutcome, *kerr.Error) {
+	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
 	newID := t != nil && r.VersionTwo && t.previousProducerID == r.ProducerID && r.Epoch == exhaustedEpoch && t.epoch == 0
 	if e != nil && !newID {
-		return invalid, e
+		return endInvalidState, e
 	}
-	found := ending{fenced, fenced}
-	switch row := &endings[t.state]; {
+	transitions := endTxnTransitions{endFenced, endFenced}
+	switch entry := &endTxnTable[t.state]; {
 	case t.epoch == r.Epoch && !r.VersionTwo:
-		found = row.one
+		transitions = entry.v1
 	case t.epoch == r.Epoch:
-		found = row.two
-	case r.VersionTwo && int32(t.epoch) == int32(r.Epoch)+1, newID && !t.state.preparing():
-		found = row.twoBefore
+		transitions = entry.v2
+	case r.VersionTwo && int32(t.epoch) == int32(r.Epoch)+1, newID && !t.state.isPreparing():
+		transitions = entry.v2PreviousEpoch
 	}
-	answer := found.abort
+	outcome := transitions.abort
 	if r.Commit {
-		answer = found.commit
+		outcome = transitions.commit
 	}
-	switch answer {
-	case ends, stillEnding, alreadyEnded, early:
-	case fenced:
-		return answer, kerr.ProducerFenced
-	case invalid:
-		return answer, kerr.InvalidTxnState
+	switch outcome {
+	case endAccepted, endInProgress, endCompleted, endPremature:
+	case endFenced:
+		return outcome, kerr.ProducerFenced
+	case endInvalidState:
+		return outcome, kerr.InvalidTxnState
 	}
-	return answer, nil
+	return outcome, nil
 }

@@ -10,130 +10,130 @@ import (
 	"minikafka/coordinator"
 )
 
-// ErrMarkerFenced is a MarkerWriter's word that another coordinator, or a newer epoch of the producer, was
-// there before.
-var ErrMarkerFenced = errors.New("the marker is fenced")
+// ErrMarkerFenced means that the partition has seen a newer coordinator epoch or producer epoch.
+var ErrMarkerFenced = errors.New("transaction marker is fenced by a newer epoch")
 
-// Partitions that take no markers are left alone for the first of these, then each time for that much longer, up to the last.
+// Failed marker writes are retried with a linear backoff between these bounds.
 const (
 	markerRetryDelay    = 50 * time.Millisecond
 	maxMarkerRetryDelay = time.Second
 )
 
-// Marker ends a transaction on a partition.
+// Marker commits or aborts a transaction on a partition.
 type Marker = coordinator.Marker
 
-// MarkerWriter takes markers to the leaders of their partitions.
+// MarkerWriter sends transaction markers to partition leaders.
 type MarkerWriter interface {
-	// WriteMarkers begins to write a marker on partitions and does not wait for what becomes of it, so that no partition
-	// and no broker holds up another's. done is called once for each partition and must not wait: with nil when the
-	// marker is committed or the partition is no more, with ErrMarkerFenced when it never will be, with any other error
-	// when it should be tried again. When ctx has ended, done comes soon. What is given later to the same partition is
-	// written later.
-	WriteMarkers(ctx context.Context, on []TopicPartition, m Marker, done func(TopicPartition, error))
+	// WriteMarkers writes m to each partition asynchronously, so that no partition or broker blocks
+	// another. It calls done, which must not block, once per partition: with nil if the marker is
+	// committed or the partition was deleted, with ErrMarkerFenced if it can never be written, and
+	// with any other error if it should be retried. done is called promptly after ctx is canceled.
+	// Markers for one partition are written in call order.
+	WriteMarkers(ctx context.Context, partitions []TopicPartition, m Marker, done func(TopicPartition, error))
 }
 
-// senders write the markers of a shard's transactions: a goroutine for each transaction that ends, however many
-// partitions it has.
-type senders struct {
+// markerSenders writes a shard's transaction markers, with one goroutine per completing
+// transaction.
+type markerSenders struct {
 	writer  MarkerWriter
 	clock   coordinator.Clock
 	logger  *slog.Logger
 	shard   *shard
-	started sync.WaitGroup // until the shard is there to be told
+	started sync.WaitGroup // Blocks the senders until the shard is initialized.
 
 	mu      sync.Mutex
-	running map[string]*sender
+	running map[string]*markerSender
 	stopped bool
-	all     sync.WaitGroup
+	wg      sync.WaitGroup
 }
 
-type sender struct {
+type markerSender struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-func newSenders(w MarkerWriter, c coordinator.Clock, l *slog.Logger, sh *shard) *senders {
-	return &senders{writer: w, clock: c, logger: l, shard: sh, running: map[string]*sender{}}
+func newMarkerSenders(w MarkerWriter, c coordinator.Clock, l *slog.Logger, sh *shard) *markerSenders {
+	return &markerSenders{writer: w, clock: c, logger: l, shard: sh, running: map[string]*markerSender{}}
 }
 
-// send starts a sender. One of the same id that is still at work belongs to an earlier life of the
-// shard: it is stopped first.
-func (s *senders) send(m markers) {
+// send starts a marker sender. It first stops any sender for the same transactional ID that remains
+// from before the shard reloaded.
+func (s *markerSenders) send(m writeMarkersAction) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopped {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	mine, before := &sender{cancel, make(chan struct{})}, s.running[m.id]
-	s.running[m.id] = mine
-	s.all.Go(func() {
-		defer s.finished(m.id, mine)
-		if before != nil {
-			before.cancel()
-			<-before.done
+	sender, previous := &markerSender{cancel, make(chan struct{})}, s.running[m.id]
+	s.running[m.id] = sender
+	s.wg.Go(func() {
+		defer s.removeSender(m.id, sender)
+		if previous != nil {
+			previous.cancel()
+			<-previous.done
 		}
 		s.started.Wait()
-		if s.write(ctx, m) {
-			s.complete(ctx, m)
+		if s.writeMarkers(ctx, m) {
+			s.completeTransaction(ctx, m)
 		}
 	})
 }
 
-func (s *senders) finished(id string, mine *sender) {
-	mine.cancel()
-	close(mine.done)
+func (s *markerSenders) removeSender(id string, sender *markerSender) {
+	sender.cancel()
+	close(sender.done)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.running[id] == mine {
+	if s.running[id] == sender {
 		delete(s.running, id)
 	}
 }
 
-// stop ends all senders and waits for them.
-func (s *senders) stop() {
+// stop cancels all senders and waits for them to exit.
+func (s *markerSenders) stop() {
 	s.mu.Lock()
 	s.stopped = true
-	for _, one := range s.running {
-		one.cancel()
+	for _, entry := range s.running {
+		entry.cancel()
 	}
 	s.mu.Unlock()
-	s.all.Wait()
+	s.wg.Wait()
 }
 
-// write has all markers of a transaction written, each tried until it is there; false: the sender was stopped.
-func (s *senders) write(ctx context.Context, m markers) bool {
+// writeMarkers writes all markers of a transaction, retrying failures. It returns false if ctx is
+// canceled.
+func (s *markerSenders) writeMarkers(ctx context.Context, m writeMarkersAction) bool {
 	type result struct {
-		on  TopicPartition
+		tp  TopicPartition
 		err error
 	}
 	marker := coordinator.Marker{
 		ProducerID: m.producerID, ProducerEpoch: m.epoch, Commit: m.commit,
 		CoordinatorEpoch: s.shard.epoch, Version: int8(m.version),
 	}
-	results := make(chan result, len(m.partitions)) // has room for all: no sender waits
-	due, failed, underWay := m.partitions, []TopicPartition(nil), 0
+	results := make(chan result, len(m.partitions)) // Buffered so that the callback never blocks.
+	pending, failed, inflight := m.partitions, []TopicPartition(nil), 0
 	delay, retry := markerRetryDelay, (<-chan time.Time)(nil)
-	for len(due)+len(failed)+underWay > 0 {
-		if len(due) > 0 {
-			underWay += len(due)
-			s.writer.WriteMarkers(ctx, due, marker, func(on TopicPartition, err error) { results <- result{on, err} })
-			due = nil
+	for len(pending)+len(failed)+inflight > 0 {
+		if len(pending) > 0 {
+			inflight += len(pending)
+			s.writer.WriteMarkers(ctx, pending, marker, func(tp TopicPartition, err error) { results <- result{tp, err} })
+			pending = nil
 		}
 		select {
 		case r := <-results:
-			underWay--
-			if s.settled(m, r.on, r.err, delay == markerRetryDelay && failed == nil) {
+			inflight--
+			if s.handleMarkerResult(m, r.tp, r.err, delay == markerRetryDelay && failed == nil) {
 				continue
 			}
-			if failed = append(failed, r.on); len(failed) == 1 {
+			if failed = append(failed, r.tp); len(failed) == 1 {
 				retry, delay = s.clock.NewTimer(delay).C(), min(delay+markerRetryDelay, maxMarkerRetryDelay)
 			}
 		case <-retry:
-			due, failed = failed, nil
+			pending, failed = failed, nil
 		case <-ctx.Done():
-			for ; underWay > 0; underWay-- {
+			for ; inflight > 0; inflight-- {
 				<-results
 			}
 			return false
@@ -142,30 +142,31 @@ func (s *senders) write(ctx context.Context, m markers) bool {
 	return true
 }
 
-// settled says whether a marker needs no other try. Of the partitions that do, the first is worth a line.
-func (s *senders) settled(m markers, on TopicPartition, err error, first bool) bool {
+// handleMarkerResult reports whether a marker needs no retry. It logs only the first retriable
+// failure.
+func (s *markerSenders) handleMarkerResult(m writeMarkersAction, tp TopicPartition, err error, first bool) bool {
 	if err == nil {
 		return true
 	}
-	args := []any{"transactionalId", m.id, "topic", on.Topic, "partition", on.Partition, "producerId", m.producerID, "epoch", m.epoch, "error", err}
+	args := []any{"transactionalId", m.id, "topic", tp.Topic, "partition", tp.Partition, "producerId", m.producerID, "epoch", m.epoch, "error", err}
 	switch {
 	case errors.Is(err, ErrMarkerFenced):
 		s.logger.Warn("transaction marker is fenced", args...)
 		return true
 	case first:
-		s.logger.Info("transaction marker is tried again", args...)
+		s.logger.Info("failed to write transaction marker; retrying", args...)
 	}
 	return false
 }
 
-// complete tells the machine that all markers are written.
-func (s *senders) complete(ctx context.Context, m markers) {
+// completeTransaction notifies the state machine that all markers are written.
+func (s *markerSenders) completeTransaction(ctx context.Context, m writeMarkersAction) {
 	for {
 		_, err := s.shard.Write(func(machine *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 			return machine.Completed(now, t, m)
 		}).Wait(ctx)
 		if err == nil || errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrFailed) {
-			return // a shard that loads anew sends the markers once more
+			return // After a failure, the reloaded shard resends the markers.
 		}
 		select {
 		case <-s.clock.NewTimer(markerRetryDelay).C():

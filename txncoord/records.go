@@ -12,11 +12,11 @@ import (
 	"minikafka/protocol"
 )
 
-// Records of __transaction_state are Kafka's: the key is an int16 0 and the transactional id, the value
-// an int16 version and the transaction. kmsg has both; version 1, with tags, is written from
-// transaction.version 1 on.
+// __transaction_state uses Kafka's record format. The key is an int16 0 and the transactional ID;
+// the value is an int16 version and the transaction. Value version 1, which has tagged fields, is
+// written from transaction.version 1 on.
 
-// minTransactionSize is what a value has at least, in any version.
+// minTransactionSize is the minimum encoded size of a record value in any version.
 const minTransactionSize = 2 + 8 + 2 + 4 + 1 + 1 + 8 + 8
 
 func transactionKey(id string) []byte {
@@ -24,8 +24,8 @@ func transactionKey(id string) []byte {
 	return k.AppendTo(make([]byte, 0, 4+len(id)))
 }
 
-// record is the transaction's; level is the finalized transaction.version.
-func (t *transaction) record(level int16) coordinator.Record {
+// toRecord encodes t as a log record. level is the finalized transaction.version.
+func (t *transaction) toRecord(level int16) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version = min(level, 1)
 	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
@@ -50,19 +50,19 @@ func comparePartitions(a, b TopicPartition) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
-func (t *transaction) has(p TopicPartition) bool {
+func (t *transaction) hasPartition(p TopicPartition) bool {
 	_, found := slices.BinarySearchFunc(t.partitions, p, comparePartitions)
 	return found
 }
 
-// with is the transaction's partitions and others.
-func (t *transaction) with(others []TopicPartition) []TopicPartition {
-	added := slices.DeleteFunc(slices.Clone(others), t.has)
+// mergePartitions returns the sorted union of t's partitions and others. It does not modify t.
+func (t *transaction) mergePartitions(others []TopicPartition) []TopicPartition {
+	added := slices.DeleteFunc(slices.Clone(others), t.hasPartition)
 	if len(added) == 0 {
 		return t.partitions
 	}
 	all := slices.Concat(t.partitions, added)
-	slices.SortFunc(all, comparePartitions) // what is nearly sorted takes little time
+	slices.SortFunc(all, comparePartitions) // Cheap, because the slice is nearly sorted.
 	return slices.Compact(all)
 }
 
@@ -72,21 +72,21 @@ func parseKey(key []byte) (id string, err error) {
 		return "", fmt.Errorf("%w: key: %w", protocol.ErrMalformedRecord, err)
 	}
 	if k.Version != 0 {
-		return "", fmt.Errorf("%w: key of type %d", protocol.ErrMalformedRecord, k.Version)
+		return "", fmt.Errorf("%w: unknown key type %d", protocol.ErrMalformedRecord, k.Version)
 	}
 	return k.TransactionalID, nil
 }
 
 func parseTransaction(id string, value []byte) (*transaction, error) {
 	if len(value) < minTransactionSize {
-		return nil, fmt.Errorf("%w: a value of %d bytes", protocol.ErrMalformedRecord, len(value))
+		return nil, fmt.Errorf("%w: value is too short (%d bytes)", protocol.ErrMalformedRecord, len(value))
 	}
 	version := int16(binary.BigEndian.Uint16(value))
 	if version < 0 || version > 1 {
-		return nil, fmt.Errorf("%w: value version %d", protocol.ErrMalformedRecord, version)
+		return nil, fmt.Errorf("%w: unsupported value version %d", protocol.ErrMalformedRecord, version)
 	}
 	if version == 1 {
-		if err := checkTags(value); err != nil {
+		if err := checkValueBounds(value); err != nil {
 			return nil, err
 		}
 	}
@@ -95,7 +95,7 @@ func parseTransaction(id string, value []byte) (*transaction, error) {
 		return nil, fmt.Errorf("%w: value v%d: %w", protocol.ErrMalformedRecord, version, err)
 	}
 	if v.State < 0 || State(v.State) >= Dead {
-		return nil, fmt.Errorf("%w: state %d", protocol.ErrMalformedRecord, v.State)
+		return nil, fmt.Errorf("%w: invalid transaction state %d", protocol.ErrMalformedRecord, v.State)
 	}
 	t := &transaction{
 		id: id, producerID: v.ProducerID, previousProducerID: v.PreviousProducerID, nextProducerID: v.NextProducerID,
@@ -107,15 +107,17 @@ func parseTransaction(id string, value []byte) (*transaction, error) {
 			t.partitions = append(t.partitions, TopicPartition{v.Topics[i].Topic, p})
 		}
 	}
-	slices.SortFunc(t.partitions, comparePartitions) // Apache Kafka has them in no order
+	slices.SortFunc(t.partitions, comparePartitions) // Apache Kafka writes the partitions unsorted.
 	t.partitions = slices.Compact(t.partitions)
 	return t, nil
 }
 
-// checkTags walks over a value of version 1: kmsg does not bound its arrays and tags by the bytes that remain.
-func checkTags(value []byte) error {
+// checkValueBounds validates the lengths in a version 1 value, because kmsg does not bound array
+// and tag counts by the remaining bytes.
+func checkValueBounds(value []byte) error {
 	r := protocol.NewFieldReader(value)
-	_, _, _, _, _ = r.Int16(), r.Int64(), r.Int16(), r.Int32(), r.Int8() // version, producer id and epoch, time-out, status
+	// Skip the version, producer ID, epoch, timeout and status.
+	_, _, _, _, _ = r.Int16(), r.Int64(), r.Int16(), r.Int32(), r.Int8()
 	topics, _ := r.CompactCount(1, true)
 	for range topics {
 		r.SkipCompact()
@@ -125,7 +127,7 @@ func checkTags(value []byte) error {
 		}
 		r.SkipTags()
 	}
-	_, _ = r.Int64(), r.Int64() // last update, start
+	_, _ = r.Int64(), r.Int64() // Skip the last update and start timestamps.
 	r.SkipTags()
 	return r.Err()
 }

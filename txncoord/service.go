@@ -15,27 +15,28 @@ import (
 	"minikafka/metadata"
 )
 
-// Topic holds the records of transactions.
+// Topic is the internal topic that stores transaction state.
 const Topic = "__transaction_state"
 
-// commitTimeout is how long an answer waits for its records to be committed.
+// commitTimeout limits how long a response waits for its records to be committed.
 const commitTimeout = 5 * time.Second
 
-// ServiceOptions say what a service stands on.
+// ServiceOptions holds the dependencies of a Service.
 type ServiceOptions struct {
 	NodeID int32
 	Clock  coordinator.Clock
 	Logger *slog.Logger
-	Config *config.Values // of the start: nothing here is dynamic
-	// Level is the finalized transaction.version.
+	Config *config.Values // Startup config; no transaction config is dynamic.
+	// TransactionVersion returns the finalized transaction.version feature level.
 	Level func() int16
-	// OpenLog is a partition of Topic that this broker leads in an epoch; nil when it cannot be used.
+	// OpenLog returns the log of a locally led partition of Topic, or nil if it is unusable.
 	OpenLog     func(partition, leaderEpoch int32) coordinator.Log
 	ProducerIDs *ProducerIDs
 	Markers     MarkerWriter
 }
 
-// Service finds the shard of a transactional id. It is safe for concurrent use.
+// Service routes requests to the shard that owns their transactional ID. It is safe for concurrent
+// use.
 type Service struct {
 	o        ServiceOptions
 	settings Settings
@@ -44,20 +45,20 @@ type Service struct {
 
 type shard struct {
 	*coordinator.Shard[*Machine]
-	epoch   int32 // the partition's leader epoch: the coordinator epoch of markers
-	senders *senders
+	epoch   int32 // Leader epoch, used as the coordinator epoch in markers.
+	senders *markerSenders
 }
 
-// Stop ends the shard, and then who writes markers for it.
+// Stop stops the shard and then its marker senders.
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.senders.stop()
 }
 
-// Call is a request that waits in a shard: see Wait.
+// Call is the future result of a shard request; see Wait.
 type Call = coordinator.Call
 
-// NewService is a service without shards; Apply brings them.
+// NewService returns a Service with no shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
 	s := &Service{o: o, settings: Settings{
 		Expiration:     config.Get(o.Config, config.TransactionalIDExpirationMs),
@@ -67,13 +68,13 @@ func NewService(o ServiceOptions) *Service {
 	}}
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.TransactionStateLogNumPartitions),
-		Start:      s.start,
+		Start:      s.startShard,
 	})
 	return s
 }
 
-// Apply is the metadata.Subscriber: it starts shards of partitions that this broker leads now and stops
-// those of others. It comes after the partitions themselves.
+// Apply implements metadata.Subscriber. It starts and stops shards as partition leadership changes,
+// and must run after the replication manager's Apply.
 func (s *Service) Apply(_ *metadata.Image, delta *metadata.Delta) {
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
@@ -87,7 +88,7 @@ func (s *Service) Apply(_ *metadata.Image, delta *metadata.Delta) {
 	}
 }
 
-func (s *Service) start(partition, leaderEpoch int32) (*shard, bool) {
+func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	log := s.o.OpenLog(partition, leaderEpoch)
 	if log == nil {
 		return nil, false
@@ -96,27 +97,28 @@ func (s *Service) start(partition, leaderEpoch int32) (*shard, bool) {
 	settings.MaxBatchBytes = coordinator.RoomForRecords(log)
 	sh := &shard{epoch: leaderEpoch}
 	logger := s.o.Logger.With("topic", Topic, "partition", partition)
-	sh.senders = newSenders(s.o.Markers, s.o.Clock, logger, sh)
+	sh.senders = newMarkerSenders(s.o.Markers, s.o.Clock, logger, sh)
 	sh.senders.started.Add(1)
 	sh.Shard = coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, NewMachine: func() *Machine { return NewMachine(settings) }, Clock: s.o.Clock, Logger: logger,
 		CommitTimeout:   commitTimeout,
 		LoadBufferBytes: config.Get(s.o.Config, config.TransactionStateLogLoadBufferSize),
-		Act:             func(action any) { sh.senders.send(action.(markers)) },
+		Act:             func(action any) { sh.senders.send(action.(writeMarkersAction)) },
 	})
 	sh.senders.started.Done()
 	return sh, true
 }
 
-// Close stops all shards; what waits is answered with NOT_COORDINATOR.
+// Close stops all shards and fails pending requests with NOT_COORDINATOR.
 func (s *Service) Close() { s.shards.Close() }
 
-// PartitionFor is the partition of Topic that holds a transactional id.
+// PartitionFor returns the partition of Topic that owns a transactional ID.
 func (s *Service) PartitionFor(id string) int32 { return s.shards.PartitionFor(id) }
 
 type step = coordinator.Step[*Machine]
 
-// CheckInit is what is wrong with a time-out whatever the id; nil: nothing.
+// ValidateTimeout returns INVALID_TRANSACTION_TIMEOUT unless timeoutMs is positive and at most
+// transaction.max.timeout.ms.
 func (s *Service) CheckInit(timeoutMs int32) *kerr.Error {
 	if timeoutMs <= 0 || time.Duration(timeoutMs)*time.Millisecond > config.Get(s.o.Config, config.TransactionMaxTimeoutMs) {
 		return kerr.InvalidTransactionTimeout
@@ -124,50 +126,52 @@ func (s *Service) CheckInit(timeoutMs int32) *kerr.Error {
 	return nil
 }
 
-// InitProducerID is Machine.InitProducerID. It waits.
+// InitProducerID runs Machine.InitProducerID on the owning shard and waits for the result.
 func (s *Service) InitProducerID(ctx context.Context, r Init) Identity {
-	return s.identify(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.InitProducerID(now, t, r)
 	})
 }
 
-// EndTxn is Machine.EndTxn. It waits.
+// EndTxn runs Machine.EndTxn on the owning shard and waits for the result.
 func (s *Service) EndTxn(ctx context.Context, r End) Identity {
-	return s.identify(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.EndTxn(now, t, r)
 	})
 }
 
-// identify runs a step, again when there is a producer id if it turns out to need one.
-func (s *Service) identify(ctx context.Context, id string, do step) Identity {
+// writeWithProducerID runs a step and, if it needs a new producer ID, retries it once an ID is
+// available.
+func (s *Service) writeWithProducerID(ctx context.Context, id string, do step) Identity {
 	for {
-		identity, e := Wait[Identity](ctx, s.shards.Write(id, do))
+		result, e := Wait[Identity](ctx, s.shards.Write(id, do))
 		switch {
 		case e != nil:
-			return refuse(e)
-		case !identity.needsID:
-			return identity
+			return errorResult(e)
+		case !result.needsID:
+			return result
 		}
 		if err := s.o.ProducerIDs.Await(ctx); err != nil {
-			s.o.Logger.Warn("no producer id to give", "transactionalId", id, "error", err)
-			return refuse(kerr.CoordinatorLoadInProgress)
+			s.o.Logger.Warn("failed to allocate a producer ID", "transactionalId", id, "error", err)
+			return errorResult(kerr.CoordinatorLoadInProgress)
 		}
 	}
 }
 
-// AddPartitions is Machine.AddPartitions; its answer is an Added. A mere check is answered while the log takes no writes, too: a producer
-// goes on with the partitions that it has added.
+// AddPartitions submits Machine.AddPartitions; the response is an AddPartitionsResult. Verification
+// works even while the log is not writable, so producers can keep writing to partitions they have
+// already added.
 func (s *Service) AddPartitions(r Add) *Call {
-	post := s.shards.Write
+	submit := s.shards.Write
 	if r.VerifyOnly {
-		post = s.shards.Read
+		submit = s.shards.Read
 	}
-	return post(r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return submit(r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.AddPartitions(now, t, r)
 	})
 }
 
-// Describe is Machine.Describe.
+// Describe submits Machine.Describe to each shard that owns one of ids.
 func (s *Service) Describe(ids []string) *coordinator.Asked[string, kmsg.DescribeTransactionsResponseTransactionState] {
 	return coordinator.Ask(s.shards, ids, coordinator.Asking[*shard, string, kmsg.DescribeTransactionsResponseTransactionState]{
 		Key: func(id string) string { return id },
@@ -180,7 +184,7 @@ func (s *Service) Describe(ids []string) *coordinator.Asked[string, kmsg.Describ
 	})
 }
 
-// List is Machine.List of every shard of this broker.
+// List submits Machine.List to every shard on this broker.
 func (s *Service) List(f Filter) []*Call {
 	shards := s.shards.All()
 	calls := make([]*Call, 0, len(shards))
@@ -192,7 +196,8 @@ func (s *Service) List(f Filter) []*Call {
 	return calls
 }
 
-// Wait is a call's answer, or the code of why there is none.
+// Wait blocks until c completes and returns its response as a T, or the Kafka error for its
+// failure.
 func Wait[T any](ctx context.Context, c *Call) (T, *kerr.Error) {
 	return coordinator.Wait[T](ctx, c)
 }

@@ -18,21 +18,21 @@ import (
 	"minikafka/metadata"
 )
 
-// writer notes markers; it fails, or does not answer until the context ends, as told.
-type writer struct {
+// fakeMarkerWriter records markers. It can be set to fail, or to hang until ctx is canceled.
+type fakeMarkerWriter struct {
 	mu      sync.Mutex
 	fail    error
-	silent  func(TopicPartition) bool // nil: nowhere
+	hangs   func(TopicPartition) bool // Selects the partitions that hang; may be nil.
 	written []coordinator.Marker
 	calls   int
 }
 
-func (w *writer) WriteMarkers(ctx context.Context, on []TopicPartition, m coordinator.Marker, done func(TopicPartition, error)) {
+func (w *fakeMarkerWriter) WriteMarkers(ctx context.Context, on []TopicPartition, m coordinator.Marker, done func(TopicPartition, error)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, tp := range on {
 		w.calls++
-		if w.silent != nil && w.silent(tp) {
+		if w.hangs != nil && w.hangs(tp) {
 			context.AfterFunc(ctx, func() { done(tp, ctx.Err()) })
 			continue
 		}
@@ -43,25 +43,25 @@ func (w *writer) WriteMarkers(ctx context.Context, on []TopicPartition, m coordi
 	}
 }
 
-func (w *writer) set(fail error, silent func(TopicPartition) bool) {
+func (w *fakeMarkerWriter) setFaults(fail error, hangs func(TopicPartition) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.fail, w.silent = fail, silent
+	w.fail, w.hangs = fail, hangs
 }
 
-func (w *writer) asked() int {
+func (w *fakeMarkerWriter) callCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls
 }
 
-func (w *writer) count() int {
+func (w *fakeMarkerWriter) writtenCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.written)
 }
 
-func newTestService(t *testing.T, w *writer) (s *Service, lead func(epoch int32)) {
+func newTestService(t *testing.T, w *fakeMarkerWriter) (s *Service, lead func(epoch int32)) {
 	log := &coordinator.MemLog{}
 	s = NewService(ServiceOptions{
 		NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Config: config.New(map[string]string{}),
@@ -78,12 +78,12 @@ func newTestService(t *testing.T, w *writer) (s *Service, lead func(epoch int32)
 	return s, lead
 }
 
-func ongoing(t *testing.T, s *Service, on ...TopicPartition) End {
+func beginTransaction(t *testing.T, s *Service, on ...TopicPartition) End {
 	t.Helper()
 	got := s.InitProducerID(t.Context(), Init{TransactionalID: "t", TimeoutMs: 60000, ProducerID: -1, Epoch: -1})
 	require.Equal(t, Identity{ProducerID: 1000}, got)
 	if len(on) == 0 {
-		on = p0
+		on = testPartitions
 	}
 	added, e := Wait[Added](t.Context(), s.AddPartitions(Add{TransactionalID: "t", ProducerID: 1000, Version: 2, Partitions: on}))
 	require.Nil(t, e)
@@ -91,63 +91,64 @@ func ongoing(t *testing.T, s *Service, on ...TopicPartition) End {
 	return End{TransactionalID: "t", ProducerID: 1000, Commit: true, VersionTwo: true}
 }
 
-func TestMarkersAreTriedUntilTheyAreWritten(t *testing.T) {
-	w := &writer{}
+func TestMarkerWritesAreRetried(t *testing.T) {
+	w := &fakeMarkerWriter{}
 	s, lead := newTestService(t, w)
 	require.Equal(t, kerr.NotCoordinator, s.EndTxn(t.Context(), End{TransactionalID: "t"}).Code)
 	lead(4)
-	end := ongoing(t, s)
-	w.set(errors.New("no leader"), nil)
+	end := beginTransaction(t, s)
+	w.setFaults(errors.New("no leader"), nil)
 	require.Equal(t, Identity{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end))
 	time.Sleep(2 * markerRetryDelay)
-	w.set(nil, nil)
+	w.setFaults(nil, nil)
 	require.Equal(t, Identity{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end), "a retry waits for the markers")
 	marker := coordinator.Marker{ProducerID: 1000, ProducerEpoch: 1, Commit: true, CoordinatorEpoch: 4, Version: 2}
 	require.Equal(t, []coordinator.Marker{marker, marker}, w.written)
 }
 
-func TestNewLeaderEpochWritesTheMarkersThatTheOldOneOwed(t *testing.T) {
-	w := &writer{silent: func(TopicPartition) bool { return true }}
+func TestNewCoordinatorEpochResendsPendingMarkers(t *testing.T) {
+	w := &fakeMarkerWriter{hangs: func(TopicPartition) bool { return true }}
 	s, lead := newTestService(t, w)
 	lead(4)
-	end := ongoing(t, s)
+	end := beginTransaction(t, s)
 	require.Nil(t, s.EndTxn(t.Context(), end).Code)
 	lead(4)
-	require.Eventually(t, func() bool { return w.asked() == len(p0) }, 5*time.Second, time.Millisecond)
-	w.set(nil, nil)
-	lead(5) // stops the senders of epoch 4, which wait
+	require.Eventually(t, func() bool { return w.callCount() == len(testPartitions) }, 5*time.Second, time.Millisecond)
+	w.setFaults(nil, nil)
+	lead(5) // This stops the blocked marker senders of epoch 4.
 	require.Eventually(t, func() bool { return s.EndTxn(t.Context(), end).Code == nil }, 5*time.Second, time.Millisecond)
-	require.Len(t, w.written, len(p0))
+	require.Len(t, w.written, len(testPartitions))
 	for _, m := range w.written {
 		require.EqualValues(t, 5, m.CoordinatorEpoch)
 	}
 }
 
-func TestPartitionThatTakesNoMarkersHoldsUpNoOther(t *testing.T) {
+func TestUnavailablePartitionDoesNotBlockOtherMarkers(t *testing.T) {
 	const partitions = 10_000
 	var many []TopicPartition
 	for p := range int32(partitions) {
 		many = append(many, TopicPartition{"a", p})
 	}
 	broken := func(on TopicPartition) bool { return on.Partition%2 == 0 }
-	w := &writer{silent: broken}
+	w := &fakeMarkerWriter{hangs: broken}
 	s, lead := newTestService(t, w)
 	lead(4)
-	end := ongoing(t, s, many...)
+	end := beginTransaction(t, s, many...)
 	before := runtime.NumGoroutine()
 	require.Nil(t, s.EndTxn(t.Context(), end).Code)
-	require.Eventually(t, func() bool { return w.count() == partitions/2 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return w.writtenCount() == partitions/2 }, 10*time.Second, time.Millisecond)
 	require.Less(t, runtime.NumGoroutine(), before+10)
-	require.Equal(t, kerr.ConcurrentTransactions, s.EndTxn(t.Context(), end).Code, "it has not ended")
+	require.Equal(t, kerr.ConcurrentTransactions, s.EndTxn(t.Context(), end).Code, "the transaction must still be completing")
 }
 
-// Producers of before transaction.version 2 add their partitions first. Each is asked for again when they write to it.
-func TestTransactionsAreVerifiedWhileTheLogTakesNoWrites(t *testing.T) {
-	s, lead := newTestService(t, &writer{})
+// Before transaction.version 2, producers add partitions explicitly and the leader verifies them on
+// produce.
+func TestVerifyOnlySucceedsWhenLogIsUnwritable(t *testing.T) {
+	s, lead := newTestService(t, &fakeMarkerWriter{})
 	lead(4)
-	ongoing(t, s)
+	beginTransaction(t, s)
 	s.o.OpenLog(0, 4).(*coordinator.MemLog).RefuseWrites(coordinator.ErrUnavailable)
-	r := Add{TransactionalID: "t", ProducerID: 1000, VerifyOnly: true, Partitions: p0}
+	r := Add{TransactionalID: "t", ProducerID: 1000, VerifyOnly: true, Partitions: testPartitions}
 	added, e := Wait[Added](t.Context(), s.AddPartitions(r))
 	require.Nil(t, e)
 	require.Equal(t, Added{Missing: map[TopicPartition]bool{}}, added)

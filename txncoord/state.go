@@ -2,10 +2,10 @@ package txncoord
 
 import "minikafka/internal/invariant"
 
-// State is a transaction's, by Kafka's ids and names.
+// State is a transaction state. Its values and names match Kafka's TransactionState.
 type State int8
 
-// States. Dead and PrepareEpochFence are never stored.
+// Transaction states. Dead and PrepareEpochFence are never persisted.
 const (
 	Empty State = iota
 	Ongoing
@@ -18,15 +18,16 @@ const (
 	stateCount
 )
 
-var stateNames = [stateCount]string{ //nolint:gochecknoglobals // a table
+var stateNames = [stateCount]string{ //nolint:gochecknoglobals // immutable lookup table
 	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",
 }
 
+// String returns Kafka's name for the state.
 func (s State) String() string { return stateNames[s] }
 
-// validFrom are the states that one may come from. Those of an abort without a partition exist only in
-// version 2.
-var validFrom = [stateCount][]State{ //nolint:gochecknoglobals // a table
+// validPreviousStates lists the allowed predecessors of each state. Aborting from an idle state
+// requires transaction version 2.
+var validPreviousStates = [stateCount][]State{ //nolint:gochecknoglobals // immutable lookup table
 	Empty:             {Empty, CompleteCommit, CompleteAbort},
 	Ongoing:           {Ongoing, Empty, CompleteCommit, CompleteAbort},
 	PrepareCommit:     {Ongoing},
@@ -37,18 +38,18 @@ var validFrom = [stateCount][]State{ //nolint:gochecknoglobals // a table
 	PrepareEpochFence: {Ongoing},
 }
 
-// to is the next state; anything but a valid one is a bug.
-func (s State) to(next State) State {
+// transitionTo returns next after asserting that the transition is valid.
+func (s State) transitionTo(next State) State {
 	valid := false
-	for _, from := range validFrom[next] {
+	for _, from := range validPreviousStates[next] {
 		valid = valid || from == s
 	}
-	invariant.Check(valid, "transaction state %v after %v", next, s)
+	invariant.Check(valid, "invalid transaction state transition to %v from %v", next, s)
 	return next
 }
 
-// preparing: decided, and the markers are under way.
-func (s State) preparing() bool { return s == PrepareCommit || s == PrepareAbort }
+// isPreparing reports whether the outcome is decided and the markers are in flight.
+func (s State) isPreparing() bool { return s == PrepareCommit || s == PrepareAbort }
 
-// idle: no transaction.
-func (s State) idle() bool { return s == Empty || s == CompleteCommit || s == CompleteAbort }
+// isIdle reports whether no transaction is in progress.
+func (s State) isIdle() bool { return s == Empty || s == CompleteCommit || s == CompleteAbort }

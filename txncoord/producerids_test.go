@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNoProducerIDComesTwiceAndAllOfABlockAreUsed(t *testing.T) {
+func TestProducerIDsAreUniqueAndBlocksFullyUsed(t *testing.T) {
 	var next atomic.Int64
 	p := NewProducerIDs(func(context.Context) (int64, int32, error) { return next.Add(10) - 10, 10, nil })
 	const callers, each = 8, 100
@@ -33,15 +33,15 @@ func TestNoProducerIDComesTwiceAndAllOfABlockAreUsed(t *testing.T) {
 	}
 	group.Wait()
 	require.Len(t, seen, callers*each)
-	require.LessOrEqual(t, next.Load(), int64(callers*each+10), "no block was thrown away, and one is in reserve")
+	require.LessOrEqual(t, next.Load(), int64(callers*each+10), "at most one block may be unused")
 }
 
-func TestProducersStartWhileTheControllerIsAway(t *testing.T) {
+func TestPrefetchedProducerIDsSurviveControllerOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		blocks := 0
 		p := NewProducerIDs(func(context.Context) (int64, int32, error) {
 			if blocks == 2 {
-				return 0, 0, errors.New("nobody answers")
+				return 0, 0, errors.New("controller unavailable")
 			}
 			blocks++
 			return int64(blocks) * 1000, 1000, nil
@@ -51,20 +51,20 @@ func TestProducersStartWhileTheControllerIsAway(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, id)
 			synctest.Wait()
-			require.Equal(t, 1+int(want/1899), blocks, "the second one comes with the last of nine tenths")
+			require.Equal(t, 1+int(want/1899), blocks, "the next block must be prefetched at 90 percent usage")
 		}
 		for want := int64(1900); want < 3000; want++ {
-			id, some := p.Take()
-			require.True(t, some)
+			id, available := p.Take()
+			require.True(t, available)
 			require.Equal(t, want, id)
 			synctest.Wait()
 		}
 		_, err := p.Next(t.Context())
-		require.ErrorContains(t, err, "nobody answers")
+		require.ErrorContains(t, err, "controller unavailable")
 	})
 }
 
-func TestFailedAllocationIsTriedAgain(t *testing.T) {
+func TestFailedBlockAllocationIsRetried(t *testing.T) {
 	boom := errors.New("boom")
 	fail := true
 	p := NewProducerIDs(func(context.Context) (int64, int32, error) {
@@ -81,15 +81,15 @@ func TestFailedAllocationIsTriedAgain(t *testing.T) {
 	require.Equal(t, int64(1000), id)
 }
 
-func TestBlockThatWasHandedOutBeforeIsRefused(t *testing.T) {
+func TestOverlappingProducerIDBlockIsRejected(t *testing.T) {
 	p := NewProducerIDs(func(context.Context) (int64, int32, error) { return 0, 1, nil })
 	_, err := p.Next(t.Context())
 	require.NoError(t, err)
 	_, err = p.Next(t.Context())
-	require.ErrorContains(t, err, "a block of 1 from 0 after one that ended at 1")
+	require.ErrorContains(t, err, "invalid block of 1 IDs starting at 0: previous block ended at 1")
 }
 
-func TestWaiterGivesUpWithItsContext(t *testing.T) {
+func TestNextProducerIDHonorsContextCancellation(t *testing.T) {
 	started, release := make(chan struct{}), make(chan struct{})
 	p := NewProducerIDs(func(context.Context) (int64, int32, error) {
 		close(started)

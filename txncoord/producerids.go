@@ -1,0 +1,115 @@
+package txncoord
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// allocateTimeout bounds a block allocation, which is independent of any request's context.
+const allocateTimeout = 10 * time.Second
+
+// ProducerIDManager assigns producer IDs from blocks allocated by the controller. Like Apache
+// Kafka, it prefetches the next block at 90% usage, so producers can start while the controller is
+// unavailable. IDs are never reused: unused IDs are discarded when the process exits.
+type ProducerIDs struct {
+	alloc func(ctx context.Context) (first int64, count int32, err error)
+
+	mu        sync.Mutex
+	block     idBlock          // The block in use.
+	nextBlock idBlock          // The prefetched block; empty if none.
+	fetching  *blockAllocation // The in-flight allocation, or nil.
+}
+
+// idBlock holds the unused IDs [next, end) of a block. Reaching prefetchAt triggers the next
+// allocation.
+type idBlock struct{ next, prefetchAt, end int64 }
+
+func (b idBlock) remaining() int64 { return b.end - b.next }
+
+// blockAllocation is an in-flight request for a producer ID block.
+type blockAllocation struct {
+	done chan struct{}
+	err  error // Valid once done is closed.
+}
+
+// NewProducerIDManager returns a manager that calls alloc to obtain cluster-unique ID blocks.
+func NewProducerIDs(alloc func(ctx context.Context) (first int64, count int32, err error)) *ProducerIDs {
+	return &ProducerIDs{alloc: alloc}
+}
+
+// TryNext returns an unused producer ID, or false if it would have to wait for a block.
+func (p *ProducerIDs) Take() (int64, bool) {
+	id, wait := p.tryAcquire(1)
+	return id, wait == nil
+}
+
+// Next returns an unused producer ID, waiting for a block if necessary. Concurrent callers share
+// one allocation.
+func (p *ProducerIDs) Next(ctx context.Context) (int64, error) { return p.acquire(ctx, 1) }
+
+// AwaitAvailable blocks until an ID is available. It does not reserve the ID, so TryNext may still
+// fail.
+func (p *ProducerIDs) Await(ctx context.Context) error {
+	_, err := p.acquire(ctx, 0)
+	return err
+}
+
+func (p *ProducerIDs) acquire(ctx context.Context, n int64) (int64, error) {
+	for {
+		id, wait := p.tryAcquire(n)
+		if wait == nil {
+			return id, nil
+		}
+		select {
+		case <-wait.done:
+			if wait.err != nil {
+				return 0, wait.err
+			}
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}
+}
+
+// tryAcquire consumes n IDs (0 or 1) and returns the first, or returns the allocation to wait for.
+func (p *ProducerIDs) tryAcquire(n int64) (int64, *blockAllocation) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.block.remaining() == 0 && p.nextBlock.remaining() > 0 {
+		p.block, p.nextBlock = p.nextBlock, idBlock{}
+	}
+	id, available := p.block.next, p.block.remaining() > 0
+	if available {
+		p.block.next += n
+	}
+	if p.block.next >= p.block.prefetchAt && p.nextBlock.remaining() == 0 && p.fetching == nil {
+		p.fetching = &blockAllocation{done: make(chan struct{})}
+		go p.fetchBlock(p.fetching)
+	}
+	if !available {
+		return 0, p.fetching
+	}
+	return id, nil
+}
+
+// fetchBlock allocates the next block. After an error, the next caller triggers a retry.
+func (p *ProducerIDs) fetchBlock(a *blockAllocation) {
+	ctx, cancel := context.WithTimeout(context.Background(), allocateTimeout)
+	defer cancel()
+	first, count, err := p.alloc(ctx)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil && (first < p.block.end || count <= 0) {
+		err = fmt.Errorf("invalid block of %d IDs starting at %d: previous block ended at %d", count, first, p.block.end)
+	}
+	if err == nil {
+		end := first + int64(count)
+		p.nextBlock = idBlock{next: first, prefetchAt: end - int64(count)/10, end: end}
+	} else {
+		a.err = fmt.Errorf("allocating producer ids: %w", err)
+	}
+	p.fetching = nil
+	close(a.done)
+}
