@@ -152,7 +152,7 @@ func (b *Broker) findCluster(ctx context.Context, servers []string) (id string, 
 	for try := 0; ; try++ {
 		client := protocol.Client{ID: strconv.Itoa(int(b.nodeID)), AskVersions: true, Address: servers[try%len(servers)], Dial: b.dialController}
 		if len(servers) > 1 {
-			client.Timeout = findClusterTry
+			client.Timeout = max(findClusterTry, config.Get(b.o.Config, config.QuorumRequestTimeoutMs))
 		}
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.EndpointType = 1, 2

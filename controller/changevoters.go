@@ -36,10 +36,8 @@ func (o Options) follows(found *Inspection) bool {
 	return found.fresh() && len(OtherControllers(o.Config, o.Endpoints)) > 0
 }
 
-const (
-	candidateWithin = 2 * time.Second // for one that follows to have all of the log
-	candidateSpoke  = 2 * time.Second // ago, at most
-)
+// candidateSpoke is the maximum age of a new voter's last message.
+const candidateSpoke = 2 * time.Second
 
 // awaitCandidate waits until a controller that is to vote has what is committed now: as a voter it is needed for the next change. It answers for
 // one that does not get there.
@@ -53,7 +51,7 @@ func (c *Controller) awaitCandidate(ctx context.Context, image *metadata.Image, 
 		return contacts != nil && contacts.member(id) != nil && c.feed.observers.has(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-candidateSpoke))
 	}
 	if !there() {
-		c.await(ctx, candidateWithin, there)
+		c.await(ctx, c.o.requestTimeout(), there)
 	}
 	if there() {
 		return nil
@@ -115,7 +113,7 @@ func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, r
 		})
 		return len(silent) <= (len(left)-1)/2
 	}
-	if c.await(ctx, candidateWithin, enough); enough() {
+	if c.await(ctx, c.o.requestTimeout(), enough); enough() {
 		return nil
 	}
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
@@ -174,7 +172,7 @@ func (c *Controller) keepPlace() {
 		if req == nil {
 			continue
 		}
-		tried, cancel := context.WithTimeout(ctx, peerTimeout)
+		tried, cancel := context.WithTimeout(ctx, c.o.requestTimeout())
 		if _, err := c.askLeader(tried, req); err != nil {
 			c.o.Logger.Debug("the active controller does not take this one as it is", "error", err)
 		}
@@ -203,7 +201,7 @@ func (c *Controller) claim() kmsg.Request {
 		return req
 	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID, self.VoterDirectoryID, int32(peerTimeout.Milliseconds())
+	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID, self.VoterDirectoryID, int32(c.o.requestTimeout().Milliseconds())
 	for _, e := range self.Endpoints {
 		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
 	}

@@ -183,7 +183,7 @@ func (c *Controller) form(ctx context.Context, self introduction) (voters, error
 }
 
 func (c *Controller) askWho(ctx context.Context, client *protocol.Client, self introduction) (introduction, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.o.requestTimeout())
 	defer cancel()
 	return askWho(ctx, client, self)
 }
@@ -195,9 +195,10 @@ func (c *Controller) enroll(found *Inspection, members voters) (first <-chan int
 	c.way = newForwarder(c)
 	r.member = &member{
 		way:    c.way,
-		events: make(chan func() error, 256), tenures: make(chan tenure, 1), first: answered,
+		events: make(chan func() error, 1024), tenures: make(chan tenure, 1), first: answered,
 		peers: newPeers(c.o, c.applier.reached.now), introduction: c.introduction,
-		guests: guests{silence: map[uint64]int{}, alone: seekAfter - 1},
+		electionTimer: electionTimer{epoch: found.state.leaderEpoch},
+		guests:        guests{silence: map[uint64]int{}, alone: seekAfter - 1},
 	}
 	if members == nil {
 		members = voters{}
@@ -214,7 +215,7 @@ func (c *Controller) enroll(found *Inspection, members voters) (first <-chan int
 		c.o.Logger.Warn("this controller does not vote: it follows the others until `kafka-metadata-quorum add-controller` makes it a voter",
 			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.ids())
 	}
-	r.lost = nobody // as if a leader had just ended: they stand in turn, so that the first election needs no time-out
+	r.lost, r.lostEpoch = nobody, r.quorum.epoch() // as if a leader had just ended: they stand in turn, so that the first election needs no time-out
 	r.post(func() error {
 		r.succeed()
 		if err := r.advance(); err != nil {

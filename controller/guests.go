@@ -26,9 +26,10 @@ type guests struct {
 }
 
 const (
-	mostGuests     = 16
-	guestForgotten = 600 // ticks
-	seekAfter      = 2 * electionTicks
+	mostGuests             = 16
+	guestForgotten         = 600 // ticks
+	discoveryIntervalTicks = 5
+	seekAfter              = 2 * discoveryIntervalTicks
 )
 
 // hears takes note of who speaks.
@@ -154,7 +155,7 @@ func (r *replica) seek() {
 		return
 	}
 	g.alone++
-	if g.alone < seekAfter || g.alone%electionTicks != 0 || g.seeking {
+	if g.alone < seekAfter || g.alone%discoveryIntervalTicks != 0 || g.seeking {
 		return
 	}
 	g.seeking = true
@@ -172,10 +173,7 @@ func (r *replica) seek() {
 }
 
 // Bounds of a search.
-const (
-	mostAsked  = 64
-	introduced = 500 * time.Millisecond
-)
+const mostAsked = 64
 
 // introduce tells controllers who this one is, and also those that they name.
 func (r *replica) introduce(self introduction, addresses []string) {
@@ -188,7 +186,7 @@ func (r *replica) introduce(self introduction, addresses []string) {
 		}
 		asked[address] = true
 		client := protocol.Client{ID: fmt.Sprintf("controller-%d", r.o.NodeID), Address: address, Dial: r.o.dialController()}
-		ctx, cancel := context.WithTimeout(r.peers.running, introduced)
+		ctx, cancel := context.WithTimeout(r.peers.running, r.o.requestTimeout())
 		other, err := askWho(ctx, &client, self)
 		cancel()
 		client.Close()

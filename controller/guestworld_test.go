@@ -97,6 +97,7 @@ func (n *guestNode) begin() error {
 	o.Endpoints = []metadata.Endpoint{{Name: "CONTROLLER", Host: fmt.Sprintf("n%d", n.id), Port: 1}}
 	o.Config = config.New(map[string]string{
 		"process.roles": "controller", "controller.quorum.bootstrap.servers": "n1:1,n2:1", "metadata.log.max.record.bytes.between.snapshots": "600",
+		"controller.quorum.fetch.timeout.ms": "500", "controller.quorum.election.timeout.ms": "500", // frequent elections
 	})
 	o.FS, o.ask = vfs.Faulty(n.disk, n.mayWrite), n.w.ask
 	n.o = o

@@ -103,7 +103,6 @@ func (l links) of(key kmsg.Key) (to *link, inEnvelope bool) {
 
 // Times of requests to the active controller.
 const (
-	linkTimeout    = 2 * time.Second        // one try of what this broker asks for itself
 	forwardTimeout = 30 * time.Second       // one try of what a client asks for
 	linkAgain      = 50 * time.Millisecond  // between two tries
 	deposedWithin  = 500 * time.Millisecond // until a controller that does not lead any more has said so
@@ -132,10 +131,14 @@ func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	to, inEnvelope := f.links.of(kmsg.Key(req.Key()))
 	patience, try := linkPatience, forwardTimeout
 	if !inEnvelope {
-		try = linkTimeout
+		try = f.o.commitTimeout()
 	}
 	if to == f.links.heartbeat {
-		patience = linkTimeout
+		// A retried heartbeat does not wait for a commit, but a retried registration writes a new record.
+		if req.Key() == kmsg.BrokerHeartbeat.Int16() {
+			try = f.o.heartbeatTimeout()
+		}
+		patience = try
 	}
 	if t, ok := req.(kmsg.TimeoutRequest); ok && inEnvelope && t.Timeout() > 0 {
 		patience = min(patience, time.Duration(t.Timeout())*time.Millisecond)

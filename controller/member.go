@@ -14,7 +14,6 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
 	"minikafka/protocol"
 )
 
@@ -30,8 +29,10 @@ type member struct {
 	// resigned is the epoch in which this leader has offered its place to others: it decides nothing more in it.
 	resigned int32
 
-	// ticked is when the replica's goroutine last ticked, or began.
-	ticked atomic.Pointer[time.Time]
+	tickQueued    atomic.Bool // a tick is waiting in events
+	electionTimer electionTimer
+	// keepaliveStatus is the raft status as of the start of the current disk write.
+	keepaliveStatus atomic.Pointer[raft.BasicStatus]
 
 	first    chan int64 // gets the end of what was committed when a leader first answered; nil: it has
 	readable uint64     // the entry at that end; 0: no leader has answered
@@ -44,8 +45,9 @@ type member struct {
 	introduction func() introduction
 
 	// lost is the leader whose process has ended, for as long as there is no other; orphaned counts the ticks since.
-	lost     uint64
-	orphaned int
+	lost      uint64
+	orphaned  int
+	lostEpoch int32 // epoch in which the leader exited
 }
 
 // nobody is no voter's id in raft.
@@ -86,47 +88,15 @@ func (r *replica) others() <-chan func() error {
 	return r.events
 }
 
-// keepTime begins the quorum's time, where there is somebody to hear; the returned function ends it.
-func (r *replica) keepTime() (stop func()) {
-	if r.member == nil {
-		return func() {}
-	}
-	r.ticked.Store(new(clock.Steady(r.o.Clock).Now()))
-	quit, timer := make(chan struct{}), r.o.Clock.NewTimer(tick)
-	go func() {
-		defer timer.Stop()
-		for {
-			select {
-			case <-timer.C():
-				timer.Reset(tick)
-				r.post(r.tick)
-			case <-quit:
-				return
-			}
-		}
-	}()
-	return func() {
-		close(quit)
-		r.peers.close()
-	}
-}
-
 // firstRead is what raft is asked for where the first image has to end.
 var firstRead = []byte("first") //nolint:gochecknoglobals // a constant
 
-// stalled says that the replica's goroutine has stood still, as it does while it waits for the disk, for so long that the other voters
-// may have elected another leader. It cannot hear of that, so r.leader may be old.
-func (r *replica) stalled() bool {
-	if members := r.members.Load(); members == nil || len(*members) < 2 {
-		return false
-	}
-	last := r.ticked.Load()
-	return last != nil && clock.Steady(r.o.Clock).Now().Sub(*last) > 2*electionTicks*tick
-}
-
 func (r *replica) tick() error {
-	r.ticked.Store(new(clock.Steady(r.o.Clock).Now()))
-	r.quorum.node.Tick()
+	r.tickQueued.Store(false)
+	r.disk.recordProgress()
+	for range r.electionTimer.raftTicks(r.o, *r.leader.Load(), r.quorum.stateWriteLatency) {
+		r.quorum.node.Tick()
+	}
 	r.host()
 	r.seek()
 	if r.first != nil && r.readable == 0 {
@@ -231,7 +201,7 @@ func (r *replica) bereaved(id uint64) error {
 	if err := r.quorum.node.ForgetLeader(); err != nil {
 		return fmt.Errorf("forgetting the leader: %w", err)
 	}
-	r.lost, r.orphaned = id, 0
+	r.lost, r.lostEpoch, r.orphaned = id, r.quorum.epoch(), 0
 	r.succeed()
 	return r.advance()
 }
@@ -239,13 +209,19 @@ func (r *replica) bereaved(id uint64) error {
 // succeed has the remaining voters stand for election in turn, a tick each: two at once would get half of the votes each.
 func (r *replica) succeed() {
 	heirs := slices.DeleteFunc(r.quorum.members.raftIDs(), func(id uint64) bool { return id == r.lost })
-	if r.orphaned < len(heirs) && heirs[r.orphaned] == r.quorum.id { // once: to stand again would end an election that runs
+	// A pre-vote is ignored by voters that have not yet detected the exit, so it is repeated. Once the
+	// epoch has changed, an election is in progress and another campaign would abort it.
+	const rounds = 3
+	if r.quorum.epoch() == r.lostEpoch && r.orphaned < rounds*len(heirs) && heirs[r.orphaned%len(heirs)] == r.quorum.id {
 		_ = r.quorum.node.Campaign() // it fails where this node leads already
 	}
 }
 
 // advance does what raft asks for, and tells who leads.
 func (r *replica) advance() error {
+	if r.member != nil {
+		r.keepaliveStatus.Store(new(r.quorum.node.BasicStatus()))
+	}
 	if err := r.quorum.advance(); err != nil {
 		return err
 	}
@@ -325,7 +301,7 @@ func (r *replica) endTenure() {
 func (r *replica) handOver() error {
 	next, most := raft.None, uint64(0)
 	r.quorum.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if id != r.quorum.id && p.RecentActive && !p.IsLearner && p.Match >= most {
+		if id != r.quorum.id && p.RecentActive && r.peers.reaches(id) && !p.IsLearner && p.Match >= most {
 			next, most = id, p.Match
 		}
 	})

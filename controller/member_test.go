@@ -238,7 +238,7 @@ func TestHeirsElectOneOfThemOverASlowNetwork(t *testing.T) {
 				require.NoError(t, q.node.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(5)), From: new(ids[0]), To: new(ids[i]), Commit: new(uint64(0))}))
 				require.NoError(t, q.advance())
 				require.NoError(t, q.node.ForgetLeader()) // bereaved
-				h.lost = ids[0]
+				h.lost, h.lostEpoch = ids[0], q.epoch()
 				h.succeed()
 				require.NoError(t, q.advance())
 				heirs[ids[i]] = h

@@ -43,10 +43,8 @@ type Observer struct {
 
 // Times of the fetch loop, Kafka's (controller.quorum.*).
 const (
-	observerWait    = 500 * time.Millisecond
-	observerTimeout = 2 * time.Second
-	observerBackoff = 20 * time.Millisecond
-	observerMax     = 1 << 20 // bytes of an answer
+	observerWait = 500 * time.Millisecond
+	observerMax  = 1 << 20 // bytes of an answer
 	// applyWait is how long a fetch waits for the image to have what the last one brought: so the offset that it
 	// reports is, as a rule, what is true on this broker.
 	applyWait = 50 * time.Millisecond
@@ -212,7 +210,7 @@ func (ob *Observer) tendSnapshots() error {
 
 // fetch asks once, and says after what pause to ask again.
 func (ob *Observer) fetch(ctx context.Context) (again time.Duration, err error) {
-	tried, cancel := context.WithTimeout(ctx, observerTimeout)
+	tried, cancel := context.WithTimeout(ctx, observerWait+ob.o.requestTimeout())
 	defer cancel()
 	resp, err := ob.client.Do(tried, ob.request())
 	if again, err = ob.answered(ctx, resp, err); err == nil && again == 0 {
@@ -229,7 +227,7 @@ func (ob *Observer) answered(ctx context.Context, answer kmsg.Response, err erro
 			ob.o.Logger.Debug("the active controller does not answer", "error", err)
 		}
 		ob.client.Address = "" // somebody else may know
-		return observerBackoff, nil
+		return ob.o.retryBackoff(), nil
 	}
 	resp := answer.(*kmsg.FetchResponse)
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
@@ -271,7 +269,7 @@ func (ob *Observer) take(ctx context.Context, resp *kmsg.FetchResponse, p *kmsg.
 		return 0, err
 	case p.ErrorCode != 0:
 		ob.client.Address = ""
-		return observerBackoff, nil
+		return ob.o.retryBackoff(), nil
 	case p.SnapshotID.EndOffset >= 0:
 		return ob.install(ctx, p.SnapshotID)
 	case p.DivergingEpoch.EndOffset >= 0:

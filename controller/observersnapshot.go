@@ -25,12 +25,12 @@ func (ob *Observer) install(ctx context.Context, wanted kmsg.FetchResponseTopicP
 		if errors.Is(err, protocol.ErrCorrupt) {
 			return damagedPause, nil
 		}
-		return observerBackoff, nil
+		return ob.o.retryBackoff(), nil
 	}
 	if err := logstore.WriteAtomic(ob.o.FS, filepath.Join(ob.dir, id.name()+checkpointSuffix), content); err != nil {
 		return 0, err
 	}
-	return observerBackoff, errors.Join(ob.snapshots.end(), ob.snapshots.install(ob.applier, id))
+	return ob.o.retryBackoff(), errors.Join(ob.snapshots.end(), ob.snapshots.install(ob.applier, id))
 }
 
 // damagedPause is how long a node waits for the active controller to have another snapshot than one that is damaged.
@@ -75,7 +75,7 @@ func fetchSnapshot(ctx context.Context, from *protocol.Client, o Options, epoch 
 }
 
 func fetchPart(ctx context.Context, from *protocol.Client, o Options, epoch int32, id snapshotID, position int64) (part []byte, size int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, observerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
 	defer cancel()
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.Version, req.ClusterID, req.ReplicaID, req.MaxBytes = 1, &o.ClusterID, o.NodeID, observerMax

@@ -60,6 +60,8 @@ func prepare(ctx context.Context, o Options) (c *Controller, found *Inspection, 
 		}
 	}
 	found.image.ClusterID = o.ClusterID
+	disk := &progressFS{FS: o.FS, clock: clock.Steady(o.Clock)}
+	o.FS = disk
 	dir, err := makeLogDir(o)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
@@ -95,7 +97,7 @@ func prepare(ctx context.Context, o Options) (c *Controller, found *Inspection, 
 		found.image.KRaftVersion = 1 // it will be, once they have found each other
 	}
 	c = assemble(o, dir, found, log)
-	c.named = named
+	c.named, c.replica.disk = named, disk
 	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
 	return c, found, nil
 }

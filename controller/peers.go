@@ -37,11 +37,7 @@ const (
 const PeerFrameBytes = maxBatchBytes + 2*maxWaitingBytes
 
 // Bounds of what waits for one voter. Raft sends again what was dropped.
-const (
-	maxWaitingBytes = 4 << 20
-	peerTimeout     = 2 * time.Second
-	peerBackoff     = 20 * time.Millisecond
-)
+const maxWaitingBytes = 4 << 20
 
 // unreachedAfter is when that is said, once. Controllers that start together miss each other at first.
 const unreachedAfter = 5 * time.Second
@@ -132,7 +128,7 @@ func (p *peers) set(all voters) {
 			continue
 		}
 		one := &peer{id: id, poke: make(chan struct{}, 1), client: protocol.Client{
-			ID: fmt.Sprintf("controller-%d", p.o.NodeID), Address: addressOf(&all[i]), Dial: p.o.dialController(), Timeout: peerTimeout,
+			ID: fmt.Sprintf("controller-%d", p.o.NodeID), Address: addressOf(&all[i]), Dial: p.o.dialController(), Timeout: p.o.requestTimeout(),
 		}}
 		ctx, stop := context.WithCancel(p.running)
 		one.stop, p.list[id] = stop, one
@@ -222,7 +218,7 @@ func (p *peers) carry(ctx context.Context, to *peer) {
 			p.o.Logger.Warn("another controller cannot be reached", "address", to.client.Address, "error", err)
 		}
 		select {
-		case <-time.After(peerBackoff):
+		case <-time.After(p.o.retryBackoff()):
 		case <-ctx.Done():
 			return
 		}

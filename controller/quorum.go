@@ -18,11 +18,9 @@ import (
 	"minikafka/protocol"
 )
 
-// Raft's clock counts ticks; one voter needs none, because it campaigns at once and has nobody to hear. Several have an election
-// 5 to 9 ticks after a leader fell silent; one whose process has ended is not waited for (member.go).
+// Raft settings. A single voter needs no ticks because it campaigns at startup and has no peers.
 const (
 	tick                = 100 * time.Millisecond
-	electionTicks       = 5
 	heartbeatTicks      = 1
 	maxUncommittedBytes = 64 << 20
 	maxApplyBytes       = 8 << 20 // per round of Ready
@@ -45,6 +43,8 @@ type quorum struct {
 	node  *raft.RawNode
 	store *raftStore
 	state quorumState // as on disk
+	// stateWriteLatency is the duration of the last write of the quorum-state file.
+	stateWriteLatency time.Duration
 
 	owner quorumOwner
 	// agreed is the term of the last committed entry: a leader knows all that is committed once it is its own.
@@ -82,7 +82,7 @@ func newQuorum(o Options, dir string, store *raftStore, state quorumState, membe
 	store.leaderChange = q.leaderChangeBatch
 	store.unapplied = map[uint64][]byte{}
 	node, err := raft.NewRawNode(&raft.Config{
-		ID: q.id, ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks, Storage: store, Applied: store.hard.GetCommit(),
+		ID: q.id, ElectionTick: int(o.fetchTimeout() / tick), HeartbeatTick: heartbeatTicks, Storage: store, Applied: store.hard.GetCommit(),
 		MaxSizePerMsg: 1 << 20, MaxCommittedSizePerReady: maxApplyBytes, MaxUncommittedEntriesSize: maxUncommittedBytes,
 		MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true, DisableProposalForwarding: true,
 		Logger: raftLogger{o.Logger},
@@ -288,10 +288,11 @@ func (q *quorum) saveState(rd raft.Ready) error {
 	if next.same(q.state) {
 		return nil
 	}
+	start := clock.Steady(q.clock).Now()
 	if err := next.write(q.fs, q.dir); err != nil {
 		return err
 	}
-	q.state = next
+	q.state, q.stateWriteLatency = next, clock.Steady(q.clock).Now().Sub(start)
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 type replica struct {
 	o       Options
 	dir     string // of the log
+	disk    *progressFS
 	log     metadataLog
 	store   *raftStore
 	quorum  *quorum // nil before the voters are known
@@ -48,7 +49,7 @@ type proposal struct {
 // one of fsync, is final: what is on disk is not known any more.
 func (r *replica) run() error {
 	defer r.snapshots.begin()()
-	defer r.keepTime()()
+	defer r.startTicker()()
 	for {
 		var err error
 		select {

@@ -69,7 +69,10 @@ func (w *voterWorld) start(id int32) {
 	o := testOptions(w.t, nil)
 	o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
 	o.NodeID, o.DirectoryID, o.Standalone = id, metadata.UUID{byte(id), n.directory}, id == 1 && n.directory == 1
-	o.Config = config.New(map[string]string{"process.roles": "broker,controller", "controller.quorum.bootstrap.servers": "a:1,b:1"})
+	o.Config = config.New(map[string]string{
+		"controller.quorum.fetch.timeout.ms": "500", // frequent elections
+		"process.roles":                      "broker,controller", "controller.quorum.bootstrap.servers": "a:1,b:1",
+	})
 	o.FS = vfs.Faulty(n.disk, func(op vfs.Op, _ string, _ int) error {
 		if op == vfs.OpOpen || op == vfs.OpRead || n.dies == 0 {
 			return nil

@@ -1,0 +1,115 @@
+package controller
+
+import (
+	"io/fs"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"minikafka/internal/clock"
+	"minikafka/internal/vfs"
+)
+
+// progressFS records the completion of each fsync, to distinguish a slow disk from a hung disk.
+type progressFS struct {
+	vfs.FS
+	clock        clock.Clock
+	lastProgress atomic.Pointer[time.Time] // time of the last completed fsync or raft tick
+}
+
+func (p *progressFS) recordProgress() { p.lastProgress.Store(new(p.clock.Now())) }
+
+// OpenFile implements vfs.FS.
+func (p *progressFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	file, err := p.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return &progressFile{File: file, fs: p}, nil
+}
+
+// SyncDir implements vfs.FS.
+func (p *progressFS) SyncDir(name string) error {
+	defer p.recordProgress()
+	return p.FS.SyncDir(name)
+}
+
+// progressFile reports its completed fsyncs to a progressFS.
+type progressFile struct {
+	vfs.File
+	fs *progressFS
+}
+
+// Sync implements vfs.File.
+func (f *progressFile) Sync() error {
+	defer f.fs.recordProgress()
+	return f.File.Sync()
+}
+
+// stalled reports whether the raft goroutine has completed neither a tick nor an fsync within the
+// fetch timeout. The other voters may then elect a new leader, so r.leader may be stale.
+func (r *replica) stalled() bool {
+	if members := r.members.Load(); members == nil || len(*members) < 2 {
+		return false
+	}
+	last := r.disk.lastProgress.Load()
+	return last != nil && r.disk.clock.Now().Sub(*last) > r.o.fetchTimeout()
+}
+
+// startTicker starts the raft clock of a multi-voter quorum. The returned function stops the clock
+// and closes the peer connections.
+//
+// At most one tick is queued, so time spent in local disk I/O never counts as a peer's timeout.
+func (r *replica) startTicker() (stop func()) {
+	if r.member == nil {
+		return func() {}
+	}
+	r.disk.recordProgress()
+	keepaliveTicks := int(min(r.o.fetchTimeout(), r.o.electionTimeout()) / 3 / tick)
+	quit, timer := make(chan struct{}), r.o.Clock.NewTimer(tick)
+	go func() {
+		defer timer.Stop()
+		for missed := 0; ; {
+			select {
+			case <-timer.C():
+				timer.Reset(tick)
+			case <-quit:
+				return
+			}
+			if !r.tickQueued.Swap(true) {
+				if r.post(r.tick) {
+					missed = 0
+					continue
+				}
+				r.tickQueued.Store(false)
+			}
+			if missed%keepaliveTicks == 0 {
+				r.sendKeepalive()
+			}
+			missed++
+		}
+	}()
+	return func() {
+		close(quit)
+		r.peers.close()
+	}
+}
+
+// sendKeepalive sends heartbeats (as leader) or a heartbeat response (as follower) on behalf of the
+// raft goroutine while it waits for a slow disk. The messages carry no commit index and no
+// ReadIndex context, so they acknowledge nothing that must be durable first.
+func (r *replica) sendKeepalive() {
+	status := r.keepaliveStatus.Load()
+	if status == nil || status.Lead == raft.None || r.stalled() {
+		return
+	}
+	kind, recipients := raftpb.MsgHeartbeatResp, []uint64{status.Lead}
+	if status.RaftState == raft.StateLeader {
+		kind, recipients = raftpb.MsgHeartbeat, r.members.Load().raftIDs()
+	}
+	for _, to := range recipients {
+		r.peers.send([]*raftpb.Message{{Type: kind.Enum(), From: new(status.ID), To: new(to), Term: new(status.GetTerm())}})
+	}
+}
