@@ -196,6 +196,12 @@ func (c *Controller) claim() kmsg.Request {
 	case known != nil || !joins || len(members) == 0:
 		return nil
 	case members.node(self.VoterID) != nil: // with the disk that this node had before
+		if _, live := probeVoter(c.replica.peers.running, c.o, members.withStaticAddresses(c.o.Config).node(self.VoterID)); live {
+			if c.forming.warns(c.o.Clock.Now()) {
+				c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id", "controller", self.VoterID)
+			}
+			return nil
+		}
 		req := kmsg.NewPtrRemoveRaftVoterRequest()
 		req.ClusterID, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, self.VoterID, members.node(self.VoterID).VoterDirectoryID
 		return req

@@ -51,7 +51,7 @@ func (f *feed) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuo
 // voters are those of the quorum, be it this node alone.
 func (f *feed) voters() voters {
 	if members := f.members.Load(); members != nil {
-		return *members
+		return members.withStaticAddresses(f.config)
 	}
 	return voters{voterAt(f.nodeID, f.directory, f.endpoints)}
 }

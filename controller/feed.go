@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/internal/clock"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
@@ -23,6 +24,7 @@ import (
 // feed gives the committed part of the metadata log to the brokers that follow it: batches by Fetch, snapshots by
 // FetchSnapshot, as Apache Kafka's controllers do (KIP-595, KIP-630). A broker is never given what may be taken back.
 type feed struct {
+	config    *config.Values
 	clusterID string
 	nodeID    int32
 	leader    *atomic.Pointer[leadership]
@@ -91,10 +93,8 @@ func (f *feed) endpoint(id int32, listener string) *metadata.Endpoint {
 	endpoints := f.endpoints
 	if id != f.nodeID {
 		endpoints = nil
-		if members := f.members.Load(); members != nil {
-			if v := members.node(id); v != nil {
-				endpoints = endpointsOf(v)
-			}
+		if v := f.voters().node(id); v != nil {
+			endpoints = endpointsOf(v)
 		}
 	}
 	for i, e := range endpoints {
@@ -370,7 +370,7 @@ func (o *observers) end(id int32) int64 {
 
 func newFeed(o Options, r *replica) *feed {
 	return &feed{
-		clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, stalled: r.stalled, fs: o.FS, dir: r.dir, log: r.log,
+		config: o.Config, clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, stalled: r.stalled, fs: o.FS, dir: r.dir, log: r.log,
 		clock: o.Clock, committed: r.applier.committed, image: r.applier.publisher.Image, snapshot: &r.snapshots.latest, endpoints: o.Endpoints, directory: o.DirectoryID,
 	}
 }

@@ -60,7 +60,7 @@ func TestNewControllerNamesNoLeaderThatBrokersCannotReach(t *testing.T) {
 	var members atomic.Pointer[voters]
 	leader.Store(&leadership{id: 1, epoch: 7})
 	members.Store(&voters{})
-	f := &feed{stalled: func() bool { return false }, nodeID: 3, leader: &leader, members: &members, log: store.log}
+	f := &feed{config: testOptions(t, nil).Config, stalled: func() bool { return false }, nodeID: 3, leader: &leader, members: &members, log: store.log}
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = 18
 	req.Topics = []kmsg.FetchRequestTopic{{TopicID: metadataTopicID, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}

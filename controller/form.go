@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -72,13 +73,14 @@ func (c *Controller) introduced(content []byte) ([]byte, error) {
 	}
 	self := c.introduction()
 	switch r := c.replica; {
+	case other.Node.VoterID == probeNodeID:
 	case other.ClusterID == self.ClusterID && self.apart(other):
 		if c.forming.warns(c.o.Clock.Now()) {
 			c.o.Logger.Error("two quorums have this cluster's id, and are kept apart. If the only voter of one has lost its disk, start it empty and "+
 				"without --standalone; if it is the true one, start the others empty", "voters", self.Voters.keys(), "others", other.Voters.keys())
 		}
 	case r.contacts.Load() != nil && other.ClusterID == self.ClusterID:
-		r.post(func() error { return r.meet(other.Node) })
+		r.admitPeer(other)
 	case c.Alone() && c.forming.warns(c.o.Clock.Now()):
 		c.o.Logger.Warn("another controller wants to follow this one, which was started to be alone: name all of them in its "+
 			"controller.quorum.bootstrap.servers, and start it again", "controller", other.Node.VoterID)
@@ -102,6 +104,10 @@ func (c *Controller) join(ctx context.Context, found *Inspection) error {
 	self := introduction{ClusterID: c.o.ClusterID, Node: voterAt(c.o.NodeID, c.o.DirectoryID, c.o.Endpoints), Voters: found.image.Voters}
 	if v := c.named.node(c.o.NodeID); v != nil {
 		self.Node.Endpoints = v.Endpoints // where others find it
+	}
+	self.Incarnation = rand.Text()
+	if err := c.checkNotClone(ctx, self); err != nil {
+		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.replica.log.Close())
 	}
 	if found.alone(c.o) {
 		// Nobody else knows where it was. If others are named it has been alone until now, and they look for it where it is named.
@@ -200,6 +206,7 @@ func (c *Controller) enroll(found *Inspection, members voters) (first <-chan int
 		electionTimer: electionTimer{epoch: found.state.leaderEpoch},
 		guests:        guests{silence: map[uint64]int{}, alone: seekAfter - 1},
 	}
+	r.peers.incarnation = c.forming.get().Incarnation
 	if members == nil {
 		members = voters{}
 	}

@@ -31,6 +31,8 @@ type introduction struct {
 	ClusterID string
 	Node      metadata.KRaftVoter
 	Voters    voters // of the quorum that it belongs to; nil: of none yet
+	// Incarnation is random per process, which distinguishes a controller from a copy of its disk.
+	Incarnation string `json:",omitempty"`
 }
 
 // apart says that two nodes with one cluster id belong to different quorums: a node has lost its disk, and was told to begin a cluster.

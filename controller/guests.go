@@ -83,6 +83,7 @@ func (r *replica) acquaint() {
 			all = append(all, v)
 		}
 	}
+	all = all.withStaticAddresses(r.o.Config)
 	r.contacts.Store(&all)
 	r.peers.set(all)
 	r.way.led(*r.leader.Load(), all)
@@ -193,9 +194,9 @@ func (r *replica) introduce(self introduction, addresses []string) {
 		if err != nil || other.ClusterID != self.ClusterID || self.apart(other) {
 			continue
 		}
-		r.post(func() error { return r.meet(other.Node) })
-		for i := range other.Voters {
-			addresses = append(addresses, addressOf(&other.Voters[i]))
+		r.admitPeer(other)
+		for _, v := range other.Voters.withStaticAddresses(r.o.Config) {
+			addresses = append(addresses, addressOf(&v))
 		}
 	}
 }

@@ -332,7 +332,7 @@ func TestRaftsMessagesAreCountedBeforeTheyAreDecoded(t *testing.T) {
 		one.Type, one.From, one.To = raftpb.MsgApp.Enum(), &from, new(uint64(1))
 		content, err := proto.Marshal(&raftpb.Message{From: &from, To: one.To, Responses: slices.Repeat([]*raftpb.Message{one}, times)})
 		require.NoError(t, err)
-		_, _, _, err = openRaft(content, 1, voters{other})
+		_, err = openRaft(content, 1, voters{other})
 		return err
 	}
 	entries := func(n int) []*raftpb.Entry { return slices.Repeat([]*raftpb.Entry{{}}, n) }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -304,6 +305,7 @@ func (ob *Observer) learnLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponseT
 	if i := slices.IndexFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool { return b.NodeID == l.LeaderID }); i >= 0 {
 		address = net.JoinHostPort(resp.Brokers[i].Host, strconv.Itoa(int(resp.Brokers[i].Port)))
 	}
+	address = cmp.Or(ob.o.staticAddress(l.LeaderID), address)
 	ob.leader.set(l.LeaderID, address)
 	known := l.LeaderEpoch == ob.state.leaderEpoch && l.LeaderID == ob.state.leaderID
 	if known && p.ErrorCode == 0 {

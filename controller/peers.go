@@ -81,10 +81,11 @@ func askWho(ctx context.Context, client *protocol.Client, self introduction) (ot
 
 // peers carry raft's messages to the other controllers, over one connection to each. Nobody waits for one that is slow.
 type peers struct {
-	o    Options
-	self uint64     // in raft
-	mu   sync.Mutex // of list
-	list map[uint64]*peer
+	o           Options
+	self        uint64     // in raft
+	incarnation string     // identifies this process in every request
+	mu          sync.Mutex // of list
+	list        map[uint64]*peer
 	// applied is where this node's image ends: whoever leads wants to know.
 	applied  func() int64
 	running  context.Context //nolint:containedctx // until close
@@ -231,7 +232,9 @@ func (p *peers) words(to *peer) ([]byte, error) {
 	messages := to.waiting
 	to.waiting, to.bytes = nil, 0
 	to.mu.Unlock()
-	return proto.Marshal(&raftpb.Message{From: new(p.self), To: new(to.id), Index: new(uint64(p.applied())), Responses: messages})
+	return proto.Marshal(&raftpb.Message{
+		From: new(p.self), To: new(to.id), Index: new(uint64(p.applied())), Context: []byte(p.incarnation), Responses: messages,
+	})
 }
 
 func (p *peers) close() {
@@ -242,7 +245,8 @@ func (p *peers) close() {
 var (
 	errStranger = errors.New("a stranger to this quorum")
 	// errNotHere: this node has the address that another one had, or another disk than when it became a voter.
-	errNotHere = errors.New("a message for another node, or for a disk that this one does not have")
+	errNotHere          = errors.New("a message for another node, or for a disk that this one does not have")
+	errUnverifiedSender = errors.New("sender is not the process listening at the voter's address")
 )
 
 // mostParts is more messages and entries than maxWaitingBytes of a voter's have. An empty one has 2 bytes, and 200 when it is decoded.
@@ -277,24 +281,24 @@ func partsOf(content []byte, depth int) (parts int) {
 }
 
 // openRaft is what another controller says of raft, and where its image ends.
-func openRaft(content []byte, self uint64, known voters) (from uint64, applied int64, messages []*raftpb.Message, err error) {
+func openRaft(content []byte, self uint64, known voters) (*raftpb.Message, error) {
 	if partsOf(content, 0) > mostParts {
-		return 0, 0, nil, fmt.Errorf("raft's messages: %w: more than %d parts", kerr.InvalidRequest, mostParts)
+		return nil, fmt.Errorf("raft's messages: %w: more than %d parts", kerr.InvalidRequest, mostParts)
 	}
 	var m raftpb.Message
 	if err := proto.Unmarshal(content, &m); err != nil {
-		return 0, 0, nil, fmt.Errorf("raft's messages: %w", err)
+		return nil, fmt.Errorf("raft's messages: %w", err)
 	}
 	switch {
 	case known.member(m.GetFrom()) == nil:
-		return 0, 0, nil, errStranger
+		return nil, errStranger
 	case m.GetTo() != self:
-		return 0, 0, nil, errNotHere
+		return nil, errNotHere
 	}
 	for _, one := range m.GetResponses() {
 		if one.GetFrom() != m.GetFrom() || one.GetTo() != self || one.Type == nil {
-			return 0, 0, nil, errStranger
+			return nil, errStranger
 		}
 	}
-	return m.GetFrom(), int64(m.GetIndex()), m.GetResponses(), nil
+	return &m, nil
 }

@@ -153,8 +153,8 @@ func (c *Controller) Hear(conn context.Context, request []byte) ([]byte, error) 
 		return c.introduced(content)
 	case saysRaft:
 		err := c.hearRaft(conn, content)
-		if errors.Is(err, errNotHere) { // ten times a second, until somebody removes that voter: no error, which would be logged
-			return []byte(errNotHere.Error()), nil
+		if errors.Is(err, errNotHere) || errors.Is(err, errUnverifiedSender) { // ten times a second, until somebody removes that voter: no error, which would be logged
+			return []byte(err.Error()), nil
 		}
 		return nil, err
 	}
@@ -166,11 +166,14 @@ func (c *Controller) hearRaft(conn context.Context, content []byte) error {
 	if known == nil {
 		return nil // this node is not so far; raft says it again
 	}
-	from, applied, messages, err := openRaft(content, raftID(c.o.NodeID, c.o.DirectoryID), *known)
+	batch, err := openRaft(content, raftID(c.o.NodeID, c.o.DirectoryID), *known)
 	if err != nil {
 		return err
 	}
-	v := known.member(from)
+	v, applied, messages := known.member(batch.GetFrom()), int64(batch.GetIndex()), batch.GetResponses()
+	if !c.replica.verifySender(v, string(batch.GetContext())) {
+		return errUnverifiedSender
+	}
 	c.feed.observers.fetched(v.VoterID, v.VoterDirectoryID, applied, c.o.Clock.Now())
 	c.listenTo(conn, v)
 	if len(messages) == 0 {

@@ -31,6 +31,8 @@ type replica struct {
 	counted     int64     // end of the log when it was counted last
 	standsSince time.Time // this node stands for election; zero: it does not
 
+	identities identityState
+
 	snapshots *snapshots
 	leader    atomic.Pointer[leadership]
 	members   atomic.Pointer[voters] // nil: not known yet, or this node alone

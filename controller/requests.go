@@ -39,6 +39,10 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 		return c.feed.describeQuorum(q), nil
 	}
 	switch q := req.(type) {
+	case *kmsg.BrokerRegistrationRequest:
+		return c.registerBroker(ctx, q)
+	case *kmsg.BrokerHeartbeatRequest:
+		c.confirmBroker(q)
 	case *kmsg.AddRaftVoterRequest:
 		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitCandidate(ctx, image, q) })
 	case *kmsg.RemoveRaftVoterRequest:

@@ -1,0 +1,145 @@
+package controller
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"minikafka/metadata"
+)
+
+func TestClonedStaticQuorumNeverDialsOriginal(t *testing.T) {
+	for clonedNodes := 1; clonedNodes <= 3; clonedNodes++ {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTestNetwork(t, time.Millisecond)
+			var clones []*testHost
+			for _, h := range n.startQuorum(staticQuorumConfig("prod"))[:clonedNodes] {
+				clones = append(clones, n.startClone(h, staticQuorumConfig("clone")))
+			}
+			time.Sleep(10 * time.Second)
+			for _, h := range clones {
+				require.Empty(t, h.dialedAt("prod"))
+				_, advertised := h.controller.Load().Controllers()
+				for _, v := range advertised {
+					require.Contains(t, v.Endpoints[0].Host, "clone")
+				}
+			}
+			if clonedNodes > 1 {
+				n.waitForLeader(clones, time.Second)
+			}
+		})
+	}
+}
+
+func TestObserverDialsStaticVoterAtConfiguredAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		hosts := n.startQuorum(staticQuorumConfig("prod"))
+		n.mu.Lock()
+		n.hosts["alias1:1"], n.hosts["alias2:1"], n.hosts["alias3:1"] = hosts[0], hosts[1], hosts[2]
+		n.mu.Unlock()
+		broker := n.newHost("broker", 4, newDataDir(t), staticQuorumConfig("alias"))
+		ob, err := Observe(t.Context(), broker.options, []string{"alias3:1"})
+		require.NoError(t, err)
+		require.NoError(t, ob.Close())
+		require.Empty(t, broker.dialedAt("prod"))
+	})
+}
+
+// The clone's own config names the original quorum, so only the receivers can reject it.
+func TestCloneDoesNotDisplaceLiveVoter(t *testing.T) {
+	for name, overrides := range map[string]map[string]string{"static": staticQuorumConfig("prod"), "dynamic": dynamicQuorumConfig("prod")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestNetwork(t, time.Millisecond)
+				hosts := n.startQuorum(overrides)
+				_, epoch := hosts[0].controller.Load().Leader()
+				clone := n.startClone(hosts[2], map[string]string{"controller.quorum.voters": "1@prod1:1,2@prod2:1,3@clone3:1"})
+				time.Sleep(5 * time.Second)
+				clone.controller.Load().replica.peers.send([]*raftpb.Message{{
+					Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(epoch + 10)),
+					From: new(raftID(3, metadata.UUID{3})), To: new(raftID(1, metadata.UUID{1})),
+				}})
+				time.Sleep(time.Second)
+				_, gotEpoch := hosts[0].controller.Load().Leader()
+				require.Equal(t, epoch, gotEpoch)
+
+				hosts[2].kill() // A known clone stays rejected while the original restarts.
+				time.Sleep(5 * time.Second)
+				for _, h := range hosts {
+					require.Empty(t, h.dialedAt("clone"))
+				}
+			})
+		})
+	}
+}
+
+func TestCloneOfLiveDynamicVoterFailsToStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		for _, h := range n.startQuorum(dynamicQuorumConfig("prod")) {
+			require.ErrorContains(t, n.startClone(h, dynamicQuorumConfig("clone")).waitOpen(), "already running")
+		}
+	})
+}
+
+func TestStoppedQuorumRestartsAtNewAddresses(t *testing.T) {
+	for _, quorumConfig := range []func(string) map[string]string{staticQuorumConfig, dynamicQuorumConfig} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTestNetwork(t, time.Millisecond)
+			hosts := n.startQuorum(quorumConfig("prod"))
+			for _, h := range hosts {
+				h.kill()
+			}
+			for i, h := range hosts {
+				hosts[i] = n.startClone(h, quorumConfig("clone"))
+			}
+			for _, h := range hosts {
+				require.NoError(t, h.waitOpen())
+			}
+		})
+	}
+}
+
+func TestAutoJoinDoesNotRemoveLiveVoterWithSameNodeID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, overrides := newTestNetwork(t, time.Millisecond), dynamicQuorumConfig("prod")
+		_, followers := n.waitForLeader(n.startQuorum(overrides), time.Second)
+		overrides["controller.quorum.auto.join.enable"] = "true"
+		duplicate := n.newHost("new", followers[0].options.NodeID, newDataDir(t), overrides)
+		duplicate.options.DirectoryID = metadata.UUID{99}
+		require.NoError(t, n.start(duplicate).waitOpen())
+		require.Nil(t, duplicate.controller.Load().claim())
+		followers[0].kill()
+		require.IsType(t, &kmsg.RemoveRaftVoterRequest{}, duplicate.controller.Load().claim())
+	})
+}
+
+func TestRelocatedBrokerRegistersAfterInheritedBrokersAreFencedOrHeartbeat(t *testing.T) {
+	for _, otherIsLive := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			o := testOptions(t, newDataDir(t))
+			c := open(t, o)
+			requireRegistered(t, c, 1, "prod1")
+			req := kmsg.NewPtrBrokerHeartbeatRequest()
+			req.BrokerID, req.BrokerEpoch = 2, requireRegistered(t, c, 2, "prod2")
+			req.CurrentMetadataOffset = c.Image().Offset
+			_, err := c.Request(t.Context(), req)
+			require.NoError(t, err)
+			require.NoError(t, c.Close())
+
+			c = open(t, o)
+			defer func() { require.NoError(t, c.Close()) }()
+			if otherIsLive {
+				_, err = c.Request(t.Context(), req)
+				require.NoError(t, err)
+			}
+			requireRegistered(t, c, 1, "clone1")
+			require.Equal(t, !otherIsLive, c.Image().Broker(2).Fenced)
+		})
+	}
+}
