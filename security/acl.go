@@ -11,100 +11,104 @@ import (
 	"minikafka/metadata"
 )
 
-// Names with a meaning of their own in access control entries.
+// Wildcards in access control entries.
 const (
-	EveryName      = "*"      // as a literal resource name: every resource of the type
-	EveryHost      = "*"      // every client address
-	EveryPrincipal = "User:*" // every principal, of whatever type
+	EveryName      = "*"      // As a literal resource name, matches every resource of the type.
+	EveryHost      = "*"      // Matches every client address.
+	EveryPrincipal = "User:*" // Matches every principal of any type.
 )
 
-// Client is who asks: "User:alice", and the address as Java writes it ("127.0.0.1", "0:0:0:0:0:0:0:1").
+// Client identifies the sender of a request by its principal ("User:alice") and its IP address in
+// Java's format ("127.0.0.1", "0:0:0:0:0:0:0:1").
 type Client struct{ Principal, Host string }
 
-// ACLs is an index over the access control entries of a metadata image. It never changes: With makes the next one.
+// ACLIndex is an immutable index of the access control entries in a metadata image. WithDelta
+// returns an updated copy.
 type ACLs struct {
-	types [kmsg.ACLResourceTypeUser + 1]patterns
+	types [kmsg.ACLResourceTypeUser + 1]resourceTypeACLs
 }
 
-// patterns are what entries of one resource type are about.
-type patterns struct {
-	literal  map[string]grants
-	prefixed []prefix // by name
+// resourceTypeACLs indexes the ACLs of one resource type by resource pattern.
+type resourceTypeACLs struct {
+	literal  map[string]aclsByPrincipal
+	prefixed []prefixedPattern // Sorted by prefix.
 }
 
-// grants are the entries of one pattern, by principal.
-type grants map[string][]entry
+// aclsByPrincipal holds the ACLs of one resource pattern, keyed by principal.
+type aclsByPrincipal map[string][]aclEntry
 
-type entry struct {
+type aclEntry struct {
 	*metadata.AccessControlEntryRecord
-	network netip.Prefix // of a host like 10.1.2.0/24
+	network netip.Prefix // Valid only if the ACL host is a CIDR range, such as 10.1.2.0/24.
 }
 
-// prefix is a pattern that covers all names that begin with its own. parent is the index of the longest other one that covers
-// this; -1: none.
-type prefix struct {
+// prefixedPattern holds the ACLs for all resource names that start with name. parent is the index
+// of the longest other pattern that is a prefix of name, or -1.
+type prefixedPattern struct {
 	name   string
-	grants grants
+	acls   aclsByPrincipal
 	parent int
 }
 
-// With is the index after a change of the metadata. Only what the change is about is copied.
+// WithDelta returns the index with a metadata delta applied. Unchanged parts are shared with the
+// receiver.
 func (a *ACLs) With(d *metadata.Delta) *ACLs {
 	if len(d.ACLs)+len(d.DeletedACLs) == 0 {
 		return a
 	}
-	changes := map[pattern]grants{} // the patterns' new entries
+	changes := map[resourcePattern]aclsByPrincipal{} // Updated ACLs of each changed pattern.
 	for _, acl := range d.DeletedACLs {
-		if acl != nil && a.knows(acl.ResourceType) {
-			g := a.copied(changes, patternOf(acl))
-			g.set(acl.Principal, slices.DeleteFunc(slices.Clone(g[acl.Principal]), func(e entry) bool { return e.ID == acl.ID }))
+		if acl != nil && a.isKnownResourceType(acl.ResourceType) {
+			g := a.copyOnWrite(changes, newResourcePattern(acl))
+			g.set(acl.Principal, slices.DeleteFunc(slices.Clone(g[acl.Principal]), func(e aclEntry) bool { return e.ID == acl.ID }))
 		}
 	}
 	for _, acl := range d.ACLs {
-		if a.knows(acl.ResourceType) {
-			g := a.copied(changes, patternOf(acl))
-			g.set(acl.Principal, append(slices.Clip(g[acl.Principal]), newEntry(acl)))
+		if a.isKnownResourceType(acl.ResourceType) {
+			g := a.copyOnWrite(changes, newResourcePattern(acl))
+			g.set(acl.Principal, append(slices.Clip(g[acl.Principal]), newACLEntry(acl)))
 		}
 	}
 	next := *a
 	for t := range next.types {
-		next.types[t] = next.types[t].with(int8(t), changes)
+		next.types[t] = next.types[t].withChanges(int8(t), changes)
 	}
 	return &next
 }
 
-type pattern struct {
-	kind, match int8
-	name        string
+type resourcePattern struct {
+	resourceType, patternType int8
+	name                      string
 }
 
-func patternOf(acl *metadata.AccessControlEntryRecord) pattern {
-	return pattern{acl.ResourceType, acl.PatternType, acl.ResourceName}
+func newResourcePattern(acl *metadata.AccessControlEntryRecord) resourcePattern {
+	return resourcePattern{acl.ResourceType, acl.PatternType, acl.ResourceName}
 }
 
-func (a *ACLs) knows(resourceType int8) bool {
+func (a *ACLs) isKnownResourceType(resourceType int8) bool {
 	return resourceType >= 0 && int(resourceType) < len(a.types)
 }
 
-func newEntry(acl *metadata.AccessControlEntryRecord) entry {
-	network, _ := netip.ParsePrefix(acl.Host) // of another host it is invalid, and contains nothing
-	return entry{acl, network.Masked()}
+func newACLEntry(acl *metadata.AccessControlEntryRecord) aclEntry {
+	// A non-CIDR host yields an invalid prefix, which matches no address.
+	network, _ := netip.ParsePrefix(acl.Host)
+	return aclEntry{acl, network.Masked()}
 }
 
-// copied are a pattern's entries that may be changed.
-func (a *ACLs) copied(changes map[pattern]grants, p pattern) grants {
+// copyOnWrite returns a mutable copy of the ACLs of pattern p and records it in changes.
+func (a *ACLs) copyOnWrite(changes map[resourcePattern]aclsByPrincipal, p resourcePattern) aclsByPrincipal {
 	if g, ok := changes[p]; ok {
 		return g
 	}
-	g := grants{}
-	for principal, entries := range a.types[p.kind].at(p) {
+	g := aclsByPrincipal{}
+	for principal, entries := range a.types[p.resourceType].lookup(p) {
 		g[principal] = entries
 	}
 	changes[p] = g
 	return g
 }
 
-func (g grants) set(principal string, entries []entry) {
+func (g aclsByPrincipal) set(principal string, entries []aclEntry) {
 	if len(entries) == 0 {
 		delete(g, principal)
 		return
@@ -112,28 +116,28 @@ func (g grants) set(principal string, entries []entry) {
 	g[principal] = entries
 }
 
-func (t *patterns) at(p pattern) grants {
-	if p.match != int8(kmsg.ACLResourcePatternTypePrefixed) {
+func (t *resourceTypeACLs) lookup(p resourcePattern) aclsByPrincipal {
+	if p.patternType != int8(kmsg.ACLResourcePatternTypePrefixed) {
 		return t.literal[p.name]
 	}
 	if i, found := slices.BinarySearchFunc(t.prefixed, p.name, comparePrefix); found {
-		return t.prefixed[i].grants
+		return t.prefixed[i].acls
 	}
 	return nil
 }
 
-func comparePrefix(p prefix, name string) int { return cmp.Compare(p.name, name) }
+func comparePrefix(p prefixedPattern, name string) int { return cmp.Compare(p.name, name) }
 
-// with replaces the entries of the patterns that have changed.
-func (t patterns) with(kind int8, changes map[pattern]grants) patterns {
-	var literal, prefixed map[string]grants
+// withChanges returns a copy of t with the ACLs of the changed patterns replaced.
+func (t resourceTypeACLs) withChanges(resourceType int8, changes map[resourcePattern]aclsByPrincipal) resourceTypeACLs {
+	var literal, prefixed map[string]aclsByPrincipal
 	for p, g := range changes {
 		switch {
-		case p.kind != kind:
-		case p.match == int8(kmsg.ACLResourcePatternTypePrefixed):
-			prefixed = put(prefixed, p.name, g)
+		case p.resourceType != resourceType:
+		case p.patternType == int8(kmsg.ACLResourcePatternTypePrefixed):
+			prefixed = putPattern(prefixed, p.name, g)
 		default:
-			literal = put(literal, p.name, g)
+			literal = putPattern(literal, p.name, g)
 		}
 	}
 	if literal != nil {
@@ -142,29 +146,29 @@ func (t patterns) with(kind int8, changes map[pattern]grants) patterns {
 				literal[name] = g
 			}
 		}
-		t.literal = filled(literal)
+		t.literal = dropEmptyPatterns(literal)
 	}
 	if prefixed != nil {
 		for _, p := range t.prefixed {
 			if _, changed := prefixed[p.name]; !changed {
-				prefixed[p.name] = p.grants
+				prefixed[p.name] = p.acls
 			}
 		}
-		t.prefixed = sortedPrefixes(filled(prefixed))
+		t.prefixed = sortedPrefixes(dropEmptyPatterns(prefixed))
 	}
 	return t
 }
 
-func put(m map[string]grants, name string, g grants) map[string]grants {
+func putPattern(m map[string]aclsByPrincipal, name string, g aclsByPrincipal) map[string]aclsByPrincipal {
 	if m == nil {
-		m = map[string]grants{}
+		m = map[string]aclsByPrincipal{}
 	}
 	m[name] = g
 	return m
 }
 
-// filled drops the patterns without entries.
-func filled(m map[string]grants) map[string]grants {
+// dropEmptyPatterns deletes the patterns without ACLs from m and returns m.
+func dropEmptyPatterns(m map[string]aclsByPrincipal) map[string]aclsByPrincipal {
 	for name, g := range m {
 		if len(g) == 0 {
 			delete(m, name)
@@ -173,13 +177,13 @@ func filled(m map[string]grants) map[string]grants {
 	return m
 }
 
-func sortedPrefixes(m map[string]grants) []prefix {
-	list := make([]prefix, 0, len(m))
+func sortedPrefixes(m map[string]aclsByPrincipal) []prefixedPattern {
+	list := make([]prefixedPattern, 0, len(m))
 	for name, g := range m {
-		list = append(list, prefix{name: name, grants: g})
+		list = append(list, prefixedPattern{name: name, acls: g})
 	}
-	slices.SortFunc(list, func(a, b prefix) int { return cmp.Compare(a.name, b.name) })
-	for i := range list { // all that lies between a name and one that it covers is covered, too
+	slices.SortFunc(list, func(a, b prefixedPattern) int { return cmp.Compare(a.name, b.name) })
+	for i := range list { // In sorted order, names that share a prefix are contiguous.
 		parent := i - 1
 		for parent >= 0 && !strings.HasPrefix(list[i].name, list[parent].name) {
 			parent = list[parent].parent
@@ -189,13 +193,13 @@ func sortedPrefixes(m map[string]grants) []prefix {
 	return list
 }
 
-// find collects what the entries say of an operation on a resource.
-func (a *ACLs) find(c *Client, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) finding {
-	f := finding{client: c, op: int8(op)}
-	t := &a.types[kind]
-	f.look(t.literal[name])
+// match returns the allow and deny ACLs that apply to a client's operation on a resource.
+func (a *ACLs) match(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) aclMatch {
+	f := aclMatch{client: c, op: int8(op)}
+	t := &a.types[resourceType]
+	f.scanPattern(t.literal[name])
 	if name != EveryName {
-		f.look(t.literal[EveryName])
+		f.scanPattern(t.literal[EveryName])
 	}
 	if len(t.prefixed) > 0 {
 		i, found := slices.BinarySearchFunc(t.prefixed, name, comparePrefix)
@@ -204,48 +208,48 @@ func (a *ACLs) find(c *Client, op kmsg.ACLOperation, kind kmsg.ACLResourceType, 
 		}
 		for ; i >= 0; i = t.prefixed[i].parent {
 			if strings.HasPrefix(name, t.prefixed[i].name) {
-				f.look(t.prefixed[i].grants)
+				f.scanPattern(t.prefixed[i].acls)
 			}
 		}
 	}
 	return f
 }
 
-// finding is what entries say of one question.
-type finding struct {
-	client      *Client
-	address     netip.Addr // of the client, once a network was to be compared with it
-	op          int8
-	covered     bool // there is an entry on the resource, whatever it says
-	allow, deny *metadata.AccessControlEntryRecord
+// aclMatch accumulates the ACLs that apply to one authorization check.
+type aclMatch struct {
+	client          *Client
+	address         netip.Addr // Client address, parsed lazily for CIDR comparisons.
+	op              int8
+	resourceHasACLs bool // The resource has at least one ACL, for any principal or operation.
+	allow, deny     *metadata.AccessControlEntryRecord
 }
 
-func (f *finding) look(g grants) {
+func (f *aclMatch) scanPattern(g aclsByPrincipal) {
 	if len(g) == 0 {
 		return
 	}
-	f.covered = true
-	f.among(g[f.client.Principal])
+	f.resourceHasACLs = true
+	f.scanEntries(g[f.client.Principal])
 	if f.client.Principal != EveryPrincipal {
-		f.among(g[EveryPrincipal])
+		f.scanEntries(g[EveryPrincipal])
 	}
 }
 
-func (f *finding) among(entries []entry) {
+func (f *aclMatch) scanEntries(entries []aclEntry) {
 	for i := range entries {
 		e := &entries[i]
 		switch {
-		case !f.from(e):
-		case e.PermissionType == int8(kmsg.ACLPermissionTypeDeny) && matches(e.Operation, f.op):
+		case !f.matchesHost(e):
+		case e.PermissionType == int8(kmsg.ACLPermissionTypeDeny) && operationMatches(e.Operation, f.op):
 			f.deny = e.AccessControlEntryRecord
-		case e.PermissionType == int8(kmsg.ACLPermissionTypeAllow) && (matches(e.Operation, f.op) || implies(e.Operation, f.op)):
+		case e.PermissionType == int8(kmsg.ACLPermissionTypeAllow) && (operationMatches(e.Operation, f.op) || operationImplies(e.Operation, f.op)):
 			f.allow = e.AccessControlEntryRecord
 		}
 	}
 }
 
-// from says whether an entry is about the client's host.
-func (f *finding) from(e *entry) bool {
+// matchesHost reports whether the ACL applies to the client's host.
+func (f *aclMatch) matchesHost(e *aclEntry) bool {
 	if e.Host == EveryHost || e.Host == f.client.Host {
 		return true
 	}
@@ -262,15 +266,16 @@ func (f *finding) from(e *entry) bool {
 	return e.network.Contains(f.address)
 }
 
-func matches(granted, asked int8) bool {
-	return granted == asked || granted == int8(kmsg.ACLOperationAll)
+func operationMatches(granted, requested int8) bool {
+	return granted == requested || granted == int8(kmsg.ACLOperationAll)
 }
 
-// implies: a client that may do the one may do the other. Of what is denied nothing follows.
-func implies(granted, asked int8) bool {
-	switch kmsg.ACLOperation(asked) { //nolint:exhaustive // no others are implied
+// operationImplies reports whether allowing the granted operation also allows the requested
+// operation. Deny ACLs have no implied operations.
+func operationImplies(granted, requested int8) bool {
+	switch kmsg.ACLOperation(requested) { //nolint:exhaustive // no other operation is implied
 	case kmsg.ACLOperationDescribe:
-		switch kmsg.ACLOperation(granted) { //nolint:exhaustive // these four imply it
+		switch kmsg.ACLOperation(granted) { //nolint:exhaustive // only these four imply DESCRIBE
 		case kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter:
 			return true
 		}
@@ -280,28 +285,29 @@ func implies(granted, asked int8) bool {
 	return false
 }
 
-// anywhere says whether a client may do something, which nothing implies, on at least one resource of a type, as far as
-// entries tell: where some names are denied, an allowed one must be left.
-func (a *ACLs) anywhere(c *Client, op kmsg.ACLOperation, kind kmsg.ACLResourceType) bool {
-	t := &a.types[kind]
-	on := func(g grants) finding {
-		f := finding{client: c, op: int8(op)}
-		f.look(g)
+// allowsAnyResource reports whether the ACLs allow op on at least one resource of a type, that is,
+// whether some allowed pattern is not fully covered by a deny ACL. op must not be an implied
+// operation.
+func (a *ACLs) allowsAnyResource(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
+	t := &a.types[resourceType]
+	matchPattern := func(g aclsByPrincipal) aclMatch {
+		f := aclMatch{client: c, op: int8(op)}
+		f.scanPattern(g)
 		return f
 	}
-	if all := on(t.literal[EveryName]); all.deny != nil || all.allow != nil {
+	if all := matchPattern(t.literal[EveryName]); all.deny != nil || all.allow != nil {
 		return all.deny == nil
 	}
-	denied := make([]bool, len(t.prefixed)) // parents come first
+	denied := make([]bool, len(t.prefixed)) // A parent prefix sorts before its children.
 	for i, p := range t.prefixed {
-		f := on(p.grants)
+		f := matchPattern(p.acls)
 		denied[i] = f.deny != nil || p.parent >= 0 && denied[p.parent]
 		if f.allow != nil && !denied[i] {
 			return true
 		}
 	}
 	for name, g := range t.literal {
-		if f := on(g); f.allow == nil || f.deny != nil {
+		if f := matchPattern(g); f.allow == nil || f.deny != nil {
 			continue
 		}
 		i, found := slices.BinarySearchFunc(t.prefixed, name, comparePrefix)

@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	topic = kmsg.ACLResourceTypeTopic
-	read  = kmsg.ACLOperationRead
-	write = kmsg.ACLOperationWrite
+	resourceTopic = kmsg.ACLResourceTypeTopic
+	opRead        = kmsg.ACLOperationRead
+	opWrite       = kmsg.ACLOperationWrite
 )
 
-var lastID int
+var lastACLID int
 
-// acl reads "ALLOW READ literal foo User:a *"; principal and host may be left out.
-func acl(t testing.TB, text string) *metadata.AccessControlEntryRecord {
+// parseTestACL parses a topic ACL such as "ALLOW READ literal foo User:a *". The principal and host
+// are optional.
+func parseTestACL(t testing.TB, text string) *metadata.AccessControlEntryRecord {
 	t.Helper()
 	f := strings.Fields(text)
 	permission, err := kmsg.ParseACLPermissionType(f[0])
@@ -31,9 +32,9 @@ func acl(t testing.TB, text string) *metadata.AccessControlEntryRecord {
 	require.NoError(t, err)
 	match, err := kmsg.ParseACLResourcePatternType(f[2])
 	require.NoError(t, err)
-	lastID++
+	lastACLID++
 	r := &metadata.AccessControlEntryRecord{
-		ID: metadata.UUID{1, byte(lastID >> 16), byte(lastID >> 8), byte(lastID)}, ResourceType: int8(topic), ResourceName: f[3],
+		ID: metadata.UUID{1, byte(lastACLID >> 16), byte(lastACLID >> 8), byte(lastACLID)}, ResourceType: int8(resourceTopic), ResourceName: f[3],
 		PatternType: int8(match), Principal: "User:a", Host: "*", Operation: int8(op), PermissionType: int8(permission),
 	}
 	if len(f) > 4 {
@@ -45,7 +46,7 @@ func acl(t testing.TB, text string) *metadata.AccessControlEntryRecord {
 	return r
 }
 
-func authorizer(t testing.TB, properties map[string]string, acls ...*metadata.AccessControlEntryRecord) *Authorizer {
+func newTestAuthorizer(t testing.TB, properties map[string]string, acls ...*metadata.AccessControlEntryRecord) *Authorizer {
 	t.Helper()
 	values := map[string]string{"authorizer.class.name": StandardAuthorizer}
 	for k, v := range properties {
@@ -53,11 +54,11 @@ func authorizer(t testing.TB, properties map[string]string, acls ...*metadata.Ac
 	}
 	a, err := NewAuthorizer(config.New(values))
 	require.NoError(t, err)
-	a.Published(nil, added(acls...))
+	a.Published(nil, aclDelta(acls...))
 	return a
 }
 
-func added(acls ...*metadata.AccessControlEntryRecord) *metadata.Delta {
+func aclDelta(acls ...*metadata.AccessControlEntryRecord) *metadata.Delta {
 	d := &metadata.Delta{ACLs: map[metadata.UUID]*metadata.AccessControlEntryRecord{}}
 	for _, r := range acls {
 		d.ACLs[r.ID] = r
@@ -65,8 +66,8 @@ func added(acls ...*metadata.AccessControlEntryRecord) *metadata.Delta {
 	return d
 }
 
-// TestRulesAreKafkas has what Apache Kafka 4.4.0 answered.
-func TestRulesAreKafkas(t *testing.T) {
+// The expected decisions were recorded from Apache Kafka 4.4.0.
+func TestAuthorizeMatchesKafka(t *testing.T) {
 	for _, c := range []struct{ acls, yes, no string }{
 		{"ALLOW READ literal foo", "READ foo, DESCRIBE foo", "WRITE foo, DESCRIBE_CONFIGS foo, READ foobar, READ fo"},
 		{"ALLOW READ prefixed foo", "READ foo, READ foobar", "READ fo, READ fop, READ a, READ z"},
@@ -88,68 +89,68 @@ func TestRulesAreKafkas(t *testing.T) {
 	} {
 		var records []*metadata.AccessControlEntryRecord
 		for text := range strings.SplitSeq(c.acls, "; ") {
-			records = append(records, acl(t, text))
+			records = append(records, parseTestACL(t, text))
 		}
-		a := authorizer(t, nil, records...)
+		a := newTestAuthorizer(t, nil, records...)
 		for allowed, list := range map[bool]string{true: c.yes, false: c.no} {
-			for question := range strings.SplitSeq(list, ", ") {
-				if question == "" {
+			for action := range strings.SplitSeq(list, ", ") {
+				if action == "" {
 					continue
 				}
-				f := strings.Fields(question)
+				f := strings.Fields(action)
 				op, err := kmsg.ParseACLOperation(f[0])
 				require.NoError(t, err)
-				d := a.Authorize(&Client{"User:a", "10.1.2.3"}, op, topic, f[1])
-				require.Equal(t, allowed, d.Allowed, "%s: %s", c.acls, question)
+				d := a.Authorize(&Client{"User:a", "10.1.2.3"}, op, resourceTopic, f[1])
+				require.Equal(t, allowed, d.Allowed, "%s: %s", c.acls, action)
 			}
 		}
 	}
 }
 
-func TestIPv6HostsMatchInJavasTextAndByNetwork(t *testing.T) {
+func TestACLHostMatchesIPv6ByJavaFormatAndCIDR(t *testing.T) {
 	for host, matches := range map[string]bool{"0:0:0:0:0:0:0:1": true, "::1": false, "::1/128": true, "::/0": true, "0.0.0.0/0": false} {
-		a := authorizer(t, nil, acl(t, "ALLOW READ literal foo User:a "+host))
-		require.Equal(t, matches, a.Authorize(&Client{"User:a", HostText("::1")}, read, topic, "foo").Allowed, host)
+		a := newTestAuthorizer(t, nil, parseTestACL(t, "ALLOW READ literal foo User:a "+host))
+		require.Equal(t, matches, a.Authorize(&Client{"User:a", HostText("::1")}, opRead, resourceTopic, "foo").Allowed, host)
 	}
 	require.Equal(t, "10.0.0.1", HostText("::ffff:10.0.0.1"))
 	require.Equal(t, "2001:db8:0:0:0:0:0:a", HostText("2001:db8::a"))
 }
 
-func TestSuperUsersMayDoEverything(t *testing.T) {
-	a := authorizer(t, map[string]string{"super.users": "User:root; User:CN=x,O=y"}, acl(t, "DENY ALL literal * User:*"))
+func TestSuperUsersBypassDenyACLs(t *testing.T) {
+	a := newTestAuthorizer(t, map[string]string{"super.users": "User:root; User:CN=x,O=y"}, parseTestACL(t, "DENY ALL literal * User:*"))
 	for principal, allowed := range map[string]bool{"User:root": true, "User:CN=x,O=y": true, "User:Root": false, "Group:root": false} {
-		require.Equal(t, allowed, a.Authorize(&Client{principal, "h"}, write, topic, "foo").Allowed, principal)
+		require.Equal(t, allowed, a.Authorize(&Client{principal, "h"}, opWrite, resourceTopic, "foo").Allowed, principal)
 	}
-	require.Equal(t, "SuperUser", a.Authorize(&Client{"User:root", "h"}, write, topic, "foo").Rule())
+	require.Equal(t, "SuperUser", a.Authorize(&Client{"User:root", "h"}, opWrite, resourceTopic, "foo").Rule())
 }
 
-func TestNobodyButSuperUsersIsAllowedBeforeTheEntriesAreLoaded(t *testing.T) {
+func TestAuthorizerAllowsOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 	a, err := NewAuthorizer(config.New(map[string]string{
 		"authorizer.class.name": StandardAuthorizer, "super.users": "User:root", "allow.everyone.if.no.acl.found": "true",
 	}))
 	require.NoError(t, err)
 	for range 2 {
-		require.True(t, a.Authorize(&Client{"User:root", "h"}, write, topic, "foo").Allowed)
-		require.False(t, a.Authorize(&Client{"User:a", "h"}, write, topic, "foo").Allowed)
-		require.False(t, a.AuthorizeAnywhere(&Client{"User:a", "h"}, write, topic))
+		require.True(t, a.Authorize(&Client{"User:root", "h"}, opWrite, resourceTopic, "foo").Allowed)
+		require.False(t, a.Authorize(&Client{"User:a", "h"}, opWrite, resourceTopic, "foo").Allowed)
+		require.False(t, a.AuthorizeAnywhere(&Client{"User:a", "h"}, opWrite, resourceTopic))
 	}
-	a.Published(nil, added())
-	require.True(t, a.Authorize(&Client{"User:a", "h"}, write, topic, "foo").Allowed)
+	a.Published(nil, aclDelta())
+	require.True(t, a.Authorize(&Client{"User:a", "h"}, opWrite, resourceTopic, "foo").Allowed)
 }
 
-func TestAnyEntryOnAResourceEndsThatEveryoneIsAllowed(t *testing.T) {
+func TestAllowEveryoneAppliesOnlyToResourcesWithoutACLs(t *testing.T) {
 	everyone := map[string]string{"allow.everyone.if.no.acl.found": "true"}
-	other := acl(t, "DENY CREATE prefixed foo User:other 1.2.3.4")
-	a := authorizer(t, everyone, other)
-	who := &Client{"User:a", "h"}
-	require.Equal(t, "DefaultDeny", a.Authorize(who, read, topic, "foobar").Rule())
-	require.Equal(t, "DefaultAllow", a.Authorize(who, read, topic, "bar").Rule())
-	a.Published(nil, &metadata.Delta{DeletedACLs: added(other).ACLs})
-	require.Equal(t, "DefaultAllow", a.Authorize(who, read, topic, "foobar").Rule())
+	other := parseTestACL(t, "DENY CREATE prefixed foo User:other 1.2.3.4")
+	a := newTestAuthorizer(t, everyone, other)
+	client := &Client{"User:a", "h"}
+	require.Equal(t, "DefaultDeny", a.Authorize(client, opRead, resourceTopic, "foobar").Rule())
+	require.Equal(t, "DefaultAllow", a.Authorize(client, opRead, resourceTopic, "bar").Rule())
+	a.Published(nil, &metadata.Delta{DeletedACLs: aclDelta(other).ACLs})
+	require.Equal(t, "DefaultAllow", a.Authorize(client, opRead, resourceTopic, "foobar").Rule())
 }
 
-// TestWriteOnAnyTopic has what Apache Kafka 4.4.0 answered to InitProducerId.
-func TestWriteOnAnyTopic(t *testing.T) {
+// The expected decisions were recorded from Apache Kafka 4.4.0's InitProducerId responses.
+func TestAuthorizeByResourceTypeMatchesKafka(t *testing.T) {
 	for acls, want := range map[string]bool{
 		"ALLOW WRITE literal foo":                                true,
 		"ALLOW WRITE prefixed foo":                               true,
@@ -167,13 +168,13 @@ func TestWriteOnAnyTopic(t *testing.T) {
 	} {
 		var records []*metadata.AccessControlEntryRecord
 		for text := range strings.SplitSeq(acls, "; ") {
-			records = append(records, acl(t, text))
+			records = append(records, parseTestACL(t, text))
 		}
-		require.Equal(t, want, authorizer(t, nil, records...).AuthorizeAnywhere(&Client{"User:a", "h"}, write, topic), acls)
+		require.Equal(t, want, newTestAuthorizer(t, nil, records...).AuthorizeAnywhere(&Client{"User:a", "h"}, opWrite, resourceTopic), acls)
 	}
 }
 
-func TestOtherAuthorizersAndUnreadableSuperUsersAreRefusedWithTheRemedy(t *testing.T) {
+func TestNewAuthorizerRejectsCustomClassAndInvalidSuperUsers(t *testing.T) {
 	_, err := NewAuthorizer(config.New(map[string]string{"authorizer.class.name": "com.example.Mine"}))
 	require.ErrorContains(t, err, "Use "+StandardAuthorizer)
 	_, err = NewAuthorizer(config.New(map[string]string{"authorizer.class.name": StandardAuthorizer, "super.users": "admin"}))
@@ -183,8 +184,8 @@ func TestOtherAuthorizersAndUnreadableSuperUsersAreRefusedWithTheRemedy(t *testi
 	require.Nil(t, a)
 }
 
-// naive looks at each entry.
-func naive(acls map[metadata.UUID]*metadata.AccessControlEntryRecord, c *Client, op kmsg.ACLOperation, name string) bool {
+// authorizeByLinearScan is a reference implementation that checks every ACL.
+func authorizeByLinearScan(acls map[metadata.UUID]*metadata.AccessControlEntryRecord, c *Client, op kmsg.ACLOperation, name string) bool {
 	allowed := false
 	for _, e := range acls {
 		onName := e.ResourceName == name || e.ResourceName == "*"
@@ -201,13 +202,14 @@ func naive(acls map[metadata.UUID]*metadata.AccessControlEntryRecord, c *Client,
 			}
 			continue
 		}
-		allowed = allowed || exact || implies(e.Operation, int8(op))
+		allowed = allowed || exact || operationImplies(e.Operation, int8(op))
 	}
 	return allowed
 }
 
-// TestIndexDecidesAsALookAtEachEntry changes random entries and compares.
-func TestIndexDecidesAsALookAtEachEntry(t *testing.T) {
+// TestACLIndexMatchesLinearScan compares the index with the reference implementation under random
+// ACL changes.
+func TestACLIndexMatchesLinearScan(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(s ...string) string { return s[r.IntN(len(s))] }
 	name := func() string {
@@ -217,44 +219,44 @@ func TestIndexDecidesAsALookAtEachEntry(t *testing.T) {
 		}
 		return n
 	}
-	there, index := map[metadata.UUID]*metadata.AccessControlEntryRecord{}, &ACLs{}
+	current, index := map[metadata.UUID]*metadata.AccessControlEntryRecord{}, &ACLs{}
 	for range 600 {
-		d := added()
+		d := aclDelta()
 		d.DeletedACLs = map[metadata.UUID]*metadata.AccessControlEntryRecord{}
-		for id, e := range there {
+		for id, e := range current {
 			if r.IntN(8) == 0 {
 				d.DeletedACLs[id] = e
-				delete(there, id)
+				delete(current, id)
 			}
 		}
 		for range r.IntN(4) {
-			e := acl(t, strings.Join([]string{pick("ALLOW", "ALLOW", "DENY"), pick("READ", "WRITE", "ALL", "DESCRIBE"),
+			e := parseTestACL(t, strings.Join([]string{pick("ALLOW", "ALLOW", "DENY"), pick("READ", "WRITE", "ALL", "DESCRIBE"),
 				pick("literal", "prefixed"), name(), pick("User:a", "User:b", "User:*"), pick("*", "h", "i")}, " "))
-			d.ACLs[e.ID], there[e.ID] = e, e
+			d.ACLs[e.ID], current[e.ID] = e, e
 		}
 		index = index.With(d)
 		for range 20 {
-			c, op, on := &Client{pick("User:a", "User:b"), pick("h", "i")}, []kmsg.ACLOperation{read, write, kmsg.ACLOperationDescribe}[r.IntN(3)], name()
-			f := index.find(c, op, topic, on)
-			require.Equal(t, naive(there, c, op, on), f.allow != nil && f.deny == nil, "%v %v %s", c, op, on)
+			c, op, resource := &Client{pick("User:a", "User:b"), pick("h", "i")}, []kmsg.ACLOperation{opRead, opWrite, kmsg.ACLOperationDescribe}[r.IntN(3)], name()
+			f := index.match(c, op, resourceTopic, resource)
+			require.Equal(t, authorizeByLinearScan(current, c, op, resource), f.allow != nil && f.deny == nil, "%v %v %s", c, op, resource)
 		}
 	}
 }
 
-// BenchmarkAuthorize: 10,000 entries, 1,000 of which are on the topic that is asked for.
+// BenchmarkAuthorize uses 10,000 ACLs, of which 1,000 apply to the requested topic.
 func BenchmarkAuthorize(b *testing.B) {
 	var all []*metadata.AccessControlEntryRecord
 	for i := range 9000 {
-		all = append(all, acl(b, fmt.Sprintf("ALLOW READ %s team%d.topic%d User:u%d", []string{"literal", "prefixed"}[i%2], i%100, i, i%500)))
+		all = append(all, parseTestACL(b, fmt.Sprintf("ALLOW READ %s team%d.topic%d User:u%d", []string{"literal", "prefixed"}[i%2], i%100, i, i%500)))
 	}
 	for i := range 1000 {
-		all = append(all, acl(b, fmt.Sprintf("ALLOW READ literal team1.topic User:u%d", i)))
+		all = append(all, parseTestACL(b, fmt.Sprintf("ALLOW READ literal team1.topic User:u%d", i)))
 	}
-	a, who := authorizer(b, nil, all...), &Client{"User:u7", "127.0.0.1"}
+	a, client := newTestAuthorizer(b, nil, all...), &Client{"User:u7", "127.0.0.1"}
 	b.ReportAllocs()
 	for b.Loop() {
-		if !a.Authorize(who, read, topic, "team1.topic").Allowed {
-			b.Fatal("refused")
+		if !a.Authorize(client, opRead, resourceTopic, "team1.topic").Allowed {
+			b.Fatal("authorization denied")
 		}
 	}
 }

@@ -12,92 +12,95 @@ import (
 	"minikafka/metadata"
 )
 
-// Question is what a client asked for: an operation on a resource, in a request of an API.
+// Action is an operation on a resource that needs authorization, with the API that requested it. It
+// corresponds to Kafka's Action.
 type Question struct {
 	Operation kmsg.ACLOperation
 	On        kmsg.ACLResourceType
 	Name, API string
 }
 
-// Audit writes down what was refused, and who changed what. It never holds up a request: of refusals for the same reason one
-// line in refusalPause is written, and at most mostReasons different ones.
+// AuditLogger logs denied actions and allowed mutations. So that logging cannot slow requests down,
+// it logs each distinct denial once per denialLogInterval, up to maxDistinctDenials.
 type Audit struct {
 	log *slog.Logger
 	now func() time.Time
 
-	mu      sync.Mutex
-	since   time.Time
-	reasons map[reason]struct{} // that have their line since then
-	more    int                 // refusals without a line of their own
+	mu            sync.Mutex
+	intervalStart time.Time
+	logged        map[denialKey]struct{} // Denials already logged in this interval.
+	suppressed    int                    // Number of denials not logged in this interval.
 }
 
-// reason is what makes two refusals the same.
-type reason struct {
+// denialKey identifies duplicate denials.
+type denialKey struct {
 	client Client
 	Question
 }
 
 const (
-	refusalPause = 10 * time.Second
-	mostReasons  = 1000
-	longestName  = 256 // bytes; a topic's has 249
+	denialLogInterval  = 10 * time.Second
+	maxDistinctDenials = 1000
+	maxLoggedNameBytes = 256 // Topic names have at most 249 bytes.
 )
 
-// NewAudit writes to a logger of its own.
+// NewAuditLogger returns an AuditLogger that writes to log and uses now for rate limiting.
 func NewAudit(log *slog.Logger, now func() time.Time) *Audit { return &Audit{log: log, now: now} }
 
-// Decided notes a decision: a refusal, or that a change was allowed.
-func (a *Audit) Decided(c *Client, q Question, d Decision) {
-	q.Name = q.Name[:min(len(q.Name), longestName)] // whoever asks chose it
+// LogDecision logs an authorization decision if it is a denial or an allowed mutation.
+func (a *Audit) Decided(c *Client, action Question, d Decision) {
+	// Truncate the client-supplied name.
+	action.Name = action.Name[:min(len(action.Name), maxLoggedNameBytes)]
 	switch {
 	case !d.Allowed:
-		if a.first(reason{*c, q}) {
-			a.write("Denied", c, q, d)
+		if a.shouldLogDenial(denialKey{*c, action}) {
+			a.write("Denied", c, action, d)
 		}
-	case changes(q.Operation):
-		a.write("Allowed", c, q, d)
+	case isMutation(action.Operation):
+		a.write("Allowed", c, action, d)
 	}
 }
 
-// ChangedACL notes an entry that was added or removed.
-func (a *Audit) ChangedACL(c *Client, what string, e *metadata.AccessControlEntryRecord) {
-	a.log.Info(what, "principal", c.Principal, "host", c.Host, "acl", EntryText(e))
+// LogACLChange logs the creation or deletion of an ACL.
+func (a *Audit) ChangedACL(c *Client, message string, e *metadata.AccessControlEntryRecord) {
+	a.log.Info(message, "principal", c.Principal, "host", c.Host, "acl", EntryText(e))
 }
 
-func changes(op kmsg.ACLOperation) bool {
-	switch op { //nolint:exhaustive // the others leave topics, groups and configurations as they are
+func isMutation(op kmsg.ACLOperation) bool {
+	switch op { //nolint:exhaustive // other operations do not modify topics, groups or configs
 	case kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs:
 		return true
 	}
 	return false
 }
 
-func (a *Audit) write(decision string, c *Client, q Question, d Decision) {
+func (a *Audit) write(decision string, c *Client, action Question, d Decision) {
 	if a.log.Enabled(context.Background(), slog.LevelInfo) {
-		a.log.Info(decision, "principal", c.Principal, "host", c.Host, "operation", q.Operation.String(),
-			"resource", q.On.String()+":"+q.Name, "request", q.API, "rule", d.Rule())
+		a.log.Info(decision, "principal", c.Principal, "host", c.Host, "operation", action.Operation.String(),
+			"resource", action.On.String()+":"+action.Name, "request", action.API, "rule", d.Rule())
 	}
 }
 
-// first says whether a refusal gets a line. When the pause is over, one line says how many had none.
-func (a *Audit) first(r reason) bool {
+// shouldLogDenial applies the rate limit to a denial. When a new interval starts, it logs the
+// number of denials suppressed in the previous interval.
+func (a *Audit) shouldLogDenial(r denialKey) bool {
 	a.mu.Lock()
-	now, silent := a.now(), 0
-	if a.reasons == nil || now.Sub(a.since) >= refusalPause {
-		silent = a.more
-		a.reasons, a.since, a.more = map[reason]struct{}{}, now, 0
+	now, suppressed := a.now(), 0
+	if a.logged == nil || now.Sub(a.intervalStart) >= denialLogInterval {
+		suppressed = a.suppressed
+		a.logged, a.intervalStart, a.suppressed = map[denialKey]struct{}{}, now, 0
 	}
-	_, known := a.reasons[r]
-	first := !known && len(a.reasons) < mostReasons
+	_, known := a.logged[r]
+	first := !known && len(a.logged) < maxDistinctDenials
 	if first {
-		r.Name = strings.Clone(r.Name) // else all of a name stays in memory, of up to 32 KiB
-		a.reasons[r] = struct{}{}
+		r.Name = strings.Clone(r.Name) // Do not retain the untruncated name, which can be 32 KiB.
+		a.logged[r] = struct{}{}
 	} else {
-		a.more++
+		a.suppressed++
 	}
 	a.mu.Unlock()
-	if silent > 0 {
-		a.log.Info("Denied again, for the reasons above or more of them", "times", silent)
+	if suppressed > 0 {
+		a.log.Info("suppressed repeated or excess authorization denials", "suppressed", suppressed)
 	}
 	return first
 }

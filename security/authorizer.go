@@ -14,61 +14,64 @@ import (
 	"minikafka/metadata"
 )
 
-// StandardAuthorizer is the one class name that authorizer.class.name may have.
+// StandardAuthorizer is the only supported value of authorizer.class.name.
 const StandardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-// Authorizer decides what clients may do, as Kafka's StandardAuthorizer does: super users everything; else an entry that denies
-// wins over those that allow; where no entry is about a resource, allow.everyone.if.no.acl.found decides.
+// Authorizer evaluates ACLs like Kafka's StandardAuthorizer. Super users are always allowed, deny
+// ACLs take precedence over allow ACLs, and allow.everyone.if.no.acl.found applies to resources
+// without ACLs.
 type Authorizer struct {
-	superUsers map[string]bool
-	everyone   bool
-	acls       atomic.Pointer[ACLs] // nil until they are loaded: nobody but super users may do anything
+	superUsers   map[string]bool
+	allowIfNoACL bool
+	// Nil until the ACLs are loaded; until then only super users are authorized.
+	acls atomic.Pointer[ACLs]
 }
 
-// NewAuthorizer is the configuration's authorizer; nil where everybody may do everything.
+// NewAuthorizer returns the configured authorizer, or nil if authorization is disabled. It fails on
+// an unsupported class or a malformed super.users.
 func NewAuthorizer(v *config.Values) (*Authorizer, error) {
 	switch class := config.Get(v, config.AuthorizerClassName); class {
 	case "":
-		return nil, nil //nolint:nilnil // no authorizer is an answer
+		return nil, nil //nolint:nilnil // nil means authorization is disabled
 	case StandardAuthorizer:
 	default:
-		return nil, fmt.Errorf("authorizer.class.name=%s: classes cannot be loaded here. Use %s, or remove the line to let everybody do everything",
+		return nil, fmt.Errorf("authorizer.class.name=%s: custom classes are not supported. Use %s, or remove the config to disable authorization",
 			class, StandardAuthorizer)
 	}
 	a := &Authorizer{superUsers: map[string]bool{}}
 	everyone, _ := v.Static(config.AllowEveryone)
-	a.everyone = strings.EqualFold(strings.TrimSpace(everyone), "true")
+	a.allowIfNoACL = strings.EqualFold(strings.TrimSpace(everyone), "true")
 	users, _ := v.Static(config.SuperUsers)
 	for user := range strings.SplitSeq(users, ";") {
 		if user = strings.TrimSpace(user); user == "" {
 			continue
 		}
 		if !strings.Contains(user, ":") {
-			return nil, fmt.Errorf("super.users=%s: %q is no principal. Write it as User:%s, and ';' between several", users, user, user)
+			return nil, fmt.Errorf("super.users=%s: invalid principal %q. Write it as User:%s and separate principals with ';'", users, user, user)
 		}
 		a.superUsers[user] = true
 	}
 	return a, nil
 }
 
-// Published is a metadata.Subscriber.
+// OnMetadataUpdate applies the ACL changes in a metadata delta. It is a metadata.Subscriber.
 func (a *Authorizer) Published(_ *metadata.Image, delta *metadata.Delta) {
-	now := a.acls.Load()
-	if now == nil {
-		now = &ACLs{}
+	current := a.acls.Load()
+	if current == nil {
+		current = &ACLs{}
 	}
-	a.acls.Store(now.With(delta))
+	a.acls.Store(current.With(delta))
 }
 
-// Decision is what became of one question, and why.
+// Decision is the result of an authorization check and its reason.
 type Decision struct {
 	Allowed bool
-	Entry   *metadata.AccessControlEntryRecord // that decided; nil: none did
+	Entry   *metadata.AccessControlEntryRecord // The matching ACL, or nil.
 	Super   bool
 }
 
-// Authorize decides whether a client may do something on a resource.
-func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) Decision {
+// Authorize checks whether a client may perform an operation on a resource.
+func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) Decision {
 	if a.superUsers[c.Principal] {
 		return Decision{Allowed: true, Super: true}
 	}
@@ -76,27 +79,28 @@ func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, kind kmsg.ACLRes
 	if acls == nil {
 		return Decision{}
 	}
-	switch f := acls.find(c, op, kind, name); {
+	switch f := acls.match(c, op, resourceType, name); {
 	case f.deny != nil:
 		return Decision{Entry: f.deny}
 	case f.allow != nil:
 		return Decision{Allowed: true, Entry: f.allow}
 	default:
-		return Decision{Allowed: a.everyone && !f.covered}
+		return Decision{Allowed: a.allowIfNoACL && !f.resourceHasACLs}
 	}
 }
 
-// AuthorizeAnywhere decides whether a client may do something, which nothing implies, on any resource of a type.
-func (a *Authorizer) AuthorizeAnywhere(c *Client, op kmsg.ACLOperation, kind kmsg.ACLResourceType) bool {
-	const anyName = "hardcode" // Kafka asks for this name: it stands for those without entries
-	if a.Authorize(c, op, kind, anyName).Allowed {
+// AuthorizeByResourceType reports whether a client may perform op on at least one resource of a
+// type. op must not be an implied operation, such as DESCRIBE.
+func (a *Authorizer) AuthorizeAnywhere(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
+	const anyName = "hardcode" // Kafka probes this name to represent resources without ACLs.
+	if a.Authorize(c, op, resourceType, anyName).Allowed {
 		return true
 	}
 	acls := a.acls.Load()
-	return acls != nil && acls.anywhere(c, op, kind)
+	return acls != nil && acls.allowsAnyResource(c, op, resourceType)
 }
 
-// Rule is the decision's reason in Kafka's words.
+// Rule returns the reason for the decision in the format of Kafka's authorizer log.
 func (d Decision) Rule() string {
 	switch {
 	case d.Super:
@@ -109,14 +113,15 @@ func (d Decision) Rule() string {
 	return "DefaultDeny"
 }
 
-// EntryText is an entry as Kafka's logs write it.
+// FormatACL formats an ACL like Kafka's StandardAcl.toString.
 func EntryText(e *metadata.AccessControlEntryRecord) string {
 	return fmt.Sprintf("StandardAcl[resourceType=%s, resourceName=%s, patternType=%s, principal=%s, host=%s, operation=%s, permissionType=%s]",
 		kmsg.ACLResourceType(e.ResourceType), e.ResourceName, kmsg.ACLResourcePatternType(e.PatternType), e.Principal, e.Host,
 		kmsg.ACLOperation(e.Operation), kmsg.ACLPermissionType(e.PermissionType))
 }
 
-// HostText is an address as Java writes it, which is what entries are compared with: "0:0:0:0:0:0:0:1", not "::1".
+// FormatACLHost converts an IP address to Java's format, which ACL hosts are compared with:
+// "0:0:0:0:0:0:0:1" instead of "::1".
 func HostText(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil {

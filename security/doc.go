@@ -1,9 +1,8 @@
-// Package security decides who a client is and what it may do: certificates, SASL exchanges, ACLs, quotas.
+// Package security implements authentication (TLS and SASL), ACL authorization and client quotas.
 //
-// Everything here is pure: bytes and records come in, an answer or a decision goes out. The sockets belong to package
-// broker, the requests to package handlers.
+// The package performs no network I/O. Package broker owns the connections and package handlers
+// processes the requests.
 //
-// A login is an Exchange. An Authorizer answers whether a client may do something, and Quotas how long it has to wait.
-//
-// Next: [minikafka/config], by which all this is set.
+// A [SASLServer] runs one authentication exchange, an [Authorizer] evaluates ACLs, and [Quotas]
+// computes throttle times.
 package security

@@ -11,28 +11,29 @@ import (
 	"sync"
 )
 
-// Anonymous is a client that has not said who it is.
+// Anonymous is the principal of unauthenticated clients.
 const Anonymous = "User:ANONYMOUS"
 
-// keywords are the attribute types that have names in RFC 2253.
-var keywords = map[string]string{ //nolint:gochecknoglobals // a table
+// dnKeywords maps attribute type OIDs to their RFC 2253 keywords.
+var dnKeywords = map[string]string{ //nolint:gochecknoglobals // read-only table
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
-type attribute struct {
+type dnAttribute struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-type attributeSET []attribute // the package asn1 goes by the name's end
+type dnAttributeSET []dnAttribute // The SET suffix makes encoding/asn1 parse a SET OF.
 
-// DistinguishedName is a certificate's subject as Java writes it, which mapping rules and ACLs are made for: the last part
-// first, and a type without a keyword as oid=#hex of its value.
+// DistinguishedName formats a certificate's subject like Java's X500Principal.getName, the format
+// that mapping rules and ACLs expect. RDNs are in reverse order, and attribute types without a
+// keyword are written as OID=#HEX.
 func DistinguishedName(c *x509.Certificate) string {
-	var parts []attributeSET
+	var parts []dnAttributeSET
 	if _, err := asn1.Unmarshal(c.RawSubject, &parts); err != nil {
-		return c.Subject.String() // x509 has read it before
+		return c.Subject.String() // Unexpected: crypto/x509 already parsed the subject.
 	}
 	var b strings.Builder
 	for i := len(parts) - 1; i >= 0; i-- {
@@ -49,8 +50,8 @@ func DistinguishedName(c *x509.Certificate) string {
 	return b.String()
 }
 
-func (a attribute) String() string {
-	keyword, ok := keywords[a.Type.String()]
+func (a dnAttribute) String() string {
+	keyword, ok := dnKeywords[a.Type.String()]
 	if !ok {
 		keyword = a.Type.String()
 	}
@@ -58,10 +59,10 @@ func (a attribute) String() string {
 	if _, err := asn1.Unmarshal(a.Value.FullBytes, &text); !ok || err != nil {
 		return keyword + "=#" + hex.EncodeToString(a.Value.FullBytes)
 	}
-	return keyword + "=" + escaped(text)
+	return keyword + "=" + escapeDNValue(text)
 }
 
-func escaped(text string) string {
+func escapeDNValue(text string) string {
 	var b strings.Builder
 	inner := strings.TrimLeft(text, " \r")
 	lead := len(text) - len(inner)
@@ -79,57 +80,61 @@ func escaped(text string) string {
 	return b.String()
 }
 
-// MappingRules make names of users from names of certificates: ssl.principal.mapping.rules.
+// MappingRules maps certificate distinguished names to usernames (ssl.principal.mapping.rules).
 type MappingRules []mappingRule
 
 type mappingRule struct {
-	pattern, whole *regexp.Regexp // nil: DEFAULT
-	replacement    string
-	change         func(string) string
+	pattern, anchored *regexp.Regexp // Nil for the DEFAULT rule.
+	replacement       string
+	convertCase       func(string) string
 }
 
-// lazyRegexp is compiled at its first use: most brokers need none, and each would delay their start.
+// lazyRegexp defers compiling a pattern until first use. Most brokers never use these patterns, and
+// compiling them would delay startup.
 func lazyRegexp(text string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(text) })
 }
 
-// ruleForm is one rule.
+// mappingRulePattern matches one principal mapping rule.
 //
-//nolint:gochecknoglobals // never changed
-var ruleForm = lazyRegexp(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
+//nolint:gochecknoglobals // read-only
+var mappingRulePattern = lazyRegexp(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
 
-const ruleSpace = " \t\r\n"
+const ruleWhitespace = " \t\r\n"
 
-// ParseMappingRules reads RULE:pattern/replacement/[L|U] and DEFAULT, with commas between.
+// ParseMappingRules parses a comma-separated list of RULE:pattern/replacement/[L|U] and DEFAULT
+// entries.
 func ParseMappingRules(text string) (rules MappingRules, err error) {
-	for rest := strings.Trim(text, ruleSpace); rest != ""; {
-		m := ruleForm().FindStringSubmatch(rest)
+	for rest := strings.Trim(text, ruleWhitespace); rest != ""; {
+		m := mappingRulePattern().FindStringSubmatch(rest)
 		if m == nil {
 			return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s", rest)
 		}
-		rest = strings.TrimLeft(rest[len(m[0]):], ruleSpace)
+		rest = strings.TrimLeft(rest[len(m[0]):], ruleWhitespace)
 		rule := mappingRule{replacement: m[3]}
 		if m[1] == "" {
 			if rule.pattern, err = regexp.Compile(m[2]); err != nil {
-				return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s: %w (look-ahead and back references are not known here)", m[0], err)
+				return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s: %w (lookahead and backreferences are not supported)", m[0], err)
 			}
-			rule.whole = regexp.MustCompile(`^(?:` + m[2] + `)$`)
+			rule.anchored = regexp.MustCompile(`^(?:` + m[2] + `)$`)
 		}
 		switch m[4] {
 		case "L":
-			rule.change = strings.ToLower
+			rule.convertCase = strings.ToLower
 		case "U":
-			rule.change = strings.ToUpper
+			rule.convertCase = strings.ToUpper
 		}
 		rules = append(rules, rule)
 	}
 	return rules, nil
 }
 
-// errNoMapping says that no rule is for the certificate's name. Its owner is not let in.
-var errNoMapping = errors.New("no rule of ssl.principal.mapping.rules matches the certificate's name")
+// errNoMapping indicates that no rule matches a certificate's distinguished name, which fails
+// authentication.
+var errNoMapping = errors.New("no rule of ssl.principal.mapping.rules matches the certificate's distinguished name")
 
-// Name is the user's name for a certificate's.
+// Username applies the first rule that matches the distinguished name dn. It fails if no rule
+// matches.
 func (r MappingRules) Name(dn string) (string, error) {
 	for _, rule := range r {
 		if name, ok := rule.apply(dn); ok {
@@ -143,7 +148,7 @@ func (r mappingRule) apply(dn string) (name string, ok bool) {
 	if r.pattern == nil {
 		return dn, true
 	}
-	if !r.whole.MatchString(dn) {
+	if !r.anchored.MatchString(dn) {
 		return "", false
 	}
 	var b strings.Builder
@@ -154,13 +159,14 @@ func (r mappingRule) apply(dn string) (name string, ok bool) {
 		end = m[1]
 	}
 	b.WriteString(dn[end:])
-	if r.change != nil {
-		return r.change(b.String()), true
+	if r.convertCase != nil {
+		return r.convertCase(b.String()), true
 	}
 	return b.String(), true
 }
 
-// expand writes the replacement as Java does: $n is a group, as many digits as make one; \x is x.
+// expand writes the replacement using Java's syntax: $n is a capture group, using the longest digit
+// sequence that is a valid group number, and \x is a literal x.
 func (r mappingRule) expand(b *strings.Builder, dn string, match []int) {
 	groups := len(match)/2 - 1
 	for i := 0; i < len(r.replacement); i++ {

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// testdata/names.tsv is what Java 17 writes (X500Principal.getName) for names in DER.
-func TestNamesOfCertificatesAreJavas(t *testing.T) {
+// testdata/names.tsv holds DER-encoded names and the output of Java 17's X500Principal.getName.
+func TestDistinguishedNameMatchesJavaFormat(t *testing.T) {
 	text, err := os.ReadFile("testdata/names.tsv")
 	require.NoError(t, err)
 	for line := range strings.Lines(string(text)) {
@@ -22,15 +22,15 @@ func TestNamesOfCertificatesAreJavas(t *testing.T) {
 	}
 }
 
-// The rows of Apache Kafka's behaviour, tried there.
-func TestMappingRulesMakeKafkasNames(t *testing.T) {
-	const several = `RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, ` +
+// The expected usernames were recorded from Apache Kafka.
+func TestPrincipalMappingRulesMatchKafka(t *testing.T) {
+	const multipleRules = `RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, ` +
 		`RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/L, DEFAULT`
 	for _, c := range []struct{ rules, dn, name string }{
-		{several, "CN=serviceuser,OU=ServiceUsers,O=Unknown,L=Unknown,ST=Unknown,C=Unknown", "serviceuser"},
-		{several, "CN=adminUser,OU=Admin,O=Unknown,L=Unknown,ST=Unknown,C=Unknown", "adminuser@admin"},
-		{several, "CN=Foo,O=Bar", "foo"},
-		{several, "O=Bar", "O=Bar"},
+		{multipleRules, "CN=serviceuser,OU=ServiceUsers,O=Unknown,L=Unknown,ST=Unknown,C=Unknown", "serviceuser"},
+		{multipleRules, "CN=adminUser,OU=Admin,O=Unknown,L=Unknown,ST=Unknown,C=Unknown", "adminuser@admin"},
+		{multipleRules, "CN=Foo,O=Bar", "foo"},
+		{multipleRules, "O=Bar", "O=Bar"},
 		{`RULE:CN=([^,]*)/$1/,DEFAULT`, "CN=Foo,O=Bar", "CN=Foo,O=Bar"},
 		{`RULE:^CN=(.*?),O=(.*)$/$1-$2-$3/U`, "CN=Foo,O=Bar", "FOO-BAR-$3"},
 		{`RULE:^CN=(.*?),O=(.*)$/$1x\/$12/`, "CN=Foo,O=Bar", "Foox/Foo2"},
@@ -44,14 +44,14 @@ func TestMappingRulesMakeKafkasNames(t *testing.T) {
 	}
 }
 
-func TestWrongMappingRulesAreRefused(t *testing.T) {
+func TestParseMappingRulesRejectsInvalidRules(t *testing.T) {
 	for _, text := range []string{"RULE:^CN=(.*)$/$1", "rule:a/b/", "RULE:a/b/X", "DEFAULT DEFAULT", "RULE:(a/b/", `RULE:(?=a)/b/`, "/X"} {
 		_, err := ParseMappingRules(text)
 		require.ErrorContains(t, err, "ssl.principal.mapping.rules: Invalid rule", text)
 	}
 }
 
-func TestWithoutAMatchingRuleThereIsNoName(t *testing.T) {
+func TestPrincipalMappingFailsWhenNoRuleMatches(t *testing.T) {
 	for _, text := range []string{"", "RULE:^CN=x$/y/"} {
 		rules, err := ParseMappingRules(text)
 		require.NoError(t, err)

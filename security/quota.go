@@ -9,164 +9,172 @@ import (
 	"minikafka/metadata"
 )
 
-// Quotas are what clients may use of this node. The rules are Apache Kafka's (KIP-13, KIP-55, KIP-124, KIP-219, KIP-599, KIP-612): a client that has
-// used more than allowed is told how long to wait, and nothing is read from that connection for as long. They have no clock: time
-// is the caller's.
+// Quotas tracks client quotas on one node, following Apache Kafka (KIP-13, KIP-55, KIP-124,
+// KIP-219, KIP-599, KIP-612). A client that exceeds a quota receives a throttle time, and its
+// connection is muted for that long. Callers supply the current time.
 type Quotas struct {
-	any atomic.Bool
+	enabled atomic.Bool
 
-	Produce *Meter // bytes of Produce requests
-	Fetch   *Meter // bytes of records that consumers fetch
-	work    *Meter // seconds of work times 100: the quota is in percent of one thread
+	Produce *Meter // Produce request bytes.
+	Fetch   *Meter // Record bytes fetched by consumers.
+	// Handler time in seconds × 100, because the quota is a percentage of one thread.
+	requestTime *Meter
 
-	mutations   *buckets // partitions that are made and deleted
-	connections *Meter   // new ones, by address
-	accepted    *Meter   // all new ones
+	mutations         *mutationBuckets // Partitions created and deleted.
+	ipConnections     *Meter           // New connections per IP address.
+	brokerConnections *Meter           // New connections from all addresses.
 
 	window time.Duration
 }
 
-// NewQuotas has no limits yet: they come with the metadata.
+// NewQuotas returns Quotas with no limits. OnMetadataUpdate loads the limits.
 func NewQuotas(v *config.Values) *Quotas {
 	num, window := int(config.Get(v, config.QuotaWindowNum)), config.Get(v, config.QuotaWindowSizeSeconds)
-	most := time.Duration(config.Get(v, config.ControllerQuotaWindowNum)) * config.Get(v, config.ControllerQuotaWindowSizeSeconds)
+	burstWindow := time.Duration(config.Get(v, config.ControllerQuotaWindowNum)) * config.Get(v, config.ControllerQuotaWindowSizeSeconds)
 	return &Quotas{
 		Produce: NewMeter("producer_byte_rate", num, window), Fetch: NewMeter("consumer_byte_rate", num, window),
-		work: NewMeter("request_percentage", num, window), connections: NewMeter("connection_creation_rate", num, window),
-		accepted:  NewMeter("", num, window),
-		mutations: newBuckets(most), window: window,
+		requestTime: NewMeter("request_percentage", num, window), ipConnections: NewMeter("connection_creation_rate", num, window),
+		brokerConnections: NewMeter("", num, window),
+		mutations:         newMutationBuckets(burstWindow), window: window,
 	}
 }
 
-// Published is a metadata.Subscriber.
+// OnMetadataUpdate reloads the quota limits if they changed. It is a metadata.Subscriber.
 func (q *Quotas) Published(image *metadata.Image, delta *metadata.Delta) {
 	if !delta.Quotas {
 		return
 	}
 	limited := false
-	for _, l := range []*limits{&q.Produce.limits, &q.Fetch.limits, &q.work.limits, &q.mutations.limits, &q.connections.limits} {
-		l.take(image)
-		limited = limited || l.all.Load() != nil
+	for _, l := range []*quotaLimits{&q.Produce.quotaLimits, &q.Fetch.quotaLimits, &q.requestTime.quotaLimits, &q.mutations.quotaLimits, &q.ipConnections.quotaLimits} {
+		l.reload(image)
+		limited = limited || l.byEntity.Load() != nil
 	}
-	q.any.Store(limited)
+	q.enabled.Store(limited)
 }
 
-// Any is nil when nobody has a quota: to know that costs one atomic load.
+// IfEnabled returns q if any quota is configured and nil otherwise, at the cost of one atomic load.
 func (q *Quotas) Any() *Quotas {
-	if q == nil || !q.any.Load() {
+	if q == nil || !q.enabled.Load() {
 		return nil
 	}
 	return q
 }
 
-// LimitWork says whether anybody has a quota of it: else nobody need look at the clock.
-func (q *Quotas) LimitWork() bool { return q.work.all.Load() != nil }
+// HasRequestQuota reports whether any request_percentage quota exists. If not, callers can skip
+// timing requests.
+func (q *Quotas) LimitWork() bool { return q.requestTime.byEntity.Load() != nil }
 
-// Worked counts the time that a client's request took, and says how long the client has to wait: never longer than a window.
-func (q *Quotas) Worked(principal, clientID string, took time.Duration, now time.Time) (wait time.Duration) {
-	share := q.work.Share(principal, clientID)
-	if share == nil {
+// RecordRequestTime records a request's processing time and returns the throttle time, capped at
+// one quota window.
+func (q *Quotas) Worked(principal, clientID string, elapsed time.Duration, now time.Time) (throttle time.Duration) {
+	quota := q.requestTime.Share(principal, clientID)
+	if quota == nil {
 		return 0
 	}
-	return min(share.Use(took.Seconds()*100, now), q.window)
+	return min(quota.Use(elapsed.Seconds()*100, now), q.window)
 }
 
-// Connected counts a new connection. With a wait there are too many from this address: it is not let in, and does not count.
-func (q *Quotas) Connected(address string, now time.Time) (wait time.Duration) {
-	owner, limit, ok := q.connections.ofAddress(address)
+// RecordIPConnection records a new connection from address. A positive throttle time means that the
+// address exceeded its connection rate; the connection is not counted and must not be admitted.
+func (q *Quotas) Connected(address string, now time.Time) (throttle time.Duration) {
+	entity, limit, ok := q.ipConnections.lookupAddress(address)
 	if !ok {
 		return 0
 	}
-	if wait, given := (&Share{q.connections, owner, limit}).Offer(1, now); !given {
-		return min(wait, q.window)
+	if throttle, granted := (&Share{q.ipConnections, entity, limit}).Offer(1, now); !granted {
+		return min(throttle, q.window)
 	}
 	return 0
 }
 
-// Accepted counts a new connection of whomever, where so many a second are let in without a wait: the rule of
-// max.connection.creation.rate.
-func (q *Quotas) Accepted(perSecond int, now time.Time) (wait time.Duration) {
-	share := Share{meter: q.accepted, limit: float64(max(perSecond, 1))}
-	return min(share.Use(1, now), q.window)
+// RecordBrokerConnection records a new connection against the broker-wide limit of perSecond
+// (max.connection.creation.rate) and returns the throttle time.
+func (q *Quotas) Accepted(perSecond int, now time.Time) (throttle time.Duration) {
+	quota := Share{manager: q.brokerConnections, limit: float64(max(perSecond, 1))}
+	return min(quota.Use(1, now), q.window)
 }
 
-// Meter measures one thing that clients use, and knows their limits.
+// QuotaManager holds the limits and usage rates for one quota type. It corresponds to Kafka's
+// ClientQuotaManager.
 type Meter struct {
-	limits
+	quotaLimits
 
 	windows int
 	window  time.Duration
-	rates   owners[rate] // of those who used something within the windows
+	rates   entityUsageMap[sampledRate] // Usage rates of recently active quota entities.
 }
 
-// NewMeter measures over so many windows of a length, the present one included.
+// NewQuotaManager returns a manager for a quota key, such as producer_byte_rate. It measures rates
+// over the given number of windows, including the current window.
 func NewMeter(key string, windows int, window time.Duration) *Meter {
-	m := &Meter{limits: limits{key: key}, windows: windows, window: window}
-	m.rates.tidyEach = window
-	m.rates.idle = func(r *rate, now time.Time) bool {
-		used, _ := r.used(now, windows, window)
+	m := &Meter{quotaLimits: quotaLimits{key: key}, windows: windows, window: window}
+	m.rates.evictionInterval = window
+	m.rates.idle = func(r *sampledRate, now time.Time) bool {
+		used, _ := r.measure(now, windows, window)
 		return used == 0
 	}
 	return m
 }
 
-// Share is what a client may use, with those that it shares a quota with.
+// ClientQuota is the quota that applies to a client. All clients of the same quota entity share it.
 type Share struct {
-	meter *Meter
-	owner quotaEntity
-	limit float64 // in a second
+	manager *Meter
+	entity  quotaEntity
+	limit   float64 // Units per second.
 }
 
-// Share finds the quota of a client; nil: there is none.
+// QuotaFor returns the quota that applies to a client, or nil if the client is unlimited.
 func (m *Meter) Share(principal, clientID string) *Share {
-	if owner, limit, ok := m.of(principal, clientID); ok {
-		return &Share{m, owner, limit}
+	if entity, limit, ok := m.lookupClient(principal, clientID); ok {
+		return &Share{m, entity, limit}
 	}
 	return nil
 }
 
-// Most is what may be used at once, after a time without any use.
+// MaxInWindow returns the largest burst that an idle client can use without being throttled.
 func (s *Share) Most() float64 {
-	return s.limit * float64(max(1, s.meter.windows-1)) * s.meter.window.Seconds()
+	return s.limit * float64(max(1, s.manager.windows-1)) * s.manager.window.Seconds()
 }
 
-// Use counts an amount and says how long the client has to wait now.
-func (s *Share) Use(amount float64, now time.Time) (wait time.Duration) {
-	s.meter.rates.with(s.owner, now, func(r *rate) {
-		r.add(amount, now, s.meter.window)
-		wait = s.wait(r, 0, now)
+// Record adds amount to the client's usage and returns the throttle time.
+func (s *Share) Use(amount float64, now time.Time) (throttle time.Duration) {
+	s.manager.rates.update(s.entity, now, func(r *sampledRate) {
+		r.add(amount, now, s.manager.window)
+		throttle = s.throttleTime(r, 0, now)
 	})
-	return wait
+	return throttle
 }
 
-// Offer is Use for what can be kept back: with a wait it is not given, and does not count. But an amount above Most, which
-// would be kept back for ever, is given to a client that has not used too much before, and waited for afterwards. Apache Kafka never gives it.
-func (s *Share) Offer(amount float64, now time.Time) (wait time.Duration, given bool) {
-	s.meter.rates.with(s.owner, now, func(r *rate) {
-		ahead := amount
+// TryRecord records amount only if that would not exceed the quota, and returns the throttle time.
+// An amount above MaxInWindow could never pass, so it is granted if the client is currently within
+// its quota, and the client is throttled afterward. Apache Kafka never grants such an amount.
+func (s *Share) Offer(amount float64, now time.Time) (throttle time.Duration, granted bool) {
+	s.manager.rates.update(s.entity, now, func(r *sampledRate) {
+		pending := amount
 		if amount > s.Most() {
-			ahead = 0
+			pending = 0
 		}
-		if wait = s.wait(r, ahead, now); wait > 0 {
+		if throttle = s.throttleTime(r, pending, now); throttle > 0 {
 			return
 		}
-		r.add(amount, now, s.meter.window)
-		wait, given = s.wait(r, 0, now), true
+		r.add(amount, now, s.manager.window)
+		throttle, granted = s.throttleTime(r, 0, now), true
 	})
-	return wait, given
+	return throttle, granted
 }
 
-// wait is the time after which the rate, with an amount that is to come, is as allowed: Kafka's formula.
-func (s *Share) wait(r *rate, ahead float64, now time.Time) time.Duration {
-	used, over := r.used(now, s.meter.windows, s.meter.window)
-	excess := (used+ahead)/over.Seconds() - s.limit
+// throttleTime returns the delay that brings the rate, including the pending amount, down to the
+// limit. The formula is Kafka's.
+func (s *Share) throttleTime(r *sampledRate, pending float64, now time.Time) time.Duration {
+	used, elapsed := r.measure(now, s.manager.windows, s.manager.window)
+	excess := (used+pending)/elapsed.Seconds() - s.limit
 	if excess <= 0 {
 		return 0
 	}
-	return waitOf(excess / s.limit * over.Seconds())
+	return roundThrottleTime(excess / s.limit * elapsed.Seconds())
 }
 
-// waitOf has whole milliseconds, as the protocol has.
-func waitOf(seconds float64) time.Duration {
+// roundThrottleTime rounds seconds to the protocol's int32 milliseconds.
+func roundThrottleTime(seconds float64) time.Duration {
 	return time.Duration(min(math.Round(seconds*1000), math.MaxInt32)) * time.Millisecond
 }

@@ -14,8 +14,9 @@ import (
 
 var quotaStart = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// meter has quotas, each of "user=alice,client-id=" and a value; an empty name is the default.
-func meter(t *testing.T, quotas map[string]float64) *Meter {
+// newTestQuotaManager returns a manager with the given limits, keyed by entities such as
+// "user=alice,client-id=". An empty name selects the default entity.
+func newTestQuotaManager(t *testing.T, quotas map[string]float64) *Meter {
 	t.Helper()
 	var records []metadata.Record
 	for entity, value := range quotas {
@@ -34,11 +35,11 @@ func meter(t *testing.T, quotas map[string]float64) *Meter {
 	require.NoError(t, err)
 	require.Equal(t, len(quotas) > 0, delta.Quotas)
 	m := NewMeter("producer_byte_rate", 11, time.Second)
-	m.take(image)
+	m.reload(image)
 	return m
 }
 
-func TestTheFirstLevelWithAQuotaCounts(t *testing.T) {
+func TestMostSpecificQuotaTakesPrecedence(t *testing.T) {
 	levels := []string{
 		"user=alice,client-id=web", "user=alice,client-id=", "user=alice", "user=,client-id=web",
 		"user=,client-id=", "user=", "client-id=web", "client-id=",
@@ -48,64 +49,67 @@ func TestTheFirstLevelWithAQuotaCounts(t *testing.T) {
 		for i, entity := range levels[first:] {
 			quotas[entity] = float64(first + i + 1)
 		}
-		share := meter(t, quotas).Share("User:alice", "web")
-		require.InDelta(t, first+1, share.limit, 0, levels[first])
+		quota := newTestQuotaManager(t, quotas).Share("User:alice", "web")
+		require.InDelta(t, first+1, quota.limit, 0, levels[first])
 	}
-	others := meter(t, map[string]float64{"user=bob": 1, "user=alice,client-id=app": 2, "ip=": 3})
+	others := newTestQuotaManager(t, map[string]float64{"user=bob": 1, "user=alice,client-id=app": 2, "ip=": 3})
 	require.Nil(t, others.Share("User:alice", "web"))
-	require.Nil(t, meter(t, nil).Share("User:alice", "web"))
+	require.Nil(t, newTestQuotaManager(t, nil).Share("User:alice", "web"))
 }
 
-func TestWhoSharesAQuota(t *testing.T) {
+func TestQuotaIsSharedByClientsOfSameEntity(t *testing.T) {
 	for _, c := range []struct {
-		quota         string
-		user, another bool // another client of the same user, the same client id of another user
+		quota string
+		// Whether clients with the same user, or the same client ID, share the quota.
+		sameUser, sameClientID bool
 	}{
 		{"user=alice", true, false}, {"user=", true, false}, {"client-id=web", false, true}, {"client-id=", false, true},
 		{"user=alice,client-id=web", false, false}, {"user=,client-id=", false, false},
 	} {
-		m := meter(t, map[string]float64{c.quota: 100})
+		m := newTestQuotaManager(t, map[string]float64{c.quota: 100})
 		require.Positive(t, m.Share("User:alice", "web").Use(2000, quotaStart))
-		waits := func(user, client string) bool {
-			share := m.Share(user, client)
-			return share != nil && share.Use(1, quotaStart) > 0
+		isThrottled := func(user, client string) bool {
+			quota := m.Share(user, client)
+			return quota != nil && quota.Use(1, quotaStart) > 0
 		}
-		require.Equal(t, c.user, waits("User:alice", "app"), c.quota)
-		require.Equal(t, c.another, waits("User:bob", "web"), c.quota)
-		require.False(t, waits("User:bob", "app"), c.quota)
+		require.Equal(t, c.sameUser, isThrottled("User:alice", "app"), c.quota)
+		require.Equal(t, c.sameClientID, isThrottled("User:bob", "web"), c.quota)
+		require.False(t, isThrottled("User:bob", "app"), c.quota)
 	}
 }
 
-// The numbers are those of Apache Kafka 4.4.0: 60 kB at 5 kB/s are answered with 2025 ms, as the request is a bit larger.
-func TestWaitIsKafkas(t *testing.T) {
-	share := meter(t, map[string]float64{"user=": 5000}).Share("User:alice", "web")
-	require.Equal(t, 2025*time.Millisecond, share.Use(60125, quotaStart))
-	require.Equal(t, 2025*time.Millisecond, share.Use(0, quotaStart.Add(time.Second)), "the windows that are missing count as empty ones")
-	require.Equal(t, 1525*time.Millisecond, share.Use(0, quotaStart.Add(1500*time.Millisecond)))
-	require.Zero(t, share.Use(0, quotaStart.Add(11*time.Second)))
+// Apache Kafka 4.4.0 throttles a 60 kB batch at 5 kB/s for 2025 ms, including the request overhead.
+func TestThrottleTimeMatchesKafka(t *testing.T) {
+	quota := newTestQuotaManager(t, map[string]float64{"user=": 5000}).Share("User:alice", "web")
+	require.Equal(t, 2025*time.Millisecond, quota.Use(60125, quotaStart))
+	require.Equal(t, 2025*time.Millisecond, quota.Use(0, quotaStart.Add(time.Second)), "missing windows must count as empty")
+	require.Equal(t, 1525*time.Millisecond, quota.Use(0, quotaStart.Add(1500*time.Millisecond)))
+	require.Zero(t, quota.Use(0, quotaStart.Add(11*time.Second)))
 }
 
-// At 1 MB/s a client gets that, whatever it asks for at once. As in Apache Kafka it may begin with what ten quiet seconds have left.
-func TestClientsGetTheRateOfTheirQuota(t *testing.T) {
-	const rate, each = 1e6, 500 * time.Microsecond // what a request takes without a quota
+// Throughput converges to the 1 MB/s quota for any request size. As in Apache Kafka, a client may
+// start with a burst of ten seconds of quota.
+func TestThroughputConvergesToQuota(t *testing.T) {
+	// Quota in bytes per second; unthrottled request latency.
+	const rate, latency = 1e6, 500 * time.Microsecond
 	for _, size := range []float64{16e3, 100e3} {
 		for name, use := range map[string]func(*Share, time.Time) (time.Duration, float64){
 			"produce": func(s *Share, now time.Time) (time.Duration, float64) { return s.Use(size, now), size },
 			"fetch": func(s *Share, now time.Time) (time.Duration, float64) {
-				wait, given := s.Offer(size, now)
-				if !given {
-					return wait, 0
+				throttle, granted := s.Offer(size, now)
+				if !granted {
+					return throttle, 0
 				}
-				return wait, size
+				return throttle, size
 			},
 		} {
-			share := meter(t, map[string]float64{"client-id=slow": rate}).Share("User:alice", "slow")
+			quota := newTestQuotaManager(t, map[string]float64{"client-id=slow": rate}).Share("User:alice", "slow")
 			done, now := 0.0, quotaStart
 			until := func(seconds float64) float64 {
 				for now.Sub(quotaStart).Seconds() < seconds {
-					wait, amount := use(share, now)
+					throttle, amount := use(quota, now)
 					done += amount
-					now = now.Add(wait + each)
+					now = now.Add(throttle + latency)
 				}
 				return done / now.Sub(quotaStart).Seconds() / rate
 			}
@@ -115,43 +119,44 @@ func TestClientsGetTheRateOfTheirQuota(t *testing.T) {
 	}
 }
 
-// What is larger than a client may have in all windows would be kept back for ever.
-func TestLargeBatchReachesASlowConsumer(t *testing.T) {
-	share := meter(t, map[string]float64{"user=": 10e3}).Share("User:alice", "web")
+// A batch larger than the quota of all windows must not be withheld forever.
+func TestFetchQuotaAllowsBatchLargerThanBurst(t *testing.T) {
+	quota := newTestQuotaManager(t, map[string]float64{"user=": 10e3}).Share("User:alice", "web")
 	now, got := quotaStart, 0
 	for now.Sub(quotaStart) < 1000*time.Second {
-		wait, given := share.Offer(1e6, now)
-		if given {
+		throttle, granted := quota.Offer(1e6, now)
+		if granted {
 			got++
 		}
-		require.Positive(t, wait)
-		now = now.Add(wait)
+		require.Positive(t, throttle)
+		now = now.Add(throttle)
 	}
-	require.InDelta(t, 11, got, 1, "of a megabyte each, at 10 kB/s, in 1000 s, and what ten quiet seconds left")
+	require.InDelta(t, 11, got, 1, "1 MB batches delivered in 1000 s at 10 kB/s, including the initial burst")
 }
 
-func TestManyClientsTakeBoundedMemory(t *testing.T) {
-	m := meter(t, map[string]float64{"client-id=": 1e3})
-	for i := range mostOwners + 1000 {
+func TestQuotaManagerBoundsTrackedEntities(t *testing.T) {
+	m := newTestQuotaManager(t, map[string]float64{"client-id=": 1e3})
+	for i := range maxTrackedEntities + 1000 {
 		m.Share("User:alice", fmt.Sprint(i)).Use(1, quotaStart)
 	}
-	require.LessOrEqual(t, len(m.rates.all), mostOwners+1)
+	require.LessOrEqual(t, len(m.rates.entries), maxTrackedEntities+1)
 	m.Share("User:alice", "later").Use(1, quotaStart.Add(time.Minute))
-	require.Len(t, m.rates.all, 1, "those that used nothing of late are forgotten")
+	require.Len(t, m.rates.entries, 1, "idle entities must be evicted")
 }
 
-// Whoever may choose client ids, or has many addresses, could else keep all others out.
-func TestStrangersDoNotUseUpWhatOthersMay(t *testing.T) {
-	m := meter(t, map[string]float64{"client-id=": 1e3})
-	for i := range mostOwners {
+// A client that fills the usage map with client IDs or addresses must not block other clients.
+func TestQuotaClientIDFloodDoesNotThrottleOtherUsers(t *testing.T) {
+	m := newTestQuotaManager(t, map[string]float64{"client-id=": 1e3})
+	for i := range maxTrackedEntities {
 		m.Share("User:mallory", fmt.Sprint(i)).Use(1, quotaStart)
 	}
 	require.Positive(t, m.Share("User:mallory", "one more").Use(1e9, quotaStart))
 	require.Zero(t, m.Share("User:alice", "web").Use(1, quotaStart))
 }
 
-// quotas are those of a configuration and of records of a key.
-func quotas(t *testing.T, key string, value float64, entity ...metadata.QuotaEntity) *Quotas {
+// newTestQuotas returns Quotas with one limit set. It also checks that removing the limit disables
+// quotas.
+func newTestQuotas(t *testing.T, key string, value float64, entity ...metadata.QuotaEntity) *Quotas {
 	t.Helper()
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{Entity: entity, QuotaKey: key, Value: value}}, metadata.Position{})
 	require.NoError(t, err)
@@ -162,60 +167,61 @@ func quotas(t *testing.T, key string, value float64, entity ...metadata.QuotaEnt
 	image, delta, err = metadata.Apply(image, []metadata.Record{&metadata.ClientQuotaRecord{Entity: entity, QuotaKey: key, Remove: true}}, metadata.Position{})
 	require.NoError(t, err)
 	without := NewQuotas(config.New(nil))
-	without.any.Store(true)
+	without.enabled.Store(true)
 	without.Published(image, delta)
 	require.Nil(t, without.Any())
 	return q
 }
 
-// The numbers are those of Apache Kafka 4.4.0: at 1 a second 13 partitions pass, then too many are refused for 2 s.
-func TestChangesOfTopicsAreRefusedOrWaitedFor(t *testing.T) {
+// At 1 mutation per second, Apache Kafka 4.4.0 accepts 13 partitions and then rejects mutations for
+// 2 s.
+func TestMutationQuotaStrictRejectsAndPermissiveThrottles(t *testing.T) {
 	now := quotaStart
-	q := quotas(t, "controller_mutation_rate", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser})
-	begin := func(user string, strict bool) *Mutations {
+	q := newTestQuotas(t, "controller_mutation_rate", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser})
+	newRequest := func(user string, strict bool) *Mutations {
 		return q.Mutations("User:"+user, "web", strict, func() time.Time { return now })
 	}
-	strict := begin("alice", true)
+	strict := newRequest("alice", true)
 	require.True(t, strict.Spend(6))
 	require.True(t, strict.Spend(7))
 	require.Zero(t, strict.Wait())
 	require.False(t, strict.Spend(1))
 	require.Equal(t, 2*time.Second, strict.Wait())
 	now = now.Add(500 * time.Millisecond)
-	old := begin("alice", false)
-	require.True(t, old.Spend(1))
-	require.Equal(t, 2500*time.Millisecond, old.Wait())
-	require.True(t, begin("bob", true).Spend(1))
+	permissive := newRequest("alice", false)
+	require.True(t, permissive.Spend(1))
+	require.Equal(t, 2500*time.Millisecond, permissive.Wait())
+	require.True(t, newRequest("bob", true).Spend(1))
 	now = now.Add(2500 * time.Millisecond)
-	require.True(t, begin("alice", true).Spend(1))
+	require.True(t, newRequest("alice", true).Spend(1))
 	now = now.Add(time.Hour)
-	full := begin("alice", true)
-	require.True(t, full.Spend(11), "no more is saved up than in 11 s")
+	full := newRequest("alice", true)
+	require.True(t, full.Spend(11), "bucket capacity is 11 s of quota")
 	require.True(t, full.Spend(1))
 	require.False(t, full.Spend(1))
-	require.Nil(t, quotas(t, "request_percentage", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser}).Mutations("User:alice", "web", true, nil))
+	require.Nil(t, newTestQuotas(t, "request_percentage", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser}).Mutations("User:alice", "web", true, nil))
 }
 
-func TestWorkIsInPercentOfOneThread(t *testing.T) {
-	q := quotas(t, "request_percentage", 10, metadata.QuotaEntity{EntityType: metadata.QuotaClientID})
+func TestRequestQuotaIsPercentageOfOneThread(t *testing.T) {
+	q := newTestQuotas(t, "request_percentage", 10, metadata.QuotaEntity{EntityType: metadata.QuotaClientID})
 	require.Zero(t, q.Worked("User:alice", "web", time.Second, quotaStart), "10 % of ten seconds")
 	require.Equal(t, 100*time.Millisecond, q.Worked("User:alice", "web", 10*time.Millisecond, quotaStart))
-	require.Equal(t, time.Second, q.Worked("User:alice", "web", time.Minute, quotaStart), "no wait is longer than a window")
+	require.Equal(t, time.Second, q.Worked("User:alice", "web", time.Minute, quotaStart), "throttle time must be capped at one window")
 	require.Zero(t, q.Worked("User:alice", "app", time.Second, quotaStart))
 }
 
-func TestAddressesThatConnectTooOften(t *testing.T) {
-	one := "10.0.0.1"
-	for _, entity := range []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}, {EntityType: metadata.QuotaIP, EntityName: &one}} {
-		q := quotas(t, "connection_creation_rate", 1, entity)
+func TestConnectionRateQuotaThrottlesPerIP(t *testing.T) {
+	address := "10.0.0.1"
+	for _, entity := range []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}, {EntityType: metadata.QuotaIP, EntityName: &address}} {
+		q := newTestQuotas(t, "connection_creation_rate", 1, entity)
 		for range 10 {
-			require.Zero(t, q.Connected(one, quotaStart))
+			require.Zero(t, q.Connected(address, quotaStart))
 		}
-		for range 100 { // those that are turned away do not count
+		for range 100 { // Rejected connections do not count toward the rate.
 			require.Equal(t, time.Second, q.Connected("::ffff:10.0.0.1", quotaStart))
 		}
 		require.Zero(t, q.Connected("10.0.0.2", quotaStart))
-		require.Zero(t, q.Connected(one, quotaStart.Add(11*time.Second)))
+		require.Zero(t, q.Connected(address, quotaStart.Add(11*time.Second)))
 	}
 }
 
@@ -223,7 +229,7 @@ func BenchmarkNoQuotas(b *testing.B) {
 	q := NewQuotas(config.New(nil))
 	for b.Loop() {
 		if q.Any() != nil {
-			b.Fatal("there is no quota")
+			b.Fatal("expected quotas to be disabled")
 		}
 	}
 }

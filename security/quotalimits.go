@@ -8,68 +8,70 @@ import (
 	"minikafka/metadata"
 )
 
-// quotaPart is a user, a client id or an address, in the entity of a quota or of a client.
-type quotaPart struct {
-	is   partKind
+// entityComponent is the user, client ID or IP address component of a quota entity.
+type entityComponent struct {
+	kind componentKind
 	name string
 }
 
-type partKind int8
+type componentKind int8
 
 const (
-	noPart    partKind = iota
-	byName             // one of this name
-	byDefault          // each that has no quota of its own
+	componentAbsent  componentKind = iota
+	componentNamed                 // Matches a specific name.
+	componentDefault               // Matches any name without a specific quota.
 )
 
-type quotaEntity struct{ user, client, address quotaPart }
+type quotaEntity struct{ user, client, address entityComponent }
 
-// precedence has the levels of quotas: the first that a client has a quota at counts. Clients whose entities have the same names at
-// that level share what it allows: those of one user share the user's quota.
-var precedence = []struct{ user, client partKind }{ //nolint:gochecknoglobals // a table
-	{byName, byName}, {byName, byDefault}, {byName, noPart},
-	{byDefault, byName}, {byDefault, byDefault}, {byDefault, noPart},
-	{noPart, byName}, {noPart, byDefault},
+// quotaPrecedence lists the quota levels, most specific first; the first level with a quota
+// applies. Clients with the same names at that level share the quota. For example, all clients of a
+// user share a user quota.
+var quotaPrecedence = []struct{ user, client componentKind }{ //nolint:gochecknoglobals // read-only table
+	{componentNamed, componentNamed}, {componentNamed, componentDefault}, {componentNamed, componentAbsent},
+	{componentDefault, componentNamed}, {componentDefault, componentDefault}, {componentDefault, componentAbsent},
+	{componentAbsent, componentNamed}, {componentAbsent, componentDefault},
 }
 
-func partAt(level partKind, name string) (rule, owner quotaPart) {
-	named := quotaPart{byName, name}
+func componentsAtLevel(level componentKind, name string) (configured, entity entityComponent) {
+	named := entityComponent{componentNamed, name}
 	switch level {
-	case noPart:
-		return quotaPart{}, quotaPart{}
-	case byDefault:
-		return quotaPart{is: byDefault}, named
-	case byName:
+	case componentAbsent:
+		return entityComponent{}, entityComponent{}
+	case componentDefault:
+		return entityComponent{kind: componentDefault}, named
+	case componentNamed:
 	}
 	return named, named
 }
 
-// limits are the quotas of one key.
-type limits struct {
+// quotaLimits holds the configured limits for one quota key.
+type quotaLimits struct {
 	key string
-	all atomic.Pointer[map[quotaEntity]float64] // in a second; nil: there are none
+	// Limits per second; nil if none are configured.
+	byEntity atomic.Pointer[map[quotaEntity]float64]
 }
 
-// take reads them from the metadata.
-func (l *limits) take(image *metadata.Image) {
+// reload replaces the limits with the client quotas in image.
+func (l *quotaLimits) reload(image *metadata.Image) {
 	all := map[quotaEntity]float64{}
 	for quota := range image.ClientQuotas() {
 		if quota.QuotaKey == l.key {
-			all[entityOf(quota.Entity)] = quota.Value
+			all[newQuotaEntity(quota.Entity)] = quota.Value
 		}
 	}
 	if len(all) == 0 {
-		l.all.Store(nil)
+		l.byEntity.Store(nil)
 		return
 	}
-	l.all.Store(&all)
+	l.byEntity.Store(&all)
 }
 
-func entityOf(parts []metadata.QuotaEntity) (e quotaEntity) {
+func newQuotaEntity(parts []metadata.QuotaEntity) (e quotaEntity) {
 	for _, p := range parts {
-		part := quotaPart{is: byDefault}
+		part := entityComponent{kind: componentDefault}
 		if p.EntityName != nil {
-			part = quotaPart{byName, *p.EntityName}
+			part = entityComponent{componentNamed, *p.EntityName}
 		}
 		switch p.EntityType {
 		case metadata.QuotaUser:
@@ -77,46 +79,47 @@ func entityOf(parts []metadata.QuotaEntity) (e quotaEntity) {
 		case metadata.QuotaClientID:
 			e.client = part
 		case metadata.QuotaIP:
-			part.name = sameAddress(part.name)
+			part.name = canonicalAddress(part.name)
 			e.address = part
 		}
 	}
 	return e
 }
 
-// of is the limit of a client, and who shares it.
-func (l *limits) of(principal, clientID string) (owner quotaEntity, limit float64, ok bool) {
-	all := l.all.Load()
+// lookupClient returns a client's limit and the entity that its usage is charged to.
+func (l *quotaLimits) lookupClient(principal, clientID string) (entity quotaEntity, limit float64, ok bool) {
+	all := l.byEntity.Load()
 	if all == nil {
-		return owner, 0, false
+		return entity, 0, false
 	}
 	_, user, _ := strings.Cut(principal, ":")
-	for _, level := range precedence {
-		var rule quotaEntity
-		rule.user, owner.user = partAt(level.user, user)
-		rule.client, owner.client = partAt(level.client, clientID)
-		if limit, ok = (*all)[rule]; ok {
-			return owner, limit, true
+	for _, level := range quotaPrecedence {
+		var configured quotaEntity
+		configured.user, entity.user = componentsAtLevel(level.user, user)
+		configured.client, entity.client = componentsAtLevel(level.client, clientID)
+		if limit, ok = (*all)[configured]; ok {
+			return entity, limit, true
 		}
 	}
-	return owner, 0, false
+	return entity, 0, false
 }
 
-// ofAddress is of for an address. Each has its own share, also of the default.
-func (l *limits) ofAddress(address string) (owner quotaEntity, limit float64, ok bool) {
-	all := l.all.Load()
+// lookupAddress returns the limit and quota entity of an IP address. Each address is tracked
+// separately, even under the default quota.
+func (l *quotaLimits) lookupAddress(address string) (entity quotaEntity, limit float64, ok bool) {
+	all := l.byEntity.Load()
 	if all == nil {
-		return owner, 0, false
+		return entity, 0, false
 	}
-	owner.address = quotaPart{byName, sameAddress(address)}
-	if limit, ok = (*all)[owner]; !ok {
-		limit, ok = (*all)[quotaEntity{address: quotaPart{is: byDefault}}]
+	entity.address = entityComponent{componentNamed, canonicalAddress(address)}
+	if limit, ok = (*all)[entity]; !ok {
+		limit, ok = (*all)[quotaEntity{address: entityComponent{kind: componentDefault}}]
 	}
-	return owner, limit, ok
+	return entity, limit, ok
 }
 
-// sameAddress writes an address in one way. A host's name stays as it is.
-func sameAddress(address string) string {
+// canonicalAddress normalizes an IP address. Hostnames are returned unchanged.
+func canonicalAddress(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil {
 		return address

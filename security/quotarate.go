@@ -7,172 +7,176 @@ import (
 	"time"
 )
 
-// owners has something for each owner of a quota, as long as that is in use.
-type owners[T any] struct {
-	// idle says whether one can be forgotten.
+// entityUsageMap holds usage state for each active quota entity.
+type entityUsageMap[T any] struct {
+	// idle reports whether an entity's state can be evicted.
 	idle func(*T, time.Time) bool
-	// tidyEach is how often those are looked for at most.
-	tidyEach time.Duration
+	// evictionInterval is the minimum time between scans for idle entities.
+	evictionInterval time.Duration
 
-	mu     sync.Mutex
-	seed   maphash.Seed
-	all    map[uint64]*T // by the hash of the owner: its names may be long
-	tidied time.Time
+	mu           sync.Mutex
+	seed         maphash.Seed
+	entries      map[uint64]*T // Keyed by entity hash, because names can be long.
+	lastEviction time.Time
 }
 
 const (
-	fewOwners = 1000
-	// mostOwners bounds the memory, as clients choose their ids. Of those who come later each use counts for itself: had they one
-	// place together, whoever fills the others could use that up as well.
-	mostOwners = 50_000
+	minEntitiesForEviction = 1000
+	// maxTrackedEntities bounds memory, because clients choose their own IDs. Beyond the limit,
+	// each use by an untracked entity is evaluated in isolation. A shared overflow entry would let
+	// the client that filled the map throttle all new clients.
+	maxTrackedEntities = 50_000
 )
 
-// with calls f for an owner, for one at a time.
-func (o *owners[T]) with(owner quotaEntity, now time.Time, f func(*T)) {
+// update calls f with the entity's state while holding the lock.
+func (o *entityUsageMap[T]) update(entity quotaEntity, now time.Time, f func(*T)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.all == nil {
-		o.all, o.seed = map[uint64]*T{}, maphash.MakeSeed()
+	if o.entries == nil {
+		o.entries, o.seed = map[uint64]*T{}, maphash.MakeSeed()
 	}
-	key := maphash.Comparable(o.seed, owner)
-	one := o.all[key]
-	if one == nil {
-		o.tidy(now)
-		one = new(T)
-		if len(o.all) < mostOwners {
-			o.all[key] = one
+	key := maphash.Comparable(o.seed, entity)
+	state := o.entries[key]
+	if state == nil {
+		o.evictIdle(now)
+		state = new(T)
+		if len(o.entries) < maxTrackedEntities {
+			o.entries[key] = state
 		}
 	}
-	f(one)
+	f(state)
 }
 
-// tidy is called with mu held.
-func (o *owners[T]) tidy(now time.Time) {
-	if len(o.all) < fewOwners || now.Sub(o.tidied) < o.tidyEach {
+// evictIdle removes idle entities. The caller must hold mu.
+func (o *entityUsageMap[T]) evictIdle(now time.Time) {
+	if len(o.entries) < minEntitiesForEviction || now.Sub(o.lastEviction) < o.evictionInterval {
 		return
 	}
-	o.tidied = now
-	for key, one := range o.all {
-		if o.idle(one, now) {
-			delete(o.all, key)
+	o.lastEviction = now
+	for key, state := range o.entries {
+		if o.idle(state, now) {
+			delete(o.entries, key)
 		}
 	}
 }
 
-// rate is what was used of late, in samples that are a window long or longer: Kafka's SampledStat and Rate.
-type rate struct{ samples []sample }
+// sampledRate tracks recent usage in samples that start at least one window apart, like Kafka's
+// SampledStat and Rate.
+type sampledRate struct{ samples []rateSample }
 
-type sample struct {
-	began, last time.Time // of its first and last use
+type rateSample struct {
+	start, last time.Time // Times of the sample's first and last usage.
 	sum         float64
 }
 
-func (r *rate) add(amount float64, now time.Time, window time.Duration) {
-	if n := len(r.samples); n == 0 || now.Sub(r.samples[n-1].began) >= window {
-		r.samples = append(r.samples, sample{began: now})
+func (r *sampledRate) add(amount float64, now time.Time, window time.Duration) {
+	if n := len(r.samples); n == 0 || now.Sub(r.samples[n-1].start) >= window {
+		r.samples = append(r.samples, rateSample{start: now})
 	}
 	s := &r.samples[len(r.samples)-1]
 	s.sum += amount
 	s.last = now
 }
 
-// used is the sum of all samples that reach into the windows, and the time that it is for: that since the first of them, and never less than
-// all windows but the present one.
-func (r *rate) used(now time.Time, windows int, window time.Duration) (sum float64, over time.Duration) {
+// measure drops expired samples and returns the remaining usage and the time since the oldest
+// sample. That time is padded to at least windows-1 full windows.
+func (r *sampledRate) measure(now time.Time, windows int, window time.Duration) (sum float64, elapsed time.Duration) {
 	old := 0
 	for old < len(r.samples) && now.Sub(r.samples[old].last) >= time.Duration(windows)*window {
 		old++
 	}
 	r.samples = slices.Delete(r.samples, 0, old)
 	if len(r.samples) > 0 {
-		over = max(0, now.Sub(r.samples[0].began))
+		elapsed = max(0, now.Sub(r.samples[0].start))
 	}
 	for _, s := range r.samples {
 		sum += s.sum
 	}
-	if missing := windows - 1 - int(over/window); missing > 0 {
-		over += time.Duration(missing) * window
+	if missing := windows - 1 - int(elapsed/window); missing > 0 {
+		elapsed += time.Duration(missing) * window
 	}
-	return sum, max(over, window)
+	return sum, max(elapsed, window)
 }
 
-// buckets are those of the quota of changes: a bucket fills at the quota's rate, and each partition takes a token out (KIP-599).
-type buckets struct {
-	limits
+// mutationBuckets holds the token buckets for controller_mutation_rate (KIP-599). A bucket refills
+// at the quota rate, and each partition mutation consumes one token.
+type mutationBuckets struct {
+	quotaLimits
 
-	holds time.Duration // so many seconds' worth
-	all   owners[bucket]
+	burstWindow time.Duration // Bucket capacity is the quota rate times this duration.
+	usage       entityUsageMap[tokenBucket]
 }
 
-// bucket says what is missing: a new one is full.
-type bucket struct {
-	missing float64
-	at      time.Time
-	rate    float64
+// tokenBucket stores a token deficit, so that the zero value is a full bucket.
+type tokenBucket struct {
+	deficit    float64
+	lastRefill time.Time
+	rate       float64
 }
 
-func newBuckets(holds time.Duration) *buckets {
-	b := &buckets{limits: limits{key: "controller_mutation_rate"}, holds: holds}
-	b.all.tidyEach = holds
-	b.all.idle = func(one *bucket, now time.Time) bool { return one.fill(now) == 0 }
+func newMutationBuckets(burstWindow time.Duration) *mutationBuckets {
+	b := &mutationBuckets{quotaLimits: quotaLimits{key: "controller_mutation_rate"}, burstWindow: burstWindow}
+	b.usage.evictionInterval = burstWindow
+	b.usage.idle = func(state *tokenBucket, now time.Time) bool { return state.refill(now) == 0 }
 	return b
 }
 
-// fill lets in what has come since, and says what is still missing.
-func (b *bucket) fill(now time.Time) float64 {
-	b.missing = max(0, b.missing-b.rate*max(0, now.Sub(b.at).Seconds()))
-	b.at = now
-	return b.missing
+// refill adds the tokens accrued since the last refill and returns the remaining deficit.
+func (b *tokenBucket) refill(now time.Time) float64 {
+	b.deficit = max(0, b.deficit-b.rate*max(0, now.Sub(b.lastRefill).Seconds()))
+	b.lastRefill = now
+	return b.deficit
 }
 
-// Mutations are what one request changes in the topics.
+// MutationQuota charges the partition mutations of one request to the client's
+// controller_mutation_rate quota.
 type Mutations struct {
-	buckets *buckets
-	owner   quotaEntity
-	limit   float64 // partitions in a second
-	strict  bool
-	now     func() time.Time
-	wait    time.Duration
+	buckets  *mutationBuckets
+	entity   quotaEntity
+	limit    float64 // Partitions per second.
+	strict   bool
+	now      func() time.Time
+	throttle time.Duration
 }
 
-// Mutations begins the count of a request; nil: its client has no such quota. With strict too much is refused, else it is done and
-// waited for.
+// NewMutationQuota returns the mutation quota for one request, or nil if the client is unlimited. A
+// strict quota rejects excess mutations; a permissive quota allows them and throttles the client.
 func (q *Quotas) Mutations(principal, clientID string, strict bool, now func() time.Time) *Mutations {
 	if q == nil {
 		return nil
 	}
-	owner, limit, ok := q.mutations.of(principal, clientID)
+	entity, limit, ok := q.mutations.lookupClient(principal, clientID)
 	if !ok {
 		return nil
 	}
-	return &Mutations{buckets: q.mutations, owner: owner, limit: limit, strict: strict, now: now}
+	return &Mutations{buckets: q.mutations, entity: entity, limit: limit, strict: strict, now: now}
 }
 
-// Spend takes tokens for partitions that are to be made or deleted; false: the client has to wait first. A client that has any
-// tokens left may take more than those.
-func (m *Mutations) Spend(partitions int) (done bool) {
+// Spend consumes one token per created or deleted partition and reports whether the mutation is
+// allowed. A bucket that is not yet overdrawn allows a mutation of any size.
+func (m *Mutations) Spend(partitions int) (allowed bool) {
 	if m == nil {
 		return true
 	}
 	now := m.now()
-	m.buckets.all.with(m.owner, now, func(b *bucket) {
-		most := m.limit * m.buckets.holds.Seconds()
-		b.fill(now)
+	m.buckets.usage.update(m.entity, now, func(b *tokenBucket) {
+		capacity := m.limit * m.buckets.burstWindow.Seconds()
+		b.refill(now)
 		b.rate = m.limit
-		if done = !m.strict || b.missing <= most; done {
-			b.missing += float64(partitions)
+		if allowed = !m.strict || b.deficit <= capacity; allowed {
+			b.deficit += float64(partitions)
 		}
-		if !done || !m.strict {
-			m.wait = waitOf(max(0, b.missing-most) / m.limit)
+		if !allowed || !m.strict {
+			m.throttle = roundThrottleTime(max(0, b.deficit-capacity) / m.limit)
 		}
 	})
-	return done
+	return allowed
 }
 
-// Wait is how long the client has to wait after the request.
+// ThrottleTime returns how long the client must wait after the request.
 func (m *Mutations) Wait() time.Duration {
 	if m == nil {
 		return 0
 	}
-	return m.wait
+	return m.throttle
 }

@@ -12,42 +12,45 @@ import (
 	"minikafka/metadata"
 )
 
-// Exchange is one SASL authentication, of one client.
+// SASLServer is the server side of one SASL authentication exchange.
 type Exchange interface {
-	// Next takes a message of the client's and returns the answer to it. who is nil until the client has proven who it is. An error
-	// ends the exchange; clients may read an *AuthenticationError.
-	Next(message []byte) (answer []byte, who *Identity, err error)
+	// Next processes a client message and returns the response. identity is nil until
+	// authentication succeeds. An error terminates the exchange; the Message of an
+	// *AuthenticationError is safe to send to the client.
+	Next(message []byte) (response []byte, identity *Identity, err error)
 }
 
-// Identity is who a client has proven to be.
+// Identity describes an authenticated user.
 type Identity struct {
-	Name    string    // without "User:"
-	Expires time.Time // when its credential does; zero: never
-	ByToken bool      // a delegation token has proven it
+	Name    string    // Username without the "User:" prefix.
+	Expires time.Time // Credential expiry; zero if it never expires.
+	ByToken bool      // Authenticated with a delegation token.
 }
 
-// Proof is how a client has shown who it is.
+// AuthMethod is the kind of credential that a client authenticated with.
 type Proof int8
 
-// How clients have.
+// Authentication methods.
 const (
-	NoProof    Proof = iota // nobody has asked
-	OwnProof                // with what is the client's own: a password, a certificate
-	TokenProof              // with a delegation token, which somebody made for it
+	NoProof    Proof = iota // The client is unauthenticated.
+	OwnProof                // The user's own credential, such as a password or certificate.
+	TokenProof              // A delegation token (KIP-48).
 )
 
-// AuthenticationError is a refusal in Kafka's words.
+// AuthenticationError is an authentication failure whose client-facing message matches Kafka's.
 type AuthenticationError struct {
 	Text   string
-	Reason string // for the log, where it says more than the text; "": the text
+	Reason string // Optional detail for the broker log; not sent to the client.
 }
 
+// Error returns Reason if it is set and Message otherwise.
 func (e *AuthenticationError) Error() string { return cmp.Or(e.Reason, e.Text) }
 
-// errOtherName: nobody may act for somebody else.
-var errOtherName = &AuthenticationError{Text: "Authentication failed: Client requested an authorization id that is different from username"}
+// errAuthzIDMismatch rejects an authorization ID that differs from the username; impersonation is
+// not supported.
+var errAuthzIDMismatch = &AuthenticationError{Text: "Authentication failed: Client requested an authorization id that is different from username"}
 
-// Names of the mechanisms.
+// Supported SASL mechanisms.
 const (
 	Plain       = "PLAIN"
 	ScramSHA256 = "SCRAM-SHA-256"
@@ -55,125 +58,130 @@ const (
 	OAuthBearer = "OAUTHBEARER"
 )
 
-// Mechanisms are those that a listener has enabled.
+// Mechanisms holds the SASL mechanisms enabled on a listener.
 type Mechanisms struct {
-	Names []string
-	begin map[string]func() Exchange
+	Names     []string
+	factories map[string]func() Exchange
 }
 
-// Begin starts an exchange; nil: the mechanism is not enabled.
+// NewServer starts a SASL exchange. It returns nil if the mechanism is not enabled.
 func (m *Mechanisms) Begin(mechanism string) Exchange {
-	if begin := m.begin[mechanism]; begin != nil {
-		return begin()
+	if factory := m.factories[mechanism]; factory != nil {
+		return factory()
 	}
 	return nil
 }
 
-// Unsecured says whether anybody can log in as whom he likes, by a token that nobody signed.
+// AcceptsUnsignedTokens reports whether OAUTHBEARER accepts unsigned tokens, which lets a client
+// authenticate as any user.
 func (m *Mechanisms) Unsecured() bool {
-	o, ok := m.Begin(OAuthBearer).(*oauth)
+	o, ok := m.Begin(OAuthBearer).(*oauthBearerServer)
 	if !ok {
 		return false
 	}
-	_, ok = o.tokens.(*unsecuredTokens)
+	_, ok = o.validator.(*unsecuredJWTValidator)
 	return ok
 }
 
-// Credentials finds a user's credential for a SCRAM mechanism.
+// ScramCredentialLookup returns a user's credential for a SCRAM mechanism.
 type Credentials func(mechanism, user string) (c ScramCredential, ok bool)
 
-// Sources are where the mechanisms look for what they check logins against.
+// CredentialSources supplies the credentials and keys that SASL mechanisms verify clients against.
 type Sources struct {
 	Users Credentials
-	// Token is the delegation token of an id, and its secret; nil: there is none.
+	// Token returns the delegation token with the given ID and its HMAC, or nil if it does not
+	// exist.
 	Token func(id string) (token *metadata.DelegationTokenRecord, secret []byte)
-	Fetch Fetch // for the keys of OAUTHBEARER
+	Fetch Fetch // Downloads the OAUTHBEARER signing keys.
 }
 
-// NewMechanisms reads what a listener's configuration enables.
-func NewMechanisms(v *config.Values, listener string, from Sources) (*Mechanisms, error) {
-	m := &Mechanisms{Names: config.Get(v.Listener(listener, ""), config.SaslEnabledMechanisms), begin: map[string]func() Exchange{}}
+// NewMechanisms returns the SASL mechanisms enabled on a listener. It fails if a mechanism is
+// unsupported or misconfigured.
+func NewMechanisms(v *config.Values, listener string, sources Sources) (*Mechanisms, error) {
+	m := &Mechanisms{Names: config.Get(v.Listener(listener, ""), config.SaslEnabledMechanisms), factories: map[string]func() Exchange{}}
 	if len(m.Names) == 0 {
 		return nil, errors.New("sasl.enabled.mechanisms is empty")
 	}
 	for _, name := range m.Names {
-		begin, err := newMechanism(v, listener, name, from)
+		factory, err := newSASLServerFactory(v, listener, name, sources)
 		if err != nil {
 			return nil, err
 		}
-		m.begin[name] = begin
+		m.factories[name] = factory
 	}
 	slices.Sort(m.Names)
 	return m, nil
 }
 
-func newMechanism(v *config.Values, listener, name string, from Sources) (func() Exchange, error) {
-	handler := mechanismConfig(listener, name, config.SaslServerCallbackHandlerClass.Name())
+func newSASLServerFactory(v *config.Values, listener, name string, sources Sources) (func() Exchange, error) {
+	handler := mechanismConfigName(listener, name, config.SaslServerCallbackHandlerClass.Name())
 	class, _ := v.Raw(handler)
 	if class != "" && name != OAuthBearer {
-		return nil, fmt.Errorf("%s: %s cannot be loaded here: take the line away, and the users of sasl.jaas.config count", handler, class)
+		return nil, fmt.Errorf("%s: custom callback handler %s is not supported; remove the config to use the built-in authentication", handler, class)
 	}
 	switch name {
 	case Plain:
-		login, err := FindLogin(v, listener, name)
+		jaas, err := FindLogin(v, listener, name)
 		if err != nil {
 			return nil, err
 		}
-		passwords := login.users()
-		return func() Exchange { return &plain{passwords: passwords} }, nil
+		passwords := jaas.plainUsers()
+		return func() Exchange { return &plainServer{passwords: passwords} }, nil
 	case ScramSHA256, ScramSHA512:
-		return newScram(name, from), nil
+		return newScramServerFactory(name, sources), nil
 	case OAuthBearer:
-		login, err := FindLogin(v, listener, name)
+		jaas, err := FindLogin(v, listener, name)
 		if err != nil {
 			return nil, err
 		}
-		tokens, err := newTokens(v.Listener(listener, name), class, login, from.Fetch)
-		return func() Exchange { return &oauth{tokens: tokens} }, err
+		validator, err := newTokenValidator(v.Listener(listener, name), class, jaas, sources.Fetch)
+		return func() Exchange { return &oauthBearerServer{validator: validator} }, err
 	}
-	return nil, fmt.Errorf("sasl.enabled.mechanisms: %s is not served here: choose among %s", name,
+	return nil, fmt.Errorf("sasl.enabled.mechanisms: %s is not supported; use one of %s", name,
 		strings.Join([]string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}, ", "))
 }
 
-// mechanismConfig is the name of a config that has no effect without listener and mechanism.
-func mechanismConfig(listener, mechanism, name string) string {
+// mechanismConfigName returns name with the listener.name.LISTENER.MECHANISM. prefix.
+func mechanismConfigName(listener, mechanism, name string) string {
 	return "listener.name." + strings.ToLower(listener) + "." + strings.ToLower(mechanism) + "." + name
 }
 
-// FindLogin is the JAAS configuration of a mechanism on a listener. Those of a JAAS file have become properties by now
-// (cmd/minikafka).
+// FindJAASEntry returns the JAAS configuration of a mechanism on a listener. Package cli/server
+// converts JAAS files to these properties at startup.
 func FindLogin(v *config.Values, listener, mechanism string) (Login, error) {
-	name := mechanismConfig(listener, mechanism, "sasl.jaas.config")
+	name := mechanismConfigName(listener, mechanism, "sasl.jaas.config")
 	text, ok := v.Raw(name)
 	if !ok {
-		return Login{}, fmt.Errorf("%s needs %s, or a JAAS file with a section KafkaServer that KAFKA_OPTS names (-Djava.security.auth.login.config=)",
+		return Login{}, fmt.Errorf("%s requires %s, or a JAAS file with a KafkaServer section (KAFKA_OPTS=-Djava.security.auth.login.config=FILE)",
 			mechanism, name)
 	}
-	login, err := ParseLogin(text)
+	jaas, err := ParseLogin(text)
 	if err != nil && v.FromProvider(name) {
 		err = ErrInvalidResolvedJAAS
 	}
 	if err != nil {
 		return Login{}, fmt.Errorf("%s: %w", name, err)
 	}
-	return login, nil
+	return jaas, nil
 }
 
-// ClientExchange is the other side: this node logs in to another one. The first message is the answer to none.
-type ClientExchange func(message []byte) (answer []byte, err error)
+// SASLClient is the client side of a SASL exchange between nodes. Call it with an empty message to
+// get the initial response.
+type ClientExchange func(message []byte) (response []byte, err error)
 
-// NewClient logs in with the user and the password of a JAAS configuration.
-func NewClient(mechanism string, login Login) (ClientExchange, error) {
-	user, password := login.Options["username"], login.Options["password"]
+// NewSASLClient returns a PLAIN or SCRAM client that uses the username and password options of a
+// JAAS entry.
+func NewClient(mechanism string, jaas Login) (ClientExchange, error) {
+	user, password := jaas.Options["username"], jaas.Options["password"]
 	if cmp.Or(user, password) == "" {
-		return nil, fmt.Errorf("the JAAS configuration for %s has no username and password: this node needs them to log in to others", mechanism)
+		return nil, fmt.Errorf("the JAAS configuration for %s has no username and password, which are required to authenticate to other nodes", mechanism)
 	}
 	switch mechanism {
 	case Plain:
 		return func([]byte) ([]byte, error) { return []byte("\x00" + user + "\x00" + password), nil }, nil
 	case ScramSHA256, ScramSHA512:
-		return scramClient(mechanism, user, password)
+		return newScramClient(mechanism, user, password)
 	}
-	return nil, fmt.Errorf("%s is not served among nodes: set sasl.mechanism.inter.broker.protocol, or sasl.mechanism.controller.protocol, to %s, %s or %s",
+	return nil, fmt.Errorf("%s is not supported between nodes: set sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol to %s, %s or %s",
 		mechanism, Plain, ScramSHA256, ScramSHA512)
 }

@@ -7,19 +7,21 @@ import (
 	"strings"
 )
 
-// plain is SASL/PLAIN: one message, [authorization id] NUL user NUL password.
-type plain struct{ passwords map[string]string }
+// plainServer implements SASL/PLAIN (RFC 4616). The only client message is [authzid] NUL username
+// NUL password.
+type plainServer struct{ passwords map[string]string }
 
-func (p *plain) Next(message []byte) ([]byte, *Identity, error) {
+func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	parts := strings.SplitN(string(message), "\x00", 4)
 	if len(parts) != 3 {
 		return nil, nil, &AuthenticationError{Text: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))}
 	}
-	as, user, password := parts[0], parts[1], parts[2]
+	authzID, user, password := parts[0], parts[1], parts[2]
 	expected, known := p.passwords[user]
-	// Equal lengths: the time that it takes says nothing of the password, nor whether there is such a user.
-	given, right := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(expected))
-	matches := subtle.ConstantTimeCompare(given[:], right[:]) == 1
+	// Compare fixed-length hashes, so that timing reveals neither the password nor whether the user
+	// exists.
+	gotHash, wantHash := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(expected))
+	matches := subtle.ConstantTimeCompare(gotHash[:], wantHash[:]) == 1
 	switch {
 	case user == "":
 		return nil, nil, &AuthenticationError{Text: "Authentication failed: username not specified"}
@@ -27,8 +29,8 @@ func (p *plain) Next(message []byte) ([]byte, *Identity, error) {
 		return nil, nil, &AuthenticationError{Text: "Authentication failed: password not specified"}
 	case !known || !matches:
 		return nil, nil, &AuthenticationError{Text: "Authentication failed: Invalid username or password"}
-	case as != "" && as != user:
-		return nil, nil, errOtherName
+	case authzID != "" && authzID != user:
+		return nil, nil, errAuthzIDMismatch
 	}
 	return []byte{}, &Identity{Name: user}, nil
 }

@@ -14,146 +14,154 @@ import (
 	"github.com/xdg-go/scram"
 )
 
-// ScramCredential is what is stored of a password.
+// ScramCredential holds the salt and derived keys that the server stores instead of a password.
 type ScramCredential struct {
 	Salt, StoredKey, ServerKey []byte
 	Iterations                 int
 }
 
-// Iterations that a credential may have; the least is also the usual.
+// Bounds of the SCRAM iteration count. The minimum is also the default.
 const (
 	LeastIterations = 4096
 	MostIterations  = 16384
 )
 
-var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, ScramSHA512: scram.SHA512} //nolint:gochecknoglobals // a table
+var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, ScramSHA512: scram.SHA512} //nolint:gochecknoglobals // read-only table
 
-// scramExchange is SCRAM (RFC 5802). Clients of franz-go name an authorization id in their first message and not where the second
-// one repeats it. Kafka does not compare the two. The library does, so that there are two conversations with one nonce: of what came,
-// and of what such a client repeats.
-type scramExchange struct {
-	begin       func(scram.CredentialLookup) *scram.ServerConversation
-	users       scram.CredentialLookup
-	tokens      func(id string) (ScramCredential, *Identity)
-	sent, plain *scram.ServerConversation // nil before the first message
-	byToken     bool                      // the client has a delegation token, not a password
-	owner       *Identity                 // whose token that is; nil: there is no such token
+// scramServer implements SCRAM (RFC 5802). franz-go sends an authorization ID in its first message
+// but omits it from the GS2 header repeated in its final message. Kafka does not compare the
+// headers, but the scram library does. The server therefore runs two conversations with the same
+// nonce: with the header as sent, and without the authorization ID.
+type scramServer struct {
+	newConversation        func(scram.CredentialLookup) *scram.ServerConversation
+	users                  scram.CredentialLookup
+	tokens                 func(id string) (ScramCredential, *Identity)
+	asSent, withoutAuthzID *scram.ServerConversation // Nil before the first client message.
+	// The client requested delegation token authentication.
+	tokenAuth bool
+	// Owner of the delegation token; nil if the token is unknown.
+	tokenOwner *Identity
 }
 
-// errCredentials: whether there is such a user is nobody's business.
-var errCredentials = errors.New("unknown user, wrong password, or no message of SCRAM")
+// errInvalidCredentials is deliberately vague, so that it does not reveal whether a user exists.
+var errInvalidCredentials = errors.New("unknown user, wrong password, or malformed SCRAM message")
 
-func newScram(mechanism string, from Sources) func() Exchange {
-	// An unknown user gets a salt, too, always the same one, and fails where a wrong password does: names cannot be found out.
+func newScramServerFactory(mechanism string, sources Sources) func() Exchange {
+	// To hinder username enumeration, an unknown user gets a stable fake salt and fails at the same
+	// step as a wrong password.
 	var secret [32]byte
-	_, _ = rand.Read(secret[:])                                   // never fails (package crypto/rand)
-	users := func(name string) (scram.StoredCredentials, error) { //nolint:unparam // the library wants it
-		c, ok := from.Users(mechanism, name)
+	_, _ = rand.Read(secret[:])                                   // crypto/rand.Read never fails.
+	users := func(name string) (scram.StoredCredentials, error) { //nolint:unparam // signature required by the scram library
+		c, ok := sources.Users(mechanism, name)
 		if !ok || c.Iterations < LeastIterations {
 			h := hmac.New(sha256.New, secret[:])
 			h.Write([]byte(name))
 			sum := h.Sum(nil)
-			c = ScramCredential{Salt: toolsSalt(sum), StoredKey: sum, ServerKey: sum, Iterations: LeastIterations}
+			c = ScramCredential{Salt: kafkaStyleSalt(sum), StoredKey: sum, ServerKey: sum, Iterations: LeastIterations}
 		}
-		return c.stored(), nil
+		return c.toStoredCredentials(), nil
 	}
 	return func() Exchange {
 		nonce := rand.Text()
-		return &scramExchange{
+		return &scramServer{
 			users: users,
 			tokens: func(id string) (ScramCredential, *Identity) {
-				return tokenCredential(mechanism, from.Token, id)
+				return delegationTokenCredential(mechanism, sources.Token, id)
 			},
-			begin: func(lookup scram.CredentialLookup) *scram.ServerConversation {
-				server, _ := scramHashes[mechanism].NewServer(lookup) // never fails
+			newConversation: func(lookup scram.CredentialLookup) *scram.ServerConversation {
+				server, _ := scramHashes[mechanism].NewServer(lookup) // NewServer never fails.
 				return server.WithNonceGenerator(func() string { return nonce }).NewConversation()
 			},
 		}
 	}
 }
 
-// toolsSalt makes 32 random bytes a salt as Kafka's tools write it: 130 bits in digits and letters.
-func toolsSalt(random []byte) []byte {
+// kafkaStyleSalt converts 32 random bytes to the salt format of Kafka's tools: 130 bits in base 36.
+func kafkaStyleSalt(random []byte) []byte {
 	return []byte(new(big.Int).Rsh(new(big.Int).SetBytes(random), 256-130).Text(36))
 }
 
-func (c ScramCredential) stored() scram.StoredCredentials {
+func (c ScramCredential) toStoredCredentials() scram.StoredCredentials {
 	return scram.StoredCredentials{
 		KeyFactors: scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations}, StoredKey: c.StoredKey, ServerKey: c.ServerKey,
 	}
 }
 
-func (s *scramExchange) Next(message []byte) ([]byte, *Identity, error) {
-	if s.sent == nil {
-		answer, err := s.first(message)
-		return answer, nil, err
+func (s *scramServer) Next(message []byte) ([]byte, *Identity, error) {
+	if s.asSent == nil {
+		response, err := s.handleClientFirst(message)
+		return response, nil, err
 	}
-	conversation := s.sent
-	if bytes.HasPrefix(message, []byte("c=biws,")) { // "n,,"
-		conversation = s.plain
+	conversation := s.asSent
+	if bytes.HasPrefix(message, []byte("c=biws,")) { // "biws" is the base64 GS2 header "n,,".
+		conversation = s.withoutAuthzID
 	}
-	answer, err := conversation.Step(string(message))
+	response, err := conversation.Step(string(message))
 	if err != nil || !conversation.Valid() {
-		return nil, nil, errCredentials
+		return nil, nil, errInvalidCredentials
 	}
 	switch {
-	case s.byToken && s.owner == nil:
-		return nil, nil, errCredentials
-	case s.byToken:
-		return []byte(answer), s.owner, nil
+	case s.tokenAuth && s.tokenOwner == nil:
+		return nil, nil, errInvalidCredentials
+	case s.tokenAuth:
+		return []byte(response), s.tokenOwner, nil
 	}
-	return []byte(answer), &Identity{Name: conversation.Username()}, nil
+	return []byte(response), &Identity{Name: conversation.Username()}, nil
 }
 
-func (s *scramExchange) first(message []byte) ([]byte, error) {
-	parts := bytes.SplitN(message, []byte(","), 3) // n,[a=name],…
+func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {
+	// Channel binding flag, authorization ID, bare message.
+	parts := bytes.SplitN(message, []byte(","), 3)
 	lookup := s.users
 	if len(parts) == 3 && slices.Contains(strings.Split(string(parts[2]), ","), "tokenauth=true") {
-		s.byToken, lookup = true, s.lookUpToken()
+		s.tokenAuth, lookup = true, s.tokenLookup()
 	}
-	s.sent, s.plain = s.begin(lookup), s.begin(lookup)
-	if len(parts) != 3 || string(parts[0]) != "n" { // with channel binding, or against the form
-		return nil, errCredentials
+	s.asSent, s.withoutAuthzID = s.newConversation(lookup), s.newConversation(lookup)
+	// Malformed, or uses unsupported channel binding.
+	if len(parts) != 3 || string(parts[0]) != "n" {
+		return nil, errInvalidCredentials
 	}
-	answer, err := s.sent.Step(string(message))
+	response, err := s.asSent.Step(string(message))
 	if err != nil {
-		return nil, errCredentials
+		return nil, errInvalidCredentials
 	}
-	if as := s.sent.AuthzID(); as != "" && as != s.sent.Username() {
-		return nil, errOtherName
+	if authzID := s.asSent.AuthzID(); authzID != "" && authzID != s.asSent.Username() {
+		return nil, errAuthzIDMismatch
 	}
-	if _, err := s.plain.Step("n,," + string(parts[2])); err != nil {
-		return nil, errCredentials
+	if _, err := s.withoutAuthzID.Step("n,," + string(parts[2])); err != nil {
+		return nil, errInvalidCredentials
 	}
-	return []byte(answer), nil
+	return []byte(response), nil
 }
 
-// lookUpToken finds the credential of a delegation token, whose id is in the user's place. It is made anew for each login, and both
-// conversations need the same one.
-func (s *scramExchange) lookUpToken() scram.CredentialLookup {
+// tokenLookup returns a credential lookup that treats the username as a delegation token ID. It
+// caches the credential, which is freshly salted for each exchange, because both conversations must
+// use the same salt.
+func (s *scramServer) tokenLookup() scram.CredentialLookup {
 	var found ScramCredential
 	return func(id string) (scram.StoredCredentials, error) {
-		if s.owner == nil {
-			found, s.owner = s.tokens(id)
+		if s.tokenOwner == nil {
+			found, s.tokenOwner = s.tokens(id)
 		}
-		if s.owner == nil {
-			return s.users("") // nobody's: it fails as an unknown user does
+		if s.tokenOwner == nil {
+			return s.users("") // An unknown token fails like an unknown user.
 		}
-		return found.stored(), nil
+		return found.toStoredCredentials(), nil
 	}
 }
 
-func scramClient(mechanism, user, password string) (ClientExchange, error) {
-	client, err := scramHashes[mechanism].NewClientUnprepped(user, password, "") // Java does not prepare them either
+func newScramClient(mechanism, user, password string) (ClientExchange, error) {
+	// Like Kafka, skip SASLprep.
+	client, err := scramHashes[mechanism].NewClientUnprepped(user, password, "")
 	if err != nil {
-		return nil, errors.New("the user's name cannot be used for SCRAM")
+		return nil, errors.New("invalid SCRAM username")
 	}
 	conversation := client.NewConversation()
 	return func(message []byte) ([]byte, error) {
-		answer, err := conversation.Step(string(message))
+		response, err := conversation.Step(string(message))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", mechanism, err)
 		}
-		return []byte(answer), nil
+		return []byte(response), nil
 	}, nil
 }

@@ -14,28 +14,29 @@ import (
 	"minikafka/metadata"
 )
 
-// Forms of kafka-storage's --add-scram.
+// Patterns for the --add-scram argument of kafka-storage.
 //
-//nolint:gochecknoglobals // never changed
+//nolint:gochecknoglobals // read-only
 var (
-	newUser       = lazyRegexp(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
-	newUserOption = lazyRegexp(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
+	addScramPattern       = lazyRegexp(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
+	addScramOptionPattern = lazyRegexp(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
 )
 
-// NewUser reads SCRAM-SHA-256=[name=alice,password=pw,iterations=8192], or with salt and saltedpassword in Base64 in the password's
-// place. Errors never show the password.
+// ParseScramUser parses an --add-scram argument, such as
+// SCRAM-SHA-256=[name=alice,password=pw,iterations=8192]. Base64 salt and saltedpassword options
+// may replace password. Errors never include the password.
 func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
-	m := newUser().FindStringSubmatch(text)
+	m := addScramPattern().FindStringSubmatch(text)
 	if m == nil {
-		return nil, errors.New("a new user is written SCRAM-SHA-256=[name=alice,password=…]")
+		return nil, errors.New("invalid SCRAM user: expected SCRAM-SHA-256=[name=alice,password=…]")
 	}
 	options := map[string]string{"iterations": strconv.Itoa(LeastIterations)}
-	for _, o := range newUserOption().FindAllStringSubmatch(m[2], -1) {
+	for _, o := range addScramOptionPattern().FindAllStringSubmatch(m[2], -1) {
 		options[o[1]] = o[2] + o[3]
 	}
 	name := options["name"]
 	if name == "" {
-		return nil, errors.New("You must supply 'name' to add-scram") //nolint:staticcheck // Kafka's text
+		return nil, errors.New("You must supply 'name' to add-scram") //nolint:staticcheck // matches Kafka's message
 	}
 	iterations, err := strconv.ParseInt(options["iterations"], 10, 32)
 	if err != nil || iterations < LeastIterations || iterations > MostIterations {
@@ -43,29 +44,30 @@ func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	}
 	salt, err := base64.StdEncoding.DecodeString(options["salt"])
 	if err != nil {
-		return nil, fmt.Errorf("user %s: the salt is not Base64", name)
+		return nil, fmt.Errorf("user %s: salt is not valid base64", name)
 	}
 	if len(salt) == 0 {
 		salt = []byte(rand.Text())
 	}
-	password, given := options["password"], options["saltedpassword"]
-	if (password == "") == (given == "") {
-		return nil, fmt.Errorf("user %s: one of password and saltedpassword must be given", name)
+	password, saltedBase64 := options["password"], options["saltedpassword"]
+	if (password == "") == (saltedBase64 == "") {
+		return nil, fmt.Errorf("user %s: exactly one of password and saltedpassword must be given", name)
 	}
 	if config.HasPlaceholder(password) {
 		return nil, fmt.Errorf("user %s: password contains an unresolved ${...} placeholder; pass the password itself, or salt and saltedpassword", name)
 	}
 	id, salted, err := saltPassword(m[1], password, salt, int(iterations))
-	if given != "" {
-		salted, err = base64.StdEncoding.DecodeString(given)
+	if saltedBase64 != "" {
+		salted, err = base64.StdEncoding.DecodeString(saltedBase64)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("user %s: the salted password cannot be used", name)
+		return nil, fmt.Errorf("user %s: invalid salted password", name)
 	}
 	return metadata.NewScramCredential(name, id, salt, salted, int32(iterations)), nil
 }
 
-// UserOf is the user as whom a login with SCRAM comes to others; nil: it is another mechanism's.
+// ScramCredentialFromJAAS derives a credential from the username and password of a JAAS entry. It
+// returns nil if mechanism is not SCRAM.
 func UserOf(mechanism string, l Login) *metadata.UserScramCredentialRecord {
 	if mechanism != ScramSHA256 && mechanism != ScramSHA512 {
 		return nil
@@ -78,7 +80,8 @@ func UserOf(mechanism string, l Login) *metadata.UserScramCredentialRecord {
 	return metadata.NewScramCredential(l.Options["username"], id, salt, salted, LeastIterations)
 }
 
-// saltPassword is the slow part of SCRAM, and the mechanism's number in the metadata.
+// saltPassword runs PBKDF2, which is deliberately slow. It also returns the mechanism's ID in
+// metadata records.
 func saltPassword(mechanism, password string, salt []byte, iterations int) (id int8, salted []byte, err error) {
 	if mechanism == ScramSHA512 {
 		salted, err = pbkdf2.Key(sha512.New, password, salt, iterations, sha512.Size)

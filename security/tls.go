@@ -12,15 +12,15 @@ import (
 	"minikafka/config"
 )
 
-// ServerTLS is what a listener speaks TLS with. v is the listener's view of the configuration (config.Values.Listener);
-// clientAuth is none, requested or required.
+// ServerTLS returns a listener's TLS configuration. v must come from config.Values.Listener.
+// clientAuth is "none", "requested" or "required".
 func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config, error) {
-	c, roots, err := common(v, read)
+	c, roots, err := baseTLSConfig(v, read)
 	if err != nil {
 		return nil, err
 	}
 	if len(c.Certificates) == 0 {
-		return nil, errors.New("TLS needs a certificate: set ssl.keystore.location and ssl.keystore.password, or the keys of ssl.keystore.type=PEM")
+		return nil, errors.New("TLS requires a certificate: set ssl.keystore.location and ssl.keystore.password, or configure a keystore with ssl.keystore.type=PEM")
 	}
 	c.ClientCAs = roots
 	switch clientAuth {
@@ -32,38 +32,43 @@ func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config,
 	return c, nil
 }
 
-// ClientTLS is what is spoken to a host, whose name or IP address its certificate must have; "": any.
+// ClientTLS returns the TLS configuration for connecting to host, a DNS name or IP address. An
+// empty host disables hostname verification.
 func ClientTLS(v *config.Values, host string, read ReadFile) (*tls.Config, error) {
-	c, roots, err := common(v, read)
+	c, roots, err := baseTLSConfig(v, read)
 	if err != nil {
 		return nil, err
 	}
-	checksName := config.Get(v, config.SSLEndpointIdentificationAlgorithm) != ""
+	verifyHostname := config.Get(v, config.SSLEndpointIdentificationAlgorithm) != ""
 	c.ServerName = host
-	c.InsecureSkipVerify = true // VerifyConnection does it, as Java: Go's own check refuses names that stand in the subject alone
+	// VerifyConnection verifies instead: Go rejects hostnames that appear only in the CN, but Java
+	// accepts them.
+	c.InsecureSkipVerify = true
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		state.ServerName = cmp.Or(state.ServerName, host) // the state has none of a host that was dialled by its IP address
-		return verifyServer(state, roots, checksName)
+		// ServerName is empty when dialing an IP address.
+		state.ServerName = cmp.Or(state.ServerName, host)
+		return verifyServer(state, roots, verifyHostname)
 	}
 	return c, nil
 }
 
-// VerifyOwn is an error where a broker would refuse its own certificate: then no two of them could talk.
+// VerifyOwnCertificate returns an error if the broker's truststore rejects the broker's own
+// certificate, which would break inter-broker connections.
 func VerifyOwn(server, client *tls.Config) error {
 	for _, c := range server.Certificates {
-		chain, err := certificatesOf(c)
+		chain, err := parseCertificateChain(c)
 		if err != nil {
 			return err
 		}
 		if err := client.VerifyConnection(tls.ConnectionState{PeerCertificates: chain}); err != nil {
-			return fmt.Errorf("the broker's own certificate (%s) is not trusted by its own trust store, so that brokers could not talk to each other: %w",
+			return fmt.Errorf("the broker's certificate (%s) is not trusted by its own trust store, so inter-broker connections would fail: %w",
 				DistinguishedName(c.Leaf), err)
 		}
 	}
 	return nil
 }
 
-func certificatesOf(c tls.Certificate) (chain []*x509.Certificate, err error) {
+func parseCertificateChain(c tls.Certificate) (chain []*x509.Certificate, err error) {
 	for _, der := range c.Certificate {
 		parsed, err := x509.ParseCertificate(der)
 		if err != nil {
@@ -74,46 +79,47 @@ func certificatesOf(c tls.Certificate) (chain []*x509.Certificate, err error) {
 	return chain, nil
 }
 
-func verifyServer(state tls.ConnectionState, roots *x509.CertPool, checksName bool) error {
+func verifyServer(state tls.ConnectionState, roots *x509.CertPool, verifyHostname bool) error {
 	leaf := state.PeerCertificates[0]
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range state.PeerCertificates[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between}); err != nil {
+	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates}); err != nil {
 		return err
 	}
-	if !checksName || state.ServerName == "" {
+	if !verifyHostname || state.ServerName == "" {
 		return nil
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 && strings.EqualFold(leaf.Subject.CommonName, state.ServerName) {
-		return nil // as Java: keytool's certificates have no other name unless one is asked for
+		return nil // Fall back to the CN like Java; keytool adds no SANs by default.
 	}
 	return leaf.VerifyHostname(state.ServerName)
 }
 
-// common is what both sides of a connection need; roots is nil for those of the system.
-func common(v *config.Values, read ReadFile) (c *tls.Config, roots *x509.CertPool, err error) {
+// baseTLSConfig returns the TLS settings shared by clients and servers. A nil roots selects the
+// system roots.
+func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, roots *x509.CertPool, err error) {
 	c = &tls.Config{MinVersion: tls.VersionTLS12}
-	if c.Certificates, err = keyStore(v, read); err != nil {
+	if c.Certificates, err = loadKeyStore(v, read); err != nil {
 		return nil, nil, err
 	}
-	if roots, err = trustStore(v, read); err != nil {
+	if roots, err = loadTrustStore(v, read); err != nil {
 		return nil, nil, err
 	}
-	if err = setVersions(c, config.Get(v, config.SSLEnabledProtocols)); err != nil {
+	if err = setTLSVersions(c, config.Get(v, config.SSLEnabledProtocols)); err != nil {
 		return nil, nil, err
 	}
-	return c, roots, setSuites(c, config.Get(v, config.SSLCipherSuites))
+	return c, roots, setCipherSuites(c, config.Get(v, config.SSLCipherSuites))
 }
 
-func setVersions(c *tls.Config, protocols []string) error {
+func setTLSVersions(c *tls.Config, protocols []string) error {
 	known := map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
 	var versions []uint16
 	for _, p := range protocols {
 		version, ok := known[p]
 		if !ok {
-			return fmt.Errorf("ssl.enabled.protocols: %s is not spoken here, only TLSv1.2 and TLSv1.3", p)
+			return fmt.Errorf("ssl.enabled.protocols: %s is not supported; use TLSv1.2 or TLSv1.3", p)
 		}
 		versions = append(versions, version)
 	}
@@ -123,29 +129,30 @@ func setVersions(c *tls.Config, protocols []string) error {
 	return nil
 }
 
-// setSuites: those of TLS 1.3 cannot be chosen one by one in Go. A list without any of them means TLS 1.2 alone, as in Java.
-func setSuites(c *tls.Config, names []string) error {
+// setCipherSuites applies ssl.cipher.suites. Go cannot enable TLS 1.3 suites individually. As in
+// Java, a list without a TLS 1.3 suite disables TLS 1.3.
+func setCipherSuites(c *tls.Config, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	old, has13 := []uint16{}, false
+	tls12Suites, has13 := []uint16{}, false
 	for _, name := range names {
 		i := slices.IndexFunc(tls.CipherSuites(), func(s *tls.CipherSuite) bool { return s.Name == name })
 		if i < 0 {
-			return fmt.Errorf("ssl.cipher.suites: %s is not known here, or not safe", name)
+			return fmt.Errorf("ssl.cipher.suites: %s is unknown or insecure", name)
 		}
 		suite := tls.CipherSuites()[i]
 		if slices.Contains(suite.SupportedVersions, tls.VersionTLS12) {
-			old = append(old, suite.ID)
+			tls12Suites = append(tls12Suites, suite.ID)
 		} else {
 			has13 = true
 		}
 	}
-	c.CipherSuites = old
+	c.CipherSuites = tls12Suites
 	if !has13 {
 		c.MaxVersion = tls.VersionTLS12
 	}
-	if len(old) == 0 {
+	if len(tls12Suites) == 0 {
 		c.MinVersion = tls.VersionTLS13
 	}
 	if c.MaxVersion != 0 && c.MinVersion > c.MaxVersion {
@@ -154,25 +161,26 @@ func setSuites(c *tls.Config, names []string) error {
 	return nil
 }
 
-// Renamed is what a new certificate changes that clients may rely on; "": nothing. Kafka keeps the old one then.
-func Renamed(v *config.Values, old, now *tls.Config) string {
-	was, is := old.Certificates[0].Leaf, now.Certificates[0].Leaf
-	if !config.Get(v, config.SSLAllowDNChanges) && DistinguishedName(was) != DistinguishedName(is) {
-		return fmt.Sprintf("its name is %s and not %s (ssl.allow.dn.changes)", DistinguishedName(is), DistinguishedName(was))
+// CertificateIdentityChange describes a disallowed DN or SAN change between two certificates, or
+// returns "" if there is none. As in Kafka, such a change must prevent the certificate reload.
+func Renamed(v *config.Values, old, updated *tls.Config) string {
+	oldLeaf, newLeaf := old.Certificates[0].Leaf, updated.Certificates[0].Leaf
+	if !config.Get(v, config.SSLAllowDNChanges) && DistinguishedName(oldLeaf) != DistinguishedName(newLeaf) {
+		return fmt.Sprintf("distinguished name changed to %s from %s (ssl.allow.dn.changes)", DistinguishedName(newLeaf), DistinguishedName(oldLeaf))
 	}
 	if config.Get(v, config.SSLAllowSANChanges) {
 		return ""
 	}
-	has := hostNames(is)
-	for _, name := range hostNames(was) {
-		if !slices.Contains(has, name) {
-			return fmt.Sprintf("it lacks the host name %s (ssl.allow.san.changes)", name)
+	newNames := subjectAltNames(newLeaf)
+	for _, name := range subjectAltNames(oldLeaf) {
+		if !slices.Contains(newNames, name) {
+			return fmt.Sprintf("subject alternative name %s was removed (ssl.allow.san.changes)", name)
 		}
 	}
 	return ""
 }
 
-func hostNames(c *x509.Certificate) []string {
+func subjectAltNames(c *x509.Certificate) []string {
 	names := slices.Clone(c.DNSNames)
 	for _, ip := range c.IPAddresses {
 		names = append(names, ip.String())

@@ -10,8 +10,9 @@ import (
 	"minikafka/config"
 )
 
-// stores are what keytool of Java 17 (JKS, PKCS12) and openssl (PEM) wrote.
-func stores(kind string, more map[string]string) *config.Values {
+// keystoreConfig returns a configuration for the stores in testdata, which were created by Java
+// 17's keytool (JKS, PKCS12) and OpenSSL (PEM).
+func keystoreConfig(kind string, overrides map[string]string) *config.Values {
 	props := map[string]string{
 		"ssl.keystore.location": "testdata/" + kind + ".keystore", "ssl.truststore.location": "testdata/" + kind + ".truststore",
 		"ssl.keystore.password": "storepass", "ssl.truststore.password": "storepass", "ssl.key.password": "keypass1",
@@ -22,16 +23,16 @@ func stores(kind string, more map[string]string) *config.Values {
 			"ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM", "ssl.key.password": "keypass1",
 		}
 	}
-	for name, value := range more {
+	for name, value := range overrides {
 		props[name] = value
 	}
 	return config.New(props)
 }
 
-// A certificate that signed itself is in both stores: whoever reads them trusts itself.
-func TestStoresOfEveryKindAreRead(t *testing.T) {
+// Each keystore and its truststore hold the same self-signed certificate.
+func TestLoadKeyStoreSupportsAllFormats(t *testing.T) {
 	for _, kind := range []string{"JKS", "PKCS12", "PEM"} {
-		v := stores(kind, nil)
+		v := keystoreConfig(kind, nil)
 		server, err := ServerTLS(v, "required", os.ReadFile)
 		require.NoError(t, err, kind)
 		require.Equal(t, tls.RequireAndVerifyClientCert, server.ClientAuth)
@@ -39,19 +40,19 @@ func TestStoresOfEveryKindAreRead(t *testing.T) {
 		client, err := ClientTLS(v, "", os.ReadFile)
 		require.NoError(t, err, kind)
 		require.NoError(t, VerifyOwn(server, client), kind)
-		other, err := ClientTLS(stores(map[string]string{"JKS": "PEM", "PEM": "PKCS12", "PKCS12": "JKS"}[kind], nil), "", os.ReadFile)
+		other, err := ClientTLS(keystoreConfig(map[string]string{"JKS": "PEM", "PEM": "PKCS12", "PKCS12": "JKS"}[kind], nil), "", os.ReadFile)
 		require.NoError(t, err)
 		require.ErrorContains(t, VerifyOwn(server, other), "not trusted by its own trust store")
 	}
 }
 
-func TestATrustStoreInJKSNeedsNoPassword(t *testing.T) {
-	pool, err := trustStore(stores("JKS", map[string]string{"ssl.truststore.password": ""}), os.ReadFile)
+func TestJKSTrustStoreLoadsWithoutPassword(t *testing.T) {
+	pool, err := loadTrustStore(keystoreConfig("JKS", map[string]string{"ssl.truststore.password": ""}), os.ReadFile)
 	require.NoError(t, err)
 	require.NotNil(t, pool)
 }
 
-func TestKeysAsTextAreRead(t *testing.T) {
+func TestServerTLSLoadsInlinePEM(t *testing.T) {
 	text, err := os.ReadFile("testdata/PEM.keystore")
 	require.NoError(t, err)
 	server, err := ServerTLS(config.New(map[string]string{
@@ -62,49 +63,49 @@ func TestKeysAsTextAreRead(t *testing.T) {
 	require.NotNil(t, server.ClientCAs)
 }
 
-// What is wrong is said with the property or the file, and never with a password.
-func TestWrongStoresAreRefusedWithTheRemedy(t *testing.T) {
+// Errors must name the config or file and must not include a password.
+func TestServerTLSRejectsInvalidConfigWithoutLeakingPasswords(t *testing.T) {
 	for _, c := range []struct {
 		kind, name, value, text string
 	}{
 		{"JKS", "ssl.keystore.location", "", "set ssl.keystore.location"},
 		{"JKS", "ssl.keystore.location", "testdata/none", "ssl.keystore.location"},
 		{"JKS", "ssl.keystore.location", "testdata/JKS.truststore", "no private key"},
-		{"JKS", "ssl.keystore.password", "geheim", "testdata/JKS.keystore"},
-		{"JKS", "ssl.key.password", "geheim", "ssl.key.password"},
-		{"JKS", "ssl.truststore.password", "geheim", "testdata/JKS.truststore"},
-		{"PKCS12", "ssl.keystore.password", "geheim", "testdata/PKCS12.keystore"},
+		{"JKS", "ssl.keystore.password", "s3cret", "testdata/JKS.keystore"},
+		{"JKS", "ssl.key.password", "s3cret", "ssl.key.password"},
+		{"JKS", "ssl.truststore.password", "s3cret", "testdata/JKS.truststore"},
+		{"PKCS12", "ssl.keystore.password", "s3cret", "testdata/PKCS12.keystore"},
 		{"PKCS12", "ssl.keystore.password", "", "password is not specified"},
 		{"PKCS12", "ssl.truststore.location", "testdata/PKCS12.keystore", "testdata/PKCS12.keystore"},
-		{"PEM", "ssl.key.password", "geheim", "testdata/PEM.keystore"},
-		{"PEM", "ssl.keystore.password", "geheim", "cannot be specified with PEM"},
+		{"PEM", "ssl.key.password", "s3cret", "testdata/PEM.keystore"},
+		{"PEM", "ssl.keystore.password", "s3cret", "cannot be specified with PEM"},
 		{"PEM", "ssl.truststore.location", "testdata/names.tsv", "no certificate"},
 		{"PEM", "ssl.keystore.location", "testdata/PEM.truststore", "0 private keys"},
 		{"PEM", "ssl.enabled.protocols", "TLSv1.1", "TLSv1.1"},
 		{"PEM", "ssl.cipher.suites", "TLS_RSA_WITH_RC4_128_SHA", "TLS_RSA_WITH_RC4_128_SHA"},
 	} {
-		_, err := ServerTLS(stores(c.kind, map[string]string{c.name: c.value}), "none", os.ReadFile)
+		_, err := ServerTLS(keystoreConfig(c.kind, map[string]string{c.name: c.value}), "none", os.ReadFile)
 		require.ErrorContains(t, err, c.text, "%s %s=%s", c.kind, c.name, c.value)
-		require.NotContains(t, err.Error(), "geheim")
+		require.NotContains(t, err.Error(), "s3cret")
 		require.NotContains(t, err.Error(), "storepass")
 	}
 }
 
-func TestCipherSuitesDecideTheVersions(t *testing.T) {
+func TestCipherSuitesRestrictTLSVersions(t *testing.T) {
 	for suites, versions := range map[string][2]uint16{
 		"":                       {tls.VersionTLS12, tls.VersionTLS13},
 		"TLS_AES_128_GCM_SHA256": {tls.VersionTLS13, tls.VersionTLS13},
 		"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256":                        {tls.VersionTLS12, tls.VersionTLS12},
 		"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_AES_128_GCM_SHA256": {tls.VersionTLS12, tls.VersionTLS13},
 	} {
-		c, err := ServerTLS(stores("PEM", map[string]string{"ssl.cipher.suites": suites}), "none", os.ReadFile)
+		c, err := ServerTLS(keystoreConfig("PEM", map[string]string{"ssl.cipher.suites": suites}), "none", os.ReadFile)
 		require.NoError(t, err)
 		require.Equal(t, versions, [2]uint16{c.MinVersion, c.MaxVersion}, suites)
 	}
 }
 
-// Whatever lies in the files, there is an error or a certificate, and no panic.
-func FuzzStores(f *testing.F) {
+// Loading arbitrary keystore and truststore contents must not panic.
+func FuzzKeyStores(f *testing.F) {
 	for _, kind := range []string{"JKS", "PKCS12", "PEM"} {
 		for _, side := range []string{".keystore", ".truststore"} {
 			text, err := os.ReadFile("testdata/" + kind + side)
@@ -117,19 +118,19 @@ func FuzzStores(f *testing.F) {
 		if isPEM {
 			kind = "PEM"
 		}
-		v := stores(kind, nil)
+		v := keystoreConfig(kind, nil)
 		read := func(string) ([]byte, error) { return content, nil }
-		_, _ = keyStore(v, read)
-		_, _ = trustStore(v, read)
+		_, _ = loadKeyStore(v, read)
+		_, _ = loadTrustStore(v, read)
 	})
 }
 
-// Go tells no server name where a node was dialled by its IP address.
-func TestACertificateMustHaveTheAddressThatWasDialled(t *testing.T) {
-	server, err := ServerTLS(stores("PEM", nil), "none", os.ReadFile)
+// crypto/tls reports no server name for a connection dialed by IP address.
+func TestClientTLSVerifiesDialedIPAddress(t *testing.T) {
+	server, err := ServerTLS(keystoreConfig("PEM", nil), "none", os.ReadFile)
 	require.NoError(t, err)
 	for host, ok := range map[string]bool{"": true, "10.0.0.9": false} {
-		client, err := ClientTLS(stores("PEM", nil), host, os.ReadFile)
+		client, err := ClientTLS(keystoreConfig("PEM", nil), host, os.ReadFile)
 		require.NoError(t, err)
 		require.Equal(t, ok, VerifyOwn(server, client) == nil, host)
 	}

@@ -3,7 +3,7 @@ package security
 import (
 	"bytes"
 	"crypto"
-	"crypto/sha1" //nolint:gosec // what the format has
+	"crypto/sha1" //nolint:gosec // the JKS format requires SHA-1
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -19,21 +19,22 @@ import (
 	"minikafka/config"
 )
 
-// ReadFile reads a store: os.ReadFile.
+// ReadFile reads a keystore or truststore file. It is normally os.ReadFile.
 type ReadFile func(name string) ([]byte, error)
 
-// keyStore is the broker's own certificates, each with its chain and key; none where nothing is configured.
-func keyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
+// loadKeyStore returns the configured certificates with their chains and private keys, or nil if no
+// keystore is configured.
+func loadKeyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
 	location, inline := config.Get(v, config.SSLKeystoreLocation), string(config.Get(v, config.SSLKeystoreKey))
 	password, keyPassword := string(config.Get(v, config.SSLKeystorePassword)), string(config.Get(v, config.SSLKeyPassword))
 	isPEM := config.Get(v, config.SSLKeystoreType) == "PEM"
 	switch {
 	case inline != "" && !isPEM:
-		return nil, errors.New("ssl.keystore.key is given: that needs ssl.keystore.type=PEM")
+		return nil, errors.New("ssl.keystore.key requires ssl.keystore.type=PEM")
 	case isPEM && password != "":
-		return nil, errors.New("SSL key store password cannot be specified with PEM format, only key password may be specified.") //nolint:staticcheck // Kafka's text
+		return nil, errors.New("SSL key store password cannot be specified with PEM format, only key password may be specified.") //nolint:staticcheck // matches Kafka's message
 	case inline != "":
-		return named("ssl.keystore.key and ssl.keystore.certificate.chain")(
+		return withErrorPrefix("ssl.keystore.key and ssl.keystore.certificate.chain")(
 			pemKeyPair([]byte(inline+"\n"+string(config.Get(v, config.SSLCertificateChain))), keyPassword))
 	case location == "":
 		return nil, nil
@@ -42,27 +43,27 @@ func keyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ssl.keystore.location: %w", err)
 	}
-	in := named("key store " + location)
+	wrap := withErrorPrefix("key store " + location)
 	switch {
 	case isPEM:
-		return in(pemKeyPair(file, keyPassword))
+		return wrap(pemKeyPair(file, keyPassword))
 	case password == "":
-		return nil, errors.New("SSL key store is specified, but key store password is not specified.") //nolint:staticcheck // Kafka's text
+		return nil, errors.New("SSL key store is specified, but key store password is not specified.") //nolint:staticcheck // matches Kafka's message
 	case isJKS(file):
 		if keyPassword == "" {
 			keyPassword = password
 		}
-		return in(jksKeyPairs(file, password, keyPassword))
+		return wrap(jksKeyPairs(file, password, keyPassword))
 	}
-	key, leaf, others, err := pkcs12.DecodeChain(file, password)
+	key, leaf, chain, err := pkcs12.DecodeChain(file, password)
 	if err != nil {
-		return in(nil, err)
+		return wrap(nil, err)
 	}
-	return in(keyPair(key, append([]*x509.Certificate{leaf}, others...)))
+	return wrap(buildKeyPair(key, append([]*x509.Certificate{leaf}, chain...)))
 }
 
-// named puts the store's name before an error.
-func named(store string) func([]tls.Certificate, error) ([]tls.Certificate, error) {
+// withErrorPrefix returns a function that prefixes a load error with the keystore's name.
+func withErrorPrefix(store string) func([]tls.Certificate, error) ([]tls.Certificate, error) {
 	return func(pairs []tls.Certificate, err error) ([]tls.Certificate, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", store, err)
@@ -71,7 +72,8 @@ func named(store string) func([]tls.Certificate, error) ([]tls.Certificate, erro
 	}
 }
 
-// isJKS looks at the first bytes: keytool writes PKCS12 files while Kafka's default type says JKS.
+// isJKS checks for the JKS magic number. The configured type is unreliable: keytool writes PKCS12
+// by default, while Kafka's default type is JKS.
 func isJKS(file []byte) bool { return bytes.HasPrefix(file, []byte{0xfe, 0xed, 0xfe, 0xed}) }
 
 func jksKeyPairs(file []byte, password, keyPassword string) (pairs []tls.Certificate, err error) {
@@ -85,7 +87,7 @@ func jksKeyPairs(file []byte, password, keyPassword string) (pairs []tls.Certifi
 		}
 		entry, err := store.GetPrivateKeyEntry(alias, []byte(keyPassword))
 		if err != nil {
-			return nil, fmt.Errorf("key %s: %w (has it a password of its own? ssl.key.password)", alias, err)
+			return nil, fmt.Errorf("failed to decrypt key %s: %w (set ssl.key.password if the key has its own password)", alias, err)
 		}
 		key, err := x509.ParsePKCS8PrivateKey(entry.PrivateKey)
 		if err != nil {
@@ -99,23 +101,23 @@ func jksKeyPairs(file []byte, password, keyPassword string) (pairs []tls.Certifi
 			}
 			chain = append(chain, parsed)
 		}
-		pair, err := keyPair(key, chain)
+		pair, err := buildKeyPair(key, chain)
 		if err != nil {
 			return nil, fmt.Errorf("key %s: %w", alias, err)
 		}
 		pairs = append(pairs, pair...)
 	}
 	if pairs == nil {
-		return nil, errors.New("there is no private key in it")
+		return nil, errors.New("no private key found")
 	}
 	return pairs, nil
 }
 
-// keyPair finds a key's certificate, and orders those that signed it behind it.
-func keyPair(key any, certificates []*x509.Certificate) ([]tls.Certificate, error) {
+// buildKeyPair finds the leaf certificate for key and orders its chain from leaf to root.
+func buildKeyPair(key any, certificates []*x509.Certificate) ([]tls.Certificate, error) {
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("a key of type %T cannot sign", key)
+		return nil, fmt.Errorf("unsupported private key type %T", key)
 	}
 	pair := tls.Certificate{PrivateKey: key}
 	for _, c := range certificates {
@@ -125,18 +127,18 @@ func keyPair(key any, certificates []*x509.Certificate) ([]tls.Certificate, erro
 		}
 	}
 	if pair.Leaf == nil {
-		return nil, errors.New("no certificate in it belongs to the private key")
+		return nil, errors.New("no certificate matches the private key")
 	}
 	for next := pair.Leaf; next != nil && len(pair.Certificate) < len(certificates); {
 		pair.Certificate = append(pair.Certificate, next.Raw)
-		next = issuer(next, certificates)
+		next = findIssuer(next, certificates)
 	}
 	return []tls.Certificate{pair}, nil
 }
 
-// issuer is the certificate that signed c; nil where it is not there, or c signed itself.
-func issuer(c *x509.Certificate, among []*x509.Certificate) *x509.Certificate {
-	for _, other := range among {
+// findIssuer returns the issuer of c among candidates, or nil if it is absent or c is self-signed.
+func findIssuer(c *x509.Certificate, candidates []*x509.Certificate) *x509.Certificate {
+	for _, other := range candidates {
 		if other != c && bytes.Equal(c.RawIssuer, other.RawSubject) && !bytes.Equal(c.RawIssuer, c.RawSubject) {
 			return other
 		}
@@ -159,7 +161,7 @@ func pemKeyPair(text []byte, keyPassword string) ([]tls.Certificate, error) {
 		case "ENCRYPTED PRIVATE KEY":
 			key, err = pkcs8.ParsePKCS8PrivateKey(block.Bytes, []byte(keyPassword))
 		case "RSA PRIVATE KEY", "EC PRIVATE KEY":
-			err = fmt.Errorf("%s is not read, only PKCS#8: openssl pkcs8 -topk8 converts it", block.Type)
+			err = fmt.Errorf("%s is not supported; convert the key to PKCS#8 with openssl pkcs8 -topk8", block.Type)
 		default:
 			continue
 		}
@@ -169,13 +171,13 @@ func pemKeyPair(text []byte, keyPassword string) ([]tls.Certificate, error) {
 		keys = append(keys, key)
 	}
 	if len(keys) != 1 {
-		return nil, fmt.Errorf("%d private keys are in it, and not one", len(keys))
+		return nil, fmt.Errorf("found %d private keys, expected exactly one", len(keys))
 	}
 	certificates, err := pemCertificates(text)
 	if err != nil {
 		return nil, err
 	}
-	return keyPair(keys[0], certificates)
+	return buildKeyPair(keys[0], certificates)
 }
 
 func pemCertificates(text []byte) (certificates []*x509.Certificate, err error) {
@@ -194,14 +196,15 @@ func pemCertificates(text []byte) (certificates []*x509.Certificate, err error) 
 		certificates = append(certificates, c)
 	}
 	if certificates == nil {
-		return nil, errors.New("there is no certificate in it")
+		return nil, errors.New("no certificate found in PEM data")
 	}
 	return certificates, nil
 }
 
-// trustStore is the certificates that are trusted; nil, those of the system, where nothing is configured.
-func trustStore(v *config.Values, read ReadFile) (*x509.CertPool, error) {
-	certificates, err := trusted(v, read)
+// loadTrustStore returns the trusted certificates. If no truststore is configured it returns nil,
+// which selects the system roots.
+func loadTrustStore(v *config.Values, read ReadFile) (*x509.CertPool, error) {
+	certificates, err := loadTrustedCertificates(v, read)
 	if err != nil || certificates == nil {
 		return nil, err
 	}
@@ -212,15 +215,15 @@ func trustStore(v *config.Values, read ReadFile) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-func trusted(v *config.Values, read ReadFile) ([]*x509.Certificate, error) {
+func loadTrustedCertificates(v *config.Values, read ReadFile) ([]*x509.Certificate, error) {
 	location, inline := config.Get(v, config.SSLTruststoreLocation), string(config.Get(v, config.SSLTruststoreCertificates))
 	password := string(config.Get(v, config.SSLTruststorePassword))
 	isPEM := config.Get(v, config.SSLTruststoreType) == "PEM"
 	switch {
 	case isPEM && password != "":
-		return nil, errors.New("SSL trust store password cannot be specified for PEM format.") //nolint:staticcheck // Kafka's text
+		return nil, errors.New("SSL trust store password cannot be specified for PEM format.") //nolint:staticcheck // matches Kafka's message
 	case inline != "" && !isPEM:
-		return nil, errors.New("ssl.truststore.certificates is given: that needs ssl.truststore.type=PEM")
+		return nil, errors.New("ssl.truststore.certificates requires ssl.truststore.type=PEM")
 	case inline != "":
 		certificates, err := pemCertificates([]byte(inline))
 		if err != nil {
@@ -244,7 +247,7 @@ func trusted(v *config.Values, read ReadFile) ([]*x509.Certificate, error) {
 		certificates, err = pkcs12.DecodeTrustStore(file, password)
 	}
 	if err == nil && len(certificates) == 0 {
-		err = errors.New("there is no trusted certificate in it (keytool -importcert puts one in)")
+		err = errors.New("no trusted certificate found; add one with keytool -importcert")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trust store %s: %w", location, err)
@@ -252,14 +255,14 @@ func trusted(v *config.Values, read ReadFile) ([]*x509.Certificate, error) {
 	return certificates, nil
 }
 
-// loadJKS looks first whether the file is whole and the password right: the library takes as much memory as a broken file
-// names. Without a password nothing says so.
+// loadJKS verifies the integrity digest before parsing, because the library allocates any length
+// that a corrupt file declares. Without a password the digest cannot be verified.
 func loadJKS(file []byte, password string) (store keystore.KeyStore, err error) {
 	content := len(file) - sha1.Size
 	if content < 0 {
 		return store, io.ErrUnexpectedEOF
 	}
-	digest := sha1.New() //nolint:gosec // what the format has
+	digest := sha1.New() //nolint:gosec // the JKS format requires SHA-1
 	for _, c := range utf16.Encode([]rune(password)) {
 		digest.Write([]byte{byte(c >> 8), byte(c)})
 	}
@@ -267,7 +270,7 @@ func loadJKS(file []byte, password string) (store keystore.KeyStore, err error) 
 	digest.Write(file[:content])
 	sum := digest.Sum(nil)
 	if password != "" && !bytes.Equal(sum, file[content:]) {
-		return store, errors.New("the password is wrong, or the file is damaged")
+		return store, errors.New("wrong password or corrupt JKS file")
 	}
 	store = keystore.New(keystore.WithOrderedAliases())
 	return store, store.Load(bytes.NewReader(append(bytes.Clone(file[:content]), sum...)), []byte(password))
@@ -283,7 +286,7 @@ func jksCertificates(file []byte, password string) (certificates []*x509.Certifi
 		if entry, err := store.GetTrustedCertificateEntry(alias); err == nil {
 			content = entry.Certificate.Content
 		} else if chain, err := store.GetPrivateKeyEntryCertificateChain(alias); err == nil && len(chain) > 0 {
-			content = chain[0].Content // Java trusts the store's own certificates
+			content = chain[0].Content // Java also trusts the certificates of private key entries.
 		}
 		c, err := x509.ParseCertificate(content)
 		if err != nil {

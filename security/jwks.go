@@ -1,0 +1,137 @@
+package security
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"minikafka/config"
+)
+
+// JWKSFetcher downloads the key set at address and must enforce its own timeout. For HTTPS, trust
+// holds the same ssl.truststore.* configs as a listener.
+type Fetch func(address *url.URL, trust *config.Values) ([]byte, error)
+
+// jwksCache caches the public keys that verify token signatures. Issuers rotate keys, so
+// authentication refreshes the cache when it is stale or lacks the token's key. Stale keys stay in
+// use while refreshes fail.
+type jwksCache struct {
+	fetch                                func() ([]byte, error)
+	refreshInterval, backoff, maxBackoff time.Duration
+
+	keys atomic.Pointer[keySet]
+	// Mutex held during a refresh; a channel, so that waiters can time out.
+	refreshLock chan struct{}
+	// Guarded by refreshLock. No refresh starts before nextRefresh; lastErr is the result of the
+	// previous attempt.
+	nextRefresh time.Time
+	failures    int
+	lastErr     error
+}
+
+// staleKeyWait is how long authentication waits for a concurrent refresh before it uses a stale
+// key. Waiting rejects revoked keys during a refresh; the limit keeps a hung identity provider from
+// blocking all clients.
+const staleKeyWait = time.Second
+
+type keySet struct {
+	keys      []jose.JSONWebKey
+	fetchedAt time.Time
+}
+
+func newJWKSCache(v *config.Values, read func() ([]byte, error)) *jwksCache {
+	return &jwksCache{fetch: read, refreshLock: make(chan struct{}, 1), refreshInterval: config.Get(v, config.OAuthJwksRefreshMs),
+		backoff: config.Get(v, config.OAuthJwksRetryBackoffMs), maxBackoff: config.Get(v, config.OAuthJwksRetryBackoffMaxMs)}
+}
+
+// matchingKeys returns the keys that match a token's key ID and algorithm. An empty ID matches any
+// key.
+func (s *keySet) matchingKeys(id, algorithm string) (keys []any) {
+	if s == nil {
+		return nil
+	}
+	for i := range s.keys {
+		if k := &s.keys[i]; (id == "" || k.KeyID == id) && (k.Algorithm == "" || k.Algorithm == algorithm) {
+			keys = append(keys, k.Key)
+		}
+	}
+	return keys
+}
+
+func (r *jwksCache) findKeys(id, algorithm string, now time.Time) ([]any, error) {
+	set := r.keys.Load()
+	found := set.matchingKeys(id, algorithm)
+	timeout := time.Duration(math.MaxInt64) // The JWKSFetcher enforces its own timeout.
+	if len(found) > 0 {
+		if now.Sub(set.fetchedAt) < r.refreshInterval {
+			return found, nil
+		}
+		timeout = staleKeyWait
+	}
+	set, err := r.refresh(set, now, timeout)
+	if found = set.matchingKeys(id, algorithm); len(found) > 0 {
+		return found, nil
+	}
+	if err == nil {
+		err = fmt.Errorf("no JWKS key with ID %q for algorithm %s", id, algorithm)
+	}
+	return nil, err
+}
+
+// refresh reloads the keys unless the cache is already newer than seen. It returns seen if the wait
+// for a concurrent refresh times out.
+func (r *jwksCache) refresh(seen *keySet, now time.Time, timeout time.Duration) (*keySet, error) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case r.refreshLock <- struct{}{}:
+		defer func() { <-r.refreshLock }()
+	case <-timer.C:
+		return seen, nil
+	}
+	if set := r.keys.Load(); set != seen {
+		return set, nil
+	}
+	if now.Before(r.nextRefresh) {
+		return seen, r.lastErr
+	}
+	keys, err := r.load()
+	if err != nil {
+		r.lastErr = fmt.Errorf("failed to load JWKS from %s: %w", config.OAuthJwksEndpointURL.Name(), err)
+		r.nextRefresh = time.Now().Add(min(r.backoff<<min(r.failures, 20), r.maxBackoff))
+		r.failures++
+		return seen, r.lastErr
+	}
+	r.lastErr, r.failures, r.nextRefresh = nil, 0, now.Add(r.maxBackoff)
+	set := &keySet{keys, now}
+	r.keys.Store(set)
+	return set, nil
+}
+
+// load fetches the key set and returns only its public signature keys.
+func (r *jwksCache) load() (keys []jose.JSONWebKey, err error) {
+	text, err := r.fetch()
+	if err != nil {
+		return nil, err
+	}
+	var set struct{ Keys []json.RawMessage }
+	if err := json.Unmarshal(text, &set); err != nil {
+		return nil, err
+	}
+	for _, raw := range set.Keys {
+		var k jose.JSONWebKey
+		if err := json.Unmarshal(raw, &k); err == nil && k.IsPublic() && (k.Use == "" || k.Use == "sig") {
+			keys = append(keys, k)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New("JWKS contains no public signature key")
+	}
+	return keys, nil
+}
