@@ -5,76 +5,79 @@ import (
 	"time"
 )
 
-// What the machine of consumer groups (KIP-848) is given from outside: topics, assignors, what
-// patterns match, and a group's configuration. All are pure: they answer the same for the same input.
+// This file defines the inputs of the consumer group (KIP-848) state machine: topic metadata,
+// assignors and group configuration. All implementations must be deterministic.
 
-// TopicInfo is a topic as groups see it.
+// TopicInfo is the topic metadata that partition assignment needs.
 type TopicInfo struct {
 	Name       string
 	ID         UUID
-	Partitions int32 // they are 0 to Partitions-1
+	Partitions int32 // partition count
 }
 
-// Topics are the topics of one moment. They never change: a change makes new Topics.
+// Topics is an immutable snapshot of the cluster's topics.
 type Topics interface {
-	// Version rises with each change; what was looked up under a version is true while it is the version.
+	// Version increases with each topic change. Cached lookups are valid while it is unchanged.
 	Version() int64
 	ByName(name string) (TopicInfo, bool)
 	ByID(id UUID) (TopicInfo, bool)
-	// All visits every topic in no order, the internal ones too.
+	// All iterates over all topics, including internal topics, in unspecified order.
 	All() iter.Seq[TopicInfo]
 }
 
-// Assignment are partitions by topic: ascending, each at most once; no topic has an empty list. An
-// Assignment that was handed over is read-only, and parts of it may be shared.
+// Assignment maps topic IDs to sorted, distinct, non-empty partition lists. An Assignment is
+// read-only once it has been passed on, and its lists may be shared.
 type Assignment map[UUID][]int32
 
-// AssignMember is a member as an assignor sees it.
+// AssignMember describes a group member to an Assignor.
 type AssignMember struct {
 	ID         string
-	InstanceID string // of a static member; "": dynamic
-	Rack       string // "": not known
-	// Subscribed are the topics that the member wants: all exist, ascending by id, each once. Members with
-	// one subscription may share the slice.
+	InstanceID string // group.instance.id; empty for a dynamic member
+	Rack       string // empty if unknown
+	// Subscribed lists the IDs of the existing topics that the member subscribes to, sorted and
+	// distinct. Members with the same subscription may share the slice.
 	Subscribed []UUID
-	// Target is what the member should have by the last assignment: what is to be kept where possible. It
-	// may name topics and partitions that are no more, or no longer subscribed.
+	// Target is the member's previous target assignment, which a sticky assignor tries to preserve.
+	// It may include deleted or unsubscribed partitions.
 	Target Assignment
 }
 
-// AssignSpec is what an assignor works on.
+// AssignSpec is the input of an Assignor.
 type AssignSpec struct {
-	Members []AssignMember // ascending by ID
-	// Homogeneous says that all members have the same Subscribed.
+	Members []AssignMember // sorted by member ID
+	// Homogeneous is true if all members subscribe to the same topics.
 	Homogeneous bool
 	Topics      Topics
 }
 
-// Assignor spreads the partitions of subscribed topics over the members, the same way for the same spec:
-// each partition that somebody subscribes goes to exactly one member that subscribes its topic.
+// Assignor is a deterministic server-side partition assignor (KIP-848). It assigns each partition
+// of a subscribed topic to exactly one of the topic's subscribers.
 type Assignor interface {
-	// Name is that which members ask for, "uniform".
+	// Name returns the name by which members select the assignor, such as "uniform".
 	Name() string
-	// Assign returns the members' assignments in the order of the spec's Members. One that equals the
-	// member's Target may be that map itself. A member without partitions has an empty Assignment.
+	// Assign returns one Assignment per member, in the order of spec.Members. An unchanged
+	// assignment may alias the member's Target. A member without partitions gets an empty
+	// Assignment.
 	Assign(spec *AssignSpec) []Assignment
 }
 
-// ConsumerConfig is the configuration of one consumer group: the broker's, with the group's own over it.
+// ConsumerConfig is a consumer group's effective config: the broker's values with the group's
+// overrides applied.
 type ConsumerConfig struct {
 	SessionTimeout    time.Duration
 	HeartbeatInterval time.Duration
-	// HeartbeatIntervalSet says that somebody set the interval, for the broker or for the group: then it
-	// is kept to exactly, otherwise it is the most that the machine chooses.
+	// HeartbeatIntervalSet is true if the interval was configured for the broker or the group. It
+	// is then used exactly; otherwise it is the upper bound of the adaptive interval.
 	HeartbeatIntervalSet bool
-	// AssignmentInterval is the least time between two assignments of a group.
+	// AssignmentInterval is the minimum time between two target assignment computations.
 	AssignmentInterval time.Duration
 }
 
-// MigrationPolicy says which way groups may change their protocol while they have members.
+// MigrationPolicy selects the directions in which a non-empty group may convert between the classic
+// and consumer protocols.
 type MigrationPolicy int8
 
-// Policies, as group.consumer.migration.policy names them: bits of the two ways.
+// Values of group.consumer.migration.policy, with one bit per direction.
 const (
 	MigrationDisabled      MigrationPolicy = 0
 	MigrationUpgrade       MigrationPolicy = 1
@@ -82,14 +85,15 @@ const (
 	MigrationBidirectional                 = MigrationUpgrade | MigrationDowngrade
 )
 
-// ConsumerSettings are what the machine of consumer groups stands on, for all groups.
+// ConsumerSettings holds the broker-wide configuration of consumer groups.
 type ConsumerSettings struct {
-	// Assignors are those that members may ask for; the first is taken when nobody asks.
+	// Assignors lists the assignors that members may select. The first is the default.
 	Assignors []Assignor
-	// Config is the present configuration of a group.
+	// Config returns a group's current configuration.
 	Config    func(group string) ConsumerConfig
-	MaxSize   int // members of a group
+	MaxSize   int // maximum members per group
 	Migration MigrationPolicy
-	// RegexRefresh is how long a resolved pattern is good although no topic has changed.
+	// RegexRefresh is the interval at which subscription regexes are resolved again even if no
+	// topic changed.
 	RegexRefresh time.Duration
 }

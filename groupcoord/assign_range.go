@@ -7,17 +7,17 @@ import (
 	"minikafka/metadata"
 )
 
-// Range gives each member a run of consecutive partitions of each of its topics. The members are in one
-// order for all topics, so members with one subscription have the same partitions of topics with equally
-// many: what is keyed alike is consumed together. The last assignment does not matter.
+// RangeAssignor assigns each member a contiguous range of the partitions of each subscribed topic.
+// All topics use the same member order, so members with equal subscriptions get the same partitions
+// of co-partitioned topics. It ignores the previous assignment.
 type Range struct{}
 
-// Name is "range".
+// Name returns "range".
 func (Range) Name() string { return "range" }
 
-// Assign is Assignor.Assign.
+// Assign implements Assignor.
 func (Range) Assign(spec *AssignSpec) []Assignment {
-	order := rangeOrder(spec.Members)
+	order := rangeMemberOrder(spec.Members)
 	subscribers := map[metadata.UUID]int32{}
 	for i := range spec.Members {
 		for _, topic := range spec.Members[i].Subscribed {
@@ -27,37 +27,37 @@ func (Range) Assign(spec *AssignSpec) []Assignment {
 	topics := make(map[metadata.UUID]*rangeTopic, len(subscribers))
 	for id, n := range subscribers {
 		info, _ := spec.Topics.ByID(id)
-		topics[id] = &rangeTopic{share: info.Partitions / n, extra: info.Partitions % n}
+		topics[id] = &rangeTopic{quota: info.Partitions / n, extra: info.Partitions % n}
 	}
 	assignments := make([]Assignment, len(spec.Members))
-	var subscribed []metadata.UUID // that left is of
-	var left []*rangeTopic
+	var subscribed []metadata.UUID // the subscription for which cursors was built
+	var cursors []*rangeTopic
 	for _, i := range order {
 		m := &spec.Members[i]
-		if left == nil || !sameTopics(subscribed, m.Subscribed) {
-			subscribed, left = m.Subscribed, make([]*rangeTopic, len(m.Subscribed))
+		if cursors == nil || !sameTopics(subscribed, m.Subscribed) {
+			subscribed, cursors = m.Subscribed, make([]*rangeTopic, len(m.Subscribed))
 			for j, id := range subscribed {
-				left[j] = topics[id]
+				cursors[j] = topics[id]
 			}
 		}
 		a := Assignment{}
-		for j, t := range left {
-			if run := t.take(); len(run) > 0 {
-				a[subscribed[j]] = run
+		for j, t := range cursors {
+			if partitions := t.nextRange(); len(partitions) > 0 {
+				a[subscribed[j]] = partitions
 			}
 		}
-		assignments[i] = kept(m.Target, a)
+		assignments[i] = reuseIfUnchanged(m.Target, a)
 	}
 	return assignments
 }
 
-// rangeTopic is what is left of a topic to hand out: the partitions from next on. Each member gets share of them, and
-// the first extra members one more.
-type rangeTopic struct{ share, extra, next int32 }
+// rangeTopic tracks a topic's unassigned partitions, which start at next. Each member gets quota
+// partitions, and the first extra members get one more.
+type rangeTopic struct{ quota, extra, next int32 }
 
-// take is what the next member gets.
-func (t *rangeTopic) take() []int32 {
-	n := t.share
+// nextRange returns the partitions for the next member.
+func (t *rangeTopic) nextRange() []int32 {
+	n := t.quota
 	if t.extra > 0 {
 		t.extra--
 		n++
@@ -65,16 +65,17 @@ func (t *rangeTopic) take() []int32 {
 	if n == 0 {
 		return nil
 	}
-	run := make([]int32, n)
-	for i := range run {
-		run[i] = t.next
+	partitions := make([]int32, n)
+	for i := range partitions {
+		partitions[i] = t.next
 		t.next++
 	}
-	return run
+	return partitions
 }
 
-// rangeOrder is the order of members: the static ones by instance, which outlives their ids, then the others.
-func rangeOrder(members []AssignMember) []int {
+// rangeMemberOrder returns the member indexes in assignment order: static members by instance ID,
+// which survives restarts, then dynamic members.
+func rangeMemberOrder(members []AssignMember) []int {
 	order := make([]int, len(members))
 	for i := range order {
 		order[i] = i
@@ -82,15 +83,16 @@ func rangeOrder(members []AssignMember) []int {
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := members[a].InstanceID, members[b].InstanceID
 		if (x == "") != (y == "") {
-			return -cmp.Compare(x, y) // "" is the smallest, and comes last
+			return -cmp.Compare(x, y) // dynamic members (empty instance ID) sort last
 		}
 		return cmp.Compare(x, y)
 	})
 	return order
 }
 
-// kept is the target itself when the assignment is the same: then the caller sees at once that nothing changed.
-func kept(target, a Assignment) Assignment {
+// reuseIfUnchanged returns target if it equals a, so that an unchanged assignment keeps its
+// identity. Otherwise it returns a.
+func reuseIfUnchanged(target, a Assignment) Assignment {
 	if len(target) != len(a) {
 		return a
 	}

@@ -19,9 +19,9 @@ import (
 	"minikafka/metadata"
 )
 
-var casesFile = flag.String("cases", "", "write the cases of TestAssignmentsBesideKafkas to this file, and stop")
+var casesFile = flag.String("cases", "", "write the cases of TestAssignorsAgainstKafka to this file instead of running them")
 
-// fixedTopics are topics by their index.
+// fixedTopics implements Topics with a slice; each topic ID encodes its index.
 type fixedTopics []TopicInfo
 
 func (f fixedTopics) Version() int64 { return 1 }
@@ -45,21 +45,21 @@ func (f fixedTopics) ByID(id metadata.UUID) (TopicInfo, bool) {
 
 func (f fixedTopics) All() iter.Seq[TopicInfo] { return slices.Values(f) }
 
-// topicID is of the topic with an index: the order of ids is not that of indexes.
+// topicID returns the ID of topic i. IDs deliberately sort in a different order than indexes.
 func topicID(i int) (id metadata.UUID) {
 	binary.BigEndian.PutUint64(id[:], uint64(i)*0x9e3779b97f4a7c15>>1)
 	binary.BigEndian.PutUint64(id[8:], uint64(i))
 	return id
 }
 
-func topicsOf(partitions ...int32) (f fixedTopics) {
+func newFixedTopics(partitions ...int32) (f fixedTopics) {
 	for i, n := range partitions {
 		f = append(f, TopicInfo{Name: fmt.Sprintf("t%d", i), ID: topicID(i), Partitions: n})
 	}
 	return f
 }
 
-func idsOf(topics ...int) (ids []metadata.UUID) {
+func sortedTopicIDs(topics ...int) (ids []metadata.UUID) {
 	for _, t := range topics {
 		ids = append(ids, topicID(t))
 	}
@@ -67,36 +67,37 @@ func idsOf(topics ...int) (ids []metadata.UUID) {
 	return ids
 }
 
-// homogeneous are n members m000, m001 … with one subscription.
-func homogeneous(topics fixedTopics, n int) *AssignSpec {
+// homogeneousSpec returns a group of n members (m000, m001, ...) that subscribe to all topics.
+func homogeneousSpec(topics fixedTopics, n int) *AssignSpec {
 	all := make([]int, len(topics))
 	for i := range all {
 		all[i] = i
 	}
 	spec := &AssignSpec{Homogeneous: true, Topics: topics}
-	subscribed := idsOf(all...)
+	subscribed := sortedTopicIDs(all...)
 	for i := range n {
 		spec.Members = append(spec.Members, AssignMember{ID: fmt.Sprintf("m%03d", i), Subscribed: subscribed})
 	}
 	return spec
 }
 
-// follow makes assignments the targets of the next.
-func follow(spec *AssignSpec, assignments []Assignment) {
+// setTargets makes assignments the members' previous targets for the next assignor run.
+func setTargets(spec *AssignSpec, assignments []Assignment) {
 	for i := range spec.Members {
 		spec.Members[i].Target = assignments[i]
 	}
 }
 
-func load(a Assignment) (n int) {
+func partitionCount(a Assignment) (n int) {
 	for _, partitions := range a {
 		n += len(partitions)
 	}
 	return n
 }
 
-// lost is how many partitions members had, could have kept, and do not have any more.
-func lost(spec *AssignSpec, assignments []Assignment) (n int) {
+// countMoved returns the number of still-valid partitions that were taken from their previous
+// owners.
+func countMoved(spec *AssignSpec, assignments []Assignment) (n int) {
 	for i, m := range spec.Members {
 		for id, partitions := range m.Target {
 			info, ok := spec.Topics.ByID(id)
@@ -113,8 +114,9 @@ func lost(spec *AssignSpec, assignments []Assignment) (n int) {
 	return n
 }
 
-// check fails unless every subscribed partition has exactly one owner, which subscribes its topic.
-func check(t *testing.T, spec *AssignSpec, assignments []Assignment) {
+// requireValidAssignment checks that every subscribed partition has exactly one owner, which
+// subscribes to its topic.
+func requireValidAssignment(t *testing.T, spec *AssignSpec, assignments []Assignment) {
 	t.Helper()
 	require.Len(t, assignments, len(spec.Members))
 	owned := map[metadata.UUID][]bool{}
@@ -127,7 +129,7 @@ func check(t *testing.T, spec *AssignSpec, assignments []Assignment) {
 	for i, a := range assignments {
 		for id, partitions := range a {
 			if !slices.Contains(spec.Members[i].Subscribed, id) || len(partitions) == 0 || !slices.IsSorted(partitions) {
-				t.Fatalf("%s has %v of topic %x", spec.Members[i].ID, partitions, id)
+				t.Fatalf("member %s has invalid partitions %v of topic %x", spec.Members[i].ID, partitions, id)
 			}
 			for _, p := range partitions {
 				if owned[id][p] {
@@ -144,13 +146,13 @@ func check(t *testing.T, spec *AssignSpec, assignments []Assignment) {
 	}
 }
 
-func TestUniformIsBalancedAndMovesNoMoreThanItMust(t *testing.T) {
-	spec := homogeneous(topicsOf(7, 3, 12), 1)
+func TestUniformAssignorBalancesWithMinimalMoves(t *testing.T) {
+	spec := homogeneousSpec(newFixedTopics(7, 3, 12), 1)
 	assignments := Uniform{}.Assign(spec)
-	check(t, spec, assignments)
+	requireValidAssignment(t, spec, assignments)
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 400 {
-		follow(spec, assignments)
+		setTargets(spec, assignments)
 		shared := spec.Members[0].Subscribed
 		if n := len(spec.Members); r.IntN(2) == 0 {
 			for range r.IntN(n) {
@@ -163,95 +165,95 @@ func TestUniformIsBalancedAndMovesNoMoreThanItMust(t *testing.T) {
 			}
 		}
 		assignments = Uniform{}.Assign(spec)
-		check(t, spec, assignments)
-		share, extra, least := 22/len(spec.Members), 22%len(spec.Members), 0
+		requireValidAssignment(t, spec, assignments)
+		share, extra, minMoves := 22/len(spec.Members), 22%len(spec.Members), 0
 		for i, a := range assignments {
-			require.InDelta(t, float64(22)/float64(len(spec.Members)), load(a), 1)
-			had := load(spec.Members[i].Target)
-			most := share
-			if extra > 0 && had > share {
+			require.InDelta(t, float64(22)/float64(len(spec.Members)), partitionCount(a), 1)
+			previous := partitionCount(spec.Members[i].Target)
+			quota := share
+			if extra > 0 && previous > share {
 				extra--
-				most++
+				quota++
 			}
-			least += max(0, had-most)
+			minMoves += max(0, previous-quota)
 		}
-		require.Equal(t, least, lost(spec, assignments), "moved more than balance asks for")
+		require.Equal(t, minMoves, countMoved(spec, assignments), "moved more partitions than balancing requires")
 	}
 }
 
-func TestUniformSpreadsEachTopic(t *testing.T) {
-	spec := homogeneous(topicsOf(10, 10, 10), 1)
+func TestUniformAssignorSpreadsEachTopicAcrossMembers(t *testing.T) {
+	spec := homogeneousSpec(newFixedTopics(10, 10, 10), 1)
 	assignments := Uniform{}.Assign(spec)
-	follow(spec, assignments)
+	setTargets(spec, assignments)
 	spec.Members = append(spec.Members, AssignMember{ID: "new", Subscribed: spec.Members[0].Subscribed})
 	for _, a := range (Uniform{}).Assign(spec) {
 		for topic := range 3 {
-			require.Len(t, a[topicID(topic)], 5, "each member has half of each topic")
+			require.Len(t, a[topicID(topic)], 5, "each member must get half of each topic")
 		}
 	}
 }
 
-func TestUniformReturnsTheTargetWhereNothingChanges(t *testing.T) {
+func TestUniformAssignorReusesUnchangedTarget(t *testing.T) {
 	for _, topics := range [][]int{{0, 1}, {0}} {
-		spec := homogeneous(topicsOf(5, 5), 3)
-		spec.Members[2].Subscribed = idsOf(topics...)
+		spec := homogeneousSpec(newFixedTopics(5, 5), 3)
+		spec.Members[2].Subscribed = sortedTopicIDs(topics...)
 		spec.Homogeneous = len(topics) == 2
 		first := Uniform{}.Assign(spec)
-		follow(spec, first)
+		setTargets(spec, first)
 		for i, a := range (Uniform{}).Assign(spec) {
-			a[metadata.UUID{}] = nil // seen through the other, if it is the same map
+			a[metadata.UUID{}] = nil // visible through first[i] only if both are the same map
 			require.Contains(t, first[i], metadata.UUID{})
 		}
 	}
 }
 
-// TestUniformBalancesThroughOthers: m1 can give to m2 alone, m2 to m3 alone.
-func TestUniformBalancesThroughOthers(t *testing.T) {
-	spec := &AssignSpec{Topics: topicsOf(6, 6), Members: []AssignMember{
-		{ID: "m1", Subscribed: idsOf(0)},
-		{ID: "m2", Subscribed: idsOf(0, 1), Target: Assignment{topicID(1): {0, 1, 2, 3, 4, 5}}},
-		{ID: "m3", Subscribed: idsOf(1)},
+// Balancing needs a chain of moves: m1 shares a topic only with m2, and m3 only with m2.
+func TestUniformAssignorBalancesOverlappingSubscriptions(t *testing.T) {
+	spec := &AssignSpec{Topics: newFixedTopics(6, 6), Members: []AssignMember{
+		{ID: "m1", Subscribed: sortedTopicIDs(0)},
+		{ID: "m2", Subscribed: sortedTopicIDs(0, 1), Target: Assignment{topicID(1): {0, 1, 2, 3, 4, 5}}},
+		{ID: "m3", Subscribed: sortedTopicIDs(1)},
 	}}
 	assignments := Uniform{}.Assign(spec)
-	check(t, spec, assignments)
+	requireValidAssignment(t, spec, assignments)
 	for _, a := range assignments {
-		require.Equal(t, 4, load(a))
+		require.Equal(t, 4, partitionCount(a))
 	}
 }
 
-// TestUniformLevelsThousandsOfTopics: moving them one by one, each by a search through all, took minutes.
-func TestUniformLevelsThousandsOfTopics(t *testing.T) {
+// Regression test: running a full chain search for each moved partition took minutes.
+func TestUniformAssignorScalesToThousandsOfTopics(t *testing.T) {
 	const topics, members = 3_000, 11
 	partitions, target := map[string]int32{}, Assignment{}
 	for i := range topics {
 		partitions[fmt.Sprint(i)] = 1
-		target[namedID(fmt.Sprint(i))] = []int32{0}
+		target[topicIDFromName(fmt.Sprint(i))] = []int32{0}
 	}
 	spec := &AssignSpec{Topics: newFakeTopics(1, partitions), Members: []AssignMember{{ID: "first", Subscribed: sortedTopics(target), Target: target}}}
 	for i := 1; i < members; i++ {
 		spec.Members = append(spec.Members, AssignMember{ID: fmt.Sprint(i), Subscribed: spec.Members[0].Subscribed[i:]})
 	}
 	assignments := Uniform{}.Assign(spec)
-	check(t, spec, assignments)
+	requireValidAssignment(t, spec, assignments)
 	for _, a := range assignments {
-		require.InDelta(t, topics/members, load(a), 1)
+		require.InDelta(t, topics/members, partitionCount(a), 1)
 	}
-	require.Equal(t, topics-load(assignments[0]), lost(spec, assignments))
+	require.Equal(t, topics-partitionCount(assignments[0]), countMoved(spec, assignments))
 }
 
-func TestAssignorsOfEmptyGroupsAndTopics(t *testing.T) {
+func TestAssignorsHandleEmptyGroupsAndMissingTopics(t *testing.T) {
 	for _, a := range []Assignor{Uniform{}, Range{}} {
-		require.Empty(t, a.Assign(&AssignSpec{Homogeneous: true, Topics: topicsOf()}))
-		spec := homogeneous(topicsOf(), 2)
-		check(t, spec, a.Assign(spec))
-		spec = homogeneous(topicsOf(1), 3)
+		require.Empty(t, a.Assign(&AssignSpec{Homogeneous: true, Topics: newFixedTopics()}))
+		spec := homogeneousSpec(newFixedTopics(), 2)
+		requireValidAssignment(t, spec, a.Assign(spec))
+		spec = homogeneousSpec(newFixedTopics(1), 3)
 		spec.Members[0].Target = Assignment{topicID(9): {0}, topicID(0): {7}}
-		check(t, spec, a.Assign(spec))
+		requireValidAssignment(t, spec, a.Assign(spec))
 	}
 }
 
-// assignCase is a random group after random changes.
-func assignCase(r *rand.Rand) *AssignSpec {
+// randomAssignSpec returns a random group with random previous assignments.
+func randomAssignSpec(r *rand.Rand) *AssignSpec {
 	topics := make(fixedTopics, 1+r.IntN(5))
 	for i := range topics {
 		topics[i] = TopicInfo{Name: fmt.Sprintf("t%d", i), ID: topicID(i), Partitions: int32(1 + r.IntN(12))}
@@ -266,23 +268,24 @@ func assignCase(r *rand.Rand) *AssignSpec {
 		spec.Members = append(spec.Members, m)
 	}
 	subscribeAtRandom(r, spec)
-	for range r.IntN(3) { // a history: others were there, topics were smaller, subscriptions differed
-		was := *spec
-		was.Members = slices.Clone(spec.Members)
-		was.Topics = slices.Clone(topics)
+	// Simulate earlier assignments with other members, partition counts and subscriptions.
+	for range r.IntN(3) {
+		earlier := *spec
+		earlier.Members = slices.Clone(spec.Members)
+		earlier.Topics = slices.Clone(topics)
 		if r.IntN(3) == 0 {
-			smaller := &was.Topics.(fixedTopics)[r.IntN(len(topics))]
+			smaller := &earlier.Topics.(fixedTopics)[r.IntN(len(topics))]
 			smaller.Partitions = 1 + r.Int32N(smaller.Partitions)
 		}
 		if r.IntN(4) == 0 && !spec.Homogeneous {
-			subscribeAtRandom(r, &was)
+			subscribeAtRandom(r, &earlier)
 		}
-		was.Members = was.Members[min(len(was.Members)-1, r.IntN(4)):]
-		for i := range len(spec.Members) - len(was.Members) {
+		earlier.Members = earlier.Members[min(len(earlier.Members)-1, r.IntN(4)):]
+		for i := range len(spec.Members) - len(earlier.Members) {
 			spec.Members[i].Target = nil
 		}
-		for i, a := range (Uniform{}).Assign(&was) {
-			spec.Members[len(spec.Members)-len(was.Members)+i].Target = a
+		for i, a := range (Uniform{}).Assign(&earlier) {
+			spec.Members[len(spec.Members)-len(earlier.Members)+i].Target = a
 		}
 	}
 	return spec
@@ -305,51 +308,52 @@ func subscribeAtRandom(r *rand.Rand, spec *AssignSpec) {
 				}
 			}
 		}
-		spec.Members[i].Subscribed = idsOf(shared...)
+		spec.Members[i].Subscribed = sortedTopicIDs(shared...)
 	}
 }
 
 const (
-	assignCases = 4000
-	answersFile = "testdata/assignments-4.4.0.txt"
+	assignCases      = 4000
+	kafkaResultsFile = "testdata/assignments-4.4.0.txt"
 )
 
-func eachCase(do func(n int, spec *AssignSpec)) {
+func forEachAssignCase(do func(n int, spec *AssignSpec)) {
 	r := rand.New(rand.NewPCG(44, 0))
 	for n := range assignCases {
-		do(n, assignCase(r))
+		do(n, randomAssignSpec(r))
 	}
 }
 
-// TestAssignmentsBesideKafkas compares with what Apache Kafka 4.4.0's own assignors made of the same cases
-// (compat-tests/assignors). Range is equal. Uniform is as balanced or better, and as balanced moves no more.
-func TestAssignmentsBesideKafkas(t *testing.T) {
+// TestAssignorsAgainstKafka compares with the recorded output of Kafka 4.4.0's assignors
+// (compat-tests/assignors). The range assignor must match exactly. The uniform assignor must be at
+// least as balanced and, if equally balanced, must not move more partitions.
+func TestAssignorsAgainstKafka(t *testing.T) {
 	if *casesFile != "" {
 		writeCases(t)
 		return
 	}
-	data, err := os.ReadFile(answersFile)
+	data, err := os.ReadFile(kafkaResultsFile)
 	require.NoError(t, err)
-	answers := strings.Split(strings.TrimSpace(string(data)), "\n")
-	require.Len(t, answers, assignCases)
+	kafkaResults := strings.Split(strings.TrimSpace(string(data)), "\n")
+	require.Len(t, kafkaResults, assignCases)
 	better, fewer, more := 0, 0, 0
-	eachCase(func(n int, spec *AssignSpec) {
+	forEachAssignCase(func(n int, spec *AssignSpec) {
 		var number, squares, moves int
 		var hash string
-		_, err := fmt.Sscanf(answers[n], "%d %s %d %d", &number, &hash, &squares, &moves)
+		_, err := fmt.Sscanf(kafkaResults[n], "%d %s %d %d", &number, &hash, &squares, &moves)
 		require.NoError(t, err)
 		ranged := Range{}.Assign(spec)
-		check(t, spec, ranged)
-		require.Equal(t, hash, digest(spec, ranged), "range, case %d", n)
+		requireValidAssignment(t, spec, ranged)
+		require.Equal(t, hash, assignmentDigest(spec, ranged), "range, case %d", n)
 		uniform := Uniform{}.Assign(spec)
-		check(t, spec, uniform)
-		require.Equal(t, uniform, Uniform{}.Assign(spec), "the same again")
+		requireValidAssignment(t, spec, uniform)
+		require.Equal(t, uniform, Uniform{}.Assign(spec), "the assignor must be deterministic")
 		ours := 0
 		for _, a := range uniform {
-			ours += load(a) * load(a)
+			ours += partitionCount(a) * partitionCount(a)
 		}
 		require.LessOrEqual(t, ours, squares, "uniform, case %d", n)
-		moved := lost(spec, uniform)
+		moved := countMoved(spec, uniform)
 		switch {
 		case ours < squares:
 			better++
@@ -364,16 +368,16 @@ func TestAssignmentsBesideKafkas(t *testing.T) {
 	require.Zero(t, more)
 }
 
-func digest(spec *AssignSpec, assignments []Assignment) string {
+func assignmentDigest(spec *AssignSpec, assignments []Assignment) string {
 	h := sha256.New()
 	for i, a := range assignments {
-		_, _ = fmt.Fprintf(h, "%s%s\n", spec.Members[i].ID, assignmentText(spec, a))
+		_, _ = fmt.Fprintf(h, "%s%s\n", spec.Members[i].ID, formatIndexedAssignment(spec, a))
 	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:8])
 }
 
-// assignmentText is " topic:partition,partition" for each topic, by index.
-func assignmentText(spec *AssignSpec, a Assignment) string {
+// formatIndexedAssignment returns " topicIndex:partition,partition" for each topic.
+func formatIndexedAssignment(spec *AssignSpec, a Assignment) string {
 	var out strings.Builder
 	for i := range 20 {
 		if partitions := a[topicID(i)]; len(partitions) > 0 {
@@ -383,27 +387,27 @@ func assignmentText(spec *AssignSpec, a Assignment) string {
 	return out.String()
 }
 
-// writeCases writes what the Java program of compat-tests/assignors reads.
+// writeCases writes the input file for the Java program in compat-tests/assignors.
 func writeCases(t *testing.T) {
 	f, err := os.Create(*casesFile)
 	require.NoError(t, err)
-	w := bufio.NewWriter(f)
-	eachCase(func(n int, spec *AssignSpec) {
-		_, _ = fmt.Fprintf(w, "case %d %t\n", n, spec.Homogeneous)
+	out := bufio.NewWriter(f)
+	forEachAssignCase(func(n int, spec *AssignSpec) {
+		_, _ = fmt.Fprintf(out, "case %d %t\n", n, spec.Homogeneous)
 		for i, topic := range spec.Topics.(fixedTopics) {
-			_, _ = fmt.Fprintf(w, "topic %d %d %d\n", i, int64(binary.BigEndian.Uint64(topic.ID[:8])), topic.Partitions)
+			_, _ = fmt.Fprintf(out, "topic %d %d %d\n", i, int64(binary.BigEndian.Uint64(topic.ID[:8])), topic.Partitions)
 		}
 		for _, m := range spec.Members {
-			_, _ = fmt.Fprintf(w, "member %s %q subscribed", m.ID, m.InstanceID)
+			_, _ = fmt.Fprintf(out, "member %s %q subscribed", m.ID, m.InstanceID)
 			for i := range spec.Topics.(fixedTopics) {
 				if slices.Contains(m.Subscribed, topicID(i)) {
-					_, _ = fmt.Fprintf(w, " %d", i)
+					_, _ = fmt.Fprintf(out, " %d", i)
 				}
 			}
-			_, _ = fmt.Fprintf(w, " had%s\n", assignmentText(spec, m.Target))
+			_, _ = fmt.Fprintf(out, " had%s\n", formatIndexedAssignment(spec, m.Target))
 		}
 	})
-	require.NoError(t, w.Flush())
+	require.NoError(t, out.Flush())
 	require.NoError(t, f.Close())
 }
 
@@ -412,7 +416,7 @@ func benchmarkAssign(b *testing.B, a Assignor, change func(*AssignSpec, []Assign
 	for i := range partitions {
 		partitions[i] = 100
 	}
-	spec := homogeneous(topicsOf(partitions...), 1000)
+	spec := homogeneousSpec(newFixedTopics(partitions...), 1000)
 	change(spec, a.Assign(spec))
 	b.ReportAllocs()
 	for b.Loop() {
@@ -420,46 +424,46 @@ func benchmarkAssign(b *testing.B, a Assignor, change func(*AssignSpec, []Assign
 	}
 }
 
-// 1,000 members and 10,000 partitions of 100 topics.
-func BenchmarkUniformFresh(b *testing.B) {
+// The assignor benchmarks use 1,000 members and 100 topics with 100 partitions each.
+func BenchmarkUniformInitialAssignment(b *testing.B) {
 	benchmarkAssign(b, Uniform{}, func(*AssignSpec, []Assignment) {})
 }
 
-func BenchmarkUniformOneLeaves(b *testing.B) {
+func BenchmarkUniformMemberLeaves(b *testing.B) {
 	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, as []Assignment) {
-		follow(spec, as)
+		setTargets(spec, as)
 		spec.Members = spec.Members[1:]
 	})
 }
 
-func BenchmarkUniformMixedFresh(b *testing.B) {
-	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) { mix(spec) })
+func BenchmarkUniformHeterogeneousInitialAssignment(b *testing.B) {
+	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) { makeHeterogeneous(spec) })
 }
 
-func BenchmarkUniformMixedOneLeaves(b *testing.B) {
+func BenchmarkUniformHeterogeneousMemberLeaves(b *testing.B) {
 	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) {
-		mix(spec)
-		follow(spec, Uniform{}.Assign(spec))
+		makeHeterogeneous(spec)
+		setTargets(spec, Uniform{}.Assign(spec))
 		spec.Members = spec.Members[1:]
 	})
 }
 
-func BenchmarkUniformMixedHundredJoin(b *testing.B) {
+func BenchmarkUniformHeterogeneous100MembersJoin(b *testing.B) {
 	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) {
-		mix(spec)
-		whole := spec.Members
+		makeHeterogeneous(spec)
+		allMembers := spec.Members
 		spec.Members = spec.Members[:900]
-		follow(spec, Uniform{}.Assign(spec))
-		spec.Members = whole
+		setTargets(spec, Uniform{}.Assign(spec))
+		spec.Members = allMembers
 	})
 }
 
-func BenchmarkRange(b *testing.B) {
+func BenchmarkRangeAssignor(b *testing.B) {
 	benchmarkAssign(b, Range{}, func(*AssignSpec, []Assignment) {})
 }
 
-// mix gives each member ten of the topics.
-func mix(spec *AssignSpec) {
+// makeHeterogeneous subscribes each member to ten of the topics.
+func makeHeterogeneous(spec *AssignSpec) {
 	spec.Homogeneous = false
 	for i := range spec.Members {
 		var topics []int
@@ -467,6 +471,6 @@ func mix(spec *AssignSpec) {
 			topics = append(topics, (i*7+k*(1+i%3))%100)
 		}
 		slices.Sort(topics)
-		spec.Members[i].Subscribed = idsOf(slices.Compact(topics)...)
+		spec.Members[i].Subscribed = sortedTopicIDs(slices.Compact(topics)...)
 	}
 }

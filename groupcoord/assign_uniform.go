@@ -7,236 +7,241 @@ import (
 	"minikafka/metadata"
 )
 
-// Uniform gives all members equally many partitions, and moves as few as that takes. Where members have
-// different subscriptions, see uniform_mixed.go. What a member gives up, and what it gets, is spread over
-// the topics, so that no member has all of a busy one.
+// UniformAssignor balances partition counts across members while moving as few partitions as
+// possible. Revoked and newly assigned partitions are spread across topics, so that no member gets
+// all of a busy topic. See assign_uniform_heterogeneous.go for members with different
+// subscriptions.
 type Uniform struct{}
 
-// Name is "uniform".
+// Name returns "uniform".
 func (Uniform) Name() string { return "uniform" }
 
-// Assign is Assignor.Assign.
+// Assign implements Assignor.
 func (Uniform) Assign(spec *AssignSpec) []Assignment {
 	if len(spec.Members) == 0 {
 		return nil
 	}
-	u := newUniform(spec)
-	u.keepAll()
+	u := newUniformBuilder(spec)
+	u.retainPreviousTargets()
 	if spec.Homogeneous {
-		u.deal(u.trim())
+		u.assignRoundRobin(u.revokeAboveQuota())
 	} else {
-		u.fill()
+		u.assignToLeastLoaded()
 		u.balance()
 	}
 	return u.assignments()
 }
 
-// spot is a partition that somebody has: the index of its topic, its number, and in the last bit whether
-// it is new to its member. Ascending spots are ascending topic ids.
-type spot uint64
+// packedPartition packs a topic index (high 32 bits), a partition number and a flag (bit 0) that is
+// set if the partition is new to its member. Values sort by topic ID, then by partition.
+type packedPartition uint64
 
-func spotOf(topic int, partition int32) spot { return spot(topic)<<32 | spot(partition)<<1 }
-func (s spot) topic() int                    { return int(s >> 32) }
-func (s spot) partition() int32              { return int32(uint32(s) >> 1) }
-func (s spot) isNew() bool                   { return s&1 != 0 }
-func (s spot) asNew() spot                   { return s | 1 }
+func packPartition(topic int, partition int32) packedPartition {
+	return packedPartition(topic)<<32 | packedPartition(partition)<<1
+}
+func (s packedPartition) topic() int             { return int(s >> 32) }
+func (s packedPartition) partition() int32       { return int32(uint32(s) >> 1) }
+func (s packedPartition) isNew() bool            { return s&1 != 0 }
+func (s packedPartition) asNew() packedPartition { return s | 1 }
 
-// uniform is an assignment in the making.
-type uniform struct {
-	members []AssignMember
-	alike   bool            // they have one subscription
-	ids     []metadata.UUID // of the subscribed topics, ascending
-	index   map[metadata.UUID]int
-	taken   [][]bool // by topic and partition: a member has it
-	held    [][]spot // by member: what it has so far
-	same    []bool   // by member: what it has is its target
+// uniformBuilder holds the working state of one UniformAssignor run.
+type uniformBuilder struct {
+	members     []AssignMember
+	homogeneous bool            // all members have the same subscription
+	topicIDs    []metadata.UUID // subscribed topics, sorted
+	topicIndex  map[metadata.UUID]int
+	hasOwner    [][]bool            // indexed by topic and partition
+	assigned    [][]packedPartition // partitions assigned so far, by member
+	unchanged   []bool              // by member: assigned equals the previous target
 }
 
-func newUniform(spec *AssignSpec) *uniform {
-	u := &uniform{
-		members: spec.Members, alike: spec.Homogeneous, index: map[metadata.UUID]int{},
-		held: make([][]spot, len(spec.Members)), same: make([]bool, len(spec.Members)),
+func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
+	u := &uniformBuilder{
+		members: spec.Members, homogeneous: spec.Homogeneous, topicIndex: map[metadata.UUID]int{},
+		assigned: make([][]packedPartition, len(spec.Members)), unchanged: make([]bool, len(spec.Members)),
 	}
 	if spec.Homogeneous {
-		u.ids = spec.Members[0].Subscribed
+		u.topicIDs = spec.Members[0].Subscribed
 	} else {
 		for i := range spec.Members {
 			for _, id := range spec.Members[i].Subscribed {
-				if _, ok := u.index[id]; !ok {
-					u.index[id] = 0
-					u.ids = append(u.ids, id)
+				if _, ok := u.topicIndex[id]; !ok {
+					u.topicIndex[id] = 0
+					u.topicIDs = append(u.topicIDs, id)
 				}
 			}
 		}
-		slices.SortFunc(u.ids, func(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) })
+		slices.SortFunc(u.topicIDs, func(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) })
 	}
-	u.taken = make([][]bool, len(u.ids))
-	for t, id := range u.ids {
+	u.hasOwner = make([][]bool, len(u.topicIDs))
+	for t, id := range u.topicIDs {
 		info, _ := spec.Topics.ByID(id)
-		u.index[id], u.taken[t] = t, make([]bool, info.Partitions)
+		u.topicIndex[id], u.hasOwner[t] = t, make([]bool, info.Partitions)
 	}
 	return u
 }
 
-// owned is what is left of a member's target: what exists, is subscribed, and is nobody else's. all says
-// that it is the whole target.
-func (u *uniform) owned(m *AssignMember) (owned []spot, all bool) {
+// retainablePartitions returns the partitions of a member's previous target that still exist, are
+// subscribed and have no other owner. all is true if that is the entire target.
+func (u *uniformBuilder) retainablePartitions(m *AssignMember) (owned []packedPartition, all bool) {
 	n := 0
 	for _, partitions := range m.Target {
 		n += len(partitions)
 	}
-	owned = make([]spot, 0, n)
+	owned = make([]packedPartition, 0, n)
 	for id, partitions := range m.Target {
-		t, ok := u.index[id]
-		if !ok || !u.alike && !subscribes(m, id) {
+		t, ok := u.topicIndex[id]
+		if !ok || !u.homogeneous && !subscribesTo(m, id) {
 			continue
 		}
 		for _, p := range partitions {
-			if p >= 0 && int(p) < len(u.taken[t]) && !u.taken[t][p] {
-				owned = append(owned, spotOf(t, p))
+			if p >= 0 && int(p) < len(u.hasOwner[t]) && !u.hasOwner[t][p] {
+				owned = append(owned, packPartition(t, p))
 			}
 		}
 	}
 	return owned, len(owned) == n
 }
 
-func subscribes(m *AssignMember, id metadata.UUID) bool {
+func subscribesTo(m *AssignMember, id metadata.UUID) bool {
 	_, found := slices.BinarySearchFunc(m.Subscribed, id, func(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) })
 	return found
 }
 
-func (u *uniform) keep(member int, spots []spot) {
-	u.held[member] = spots
-	for _, s := range spots {
-		u.taken[s.topic()][s.partition()] = true
+func (u *uniformBuilder) retainPartitions(member int, packed []packedPartition) {
+	u.assigned[member] = packed
+	for _, s := range packed {
+		u.hasOwner[s.topic()][s.partition()] = true
 	}
 }
 
-// keepAll lets each member keep what it has.
-func (u *uniform) keepAll() {
+// retainPreviousTargets gives each member the still-valid partitions of its previous target.
+func (u *uniformBuilder) retainPreviousTargets() {
 	for i := range u.members {
-		owned, all := u.owned(&u.members[i])
+		owned, all := u.retainablePartitions(&u.members[i])
 		slices.Sort(owned)
-		u.keep(i, owned)
-		u.same[i] = all
+		u.retainPartitions(i, owned)
+		u.unchanged[i] = all
 	}
 }
 
-// trim takes from each member what it has above its share. It returns the shares.
-func (u *uniform) trim() []int {
-	total, had := 0, make([]int, len(u.held))
-	for _, partitions := range u.taken {
+// revokeAboveQuota unassigns the partitions that exceed each member's quota and returns the quotas.
+func (u *uniformBuilder) revokeAboveQuota() []int {
+	total, previous := 0, make([]int, len(u.assigned))
+	for _, partitions := range u.hasOwner {
 		total += len(partitions)
 	}
-	for i := range u.held {
-		had[i] = len(u.held[i])
+	for i := range u.assigned {
+		previous[i] = len(u.assigned[i])
 	}
-	shares := uniformShares(had, total)
-	for i, share := range shares {
-		if had[i] <= share {
+	quotas := uniformQuotas(previous, total)
+	for i, quota := range quotas {
+		if previous[i] <= quota {
 			continue
 		}
-		spots := spread(u.held[i])
-		for _, s := range spots[share:] {
-			u.taken[s.topic()][s.partition()] = false
+		packed := interleaveTopics(u.assigned[i])
+		for _, s := range packed[quota:] {
+			u.hasOwner[s.topic()][s.partition()] = false
 		}
-		u.held[i], u.same[i] = spots[:share], false
+		u.assigned[i], u.unchanged[i] = packed[:quota], false
 	}
-	return shares
+	return quotas
 }
 
-// uniformShares is how many partitions each member shall have, by how many it has now. A member that has more than the others
-// can get keeps one of those that are left over: it need not move.
-func uniformShares(had []int, partitions int) []int {
-	shares, left := make([]int, len(had)), partitions%len(had)
-	for i := range shares {
-		shares[i] = partitions / len(had)
-		if left > 0 && had[i] > shares[i] {
-			shares[i]++
-			left--
+// uniformQuotas returns the number of partitions that each member should get, given the previous
+// counts. The remainder of the division goes first to members already above the minimum quota,
+// which avoids moves.
+func uniformQuotas(previous []int, partitions int) []int {
+	quotas, remainder := make([]int, len(previous)), partitions%len(previous)
+	for i := range quotas {
+		quotas[i] = partitions / len(previous)
+		if remainder > 0 && previous[i] > quotas[i] {
+			quotas[i]++
+			remainder--
 		}
 	}
-	for i := range shares {
-		if left > 0 && shares[i] == partitions/len(had) {
-			shares[i]++
-			left--
+	for i := range quotas {
+		if remainder > 0 && quotas[i] == partitions/len(previous) {
+			quotas[i]++
+			remainder--
 		}
 	}
-	return shares
+	return quotas
 }
 
-// spread orders spots so that each beginning of the list has about the same part of each topic.
-func spread(spots []spot) []spot {
-	slices.Sort(spots)
-	type place struct {
-		spot     spot
-		rank, of int // the rank-th of so many of its topic
+// interleaveTopics reorders partitions in place so that every prefix contains about the same
+// fraction of each topic.
+func interleaveTopics(packed []packedPartition) []packedPartition {
+	slices.Sort(packed)
+	type rankedPartition struct {
+		partition   packedPartition
+		rank, total int // position within the topic, and the topic's total
 	}
-	places := make([]place, 0, len(spots))
-	for from := 0; from < len(spots); {
+	ranked := make([]rankedPartition, 0, len(packed))
+	for from := 0; from < len(packed); {
 		to := from + 1
-		for to < len(spots) && spots[to].topic() == spots[from].topic() {
+		for to < len(packed) && packed[to].topic() == packed[from].topic() {
 			to++
 		}
 		for i := from; i < to; i++ {
-			places = append(places, place{spots[i], i - from, to - from})
+			ranked = append(ranked, rankedPartition{packed[i], i - from, to - from})
 		}
 		from = to
 	}
-	slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare((2*a.rank+1)*b.of, (2*b.rank+1)*a.of) })
-	for i := range places {
-		spots[i] = places[i].spot
+	slices.SortStableFunc(ranked, func(a, b rankedPartition) int { return cmp.Compare((2*a.rank+1)*b.total, (2*b.rank+1)*a.total) })
+	for i := range ranked {
+		packed[i] = ranked[i].partition
 	}
-	return spots
+	return packed
 }
 
-// deal hands out what nobody has to the members that have less than their share, one each in turn.
-func (u *uniform) deal(shares []int) {
-	type hand struct{ member, room int }
-	var hands []hand
-	for i, share := range shares {
-		if room := share - len(u.held[i]); room > 0 {
-			hands = append(hands, hand{i, room})
+// assignRoundRobin distributes the unassigned partitions among the members below their quota.
+func (u *uniformBuilder) assignRoundRobin(quotas []int) {
+	type unfilledMember struct{ member, capacity int }
+	var unfilled []unfilledMember
+	for i, quota := range quotas {
+		if capacity := quota - len(u.assigned[i]); capacity > 0 {
+			unfilled = append(unfilled, unfilledMember{i, capacity})
 		}
 	}
-	turn := 0
-	for t, partitions := range u.taken {
+	next := 0
+	for t, partitions := range u.hasOwner {
 		for p, taken := range partitions {
 			if taken {
 				continue
 			}
-			h := &hands[turn]
-			u.held[h.member] = append(u.held[h.member], spotOf(t, int32(p)).asNew())
-			u.same[h.member] = false
-			if h.room--; h.room > 0 {
-				turn++
+			h := &unfilled[next]
+			u.assigned[h.member] = append(u.assigned[h.member], packPartition(t, int32(p)).asNew())
+			u.unchanged[h.member] = false
+			if h.capacity--; h.capacity > 0 {
+				next++
 			} else {
-				hands = slices.Delete(hands, turn, turn+1)
+				unfilled = slices.Delete(unfilled, next, next+1)
 			}
-			if turn >= len(hands) {
-				turn = 0
+			if next >= len(unfilled) {
+				next = 0
 			}
 		}
 	}
 }
 
-// assignments are what the members have, as the caller wants it.
-func (u *uniform) assignments() []Assignment {
+// assignments converts the working state to one Assignment per member.
+func (u *uniformBuilder) assignments() []Assignment {
 	out := make([]Assignment, len(u.members))
 	for i := range u.members {
-		if target := u.members[i].Target; u.same[i] && target != nil {
+		if target := u.members[i].Target; u.unchanged[i] && target != nil {
 			out[i] = target
 			continue
 		}
-		spots := u.held[i]
-		slices.Sort(spots)
-		a, partitions := Assignment{}, make([]int32, len(spots))
-		for from := 0; from < len(spots); {
+		packed := u.assigned[i]
+		slices.Sort(packed)
+		a, partitions := Assignment{}, make([]int32, len(packed))
+		for from := 0; from < len(packed); {
 			to := from
-			for ; to < len(spots) && spots[to].topic() == spots[from].topic(); to++ {
-				partitions[to] = spots[to].partition()
+			for ; to < len(packed) && packed[to].topic() == packed[from].topic(); to++ {
+				partitions[to] = packed[to].partition()
 			}
-			a[u.ids[spots[from].topic()]] = partitions[from:to:to]
+			a[u.topicIDs[packed[from].topic()]] = partitions[from:to:to]
 			from = to
 		}
 		out[i] = a

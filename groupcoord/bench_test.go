@@ -10,29 +10,30 @@ import (
 	"minikafka/coordinator"
 )
 
-// manyMembers is a machine with stable groups of ten members.
-func manyMembers(b *testing.B, groups int) (*sim, [][]string) {
+// newStableGroups returns a state machine with stable classic groups of ten members each, and the
+// member IDs.
+func newStableGroups(b *testing.B, groups int) (*machineHarness, [][]string) {
 	b.Helper()
-	s := newSim()
+	s := newMachineHarness()
 	members := make([][]string, groups)
 	for i := range groups {
 		id := fmt.Sprintf("group-%d", i)
 		join := func(member string) *kmsg.JoinGroupRequest {
 			return &kmsg.JoinGroupRequest{Group: id, MemberID: member, ProtocolType: "consumer", SessionTimeoutMillis: 45000, RebalanceTimeoutMillis: 60000,
-				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscribe("topic", "")}}}
+				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: encodeSubscription("topic", "")}}}
 		}
-		ask := func(req *kmsg.JoinGroupRequest) coordinator.Outcome {
+		send := func(req *kmsg.JoinGroupRequest) coordinator.Outcome {
 			s.token++
 			o := s.m.JoinGroup(s.now, s.token, Client{ID: "client", Host: "/127.0.0.1"}, req)
-			s.keep(o)
+			s.appendRecords(o)
 			return o
 		}
-		first := ask(join("")).Replies[0].Answer.(*kmsg.JoinGroupResponse).MemberID
+		first := send(join("")).Replies[0].Answer.(*kmsg.JoinGroupResponse).MemberID
 		for range 9 {
-			ask(join(""))
+			send(join(""))
 		}
 		var leader *kmsg.JoinGroupResponse
-		for _, r := range ask(join(first)).Replies {
+		for _, r := range send(join(first)).Replies {
 			resp := r.Answer.(*kmsg.JoinGroupResponse)
 			members[i] = append(members[i], resp.MemberID)
 			if len(resp.Members) > 0 {
@@ -44,13 +45,13 @@ func manyMembers(b *testing.B, groups int) (*sim, [][]string) {
 			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: m, MemberAssignment: []byte("assignment")})
 		}
 		s.token++
-		s.keep(s.m.SyncGroup(s.now, s.token, req))
+		s.appendRecords(s.m.SyncGroup(s.now, s.token, req))
 	}
 	return s, members
 }
 
 func BenchmarkHeartbeatOf10000Members(b *testing.B) {
-	s, members := manyMembers(b, 1000)
+	s, members := newStableGroups(b, 1000)
 	req := &kmsg.HeartbeatRequest{Generation: 2}
 	b.ReportAllocs()
 	i := 0
@@ -65,7 +66,7 @@ func BenchmarkHeartbeatOf10000Members(b *testing.B) {
 	}
 }
 
-func commitOfFour(group string) *kmsg.OffsetCommitRequest {
+func fourPartitionCommit(group string) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
 	t := kmsg.OffsetCommitRequestTopic{Topic: "topic", TopicID: [16]byte{1}}
@@ -77,8 +78,8 @@ func commitOfFour(group string) *kmsg.OffsetCommitRequest {
 }
 
 func BenchmarkCommitOfFourPartitions(b *testing.B) {
-	s := newSim()
-	req := commitOfFour("group")
+	s := newMachineHarness()
+	req := fourPartitionCommit("group")
 	b.ReportAllocs()
 	for b.Loop() {
 		o := s.m.OffsetCommit(s.now, 1, CommitOf(req))
@@ -91,9 +92,9 @@ func BenchmarkCommitOfFourPartitions(b *testing.B) {
 }
 
 func BenchmarkReplayOfOffset(b *testing.B) {
-	s := newSim()
-	o := s.m.OffsetCommit(s.now, 1, CommitOf(commitOfFour("group")))
-	s.m = NewMachine(s.set)
+	s := newMachineHarness()
+	o := s.m.OffsetCommit(s.now, 1, CommitOf(fourPartitionCommit("group")))
+	s.m = NewMachine(s.settings)
 	b.ReportAllocs()
 	for b.Loop() {
 		if err := s.m.Replay(0, -1, o.Records[0]); err != nil {
@@ -102,23 +103,24 @@ func BenchmarkReplayOfOffset(b *testing.B) {
 	}
 }
 
-// BenchmarkAssignmentOf10000Members is what the other groups of a shard wait for when a very large one is assigned.
+// BenchmarkAssignmentOf10000Members measures how long assigning a very large group blocks the
+// shard's other groups.
 func BenchmarkAssignmentOf10000Members(b *testing.B) {
 	topics, names := map[string]int32{}, []string{}
 	for i := range 100 {
 		names = append(names, fmt.Sprint(i))
 		topics[names[i]] = 100
 	}
-	view, g := newFakeTopics(1, topics), newConsumerGroup("g")
+	snapshot, g := newFakeTopics(1, topics), newConsumerGroup("g")
 	for i := range 10_000 {
 		c := newConsumerMember(fmt.Sprint(i))
 		c.topics = slices.Clone(names)
-		g.put(c)
+		g.putMember(c)
 	}
 	for _, a := range []Assignor{Range{}, Uniform{}} {
 		b.Run(a.Name(), func(b *testing.B) {
 			for b.Loop() {
-				a.Assign(g.spec(view))
+				a.Assign(g.buildAssignSpec(snapshot))
 			}
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/coordinator"
+	"minikafka/internal/testtier"
 )
 
 type topicPartition struct {
@@ -20,25 +21,26 @@ type topicPartition struct {
 	partition int32
 }
 
-// consumerClient is what a client of the consumer protocol believes and does.
+// consumerClient is a simulated client of the consumer protocol.
 type consumerClient struct {
-	group    string
-	instance *string
-	id       string
-	epoch    int32 // 0: it is to join
-	topics   []string
-	regex    *string
-	uses     map[topicPartition]bool // what it reads
-	wants    map[topicPartition]bool // what it was last told to have
-	full     bool                    // its next request says everything: the last answer was lost
+	group      string
+	instance   *string
+	id         string
+	epoch      int32 // 0 if the client must join
+	topics     []string
+	regex      *string
+	consuming  map[topicPartition]bool // partitions being consumed
+	assignment map[topicPartition]bool // last assignment received
+	full       bool                    // send all fields in the next heartbeat
 }
 
-// consumerModel checks the machine against what such clients may rely on.
+// consumerModel drives the state machine with simulated clients and checks the protocol's
+// guarantees.
 type consumerModel struct {
 	t         *testing.T
 	rand      *rand.Rand
 	m         *Machine
-	set       Settings
+	settings  Settings
 	interval  time.Duration
 	now       time.Time
 	ids       int
@@ -48,10 +50,10 @@ type consumerModel struct {
 	clients   []*consumerClient
 	classics  []*classicClient
 	waiting   map[coordinator.Token]*classicClient
-	ending    bool                          // nobody leaves any more
-	migrating bool                          // members of the consumer protocol are few, and often gone
-	log       map[string]coordinator.Record // compacted
-	epochs    map[string]int32              // of groups and members in this life: they only rise
+	ending    bool                          // final phase, in which no member leaves
+	migrating bool                          // use few consumer protocol members, which leave often
+	log       map[string]coordinator.Record // compacted log, by record key
+	epochs    map[string]int32              // last epoch by record key; must not decrease
 	counts    map[string]int
 }
 
@@ -62,14 +64,14 @@ func newConsumerModel(t *testing.T, seed uint64) *consumerModel {
 		waiting: map[coordinator.Token]*classicClient{},
 	}
 	m.view = newFakeTopics(1, m.topics)
-	m.set = Settings{
+	m.settings = Settings{
 		OffsetMetadataMaxBytes: 10, OffsetsRetention: 1000 * time.Hour, ExpiryInterval: time.Hour,
 		MaxBatchBytes: func() int { return 1 << 20 },
 		Topics:        func() Topics { return m.view },
 		NewMemberID:   func() string { m.ids++; return strconv.Itoa(m.ids) },
 		Consumer:      consumerTestSettings(func() time.Duration { return m.interval }),
 	}
-	m.set.Consumer.MaxSize, m.set.MaxSize = 6, 6
+	m.settings.Consumer.MaxSize, m.settings.MaxSize = 6, 6
 	consumers, classics := 12, 4
 	if m.migrating = seed%2 == 1; m.migrating {
 		consumers, classics = 4, 6
@@ -90,10 +92,10 @@ func newConsumerModel(t *testing.T, seed uint64) *consumerModel {
 }
 
 func (m *consumerModel) restart() {
-	m.m = NewMachine(m.set)
+	m.m = NewMachine(m.settings)
 	m.waiting = map[coordinator.Token]*classicClient{}
 	for _, c := range m.classics {
-		c.parked = false
+		c.awaitingResponse = false
 	}
 	for _, r := range m.log {
 		require.NoError(m.t, m.m.Replay(0, -1, r))
@@ -113,40 +115,41 @@ func (m *consumerModel) apply(o coordinator.Outcome) {
 		m.checkEpoch(r)
 	}
 	for _, e := range o.Events {
-		if e.Message == "consumer group is a classic group now" {
+		if e.Message == "downgraded consumer group to classic group" {
 			m.counts["consumer to classic"]++
 		}
 	}
 	defer func() {
-		for _, answer := range matched(m.m, m.now, m.view, o) {
-			m.apply(answer)
+		for _, resp := range runRegexRefreshes(m.m, m.now, m.view, o) {
+			m.apply(resp)
 		}
 	}()
 	for _, reply := range o.Replies {
 		if c := m.waiting[reply.Token]; c != nil {
 			delete(m.waiting, reply.Token)
-			m.learnClassic(c, reply.Answer)
+			m.handleClassicResponse(c, reply.Answer)
 		}
 	}
 	if len(o.Records) == 0 {
 		return
 	}
-	k, err := parseKey(o.Records[0].Key) // a step of one group; Tick and Loaded are of several
+	// A request affects one group; timers and loading may affect several.
+	k, err := parseKey(o.Records[0].Key)
 	require.NoError(m.t, err)
-	for id, g := range groupsOf[*consumerGroup](m.m) {
+	for id, g := range groupsOfType[*consumerGroup](m.m) {
 		if id == k.group || len(o.Replies) == 0 {
 			m.checkOwners(g)
 		}
 	}
 }
 
-// checkEpoch: what a record says of an epoch is not less than the one before it said.
+// checkEpoch fails if a record's epoch is lower than that of the previous record with the same key.
 func (m *consumerModel) checkEpoch(r coordinator.Record) {
 	k, err := parseKey(r.Key)
 	require.NoError(m.t, err)
 	g := newConsumerGroup(k.group)
 	var epoch int32
-	switch k.key {
+	switch k.recordType {
 	case keyConsumerGroupMetadata:
 		require.NoError(m.t, g.replay(k, r.Value))
 		epoch = g.epoch
@@ -155,28 +158,28 @@ func (m *consumerModel) checkEpoch(r coordinator.Record) {
 		epoch = g.assignmentEpoch
 	case keyConsumerGroupCurrentMemberAssignment:
 		require.NoError(m.t, g.replay(k, r.Value))
-		if epoch = g.members[k.member].epoch; epoch == epochLeftStatic {
+		if epoch = g.members[k.member].epoch; epoch == staticLeaveEpoch {
 			return
 		}
 	default:
 		return
 	}
 	if epoch < m.epochs[string(r.Key)] {
-		m.t.Fatalf("%s: after %d", showRecord(r), m.epochs[string(r.Key)])
+		m.t.Fatalf("%s: epoch decreased from %d", formatRecord(r), m.epochs[string(r.Key)])
 	}
 	m.epochs[string(r.Key)] = epoch
 }
 
-// checkOwners: a partition is with one member at most, and members use only what is theirs.
+// checkOwners fails if a partition is owned or consumed by more than one member.
 func (m *consumerModel) checkOwners(g *consumerGroup) {
 	owners, inUse := map[topicPartition]string{}, map[topicPartition]string{}
 	for _, c := range g.members {
-		for _, h := range [...]holding{c.assigned, c.revoking} {
+		for _, h := range [...]assignedPartitions{c.assigned, c.revoking} {
 			for topic, list := range h {
 				for _, p := range list {
 					tp := topicPartition{topic, p.partition}
 					if other := owners[tp]; other != "" {
-						m.t.Fatalf("%s-%d is with %s and with %s:\n%s", topicName(topic), p.partition, other, c.id, settledConsumers(g))
+						m.t.Fatalf("%s-%d is owned by both %s and %s:\n%s", topicName(topic), p.partition, other, c.id, dumpConsumerGroup(g))
 					}
 					owners[tp] = c.id
 				}
@@ -185,39 +188,40 @@ func (m *consumerModel) checkOwners(g *consumerGroup) {
 	}
 	use := func(group, id string, epoch int32, uses map[topicPartition]bool) {
 		if group != g.id || g.members[id] == nil || epoch <= 0 {
-			return // who was fenced will learn of it; its commits are refused
+			return // a fenced client may still be consuming, but its commits are rejected
 		}
 		for tp := range uses {
 			if other := inUse[tp]; other != "" && other != id {
-				m.t.Fatalf("%s-%d is used by %s and by %s:\n%s", topicName(tp.topic), tp.partition, other, id, settledConsumers(g))
+				m.t.Fatalf("%s-%d is consumed by both %s and %s:\n%s", topicName(tp.topic), tp.partition, other, id, dumpConsumerGroup(g))
 			}
 			inUse[tp] = id
 		}
 	}
 	for _, c := range m.clients {
-		use(c.group, c.id, c.epoch, c.uses)
+		use(c.group, c.id, c.epoch, c.consuming)
 	}
 	for _, c := range m.classics {
-		use(c.group, c.id, c.generation, c.uses)
+		use(c.group, c.id, c.generation, c.consuming)
 	}
 }
 
-func (m *consumerModel) step() {
+func (m *consumerModel) randomOperation() {
 	c := m.clients[m.rand.IntN(len(m.clients))]
 	switch n := m.rand.IntN(1000); {
 	case n < 550 && !m.migrating, n < 150:
-		m.beat(c, m.rand.IntN(3) > 0)
+		m.sendHeartbeat(c, m.rand.IntN(3) > 0)
 	case n < 700:
-		m.stepClassic(m.classics[m.rand.IntN(len(m.classics))])
+		m.stepClassicClient(m.classics[m.rand.IntN(len(m.classics))])
 	case n < 720, m.migrating && n > 900 && n < 960:
-		m.leave(c, epochLeaves)
+		m.leave(c, leaveGroupEpoch)
 	case n < 730 && c.instance != nil:
-		m.leave(c, epochLeftStatic)
+		m.leave(c, staticLeaveEpoch)
 	case n < 750:
 		m.subscribe(c)
 		c.full = true
 	case n < 752:
-		c.id, c.epoch, c.uses, c.wants = "", 0, nil, nil // it was killed and starts anew
+		// The client crashes and restarts.
+		c.id, c.epoch, c.consuming, c.assignment = "", 0, nil, nil
 	case n < 754:
 		m.restart()
 	case n < 760:
@@ -225,11 +229,11 @@ func (m *consumerModel) step() {
 	case n < 765:
 		m.interval = time.Duration(m.rand.IntN(2)) * time.Second
 	default:
-		m.pass(time.Duration(m.rand.IntN(3000)) * time.Millisecond)
+		m.advanceClock(time.Duration(m.rand.IntN(3000)) * time.Millisecond)
 	}
 }
 
-func (m *consumerModel) pass(d time.Duration) {
+func (m *consumerModel) advanceClock(d time.Duration) {
 	m.now = m.now.Add(d)
 	for range 100 {
 		if wake := m.m.Wake(); wake.After(m.now) {
@@ -241,8 +245,8 @@ func (m *consumerModel) pass(d time.Duration) {
 
 func (m *consumerModel) changeTopics() {
 	name := "t" + strconv.Itoa(m.rand.IntN(4))
-	switch n, there := m.topics[name]; {
-	case !there:
+	switch n, exists := m.topics[name]; {
+	case !exists:
 		m.topics[name] = int32(1 + m.rand.IntN(4))
 	case m.rand.IntN(3) == 0:
 		delete(m.topics, name)
@@ -263,18 +267,19 @@ func (m *consumerModel) subscribe(c *consumerClient) {
 	c.regex = &pattern
 }
 
-// beat sends a heartbeat; acts: the client has done by now what it was told.
-func (m *consumerModel) beat(c *consumerClient, acts bool) {
-	if acts {
-		c.act()
-		if g := m.m.consumer(c.group); g != nil && m.rand.IntN(4) == 0 {
+// sendHeartbeat sends a heartbeat. If reconciled is true, the client first applies its last
+// assignment.
+func (m *consumerModel) sendHeartbeat(c *consumerClient, reconciled bool) {
+	if reconciled {
+		c.applyAssignment()
+		if g := m.m.findConsumerGroup(c.group); g != nil && m.rand.IntN(4) == 0 {
 			m.checkOwners(g)
 		}
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.InstanceID, req.MemberEpoch = 1, c.group, c.instance, c.epoch
 	if c.id == "" {
-		c.id = m.set.NewMemberID()
+		c.id = m.settings.NewMemberID()
 	}
 	if c.topics == nil {
 		m.subscribe(c)
@@ -284,74 +289,75 @@ func (m *consumerModel) beat(c *consumerClient, acts bool) {
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.SubscribedTopicRegex = 5000, c.topics, c.regex
 		c.full = false
 	}
-	if req.RebalanceTimeoutMillis != -1 || acts || m.rand.IntN(2) == 0 {
+	if req.RebalanceTimeoutMillis != -1 || reconciled || m.rand.IntN(2) == 0 {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		for tp := range c.uses {
+		for tp := range c.consuming {
 			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: tp.topic, Partitions: []int32{tp.partition}})
 		}
 	}
 	resp := m.send(req)
 	if m.rand.IntN(20) == 0 {
-		// The answer was lost. Of a client that went on with what an earlier answer told it, after it had
-		// reported not to have it yet, the protocol cannot protect others but by refusing its commits.
-		c.full, c.wants = true, nil
+		// Simulate a lost response. The client discards its pending assignment: if it applied one
+		// after reporting that it had not, the protocol could protect other members only by
+		// rejecting its commits.
+		c.full, c.assignment = true, nil
 		return
 	}
-	m.learn(c, resp)
+	m.handleResponse(c, resp)
 }
 
 func (m *consumerModel) send(req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
-	if no := m.set.CheckConsumerHeartbeat(req); no != nil {
-		m.t.Fatal(*no.ErrorMessage)
+	if apiErr := m.settings.CheckConsumerHeartbeat(req); apiErr != nil {
+		m.t.Fatal(*apiErr.ErrorMessage)
 	}
 	m.token++
-	classic := m.m.classic(req.Group)
-	o := m.m.ConsumerGroupHeartbeat(m.now, m.token, Client{ID: "c"}, req, matchOf(req, m.view))
+	classic := m.m.findClassicGroup(req.Group)
+	o := m.m.ConsumerGroupHeartbeat(m.now, m.token, Client{ID: "c"}, req, resolveRequestRegex(req, m.view))
 	m.apply(o)
 	i := slices.IndexFunc(o.Replies, func(r coordinator.Reply) bool { return r.Token == m.token })
 	require.GreaterOrEqual(m.t, i, 0)
 	resp := o.Replies[i].Answer.(*kmsg.ConsumerGroupHeartbeatResponse)
-	m.counts[codeName(resp.ErrorCode)]++
-	if classic != nil && len(classic.members) > 0 && m.m.consumer(req.Group) != nil {
+	m.counts[errorCodeName(resp.ErrorCode)]++
+	if classic != nil && len(classic.members) > 0 && m.m.findConsumerGroup(req.Group) != nil {
 		m.counts["classic to consumer"]++
 	}
 	if resp.ErrorCode != 0 {
-		require.Empty(m.t, o.Records, "a refused request changes nothing")
+		require.Empty(m.t, o.Records, "a rejected request must not write records")
 	}
 	return resp
 }
 
-// act gives up what the client should no longer have, and takes what it should have.
-func (c *consumerClient) act() {
-	if c.wants == nil {
+// applyAssignment switches the client to the last assignment that it received.
+func (c *consumerClient) applyAssignment() {
+	if c.assignment == nil {
 		return
 	}
-	c.uses = map[topicPartition]bool{}
-	for tp := range c.wants {
-		c.uses[tp] = true
+	c.consuming = map[topicPartition]bool{}
+	for tp := range c.assignment {
+		c.consuming[tp] = true
 	}
 }
 
-func (m *consumerModel) learn(c *consumerClient, resp *kmsg.ConsumerGroupHeartbeatResponse) {
-	switch codeName(resp.ErrorCode) {
+func (m *consumerModel) handleResponse(c *consumerClient, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+	switch errorCodeName(resp.ErrorCode) {
 	case "ok":
 		c.epoch = resp.MemberEpoch
 	case "UNRELEASED_INSTANCE_ID", "GROUP_MAX_SIZE_REACHED":
 		return
 	case "FENCED_INSTANCE_ID":
-		c.id, c.epoch, c.uses, c.wants = "", 0, nil, nil
+		c.id, c.epoch, c.consuming, c.assignment = "", 0, nil, nil
 		return
 	default:
-		c.epoch, c.uses, c.wants = 0, nil, nil
+		c.epoch, c.consuming, c.assignment = 0, nil, nil
 		return
 	}
 	if resp.Assignment == nil {
 		return
 	}
-	c.wants = map[topicPartition]bool{}
+	c.assignment = map[topicPartition]bool{}
 	for _, t := range resp.Assignment.Topics {
 		for _, p := range t.Partitions {
-			c.wants[topicPartition{t.TopicID, p}] = true
+			c.assignment[topicPartition{t.TopicID, p}] = true
 		}
 	}
 }
@@ -362,39 +368,40 @@ func (m *consumerModel) leave(c *consumerClient, epoch int32) {
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = 1, c.group, c.id, epoch, c.instance
-	c.uses, c.wants, c.epoch = nil, nil, 0
+	c.consuming, c.assignment, c.epoch = nil, nil, 0
 	m.send(req)
 	c.id = ""
 }
 
-// finish lets everyone heartbeat until nothing changes: then all is assigned, once.
-func (m *consumerModel) finish() {
+// requireConvergence sends heartbeats until the groups are stable and checks that every partition
+// is assigned.
+func (m *consumerModel) requireConvergence() {
 	m.interval, m.ending = 0, true
 	for range 30 {
-		m.pass(100 * time.Millisecond)
+		m.advanceClock(100 * time.Millisecond)
 		for _, c := range m.clients {
-			m.beat(c, true)
+			m.sendHeartbeat(c, true)
 		}
 		for range 4 {
 			for _, c := range m.classics {
-				m.stepClassic(c)
+				m.stepClassicClient(c)
 			}
 		}
 	}
-	m.pass(44 * time.Second) // members that nobody speaks for any more have gone
+	m.advanceClock(44 * time.Second) // let the sessions of crashed clients expire
 	for range 30 {
-		m.pass(2 * time.Second)
+		m.advanceClock(2 * time.Second)
 		for _, c := range m.clients {
-			m.beat(c, true)
+			m.sendHeartbeat(c, true)
 		}
 		for range 4 {
 			for _, c := range m.classics {
-				m.stepClassic(c)
+				m.stepClassicClient(c)
 			}
 		}
 	}
-	for _, g := range groupsOf[*consumerGroup](m.m) {
-		require.Equal(m.t, ConsumerStable, g.state(), settledConsumers(g))
+	for _, g := range groupsOfType[*consumerGroup](m.m) {
+		require.Equal(m.t, ConsumerStable, g.state(), dumpConsumerGroup(g))
 		held := map[topicPartition]bool{}
 		for _, c := range g.members {
 			for topic, list := range c.assigned {
@@ -403,43 +410,53 @@ func (m *consumerModel) finish() {
 				}
 			}
 		}
-		for name := range g.topicNames() {
+		for name := range g.subscribedTopics() {
 			for p := range m.topics[name] {
-				require.True(m.t, held[topicPartition{namedID(name), p}], "%s-%d is with nobody:\n%s", name, p, settledConsumers(g))
+				require.True(m.t, held[topicPartition{topicIDFromName(name), p}], "%s-%d is unassigned:\n%s", name, p, dumpConsumerGroup(g))
 			}
 		}
 	}
 }
 
-// TestConsumerModel does random operations: a partition is never with two members, nor used by two, epochs
-// only rise, whichever protocol members speak and groups have; a refused request changes nothing, memory is the replay of the log, and when everyone keeps
-// quiet the groups become stable with every partition at somebody.
-func TestConsumerModel(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(800)) // its heap is small, and would be collected all the time
+// TestConsumerGroupInvariantsUnderRandomOperations mixes both protocols and checks that:
+//   - no partition is owned or consumed by two members
+//   - epochs never decrease
+//   - a rejected request writes no records
+//   - the in-memory state equals a replay of the log
+//   - once faults stop, groups become stable with every partition assigned
+func TestConsumerGroupInvariantsUnderRandomOperations(t *testing.T) {
+	testtier.Slow(t)
+	// The heap is small, so the default setting would collect constantly.
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	const seeds = 20
+	operations := 1_000_000
+	if testtier.RaceEnabled {
+		// The state machine has no goroutines, so the race detector only slows it down.
+		operations = 100_000
+	}
 	counts := map[string]int{}
 	for seed := range uint64(seeds) {
 		m := newConsumerModel(t, seed)
-		for i := range consumerOperations / seeds {
-			m.step()
+		for i := range operations / seeds {
+			m.randomOperation()
 			if i%5000 == 0 {
-				s := &sim{m: m.m, now: m.now, set: m.set}
+				s := &machineHarness{m: m.m, now: m.now, settings: m.settings}
 				for _, r := range m.log {
 					s.log = append(s.log, r)
 				}
-				requireReplayed(t, s)
+				requireStateMatchesReplay(t, s)
 			}
 		}
-		m.finish()
+		m.requireConvergence()
 		for name, n := range m.counts {
 			counts[name] += n
 		}
 	}
 	t.Log(counts)
 	for _, name := range []string{
-		"classic to consumer", "consumer to classic", "classic assigned by the machine", "classic assigned by its leader",
+		"classic to consumer", "consumer to classic", "classic assigned by the coordinator", "classic assigned by its leader",
 		"ok", "UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH", "UNRELEASED_INSTANCE_ID", "GROUP_MAX_SIZE_REACHED", "FENCED_INSTANCE_ID",
 	} {
-		require.NotZero(t, counts[name], "the walk never met %q", name)
+		require.NotZero(t, counts[name], "the random operations never produced %q", name)
 	}
 }

@@ -9,25 +9,26 @@ import (
 	wire "minikafka/protocol"
 )
 
-// What consumers of the classic protocol tell each other within JoinGroup and SyncGroup. Nobody has checked these bytes before.
+// This file handles the ConsumerProtocol payloads embedded in JoinGroup and SyncGroup. They are
+// untrusted input that request decoding does not validate.
 
-// highestConsumerProtocol is the last version of ConsumerProtocol's formats.
-const highestConsumerProtocol = 3
+// maxConsumerProtocolVersion is the latest ConsumerProtocol schema version.
+const maxConsumerProtocolVersion = 3
 
-// namedPartitions are partitions of one topic.
+// namedPartitions lists partitions of one topic, identified by name.
 type namedPartitions struct {
 	topic      string
 	partitions []int32
 }
 
-// subscription is a ConsumerProtocolSubscription.
+// subscription is a decoded ConsumerProtocolSubscription.
 type subscription struct {
 	topics []string
 	owned  []namedPartitions
 	rack   *string
 }
 
-// parseSubscription reads any version.
+// parseSubscription decodes a ConsumerProtocolSubscription of any version.
 func parseSubscription(b []byte) (s subscription, ok bool) {
 	r := wire.NewFieldReader(b)
 	version := r.Int16()
@@ -48,18 +49,20 @@ func parseSubscription(b []byte) (s subscription, ok bool) {
 	return s, r.Err() == nil && version >= 0
 }
 
-// sortedOnce is a copy of the names, ascending and each once. A client can send half a million: slices.Sorted would take five times their memory.
-func sortedOnce(names []string) []string {
+// sortedUnique returns a sorted copy of names without duplicates. A client can send half a million
+// names, for which slices.Sorted would allocate five times the memory.
+func sortedUnique(names []string) []string {
 	all := append([]string(nil), names...)
 	slices.Sort(all)
 	if all = slices.Compact(all); len(all) < len(names) {
-		return slices.Clone(all) // it is kept
+		return slices.Clone(all) // the result is retained, so drop the excess capacity
 	}
 	return all
 }
 
-// addSubscribed adds a subscription's topics, which come first in every version; false: they cannot be read.
-func addSubscribed(topics map[string]bool, subscription []byte) bool {
+// addSubscribedTopics adds the topics of an encoded subscription to a set and reports whether they
+// could be parsed. The topic list comes first in every version.
+func addSubscribedTopics(topics map[string]bool, subscription []byte) bool {
 	r := wire.NewFieldReader(subscription)
 	version := r.Int16()
 	for range r.Count(2) {
@@ -68,16 +71,17 @@ func addSubscribed(topics map[string]bool, subscription []byte) bool {
 	return r.Err() == nil && version >= 0
 }
 
-// countSubscribed is how many topics a subscription says that it has, as far as there can be so many.
-func countSubscribed(subscription []byte) int {
+// countSubscribedTopics returns the topic count that an encoded subscription declares, bounded by
+// the size of the input.
+func countSubscribedTopics(subscription []byte) int {
 	r := wire.NewFieldReader(subscription)
 	r.Int16() // version
 	return r.Count(2)
 }
 
 func readPartitions(r *wire.FieldReader) []namedPartitions {
-	const least = 2 + 4 // an empty name, and no partitions
-	list := make([]namedPartitions, r.Count(least))
+	const minEntryBytes = 2 + 4 // an empty topic name and an empty partition list
+	list := make([]namedPartitions, r.Count(minEntryBytes))
 	for i := range list {
 		list[i].topic = r.Text()
 		list[i].partitions = make([]int32, r.Count(4))
@@ -88,8 +92,8 @@ func readPartitions(r *wire.FieldReader) []namedPartitions {
 	return list
 }
 
-// parseAssignment reads a ConsumerProtocolAssignment, any version; an empty one has nothing. custom says that an assignor of the
-// client's left data in it.
+// parseAssignment decodes a ConsumerProtocolAssignment of any version. Empty input is an empty
+// assignment. custom is true if a client-side assignor attached user data.
 func parseAssignment(b []byte) (assigned []namedPartitions, custom, ok bool) {
 	if len(b) == 0 {
 		return nil, false, true
@@ -101,12 +105,12 @@ func parseAssignment(b []byte) (assigned []namedPartitions, custom, ok bool) {
 	return assigned, custom, r.Err() == nil && version >= 0
 }
 
-// classicAssignment is a ConsumerProtocolAssignment, in the version of a member's subscription. Topics that
-// are no more are left out, because they have no name.
-func classicAssignment(subscription []byte, a Assignment, topics Topics) []byte {
+// encodeClassicAssignment encodes a ConsumerProtocolAssignment in the version of the member's
+// subscription. Deleted topics are omitted because their names are unknown.
+func encodeClassicAssignment(subscription []byte, a Assignment, topics Topics) []byte {
 	v := kmsg.NewConsumerMemberAssignment()
 	if len(subscription) >= 2 {
-		v.Version = min(int16(binary.BigEndian.Uint16(subscription)), highestConsumerProtocol)
+		v.Version = min(int16(binary.BigEndian.Uint16(subscription)), maxConsumerProtocolVersion)
 	}
 	for _, id := range sortedTopics(a) {
 		if t, ok := topics.ByID(id); ok {

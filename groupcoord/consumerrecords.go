@@ -12,14 +12,16 @@ import (
 	"minikafka/protocol"
 )
 
-// UUID is a topic's id.
+// UUID is a topic ID.
 type UUID = metadata.UUID
 
-// keyConsumerGroupPartitionMetadata is of Kafka up to 4.0: the group's topics as they were. Since 4.1 the
-// group's own record has a hash of them, and this one is only deleted.
+// keyConsumerGroupPartitionMetadata is the record type in which Kafka 4.0 and earlier stored a
+// group's topic metadata. Kafka 4.1 replaced it with a hash in the group record, so only tombstones
+// are written.
 const keyConsumerGroupPartitionMetadata int16 = 4
 
-// consumerKey begins with the record's type; the rest are strings: the group, and the member or pattern.
+// consumerKey encodes a record key: the record type, the group ID and optionally a member ID or
+// regex.
 func consumerKey(key int16, parts ...string) []byte {
 	size := 2
 	for _, p := range parts {
@@ -33,11 +35,12 @@ func consumerKey(key int16, parts ...string) []byte {
 	return b
 }
 
-// parseConsumerKey reads what follows the type: the group, and where there is one the member or pattern.
+// parseConsumerKey decodes the part of a key after the record type: the group ID and, if the type
+// has one, the member ID or regex.
 func parseConsumerKey(key int16, b []byte) (group, part string, err error) {
-	take := func() string {
+	readString := func() string {
 		if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
-			err = fmt.Errorf("%w: key of type %d is cut short", protocol.ErrMalformedRecord, key)
+			err = fmt.Errorf("%w: truncated key of type %d", protocol.ErrMalformedRecord, key)
 			return ""
 		}
 		size := 2 + int(binary.BigEndian.Uint16(b))
@@ -45,16 +48,16 @@ func parseConsumerKey(key int16, b []byte) (group, part string, err error) {
 		b = b[size:]
 		return s
 	}
-	group = take()
+	group = readString()
 	switch key {
 	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata:
 	default:
-		part = take()
+		part = readString()
 	}
 	return group, part, err
 }
 
-// isConsumerKey says whether records of this type belong to consumer groups.
+// isConsumerKey reports whether a record type belongs to consumer groups.
 func isConsumerKey(key int16) bool {
 	switch key {
 	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupMemberMetadata,
@@ -65,13 +68,13 @@ func isConsumerKey(key int16) bool {
 	return false
 }
 
-// consumerValue is the value of a record of a consumer group; all have version 0 alone.
-type consumerValue interface {
+// consumerRecordValue is the value of a consumer group record. All such values have only version 0.
+type consumerRecordValue interface {
 	encode(dst []byte, v int16) []byte
 	decode(r *protocol.FieldReader, v int16)
 }
 
-func consumerRecord(v consumerValue, key int16, parts ...string) coordinator.Record {
+func consumerRecord(v consumerRecordValue, key int16, parts ...string) coordinator.Record {
 	return coordinator.Record{Key: consumerKey(key, parts...), Value: v.encode([]byte{0, 0}, 0)}
 }
 
@@ -79,8 +82,8 @@ func consumerTombstone(key int16, parts ...string) coordinator.Record {
 	return coordinator.Record{Key: consumerKey(key, parts...)}
 }
 
-// parseConsumerValue decodes a value into v.
-func parseConsumerValue(value []byte, v consumerValue) error {
+// parseConsumerValue decodes a version-prefixed record value into v.
+func parseConsumerValue(value []byte, v consumerRecordValue) error {
 	version, err := valueVersion(value, 0)
 	if err != nil {
 		return err
@@ -93,18 +96,20 @@ func parseConsumerValue(value []byte, v consumerValue) error {
 	return nil
 }
 
-// heldPartition is a partition that a member has, and the member epoch at which it got it.
-type heldPartition struct{ partition, epoch int32 }
+// assignedPartition is a partition and the member epoch at which it was assigned.
+type assignedPartition struct{ partition, epoch int32 }
 
-// holding are partitions that a member has: by topic, ascending, no topic without any. It never changes.
-type holding map[UUID][]heldPartition
+// assignedPartitions maps topic IDs to a member's sorted, non-empty partition lists. It is
+// immutable once built.
+type assignedPartitions map[UUID][]assignedPartition
 
-func comparePartition(h heldPartition, partition int32) int {
+func comparePartition(h assignedPartition, partition int32) int {
 	return cmp.Compare(h.partition, partition)
 }
 
-// epochOf is the member epoch at which the partition was given.
-func (h holding) epochOf(topic UUID, partition int32) (epoch int32, held bool) {
+// assignmentEpoch returns the member epoch at which a partition was assigned, and whether it is
+// present.
+func (h assignedPartitions) assignmentEpoch(topic UUID, partition int32) (epoch int32, held bool) {
 	list := h[topic]
 	i, ok := slices.BinarySearchFunc(list, partition, comparePartition)
 	if !ok {
@@ -113,19 +118,19 @@ func (h holding) epochOf(topic UUID, partition int32) (epoch int32, held bool) {
 	return list[i].epoch, true
 }
 
-func (h holding) equal(other holding) bool {
-	return maps.EqualFunc(h, other, slices.Equal[[]heldPartition])
+func (h assignedPartitions) equal(other assignedPartitions) bool {
+	return maps.EqualFunc(h, other, slices.Equal[[]assignedPartition])
 }
 
-// samePartitions looks at the partitions alone, not at their epochs.
-func (h holding) samePartitions(other holding) bool {
-	return maps.EqualFunc(h, other, func(a, b []heldPartition) bool {
-		return slices.EqualFunc(a, b, func(x, y heldPartition) bool { return x.partition == y.partition })
+// samePartitions reports whether both sets have the same partitions, ignoring assignment epochs.
+func (h assignedPartitions) samePartitions(other assignedPartitions) bool {
+	return maps.EqualFunc(h, other, func(a, b []assignedPartition) bool {
+		return slices.EqualFunc(a, b, func(x, y assignedPartition) bool { return x.partition == y.partition })
 	})
 }
 
-// partitions are the partitions of a topic.
-func (h holding) partitions(topic UUID) []int32 {
+// partitions returns the assigned partition numbers of a topic.
+func (h assignedPartitions) partitions(topic UUID) []int32 {
 	list := make([]int32, 0, len(h[topic]))
 	for _, p := range h[topic] {
 		list = append(list, p.partition)
@@ -133,12 +138,12 @@ func (h holding) partitions(topic UUID) []int32 {
 	return list
 }
 
-// sortedTopics are the topics of an assignment or a holding in one order, whatever the map's.
+// sortedTopics returns the topic IDs in m in sorted order.
 func sortedTopics[V any](m map[UUID]V) []UUID {
 	return slices.SortedFunc(maps.Keys(m), func(a, b UUID) int { return slices.Compare(a[:], b[:]) })
 }
 
-func (h holding) record() []currentPartitions {
+func (h assignedPartitions) toRecordValue() []currentPartitions {
 	list := make([]currentPartitions, 0, len(h))
 	for _, topic := range sortedTopics(h) {
 		r := currentPartitions{TopicID: topic, Partitions: h.partitions(topic)}
@@ -150,23 +155,24 @@ func (h holding) record() []currentPartitions {
 	return list
 }
 
-// loadHolding reads a record's partitions. Before 4.3 they have no epochs: then it is the member's.
-func loadHolding(list []currentPartitions, memberEpoch int32) holding {
-	h := holding{}
+// loadAssignedPartitions converts the partitions of a current assignment record. Records from
+// before Kafka 4.3 have no assignment epochs and default to the member epoch.
+func loadAssignedPartitions(list []currentPartitions, memberEpoch int32) assignedPartitions {
+	h := assignedPartitions{}
 	for _, r := range list {
 		for i, p := range r.Partitions {
-			held := heldPartition{p, memberEpoch}
+			held := assignedPartition{p, memberEpoch}
 			if i < len(r.AssignmentEpochs) {
 				held.epoch = r.AssignmentEpochs[i]
 			}
 			h[r.TopicID] = append(h[r.TopicID], held)
 		}
-		slices.SortFunc(h[r.TopicID], func(a, b heldPartition) int { return cmp.Compare(a.partition, b.partition) })
+		slices.SortFunc(h[r.TopicID], func(a, b assignedPartition) int { return cmp.Compare(a.partition, b.partition) })
 	}
 	return h
 }
 
-func (a Assignment) record() []targetPartitions {
+func (a Assignment) toRecordValue() []targetPartitions {
 	list := make([]targetPartitions, 0, len(a))
 	for _, topic := range sortedTopics(a) {
 		list = append(list, targetPartitions{TopicID: topic, Partitions: a[topic]})
@@ -188,10 +194,11 @@ func (a Assignment) equal(other Assignment) bool {
 	return maps.EqualFunc(a, other, slices.Equal[[]int32])
 }
 
-// has are all partitions that a member may be using: what is assigned, and then what it is to give up.
-func (c *consumerMember) has() Assignment {
+// ownedPartitions returns all partitions that the member may be consuming: the assigned partitions,
+// followed by those pending revocation.
+func (c *consumerMember) ownedPartitions() Assignment {
 	a := Assignment{}
-	for _, h := range [...]holding{c.assigned, c.revoking} {
+	for _, h := range [...]assignedPartitions{c.assigned, c.revoking} {
 		for topic := range h {
 			a[topic] = append(a[topic], h.partitions(topic)...)
 		}

@@ -8,42 +8,44 @@ import (
 	"minikafka/config"
 )
 
-// assignorsByName are those that can be configured.
+// assignorsByName lists the valid values of group.consumer.assignors.
 //
-//nolint:gochecknoglobals // a table
+//nolint:gochecknoglobals // read-only lookup table
 var assignorsByName = map[string]Assignor{Uniform{}.Name(): Uniform{}, Range{}.Name(): Range{}}
 
-// regexRefresh is Kafka's default of group.consumer.regex.refresh.interval.ms, which is internal to it.
-const regexRefresh = 10 * time.Minute
+// regexRefreshInterval is the default of Kafka's internal config
+// group.consumer.regex.refresh.interval.ms.
+const regexRefreshInterval = 10 * time.Minute
 
-// ConsumerSettingsOf reads the configuration of consumer groups. values is the broker's present
-// configuration; overrides is what a group has of its own (its ConfigRecords), nil for nothing.
+// NewConsumerSettings reads the consumer group configuration. values returns the broker's current
+// config. overrides returns a group's dynamic configs, or nil if it has none.
 func ConsumerSettingsOf(values func() *config.Values, overrides func(group string) map[string]string) ConsumerSettings {
-	atStart := values()
+	initial := values()
 	s := ConsumerSettings{
-		MaxSize:      int(config.Get(atStart, config.GroupConsumerMaxSize)),
-		Migration:    migrationPolicies[strings.ToLower(config.Get(atStart, config.GroupConsumerMigrationPolicy))],
-		RegexRefresh: regexRefresh,
+		MaxSize:      int(config.Get(initial, config.GroupConsumerMaxSize)),
+		Migration:    migrationPolicies[strings.ToLower(config.Get(initial, config.GroupConsumerMigrationPolicy))],
+		RegexRefresh: regexRefreshInterval,
 		Config: func(group string) (c ConsumerConfig) {
-			v, own := values(), overrides(group)
-			c.SessionTimeout, _ = v.GroupDuration(config.GroupConsumerSessionTimeoutMs, own)
-			c.HeartbeatInterval, c.HeartbeatIntervalSet = v.GroupDuration(config.GroupConsumerHeartbeatIntervalMs, own)
-			c.AssignmentInterval, _ = v.GroupDuration(config.GroupConsumerAssignmentIntervalMs, own)
+			v, groupConfigs := values(), overrides(group)
+			c.SessionTimeout, _ = v.GroupDuration(config.GroupConsumerSessionTimeoutMs, groupConfigs)
+			c.HeartbeatInterval, c.HeartbeatIntervalSet = v.GroupDuration(config.GroupConsumerHeartbeatIntervalMs, groupConfigs)
+			c.AssignmentInterval, _ = v.GroupDuration(config.GroupConsumerAssignmentIntervalMs, groupConfigs)
 			return c
 		},
 	}
-	for _, name := range config.Get(atStart, config.GroupConsumerAssignors) {
+	for _, name := range config.Get(initial, config.GroupConsumerAssignors) {
 		s.Assignors = append(s.Assignors, assignorsByName[config.AssignorName(name)])
 	}
 	return s
 }
 
-// ServesConsumerGroups says whether the configuration has the consumer protocol.
+// ConsumerProtocolEnabled reports whether group.coordinator.rebalance.protocols includes
+// "consumer".
 func ServesConsumerGroups(v *config.Values) bool {
 	return slices.Contains(config.Get(v, config.GroupCoordinatorRebalanceProtocols), "consumer")
 }
 
-//nolint:gochecknoglobals // a table
+//nolint:gochecknoglobals // read-only lookup table
 var migrationPolicies = map[string]MigrationPolicy{
 	"disabled": MigrationDisabled, "upgrade": MigrationUpgrade, "downgrade": MigrationDowngrade,
 	"bidirectional": MigrationBidirectional,

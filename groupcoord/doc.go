@@ -1,33 +1,33 @@
-// Package groupcoord is the group coordinator: consumer groups of both protocols, the classic one and that of
-// KIP-848, and committed offsets, kept in __consumer_offsets in Kafka's own records.
+// Package groupcoord implements the group coordinator: classic groups, consumer groups (KIP-848)
+// and committed offsets, stored in __consumer_offsets in Kafka's record formats.
 //
-// A Machine holds the groups of one partition; it is pure, and package coordinator runs it. Service finds
-// the machine of a group. What is hard is what a record says: offsets, and the last recorded generation
-// of each group. Who is joining, and all deadlines, are soft: they live in the machine and are lost with
-// it, as in Kafka.
+// A [Machine] holds the groups of one partition, like Kafka's GroupMetadataManager and
+// OffsetMetadataManager. It does no I/O; package coordinator runs it. [Service] routes each request
+// to its group's shard. Offsets and the last recorded generation of each group are persistent. As
+// in Kafka, joins in progress and all deadlines exist only in memory and are lost on failover.
 //
-// What is not obvious:
-//   - The classic state of a group is recorded when its leader has synced, when it becomes empty, when a
-//     static member is replaced, and when the group is made. The steps move the group; its record follows
-//     in the same outcome. A group that is Stable or Empty equals the replay of its last record.
-//   - A generation that completed its join phase and was never synced is in no record. After a restart
-//     its number is used again, for other members. So that no two generations that accept commits share
-//     a number, and none accepts after a later one did, it never accepts a commit: Kafka takes them when
-//     the next rebalance begins before the leader has synced, here they get REBALANCE_IN_PROGRESS as
-//     before.
-//   - Members are kept in the order in which they joined. Kafka keeps them in a hash map; where Kafka's
-//     order decides (next leader, ties between protocols), ours is the first to have joined.
-//   - A second JoinGroup or SyncGroup of a member whose first is still parked takes its place. Kafka never
-//     answers the first; here it gets REBALANCE_IN_PROGRESS, which every client takes for "join again".
-//   - Of a group of KIP-848 everything but deadlines is hard. Its steps change it by the save and drop
-//     methods of machine_consumer_records.go, each of which is one record, and nothing is changed before all
-//     that a request can be refused for was looked at. Topics are an input of each request; a group learns
-//     of a change with the next heartbeat of any member.
-//   - A pattern is resolved before the heartbeat that brings it is posted: the first answer has its topics. Kafka
-//     resolves it beside the heartbeat, and answers first without; so do we when new names come with it. When topics change the machine asks for
-//     the group's patterns to be resolved again, by an action; it never does so itself.
-//   - A record that is too large for a batch must never come out of a step: see machine_sizes.go.
-//   - Deadlines lie in one heap, lazily: a heartbeat moves a member's deadline and touches no heap.
-//
-// Next: [minikafka/txncoord], the other machine.
+// Invariants and differences from Kafka:
+//   - A classic group is persisted when it is created, when its leader syncs, when a static member
+//     is replaced and when it becomes empty. The state changes first, and the record is part of the
+//     same result. A Stable or Empty group equals the replay of its last record.
+//   - A generation that completed its join phase but never synced is not persisted, so its number
+//     may be reused after a restart. Such a generation rejects non-transactional commits with
+//     REBALANCE_IN_PROGRESS. This ensures that no two generations that accept commits share a
+//     number, and that none accepts a commit after a later one has. Kafka accepts these commits
+//     once the next rebalance has started.
+//   - Members are kept in join order. Where Kafka depends on hash map order (the next leader, ties
+//     between protocols), the oldest member wins.
+//   - A member's second JoinGroup or SyncGroup replaces its deferred first request. Kafka never
+//     responds to the first; here it gets REBALANCE_IN_PROGRESS, which makes clients rejoin.
+//   - All consumer group state except deadlines is persistent. It changes through the save and drop
+//     methods in machine_consumer_records.go, which also write the records, and only after the
+//     request has been validated. A group notices topic changes on the next heartbeat of any
+//     member.
+//   - A subscription regex is resolved before its heartbeat is queued, so the first response
+//     includes the matching topics. Kafka resolves it asynchronously, as this package does only if
+//     the topic names change in the same heartbeat. The state machine never evaluates a regex: when
+//     topics change, it emits a RefreshRegexAction.
+//   - The state machine must never emit a record that exceeds the batch limit; see
+//     machine_recordsize.go.
+//   - Deadlines share one lazily updated heap, so extending a session needs no heap operation.
 package groupcoord

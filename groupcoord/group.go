@@ -6,62 +6,68 @@ import (
 	"minikafka/coordinator"
 )
 
-// Types of groups on the wire.
+// Group types as reported by ListGroups.
 const (
-	classicType  = "classic"
-	consumerType = "consumer"
+	classicGroupType  = "classic"
+	consumerGroupType = "consumer"
 )
 
-// group is what groups of every kind have in common.
+// group is the interface shared by classic and consumer groups.
 type group interface {
-	// wireType, wireProtocol and wireState are as ListGroups shows them.
-	wireType() string
-	wireProtocol() string
-	wireState() string
-	// attributes are what its events carry.
-	attributes() []any
-	// empty says that it has no members. It may have offsets.
-	empty() bool
-	// size is how many members it has.
-	size() int
-	// largeBytes is what its large members say of themselves: see memory.go.
-	largeBytes() int
-	// subscribes says whether offsets of a topic are in use.
-	subscribes(topic string) bool
-	// guardsOffsets says that none can be deleted, because nobody knows which are in use.
-	guardsOffsets() bool
-	// expiry says whether offsets that are not in use expire now, and since when: 0 is since each one's commit.
-	expiry() (sinceMs int64, expires bool)
-	// admitCommit says whether the sender may commit. A commit may be a sign of life.
-	admitCommit(m *Machine, c *Commit) *kerr.Error
-	// resume begins its members' sessions after a load.
-	resume(m *Machine)
-	// deadline finds one, and what is done when it has passed.
-	deadline(m *Machine, t timer) (*coordinator.Deadline, func())
-	// tombstones are those of all its records, without offsets.
+	// typeName, protocolTypeName and stateName return the fields of a ListGroups entry.
+	typeName() string
+	protocolTypeName() string
+	stateName() string
+	// logAttrs returns the attributes attached to the group's log events.
+	logAttrs() []any
+	// isEmpty reports whether the group has no members. It may still have committed offsets.
+	isEmpty() bool
+	// memberCount returns the number of members.
+	memberCount() int
+	// largeMemberBytes returns the memory charged for the group's large members; see memory.go.
+	largeMemberBytes() int
+	// subscribesTo reports whether the group consumes a topic, which protects the topic's offsets.
+	subscribesTo(topic string) bool
+	// blocksOffsetDeletion reports whether OffsetDelete must fail because the members'
+	// subscriptions are unknown.
+	blocksOffsetDeletion() bool
+	// offsetExpiryCondition reports whether offsets of unsubscribed topics may expire. Retention is
+	// measured from sinceMs or the commit time, whichever is later.
+	offsetExpiryCondition() (sinceMs int64, expires bool)
+	// validateOffsetCommit returns an error if the sender may not commit. It may also renew the
+	// member's session.
+	validateOffsetCommit(m *Machine, c *Commit) *kerr.Error
+	// restartTimers starts the members' session timers after the shard has loaded.
+	restartTimers(m *Machine)
+	// lookupTimer returns a timer's deadline and expiry callback, or nil if the timer no longer
+	// exists.
+	lookupTimer(m *Machine, t timerKey) (*coordinator.Deadline, func())
+	// tombstones returns the tombstones for all of the group's records except its offsets.
 	tombstones() []coordinator.Record
 }
 
-// classic is a group if it is a classic one; nil: there is none, or one of another kind.
-func (m *Machine) classic(id string) *classicGroup {
+// findClassicGroup returns the group with the given ID, or nil if it is missing or not a classic
+// group.
+func (m *Machine) findClassicGroup(id string) *classicGroup {
 	g, _ := m.groups[id].(*classicGroup)
 	return g
 }
 
-// consumer is a group if it is a consumer group; nil: there is none, or one of another kind.
-func (m *Machine) consumer(id string) *consumerGroup {
+// findConsumerGroup returns the group with the given ID, or nil if it is missing or not a consumer
+// group.
+func (m *Machine) findConsumerGroup(id string) *consumerGroup {
 	g, _ := m.groups[id].(*consumerGroup)
 	return g
 }
 
-// drop forgets a group; its offsets stay.
-func (m *Machine) drop(id string) {
+// dropGroup deletes a group and writes its tombstones. Its offsets are kept.
+func (m *Machine) dropGroup(id string) {
 	for _, r := range m.groups[id].tombstones() {
-		m.record(r)
+		m.appendRecord(r)
 	}
 	delete(m.groups, id)
 }
 
-func (m *Machine) event(g group, message string, args ...any) {
-	m.out.Events = append(m.out.Events, coordinator.Event{Message: message, Args: append(g.attributes(), args...)})
+func (m *Machine) logEvent(g group, message string, args ...any) {
+	m.out.Events = append(m.out.Events, coordinator.Event{Message: message, Args: append(g.logAttrs(), args...)})
 }

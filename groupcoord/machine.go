@@ -8,7 +8,7 @@ import (
 	"minikafka/coordinator"
 )
 
-// Settings are what a machine reads of the configuration.
+// Settings holds the configuration and dependencies of a Machine.
 type Settings struct {
 	MinSessionTimeout, MaxSessionTimeout time.Duration
 	InitialRebalanceDelay                time.Duration
@@ -16,23 +16,24 @@ type Settings struct {
 	OffsetMetadataMaxBytes               int
 	OffsetsRetention, ExpiryInterval     time.Duration
 	Consumer                             ConsumerSettings
-	// Topics are those of now.
+	// Topics returns the current topic snapshot.
 	Topics func() Topics
-	// MaxBatchBytes is the most that the records of one request may take.
+	// MaxBatchBytes returns the maximum total size of the records in one batch.
 	MaxBatchBytes func() int
-	// NewMemberID makes the random part of a member id.
+	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
 
-	memory *memoryShare
+	memory *shardMemory
 }
 
-// newMemberJoinTimeout is how long a member that has just come may wait for its first join phase to end.
+// newMemberJoinTimeout limits how long a new member may wait for its first join phase to complete.
 const newMemberJoinTimeout = 5 * time.Minute
 
-// Client is who sent a request.
+// Client identifies the sender of a request.
 type Client struct {
 	ID, Host string
-	// Describes says whether the client may know of a topic; nil: of all. A pattern never matches others.
+	// CanDescribe reports whether the client is authorized to describe a topic. Regex subscriptions
+	// match only such topics. If nil, all topics are allowed.
 	Describes func(topic string) bool
 }
 
@@ -41,110 +42,111 @@ type Machine struct {
 	settings Settings
 	groups   map[string]group
 	offsets  offsetStore
-	timers   coordinator.Deadlines[timer]
+	timers   coordinator.Deadlines[timerKey]
 	loaded   bool
 
-	expireAt time.Time // when offsets are next looked through
-	sweep    sweep
-	deleted  map[string][]deletedTopic // topics that the next look is for, by name
-	end      int64                     // of the log: where the next record will be
-	large    map[string]bool           // groups that may have large members
+	nextExpiryScan time.Time // time of the next offset expiry scan
+	scan           offsetExpiryScan
+	deletedTopics  map[string][]deletedTopic // deleted topics queued for the next scan, by name
+	logEndOffset   int64                     // offset of the next record in the log
+	largeGroups    map[string]bool           // IDs of groups that may have large members
 
-	countedAt time.Time // when the members of consumer groups were last counted
-	counted   int
+	memberCountTime   time.Time // when cachedMemberCount was computed
+	cachedMemberCount int
 
-	// Of the step that is running.
+	// Inputs and result of the event being processed.
 	now    time.Time
 	topics Topics
 	out    coordinator.Outcome
 }
 
-// NewMachine is a machine that has replayed nothing.
+// NewMachine returns an empty state machine, ready to replay the log.
 func NewMachine(s Settings) *Machine {
-	return &Machine{settings: s, groups: map[string]group{}, offsets: newOffsetStore(), large: map[string]bool{}}
+	return &Machine{settings: s, groups: map[string]group{}, offsets: newOffsetStore(), largeGroups: map[string]bool{}}
 }
 
-// step runs one decision and returns its outcome.
-func (m *Machine) step(now time.Time, decide func()) coordinator.Outcome {
+// runEvent runs handle at time now and returns the records, replies and actions that it generated.
+func (m *Machine) runEvent(now time.Time, handle func()) coordinator.Outcome {
 	m.now, m.topics = now, m.settings.Topics()
-	decide()
-	m.countLarge()
+	handle()
+	m.updateMemoryUsage()
 	out := m.out
-	m.out = coordinator.Outcome{} // a quiet machine keeps no answers
+	m.out = coordinator.Outcome{} // do not retain responses while the shard is idle
 	return out
 }
 
-func (m *Machine) reply(to coordinator.Token, answer any) {
-	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Answer: answer})
+func (m *Machine) reply(to coordinator.Token, resp any) {
+	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Answer: resp})
 }
 
-func (m *Machine) record(r coordinator.Record) { m.out.Records = append(m.out.Records, r) }
+func (m *Machine) appendRecord(r coordinator.Record) { m.out.Records = append(m.out.Records, r) }
 
 func (m *Machine) nowMs() int64 { return m.now.UnixMilli() }
 
-// Loaded arms the timers of what was replayed.
+// OnLoaded starts the session and offset expiry timers once the log has been replayed.
 func (m *Machine) Loaded(now time.Time) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		m.loaded = true
-		m.expireAt = now.Add(m.settings.ExpiryInterval)
+		m.nextExpiryScan = now.Add(m.settings.ExpiryInterval)
 		for id, g := range m.groups {
-			m.large[id] = true
-			g.resume(m)
+			m.largeGroups[id] = true
+			g.restartTimers(m)
 		}
 	})
 }
 
-// Wake is when Tick has something to do.
+// NextDeadline returns the time at which Tick must next be called.
 func (m *Machine) Wake() time.Time {
-	if len(m.sweep.groups) > 0 || len(m.deleted) > 0 {
+	if len(m.scan.groups) > 0 || len(m.deletedTopics) > 0 {
 		return m.now
 	}
 	next := m.timers.Next()
-	if next.IsZero() || m.expireAt.Before(next) {
-		return m.expireAt
+	if next.IsZero() || m.nextExpiryScan.Before(next) {
+		return m.nextExpiryScan
 	}
 	return next
 }
 
-// Tick fires the deadlines that have passed, and goes on with expiring offsets.
+// Tick fires expired timers and continues the offset expiry scan.
 func (m *Machine) Tick(now time.Time) coordinator.Outcome {
-	return m.step(now, func() {
-		m.timers.Fire(now, m.deadline)
-		m.goOnSweeping()
+	return m.runEvent(now, func() {
+		m.timers.Fire(now, m.lookupTimer)
+		m.continueExpiryScan()
 	})
 }
 
-// deadline finds a deadline, and what is to be done when it has passed.
-func (m *Machine) deadline(e timer) (*coordinator.Deadline, func()) {
+// lookupTimer returns a timer's deadline and expiry callback, or nil if the timer no longer exists.
+func (m *Machine) lookupTimer(e timerKey) (*coordinator.Deadline, func()) {
 	if g := m.groups[e.group]; g != nil {
-		return g.deadline(m, e)
+		return g.lookupTimer(m, e)
 	}
 	return nil, nil
 }
 
-// Replay applies a record of the log. Records of groups that this machine wrote itself say what the group
-// is already: they are for the next load.
-func (m *Machine) Replay(at, producerID int64, r coordinator.Record) error {
-	m.end = at + 1
+// Replay applies the record at a log offset. producerID is negative for non-transactional records.
+// After loading, group records are ignored, because the Machine updated the group when it wrote
+// them.
+func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) error {
+	m.logEndOffset = recordOffset + 1
 	p, err := parseKey(r.Key)
 	if err != nil {
 		return err
 	}
 	switch {
-	case p.key == keyGroupMetadata:
-		return m.replayClassic(p.group, r.Value)
-	case isConsumerKey(p.key):
-		return m.replayConsumer(p, r.Value)
+	case p.recordType == keyGroupMetadata:
+		return m.replayClassicGroup(p.group, r.Value)
+	case isConsumerKey(p.recordType):
+		return m.replayConsumerGroup(p, r.Value)
 	}
-	return m.replayOffset(at, producerID, p, r.Value)
+	return m.replayOffset(recordOffset, producerID, p, r.Value)
 }
 
-func (m *Machine) replayClassic(id string, value []byte) error {
+func (m *Machine) replayClassicGroup(id string, value []byte) error {
 	switch {
 	case m.loaded:
 		return nil
 	case value == nil:
-		if m.classic(id) != nil {
+		if m.findClassicGroup(id) != nil {
 			delete(m.groups, id)
 		}
 		return nil
@@ -157,7 +159,7 @@ func (m *Machine) replayClassic(id string, value []byte) error {
 	return nil
 }
 
-func (m *Machine) replayOffset(at, producerID int64, p parsed, value []byte) error {
+func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, value []byte) error {
 	if value == nil {
 		m.offsets.remove(p.group, p.topic, p.partition)
 		return nil
@@ -167,9 +169,10 @@ func (m *Machine) replayOffset(at, producerID int64, p parsed, value []byte) err
 		return err
 	}
 	if m.groups[p.group] == nil {
-		m.groups[p.group] = newClassicGroup(p.group, o.committedAt) // of commits without members
+		// A simple group, which only commits offsets.
+		m.groups[p.group] = newClassicGroup(p.group, o.committedAt)
 	}
-	o.recordedAt = at
+	o.recordOffset = recordOffset
 	if producerID >= 0 {
 		m.offsets.putPending(producerID, p.group, p.topic, p.partition, o)
 		return nil
@@ -178,13 +181,13 @@ func (m *Machine) replayOffset(at, producerID int64, p parsed, value []byte) err
 	return nil
 }
 
-// ReplayMarker ends a transaction that committed offsets.
+// ReplayMarker commits or aborts a producer's pending transactional offsets.
 func (m *Machine) ReplayMarker(producerID int64, commit bool) {
 	m.offsets.endTransaction(producerID, commit)
 }
 
-// code is the wire code of an error; nil is none.
-func code(e *kerr.Error) int16 {
+// errorCode returns the protocol error code of e, or 0 if e is nil.
+func errorCode(e *kerr.Error) int16 {
 	if e == nil {
 		return 0
 	}

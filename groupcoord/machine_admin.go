@@ -10,13 +10,14 @@ import (
 	"minikafka/coordinator"
 )
 
-// describeKnowsGroupErrors is the version of DescribeGroups from which a missing group is an error.
-const describeKnowsGroupErrors = 6
+// describeGroupNotFoundVersion is the first DescribeGroups version that reports GROUP_ID_NOT_FOUND.
+const describeGroupNotFoundVersion = 6
 
-// Filter is a set of names in lower case. An empty one lets everything through.
+// Filter is a ListGroups state or type filter: a set of lowercase names. An empty Filter matches
+// everything.
 type Filter map[string]bool
 
-// NewFilter lets these names through, in any case.
+// NewFilter returns a Filter that matches the given names case-insensitively.
 func NewFilter(names []string) Filter {
 	f := make(Filter, len(names))
 	for _, name := range names {
@@ -25,16 +26,16 @@ func NewFilter(names []string) Filter {
 	return f
 }
 
-func (f Filter) passes(name string) bool { return len(f) == 0 || f[strings.ToLower(name)] }
+func (f Filter) matches(name string) bool { return len(f) == 0 || f[strings.ToLower(name)] }
 
-// List answers with a []kmsg.ListGroupsResponseGroup.
+// List handles ListGroups and replies with a []kmsg.ListGroupsResponseGroup.
 func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filter) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		list := []kmsg.ListGroupsResponseGroup{}
 		for id, g := range m.groups {
-			if states.passes(g.wireState()) && types.passes(g.wireType()) {
+			if states.matches(g.stateName()) && types.matches(g.typeName()) {
 				list = append(list, kmsg.ListGroupsResponseGroup{
-					Group: id, ProtocolType: g.wireProtocol(), GroupState: g.wireState(), GroupType: g.wireType(),
+					Group: id, ProtocolType: g.protocolTypeName(), GroupState: g.stateName(), GroupType: g.typeName(),
 				})
 			}
 		}
@@ -42,25 +43,26 @@ func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filt
 	})
 }
 
-// Describe answers with a []kmsg.DescribeGroupsResponseGroup, in the order asked.
+// Describe handles DescribeGroups and replies with a []kmsg.DescribeGroupsResponseGroup in the
+// order of ids.
 func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string, version int16) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		list := make([]kmsg.DescribeGroupsResponseGroup, 0, len(ids))
 		for _, id := range ids {
-			list = append(list, m.describe(id, version))
+			list = append(list, m.describeClassicGroup(id, version))
 		}
 		m.reply(from, list)
 	})
 }
 
-func (m *Machine) describe(id string, version int16) kmsg.DescribeGroupsResponseGroup {
+func (m *Machine) describeClassicGroup(id string, version int16) kmsg.DescribeGroupsResponseGroup {
 	resp := kmsg.NewDescribeGroupsResponseGroup()
 	resp.Group, resp.Members = id, []kmsg.DescribeGroupsResponseGroupMember{}
-	g := m.classic(id)
+	g := m.findClassicGroup(id)
 	if g == nil {
 		resp.State = Dead.String()
-		if version >= describeKnowsGroupErrors {
-			text := m.noSuch("classic", id)
+		if version >= describeGroupNotFoundVersion {
+			text := m.groupNotFoundMessage("classic", id)
 			resp.ErrorCode, resp.ErrorMessage = kerr.GroupIDNotFound.Code, &text
 		}
 		return resp
@@ -72,7 +74,7 @@ func (m *Machine) describe(id string, version int16) kmsg.DescribeGroupsResponse
 	}
 	for _, member := range g.members {
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
-		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = member.id, member.instance, member.clientID, member.clientHost
+		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = member.id, member.instanceID, member.clientID, member.clientHost
 		r.MemberAssignment = member.assignment
 		if stable {
 			r.ProtocolMetadata = member.metadata(*g.protocol)
@@ -82,23 +84,24 @@ func (m *Machine) describe(id string, version int16) kmsg.DescribeGroupsResponse
 	return resp
 }
 
-// noSuch says why a group is none of a kind.
-func (m *Machine) noSuch(kind, id string) string {
+// groupNotFoundMessage returns Kafka's error message for a group that is missing or of the wrong
+// type.
+func (m *Machine) groupNotFoundMessage(kind, id string) string {
 	if m.groups[id] == nil {
 		return "Group " + id + " not found."
 	}
 	return "Group " + id + " is not a " + kind + " group."
 }
 
-// Delete answers with a []kmsg.DeleteGroupsResponseGroup, in the order asked. A group without members goes,
-// and its offsets with it.
+// Delete handles DeleteGroups and replies with a []kmsg.DeleteGroupsResponseGroup in the order of
+// ids. Only empty groups are deleted, together with their offsets.
 func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		list := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
 		for _, id := range ids {
 			r := kmsg.NewDeleteGroupsResponseGroup()
 			r.Group = id
-			r.ErrorCode = code(m.deleteGroup(id))
+			r.ErrorCode = errorCode(m.deleteGroup(id))
 			list = append(list, r)
 		}
 		m.reply(from, list)
@@ -110,15 +113,15 @@ func (m *Machine) deleteGroup(id string) *kerr.Error {
 	switch {
 	case g == nil:
 		return kerr.GroupIDNotFound
-	case !g.empty():
+	case !g.isEmpty():
 		return kerr.NonEmptyGroup
 	}
 	for topic := range m.offsets.topics(id) {
 		for partition := range m.offsets.partitions(id, topic) {
-			m.record(offsetTombstone(id, topic, partition))
+			m.appendRecord(offsetTombstone(id, topic, partition))
 		}
 	}
-	m.drop(id)
-	m.event(g, "group deleted")
+	m.dropGroup(id)
+	m.logEvent(g, "group deleted")
 	return nil
 }

@@ -9,8 +9,9 @@ import (
 	"minikafka/coordinator"
 )
 
-// rebalanceOrComplete starts a rebalance where one can start; where one runs, it may be over now.
-func (m *Machine) rebalanceOrComplete(g *classicGroup, reason string) {
+// rebalanceOrCompleteJoin starts a rebalance or, if one is in progress, tries to complete its join
+// phase.
+func (m *Machine) rebalanceOrCompleteJoin(g *classicGroup, reason string) {
 	if g.state == PreparingRebalance {
 		m.maybeCompleteJoin(g)
 		return
@@ -24,43 +25,44 @@ func (m *Machine) maybeCompleteJoin(g *classicGroup) {
 	}
 }
 
-// prepareRebalance starts the join phase.
+// prepareRebalance moves the group to PreparingRebalance and starts the join phase.
 func (m *Machine) prepareRebalance(g *classicGroup, reason string) {
 	if g.state == CompletingRebalance {
-		m.failSyncs(g, kerr.RebalanceInProgress)
+		m.failAllSyncs(g, kerr.RebalanceInProgress)
 	}
-	m.endSync(g)
+	m.cancelSyncTimeout(g)
 	initial := g.state == Empty
-	g.transition(PreparingRebalance, m.nowMs())
-	m.event(g, "group rebalances", "reason", reason)
+	g.transitionTo(PreparingRebalance, m.nowMs())
+	m.logEvent(g, "preparing to rebalance group", "reason", reason)
 	if !initial {
 		if g.allJoined() {
 			m.completeJoin(g)
 			return
 		}
-		m.armJoin(g, g.rebalanceTimeout())
+		m.scheduleJoinTimeout(g, g.rebalanceTimeout())
 		return
 	}
 	g.initialDelay, g.newMemberAdded = true, false
 	g.joinDelay = m.settings.InitialRebalanceDelay
 	g.joinRemaining = max(g.rebalanceTimeout()-g.joinDelay, 0)
 	if g.joinDelay == 0 {
-		m.completeJoin(g) // a timer of zero would do the same, later
+		m.completeJoin(g) // no need to schedule a zero-length timer
 		return
 	}
-	m.armJoin(g, g.joinDelay)
+	m.scheduleJoinTimeout(g, g.joinDelay)
 }
 
-func (m *Machine) armSession(g *classicGroup, member *classicMember, after time.Duration) {
-	m.timers.Set(&member.session, m.now.Add(after), timer{sessionTimer, g.id, member.id})
+func (m *Machine) scheduleSessionTimeout(g *classicGroup, member *classicMember, timeout time.Duration) {
+	m.timers.Set(&member.session, m.now.Add(timeout), timerKey{sessionTimer, g.id, member.id})
 }
 
-func (m *Machine) armJoin(g *classicGroup, after time.Duration) {
-	m.timers.Set(&g.join, m.now.Add(after), timer{joinTimer, g.id, ""})
+func (m *Machine) scheduleJoinTimeout(g *classicGroup, timeout time.Duration) {
+	m.timers.Set(&g.joinDeadline, m.now.Add(timeout), timerKey{joinTimer, g.id, ""})
 }
 
-// joinExpired: the initial delay or the join phase is over.
-func (m *Machine) joinExpired(g *classicGroup) {
+// onJoinTimeout extends the initial rebalance delay if new members arrived, and otherwise completes
+// the join phase.
+func (m *Machine) onJoinTimeout(g *classicGroup) {
 	if g.state != PreparingRebalance {
 		return
 	}
@@ -69,77 +71,77 @@ func (m *Machine) joinExpired(g *classicGroup) {
 		delay := min(m.settings.InitialRebalanceDelay, g.joinRemaining)
 		g.joinRemaining = max(g.joinRemaining-g.joinDelay, 0)
 		g.joinDelay = delay
-		m.armJoin(g, delay)
+		m.scheduleJoinTimeout(g, delay)
 		return
 	}
 	m.completeJoin(g)
 }
 
-// completeJoin makes the next generation of those who joined. Dynamic members that did not are removed;
-// static ones stay until their session ends.
+// completeJoin starts the next generation. Dynamic members that did not rejoin are removed; static
+// members remain until their sessions expire.
 func (m *Machine) completeJoin(g *classicGroup) {
-	g.join.Clear()
+	g.joinDeadline.Clear()
 	g.initialDelay = false
 	var absent []string
 	for _, member := range g.members {
-		if member.join == 0 && member.instance == nil {
+		if member.joinToken == 0 && member.instanceID == nil {
 			absent = append(absent, member.id)
-			m.answerSync(g, member, kerr.UnknownMemberID)
+			m.failSync(g, member, kerr.UnknownMemberID)
 		}
 	}
-	g.remove(absent...)
-	if !g.electJoined() && len(g.members) > 0 {
-		m.armJoin(g, g.rebalanceTimeout())
-		m.event(g, "nobody rejoined, the join phase starts again")
+	g.removeMembers(absent...)
+	if !g.electJoinedLeader() && len(g.members) > 0 {
+		m.scheduleJoinTimeout(g, g.rebalanceTimeout())
+		m.logEvent(g, "no member rejoined before the rebalance timeout; extending the join phase")
 		return
 	}
 	g.nextGeneration(m.nowMs(), m.settings.MaxBatchBytes())
 	if g.state == Empty {
-		m.record(g.record())
-		m.event(g, "group is empty")
+		m.appendRecord(g.metadataRecord())
+		m.logEvent(g, "group is empty")
 		return
 	}
 	for _, member := range g.members {
-		if member.join != 0 {
-			m.reply(member.join, g.joinAnswer(member, g.leader == member.id))
-			g.park(member, 0)
+		if member.joinToken != 0 {
+			m.reply(member.joinToken, g.joinResponse(member, g.leader == member.id))
+			g.setAwaitingJoin(member, 0)
 		}
-		m.armSession(g, member, member.sessionTimeout)
+		m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 		member.isNew, member.awaitingSync = false, true
 	}
-	m.timers.Set(&g.sync, m.now.Add(g.rebalanceTimeout()), timer{syncTimer, g.id, ""})
-	m.event(g, "generation is complete", "leader", g.leader, "protocol", *g.protocol)
+	m.timers.Set(&g.syncDeadline, m.now.Add(g.rebalanceTimeout()), timerKey{syncTimer, g.id, ""})
+	m.logEvent(g, "join phase completed; starting new generation", "leader", g.leader, "protocol", *g.protocol)
 }
 
-// SyncGroup parks the request until the leader's has come, or answers it: a *kmsg.SyncGroupResponse. The
-// request's bytes are kept.
+// SyncGroup replies with a *kmsg.SyncGroupResponse, deferring the reply until the leader has sent
+// the assignment. It retains the request's byte slices.
 func (m *Machine) SyncGroup(now time.Time, from coordinator.Token, req *kmsg.SyncGroupRequest) coordinator.Outcome {
-	return m.step(now, func() { m.syncGroup(from, req) })
+	return m.runEvent(now, func() { m.syncGroup(from, req) })
 }
 
-// SyncError is an answer that carries an error.
+// SyncError returns a SyncGroup response with the given error.
 func SyncError(e *kerr.Error) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.ErrorCode, resp.MemberAssignment = code(e), []byte{}
+	resp.ErrorCode, resp.MemberAssignment = errorCode(e), []byte{}
 	return resp
 }
 
 func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) {
-	if c := m.consumer(req.Group); c != nil {
+	if c := m.findConsumerGroup(req.Group); c != nil {
 		m.syncConsumerGroup(c, from, req)
 		return
 	}
-	g := m.classic(req.Group)
+	g := m.findClassicGroup(req.Group)
 	if g == nil || g.state == Empty {
 		m.reply(from, SyncError(kerr.UnknownMemberID))
 		return
 	}
-	e := g.validate(req.MemberID, req.InstanceID)
+	e := g.validateMember(req.MemberID, req.InstanceID)
 	switch {
 	case e != nil:
 	case req.Generation != g.generation:
 		e = kerr.IllegalGeneration
-	case differs(req.ProtocolType, &g.protocolType) || differs(req.Protocol, g.protocol):
+	case protocolMismatch(req.ProtocolType, &g.protocolType) || protocolMismatch(req.Protocol, g.protocol):
 		e = kerr.InconsistentGroupProtocol
 	case g.state == PreparingRebalance:
 		e = kerr.RebalanceInProgress
@@ -149,36 +151,39 @@ func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) 
 		return
 	}
 	member := g.byID[req.MemberID]
-	m.sawSync(g, member)
+	m.markSyncReceived(g, member)
 	if g.state == Stable {
-		m.reply(from, g.syncAnswer(member))
+		m.reply(from, g.syncResponse(member))
 		return
 	}
-	m.answerSync(g, member, kerr.RebalanceInProgress) // its earlier request
-	member.sync = from
+	m.failSync(g, member, kerr.RebalanceInProgress) // fail the member's earlier SyncGroup, if any
+	member.syncToken = from
 	if g.leader == member.id {
-		m.assign(g, req)
+		m.applyLeaderAssignment(g, req)
 	}
 }
 
-// differs: a protocol that the client names must be the group's, if the group has one.
-func differs(asked, group *string) bool {
-	return asked != nil && group != nil && *group != "" && *asked != *group
+// protocolMismatch reports whether the request and the group both specify a protocol (or protocol
+// type) and the values differ.
+func protocolMismatch(requested, group *string) bool {
+	return requested != nil && group != nil && *group != "" && *requested != *group
 }
 
-// sawSync notes that a member has sent its SyncGroup.
-func (m *Machine) sawSync(g *classicGroup, member *classicMember) {
+// markSyncReceived records a member's SyncGroup and cancels the sync timeout once all members have
+// synced.
+func (m *Machine) markSyncReceived(g *classicGroup, member *classicMember) {
 	member.awaitingSync = false
 	for _, other := range g.members {
 		if other.awaitingSync {
 			return
 		}
 	}
-	g.sync.Clear()
+	g.syncDeadline.Clear()
 }
 
-// assign takes the leader's assignment: members that are not in it get an empty one.
-func (m *Machine) assign(g *classicGroup, req *kmsg.SyncGroupRequest) {
+// applyLeaderAssignment persists the leader's assignment and responds to the waiting members.
+// Members that it omits get an empty assignment.
+func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequest) {
 	assignments := make(map[string][]byte, len(req.GroupAssignment))
 	for _, a := range req.GroupAssignment {
 		assignments[a.MemberID] = a.MemberAssignment
@@ -187,30 +192,30 @@ func (m *Machine) assign(g *classicGroup, req *kmsg.SyncGroupRequest) {
 	for i, member := range g.members {
 		before[i], member.assignment = member.assignment, assignments[member.id]
 	}
-	r := g.record()
+	r := g.metadataRecord()
 	if coordinator.RecordSize(r) > m.settings.MaxBatchBytes() {
 		for i, member := range g.members {
 			member.assignment = before[i]
 		}
-		m.failSyncs(g, kerr.UnknownServerError)
-		m.prepareRebalance(g, "the group's record is larger than max.message.bytes")
+		m.failAllSyncs(g, kerr.UnknownServerError)
+		m.prepareRebalance(g, "group metadata record exceeds max.message.bytes")
 		return
 	}
-	g.transition(Stable, m.nowMs())
+	g.transitionTo(Stable, m.nowMs())
 	g.synced = true
-	m.record(g.record()) // with the time of this transition
+	m.appendRecord(g.metadataRecord()) // encode again to include the new state timestamp
 	for _, member := range g.members {
-		if member.sync == 0 {
+		if member.syncToken == 0 {
 			continue
 		}
-		m.reply(member.sync, g.syncAnswer(member))
-		member.sync = 0
-		m.armSession(g, member, member.sessionTimeout)
+		m.reply(member.syncToken, g.syncResponse(member))
+		member.syncToken = 0
+		m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	}
-	m.event(g, "group is stable")
+	m.logEvent(g, "group is stable")
 }
 
-func (g *classicGroup) syncAnswer(member *classicMember) *kmsg.SyncGroupResponse {
+func (g *classicGroup) syncResponse(member *classicMember) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.Protocol, resp.MemberAssignment = g.protocol, member.assignment
 	if g.protocolType != "" {
@@ -222,178 +227,180 @@ func (g *classicGroup) syncAnswer(member *classicMember) *kmsg.SyncGroupResponse
 	return resp
 }
 
-// failSyncs answers all members that wait for an assignment. They keep the one that they have: cooperative members still use it.
-func (m *Machine) failSyncs(g *classicGroup, e *kerr.Error) {
+// failAllSyncs fails all deferred SyncGroup requests. Members keep their assignments, because
+// cooperative consumers still use them.
+func (m *Machine) failAllSyncs(g *classicGroup, e *kerr.Error) {
 	for _, member := range g.members {
-		if m.answerSync(g, member, e) {
-			m.armSession(g, member, member.sessionTimeout)
+		if m.failSync(g, member, e) {
+			m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 		}
 	}
 }
 
-// answerSync answers a member's parked SyncGroup with an error; false: there is none.
-func (m *Machine) answerSync(_ *classicGroup, member *classicMember, e *kerr.Error) bool {
-	if member.sync == 0 {
+// failSync fails a member's deferred SyncGroup request and reports whether there was one.
+func (m *Machine) failSync(_ *classicGroup, member *classicMember, e *kerr.Error) bool {
+	if member.syncToken == 0 {
 		return false
 	}
-	m.reply(member.sync, SyncError(e))
-	member.sync = 0
+	m.reply(member.syncToken, SyncError(e))
+	member.syncToken = 0
 	return true
 }
 
-// endSync: the sync phase is over, however it ended.
-func (m *Machine) endSync(g *classicGroup) {
+// cancelSyncTimeout stops waiting for the members' SyncGroup requests.
+func (m *Machine) cancelSyncTimeout(g *classicGroup) {
 	for _, member := range g.members {
 		member.awaitingSync = false
 	}
-	g.sync.Clear()
+	g.syncDeadline.Clear()
 }
 
-// syncExpired removes the members that did not send SyncGroup.
-func (m *Machine) syncExpired(g *classicGroup) {
+// onSyncTimeout removes the members that did not send SyncGroup and starts a rebalance.
+func (m *Machine) onSyncTimeout(g *classicGroup) {
 	if g.state != CompletingRebalance && g.state != Stable {
 		return
 	}
-	var silent []string
+	var unsynced []string
 	for _, member := range g.members {
 		if member.awaitingSync {
-			silent = append(silent, member.id)
+			unsynced = append(unsynced, member.id)
 		}
 	}
-	if len(silent) > 0 {
-		g.remove(silent...)
-		m.prepareRebalance(g, "members did not send SyncGroup in time")
+	if len(unsynced) > 0 {
+		g.removeMembers(unsynced...)
+		m.prepareRebalance(g, "timed out waiting for SyncGroup")
 	}
 }
 
-// sessionExpired removes a member that was not heard of.
-func (m *Machine) sessionExpired(g *classicGroup, id string) {
+// onSessionTimeout removes a member or pending member whose session expired.
+func (m *Machine) onSessionTimeout(g *classicGroup, id string) {
 	if g.pending[id] != nil {
-		g.remove(id)
-		m.maybeCompletePending(g)
+		g.removeMembers(id)
+		m.maybeCompleteJoinAfterExpiry(g)
 		return
 	}
 	member := g.byID[id]
-	if member.satisfied() {
+	if member.hasSatisfiedHeartbeat() {
 		return
 	}
-	if member.join != 0 {
-		m.reply(member.join, JoinError("", kerr.UnknownMemberID))
+	if member.joinToken != 0 {
+		m.reply(member.joinToken, JoinError("", kerr.UnknownMemberID))
 	}
-	g.remove(id)
-	m.event(g, "member's session timed out", "member", id)
-	m.afterRemoval(g, "the session of member "+id+" timed out")
+	g.removeMembers(id)
+	m.logEvent(g, "member session expired; removing member", "member", id)
+	m.rebalanceAfterExpiry(g, "the session of member "+id+" timed out")
 }
 
-// maybeCompletePending: the last one that was waited for may have been a pending member. The initial
-// delay does not hold it up, as in Kafka.
-func (m *Machine) maybeCompletePending(g *classicGroup) {
+// maybeCompleteJoinAfterExpiry completes the join phase if it was waiting only for the expired
+// member. As in Kafka, it ignores the initial rebalance delay.
+func (m *Machine) maybeCompleteJoinAfterExpiry(g *classicGroup) {
 	if g.state == PreparingRebalance && g.allJoined() {
 		m.completeJoin(g)
 	}
 }
 
-func (m *Machine) afterRemoval(g *classicGroup, reason string) {
+func (m *Machine) rebalanceAfterExpiry(g *classicGroup, reason string) {
 	switch g.state {
 	case Stable, CompletingRebalance:
 		m.prepareRebalance(g, reason)
 	case PreparingRebalance:
-		m.maybeCompletePending(g)
+		m.maybeCompleteJoinAfterExpiry(g)
 	case Empty, Dead:
 	}
 }
 
-// Heartbeat answers with a *kmsg.HeartbeatResponse.
+// Heartbeat renews a classic member's session and replies with a *kmsg.HeartbeatResponse.
 func (m *Machine) Heartbeat(now time.Time, from coordinator.Token, req *kmsg.HeartbeatRequest) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrHeartbeatResponse()
-		resp.ErrorCode = code(m.heartbeat(req))
+		resp.ErrorCode = errorCode(m.handleClassicHeartbeat(req))
 		m.reply(from, resp)
 	})
 }
 
-func (m *Machine) heartbeat(req *kmsg.HeartbeatRequest) *kerr.Error {
-	if c := m.consumer(req.Group); c != nil {
+func (m *Machine) handleClassicHeartbeat(req *kmsg.HeartbeatRequest) *kerr.Error {
+	if c := m.findConsumerGroup(req.Group); c != nil {
 		return m.heartbeatConsumerGroup(c, req)
 	}
-	g := m.classic(req.Group)
+	g := m.findClassicGroup(req.Group)
 	if g == nil {
 		return kerr.UnknownMemberID
 	}
-	if e := g.validate(req.MemberID, req.InstanceID); e != nil {
+	if e := g.validateMember(req.MemberID, req.InstanceID); e != nil {
 		return e
 	}
 	if req.Generation != g.generation {
 		return kerr.IllegalGeneration
 	}
 	member := g.byID[req.MemberID]
-	m.armSession(g, member, member.sessionTimeout)
+	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	if g.state == PreparingRebalance {
 		return kerr.RebalanceInProgress
 	}
 	return nil
 }
 
-// LeaveGroup answers with a *kmsg.LeaveGroupResponse; the request has its members in the list, also below v3.
+// LeaveGroup removes members and replies with a *kmsg.LeaveGroupResponse. The caller must fill
+// req.Members even for versions before v3.
 func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.LeaveGroupRequest) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrLeaveGroupResponse()
-		if c := m.consumer(req.Group); c != nil {
+		if c := m.findConsumerGroup(req.Group); c != nil {
 			m.leaveConsumerGroup(c, req, resp)
 			m.reply(from, resp)
 			return
 		}
-		g, left := m.classic(req.Group), false
+		g, anyRemoved := m.findClassicGroup(req.Group), false
 		for i := range req.Members {
-			asked := &req.Members[i]
+			requested := &req.Members[i]
 			r := kmsg.NewLeaveGroupResponseMember()
-			r.MemberID, r.InstanceID = asked.MemberID, asked.InstanceID
+			r.MemberID, r.InstanceID = requested.MemberID, requested.InstanceID
 			e := kerr.UnknownMemberID
 			if g != nil {
-				e = m.leave(g, asked)
+				e = m.removeLeavingMember(g, requested)
 			}
-			r.ErrorCode = code(e)
-			left = left || e == nil
+			r.ErrorCode = errorCode(e)
+			anyRemoved = anyRemoved || e == nil
 			resp.Members = append(resp.Members, r)
 		}
-		if left {
-			g.closeRanks()
-			m.afterLeaving(g)
+		if anyRemoved {
+			g.compactMembers()
+			m.rebalanceAfterLeave(g)
 		}
 		m.reply(from, resp)
 	})
 }
 
-func (m *Machine) leave(g *classicGroup, asked *kmsg.LeaveGroupRequestMember) *kerr.Error {
-	id := asked.MemberID
+func (m *Machine) removeLeavingMember(g *classicGroup, requested *kmsg.LeaveGroupRequestMember) *kerr.Error {
+	id := requested.MemberID
 	switch {
-	case id == "" && asked.InstanceID == nil:
+	case id == "" && requested.InstanceID == nil:
 		return kerr.UnknownMemberID
 	case id == "":
-		known, ok := g.static[*asked.InstanceID]
+		known, ok := g.staticMembers[*requested.InstanceID]
 		if !ok {
 			return kerr.UnknownMemberID
 		}
 		id = known
 	case g.pending[id] != nil:
-		g.forget(id)
+		g.markRemoved(id)
 		return nil
 	default:
-		if e := g.validate(id, asked.InstanceID); e != nil {
+		if e := g.validateMember(id, requested.InstanceID); e != nil {
 			return e
 		}
 	}
 	member := g.byID[id]
-	if member.join != 0 {
-		m.reply(member.join, JoinError("", kerr.UnknownMemberID))
+	if member.joinToken != 0 {
+		m.reply(member.joinToken, JoinError("", kerr.UnknownMemberID))
 	}
-	m.answerSync(g, member, kerr.UnknownMemberID)
-	g.forget(id)
-	m.event(g, "member leaves", "member", id)
+	m.failSync(g, member, kerr.UnknownMemberID)
+	g.markRemoved(id)
+	m.logEvent(g, "member left the group", "member", id)
 	return nil
 }
 
-func (m *Machine) afterLeaving(g *classicGroup) {
+func (m *Machine) rebalanceAfterLeave(g *classicGroup) {
 	switch g.state {
 	case Stable, CompletingRebalance:
 		m.prepareRebalance(g, "members left")
@@ -403,25 +410,26 @@ func (m *Machine) afterLeaving(g *classicGroup) {
 	}
 }
 
-// resume gives the members new sessions. A group that is larger than is now allowed rebalances.
-func (g *classicGroup) resume(m *Machine) {
+// restartTimers starts a new session for each member. A group that exceeds group.max.size
+// rebalances.
+func (g *classicGroup) restartTimers(m *Machine) {
 	for _, member := range g.members {
-		m.armSession(g, member, member.sessionTimeout)
+		m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	}
 	if len(g.members) > m.settings.MaxSize {
-		m.prepareRebalance(g, "the group is larger than group.max.size")
+		m.prepareRebalance(g, "group exceeds group.max.size")
 	}
 }
 
-func (g *classicGroup) deadline(m *Machine, t timer) (*coordinator.Deadline, func()) {
+func (g *classicGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadline, func()) {
 	switch t.kind {
 	case joinTimer:
-		return &g.join, func() { m.joinExpired(g) }
+		return &g.joinDeadline, func() { m.onJoinTimeout(g) }
 	case syncTimer:
-		return &g.sync, func() { m.syncExpired(g) }
-	case rebalanceTimer: // of a consumer group
+		return &g.syncDeadline, func() { m.onSyncTimeout(g) }
+	case rebalanceTimer: // used only by consumer groups
 	case sessionTimer:
-		expired := func() { m.sessionExpired(g, t.member) }
+		expired := func() { m.onSessionTimeout(g, t.member) }
 		if p := g.pending[t.member]; p != nil {
 			return &p.session, expired
 		}

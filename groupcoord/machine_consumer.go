@@ -14,64 +14,68 @@ import (
 	"minikafka/protocol"
 )
 
-// memberIDByClient is the version of ConsumerGroupHeartbeat from which clients make their member ids.
-const memberIDByClient = 1
+// clientMemberIDVersion is the first ConsumerGroupHeartbeat version in which clients generate their
+// member IDs (KIP-1082).
+const clientMemberIDVersion = 1
 
-type refusal = protocol.Refusal
+type apiError = protocol.Refusal
 
-// beat is a ConsumerGroupHeartbeat, or what a JoinGroup of the classic protocol says of its sender, on its
-// way through the machine.
-type beat struct {
+// heartbeatRequest is the internal form of a ConsumerGroupHeartbeat, or of a classic JoinGroup sent
+// to a consumer group.
+type heartbeatRequest struct {
 	group, member string
 	epoch         int32
-	creates       bool // the member may be new
-	instance      *string
+	joining       bool // the request may create the member
+	instanceID    *string
 	rack          *string
 	client        Client
-	topics        []string // nil: as before
-	regex         *string  // nil: as before
-	assignor      *string  // nil: as before
-	rebalanceMs   int32    // -1: as before
+	topics        []string // nil if unchanged
+	regex         *string  // nil if unchanged
+	assignor      *string  // nil if unchanged
+	rebalanceMs   int32    // -1 if unchanged
 	owned         []kmsg.ConsumerGroupHeartbeatRequestTopic
-	classic       *classicMemberValue // of a JoinGroup
-	match         Match               // of the pattern
+	classic       *classicMemberValue // set only for a JoinGroup
+	match         Match               // topics that match regex
 }
 
-// ConsumerGroupHeartbeat answers with a *kmsg.ConsumerGroupHeartbeatResponse. match is of the request's pattern.
+// ConsumerGroupHeartbeat replies with a *kmsg.ConsumerGroupHeartbeatResponse. match is the
+// resolution of the request's SubscribedTopicRegex.
 func (m *Machine) ConsumerGroupHeartbeat(
 	now time.Time, from coordinator.Token, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, match Match,
 ) coordinator.Outcome {
-	return m.step(now, func() {
-		b := &beat{
-			group: req.Group, member: req.MemberID, epoch: req.MemberEpoch, creates: req.MemberEpoch == epochJoining, instance: req.InstanceID, rack: req.RackID,
+	return m.runEvent(now, func() {
+		hb := &heartbeatRequest{
+			group: req.Group, member: req.MemberID, epoch: req.MemberEpoch, joining: req.MemberEpoch == joinGroupEpoch, instanceID: req.InstanceID, rack: req.RackID,
 			client: c, topics: req.SubscribedTopicNames, regex: req.SubscribedTopicRegex, assignor: req.ServerAssignor,
 			rebalanceMs: req.RebalanceTimeoutMillis, owned: req.Topics, match: match,
 		}
 		var resp *kmsg.ConsumerGroupHeartbeatResponse
-		var no *refusal
-		if b.epoch < epochJoining {
-			resp, no = m.consumerLeaves(b)
+		var apiErr *apiError
+		if hb.epoch < joinGroupEpoch {
+			resp, apiErr = m.handleConsumerLeave(hb)
 		} else {
-			resp, no = m.consumerBeats(b)
+			resp, apiErr = m.handleConsumerHeartbeat(hb)
 		}
-		if no != nil {
-			resp = ConsumerHeartbeatError(no.Code, no.Text)
+		if apiErr != nil {
+			resp = ConsumerHeartbeatError(apiErr.Code, apiErr.Text)
 		}
 		m.reply(from, resp)
 	})
 }
 
-// ConsumerHeartbeatError is an answer that carries an error; "" is no text.
+// ConsumerHeartbeatError returns a ConsumerGroupHeartbeat error response. An empty text gives a
+// null error message.
 func ConsumerHeartbeatError(e *kerr.Error, text string) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.ErrorCode = code(e)
+	resp.ErrorCode = errorCode(e)
 	if text != "" {
 		resp.ErrorMessage = &text
 	}
 	return resp
 }
 
-// CheckConsumerHeartbeat is what is wrong with a request whatever the group; nil: nothing.
+// CheckConsumerHeartbeat validates the fields that do not depend on group state. It returns an
+// error response, or nil if the request is valid.
 func (s *Settings) CheckConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
 	e, text := s.checkConsumerHeartbeat(req)
 	if e == nil {
@@ -83,32 +87,32 @@ func (s *Settings) CheckConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 func (s *Settings) checkConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	long := func(v *string) bool { return v != nil && len(*v) > math.MaxInt16 }
-	needsID := req.Version >= memberIDByClient || req.MemberEpoch > 0 || req.MemberEpoch == epochLeaves
-	bad := ""
+	needsID := req.Version >= clientMemberIDVersion || req.MemberEpoch > 0 || req.MemberEpoch == leaveGroupEpoch
+	message := ""
 	switch {
 	case needsID && blank(&req.MemberID):
-		bad = "MemberId can't be empty."
+		message = "MemberId can't be empty."
 	case blank(&req.Group):
-		bad = "GroupId can't be empty."
+		message = "GroupId can't be empty."
 	case blank(req.InstanceID):
-		bad = "InstanceId can't be empty."
+		message = "InstanceId can't be empty."
 	case blank(req.RackID):
-		bad = "RackId can't be empty."
-	case req.MemberEpoch == epochJoining && req.RebalanceTimeoutMillis == -1:
-		bad = "RebalanceTimeoutMs must be provided in first request."
-	case req.MemberEpoch == epochJoining && (req.Topics == nil || len(req.Topics) > 0):
-		bad = "TopicPartitions must be empty when (re-)joining."
-	case req.MemberEpoch == epochJoining && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
-		bad = "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
-	case req.MemberEpoch == epochLeftStatic && req.InstanceID == nil:
-		bad = "InstanceId can't be null."
-	case req.MemberEpoch < epochLeftStatic:
-		bad = "MemberEpoch is invalid."
+		message = "RackId can't be empty."
+	case req.MemberEpoch == joinGroupEpoch && req.RebalanceTimeoutMillis == -1:
+		message = "RebalanceTimeoutMs must be provided in first request."
+	case req.MemberEpoch == joinGroupEpoch && (req.Topics == nil || len(req.Topics) > 0):
+		message = "TopicPartitions must be empty when (re-)joining."
+	case req.MemberEpoch == joinGroupEpoch && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
+		message = "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
+	case req.MemberEpoch == staticLeaveEpoch && req.InstanceID == nil:
+		message = "InstanceId can't be null."
+	case req.MemberEpoch < staticLeaveEpoch:
+		message = "MemberEpoch is invalid."
 	case long(&req.Group) || long(&req.MemberID) || long(req.SubscribedTopicRegex):
-		bad = "A string is longer than a record can hold."
+		message = "GroupId, MemberId and SubscribedTopicRegex can't be longer than 32767 bytes."
 	}
-	if bad != "" {
-		return kerr.InvalidRequest, bad
+	if message != "" {
+		return kerr.InvalidRequest, message
 	}
 	if a := req.ServerAssignor; a != nil && s.Consumer.assignor(*a) == nil {
 		return kerr.UnsupportedAssignor, fmt.Sprintf("ServerAssignor %s is not supported. Supported assignors: %s.",
@@ -134,33 +138,33 @@ func (s *ConsumerSettings) assignorNames() []string {
 	return names
 }
 
-// consumerBeats serves a member that joins or stays: it takes in what the request says of the member,
-// assigns anew if the group has changed, and moves the member towards its target.
-func (m *Machine) consumerBeats(b *beat) (*kmsg.ConsumerGroupHeartbeatResponse, *refusal) {
-	if b.member == "" {
-		b.member = m.settings.NewMemberID()
+// handleConsumerHeartbeat handles a joining or existing member. It updates the subscription,
+// recomputes the target assignment if needed, and reconciles the member.
+func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, *apiError) {
+	if hb.member == "" {
+		hb.member = m.settings.NewMemberID()
 	}
-	g, no := m.admitBeat(b)
-	if no != nil {
-		return nil, no
+	g, apiErr := m.getOrCreateConsumerGroup(hb)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	before := m.subscribe(g, b)
-	if !m.assignIfDue(g) && before.isNew {
-		m.removeConsumers(g, []*consumerMember{before.next})
-		return nil, tooLarge("an assignment", g.id)
+	update := m.updateSubscription(g, hb)
+	if !m.maybeUpdateTargetAssignment(g) && update.isNew {
+		m.removeConsumers(g, []*consumerMember{update.next})
+		return nil, recordTooLargeError("an assignment", g.id)
 	}
-	m.refreshRegexes(g, b.client)
-	c := m.reconcile(g, before.next, before.subscriptionChanged, b)
+	m.maybeRefreshRegexes(g, hb.client)
+	c := m.reconcile(g, update.next, update.subscriptionChanged, hb)
 	config := m.settings.Consumer.Config(g.id)
-	m.armConsumerSession(g, c, config.SessionTimeout)
-	c.timers.join.Clear() // of the protocol that it may have spoken before
+	m.scheduleConsumerSessionTimeout(g, c, config.SessionTimeout)
+	c.timers.join.Clear() // the member may have used the classic protocol before
 	c.timers.sync.Clear()
 
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch = &c.id, c.epoch
 	resp.HeartbeatIntervalMillis = int32(m.heartbeatInterval(g, &config).Milliseconds())
-	full := b.epoch == epochJoining || b.rebalanceMs != -1 && (b.topics != nil || b.regex != nil) && b.owned != nil
-	if full || !c.assigned.samePartitions(before.old.assigned) {
+	full := hb.epoch == joinGroupEpoch || hb.rebalanceMs != -1 && (hb.topics != nil || hb.regex != nil) && hb.owned != nil
+	if full || !c.assigned.samePartitions(update.old.assigned) {
 		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}}
 		for _, topic := range sortedTopics(c.assigned) {
 			resp.Assignment.Topics = append(resp.Assignment.Topics,
@@ -170,125 +174,128 @@ func (m *Machine) consumerBeats(b *beat) (*kmsg.ConsumerGroupHeartbeatResponse, 
 	return resp, nil
 }
 
-// admitBeat finds the request's group, which may be a new one, or refuses. Nothing is changed before
-// everything that can be refused was looked at.
-func (m *Machine) admitBeat(b *beat) (*consumerGroup, *refusal) {
-	g := m.consumer(b.group)
-	had, classic := m.groups[b.group], m.classic(b.group)
+// getOrCreateConsumerGroup validates a heartbeat and returns its group, creating or upgrading the
+// group if needed. It changes nothing if it returns an error.
+func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup, *apiError) {
+	g := m.findConsumerGroup(hb.group)
+	existing, classic := m.groups[hb.group], m.findClassicGroup(hb.group)
 	var upgrade *consumerGroup
 	switch {
 	case g != nil:
-	case had == nil && b.epoch != epochJoining:
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "Consumer group %s not found.", b.group)
-	case b.epoch != epochJoining:
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.noSuch("consumer", b.group))
-	case had == nil || had.empty():
-		g = newConsumerGroup(b.group)
+	case existing == nil && hb.epoch != joinGroupEpoch:
+		return nil, protocol.Refuse(kerr.GroupIDNotFound, "Consumer group %s not found.", hb.group)
+	case hb.epoch != joinGroupEpoch:
+		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
+	case existing == nil || existing.isEmpty():
+		g = newConsumerGroup(hb.group)
 	case classic == nil:
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.noSuch("consumer", b.group))
+		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	default:
-		var no *refusal
-		if upgrade, no = m.planUpgrade(classic); no != nil {
-			return nil, no
+		var apiErr *apiError
+		if upgrade, apiErr = m.planUpgrade(classic); apiErr != nil {
+			return nil, apiErr
 		}
 		g = upgrade
 	}
-	if no := m.checkBeat(g, b); no != nil {
-		return nil, no
+	if apiErr := m.validateHeartbeat(g, hb); apiErr != nil {
+		return nil, apiErr
 	}
 	if upgrade != nil {
-		m.upgrade(classic, upgrade)
-	} else if had != nil && had != group(g) {
-		m.drop(g.id)
+		m.upgradeGroup(classic, upgrade)
+	} else if existing != nil && existing != group(g) {
+		m.dropGroup(g.id)
 	}
 	m.groups[g.id] = g
 	return g, nil
 }
 
-// checkBeat is what stands against a member's heartbeat in its group.
-func (m *Machine) checkBeat(g *consumerGroup, b *beat) *refusal {
-	if no := m.checkRoom(g, b.member, b.instance); no != nil {
-		return no
+// validateHeartbeat checks a heartbeat against the group's state and limits.
+func (m *Machine) validateHeartbeat(g *consumerGroup, hb *heartbeatRequest) *apiError {
+	if apiErr := m.checkGroupMaxSize(g, hb.member, hb.instanceID); apiErr != nil {
+		return apiErr
 	}
-	var known *consumerMember
-	if b.instance == nil {
-		if known = g.members[b.member]; known == nil && !b.creates {
-			return unknownMember(g.id, b.member)
+	var existing *consumerMember
+	if hb.instanceID == nil {
+		if existing = g.members[hb.member]; existing == nil && !hb.joining {
+			return unknownMemberError(g.id, hb.member)
 		}
 	} else {
-		var no *refusal
-		if known, no = g.staticBeat(b); no != nil {
-			return no
+		var apiErr *apiError
+		if existing, apiErr = g.validateStaticMember(hb); apiErr != nil {
+			return apiErr
 		}
 	}
-	if known != nil && !b.creates {
-		if no := known.checkEpoch(b.epoch, b.owned); no != nil {
-			return no
+	if existing != nil && !hb.joining {
+		if apiErr := existing.validateEpoch(hb.epoch, hb.owned); apiErr != nil {
+			return apiErr
 		}
 	}
-	if no := m.checkMember(g, known, b); no != nil {
-		return no
+	if apiErr := m.checkMemberSize(g, existing, hb); apiErr != nil {
+		return apiErr
 	}
-	return m.checkRegex(g, known, b)
+	return m.validateRegex(g, existing, hb)
 }
 
-func unknownMember(group, member string) *refusal {
+func unknownMemberError(group, member string) *apiError {
 	return protocol.Refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", member, group)
 }
 
-func (m *Machine) checkRoom(g *consumerGroup, member string, instance *string) *refusal {
-	if instance != nil && g.static[*instance] != "" || g.members[member] != nil || len(g.members) < m.settings.Consumer.MaxSize {
+func (m *Machine) checkGroupMaxSize(g *consumerGroup, member string, instance *string) *apiError {
+	if instance != nil && g.staticMembers[*instance] != "" || g.members[member] != nil || len(g.members) < m.settings.Consumer.MaxSize {
 		return nil
 	}
 	return protocol.Refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.",
 		m.settings.Consumer.MaxSize)
 }
 
-// staticBeat finds a static member, and whether the request may be its own; nil: it is new.
-func (g *consumerGroup) staticBeat(b *beat) (*consumerMember, *refusal) {
-	known := g.members[g.static[*b.instance]]
+// validateStaticMember returns the member that has the request's instance ID, or nil for a new
+// instance ID. It fails if the sender may not use that instance ID.
+func (g *consumerGroup) validateStaticMember(hb *heartbeatRequest) (*consumerMember, *apiError) {
+	existing := g.members[g.staticMembers[*hb.instanceID]]
 	switch {
-	case known == nil && b.creates:
+	case existing == nil && hb.joining:
 		return nil, nil
-	case known == nil:
-		return nil, protocol.Refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *b.instance)
-	case b.creates && b.classic == nil && known.classic == nil && known.epoch != epochLeftStatic:
+	case existing == nil:
+		return nil, protocol.Refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *hb.instanceID)
+	case hb.joining && hb.classic == nil && existing.classic == nil && existing.epoch != staticLeaveEpoch:
 		return nil, protocol.Refuse(kerr.UnreleasedInstanceID,
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
-			b.member, *b.instance, known.id)
-	case !b.creates && known.id != b.member:
-		return nil, fencedInstance(b.member, *b.instance, known.id)
+			hb.member, *hb.instanceID, existing.id)
+	case !hb.joining && existing.id != hb.member:
+		return nil, fencedInstanceError(hb.member, *hb.instanceID, existing.id)
 	}
-	return known, nil
+	return existing, nil
 }
 
-func fencedInstance(member, instance, by string) *refusal {
+func fencedInstanceError(member, instance, by string) *apiError {
 	return protocol.Refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", member, instance, by)
 }
 
-// checkEpoch: a member may be one answer behind, if it has nothing that it should not have.
-func (c *consumerMember) checkEpoch(epoch int32, owned []kmsg.ConsumerGroupHeartbeatRequestTopic) *refusal {
-	var than string
+// validateEpoch checks a heartbeat's member epoch. The previous epoch is accepted, since a response
+// may have been lost, if the member owns only partitions assigned to it.
+func (c *consumerMember) validateEpoch(epoch int32, owned []kmsg.ConsumerGroupHeartbeatRequestTopic) *apiError {
+	var comparison string
 	switch {
 	case epoch > c.epoch:
-		than = "greater"
-	case epoch < c.epoch && (epoch != c.previousEpoch || !c.hasAll(owned)):
-		than = "smaller"
+		comparison = "greater"
+	case epoch < c.epoch && (epoch != c.previousEpoch || !c.isAssignedAll(owned)):
+		comparison = "smaller"
 	default:
 		return nil
 	}
 	return protocol.Refuse(kerr.FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the "+
-		"group coordinator (%d). The member must abandon all its partitions and rejoin.", than, epoch, c.epoch)
+		"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison, epoch, c.epoch)
 }
 
-// hasAll says whether everything that the member reports is assigned to it; a null report says nothing.
-func (c *consumerMember) hasAll(owned []kmsg.ConsumerGroupHeartbeatRequestTopic) bool {
+// isAssignedAll reports whether every partition in owned is assigned to the member. It returns
+// false if owned is null.
+func (c *consumerMember) isAssignedAll(owned []kmsg.ConsumerGroupHeartbeatRequestTopic) bool {
 	if owned == nil {
 		return false
 	}
 	for _, t := range owned {
 		for _, p := range t.Partitions {
-			if _, ok := c.assigned.epochOf(t.TopicID, p); !ok {
+			if _, ok := c.assigned.assignmentEpoch(t.TopicID, p); !ok {
 				return false
 			}
 		}
@@ -296,33 +303,34 @@ func (c *consumerMember) hasAll(owned []kmsg.ConsumerGroupHeartbeatRequestTopic)
 	return true
 }
 
-// consumerLeaves serves a member that leaves, or that leaves its place open for its next life.
-func (m *Machine) consumerLeaves(b *beat) (*kmsg.ConsumerGroupHeartbeatResponse, *refusal) {
-	g := m.consumer(b.group)
+// handleConsumerLeave removes a leaving member. A static member that leaves temporarily keeps its
+// assignment for its next incarnation.
+func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, *apiError) {
+	g := m.findConsumerGroup(hb.group)
 	if g == nil {
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.noSuch("consumer", b.group))
+		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	}
-	c, no := g.find(b.member, b.instance)
-	if no != nil {
-		return nil, no
+	c, apiErr := g.findMember(hb.member, hb.instanceID)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch = &b.member, b.epoch
-	if b.instance != nil && b.epoch == epochLeftStatic {
+	resp.MemberID, resp.MemberEpoch = &hb.member, hb.epoch
+	if hb.instanceID != nil && hb.epoch == staticLeaveEpoch {
 		next := *c
-		next.epoch, next.state, next.revoking, next.assigned = epochLeftStatic, memberStable, nil, c.assigned.withEpoch(0)
-		m.saveCurrent(g, &next)
-		m.event(g, "static member leaves for a while", "member", c.id)
+		next.epoch, next.state, next.revoking, next.assigned = staticLeaveEpoch, memberStable, nil, c.assigned.withEpoch(0)
+		m.saveCurrentAssignment(g, &next)
+		m.logEvent(g, "static member left the group temporarily", "member", c.id)
 		return resp, nil
 	}
-	m.event(g, "member leaves", "member", c.id)
+	m.logEvent(g, "member left the group", "member", c.id)
 	m.removeConsumers(g, []*consumerMember{c})
 	return resp, nil
 }
 
-// withEpoch is the same holding with all epochs the same.
-func (h holding) withEpoch(epoch int32) holding {
-	next := make(holding, len(h))
+// withEpoch returns a copy of h with every assignment epoch set to epoch.
+func (h assignedPartitions) withEpoch(epoch int32) assignedPartitions {
+	next := make(assignedPartitions, len(h))
 	for topic, list := range h {
 		list = slices.Clone(list)
 		for i := range list {
@@ -333,42 +341,44 @@ func (h holding) withEpoch(epoch int32) holding {
 	return next
 }
 
-// find is the member that a request of a member names.
-func (g *consumerGroup) find(member string, instance *string) (*consumerMember, *refusal) {
+// findMember looks up a member by instance ID, if given, or by member ID. It fails with
+// UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID.
+func (g *consumerGroup) findMember(member string, instance *string) (*consumerMember, *apiError) {
 	if instance == nil {
 		if c := g.members[member]; c != nil {
 			return c, nil
 		}
-		return nil, unknownMember(g.id, member)
+		return nil, unknownMemberError(g.id, member)
 	}
-	c := g.members[g.static[*instance]]
+	c := g.members[g.staticMembers[*instance]]
 	switch {
 	case c == nil:
 		return nil, protocol.Refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *instance)
 	case c.id != member:
-		return nil, fencedInstance(member, *instance, c.id)
+		return nil, fencedInstanceError(member, *instance, c.id)
 	}
 	return c, nil
 }
 
-// removeConsumers takes members out of their group. The group is assigned anew with the next heartbeat.
-func (m *Machine) removeConsumers(g *consumerGroup, gone []*consumerMember) {
-	if len(gone) == 0 || m.downgraded(g, gone) {
+// removeConsumers removes members and bumps the group epoch, or downgrades the group. The next
+// heartbeat recomputes the target assignment.
+func (m *Machine) removeConsumers(g *consumerGroup, removed []*consumerMember) {
+	if len(removed) == 0 || m.maybeDowngradeGroup(g, removed) {
 		return
 	}
-	for _, c := range gone {
+	for _, c := range removed {
 		m.dropMember(g, c.id)
 	}
-	for _, c := range gone {
-		if p := c.pattern(); p != "" && g.byRegex[p] == 0 {
+	for _, c := range removed {
+		if p := c.subscribedRegex(); p != "" && g.byRegex[p] == 0 {
 			if _, resolved := g.regexes[p]; resolved {
 				m.dropRegex(g, p)
 			}
 		}
 	}
-	m.saveEpoch(g, g.epoch+1, m.topicsHash(g))
+	m.saveGroupEpoch(g, g.epoch+1, m.refreshMetadataHash(g))
 	if len(g.members) == 0 {
-		m.saveTargetEpoch(g, g.epoch, m.nowMs())
-		m.event(g, "group is empty")
+		m.saveAssignmentEpoch(g, g.epoch, m.nowMs())
+		m.logEvent(g, "group is empty")
 	}
 }

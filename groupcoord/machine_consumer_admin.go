@@ -9,30 +9,30 @@ import (
 	"minikafka/coordinator"
 )
 
-// Types of members in ConsumerGroupDescribe.
+// Values of MemberType in a ConsumerGroupDescribe response.
 const (
-	describeClassicMember  int8 = 0
-	describeConsumerMember int8 = 1
+	memberTypeClassic  int8 = 0
+	memberTypeConsumer int8 = 1
 )
 
-// ConsumerDescribe answers with a []kmsg.ConsumerGroupDescribeResponseGroup, in the order asked. Topics that
-// are no more are left out of assignments, because they have no name.
+// ConsumerDescribe replies with a []kmsg.ConsumerGroupDescribeResponseGroup in the order of ids.
+// Assignments omit deleted topics because their names are unknown.
 func (m *Machine) ConsumerDescribe(now time.Time, from coordinator.Token, ids []string) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		list := make([]kmsg.ConsumerGroupDescribeResponseGroup, 0, len(ids))
 		for _, id := range ids {
-			list = append(list, m.describeConsumers(id))
+			list = append(list, m.describeConsumerGroup(id))
 		}
 		m.reply(from, list)
 	})
 }
 
-func (m *Machine) describeConsumers(id string) kmsg.ConsumerGroupDescribeResponseGroup {
+func (m *Machine) describeConsumerGroup(id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	resp := kmsg.NewConsumerGroupDescribeResponseGroup()
 	resp.Group, resp.Members = id, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
-	g := m.consumer(id)
+	g := m.findConsumerGroup(id)
 	if g == nil {
-		text := m.noSuch("consumer", id)
+		text := m.groupNotFoundMessage("consumer", id)
 		resp.ErrorCode, resp.ErrorMessage = kerr.GroupIDNotFound.Code, &text
 		return resp
 	}
@@ -41,16 +41,16 @@ func (m *Machine) describeConsumers(id string) kmsg.ConsumerGroupDescribeRespons
 	for _, memberID := range g.memberIDs() {
 		c := g.members[memberID]
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID, r.InstanceID, r.RackID, r.MemberEpoch = c.id, c.instance, c.rack, c.epoch
+		r.MemberID, r.InstanceID, r.RackID, r.MemberEpoch = c.id, c.instanceID, c.rack, c.epoch
 		r.ClientID, r.ClientHost, r.SubscribedTopics = c.clientID, c.clientHost, c.topics
-		r.SubscribedTopicRegex, r.MemberType = c.regex, describeConsumerMember
+		r.SubscribedTopicRegex, r.MemberType = c.regex, memberTypeConsumer
 		if r.SubscribedTopics == nil {
 			r.SubscribedTopics = []string{}
 		}
 		if c.classic != nil {
-			r.MemberType = describeClassicMember
+			r.MemberType = memberTypeClassic
 		}
-		r.Assignment = describeAssignment(c.has(), m.topics)
+		r.Assignment = describeAssignment(c.ownedPartitions(), m.topics)
 		r.TargetAssignment = describeAssignment(g.target[memberID], m.topics)
 		resp.Members = append(resp.Members, r)
 	}

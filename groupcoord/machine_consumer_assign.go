@@ -11,82 +11,83 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// subscribed is what a heartbeat made of its member.
-type subscribed struct {
-	old, next           *consumerMember // old: as it was before the request
+// memberUpdate describes how a heartbeat changed its member.
+type memberUpdate struct {
+	old, next           *consumerMember // the member before and after the request
 	subscriptionChanged bool
 	isNew               bool
 }
 
-// subscribe takes in what the request says of its member, and starts a new epoch of the group if that, or a
-// topic, asks for another assignment.
-func (m *Machine) subscribe(g *consumerGroup, b *beat) subscribed {
-	old := m.beatingMember(g, b)
+// updateSubscription applies a heartbeat to its member. It bumps the group epoch if the
+// subscription, the preferred assignor or the topic metadata changed.
+func (m *Machine) updateSubscription(g *consumerGroup, hb *heartbeatRequest) memberUpdate {
+	old := m.getOrCreateMember(g, hb)
 	next := *old
-	next.take(b)
+	next.applyHeartbeat(hb)
 	preferred := m.preferredAssignor(g).Name()
 	isNew := g.members[old.id] == nil
 	if isNew {
-		m.event(g, "member joins", "member", old.id)
+		m.logEvent(g, "member joined the group", "member", old.id)
 	}
 	if isNew || !next.sameMetadata(old) {
 		m.saveMember(g, &next)
 	}
 	namesChanged := !slices.Equal(old.topics, next.topics)
-	regexChanged := !equalString(old.regex, next.regex)
-	resolved := m.resolveRegex(g, old, &next, b.match)
+	regexChanged := !equalStringPtr(old.regex, next.regex)
+	resolved := m.updateMemberRegex(g, old, &next, hb.match)
 	bump := namesChanged || resolved || preferred != m.preferredAssignor(g).Name()
-	if hash := m.topicsHash(g); bump || hash != g.hash {
-		m.saveEpoch(g, g.epoch+1, hash)
+	if hash := m.refreshMetadataHash(g); bump || hash != g.hash {
+		m.saveGroupEpoch(g, g.epoch+1, hash)
 	}
-	return subscribed{old, &next, namesChanged || regexChanged, isNew}
+	return memberUpdate{old, &next, namesChanged || regexChanged, isNew}
 }
 
-// beatingMember is the member before the request. A static one that comes back takes its predecessor's place.
-func (m *Machine) beatingMember(g *consumerGroup, b *beat) *consumerMember {
-	if b.instance == nil || !b.creates {
-		return g.version(b.member)
+// getOrCreateMember returns the member's state before the heartbeat. A rejoining static member
+// replaces its previous incarnation and inherits its assignment.
+func (m *Machine) getOrCreateMember(g *consumerGroup, hb *heartbeatRequest) *consumerMember {
+	if hb.instanceID == nil || !hb.joining {
+		return g.cloneMember(hb.member)
 	}
-	old := g.members[g.static[*b.instance]]
+	old := g.members[g.staticMembers[*hb.instanceID]]
 	if old == nil {
-		return g.version(b.member)
+		return g.cloneMember(hb.member)
 	}
 	next := *old
-	next.id, next.epoch, next.previousEpoch, next.timers = b.member, epochJoining, epochJoining, &memberTimers{}
+	next.id, next.epoch, next.previousEpoch, next.timers = hb.member, joinGroupEpoch, joinGroupEpoch, &memberTimers{}
 	target := g.target[old.id]
 	m.dropMember(g, old.id)
 	m.saveMember(g, &next)
-	m.saveTarget(g, next.id, target)
-	m.saveCurrent(g, &next)
-	m.event(g, "static member replaced", "member", next.id, "replaced", old.id)
+	m.saveTargetAssignment(g, next.id, target)
+	m.saveCurrentAssignment(g, &next)
+	m.logEvent(g, "static member replaced", "member", next.id, "replaced", old.id)
 	return &next
 }
 
-// take is what a request says of its member; what it leaves out stays.
-func (c *consumerMember) take(b *beat) {
-	if b.instance != nil {
-		c.instance = b.instance
+// applyHeartbeat copies the fields that the heartbeat sets into the member.
+func (c *consumerMember) applyHeartbeat(hb *heartbeatRequest) {
+	if hb.instanceID != nil {
+		c.instanceID = hb.instanceID
 	}
-	if b.rack != nil {
-		c.rack = b.rack
+	if hb.rack != nil {
+		c.rack = hb.rack
 	}
-	if b.rebalanceMs != -1 {
-		c.rebalanceTimeoutMs = b.rebalanceMs
+	if hb.rebalanceMs != -1 {
+		c.rebalanceTimeoutMs = hb.rebalanceMs
 	}
-	if b.assignor != nil {
-		c.assignor = b.assignor
+	if hb.assignor != nil {
+		c.assignor = hb.assignor
 	}
-	if b.topics != nil {
-		c.topics = sortedOnce(b.topics)
+	if hb.topics != nil {
+		c.topics = sortedUnique(hb.topics)
 	}
-	if b.regex != nil {
-		c.regex = b.regex
+	if hb.regex != nil {
+		c.regex = hb.regex
 	}
-	c.clientID, c.clientHost, c.classic = b.client.ID, b.client.Host, b.classic
+	c.clientID, c.clientHost, c.classic = hb.client.ID, hb.client.Host, hb.classic
 }
 
-// preferredAssignor is the one that most members ask for; of equals the one that stands first in the
-// configuration.
+// preferredAssignor returns the assignor that the most members requested. Ties are broken by the
+// order of group.consumer.assignors.
 func (m *Machine) preferredAssignor(g *consumerGroup) Assignor {
 	list := m.settings.Consumer.Assignors
 	best, votes := list[0], 0
@@ -98,95 +99,99 @@ func (m *Machine) preferredAssignor(g *consumerGroup) Assignor {
 	return best
 }
 
-// topicsHash is the hash of the group's topics as they are now. Its caller records one that is new.
-func (m *Machine) topicsHash(g *consumerGroup) int64 {
-	if version := m.topics.Version(); g.checkedVersion != version {
-		g.checkedVersion = version
-		return metadataHash(g.topicNames(), m.topics)
+// refreshMetadataHash returns the current metadata hash of the subscribed topics. The caller must
+// persist it if it changed.
+func (m *Machine) refreshMetadataHash(g *consumerGroup) int64 {
+	if version := m.topics.Version(); g.hashVersion != version {
+		g.hashVersion = version
+		return metadataHash(g.subscribedTopics(), m.topics)
 	}
 	return g.hash
 }
 
-// metadataHash changes when a topic of these comes, goes, or gets more partitions. It is 0 without topics.
-func metadataHash(names map[string]bool, view Topics) int64 {
+// metadataHash returns a hash that changes when a named topic is created, deleted or given more
+// partitions. It returns 0 if none of the topics exist.
+func metadataHash(names map[string]bool, topics Topics) int64 {
 	h := fnv.New64a()
 	var b [8]byte
-	some := false
+	found := false
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		t, ok := view.ByName(name)
+		t, ok := topics.ByName(name)
 		if !ok {
 			continue
 		}
-		some = true
+		found = true
 		binary.BigEndian.PutUint32(b[:], uint32(len(name)))
 		binary.BigEndian.PutUint32(b[4:], uint32(t.Partitions))
 		_, _ = h.Write(b[:])
 		_, _ = h.Write([]byte(name))
 		_, _ = h.Write(t.ID[:])
 	}
-	if !some {
+	if !found {
 		return 0
 	}
 	return int64(h.Sum64())
 }
 
-// assignIfDue makes a new target assignment if the group has changed since the last, unless that was less
-// than the interval ago. False: a member would get more than can be recorded, and everything stays as it is until the group
-// changes again.
-func (m *Machine) assignIfDue(g *consumerGroup) bool {
+// maybeUpdateTargetAssignment recomputes an outdated target assignment, at most once per assignment
+// interval. It returns false if a member's assignment is too large to persist; the old target then
+// remains until the next group epoch.
+func (m *Machine) maybeUpdateTargetAssignment(g *consumerGroup) bool {
 	if !m.assignmentIsDue(g) {
 		return true
 	}
 	assignor := m.preferredAssignor(g)
-	spec := g.spec(m.topics)
+	spec := g.buildAssignSpec(m.topics)
 	assignments := assignor.Assign(spec)
 	for i, a := range assignments {
 		if !m.assignmentFits(g, spec.Members[i].ID, a) {
-			g.unassignable = g.epoch
-			m.event(g, "an assignment is too large to be recorded", "member", spec.Members[i].ID, "topics", len(a))
+			g.oversizedEpoch = g.epoch
+			m.logEvent(g, "target assignment exceeds max.message.bytes; keeping the previous assignment", "member", spec.Members[i].ID, "topics", len(a))
 			return false
 		}
 	}
 	for i, a := range assignments {
 		id := spec.Members[i].ID
 		if old, known := g.target[id]; !known || !old.equal(a) {
-			m.saveTarget(g, id, a)
+			m.saveTargetAssignment(g, id, a)
 		}
 	}
-	m.saveTargetEpoch(g, g.epoch, m.nowMs())
-	m.event(g, "partitions are assigned", "assignor", assignor.Name())
+	m.saveAssignmentEpoch(g, g.epoch, m.nowMs())
+	m.logEvent(g, "computed new target assignment", "assignor", assignor.Name())
 	return true
 }
 
 func (m *Machine) assignmentIsDue(g *consumerGroup) bool {
-	if g.assignmentEpoch >= g.epoch || g.unassignable == g.epoch {
+	if g.assignmentEpoch >= g.epoch || g.oversizedEpoch == g.epoch {
 		return false
 	}
 	interval := m.settings.Consumer.Config(g.id).AssignmentInterval
 	return g.assignedAt == 0 || len(g.target) == 0 || !m.now.Before(time.UnixMilli(g.assignedAt).Add(interval))
 }
 
-// spec is the group as an assignor sees it.
-func (g *consumerGroup) spec(view Topics) *AssignSpec {
-	spec := &AssignSpec{Topics: view, Homogeneous: true}
+// buildAssignSpec returns the assignor's input for the group.
+func (g *consumerGroup) buildAssignSpec(topics Topics) *AssignSpec {
+	spec := &AssignSpec{Topics: topics, Homogeneous: true}
 	type subscription struct {
-		of     *consumerMember
+		member *consumerMember
 		topics []UUID
 	}
-	known, seed := map[uint64]subscription{}, maphash.MakeSeed() // members with one subscription share the topics
+	// Members with equal subscriptions share one topic ID slice.
+	known, seed := map[uint64]subscription{}, maphash.MakeSeed()
 	var s subscription
 	for _, id := range g.memberIDs() {
 		c := g.members[id]
-		if s.of == nil || !s.of.subscribesLike(c) { // mostly it is that of the member before
+		// Fast path: usually the same subscription as the previous member.
+		if s.member == nil || !s.member.sameSubscription(c) {
 			key := c.subscriptionHash(seed)
-			if s = known[key]; s.of == nil || !s.of.subscribesLike(c) {
-				s = subscription{c, g.subscribedIDs(c, view)}
+			if s = known[key]; s.member == nil || !s.member.sameSubscription(c) {
+				s = subscription{c, g.subscribedTopicIDs(c, topics)}
 				known[key] = s
 			}
 		}
 		member := AssignMember{ID: id, Subscribed: s.topics, Target: g.target[id]}
-		if c.instance != nil {
-			member.InstanceID = *c.instance
+		if c.instanceID != nil {
+			member.InstanceID = *c.instanceID
 		}
 		if c.rack != nil {
 			member.Rack = *c.rack
@@ -199,11 +204,11 @@ func (g *consumerGroup) spec(view Topics) *AssignSpec {
 	return spec
 }
 
-func (c *consumerMember) subscribesLike(other *consumerMember) bool {
-	return c.pattern() == other.pattern() && slices.Equal(c.topics, other.topics)
+func (c *consumerMember) sameSubscription(other *consumerMember) bool {
+	return c.subscribedRegex() == other.subscribedRegex() && slices.Equal(c.topics, other.topics)
 }
 
-// sameTopics sees at once that a list is shared.
+// sameTopics reports whether two topic lists are equal, in constant time if they alias.
 func sameTopics(a, b []UUID) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0] || slices.Equal(a, b))
 }
@@ -215,16 +220,16 @@ func (c *consumerMember) subscriptionHash(seed maphash.Seed) uint64 {
 		_, _ = h.WriteString(topic)
 		_ = h.WriteByte(0)
 	}
-	_, _ = h.WriteString(c.pattern())
+	_, _ = h.WriteString(c.subscribedRegex())
 	return h.Sum64()
 }
 
-// subscribedIDs are the topics of a member that there are, ascending.
-func (g *consumerGroup) subscribedIDs(c *consumerMember, view Topics) []UUID {
+// subscribedTopicIDs returns the sorted IDs of the existing topics that a member subscribes to.
+func (g *consumerGroup) subscribedTopicIDs(c *consumerMember, topics Topics) []UUID {
 	ids := make([]UUID, 0, len(c.topics))
-	for _, names := range [...][]string{c.topics, g.regexes[c.pattern()].topics} {
+	for _, names := range [...][]string{c.topics, g.regexes[c.subscribedRegex()].topics} {
 		for _, name := range names {
-			if t, ok := view.ByName(name); ok {
+			if t, ok := topics.ByName(name); ok {
 				ids = append(ids, t.ID)
 			}
 		}
@@ -233,50 +238,52 @@ func (g *consumerGroup) subscribedIDs(c *consumerMember, view Topics) []UUID {
 	return slices.Compact(ids)
 }
 
-// reconcile moves a member a step towards its target, and records where it is then.
-func (m *Machine) reconcile(g *consumerGroup, c *consumerMember, subscriptionChanged bool, b *beat) *consumerMember {
-	if !subscriptionChanged && c.settledAt(g.assignmentEpoch) {
+// reconcile advances a member toward its target assignment and persists any change.
+func (m *Machine) reconcile(g *consumerGroup, c *consumerMember, subscriptionChanged bool, hb *heartbeatRequest) *consumerMember {
+	if !subscriptionChanged && c.isReconciledTo(g.assignmentEpoch) {
 		return c
 	}
-	next := g.step(c, subscriptionChanged, g.subscribedIDs(c, m.topics), b.owned)
-	if next.sameCurrent(c) {
+	next := g.nextMemberState(c, subscriptionChanged, g.subscribedTopicIDs(c, m.topics), hb.owned)
+	if next.sameCurrentAssignment(c) {
 		return c
 	}
-	m.saveCurrent(g, next)
+	m.saveCurrentAssignment(g, next)
 	if next.classic != nil {
-		return next // it has other deadlines
+		return next // classic members use the join and sync timeouts instead
 	}
 	if next.state == memberUnrevoked {
-		m.armRebalance(g, next)
+		m.scheduleRebalanceTimeout(g, next)
 	} else {
 		next.timers.rebalance.Clear()
 	}
 	return next
 }
 
-// step is the next version of a member. A member that has to give partitions up stays at its epoch until it
-// no longer reports them; what it gets is free of others.
-func (g *consumerGroup) step(
+// nextMemberState computes one reconciliation step, like Kafka's CurrentAssignmentBuilder. A member
+// stays at its epoch until it acknowledges revocations, and receives only partitions that no other
+// member owns.
+func (g *consumerGroup) nextMemberState(
 	c *consumerMember, subscriptionChanged bool, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
-	waits := c.state == memberStable && c.epoch == g.assignmentEpoch || c.state == memberUnrevoked && reports(owned, c.revoking)
+	cannotAdvance := c.state == memberStable && c.epoch == g.assignmentEpoch || c.state == memberUnrevoked && ownsAny(owned, c.revoking)
 	switch {
-	case !waits:
-		return g.towardsTarget(c, subscribed, owned)
+	case !cannotAdvance:
+		return g.computeNextAssignment(c, subscribed, owned)
 	case subscriptionChanged:
-		return c.withoutUnsubscribed(subscribed, owned)
+		return c.revokeUnsubscribed(subscribed, owned)
 	}
 	return c
 }
 
-// reports says whether a member still has some of these partitions; a null report says that nothing changed.
-func reports(owned []kmsg.ConsumerGroupHeartbeatRequestTopic, h holding) bool {
+// ownsAny reports whether a heartbeat's owned partitions include any partition in h. A null list
+// means unchanged and yields true.
+func ownsAny(owned []kmsg.ConsumerGroupHeartbeatRequestTopic, h assignedPartitions) bool {
 	if owned == nil {
 		return true
 	}
 	for _, t := range owned {
 		for _, p := range t.Partitions {
-			if _, ok := h.epochOf(t.TopicID, p); ok {
+			if _, ok := h.assignmentEpoch(t.TopicID, p); ok {
 				return true
 			}
 		}
@@ -289,25 +296,26 @@ func isSubscribed(subscribed []UUID, topic UUID) bool {
 	return ok
 }
 
-// withoutUnsubscribed takes away at once what the member no longer subscribes.
-func (c *consumerMember) withoutUnsubscribed(subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic) *consumerMember {
+// revokeUnsubscribed revokes the partitions of topics that the member no longer subscribes to,
+// without waiting for a new target assignment.
+func (c *consumerMember) revokeUnsubscribed(subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic) *consumerMember {
 	next := *c
-	next.assigned, next.revoking = holding{}, maps.Clone(c.revoking)
+	next.assigned, next.revoking = assignedPartitions{}, maps.Clone(c.revoking)
 	if next.revoking == nil {
-		next.revoking = holding{}
+		next.revoking = assignedPartitions{}
 	}
 	for topic, list := range c.assigned {
 		if isSubscribed(subscribed, topic) {
 			next.assigned[topic] = list
 			continue
 		}
-		next.revoking[topic] = mergeHeld(next.revoking[topic], list)
+		next.revoking[topic] = mergePartitions(next.revoking[topic], list)
 	}
 	if len(next.assigned) == len(c.assigned) {
 		return c
 	}
 	next.previousEpoch = c.epoch
-	if reports(owned, next.revoking) {
+	if ownsAny(owned, next.revoking) {
 		next.state = memberUnrevoked
 	} else {
 		next.revoking = c.revoking
@@ -315,18 +323,19 @@ func (c *consumerMember) withoutUnsubscribed(subscribed []UUID, owned []kmsg.Con
 	return &next
 }
 
-func mergeHeld(a, b []heldPartition) []heldPartition {
+func mergePartitions(a, b []assignedPartition) []assignedPartition {
 	all := append(slices.Clone(a), b...)
-	slices.SortFunc(all, func(x, y heldPartition) int { return int(x.partition) - int(y.partition) })
-	return slices.CompactFunc(all, func(x, y heldPartition) bool { return x.partition == y.partition })
+	slices.SortFunc(all, func(x, y assignedPartition) int { return int(x.partition) - int(y.partition) })
+	return slices.CompactFunc(all, func(x, y assignedPartition) bool { return x.partition == y.partition })
 }
 
-// towardsTarget gives the member what is free of its target, if it has nothing to give up first.
-func (g *consumerGroup) towardsTarget(
+// computeNextAssignment first revokes the partitions outside the member's target. Once there are
+// none, it assigns the target partitions that other members have released.
+func (g *consumerGroup) computeNextAssignment(
 	c *consumerMember, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
 	target := g.target[c.id]
-	keep, revoke, unreleased := holding{}, holding{}, false
+	keep, revoke, unreleased := assignedPartitions{}, assignedPartitions{}, false
 	for topic, list := range c.assigned {
 		for _, p := range list {
 			if _, wanted := slices.BinarySearch(target[topic], p.partition); wanted && isSubscribed(subscribed, topic) {
@@ -338,7 +347,7 @@ func (g *consumerGroup) towardsTarget(
 	}
 	next := *c
 	next.previousEpoch = c.epoch
-	if len(revoke) > 0 && reports(owned, revoke) {
+	if len(revoke) > 0 && ownsAny(owned, revoke) {
 		next.state, next.assigned, next.revoking = memberUnrevoked, keep, revoke
 		return &next
 	}
@@ -346,19 +355,19 @@ func (g *consumerGroup) towardsTarget(
 		if !isSubscribed(subscribed, topic) {
 			continue
 		}
-		var free []heldPartition
+		var free []assignedPartition
 		for _, p := range list {
-			if _, have := keep.epochOf(topic, p); have {
+			if _, existing := keep.assignmentEpoch(topic, p); existing {
 				continue
 			}
 			if owner := g.owners[topic][p]; owner != "" && owner != c.id {
 				unreleased = true
 				continue
 			}
-			free = append(free, heldPartition{p, g.assignmentEpoch})
+			free = append(free, assignedPartition{p, g.assignmentEpoch})
 		}
 		if len(free) > 0 {
-			keep[topic] = mergeHeld(keep[topic], free)
+			keep[topic] = mergePartitions(keep[topic], free)
 		}
 	}
 	next.state, next.epoch, next.assigned, next.revoking = memberStable, g.assignmentEpoch, keep, nil

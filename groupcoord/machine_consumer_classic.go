@@ -9,107 +9,112 @@ import (
 	"minikafka/coordinator"
 )
 
-// Requests of the classic protocol to a consumer group. Its classic members join, sync and heartbeat, and
-// the machine assigns: nobody leads, nobody waits for the others, and a generation is a member's epoch.
+// This file handles classic protocol requests sent to a consumer group. The coordinator computes
+// the assignment, so there is no group leader and no join barrier. The generation ID is the member
+// epoch.
 
-// joinConsumerGroup is JoinGroup to a consumer group with members.
-func (m *Machine) joinConsumerGroup(g *consumerGroup, j join) {
-	b, e := m.admitClassic(g, &j)
+// joinConsumerGroup handles a JoinGroup sent to a non-empty consumer group.
+func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
+	hb, e := m.joinToHeartbeat(g, &j)
 	if e != nil {
 		m.reply(j.from, JoinError("", e))
 		return
 	}
-	if j.req.MemberID == "" && j.req.InstanceID == nil && j.req.Version >= joinNeedsMemberID {
-		m.reply(j.from, JoinError(b.member, kerr.MemberIDRequired))
+	if j.req.MemberID == "" && j.req.InstanceID == nil && j.req.Version >= memberIDRequiredVersion {
+		m.reply(j.from, JoinError(hb.member, kerr.MemberIDRequired))
 		return
 	}
-	downgrades := m.replacesLastConsumer(g, b)
-	s := m.subscribe(g, b)
-	if !downgrades && !m.assignIfDue(g) && s.isNew {
+	downgrades := m.replacesLastConsumer(g, hb)
+	s := m.updateSubscription(g, hb)
+	if !downgrades && !m.maybeUpdateTargetAssignment(g) && s.isNew {
 		m.removeConsumers(g, []*consumerMember{s.next})
 		m.reply(j.from, JoinError("", kerr.UnknownServerError))
 		return
 	}
 	c := s.next
 	if !downgrades || g.assignmentEpoch >= g.epoch {
-		c = m.reconcile(g, c, s.subscriptionChanged, b)
+		c = m.reconcile(g, c, s.subscriptionChanged, hb)
 	}
 	c.timers.join.Clear()
 	protocol := &c.classic.SupportedProtocols[0].Name
 	if downgrades {
-		protocol = m.downgrade(g, nil, g.state() != ConsumerStable).protocol
+		protocol = m.downgradeGroup(g, nil, g.state() != ConsumerStable).protocol
 	} else {
-		m.armConsumerSession(g, c, millis(j.req.SessionTimeoutMillis))
-		m.timers.Set(&c.timers.sync, m.now.Add(j.rebalanceTimeout()), timer{syncTimer, g.id, c.id})
+		m.scheduleConsumerSessionTimeout(g, c, millisToDuration(j.req.SessionTimeoutMillis))
+		m.timers.Set(&c.timers.sync, m.now.Add(j.rebalanceTimeout()), timerKey{syncTimer, g.id, c.id})
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
-	kind := consumerProtocolType
-	resp.MemberID, resp.Generation, resp.ProtocolType, resp.Protocol = c.id, c.epoch, &kind, protocol
+	protocolType := consumerProtocolType
+	resp.MemberID, resp.Generation, resp.ProtocolType, resp.Protocol = c.id, c.epoch, &protocolType, protocol
 	m.reply(j.from, resp)
 }
 
-// admitClassic turns a JoinGroup into what a heartbeat would say, or refuses it. Nothing is changed.
-func (m *Machine) admitClassic(g *consumerGroup, j *join) (*beat, *kerr.Error) {
+// joinToHeartbeat validates a JoinGroup and converts it to a heartbeatRequest. It does not change
+// the group.
+func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatRequest, *kerr.Error) {
 	if m.settings.Consumer.Migration == MigrationDisabled {
 		return nil, kerr.InconsistentGroupProtocol
 	}
-	if no := m.checkRoom(g, j.req.MemberID, j.req.InstanceID); no != nil {
-		return nil, no.Code
+	if apiErr := m.checkGroupMaxSize(g, j.req.MemberID, j.req.InstanceID); apiErr != nil {
+		return nil, apiErr.Code
 	}
-	if !g.supportsClassic(j.req.ProtocolType, j.protocols) {
+	if !g.supportsClassicProtocols(j.req.ProtocolType, j.protocols) {
 		return nil, kerr.InconsistentGroupProtocol
 	}
-	none := ""
-	b := &beat{
-		group: g.id, member: j.req.MemberID, creates: j.req.InstanceID == nil || j.req.MemberID == "", instance: j.req.InstanceID,
-		client: j.client, regex: &none, rebalanceMs: int32(j.rebalanceTimeout().Milliseconds()),
+	empty := ""
+	hb := &heartbeatRequest{
+		group: g.id, member: j.req.MemberID, joining: j.req.InstanceID == nil || j.req.MemberID == "", instanceID: j.req.InstanceID,
+		client: j.client, regex: &empty, rebalanceMs: int32(j.rebalanceTimeout().Milliseconds()),
 		classic: &classicMemberValue{SessionTimeoutMs: j.req.SessionTimeoutMillis},
 	}
-	known := g.members[b.member]
-	if b.instance != nil {
-		var no *refusal
-		if known, no = g.staticBeat(b); no != nil {
-			return nil, no.Code
+	known := g.members[hb.member]
+	if hb.instanceID != nil {
+		var apiErr *apiError
+		if known, apiErr = g.validateStaticMember(hb); apiErr != nil {
+			return nil, apiErr.Code
 		}
 	}
-	if protocolBytes(j.protocols) > m.settings.MaxBatchBytes() { // before it is read: see checkMember
+	// Reject before parsing; see checkMemberSize.
+	if protocolBytes(j.protocols) > m.settings.MaxBatchBytes() {
 		return nil, kerr.UnknownServerError
 	}
 	s, ok := parseSubscription(j.protocols[0].metadata)
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol
 	}
-	b.topics, b.rack, b.owned = s.topics, s.rack, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	hb.topics, hb.rack, hb.owned = s.topics, s.rack, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, t := range s.owned {
 		if info, known := m.topics.ByName(t.topic); known {
-			b.owned = append(b.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: info.ID, Partitions: t.partitions})
+			hb.owned = append(hb.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: info.ID, Partitions: t.partitions})
 		}
 	}
 	for _, p := range j.protocols {
-		b.classic.SupportedProtocols = append(b.classic.SupportedProtocols, classicProtocolValue{Name: p.name, Metadata: p.metadata})
+		hb.classic.SupportedProtocols = append(hb.classic.SupportedProtocols, classicProtocolValue{Name: p.name, Metadata: p.metadata})
 	}
-	if b.member == "" {
-		b.member = m.settings.NewMemberID()
+	if hb.member == "" {
+		hb.member = m.settings.NewMemberID()
 	}
-	if no := m.checkMember(g, known, b); no != nil {
-		return nil, no.Code
+	if apiErr := m.checkMemberSize(g, known, hb); apiErr != nil {
+		return nil, apiErr.Code
 	}
-	return b, nil
+	return hb, nil
 }
 
-// supportsClassic says whether a member with these protocols can be among the group's classic members.
-func (g *consumerGroup) supportsClassic(protocolType string, protocols []supportedProtocol) bool {
+// supportsClassicProtocols reports whether these protocols are compatible with the group's classic
+// members.
+func (g *consumerGroup) supportsClassicProtocols(protocolType string, protocols []supportedProtocol) bool {
 	return protocolType == consumerProtocolType && slices.ContainsFunc(protocols, func(p supportedProtocol) bool {
-		return g.supported[p.name] == g.classic
+		return g.supported[p.name] == g.classicCount
 	})
 }
 
-// memberAt is the member that a request of the classic protocol names.
-func (g *consumerGroup) memberAt(member string, instance *string, generation int32) (*consumerMember, *kerr.Error) {
-	c, no := g.find(member, instance)
+// validateClassicMember returns the sender of a classic protocol request after checking its
+// generation.
+func (g *consumerGroup) validateClassicMember(member string, instance *string, generation int32) (*consumerMember, *kerr.Error) {
+	c, apiErr := g.findMember(member, instance)
 	switch {
-	case no != nil:
-		return nil, no.Code
+	case apiErr != nil:
+		return nil, apiErr.Code
 	case c.classic == nil:
 		return nil, kerr.UnknownMemberID
 	case c.epoch != generation:
@@ -118,16 +123,17 @@ func (g *consumerGroup) memberAt(member string, instance *string, generation int
 	return c, nil
 }
 
-// syncConsumerGroup is SyncGroup to a consumer group: the member's assignment is there already.
+// syncConsumerGroup handles a SyncGroup sent to a consumer group. It responds immediately with the
+// member's current assignment.
 func (m *Machine) syncConsumerGroup(g *consumerGroup, from coordinator.Token, req *kmsg.SyncGroupRequest) {
-	c, e := g.memberAt(req.MemberID, req.InstanceID, req.Generation)
-	kind := consumerProtocolType
+	c, e := g.validateClassicMember(req.MemberID, req.InstanceID, req.Generation)
+	protocolType := consumerProtocolType
 	switch {
 	case e != nil:
-	case differs(req.ProtocolType, &kind) || differs(req.Protocol, &c.classic.SupportedProtocols[0].Name):
+	case protocolMismatch(req.ProtocolType, &protocolType) || protocolMismatch(req.Protocol, &c.classic.SupportedProtocols[0].Name):
 		e = kerr.InconsistentGroupProtocol
 	case g.assignmentEpoch > c.epoch && c.state != memberUnrevoked:
-		m.awaitJoin(g, c)
+		m.scheduleRejoinTimeout(g, c)
 		e = kerr.RebalanceInProgress
 	}
 	if e != nil {
@@ -135,37 +141,39 @@ func (m *Machine) syncConsumerGroup(g *consumerGroup, from coordinator.Token, re
 		return
 	}
 	c.timers.sync.Clear()
-	m.armConsumerSession(g, c, m.sessionTimeout(g, c))
+	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
-	resp.MemberAssignment = classicAssignment(c.classic.SupportedProtocols[0].Metadata, c.assigned.plain(), m.topics)
+	resp.MemberAssignment = encodeClassicAssignment(c.classic.SupportedProtocols[0].Metadata, c.assigned.toAssignment(), m.topics)
 	m.reply(from, resp)
 }
 
-// awaitJoin gives a classic member its rebalance timeout to join again.
-func (m *Machine) awaitJoin(g *consumerGroup, c *consumerMember) {
+// scheduleRejoinTimeout requires a classic member to rejoin within its rebalance timeout.
+func (m *Machine) scheduleRejoinTimeout(g *consumerGroup, c *consumerMember) {
 	if c.timers.join.At().IsZero() {
-		m.timers.Set(&c.timers.join, m.now.Add(millis(c.rebalanceTimeoutMs)), timer{joinTimer, g.id, c.id})
+		m.timers.Set(&c.timers.join, m.now.Add(millisToDuration(c.rebalanceTimeoutMs)), timerKey{joinTimer, g.id, c.id})
 	}
 }
 
-// heartbeatConsumerGroup is Heartbeat to a consumer group: a member is sent to join again when a newer
-// assignment is there or due, when it has to give partitions up, and when those that it waited for are free.
+// heartbeatConsumerGroup handles a classic Heartbeat sent to a consumer group. It returns
+// REBALANCE_IN_PROGRESS if a newer target assignment exists or is due, if the member must revoke
+// partitions, or if the partitions it was waiting for have been released.
 func (m *Machine) heartbeatConsumerGroup(g *consumerGroup, req *kmsg.HeartbeatRequest) *kerr.Error {
-	c, e := g.memberAt(req.MemberID, req.InstanceID, req.Generation)
+	c, e := g.validateClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	if e != nil {
 		return e
 	}
-	m.armConsumerSession(g, c, m.sessionTimeout(g, c))
-	if c.epoch < g.assignmentEpoch || m.assignmentIsDue(g) || c.state == memberUnrevoked || c.state == memberUnreleased && !g.waits(c) {
-		m.awaitJoin(g, c)
+	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
+	if c.epoch < g.assignmentEpoch || m.assignmentIsDue(g) || c.state == memberUnrevoked || c.state == memberUnreleased && !g.hasUnreleasedPartitions(c) {
+		m.scheduleRejoinTimeout(g, c)
 		return kerr.RebalanceInProgress
 	}
 	return nil
 }
 
-// waits says whether a partition of a member's target is still with another.
-func (g *consumerGroup) waits(c *consumerMember) bool {
+// hasUnreleasedPartitions reports whether another member still owns a partition of c's target
+// assignment.
+func (g *consumerGroup) hasUnreleasedPartitions(c *consumerMember) bool {
 	for topic, list := range g.target[c.id] {
 		for _, p := range list {
 			if owner := g.owners[topic][p]; owner != "" && owner != c.id {
@@ -176,27 +184,28 @@ func (g *consumerGroup) waits(c *consumerMember) bool {
 	return false
 }
 
-// leaveConsumerGroup is LeaveGroup: also of members of the consumer protocol, which tools remove so.
+// leaveConsumerGroup handles a LeaveGroup sent to a consumer group. Admin tools also use it to
+// remove consumer protocol members.
 func (m *Machine) leaveConsumerGroup(g *consumerGroup, req *kmsg.LeaveGroupRequest, resp *kmsg.LeaveGroupResponse) {
-	var gone []*consumerMember
-	leaves := map[string]bool{}
+	var removed []*consumerMember
+	leaving := map[string]bool{}
 	for i := range req.Members {
-		asked := &req.Members[i]
+		requested := &req.Members[i]
 		r := kmsg.NewLeaveGroupResponseMember()
-		r.MemberID, r.InstanceID = asked.MemberID, asked.InstanceID
-		id := asked.MemberID
-		if asked.InstanceID != nil && id == "" {
-			id = g.static[*asked.InstanceID]
+		r.MemberID, r.InstanceID = requested.MemberID, requested.InstanceID
+		id := requested.MemberID
+		if requested.InstanceID != nil && id == "" {
+			id = g.staticMembers[*requested.InstanceID]
 		}
-		c, no := g.find(id, asked.InstanceID)
-		if no != nil {
-			r.ErrorCode = no.Code.Code
-		} else if !leaves[c.id] {
-			leaves[c.id] = true
-			gone = append(gone, c)
-			m.event(g, "member leaves", "member", c.id)
+		c, apiErr := g.findMember(id, requested.InstanceID)
+		if apiErr != nil {
+			r.ErrorCode = apiErr.Code.Code
+		} else if !leaving[c.id] {
+			leaving[c.id] = true
+			removed = append(removed, c)
+			m.logEvent(g, "member left the group", "member", c.id)
 		}
 		resp.Members = append(resp.Members, r)
 	}
-	m.removeConsumers(g, gone)
+	m.removeConsumers(g, removed)
 }

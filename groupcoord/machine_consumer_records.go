@@ -9,51 +9,51 @@ import (
 	"minikafka/protocol"
 )
 
-// Each of these changes one thing of a consumer group and writes the record of it. The machine's own
-// records are therefore in effect when Replay sees them.
+// Each save and drop method updates a consumer group and writes the matching record. These records
+// are therefore already applied when Replay receives them.
 
 func (m *Machine) saveMember(g *consumerGroup, c *consumerMember) {
-	g.put(c)
-	m.record(memberRecord(g.id, c))
+	g.putMember(c)
+	m.appendRecord(memberRecord(g.id, c))
 }
 
 func memberRecord(group string, c *consumerMember) coordinator.Record {
 	return consumerRecord(&consumerMemberValue{
-		InstanceID: c.instance, RackID: c.rack, ClientID: c.clientID, ClientHost: c.clientHost,
+		InstanceID: c.instanceID, RackID: c.rack, ClientID: c.clientID, ClientHost: c.clientHost,
 		SubscribedTopicNames: c.topics, SubscribedTopicRegex: c.regex, RebalanceTimeoutMs: c.rebalanceTimeoutMs,
 		ServerAssignor: c.assignor, ClassicMemberMetadata: c.classic,
 	}, keyConsumerGroupMemberMetadata, group, c.id)
 }
 
-func (m *Machine) saveCurrent(g *consumerGroup, c *consumerMember) {
-	g.put(c)
-	g.movedAt = m.now
-	m.record(consumerRecord(&consumerCurrentValue{
+func (m *Machine) saveCurrentAssignment(g *consumerGroup, c *consumerMember) {
+	g.putMember(c)
+	g.lastProgress = m.now
+	m.appendRecord(consumerRecord(&consumerCurrentValue{
 		MemberEpoch: c.epoch, PreviousMemberEpoch: c.previousEpoch, State: int8(c.state),
-		AssignedPartitions: c.assigned.record(), PartitionsPendingRevocation: c.revoking.record(),
+		AssignedPartitions: c.assigned.toRecordValue(), PartitionsPendingRevocation: c.revoking.toRecordValue(),
 	}, keyConsumerGroupCurrentMemberAssignment, g.id, c.id))
 }
 
-func (m *Machine) saveEpoch(g *consumerGroup, epoch int32, hash int64) {
-	g.epoch, g.hash, g.movedAt = epoch, hash, m.now
-	m.record(consumerRecord(&consumerGroupValue{Epoch: epoch, MetadataHash: hash}, keyConsumerGroupMetadata, g.id))
+func (m *Machine) saveGroupEpoch(g *consumerGroup, epoch int32, hash int64) {
+	g.epoch, g.hash, g.lastProgress = epoch, hash, m.now
+	m.appendRecord(consumerRecord(&consumerGroupValue{Epoch: epoch, MetadataHash: hash}, keyConsumerGroupMetadata, g.id))
 }
 
-func (m *Machine) saveTarget(g *consumerGroup, id string, a Assignment) {
+func (m *Machine) saveTargetAssignment(g *consumerGroup, id string, a Assignment) {
 	g.target[id] = a
-	m.record(consumerRecord(&consumerTargetMemberValue{TopicPartitions: a.record()},
+	m.appendRecord(consumerRecord(&consumerTargetMemberValue{TopicPartitions: a.toRecordValue()},
 		keyConsumerGroupTargetAssignmentMember, g.id, id))
 }
 
-func (m *Machine) saveTargetEpoch(g *consumerGroup, epoch int32, atMs int64) {
+func (m *Machine) saveAssignmentEpoch(g *consumerGroup, epoch int32, atMs int64) {
 	g.setAssignmentEpoch(epoch, atMs)
-	m.record(consumerRecord(&consumerTargetValue{AssignmentEpoch: epoch, AssignmentTimestamp: atMs},
+	m.appendRecord(consumerRecord(&consumerTargetValue{AssignmentEpoch: epoch, AssignmentTimestamp: atMs},
 		keyConsumerGroupTargetAssignmentMetadata, g.id))
 }
 
 func (m *Machine) saveRegex(g *consumerGroup, pattern string, r resolvedRegex) {
-	g.regexes[pattern], g.checkedVersion = r, -1
-	m.record(regexRecord(g.id, pattern, r))
+	g.regexes[pattern], g.hashVersion = r, -1
+	m.appendRecord(regexRecord(g.id, pattern, r))
 }
 
 func regexRecord(group, pattern string, r resolvedRegex) coordinator.Record {
@@ -63,20 +63,21 @@ func regexRecord(group, pattern string, r resolvedRegex) coordinator.Record {
 
 func (m *Machine) dropRegex(g *consumerGroup, pattern string) {
 	delete(g.regexes, pattern)
-	g.checkedVersion = -1
-	m.record(consumerTombstone(keyConsumerGroupRegularExpression, g.id, pattern))
+	g.hashVersion = -1
+	m.appendRecord(consumerTombstone(keyConsumerGroupRegularExpression, g.id, pattern))
 }
 
-// dropMember forgets all of a member.
+// dropMember removes a member and writes tombstones for its metadata and assignments.
 func (m *Machine) dropMember(g *consumerGroup, id string) {
-	g.remove(id)
+	g.removeMember(id)
 	delete(g.target, id)
-	m.record(consumerTombstone(keyConsumerGroupCurrentMemberAssignment, g.id, id))
-	m.record(consumerTombstone(keyConsumerGroupTargetAssignmentMember, g.id, id))
-	m.record(consumerTombstone(keyConsumerGroupMemberMetadata, g.id, id))
+	m.appendRecord(consumerTombstone(keyConsumerGroupCurrentMemberAssignment, g.id, id))
+	m.appendRecord(consumerTombstone(keyConsumerGroupTargetAssignmentMember, g.id, id))
+	m.appendRecord(consumerTombstone(keyConsumerGroupMemberMetadata, g.id, id))
 }
 
-// tombstones are those of all of a group's records: members first, the group last.
+// tombstones returns the tombstones for all of the group's records, members first and the group
+// last.
 func (g *consumerGroup) tombstones() []coordinator.Record {
 	var list []coordinator.Record
 	members := g.memberIDs()
@@ -97,13 +98,13 @@ func (g *consumerGroup) tombstones() []coordinator.Record {
 		consumerTombstone(keyConsumerGroupMetadata, g.id))
 }
 
-// replayConsumer builds consumer groups while the log is loaded. Later the machine's own records say what
-// the groups are already.
-func (m *Machine) replayConsumer(p parsed, value []byte) error {
+// replayConsumerGroup applies a consumer group record during loading. After loading, records are
+// already applied and are ignored.
+func (m *Machine) replayConsumerGroup(p recordKey, value []byte) error {
 	if m.loaded {
 		return nil
 	}
-	g := m.consumer(p.group)
+	g := m.findConsumerGroup(p.group)
 	if value == nil {
 		if g != nil {
 			m.replayTombstone(g, p)
@@ -116,16 +117,16 @@ func (m *Machine) replayConsumer(p parsed, value []byte) error {
 	if err := g.replay(p, value); err != nil {
 		return err
 	}
-	m.groups[g.id] = g // perhaps instead of a classic one, which commits that came first have made
+	m.groups[g.id] = g // may replace a simple classic group created by earlier offset commits
 	return nil
 }
 
-func (m *Machine) replayTombstone(g *consumerGroup, p parsed) {
-	switch p.key {
+func (m *Machine) replayTombstone(g *consumerGroup, p recordKey) {
+	switch p.recordType {
 	case keyConsumerGroupMetadata:
 		delete(m.groups, g.id)
 	case keyConsumerGroupMemberMetadata:
-		g.remove(p.member)
+		g.removeMember(p.member)
 	case keyConsumerGroupTargetAssignmentMetadata:
 		g.setAssignmentEpoch(-1, 0)
 	case keyConsumerGroupTargetAssignmentMember:
@@ -133,18 +134,18 @@ func (m *Machine) replayTombstone(g *consumerGroup, p parsed) {
 	case keyConsumerGroupCurrentMemberAssignment:
 		if c := g.members[p.member]; c != nil {
 			next := *c
-			next.epoch, next.previousEpoch, next.state = epochLeaves, epochLeaves, memberStable
+			next.epoch, next.previousEpoch, next.state = leaveGroupEpoch, leaveGroupEpoch, memberStable
 			next.assigned, next.revoking = nil, nil
-			g.put(&next)
+			g.putMember(&next)
 		}
 	case keyConsumerGroupRegularExpression:
 		delete(g.regexes, p.member)
 	}
 }
 
-// replay applies a record with a value.
-func (g *consumerGroup) replay(p parsed, value []byte) error {
-	switch p.key {
+// replay applies a non-tombstone record to the group.
+func (g *consumerGroup) replay(p recordKey, value []byte) error {
+	switch p.recordType {
 	case keyConsumerGroupMetadata:
 		var v consumerGroupValue
 		if err := parseConsumerValue(value, &v); err != nil {
@@ -166,7 +167,7 @@ func (g *consumerGroup) replay(p parsed, value []byte) error {
 		}
 		g.target[p.member] = loadAssignment(v.TopicPartitions)
 	case keyConsumerGroupCurrentMemberAssignment:
-		return g.replayCurrent(p.member, value)
+		return g.replayCurrentAssignment(p.member, value)
 	case keyConsumerGroupRegularExpression:
 		var v consumerRegexValue
 		if err := parseConsumerValue(value, &v); err != nil {
@@ -177,8 +178,9 @@ func (g *consumerGroup) replay(p parsed, value []byte) error {
 	return nil
 }
 
-// version is a new version of a member, to be changed and put.
-func (g *consumerGroup) version(id string) *consumerMember {
+// cloneMember returns a copy of a member, or a new member, for the caller to modify and pass to
+// putMember.
+func (g *consumerGroup) cloneMember(id string) *consumerMember {
 	if c := g.members[id]; c != nil {
 		next := *c
 		return &next
@@ -191,25 +193,25 @@ func (g *consumerGroup) replayMember(id string, value []byte) error {
 	if err := parseConsumerValue(value, &v); err != nil {
 		return err
 	}
-	c := g.version(id)
-	c.instance, c.rack, c.clientID, c.clientHost = v.InstanceID, v.RackID, v.ClientID, v.ClientHost
+	c := g.cloneMember(id)
+	c.instanceID, c.rack, c.clientID, c.clientHost = v.InstanceID, v.RackID, v.ClientID, v.ClientHost
 	c.topics, c.regex = slices.Sorted(slices.Values(v.SubscribedTopicNames)), v.SubscribedTopicRegex
 	c.rebalanceTimeoutMs, c.assignor, c.classic = v.RebalanceTimeoutMs, v.ServerAssignor, v.ClassicMemberMetadata
-	g.put(c)
+	g.putMember(c)
 	return nil
 }
 
-func (g *consumerGroup) replayCurrent(id string, value []byte) error {
+func (g *consumerGroup) replayCurrentAssignment(id string, value []byte) error {
 	var v consumerCurrentValue
 	if err := parseConsumerValue(value, &v); err != nil {
 		return err
 	}
 	if v.State < int8(memberStable) || v.State > int8(memberUnreleased) {
-		return fmt.Errorf("%w: member state %d", protocol.ErrMalformedRecord, v.State)
+		return fmt.Errorf("%w: unknown member state %d", protocol.ErrMalformedRecord, v.State)
 	}
-	c := g.version(id)
+	c := g.cloneMember(id)
 	c.epoch, c.previousEpoch, c.state = v.MemberEpoch, v.PreviousMemberEpoch, memberState(v.State)
-	c.assigned, c.revoking = loadHolding(v.AssignedPartitions, v.MemberEpoch), loadHolding(v.PartitionsPendingRevocation, v.MemberEpoch)
-	g.put(c)
+	c.assigned, c.revoking = loadAssignedPartitions(v.AssignedPartitions, v.MemberEpoch), loadAssignedPartitions(v.PartitionsPendingRevocation, v.MemberEpoch)
+	g.putMember(c)
 	return nil
 }

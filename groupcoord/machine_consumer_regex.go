@@ -11,98 +11,111 @@ import (
 	"minikafka/protocol"
 )
 
-// Match is what a pattern matches. Patterns of clients can be costly: the machine is told, and never looks itself.
+// RegexMatch is the result of resolving a subscription regex. Client regexes can be expensive, so
+// they are evaluated outside the state machine.
 type Match struct {
-	Topics  []string // ascending
-	Version int64    // of the Topics that were looked through
-	Err     error    // what is wrong with the pattern, in RE2's words
+	Topics  []string // matching topic names, sorted
+	Version int64    // Topics.Version of the snapshot that was searched
+	Err     error    // set if the regex is invalid (RE2's message) or too expensive
 }
 
-// Stale is an action: somebody is to look for the topics of a group's patterns again, and to call PatternsMatched.
+// RefreshRegexAction requests that the Service resolve a group's regexes again and call
+// UpdateResolvedRegexes.
 type Stale struct {
 	Group    string
 	Patterns []string
-	Client   Client // whose heartbeat it was: as in Kafka, the group gets the topics that this one may describe
+	// Sender of the triggering heartbeat. As in Kafka, the group gets only the topics that this
+	// client may describe.
+	Client Client
 }
 
-// regexMinInterval is the least time between two looks through all topics for a group's patterns.
-const regexMinInterval = time.Second
+// minRegexRefreshInterval is the minimum time between two refreshes of a group's regexes.
+const minRegexRefreshInterval = time.Second
 
-// checkRegex refuses a pattern whose topics the group does not have yet, and that cannot be read or recorded.
-func (m *Machine) checkRegex(g *consumerGroup, known *consumerMember, b *beat) *refusal {
-	if b.regex == nil || *b.regex == "" || known != nil && known.pattern() == *b.regex {
+// validateRegex rejects a regex that is new to the group if it is invalid or matches too many
+// topics to persist.
+func (m *Machine) validateRegex(g *consumerGroup, existing *consumerMember, hb *heartbeatRequest) *apiError {
+	if hb.regex == nil || *hb.regex == "" || existing != nil && existing.subscribedRegex() == *hb.regex {
 		return nil
 	}
-	if _, resolved := g.regexes[*b.regex]; resolved {
+	if _, resolved := g.regexes[*hb.regex]; resolved {
 		return nil
 	}
-	if b.match.Err != nil {
+	if hb.match.Err != nil {
 		return protocol.Refuse(kerr.InvalidRegularExpression,
-			"SubscribedTopicRegex `%s` is not a valid regular expression: %s.", *b.regex, b.match.Err)
+			"SubscribedTopicRegex `%s` is not a valid regular expression: %s.", *hb.regex, hb.match.Err)
 	}
-	if !m.fits(regexRecord(g.id, *b.regex, resolvedRegex{topics: b.match.Topics})) {
-		return tooLarge("the topics of pattern "+*b.regex, g.id)
+	if !m.fitsInBatch(regexRecord(g.id, *hb.regex, resolvedRegex{topics: hb.match.Topics})) {
+		return recordTooLargeError("the topics matching regex "+*hb.regex, g.id)
 	}
 	return nil
 }
 
-// resolveRegex keeps the topics of a pattern that is new, and drops one that nobody has any more; true: the member's pattern is
-// another. The member has been put already.
-func (m *Machine) resolveRegex(g *consumerGroup, old, next *consumerMember, match Match) (changed bool) {
-	was, is := old.pattern(), next.pattern()
-	if was == is {
+// updateMemberRegex persists the topics of a new regex and drops an unused one. It reports whether
+// the member's regex changed. next must already be stored in the group.
+func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember, match Match) (changed bool) {
+	oldRegex, newRegex := old.subscribedRegex(), next.subscribedRegex()
+	if oldRegex == newRegex {
 		return false
 	}
-	if _, resolved := g.regexes[was]; resolved && g.byRegex[was] == 0 {
-		m.dropRegex(g, was)
+	if _, resolved := g.regexes[oldRegex]; resolved && g.byRegex[oldRegex] == 0 {
+		m.dropRegex(g, oldRegex)
 	}
-	switch _, resolved := g.regexes[is]; {
-	case is == "" || resolved:
+	switch _, resolved := g.regexes[newRegex]; {
+	case newRegex == "" || resolved:
 	case len(next.topics) > 0 && !slices.Equal(old.topics, next.topics):
-		g.regexVersion = -1 // librdkafka's users get the named topics first, as from Kafka; refreshRegexes brings the others
+		// Librdkafka expects the named topics first, as from Kafka. maybeRefreshRegexes adds the
+		// regex's topics later.
+		g.regexVersion = -1
 	default:
-		m.saveRegex(g, is, resolvedRegex{match.Topics, match.Version, m.nowMs()})
-		if len(g.byRegex) == 1 || match.Version < g.regexVersion { // topics have changed since it was matched
-			g.regexVersion, g.regexAt = match.Version, m.nowMs()
+		m.saveRegex(g, newRegex, resolvedRegex{match.Topics, match.Version, m.nowMs()})
+		// An older version forces a refresh.
+		if len(g.byRegex) == 1 || match.Version < g.regexVersion {
+			g.regexVersion, g.regexRefreshedAt = match.Version, m.nowMs()
 		}
 	}
 	return true
 }
 
-// refreshRegexes asks for the topics of the group's patterns when they may be others by now.
-func (m *Machine) refreshRegexes(g *consumerGroup, c Client) {
-	age := m.now.Sub(time.UnixMilli(g.regexAt))
-	if len(g.byRegex) == 0 || age < regexMinInterval || g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {
+// maybeRefreshRegexes emits a RefreshRegexAction if the group's resolved regexes may be out of
+// date.
+func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
+	age := m.now.Sub(time.UnixMilli(g.regexRefreshedAt))
+	if len(g.byRegex) == 0 || age < minRegexRefreshInterval || g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {
 		return
 	}
-	g.regexVersion, g.regexAt = m.topics.Version(), m.nowMs()
+	g.regexVersion, g.regexRefreshedAt = m.topics.Version(), m.nowMs()
 	m.out.Actions = append(m.out.Actions, Stale{g.id, slices.Sorted(maps.Keys(g.byRegex)), c})
 }
 
-// PatternsMatched is the answer to Stale. If there are other topics, the group is assigned anew with the next heartbeat.
+// UpdateResolvedRegexes applies the result of a RefreshRegexAction and replies with nil. If the
+// topics changed, it bumps the group epoch so that the next heartbeat recomputes the target
+// assignment.
 func (m *Machine) PatternsMatched(now time.Time, from coordinator.Token, group string, matches map[string]Match) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		m.reply(from, nil)
-		g, changed := m.consumer(group), false
+		g, changed := m.findConsumerGroup(group), false
 		if g == nil {
 			return
 		}
 		for _, pattern := range slices.Sorted(maps.Keys(matches)) {
 			match := matches[pattern]
-			have, resolved := g.regexes[pattern]
-			if g.byRegex[pattern] == 0 || match.Err != nil || resolved && slices.Equal(have.topics, match.Topics) {
-				continue // an error is of a Kafka whose patterns are read otherwise: its topics stay
+			existing, resolved := g.regexes[pattern]
+			if g.byRegex[pattern] == 0 || match.Err != nil || resolved && slices.Equal(existing.topics, match.Topics) {
+				// On error, keep the topics: Apache Kafka may have accepted a regex that Go
+				// rejects.
+				continue
 			}
 			next := resolvedRegex{match.Topics, match.Version, m.nowMs()}
-			if !m.fits(regexRecord(g.id, pattern, next)) {
-				m.event(g, "the topics of a pattern are too many to be recorded", "pattern", pattern, "topics", len(next.topics))
+			if !m.fitsInBatch(regexRecord(g.id, pattern, next)) {
+				m.logEvent(g, "topics matching a subscription regex exceed max.message.bytes; keeping the previous topics", "pattern", pattern, "topics", len(next.topics))
 				continue
 			}
 			m.saveRegex(g, pattern, next)
 			changed = true
 		}
 		if changed {
-			m.saveEpoch(g, g.epoch+1, m.topicsHash(g))
+			m.saveGroupEpoch(g, g.epoch+1, m.refreshMetadataHash(g))
 		}
 	})
 }

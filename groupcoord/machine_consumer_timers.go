@@ -6,58 +6,60 @@ import (
 	"minikafka/coordinator"
 )
 
-func (m *Machine) armConsumerSession(g *consumerGroup, c *consumerMember, after time.Duration) {
-	m.timers.Set(&c.timers.session, m.now.Add(after), timer{sessionTimer, g.id, c.id})
+func (m *Machine) scheduleConsumerSessionTimeout(g *consumerGroup, c *consumerMember, timeout time.Duration) {
+	m.timers.Set(&c.timers.session, m.now.Add(timeout), timerKey{sessionTimer, g.id, c.id})
 }
 
-// sessionTimeout of a member: those of the classic protocol bring their own.
+// sessionTimeout returns the group's session timeout, or the timeout from JoinGroup for a classic
+// member.
 func (m *Machine) sessionTimeout(g *consumerGroup, c *consumerMember) time.Duration {
 	if c.classic != nil {
-		return millis(c.classic.SessionTimeoutMs)
+		return millisToDuration(c.classic.SessionTimeoutMs)
 	}
 	return m.settings.Consumer.Config(g.id).SessionTimeout
 }
 
-// resume gives the members a new session each, and time to give up what they were told to.
-func (g *consumerGroup) resume(m *Machine) {
+// restartTimers starts a new session for each member, and a rebalance timeout for each pending
+// revocation.
+func (g *consumerGroup) restartTimers(m *Machine) {
 	for _, id := range g.memberIDs() {
 		c := g.members[id]
-		m.armConsumerSession(g, c, m.sessionTimeout(g, c))
+		m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
 		if c.state == memberUnrevoked && c.classic == nil {
-			m.armRebalance(g, c)
+			m.scheduleRebalanceTimeout(g, c)
 		}
 	}
 }
 
-func (m *Machine) armRebalance(g *consumerGroup, c *consumerMember) {
+func (m *Machine) scheduleRebalanceTimeout(g *consumerGroup, c *consumerMember) {
 	c.timers.rebalanceEpoch = c.epoch
-	m.timers.Set(&c.timers.rebalance, m.now.Add(millis(c.rebalanceTimeoutMs)), timer{rebalanceTimer, g.id, c.id})
+	m.timers.Set(&c.timers.rebalance, m.now.Add(millisToDuration(c.rebalanceTimeoutMs)), timerKey{rebalanceTimer, g.id, c.id})
 }
 
-func (g *consumerGroup) deadline(m *Machine, e timer) (*coordinator.Deadline, func()) {
+func (g *consumerGroup) lookupTimer(m *Machine, e timerKey) (*coordinator.Deadline, func()) {
 	c := g.members[e.member]
 	if c == nil {
 		return nil, nil
 	}
 	switch e.kind {
 	case sessionTimer:
-		return &c.timers.session, func() { m.fence(g, c, "its session timed out") }
+		return &c.timers.session, func() { m.fenceMember(g, c, "session expired") }
 	case rebalanceTimer:
 		return &c.timers.rebalance, func() {
 			if c.epoch == c.timers.rebalanceEpoch {
-				m.fence(g, c, "it did not give its partitions up in time")
+				m.fenceMember(g, c, "partitions not revoked within the rebalance timeout")
 			}
 		}
 	case joinTimer:
-		return &c.timers.join, func() { m.fence(g, c, "it did not join again in time") }
+		return &c.timers.join, func() { m.fenceMember(g, c, "no JoinGroup within the rebalance timeout") }
 	case syncTimer:
-		return &c.timers.sync, func() { m.fence(g, c, "it did not sync in time") }
+		return &c.timers.sync, func() { m.fenceMember(g, c, "no SyncGroup within the rebalance timeout") }
 	}
 	return nil, nil
 }
 
-// fence removes a member that did not do its part.
-func (m *Machine) fence(g *consumerGroup, c *consumerMember, reason string) {
-	m.event(g, "member is fenced", "member", c.id, "reason", reason)
+// fenceMember removes a member whose session, rebalance, join or sync timeout expired.
+func (m *Machine) fenceMember(g *consumerGroup, c *consumerMember, reason string) {
+	m.logEvent(g, "fencing group member", "member", c.id, "reason", reason)
 	m.removeConsumers(g, []*consumerMember{c})
 }

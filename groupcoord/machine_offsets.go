@@ -10,78 +10,81 @@ import (
 	"minikafka/coordinator"
 )
 
-// Commit is what an OffsetCommit or a TxnOffsetCommit asks for. Its topics and partitions exist, and have both names and ids.
+// Commit is the common form of an OffsetCommit or TxnOffsetCommit request. The caller must ensure
+// that its partitions exist and that each topic has both a name and an ID.
 type Commit struct {
 	Group       string
-	Generation  int32 // or a member's epoch; negative: of nobody
+	Generation  int32 // generation ID or member epoch; negative for a non-member
 	MemberID    string
 	InstanceID  *string
-	RetentionMs int64 // -1: the broker's
+	RetentionMs int64 // -1 selects offsets.retention.minutes
 	Topics      []kmsg.OffsetCommitRequestTopic
-	// KnowsEpochs says that the client knows members' epochs, and the errors that came with them.
+	// SupportsMemberEpoch is true if the request version supports member epochs and their error
+	// codes (KIP-848).
 	KnowsEpochs bool
-	// Transactional offsets are pending until the marker. The group's state does not matter, and the member only if one
-	// is named.
+	// Transactional offsets stay pending until the transaction marker. They are accepted in any
+	// group state, and the member is validated only if the request identifies one.
 	Transactional bool
 }
 
-// commitKnowsEpochs is the version of OffsetCommit from which members of the consumer protocol may commit.
-const commitKnowsEpochs = 9
+// commitMemberEpochVersion is the first OffsetCommit version that consumer protocol members may
+// use.
+const commitMemberEpochVersion = 9
 
-// CommitOf is an OffsetCommit.
+// NewCommit converts an OffsetCommit request. The result aliases req.Topics.
 func CommitOf(req *kmsg.OffsetCommitRequest) *Commit {
 	return &Commit{
 		Group: req.Group, Generation: req.Generation, MemberID: req.MemberID, InstanceID: req.InstanceID,
-		RetentionMs: req.RetentionTimeMillis, Topics: req.Topics, KnowsEpochs: req.Version >= commitKnowsEpochs,
+		RetentionMs: req.RetentionTimeMillis, Topics: req.Topics, KnowsEpochs: req.Version >= commitMemberEpochVersion,
 	}
 }
 
-// Refused is an answer with one error for every partition.
+// ErrorResponse returns a response with the same error for every partition.
 func (c *Commit) Refused(e *kerr.Error) *kmsg.OffsetCommitResponse {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for i := range c.Topics {
 		t := &c.Topics[i]
 		rt := kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
-			rt.Partitions = append(rt.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code(e)})
+			rt.Partitions = append(rt.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: errorCode(e)})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
 }
 
-// OffsetCommit answers with a *kmsg.OffsetCommitResponse.
+// OffsetCommit validates and writes offsets, and replies with a *kmsg.OffsetCommitResponse.
 func (m *Machine) OffsetCommit(now time.Time, from coordinator.Token, c *Commit) coordinator.Outcome {
-	return m.step(now, func() {
-		if e := m.admitCommit(c); e != nil {
+	return m.runEvent(now, func() {
+		if e := m.validateOffsetCommit(c); e != nil {
 			m.reply(from, c.Refused(e))
 			return
 		}
-		m.commit(from, c)
+		m.commitOffsets(from, c)
 	})
 }
 
-func (m *Machine) admitCommit(c *Commit) *kerr.Error {
+func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
 	switch g := m.groups[c.Group]; {
 	case g != nil:
-		return g.admitCommit(m, c)
+		return g.validateOffsetCommit(m, c)
 	case c.Generation < 0:
-		return nil // the first commit of a group without members makes the group
+		return nil // the first commit by a non-member creates a simple group
 	case c.KnowsEpochs:
 		return kerr.GroupIDNotFound
 	}
 	return kerr.IllegalGeneration
 }
 
-func (g *classicGroup) admitCommit(m *Machine, c *Commit) *kerr.Error {
-	nobody := c.Generation < 0 && c.MemberID == "" && c.InstanceID == nil
+func (g *classicGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error {
+	anonymous := c.Generation < 0 && c.MemberID == "" && c.InstanceID == nil
 	switch {
-	case c.Generation < 0 && g.empty(), nobody && c.Transactional:
+	case c.Generation < 0 && g.isEmpty(), anonymous && c.Transactional:
 		return nil
-	case nobody:
+	case anonymous:
 		return kerr.UnknownMemberID
 	}
-	if e := g.validate(c.MemberID, c.InstanceID); e != nil {
+	if e := g.validateMember(c.MemberID, c.InstanceID); e != nil {
 		return e
 	}
 	switch {
@@ -90,17 +93,18 @@ func (g *classicGroup) admitCommit(m *Machine, c *Commit) *kerr.Error {
 	case c.Transactional:
 		return nil
 	case !g.synced:
-		return kerr.RebalanceInProgress // CompletingRebalance, or a rebalance that began in it
+		// The generation has not been persisted; see the package doc.
+		return kerr.RebalanceInProgress
 	}
 	member := g.byID[c.MemberID]
-	m.armSession(g, member, member.sessionTimeout)
+	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	return nil
 }
 
-func (m *Machine) commit(from coordinator.Token, c *Commit) {
+func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, 0, len(c.Topics))
-	o := offset{committedAt: m.nowMs(), expiresAt: -1}
+	o := offsetAndMetadata{committedAt: m.nowMs(), expiresAt: -1}
 	if c.RetentionMs != -1 {
 		o.expiresAt = o.committedAt + c.RetentionMs
 	}
@@ -116,14 +120,14 @@ func (m *Machine) commit(from coordinator.Token, c *Commit) {
 			if p.Metadata != nil {
 				o.metadata = *p.Metadata
 			}
-			if m.tooLong(o.metadata) {
+			if m.isOffsetMetadataTooLarge(o.metadata) {
 				rp.ErrorCode = kerr.OffsetMetadataTooLarge.Code
 			} else {
 				r := offsetRecord(c.Group, t.Topic, p.Partition, &o)
-				m.record(r)
+				m.appendRecord(r)
 				size += coordinator.RecordSize(r)
 			}
-			if size > limit { // the others are not looked at: the group's name is in each record, and may be long
+			if size > limit { // stop early: every record repeats the group ID, which may be long
 				m.out.Records = nil
 				m.reply(from, c.Refused(kerr.InvalidCommitOffsetSize))
 				return
@@ -135,8 +139,9 @@ func (m *Machine) commit(from coordinator.Token, c *Commit) {
 	m.reply(from, resp)
 }
 
-// tooLong counts as Java does: in UTF-16 units.
-func (m *Machine) tooLong(metadata string) bool {
+// isOffsetMetadataTooLarge applies offset.metadata.max.bytes. Like Kafka, it counts UTF-16 code
+// units.
+func (m *Machine) isOffsetMetadataTooLarge(metadata string) bool {
 	limit := m.settings.OffsetMetadataMaxBytes
 	if len(metadata) <= limit {
 		return false
@@ -148,18 +153,18 @@ func (m *Machine) tooLong(metadata string) bool {
 	return units > limit
 }
 
-// Fetch is one group's part of an OffsetFetch.
+// Fetch is one group's entry in an OffsetFetch request.
 type Fetch struct {
 	Group         string
-	MemberID      *string // of the member that asks; nil with a negative epoch: it does not say
+	MemberID      *string // nil, with a negative MemberEpoch, skips member validation
 	MemberEpoch   int32
 	RequireStable bool
-	All           bool // every topic with offsets; Topics is not looked at
+	All           bool // fetch all committed offsets and ignore Topics
 	Topics        []FetchTopic
 }
 
-// size is how many things it names.
-func (f *Fetch) size() int {
+// entryCount returns the number of group, topic and partition entries in the request.
+func (f *Fetch) entryCount() int {
 	n := 1
 	for i := range f.Topics {
 		n += 1 + len(f.Topics[i].Partitions)
@@ -167,20 +172,21 @@ func (f *Fetch) size() int {
 	return n
 }
 
-// FetchTopic asks for partitions of a topic.
+// FetchTopic lists the partitions of one topic in a Fetch.
 type FetchTopic struct {
 	Topic      string
-	TopicID    [16]byte // zero: not known
+	TopicID    [16]byte // zero if unknown
 	Partitions []int32
 }
 
-// OffsetFetch answers with a []kmsg.OffsetFetchResponseGroup in the order of fetches, with names and, where known, ids.
+// OffsetFetch replies with a []kmsg.OffsetFetchResponseGroup in the order of fetches. Topics have
+// names and, if the request has them, topic IDs.
 func (m *Machine) OffsetFetch(now time.Time, from coordinator.Token, fetches ...*Fetch) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		resp := make([]kmsg.OffsetFetchResponseGroup, len(fetches))
 		for i, f := range fetches {
-			if e := m.admitFetch(f); e != nil {
-				resp[i] = fetchError(f, e)
+			if e := m.validateOffsetFetch(f); e != nil {
+				resp[i] = offsetFetchError(f, e)
 				continue
 			}
 			resp[i] = kmsg.OffsetFetchResponseGroup{Group: f.Group, Topics: m.fetchOffsets(f)}
@@ -205,21 +211,22 @@ func (m *Machine) fetchOffsets(f *Fetch) []kmsg.OffsetFetchResponseGroupTopic {
 	}
 	topics := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(f.Topics))
 	for i := range f.Topics {
-		asked := &f.Topics[i]
-		t := kmsg.OffsetFetchResponseGroupTopic{Topic: asked.Topic, TopicID: asked.TopicID}
-		t.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, 0, len(asked.Partitions))
-		for _, partition := range asked.Partitions {
-			t.Partitions = append(t.Partitions, m.fetchOffset(f, asked.Topic, partition, asked.TopicID))
+		requested := &f.Topics[i]
+		t := kmsg.OffsetFetchResponseGroupTopic{Topic: requested.Topic, TopicID: requested.TopicID}
+		t.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, 0, len(requested.Partitions))
+		for _, partition := range requested.Partitions {
+			t.Partitions = append(t.Partitions, m.fetchOffset(f, requested.Topic, partition, requested.TopicID))
 		}
 		topics = append(topics, t)
 	}
 	return topics
 }
 
-// fetchOffset: an offset of a topic that was deleted, and made again under its name, counts as none.
+// fetchOffset returns a partition's committed offset, or -1. It ignores an offset committed for a
+// deleted topic of the same name.
 func (m *Machine) fetchOffset(f *Fetch, topic string, partition int32, id [16]byte) kmsg.OffsetFetchResponseGroupTopicPartition {
-	none := ""
-	r := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: partition, Offset: -1, LeaderEpoch: -1, Metadata: &none}
+	empty := ""
+	r := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: partition, Offset: -1, LeaderEpoch: -1, Metadata: &empty}
 	if f.RequireStable && m.offsets.isPending(f.Group, topic, partition) {
 		r.ErrorCode = kerr.UnstableOffsetCommit.Code
 		return r
@@ -232,38 +239,40 @@ func (m *Machine) fetchOffset(f *Fetch, topic string, partition int32, id [16]by
 	return r
 }
 
-// OffsetDelete answers with a *kmsg.OffsetDeleteResponse. Topics and partitions of the request exist.
+// OffsetDelete replies with a *kmsg.OffsetDeleteResponse. The caller must ensure that the requested
+// partitions exist.
 func (m *Machine) OffsetDelete(now time.Time, from coordinator.Token, req *kmsg.OffsetDeleteRequest) coordinator.Outcome {
-	return m.step(now, func() {
+	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		switch g := m.groups[req.Group]; {
 		case g == nil:
 			resp.ErrorCode = kerr.GroupIDNotFound.Code
-		case g.guardsOffsets():
+		case g.blocksOffsetDeletion():
 			resp.ErrorCode = kerr.NonEmptyGroup.Code
 		default:
-			deleted := byPartition[bool]{}
+			deleted := partitionMap[bool]{}
 			for i := range req.Topics {
 				t := &req.Topics[i]
-				resp.Topics = append(resp.Topics, m.deleteOffsets(req.Group, g.subscribes(t.Topic), t, deleted))
+				resp.Topics = append(resp.Topics, m.deleteOffsets(req.Group, g.subscribesTo(t.Topic), t, deleted))
 			}
 		}
 		m.reply(from, resp)
 	})
 }
 
-// deleteOffsets of a topic that is not in use. What a request names twice is deleted once.
+// deleteOffsets deletes a topic's offsets unless the group subscribes to it. A partition listed
+// twice gets one tombstone.
 func (m *Machine) deleteOffsets(
-	group string, used bool, t *kmsg.OffsetDeleteRequestTopic, deleted byPartition[bool],
+	group string, inUse bool, t *kmsg.OffsetDeleteRequestTopic, deleted partitionMap[bool],
 ) kmsg.OffsetDeleteResponseTopic {
 	resp := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 	for _, p := range t.Partitions {
 		r := kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition}
-		if used {
+		if inUse {
 			r.ErrorCode = kerr.GroupSubscribedToTopic.Code
-		} else if m.offsets.has(group, t.Topic, p.Partition) && !deleted[t.Topic][p.Partition] {
+		} else if m.offsets.hasOffset(group, t.Topic, p.Partition) && !deleted[t.Topic][p.Partition] {
 			deleted.put(t.Topic, p.Partition, true)
-			m.record(offsetTombstone(group, t.Topic, p.Partition))
+			m.appendRecord(offsetTombstone(group, t.Topic, p.Partition))
 		}
 		resp.Partitions = append(resp.Partitions, r)
 	}

@@ -6,39 +6,40 @@ import (
 	"minikafka/coordinator"
 )
 
-// Summary is what metrics show of groups.
+// Summary holds the group statistics exported as metrics.
 type Summary struct {
-	States map[string]int // how many groups are in a state, by Kafka's name of it
-	// Groups are all groups; nil: there is no room for them.
-	Groups []GroupSummary
-	room   int // what is left of it
+	States map[string]int // number of groups by state name
+	// Groups lists all groups. It is nil if the entry limit was exceeded.
+	Groups    []GroupSummary
+	remaining int // remaining entries; negative once the limit is exceeded
 }
 
-// GroupSummary is one group.
+// GroupSummary holds a group's member count and committed offsets.
 type GroupSummary struct {
 	Group     string
 	Members   int
 	Committed []Position
 }
 
-// Position is what a group has committed of a partition.
+// Position is a group's committed offset for one partition.
 type Position struct {
 	Topic     string
 	Partition int32
 	Offset    int64
 }
 
-// add adds a group, and lets go of all groups when there is no room for it. A group takes as much as its offsets, and one.
-func (s *Summary) add(id, state string, members int, committed byPartition[offset]) {
+// addGroup adds a group, which uses one entry plus one per offset. If that exceeds the limit, all
+// per-group details are discarded.
+func (s *Summary) addGroup(id, state string, members int, committed partitionMap[offsetAndMetadata]) {
 	s.States[state]++
-	if s.room < 0 {
+	if s.remaining < 0 {
 		return
 	}
-	s.room--
+	s.remaining--
 	for _, partitions := range committed {
-		s.room -= len(partitions)
+		s.remaining -= len(partitions)
 	}
-	if s.room < 0 {
+	if s.remaining < 0 {
 		s.Groups = nil
 		return
 	}
@@ -51,19 +52,20 @@ func (s *Summary) add(id, state string, members int, committed byPartition[offse
 	s.Groups = append(s.Groups, g)
 }
 
-// Crowded says that there are more groups and offsets than there was room for.
-func (s *Summary) Crowded() bool { return s.room < 0 }
+// LimitExceeded reports whether the groups and offsets exceeded the entry limit.
+func (s *Summary) Crowded() bool { return s.remaining < 0 }
 
-// Summarize answers with a *Summary of all groups, those too that only have offsets.
-func (m *Machine) Summarize(now time.Time, from coordinator.Token, room int) coordinator.Outcome {
-	return m.step(now, func() {
-		s := &Summary{States: map[string]int{}, room: room}
+// Summarize replies with a *Summary of all groups, including groups that only have offsets.
+// maxEntries limits the total number of groups and offsets listed.
+func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries int) coordinator.Outcome {
+	return m.runEvent(now, func() {
+		s := &Summary{States: map[string]int{}, remaining: maxEntries}
 		for id, g := range m.groups {
-			s.add(id, g.wireState(), g.size(), m.offsets.byGroup[id])
+			s.addGroup(id, g.stateName(), g.memberCount(), m.offsets.byGroup[id])
 		}
 		for id, committed := range m.offsets.byGroup {
 			if m.groups[id] == nil {
-				s.add(id, Empty.String(), 0, committed)
+				s.addGroup(id, Empty.String(), 0, committed)
 			}
 		}
 		m.reply(from, s)

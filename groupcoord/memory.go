@@ -6,90 +6,94 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// What members say of themselves (metadata, subscriptions) is kept as long as they are members. Mostly that is a few
-// hundred bytes. What large members say is counted over all groups of the broker, so that it cannot take all memory.
+// Member metadata and subscriptions stay in memory for as long as the member exists, and usually
+// take a few hundred bytes. Large members are charged to a broker-wide limit so that they cannot
+// exhaust memory.
 const (
-	largeMember      = 16 << 10 // bytes from which a member is counted
-	mostLargeMembers = 32 << 20 // bytes of all of them
-	subscribedTopic  = 40       // bytes of a topic in a classic group's table, beside its name in the metadata
-	// groupsRecorded is how many groups whose records are as large as records may be have room in any case. Members name two
-	// protocols while they change from one to the other.
-	groupsRecorded = 4
+	largeMemberThreshold    = 16 << 10 // minimum size in bytes for a member to be charged
+	maxLargeMemberBytes     = 32 << 20 // broker-wide limit in bytes
+	subscribedTopicOverhead = 40       // per-topic overhead in classicGroup.subscribed
+	// batchLimitMultiplier ensures that this many groups with maximum-size records fit in the
+	// memory limit. It allows for members that list two protocols while migrating between them.
+	batchLimitMultiplier = 4
 )
 
-// memory is what the large members of a broker's groups take. Each shard has a share of it.
-type memory struct{ used atomic.Int64 }
+// memberMemory counts the bytes used by large members across all shards.
+type memberMemory struct{ used atomic.Int64 }
 
-// memoryShare is a shard's. nil has room for everything.
-type memoryShare struct {
-	of   *memory
-	used int64
+// shardMemory is one shard's part of memberMemory. A nil *shardMemory has no limit.
+type shardMemory struct {
+	total *memberMemory
+	used  int64
 }
 
-// take says whether there is room for more bytes.
-func (s *memoryShare) take(more, limit int) bool {
-	if s == nil || more <= 0 {
+// tryReserve reserves n bytes if the broker-wide total stays within limit, and reports whether it
+// did.
+func (s *shardMemory) tryReserve(n, limit int) bool {
+	if s == nil || n <= 0 {
 		return true
 	}
-	if s.of.used.Add(int64(more)) > int64(limit) {
-		s.of.used.Add(int64(-more))
+	if s.total.used.Add(int64(n)) > int64(limit) {
+		s.total.used.Add(int64(-n))
 		return false
 	}
-	s.used += int64(more)
+	s.used += int64(n)
 	return true
 }
 
-// set corrects the share to what is used.
-func (s *memoryShare) set(used int) {
+// setUsed sets the shard's reservation to its actual usage.
+func (s *shardMemory) setUsed(used int) {
 	if s != nil {
-		s.of.used.Add(int64(used) - s.used)
+		s.total.used.Add(int64(used) - s.used)
 		s.used = int64(used)
 	}
 }
 
-// admitLarge refuses a member for which there is no room now. before is how many bytes it takes already.
-func (m *Machine) admitLarge(group string, bytes, before int) *kerr.Error {
-	if bytes < largeMember {
+// reserveMemberMemory reserves memory for a large member, or returns a retriable error. reserved is
+// the number of bytes already charged for the member.
+func (m *Machine) reserveMemberMemory(group string, bytes, reserved int) *kerr.Error {
+	if bytes < largeMemberThreshold {
 		return nil
 	}
-	if !m.settings.memory.take(bytes-before, max(mostLargeMembers, groupsRecorded*m.settings.MaxBatchBytes())) {
-		return kerr.CoordinatorLoadInProgress // the client tries again
+	if !m.settings.memory.tryReserve(bytes-reserved, max(maxLargeMemberBytes, batchLimitMultiplier*m.settings.MaxBatchBytes())) {
+		return kerr.CoordinatorLoadInProgress // retriable error
 	}
-	m.large[group] = true
+	m.largeGroups[group] = true
 	return nil
 }
 
-// countLarge ends a step: members may have gone, or were not taken in after all.
-func (m *Machine) countLarge() {
-	if len(m.large) == 0 {
+// updateMemoryUsage recomputes the shard's reservation after an event, since members may have left
+// or been rejected.
+func (m *Machine) updateMemoryUsage() {
+	if len(m.largeGroups) == 0 {
 		return
 	}
 	sum := 0
-	for id := range m.large {
+	for id := range m.largeGroups {
 		g := m.groups[id]
-		if g == nil || g.largeBytes() == 0 {
-			delete(m.large, id)
+		if g == nil || g.largeMemberBytes() == 0 {
+			delete(m.largeGroups, id)
 			continue
 		}
-		sum += g.largeBytes()
+		sum += g.largeMemberBytes()
 	}
-	m.settings.memory.set(sum)
+	m.settings.memory.setUsed(sum)
 }
 
-// memberBytes is what a member takes by now.
-func (m *Machine) memberBytes(group, id string) int {
-	if g := m.classic(group); g != nil && g.byID[id] != nil {
-		return countable(metadataBytes(g.protocolType, g.byID[id].protocols))
+// chargedMemberBytes returns the bytes currently charged for a member.
+func (m *Machine) chargedMemberBytes(group, id string) int {
+	if g := m.findClassicGroup(group); g != nil && g.byID[id] != nil {
+		return chargeableBytes(classicMemberBytes(g.protocolType, g.byID[id].protocols))
 	}
-	if g := m.consumer(group); g != nil && g.members[id] != nil {
-		return countable(g.members[id].bytes())
+	if g := m.findConsumerGroup(group); g != nil && g.members[id] != nil {
+		return chargeableBytes(g.members[id].subscriptionBytes())
 	}
 	return 0
 }
 
-// countable is a member's size if it counts, else 0.
-func countable(bytes int) int {
-	if bytes < largeMember {
+// chargeableBytes returns a member's size if it reaches largeMemberThreshold, and otherwise 0.
+func chargeableBytes(bytes int) int {
+	if bytes < largeMemberThreshold {
 		return 0
 	}
 	return bytes
@@ -102,23 +106,24 @@ func protocolBytes(protocols []supportedProtocol) (n int) {
 	return n
 }
 
-// metadataBytes is about what a classic member takes. Names of topics may be short: the group's table of many takes more than they do.
-func metadataBytes(protocolType string, protocols []supportedProtocol) int {
+// classicMemberBytes estimates a classic member's memory usage. With many short topic names, the
+// group's topic set is larger than the metadata itself.
+func classicMemberBytes(protocolType string, protocols []supportedProtocol) int {
 	n, topics := protocolBytes(protocols), 0
-	if n >= largeMember && protocolType == consumerProtocolType {
+	if n >= largeMemberThreshold && protocolType == consumerProtocolType {
 		for _, p := range protocols {
-			topics = max(topics, countSubscribed(p.metadata))
+			topics = max(topics, countSubscribedTopics(p.metadata))
 		}
 	}
-	return n + topics*subscribedTopic
+	return n + topics*subscribedTopicOverhead
 }
 
-// bytes is about what a member's subscription takes.
-func (c *consumerMember) bytes() (n int) {
-	const topic = 100 // a string, and its place in the group's counts
-	n = len(c.pattern())
+// subscriptionBytes estimates the memory usage of a member's subscription.
+func (c *consumerMember) subscriptionBytes() (n int) {
+	const topicOverhead = 100 // string header plus an entry in consumerGroup.byName
+	n = len(c.subscribedRegex())
 	for _, name := range c.topics {
-		n += topic + len(name)
+		n += topicOverhead + len(name)
 	}
 	if c.classic != nil {
 		for _, p := range c.classic.SupportedProtocols {

@@ -7,22 +7,23 @@ import (
 	"minikafka/coordinator"
 )
 
-// classicClient is a client of the classic protocol in TestConsumerModel: an eager one, which gives up
-// everything before it joins.
+// classicClient is a simulated classic protocol client in consumerModel. It rebalances eagerly,
+// revoking all partitions before it joins.
 type classicClient struct {
-	group      string
-	id         string
-	generation int32 // 0: it is to join
-	synced     bool
-	parked     bool
-	members    []string // of the generation that it leads
-	uses       map[topicPartition]bool
+	group            string
+	id               string
+	generation       int32 // 0 if the client must join
+	synced           bool
+	awaitingResponse bool
+	members          []string // the generation's members, if this client is the leader
+	consuming        map[topicPartition]bool
 }
 
-// stepClassic does what the client does next: join, sync, heartbeat, or now and then leave.
-func (m *consumerModel) stepClassic(c *classicClient) {
+// stepClassicClient sends the client's next JoinGroup, SyncGroup, Heartbeat or occasional
+// LeaveGroup.
+func (m *consumerModel) stepClassicClient(c *classicClient) {
 	switch {
-	case c.parked:
+	case c.awaitingResponse:
 		return
 	case c.generation == 0:
 		m.joinClassic(c)
@@ -30,23 +31,23 @@ func (m *consumerModel) stepClassic(c *classicClient) {
 		m.syncClassic(c)
 	case !m.ending && m.rand.IntN(60) == 0:
 		req := &kmsg.LeaveGroupRequest{Group: c.group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}
-		c.id, c.generation, c.uses = "", 0, nil
-		m.apply(m.m.LeaveGroup(m.now, m.nextClassic(c), req))
+		c.id, c.generation, c.consuming = "", 0, nil
+		m.apply(m.m.LeaveGroup(m.now, m.nextClassicToken(c), req))
 	default:
 		req := &kmsg.HeartbeatRequest{Group: c.group, MemberID: c.id, Generation: c.generation}
-		m.apply(m.m.Heartbeat(m.now, m.nextClassic(c), req))
+		m.apply(m.m.Heartbeat(m.now, m.nextClassicToken(c), req))
 	}
 }
 
-func (m *consumerModel) nextClassic(c *classicClient) coordinator.Token {
+func (m *consumerModel) nextClassicToken(c *classicClient) coordinator.Token {
 	m.token++
 	m.waiting[m.token] = c
-	c.parked = true
+	c.awaitingResponse = true
 	return m.token
 }
 
 func (m *consumerModel) joinClassic(c *classicClient) {
-	c.uses, c.synced = nil, false
+	c.consuming, c.synced = nil, false
 	subscription := kmsg.NewConsumerMemberMetadata()
 	subscription.Version, subscription.Topics = 1, []string{"t1", "t2"}
 	req := &kmsg.JoinGroupRequest{
@@ -54,42 +55,42 @@ func (m *consumerModel) joinClassic(c *classicClient) {
 		SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 5000,
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}},
 	}
-	m.apply(m.m.JoinGroup(m.now, m.nextClassic(c), Client{ID: "old"}, req))
+	m.apply(m.m.JoinGroup(m.now, m.nextClassicToken(c), Client{ID: "old"}, req))
 }
 
-// syncClassic: a leader deals the partitions out.
+// syncClassic sends SyncGroup. The leader assigns partitions round-robin.
 func (m *consumerModel) syncClassic(c *classicClient) {
 	req := &kmsg.SyncGroupRequest{Version: 5, Group: c.group, MemberID: c.id, Generation: c.generation}
-	hands := make([]Assignment, len(c.members))
-	dealt := 0
+	assignments := make([]Assignment, len(c.members))
+	assigned := 0
 	for _, name := range []string{"t1", "t2"} {
 		for p := range m.topics[name] {
-			if len(hands) == 0 {
+			if len(assignments) == 0 {
 				break
 			}
-			hand := &hands[dealt%len(hands)]
-			if *hand == nil {
-				*hand = Assignment{}
+			assignment := &assignments[assigned%len(assignments)]
+			if *assignment == nil {
+				*assignment = Assignment{}
 			}
-			(*hand)[namedID(name)] = append((*hand)[namedID(name)], p)
-			dealt++
+			(*assignment)[topicIDFromName(name)] = append((*assignment)[topicIDFromName(name)], p)
+			assigned++
 		}
 	}
 	for i, id := range c.members {
 		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
-			MemberID: id, MemberAssignment: classicAssignment(nil, hands[i], m.view),
+			MemberID: id, MemberAssignment: encodeClassicAssignment(nil, assignments[i], m.view),
 		})
 	}
-	m.apply(m.m.SyncGroup(m.now, m.nextClassic(c), req))
+	m.apply(m.m.SyncGroup(m.now, m.nextClassicToken(c), req))
 }
 
-// learnClassic is what the client does with an answer.
-func (m *consumerModel) learnClassic(c *classicClient, answer any) {
-	c.parked = false
+// handleClassicResponse updates the client's state from a response.
+func (m *consumerModel) handleClassicResponse(c *classicClient, resp any) {
+	c.awaitingResponse = false
 	var code string
-	switch a := answer.(type) {
+	switch a := resp.(type) {
 	case *kmsg.JoinGroupResponse:
-		if code = codeName(a.ErrorCode); code == "ok" {
+		if code = errorCodeName(a.ErrorCode); code == "ok" {
 			c.id, c.generation, c.members = a.MemberID, a.Generation, nil
 			for _, other := range a.Members {
 				c.members = append(c.members, other.MemberID)
@@ -101,35 +102,35 @@ func (m *consumerModel) learnClassic(c *classicClient, answer any) {
 			return
 		}
 	case *kmsg.SyncGroupResponse:
-		if code = codeName(a.ErrorCode); code == "ok" {
-			m.takeClassic(c, a.MemberAssignment)
+		if code = errorCodeName(a.ErrorCode); code == "ok" {
+			m.applyClassicAssignment(c, a.MemberAssignment)
 			return
 		}
 	case *kmsg.HeartbeatResponse:
-		if code = codeName(a.ErrorCode); code == "ok" {
+		if code = errorCodeName(a.ErrorCode); code == "ok" {
 			return
 		}
 	default:
 		return
 	}
-	c.generation, c.uses = 0, nil
+	c.generation, c.consuming = 0, nil
 	if code != "REBALANCE_IN_PROGRESS" {
 		c.id = ""
 	}
 }
 
-func (m *consumerModel) takeClassic(c *classicClient, assignment []byte) {
+func (m *consumerModel) applyClassicAssignment(c *classicClient, assignment []byte) {
 	by := "classic assigned by its leader"
-	if m.m.consumer(c.group) != nil {
-		by = "classic assigned by the machine"
+	if m.m.findConsumerGroup(c.group) != nil {
+		by = "classic assigned by the coordinator"
 	}
 	m.counts[by]++
 	a := kmsg.NewConsumerMemberAssignment()
 	require.NoError(m.t, a.ReadFrom(assignment))
-	c.synced, c.uses = true, map[topicPartition]bool{}
+	c.synced, c.consuming = true, map[topicPartition]bool{}
 	for _, t := range a.Topics {
 		for _, p := range t.Partitions {
-			c.uses[topicPartition{namedID(t.Topic), p}] = true
+			c.consuming[topicPartition{topicIDFromName(t.Topic), p}] = true
 		}
 	}
 }

@@ -11,37 +11,37 @@ import (
 	"minikafka/protocol"
 )
 
-// Records of __consumer_offsets: the key begins with an int16 that is the record's type, the value with
-// an int16 that is the value's version. kmsg has the types that classic groups and offsets need, in all
-// of Kafka 4.4's versions.
+// Record types in __consumer_offsets. A key starts with its int16 record type, and a value with its
+// int16 version. kmsg implements all Kafka 4.4 versions of the offset and classic group records.
 const (
-	keyLegacyOffsetCommit int16 = 0 // Kafka before 0.11; only read
+	keyLegacyOffsetCommit int16 = 0 // written by Kafka before 0.11; read-only
 	keyOffsetCommit       int16 = 1
 	keyGroupMetadata      int16 = 2
 )
 
-// Versions of values. Apache Kafka 4.4 writes offsets at 4, or 1 with a retention time, and groups at 3.
+// Record value versions. Kafka 4.4 writes offsets as v4 (v1 if they have a retention time) and
+// groups as v3.
 const (
-	offsetCommitVersion       int16 = 4
-	offsetCommitEpochVersion  int16 = 3
-	offsetCommitExpireVersion int16 = 1 // with a retention time of the client's
-	groupMetadataVersion      int16 = 3
-	groupMetadataFlexible     int16 = 4
+	offsetCommitVersion          int16 = 4
+	offsetCommitEpochVersion     int16 = 3
+	offsetCommitExpireVersion    int16 = 1 // used if the client specifies a retention time
+	groupMetadataVersion         int16 = 3
+	groupMetadataFlexibleVersion int16 = 4
 )
 
 var (
-	errUnknownRecord = errors.New("record type is not known")
+	errUnknownRecord = errors.New("unknown record type")
 )
 
-// offset is a committed offset.
-type offset struct {
-	offset      int64
-	leaderEpoch int32 // -1: none
-	metadata    string
-	committedAt int64 // ms
-	expiresAt   int64 // ms; -1: by the broker's retention
-	topicID     [16]byte
-	recordedAt  int64 // the record's own offset
+// offsetAndMetadata is a committed offset with its metadata.
+type offsetAndMetadata struct {
+	offset       int64
+	leaderEpoch  int32 // -1 if unknown
+	metadata     string
+	committedAt  int64 // Unix ms
+	expiresAt    int64 // Unix ms, or -1 to use offsets.retention.minutes
+	topicID      [16]byte
+	recordOffset int64 // offset of the commit record in __consumer_offsets
 }
 
 func offsetKey(group, topic string, partition int32) []byte {
@@ -49,7 +49,7 @@ func offsetKey(group, topic string, partition int32) []byte {
 	return k.AppendTo(make([]byte, 0, 10+len(group)+len(topic)))
 }
 
-func offsetRecord(group, topic string, partition int32, o *offset) coordinator.Record {
+func offsetRecord(group, topic string, partition int32, o *offsetAndMetadata) coordinator.Record {
 	v := kmsg.OffsetCommitValue{
 		Version: offsetCommitVersion, Offset: o.offset, LeaderEpoch: o.leaderEpoch, Metadata: o.metadata,
 		CommitTimestamp: o.committedAt, ExpireTimestamp: o.expiresAt, TopicID: o.topicID,
@@ -73,59 +73,59 @@ func groupKey(group string) []byte {
 
 func groupTombstone(group string) coordinator.Record { return coordinator.Record{Key: groupKey(group)} }
 
-// parsed is a record's key.
-type parsed struct {
-	key       int16
-	group     string
-	topic     string // of an offset
-	partition int32  // of an offset
-	member    string // of a consumer group's record: the member, or the pattern
+// recordKey is a decoded __consumer_offsets record key.
+type recordKey struct {
+	recordType int16
+	group      string
+	topic      string // set for offset commit records
+	partition  int32  // set for offset commit records
+	member     string // member ID or regex, for consumer group records
 }
 
-func parseKey(key []byte) (parsed, error) {
+func parseKey(key []byte) (recordKey, error) {
 	if len(key) < 2 {
-		return parsed{}, fmt.Errorf("%w: a key of %d bytes", protocol.ErrMalformedRecord, len(key))
+		return recordKey{}, fmt.Errorf("%w: key too short (%d bytes)", protocol.ErrMalformedRecord, len(key))
 	}
-	p := parsed{key: int16(binary.BigEndian.Uint16(key))}
-	switch p.key {
+	p := recordKey{recordType: int16(binary.BigEndian.Uint16(key))}
+	switch p.recordType {
 	case keyLegacyOffsetCommit, keyOffsetCommit:
 		var k kmsg.OffsetCommitKey
 		if err := k.ReadFrom(key); err != nil {
-			return p, fmt.Errorf("%w: offset key: %w", protocol.ErrMalformedRecord, err)
+			return p, fmt.Errorf("%w: failed to decode offset commit key: %w", protocol.ErrMalformedRecord, err)
 		}
 		p.group, p.topic, p.partition = k.Group, k.Topic, k.Partition
 		return p, nil
 	case keyGroupMetadata:
 		var k kmsg.GroupMetadataKey
 		if err := k.ReadFrom(key); err != nil {
-			return p, fmt.Errorf("%w: group key: %w", protocol.ErrMalformedRecord, err)
+			return p, fmt.Errorf("%w: failed to decode group metadata key: %w", protocol.ErrMalformedRecord, err)
 		}
 		p.group = k.Group
 		return p, nil
 	}
-	if isConsumerKey(p.key) {
+	if isConsumerKey(p.recordType) {
 		var err error
-		p.group, p.member, err = parseConsumerKey(p.key, key[2:])
+		p.group, p.member, err = parseConsumerKey(p.recordType, key[2:])
 		return p, err
 	}
-	return p, fmt.Errorf("%w: %d", errUnknownRecord, p.key)
+	return p, fmt.Errorf("%w: %d", errUnknownRecord, p.recordType)
 }
 
-func parseOffset(value []byte) (offset, error) {
+func parseOffset(value []byte) (offsetAndMetadata, error) {
 	version, err := valueVersion(value, offsetCommitVersion)
 	if err != nil {
-		return offset{}, err
+		return offsetAndMetadata{}, err
 	}
 	if version == offsetCommitVersion {
 		if err := checkOffsetTags(value); err != nil {
-			return offset{}, err
+			return offsetAndMetadata{}, err
 		}
 	}
 	v := kmsg.NewOffsetCommitValue()
 	if err := v.ReadFrom(value); err != nil {
-		return offset{}, fmt.Errorf("%w: offset v%d: %w", protocol.ErrMalformedRecord, version, err)
+		return offsetAndMetadata{}, fmt.Errorf("%w: failed to decode offset commit value v%d: %w", protocol.ErrMalformedRecord, version, err)
 	}
-	o := offset{
+	o := offsetAndMetadata{
 		offset: v.Offset, leaderEpoch: -1, metadata: v.Metadata, committedAt: v.CommitTimestamp,
 		expiresAt: -1, topicID: v.TopicID,
 	}
@@ -139,29 +139,30 @@ func parseOffset(value []byte) (offset, error) {
 }
 
 func parseGroup(value []byte) (*kmsg.GroupMetadataValue, error) {
-	version, err := valueVersion(value, groupMetadataFlexible)
+	version, err := valueVersion(value, groupMetadataFlexibleVersion)
 	if err != nil {
 		return nil, err
 	}
-	if version == groupMetadataFlexible {
+	if version == groupMetadataFlexibleVersion {
 		if err := checkGroupTags(value); err != nil {
 			return nil, err
 		}
 	}
 	v := kmsg.NewGroupMetadataValue()
-	if err := v.ReadFrom(append([]byte(nil), value...)); err != nil { // its byte fields alias what it reads
-		return nil, fmt.Errorf("%w: group v%d: %w", protocol.ErrMalformedRecord, version, err)
+	// Copy, because the decoded byte fields alias the input.
+	if err := v.ReadFrom(append([]byte(nil), value...)); err != nil {
+		return nil, fmt.Errorf("%w: failed to decode group metadata value v%d: %w", protocol.ErrMalformedRecord, version, err)
 	}
 	return &v, nil
 }
 
-func valueVersion(value []byte, highest int16) (int16, error) {
+func valueVersion(value []byte, maxVersion int16) (int16, error) {
 	if len(value) < 2 {
-		return 0, fmt.Errorf("%w: a value of %d bytes", protocol.ErrMalformedRecord, len(value))
+		return 0, fmt.Errorf("%w: value too short (%d bytes)", protocol.ErrMalformedRecord, len(value))
 	}
 	version := int16(binary.BigEndian.Uint16(value))
-	if version < 0 || version > highest {
-		return 0, fmt.Errorf("%w: value version %d", protocol.ErrMalformedRecord, version)
+	if version < 0 || version > maxVersion {
+		return 0, fmt.Errorf("%w: unsupported value version %d", protocol.ErrMalformedRecord, version)
 	}
 	return version, nil
 }

@@ -13,9 +13,11 @@ import (
 	"minikafka/protocol"
 )
 
-func kafkaRecords(t testing.TB) []coordinator.Record { return recordsOf(t, "records-4.4.0.txt") }
+func kafkaRecords(t testing.TB) []coordinator.Record {
+	return readRecordFixture(t, "records-4.4.0.txt")
+}
 
-func recordsOf(t testing.TB, file string) (list []coordinator.Record) {
+func readRecordFixture(t testing.TB, file string) (list []coordinator.Record) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/" + file)
 	require.NoError(t, err)
@@ -36,46 +38,45 @@ func recordsOf(t testing.TB, file string) (list []coordinator.Record) {
 	return list
 }
 
-// TestKafkasOwnRecordsAreReadAndWrittenToTheByte: what Apache Kafka 4.4.0 wrote is understood, and what we write of
-// the same state is the same bytes, versions included.
-func TestKafkasOwnRecordsAreReadAndWrittenToTheByte(t *testing.T) {
+// Records written by Apache Kafka 4.4.0 must decode and re-encode to identical bytes, including
+// their versions.
+func TestKafkaOffsetAndGroupRecordsRoundTrip(t *testing.T) {
 	kinds := map[string]int{}
 	for _, r := range kafkaRecords(t) {
 		k, err := parseKey(r.Key)
 		require.NoError(t, err)
-		var again coordinator.Record
+		var encoded coordinator.Record
 		switch {
-		case k.key == keyOffsetCommit && r.Value == nil:
+		case k.recordType == keyOffsetCommit && r.Value == nil:
 			kinds["offset tombstone"]++
-			again = offsetTombstone(k.group, k.topic, k.partition)
-		case k.key == keyOffsetCommit:
+			encoded = offsetTombstone(k.group, k.topic, k.partition)
+		case k.recordType == keyOffsetCommit:
 			kinds["offset"]++
 			o, err := parseOffset(r.Value)
 			require.NoError(t, err)
-			again = offsetRecord(k.group, k.topic, k.partition, &o)
-		case k.key == keyGroupMetadata && r.Value == nil:
+			encoded = offsetRecord(k.group, k.topic, k.partition, &o)
+		case k.recordType == keyGroupMetadata && r.Value == nil:
 			kinds["group tombstone"]++
-			again = groupTombstone(k.group)
-		case k.key == keyGroupMetadata:
+			encoded = groupTombstone(k.group)
+		case k.recordType == keyGroupMetadata:
 			kinds["group"]++
 			v, err := parseGroup(r.Value)
 			require.NoError(t, err)
-			again = loadClassicGroup(k.group, v).record()
+			encoded = loadClassicGroup(k.group, v).metadataRecord()
 		}
-		require.Equal(t, r, again, showRecord(r))
+		require.Equal(t, r, encoded, formatRecord(r))
 	}
 	for _, kind := range []string{"offset", "offset tombstone", "group", "group tombstone"} {
 		require.NotZero(t, kinds[kind], kind)
 	}
 }
 
-// TestEveryVersionOfAValueIsRead: kmsg writes them all.
-func TestEveryVersionOfAValueIsRead(t *testing.T) {
+func TestParseAllRecordValueVersions(t *testing.T) {
 	for v := range offsetCommitVersion + 1 {
 		value := (&kmsg.OffsetCommitValue{Version: v, Offset: 7, LeaderEpoch: 3, Metadata: "m", CommitTimestamp: 5, ExpireTimestamp: 9, TopicID: [16]byte{1}}).AppendTo(nil)
 		o, err := parseOffset(value)
 		require.NoError(t, err)
-		want := offset{offset: 7, leaderEpoch: -1, metadata: "m", committedAt: 5, expiresAt: -1}
+		want := offsetAndMetadata{offset: 7, leaderEpoch: -1, metadata: "m", committedAt: 5, expiresAt: -1}
 		if v >= 3 {
 			want.leaderEpoch = 3
 		}
@@ -87,7 +88,7 @@ func TestEveryVersionOfAValueIsRead(t *testing.T) {
 		}
 		require.Equal(t, want, o, "version %d", v)
 	}
-	for v := range groupMetadataFlexible + 1 {
+	for v := range groupMetadataFlexibleVersion + 1 {
 		value := kmsg.GroupMetadataValue{Version: v, ProtocolType: "consumer", Generation: 4, Protocol: kmsg.StringPtr("range"), Leader: kmsg.StringPtr("a"), CurrentStateTimestamp: 8}
 		value.Members = []kmsg.GroupMetadataValueMember{{MemberID: "a", SessionTimeoutMillis: 6000, RebalanceTimeoutMillis: 7000, Subscription: []byte{1}, Assignment: []byte{2}}}
 		got, err := parseGroup(value.AppendTo(nil))
@@ -96,15 +97,15 @@ func TestEveryVersionOfAValueIsRead(t *testing.T) {
 		require.Equal(t, Stable, g.state)
 		require.Equal(t, "a", g.leader)
 		require.Equal(t, []byte{1}, g.members[0].metadata("range"))
-		want := millis(7000)
+		want := millisToDuration(7000)
 		if v == 0 {
-			want = millis(6000)
+			want = millisToDuration(6000)
 		}
 		require.Equal(t, want, g.members[0].rebalanceTimeout)
 	}
 }
 
-func TestRecordsThatAnnounceMoreThanThereIsAreRefused(t *testing.T) {
+func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 	tags := []byte{0, 4, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f}
 	_, err := parseOffset(tags)
 	require.ErrorIs(t, err, protocol.ErrMalformedRecord)
@@ -131,13 +132,13 @@ func TestRecordsThatAnnounceMoreThanThereIsAreRefused(t *testing.T) {
 	require.ErrorIs(t, err, errUnknownRecord)
 }
 
-// FuzzReplay: any record is applied or refused, quickly.
+// FuzzReplay checks that replaying an arbitrary record neither panics nor hangs.
 func FuzzReplay(f *testing.F) {
-	for _, r := range append(kafkaRecords(f), recordsOf(f, "consumer-records-4.4.0.txt")...) {
+	for _, r := range append(kafkaRecords(f), readRecordFixture(f, "consumer-records-4.4.0.txt")...) {
 		f.Add(r.Key, r.Value)
 	}
 	f.Fuzz(func(_ *testing.T, key, value []byte) {
-		m := newSim().m
+		m := newMachineHarness().m
 		_ = m.Replay(0, -1, coordinator.Record{Key: key, Value: value})
 		_ = m.Replay(1, 7, coordinator.Record{Key: key, Value: value})
 		m.ReplayMarker(7, true)

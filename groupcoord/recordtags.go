@@ -2,10 +2,10 @@ package groupcoord
 
 import "minikafka/protocol"
 
-// kmsg does not bound the number of tags by the bytes that remain: before it reads a flexible value,
-// these walk to each tag section and compare.
+// kmsg does not bound a tagged field count by the remaining input. These functions validate every
+// tagged field section of a flexible value before kmsg decodes it.
 
-// checkOffsetTags walks an OffsetCommitValue v4.
+// checkOffsetTags validates the tagged fields of an OffsetCommitValue v4.
 func checkOffsetTags(value []byte) error {
 	r := protocol.NewFieldReader(value)
 	_, _, _ = r.Int16(), r.Int64(), r.Int32() // version, offset, leader epoch
@@ -15,7 +15,7 @@ func checkOffsetTags(value []byte) error {
 	return r.Err()
 }
 
-// checkGroupTags walks a GroupMetadataValue v4.
+// checkGroupTags validates the tagged fields of a GroupMetadataValue v4.
 func checkGroupTags(value []byte) error {
 	r := protocol.NewFieldReader(value)
 	r.Int16()       // version

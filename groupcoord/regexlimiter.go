@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// costlyPattern is the program size, in instructions, from which a regex needs a permit. The
-	// largest regexes take 10 MB and one second to match.
-	costlyPattern = 500
-	// PatternPatience limits how long a request waits for a regex permit before it fails with a
+	// expensiveRegexInstructions is the program size from which a regex needs a permit. The largest
+	// regexes take 10 MB and one second to match.
+	expensiveRegexInstructions = 500
+	// RegexPermitTimeout limits how long a request waits for a regex permit before it fails with a
 	// retriable error. It slightly exceeds the maximum time that one regex can take.
 	PatternPatience = 1500 * time.Millisecond
 )
 
-// costlyPatterns allows one expensive regex to be matched at a time. It is keyed by client host,
-// so a host that sends many regexes delays other hosts by only one match.
-var costlyPatterns = limit.NewKeyed(1, 1) //nolint:gochecknoglobals // memory and CPU are shared by the whole process
+// regexLimiter allows one expensive regex to be matched at a time. It is keyed by client host, so a
+// host that sends many regexes delays other hosts by only one match.
+var regexLimiter = limit.NewKeyed(1, 1) //nolint:gochecknoglobals // memory and CPU are shared by the whole process

@@ -17,54 +17,56 @@ import (
 	"minikafka/metadata"
 )
 
-// Topic holds the records of groups and offsets.
+// Topic is the internal topic that stores group metadata and committed offsets.
 const Topic = "__consumer_offsets"
 
-// ServiceOptions say what a service stands on.
+// ServiceOptions holds the configuration and dependencies of a Service.
 type ServiceOptions struct {
 	NodeID int32
 	Clock  coordinator.Clock
 	Logger *slog.Logger
-	Config *config.Values // of the start
-	// Values are the present ones, for what is dynamic; nil: those of the start.
+	Config *config.Values // broker config at startup
+	// Values returns the current broker config, including dynamic updates. If nil, Config is used.
 	Values func() *config.Values
-	// OpenLog is a partition of Topic that this broker leads in an epoch; nil when it cannot be used.
+	// OpenLog returns the log of a __consumer_offsets partition that this broker leads in
+	// leaderEpoch, or nil if it is unavailable.
 	OpenLog func(partition, leaderEpoch int32) coordinator.Log
-	// NewMemberID makes the random part of a member id.
+	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
-	// Steps run the shards; nil: goroutines do.
+	// SimDriver lets the simulator schedule the shards. If nil, they run on goroutines.
 	Steps coordinator.Steps
 }
 
-// Service finds the shard of a group. It is safe for concurrent use.
+// Service is the group coordinator. It routes each request to its group's shard and is safe for
+// concurrent use.
 type Service struct {
-	o        ServiceOptions
+	opts     ServiceOptions
 	settings Settings
 	shards   *coordinator.Shards[*shard, *Machine]
-	seen     atomic.Pointer[imageTopics] // of the present image
-	patterns patterns
-	memory   memory
-	// refreshing is held while a group's patterns are looked for again: all together they keep one processor busy at most.
-	refreshing sync.Mutex
+	topics   atomic.Pointer[imageTopics] // topics of the latest metadata image
+	regexes  regexCache
+	memory   memberMemory
+	// refreshMu serializes background regex refreshes, limiting them to one CPU.
+	refreshMu sync.Mutex
 }
 
 type shard struct {
 	*coordinator.Shard[*Machine]
-	memory *memoryShare
+	memory *shardMemory
 }
 
-// Stop ends the shard, and gives back what its members took.
+// Stop stops the shard and releases its members' memory reservation.
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
-	sh.memory.set(0)
+	sh.memory.setUsed(0)
 }
 
-// Call is a request that waits in a shard: see Wait.
+// Call is a request submitted to a shard. Use Wait to get its response.
 type Call = coordinator.Call
 
-// NewService is a service without shards; Apply brings them.
+// NewService returns a Service without shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
-	s := &Service{o: o, settings: Settings{
+	s := &Service{opts: o, settings: Settings{
 		MinSessionTimeout:      config.Get(o.Config, config.GroupMinSessionTimeoutMs),
 		MaxSessionTimeout:      config.Get(o.Config, config.GroupMaxSessionTimeoutMs),
 		InitialRebalanceDelay:  config.Get(o.Config, config.GroupInitialRebalanceDelayMs),
@@ -75,77 +77,80 @@ func NewService(o ServiceOptions) *Service {
 		NewMemberID:            o.NewMemberID,
 	}}
 	empty := metadata.Empty("")
-	s.seen.Store(&imageTopics{empty, empty.Offset})
+	s.topics.Store(&imageTopics{empty, empty.Offset})
 	s.settings.Consumer = s.consumerSettings()
-	s.settings.Topics = func() Topics { return s.seen.Load() }
+	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),
-		Start:      s.start,
+		Start:      s.startShard,
 		Steps:      o.Steps,
 	})
 	return s
 }
 
-// Apply is the metadata.Subscriber: it starts shards of partitions that this broker leads now and stops
-// those of others. It comes after the partitions themselves.
+// Apply implements metadata.Subscriber. It starts and stops shards as this broker gains and loses
+// leadership of __consumer_offsets partitions, and notifies them of deleted topics. It must run
+// after the partitions have applied the same image.
 func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
-	s.seen.Store(s.seen.Load().next(image, delta))
-	gone := map[string]UUID{}
+	s.topics.Store(s.topics.Load().withImage(image, delta))
+	deleted := map[string]UUID{}
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
 			s.shards.Lead(nil)
 			continue
 		}
-		gone[t.Name] = t.ID
+		deleted[t.Name] = t.ID
 	}
 	for _, t := range delta.Topics {
 		if t.Name == Topic {
-			s.shards.Lead(t.LeaderEpochs(s.o.NodeID))
+			s.shards.Lead(t.LeaderEpochs(s.opts.NodeID))
 		}
 	}
-	if len(gone) > 0 {
+	if len(deleted) > 0 {
 		for _, sh := range s.shards.All() {
-			sh.Tell(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome { // it writes later, when it can
-				return m.TopicsDeleted(now, t, gone)
+			// The shard writes the tombstones later, once its log is writable.
+			sh.Tell(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+				return m.TopicsDeleted(now, t, deleted)
 			})
 		}
 	}
 }
 
-func (s *Service) start(partition, leaderEpoch int32) (*shard, bool) {
-	log := s.o.OpenLog(partition, leaderEpoch)
+func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
+	log := s.opts.OpenLog(partition, leaderEpoch)
 	if log == nil {
 		return nil, false
 	}
 	settings := s.settings
 	settings.MaxBatchBytes = coordinator.RoomForRecords(log)
-	share := &memoryShare{of: &s.memory}
-	settings.memory = share
-	return &shard{memory: share, Shard: coordinator.Start(coordinator.Options[*Machine]{
-		Log: log, Clock: s.o.Clock, Steps: s.o.Steps,
+	reservation := &shardMemory{total: &s.memory}
+	settings.memory = reservation
+	return &shard{memory: reservation, Shard: coordinator.Start(coordinator.Options[*Machine]{
+		Log: log, Clock: s.opts.Clock, Steps: s.opts.Steps,
 		NewMachine: func() *Machine {
-			share.set(0)
+			reservation.setUsed(0)
 			return NewMachine(settings)
 		},
-		Logger:          s.o.Logger.With("topic", Topic, "partition", partition),
-		CommitTimeout:   config.Get(s.o.Config, config.OffsetsCommitTimeoutMs),
-		LoadBufferBytes: config.Get(s.o.Config, config.OffsetsLoadBufferSize),
-		Act:             func(action any) { go s.refresh(action.(Stale)) },
+		Logger:          s.opts.Logger.With("topic", Topic, "partition", partition),
+		CommitTimeout:   config.Get(s.opts.Config, config.OffsetsCommitTimeoutMs),
+		LoadBufferBytes: config.Get(s.opts.Config, config.OffsetsLoadBufferSize),
+		Act:             func(action any) { go s.refreshRegexes(action.(Stale)) },
 	})}, true
 }
 
-// Close stops all shards; what waits is answered with NOT_COORDINATOR.
+// Close stops all shards. Pending requests fail with NOT_COORDINATOR.
 func (s *Service) Close() { s.shards.Close() }
 
-// PartitionFor is the partition of Topic that holds a group.
+// PartitionFor returns the __consumer_offsets partition that stores a group.
 func (s *Service) PartitionFor(group string) int32 { return s.shards.PartitionFor(group) }
 
-type step = coordinator.Step[*Machine]
+type shardOperation = coordinator.Step[*Machine]
 
-// CheckJoin is what is wrong with a JoinGroup whatever the group; nil: nothing.
+// CheckJoin validates the group ID and session timeout of a JoinGroup request.
 func (s *Service) CheckJoin(req *kmsg.JoinGroupRequest) *kerr.Error { return s.settings.CheckJoin(req) }
 
-// JoinGroup is Machine.JoinGroup. The request's bytes are copied.
+// JoinGroup submits [Machine.JoinGroup] to the group's shard. It replaces the request's byte slices
+// with copies.
 func (s *Service) JoinGroup(c Client, req *kmsg.JoinGroupRequest) *Call {
 	for i := range req.Protocols {
 		req.Protocols[i].Metadata = slices.Clone(req.Protocols[i].Metadata)
@@ -155,7 +160,8 @@ func (s *Service) JoinGroup(c Client, req *kmsg.JoinGroupRequest) *Call {
 	})
 }
 
-// SyncGroup is Machine.SyncGroup. The request's bytes are copied.
+// SyncGroup submits [Machine.SyncGroup] to the group's shard. It replaces the request's byte slices
+// with copies.
 func (s *Service) SyncGroup(req *kmsg.SyncGroupRequest) *Call {
 	for i := range req.GroupAssignment {
 		req.GroupAssignment[i].MemberAssignment = slices.Clone(req.GroupAssignment[i].MemberAssignment)
@@ -165,35 +171,35 @@ func (s *Service) SyncGroup(req *kmsg.SyncGroupRequest) *Call {
 	})
 }
 
-// Heartbeat is Machine.Heartbeat.
+// Heartbeat submits [Machine.Heartbeat] to the group's shard.
 func (s *Service) Heartbeat(req *kmsg.HeartbeatRequest) *Call {
 	return s.shards.Read(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.Heartbeat(now, t, req)
 	})
 }
 
-// LeaveGroup is Machine.LeaveGroup.
+// LeaveGroup submits [Machine.LeaveGroup] to the group's shard.
 func (s *Service) LeaveGroup(req *kmsg.LeaveGroupRequest) *Call {
 	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.LeaveGroup(now, t, req)
 	})
 }
 
-// OffsetCommit is Machine.OffsetCommit.
+// OffsetCommit submits [Machine.OffsetCommit] to the group's shard.
 func (s *Service) OffsetCommit(c *Commit) *Call {
 	return s.shards.Write(c.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.OffsetCommit(now, t, c)
 	})
 }
 
-// OffsetDelete is Machine.OffsetDelete.
+// OffsetDelete submits [Machine.OffsetDelete] to the group's shard.
 func (s *Service) OffsetDelete(req *kmsg.OffsetDeleteRequest) *Call {
 	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.OffsetDelete(now, t, req)
 	})
 }
 
-// List is Machine.List of every shard of this broker.
+// List submits [Machine.List] to every shard on this broker and returns one Call per shard.
 func (s *Service) List(states, types []string) []*Call {
 	byState, byType := NewFilter(states), NewFilter(types)
 	shards := s.shards.All()
@@ -206,7 +212,8 @@ func (s *Service) List(states, types []string) []*Call {
 	return calls
 }
 
-// Wait is a call's answer, or the code of why there is none.
+// Wait blocks until the call completes or ctx is done, and returns the response or a protocol
+// error.
 func Wait[T any](ctx context.Context, c *Call) (T, *kerr.Error) {
 	return coordinator.Wait[T](ctx, c)
 }

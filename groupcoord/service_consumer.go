@@ -12,76 +12,79 @@ import (
 	"minikafka/metadata"
 )
 
-// resourceGroup is the type of a group's configs in ConfigRecord.
-const resourceGroup int8 = 32
+// configResourceGroup is the ConfigRecord resource type for group configs.
+const configResourceGroup int8 = 32
 
-// overrides are the configs that a group has of its own.
-func (s *Service) overrides(group string) map[string]string {
-	return s.seen.Load().image.Configs(metadata.Resource{Type: resourceGroup, Name: group})
+// groupConfigOverrides returns a group's dynamic configs.
+func (s *Service) groupConfigOverrides(group string) map[string]string {
+	return s.topics.Load().image.Configs(metadata.Resource{Type: configResourceGroup, Name: group})
 }
 
-// groupVersion is the feature that consumer groups need, at 1 or above.
-const groupVersion = "group.version"
+// groupVersionFeature must be at level 1 or higher to enable consumer groups.
+const groupVersionFeature = "group.version"
 
-// ServesConsumerGroups says whether the cluster's features and the configuration have consumer groups.
+// ConsumerProtocolEnabled reports whether both group.version and the broker config enable the
+// KIP-848 protocol.
 func (s *Service) ServesConsumerGroups() bool {
-	return s.seen.Load().image.Features()[groupVersion] > 0 && ServesConsumerGroups(s.o.Config)
+	return s.topics.Load().image.Features()[groupVersionFeature] > 0 && ServesConsumerGroups(s.opts.Config)
 }
 
-// CheckConsumerHeartbeat is what is wrong with a request whatever the group; nil: nothing.
+// CheckConsumerHeartbeat validates the fields that do not depend on group state. It returns an
+// error response, or nil if the request is valid.
 func (s *Service) CheckConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
 	return s.settings.CheckConsumerHeartbeat(req)
 }
 
-// ConsumerGroupHeartbeat is Machine.ConsumerGroupHeartbeat. A new pattern that is costly may have to wait, at most for
-// PatternPatience and until the context ends. Then the coordinator is busy, and the client asks again.
+// ConsumerGroupHeartbeat resolves the request's regex and submits [Machine.ConsumerGroupHeartbeat].
+// An expensive, uncached regex waits for a permit until RegexPermitTimeout passes or ctx is done;
+// the call then fails with a retriable error.
 func (s *Service) ConsumerGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest) *Call {
 	var match Match
 	if pattern := req.SubscribedTopicRegex; pattern != nil && *pattern != "" {
 		ctx, cancel := context.WithTimeout(ctx, PatternPatience)
 		defer cancel()
-		found, err := s.patterns.match(ctx, c.Host, *pattern, s.settings.Topics())
+		found, err := s.regexes.resolve(ctx, c.Host, *pattern, s.settings.Topics())
 		if err != nil {
 			return coordinator.Answered(nil, coordinator.ErrBusy)
 		}
-		match = found.seenBy(c)
+		match = found.filterAuthorized(c)
 	}
 	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
 		return m.ConsumerGroupHeartbeat(now, t, c, req, match)
 	})
 }
 
-// refresh looks for the topics of a group's patterns again, until the group has heard of them: it asks only once. No request waits for
-// it, so it has as much time as it needs.
-func (s *Service) refresh(stale Stale) {
+// refreshRegexes resolves a group's regexes and retries until the shard accepts the result, because
+// the shard requests each refresh only once. No client waits for it, so it has no timeout.
+func (s *Service) refreshRegexes(action Stale) {
 	for {
-		_, err := s.tellMatches(stale).Wait(context.Background())
+		_, err := s.resolveAndSubmitRegexes(action).Wait(context.Background())
 		if !errors.Is(err, coordinator.ErrUnavailable) && !errors.Is(err, coordinator.ErrBusy) {
-			return // a shard that has lost the group's state has forgotten that it was asked for
+			return // done, or the shard lost its state and no longer expects the result
 		}
-		<-s.o.Clock.NewTimer(regexMinInterval).C()
+		<-s.opts.Clock.NewTimer(minRegexRefreshInterval).C()
 	}
 }
 
-func (s *Service) tellMatches(stale Stale) *Call {
-	s.refreshing.Lock()
-	defer s.refreshing.Unlock()
+func (s *Service) resolveAndSubmitRegexes(action Stale) *Call {
+	s.refreshMu.Lock()
+	defer s.refreshMu.Unlock()
 	topics, matches := s.settings.Topics(), map[string]Match{}
-	for _, pattern := range stale.Patterns {
-		if match, err := s.patterns.match(context.Background(), "", pattern, topics); err == nil {
-			matches[pattern] = match.seenBy(stale.Client)
+	for _, pattern := range action.Patterns {
+		if match, err := s.regexes.resolve(context.Background(), "", pattern, topics); err == nil {
+			matches[pattern] = match.filterAuthorized(action.Client)
 		}
 	}
-	return s.shards.Write(stale.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
-		return m.PatternsMatched(now, t, stale.Group, matches)
+	return s.shards.Write(action.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+		return m.PatternsMatched(now, t, action.Group, matches)
 	})
 }
 
-// consumerSettings are those of the configuration; dynamic ones are read when they are used.
+// consumerSettings returns the consumer group settings. Dynamic configs are read on each use.
 func (s *Service) consumerSettings() ConsumerSettings {
-	values := s.o.Values
+	values := s.opts.Values
 	if values == nil {
-		values = func() *config.Values { return s.o.Config }
+		values = func() *config.Values { return s.opts.Config }
 	}
-	return ConsumerSettingsOf(values, s.overrides)
+	return ConsumerSettingsOf(values, s.groupConfigOverrides)
 }

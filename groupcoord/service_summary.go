@@ -10,22 +10,23 @@ import (
 	"minikafka/coordinator"
 )
 
-// Summary is of the groups that this broker coordinates, in the order of their ids. One shard is asked after the other, so that no more
-// than room is taken. Shards that are loading, or do not answer while ctx lasts, are left out.
-func (s *Service) Summary(ctx context.Context, room int) *Summary {
-	all := &Summary{States: map[string]int{}, room: room}
+// Summary returns statistics for the groups that this broker coordinates, sorted by group ID.
+// Shards are queried sequentially so that maxEntries bounds the total. Shards that are loading or
+// do not respond before ctx is done are skipped.
+func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
+	all := &Summary{States: map[string]int{}, remaining: maxEntries}
 	shards := s.shards.All()
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
-		part, failure := Wait[*Summary](ctx, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
-			return m.Summarize(now, t, all.room)
+		part, apiErr := Wait[*Summary](ctx, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+			return m.Summarize(now, t, all.remaining)
 		}))
-		if failure != nil {
+		if apiErr != nil {
 			continue
 		}
 		for state, n := range part.States {
 			all.States[state] += n
 		}
-		all.room, all.Groups = part.room, append(all.Groups, part.Groups...)
+		all.remaining, all.Groups = part.remaining, append(all.Groups, part.Groups...)
 	}
 	if all.Crowded() {
 		all.Groups = nil

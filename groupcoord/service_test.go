@@ -17,167 +17,169 @@ import (
 	"minikafka/metadata"
 )
 
-// world is a service over partitions in memory, with the leaders that a test sets.
-type world struct {
+// serviceFixture is a Service on in-memory partitions whose leaders the test controls.
+type serviceFixture struct {
 	s     *Service
 	logs  []*coordinator.MemLog
 	ids   int
-	epoch int32 // of the partitions' leaders
+	epoch int32 // leader epoch of all partitions
 }
 
-func newWorld(t *testing.T, properties map[string]string) *world {
+func newServiceFixture(t *testing.T, properties map[string]string) *serviceFixture {
 	t.Helper()
-	w := &world{logs: []*coordinator.MemLog{{}, {}, {}, {}}}
+	fx := &serviceFixture{logs: []*coordinator.MemLog{{}, {}, {}, {}}}
 	if properties == nil {
 		properties = map[string]string{}
 	}
 	properties["group.initial.rebalance.delay.ms"] = "0"
-	w.s = NewService(ServiceOptions{
+	fx.s = NewService(ServiceOptions{
 		NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Config: config.New(properties),
-		OpenLog:     func(p, _ int32) coordinator.Log { return w.logs[p] },
-		NewMemberID: func() string { w.ids++; return "id" },
+		OpenLog:     func(p, _ int32) coordinator.Log { return fx.logs[p] },
+		NewMemberID: func() string { fx.ids++; return "id" },
 	})
-	t.Cleanup(w.s.Close)
-	return w
+	t.Cleanup(fx.s.Close)
+	return fx
 }
 
-// lead makes node 1 the leader of these partitions, node 2 of the others.
-func (w *world) lead(mine ...int32) {
-	topic := &metadata.Topic{ID: metadata.UUID{1}, Name: Topic, Partitions: make([]metadata.Partition, len(w.logs))}
+// leadPartitions makes node 1 the leader of the given partitions and node 2 the leader of the rest.
+func (fx *serviceFixture) leadPartitions(partitions ...int32) {
+	topic := &metadata.Topic{ID: metadata.UUID{1}, Name: Topic, Partitions: make([]metadata.Partition, len(fx.logs))}
 	for i := range topic.Partitions {
-		topic.Partitions[i].Leader, topic.Partitions[i].LeaderEpoch = 2, w.epoch
+		topic.Partitions[i].Leader, topic.Partitions[i].LeaderEpoch = 2, fx.epoch
 	}
-	for _, p := range mine {
+	for _, p := range partitions {
 		topic.Partitions[p].Leader = 1
 	}
-	w.s.Apply(metadata.Empty(""), &metadata.Delta{Topics: map[metadata.UUID]*metadata.Topic{topic.ID: topic}})
+	fx.s.Apply(metadata.Empty(""), &metadata.Delta{Topics: map[metadata.UUID]*metadata.Topic{topic.ID: topic}})
 }
 
-func (w *world) commit(t *testing.T, group, topic string, at int64) *kerr.Error {
+func (fx *serviceFixture) commit(t *testing.T, group, topic string, committed int64) *kerr.Error {
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: at}}}}
-	resp, e := Wait[*kmsg.OffsetCommitResponse](t.Context(), w.s.OffsetCommit(CommitOf(req)))
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}}}}
+	resp, e := Wait[*kmsg.OffsetCommitResponse](t.Context(), fx.s.OffsetCommit(CommitOf(req)))
 	if e == nil {
 		require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
 	}
 	return e
 }
 
-func (w *world) fetch(t *testing.T, group, topic string) (int64, *kerr.Error) {
+func (fx *serviceFixture) fetch(t *testing.T, group, topic string) (int64, *kerr.Error) {
 	t.Helper()
 	f := &Fetch{Group: group, Topics: []FetchTopic{{Topic: topic, Partitions: []int32{0}}}}
 	var resp kmsg.OffsetFetchResponseGroup
-	w.s.OffsetFetch([]*Fetch{f}).Each(t.Context(), func(_ int, g kmsg.OffsetFetchResponseGroup) { resp = g })
+	fx.s.OffsetFetch([]*Fetch{f}).Each(t.Context(), func(_ int, g kmsg.OffsetFetchResponseGroup) { resp = g })
 	if e := kerr.TypedErrorForCode(resp.ErrorCode); e != nil {
 		return 0, e
 	}
 	return resp.Topics[0].Partitions[0].Offset, nil
 }
 
-// groupIn is a name whose coordinator is a partition.
-func (w *world) groupIn(partition int32) string {
+// groupForPartition returns a group ID that maps to the given partition.
+func (fx *serviceFixture) groupForPartition(partition int32) string {
 	for i := 0; ; i++ {
-		if name := "g" + strconv.Itoa(i); w.s.PartitionFor(name) == partition {
+		if name := "g" + strconv.Itoa(i); fx.s.PartitionFor(name) == partition {
 			return name
 		}
 	}
 }
 
-func TestOnlyTheLeaderCoordinates(t *testing.T) {
-	w := newWorld(t, nil)
-	w.lead(0, 2)
-	require.Nil(t, w.commit(t, w.groupIn(0), "t", 5))
-	require.Equal(t, kerr.NotCoordinator, w.commit(t, w.groupIn(1), "t", 5))
-	_, e := w.fetch(t, w.groupIn(3), "t")
+func TestNonLeaderReturnsNotCoordinator(t *testing.T) {
+	fx := newServiceFixture(t, nil)
+	fx.leadPartitions(0, 2)
+	require.Nil(t, fx.commit(t, fx.groupForPartition(0), "t", 5))
+	require.Equal(t, kerr.NotCoordinator, fx.commit(t, fx.groupForPartition(1), "t", 5))
+	_, e := fx.fetch(t, fx.groupForPartition(3), "t")
 	require.Equal(t, kerr.NotCoordinator, e)
-	require.Len(t, w.s.List(nil, nil), 2)
+	require.Len(t, fx.s.List(nil, nil), 2)
 }
 
-func TestGroupsComeBackWithLeadership(t *testing.T) {
+func TestOffsetsReloadAfterRegainingLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, nil)
-		w.lead(0, 1)
-		group := w.groupIn(0)
-		require.Nil(t, w.commit(t, group, "t", 5))
-		w.lead(1)
-		require.Equal(t, kerr.NotCoordinator, w.commit(t, group, "t", 6))
-		w.lead(0, 1)
+		fx := newServiceFixture(t, nil)
+		fx.leadPartitions(0, 1)
+		group := fx.groupForPartition(0)
+		require.Nil(t, fx.commit(t, group, "t", 5))
+		fx.leadPartitions(1)
+		require.Equal(t, kerr.NotCoordinator, fx.commit(t, group, "t", 6))
+		fx.leadPartitions(0, 1)
 		synctest.Wait()
-		at, e := w.fetch(t, group, "t")
+		committed, e := fx.fetch(t, group, "t")
 		require.Nil(t, e)
-		require.EqualValues(t, 5, at)
-		w.s.Close()
+		require.EqualValues(t, 5, committed)
+		fx.s.Close()
 	})
 }
 
-// TestWhatAnotherLeaderWroteIsSeen although this broker leads again when it hears of it.
-func TestWhatAnotherLeaderWroteIsSeen(t *testing.T) {
+// Leadership moves away and back between two metadata updates. The shard must load the other
+// leader's writes.
+func TestShardReloadsOnLeaderEpochChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, other := newWorld(t, nil), newWorld(t, nil)
-		other.logs = w.logs
-		w.lead(0)
-		group := w.groupIn(0)
-		require.Nil(t, w.commit(t, group, "t", 5))
-		other.lead(0)
+		fx, other := newServiceFixture(t, nil), newServiceFixture(t, nil)
+		other.logs = fx.logs
+		fx.leadPartitions(0)
+		group := fx.groupForPartition(0)
+		require.Nil(t, fx.commit(t, group, "t", 5))
+		other.leadPartitions(0)
 		synctest.Wait()
 		require.Nil(t, other.commit(t, group, "t", 6))
-		w.epoch = 2
-		w.lead(0)
+		fx.epoch = 2
+		fx.leadPartitions(0)
 		synctest.Wait()
-		at, e := w.fetch(t, group, "t")
+		committed, e := fx.fetch(t, group, "t")
 		require.Nil(t, e)
-		require.EqualValues(t, 6, at)
-		w.s.Close()
+		require.EqualValues(t, 6, committed)
+		fx.s.Close()
 		other.s.Close()
 	})
 }
 
-// TestAGroupThatCannotBeRecordedDisturbsNoOther: its partition of Topic goes on, with all that is not on disk.
-func TestAGroupThatCannotBeRecordedDisturbsNoOther(t *testing.T) {
+// Rejecting an oversized record must not reload the shard, which would lose other groups' in-memory
+// state.
+func TestOversizedSubscriptionDoesNotAffectOtherGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, nil)
-		w.lead(0)
-		w.logs[0].LimitBatches(1000)
+		fx := newServiceFixture(t, nil)
+		fx.leadPartitions(0)
+		fx.logs[0].LimitBatches(1000)
 		join := kmsg.NewPtrJoinGroupRequest()
-		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 4, w.groupIn(0), "consumer", 6000, 60000
+		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 4, fx.groupForPartition(0), "consumer", 6000, 60000
 		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
-		resp, e := Wait[*kmsg.JoinGroupResponse](t.Context(), w.s.JoinGroup(Client{}, join))
+		resp, e := Wait[*kmsg.JoinGroupResponse](t.Context(), fx.s.JoinGroup(Client{}, join))
 		require.Nil(t, e)
 		require.Equal(t, kerr.MemberIDRequired.Code, resp.ErrorCode)
 
-		beat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		beat.Group, beat.MemberID, beat.RebalanceTimeoutMillis = "x"+join.Group, "m", 1000
-		for w.s.PartitionFor(beat.Group) != 0 {
-			beat.Group += "x"
+		heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis = "x"+join.Group, "m", 1000
+		for fx.s.PartitionFor(heartbeat.Group) != 0 {
+			heartbeat.Group += "x"
 		}
-		beat.SubscribedTopicNames = make([]string, 1000)
-		for i := range beat.SubscribedTopicNames {
-			beat.SubscribedTopicNames[i] = strconv.Itoa(i)
+		heartbeat.SubscribedTopicNames = make([]string, 1000)
+		for i := range heartbeat.SubscribedTopicNames {
+			heartbeat.SubscribedTopicNames[i] = strconv.Itoa(i)
 		}
-		refused, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), w.s.ConsumerGroupHeartbeat(t.Context(), Client{}, beat))
+		rejected, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, heartbeat))
 		require.Nil(t, e)
-		require.Equal(t, kerr.UnknownServerError.Code, refused.ErrorCode)
+		require.Equal(t, kerr.UnknownServerError.Code, rejected.ErrorCode)
 
-		join.MemberID = resp.MemberID // which nothing but memory knows yet
-		resp, e = Wait[*kmsg.JoinGroupResponse](t.Context(), w.s.JoinGroup(Client{}, join))
+		join.MemberID = resp.MemberID // this pending member ID exists only in memory
+		resp, e = Wait[*kmsg.JoinGroupResponse](t.Context(), fx.s.JoinGroup(Client{}, join))
 		require.Nil(t, e)
 		require.Zero(t, resp.ErrorCode)
-		w.s.Close()
+		fx.s.Close()
 	})
 }
 
-func TestParkedJoinIsAnsweredWhenLeadershipGoes(t *testing.T) {
+func TestPendingJoinFailsOnLeadershipLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, map[string]string{})
-		w.lead(0)
-		group := w.groupIn(0)
+		fx := newServiceFixture(t, map[string]string{})
+		fx.leadPartitions(0)
+		group := fx.groupForPartition(0)
 		join := func(id string) *Call {
 			req := kmsg.NewPtrJoinGroupRequest()
 			req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = group, id, "consumer", 6000, 60000
 			req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
-			return w.s.JoinGroup(Client{}, req)
+			return fx.s.JoinGroup(Client{}, req)
 		}
 		first, e := Wait[*kmsg.JoinGroupResponse](t.Context(), join(""))
 		require.Nil(t, e)
@@ -185,152 +187,155 @@ func TestParkedJoinIsAnsweredWhenLeadershipGoes(t *testing.T) {
 		second := join("")
 		synctest.Wait()
 		_, _, ready := second.Ready()
-		require.False(t, ready, "it waits for the first to rejoin")
-		w.lead()
+		require.False(t, ready, "the second join must wait for the first member to rejoin")
+		fx.leadPartitions()
 		_, e = Wait[*kmsg.JoinGroupResponse](t.Context(), second)
 		require.Equal(t, kerr.NotCoordinator, e)
 	})
 }
 
-func TestOffsetsOfDeletedTopicsGo(t *testing.T) {
+func TestTopicDeletionRemovesOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, nil)
-		w.lead(0, 1, 2, 3)
+		fx := newServiceFixture(t, nil)
+		fx.leadPartitions(0, 1, 2, 3)
 		for p := range int32(4) {
-			require.Nil(t, w.commit(t, w.groupIn(p), "t", 5))
-			require.Nil(t, w.commit(t, w.groupIn(p), "u", 6))
+			require.Nil(t, fx.commit(t, fx.groupForPartition(p), "t", 5))
+			require.Nil(t, fx.commit(t, fx.groupForPartition(p), "u", 6))
 		}
 		deleted := &metadata.Topic{ID: metadata.UUID{9}, Name: "t"}
-		w.s.Apply(metadata.Empty(""), &metadata.Delta{DeletedTopics: map[metadata.UUID]*metadata.Topic{deleted.ID: deleted}})
+		fx.s.Apply(metadata.Empty(""), &metadata.Delta{DeletedTopics: map[metadata.UUID]*metadata.Topic{deleted.ID: deleted}})
 		synctest.Wait()
 		for p := range int32(4) {
-			at, e := w.fetch(t, w.groupIn(p), "t")
+			committed, e := fx.fetch(t, fx.groupForPartition(p), "t")
 			require.Nil(t, e)
-			require.EqualValues(t, -1, at)
-			at, e = w.fetch(t, w.groupIn(p), "u")
+			require.EqualValues(t, -1, committed)
+			committed, e = fx.fetch(t, fx.groupForPartition(p), "u")
 			require.Nil(t, e)
-			require.EqualValues(t, 6, at)
+			require.EqualValues(t, 6, committed)
 		}
-		w.s.Close()
+		fx.s.Close()
 	})
 }
 
-// Offsets of old clients do not say which topic of a name they are of: they must not wait for the next one.
-func TestATopicIsDeletedWhileItsOffsetsAreOutOfReach(t *testing.T) {
-	for _, shortage := range []bool{true, false} {
+// Offsets from old clients have no topic ID, so they must be removed or they would apply to a
+// recreated topic.
+func TestTopicDeletionRemovesOffsetsAfterShardRecovers(t *testing.T) {
+	for _, underMinISR := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, nil)
-			w.lead(0)
-			group := w.groupIn(0)
-			require.Nil(t, w.commit(t, group, "t", 5))
-			require.Nil(t, w.commit(t, group, "again", 5))
-			if shortage {
-				w.logs[0].RefuseWrites(coordinator.ErrUnavailable)
-			} else { // they are loaded
-				w.lead()
-				w.lead(0)
+			fx := newServiceFixture(t, nil)
+			fx.leadPartitions(0)
+			group := fx.groupForPartition(0)
+			require.Nil(t, fx.commit(t, group, "t", 5))
+			require.Nil(t, fx.commit(t, group, "again", 5))
+			if underMinISR {
+				fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+			} else { // delete the topics while the shard is loading
+				fx.leadPartitions()
+				fx.leadPartitions(0)
 			}
-			w.s.Apply(metadata.Empty(""), &metadata.Delta{DeletedTopics: map[metadata.UUID]*metadata.Topic{
+			fx.s.Apply(metadata.Empty(""), &metadata.Delta{DeletedTopics: map[metadata.UUID]*metadata.Topic{
 				{9}: {ID: metadata.UUID{9}, Name: "t"}, {10}: {ID: metadata.UUID{10}, Name: "again"},
 			}})
 			synctest.Wait()
-			w.logs[0].RefuseWrites(nil)
-			require.Nil(t, w.commit(t, group, "again", 7), "of the next topic of that name")
+			fx.logs[0].RefuseWrites(nil)
+			require.Nil(t, fx.commit(t, group, "again", 7), "commit for the recreated topic")
 			time.Sleep(time.Minute)
 			for topic, want := range map[string]int64{"t": -1, "again": 7} {
-				at, e := w.fetch(t, group, topic)
+				committed, e := fx.fetch(t, group, topic)
 				require.Nil(t, e)
-				require.Equal(t, want, at, topic)
+				require.Equal(t, want, committed, topic)
 			}
-			w.s.Close()
+			fx.s.Close()
 		})
 	}
 }
 
-// A group asks once for the topics of its patterns. The answer has to come although it cannot be written at first.
-func TestNewTopicsOfAPatternOutliveAShortageOfReplicas(t *testing.T) {
+// A group requests each regex refresh only once, so the result must be retried if the log rejects
+// writes.
+func TestRegexRefreshRetriesWhileUnderMinISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, nil)
-		w.lead(0)
+		fx := newServiceFixture(t, nil)
+		fx.leadPartitions(0)
 		topics := newFakeTopics(1, map[string]int32{"a1": 1})
-		w.s.settings.Topics = func() Topics { return topics }
-		w.lead()
-		w.lead(0)
+		fx.s.settings.Topics = func() Topics { return topics }
+		fx.leadPartitions()
+		fx.leadPartitions(0)
 		synctest.Wait()
 		pattern := "a.*"
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = w.groupIn(0), "m", 1000, &pattern
-		has := 0
-		beat := func() {
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = fx.groupForPartition(0), "m", 1000, &pattern
+		assignedTopics := 0
+		heartbeat := func() {
 			time.Sleep(2 * time.Second)
-			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), w.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req))
+			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req))
 			require.Nil(t, e)
 			require.Zero(t, resp.ErrorCode)
 			req.MemberEpoch, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = resp.MemberEpoch, -1, nil
 			if resp.Assignment != nil {
-				has = len(resp.Assignment.Topics)
+				assignedTopics = len(resp.Assignment.Topics)
 			}
 		}
-		beat()
-		require.Equal(t, 1, has)
+		heartbeat()
+		require.Equal(t, 1, assignedTopics)
 		topics = newFakeTopics(2, map[string]int32{"a1": 1, "a2": 1})
-		w.s.refreshing.Lock() // others' patterns come first
-		beat()
-		w.logs[0].RefuseWrites(coordinator.ErrUnavailable)
-		w.s.refreshing.Unlock()
+		fx.s.refreshMu.Lock() // simulate another group's refresh in progress
+		heartbeat()
+		fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+		fx.s.refreshMu.Unlock()
 		synctest.Wait()
-		w.logs[0].RefuseWrites(nil)
-		beat()
-		beat()
-		require.Equal(t, 2, has)
-		w.s.Close()
+		fx.logs[0].RefuseWrites(nil)
+		heartbeat()
+		heartbeat()
+		require.Equal(t, 2, assignedTopics)
+		fx.s.Close()
 	})
 }
 
-func TestTooFewReplicasRefuseWritesOnly(t *testing.T) {
-	w := newWorld(t, nil)
-	w.lead(0)
-	group := w.groupIn(0)
-	require.Nil(t, w.commit(t, group, "t", 5))
-	w.logs[0].RefuseWrites(coordinator.ErrUnavailable)
-	require.Equal(t, kerr.CoordinatorNotAvailable, w.commit(t, group, "t", 6))
-	at, e := w.fetch(t, group, "t")
+func TestUnderMinISRRejectsCommitsButServesFetches(t *testing.T) {
+	fx := newServiceFixture(t, nil)
+	fx.leadPartitions(0)
+	group := fx.groupForPartition(0)
+	require.Nil(t, fx.commit(t, group, "t", 5))
+	fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+	require.Equal(t, kerr.CoordinatorNotAvailable, fx.commit(t, group, "t", 6))
+	committed, e := fx.fetch(t, group, "t")
 	require.Nil(t, e)
-	require.EqualValues(t, 5, at)
+	require.EqualValues(t, 5, committed)
 }
 
-// Heartbeats of the consumer protocol may write. Members are not silent because nobody could hear them.
-func TestMembersOutliveAShortageOfReplicas(t *testing.T) {
+// Consumer heartbeats may write, so they fail while the log is unavailable. That must not expire
+// the members' sessions.
+func TestSessionsDoNotExpireWhileUnderMinISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, nil)
-		w.lead(0)
+		fx := newServiceFixture(t, nil)
+		fx.leadPartitions(0)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = w.groupIn(0), "m", 1000, []string{"t"}
-		beat := func() *kerr.Error {
-			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), w.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req))
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = fx.groupForPartition(0), "m", 1000, []string{"t"}
+		heartbeat := func() *kerr.Error {
+			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req))
 			if e == nil {
 				require.Zero(t, resp.ErrorCode)
 				req.MemberEpoch, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = resp.MemberEpoch, -1, nil
 			}
 			return e
 		}
-		require.Nil(t, beat())
-		w.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+		require.Nil(t, heartbeat())
+		fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
 		for range 12 {
 			time.Sleep(5 * time.Second)
-			require.Equal(t, kerr.CoordinatorNotAvailable, beat())
+			require.Equal(t, kerr.CoordinatorNotAvailable, heartbeat())
 		}
-		w.logs[0].RefuseWrites(nil)
+		fx.logs[0].RefuseWrites(nil)
 		time.Sleep(time.Second)
-		require.Nil(t, beat())
-		w.s.Close()
+		require.Nil(t, heartbeat())
+		fx.s.Close()
 	})
 }
 
-func TestClosedServiceStaysClosed(t *testing.T) {
-	w := newWorld(t, nil)
-	w.lead(0)
-	w.s.Close()
-	w.lead(0)
-	require.Equal(t, kerr.NotCoordinator, w.commit(t, w.groupIn(0), "t", 5))
+func TestClosedServiceIgnoresLeadershipChanges(t *testing.T) {
+	fx := newServiceFixture(t, nil)
+	fx.leadPartitions(0)
+	fx.s.Close()
+	fx.leadPartitions(0)
+	require.Equal(t, kerr.NotCoordinator, fx.commit(t, fx.groupForPartition(0), "t", 5))
 }

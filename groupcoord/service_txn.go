@@ -6,11 +6,11 @@ import (
 	"minikafka/coordinator"
 )
 
-// Producer is whose transaction an offset commit belongs to.
+// Producer identifies the transactional producer of an offset commit.
 type Producer = coordinator.Producer
 
-// TxnOffsetCommit is Machine.OffsetCommit in a producer's transaction. When the producer may not write, the call's error is
-// the log's.
+// TxnOffsetCommit submits [Machine.OffsetCommit] as part of a producer's transaction. If the log
+// rejects the producer, the call fails with the log's error.
 func (s *Service) TxnOffsetCommit(p Producer, c *Commit) *Call {
 	sh, ok := s.shards.For(c.Group)
 	if !ok {
@@ -21,7 +21,7 @@ func (s *Service) TxnOffsetCommit(p Producer, c *Commit) *Call {
 	})
 }
 
-// EndTransaction writes a transaction's marker on a partition of Topic.
+// EndTransaction writes a transaction marker to a __consumer_offsets partition.
 func (s *Service) EndTransaction(partition int32, marker coordinator.Marker) *Call {
 	sh, ok := s.shards.Of(partition)
 	if !ok {

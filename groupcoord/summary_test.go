@@ -6,17 +6,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestASummaryTakesNoMoreThanItsRoom(t *testing.T) {
-	w := newWorld(t, nil)
-	w.lead(0, 1, 2) // of another group we know nothing
-	groups := []string{w.groupIn(0), w.groupIn(1), w.groupIn(2)}
+func TestSummaryOmitsGroupsAboveEntryLimit(t *testing.T) {
+	fx := newServiceFixture(t, nil)
+	fx.leadPartitions(0, 1, 2) // partition 3 is led by another broker
+	groups := []string{fx.groupForPartition(0), fx.groupForPartition(1), fx.groupForPartition(2)}
 	for i, g := range groups {
-		require.Nil(t, w.commit(t, g, "t", int64(i)))
+		require.Nil(t, fx.commit(t, g, "t", int64(i)))
 	}
-	require.Nil(t, w.commit(t, groups[0], "u", 7))
+	require.Nil(t, fx.commit(t, groups[0], "u", 7))
 
-	const each = 2 // a group and its offset
-	s := w.s.Summary(t.Context(), 3*each+1)
+	const entriesPerGroup = 2 // one entry for the group and one for its offset
+	s := fx.s.Summary(t.Context(), 3*entriesPerGroup+1)
 	require.False(t, s.Crowded())
 	require.Equal(t, map[string]int{"Empty": 3}, s.States)
 	require.Len(t, s.Groups, 3)
@@ -28,7 +28,7 @@ func TestASummaryTakesNoMoreThanItsRoom(t *testing.T) {
 		}
 	}
 
-	s = w.s.Summary(t.Context(), 3*each)
+	s = fx.s.Summary(t.Context(), 3*entriesPerGroup)
 	require.True(t, s.Crowded())
 	require.Equal(t, map[string]int{"Empty": 3}, s.States)
 	require.Empty(t, s.Groups)

@@ -1,17 +1,17 @@
 package groupcoord
 
-// timerKind says what a deadline is for.
+// timerKind identifies the type of a group or member timeout.
 type timerKind int8
 
 const (
-	sessionTimer   timerKind = iota // of a member, or of one that was only given an id
-	joinTimer                       // of a group's join phase
-	syncTimer                       // of a group's sync phase
-	rebalanceTimer                  // of a member of a consumer group that has to give partitions up
+	sessionTimer   timerKind = iota // session timeout of a member or pending member
+	joinTimer                       // timeout for JoinGroup requests during a rebalance
+	syncTimer                       // timeout for SyncGroup requests during a rebalance
+	rebalanceTimer                  // timeout for a consumer group member to revoke partitions
 )
 
-// timer names a deadline.
-type timer struct {
+// timerKey identifies a deadline by its kind, group ID and member ID.
+type timerKey struct {
 	kind          timerKind
 	group, member string
 }

@@ -6,20 +6,21 @@ import (
 	"minikafka/metadata"
 )
 
-// imageTopics are the Topics of a metadata image.
+// imageTopics implements Topics on top of a metadata image.
 type imageTopics struct {
 	image   *metadata.Image
 	version int64
 }
 
-// next are those of the image after this one. Each new version has every consumer group look at all its topics again. Leaders and replicas do
-// not raise it: they change a lot while a broker restarts, and no TopicInfo has them.
-func (i *imageTopics) next(image *metadata.Image, delta *metadata.Delta) *imageTopics {
+// withImage returns the snapshot for the next metadata image. A new version makes every consumer
+// group rehash its topics, so leader and replica changes, which are frequent during broker restarts
+// and not part of TopicInfo, do not bump it.
+func (i *imageTopics) withImage(image *metadata.Image, delta *metadata.Delta) *imageTopics {
 	changed := len(delta.DeletedTopics) > 0
 	for id, t := range delta.Topics {
-		was, _ := i.ByID(id)
-		is, _ := topicInfo(t)
-		changed = changed || was != is
+		before, _ := i.ByID(id)
+		after, _ := topicInfo(t)
+		changed = changed || before != after
 	}
 	if !changed {
 		return &imageTopics{image, i.version}
@@ -34,18 +35,18 @@ func topicInfo(t *metadata.Topic) (TopicInfo, bool) {
 	return TopicInfo{Name: t.Name, ID: t.ID, Partitions: int32(len(t.Partitions))}, true
 }
 
-// Version is the offset of the image in which a TopicInfo last changed.
+// Version returns the metadata offset of the image in which a TopicInfo last changed.
 func (i *imageTopics) Version() int64 { return i.version }
 
-// ByName is Topics.ByName.
+// ByName implements Topics.
 func (i *imageTopics) ByName(name string) (TopicInfo, bool) {
 	return topicInfo(i.image.TopicByName(name))
 }
 
-// ByID is Topics.ByID.
+// ByID implements Topics.
 func (i *imageTopics) ByID(id UUID) (TopicInfo, bool) { return topicInfo(i.image.TopicByID(id)) }
 
-// All is Topics.All.
+// All implements Topics.
 func (i *imageTopics) All() iter.Seq[TopicInfo] {
 	return func(yield func(TopicInfo) bool) {
 		for t := range i.image.Topics() {

@@ -1,0 +1,284 @@
+package groupcoord
+
+import (
+	"container/heap"
+	"slices"
+)
+
+// This file implements the uniform assignor for members with different subscriptions. A move chain
+// passes a partition from member u to v, possibly one of another topic from v to w, and so on. The
+// assignment is as balanced as the subscriptions allow when no chain leads from a member with n
+// partitions to a member with n-2 or fewer. Each step picks the chain that takes the fewest
+// partitions from their previous owners.
+
+// subscribersByTopic returns the member indexes subscribed to each topic.
+func (u *uniformBuilder) subscribersByTopic() [][]int {
+	subscribers := make([][]int, len(u.topicIDs))
+	for i := range u.members {
+		for _, id := range u.members[i].Subscribed {
+			t := u.topicIndex[id]
+			subscribers[t] = append(subscribers[t], i)
+		}
+	}
+	return subscribers
+}
+
+// memberLoadHeap is a min-heap of members ordered by partition count.
+type memberLoadHeap struct {
+	u       *uniformBuilder
+	members []int
+}
+
+func (h *memberLoadHeap) Len() int { return len(h.members) }
+func (h *memberLoadHeap) Less(i, j int) bool {
+	a, b := h.members[i], h.members[j]
+	if x, y := len(h.u.assigned[a]), len(h.u.assigned[b]); x != y {
+		return x < y
+	}
+	return a < b
+}
+func (h *memberLoadHeap) Swap(i, j int) { h.members[i], h.members[j] = h.members[j], h.members[i] }
+func (h *memberLoadHeap) Push(any)      {}
+func (h *memberLoadHeap) Pop() any      { return nil }
+
+// assignToLeastLoaded gives each unassigned partition to its least loaded subscriber. Topics with
+// the fewest subscribers go first because they are the most constrained.
+func (u *uniformBuilder) assignToLeastLoaded() {
+	subscribers := u.subscribersByTopic()
+	order := make([]int, len(u.topicIDs))
+	for t := range order {
+		order[t] = t
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return len(subscribers[a]) - len(subscribers[b]) })
+	for _, t := range order {
+		if !slices.Contains(u.hasOwner[t], false) {
+			continue
+		}
+		h := &memberLoadHeap{u, slices.Clone(subscribers[t])}
+		heap.Init(h)
+		for p, taken := range u.hasOwner[t] {
+			if !taken {
+				u.assignPartition(h.members[0], packPartition(t, int32(p)).asNew())
+				heap.Fix(h, 0)
+			}
+		}
+	}
+}
+
+func (u *uniformBuilder) assignPartition(member int, s packedPartition) {
+	index, _ := slices.BinarySearch(u.assigned[member], s)
+	u.assigned[member] = slices.Insert(u.assigned[member], index, s)
+	u.unchanged[member] = false
+}
+
+// balanceGreedily moves partitions directly from heavily to lightly loaded members while the
+// imbalance is too large for the chain search to fix quickly. It does nothing for small groups.
+func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
+	const steps = 10_000_000 // search budget; each step takes a few nanoseconds
+	search, load := 1+len(u.topicIDs), make([]int, len(u.members))
+	for i := range u.assigned {
+		load[i] = len(u.assigned[i])
+		search += load[i]
+	}
+	for t := range subscribers {
+		search += len(subscribers[t])
+	}
+	minGap := 2 + steps/(search*len(u.members))
+	if slices.Max(load)-slices.Min(load) < minGap {
+		return
+	}
+	for _, donor := range slices.SortedFunc(slices.Values(u.memberIndexes()), func(a, b int) int { return load[b] - load[a] }) {
+		packed := interleaveTopics(slices.Clone(u.assigned[donor]))
+		// Move newly assigned partitions first.
+		slices.SortStableFunc(packed, func(a, b packedPartition) int { return int(b&1) - int(a&1) })
+		retained := packed[:0]
+		for _, s := range packed {
+			to := slices.MinFunc(subscribers[s.topic()], func(a, b int) int { return load[a] - load[b] })
+			if load[donor]-load[to] < minGap {
+				retained = append(retained, s)
+				continue
+			}
+			load[donor]--
+			load[to]++
+			u.assigned[to] = append(u.assigned[to], u.repackForOwner(to, s))
+			u.unchanged[donor], u.unchanged[to] = false, false
+		}
+		u.assigned[donor] = retained
+	}
+	for i := range u.assigned {
+		slices.Sort(u.assigned[i])
+	}
+}
+
+func (u *uniformBuilder) memberIndexes() []int {
+	all := make([]int, len(u.members))
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}
+
+// repackForOwner returns s with the "new" flag set unless the member owned the partition before.
+func (u *uniformBuilder) repackForOwner(member int, s packedPartition) packedPartition {
+	s = packPartition(s.topic(), s.partition())
+	if u.previouslyOwned(member, s) {
+		return s
+	}
+	return s.asNew()
+}
+
+// balance moves partitions along chains until no chain improves the balance.
+func (u *uniformBuilder) balance() {
+	c := &moveChainSearch{u: u, subscribers: u.subscribersByTopic(), done: make([]bool, len(u.members))}
+	u.balanceGreedily(c.subscribers)
+	c.reset()
+	for {
+		maxLoad := -1
+		for i := range u.assigned {
+			if !c.done[i] {
+				maxLoad = max(maxLoad, len(u.assigned[i]))
+			}
+		}
+		if maxLoad < 0 {
+			return
+		}
+		if end := c.search(maxLoad); end >= 0 {
+			c.applyChain(end)
+			continue
+		}
+		for i := range c.cost { // no member reachable from the most loaded members can accept more
+			if i < len(u.members) && c.cost[i] >= 0 {
+				c.done[i] = true
+			}
+		}
+	}
+}
+
+// moveChainSearch finds the cheapest chain of partition moves with a 0-1 breadth-first search. The
+// nodes are the members followed by the topics. A member has edges to the topics of its partitions,
+// and a topic has edges to its subscribers.
+type moveChainSearch struct {
+	u           *uniformBuilder
+	subscribers [][]int
+	done        []bool // by member: no chain from this member improves the balance
+	cost        []int  // by node: partitions taken from previous owners, or -1 if unreached
+	from        []int  // by node: predecessor on the chain, or -1
+	seen        []bool // by node: already visited
+}
+
+func (c *moveChainSearch) reset() {
+	n := len(c.u.members) + len(c.u.topicIDs)
+	c.cost, c.from, c.seen = make([]int, n), make([]int, n), make([]bool, n)
+}
+
+// search returns the last member of a chain from a member with maxLoad partitions to one with at
+// least two fewer. If there is none, it returns -1 and leaves cost set for every reachable node.
+func (c *moveChainSearch) search(maxLoad int) int {
+	clear(c.seen)
+	current, next := []int{}, []int{} // queues for the current cost and for cost+1
+	for n := range c.cost {
+		c.cost[n], c.from[n] = -1, -1
+		if n < len(c.u.members) && !c.done[n] && len(c.u.assigned[n]) == maxLoad {
+			c.cost[n] = 0
+			current = append(current, n)
+		}
+	}
+	best := -1
+	for cost := 0; len(current) > 0; cost++ {
+		for len(current) > 0 {
+			n := current[0]
+			current = current[1:]
+			if c.seen[n] || c.cost[n] != cost {
+				continue
+			}
+			c.seen[n] = true
+			if n < len(c.u.members) {
+				if load := len(c.u.assigned[n]); load <= maxLoad-2 && (best < 0 || load < len(c.u.assigned[best])) {
+					best = n
+				}
+				current, next = c.visitMember(n, current, next)
+			} else {
+				current = c.visitTopic(n, current)
+			}
+		}
+		if best >= 0 {
+			return best
+		}
+		current, next = next, nil
+	}
+	return -1
+}
+
+// visitMember enqueues the topics of which a member has partitions.
+func (c *moveChainSearch) visitMember(member int, current, next []int) (_, _ []int) {
+	packed := c.u.assigned[member]
+	for from := 0; from < len(packed); {
+		to, edgeCost := from, 1
+		for ; to < len(packed) && packed[to].topic() == packed[from].topic(); to++ {
+			if packed[to].isNew() {
+				edgeCost = 0
+			}
+		}
+		node := len(c.u.members) + packed[from].topic()
+		if cost := c.cost[member] + edgeCost; c.cost[node] < 0 || cost < c.cost[node] {
+			c.cost[node], c.from[node] = cost, member
+			if edgeCost == 0 {
+				current = append(current, node)
+			} else {
+				next = append(next, node)
+			}
+		}
+		from = to
+	}
+	return current, next
+}
+
+// visitTopic enqueues a topic's subscribers.
+func (c *moveChainSearch) visitTopic(node int, current []int) []int {
+	for _, member := range c.subscribers[node-len(c.u.members)] {
+		if !c.done[member] && (c.cost[member] < 0 || c.cost[node] < c.cost[member]) {
+			c.cost[member], c.from[member] = c.cost[node], node
+			current = append(current, member)
+		}
+	}
+	return current
+}
+
+// applyChain moves one partition along each link of the chain that ends at member end.
+func (c *moveChainSearch) applyChain(end int) {
+	for c.from[end] >= 0 {
+		topic := c.from[end]
+		donor := c.from[topic]
+		c.u.movePartition(donor, end, topic-len(c.u.members))
+		end = donor
+	}
+}
+
+// movePartition moves one partition of a topic. It prefers a partition that the receiver owned
+// before, then one that is new to the donor.
+func (u *uniformBuilder) movePartition(donor, receiver, topic int) {
+	from, _ := slices.BinarySearch(u.assigned[donor], packPartition(topic, 0))
+	choice, rank := -1, -1
+	for i := from; i < len(u.assigned[donor]) && u.assigned[donor][i].topic() == topic; i++ {
+		r := 0
+		switch s := u.assigned[donor][i]; {
+		case u.previouslyOwned(receiver, s):
+			r = 2
+		case s.isNew():
+			r = 1
+		}
+		if r >= rank {
+			choice, rank = i, r
+		}
+	}
+	s := u.repackForOwner(receiver, u.assigned[donor][choice])
+	u.assigned[donor] = slices.Delete(u.assigned[donor], choice, choice+1)
+	u.unchanged[donor] = false
+	u.assignPartition(receiver, s)
+}
+
+// previouslyOwned reports whether a partition is in the member's previous target assignment.
+func (u *uniformBuilder) previouslyOwned(member int, s packedPartition) bool {
+	_, found := slices.BinarySearch(u.members[member].Target[u.topicIDs[s.topic()]], s.partition())
+	return found
+}

@@ -1,0 +1,325 @@
+package groupcoord
+
+import (
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/coordinator"
+)
+
+// JoinGroup versions that changed the coordinator's behavior.
+const (
+	memberIDRequiredVersion = 4 // a new dynamic member first gets MEMBER_ID_REQUIRED (KIP-394)
+	skipAssignmentVersion   = 9 // a rejoining static leader gets SkipAssignment (KIP-814)
+)
+
+// joinContext bundles a JoinGroup request with its sender and reply token.
+type joinContext struct {
+	from      coordinator.Token
+	client    Client
+	req       *kmsg.JoinGroupRequest
+	protocols []supportedProtocol
+}
+
+// JoinGroup replies with a *kmsg.JoinGroupResponse, deferring the reply until the join phase
+// completes. It retains the request's byte slices.
+func (m *Machine) JoinGroup(now time.Time, from coordinator.Token, c Client, req *kmsg.JoinGroupRequest) coordinator.Outcome {
+	return m.runEvent(now, func() { m.joinGroup(joinContext{from, c, req, uniqueProtocols(req)}) })
+}
+
+// CheckJoin validates the group ID and session timeout of a JoinGroup request.
+func (s *Settings) CheckJoin(req *kmsg.JoinGroupRequest) *kerr.Error {
+	session := millisToDuration(req.SessionTimeoutMillis)
+	switch {
+	case req.Group == "":
+		return kerr.InvalidGroupID
+	case session < s.MinSessionTimeout || session > s.MaxSessionTimeout:
+		return kerr.InvalidSessionTimeout
+	}
+	return nil
+}
+
+// JoinError returns a JoinGroup response with the given error.
+func JoinError(memberID string, e *kerr.Error) *kmsg.JoinGroupResponse {
+	resp := kmsg.NewPtrJoinGroupResponse()
+	resp.ErrorCode, resp.MemberID, resp.Generation = errorCode(e), memberID, -1
+	return resp
+}
+
+func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
+	list, seen := make([]supportedProtocol, 0, len(req.Protocols)), make(map[string]bool, len(req.Protocols))
+	for _, p := range req.Protocols {
+		if !seen[p.Name] {
+			seen[p.Name] = true
+			list = append(list, supportedProtocol{p.Name, p.Metadata})
+		}
+	}
+	return list
+}
+
+func (m *Machine) joinGroup(j joinContext) {
+	id := j.req.MemberID
+	if protocolBytes(j.protocols) > batchLimitMultiplier*m.settings.MaxBatchBytes() {
+		// The metadata is far too large for the group's record, which stores one protocol per
+		// member. Apache Kafka accepts the join and returns the same error when it persists the
+		// group.
+		m.reply(j.from, JoinError(id, kerr.UnknownServerError))
+		return
+	}
+	if e := m.reserveMemberMemory(j.req.Group, classicMemberBytes(j.req.ProtocolType, j.protocols), m.chargedMemberBytes(j.req.Group, id)); e != nil {
+		m.reply(j.from, JoinError(id, e))
+		return
+	}
+	if c := m.findConsumerGroup(j.req.Group); c != nil && !c.isEmpty() {
+		m.joinConsumerGroup(c, j)
+		return
+	} else if c != nil && id == "" {
+		m.dropGroup(c.id)
+	}
+	g := m.findClassicGroup(j.req.Group)
+	isNew, records := g == nil, len(m.out.Records)
+	if isNew {
+		if id != "" {
+			m.reply(j.from, JoinError(id, kerr.UnknownMemberID))
+			return
+		}
+		g = newClassicGroup(j.req.Group, m.nowMs())
+		m.groups[g.id] = g
+	}
+	switch {
+	case !m.acceptsJoiningMember(g, id):
+		g.removeMembers(id)
+		m.reply(j.from, JoinError("", kerr.GroupMaxSizeReached))
+		m.maybeCompleteJoin(g)
+	case !g.supportsProtocols(j.req.ProtocolType, j.protocols):
+		m.reply(j.from, JoinError(id, kerr.InconsistentGroupProtocol))
+	case id == "":
+		m.joinNewMember(g, j)
+	default:
+		m.joinExistingMember(g, j)
+	}
+	if isNew && len(m.out.Records) == records {
+		m.appendRecord(newClassicGroupRecord(g))
+	}
+}
+
+func (m *Machine) acceptsJoiningMember(g *classicGroup, id string) bool {
+	known := g.byID[id]
+	switch g.state {
+	case PreparingRebalance:
+		return known != nil && known.joinToken != 0 || g.joined < m.settings.MaxSize
+	case CompletingRebalance, Stable:
+		return known != nil || len(g.members) < m.settings.MaxSize
+	case Empty, Dead:
+	}
+	return true
+}
+
+// generateMemberID returns a new member ID prefixed with a client ID or instance ID. The prefix is
+// truncated so that the result fits in a protocol string.
+func (m *Machine) generateMemberID(prefix string) string {
+	random := "-" + m.settings.NewMemberID()
+	return prefix[:min(len(prefix), math.MaxInt16-len(random))] + random
+}
+
+// joinNewMember handles a JoinGroup without a member ID.
+func (m *Machine) joinNewMember(g *classicGroup, j joinContext) {
+	if instance := j.req.InstanceID; instance != nil {
+		id := m.generateMemberID(*instance)
+		if old, known := g.staticMembers[*instance]; known {
+			m.replaceStaticMember(g, j, old, id)
+			return
+		}
+		m.addMember(g, j, id)
+		return
+	}
+	id := m.generateMemberID(j.client.ID)
+	if j.req.Version < memberIDRequiredVersion {
+		m.addMember(g, j, id)
+		return
+	}
+	p := &pendingMember{}
+	g.pending[id] = p
+	m.timers.Set(&p.session, m.now.Add(millisToDuration(j.req.SessionTimeoutMillis)), timerKey{sessionTimer, g.id, id})
+	m.reply(j.from, JoinError(id, kerr.MemberIDRequired))
+}
+
+// joinExistingMember handles a JoinGroup with a member ID.
+func (m *Machine) joinExistingMember(g *classicGroup, j joinContext) {
+	id := j.req.MemberID
+	if g.pending[id] != nil && j.req.InstanceID == nil {
+		m.addMember(g, j, id)
+		return
+	}
+	if e := g.validateMember(id, j.req.InstanceID); e != nil {
+		m.reply(j.from, JoinError(id, e))
+		return
+	}
+	member := g.byID[id]
+	switch {
+	case g.state == PreparingRebalance:
+		m.rejoinMember(g, member, j, "member rejoined")
+	case g.state == CompletingRebalance && member.hasSameProtocols(j.protocols):
+		m.reply(j.from, g.joinResponse(member, g.leader == id))
+	case g.state == CompletingRebalance:
+		m.rejoinMember(g, member, j, "member metadata changed")
+	case g.state == Stable && g.leader == id:
+		m.rejoinMember(g, member, j, "leader rejoined")
+	case g.state == Stable && !member.hasSameProtocols(j.protocols):
+		m.rejoinMember(g, member, j, "member metadata changed")
+	case g.state == Stable:
+		m.reply(j.from, g.joinResponse(member, false))
+	default:
+		m.reply(j.from, JoinError(id, kerr.UnknownMemberID))
+	}
+}
+
+// validateMember checks a request's instance ID, if any, and then its member ID.
+func (g *classicGroup) validateMember(id string, instance *string) *kerr.Error {
+	if instance != nil {
+		known, ok := g.staticMembers[*instance]
+		switch {
+		case !ok:
+			return kerr.UnknownMemberID
+		case known != id:
+			return kerr.FencedInstanceID
+		}
+	}
+	if g.byID[id] == nil {
+		return kerr.UnknownMemberID
+	}
+	return nil
+}
+
+// joinResponse returns the JoinGroup response for the current generation. Only the leader's
+// response lists the members.
+func (g *classicGroup) joinResponse(member *classicMember, withMembers bool) *kmsg.JoinGroupResponse {
+	resp := kmsg.NewPtrJoinGroupResponse()
+	resp.MemberID, resp.Generation, resp.LeaderID = member.id, g.generation, g.leader
+	resp.Protocol = g.protocol
+	if g.protocolType != "" {
+		resp.ProtocolType = &g.protocolType
+	}
+	if !withMembers {
+		return resp
+	}
+	for _, other := range g.members {
+		r := kmsg.NewJoinGroupResponseMember()
+		r.MemberID, r.InstanceID, r.ProtocolMetadata = other.id, other.instanceID, other.metadata(*g.protocol)
+		resp.Members = append(resp.Members, r)
+	}
+	return resp
+}
+
+// addMember adds a member to the group, defers its JoinGroup response and triggers a rebalance.
+func (m *Machine) addMember(g *classicGroup, j joinContext, id string) {
+	member := &classicMember{
+		id: id, instanceID: j.req.InstanceID, clientID: j.client.ID, clientHost: j.client.Host,
+		rebalanceTimeout: j.rebalanceTimeout(), sessionTimeout: millisToDuration(j.req.SessionTimeoutMillis),
+		protocols: j.protocols, isNew: true, joinToken: j.from,
+	}
+	if g.state == PreparingRebalance && g.previous == Empty {
+		g.newMemberAdded = true
+	}
+	if len(g.members) == 0 {
+		g.protocolType = j.req.ProtocolType
+	}
+	if p := g.pending[id]; p != nil {
+		member.session = p.session
+	}
+	g.addMember(member)
+	m.scheduleSessionTimeout(g, member, newMemberJoinTimeout)
+	m.rebalanceOrCompleteJoin(g, "member "+id+" joined")
+}
+
+func (j joinContext) rebalanceTimeout() time.Duration {
+	if j.req.Version < 1 {
+		return millisToDuration(j.req.SessionTimeoutMillis)
+	}
+	return millisToDuration(j.req.RebalanceTimeoutMillis)
+}
+
+// rejoinMember updates an existing member, defers its JoinGroup response and triggers a rebalance.
+func (m *Machine) rejoinMember(g *classicGroup, member *classicMember, j joinContext, reason string) {
+	m.updateClassicMember(g, member, j)
+	m.rebalanceOrCompleteJoin(g, reason)
+}
+
+func (m *Machine) updateClassicMember(g *classicGroup, member *classicMember, j joinContext) {
+	g.countProtocols(member, -1)
+	member.protocols = j.protocols
+	g.countProtocols(member, 1)
+	member.rebalanceTimeout, member.sessionTimeout = j.rebalanceTimeout(), millisToDuration(j.req.SessionTimeoutMillis)
+	if member.joinToken != 0 {
+		m.reply(member.joinToken, JoinError(member.id, kerr.RebalanceInProgress))
+	}
+	g.setAwaitingJoin(member, j.from)
+}
+
+// replaceStaticMember gives a static member a new member ID, fencing the client that uses the old
+// ID (KIP-345).
+func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id string) {
+	oldLeader := g.leader
+	member := g.byID[oldID]
+	if g.state == Stable && g.protocol != nil && !m.staticReplacementFits(g, j, member, id) {
+		m.reply(j.from, JoinError("", kerr.UnknownServerError))
+		return
+	}
+	if member.joinToken != 0 {
+		m.reply(member.joinToken, JoinError(oldID, kerr.FencedInstanceID))
+		g.setAwaitingJoin(member, 0)
+	}
+	m.failSync(g, member, kerr.FencedInstanceID)
+	delete(g.byID, oldID)
+	member.id, member.isNew = id, false
+	// The existing timer entry has the old member ID and will be ignored.
+	member.session = coordinator.Deadline{}
+	g.byID[id], g.staticMembers[*member.instanceID] = member, id
+	if g.leader == oldID {
+		g.leader = id
+	}
+	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
+	m.updateClassicMember(g, member, j)
+	switch g.state {
+	case Stable:
+		if g.protocol == nil || *g.protocol != g.selectProtocol() {
+			m.rebalanceOrCompleteJoin(g, "static member "+id+" changed the protocol")
+			return
+		}
+		m.completeStaticReplacement(g, member, j, oldLeader)
+	case CompletingRebalance:
+		m.prepareRebalance(g, "static member "+id+" replaced "+oldID)
+	case PreparingRebalance:
+		m.maybeCompleteJoin(g)
+	case Empty, Dead: // these states have no members
+	}
+}
+
+// staticReplacementFits reports whether the group's record stays within the batch limit after a
+// static member is replaced. The member ID counts twice because it may also be the leader ID.
+func (m *Machine) staticReplacementFits(g *classicGroup, j joinContext, old *classicMember, id string) bool {
+	next := classicMember{protocols: j.protocols}
+	growth := len(next.metadata(*g.protocol)) - len(old.metadata(*g.protocol)) + 2*max(0, len(id)-len(old.id))
+	return coordinator.RecordSize(g.metadataRecord())+growth <= m.settings.MaxBatchBytes()
+}
+
+// completeStaticReplacement persists the replacement of a static member and responds without a
+// rebalance.
+func (m *Machine) completeStaticReplacement(g *classicGroup, member *classicMember, j joinContext, oldLeader string) {
+	g.subscribed = g.computeSubscribedTopics(m.settings.MaxBatchBytes())
+	m.appendRecord(g.metadataRecord())
+	isLeader := g.leader == member.id
+	resp := g.joinResponse(member, isLeader && j.req.Version >= skipAssignmentVersion)
+	if j.req.Version >= skipAssignmentVersion {
+		resp.SkipAssignment = isLeader
+	} else {
+		// Keep the client from acting as leader and computing an assignment.
+		resp.LeaderID = oldLeader
+	}
+	m.reply(j.from, resp)
+	g.setAwaitingJoin(member, 0)
+	m.logEvent(g, "static member replaced", "member", member.id)
+}

@@ -1,0 +1,79 @@
+package groupcoord
+
+import (
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/coordinator"
+	"minikafka/protocol"
+)
+
+// A record that exceeds the batch limit cannot be appended, which forces the shard to reload all
+// its groups. Sizes are therefore checked before any state changes. Like Kafka, the coordinator
+// returns UNKNOWN_SERVER_ERROR.
+
+func (m *Machine) fitsInBatch(r coordinator.Record) bool {
+	return coordinator.RecordSize(r) <= m.settings.MaxBatchBytes()
+}
+
+func recordTooLargeError(subject, group string) *apiError {
+	return protocol.Refuse(kerr.UnknownServerError, "The record for %s in group %s would exceed max.message.bytes of %s.", subject, group, Topic)
+}
+
+// checkMemberSize rejects a heartbeat that would make the member's records too large or exceed the
+// memory limit. existing may be a static member's previous incarnation, whose state
+// getOrCreateMember first persists unchanged under the new member ID.
+func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb *heartbeatRequest) *apiError {
+	if existing == nil {
+		existing = newConsumerMember("")
+	}
+	next := *existing
+	next.id = hb.member
+	if next.id != existing.id && (!m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFits(g, next.id, existing.ownedPartitions())) {
+		return recordTooLargeError("the subscription", g.id)
+	}
+	next.applyHeartbeat(hb)
+	if next.id == existing.id && next.sameMetadata(existing) {
+		return nil
+	}
+	if !m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFits(g, next.id, g.target[existing.id]) {
+		return recordTooLargeError("the subscription", g.id)
+	}
+	if hb.classic == nil { // joinGroup has already reserved memory for a classic member
+		if e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id)); e != nil {
+			return protocol.Refuse(e, "The broker's memory limit for group member metadata has been reached.")
+		}
+	}
+	return nil
+}
+
+// assignmentFits reports whether a member's current assignment record stays within the batch limit
+// at every step of reconciling a.
+func (m *Machine) assignmentFits(g *consumerGroup, member string, a Assignment) bool {
+	// Upper bounds: topic ID, counts and tags; partition and epoch.
+	const topic, partition = 32, 4 + 4
+	size := coordinator.RecordSize(consumerTombstone(keyConsumerGroupCurrentMemberAssignment, g.id, member))
+	for _, partitions := range a {
+		// A topic may appear both as assigned and as pending revocation.
+		size += topic*min(2, len(partitions)) + partition*len(partitions)
+	}
+	return size <= m.settings.MaxBatchBytes()
+}
+
+// estimateClassicRecordSize returns an upper bound on the size of g's record after a downgrade.
+func (m *Machine) estimateClassicRecordSize(g *consumerGroup, leaving map[string]bool) (size int) {
+	size = 64 // group-level fields, excluding the leader ID
+	for id, c := range g.members {
+		if leaving[id] {
+			continue
+		}
+		// The ID may be repeated as the leader ID.
+		size += coordinator.RecordSize(memberRecord(g.id, c)) + len(id)
+		for _, a := range [...]Assignment{c.ownedPartitions(), g.target[id]} {
+			for topic, partitions := range a {
+				info, _ := m.topics.ByID(topic)
+				size += 2 + len(info.Name) + 4 + 4*len(partitions)
+			}
+		}
+	}
+	return size
+}

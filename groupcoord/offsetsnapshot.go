@@ -1,0 +1,93 @@
+package groupcoord
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/coordinator"
+	"minikafka/protocol"
+)
+
+// CommittedOffset is an opaque copy of a committed offset, which OffsetBatches can restore.
+type Committed struct {
+	group, topic string
+	partition    int32
+	offset       offsetAndMetadata
+}
+
+// Size returns the approximate memory usage in bytes.
+func (c *Committed) Size() int {
+	// 128 covers the fixed-size fields.
+	return len(c.group) + len(c.topic) + len(c.offset.metadata) + 128
+}
+
+// CommittedOffsets returns the offsets of all groups that this broker coordinates. It fails if any
+// shard fails to respond.
+func (s *Service) Committed(ctx context.Context) ([]Committed, *kerr.Error) {
+	var all []Committed
+	for _, sh := range s.shards.All() {
+		part, apiErr := Wait[[]Committed](ctx, sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+			return m.Committed(now, t)
+		}))
+		if apiErr != nil {
+			return nil, apiErr
+		}
+		all = append(all, part...)
+	}
+	return all, nil
+}
+
+// CommittedOffsets replies with the shard's offsets as a []CommittedOffset.
+func (m *Machine) Committed(now time.Time, from coordinator.Token) coordinator.Outcome {
+	return m.runEvent(now, func() {
+		var all []Committed
+		for group, topics := range m.offsets.byGroup {
+			for topic, partitions := range topics {
+				for partition, o := range partitions {
+					all = append(all, Committed{group, topic, partition, o})
+				}
+			}
+		}
+		m.reply(from, all)
+	})
+}
+
+// offsetsPerBatch is the maximum number of records per batch returned by OffsetBatches.
+const offsetsPerBatch = 1000
+
+// OffsetBatches returns the record batches, by partition, that seed an empty __consumer_offsets
+// topic with the given offsets, as if committed at now. The consumed topics are assumed to be
+// recreated too, so topic IDs are dropped and leader epochs are reset to 0.
+func Batches(all []Committed, partitions int32, now time.Time) (map[int32][][]byte, error) {
+	records := map[int32][]coordinator.Record{}
+	for _, c := range all {
+		o := c.offset
+		if o.expiresAt >= 0 {
+			o.expiresAt += now.UnixMilli() - o.committedAt
+		}
+		o.committedAt, o.topicID, o.leaderEpoch = now.UnixMilli(), [16]byte{}, min(o.leaderEpoch, 0)
+		p := coordinator.PartitionFor(c.group, partitions)
+		records[p] = append(records[p], offsetRecord(c.group, c.topic, c.partition, &o))
+	}
+	batches := map[int32][][]byte{}
+	var b protocol.Builder
+	for p, list := range records {
+		header := protocol.NoProducer()
+		for part := range slices.Chunk(list, offsetsPerBatch) {
+			b.Reset(header)
+			for _, r := range part {
+				b.Append(now.UnixMilli(), r.Key, r.Value, nil)
+			}
+			batch, err := b.AppendTo(nil)
+			if err != nil {
+				return nil, err
+			}
+			batches[p] = append(batches[p], batch)
+			header.BaseOffset += int64(len(part))
+		}
+	}
+	return batches, nil
+}
