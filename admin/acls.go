@@ -11,32 +11,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Rule is one ACL, in Kafka's words.
+// ACL is one access control entry and the resource pattern it applies to. Enum fields hold Kafka's
+// constant names in lowercase with hyphens, such as "describe-configs".
 type Rule struct {
-	User      string `json:"user"` // "*": everybody
-	Allowed   bool   `json:"allowed"`
-	Operation string `json:"operation"`
-	Kind      string `json:"kind"` // topic, group, …
-	Name      string `json:"name"`
-	Prefix    bool   `json:"prefix"` // Name is the begin of the names that are meant
-	Host      string `json:"host"`
+	Principal      string `json:"principal"`      // "User:alice", or "User:*" for all users.
+	PermissionType string `json:"permissionType"` // "allow" or "deny".
+	Operation      string `json:"operation"`
+	ResourceType   string `json:"resourceType"` // For example "topic" or "group".
+	ResourceName   string `json:"resourceName"` // "*" matches all resources of the type.
+	PatternType    string `json:"patternType"`  // "literal" (the default) or "prefixed".
+	Host           string `json:"host"`         // Client IP address, or "*" (the default).
 }
 
-// NewRule is an entry as the protocol has it.
-func NewRule(principal, host string, kind kmsg.ACLResourceType, name string, pattern kmsg.ACLResourcePatternType, operation kmsg.ACLOperation, permission kmsg.ACLPermissionType) Rule {
-	return Rule{strings.TrimPrefix(principal, userPrefix), permission == kmsg.ACLPermissionTypeAllow, word(operation), word(kind), name,
-		pattern == kmsg.ACLResourcePatternTypePrefixed, host}
+// NewACL builds an ACL from its wire protocol fields.
+func NewRule(principal, host string, resourceType kmsg.ACLResourceType, name string, pattern kmsg.ACLResourcePatternType, operation kmsg.ACLOperation, permission kmsg.ACLPermissionType) Rule {
+	return Rule{principal, enumName(permission), enumName(operation), enumName(resourceType), name, enumName(pattern), host}
 }
 
-// userPrefix begins all principals that there are.
-const userPrefix = "User:"
-
-// word is one of Kafka's constants as people write it.
-func word(constant fmt.Stringer) string {
+// enumName converts a Kafka enum such as DESCRIBE_CONFIGS to "describe-configs".
+func enumName(constant fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(constant.String()), "_", "-")
 }
 
-// Rules are all.
+// ACLs returns all ACLs, sorted by principal. The error wraps kerr.SecurityDisabled if the cluster
+// has no authorizer.
 func (c *Cluster) Rules(ctx context.Context) ([]Rule, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
@@ -46,49 +44,55 @@ func (c *Cluster) Rules(ctx context.Context) ([]Rule, error) {
 		return nil, err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, fmt.Errorf("%w %s", err, textOf(resp.ErrorMessage))
+		return nil, fmt.Errorf("%w %s", err, stringOrEmpty(resp.ErrorMessage))
 	}
-	rules := []Rule{}
-	for _, on := range resp.Resources {
-		for _, e := range on.ACLs {
-			rules = append(rules, NewRule(e.Principal, e.Host, on.ResourceType, on.ResourceName, on.ResourcePatternType, e.Operation, e.PermissionType))
+	acls := []Rule{}
+	for _, resource := range resp.Resources {
+		for _, e := range resource.ACLs {
+			acls = append(acls, NewRule(e.Principal, e.Host, resource.ResourceType, resource.ResourceName, resource.ResourcePatternType, e.Operation, e.PermissionType))
 		}
 	}
-	slices.SortFunc(rules, func(a, b Rule) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
-	return rules, nil
+	slices.SortFunc(acls, func(a, b Rule) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	return acls, nil
 }
 
-// entry is the rule as the protocol has it: one, never a filter for many.
-func (r *Rule) entry() (kmsg.CreateACLsRequestCreation, error) {
+// toCreation validates the ACL, fills in its defaults and converts it to the wire format. It
+// rejects filter values such as "any", so the result identifies exactly one ACL.
+func (r *Rule) toCreation() (kmsg.CreateACLsRequestCreation, error) {
 	e := kmsg.NewCreateACLsRequestCreation()
-	var unknown, also error
-	e.ResourceType, unknown = kmsg.ParseACLResourceType(r.Kind)
-	e.Operation, also = kmsg.ParseACLOperation(r.Operation)
+	r.PatternType = cmp.Or(r.PatternType, "literal")
+	var typeErr, operationErr error
+	e.ResourceType, typeErr = kmsg.ParseACLResourceType(r.ResourceType)
+	e.Operation, operationErr = kmsg.ParseACLOperation(r.Operation)
 	switch {
-	case unknown != nil || e.ResourceType == kmsg.ACLResourceTypeAny:
-		return e, errorf(ErrInvalidArgument, "kind %q: it has to be topic, group, cluster, transactional-id, delegation-token or user", r.Kind)
-	case also != nil || e.Operation == kmsg.ACLOperationAny:
-		return e, errorf(ErrInvalidArgument, "operation %q: it has to be read, write, create, delete, alter, describe, describe-configs, alter-configs or all, for example", r.Operation)
-	case r.User == "":
-		return e, errorf(ErrInvalidArgument, "user is missing; * is everybody")
+	case typeErr != nil || e.ResourceType == kmsg.ACLResourceTypeAny:
+		return e, errorf(ErrInvalidArgument, "invalid resourceType %q: must be topic, group, cluster, transactional-id, delegation-token or user", r.ResourceType)
+	case operationErr != nil || e.Operation == kmsg.ACLOperationAny:
+		return e, errorf(ErrInvalidArgument, "invalid operation %q: expected an ACL operation such as read, write, create, delete, alter, describe, describe-configs, alter-configs or all", r.Operation)
+	case !strings.Contains(r.Principal, ":"):
+		return e, errorf(ErrInvalidArgument, "principal is required in the form User:alice; User:* matches all users")
+	case r.PermissionType != "allow" && r.PermissionType != "deny":
+		return e, errorf(ErrInvalidArgument, "invalid permissionType %q: must be allow or deny", r.PermissionType)
+	case r.PatternType != "literal" && r.PatternType != "prefixed":
+		return e, errorf(ErrInvalidArgument, "invalid patternType %q: must be literal or prefixed", r.PatternType)
 	case e.ResourceType == kmsg.ACLResourceTypeCluster:
-		r.Name = cmp.Or(r.Name, "kafka-cluster")
-	case r.Name == "":
-		return e, errorf(ErrInvalidArgument, "name is missing: that of the %s; * is all", r.Kind)
+		r.ResourceName = cmp.Or(r.ResourceName, "kafka-cluster")
+	case r.ResourceName == "":
+		return e, errorf(ErrInvalidArgument, "resourceName is required for resource type %s; * matches all names", r.ResourceType)
 	}
 	r.Host = cmp.Or(r.Host, "*")
-	e.ResourceName, e.Principal, e.Host = r.Name, userPrefix+r.User, r.Host
-	if r.Prefix {
+	e.ResourceName, e.Principal, e.Host = r.ResourceName, r.Principal, r.Host
+	if r.PatternType == "prefixed" {
 		e.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 	}
 	e.PermissionType = kmsg.ACLPermissionTypeDeny
-	if r.Allowed {
+	if r.PermissionType == "allow" {
 		e.PermissionType = kmsg.ACLPermissionTypeAllow
 	}
 	return e, nil
 }
 
-func textOf(s *string) string {
+func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}
@@ -96,8 +100,8 @@ func textOf(s *string) string {
 }
 
 // CreateACL creates one ACL and returns it with its defaults filled in.
-func (c *Cluster) CreateACL(ctx context.Context, rule Rule) (Rule, error) {
-	entry, err := rule.entry()
+func (c *Cluster) CreateACL(ctx context.Context, acl Rule) (Rule, error) {
+	entry, err := acl.toCreation()
 	if err != nil {
 		return Rule{}, err
 	}
@@ -107,18 +111,18 @@ func (c *Cluster) CreateACL(ctx context.Context, rule Rule) (Rule, error) {
 	if err != nil {
 		return Rule{}, err
 	}
-	for _, made := range resp.Results {
-		if err := kerr.ErrorForCode(made.ErrorCode); err != nil {
-			return Rule{}, MutationError(err, textOf(made.ErrorMessage))
+	for _, result := range resp.Results {
+		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
+			return Rule{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
 		}
 	}
-	return rule, nil
+	return acl, nil
 }
 
 // DeleteACL deletes the ACL that matches acl exactly and returns it with its defaults filled in.
 // It returns ErrNotFound if there is no match.
-func (c *Cluster) DeleteACL(ctx context.Context, rule Rule) (Rule, error) {
-	e, err := rule.entry()
+func (c *Cluster) DeleteACL(ctx context.Context, acl Rule) (Rule, error) {
+	e, err := acl.toCreation()
 	if err != nil {
 		return Rule{}, err
 	}
@@ -131,13 +135,13 @@ func (c *Cluster) DeleteACL(ctx context.Context, rule Rule) (Rule, error) {
 	if err != nil {
 		return Rule{}, err
 	}
-	for _, gone := range resp.Results {
-		if err := kerr.ErrorForCode(gone.ErrorCode); err != nil {
-			return Rule{}, MutationError(err, textOf(gone.ErrorMessage))
+	for _, result := range resp.Results {
+		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
+			return Rule{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
 		}
-		if len(gone.MatchingACLs) == 0 {
-			return Rule{}, errorf(ErrNotFound, "there is no such rule")
+		if len(result.MatchingACLs) == 0 {
+			return Rule{}, errorf(ErrNotFound, "no matching ACL found")
 		}
 	}
-	return rule, nil
+	return acl, nil
 }

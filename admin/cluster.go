@@ -16,85 +16,87 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// troubles is how many partitions in trouble are named.
-const troubles = 20
+// maxProblems is the maximum number of unhealthy partitions listed in Overview.Problems.
+const maxProblems = 20
 
-// Overview is what there is, and what is wrong with it.
+// Overview summarizes a cluster's brokers, topics and partition health.
 type Overview struct {
 	ID         string   `json:"id"`
-	Controller int32    `json:"controller"` // -1: unknown
+	Controller int32    `json:"controller"` // Controller node ID, or -1 if unknown.
 	Brokers    []Broker `json:"brokers"`
-	Topics     int      `json:"topics"` // without Kafka's own
+	Topics     int      `json:"topics"` // Number of topics, excluding internal topics.
 	Partitions int      `json:"partitions"`
-	// Offline partitions have no leader, UnderReplicated ones have replicas that are behind. Trouble names the first of them.
+	// Offline counts partitions without a leader, and UnderReplicated counts partitions with
+	// replicas outside the ISR. Problems describes up to 20 of these partitions.
 	Offline         int      `json:"offline"`
 	UnderReplicated int      `json:"underReplicated"`
-	Trouble         []string `json:"trouble"`
+	Trouble         []string `json:"problems"`
 }
 
-// Broker is one of the cluster's.
+// Broker describes a broker's endpoint, partition counts and log directories.
 type Broker struct {
 	ID       int32    `json:"id"`
-	Address  string   `json:"address"` // as clients of the console's listener are told
+	Address  string   `json:"address"` // Advertised host:port on the client's listener.
 	Rack     *string  `json:"rack"`
-	Leads    int      `json:"leads"`    // partitions
-	Replicas int      `json:"replicas"` // partitions, those that it leads too
+	Leads    int      `json:"leaderCount"`  // Number of partitions this broker leads.
+	Replicas int      `json:"replicaCount"` // Number of hosted replicas, including leaders.
 	LogDirs  []LogDir `json:"logDirs"`
-	Error    string   `json:"error,omitempty"` // why LogDirs are not known
+	Error    string   `json:"error,omitempty"` // Set if DescribeLogDirs failed.
 }
 
-// LogDir is a directory of a broker's.
+// LogDir describes the disk usage of one log directory.
 type LogDir struct {
 	Path   string `json:"path"`
-	Bytes  int64  `json:"bytes"`  // of all logs there
-	Total  int64  `json:"total"`  // bytes of the volume; -1: unknown
-	Usable int64  `json:"usable"` // bytes of it
+	Bytes  int64  `json:"bytes"`  // Total size of all logs in the directory.
+	Total  int64  `json:"total"`  // Volume size in bytes, or -1 if unknown.
+	Usable int64  `json:"usable"` // Free bytes on the volume, or -1 if unknown.
 	Error  string `json:"error,omitempty"`
 }
 
-// Overview asks all brokers.
+// Overview returns a cluster summary built from the metadata and every broker's log directories.
 func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	var dirs []kgo.ResponseShard
-	var asking sync.WaitGroup
-	asking.Go(func() { dirs = c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) })
-	m, err := c.everything(ctx)
-	asking.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { dirs = c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) })
+	m, err := c.fetchAllMetadata(ctx)
+	wg.Wait()
 	if err != nil {
 		return nil, err
 	}
-	view := &Overview{ID: textOf(m.ClusterID), Controller: m.ControllerID, Trouble: []string{}}
-	leads, replicas := map[int32]int{}, map[int32]int{}
-	var troubled []*kmsg.MetadataResponseTopic
+	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: m.ControllerID, Trouble: []string{}}
+	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
+	var unhealthy []*kmsg.MetadataResponseTopic
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		if !t.IsInternal {
-			view.Topics++
+			overview.Topics++
 		}
-		view.Partitions += len(t.Partitions)
+		overview.Partitions += len(t.Partitions)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			leads[p.Leader]++
+			leaderCounts[p.Leader]++
 			for _, r := range p.Replicas {
 				replicas[r]++
 			}
 		}
-		if of := newTopic(t); of.Offline+of.UnderReplicated > 0 {
-			troubled = append(troubled, t)
+		if summary := newTopic(t); summary.Offline+summary.UnderReplicated > 0 {
+			unhealthy = append(unhealthy, t)
 		}
 	}
-	view.name(troubled)
+	overview.collectProblems(unhealthy)
 	slices.SortFunc(m.Brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range m.Brokers {
 		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
-		v.Leads, v.Replicas = leads[b.NodeID], replicas[b.NodeID]
-		v.describe(answerOf(dirs, b.NodeID))
-		view.Brokers = append(view.Brokers, v)
+		v.Leads, v.Replicas = leaderCounts[b.NodeID], replicas[b.NodeID]
+		v.setLogDirs(brokerResponse(dirs, b.NodeID))
+		overview.Brokers = append(overview.Brokers, v)
 	}
-	return view, nil
+	return overview, nil
 }
 
-// answerOf is what a broker said, or why nobody said anything.
-func answerOf(shards []kgo.ResponseShard, broker int32) (resp kmsg.Response, err error) {
+// brokerResponse returns the given broker's response to a sharded request. If the broker has no
+// shard, it returns the first error of any shard.
+func brokerResponse(shards []kgo.ResponseShard, broker int32) (resp kmsg.Response, err error) {
 	for _, s := range shards {
 		if s.Meta.NodeID == broker {
 			return s.Resp, s.Err
@@ -104,39 +106,42 @@ func answerOf(shards []kgo.ResponseShard, broker int32) (resp kmsg.Response, err
 	return nil, err
 }
 
-// name counts the partitions in trouble, in the order of their names.
-func (v *Overview) name(troubled []*kmsg.MetadataResponseTopic) {
-	slices.SortFunc(troubled, func(a, b *kmsg.MetadataResponseTopic) int { return strings.Compare(textOf(a.Topic), textOf(b.Topic)) })
-	for _, t := range troubled {
+// collectProblems records the offline and under-replicated partitions, ordered by topic and
+// partition.
+func (v *Overview) collectProblems(unhealthy []*kmsg.MetadataResponseTopic) {
+	slices.SortFunc(unhealthy, func(a, b *kmsg.MetadataResponseTopic) int {
+		return strings.Compare(stringOrEmpty(a.Topic), stringOrEmpty(b.Topic))
+	})
+	for _, t := range unhealthy {
 		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
 		for i := range t.Partitions {
-			v.count(textOf(t.Topic), &t.Partitions[i])
+			v.checkPartition(stringOrEmpty(t.Topic), &t.Partitions[i])
 		}
 	}
 }
 
-// count notes a partition that is in trouble.
-func (v *Overview) count(topic string, p *kmsg.MetadataResponseTopicPartition) {
-	trouble := ""
+// checkPartition adds p to the overview's problems if it is offline or under-replicated.
+func (v *Overview) checkPartition(topic string, p *kmsg.MetadataResponseTopicPartition) {
+	problem := ""
 	switch {
 	case p.Leader < 0:
 		v.Offline++
-		trouble = "has no leader"
+		problem = "has no leader"
 	case len(p.ISR) < len(p.Replicas):
 		v.UnderReplicated++
-		trouble = "is not in sync on " + join(without(p.Replicas, p.ISR))
+		problem = "is under-replicated; out-of-sync replicas: " + joinIDs(subtractIDs(p.Replicas, p.ISR))
 	}
-	if trouble != "" && len(v.Trouble) < troubles {
-		v.Trouble = append(v.Trouble, fmt.Sprintf("%s-%d %s", topic, p.Partition, trouble))
+	if problem != "" && len(v.Trouble) < maxProblems {
+		v.Trouble = append(v.Trouble, fmt.Sprintf("%s-%d %s", topic, p.Partition, problem))
 	}
 }
 
-// without are the ids that are not among others.
-func without(ids, others []int32) []int32 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(others, id) })
+// subtractIDs returns the elements of ids that are not in excluded.
+func subtractIDs(ids, excluded []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
 }
 
-func join(ids []int32) string {
+func joinIDs(ids []int32) string {
 	texts := make([]string, 0, len(ids))
 	for _, id := range ids {
 		texts = append(texts, strconv.Itoa(int(id)))
@@ -148,9 +153,10 @@ func newBroker(b kadm.BrokerDetail) Broker {
 	return Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, Leads: -1, Replicas: -1, LogDirs: []LogDir{}}
 }
 
-// describe fills in the directories, or why they are not known. kadm would make maps of all that is in them.
-func (b *Broker) describe(answer kmsg.Response, err error) {
-	resp, ok := answer.(*kmsg.DescribeLogDirsResponse)
+// setLogDirs sets LogDirs or Error from a DescribeLogDirs response. It reads the raw response
+// because kadm would build a map entry for every partition.
+func (b *Broker) setLogDirs(response kmsg.Response, err error) {
+	resp, ok := response.(*kmsg.DescribeLogDirsResponse)
 	if err == nil && ok {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -170,21 +176,22 @@ func (b *Broker) describe(answer kmsg.Response, err error) {
 	slices.SortFunc(b.LogDirs, func(a, b LogDir) int { return strings.Compare(a.Path, b.Path) })
 }
 
-// Config is a setting of a topic or broker.
+// Config is one configuration entry of a topic or broker.
 type Config struct {
 	Name   string  `json:"name"`
-	Value  *string `json:"value"`  // null: none, or a secret
-	Source string  `json:"source"` // as DescribeConfigs names it: DEFAULT_CONFIG is Kafka's default
-	Secret bool    `json:"secret,omitempty"`
+	Value  *string `json:"value"`  // Nil if the config is unset or sensitive.
+	Source string  `json:"source"` // DescribeConfigs source, such as DEFAULT_CONFIG.
+	Secret bool    `json:"sensitive,omitempty"`
 }
 
-// BrokerDetail is a broker with its settings.
+// BrokerDetail describes a broker and its configs.
 type BrokerDetail struct {
 	Broker
 	Configs []Config `json:"configs"`
 }
 
-// Broker is one of the cluster.
+// Broker describes the broker with the given ID; LeaderCount and ReplicaCount are -1. It returns
+// ErrNotFound if the broker is not in the cluster metadata.
 func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
@@ -192,20 +199,20 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	}
 	i := slices.IndexFunc(m.Brokers, func(b kadm.BrokerDetail) bool { return b.NodeID == id })
 	if i < 0 {
-		return nil, errorf(ErrNotFound, "the cluster has no broker %d, or it is away", id)
+		return nil, errorf(ErrNotFound, "broker %d does not exist or is offline", id)
 	}
 	described, err := c.DescribeBrokerConfigs(ctx, id)
-	configs, err := configsOf(described, err)
+	configs, err := sortedConfigs(described, err)
 	if err != nil {
 		return nil, err
 	}
 	v := &BrokerDetail{newBroker(m.Brokers[i]), configs}
-	v.describe(c.raw.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrDescribeLogDirsRequest()))
+	v.setLogDirs(c.raw.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrDescribeLogDirsRequest()))
 	return v, nil
 }
 
-// configsOf are those of the one resource that was asked for.
-func configsOf(described kadm.ResourceConfigs, err error) ([]Config, error) {
+// sortedConfigs returns the entries of a single-resource DescribeConfigs response, sorted by name.
+func sortedConfigs(described kadm.ResourceConfigs, err error) ([]Config, error) {
 	if err != nil {
 		return nil, err
 	}

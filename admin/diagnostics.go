@@ -10,14 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// Finding is something that holds up clients, with what causes it and what to do.
+// Finding is a diagnosed condition that blocks clients, with its cause and a suggested fix.
 type Finding struct {
 	Problem string `json:"problem"`
 	Cause   string `json:"cause"`
 	Remedy  string `json:"remedy"`
 }
 
-// WhyTopic says what holds up the clients of a topic.
+// DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, ISRs below
+// min.insync.replicas, and open transactions. It returns ErrNotFound for an unknown topic.
 func (c *Cluster) WhyTopic(ctx context.Context, name string) ([]Finding, error) {
 	t, err := c.FindTopic(ctx, name)
 	if err != nil {
@@ -26,121 +27,124 @@ func (c *Cluster) WhyTopic(ctx context.Context, name string) ([]Finding, error) 
 	return c.topicFindings(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
 }
 
-// topicFindings are those of the partitions that concern somebody.
-func (c *Cluster) topicFindings(ctx context.Context, topics kadm.TopicDetails, concerns func(topic string, partition int32) bool) ([]Finding, error) {
+// topicFindings diagnoses the partitions for which include returns true.
+func (c *Cluster) topicFindings(ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool) ([]Finding, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found, err := c.extents(ctx, topics)
+	stats, err := c.fetchPartitionStats(ctx, topics)
 	if err != nil {
 		return nil, err
 	}
-	least := c.minInSync(ctx, topics)
-	var all []Finding
+	minISR := c.minISRByTopic(ctx, topics)
+	var findings []Finding
 	open := kadm.TopicsSet{}
 	for _, t := range topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
-			if !concerns(t.Topic, p.Partition) {
+			if !include(t.Topic, p.Partition) {
 				continue
 			}
-			if f := replicaFinding(p, m.Brokers.NodeIDs(), least[t.Topic]); f != nil {
-				all = append(all, *f)
+			if f := replicaFinding(p, m.Brokers.NodeIDs(), minISR[t.Topic]); f != nil {
+				findings = append(findings, *f)
 			}
-			if e := found[t.Topic][p.Partition]; e.stable >= 0 && e.stable < e.end {
+			if e := stats[t.Topic][p.Partition]; e.lastStableOffset >= 0 && e.lastStableOffset < e.highWatermark {
 				open.Add(t.Topic, p.Partition)
 			}
 		}
 	}
-	held, err := c.transactionFindings(ctx, open, found)
-	return append(all, held...), err
+	blocked, err := c.transactionFindings(ctx, open, stats)
+	return append(findings, blocked...), err
 }
 
-// minInSync is min.insync.replicas by topic; 1 where the user may not see it.
-func (c *Cluster) minInSync(ctx context.Context, topics kadm.TopicDetails) map[string]int {
-	least := map[string]int{}
+// minISRByTopic returns min.insync.replicas by topic. Topics whose configs cannot be described are
+// omitted.
+func (c *Cluster) minISRByTopic(ctx context.Context, topics kadm.TopicDetails) map[string]int {
+	minISR := map[string]int{}
 	described, _ := c.DescribeTopicConfigs(ctx, topics.Names()...)
 	for _, resource := range described {
 		for _, config := range resource.Configs {
 			if config.Key == "min.insync.replicas" {
-				least[resource.Name], _ = strconv.Atoi(config.MaybeValue())
+				minISR[resource.Name], _ = strconv.Atoi(config.MaybeValue())
 			}
 		}
 	}
-	return least
+	return minISR
 }
 
-// replicaFinding is about a partition that nobody, or not everybody, can use; nil: all can.
-func replicaFinding(p kadm.PartitionDetail, alive []int32, least int) *Finding {
-	away := without(p.Replicas, alive)
+// replicaFinding returns a finding if p is offline or its ISR is smaller than minISR, and nil
+// otherwise.
+func replicaFinding(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Finding {
+	offline := subtractIDs(p.Replicas, liveBrokers)
 	name := fmt.Sprintf("%s-%d", p.Topic, p.Partition)
 	switch {
-	case p.Leader < 0 && len(away) > 0:
+	case p.Leader < 0 && len(offline) > 0:
 		return &Finding{
-			name + " has no leader: nobody can write or read it",
-			fmt.Sprintf("Of the brokers with its replicas, %s: away is %s.", join(p.Replicas), join(away)),
-			"Start broker " + strings.ReplaceAll(join(away), ", ", " or ") + " again: one that was in sync last can lead the partition.",
+			name + " has no leader: produce and fetch requests fail",
+			fmt.Sprintf("Replicas: %s. Offline brokers: %s.", joinIDs(p.Replicas), joinIDs(offline)),
+			"Restart broker " + strings.ReplaceAll(joinIDs(offline), ", ", " or ") + ": a replica from the last ISR can become the leader.",
 		}
 	case p.Leader < 0:
 		return &Finding{
-			name + " has no leader: nobody can write or read it",
-			"All brokers with its replicas are there, but none can open its log.",
-			"Look at the directories of brokers " + join(p.Replicas) + ": a disk may be full or broken. Their logs say more.",
+			name + " has no leader: produce and fetch requests fail",
+			"All replica brokers are online, but none can open the partition's log.",
+			"Check the log directories of brokers " + joinIDs(p.Replicas) + " for a full or failed disk. See the broker logs for details.",
 		}
-	case len(p.ISR) < least:
+	case len(p.ISR) < minISR:
 		return &Finding{
-			name + " refuses producers with acks=all",
-			fmt.Sprintf("%d of its replicas are in sync, and min.insync.replicas wants %d. Not in sync: broker %s.", len(p.ISR), least, join(without(p.Replicas, p.ISR))),
-			"Start that broker, or find out why it is slow.",
+			name + " rejects produce requests with acks=all",
+			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.", len(p.ISR), minISR, joinIDs(subtractIDs(p.Replicas, p.ISR))),
+			"Restart the out-of-sync brokers if they are offline, or investigate their replication lag.",
 		}
 	}
 	return nil
 }
 
-// transactionFindings are about the open transactions that hold back the last stable offset of partitions.
-func (c *Cluster) transactionFindings(ctx context.Context, held kadm.TopicsSet, found extents) ([]Finding, error) {
-	if len(held) == 0 {
+// transactionFindings returns a finding for each open transaction that keeps the last stable offset
+// of a blocked partition from advancing.
+func (c *Cluster) transactionFindings(ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition) ([]Finding, error) {
+	if len(blocked) == 0 {
 		return nil, nil
 	}
-	described, err := c.DescribeProducers(ctx, held)
-	if whole(err) != nil {
+	described, err := c.DescribeProducers(ctx, blocked)
+	if ignorePartialFailure(err) != nil {
 		return nil, err
 	}
-	first := map[partitionKey]kadm.DescribedProducer{}
+	blockers := map[partitionKey]kadm.DescribedProducer{}
 	var ids []int64
 	for _, p := range described.SortedProducers() {
-		if p.CurrentTxnStartOffset >= 0 && p.CurrentTxnStartOffset == found[p.Topic][p.Partition].stable {
-			first[partitionKey{p.Topic, p.Partition}] = p
+		if p.CurrentTxnStartOffset >= 0 && p.CurrentTxnStartOffset == stats[p.Topic][p.Partition].lastStableOffset {
+			blockers[partitionKey{p.Topic, p.Partition}] = p
 			ids = append(ids, p.ProducerID)
 		}
 	}
-	if len(ids) == 0 { // all have ended meanwhile
+	if len(ids) == 0 { // The transactions completed after the offsets were listed.
 		return nil, nil
 	}
 	listed, err := c.ListTransactions(ctx, ids, nil)
-	if whole(err) != nil {
+	if ignorePartialFailure(err) != nil {
 		return nil, err
 	}
 	transactions := kadm.DescribedTransactions{}
 	if names := listed.TransactionalIDs(); len(names) > 0 {
-		if transactions, err = c.DescribeTransactions(ctx, names...); whole(err) != nil {
+		if transactions, err = c.DescribeTransactions(ctx, names...); ignorePartialFailure(err) != nil {
 			return nil, err
 		}
 	}
-	var all []Finding
-	for _, t := range held.Sorted() {
+	var findings []Finding
+	for _, t := range blocked.Sorted() {
 		for _, p := range t.Partitions {
-			if producer, ok := first[partitionKey{t.Topic, p}]; ok {
-				all = append(all, transactionFinding(producer, transactions, found[t.Topic][p].end))
+			if producer, ok := blockers[partitionKey{t.Topic, p}]; ok {
+				findings = append(findings, transactionFinding(producer, transactions, stats[t.Topic][p].highWatermark))
 			}
 		}
 	}
-	return all, nil
+	return findings, nil
 }
 
-func transactionFinding(p kadm.DescribedProducer, transactions kadm.DescribedTransactions, end int64) Finding {
-	f := Finding{Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed wait at offset %d, %d before the end",
-		p.Topic, p.Partition, p.CurrentTxnStartOffset, end-p.CurrentTxnStartOffset)}
+func transactionFinding(p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64) Finding {
+	f := Finding{Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
+		p.Topic, p.Partition, p.CurrentTxnStartOffset, highWatermark-p.CurrentTxnStartOffset)}
 	abort := fmt.Sprintf("kafka-transactions abort --topic %s --partition %d --start-offset %d", p.Topic, p.Partition, p.CurrentTxnStartOffset)
 	for _, t := range transactions.Sorted() {
 		if t.ProducerID != p.ProducerID {
@@ -148,18 +152,18 @@ func transactionFinding(p kadm.DescribedProducer, transactions kadm.DescribedTra
 		}
 		switch t.State {
 		case "Ongoing":
-			begin := time.UnixMilli(t.StartTimestamp).UTC()
-			f.Cause = fmt.Sprintf("The producer with transactional.id %q (id %d) has had a transaction open since %s.", t.TxnID, p.ProducerID, begin.Format(time.RFC3339))
-			f.Remedy = fmt.Sprintf("It has to commit or abort. If it has died, its next start ends the transaction, and so does broker %d at %s (transaction.timeout.ms).",
-				t.Coordinator, begin.Add(time.Duration(t.TimeoutMillis)*time.Millisecond).Format(time.RFC3339))
+			start := time.UnixMilli(t.StartTimestamp).UTC()
+			f.Cause = fmt.Sprintf("The producer with transactional.id %q (producer ID %d) has had a transaction open since %s.", t.TxnID, p.ProducerID, start.Format(time.RFC3339))
+			f.Remedy = fmt.Sprintf("The producer must commit or abort. If it crashed, restarting it aborts the transaction; otherwise broker %d aborts it at %s (transaction.timeout.ms).",
+				t.Coordinator, start.Add(time.Duration(t.TimeoutMillis)*time.Millisecond).Format(time.RFC3339))
 			return f
 		case "PrepareCommit", "PrepareAbort":
-			f.Cause = fmt.Sprintf("The transaction of %q has ended, but its marker is not in this partition yet.", t.TxnID)
-			f.Remedy = fmt.Sprintf("Broker %d writes it: see whether it reaches broker %d.", t.Coordinator, p.Leader)
+			f.Cause = fmt.Sprintf("The transaction of %q is completing, but its marker has not been written to this partition yet.", t.TxnID)
+			f.Remedy = fmt.Sprintf("Check that the transaction coordinator (broker %d) can reach the partition leader (broker %d).", t.Coordinator, p.Leader)
 			return f
 		}
 	}
-	f.Cause = fmt.Sprintf("Producer %d has a transaction open there that no coordinator shows: it is lost, or yours to see only with its transactional.id's ACLs.", p.ProducerID)
-	f.Remedy = "If it is lost, end it: " + abort
+	f.Cause = fmt.Sprintf("Producer %d has an open transaction that no coordinator lists. It is hanging, or you are not authorized to describe its transactional.id.", p.ProducerID)
+	f.Remedy = "If the transaction is hanging, abort it: " + abort
 	return f
 }

@@ -69,7 +69,7 @@ func ErrorMessage(err error) string {
 	case err == nil:
 		return ""
 	case IsAuthorizationError(err):
-		return kafkaErr.Message + ": no ACL allows it for this user"
+		return kafkaErr.Message + ": the principal is not authorized by any ACL"
 	case isKafkaErr:
 		return kafkaErr.Message + ": " + kafkaErr.Description
 	case errors.Is(err, context.DeadlineExceeded):
@@ -78,8 +78,9 @@ func ErrorMessage(err error) string {
 	return err.Error()
 }
 
-// whole is err, unless some brokers have answered: their part is shown.
-func whole(err error) error {
+// ignorePartialFailure returns nil if a sharded request succeeded on at least one broker, so that
+// callers can use the partial result. Otherwise it returns err.
+func ignorePartialFailure(err error) error {
 	if shards := new(kadm.ShardErrors); errors.As(err, &shards) && !shards.AllFailed {
 		return nil
 	}

@@ -13,31 +13,34 @@ import (
 // full even if it is larger.
 const FetchMaxBytes = 1 << 20
 
-// Fetch asks a partition's leader for the batches from an offset on; committed: up to the first open transaction.
-func (c *Cluster) Fetch(ctx context.Context, topic kadm.TopicDetail, p int32, offset int64, committed bool) (*kmsg.FetchResponseTopicPartition, error) {
+// Fetch reads about FetchMaxBytes of record batches from the leader of partition p, starting at
+// offset. With readCommitted, the response stops at the last stable offset. Throttled fetches are
+// retried.
+func (c *Cluster) Fetch(ctx context.Context, topic kadm.TopicDetail, p int32, offset int64, readCommitted bool) (*kmsg.FetchResponseTopicPartition, error) {
 	part := kmsg.NewFetchRequestTopicPartition()
 	part.Partition, part.FetchOffset, part.PartitionMaxBytes = p, offset, FetchMaxBytes
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{part}
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.Topics = FetchMaxBytes, []kmsg.FetchRequestTopic{t}
-	if committed {
+	if readCommitted {
 		req.IsolationLevel = 1
 	}
-	answer, err := c.raw.Broker(int(topic.Partitions[p].Leader)).RetriableRequest(ctx, req)
+	response, err := c.raw.Broker(int(topic.Partitions[p].Leader)).RetriableRequest(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := answer.(*kmsg.FetchResponse)
+	resp := response.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}
-	if len(resp.Topics) == 0 && resp.ThrottleMillis > 0 { // a quota: the client waits so long before it asks again
-		return c.Fetch(ctx, topic, p, offset, committed)
+	// Throttled by a quota. The client waits out the throttle time before it sends the retry.
+	if len(resp.Topics) == 0 && resp.ThrottleMillis > 0 {
+		return c.Fetch(ctx, topic, p, offset, readCommitted)
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, fmt.Errorf("the broker says nothing of %s-%d", topic.Topic, p)
+		return nil, fmt.Errorf("fetch response is missing partition %s-%d", topic.Topic, p)
 	}
-	found := &resp.Topics[0].Partitions[0]
-	return found, kerr.ErrorForCode(found.ErrorCode)
+	partitionResp := &resp.Topics[0].Partitions[0]
+	return partitionResp, kerr.ErrorForCode(partitionResp.ErrorCode)
 }

@@ -12,18 +12,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Group is one of a list.
+// Group summarizes a consumer group for group listings.
 type Group struct {
 	Name        string `json:"name"`
-	Type        string `json:"type"`     // classic, consumer, …
-	Protocol    string `json:"protocol"` // "consumer" for consumers, "connect", …
+	Type        string `json:"type"`     // Group type, such as "classic" or "consumer".
+	Protocol    string `json:"protocol"` // Protocol type, such as "consumer" or "connect".
 	State       string `json:"state"`
 	Coordinator int32  `json:"coordinator"`
-	// Lag is how many offsets the group has still to read, of all partitions for which it has committed one; -1: unknown.
+	// Lag is the total lag, in offsets, of all partitions with a committed offset, or -1 if
+	// unknown.
 	Lag int64 `json:"lag"`
 }
 
-// Groups are all of the cluster by name, with their lag.
+// Groups returns all groups with their lag, sorted by name.
 func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
 	all, err := c.GroupSummaries(ctx)
 	if err != nil {
@@ -32,37 +33,39 @@ func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
 	return all, c.FillGroupLag(ctx, all)
 }
 
-// GroupSummaries are those without their lag.
+// GroupSummaries returns all groups sorted by name, with Lag set to -1. It fails only if ListGroups
+// fails on every broker.
 func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 	var all []Group
-	var failed error
-	answered := false
+	var lastErr error
+	anySucceeded := false
 	for _, shard := range c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
 		if shard.Err != nil {
-			failed = shard.Err
+			lastErr = shard.Err
 			continue
 		}
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			failed = err
+			lastErr = err
 			continue
 		}
-		answered = true
+		anySucceeded = true
 		for _, g := range resp.Groups {
 			all = append(all, Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, shard.Meta.NodeID, -1})
 		}
 	}
-	if !answered {
-		return nil, failed
+	if !anySucceeded {
+		return nil, lastErr
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
 }
 
-// FillGroupLag fills in the lag of some groups, with one request to each coordinator and two to each leader.
-func (c *Cluster) FillGroupLag(ctx context.Context, views []Group) error {
-	names := make([]string, 0, len(views))
-	for _, v := range views {
+// FillGroupLag sets the Lag of each group, batching requests per coordinator and per partition
+// leader.
+func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
+	names := make([]string, 0, len(groups))
+	for _, v := range groups {
 		names = append(names, v.Name)
 	}
 	committed := c.FetchManyOffsets(ctx, names...)
@@ -77,47 +80,49 @@ func (c *Cluster) FillGroupLag(ctx context.Context, views []Group) error {
 	if err != nil {
 		return err
 	}
-	ends := c.listOffsets(ctx, m.Topics, endOffset, false)
-	for i := range views {
-		committed[views[i].Name].Fetched.Each(func(o kadm.OffsetResponse) {
-			if end, ok := ends[partitionKey{o.Topic, o.Partition}]; ok && o.Err == nil && o.At >= 0 {
-				views[i].Lag = max(views[i].Lag, 0) + max(end-o.At, 0)
+	highWatermarks := c.listOffsets(ctx, m.Topics, latestTimestamp, false)
+	for i := range groups {
+		committed[groups[i].Name].Fetched.Each(func(o kadm.OffsetResponse) {
+			if end, ok := highWatermarks[partitionKey{o.Topic, o.Partition}]; ok && o.Err == nil && o.At >= 0 {
+				groups[i].Lag = max(groups[i].Lag, 0) + max(end-o.At, 0)
 			}
 		})
 	}
 	return nil
 }
 
-// Member is a consumer in a group.
+// Member describes a consumer group member and its assignment.
 type Member struct {
-	ID       string  `json:"id"`
-	Instance *string `json:"instance"` // group.instance.id
-	Client   string  `json:"client"`
+	ID string `json:"id"`
+	// The group.instance.id of a static member, otherwise nil.
+	Instance *string `json:"groupInstanceId"`
+	Client   string  `json:"clientId"`
 	Host     string  `json:"host"`
-	// Partitions are those that it reads; Target what it is to read, where that is something else.
+	// Partitions is the current assignment. Target is the KIP-848 target assignment, or nil if the
+	// two are equal.
 	Partitions []TopicPartitions `json:"partitions"`
 	Target     []TopicPartitions `json:"target,omitempty"`
 }
 
-// TopicPartitions are some of a topic.
+// TopicPartitions is a set of partitions of one topic.
 type TopicPartitions struct {
 	Topic      string  `json:"topic"`
 	Partitions []int32 `json:"partitions"`
 }
 
-// Offset is where a group is in a partition.
+// GroupOffset holds a group's committed offset and lag for one partition. Unknown offsets are -1.
 type Offset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Committed int64  `json:"committed"` // -1: none
-	Start     int64  `json:"start"`
-	End       int64  `json:"end"`
-	Stable    int64  `json:"stable"`
-	Lag       int64  `json:"lag"`    // -1: unknown
-	Member    string `json:"member"` // who reads it; "" for nobody
+	Committed int64  `json:"committed"` // -1 if no offset is committed.
+	Start     int64  `json:"logStartOffset"`
+	End       int64  `json:"highWatermark"`
+	Stable    int64  `json:"lastStableOffset"`
+	Lag       int64  `json:"lag"`    // High watermark minus committed offset, or -1 if unknown.
+	Member    string `json:"member"` // ID of the assigned member, or empty if unassigned.
 }
 
-// GroupDetail is all of a group.
+// GroupDetail describes a group with its members and committed offsets.
 type GroupDetail struct {
 	Group
 	Assignor string   `json:"assignor"`
@@ -125,7 +130,7 @@ type GroupDetail struct {
 	Offsets  []Offset `json:"offsets"`
 }
 
-// Group is one of them, with its members and offsets.
+// Group describes the named group. It returns ErrNotFound if the group does not exist.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
 	all, err := c.GroupSummaries(ctx)
 	if err != nil {
@@ -133,22 +138,22 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
 	if i < 0 {
-		return nil, errorf(ErrNotFound, "there is no group %q", name)
+		return nil, errorf(ErrNotFound, "group %q does not exist", name)
 	}
 	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []Offset{}}
 	if v.Type == "consumer" {
-		err = c.consumerMembers(ctx, v)
+		err = c.fillConsumerMembers(ctx, v)
 	} else {
-		err = c.classicMembers(ctx, v)
+		err = c.fillClassicMembers(ctx, v)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return v, c.groupOffsets(ctx, v)
+	return v, c.fillGroupOffsets(ctx, v)
 }
 
-// consumerMembers are those of a group by the protocol of KIP-848.
-func (c *Cluster) consumerMembers(ctx context.Context, v *GroupDetail) error {
+// fillConsumerMembers sets the state, assignor and members of a KIP-848 consumer group.
+func (c *Cluster) fillConsumerMembers(ctx context.Context, v *GroupDetail) error {
 	groups, err := c.DescribeConsumerGroups(ctx, v.Name)
 	if err := cmp.Or(err, groups[v.Name].Err); err != nil {
 		return err
@@ -156,7 +161,7 @@ func (c *Cluster) consumerMembers(ctx context.Context, v *GroupDetail) error {
 	g := groups[v.Name]
 	v.State, v.Assignor = g.State, g.AssignorName
 	for _, m := range g.Members {
-		member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, partitionsOf(m.Assignment), partitionsOf(m.TargetAssignment)}
+		member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), sortedTopicPartitions(m.TargetAssignment)}
 		if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
 			member.Target = nil
 		}
@@ -169,7 +174,7 @@ func samePartitions(a, b TopicPartitions) bool {
 	return a.Topic == b.Topic && slices.Equal(a.Partitions, b.Partitions)
 }
 
-func partitionsOf(set kadm.TopicsSet) []TopicPartitions {
+func sortedTopicPartitions(set kadm.TopicsSet) []TopicPartitions {
 	list := []TopicPartitions{}
 	for _, t := range set.Sorted() {
 		list = append(list, TopicPartitions{t.Topic, t.Partitions})
@@ -177,10 +182,11 @@ func partitionsOf(set kadm.TopicsSet) []TopicPartitions {
 	return list
 }
 
-func (c *Cluster) classicMembers(ctx context.Context, v *GroupDetail) error {
+func (c *Cluster) fillClassicMembers(ctx context.Context, v *GroupDetail) error {
 	groups, err := c.DescribeGroups(ctx, v.Name)
 	if err := cmp.Or(err, groups[v.Name].Err); err != nil {
-		if errors.Is(err, kerr.GroupIDNotFound) { // a type without a description in this console: share, streams
+		// DescribeGroups does not cover share and streams groups.
+		if errors.Is(err, kerr.GroupIDNotFound) {
 			return nil
 		}
 		return err
@@ -194,19 +200,20 @@ func (c *Cluster) classicMembers(ctx context.Context, v *GroupDetail) error {
 				assigned.Add(t.Topic, t.Partitions...)
 			}
 		}
-		v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, partitionsOf(assigned), nil})
+		v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil})
 	}
 	return nil
 }
 
-// groupOffsets are those of all partitions that the group has read, or that a member is to read.
-func (c *Cluster) groupOffsets(ctx context.Context, v *GroupDetail) error {
+// fillGroupOffsets sets the offsets and lag of every partition that has a committed offset or is
+// assigned to a member.
+func (c *Cluster) fillGroupOffsets(ctx context.Context, v *GroupDetail) error {
 	committed, err := c.FetchOffsets(ctx, v.Name)
 	if err != nil {
 		return err
 	}
-	readers, set := readersOf(v.Members), committed.Partitions()
-	for p := range readers {
+	owners, set := partitionOwners(v.Members), committed.Partitions()
+	for p := range owners {
 		set.Add(p.topic, p.partition)
 	}
 	if len(set) == 0 {
@@ -216,14 +223,14 @@ func (c *Cluster) groupOffsets(ctx context.Context, v *GroupDetail) error {
 	if err != nil {
 		return err
 	}
-	found, err := c.extents(ctx, m.Topics)
+	stats, err := c.fetchPartitionStats(ctx, m.Topics)
 	if err != nil {
 		return err
 	}
 	for _, t := range set.Sorted() {
 		for _, p := range t.Partitions {
-			o := newOffset(t.Topic, p, committed, found[t.Topic][p])
-			o.Member = readers[partitionKey{t.Topic, p}]
+			o := newGroupOffset(t.Topic, p, committed, stats[t.Topic][p])
+			o.Member = owners[partitionKey{t.Topic, p}]
 			if o.Lag >= 0 {
 				v.Lag = max(v.Lag, 0) + o.Lag
 			}
@@ -233,27 +240,27 @@ func (c *Cluster) groupOffsets(ctx context.Context, v *GroupDetail) error {
 	return nil
 }
 
-// readersOf are the members by what they read.
-func readersOf(members []Member) map[partitionKey]string {
-	readers := map[partitionKey]string{}
+// partitionOwners maps each assigned partition to the ID of its member.
+func partitionOwners(members []Member) map[partitionKey]string {
+	owners := map[partitionKey]string{}
 	for _, m := range members {
 		for _, t := range m.Partitions {
 			for _, p := range t.Partitions {
-				readers[partitionKey{t.Topic, p}] = m.ID
+				owners[partitionKey{t.Topic, p}] = m.ID
 			}
 		}
 	}
-	return readers
+	return owners
 }
 
-// newOffset is a group's in one partition; e is nil where the topic is gone.
-func newOffset(topic string, partition int32, committed kadm.OffsetResponses, e *extent) Offset {
+// newGroupOffset builds the GroupOffset of one partition. stats is nil if the topic was deleted.
+func newGroupOffset(topic string, partition int32, committed kadm.OffsetResponses, stats *partitionStats) Offset {
 	o := Offset{Topic: topic, Partition: partition, Committed: -1, Start: -1, End: -1, Stable: -1, Lag: -1}
-	if e != nil {
-		o.Start, o.End, o.Stable = e.start, e.end, e.stable
+	if stats != nil {
+		o.Start, o.End, o.Stable = stats.logStartOffset, stats.highWatermark, stats.lastStableOffset
 	}
-	if at, ok := committed.Lookup(topic, partition); ok && at.Err == nil {
-		o.Committed = at.At
+	if commit, ok := committed.Lookup(topic, partition); ok && commit.Err == nil {
+		o.Committed = commit.At
 	}
 	if o.Committed >= 0 && o.End >= 0 {
 		o.Lag = max(o.End-o.Committed, 0)

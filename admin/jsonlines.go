@@ -11,100 +11,103 @@ import (
 	"unicode/utf8"
 )
 
-// Record is one of a topic's, whole.
+// Record is a complete Kafka record with its topic, partition and offset.
 type Record struct {
 	Topic      string
 	Partition  int32
 	Offset     int64
 	Time       time.Time
-	Key, Value []byte                    // nil: none
-	Headers    iter.Seq2[[]byte, []byte] // names and values
+	Key, Value []byte                    // A nil slice represents a null key or value.
+	Headers    iter.Seq2[[]byte, []byte] // Yields each header's name and value. Must not be nil.
 }
 
-// linePiece is how much of a field is turned into JSON at a time, in bytes.
-const linePiece = 32 << 10
+// jsonChunkBytes is the number of bytes of a field that are JSON-encoded at a time.
+const jsonChunkBytes = 32 << 10
 
-// WriteJSON writes the record as a line: `minikafka consume` and exports print it, `minikafka produce --json` reads it. It takes little
-// memory beside the record, however large that is. Where a key, a value or that of a header is no text, they all are in base64.
+// WriteJSON writes the record as one line of JSON: the output format of `minikafka consume` and
+// console exports, and the input format of `minikafka produce --json`. Its extra memory use does
+// not depend on the record size. If the key, the value or any header value is not valid UTF-8, all
+// of them are base64-encoded.
 func (r *Record) WriteJSON(w *bufio.Writer) error {
-	l := line{Writer: w, base64: !utf8.Valid(r.Key) || !utf8.Valid(r.Value)}
+	l := jsonLineWriter{Writer: w, base64: !utf8.Valid(r.Key) || !utf8.Valid(r.Value)}
 	for _, value := range r.Headers {
 		l.base64 = l.base64 || !utf8.Valid(value)
 	}
-	l.encoder = json.NewEncoder(&l.piece)
+	l.encoder = json.NewEncoder(&l.chunk)
 	l.encoder.SetEscapeHTML(false)
-	at := r.Time.UTC()
-	if y := at.Year(); y < 1 || y > 9999 { // JSON has no such times
-		at = time.Time{}
+	timestamp := r.Time.UTC()
+	if y := timestamp.Year(); y < 1 || y > 9999 { // RFC 3339 timestamps have four-digit years.
+		timestamp = time.Time{}
 	}
-	l.words(`{"topic":`)
-	l.text([]byte(r.Topic))
-	l.words(`,"partition":`, strconv.Itoa(int(r.Partition)), `,"offset":`, strconv.FormatInt(r.Offset, 10),
-		`,"time":"`, at.Format(time.RFC3339Nano), `","key":`)
-	l.data(r.Key)
-	l.words(`,"value":`)
-	l.data(r.Value)
-	begin := `,"headers":[`
+	l.writeRaw(`{"topic":`)
+	l.writeQuoted([]byte(r.Topic))
+	l.writeRaw(`,"partition":`, strconv.Itoa(int(r.Partition)), `,"offset":`, strconv.FormatInt(r.Offset, 10),
+		`,"timestamp":"`, timestamp.Format(time.RFC3339Nano), `","key":`)
+	l.writeNullableBytes(r.Key)
+	l.writeRaw(`,"value":`)
+	l.writeNullableBytes(r.Value)
+	prefix := `,"headers":[`
 	for name, value := range r.Headers {
-		l.words(begin, `{"name":`)
-		l.text(name)
-		l.words(`,"value":`)
-		l.data(value)
-		l.words(`}`)
-		begin = `,`
+		l.writeRaw(prefix, `{"name":`)
+		l.writeQuoted(name)
+		l.writeRaw(`,"value":`)
+		l.writeNullableBytes(value)
+		l.writeRaw(`}`)
+		prefix = `,`
 	}
-	if begin == `,` {
-		l.words(`]`)
+	if prefix == `,` {
+		l.writeRaw(`]`)
 	}
 	if l.base64 {
-		l.words(`,"base64":true`)
+		l.writeRaw(`,"base64":true`)
 	}
-	_, err := l.WriteString("}\n") // bufio remembers the first error
+	_, err := l.WriteString("}\n") // bufio.Writer also reports any earlier write error here.
 	return err
 }
 
-// line is one that is being written.
-type line struct {
+// jsonLineWriter streams the fields of one record as JSON.
+type jsonLineWriter struct {
 	*bufio.Writer
 	base64  bool
-	piece   bytes.Buffer
-	encoder *json.Encoder // to piece
+	chunk   bytes.Buffer
+	encoder *json.Encoder // Encodes into the chunk buffer.
 }
 
-func (l *line) words(words ...string) {
-	for _, word := range words {
-		_, _ = l.WriteString(word)
+func (l *jsonLineWriter) writeRaw(tokens ...string) {
+	for _, token := range tokens {
+		_, _ = l.WriteString(token)
 	}
 }
 
-func (l *line) data(b []byte) {
+func (l *jsonLineWriter) writeNullableBytes(b []byte) {
 	switch {
 	case b == nil:
-		l.words(`null`)
+		l.writeRaw(`null`)
 	case l.base64:
-		l.words(`"`)
+		l.writeRaw(`"`)
 		e := base64.NewEncoder(base64.StdEncoding, l)
 		_, _ = e.Write(b)
 		_ = e.Close()
-		l.words(`"`)
+		l.writeRaw(`"`)
 	default:
-		l.text(b)
+		l.writeQuoted(b)
 	}
 }
 
-// text writes UTF-8, cut between characters: a control character takes six times its size in JSON.
-func (l *line) text(b []byte) {
-	l.words(`"`)
+// writeQuoted writes b as a JSON string. It encodes in chunks, split at rune boundaries, because
+// escaping expands a control character to six bytes.
+func (l *jsonLineWriter) writeQuoted(b []byte) {
+	l.writeRaw(`"`)
 	for len(b) > 0 {
-		n := min(len(b), linePiece)
-		for n < len(b) && n > linePiece-utf8.UTFMax && !utf8.RuneStart(b[n]) {
+		n := min(len(b), jsonChunkBytes)
+		for n < len(b) && n > jsonChunkBytes-utf8.UTFMax && !utf8.RuneStart(b[n]) {
 			n--
 		}
-		l.piece.Reset()
-		_ = l.encoder.Encode(string(b[:n])) // no text fails
-		quoted := l.piece.Bytes()
-		_, _ = l.Write(quoted[1 : len(quoted)-2]) // without the quotes and the end of the line
+		l.chunk.Reset()
+		_ = l.encoder.Encode(string(b[:n])) // Encoding a string cannot fail.
+		quoted := l.chunk.Bytes()
+		_, _ = l.Write(quoted[1 : len(quoted)-2]) // Strip the quotes and the trailing newline.
 		b = b[n:]
 	}
-	l.words(`"`)
+	l.writeRaw(`"`)
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Times that stand for offsets in ListOffsets.
+// Special ListOffsets timestamps that select the latest and the earliest offset.
 const (
-	endOffset   = -1
-	firstOffset = -2
+	latestTimestamp   = -1
+	earliestTimestamp = -2
 )
 
 type partitionKey struct {
@@ -22,12 +22,13 @@ type partitionKey struct {
 	partition int32
 }
 
-// listOffsets asks the leaders for the offset of a time in milliseconds, which is -1 where all records are older; committed: up to the
-// first open transaction. Partitions without a leader are not asked for: the client would wait for one. They, and those whose leader does
-// not answer, are not in the result.
-func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, timestamp int64, committed bool) map[partitionKey]int64 {
+// listOffsets returns each partition's offset for a timestamp in Unix milliseconds; the offset is
+// -1 if all records are older. With readCommitted, the lookup stops at the last stable offset.
+// Partitions whose request fails are omitted. Leaderless partitions are skipped, because the client
+// would wait for a leader.
+func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, timestamp int64, readCommitted bool) map[partitionKey]int64 {
 	req := kmsg.NewPtrListOffsetsRequest()
-	if committed {
+	if readCommitted {
 		req.IsolationLevel = 1
 	}
 	for _, t := range topics {
@@ -44,9 +45,9 @@ func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, tim
 			req.Topics = append(req.Topics, topic)
 		}
 	}
-	found := map[partitionKey]int64{}
+	offsets := map[partitionKey]int64{}
 	if len(req.Topics) == 0 {
-		return found
+		return offsets
 	}
 	for _, shard := range c.raw.RequestSharded(ctx, req) {
 		if shard.Err != nil {
@@ -55,12 +56,12 @@ func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, tim
 		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				if p.ErrorCode == 0 {
-					found[partitionKey{t.Topic, p.Partition}] = p.Offset
+					offsets[partitionKey{t.Topic, p.Partition}] = p.Offset
 				}
 			}
 		}
 	}
-	return found
+	return offsets
 }
 
 // listTopicOffsets calls listOffsets for one topic and returns the offsets by partition.
@@ -74,12 +75,12 @@ func (c *Cluster) listTopicOffsets(ctx context.Context, topic kadm.TopicDetail, 
 
 // LogStartOffsets returns the log start offset of each partition whose leader is available.
 func (c *Cluster) LogStartOffsets(ctx context.Context, topic kadm.TopicDetail) map[int32]int64 {
-	return c.listTopicOffsets(ctx, topic, firstOffset, false)
+	return c.listTopicOffsets(ctx, topic, earliestTimestamp, false)
 }
 
 // LastStableOffsets returns the last stable offset of each partition whose leader is available.
 func (c *Cluster) LastStableOffsets(ctx context.Context, topic kadm.TopicDetail) map[int32]int64 {
-	return c.listTopicOffsets(ctx, topic, endOffset, true)
+	return c.listTopicOffsets(ctx, topic, latestTimestamp, true)
 }
 
 // OffsetRange is the half-open range of offsets that consumers can read from a partition.
@@ -125,7 +126,7 @@ func (c *Cluster) SeekOffsets(ctx context.Context, topic kadm.TopicDetail, offse
 func (c *Cluster) seekToTimestamp(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string) error {
 	timestamp, err := time.Parse(time.RFC3339, position)
 	if err != nil {
-		return errorf(ErrInvalidArgument, "from=%s: it has to be newest, oldest, an offset, -5 for the last five, or a time as 2026-01-31T12:00:00Z", position)
+		return errorf(ErrInvalidArgument, "invalid position %q: must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z", position)
 	}
 	listed := c.listTopicOffsets(ctx, topic, max(timestamp.UnixMilli(), 0), false)
 	for p := range offsets {
@@ -145,7 +146,7 @@ func (c *Cluster) seekToTimestamp(ctx context.Context, topic kadm.TopicDetail, o
 // ranges. A negative offset is relative to the high watermark. Partitions whose leader is
 // unavailable keep their offset and are omitted from the result.
 func (c *Cluster) ClampOffsets(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64) (map[int32]OffsetRange, error) {
-	starts, highWatermarks := c.LogStartOffsets(ctx, topic), c.listTopicOffsets(ctx, topic, endOffset, false)
+	starts, highWatermarks := c.LogStartOffsets(ctx, topic), c.listTopicOffsets(ctx, topic, latestTimestamp, false)
 	ranges := map[int32]OffsetRange{}
 	for p := range offsets {
 		start, hasStart := starts[p]

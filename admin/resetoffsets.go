@@ -6,47 +6,50 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// Reset says where a group is to go on.
+// OffsetReset is a request to reset a group's committed offsets for one topic.
 type Reset struct {
 	Topic  string `json:"topic"`
-	To     string `json:"to"`     // oldest, newest, an offset or a time, as with messages
-	DryRun bool   `json:"dryRun"` // only say what would be
+	To     string `json:"to"`     // Target position, in the syntax of SeekOffsets.
+	DryRun bool   `json:"dryRun"` // Compute the new offsets without committing them.
 }
 
-// Move is what a reset does to a partition.
+// OffsetChange holds a partition's committed offset before and after a reset.
 type Move struct {
 	Partition int32 `json:"partition"`
-	From      int64 `json:"from"` // -1: no offset was committed
+	From      int64 `json:"from"` // -1 if no offset was committed.
 	To        int64 `json:"to"`
 }
 
-// ResetGroup commits other offsets for a topic, in the name of a group that nobody is in.
+// ResetGroupOffsets commits new offsets for all partitions of a topic and returns the changes. It
+// returns ErrRejected if the group has members, ErrNotFound if the group or topic does not exist,
+// and ErrUnavailable if a partition's target offset cannot be resolved.
 func (c *Cluster) ResetGroup(ctx context.Context, group string, reset Reset) ([]Move, error) {
 	g, err := c.Group(ctx, group)
 	if err != nil {
 		return nil, err
 	}
 	if len(g.Members) > 0 {
-		return nil, errorf(ErrRejected, "group %s has %d members, which would go on from their own offsets: stop them first", g.Name, len(g.Members))
+		return nil, errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets", g.Name, len(g.Members))
 	}
-	moves, err := c.planReset(ctx, g, reset)
+	changes, err := c.planOffsetReset(ctx, g, reset)
 	if err != nil || reset.DryRun {
-		return moves, err
+		return changes, err
 	}
 	offsets := kadm.Offsets{}
-	for _, m := range moves {
-		offsets.AddOffset(reset.Topic, m.Partition, m.To, -1)
+	for _, change := range changes {
+		offsets.AddOffset(reset.Topic, change.Partition, change.To, -1)
 	}
-	return moves, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
+	return changes, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
 }
 
-// planReset is what a reset does: all partitions of the topic, or an error.
-func (c *Cluster) planReset(ctx context.Context, g *GroupDetail, reset Reset) ([]Move, error) {
+// planOffsetReset computes the new offset of every partition of the topic. It never returns a
+// partial plan.
+func (c *Cluster) planOffsetReset(ctx context.Context, g *GroupDetail, reset Reset) ([]Move, error) {
 	t, err := c.FindTopic(ctx, reset.Topic)
 	if err != nil {
 		return nil, err
 	}
-	at, err := c.ResolveOffsets(ctx, t, reset.To)
+	targets, err := c.ResolveOffsets(ctx, t, reset.To)
 	if err != nil {
 		return nil, err
 	}
@@ -54,17 +57,17 @@ func (c *Cluster) planReset(ctx context.Context, g *GroupDetail, reset Reset) ([
 	for _, o := range g.Offsets {
 		committed[partitionKey{o.Topic, o.Partition}] = o.Committed
 	}
-	var moves []Move
+	var changes []Move
 	for _, p := range t.Partitions.Sorted() {
-		to, ok := at[p.Partition]
+		to, ok := targets[p.Partition]
 		if !ok {
-			return nil, errorf(ErrUnavailable, "the leader of %s-%d does not answer: nothing is changed", t.Topic, p.Partition)
+			return nil, errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed", t.Topic, p.Partition)
 		}
-		m := Move{p.Partition, -1, to}
+		change := Move{p.Partition, -1, to}
 		if from, ok := committed[partitionKey{t.Topic, p.Partition}]; ok {
-			m.From = from
+			change.From = from
 		}
-		moves = append(moves, m)
+		changes = append(changes, change)
 	}
-	return moves, nil
+	return changes, nil
 }

@@ -9,35 +9,38 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// User logs in with a password (SCRAM). Those of other kinds are not known to the cluster.
+// User is a user with SCRAM credentials. Users of other SASL mechanisms are not stored in the
+// cluster metadata.
 type User struct {
 	Name       string   `json:"name"`
 	Mechanisms []string `json:"mechanisms"`
 }
 
-// Users are all, by name.
+// Users returns all SCRAM users, sorted by name.
 func (c *Cluster) Users(ctx context.Context) ([]User, error) {
-	found, err := c.DescribeUserSCRAMs(ctx)
+	described, err := c.DescribeUserSCRAMs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	users := []User{}
-	for _, u := range found.Sorted() {
-		one := User{u.User, []string{}}
+	for _, u := range described.Sorted() {
+		user := User{u.User, []string{}}
 		for _, info := range u.CredInfos {
-			one.Mechanisms = append(one.Mechanisms, info.Mechanism.String())
+			user.Mechanisms = append(user.Mechanisms, info.Mechanism.String())
 		}
-		users = append(users, one)
+		users = append(users, user)
 	}
 	return users, nil
 }
 
-// SetPassword creates a user, or gives one another password. What leaves this process is salted and hashed.
+// SetPassword creates or replaces a user's SCRAM-SHA-256 and SCRAM-SHA-512 credentials. Only the
+// salted hash is sent to the broker.
 func (c *Cluster) SetPassword(ctx context.Context, name, password string) (User, error) {
 	u := User{name, []string{}}
-	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} { // Kafka takes one of a user at a time
-		answers, err := c.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: name, Mechanism: mechanism, Iterations: 4096, Password: password}})
-		if err := cmp.Or(err, MutationError(answers[name].Err, answers[name].ErrMessage)); err != nil {
+	// Kafka allows only one credential change per user in a request.
+	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
+		results, err := c.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: name, Mechanism: mechanism, Iterations: 4096, Password: password}})
+		if err := cmp.Or(err, MutationError(results[name].Err, results[name].ErrMessage)); err != nil {
 			return u, err
 		}
 		u.Mechanisms = append(u.Mechanisms, mechanism.String())
@@ -45,20 +48,20 @@ func (c *Cluster) SetPassword(ctx context.Context, name, password string) (User,
 	return u, nil
 }
 
-// DeleteUser takes all passwords of a user away.
+// DeleteUser deletes all SCRAM credentials of a user. It returns ErrNotFound if there are none.
 func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
-	found, err := c.DescribeUserSCRAMs(ctx, name)
+	described, err := c.DescribeUserSCRAMs(ctx, name)
 	if err != nil {
 		return err
 	}
-	if errors.Is(found[name].Err, kerr.ResourceNotFound) {
-		return errorf(ErrNotFound, "there is no user %q", name)
+	if errors.Is(described[name].Err, kerr.ResourceNotFound) {
+		return errorf(ErrNotFound, "user %q does not exist", name)
 	}
-	for _, info := range found[name].CredInfos {
-		answers, err := c.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: info.Mechanism}}, nil)
-		if err := cmp.Or(err, MutationError(answers[name].Err, answers[name].ErrMessage)); err != nil {
+	for _, info := range described[name].CredInfos {
+		results, err := c.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: info.Mechanism}}, nil)
+		if err := cmp.Or(err, MutationError(results[name].Err, results[name].ErrMessage)); err != nil {
 			return err
 		}
 	}
-	return found[name].Err
+	return described[name].Err
 }

@@ -14,66 +14,59 @@ import (
 )
 
 func aclCommand() *cobra.Command {
-	return family("acl", "List, add and delete the rules of who may do what", listRules(), addRules(true), addRules(false), deleteRules())
+	return parentCommand("acl", "List, create and delete ACLs", aclListCommand(), aclCreateCommand(true), aclCreateCommand(false), aclDeleteCommand())
 }
 
-func (s *session) showRules(rules []admin.Rule) error {
-	return s.show(rules, func() {
-		rows := [][]string{{"USER", "MAY", "OPERATION", "ON", "FROM"}}
-		for _, r := range rules {
-			may, on, from := "yes", r.Kind+" "+r.Name, "everywhere"
-			if !r.Allowed {
-				may = "no"
-			}
-			if r.Prefix {
-				on += "…"
-			}
-			if r.Host != "*" {
-				from = r.Host
-			}
-			rows = append(rows, []string{r.User, may, r.Operation, on, from})
+func (s *session) printACLs(acls []admin.Rule) error {
+	return s.printResult(acls, func() {
+		rows := [][]string{{"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE-TYPE", "RESOURCE-NAME", "PATTERN-TYPE", "HOST"}}
+		for _, r := range acls {
+			rows = append(rows, []string{r.Principal, r.PermissionType, r.Operation, r.ResourceType, r.ResourceName, r.PatternType, r.Host})
 		}
-		s.rows(rows...)
+		s.printTable(rows...)
 	})
 }
 
-func listRules() *cobra.Command {
-	return completes(asks(&cobra.Command{
-		Use: "list [USER]", Short: "List the rules, or those for a user", Args: named("user", 0, 1), Example: "minikafka acl list alice",
+func aclListCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use: "list [USER]", Short: "List all ACLs, or those that apply to a user", Args: requireArgs("user", 0, 1), Example: "minikafka acl list alice",
 	}, func(s *session, args []string) error {
-		rules, err := s.Rules(s.ctx)
+		acls, err := s.Rules(s.ctx)
 		if err != nil {
 			return err
 		}
-		rules = slices.DeleteFunc(rules, func(r admin.Rule) bool { return len(args) > 0 && r.User != args[0] && r.User != "*" })
-		return s.showRules(rules)
+		acls = slices.DeleteFunc(acls, func(r admin.Rule) bool {
+			return len(args) > 0 && r.Principal != "User:"+args[0] && r.Principal != "User:*"
+		})
+		return s.printACLs(acls)
 	}), (*session).userNames)
 }
 
-// resources are the flags that say what a rule is about.
-type resources struct {
+// aclResourceFlags holds the flags that select the resources of an ACL.
+type aclResourceFlags struct {
 	topics, groups, transactions []string
 	cluster, prefix              bool
 }
 
-func (r *resources) register(f *pflag.FlagSet) {
-	f.StringSliceVar(&r.topics, "topic", nil, "on these topics; '*': on all")
-	f.StringSliceVar(&r.groups, "group", nil, "on these groups; '*': on all")
-	f.StringSliceVar(&r.transactions, "transactional-id", nil, "on these transactional ids; '*': on all")
-	f.BoolVar(&r.cluster, "cluster", false, "on the cluster itself")
-	f.BoolVar(&r.prefix, "prefix", false, "on all whose name begins so")
+func (r *aclResourceFlags) register(f *pflag.FlagSet) {
+	f.StringSliceVar(&r.topics, "topic", nil, "topic names; '*' matches all topics")
+	f.StringSliceVar(&r.groups, "group", nil, "group IDs; '*' matches all groups")
+	f.StringSliceVar(&r.transactions, "transactional-id", nil, "transactional IDs; '*' matches all IDs")
+	f.BoolVar(&r.cluster, "cluster", false, "select the cluster resource")
+	f.BoolVar(&r.prefix, "prefix", false, "treat the resource names as prefixes")
 }
 
-// rules begins some for a user, which are about these resources; args are the user and operations.
-func (r *resources) rules(args []string) (*kadm.ACLBuilder, error) {
+// newBuilder returns an ACL builder for the selected resources. args holds the user followed by the
+// operations.
+func (r *aclResourceFlags) newBuilder(args []string) (*kadm.ACLBuilder, error) {
 	if len(r.topics)+len(r.groups)+len(r.transactions) == 0 && !r.cluster {
-		return nil, misuse("on what? --topic, --group, --transactional-id or --cluster")
+		return nil, usageError("missing resource: specify --topic, --group, --transactional-id or --cluster")
 	}
 	var operations []kadm.ACLOperation
 	for _, name := range args[1:] {
 		operation, err := kmsg.ParseACLOperation(name)
 		if err != nil {
-			return nil, misuse("%q is no operation: there are read, write, create, delete, alter, describe, describe-configs, alter-configs and all", name)
+			return nil, usageError("invalid operation %q: expected read, write, create, delete, alter, describe, describe-configs, alter-configs or all", name)
 		}
 		operations = append(operations, operation)
 	}
@@ -85,20 +78,20 @@ func (r *resources) rules(args []string) (*kadm.ACLBuilder, error) {
 		ResourcePatternType(pattern).Operations(operations...), nil
 }
 
-// addRules is allow, or deny.
-func addRules(allow bool) *cobra.Command {
-	var on resources
+// aclCreateCommand returns the "acl allow" command, or "acl deny" if allow is false.
+func aclCreateCommand(allow bool) *cobra.Command {
+	var resource aclResourceFlags
 	cmd := &cobra.Command{
-		Use: "allow USER OPERATION…", Short: "Let a user do something; '*' is everybody", Args: named("user and operation", 2, -1),
+		Use: "allow USER OPERATION…", Short: "Allow a user to perform operations on resources; '*' matches all users", Args: requireArgs("user or operation", 2, -1),
 		Example: "minikafka acl allow alice read --topic orders --group billing\nminikafka acl allow bob write create --topic logs- --prefix",
 	}
 	if !allow {
-		cmd.Use, cmd.Short = "deny USER OPERATION…", "Forbid a user something, which is stronger than what allows it"
+		cmd.Use, cmd.Short = "deny USER OPERATION…", "Deny a user operations on resources; deny takes precedence over allow"
 		cmd.Example = "minikafka acl deny alice delete --topic '*'"
 	}
-	on.register(cmd.Flags())
-	return completes(asks(cmd, func(s *session, args []string) error {
-		b, err := on.rules(args)
+	resource.register(cmd.Flags())
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		b, err := resource.newBuilder(args)
 		if err != nil {
 			return err
 		}
@@ -106,32 +99,32 @@ func addRules(allow bool) *cobra.Command {
 			b.MaybeAllow().Deny(args[0])
 		}
 		b.PrefixUser()
-		answers, err := s.CreateACLs(s.ctx, b)
+		results, err := s.CreateACLs(s.ctx, b)
 		if err != nil {
 			return err
 		}
-		rules, errs := []admin.Rule{}, []error{}
-		for _, a := range answers {
+		acls, errs := []admin.Rule{}, []error{}
+		for _, a := range results {
 			r := admin.NewRule(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
 			if a.Err != nil {
-				errs = append(errs, fmt.Errorf("no rule for %s on %s %s: %w", r.Operation, r.Kind, r.Name, told(a.Err, a.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w", r.Operation, r.ResourceType, r.ResourceName, withBrokerMessage(a.Err, a.ErrMessage)))
 			} else {
-				rules = append(rules, r)
+				acls = append(acls, r)
 			}
 		}
-		return errors.Join(s.showRules(rules), errors.Join(errs...))
+		return errors.Join(s.printACLs(acls), errors.Join(errs...))
 	}), (*session).userNames)
 }
 
-func deleteRules() *cobra.Command {
-	var on resources
+func aclDeleteCommand() *cobra.Command {
+	var resource aclResourceFlags
 	cmd := &cobra.Command{
-		Use: "delete USER [OPERATION…]", Short: "Delete what allows or forbids a user something; without an operation: anything there", Args: named("user", 1, -1),
+		Use: "delete USER [OPERATION…]", Short: "Delete a user's ACLs on resources, for all operations unless some are given", Args: requireArgs("user", 1, -1),
 		Example: "minikafka acl delete alice read --topic orders",
 	}
-	on.register(cmd.Flags())
-	return completes(asks(cmd, func(s *session, args []string) error {
-		b, err := on.rules(args)
+	resource.register(cmd.Flags())
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		b, err := resource.newBuilder(args)
 		if err != nil {
 			return err
 		}
@@ -139,22 +132,22 @@ func deleteRules() *cobra.Command {
 			b.Operations(kadm.OpAny)
 		}
 		b.Allow(args[0]).AllowHosts().Deny(args[0]).DenyHosts().PrefixUser()
-		answers, err := s.DeleteACLs(s.ctx, b)
+		results, err := s.DeleteACLs(s.ctx, b)
 		if err != nil {
 			return err
 		}
-		rules := []admin.Rule{}
-		for _, a := range answers {
+		acls := []admin.Rule{}
+		for _, a := range results {
 			if a.Err != nil {
-				return told(a.Err, a.ErrMessage)
+				return withBrokerMessage(a.Err, a.ErrMessage)
 			}
 			for _, d := range a.Deleted {
-				rules = append(rules, admin.NewRule(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
+				acls = append(acls, admin.NewRule(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
 			}
 		}
-		if len(rules) == 0 {
-			return fail(notThere, "there is no such rule: minikafka acl list %s shows those that there are", args[0])
+		if len(acls) == 0 {
+			return exitErrorf(exitNotFound, "no matching ACL found; see minikafka acl list %s", args[0])
 		}
-		return s.showRules(rules)
+		return s.printACLs(acls)
 	}), (*session).userNames)
 }

@@ -1,7 +1,7 @@
-// Package cli has the program's own commands for people who use a cluster: topic, produce, consume, group (docs/reference/cli.md). They are
-// Kafka clients like Apache Kafka's tools in package tools, which they have their connection from, and work with any broker.
-//
-// Next: [minikafka/web], whose view of the cluster they print.
+// Package cli implements the minikafka client commands, such as topic, produce, consume and group
+// (see docs/reference/cli.md). They use only the Kafka protocol and work with any broker. Client
+// configuration is shared with package kafkatools, and administrative operations are in package
+// admin.
 package cli
 
 import (
@@ -15,145 +15,162 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Add gives the program these commands, beside those that run a broker.
-func Add(program *cobra.Command) {
-	program.AddGroup(&cobra.Group{ID: "use", Title: "Use a cluster:"}, &cobra.Group{ID: "run", Title: "Run one:"})
-	for _, c := range program.Commands() {
+// AddCommands adds the client commands to root. Commands that root already has are grouped as
+// server commands in the help.
+func Add(root *cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: "use", Title: "Client commands:"}, &cobra.Group{ID: "run", Title: "Server commands:"})
+	for _, c := range root.Commands() {
 		c.GroupID = "run"
 	}
 	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), configCommand(),
 		userCommand(), aclCommand(), doctorCommand(), perfCommand()} {
 		c.GroupID = "use"
-		program.AddCommand(c)
+		root.AddCommand(c)
 	}
-	program.Args = known
-	program.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if cmd.HasSubCommands() { // the flag may be right, and belong to a command whose name is wrong
-			if wrong := known(cmd, cmd.Flags().Args()); wrong != nil {
-				return wrong
+	root.Args = rejectUnknownSubcommand
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		// The flag may be valid for a subcommand whose name was misspelled.
+		if cmd.HasSubCommands() {
+			if commandErr := rejectUnknownSubcommand(cmd, cmd.Flags().Args()); commandErr != nil {
+				return commandErr
 			}
 		}
-		return misuse("%w: %s --help lists the flags", err, cmd.CommandPath())
+		return usageError("%w; see %s --help", err, cmd.CommandPath())
 	})
 }
 
-// Where options are when no flag has them.
+// Environment variables and the default address, used when the connection flags are not set.
 const (
-	brokersVariable = "MINIKAFKA_BROKERS"
-	configVariable  = "MINIKAFKA_COMMAND_CONFIG"
-	defaultBroker   = "127.0.0.1:9092"
+	brokersEnvVar       = "MINIKAFKA_BROKERS"
+	commandConfigEnvVar = "MINIKAFKA_COMMAND_CONFIG"
+	defaultBroker       = "127.0.0.1:9092"
 )
 
-// options are the flags of all commands.
-type options struct{ brokers, config, output string }
+// commonFlags holds the connection and output flags shared by the client commands.
+type commonFlags struct{ brokers, config, output string }
 
-func (o *options) register(f *pflag.FlagSet) {
-	f.StringVarP(&o.brokers, "brokers", "b", os.Getenv(brokersVariable),
-		"host:port[,host:port…] of some brokers; also "+brokersVariable+" (default \""+defaultBroker+"\")")
-	f.StringVar(&o.config, "command-config", os.Getenv(configVariable),
-		"a file with a client's properties, as Kafka's tools take it: TLS, user, password; also "+configVariable)
-	for _, name := range []string{"brokers", "command-config"} {
+func (o *commonFlags) register(f *pflag.FlagSet) {
+	f.SetNormalizeFunc(resolveFlagAlias)
+	f.StringVarP(&o.brokers, "bootstrap-server", "b", os.Getenv(brokersEnvVar),
+		"comma-separated host:port list of bootstrap brokers; env "+brokersEnvVar+" (default \""+defaultBroker+"\")")
+	f.StringVar(&o.config, "command-config", os.Getenv(commandConfigEnvVar),
+		"client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
+	for _, name := range []string{"bootstrap-server", "command-config"} {
 		f.Lookup(name).DefValue = ""
 	}
 }
 
-// asks makes a command that prints what it has learnt, or done, and waits no longer than answerTime.
-func asks(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
-	return shows(cmd, func(s *session, args []string) error {
-		return s.within(answerTime, func() error { return run(s, args) })
+// resolveFlagAlias maps alternative flag names to the names that Apache Kafka's tools use.
+func resolveFlagAlias(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+	switch name {
+	case "brokers":
+		return "bootstrap-server"
+	case "replicas":
+		return "replication-factor"
+	}
+	return pflag.NormalizedName(name)
+}
+
+// adminCommand is like withOutputFlag, but also limits the command to requestTimeout.
+func adminCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
+	return withOutputFlag(cmd, func(s *session, args []string) error {
+		return s.withTimeout(requestTimeout, func() error { return run(s, args) })
 	})
 }
 
-// shows makes a command that prints something as a table, or as data for programs.
-func shows(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
-	o := new(options)
-	cmd.Flags().StringVarP(&o.output, "output", "o", "table", "table, json or yaml")
-	return connects(cmd, o, func(s *session, args []string) error {
+// withOutputFlag adds the --output flag to cmd and makes it call run with a connected session.
+func withOutputFlag(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
+	o := new(commonFlags)
+	cmd.Flags().StringVarP(&o.output, "output", "o", "table", "output format: table, json or yaml")
+	return withSession(cmd, o, func(s *session, args []string) error {
 		if !slices.Contains([]string{"table", "json", "yaml"}, o.output) {
-			return misuse("--output %s: it has to be table, json or yaml", o.output)
+			return usageError("invalid --output %s: must be table, json or yaml", o.output)
 		}
 		return run(s, args)
 	})
 }
 
-// connects makes a command that has a connection while it runs.
-func connects(cmd *cobra.Command, o *options, run func(*session, []string) error) *cobra.Command {
+// withSession adds the connection flags to cmd and makes it call run with a connected session.
+func withSession(cmd *cobra.Command, o *commonFlags, run func(*session, []string) error) *cobra.Command {
 	o.register(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := o.open(cmd)
+		s, err := o.openSession(cmd)
 		if err != nil {
 			return err
 		}
 		defer s.close()
-		return s.explain(cmp.Or(run(s, args), s.out.Flush()))
+		return s.annotateError(cmp.Or(run(s, args), s.out.Flush()))
 	}
 	return cmd
 }
 
-// family is a command whose next word says what to do.
-func family(name, about string, commands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: about, Args: known, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+// parentCommand returns a command that only groups subcommands.
+func parentCommand(name, short string, commands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short, Args: rejectUnknownSubcommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(commands...)
 	return cmd
 }
 
-// known are the arguments of a command that has none but its commands: another word is refused, with the one that may be meant.
-func known(cmd *cobra.Command, args []string) error {
+// rejectUnknownSubcommand is the argument validator of a parent command. It rejects any argument
+// and suggests similar subcommand names.
+func rejectUnknownSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	cmd.SuggestionsMinimumDistance = typos
-	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		return misuse("%s has no command %q: do you mean %s?", cmd.CommandPath(), args[0], strings.Join(near, " or "))
+	cmd.SuggestionsMinimumDistance = maxSuggestionDistance
+	if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
+		return usageError("%s: unknown command %q; did you mean %s?", cmd.CommandPath(), args[0], strings.Join(suggestions, " or "))
 	}
-	return misuse("%s has no command %q: %[1]s --help lists them", cmd.CommandPath(), args[0])
+	return usageError("%s: unknown command %q; see %[1]s --help", cmd.CommandPath(), args[0])
 }
 
-// typos is how many letters may be wrong in a name for it to be proposed.
-const typos = 2
+// maxSuggestionDistance is the largest edit distance at which a name is suggested.
+const maxSuggestionDistance = 2
 
-// near are the names that may be meant by a wrong one. Cobra knows how to find a command in this way, so they become commands.
-func near(name string, names []string) []string {
-	all := &cobra.Command{SuggestionsMinimumDistance: typos}
+// suggestNames returns the names that are similar to name. It wraps them in commands to reuse
+// Cobra's suggestion logic.
+func suggestNames(name string, names []string) []string {
+	all := &cobra.Command{SuggestionsMinimumDistance: maxSuggestionDistance}
 	for _, n := range names {
 		all.AddCommand(&cobra.Command{Use: n, Run: func(*cobra.Command, []string) {}})
 	}
 	return all.SuggestionsFor(name)
 }
 
-// named wants so many names of something; most -1: any number.
-func named(what string, least, most int) cobra.PositionalArgs {
+// requireArgs returns a validator for minArgs to maxArgs positional arguments. A maxArgs of -1
+// means no limit.
+func requireArgs(argName string, minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		example, _, _ := strings.Cut(strings.TrimSpace(cmd.Example), "\n")
 		switch {
-		case len(args) < least:
-			return misuse("%s: which %s? For example: %s", cmd.CommandPath(), what, example)
-		case most == 0 && len(args) > 0:
-			return misuse("%s takes no argument, and %q is one. For example: %s", cmd.CommandPath(), args[0], example)
-		case most > 0 && len(args) > most:
-			return misuse("%s takes one %s, and %q is too much. For example: %s", cmd.CommandPath(), what, args[most], example)
+		case len(args) < minArgs:
+			return usageError("%s: missing %s. Example: %s", cmd.CommandPath(), argName, example)
+		case maxArgs == 0 && len(args) > 0:
+			return usageError("%s: unexpected argument %q. Example: %s", cmd.CommandPath(), args[0], example)
+		case maxArgs > 0 && len(args) > maxArgs:
+			return usageError("%s takes one %s: unexpected argument %q. Example: %s", cmd.CommandPath(), argName, args[maxArgs], example)
 		}
 		return nil
 	}
 }
 
-// completes has the shell propose names that the cluster has.
-func completes(cmd *cobra.Command, names func(*session) []string) *cobra.Command {
+// withCompletion adds shell completion of cmd's arguments, using names fetched from the cluster.
+func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (list []string, _ cobra.ShellCompDirective) {
-		o := options{brokers: cmd.Flag("brokers").Value.String(), config: cmd.Flag("command-config").Value.String()}
-		s, err := o.open(cmd)
+		o := commonFlags{brokers: cmd.Flag("bootstrap-server").Value.String(), config: cmd.Flag("command-config").Value.String()}
+		s, err := o.openSession(cmd)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError
 		}
 		defer s.close()
-		_ = s.within(answerTime, func() error { list = names(s); return nil })
+		_ = s.withTimeout(requestTimeout, func() error { list = names(s); return nil })
 		return slices.DeleteFunc(list, func(name string) bool { return slices.Contains(args, name) }), cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd
 }
 
 func (s *session) topicNames() (names []string) {
-	m, _ := s.Metadata(s.ctx) // an error: no proposal
+	m, _ := s.Metadata(s.ctx) // On error, no names are suggested.
 	for _, t := range m.Topics.Sorted() {
 		if !t.IsInternal {
 			names = append(names, t.Topic)
@@ -167,10 +184,10 @@ func (s *session) groupNames() []string {
 	return groups.Groups()
 }
 
-// plural is a number of things.
-func plural[N int | int16 | int32 | int64](n N, thing string) string {
+// pluralize formats a count and a noun, such as "1 topic" or "2 topics".
+func pluralize[N int | int16 | int32 | int64](n N, noun string) string {
 	if n == 1 {
-		return "1 " + thing
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, thing)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -15,37 +15,37 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	return family("cluster", "Show the brokers, whether all is well, and the controllers", clusterInfo(), clusterHealth(), clusterQuorum())
+	return parentCommand("cluster", "Show brokers, cluster health and the controller quorum", clusterInfoCommand(), clusterHealthCommand(), clusterQuorumCommand())
 }
 
-func clusterInfo() *cobra.Command {
-	return asks(&cobra.Command{
-		Use: "info", Short: "Show the brokers, what they have and where they keep it", Args: named("", 0, 0), Example: "minikafka cluster info",
+func clusterInfoCommand() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use: "info", Short: "Show the brokers with their partition counts and log directories", Args: requireArgs("", 0, 0), Example: "minikafka cluster info",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
 		if err != nil {
 			return err
 		}
-		return s.show(o, func() {
-			s.printf("Cluster %s has %s, %s and %s.\n\n", o.ID, plural(len(o.Brokers), "broker"), plural(o.Topics, "topic"), plural(o.Partitions, "partition"))
-			rows := [][]string{{"BROKER", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
+		return s.printResult(o, func() {
+			s.printf("Cluster %s has %s, %s and %s.\n\n", o.ID, pluralize(len(o.Brokers), "broker"), pluralize(o.Topics, "topic"), pluralize(o.Partitions, "partition"))
+			rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
 			for _, b := range o.Brokers {
 				for _, d := range b.LogDirs {
-					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), size(d.Bytes), size(d.Usable), d.Path})
+					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), formatBytes(d.Bytes), formatBytes(d.Usable), d.Path})
 				}
 				if len(b.LogDirs) == 0 {
 					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), "?", "?", b.Error})
 				}
 			}
-			s.rows(rows...)
+			s.printTable(rows...)
 		})
 	})
 }
 
-func clusterHealth() *cobra.Command {
+func clusterHealthCommand() *cobra.Command {
 	var wait time.Duration
-	cmd := asks(&cobra.Command{
-		Use: "health", Short: "Say whether all partitions can be used and are in sync; the status says it, too", Args: named("", 0, 0),
+	cmd := adminCommand(&cobra.Command{
+		Use: "health", Short: "Check for offline and under-replicated partitions; exit nonzero if there are any", Args: requireArgs("", 0, 0),
 		Example: "minikafka cluster health --wait 30s && make deploy",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
@@ -53,17 +53,17 @@ func clusterHealth() *cobra.Command {
 			return err
 		}
 		if len(o.Trouble) > 0 {
-			return fmt.Errorf("%s without a leader, %d not in sync:\n%s", plural(o.Offline, "partition"), o.UnderReplicated, strings.Join(o.Trouble, "\n"))
+			return fmt.Errorf("cluster is unhealthy: %s offline, %d under-replicated:\n%s", pluralize(o.Offline, "partition"), o.UnderReplicated, strings.Join(o.Trouble, "\n"))
 		}
-		return s.show(o, func() {
-			s.printf("All is well: %s, %s.\n", plural(len(o.Brokers), "broker"), plural(o.Partitions, "partition"))
+		return s.printResult(o, func() {
+			s.printf("Cluster is healthy: %s, %s.\n", pluralize(len(o.Brokers), "broker"), pluralize(o.Partitions, "partition"))
 		})
 	})
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for a broker, and for all to be well")
-	once := cmd.RunE
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become reachable and healthy")
+	checkOnce := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		for end := time.Now().Add(wait); ; time.Sleep(100 * time.Millisecond) {
-			if err := once(cmd, args); err == nil || Status(err) == misused || time.Now().After(end) || cmd.Context().Err() != nil {
+		for deadline := time.Now().Add(wait); ; time.Sleep(100 * time.Millisecond) {
+			if err := checkOnce(cmd, args); err == nil || Status(err) == exitUsage || time.Now().After(deadline) || cmd.Context().Err() != nil {
 				return err
 			}
 		}
@@ -71,27 +71,28 @@ func clusterHealth() *cobra.Command {
 	return cmd
 }
 
-// controller is a node that has the metadata log.
-type controller struct {
+// quorumReplica is the replication status of one voter or observer of the metadata log.
+type quorumReplica struct {
 	ID   int32  `json:"id"`
-	Role string `json:"role"` // leader, voter or observer
-	End  int64  `json:"end"`  // of its log
-	Lag  int64  `json:"lag"`  // records behind the leader
-	// CaughtUp is how many milliseconds ago it had all that the leader had; -1: unknown.
+	Role string `json:"role"` // One of "leader", "voter" or "observer".
+	End  int64  `json:"logEndOffset"`
+	Lag  int64  `json:"lag"` // Number of offsets behind the leader.
+	// CaughtUpMs is the time in milliseconds since the replica was last caught up with the leader,
+	// or -1 if unknown.
 	CaughtUp int64 `json:"caughtUpMs"`
 }
 
-func clusterQuorum() *cobra.Command {
-	return asks(&cobra.Command{
-		Use: "quorum", Short: "Show the controllers, and how far each node is in the metadata log", Args: named("", 0, 0), Example: "minikafka cluster quorum",
+func clusterQuorumCommand() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use: "quorum", Short: "Show the controller quorum and each node's metadata log lag", Args: requireArgs("", 0, 0), Example: "minikafka cluster quorum",
 	}, func(s *session, _ []string) error {
 		q, err := kafkatools.Quorum(s.ctx, s.client)
 		if err != nil {
 			return err
 		}
-		nodes := controllers(q)
-		return s.show(nodes, func() {
-			rows := [][]string{{"NODE", "ROLE", "END", "LAG", "LAST CAUGHT UP"}}
+		nodes := quorumReplicas(q)
+		return s.printResult(nodes, func() {
+			rows := [][]string{{"NODE", "ROLE", "LOG-END-OFFSET", "LAG", "LAST-CAUGHT-UP"}}
 			for _, n := range nodes {
 				ago := "?"
 				if n.CaughtUp >= 0 {
@@ -99,13 +100,14 @@ func clusterQuorum() *cobra.Command {
 				}
 				rows = append(rows, []string{fmt.Sprint(n.ID), n.Role, fmt.Sprint(n.End), fmt.Sprint(n.Lag), ago})
 			}
-			s.rows(rows...)
+			s.printTable(rows...)
 		})
 	})
 }
 
-// controllers are measured by the leader, whose own time is that of the answer.
-func controllers(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []controller) {
+// quorumReplicas converts a DescribeQuorum response. Times are relative to the leader's
+// LastCaughtUpTimestamp, which is the time of the response.
+func quorumReplicas(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []quorumReplica) {
 	var leader kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaID == q.LeaderID {
@@ -113,7 +115,7 @@ func controllers(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []controlle
 		}
 	}
 	add := func(role string, r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
-		c := controller{r.ReplicaID, role, r.LogEndOffset, leader.LogEndOffset - r.LogEndOffset, -1}
+		c := quorumReplica{r.ReplicaID, role, r.LogEndOffset, leader.LogEndOffset - r.LogEndOffset, -1}
 		if r.LastCaughtUpTimestamp >= 0 {
 			c.CaughtUp = max(leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp, 0)
 		}
@@ -131,114 +133,116 @@ func controllers(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []controlle
 	return nodes
 }
 
-// check is something that doctor has looked at.
-type check struct {
+// checkResult is the outcome of one check of the doctor command.
+type checkResult struct {
 	OK     bool   `json:"ok"`
-	Found  string `json:"found"`
+	Found  string `json:"message"`
 	Remedy string `json:"remedy,omitempty"`
 }
 
 func doctorCommand() *cobra.Command {
-	return asks(&cobra.Command{
-		Use: "doctor", Short: "Look for what is wrong between this machine and the cluster: addresses, disks, clocks, limits", Args: named("", 0, 0),
-		Long: `Look for what is wrong between this machine and the cluster: whether each broker is reached at the address that it tells its clients,
-partitions in trouble, full disks, clocks that differ, and how many files a broker on this machine may open.`,
+	return adminCommand(&cobra.Command{
+		Use: "doctor", Short: "Diagnose connectivity, disk space, clock skew and open file limits", Args: requireArgs("", 0, 0),
+		Long: `Check that every broker is reachable at its advertised address, and look for offline or
+under-replicated partitions, low disk space, clock skew, and a low open file limit on this host.`,
 		Example: "minikafka doctor",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
 		if err != nil {
 			return err
 		}
-		var all []check
+		var results []checkResult
 		for _, b := range o.Brokers {
-			all = append(all, s.checkAddress(b))
+			results = append(results, s.checkAdvertisedAddress(b))
 			for _, d := range b.LogDirs {
-				all = append(all, checkDirectory(b, d))
+				results = append(results, checkLogDir(b, d))
 			}
 		}
-		all = append(all, checkPartitions(o), s.checkClock(), checkFiles())
-		bad := 0
-		for _, c := range all {
+		results = append(results, checkPartitions(o), s.checkClockSkew(), checkOpenFileLimit())
+		failures := 0
+		for _, c := range results {
 			if !c.OK {
-				bad++
+				failures++
 			}
 		}
-		err = s.show(all, func() {
-			for _, c := range all {
+		err = s.printResult(results, func() {
+			for _, c := range results {
 				if c.OK {
-					s.printf("ok   %s\n", c.Found)
+					s.printf("OK   %s\n", c.Found)
 				} else {
-					s.printf("BAD  %s\n     %s\n", c.Found, c.Remedy)
+					s.printf("FAIL %s\n     %s\n", c.Found, c.Remedy)
 				}
 			}
 		})
-		if err == nil && bad > 0 {
-			return fail(failed, "%s found", plural(bad, "problem"))
+		if err == nil && failures > 0 {
+			return exitErrorf(exitFailure, "%s found", pluralize(failures, "problem"))
 		}
 		return err
 	})
 }
 
-func (s *session) checkAddress(b admin.Broker) check {
-	begin := time.Now()
+func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
+	start := time.Now()
 	if _, err := s.client.Broker(int(b.ID)).Request(s.ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
-		return check{false, fmt.Sprintf("broker %d is not reached at %s, where it tells its clients to come: %v", b.ID, b.Address, cause(err)),
-			"Is it running? If so, its advertised.listeners has to be an address that this machine knows."}
+		return checkResult{false, fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v", b.ID, b.Address, connectErrorCause(err)),
+			"Check that the broker is running and that its advertised.listeners is reachable from this host."}
 	}
-	return check{true, fmt.Sprintf("broker %d answers at %s, in %.1f ms", b.ID, b.Address, float64(time.Since(begin).Microseconds())/1000), ""}
+	return checkResult{true, fmt.Sprintf("broker %d is reachable at %s (%.1f ms)", b.ID, b.Address, float64(time.Since(start).Microseconds())/1000), ""}
 }
 
-// leastFree is the part of a disk that has to be free: below it, one more segment of each partition can be too much.
-const leastFree = 0.1
+// minFreeDiskRatio is the fraction of a disk that must be free. Below it, one more segment per
+// partition could fill the disk.
+const minFreeDiskRatio = 0.1
 
-func checkDirectory(b admin.Broker, d admin.LogDir) check {
-	found := fmt.Sprintf("%s on broker %d has %s free of %s", d.Path, b.ID, size(d.Usable), size(d.Total))
+func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
+	usage := fmt.Sprintf("%s on broker %d has %s free of %s", d.Path, b.ID, formatBytes(d.Usable), formatBytes(d.Total))
 	switch {
 	case d.Error != "":
-		return check{false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Look at the disk, and at the broker's log."}
-	case float64(d.Usable) < leastFree*float64(d.Total):
-		return check{false, found, "Give it a larger disk, or keep records for less time: minikafka topic list shows the sizes, topic alter -c retention.ms=… changes it."}
+		return checkResult{false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Check the disk and the broker log."}
+	case float64(d.Usable) < minFreeDiskRatio*float64(d.Total):
+		return checkResult{false, usage, "Add disk space or reduce retention: minikafka topic list shows topic sizes, and topic alter -c retention.ms=… changes retention."}
 	}
-	return check{true, found, ""}
+	return checkResult{true, usage, ""}
 }
 
-func checkPartitions(o *admin.Overview) check {
+func checkPartitions(o *admin.Overview) checkResult {
 	if len(o.Trouble) > 0 {
-		return check{false, strings.Join(o.Trouble, "; "), "minikafka topic show TOPIC says why."}
+		return checkResult{false, strings.Join(o.Trouble, "; "), "Run minikafka topic show TOPIC for diagnostics."}
 	}
-	return check{true, plural(o.Partitions, "partition") + " with leaders, all in sync", ""}
+	return checkResult{true, pluralize(o.Partitions, "partition") + " online and fully replicated", ""}
 }
 
-// clockError is how much the clocks of clients and brokers may differ before records expire, or are found by time, wrongly.
-const clockError = 2 * time.Second
+// maxClockSkew is the tolerated clock difference between clients and brokers. Larger skew distorts
+// time-based retention and timestamp lookups.
+const maxClockSkew = 2 * time.Second
 
-func (s *session) checkClock() check {
+func (s *session) checkClockSkew() checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
 	q, err := kafkatools.Quorum(ctx, s.client)
 	if err != nil {
-		return check{false, "the controller does not tell its time: " + err.Error(), "Your user needs Describe on the cluster, and the brokers have to reach the controller."}
+		return checkResult{false, "failed to read the controller's clock: " + err.Error(), "The principal needs Describe on the cluster, and the brokers must be able to reach the controller."}
 	}
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaID != q.LeaderID || v.LastCaughtUpTimestamp < 0 {
 			continue
 		}
-		if off := time.Since(time.UnixMilli(v.LastCaughtUpTimestamp)); off.Abs() > clockError {
-			return check{false, fmt.Sprintf("the clock of this machine and that of controller %d differ by %v", v.ReplicaID, off.Abs().Round(time.Second)), "Set both by NTP: records get the producer's time, and expire by the broker's."}
+		if skew := time.Since(time.UnixMilli(v.LastCaughtUpTimestamp)); skew.Abs() > maxClockSkew {
+			return checkResult{false, fmt.Sprintf("clock skew between this host and controller %d is %v", v.ReplicaID, skew.Abs().Round(time.Second)), "Synchronize both clocks with NTP: records carry the producer's timestamp but expire by the broker's clock."}
 		}
-		return check{true, "the clocks agree", ""}
+		return checkResult{true, "clocks are synchronized", ""}
 	}
-	return check{false, "no controller leads", "Start more than half of them."}
+	return checkResult{false, "the controller quorum has no leader", "Start a majority of the controllers."}
 }
 
-// leastFiles is enough for some thousand partitions.
-const leastFiles = 10_000
+// minOpenFiles is an open file limit that suffices for a few thousand partitions.
+const minOpenFiles = 10_000
 
-func checkFiles() check {
-	if err := openFiles(); err != nil {
-		return check{false, err.Error(), "ulimit -n 100000, or LimitNOFILE= in the unit of systemd. It is no problem if the brokers are elsewhere."}
+func checkOpenFileLimit() checkResult {
+	if err := validateOpenFileLimit(); err != nil {
+		return checkResult{false, err.Error(), "Run ulimit -n 100000, or set LimitNOFILE= in the systemd unit. Ignore this if the brokers run on other hosts."}
 	}
-	return check{true, "a broker on this machine may open enough files", ""}
+	return checkResult{true, "the open file limit on this host is sufficient for a broker", ""}
 }
 
-var errFewFiles = errors.New("a broker that is started from this shell may open less than 10,000 files")
+var errLowOpenFileLimit = errors.New("the open file limit of this shell is below 10,000, which is too low for a broker")

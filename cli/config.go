@@ -14,19 +14,19 @@ import (
 )
 
 func configCommand() *cobra.Command {
-	return family("config", "Show and change the brokers' settings; those of a topic: minikafka topic", showConfig(), setConfig(), unsetConfig())
+	return parentCommand("config", "Show and alter broker configs (for topic configs, see minikafka topic)", configShowCommand(), configSetCommand(), configUnsetCommand())
 }
 
-func showConfig() *cobra.Command {
+func configShowCommand() *cobra.Command {
 	var broker int32
 	var all bool
 	cmd := &cobra.Command{
-		Use: "show [PART OF THE NAME]", Short: "Show a broker's settings, and where each comes from", Args: named("part of the name", 0, 1),
+		Use: "show [FILTER]", Short: "Show a broker's configs and their sources", Args: requireArgs("filter", 0, 1),
 		Example: "minikafka config show\nminikafka config show retention",
 	}
-	cmd.Flags().Int32Var(&broker, "broker", -1, "of this broker; -1: any")
-	cmd.Flags().BoolVar(&all, "all", false, "also settings that nobody has changed")
-	return asks(cmd, func(s *session, args []string) error {
+	cmd.Flags().Int32Var(&broker, "broker", -1, "broker ID; -1 selects the lowest ID")
+	cmd.Flags().BoolVar(&all, "all", false, "include configs that have their default value")
+	return adminCommand(cmd, func(s *session, args []string) error {
 		if broker < 0 {
 			m, err := s.BrokerMetadata(s.ctx)
 			if err != nil {
@@ -41,67 +41,69 @@ func showConfig() *cobra.Command {
 		b.Configs = slices.DeleteFunc(b.Configs, func(c admin.Config) bool {
 			return len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG" || !strings.Contains(c.Name, strings.Join(args, ""))
 		})
-		return s.show(b.Configs, func() {
-			rows := [][]string{{"NAME", "VALUE", "FROM"}}
+		return s.printResult(b.Configs, func() {
+			rows := [][]string{{"NAME", "VALUE", "SOURCE"}}
 			for _, c := range b.Configs {
 				value := "none"
 				if c.Secret {
-					value = "(secret)"
+					value = "(sensitive)"
 				} else if c.Value != nil {
 					value = *c.Value
 				}
 				rows = append(rows, []string{c.Name, value, strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(c.Source, "_CONFIG"), "_", " "))})
 			}
-			s.rows(rows...)
+			s.printTable(rows...)
 		})
 	})
 }
 
-func setConfig() *cobra.Command {
+func configSetCommand() *cobra.Command {
 	var brokers []int32
 	cmd := &cobra.Command{
-		Use: "set NAME=VALUE…", Short: "Change settings of all brokers, or of some, while they run", Args: named("setting", 1, -1),
+		Use: "set NAME=VALUE…", Short: "Set dynamic broker configs, cluster-wide or per broker", Args: requireArgs("config", 1, -1),
 		Example: "minikafka config set log.retention.ms=7d",
 	}
-	whose(cmd.Flags(), &brokers)
-	return asks(cmd, func(s *session, args []string) error {
-		settings, err := parseSettings(args)
+	addBrokerIDsFlag(cmd.Flags(), &brokers)
+	return adminCommand(cmd, func(s *session, args []string) error {
+		configValues, err := parseConfigs(args)
 		if err != nil {
 			return err
 		}
-		return s.configure(changes(settings, nil), brokers)
+		return s.alterBrokerConfigs(alterConfigOps(configValues, nil), brokers)
 	})
 }
 
-func unsetConfig() *cobra.Command {
+func configUnsetCommand() *cobra.Command {
 	var brokers []int32
 	cmd := &cobra.Command{
-		Use: "unset NAME…", Short: "Take back what config set has changed", Args: named("setting", 1, -1), Example: "minikafka config unset log.retention.ms",
+		Use: "unset NAME…", Short: "Remove dynamic broker configs", Args: requireArgs("config", 1, -1), Example: "minikafka config unset log.retention.ms",
 	}
-	whose(cmd.Flags(), &brokers)
-	return asks(cmd, func(s *session, args []string) error { return s.configure(changes(nil, args), brokers) })
+	addBrokerIDsFlag(cmd.Flags(), &brokers)
+	return adminCommand(cmd, func(s *session, args []string) error { return s.alterBrokerConfigs(alterConfigOps(nil, args), brokers) })
 }
 
-func whose(f *pflag.FlagSet, brokers *[]int32) {
-	f.Int32SliceVar(brokers, "broker", nil, "only of these brokers")
+func addBrokerIDsFlag(f *pflag.FlagSet, brokers *[]int32) {
+	f.Int32SliceVar(brokers, "broker", nil, "broker IDs to alter (default: cluster-wide)")
 }
 
-// configure changes some brokers; none are all.
-func (s *session) configure(changes []kadm.AlterConfig, brokers []int32) error {
-	if err := altered(s.AlterBrokerConfigs(s.ctx, changes, brokers...)); err != nil {
-		return fmt.Errorf("the brokers' settings are not changed: %w", err)
+// alterBrokerConfigs applies changes to the given brokers, or to the cluster-wide default if
+// brokers is empty.
+func (s *session) alterBrokerConfigs(changes []kadm.AlterConfig, brokers []int32) error {
+	if err := firstAlterConfigsError(s.AlterBrokerConfigs(s.ctx, changes, brokers...)); err != nil {
+		return fmt.Errorf("failed to alter broker configs: %w", err)
 	}
 	names := make([]string, len(changes))
 	for i, c := range changes {
 		names[i] = c.Name
 	}
 	slices.Sort(names)
-	return s.show(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })
+	return s.printResult(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })
 }
 
-// changes set some settings, and give others their default back.
-func changes(settings map[string]*string, unset []string) (list []kadm.AlterConfig) {
-	for name, value := range settings {
+// alterConfigOps returns the IncrementalAlterConfigs operations that set and delete the given
+// configs.
+func alterConfigOps(configValues map[string]*string, unset []string) (list []kadm.AlterConfig) {
+	for name, value := range configValues {
 		list = append(list, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
 	}
 	for _, name := range unset {
@@ -110,10 +112,10 @@ func changes(settings map[string]*string, unset []string) (list []kadm.AlterConf
 	return list
 }
 
-// altered is the first thing that was not changed.
-func altered(answers kadm.AlterConfigsResponses, err error) error {
-	for _, a := range answers {
-		err = cmp.Or(err, told(a.Err, a.ErrMessage))
+// firstAlterConfigsError returns err if it is not nil, otherwise the first per-resource error.
+func firstAlterConfigsError(results kadm.AlterConfigsResponses, err error) error {
+	for _, a := range results {
+		err = cmp.Or(err, withBrokerMessage(a.Err, a.ErrMessage))
 	}
 	return err
 }

@@ -15,17 +15,18 @@ import (
 
 var update = flag.Bool("update", false, "rewrite docs/reference/cli.md")
 
-// TestDocsAreCurrent makes the second part of docs/reference/cli.md of the commands' own help.
+// TestDocsAreCurrent checks that the generated part of docs/reference/cli.md matches the commands'
+// help text.
 func TestDocsAreCurrent(t *testing.T) {
 	const path, mark = "../docs/reference/cli.md", "do not edit. -->\n"
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
-	byHand, _, found := strings.Cut(string(text), mark)
+	handwritten, _, found := strings.Cut(string(text), mark)
 	require.True(t, found)
-	want := byHand + mark
-	for _, c := range program().Commands() {
+	want := handwritten + mark
+	for _, c := range newRootCommand().Commands() {
 		if c.GroupID == "use" {
-			want += chapter(c)
+			want += commandMarkdown(c)
 		}
 	}
 	if *update {
@@ -35,23 +36,24 @@ func TestDocsAreCurrent(t *testing.T) {
 	require.Equal(t, want, string(text), "run: make gen")
 }
 
-// chapter describes a command and those below it.
-func chapter(c *cobra.Command) string {
+// commandMarkdown renders the reference documentation of a command and its subcommands.
+func commandMarkdown(c *cobra.Command) string {
 	var b strings.Builder
-	about := c.Long
-	if about == "" {
-		about = c.Short + "."
+	description := c.Long
+	if description == "" {
+		description = c.Short + "."
 	}
 	if c.HasSubCommands() {
 		for _, sub := range c.Commands() {
-			b.WriteString(chapter(sub))
+			b.WriteString(commandMarkdown(sub))
 		}
 		return b.String()
 	}
-	fmt.Fprintf(&b, "\n## %s\n\n%s\n\n```\n%s\n```\n", c.CommandPath(), about, c.Example)
-	head := "\n| flag | |\n|---|---|\n"
+	fmt.Fprintf(&b, "\n## %s\n\n%s\n\n```\n%s\n```\n", c.CommandPath(), description, c.Example)
+	head := "\n| Flag | Description |\n|---|---|\n"
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if slices.Contains([]string{"brokers", "command-config", "output", "help"}, f.Name) { // all have them: they are said above
+		// Common flags are documented in the page's introduction.
+		if slices.Contains([]string{"bootstrap-server", "command-config", "output", "help"}, f.Name) {
 			return
 		}
 		name := "`--" + f.Name + "`"

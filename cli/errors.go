@@ -12,88 +12,89 @@ import (
 	"minikafka/admin"
 )
 
-// The statuses that the program ends with (docs/reference/cli.md).
+// Process exit codes, documented in docs/reference/cli.md.
 const (
-	failed   = 1
-	misused  = 2 // the command line is wrong: nothing was asked
-	noBroker = 3 // none answers
-	notThere = 4 // the topic or group does not exist
+	exitFailure     = 1
+	exitUsage       = 2 // The command line is invalid.
+	exitUnavailable = 3 // A required broker is unreachable.
+	exitNotFound    = 4 // The topic, group or other resource does not exist.
 )
 
-// failure is an error with its status.
-type failure struct {
-	status int
+// exitError is an error with a process exit code.
+type exitError struct {
+	code int
 	error
 }
 
-func (f *failure) Unwrap() error { return f.error }
+func (f *exitError) Unwrap() error { return f.error }
 
-// Status is what the program ends with after an error.
+// ExitCode returns the process exit code for a command's non-nil error. The default is 1.
 func Status(err error) int {
-	if f := new(failure); errors.As(err, &f) {
-		return f.status
+	if f := new(exitError); errors.As(err, &f) {
+		return f.code
 	}
-	return failed
+	return exitFailure
 }
 
-func fail(status int, format string, args ...any) error {
-	return &failure{status, fmt.Errorf(format, args...)}
+func exitErrorf(status int, format string, args ...any) error {
+	return &exitError{status, fmt.Errorf(format, args...)}
 }
 
-// misuse is the error of a wrong command line.
-func misuse(format string, args ...any) error { return fail(misused, format, args...) }
+// usageError returns an error for an invalid command line.
+func usageError(format string, args ...any) error { return exitErrorf(exitUsage, format, args...) }
 
-// cause is what the operating system says of a connection, without the addresses.
-func cause(err error) error {
+// connectErrorCause returns the underlying cause of a connection error, without the addresses.
+func connectErrorCause(err error) error {
 	if op := new(net.OpError); errors.As(err, &op) {
 		return op.Err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("no answer for %v", pingTime)
+		return fmt.Errorf("timed out after %v", bootstrapTimeout)
 	}
 	return err
 }
 
-// unanswered is the error when the first request to each of --brokers fails.
-func (s *session) unanswered(err error) error {
+// bootstrapError explains why the initial request failed on every bootstrap server.
+func (s *session) bootstrapError(err error) error {
 	code, closed := new(kerr.Error), new(kgo.ErrFirstReadEOF)
 	switch {
 	case errors.As(err, &code):
-		return fmt.Errorf("%s does not let you in: %w\nIt looks at security.protocol, sasl.mechanism and sasl.jaas.config of --command-config", s.servers, err)
+		return fmt.Errorf("authentication to %s failed: %w\nCheck security.protocol, sasl.mechanism and sasl.jaas.config in the --command-config file", s.servers, err)
 	case errors.As(err, &closed):
-		return fail(noBroker, "%s ends the connection at once: it may want TLS or a log-in, or have none\n"+
-			"security.protocol and others in the file of --command-config say so (docs/reference/cli.md)", s.servers)
+		return exitErrorf(exitUnavailable, "%s closed the connection: the client's TLS or SASL configuration may not match the listener\n"+
+			"Check security.protocol in the --command-config file (see docs/reference/cli.md)", s.servers)
 	}
-	return fail(noBroker, "no broker answers at %s: %w\n"+
-		"Start one with: minikafka\nOr say where one is: --brokers host:port, or %s", s.servers, cause(err), brokersVariable)
+	return exitErrorf(exitUnavailable, "failed to connect to %s: %w\n"+
+		"Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or %s", s.servers, connectErrorCause(err), brokersEnvVar)
 }
 
-// explain adds the remedy to an error of a broker, as far as it is always the same.
-func (s *session) explain(err error) error {
-	f, code := new(failure), new(kerr.Error)
-	switch a := s.away.Load(); {
+// annotateError adds an exit code and, for well-known failures, a suggested fix to a command's
+// error.
+func (s *session) annotateError(err error) error {
+	f, code := new(exitError), new(kerr.Error)
+	switch a := s.unreachable.Load(); {
 	case err == nil && a == nil, errors.As(err, &f):
 		return err
 	case admin.IsNotFound(err):
-		return &failure{notThere, err}
+		return &exitError{exitNotFound, err}
 	case errors.As(err, &code) && !code.Retriable:
-		return refusal(err, code)
+		return addKafkaErrorHint(err, code)
 	case a != nil:
-		return fail(noBroker, "broker %d is not reached at %s, where it tells its clients to come: %w\n"+
-			"Is it running? If so, its advertised.listeners has to be an address that this machine knows", a.id, a.address, a.cause)
+		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n"+
+			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id, a.address, a.cause)
 	case errors.Is(err, context.DeadlineExceeded):
-		return fail(noBroker, "%s did not do it within %v: a broker may be starting, or away", s.servers, answerTime)
+		return exitErrorf(exitUnavailable, "request to %s timed out after %v: a broker may be starting or unreachable", s.servers, requestTimeout)
 	}
 	return err
 }
 
-// refusal is what a broker does not do.
-func refusal(err error, code *kerr.Error) error {
+// addKafkaErrorHint appends a suggested fix to authorization and message size errors.
+func addKafkaErrorHint(err error, code *kerr.Error) error {
 	switch code.Code {
 	case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code:
-		return fmt.Errorf("%w\nAn ACL has to allow it for your user (minikafka acl allow)", err)
+		return fmt.Errorf("%w\nGrant access with an ACL (minikafka acl allow)", err)
 	case kerr.MessageTooLarge.Code:
-		return fmt.Errorf("%w\nThe topic's max.message.bytes limits it, and max.request.size in the file of --command-config", err)
+		return fmt.Errorf("%w\nCheck the topic's max.message.bytes, and max.request.size in the --command-config file", err)
 	}
 	return err
 }

@@ -14,56 +14,56 @@ import (
 )
 
 func groupCommand() *cobra.Command {
-	return family("group", "List, show, move and delete consumer groups; show says why one is stuck",
-		listGroups(), showGroup(), resetGroup(), deleteGroups())
+	return parentCommand("group", "List, describe, reset and delete consumer groups",
+		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteCommand())
 }
 
-func listGroups() *cobra.Command {
-	return asks(&cobra.Command{
-		Use: "list [PART OF THE NAME]", Short: "List groups with their lag", Args: named("part of the name", 0, 1), Example: "minikafka group list",
+func groupListCommand() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use: "list [FILTER]", Short: "List groups with their lag", Args: requireArgs("filter", 0, 1), Example: "minikafka group list",
 	}, func(s *session, args []string) error {
 		groups, err := s.Groups(s.ctx)
 		if err != nil {
 			return err
 		}
 		groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return !strings.Contains(g.Name, strings.Join(args, "")) })
-		return s.show(groups, func() {
+		return s.printResult(groups, func() {
 			if len(groups) == 0 {
-				s.note("There is no such group. One begins with its first consumer: minikafka consume TOPIC --group NAME")
+				s.printHint("No groups found. A group is created by its first consumer: minikafka consume TOPIC --group NAME")
 			}
 			rows := [][]string{{"GROUP", "STATE", "LAG", "PROTOCOL"}}
 			for _, g := range groups {
-				rows = append(rows, []string{g.Name, g.State, count(g.Lag), g.Type})
+				rows = append(rows, []string{g.Name, g.State, formatCount(g.Lag), g.Type})
 			}
-			s.rows(rows...)
+			s.printTable(rows...)
 		})
 	})
 }
 
-// shownGroup is a group, and what holds it up.
-type shownGroup struct {
+// groupDescription is the output of "group show": the group's details and diagnostics.
+type groupDescription struct {
 	*admin.GroupDetail
 	Findings []admin.Finding `json:"findings"`
 }
 
-func showGroup() *cobra.Command {
-	return completes(asks(&cobra.Command{
-		Use: "show GROUP", Aliases: []string{"describe"}, Short: "Show a group's members and lag, and why it is stuck", Args: named("group", 1, 1),
+func groupShowCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use: "show GROUP", Aliases: []string{"describe"}, Short: "Show a group's members, lag and diagnostics", Args: requireArgs("group", 1, 1),
 		Example: "minikafka group show billing",
 	}, func(s *session, args []string) error {
 		g, err := s.Group(s.ctx, args[0])
 		if err != nil {
-			return s.missing(err, "group", args[0], s.groupNames)
+			return s.suggestIfNotFound(err, "group", args[0], s.groupNames)
 		}
 		findings, err := s.WhyGroup(s.ctx, g)
 		if err != nil {
 			return err
 		}
-		return s.show(shownGroup{g, findings}, func() {
-			s.printf("Group %s is %s: %s, lag %s. Broker %d coordinates it.\n\n", g.Name, g.State, plural(len(g.Members), "member"), count(g.Lag), g.Coordinator)
-			s.rows(offsetRows(g)...)
+		return s.printResult(groupDescription{g, findings}, func() {
+			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n", g.Name, g.State, pluralize(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
+			s.printTable(offsetRows(g)...)
 			if len(findings) == 0 {
-				s.printf("\nNothing is seen that holds it up.\n")
+				s.printf("\nNo problems detected.\n")
 			}
 			s.printFindings(findings)
 		})
@@ -71,103 +71,104 @@ func showGroup() *cobra.Command {
 }
 
 func offsetRows(g *admin.GroupDetail) [][]string {
-	who := map[string]string{"": "nobody"}
+	consumers := map[string]string{"": "none"}
 	for _, m := range g.Members {
-		who[m.ID] = m.Client + " on " + strings.TrimPrefix(m.Host, "/")
+		consumers[m.ID] = m.Client + " on " + strings.TrimPrefix(m.Host, "/")
 	}
-	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "READ BY"}}
+	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "HIGH-WATERMARK", "LAG", "CONSUMER"}}
 	for _, o := range g.Offsets {
 		committed := "none"
 		if o.Committed >= 0 {
-			committed = count(o.Committed)
+			committed = formatCount(o.Committed)
 		}
-		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, count(o.End), count(o.Lag), who[o.Member]})
+		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.End), formatCount(o.Lag), consumers[o.Member]})
 	}
 	return rows
 }
 
-func resetGroup() *cobra.Command {
+func groupResetCommand() *cobra.Command {
 	var topics []string
 	var to string
-	var dry bool
+	var dryRun bool
 	cmd := &cobra.Command{
-		Use: "reset GROUP --to POSITION", Short: "Have a group without members go on elsewhere", Args: named("group", 1, 1),
-		Example: "minikafka group reset billing --to start --dry-run\nminikafka group reset billing --to @2h --topic orders",
+		Use: "reset GROUP --to POSITION", Short: "Reset the committed offsets of an inactive consumer group", Args: requireArgs("group", 1, 1),
+		Example: "minikafka group reset billing --to earliest --dry-run\nminikafka group reset billing --to @2h --topic orders",
 	}
 	f := cmd.Flags()
-	f.StringVar(&to, "to", "", "start, end, an offset, -10 for the last ten of each partition, @2h for those of the last two hours, @2026-01-31T12:00:00Z")
-	f.StringSliceVar(&topics, "topic", nil, "these topics; without it all of which the group has offsets")
-	f.BoolVar(&dry, "dry-run", false, "only say what would change")
-	return completes(asks(cmd, func(s *session, args []string) error {
-		where, err := position(to)
+	f.StringVar(&to, "to", "", "target position: earliest, latest, an offset, -10 (last ten of each partition), @2h (two hours ago) or @2026-01-31T12:00:00Z")
+	f.StringSliceVar(&topics, "topic", nil, "topics to reset (default: all topics with committed offsets)")
+	f.BoolVar(&dryRun, "dry-run", false, "print the new offsets without committing them")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		target, err := parsePosition(to)
 		if err != nil {
-			return misuse("--to %w", err)
+			return usageError("invalid --to %w", err)
 		}
-		moves, err := s.reset(args[0], topics, admin.Reset{To: where, DryRun: dry})
+		offsetChanges, err := s.resetOffsets(args[0], topics, admin.Reset{To: target, DryRun: dryRun})
 		if err != nil {
 			return err
 		}
-		return s.show(moves, func() {
-			rows := [][]string{{"TOPIC", "PARTITION", "FROM", "TO"}}
-			for _, m := range moves {
+		return s.printResult(offsetChanges, func() {
+			rows := [][]string{{"TOPIC", "PARTITION", "OLD-OFFSET", "NEW-OFFSET"}}
+			for _, m := range offsetChanges {
 				from := "none"
 				if m.From >= 0 {
-					from = count(m.From)
+					from = formatCount(m.From)
 				}
-				rows = append(rows, []string{m.Topic, fmt.Sprint(m.Partition), from, count(m.To)})
+				rows = append(rows, []string{m.Topic, fmt.Sprint(m.Partition), from, formatCount(m.To)})
 			}
-			s.rows(rows...)
-			if dry {
-				s.printf("Nothing is changed: this is a dry run.\n")
+			s.printTable(rows...)
+			if dryRun {
+				s.printf("Dry run: no offsets were changed.\n")
 			}
 		})
 	}), (*session).groupNames)
 }
 
-type topicMove struct {
+type topicOffsetChange struct {
 	Topic string `json:"topic"`
 	admin.Move
 }
 
-// reset moves a group in these topics; none: in all of which it has offsets.
-func (s *session) reset(group string, topics []string, how admin.Reset) ([]topicMove, error) {
+// resetOffsets resets a group's offsets for the given topics, or for all of the group's topics if
+// none are given.
+func (s *session) resetOffsets(group string, topics []string, opts admin.Reset) ([]topicOffsetChange, error) {
 	g, err := s.Group(s.ctx, group)
 	if err != nil {
-		return nil, s.missing(err, "group", group, s.groupNames)
+		return nil, s.suggestIfNotFound(err, "group", group, s.groupNames)
 	}
 	if len(topics) == 0 {
 		for _, o := range g.Offsets {
 			topics = append(topics, o.Topic)
 		}
-		topics = slices.Compact(topics) // they are in order
+		topics = slices.Compact(topics) // g.Offsets is sorted by topic, so duplicates are adjacent.
 	}
-	moves := []topicMove{}
-	for _, how.Topic = range topics {
-		all, err := s.ResetGroup(s.ctx, group, how)
+	offsetChanges := []topicOffsetChange{}
+	for _, opts.Topic = range topics {
+		all, err := s.ResetGroup(s.ctx, group, opts)
 		if err != nil {
-			return nil, s.missing(err, "topic", how.Topic, s.topicNames)
+			return nil, s.suggestIfNotFound(err, "topic", opts.Topic, s.topicNames)
 		}
 		for _, m := range all {
-			moves = append(moves, topicMove{how.Topic, m})
+			offsetChanges = append(offsetChanges, topicOffsetChange{opts.Topic, m})
 		}
 	}
-	return moves, nil
+	return offsetChanges, nil
 }
 
-func deleteGroups() *cobra.Command {
-	return completes(asks(&cobra.Command{
-		Use: "delete GROUP…", Short: "Forget groups without members, and their offsets", Args: named("group", 1, -1), Example: "minikafka group delete billing",
+func groupDeleteCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use: "delete GROUP…", Short: "Delete inactive groups and their committed offsets", Args: requireArgs("group", 1, -1), Example: "minikafka group delete billing",
 	}, func(s *session, args []string) error {
-		answers, err := s.DeleteGroups(s.ctx, args...)
+		results, err := s.DeleteGroups(s.ctx, args...)
 		if err != nil {
 			return err
 		}
-		return s.each("Deleted group %s.\n", args, func(name string) error {
-			err := answers[name].Err
+		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
+			err := results[name].Err
 			if errors.Is(err, kerr.NonEmptyGroup) {
-				return fmt.Errorf("group %s has members that read for it: end them first; minikafka group show %[1]s names them", name)
+				return fmt.Errorf("group %s has active members; stop them first (see minikafka group show %[1]s)", name)
 			}
-			return cmp.Or(s.missing(err, "group", name, s.groupNames), nil)
+			return cmp.Or(s.suggestIfNotFound(err, "group", name, s.groupNames), nil)
 		})
 	}), (*session).groupNames)
 }

@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 )
 
-// show prints a view of something as --output says; table prints it for people.
-func (s *session) show(view any, table func()) error {
+// printResult prints result as JSON or YAML, or calls table, depending on --output.
+func (s *session) printResult(result any, table func()) error {
 	if s.output == "table" {
 		table()
 		return nil
@@ -20,7 +20,7 @@ func (s *session) show(view any, table func()) error {
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", "  ")
-	if err := encoder.Encode(view); err != nil {
+	if err := encoder.Encode(result); err != nil {
 		return err
 	}
 	if s.output == "yaml" {
@@ -32,23 +32,24 @@ func (s *session) show(view any, table func()) error {
 	return err
 }
 
-// writeYAML writes the next value of some JSON: begin is what is before its first line, indent before the others.
-func writeYAML(out *bufio.Writer, d *json.Decoder, begin, indent string) error {
+// writeYAML converts the next JSON value of d to YAML. prefix precedes the first line and indent
+// precedes the following lines.
+func writeYAML(out *bufio.Writer, d *json.Decoder, prefix, indent string) error {
 	token, err := d.Token()
 	if err != nil {
 		return err
 	}
 	bracket, nested := token.(json.Delim)
 	if !nested {
-		text, err := json.Marshal(token) // YAML has JSON's scalars
-		_, _ = fmt.Fprintf(out, "%s%s\n", begin, text)
+		text, err := json.Marshal(token) // JSON scalars are valid YAML.
+		_, _ = fmt.Fprintf(out, "%s%s\n", prefix, text)
 		return err
 	}
 	if !d.More() {
-		_, _ = fmt.Fprintf(out, "%s%s", begin, map[json.Delim]string{'{': "{}\n", '[': "[]\n"}[bracket])
-	} else if strings.HasSuffix(begin, ": ") {
-		_, _ = fmt.Fprintln(out, strings.TrimSuffix(begin, " "))
-		begin = indent
+		_, _ = fmt.Fprintf(out, "%s%s", prefix, map[json.Delim]string{'{': "{}\n", '[': "[]\n"}[bracket])
+	} else if strings.HasSuffix(prefix, ": ") {
+		_, _ = fmt.Fprintln(out, strings.TrimSuffix(prefix, " "))
+		prefix = indent
 	}
 	for d.More() {
 		item := "- "
@@ -59,36 +60,36 @@ func writeYAML(out *bufio.Writer, d *json.Decoder, begin, indent string) error {
 			}
 			item = fmt.Sprintf("%s: ", name)
 		}
-		if err := writeYAML(out, d, begin+item, indent+"  "); err != nil {
+		if err := writeYAML(out, d, prefix+item, indent+"  "); err != nil {
 			return err
 		}
-		begin = indent
+		prefix = indent
 	}
 	_, err = d.Token()
 	return err
 }
 
-// rows prints columns under each other; the first row is their names.
-func (s *session) rows(rows ...[]string) {
+// printTable prints rows in aligned columns. The first row is the header.
+func (s *session) printTable(rows ...[]string) {
 	w := tabwriter.NewWriter(s.out, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
 		_, _ = fmt.Fprintln(w, strings.Join(row, "\t"))
 	}
-	_ = w.Flush() // s.out keeps its error
+	_ = w.Flush() // Write errors are reported when s.out is flushed.
 }
 
 func (s *session) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.out, format, args...) }
 
-// count is a number that may not be known.
-func count(n int64) string {
+// formatCount formats n, or returns "?" if n is negative (unknown).
+func formatCount(n int64) string {
 	if n < 0 {
 		return "?"
 	}
 	return strconv.FormatInt(n, 10)
 }
 
-// size is a number of bytes that may not be known.
-func size(n int64) string {
+// formatBytes formats a size with a decimal unit, or returns "?" if n is negative (unknown).
+func formatBytes(n int64) string {
 	switch {
 	case n < 0:
 		return "?"
@@ -102,11 +103,11 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %cB", value, "kMGT"[unit])
 }
 
-// list joins ids.
-func list(ids []int32) string {
-	words := make([]string, len(ids))
+// formatIDs returns ids as a comma-separated list.
+func formatIDs(ids []int32) string {
+	parts := make([]string, len(ids))
 	for i, id := range ids {
-		words[i] = strconv.Itoa(int(id))
+		parts[i] = strconv.Itoa(int(id))
 	}
-	return strings.Join(words, ",")
+	return strings.Join(parts, ",")
 }

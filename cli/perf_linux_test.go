@@ -10,23 +10,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPerfTellsATerminalHowItGoesUntilCtrlC(t *testing.T) {
-	s := open(t)
-	tty, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0) // a terminal shows what is typed: what is written here can be read
+func TestPerfPrintsProgressToTerminalUntilInterrupted(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	// The pseudo-terminal echoes its input, so the test can read back the command's stderr.
+	tty, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tty.Close()) }()
 	var out bytes.Buffer
-	cmd := program()
+	cmd := newRootCommand()
 	cmd.SetOut(&out)
 	cmd.SetErr(tty)
-	cmd.SetArgs([]string{"perf", "produce", "--rate", "100", "--time", "1h"})
-	ended := make(chan error)
-	go func() { ended <- cmd.Execute() }()
+	cmd.SetArgs([]string{"perf", "produce", "--rate", "100", "--duration", "1h"})
+	done := make(chan error)
+	go func() { done <- cmd.Execute() }()
 	line, err := bufio.NewReader(tty).ReadString('\n')
 	require.NoError(t, err)
 	require.Regexp(t, `^\d+ records/s, .* .?B/s, p50 .* ms`, line)
 	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGINT))
-	require.NoError(t, <-ended)
+	require.NoError(t, <-done)
 	require.Regexp(t, `^\d+ records `, out.String())
 	require.Equal(t, "[]\n", s.run("", "topic", "list", "-o", "json"))
 }

@@ -13,99 +13,99 @@ import (
 )
 
 const (
-	// fillTime is how long perf consume writes to have something to read.
-	fillTime = 5 * time.Second
-	// patience is how long it waits for the next record of those that there are.
-	patience = 10 * time.Second
+	// prefillDuration is how long "perf consume" produces to its temporary topic before consuming.
+	prefillDuration = 5 * time.Second
+	// pollTimeout is how long "perf consume" waits for more existing records before it stops.
+	pollTimeout = 10 * time.Second
 )
 
-// reading is perf consume.
-type reading struct {
-	load
-	follow bool
-	ends   map[int32]int64 // the offset up to which each partition is read
+// perfConsumer implements the "perf consume" command.
+type perfConsumer struct {
+	perfRun
+	follow     bool
+	endOffsets map[int32]int64 // Exclusive end offset of each partition.
 }
 
-func perfConsume() *cobra.Command {
-	r := new(reading)
+func perfConsumeCommand() *cobra.Command {
+	r := new(perfConsumer)
 	cmd := &cobra.Command{
 		Use:   "consume [TOPIC]",
-		Short: "Measure how fast records are read",
-		Long: `Measure how fast the records of a topic are read, from its oldest on. Without TOPIC it first writes some, for five
-seconds, to a topic of its own, which is deleted at the end.
+		Short: "Measure consume throughput",
+		Long: `Measure consume throughput, starting at the earliest offset. Without TOPIC, the command first
+produces to a temporary topic for five seconds and deletes the topic afterward.
 
-With --follow it reads new records, and tells how old they are when they come: that is the latency from end to end, to a millisecond,
-if the clocks of producers and of this machine agree.`,
-		Args: named("topic", 0, 1),
+With --follow it consumes new records and reports end-to-end latency at millisecond resolution.
+This requires the clocks of the producers and of this host to be synchronized.`,
+		Args: requireArgs("topic", 0, 1),
 		Example: `minikafka perf consume
 minikafka perf consume orders --clients 4
-minikafka perf consume orders --follow --time 1m`,
+minikafka perf consume orders --follow --duration 1m`,
 	}
 	f := cmd.Flags()
-	r.register(f)
-	f.Int64VarP(&r.count, "count", "n", 0, "end after so many records; so many are written to a topic of its own")
-	f.IntVar(&r.clients, "clients", 1, "how many consumers read, each of them all records")
-	f.BoolVar(&r.follow, "follow", false, "read new records, until the time is up")
-	return completes(shows(cmd, func(s *session, args []string) error {
+	r.registerFlags(f)
+	f.Int64VarP(&r.count, "count", "n", 0, "stop after this many records; also the number produced to the temporary topic")
+	f.IntVar(&r.clients, "clients", 1, "number of consumers, each of which reads all records")
+	f.BoolVar(&r.follow, "follow", false, "consume new records until --duration elapses")
+	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
 		switch {
-		case len(args) > 0 && f.Changed("size"):
-			return misuse("--size %s is for a topic of its own: %s has its records", r.size, args[0])
+		case len(args) > 0 && f.Changed("record-size"):
+			return usageError("--record-size %s applies only to a temporary topic, not to %s", r.recordSizeFlag, args[0])
 		case len(args) == 0 && r.follow:
-			return misuse("perf consume --follow: which topic? For example: minikafka perf consume orders --follow")
+			return usageError("perf consume --follow: missing topic. Example: minikafka perf consume orders --follow")
 		}
-		return r.run(s, args, r.read)
+		return r.run(s, args, r.consumeAll)
 	}), (*session).topicNames)
 }
 
-// read has the clients read what there is, or what comes.
-func (r *reading) read(ctx context.Context) (err error) {
-	if r.own {
-		if err := r.fill(ctx); err != nil {
+// consumeAll runs the consumers over the existing records, or over new records with --follow.
+func (r *perfConsumer) consumeAll(ctx context.Context) (err error) {
+	if r.tempTopic {
+		if err := r.prefillTopic(ctx); err != nil {
 			return err
 		}
 	}
-	c := consuming{session: r.session, partition: -1, from: "oldest"}
+	c := consumeCmd{session: r.session, partition: -1, from: "oldest"}
 	if r.follow {
 		c.from = "newest"
 	}
-	if c.topic, err = r.find(r.topic); err != nil {
+	if c.topic, err = r.lookupTopic(r.topic); err != nil {
 		return err
 	}
-	if r.ends, err = c.begin(); err != nil {
+	if r.endOffsets, err = c.initOffsets(); err != nil {
 		return err
 	}
 	from := map[int32]kgo.Offset{}
-	for p, at := range c.at {
+	for p, offset := range c.offsets {
 		if r.follow {
-			r.ends[p] = math.MaxInt64
-		} else if at == r.ends[p] { // it is empty
-			delete(r.ends, p)
+			r.endOffsets[p] = math.MaxInt64
+		} else if offset == r.endOffsets[p] { // The partition is empty.
+			delete(r.endOffsets, p)
 			continue
 		}
-		from[p] = kgo.NewOffset().At(at)
+		from[p] = kgo.NewOffset().At(offset)
 	}
 	if len(from) == 0 {
-		return fmt.Errorf("topic %s has no records: minikafka perf produce %[1]s writes some", r.topic)
+		return fmt.Errorf("topic %s is empty; produce records with minikafka perf produce %[1]s", r.topic)
 	}
-	return r.measure(ctx, func() (*kgo.Client, error) {
-		return r.connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.topic: from}), kgo.KeepControlRecords())
-	}, r.client)
+	return r.runClients(ctx, func() (*kgo.Client, error) {
+		return r.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.topic: from}), kgo.KeepControlRecords())
+	}, r.runConsumer)
 }
 
-func (r *reading) fill(ctx context.Context) error {
-	r.note("first there has to be something to read:")
-	w := writing{acks: "all", compression: "none", batch: "1MB"}
-	w.session, w.topic, w.count, w.bytes, w.clients, w.limit = r.session, r.topic, r.count, r.bytes, 1, fillTime
+func (r *perfConsumer) prefillTopic(ctx context.Context) error {
+	r.printHint("producing test records:")
+	w := perfProducer{acks: "all", compression: "none", batchSize: "1MB"}
+	w.session, w.topic, w.count, w.recordSize, w.clients, w.duration = r.session, r.topic, r.count, r.recordSize, 1, prefillDuration
 	if r.flags.Changed("count") {
-		w.limit = math.MaxInt64
+		w.duration = math.MaxInt64
 	}
-	return w.write(ctx)
+	return w.produceAll(ctx)
 }
 
-// client reads all partitions to their ends.
-func (r *reading) client(ctx context.Context, client *kgo.Client) error {
-	ends, left := maps.Clone(r.ends), cmp.Or(r.count, math.MaxInt64)
-	for len(ends) > 0 && left > 0 {
+// runConsumer reads all partitions with one client, up to their end offsets or the record limit.
+func (r *perfConsumer) runConsumer(ctx context.Context, client *kgo.Client) error {
+	endOffsets, remaining := maps.Clone(r.endOffsets), cmp.Or(r.count, math.MaxInt64)
+	for len(endOffsets) > 0 && remaining > 0 {
 		fetches, err := r.poll(ctx, client)
 		if err != nil || fetches.Empty() {
 			return err
@@ -113,23 +113,23 @@ func (r *reading) client(ctx context.Context, client *kgo.Client) error {
 		now := time.Now()
 		r.mu.Lock()
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			end, open := ends[p.Partition]
+			end, open := endOffsets[p.Partition]
 			if !open {
 				return
 			}
 			for _, record := range p.Records {
 				if record.Offset+1 >= end {
-					delete(ends, p.Partition)
+					delete(endOffsets, p.Partition)
 				}
-				if record.Offset >= end || left == 0 || record.Attrs.IsControl() {
+				if record.Offset >= end || remaining == 0 || record.Attrs.IsControl() {
 					continue
 				}
 				var age time.Duration
 				if r.follow {
 					age = max(now.Sub(record.Timestamp), time.Microsecond)
 				}
-				r.add(now, len(record.Key)+len(record.Value), age)
-				left--
+				r.recordSample(now, len(record.Key)+len(record.Value), age)
+				remaining--
 			}
 		})
 		r.mu.Unlock()
@@ -137,11 +137,12 @@ func (r *reading) client(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// poll waits for records. There are none when the time is up, or when compaction has left none at the end.
-func (r *reading) poll(ctx context.Context, client *kgo.Client) (kgo.Fetches, error) {
+// poll waits for records. It returns none when the run ends or pollTimeout elapses, which happens
+// if compaction removed the last records.
+func (r *perfConsumer) poll(ctx context.Context, client *kgo.Client) (kgo.Fetches, error) {
 	if !r.follow {
 		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, patience)
+		ctx, cancel = context.WithTimeout(ctx, pollTimeout)
 		defer cancel()
 	}
 	fetches := client.PollFetches(ctx)

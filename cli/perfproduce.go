@@ -14,114 +14,120 @@ import (
 	"minikafka/cli/kafkatools"
 )
 
-// batchHead is more than a batch has beside the value of its only record.
-const batchHead = 512
+// maxBatchOverhead is an upper bound on the size of a single-record batch, excluding the record's
+// value.
+const maxBatchOverhead = 512
 
-// writing is perf produce.
-type writing struct {
-	load
+// perfProducer implements the "perf produce" command.
+type perfProducer struct {
+	perfRun
 	rate              float64
 	acks, compression string
-	batch             string
+	batchSize         string
 	linger            time.Duration
 
-	text []byte       // which the values are parts of
-	left atomic.Int64 // records to write
+	payload   []byte       // Random letters from which record values are sliced.
+	remaining atomic.Int64 // Number of records left to produce.
 }
 
-func perfProduce() *cobra.Command {
-	w := new(writing)
+func perfProduceCommand() *cobra.Command {
+	w := new(perfProducer)
 	cmd := &cobra.Command{
 		Use:   "produce [TOPIC]",
-		Short: "Measure how fast records are written, and how long each takes",
-		Long: `Measure how fast records are written, and how long each takes until it is acknowledged.
+		Short: "Measure produce throughput and latency",
+		Long: `Measure produce throughput and acknowledgment latency.
 
-They are random letters, and go to a topic of its own, which is deleted at the end, or to TOPIC, where they stay. Without --rate there
-are as many as possible: then they wait for each other, and most of the latency is that.`,
-		Args: named("topic", 0, 1),
+Record values are random letters. Without TOPIC, they go to a temporary topic that is deleted
+afterward. Without --rate, the producers run at full speed and queueing dominates the latency.`,
+		Args: requireArgs("topic", 0, 1),
 		Example: `minikafka perf produce
 minikafka perf produce --rate 10000
-minikafka perf produce orders -n 1000000 --size 200 -z zstd --clients 4`,
+minikafka perf produce orders -n 1000000 --record-size 200 -z zstd --clients 4`,
 	}
 	f := cmd.Flags()
-	w.register(f)
-	f.Int64VarP(&w.count, "count", "n", 0, "end after so many records")
-	f.IntVar(&w.clients, "clients", 1, "how many producers write, each with connections of its own")
-	f.Float64Var(&w.rate, "rate", 0, "records in a second, of all clients together; 0: as many as possible")
-	f.StringVar(&w.acks, "acks", "all", "who has to have a record before it is acknowledged: all replicas in sync, 1 for the leader, 0 for nobody")
-	f.StringVarP(&w.compression, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
-	f.StringVar(&w.batch, "batch", "1MB", "bytes that a batch has at most")
+	w.registerFlags(f)
+	f.Int64VarP(&w.count, "count", "n", 0, "stop after this many records")
+	f.IntVar(&w.clients, "clients", 1, "number of producers, each with its own connections")
+	f.Float64Var(&w.rate, "rate", 0, "target records per second across all clients; 0 means unlimited")
+	f.StringVar(&w.acks, "acks", "all", "required acknowledgments: all (in-sync replicas), 1 (leader) or 0 (none)")
+	f.StringVarP(&w.compression, "compression", "z", "none", "compression codec: none, gzip, snappy, lz4 or zstd")
+	f.StringVar(&w.batchSize, "batch-size", "1MB", "maximum batch size")
 	f.DurationVar(&w.linger, "linger", 0, "how long a batch waits for more records")
-	return completes(shows(cmd, func(s *session, args []string) error { return w.run(s, args, w.write) }), (*session).topicNames)
+	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error { return w.run(s, args, w.produceAll) }), (*session).topicNames)
 }
 
-// write writes all records.
-func (w *writing) write(ctx context.Context) error {
-	batch, err := parseSize("batch", w.batch)
+// produceAll generates the payload and runs the producers.
+func (w *perfProducer) produceAll(ctx context.Context) error {
+	batch, err := parseSize("batch-size", w.batchSize)
 	if err != nil {
 		return err
 	}
-	w.text = make([]byte, max(w.bytes, 2<<20)) // longer than a batch, which would be compressed too well otherwise
-	_, _ = rand.Read(w.text)                   // it does not fail
-	for i, b := range w.text {
-		w.text[i] = 'a' + b%26
+	// The payload is larger than a default batch, because repeated values would inflate the
+	// compression ratio.
+	w.payload = make([]byte, max(w.recordSize, 2<<20))
+	_, _ = rand.Read(w.payload) // crypto/rand.Read never fails.
+	for i, b := range w.payload {
+		w.payload[i] = 'a' + b%26
 	}
-	if w.left.Store(w.count); w.count == 0 {
-		w.left.Store(math.MaxInt64)
+	if w.remaining.Store(w.count); w.count == 0 {
+		w.remaining.Store(math.MaxInt64)
 	}
 	w.props["acks"] = w.acks
-	p := producing{compression: w.compression, partition: -1}
-	err = w.measure(ctx, func() (*kgo.Client, error) {
-		return p.client(w.session, kgo.ProducerBatchMaxBytes(int32(max(batch, w.bytes+batchHead))), kgo.ProducerLinger(w.linger), kgo.AllowIdempotentProduceCancellation())
-	}, w.client)
-	if w.own && !w.flags.Changed("count") && w.left.Load() < 0 {
-		_, _ = fmt.Fprintln(w.err, "It ends early, as half of what a broker's disk had left is written. A topic with retention.bytes can take more: perf produce TOPIC")
+	p := produceCmd{compression: w.compression, partition: -1}
+	err = w.runClients(ctx, func() (*kgo.Client, error) {
+		return p.newProducer(w.session, kgo.ProducerBatchMaxBytes(int32(max(batch, w.recordSize+maxBatchOverhead))), kgo.ProducerLinger(w.linger), kgo.AllowIdempotentProduceCancellation())
+	}, w.runProducer)
+	if w.tempTopic && !w.flags.Changed("count") && w.remaining.Load() < 0 {
+		_, _ = fmt.Fprintln(w.stderr, "Stopped early after using half of a broker's free disk space. For longer runs, use a topic with retention.bytes: perf produce TOPIC")
 	}
 	if err == nil && w.failures > 0 {
-		err = fmt.Errorf("%s not written to topic %s: %w", plural(w.failures, "record"), w.topic, w.failure)
+		err = fmt.Errorf("failed to produce %s to topic %s: %w", pluralize(w.failures, "record"), w.topic, w.firstErr)
 	}
 	return err
 }
 
-// client writes its share. The latency of its first record is left out: that waits for the connections.
-func (w *writing) client(ctx context.Context, client *kgo.Client) error {
-	whole := context.WithoutCancel(ctx) // records that are on their way at the end count, too
-	begin, at := time.Now(), 0
-	for sent := int64(1); w.left.Add(-1) >= 0 && ctx.Err() == nil; sent++ {
-		if at+w.bytes > len(w.text) {
-			at = 0
+// runProducer produces records with one client until the run ends. The first record's latency is
+// excluded because it includes connection setup.
+func (w *perfProducer) runProducer(ctx context.Context, client *kgo.Client) error {
+	// Records in flight when the run ends are still delivered and counted.
+	deliveryCtx := context.WithoutCancel(ctx)
+	start, pos := time.Now(), 0
+	for sent := int64(1); w.remaining.Add(-1) >= 0 && ctx.Err() == nil; sent++ {
+		if pos+w.recordSize > len(w.payload) {
+			pos = 0
 		}
-		record := &kgo.Record{Topic: w.topic, Value: w.text[at : at+w.bytes]}
-		at += w.bytes
-		given, timed := time.Now(), sent > 1
-		client.Produce(whole, record, func(_ *kgo.Record, err error) { w.done(given, timed, err) })
+		record := &kgo.Record{Topic: w.topic, Value: w.payload[pos : pos+w.recordSize]}
+		pos += w.recordSize
+		sentAt, timed := time.Now(), sent > 1
+		client.Produce(deliveryCtx, record, func(_ *kgo.Record, err error) { w.onDelivery(sentAt, timed, err) })
 		if sent == 1 {
-			if err := client.Flush(whole); err != nil || w.failed() {
+			if err := client.Flush(deliveryCtx); err != nil || w.hasFailures() {
 				return err
 			}
-			begin = time.Now()
+			start = time.Now()
 		}
-		kafkatools.KeepPace(ctx, begin, sent, w.rate/float64(w.clients))
+		kafkatools.KeepPace(ctx, start, sent, w.rate/float64(w.clients))
 	}
-	return client.Flush(whole)
+	return client.Flush(deliveryCtx)
 }
 
-// done is called for each record. timed says whether its latency counts.
-func (w *writing) done(given time.Time, timed bool, err error) {
-	now, took := time.Now(), time.Duration(0)
+// onDelivery records the outcome of one produced record. Its latency is measured only if timed is
+// true.
+func (w *perfProducer) onDelivery(sentAt time.Time, timed bool, err error) {
+	now, latency := time.Now(), time.Duration(0)
 	if timed {
-		took = now.Sub(given)
+		latency = now.Sub(sentAt)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err == nil {
-		w.add(now, w.bytes, took)
-	} else if w.failures++; w.failure == nil {
-		w.failure = err
+		w.recordSample(now, w.recordSize, latency)
+	} else if w.failures++; w.firstErr == nil {
+		w.firstErr = err
 	}
 }
 
-func (w *writing) failed() bool {
+func (w *perfProducer) hasFailures() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failures > 0

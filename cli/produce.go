@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// deliveryTime is how long a record may take where no property says it.
-	deliveryTime = 15 * time.Second
-	// waitingBytes of records are read ahead: a slow network has to take them within that time.
-	waitingBytes = 16 << 20
+	// defaultDeliveryTimeout applies if delivery.timeout.ms is not set.
+	defaultDeliveryTimeout = 15 * time.Second
+	// maxBufferedBytes limits the input read ahead, so that a slow network can drain it within the
+	// delivery timeout.
+	maxBufferedBytes = 16 << 20
 )
 
-// producing is what produce's flags say.
-type producing struct {
-	options
+// produceCmd holds the flags of the produce command.
+type produceCmd struct {
+	commonFlags
 	key, separator, compression string
 	headers                     []string
 	partition                   int32
@@ -33,58 +34,58 @@ type producing struct {
 }
 
 func produceCommand() *cobra.Command {
-	var p producing
+	var p produceCmd
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC [VALUE…]",
-		Short: "Write records to a topic: each line of the input is one",
-		Long: `Write records to a topic: each line of the input is one, or each argument behind the topic.
+		Short: "Produce records to a topic, one per input line",
+		Long: `Produce records to a topic: one per VALUE argument, or else one per line of standard input.
 
-A topic that does not exist is created, unless the broker has auto.create.topics.enable=false.`,
-		Args: named("topic", 1, -1),
+A missing topic is created, unless the broker sets auto.create.topics.enable=false.`,
+		Args: requireArgs("topic", 1, -1),
 		Example: `echo hello | minikafka produce orders
 minikafka produce orders hello
 echo 42:tea | minikafka produce orders -K :
 minikafka consume orders | minikafka produce copy --json`,
 	}
 	f := cmd.Flags()
-	f.StringVarP(&p.key, "key", "k", "", "the key of all records")
-	f.StringVarP(&p.separator, "key-separator", "K", "", "each line is a key, this, and a value")
-	f.StringArrayVarP(&p.headers, "header", "H", nil, "a header of all records, name=value")
-	f.Int32VarP(&p.partition, "partition", "p", -1, "write to this partition; -1: the key chooses it")
-	f.StringVarP(&p.compression, "compression", "z", "", "none, gzip, snappy, lz4 or zstd")
-	f.BoolVar(&p.json, "json", false, "each line is a record as consume prints it; its key, value, headers and time are written")
-	return completes(connects(cmd, &p.options, func(s *session, args []string) error {
+	f.StringVarP(&p.key, "key", "k", "", "key for every record")
+	f.StringVarP(&p.separator, "key-separator", "K", "", "split each line into key and value at this separator")
+	f.StringArrayVarP(&p.headers, "header", "H", nil, "header for every record, as name=value (repeatable)")
+	f.Int32VarP(&p.partition, "partition", "p", -1, "target partition; -1 partitions by key")
+	f.StringVarP(&p.compression, "compression", "z", "", "compression codec: none, gzip, snappy, lz4 or zstd")
+	f.BoolVar(&p.json, "json", false, "parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
+	return withCompletion(withSession(cmd, &p.commonFlags, func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
-			return misuse("produce --json: the lines have keys and headers, so --key, --key-separator and --header cannot be there")
+			return usageError("--json cannot be combined with --key, --key-separator or --header")
 		}
 		return p.run(s, args[0], args[1:])
 	}), (*session).topicNames)
 }
 
-func (p *producing) run(s *session, topic string, values []string) error {
-	client, err := p.client(s)
+func (p *produceCmd) run(s *session, topic string, values []string) error {
+	client, err := p.newProducer(s)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	s.patient.Store(true)
-	var failure atomic.Pointer[error]
+	s.reportOutages.Store(true)
+	var firstErr atomic.Pointer[error]
 	sent := 0
 	send := func(line []byte) error {
-		if err := failure.Load(); err != nil {
+		if err := firstErr.Load(); err != nil {
 			return *err
 		}
 		sent++
 		number := sent
-		r, err := p.record(line)
+		r, err := p.parseRecord(line)
 		if err != nil {
 			return fmt.Errorf("record %d: %w", number, err)
 		}
 		r.Topic = topic
 		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
 			if err != nil {
-				err = fmt.Errorf("record %d (%s) is not written to topic %s: %w", number, size(int64(len(line))), topic, err)
-				failure.CompareAndSwap(nil, &err)
+				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w", number, formatBytes(int64(len(line))), topic, err)
+				firstErr.CompareAndSwap(nil, &err)
 			}
 		})
 		return nil
@@ -94,29 +95,30 @@ func (p *producing) run(s *session, topic string, values []string) error {
 			err = cmp.Or(err, send([]byte(value)))
 		}
 	} else {
-		err = eachLine(s, send)
+		err = forEachInputLine(s, send)
 	}
-	// What was read before an error is written, too. Each record has its own time for that.
-	flushed := s.within(2*s.props.Millis("delivery.timeout.ms", deliveryTime), func() error { return client.Flush(s.ctx) })
-	if failed := failure.Load(); failed != nil {
+	// Flush even after an input error, so that earlier records are delivered. Each record has its
+	// own delivery timeout.
+	flushErr := s.withTimeout(2*s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout), func() error { return client.Flush(s.ctx) })
+	if failed := firstErr.Load(); failed != nil {
 		return *failed
 	}
-	if err := cmp.Or(err, flushed); err != nil {
+	if err := cmp.Or(err, flushErr); err != nil {
 		return err
 	}
-	s.note("%s written to %s", plural(sent, "record"), topic)
+	s.printHint("%s written to %s", pluralize(sent, "record"), topic)
 	return nil
 }
 
-func eachLine(s *session, do func([]byte) error) error {
+func forEachInputLine(s *session, fn func([]byte) error) error {
 	if isTerminal(s.in) {
-		s.note("Each line is a record. Ctrl-D ends it.")
+		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
 	}
 	in := bufio.NewReaderSize(s.in, 64<<10)
 	for {
 		line, err := in.ReadBytes('\n')
 		if len(line) > 0 {
-			if err := do(bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))); err != nil {
+			if err := fn(bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))); err != nil {
 				return err
 			}
 		}
@@ -129,36 +131,36 @@ func eachLine(s *session, do func([]byte) error) error {
 	}
 }
 
-// client has what the properties say of a producer, and the flags.
-func (p *producing) client(s *session, more ...kgo.Opt) (*kgo.Client, error) {
+// newProducer creates a producer client from the client properties and the flags.
+func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client, error) {
 	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"], "none")
-	s.props["delivery.timeout.ms"] = cmp.Or(s.props["delivery.timeout.ms"], fmt.Sprint(deliveryTime.Milliseconds()))
+	s.props["delivery.timeout.ms"] = cmp.Or(s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()))
 	opts, err := s.props.Producer()
 	if err != nil {
-		return nil, misuse("%w", err)
+		return nil, usageError("%w", err)
 	}
 	if p.partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
-	return s.connect(append(append(opts, kgo.MaxBufferedBytes(waitingBytes)), more...)...)
+	return s.newClient(append(append(opts, kgo.MaxBufferedBytes(maxBufferedBytes)), extraOpts...)...)
 }
 
-func (p *producing) record(line []byte) (*kgo.Record, error) {
+func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 	r := &kgo.Record{Value: line}
 	if p.json {
-		var m message
+		var m jsonRecord
 		if err := json.Unmarshal(line, &m); err != nil {
-			return nil, fmt.Errorf("%.60q is no record in JSON: %w", line, err)
+			return nil, fmt.Errorf("invalid JSON record %.60q: %w", line, err)
 		}
 		var err error
-		if r, err = m.record(); err != nil {
+		if r, err = m.toKafkaRecord(); err != nil {
 			return nil, err
 		}
 	}
 	if p.separator != "" {
 		key, value, found := bytes.Cut(line, []byte(p.separator))
 		if !found {
-			return nil, fmt.Errorf("%.60q has no %q between key and value (--key-separator)", line, p.separator)
+			return nil, fmt.Errorf("line %.60q is missing the key separator %q", line, p.separator)
 		}
 		r.Key, r.Value = key[:len(key):len(key)], value
 	} else if p.key != "" {
@@ -167,7 +169,7 @@ func (p *producing) record(line []byte) (*kgo.Record, error) {
 	for _, h := range p.headers {
 		name, value, found := strings.Cut(h, "=")
 		if !found {
-			return nil, fmt.Errorf("--header %s: it has to be name=value", h)
+			return nil, fmt.Errorf("invalid --header %s: must be name=value", h)
 		}
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}

@@ -23,70 +23,72 @@ import (
 )
 
 const (
-	// pingTime is how long the first broker has to answer.
-	pingTime = 5 * time.Second
-	// answerTime is how long a command asks that does not wait for records.
-	answerTime = 10 * time.Second
-	// retryTime is how long a broker that is away is asked again.
-	retryTime = 3 * time.Second
-	// silence is after how long somebody who waits is told for what.
-	silence = 1500 * time.Millisecond
+	// bootstrapTimeout bounds the initial request to the bootstrap servers.
+	bootstrapTimeout = 5 * time.Second
+	// requestTimeout bounds an administrative operation.
+	requestTimeout = 10 * time.Second
+	// retryTimeout bounds dialing and retrying an unreachable broker.
+	retryTimeout = 3 * time.Second
+	// waitNoticeDelay is how long an operation runs before a "waiting" notice is printed.
+	waitNoticeDelay = 1500 * time.Millisecond
 )
 
-// session is a command while it runs.
+// session holds the Kafka client and the I/O streams of a running command.
 type session struct {
 	*admin.Cluster
-	ctx     context.Context
-	client  *kgo.Client
-	props   kafkatools.Properties
-	output  string // as --output has it
-	in      io.Reader
-	out     *bufio.Writer
-	err     io.Writer
-	servers string
-	away    atomic.Pointer[away]
-	patient atomic.Bool // it goes on while a broker is away, and says so
+	ctx         context.Context
+	client      *kgo.Client
+	props       kafkatools.Properties
+	output      string // Value of the --output flag.
+	in          io.Reader
+	out         *bufio.Writer
+	stderr      io.Writer
+	servers     string
+	unreachable atomic.Pointer[unreachableBroker]
+	// Set by long-running commands, which report broker outages and keep retrying.
+	reportOutages atomic.Bool
 }
 
-// away is a broker that is not where it says that it is.
-type away struct {
+// unreachableBroker records a failed connection to a broker's advertised address.
+type unreachableBroker struct {
 	id      int32
 	address string
 	cause   error
 }
 
-func (a *away) String() string {
+func (a *unreachableBroker) String() string {
 	return fmt.Sprintf("waiting for broker %d at %s: %v", a.id, a.address, a.cause)
 }
 
-// open connects. That no broker answers is known at once.
-func (o *options) open(cmd *cobra.Command) (*session, error) {
+// openSession creates a session and pings the bootstrap servers, so that connection errors surface
+// immediately.
+func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	props, err := kafkatools.ReadProperties(o.config)
 	if err == nil {
 		err = props.ResolveReferences()
 	}
 	if err != nil {
-		return nil, misuse("--command-config: %v", err)
+		return nil, usageError("failed to read --command-config: %v", err)
 	}
 	s := &session{
-		ctx: cmd.Context(), props: props, output: o.output, in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), err: cmd.ErrOrStderr(),
-		servers: withPorts(cmp.Or(o.brokers, props["bootstrap.servers"], defaultBroker)),
+		ctx: cmd.Context(), props: props, output: o.output, in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
+		servers: withDefaultPort(cmp.Or(o.brokers, props["bootstrap.servers"], defaultBroker)),
 	}
 	props["bootstrap.servers"], props["client.id"] = s.servers, cmp.Or(props["client.id"], "minikafka")
-	if s.client, err = s.connect(); err != nil {
-		return nil, misuse("--command-config %s: %v", o.config, err)
+	if s.client, err = s.newClient(); err != nil {
+		return nil, usageError("invalid --command-config %s: %v", o.config, err)
 	}
 	s.Cluster = admin.NewCluster(s.client)
-	err = s.within(pingTime, func() error { return s.client.Ping(s.ctx) })
+	err = s.withTimeout(bootstrapTimeout, func() error { return s.client.Ping(s.ctx) })
 	if err != nil {
 		s.client.Close()
-		return nil, s.unanswered(err)
+		return nil, s.bootstrapError(err)
 	}
 	return s, nil
 }
 
-// withPorts adds Kafka's port where none is given.
-func withPorts(servers string) string {
+// withDefaultPort appends port 9092 to each address in the list that has no port.
+func withDefaultPort(servers string) string {
 	list := strings.Split(servers, ",")
 	for i, server := range list {
 		if _, _, err := net.SplitHostPort(strings.TrimSpace(server)); err != nil {
@@ -96,64 +98,67 @@ func withPorts(servers string) string {
 	return strings.Join(list, ",")
 }
 
-// connect makes another client.
-func (s *session) connect(more ...kgo.Opt) (*kgo.Client, error) {
+// newClient creates a Kafka client from the session's properties and extraOpts.
+func (s *session) newClient(extraOpts ...kgo.Opt) (*kgo.Client, error) {
 	return s.props.Client(append([]kgo.Opt{
-		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTime), kgo.DialTimeout(retryTime), kgo.MetadataMinAge(10 * time.Millisecond),
-	}, more...)...)
+		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTimeout), kgo.DialTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
+	}, extraOpts...)...)
 }
 
 func (s *session) close() { s.client.Close() }
 
-// within does something with a time limit, and tells the user what it is waiting for.
-func (s *session) within(limit time.Duration, do func() error) error {
-	whole := s.ctx
-	ctx, cancel := context.WithTimeout(whole, limit)
+// withTimeout runs fn with a timeout on s.ctx and prints a notice if it takes longer than
+// waitNoticeDelay.
+func (s *session) withTimeout(timeout time.Duration, fn func() error) error {
+	parent := s.ctx
+	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
-	said := make(chan struct{})
-	notice := time.AfterFunc(silence, func() {
-		defer close(said)
-		if a := s.away.Load(); a != nil && s.patient.Load() {
-			return // it is said
+	printed := make(chan struct{})
+	notice := time.AfterFunc(waitNoticeDelay, func() {
+		defer close(printed)
+		if a := s.unreachable.Load(); a != nil && s.reportOutages.Load() {
+			return // OnBrokerConnect has already reported the outage.
 		} else if a != nil {
-			_, _ = fmt.Fprintln(s.err, a)
+			_, _ = fmt.Fprintln(s.stderr, a)
 			return
 		}
-		_, _ = fmt.Fprintf(s.err, "waiting for an answer from %s\n", s.servers)
+		_, _ = fmt.Fprintf(s.stderr, "waiting for a response from %s\n", s.servers)
 	})
 	defer func() {
 		if !notice.Stop() {
-			<-said // before what comes next, not into it
+			<-printed // Wait for the notice so that it does not interleave with later output.
 		}
 	}()
 	s.ctx = ctx
-	defer func() { s.ctx = whole }()
-	return do()
+	defer func() { s.ctx = parent }()
+	return fn()
 }
 
-// OnBrokerConnect implements kgo.HookBrokerConnect: it notes a broker that is not reached at the address that it tells its clients.
+// OnBrokerConnect implements kgo.HookBrokerConnect. It tracks brokers that are unreachable at their
+// advertised address.
 func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if b.NodeID < 0 || errors.Is(err, context.Canceled) { // one of --brokers, or the end
+	// Ignore seed brokers and dials canceled by shutdown.
+	if b.NodeID < 0 || errors.Is(err, context.Canceled) {
 		return
 	}
-	before := s.away.Load()
+	previous := s.unreachable.Load()
 	switch {
 	case err != nil:
-		a := &away{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), cause(err)}
-		if s.away.Store(a); before == nil && s.patient.Load() {
-			_, _ = fmt.Fprintln(s.err, a)
+		a := &unreachableBroker{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), connectErrorCause(err)}
+		if s.unreachable.Store(a); previous == nil && s.reportOutages.Load() {
+			_, _ = fmt.Fprintln(s.stderr, a)
 		}
-	case before != nil && before.id == b.NodeID:
-		if s.away.Store(nil); s.patient.Load() {
-			_, _ = fmt.Fprintf(s.err, "broker %d is back\n", b.NodeID)
+	case previous != nil && previous.id == b.NodeID:
+		if s.unreachable.Store(nil); s.reportOutages.Load() {
+			_, _ = fmt.Fprintf(s.stderr, "reconnected to broker %d\n", b.NodeID)
 		}
 	}
 }
 
-// note is for people: nobody reads it where the error output is a file.
-func (s *session) note(format string, args ...any) {
-	if isTerminal(s.err) {
-		_, _ = fmt.Fprintf(s.err, format+"\n", args...)
+// printHint writes a message to standard error, but only if that is a terminal.
+func (s *session) printHint(format string, args ...any) {
+	if isTerminal(s.stderr) {
+		_, _ = fmt.Fprintf(s.stderr, format+"\n", args...)
 	}
 }
 
@@ -166,19 +171,20 @@ func isTerminal(stream any) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// find is a topic's metadata.
-func (s *session) find(topic string) (kadm.TopicDetail, error) {
+// lookupTopic returns a topic's metadata, or an error that suggests similar topic names.
+func (s *session) lookupTopic(topic string) (kadm.TopicDetail, error) {
 	t, err := s.FindTopic(s.ctx, topic)
-	return t, s.missing(err, "topic", topic, s.topicNames)
+	return t, s.suggestIfNotFound(err, "topic", topic, s.topicNames)
 }
 
-// missing adds to the error about a thing that is not there the names that may be meant.
-func (s *session) missing(err error, kind, name string, names func() []string) error {
+// suggestIfNotFound replaces a not-found error by one that suggests similar names. Other errors are
+// returned unchanged.
+func (s *session) suggestIfNotFound(err error, kind, name string, names func() []string) error {
 	if err == nil || !admin.IsNotFound(err) {
 		return err
 	}
-	if similar := near(name, names()); len(similar) > 0 {
-		return fail(notThere, "there is no %s %q: do you mean %s?", kind, name, strings.Join(similar, " or "))
+	if similar := suggestNames(name, names()); len(similar) > 0 {
+		return exitErrorf(exitNotFound, "%s %q does not exist; did you mean %s?", kind, name, strings.Join(similar, " or "))
 	}
-	return fail(notThere, "there is no %s %q: minikafka %[1]s list shows those that there are", kind, name)
+	return exitErrorf(exitNotFound, "%s %q does not exist; see minikafka %[1]s list", kind, name)
 }

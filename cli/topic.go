@@ -15,148 +15,149 @@ import (
 )
 
 func topicCommand() *cobra.Command {
-	return family("topic", "List, create, show, change, empty and delete topics",
-		listTopics(), createTopics(), showTopic(), alterTopic(), purgeTopics(), deleteTopics())
+	return parentCommand("topic", "List, create, describe, alter, purge and delete topics",
+		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicPurgeCommand(), topicDeleteCommand())
 }
 
-func listTopics() *cobra.Command {
+func topicListCommand() *cobra.Command {
 	var internal bool
 	cmd := &cobra.Command{
-		Use: "list [PART OF THE NAME]", Short: "List topics with their size and health", Args: named("part of the name", 0, 1),
+		Use: "list [FILTER]", Short: "List topics with their size and health", Args: requireArgs("filter", 0, 1),
 		Example: "minikafka topic list\nminikafka topic list order -o json",
 	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "Kafka's own, too")
-	return asks(cmd, func(s *session, args []string) error {
+	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
+	return adminCommand(cmd, func(s *session, args []string) error {
 		topics, err := s.Topics(s.ctx, strings.Join(args, ""), internal)
 		if err != nil {
 			return err
 		}
-		return s.show(topics, func() {
+		return s.printResult(topics, func() {
 			if len(topics) == 0 {
-				s.note("There is no such topic. Make one: minikafka topic create orders")
+				s.printHint("No topics found. Create one with: minikafka topic create orders")
 			}
-			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "SIZE", "HEALTH"}}
+			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "APPROX-RECORDS", "SIZE", "HEALTH"}}
 			for _, t := range topics {
-				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.Replicas), count(t.Offsets), size(t.Bytes), health(t)})
+				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.Replicas), formatCount(t.Offsets), formatBytes(t.Bytes), formatTopicHealth(t)})
 			}
-			s.rows(rows...)
+			s.printTable(rows...)
 		})
 	})
 }
 
-func health(t *admin.Topic) string {
+func formatTopicHealth(t *admin.Topic) string {
 	switch {
 	case t.Offline > 0:
-		return plural(t.Offline, "partition") + " without a leader"
+		return pluralize(t.Offline, "partition") + " offline"
 	case t.UnderReplicated > 0:
-		return plural(t.UnderReplicated, "partition") + " not in sync"
+		return pluralize(t.UnderReplicated, "partition") + " under-replicated"
 	}
 	return "ok"
 }
 
-// created is what is said of a new topic.
-type created struct {
+// createdTopic is the output of "topic create" for one topic.
+type createdTopic struct {
 	Name       string `json:"name"`
 	Partitions int32  `json:"partitions"`
-	Replicas   int16  `json:"replicas"`
+	Replicas   int16  `json:"replicationFactor"`
 }
 
-func createTopics() *cobra.Command {
+func topicCreateCommand() *cobra.Command {
 	var partitions int32
 	var replicas int16
 	var configs []string
-	var lenient bool
+	var ifNotExists bool
 	cmd := &cobra.Command{
-		Use: "create TOPIC…", Short: "Create topics", Args: named("topic", 1, -1),
+		Use: "create TOPIC…", Short: "Create topics", Args: requireArgs("topic", 1, -1),
 		Example: "minikafka topic create orders\nminikafka topic create orders -p 6 -c retention.ms=7d -c cleanup.policy=compact",
 	}
 	f := cmd.Flags()
-	f.Int32VarP(&partitions, "partitions", "p", -1, "how many partitions; -1: as the broker has it (num.partitions)")
-	f.Int16VarP(&replicas, "replicas", "r", -1, "brokers that have each partition; -1: as the broker has it (default.replication.factor)")
-	f.StringArrayVarP(&configs, "config", "c", nil, "a setting, name=value; times may be 90s, 12h or 7d, sizes 64MB")
-	f.BoolVar(&lenient, "if-not-exists", false, "no error for a topic that there is")
-	return asks(cmd, func(s *session, args []string) error {
-		settings, err := parseSettings(configs)
+	f.Int32VarP(&partitions, "partitions", "p", -1, "partition count; -1 uses the broker's num.partitions")
+	f.Int16VarP(&replicas, "replication-factor", "r", -1, "replication factor; -1 uses the broker's default.replication.factor")
+	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
+	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic already exists")
+	return adminCommand(cmd, func(s *session, args []string) error {
+		configValues, err := parseConfigs(configs)
 		if err != nil {
 			return err
 		}
-		answers, err := s.CreateTopics(s.ctx, partitions, replicas, settings, args...)
+		results, err := s.CreateTopics(s.ctx, partitions, replicas, configValues, args...)
 		if err != nil {
 			return err
 		}
-		done, errs := []created{}, []error{}
+		done, errs := []createdTopic{}, []error{}
 		for _, name := range args {
-			switch t := answers[name]; {
-			case errors.Is(t.Err, kerr.TopicAlreadyExists) && lenient:
+			switch t := results[name]; {
+			case errors.Is(t.Err, kerr.TopicAlreadyExists) && ifNotExists:
 			case errors.Is(t.Err, kerr.TopicAlreadyExists):
-				errs = append(errs, fmt.Errorf("topic %s exists already: minikafka topic show %[1]s (with --if-not-exists this is no error)", name))
+				errs = append(errs, fmt.Errorf("topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists", name))
 			case t.Err != nil:
-				errs = append(errs, fmt.Errorf("topic %s is not created: %w", name, told(t.Err, t.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, withBrokerMessage(t.Err, t.ErrMessage)))
 			default:
-				done = append(done, created{name, t.NumPartitions, t.ReplicationFactor})
+				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
 			}
 		}
-		return cmp.Or(s.show(done, func() {
+		return cmp.Or(s.printResult(done, func() {
 			for _, t := range done {
-				s.printf("Created topic %s with %s and %s.\n", t.Name, plural(t.Partitions, "partition"), plural(t.Replicas, "replica"))
+				s.printf("Created topic %s with %s and %s.\n", t.Name, pluralize(t.Partitions, "partition"), pluralize(t.Replicas, "replica"))
 			}
 		}), errors.Join(errs...))
 	})
 }
 
-// told is a broker's error with what it says beside the code.
-func told(err error, message string) error {
+// withBrokerMessage replaces the text of err by the broker's error message, if there is one.
+func withBrokerMessage(err error, message string) error {
 	if err == nil || message == "" {
 		return err
 	}
-	return &explained{err, message}
+	return &brokerError{err, message}
 }
 
-// explained is an error that has the broker's own words instead of those that its code always has.
-type explained struct {
+// brokerError wraps a Kafka error with the broker's message in place of the error code's generic
+// description.
+type brokerError struct {
 	error
-	text string
+	message string
 }
 
-func (e *explained) Error() string { return e.text }
-func (e *explained) Unwrap() error { return e.error }
+func (e *brokerError) Error() string { return e.message }
+func (e *brokerError) Unwrap() error { return e.error }
 
-// shownTopic is a topic, and what holds up its clients.
-type shownTopic struct {
+// topicDescription is the output of "topic show": the topic's details and diagnostics.
+type topicDescription struct {
 	*admin.TopicDetail
 	Findings []admin.Finding `json:"findings"`
 }
 
-func showTopic() *cobra.Command {
-	return completes(asks(&cobra.Command{
-		Use: "show TOPIC", Aliases: []string{"describe"}, Short: "Show a topic's partitions and settings, and what is wrong with it", Args: named("topic", 1, 1),
+func topicShowCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use: "show TOPIC", Aliases: []string{"describe"}, Short: "Show a topic's partitions, configs and diagnostics", Args: requireArgs("topic", 1, 1),
 		Example: "minikafka topic show orders",
 	}, func(s *session, args []string) error {
 		t, err := s.Topic(s.ctx, args[0])
 		if err != nil {
-			return s.missing(err, "topic", args[0], s.topicNames)
+			return s.suggestIfNotFound(err, "topic", args[0], s.topicNames)
 		}
 		findings, err := s.WhyTopic(s.ctx, t.Name)
 		if err != nil {
 			return err
 		}
-		return s.show(shownTopic{t, findings}, func() {
-			s.printf("Topic %s has %s (id %s).\n", t.Name, plural(len(t.Partitions), "partition"), t.ID)
+		return s.printResult(topicDescription{t, findings}, func() {
+			s.printf("Topic %s has %s (id %s).\n", t.Name, pluralize(len(t.Partitions), "partition"), t.ID)
 			for _, c := range t.Configs {
 				if c.Source == "DYNAMIC_TOPIC_CONFIG" && c.Value != nil {
 					s.printf("%s=%s\n", c.Name, *c.Value)
 				}
 			}
-			rows := [][]string{{"PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "SIZE"}}
+			rows := [][]string{{"PARTITION", "LEADER", "REPLICAS", "ISR", "LOG-START-OFFSET", "HIGH-WATERMARK", "SIZE"}}
 			for _, p := range t.Partitions {
 				leader := "none"
 				if p.Leader >= 0 {
 					leader = fmt.Sprint(p.Leader)
 				}
-				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, list(p.Replicas), list(p.ISR), count(p.Start), count(p.End), size(p.Bytes)})
+				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, formatIDs(p.Replicas), formatIDs(p.ISR), formatCount(p.Start), formatCount(p.End), formatBytes(p.Bytes)})
 			}
 			s.printf("\n")
-			s.rows(rows...)
+			s.printTable(rows...)
 			s.printFindings(findings)
 		})
 	}), (*session).topicNames)
@@ -168,52 +169,53 @@ func (s *session) printFindings(all []admin.Finding) {
 	}
 }
 
-func alterTopic() *cobra.Command {
+func topicAlterCommand() *cobra.Command {
 	var partitions, replicas int
 	var configs, unset []string
 	cmd := &cobra.Command{
-		Use: "alter TOPIC", Short: "Change a topic's settings, add partitions, or change how many replicas they have", Args: named("topic", 1, 1),
+		Use: "alter TOPIC", Short: "Change a topic's configs, partition count or replication factor", Args: requireArgs("topic", 1, 1),
 		Example: "minikafka topic alter orders -c retention.ms=7d\nminikafka topic alter orders -p 12 --unset cleanup.policy",
 	}
 	f := cmd.Flags()
-	f.IntVarP(&partitions, "partitions", "p", 0, "how many partitions it is to have; there can only be more than before")
-	f.IntVarP(&replicas, "replicas", "r", 0, "how many brokers are to have each partition; new ones copy it first")
-	f.StringArrayVarP(&configs, "config", "c", nil, "a setting, name=value; times may be 90s, 12h or 7d, sizes 64MB")
-	f.StringSliceVar(&unset, "unset", nil, "settings that get their default back")
-	return completes(asks(cmd, func(s *session, args []string) error {
+	f.IntVarP(&partitions, "partitions", "p", 0, "new partition count; can only be increased")
+	f.IntVarP(&replicas, "replication-factor", "r", 0, "new replication factor; starts a partition reassignment")
+	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
+	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
 		if partitions == 0 && replicas == 0 && len(configs)+len(unset) == 0 {
-			return misuse("topic alter %s: nothing to change is given: --partitions, --replicas, --config or --unset", args[0])
+			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset", args[0])
 		}
-		settings, err := parseSettings(configs)
+		configValues, err := parseConfigs(configs)
 		if err != nil {
 			return err
 		}
-		if _, err := s.find(args[0]); err != nil {
+		if _, err := s.lookupTopic(args[0]); err != nil {
 			return err
 		}
-		if changes := changes(settings, unset); len(changes) > 0 {
-			if err := altered(s.AlterTopicConfigs(s.ctx, changes, args[0])); err != nil {
-				return fmt.Errorf("topic %s is not changed: %w", args[0], err)
+		if changes := alterConfigOps(configValues, unset); len(changes) > 0 {
+			if err := firstAlterConfigsError(s.AlterTopicConfigs(s.ctx, changes, args[0])); err != nil {
+				return fmt.Errorf("failed to alter configs of topic %s: %w", args[0], err)
 			}
 		}
 		if partitions > 0 {
-			answers, err := s.UpdatePartitions(s.ctx, partitions, args[0])
-			if err := cmp.Or(err, told(answers[args[0]].Err, answers[args[0]].ErrMessage)); err != nil {
-				return fmt.Errorf("topic %s does not get %s: %w", args[0], plural(partitions, "partition"), err)
+			results, err := s.UpdatePartitions(s.ctx, partitions, args[0])
+			if err := cmp.Or(err, withBrokerMessage(results[args[0]].Err, results[args[0]].ErrMessage)); err != nil {
+				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(partitions, "partition"), err)
 			}
 		}
 		if replicas != 0 {
-			if err := s.replicate(args[0], replicas); err != nil {
-				return fmt.Errorf("topic %s does not get %s: %w", args[0], plural(replicas, "replica"), err)
+			if err := s.setReplicationFactor(args[0], replicas); err != nil {
+				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
 			}
 		}
-		return s.show(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
+		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
 	}), (*session).topicNames)
 }
 
-// replicate gives each partition of a topic so many replicas. Those that it has stay, unless there are too many.
-func (s *session) replicate(topic string, replicas int) error {
-	t, err := s.find(topic)
+// setReplicationFactor reassigns every partition of a topic to the given number of replicas,
+// keeping existing replicas where possible.
+func (s *session) setReplicationFactor(topic string, replicas int) error {
+	t, err := s.lookupTopic(topic)
 	if err != nil {
 		return err
 	}
@@ -222,62 +224,63 @@ func (s *session) replicate(topic string, replicas int) error {
 		return err
 	}
 	if replicas < 1 || replicas > len(brokers) {
-		return fmt.Errorf("it can have 1 to %d, as there are so many brokers", len(brokers))
+		return fmt.Errorf("replication factor must be between 1 and the broker count (%d)", len(brokers))
 	}
-	var wanted kadm.AlterPartitionAssignmentsReq
-	for partition, now := range spread(t.Partitions, brokers.NodeIDs(), replicas) {
-		wanted.Assign(topic, partition, now)
+	var assignment kadm.AlterPartitionAssignmentsReq
+	for partition, replicaIDs := range assignReplicas(t.Partitions, brokers.NodeIDs(), replicas) {
+		assignment.Assign(topic, partition, replicaIDs)
 	}
-	answers, err := s.AlterPartitionAssignments(s.ctx, wanted)
-	for _, a := range answers.Sorted() {
-		err = cmp.Or(err, told(a.Err, a.ErrMessage))
+	results, err := s.AlterPartitionAssignments(s.ctx, assignment)
+	for _, a := range results.Sorted() {
+		err = cmp.Or(err, withBrokerMessage(a.Err, a.ErrMessage))
 	}
 	return err
 }
 
-// spread chooses brokers for new replicas: always the one with the fewest of this topic. Where there are too many, those go first that
-// are not in sync: they may be lost.
-func spread(partitions kadm.PartitionDetails, brokers []int32, replicas int) map[int32][]int32 {
-	load, wanted := map[int32]int{}, map[int32][]int32{}
+// assignReplicas returns each partition's new replica list. A new replica goes to the broker with
+// the fewest replicas of this topic. When shrinking, out-of-sync replicas are removed first,
+// because their brokers may have failed.
+func assignReplicas(partitions kadm.PartitionDetails, brokers []int32, replicas int) map[int32][]int32 {
+	load, assignment := map[int32]int{}, map[int32][]int32{}
 	for _, p := range partitions {
-		kept := slices.Clone(p.Replicas)
-		if replicas < len(kept) {
-			inSync := slices.DeleteFunc(slices.Clone(kept), func(id int32) bool { return !slices.Contains(p.ISR, id) })
-			behind := slices.DeleteFunc(kept, func(id int32) bool { return slices.Contains(p.ISR, id) })
-			kept = slices.Concat(inSync, behind)[:replicas]
+		retained := slices.Clone(p.Replicas)
+		if replicas < len(retained) {
+			inSync := slices.DeleteFunc(slices.Clone(retained), func(id int32) bool { return !slices.Contains(p.ISR, id) })
+			outOfSync := slices.DeleteFunc(retained, func(id int32) bool { return slices.Contains(p.ISR, id) })
+			retained = slices.Concat(inSync, outOfSync)[:replicas]
 		}
-		wanted[p.Partition] = kept
-		for _, id := range wanted[p.Partition] {
+		assignment[p.Partition] = retained
+		for _, id := range assignment[p.Partition] {
 			load[id]++
 		}
 	}
 	for _, p := range partitions.Numbers() {
-		for len(wanted[p]) < replicas {
-			others := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return slices.Contains(wanted[p], id) })
-			next := slices.MinFunc(others, func(a, b int32) int { return cmp.Or(load[a]-load[b], int(a-b)) })
-			wanted[p] = append(wanted[p], next)
+		for len(assignment[p]) < replicas {
+			candidates := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return slices.Contains(assignment[p], id) })
+			next := slices.MinFunc(candidates, func(a, b int32) int { return cmp.Or(load[a]-load[b], int(a-b)) })
+			assignment[p] = append(assignment[p], next)
 			load[next]++
 		}
 	}
-	return wanted
+	return assignment
 }
 
-func deleteTopics() *cobra.Command {
-	var lenient bool
+func topicDeleteCommand() *cobra.Command {
+	var ifExists bool
 	cmd := &cobra.Command{
-		Use: "delete TOPIC…", Short: "Delete topics with all their records", Args: named("topic", 1, -1), Example: "minikafka topic delete orders",
+		Use: "delete TOPIC…", Short: "Delete topics with all their records", Args: requireArgs("topic", 1, -1), Example: "minikafka topic delete orders",
 	}
-	cmd.Flags().BoolVar(&lenient, "if-exists", false, "no error for a topic that there is not")
-	return completes(asks(cmd, func(s *session, args []string) error {
-		answers, err := s.DeleteTopics(s.ctx, args...)
+	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		results, err := s.DeleteTopics(s.ctx, args...)
 		if err != nil {
 			return err
 		}
-		return s.each("Deleted topic %s.\n", args, func(name string) error {
-			t := answers[name]
-			if err := s.missing(t.Err, "topic", name, s.topicNames); err == nil || Status(err) != notThere {
-				return told(err, t.ErrMessage)
-			} else if !lenient {
+		return s.applyToEach("Deleted topic %s.\n", args, func(name string) error {
+			t := results[name]
+			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil || Status(err) != exitNotFound {
+				return withBrokerMessage(err, t.ErrMessage)
+			} else if !ifExists {
 				return err
 			}
 			return errSkipped
@@ -285,49 +288,50 @@ func deleteTopics() *cobra.Command {
 	}), (*session).topicNames)
 }
 
-// errSkipped is for a thing with which there was nothing to do.
+// errSkipped makes applyToEach report neither success nor failure for a resource.
 var errSkipped = errors.New("skipped")
 
-// each says of each name that something is done, or why it is not.
-func (s *session) each(done string, names []string, do func(name string) error) error {
-	good, errs := []string{}, []error{}
+// applyToEach calls fn for each name, prints successFormat for each success and returns the joined
+// errors.
+func (s *session) applyToEach(successFormat string, names []string, fn func(name string) error) error {
+	succeeded, errs := []string{}, []error{}
 	for _, name := range names {
-		if err := do(name); err == nil {
-			good = append(good, name)
+		if err := fn(name); err == nil {
+			succeeded = append(succeeded, name)
 		} else if !errors.Is(err, errSkipped) {
 			errs = append(errs, err)
 		}
 	}
-	return cmp.Or(s.show(good, func() {
-		for _, name := range good {
-			s.printf(done, name)
+	return cmp.Or(s.printResult(succeeded, func() {
+		for _, name := range succeeded {
+			s.printf(successFormat, name)
 		}
 	}), errors.Join(errs...))
 }
 
-func purgeTopics() *cobra.Command {
-	return completes(asks(&cobra.Command{
-		Use: "purge TOPIC…", Short: "Delete all records of topics; the topics stay", Args: named("topic", 1, -1), Example: "minikafka topic purge orders",
+func topicPurgeCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use: "purge TOPIC…", Short: "Delete all records of topics but keep the topics", Args: requireArgs("topic", 1, -1), Example: "minikafka topic purge orders",
 	}, func(s *session, args []string) error {
-		return s.each("Purged topic %s.\n", args, func(name string) error {
-			t, err := s.find(name)
+		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
+			t, err := s.lookupTopic(name)
 			if err != nil {
 				return err
 			}
-			ends, err := s.ResolveOffsets(s.ctx, t, "newest")
+			endOffsets, err := s.ResolveOffsets(s.ctx, t, "newest")
 			if err != nil {
 				return err
 			}
 			offsets := kadm.Offsets{}
-			for p, end := range ends {
+			for p, end := range endOffsets {
 				offsets.AddOffset(name, p, end, -1)
 			}
-			answers, err := s.DeleteRecords(s.ctx, offsets)
-			if err := cmp.Or(err, answers.Error()); err != nil {
-				return fmt.Errorf("topic %s is not purged: %w (with cleanup.policy=compact alone, records go only by a newer one of their key)", name, err)
+			results, err := s.DeleteRecords(s.ctx, offsets)
+			if err := cmp.Or(err, results.Error()); err != nil {
+				return fmt.Errorf("failed to purge topic %s: %w (records cannot be deleted if cleanup.policy is only compact)", name, err)
 			}
-			if len(ends) < len(t.Partitions) {
-				return fmt.Errorf("topic %s: %s without a leader are not purged", name, plural(len(t.Partitions)-len(ends), "partition"))
+			if len(endOffsets) < len(t.Partitions) {
+				return fmt.Errorf("topic %s was only partly purged: %s without a leader", name, pluralize(len(t.Partitions)-len(endOffsets), "partition"))
 			}
 			return nil
 		})

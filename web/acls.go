@@ -10,35 +10,36 @@ import (
 	"minikafka/admin"
 )
 
-type rulesView struct {
-	list[admin.Rule]
-	Off string `json:"off,omitempty"` // why there are no rules at all
+type aclsResponse struct {
+	listResponse[admin.Rule]
+	Off string `json:"disabledReason,omitempty"` // Set if the cluster has no authorizer.
 }
 
-// listRules: ?filter=a part of the user or the name.
-func listRules(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+// handleListACLs lists ACLs. The filter parameter matches a substring of the principal or resource
+// name.
+func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	all, err := c.Rules(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {
-		return rulesView{list[admin.Rule]{Items: []admin.Rule{}}, "The cluster has no authorizer.class.name: whoever reaches it may do everything."}, nil
+		return aclsResponse{listResponse[admin.Rule]{Items: []admin.Rule{}}, "ACLs are disabled because authorizer.class.name is not set. All clients have full access."}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	found, err := filtered(r, all, func(rule admin.Rule) string { return rule.User + "\n" + rule.Name })
-	return rulesView{list: found}, err
+	found, err := filterAndPaginate(r, all, func(acl admin.Rule) string { return acl.Principal + "\n" + acl.ResourceName })
+	return aclsResponse{listResponse: found}, err
 }
 
-func createRule(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleCreateACL(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var acl admin.Rule
-	if err := body(r, &acl); err != nil {
+	if err := decodeJSONBody(r, &acl); err != nil {
 		return nil, err
 	}
 	return c.CreateACL(ctx, acl)
 }
 
-func deleteRule(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleDeleteACL(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var acl admin.Rule
-	if err := body(r, &acl); err != nil {
+	if err := decodeJSONBody(r, &acl); err != nil {
 		return nil, err
 	}
 	return c.DeleteACL(ctx, acl)

@@ -13,96 +13,100 @@ import (
 	"minikafka/admin"
 )
 
-// answer is what a request to the API does: it returns what is written as JSON.
-type answer func(ctx context.Context, c *clusterClient, r *http.Request) (any, error)
+// handlerFunc handles an API request and returns the value to encode as the JSON response.
+type handlerFunc func(ctx context.Context, c *clusterClient, r *http.Request) (any, error)
 
-// routes is the table of the API.
-func (c *Console) routes() map[string]answer {
-	return map[string]answer{
-		"GET /api/v1/cluster":                 overview,
-		"GET /api/v1/brokers/{broker}":        describeBroker,
-		"GET /api/v1/topics":                  listTopics,
-		"GET /api/v1/topics/{topic}":          describeTopic,
-		"GET /api/v1/topics/{topic}/messages": readMessages,
-		"GET /api/v1/topics/{topic}/why":      whyTopic,
-		"GET /api/v1/groups/{group}/why":      whyGroup,
-		"GET /api/v1/groups":                  listGroups,
-		"GET /api/v1/groups/{group}":          describeGroup,
-		"GET /api/v1/connections":             c.listConnections,
-		"GET /api/v1/users":                   listUsers,
-		"GET /api/v1/acls":                    listRules,
-		"GET /api/v1/quotas":                  listQuotas,
+// queryRoutes returns the read-only API handlers by URL pattern.
+func (c *Console) queryRoutes() map[string]handlerFunc {
+	return map[string]handlerFunc{
+		"GET /api/v1/cluster":                    handleOverview,
+		"GET /api/v1/brokers/{broker}":           handleDescribeBroker,
+		"GET /api/v1/topics":                     handleListTopics,
+		"GET /api/v1/topics/{topic}":             handleDescribeTopic,
+		"GET /api/v1/topics/{topic}/messages":    handleListMessages,
+		"GET /api/v1/topics/{topic}/diagnostics": handleTopicDiagnostics,
+		"GET /api/v1/groups/{group}/diagnostics": handleGroupDiagnostics,
+		"GET /api/v1/groups":                     handleListGroups,
+		"GET /api/v1/groups/{group}":             handleDescribeGroup,
+		"GET /api/v1/connections":                c.handleListConnections,
+		"GET /api/v1/users":                      handleListUsers,
+		"GET /api/v1/acls":                       handleListACLs,
+		"GET /api/v1/quotas":                     handleListQuotas,
 	}
 }
 
-// problem is an error with the HTTP status that it has.
-type problem struct {
-	status int
-	text   string
+// httpError is an error with an HTTP status code.
+type httpError struct {
+	status  int
+	message string
 }
 
-func (p *problem) Error() string { return p.text }
+func (p *httpError) Error() string { return p.message }
 
-func problemf(status int, format string, args ...any) error {
-	return &problem{status, fmt.Sprintf(format, args...)}
+func httpErrorf(status int, format string, args ...any) error {
+	return &httpError{status, fmt.Sprintf(format, args...)}
 }
 
-// api checks who asks, and gives him his client for a time.
-func (c *Console) api(do answer) http.Handler {
+// apiHandler wraps handle with caller identification, concurrency limits and timeouts, and passes
+// it the caller's Kafka client.
+func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, err := c.visitor(r)
+		caller, err := c.identifyCaller(r)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		over, err := c.asking.Acquire(ctx, who.name(r))
+		releasePermit, err := c.requestLimiter.Acquire(ctx, caller.limiterKey(r))
 		if err != nil {
-			fail(w, problemf(http.StatusServiceUnavailable, "the console is busy with other requests, or with %d of yours: try again", requestsOfOne))
+			writeError(w, httpErrorf(http.StatusServiceUnavailable, "too many concurrent console requests (limit %d per caller); retry later", maxRequestsPerCaller))
 			return
 		}
-		defer over()
-		// A client that reads slowly holds up others, so it is cut off. An error: there is no connection, as in some tests.
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(requestTime + answerTime))
-		client, done, err := c.connect(who)
+		defer releasePermit()
+		// A slow reader holds a permit that other requests need, so it gets a write deadline. The
+		// call fails only if there is no connection, as in some tests.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(requestTimeout + responseWriteTimeout))
+		client, release, err := c.acquireClient(caller)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
-		defer done()
-		result, err := do(ctx, client, r)
-		if who.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) { // the client had to connect anew
-			c.logOut(w, r, problemf(http.StatusUnauthorized, "%s has another password now, or none: log in again", who.user))
+		defer release()
+		result, err := handle(ctx, client, r)
+		// The Kafka client reconnected with an outdated password.
+		if caller.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) {
+			c.logOut(w, r, httpErrorf(http.StatusUnauthorized, "credentials for %s were changed or deleted; log in again", caller.user))
 			return
 		}
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
-		write(w, http.StatusOK, result)
+		writeJSON(w, http.StatusOK, result)
 	})
 }
 
-func write(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
 	encoder := json.NewEncoder(w)
-	encoder.SetEscapeHTML(false) // no browser takes this for HTML, and people read it
-	_ = encoder.Encode(body)     // an error is the peer's: he has gone
+	// Browsers do not parse this response as HTML, and unescaped JSON is easier to read.
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(body) // A write error means that the client disconnected.
 }
 
-func fail(w http.ResponseWriter, err error) {
-	write(w, httpStatus(err), struct {
+func writeError(w http.ResponseWriter, err error) {
+	writeJSON(w, httpStatus(err), struct {
 		Error string `json:"error"`
 	}{admin.ErrorMessage(err)})
 }
 
 // httpStatus returns the HTTP status code for err.
 func httpStatus(err error) int {
-	switch httpErr := new(problem); {
+	switch httpErr := new(httpError); {
 	case errors.As(err, &httpErr):
 		return httpErr.status
 	case errors.Is(err, admin.ErrInvalidArgument):

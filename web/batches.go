@@ -11,7 +11,7 @@ import (
 // can expand a thousandfold.
 const maxBatchBytes = 16 << 20
 
-var errLargeBatch = fmt.Errorf("its records take more than %d MiB when they are decompressed: read them with a consumer", maxBatchBytes>>20)
+var errBatchTooLarge = fmt.Errorf("decompressed batch exceeds %d MiB; read it with a Kafka consumer", maxBatchBytes>>20)
 
 // eachBatch calls visit for each batch of a fetch response until visit returns false. It ignores a
 // truncated final batch.
@@ -31,6 +31,9 @@ func eachBatch(src []byte, visit func(protocol.Batch) bool) error {
 // eachRecord calls visit for each record of batch until visit returns false. A record is valid only
 // during the call.
 func eachRecord(batch protocol.Batch, visit func(*protocol.Record) bool) error {
+	if batch.Count() == 0 { // Compaction can leave empty batches.
+		return nil
+	}
 	it := batch.IterateBuffered(maxBatchBytes)
 	defer it.Close()
 	var r protocol.Record
@@ -40,7 +43,7 @@ func eachRecord(batch protocol.Batch, visit func(*protocol.Record) bool) error {
 		}
 	}
 	if errors.Is(it.Err(), protocol.ErrTooLarge) {
-		return errLargeBatch
+		return errBatchTooLarge
 	}
 	return it.Err()
 }

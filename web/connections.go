@@ -13,28 +13,32 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Connection is an open one to the broker that serves the console. The Kafka protocol does not tell of them: Options.Connections does.
+// Connection describes an open client connection to the broker that serves the console. The Kafka
+// protocol cannot list connections, so they come from Options.Connections.
 type Connection struct {
-	Client   string    `json:"client"`   // the client id
-	Software string    `json:"software"` // the client library and its version; "": it has not said
-	Address  string    `json:"address"`  // host:port
-	User     string    `json:"user"`     // User:alice; "": it has not logged in yet
+	Client string `json:"clientId"`
+	// Client library name and version, or empty if not reported.
+	Software string `json:"software"`
+	Address  string `json:"address"` // Remote host:port.
+	// For example User:alice. Empty until the client authenticates.
+	User     string    `json:"principal"`
 	Listener string    `json:"listener"`
 	Since    time.Time `json:"since"`
 	Requests int64     `json:"requests"`
 }
 
-// shownName is how much of a client id is shown, and of its software, in bytes: each may have 32 KiB.
-const shownName = 256
+// maxClientNameBytes truncates client IDs and software names, which can each be 32 KiB long.
+const maxClientNameBytes = 256
 
-// listConnections: ?filter=a part of the client id, software, address or user&sort=client|requests|since.
-func (c *Console) listConnections(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
-	if err := cluster.mayDescribe(ctx); err != nil {
+// handleListConnections lists this broker's connections. The filter parameter matches a substring
+// of the client ID, software, address or principal; sort is client, requests or since.
+func (c *Console) handleListConnections(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
+	if err := cluster.authorizeDescribeCluster(ctx); err != nil {
 		return nil, err
 	}
 	var all []Connection
-	if c.o.Connections != nil {
-		all = c.o.Connections()
+	if c.opts.Connections != nil {
+		all = c.opts.Connections()
 	}
 	order := map[string]func(a, b Connection) int{
 		"client":   func(a, b Connection) int { return strings.Compare(a.Client, b.Client) },
@@ -42,22 +46,23 @@ func (c *Console) listConnections(ctx context.Context, cluster *clusterClient, r
 		"since":    func(a, b Connection) int { return a.Since.Compare(b.Since) },
 	}[cmp.Or(r.URL.Query().Get("sort"), "client")]
 	if order == nil {
-		return nil, problemf(http.StatusBadRequest, "sort=%s: it has to be client, requests or since", r.URL.Query().Get("sort"))
+		return nil, httpErrorf(http.StatusBadRequest, "invalid sort=%s: must be client, requests or since", r.URL.Query().Get("sort"))
 	}
 	slices.SortFunc(all, func(a, b Connection) int { return cmp.Or(order(a, b), strings.Compare(a.Address, b.Address)) })
-	found, err := filtered(r, all, func(c Connection) string {
+	found, err := filterAndPaginate(r, all, func(c Connection) string {
 		return fmt.Sprint(c.Client, "\n", c.Software, "\n", c.Address, "\n", c.User)
 	})
 	for i := range found.Items {
 		for _, name := range []*string{&found.Items[i].Client, &found.Items[i].Software} {
-			*name = strings.ToValidUTF8((*name)[:min(len(*name), shownName)], "�")
+			*name = strings.ToValidUTF8((*name)[:min(len(*name), maxClientNameBytes)], "�")
 		}
 	}
 	return found, err
 }
 
-// mayDescribe is an error for users who may not DESCRIBE the cluster: Kafka shows them neither users nor ACLs.
-func (c *clusterClient) mayDescribe(ctx context.Context) error {
+// authorizeDescribeCluster returns an error unless the caller has DESCRIBE on the cluster, the
+// permission that Kafka requires to list users and ACLs.
+func (c *clusterClient) authorizeDescribeCluster(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, c.raw)

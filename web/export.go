@@ -20,166 +20,178 @@ import (
 )
 
 const (
-	// exportBuffer has so many bytes of an export before they are sent.
-	exportBuffer = 64 << 10
-	// exportWrite is how long a reader may take nothing. Behind a slow line he takes megabytes at once, and then nothing for a while.
-	exportWrite = 2 * time.Minute
-	// exportPause is the longest time that what is found waits for more: a proxy takes a broker that sends nothing for dead.
-	exportPause = 10 * time.Second
+	// exportBufferBytes is the size of an export's write buffer.
+	exportBufferBytes = 64 << 10
+	// exportWriteTimeout is the deadline for each write. It is long because on a slow link the
+	// socket accepts megabytes in a burst and then blocks.
+	exportWriteTimeout = 2 * time.Minute
+	// exportFlushInterval bounds how long matching records stay buffered, because proxies time out
+	// idle responses.
+	exportFlushInterval = 10 * time.Second
 )
 
-// exportFormats are the formats, and how their files' names end.
-func exportFormats() map[string]string {
+// exportFileExtensions maps each export format to its file name extension.
+func exportFileExtensions() map[string]string {
 	return map[string]string{"json": ".jsonl", "keys": ".keys", "values": ".values"}
 }
 
-// exporting writes a part of a topic while it reads it.
-type exporting struct {
-	*reading
-	ends   map[int32]int64
-	left   int64 // records that may still be written
-	all    bool  // those of aborted and open transactions, too
-	format string
-	out    *bufio.Writer
-	taker  *patient
-	some   bool  // a record is written
-	broken error // why a record is not
+// exporter streams a range of a topic to an HTTP response.
+type exporter struct {
+	*topicReader
+	endOffsets         map[int32]int64
+	remaining          int64 // Number of records left before the limit is reached.
+	includeUncommitted bool  // Also export records of aborted and open transactions.
+	format             string
+	out                *bufio.Writer
+	response           *deadlineWriter
+	wroteRecord        bool  // Whether at least one record has been written.
+	err                error // Decode or write error that stops the export.
 }
 
-// export: ?from=oldest&to=newest&partition=0&q=text&limit=100&format=json|keys|values&uncommitted=true.
-func export(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+// startExport validates an export request and returns the function that streams it. The query
+// parameters are from, to, partition, q, limit, format and uncommitted.
+func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query()
-	limit, err := number(q, "limit", math.MaxInt64, 1, math.MaxInt64)
+	limit, err := parseIntParam(q, "limit", math.MaxInt64, 1, math.MaxInt64)
 	if err != nil {
 		return nil, err
 	}
-	x := &exporting{left: limit, all: q.Get("uncommitted") == "true", format: cmp.Or(q.Get("format"), "json")}
-	if exportFormats()[x.format] == "" {
-		return nil, problemf(http.StatusBadRequest, "format=%s: it has to be json, keys or values", x.format)
+	x := &exporter{remaining: limit, includeUncommitted: q.Get("uncommitted") == "true", format: cmp.Or(q.Get("format"), "json")}
+	if exportFileExtensions()[x.format] == "" {
+		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, keys or values", x.format)
 	}
-	q.Del("limit") // that of a page is another
+	q.Del("limit") // newTopicReader would parse limit as a page size.
 	q.Set("bytes", "0")
 	r.URL.RawQuery = q.Encode()
-	var bounds map[int32]admin.OffsetRange
-	if x.reading, bounds, err = onward(ctx, c, r); err != nil {
+	var ranges map[int32]admin.OffsetRange
+	if x.topicReader, ranges, err = newForwardReader(ctx, c, r); err != nil {
 		return nil, err
 	}
-	if x.ends, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
+	if x.endOffsets, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
 		return nil, err
 	}
-	if !x.all {
-		x.endAtStable(ctx)
+	if !x.includeUncommitted {
+		x.limitToLastStableOffsets(ctx)
 	}
-	for p := range x.at {
-		_, ok := bounds[p]
-		if _, also := x.ends[p]; !ok || !also {
-			return nil, problemf(http.StatusServiceUnavailable, "%s-%d has no leader now, and its records would be missing: choose others with partition=", x.topic.Topic, p)
+	for p := range x.offsets {
+		_, ok := ranges[p]
+		if _, hasEnd := x.endOffsets[p]; !ok || !hasEnd {
+			return nil, httpErrorf(http.StatusServiceUnavailable, "cannot export: %s-%d has no leader; select another partition with partition=", x.topic.Topic, p)
 		}
 	}
-	x.choose(q.Get("q"))
+	x.setFilter(q.Get("q"))
 	return x.run, nil
 }
 
-// choose has those records written that have a text, and none of them wait for long.
-func (x *exporting) choose(q string) {
+// setFilter restricts the export to records that contain q. The filter also flushes the output
+// periodically, so that sparse matches are not delayed.
+func (x *exporter) setFilter(q string) {
 	text := []byte(q)
-	x.wanted = func(_ int64, e *protocol.Record) bool { // control records never are
-		if time.Since(x.taker.sent) > exportPause {
+	// Setting a filter also excludes control records.
+	x.filter = func(_ int64, e *protocol.Record) bool {
+		if time.Since(x.response.lastWrite) > exportFlushInterval {
 			x.flush()
 		}
-		return recordContains(e, text) // "" is in all
+		return recordContains(e, text) // An empty query matches every record.
 	}
 }
 
-// endAtStable ends each partition at its first open transaction, as for a consumer of committed records: what becomes of that one, and so
-// what is behind it, will be known later. Partitions without a leader lose their end.
-func (x *exporting) endAtStable(ctx context.Context) {
+// limitToLastStableOffsets caps each partition's end offset at its last stable offset, as for a
+// read_committed consumer, because the outcome of an open transaction is not known yet. Leaderless
+// partitions are removed from endOffsets.
+func (x *exporter) limitToLastStableOffsets(ctx context.Context) {
 	stable := x.LastStableOffsets(ctx, x.topic)
-	for p, end := range x.ends {
+	for p, end := range x.endOffsets {
 		if last, ok := stable[p]; ok {
-			x.ends[p] = min(end, last)
+			x.endOffsets[p] = min(end, last)
 		} else {
-			delete(x.ends, p)
+			delete(x.endOffsets, p)
 		}
 	}
 }
 
-// run sends the records. An error once some of them are on their way breaks the connection: nobody is to take a part for the whole.
-func (x *exporting) run(ctx context.Context, w http.ResponseWriter) {
+// run streams the export. If an error occurs after the response has started, it aborts the
+// connection so that the client cannot mistake a truncated export for a complete one.
+func (x *exporter) run(ctx context.Context, w http.ResponseWriter) {
 	h := w.Header()
-	h.Set("Content-Type", "application/octet-stream") // what is in a record is never a page of this console
+	// Record data must never be rendered as a page of the console's origin.
+	h.Set("Content-Type", "application/octet-stream")
 	if x.format == "json" {
 		h.Set("Content-Type", "application/x-ndjson")
 	}
-	h.Set("Content-Disposition", "attachment; filename="+x.topic.Topic+exportFormats()[x.format]) // no topic's name needs quotes
+	// Valid topic names need no quoting.
+	h.Set("Content-Disposition", "attachment; filename="+x.topic.Topic+exportFileExtensions()[x.format])
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("X-Accel-Buffering", "no") // else nginx keeps it, as large as it is
-	x.taker = &patient{ResponseWriter: w, sent: time.Now()}
-	x.out = bufio.NewWriterSize(x.taker, exportBuffer)
-	err := x.write(ctx)
+	h.Set("X-Accel-Buffering", "no") // Keep nginx from buffering the entire export.
+	x.response = &deadlineWriter{ResponseWriter: w, lastWrite: time.Now()}
+	x.out = bufio.NewWriterSize(x.response, exportBufferBytes)
+	err := x.writePartitions(ctx)
 	switch {
 	case err == nil:
 		if x.out.Flush() == nil {
 			return
 		}
-	case !x.taker.begun:
+	case !x.response.started:
 		h.Del("Content-Disposition")
-		fail(w, err)
+		writeError(w, err)
 		return
-	case x.format == "json": // who has it from a proxy may not notice the broken connection
+	case x.format == "json":
+		// A client behind a proxy may not notice the aborted connection, so append an error line.
 		reason, _ := json.Marshal(admin.ErrorMessage(err))
 		_, _ = fmt.Fprintf(x.out, `{"error":%s}`+"\n", reason)
-		x.flush() // else the server throws away what it still has
+		x.flush() // Aborting the handler discards unflushed output.
 	}
 	panic(http.ErrAbortHandler)
 }
 
-// patient gives the reader of a long answer time for each part of it.
-type patient struct {
+// deadlineWriter extends the connection's write deadline before each write of a long response.
+type deadlineWriter struct {
 	http.ResponseWriter
-	begun bool
-	sent  time.Time // when something was, or it began
+	started   bool
+	lastWrite time.Time // Time of the last write, initially the start of the export.
 }
 
-func (p *patient) Write(b []byte) (int, error) {
-	p.wait()
+func (p *deadlineWriter) Write(b []byte) (int, error) {
+	p.extendDeadline()
 	return p.ResponseWriter.Write(b)
 }
 
-func (p *patient) wait() {
-	p.begun, p.sent = true, time.Now()
-	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(p.sent.Add(exportWrite)) // a test's recorder has none
+func (p *deadlineWriter) extendDeadline() {
+	p.started, p.lastWrite = true, time.Now()
+	// httptest.ResponseRecorder does not support deadlines.
+	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(p.lastWrite.Add(exportWriteTimeout))
 }
 
-// flush sends all that there is, and be it the headers alone. An error comes again: the reader has gone.
-func (x *exporting) flush() {
+// flush sends the buffered output, or just the response headers if there is none. It ignores
+// errors, because the next write to a disconnected client fails as well.
+func (x *exporter) flush() {
 	_ = x.out.Flush()
-	x.taker.wait()
-	_ = http.NewResponseController(x.taker.ResponseWriter).Flush()
+	x.response.extendDeadline()
+	_ = http.NewResponseController(x.response.ResponseWriter).Flush()
 }
 
-// write goes through the partitions one after the other. It waits for leaders that change meanwhile.
-func (x *exporting) write(ctx context.Context) error {
-	for _, p := range slices.Sorted(maps.Keys(x.at)) {
-		for failures := 0; x.at[p] < x.ends[p] && x.left > 0; {
-			next, err := x.read(ctx, p, x.at[p], x.ends[p], x.put)
-			if next > x.at[p] {
+// writePartitions exports the partitions sequentially, retrying across leader changes.
+func (x *exporter) writePartitions(ctx context.Context) error {
+	for _, p := range slices.Sorted(maps.Keys(x.offsets)) {
+		for failures := 0; x.offsets[p] < x.endOffsets[p] && x.remaining > 0; {
+			next, err := x.readRange(ctx, p, x.offsets[p], x.endOffsets[p], x.writeRecord)
+			if next > x.offsets[p] {
 				failures = 0
 			}
-			x.at[p] = next
+			x.offsets[p] = next
 			switch code := new(kerr.Error); {
-			case x.broken != nil:
-				return x.broken
+			case x.err != nil:
+				return x.err
 			case ctx.Err() != nil:
 				return ctx.Err()
 			case err == nil:
 				continue
-			case errors.As(err, &code) && !code.Retriable || failures == tailRetries:
+			case errors.As(err, &code) && !code.Retriable || failures == maxReadRetries:
 				return err
 			}
 			failures++
-			time.Sleep(tailPause)
+			time.Sleep(pollInterval)
 			if x.topic, err = x.FindTopic(ctx, x.topic.Topic); err != nil {
 				return err
 			}
@@ -188,31 +200,32 @@ func (x *exporting) write(ctx context.Context) error {
 	return nil
 }
 
-// put writes a record, and says whether there may be more.
-func (x *exporting) put(m *record) bool {
+// writeRecord writes one record and reports whether the export should continue.
+func (x *exporter) writeRecord(m *recordView) bool {
 	switch {
 	case m.Error != "":
-		x.broken = fmt.Errorf("%s-%d from offset %d: %s", x.topic.Topic, m.Partition, m.Offset, m.Error)
+		x.err = fmt.Errorf("failed to read %s-%d at offset %d: %s", x.topic.Topic, m.Partition, m.Offset, m.Error)
 		return false
-	case !x.all && (m.Transaction == "aborted" || m.Transaction == "open"):
+	case !x.includeUncommitted && (m.Transaction == "aborted" || m.Transaction == "open"):
 		return true
 	case x.format == "json":
 		r := admin.Record{
 			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time,
-			Key: m.whole.Key, Value: m.whole.Value, Headers: m.whole.AllHeaders(),
+			Key: m.source.Key, Value: m.source.Value, Headers: m.source.AllHeaders(),
 		}
-		x.broken = r.WriteJSON(x.out)
+		x.err = r.WriteJSON(x.out)
 	default:
-		field := m.whole.Value
+		field := m.source.Value
 		if x.format == "keys" {
-			field = m.whole.Key
+			field = m.source.Key
 		}
-		if x.some {
-			_ = x.out.WriteByte('\n') // between them: one alone is its bytes, and nothing else
+		if x.wroteRecord {
+			// Newlines only separate records, so a single-record export is byte-exact.
+			_ = x.out.WriteByte('\n')
 		}
-		_, x.broken = x.out.Write(field)
+		_, x.err = x.out.Write(field)
 	}
-	x.some = true
-	x.left--
-	return x.broken == nil && x.left > 0
+	x.wroteRecord = true
+	x.remaining--
+	return x.err == nil && x.remaining > 0
 }

@@ -50,7 +50,7 @@ func encodeRecordOfSize(size int) (encoded, value []byte) {
 	return (&kmsg.Record{Length: int32(length), Value: value}).AppendTo(nil), value
 }
 
-func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
+func TestBatchDecompressionEnforcesSizeLimit(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for codec, option := range map[int16]kgo.CompressionCodec{
@@ -61,11 +61,11 @@ func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
 		for _, size := range []int{0, 100, maxBatchBytes, maxBatchBytes + 1, 8 * maxBatchBytes} {
 			encoded, text := encodeRecordOfSize(size)
 			require.Len(t, encoded, size)
-			small, _ := c.Compress(new(bytes.Buffer), encoded)
+			compressed, _ := c.Compress(new(bytes.Buffer), encoded)
 			var got []byte
-			err := eachRecord(newTestBatch(codec, int32(min(size, 1)), small), func(r *protocol.Record) bool { got = bytes.Clone(r.Value); return true })
+			err := eachRecord(newTestBatch(codec, int32(min(size, 1)), compressed), func(r *protocol.Record) bool { got = bytes.Clone(r.Value); return true })
 			if size > maxBatchBytes {
-				require.ErrorIs(t, err, errLargeBatch, "codec %d, %d bytes", codec, size)
+				require.ErrorIs(t, err, errBatchTooLarge, "codec %d, %d bytes", codec, size)
 				continue
 			}
 			require.NoError(t, err, "codec %d, %d bytes", codec, size)
@@ -74,64 +74,67 @@ func TestBatchesAreDecompressedUpToALimit(t *testing.T) {
 	}
 }
 
-func FuzzBatchesOfStrangersAreReadOrRefused(f *testing.F) {
+func FuzzDecodeUntrustedBatches(f *testing.F) {
 	f.Add(make([]byte, protocol.BatchHeaderSize))
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		_ = eachBatch(b, func(batch protocol.Batch) bool {
-			return eachRecord(batch, func(r *protocol.Record) bool { return newRecord(0, batch, r, 10) != nil }) == nil
+			return eachRecord(batch, func(r *protocol.Record) bool { return newRecordView(0, batch, r, 10) != nil }) == nil
 		})
 	})
 }
 
-func TestContentIsTextWhereverItCanBe(t *testing.T) {
+func TestBytesPreviewChoosesTextOrBase64(t *testing.T) {
 	text := func(s string) *string { return &s }
 	for _, c := range []struct {
 		in    []byte
 		limit int
-		want  *content
+		want  *bytesPreview
 	}{
 		{nil, 9, nil},
-		{[]byte{}, 9, &content{Size: 0, Text: text("")}},
-		{[]byte("größe"), 9, &content{Size: 7, Text: text("größe")}},
-		{[]byte("größe"), 3, &content{Size: 7, Text: text("gr")}}, // not half of ö
-		{[]byte("größe"), 4, &content{Size: 7, Text: text("grö")}},
-		{[]byte{0xff, 0xfe, 1}, 2, &content{Size: 3, Base64: []byte{0xff, 0xfe}}},
-		{[]byte{0, 0, 0, 7}, 9, &content{Size: 4, Base64: []byte{0, 0, 0, 7}}}, // a number
+		{[]byte{}, 9, &bytesPreview{Size: 0, Text: text("")}},
+		{[]byte("größe"), 9, &bytesPreview{Size: 7, Text: text("größe")}},
+		// Truncation must not split the two-byte ö.
+		{[]byte("größe"), 3, &bytesPreview{Size: 7, Text: text("gr")}},
+		{[]byte("größe"), 4, &bytesPreview{Size: 7, Text: text("grö")}},
+		{[]byte{0xff, 0xfe, 1}, 2, &bytesPreview{Size: 3, Base64: []byte{0xff, 0xfe}}},
+		// NUL bytes indicate binary data, here an int32.
+		{[]byte{0, 0, 0, 7}, 9, &bytesPreview{Size: 4, Base64: []byte{0, 0, 0, 7}}},
 	} {
-		require.Equal(t, c.want, newContent(c.in, c.limit), "%q", c.in)
+		require.Equal(t, c.want, newBytesPreview(c.in, c.limit), "%q", c.in)
 	}
 }
 
-func TestClientIsClosedWhenNobodyLooksAnyMore(t *testing.T) {
+func TestKafkaClientClosesAfterIdleTimeout(t *testing.T) {
 	b := brokertest.Start(t)
 	c := New(Options{Broker: func() string { return b.Addr }})
 	t.Cleanup(c.Close)
-	require.Nil(t, c.anybody.client, "nobody has looked yet")
-	c.anybody.idle = time.Millisecond
+	require.Nil(t, c.anonymous.client, "no client must exist before the first request")
+	c.anonymous.idleTimeout = time.Millisecond
 	w := httptest.NewRecorder()
 	c.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/cluster", nil))
 	require.Equal(t, http.StatusOK, w.Code, w.Body)
 	require.Eventually(t, func() bool {
-		c.anybody.mu.Lock()
-		defer c.anybody.mu.Unlock()
-		return c.anybody.client == nil
+		c.anonymous.mu.Lock()
+		defer c.anonymous.mu.Unlock()
+		return c.anonymous.client == nil
 	}, 10*time.Second, time.Millisecond)
 }
 
-// shape is a JSON value with each simple value replaced by its type, and each list by its first element.
-func shape(v any) any {
+// jsonShape replaces the strings and numbers in a JSON value by their type, and each array by its
+// first element.
+func jsonShape(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		all := map[string]any{}
 		for name, field := range v {
-			all[name] = shape(field)
+			all[name] = jsonShape(field)
 		}
 		return all
 	case []any:
 		if len(v) == 0 {
 			return "list"
 		}
-		return []any{shape(v[0])}
+		return []any{jsonShape(v[0])}
 	case string:
 		return "text"
 	case float64:
@@ -140,8 +143,9 @@ func shape(v any) any {
 	return v
 }
 
-// The curl lines of docs/guides/console.md are sent to a broker that has what they ask for: the answers look as they do there.
-func TestDocumentedRequestsAnswerAsDocumented(t *testing.T) {
+// The test replays the curl examples of docs/guides/console.md and compares the shape of each
+// response with the documented one.
+func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	doc, err := os.ReadFile("../docs/guides/console.md")
 	require.NoError(t, err)
 	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
@@ -171,12 +175,12 @@ func TestDocumentedRequestsAnswerAsDocumented(t *testing.T) {
 		require.Equal(t, http.StatusOK, w.Code, "%s: %s", change[0], w.Body)
 	}
 
-	asked := map[string]bool{}
+	covered := map[string]bool{}
 	for _, example := range regexp.MustCompile(`(?m)^\$ curl -s '?http://127.0.0.1:8080([^' \n]*)'?\n(.*)$`).FindAllStringSubmatch(string(doc), -1) {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, example[1], nil)
 		_, pattern := console.mux.Handler(r)
-		asked[pattern] = true
+		covered[pattern] = true
 		console.ServeHTTP(w, r)
 		body, err := io.ReadAll(w.Result().Body)
 		require.NoError(t, err)
@@ -184,7 +188,7 @@ func TestDocumentedRequestsAnswerAsDocumented(t *testing.T) {
 		var got, want any
 		require.NoError(t, json.Unmarshal(body, &got))
 		require.NoError(t, json.Unmarshal([]byte(example[2]), &want), example[1])
-		require.Equal(t, shape(want), shape(got), "%s answers\n%s", example[1], strings.TrimSpace(string(body)))
+		require.Equal(t, jsonShape(want), jsonShape(got), "%s returned\n%s", example[1], strings.TrimSpace(string(body)))
 	}
 	w := httptest.NewRecorder()
 	console.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/topics/orders/search?q=tea", nil))
@@ -197,13 +201,14 @@ func TestDocumentedRequestsAnswerAsDocumented(t *testing.T) {
 	console.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/topics/orders/export?q=tea", nil))
 	require.Equal(t, 1, strings.Count(w.Body.String(), "\n"), w.Body)
 	require.Equal(t, "attachment; filename=orders.jsonl", w.Result().Header.Get("Content-Disposition"))
-	for pattern := range console.routes() {
-		require.True(t, asked[pattern], "docs/guides/console.md has no example of %s", pattern)
+	for pattern := range console.queryRoutes() {
+		require.True(t, covered[pattern], "docs/guides/console.md has no example of %s", pattern)
 	}
 }
 
-// This needs no Node.js. That the sources give just these files is for `make web-check` to say.
-func TestBuiltPagesAreFromTheseSources(t *testing.T) {
+// Comparing checksums needs no Node.js. The web-check suite verifies that rebuilding the sources
+// reproduces web/dist.
+func TestBuiltAssetsMatchSourceChecksums(t *testing.T) {
 	sums, err := os.ReadFile("built.sha256")
 	require.NoError(t, err)
 	var got strings.Builder
@@ -223,26 +228,28 @@ func TestBuiltPagesAreFromTheseSources(t *testing.T) {
 		}))
 	}
 	lines := func(s string) []string { return slices.Sorted(strings.Lines(s)) }
-	require.Equal(t, lines(string(sums)), lines(got.String()), "web/ui or web/dist has changed: make web")
+	require.Equal(t, lines(string(sums)), lines(got.String()), "web/ui or web/dist has changed; run make web")
 }
 
-func TestRecordsThatClaimManyHeadersTakeNoRoomForThem(t *testing.T) {
-	records := make([]byte, maxBatchBytes)
-	n := binary.PutVarint(records, int64(len(records)-4)) // 4: the length itself
-	at := n + 5                                           // attributes, time, offset, key and value
-	binary.PutVarint(records[at:], int64(len(records)-at-4)/2)
+func TestRecordWithMillionsOfHeadersUsesBoundedMemory(t *testing.T) {
+	// An odd size, so that two-byte headers fill the record.
+	records := make([]byte, maxBatchBytes-1)
+	n := binary.PutVarint(records, int64(len(records)-4)) // The length varint itself takes 4 bytes.
+	// Skip the attributes, timestamp delta, offset delta, key and value.
+	headerCountPos := n + 5
+	binary.PutVarint(records[headerCountPos:], int64(len(records)-headerCountPos-4)/2)
 	batch := newTestBatch(0, 1, records)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	var shown *record
-	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool { shown = newRecord(0, batch, r, 100); return true }))
+	var view *recordView
+	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool { view = newRecordView(0, batch, r, 100); return true }))
 	runtime.ReadMemStats(&after)
-	require.Len(t, shown.Headers, maxHeaders)
-	require.Greater(t, shown.Skipped, 8<<20-100)
+	require.Len(t, view.Headers, maxHeaders)
+	require.Greater(t, view.Skipped, 8<<20-100)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
 }
 
-func TestSessionsAreBoundedAndEnd(t *testing.T) {
+func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 	c := New(Options{Login: &Login{}})
 	t.Cleanup(c.Close)
 	from := func(id string) *http.Request {
@@ -250,42 +257,42 @@ func TestSessionsAreBoundedAndEnd(t *testing.T) {
 		r.AddCookie(&http.Cookie{Name: "minikafka8080", Value: id})
 		return r
 	}
-	begin := func(user string) string {
-		return c.beginSession(user, &access{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
+	newSession := func(user string) string {
+		return c.createSession(user, &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
 	}
-	first, second := begin("first"), begin("second")
-	require.NotNil(t, c.session(from(first)), "it is used later than the second")
-	way := c.sessions.all[second].access
-	for i := range sessionsAtOnce - 1 {
-		begin(fmt.Sprint(i))
+	first, second := newSession("first"), newSession("second")
+	require.NotNil(t, c.touchSession(from(first)), "the first session must exist and become the most recently used")
+	client := c.sessions.byID[second].lazyClient
+	for i := range maxSessions - 1 {
+		newSession(fmt.Sprint(i))
 	}
-	require.Len(t, c.sessions.all, sessionsAtOnce)
-	require.NotNil(t, c.session(from(first)))
-	require.Nil(t, c.session(from(second)))
-	_, _, err := way.connect()
-	require.Error(t, err, "its password is of no use any more")
+	require.Len(t, c.sessions.byID, maxSessions)
+	require.NotNil(t, c.touchSession(from(first)))
+	require.Nil(t, c.touchSession(from(second)))
+	_, _, err := client.acquire()
+	require.Error(t, err, "an evicted session's client must be closed")
 
-	c.sessions.all[first].began = time.Now().Add(-sessionTime)
-	c.session(from(first)) // sees that it is over
-	require.Eventually(t, func() bool { return c.session(from(first)) == nil }, 10*time.Second, time.Millisecond)
+	c.sessions.byID[first].createdAt = time.Now().Add(-sessionMaxLifetime)
+	c.touchSession(from(first)) // Reschedules the expiry timer, which fires immediately.
+	require.Eventually(t, func() bool { return c.touchSession(from(first)) == nil }, 10*time.Second, time.Millisecond)
 }
 
-func TestAUserEndsNobodyElsesSession(t *testing.T) {
+func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
 	c := New(Options{Login: &Login{}})
 	t.Cleanup(c.Close)
-	begin := func(user string) string {
-		return c.beginSession(user, &access{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
+	newSession := func(user string) string {
+		return c.createSession(user, &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
 	}
-	alice, first := begin("alice"), begin("mallory")
-	for range 2 * sessionsAtOnce {
-		begin("mallory")
+	alice, first := newSession("alice"), newSession("mallory")
+	for range 2 * maxSessions {
+		newSession("mallory")
 	}
-	require.Contains(t, c.sessions.all, alice)
-	require.NotContains(t, c.sessions.all, first)
-	require.Len(t, c.sessions.all, 1+sessionsOfUser)
+	require.Contains(t, c.sessions.byID, alice)
+	require.NotContains(t, c.sessions.byID, first)
+	require.Len(t, c.sessions.byID, 1+maxSessionsPerUser)
 }
 
-// logInFrom is a request that waits a short time.
+// logInFrom sends a login request from the given address and returns the status code.
 func logInFrom(ctx context.Context, c *Console, remote, forwarded string) int {
 	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/session", strings.NewReader(`{"user":"alice","password":"x"}`))
 	r.Header.Set("Content-Type", "application/json")
@@ -297,72 +304,72 @@ func logInFrom(ctx context.Context, c *Console, remote, forwarded string) int {
 	return w.Code
 }
 
-func TestWhoHangsUpStillWaitsForTheAnswerToAWrongPassword(t *testing.T) {
+func TestLoginDisconnectDoesNotBypassFailedAuthDelay(t *testing.T) {
 	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "connection.failed.authentication.delay.ms=50", "listener.name.sasl_plaintext.plain.sasl.jaas.config="+
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n";`)
-	ctx, hangUp := context.WithCancel(t.Context())
+	ctx, disconnect := context.WithCancel(t.Context())
 	var tried atomic.Int32
 	c := New(Options{Login: &Login{Mechanisms: []string{"SCRAM-SHA-256", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err == nil {
 			tried.Add(1)
 		}
-		hangUp()
+		disconnect()
 		return nc, err
 	}}})
 	t.Cleanup(c.Close)
 	require.Equal(t, http.StatusUnauthorized, logInFrom(ctx, c, "192.0.2.1:1", ""))
-	require.EqualValues(t, 2, tried.Load(), "he has the place until each mechanism has said no")
+	require.EqualValues(t, 2, tried.Load(), "every mechanism must be tried even after the client disconnects")
 }
 
-func TestOneAddressDoesNotKeepOthersFromLoggingIn(t *testing.T) {
-	const wait, refused = http.StatusServiceUnavailable, http.StatusTooManyRequests
+func TestLoginAttemptsAreLimitedPerAddress(t *testing.T) {
+	const wait, rejected = http.StatusServiceUnavailable, http.StatusTooManyRequests
 	for _, from := range []struct {
-		what      string
+		name      string
 		remote    string
 		forwarded []string
 		want      []int
 	}{
-		{"one machine", "192.0.2.1:%d", []string{"", "", ""}, []int{refused, wait, wait}},
-		{"several behind a proxy", "127.0.0.1:%d", []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, []int{wait, wait, wait}},
-		{"one behind a proxy, which says that it is one itself", "127.0.0.1:%d", []string{"1.1.1.1, 192.0.2.1", "2.2.2.2, 192.0.2.1", "192.0.2.1"}, []int{refused, wait, wait}},
+		{"single host", "192.0.2.1:%d", []string{"", "", ""}, []int{rejected, wait, wait}},
+		{"several clients behind a proxy", "127.0.0.1:%d", []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, []int{wait, wait, wait}},
+		{"one client behind a proxy with spoofed X-Forwarded-For", "127.0.0.1:%d", []string{"1.1.1.1, 192.0.2.1", "2.2.2.2, 192.0.2.1", "192.0.2.1"}, []int{rejected, wait, wait}},
 	} {
 		c := New(Options{Login: &Login{}})
-		for range loginsAtOnce {
-			c.trying <- struct{}{} // all places are taken
+		for range maxConcurrentLogins {
+			c.loginPermits <- struct{}{} // Exhaust the login permits.
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		answers := make(chan int)
+		statuses := make(chan int)
 		for i, forwarded := range from.forwarded {
-			go func() { answers <- logInFrom(ctx, c, fmt.Sprintf(from.remote, i), forwarded) }()
+			go func() { statuses <- logInFrom(ctx, c, fmt.Sprintf(from.remote, i), forwarded) }()
 		}
 		var got []int
 		for range from.forwarded {
-			got = append(got, <-answers)
+			got = append(got, <-statuses)
 		}
 		slices.Sort(got)
-		require.Equal(t, from.want, got, from.what)
+		require.Equal(t, from.want, got, from.name)
 		cancel()
 		c.Close()
 	}
 }
 
-func TestASessionThatIsUsedIsNotIdle(t *testing.T) {
+func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
 	c := New(Options{Login: &Login{}})
 	t.Cleanup(c.Close)
-	way := &access{idle: idleTime, newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}
-	id := c.beginSession("alice", way)
-	lives := func() bool {
+	client := &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}
+	id := c.createSession("alice", client)
+	sessionExists := func() bool {
 		c.sessions.mu.Lock()
 		defer c.sessions.mu.Unlock()
-		return c.sessions.all[id] != nil
+		return c.sessions.byID[id] != nil
 	}
-	_, done, err := way.connect() // a long export
+	_, release, err := client.acquire() // Hold the client, as a long export does.
 	require.NoError(t, err)
-	c.sessions.all[id].forget.Reset(0)
-	require.Never(t, func() bool { return !lives() }, 100*time.Millisecond, 10*time.Millisecond)
-	done()
-	c.sessions.all[id].forget.Reset(0)
-	require.Eventually(t, func() bool { return !lives() }, 10*time.Second, time.Millisecond)
+	c.sessions.byID[id].expiryTimer.Reset(0)
+	require.Never(t, func() bool { return !sessionExists() }, 100*time.Millisecond, 10*time.Millisecond)
+	release()
+	c.sessions.byID[id].expiryTimer.Reset(0)
+	require.Eventually(t, func() bool { return !sessionExists() }, 10*time.Second, time.Millisecond)
 }

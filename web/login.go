@@ -22,255 +22,276 @@ import (
 )
 
 const (
-	// loginsAtOnce are tried; others wait for them. The broker holds back its answer to a wrong one.
-	loginsAtOnce = 4
-	// loginsOfOne address wait or are tried, loginsOfProxy of all for which one machine asks, or says so: others do not wait behind them for long.
-	loginsOfOne   = 2
-	loginsOfProxy = 16
-	// sessionsAtOnce there are, and so many of one user; another one ends the one that was used least lately.
-	sessionsAtOnce = 100
-	sessionsOfUser = 10
-	// sessionIdle ends a session that nobody has used for so long, sessionTime each one.
-	sessionIdle = time.Hour
-	sessionTime = 12 * time.Hour
+	// maxConcurrentLogins limits the login attempts in progress; further attempts queue. The broker
+	// delays its response to a failed attempt.
+	maxConcurrentLogins = 4
+	// maxLoginsPerClient and maxLoginsPerPeer limit the running and queued login attempts per
+	// forwarded client address and per TCP peer, so that one host cannot fill the queue.
+	maxLoginsPerClient = 2
+	maxLoginsPerPeer   = 16
+	// maxSessions and maxSessionsPerUser limit open sessions. A login beyond either limit evicts
+	// the least recently used session.
+	maxSessions        = 100
+	maxSessionsPerUser = 10
+	// A session expires after sessionIdleTimeout without use, and after sessionMaxLifetime at the
+	// latest.
+	sessionIdleTimeout = time.Hour
+	sessionMaxLifetime = 12 * time.Hour
 )
 
-// Login is how people log in: with the user and the password of any Kafka client, which a listener of the broker's checks. The console
-// is that user to the cluster then.
+// LoginOptions configures console login. A SASL listener of the broker verifies the username and
+// password, and the console then acts as that principal.
 type Login struct {
-	// Mechanisms are those that the listener has of SCRAM-SHA-512, SCRAM-SHA-256 and PLAIN.
+	// Mechanisms lists the SASL mechanisms to try, in order: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN.
 	Mechanisms []string
-	Broker     func() string // host:port of the listener
-	Dial       dialer        // with TLS, if the listener wants it
-	// Refuse says why no password may come by the way of a request. nil: each may.
+	Broker     func() string // Returns the host:port of the SASL listener.
+	Dial       dialFunc      // Must perform the TLS handshake if the listener requires it.
+	// CheckTransport returns an error if the request's transport is not secure enough for a
+	// password. If nil, any transport is accepted.
 	Refuse func(*http.Request) error
-	Logger *slog.Logger // of log-ins that fail
+	Logger *slog.Logger // Logs failed logins. May be nil.
 }
 
-// sessions are the people who have logged in.
-type sessions struct {
-	mu     sync.Mutex
-	all    map[string]*session // by the value of their cookie
-	warned time.Time           // of a log-in that failed
+// sessionStore holds the sessions of logged-in users.
+type sessionStore struct {
+	mu          sync.Mutex
+	byID        map[string]*session // Keyed by the session ID, which is the cookie value.
+	lastWarning time.Time           // When a failed login was last logged.
 }
 
 type session struct {
-	*access // has the password: to connect anew
-	user    string
-	began   time.Time
-	used    time.Time
-	forget  *time.Timer
+	*lazyClient // Retains the password in order to reconnect.
+	user        string
+	createdAt   time.Time
+	lastUsed    time.Time
+	expiryTimer *time.Timer
 }
 
-// cookieName has the port: browsers give the cookies of one broker to another one on the same host.
+// cookieName returns the session cookie's name. It includes the port because browsers share cookies
+// between all ports of a host, which may run several brokers.
 func cookieName(r *http.Request) string { return "minikafka" + (&url.URL{Host: r.Host}).Port() }
 
-// session is that of the request's sender; nil: he has none.
-func (c *Console) session(r *http.Request) *session {
+// touchSession returns the request's session and resets its idle timeout. It returns nil if there
+// is no session.
+func (c *Console) touchSession(r *http.Request) *session {
 	cookie, err := r.Cookie(cookieName(r))
 	if err != nil {
 		return nil
 	}
 	c.sessions.mu.Lock()
 	defer c.sessions.mu.Unlock()
-	s := c.sessions.all[cookie.Value]
+	s := c.sessions.byID[cookie.Value]
 	if s != nil {
-		s.used = time.Now()
-		s.remember()
+		s.lastUsed = time.Now()
+		s.resetExpiry()
 	}
 	return s
 }
 
-// remember gives a session its time anew.
-func (s *session) remember() { s.forget.Reset(min(sessionIdle, time.Until(s.began.Add(sessionTime)))) }
+// resetExpiry restarts the idle timeout, capped at the session's maximum lifetime.
+func (s *session) resetExpiry() {
+	s.expiryTimer.Reset(min(sessionIdleTimeout, time.Until(s.createdAt.Add(sessionMaxLifetime))))
+}
 
-// idle ends a session whose time is over, unless it is for a request that goes on, as a long export.
-func (c *Console) idle(id string) {
+// expireSession closes a session whose timer has fired. A session with a request in flight, such as
+// a long export, is extended up to its maximum lifetime.
+func (c *Console) expireSession(id string) {
 	c.sessions.mu.Lock()
-	s := c.sessions.all[id]
-	busy := s != nil && time.Since(s.began) < sessionTime && s.busy()
+	s := c.sessions.byID[id]
+	busy := s != nil && time.Since(s.createdAt) < sessionMaxLifetime && s.inUse()
 	if busy {
-		s.remember()
+		s.resetExpiry()
 	}
 	c.sessions.mu.Unlock()
 	if !busy {
-		c.endSession(id)
+		c.closeSession(id)
 	}
 }
 
-func (c *Console) endSession(id string) {
+func (c *Console) closeSession(id string) {
 	c.sessions.mu.Lock()
-	s := c.sessions.all[id]
-	delete(c.sessions.all, id)
+	s := c.sessions.byID[id]
+	delete(c.sessions.byID, id)
 	c.sessions.mu.Unlock()
 	if s != nil {
-		s.forget.Stop()
-		s.end()
+		s.expiryTimer.Stop()
+		s.close()
 	}
 }
 
-// beginSession returns what the cookie has.
-func (c *Console) beginSession(user string, a *access) string {
+// createSession registers a session for user and returns the session ID.
+func (c *Console) createSession(user string, lc *lazyClient) string {
 	id, now := rand.Text(), time.Now()
 	c.sessions.mu.Lock()
-	surplus := c.sessions.surplus(user)
-	c.sessions.all[id] = &session{a, user, now, now, time.AfterFunc(sessionIdle, func() { c.idle(id) })}
+	evicted := c.sessions.evictionCandidate(user)
+	c.sessions.byID[id] = &session{lc, user, now, now, time.AfterFunc(sessionIdleTimeout, func() { c.expireSession(id) })}
 	c.sessions.mu.Unlock()
-	c.endSession(surplus)
+	c.closeSession(evicted)
 	return id
 }
 
-// surplus is the session that ends when a user begins another one: of his own, if he has many. "": none.
-func (s *sessions) surplus(user string) string {
-	ids := slices.SortedFunc(maps.Keys(s.all), func(a, b string) int { return s.all[a].used.Compare(s.all[b].used) })
-	own := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return s.all[id].user != user })
+// evictionCandidate returns the ID of the session to evict when user logs in, or "" if no limit is
+// reached. A user at the per-user limit loses one of their own sessions.
+func (s *sessionStore) evictionCandidate(user string) string {
+	ids := slices.SortedFunc(maps.Keys(s.byID), func(lc, b string) int { return s.byID[lc].lastUsed.Compare(s.byID[b].lastUsed) })
+	userSessions := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return s.byID[id].user != user })
 	switch {
-	case len(own) >= sessionsOfUser:
-		return own[0]
-	case len(ids) >= sessionsAtOnce:
+	case len(userSessions) >= maxSessionsPerUser:
+		return userSessions[0]
+	case len(ids) >= maxSessions:
 		return ids[0]
 	}
 	return ""
 }
 
-type sessionView struct {
-	User string `json:"user"` // "": nobody has logged in
-	// Login says that one can log in.
+type sessionResponse struct {
+	User string `json:"user"` // Empty if the caller is not logged in.
+	// Login reports whether console login is enabled.
 	Login bool `json:"login"`
-	// Refused says why the sender may see nothing as he is; "": he may.
-	Refused string `json:"refused"`
-	// ReadOnly says why he may change nothing; "": he may.
-	ReadOnly string `json:"readOnly"`
+	// DeniedReason explains why the caller has no read access. It is empty if access is allowed.
+	Refused string `json:"deniedReason"`
+	// ReadOnlyReason explains why the caller cannot make changes. It is empty if the caller can.
+	ReadOnly string `json:"readOnlyReason"`
 }
 
-// showSession is for everybody: the pages ask it what to show.
-func (c *Console) showSession(w http.ResponseWriter, r *http.Request) {
-	v := sessionView{Login: c.o.Login != nil}
-	who, err := c.visitor(r)
+// handleGetSession returns the caller's identity and access level. It requires no login, because
+// the UI uses it to decide which page to render.
+func (c *Console) handleGetSession(w http.ResponseWriter, r *http.Request) {
+	v := sessionResponse{Login: c.opts.Login != nil}
+	caller, err := c.identifyCaller(r)
 	if err != nil {
 		v.Refused = err.Error()
 	} else {
-		v.User, v.ReadOnly = who.user, admin.ErrorMessage(who.fixed)
+		v.User, v.ReadOnly = caller.user, admin.ErrorMessage(caller.readOnlyErr)
 	}
-	write(w, http.StatusOK, v)
+	writeJSON(w, http.StatusOK, v)
 }
 
-// logIn begins a session. Pages of other sites cannot send this: their browser would have to ask first, and gets no answer.
-func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
-	user, a, err := c.authenticate(r)
+// handleLogin authenticates the user and creates a session. Cross-site pages cannot call it,
+// because the CORS preflight is never approved.
+func (c *Console) handleLogin(w http.ResponseWriter, r *http.Request) {
+	user, lc, err := c.authenticate(r)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	if old, err := r.Cookie(cookieName(r)); err == nil {
-		c.endSession(old.Value)
+		c.closeSession(old.Value)
 	}
-	http.SetCookie(w, cookieOf(r, c.beginSession(user, a), 0))
-	write(w, http.StatusOK, named{user})
+	http.SetCookie(w, newSessionCookie(r, c.createSession(user, lc), 0))
+	writeJSON(w, http.StatusOK, nameResponse{user})
 }
 
-// logOut ends the sender's session, with an answer that says why if he has not asked for it.
-func (c *Console) logOut(w http.ResponseWriter, r *http.Request, why error) {
+// logOut closes the caller's session and clears the cookie. For a forced logout, reason is sent as
+// the error response.
+func (c *Console) logOut(w http.ResponseWriter, r *http.Request, reason error) {
 	if cookie, err := r.Cookie(cookieName(r)); err == nil {
-		c.endSession(cookie.Value)
+		c.closeSession(cookie.Value)
 	}
-	http.SetCookie(w, cookieOf(r, "", -1))
-	if why != nil {
-		fail(w, why)
+	http.SetCookie(w, newSessionCookie(r, "", -1))
+	if reason != nil {
+		writeError(w, reason)
 		return
 	}
-	write(w, http.StatusOK, struct{}{})
+	writeJSON(w, http.StatusOK, struct{}{})
 }
 
-// cookieOf is what no script reads, and no other site has the browser send. Browsers send it to every port of this host, whoever listens there.
-func cookieOf(r *http.Request, value string, age int) *http.Cookie {
-	return &http.Cookie{Name: cookieName(r), Value: value, Path: "/", MaxAge: age, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: OverTLS(r)} //nolint:gosec // without TLS a browser would drop one that is Secure
+// newSessionCookie returns an HttpOnly, SameSite=Strict session cookie. Browsers still send it to
+// every port of this host.
+func newSessionCookie(r *http.Request, value string, age int) *http.Cookie {
+	return &http.Cookie{Name: cookieName(r), Value: value, Path: "/", MaxAge: age, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: OverTLS(r)} //nolint:gosec // browsers drop Secure cookies on plain HTTP
 }
 
-// OverTLS says that nobody on the way has read the request. Of a proxy's TLS only a header tells.
+// OverTLS reports whether the request arrived over TLS, directly or through a proxy that sets
+// X-Forwarded-Proto.
 func OverTLS(r *http.Request) bool {
 	return r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"
 }
 
-// authenticate has the broker check the request's user and password.
-func (c *Console) authenticate(r *http.Request) (user string, _ *access, _ error) {
-	l := c.o.Login
+// authenticate verifies the request's username and password against the SASL listener and returns a
+// client for that user.
+func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ error) {
+	l := c.opts.Login
 	if l == nil {
-		return "", nil, problemf(http.StatusNotFound, "there is no log-in: no listener of this broker asks for a password, or minikafka.http.login is false")
+		return "", nil, httpErrorf(http.StatusNotFound, "login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login is false")
 	}
-	if err := l.overheard(r); err != nil {
+	if err := l.requireSecureTransport(r); err != nil {
 		return "", nil, err
 	}
-	var who struct {
+	var credentials struct {
 		User     string `json:"user"`
 		Password string `json:"password"`
 	}
-	if err := body(r, &who); err != nil {
+	if err := decodeJSONBody(r, &credentials); err != nil {
 		return "", nil, err
 	}
-	if who.User == "" || who.Password == "" {
-		return "", nil, problemf(http.StatusBadRequest, "a log-in has to have a user and a password")
+	if credentials.User == "" || credentials.Password == "" {
+		return "", nil, httpErrorf(http.StatusBadRequest, "user and password are required")
 	}
-	leave, err := c.placeToLogIn(r)
+	release, err := c.acquireLoginPermit(r)
 	if err != nil {
 		return "", nil, err
 	}
-	defer leave()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTime) // who hangs up has his place no shorter
+	defer release()
+	// Disconnecting must not release the permit early, which would bypass the failed-authentication
+	// delay.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 	defer cancel()
 	for _, name := range l.Mechanisms {
-		a := &access{idle: idleTime, newClient: func() (*kgo.Client, error) {
-			return newClient(l.Broker(), l.Dial, kgo.SASL(mechanism(name, who.User, who.Password)))
+		lc := &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) {
+			return newClient(l.Broker(), l.Dial, kgo.SASL(newSASLMechanism(name, credentials.User, credentials.Password)))
 		}}
-		err := a.try(ctx)
+		err := lc.ping(ctx)
 		if err == nil {
-			return who.User, a, nil
+			return credentials.User, lc, nil
 		}
-		a.end()
+		lc.close()
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			return "", nil, err
 		}
 	}
 	c.sessions.mu.Lock()
 	defer c.sessions.mu.Unlock()
-	if l.Logger != nil && time.Since(c.sessions.warned) > time.Second { // who tries passwords by the thousand must not fill the disk
-		c.sessions.warned = time.Now()
-		l.Logger.Warn("a log-in to the console failed", "remote", r.RemoteAddr, "forwarded", r.Header.Get("X-Forwarded-For"))
+	// Rate-limit the warning so that a brute-force attack cannot fill the disk.
+	if l.Logger != nil && time.Since(c.sessions.lastWarning) > time.Second {
+		c.sessions.lastWarning = time.Now()
+		l.Logger.Warn("console login failed", "remote", r.RemoteAddr, "forwarded", r.Header.Get("X-Forwarded-For"))
 	}
-	return "", nil, problemf(http.StatusUnauthorized, "the user or the password is wrong")
+	return "", nil, httpErrorf(http.StatusUnauthorized, "invalid username or password")
 }
 
-// overheard is an error where others could read a password in the request.
-func (l *Login) overheard(r *http.Request) error {
+// requireSecureTransport returns a 403 error if a password in the request could be intercepted.
+func (l *Login) requireSecureTransport(r *http.Request) error {
 	if l == nil || l.Refuse == nil {
 		return nil
 	}
 	if err := l.Refuse(r); err != nil {
-		return &problem{http.StatusForbidden, err.Error()}
+		return &httpError{http.StatusForbidden, err.Error()}
 	}
 	return nil
 }
 
-// placeToLogIn is one of loginsAtOnce. leave must be called.
-func (c *Console) placeToLogIn(r *http.Request) (leave func(), err error) {
-	done, ok := c.tryEnqueueLogin(r)
+// acquireLoginPermit waits for one of the maxConcurrentLogins permits. The caller must call
+// release.
+func (c *Console) acquireLoginPermit(r *http.Request) (release func(), err error) {
+	dequeue, ok := c.tryEnqueueLogin(r)
 	if !ok {
-		return nil, problemf(http.StatusTooManyRequests, "other log-ins from your address are not over yet: try again")
+		return nil, httpErrorf(http.StatusTooManyRequests, "too many concurrent login attempts from this address; retry later")
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	select {
-	case c.trying <- struct{}{}:
-		return func() { <-c.trying; done() }, nil
+	case c.loginPermits <- struct{}{}:
+		return func() { <-c.loginPermits; dequeue() }, nil
 	case <-ctx.Done():
-		done()
-		return nil, problemf(http.StatusServiceUnavailable, "too many people log in: try again")
+		dequeue()
+		return nil, httpErrorf(http.StatusServiceUnavailable, "too many concurrent login attempts; retry later")
 	}
 }
 
 // tryEnqueueLogin takes a permit from both per-address login limits, or from neither.
 func (c *Console) tryEnqueueLogin(r *http.Request) (release func(), ok bool) {
-	peer, client := origin(r)
+	peer, client := remoteAddresses(r)
 	releaseClient, ok := c.loginsByClient.TryAcquire(client)
 	if !ok {
 		return nil, false
@@ -283,17 +304,17 @@ func (c *Console) tryEnqueueLogin(r *http.Request) (release func(), ok bool) {
 	return func() { releasePeer(); releaseClient() }, true
 }
 
-// try connects once.
-func (a *access) try(ctx context.Context) error {
-	client, done, err := a.connect()
+// ping connects to a broker, which verifies the client's credentials.
+func (lc *lazyClient) ping(ctx context.Context) error {
+	client, release, err := lc.acquire()
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer release()
 	return client.Ping(ctx)
 }
 
-func mechanism(name, user, password string) sasl.Mechanism {
+func newSASLMechanism(name, user, password string) sasl.Mechanism {
 	switch name {
 	case "SCRAM-SHA-512":
 		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism()

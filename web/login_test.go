@@ -23,9 +23,9 @@ import (
 	"minikafka/web"
 )
 
-// guarded is a console that lets nobody look who has not logged in, over a broker where admin may do everything. cut breaks the
-// connections of those who have.
-func guarded(t *testing.T) (_ *site, cut func()) {
+// startSecuredConsole starts a console that requires login, backed by a broker where admin is a
+// super user. disconnect closes the Kafka connections of all sessions.
+func startSecuredConsole(t *testing.T) (_ *testConsole, disconnect func()) {
 	t.Helper()
 	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "super.users=User:node;User:admin", "connection.failed.authentication.delay.ms=150",
@@ -42,8 +42,8 @@ func guarded(t *testing.T) (_ *site, cut func()) {
 			connected = append(connected, nc)
 			return nc, err
 		}, Refuse: func(r *http.Request) error {
-			if r.Header.Get("Referer") == "in clear" {
-				return errors.New("others could read it")
+			if r.Header.Get("Referer") == "plaintext" {
+				return errors.New("insecure transport")
 			}
 			return nil
 		}},
@@ -51,8 +51,8 @@ func guarded(t *testing.T) (_ *site, cut func()) {
 	t.Cleanup(console.Close)
 	server := httptest.NewServer(console)
 	t.Cleanup(server.Close)
-	s := &site{T: t, url: server.URL, addr: b.Addr}
-	s.client = s.connect(kgo.SASL(plain.Auth{User: "admin", Pass: "root"}.AsMechanism()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	s := &testConsole{T: t, url: server.URL, addr: b.Addr}
+	s.client = s.newKafkaClient(kgo.SASL(plain.Auth{User: "admin", Pass: "root"}.AsMechanism()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	return s, func() {
 		mu.Lock()
 		defer mu.Unlock()
@@ -62,12 +62,13 @@ func guarded(t *testing.T) (_ *site, cut func()) {
 	}
 }
 
-// logIn is the answer, and the cookie as a request's header has it; "" for none.
-func (s *site) logIn(user, password string, headers ...string) (answer, cookie string) {
+// logIn returns the login response as "status body" and the session's Cookie header value, or "" if
+// no cookie was set.
+func (s *testConsole) logIn(user, password string, headers ...string) (result, cookie string) {
 	s.Helper()
-	who, err := json.Marshal(map[string]string{"user": user, "password": password})
+	credentials, err := json.Marshal(map[string]string{"user": user, "password": password})
 	require.NoError(s, err)
-	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, s.url+"/api/v1/session", bytes.NewReader(who))
+	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, s.url+"/api/v1/session", bytes.NewReader(credentials))
 	require.NoError(s, err)
 	req.Header.Set("Content-Type", "application/json")
 	for i := 0; i < len(headers); i += 2 {
@@ -86,28 +87,29 @@ func (s *site) logIn(user, password string, headers ...string) (answer, cookie s
 	return fmt.Sprintf("%d %s", resp.StatusCode, strings.TrimSpace(string(body))), cookie
 }
 
-func TestWhoLogsInMayDoWhatHisACLsAllow(t *testing.T) {
-	s, cut := guarded(t)
-	s.create("orders", 1)
-	s.create("salaries", 1)
+func TestLoggedInUserIsSubjectToACLs(t *testing.T) {
+	t.Parallel()
+	s, disconnect := startSecuredConsole(t)
+	s.createTopic("orders", 1)
+	s.createTopic("salaries", 1)
 	s.produce(&kgo.Record{Topic: "orders", Value: []byte("tea")})
 	const get, post = http.MethodGet, http.MethodPost
-	require.Equal(t, `401 {"error":"log in"}`, s.change(get, "/api/v1/topics", ""))
-	require.Equal(t, `401 {"error":"log in"}`, s.change(get, "/api/v1/topics/orders/export", ""))
-	require.Equal(t, `200 {"user":"","login":true,"refused":"log in","readOnly":""}`, s.change(get, "/api/v1/session", ""))
+	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics", ""))
+	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics/orders/export", ""))
+	require.Equal(t, `200 {"user":"","login":true,"deniedReason":"log in","readOnlyReason":""}`, s.request(get, "/api/v1/session", ""))
 
-	answer, admin := s.logIn("admin", "root")
-	require.Equal(t, `200 {"name":"admin"}`, answer)
+	result, admin := s.logIn("admin", "root")
+	require.Equal(t, `200 {"name":"admin"}`, result)
 	for path, body := range map[string]string{
 		"users": `{"name":"alice","password":"secret"}`,
-		"acls":  `{"user":"alice","allowed":true,"operation":"read","kind":"topic","name":"orders"}`,
+		"acls":  `{"principal":"User:alice","permissionType":"allow","operation":"read","resourceType":"topic","resourceName":"orders"}`,
 	} {
-		require.Contains(t, s.change(post, "/api/v1/"+path, body, "Cookie", admin), "200 ")
+		require.Contains(t, s.request(post, "/api/v1/"+path, body, "Cookie", admin), "200 ")
 	}
-	answer, alice := s.logIn("alice", "secret", "X-Forwarded-Proto", "https")
-	require.Equal(t, `200 {"name":"alice"}`, answer)
+	result, alice := s.logIn("alice", "secret", "X-Forwarded-Proto", "https")
+	require.Equal(t, `200 {"name":"alice"}`, result)
 	for _, c := range [][3]string{
-		{"session", "", `200 {"user":"alice","login":true,"refused":"","readOnly":""}`},
+		{"session", "", `200 {"user":"alice","login":true,"deniedReason":"","readOnlyReason":""}`},
 		{"topics", "", `200 {"total":1,"items":[{"name":"orders"`},
 		{"topics/orders/messages", "", `"text":"tea"`},
 		{"topics/salaries/messages", "", `403 {"error":"TOPIC_AUTHORIZATION_FAILED`},
@@ -120,50 +122,51 @@ func TestWhoLogsInMayDoWhatHisACLsAllow(t *testing.T) {
 		if c[1] != "" {
 			method = post
 		}
-		require.Contains(t, s.change(method, "/api/v1/"+c[0], c[1], "Cookie", alice), c[2], "%s %s", c[0], c[1])
+		require.Contains(t, s.request(method, "/api/v1/"+c[0], c[1], "Cookie", alice), c[2], "%s %s", c[0], c[1])
 	}
-	require.Contains(t, s.change(get, "/api/v1/topics/salaries", "", "Cookie", admin), "200 ", "the other session goes on")
+	require.Contains(t, s.request(get, "/api/v1/topics/salaries", "", "Cookie", admin), "200 ", "the admin session must remain valid")
 
-	require.Contains(t, s.change(post, "/api/v1/users", `{"name":"alice","password":"another"}`, "Cookie", admin), "200 ")
-	cut()
-	require.Equal(t, `401 {"error":"alice has another password now, or none: log in again"}`, s.change(get, "/api/v1/topics", "", "Cookie", alice))
-	require.Equal(t, `401 {"error":"log in"}`, s.change(get, "/api/v1/topics", "", "Cookie", alice))
+	require.Contains(t, s.request(post, "/api/v1/users", `{"name":"alice","password":"another"}`, "Cookie", admin), "200 ")
+	disconnect()
+	require.Equal(t, `401 {"error":"credentials for alice were changed or deleted; log in again"}`, s.request(get, "/api/v1/topics", "", "Cookie", alice))
+	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics", "", "Cookie", alice))
 	_, alice = s.logIn("alice", "another")
-	require.Contains(t, s.change(get, "/api/v1/topics", "", "Cookie", alice), "200 ")
-	require.Equal(t, `200 {}`, s.change(http.MethodDelete, "/api/v1/session", "", "Cookie", alice))
-	require.Equal(t, `401 {"error":"log in"}`, s.change(get, "/api/v1/topics", "", "Cookie", alice))
+	require.Contains(t, s.request(get, "/api/v1/topics", "", "Cookie", alice), "200 ")
+	require.Equal(t, `200 {}`, s.request(http.MethodDelete, "/api/v1/session", "", "Cookie", alice))
+	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics", "", "Cookie", alice))
 }
 
-func TestPasswordsAreHardToGuessAndToSteal(t *testing.T) {
-	s, _ := guarded(t)
-	for _, user := range []string{"admin", "nobody", "admin\x00admin", evil} {
-		began := time.Now()
-		answer, cookie := s.logIn(user, "wrong")
-		require.Equal(t, `401 {"error":"the user or the password is wrong"}`, answer, "%q", user)
-		require.Greater(t, time.Since(began), 150*time.Millisecond, "as on the listener")
+func TestLoginRejectsBadCredentialsAndInsecureRequests(t *testing.T) {
+	t.Parallel()
+	s, _ := startSecuredConsole(t)
+	for _, user := range []string{"admin", "unknown", "admin\x00admin", xssPayload} {
+		start := time.Now()
+		result, cookie := s.logIn(user, "wrong")
+		require.Equal(t, `401 {"error":"invalid username or password"}`, result, "%q", user)
+		require.Greater(t, time.Since(start), 150*time.Millisecond, "the listener's failed-authentication delay must apply")
 		require.Empty(t, cookie)
 	}
-	answer, cookie := s.logIn("admin", "")
-	require.Contains(t, answer, "400 ")
+	result, cookie := s.logIn("admin", "")
+	require.Contains(t, result, "400 ")
 	require.Empty(t, cookie)
-	answer, cookie = s.logIn("admin", "root", "Referer", "in clear")
-	require.Equal(t, `403 {"error":"others could read it"}`, answer)
+	result, cookie = s.logIn("admin", "root", "Referer", "plaintext")
+	require.Equal(t, `403 {"error":"insecure transport"}`, result)
 	require.Empty(t, cookie)
 	_, admin := s.logIn("admin", "root")
 	const another = `{"name":"alice","password":"secret"}`
-	require.Equal(t, `403 {"error":"others could read it"}`, s.change(http.MethodPost, "/api/v1/users", another, "Cookie", admin, "Referer", "in clear"))
-	answer, cookie = s.logIn("admin", "root", "Content-Type", "text/plain")
-	require.Contains(t, answer, "415 ", "a form of another site could send this")
+	require.Equal(t, `403 {"error":"insecure transport"}`, s.request(http.MethodPost, "/api/v1/users", another, "Cookie", admin, "Referer", "plaintext"))
+	result, cookie = s.logIn("admin", "root", "Content-Type", "text/plain")
+	require.Contains(t, result, "415 ", "a content type that cross-site forms can send must be rejected")
 	require.Empty(t, cookie)
 	for _, forged := range []string{"", "x", "admin"} {
-		require.Contains(t, s.change(http.MethodGet, "/api/v1/topics", "", "Cookie", "minikafka"+s.url[strings.LastIndexByte(s.url, ':')+1:]+"="+forged), "401 ")
+		require.Contains(t, s.request(http.MethodGet, "/api/v1/topics", "", "Cookie", "minikafka"+s.url[strings.LastIndexByte(s.url, ':')+1:]+"="+forged), "401 ")
 	}
 }
 
-func TestWithoutALoginNobodyLogsIn(t *testing.T) {
-	s := open(t)
-	answer, cookie := s.logIn("admin", "root")
-	require.Contains(t, answer, `404 {"error":"there is no log-in`)
+func TestLoginFailsWhenDisabled(t *testing.T) {
+	s := startConsole(t)
+	result, cookie := s.logIn("admin", "root")
+	require.Contains(t, result, `404 {"error":"login is disabled`)
 	require.Empty(t, cookie)
-	require.Equal(t, `200 {"user":"","login":false,"refused":"","readOnly":""}`, s.change(http.MethodGet, "/api/v1/session", ""))
+	require.Equal(t, `200 {"user":"","login":false,"deniedReason":"","readOnlyReason":""}`, s.request(http.MethodGet, "/api/v1/session", ""))
 }

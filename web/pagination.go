@@ -8,51 +8,54 @@ import (
 	"strings"
 )
 
-// list is a page of something.
-type list[T any] struct {
-	Total int `json:"total"` // that match the filter
+// listResponse is one page of a paginated list.
+type listResponse[T any] struct {
+	Total int `json:"total"` // Number of items that match the filter, across all pages.
 	Items []T `json:"items"`
 }
 
-// page is a part of a list: ?offset=0&limit=50.
-type page struct{ offset, limit int }
+// pageParams holds the offset and limit query parameters of a list request.
+type pageParams struct{ offset, limit int }
 
 const (
-	defaultPage = 50
-	maxPage     = 500
+	defaultPageSize = 50
+	maxPageSize     = 500
 )
 
-func pageOf(q url.Values) (page, error) {
-	offset, err := number(q, "offset", 0, 0, 1<<31-1)
+func parsePageParams(q url.Values) (pageParams, error) {
+	offset, err := parseIntParam(q, "offset", 0, 0, 1<<31-1)
 	if err != nil {
-		return page{}, err
+		return pageParams{}, err
 	}
-	limit, err := number(q, "limit", defaultPage, 1, maxPage)
-	return page{int(offset), int(limit)}, err
+	limit, err := parseIntParam(q, "limit", defaultPageSize, 1, maxPageSize)
+	return pageParams{int(offset), int(limit)}, err
 }
 
-// cut is the page of a list, never nil: that would be null in JSON.
-func cut[T any](p page, all []T) []T {
-	from := min(p.offset, len(all))
-	return append([]T{}, all[from:min(from+p.limit, len(all))]...)
+// paginate returns the requested page of items. The result is never nil, so it encodes as a JSON
+// array.
+func paginate[T any](p pageParams, items []T) []T {
+	from := min(p.offset, len(items))
+	return append([]T{}, items[from:min(from+p.limit, len(items))]...)
 }
 
-// number is a query's parameter between two bounds.
-func number(q url.Values, name string, otherwise, least, most int64) (int64, error) {
+// parseIntParam parses an integer query parameter in [minValue, maxValue]. It returns defaultValue
+// if the parameter is absent.
+func parseIntParam(q url.Values, name string, defaultValue, minValue, maxValue int64) (int64, error) {
 	if !q.Has(name) {
-		return otherwise, nil
+		return defaultValue, nil
 	}
 	n, err := strconv.ParseInt(q.Get(name), 10, 64)
-	if err != nil || n < least || n > most {
-		return 0, problemf(http.StatusBadRequest, "%s=%s: it has to be a number from %d to %d", name, q.Get(name), least, most)
+	if err != nil || n < minValue || n > maxValue {
+		return 0, httpErrorf(http.StatusBadRequest, "invalid %s=%s: must be an integer from %d to %d", name, q.Get(name), minValue, maxValue)
 	}
 	return n, nil
 }
 
-// filtered is the page of those that have ?filter= in their text.
-func filtered[T any](r *http.Request, all []T, text func(T) string) (list[T], error) {
+// filterAndPaginate returns the requested page of the items whose searchText contains the filter
+// parameter.
+func filterAndPaginate[T any](r *http.Request, items []T, searchText func(T) string) (listResponse[T], error) {
 	q := r.URL.Query()
-	p, err := pageOf(q)
-	all = slices.DeleteFunc(all, func(item T) bool { return !strings.Contains(text(item), q.Get("filter")) })
-	return list[T]{Total: len(all), Items: cut(p, all)}, err
+	p, err := parsePageParams(q)
+	items = slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(searchText(item), q.Get("filter")) })
+	return listResponse[T]{Total: len(items), Items: paginate(p, items)}, err
 }

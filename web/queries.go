@@ -13,26 +13,27 @@ import (
 type overviewResponse struct {
 	*admin.Overview
 	// ReadOnlyReason explains why the caller cannot make changes. It is empty if the caller can.
-	ReadOnlyReason string `json:"readOnly"`
+	ReadOnlyReason string `json:"readOnlyReason"`
 }
 
-func overview(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
+func handleOverview(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
 	o, err := c.Overview(ctx)
-	return overviewResponse{o, admin.ErrorMessage(c.fixed)}, err
+	return overviewResponse{o, admin.ErrorMessage(c.readOnlyErr)}, err
 }
 
-func describeBroker(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleDescribeBroker(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	id, err := strconv.ParseInt(r.PathValue("broker"), 10, 32)
 	if err != nil {
-		return nil, problemf(http.StatusBadRequest, "%q is not a broker's id", r.PathValue("broker"))
+		return nil, httpErrorf(http.StatusBadRequest, "invalid broker ID %q", r.PathValue("broker"))
 	}
 	return c.Broker(ctx, int32(id))
 }
 
-// listTopics: ?filter=a part of the name&sort=name|partitions|trouble&internal=true.
-func listTopics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+// handleListTopics lists topics. The query parameters are filter (a name substring), sort (name,
+// partitions or problems) and internal.
+func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	q := r.URL.Query()
-	p, err := pageOf(q)
+	p, err := parsePageParams(q)
 	if err != nil {
 		return nil, err
 	}
@@ -43,18 +44,18 @@ func listTopics(ctx context.Context, c *clusterClient, r *http.Request) (any, er
 	if err := admin.SortTopics(all, q.Get("sort")); err != nil {
 		return nil, err
 	}
-	items := cut(p, all)
-	return list[*admin.Topic]{len(all), items}, c.FillTopicSizes(ctx, items)
+	items := paginate(p, all)
+	return listResponse[*admin.Topic]{len(all), items}, c.FillTopicSizes(ctx, items)
 }
 
-func describeTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleDescribeTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	return c.Topic(ctx, r.PathValue("topic"))
 }
 
-// listGroups: ?filter=a part of the name&state=Stable.
-func listGroups(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+// handleListGroups lists groups. The query parameters are filter (a name substring) and state.
+func handleListGroups(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	q := r.URL.Query()
-	p, err := pageOf(q)
+	p, err := parsePageParams(q)
 	if err != nil {
 		return nil, err
 	}
@@ -65,38 +66,38 @@ func listGroups(ctx context.Context, c *clusterClient, r *http.Request) (any, er
 	all = slices.DeleteFunc(all, func(g admin.Group) bool {
 		return !strings.Contains(g.Name, q.Get("filter")) || q.Has("state") && !strings.EqualFold(g.State, q.Get("state"))
 	})
-	items := cut(p, all)
-	return list[admin.Group]{len(all), items}, c.FillGroupLag(ctx, items)
+	items := paginate(p, all)
+	return listResponse[admin.Group]{len(all), items}, c.FillGroupLag(ctx, items)
 }
 
-func describeGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleDescribeGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	return c.Group(ctx, r.PathValue("group"))
 }
 
-// maxFindings are told; more have the same cause, as a rule.
+// maxFindings limits a diagnostics response. Further findings usually share a cause.
 const maxFindings = 20
 
-type findings struct {
-	Findings []admin.Finding `json:"findings"` // empty: nothing is seen that holds anybody up
+type diagnosticsResponse struct {
+	Findings []admin.Finding `json:"findings"` // Empty if no problem was detected.
 }
 
-func newFindings(all []admin.Finding) findings {
-	return findings{append([]admin.Finding{}, all[:min(maxFindings, len(all))]...)}
+func newDiagnosticsResponse(all []admin.Finding) diagnosticsResponse {
+	return diagnosticsResponse{append([]admin.Finding{}, all[:min(maxFindings, len(all))]...)}
 }
 
-func whyTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleTopicDiagnostics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	all, err := c.WhyTopic(ctx, r.PathValue("topic"))
 	if err != nil {
 		return nil, err
 	}
-	return newFindings(all), nil
+	return newDiagnosticsResponse(all), nil
 }
 
-func whyGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleGroupDiagnostics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	g, err := c.Group(ctx, r.PathValue("group"))
 	if err != nil {
 		return nil, err
 	}
 	all, err := c.WhyGroup(ctx, g)
-	return newFindings(all), err
+	return newDiagnosticsResponse(all), err
 }

@@ -12,25 +12,27 @@ import (
 	"minikafka/admin"
 )
 
-// Quota is what somebody may use.
+// Quota holds the client quotas of one entity (KIP-546).
 type Quota struct {
-	// Entity is whose it is, by user, client-id, both, or ip; null: each one that has no quota of its own.
+	// Entity maps entity types (user, client-id, both, or ip) to names. A nil name is the default
+	// entity.
 	Entity map[string]*string `json:"entity"`
-	// Limits are by Kafka's names, like producer_byte_rate. Of a change, null takes one away.
+	// Limits maps quota keys such as producer_byte_rate to values. In an update, nil removes the
+	// quota.
 	Limits map[string]*float64 `json:"limits"`
 }
 
-// whose is a text to search in, and to sort by.
-func (q Quota) whose() string {
+// entityString formats the quota entity for filtering and sorting.
+func (q Quota) entityString() string {
 	var parts []string
-	for _, kind := range slices.Sorted(maps.Keys(q.Entity)) {
-		parts = append(parts, kind+"="+string(bytesOf(q.Entity[kind])))
+	for _, entityType := range slices.Sorted(maps.Keys(q.Entity)) {
+		parts = append(parts, entityType+"="+string(nullableBytes(q.Entity[entityType])))
 	}
 	return strings.Join(parts, "\n")
 }
 
-// listQuotas: ?filter=a part of a name.
-func listQuotas(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+// handleListQuotas lists client quotas. The filter parameter matches a substring of the entity.
+func handleListQuotas(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	found, err := c.DescribeClientQuotas(ctx, false, nil)
 	if err != nil {
 		return nil, err
@@ -46,21 +48,21 @@ func listQuotas(ctx context.Context, c *clusterClient, r *http.Request) (any, er
 		}
 		all = append(all, q)
 	}
-	slices.SortFunc(all, func(a, b Quota) int { return strings.Compare(a.whose(), b.whose()) })
-	return filtered(r, all, Quota.whose)
+	slices.SortFunc(all, func(a, b Quota) int { return strings.Compare(a.entityString(), b.entityString()) })
+	return filterAndPaginate(r, all, Quota.entityString)
 }
 
-func changeQuota(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleAlterQuota(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var q Quota
-	if err := body(r, &q); err != nil {
+	if err := decodeJSONBody(r, &q); err != nil {
 		return nil, err
 	}
 	if len(q.Entity) == 0 || len(q.Limits) == 0 {
-		return nil, problemf(http.StatusBadRequest, `a quota has to say whose it is and what it limits: {"entity":{"user":"alice"},"limits":{"producer_byte_rate":1000000}}`)
+		return nil, httpErrorf(http.StatusBadRequest, `entity and limits are required, for example {"entity":{"user":"alice"},"limits":{"producer_byte_rate":1000000}}`)
 	}
 	var change kadm.AlterClientQuotaEntry
-	for kind, name := range q.Entity {
-		change.Entity = append(change.Entity, kadm.ClientQuotaEntityComponent{Type: kind, Name: name})
+	for entityType, name := range q.Entity {
+		change.Entity = append(change.Entity, kadm.ClientQuotaEntityComponent{Type: entityType, Name: name})
 	}
 	for name, limit := range q.Limits {
 		op := kadm.AlterClientQuotaOp{Key: name, Remove: limit == nil}

@@ -17,143 +17,151 @@ import (
 )
 
 const (
-	// streamWrite is how long a reader may take nothing.
-	streamWrite = 10 * time.Second
-	// tailPause is between two looks at the end of a topic.
-	tailPause = 500 * time.Millisecond
-	// tailRetries are looks in a row that may fail, while partitions have no leader.
-	tailRetries = 20
-	// searchTime is the longest search; it says where it has ended.
-	searchTime = 10 * time.Minute
-	// progressPause is between two reports of a search.
-	progressPause = 200 * time.Millisecond
+	// eventWriteTimeout is the write deadline for one server-sent event.
+	eventWriteTimeout = 10 * time.Second
+	// pollInterval is the delay between live tail polls and between export retries.
+	pollInterval = 500 * time.Millisecond
+	// maxReadRetries limits consecutive retries of a tail or export, for example during a leader
+	// election.
+	maxReadRetries = 20
+	// searchTimeout bounds a search. A search that times out returns a cursor to resume from.
+	searchTimeout = 10 * time.Minute
+	// progressInterval is the minimum time between a search's progress events.
+	progressInterval = 200 * time.Millisecond
 )
 
-// streams is the table of requests that go on: see docs/guides/console.md.
-func streams() map[string]stream {
-	return map[string]stream{
-		"GET /api/v1/topics/{topic}/tail":   {tail, 4, 2},
-		"GET /api/v1/topics/{topic}/search": {search, 2, 1}, // both share a processor
-		"GET /api/v1/topics/{topic}/export": {export, 2, 1}, // it waits for its reader, who may take long
+// streamRoutes returns the streaming endpoints by URL pattern. See docs/guides/console.md.
+func streamRoutes() map[string]streamRoute {
+	return map[string]streamRoute{
+		"GET /api/v1/topics/{topic}/tail": {startTail, 4, 2},
+		// Concurrent searches share one CPU.
+		"GET /api/v1/topics/{topic}/search": {startSearch, 2, 1},
+		// A slow client can hold an export permit for a long time.
+		"GET /api/v1/topics/{topic}/export": {startExport, 2, 1},
 	}
 }
 
-// stream is a request that goes on.
-type stream struct {
-	// begin makes the checks, whose error is an ordinary answer. What it returns answers until it ends.
-	begin func(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error)
-	most  int // at once
-	own   int // of one user, or of one address without a log-in
+// streamRoute describes a long-running endpoint and its concurrency limits.
+type streamRoute struct {
+	// start validates the request and returns the function that streams the response. Its errors
+	// are sent as regular JSON error responses.
+	start        func(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error)
+	maxTotal     int // Limit on open streams across all callers.
+	maxPerCaller int // Limit per logged-in user or anonymous client address.
 }
 
-// events are sent to one reader.
-type events struct {
-	w     http.ResponseWriter
-	flush *http.ResponseController
+// sseWriter writes server-sent events to one client.
+type sseWriter struct {
+	w          http.ResponseWriter
+	controller *http.ResponseController
 }
 
-// sending answers with server-sent events.
-func sending(run func(context.Context, *events) error) func(context.Context, http.ResponseWriter) {
+// serveSSE adapts run to a server-sent event response. An error from run is sent as a "problem"
+// event.
+func serveSSE(run func(context.Context, *sseWriter) error) func(context.Context, http.ResponseWriter) {
 	return func(ctx context.Context, w http.ResponseWriter) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
-		w.Header().Set("X-Accel-Buffering", "no") // else nginx keeps events until it has many
-		e := &events{w, http.NewResponseController(w)}
+		w.Header().Set("X-Accel-Buffering", "no") // Keep nginx from buffering events.
+		e := &sseWriter{w, http.NewResponseController(w)}
 		if err := run(ctx, e); err != nil && ctx.Err() == nil {
-			_ = e.send("problem", admin.ErrorMessage(err)) // or the reader has gone
+			// Fails only if the client has disconnected.
+			_ = e.send("problem", admin.ErrorMessage(err))
 		}
 	}
 }
 
-func (e *events) send(name string, data any) error {
+func (e *sseWriter) send(name string, data any) error {
 	body, err := json.Marshal(data)
 	if err != nil {
 		return err
 	}
-	_ = e.flush.SetWriteDeadline(time.Now().Add(streamWrite)) // a test's recorder has none
+	// httptest.ResponseRecorder does not support deadlines.
+	_ = e.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := fmt.Fprintf(e.w, "event: %s\ndata: %s\n\n", name, body); err != nil {
 		return err
 	}
-	return e.flush.Flush()
+	return e.controller.Flush()
 }
 
-func (c *Console) stream(s stream) http.Handler {
-	open := limit.NewKeyed(s.most, s.own)
+func (c *Console) streamHandler(s streamRoute) http.Handler {
+	limiter := limit.NewKeyed(s.maxTotal, s.maxPerCaller)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, err := c.visitor(r)
+		caller, err := c.identifyCaller(r)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
-		over, ok := open.TryAcquire(who.name(r))
+		releasePermit, ok := limiter.TryAcquire(caller.limiterKey(r))
 		if !ok {
-			fail(w, problemf(http.StatusServiceUnavailable, "this broker has %d places for this, %d of them for you, and they are taken: close another one, or wait until it ends", s.most, s.own))
+			writeError(w, httpErrorf(http.StatusServiceUnavailable, "too many concurrent streams of this type (limit %d per broker, %d per caller); close one or retry later", s.maxTotal, s.maxPerCaller))
 			return
 		}
-		defer over()
-		client, done, err := c.connect(who)
+		defer releasePermit()
+		client, release, err := c.acquireClient(caller)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 		defer func() {
-			done()
-			c.session(r) // is used until now
+			release()
+			c.touchSession(r) // The session's idle timeout starts when the stream ends.
 		}()
-		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		run, err := s.begin(ctx, client, r)
+		run, err := s.start(ctx, client, r)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 		run(r.Context(), w)
 	})
 }
 
-type skipped struct {
+type skippedEvent struct {
 	Offsets int64 `json:"offsets"`
 }
 
-// tail sends new records as they come. Where there are more than a page each time, it leaves the older ones out and says how many.
-func tail(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
-	read, _, err := newReading(ctx, c, r)
+// startTail returns a stream of newly produced records. If more than a page arrives between polls,
+// it skips the older records and reports the count.
+func startTail(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+	reader, _, err := newTopicReader(ctx, c, r)
 	if err != nil {
 		return nil, err
 	}
-	read.older = false // from the newest, on
-	return sending(read.follow), nil
+	reader.reverse = false // Read forward from the high watermark.
+	return serveSSE(reader.streamNewRecords), nil
 }
 
-// follow sends what is new until its reader has gone.
-func (r *reading) follow(ctx context.Context, e *events) error {
-	if err := e.send("records", []*record{}); err != nil {
+// streamNewRecords polls for new records and sends them until the client disconnects.
+func (r *topicReader) streamNewRecords(ctx context.Context, e *sseWriter) error {
+	if err := e.send("records", []*recordView{}); err != nil {
 		return err
 	}
 	for failures := 0; ; {
-		over, records, err := r.news(ctx)
+		skipCount, records, err := r.pollNewRecords(ctx)
 		switch {
 		case err == nil:
 			failures = 0
-		case failures == tailRetries:
+		case failures == maxReadRetries:
 			return err
 		default:
 			failures++
 		}
-		if err := e.sendNews(over, records); err != nil {
+		if err := e.sendTailUpdate(skipCount, records); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(tailPause):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-func (e *events) sendNews(over int64, records []*record) error {
-	if over > 0 {
-		if err := e.send("skipped", skipped{over}); err != nil {
+func (e *sseWriter) sendTailUpdate(skipCount int64, records []*recordView) error {
+	if skipCount > 0 {
+		if err := e.send("skipped", skippedEvent{skipCount}); err != nil {
 			return err
 		}
 	}
@@ -163,120 +171,128 @@ func (e *events) sendNews(over int64, records []*record) error {
 	return nil
 }
 
-// news are the records behind the cursor, and over how many offsets it went to show the newest ones.
-func (r *reading) news(ctx context.Context) (over int64, records []*record, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+// pollNewRecords returns the newest page of records after the cursor, and the number of offsets
+// skipped to reach it.
+func (r *topicReader) pollNewRecords(ctx context.Context) (skipCount int64, records []*recordView, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	t, err := r.FindTopic(ctx, r.topic.Topic) // partitions get other leaders, and topics are deleted
+	// Refresh the metadata to detect leader changes and topic deletion.
+	t, err := r.FindTopic(ctx, r.topic.Topic)
 	if err != nil {
 		return 0, nil, err
 	}
 	r.topic = t
-	bounds, err := r.ClampOffsets(ctx, t, r.at)
+	ranges, err := r.ClampOffsets(ctx, t, r.offsets)
 	if err != nil {
 		return 0, nil, err
 	}
-	over = r.skip(bounds)
-	page, err := r.page(ctx, bounds)
+	skipCount = r.skipToLastPage(ranges)
+	page, err := r.readPage(ctx, ranges)
 	if err != nil {
-		return over, nil, err
+		return skipCount, nil, err
 	}
-	return over, page.Records, nil
+	return skipCount, page.Records, nil
 }
 
-// skip moves the cursor towards the end, so that a page reaches it, and returns over how many offsets.
-func (r *reading) skip(bounds map[int32]admin.OffsetRange) (left int64) {
-	waiting := map[int32]int64{}
-	var all int64
-	for p, e := range bounds {
-		waiting[p] = e.HighWatermark - r.at[p]
-		all += waiting[p]
+// skipToLastPage advances the cursor to about one page before the high watermarks and returns the
+// number of offsets skipped.
+func (r *topicReader) skipToLastPage(ranges map[int32]admin.OffsetRange) (totalSkipped int64) {
+	lag := map[int32]int64{}
+	var totalLag int64
+	for p, e := range ranges {
+		lag[p] = e.HighWatermark - r.offsets[p]
+		totalLag += lag[p]
 	}
-	if all <= int64(r.limit) {
+	if totalLag <= int64(r.limit) {
 		return 0
 	}
-	for p, n := range waiting { // each keeps its share
+	for p, n := range lag { // Divide the page among the partitions in proportion to their lag.
 		if n == 0 {
 			continue
 		}
-		over := n - max(n*int64(r.limit)/all, 1)
-		r.at[p] += over
-		left += over
+		skipCount := n - max(n*int64(r.limit)/totalLag, 1)
+		r.offsets[p] += skipCount
+		totalSkipped += skipCount
 	}
-	return left
+	return totalSkipped
 }
 
-type progress struct {
-	Searched int64  `json:"searched"` // offsets
-	Total    int64  `json:"total"`
-	Found    int    `json:"found"`
-	Done     bool   `json:"done"`
-	Next     string `json:"next"` // with Done: ?cursor= that goes on, where limit records were found or searchTime is over; "": all is searched
+type searchProgress struct {
+	Searched int64 `json:"searched"` // Number of offsets scanned so far.
+	Total    int64 `json:"total"`
+	Found    int   `json:"found"`
+	Done     bool  `json:"done"`
+	// Cursor to resume from if the search stopped at the record limit or timed out. Empty
+	// otherwise.
+	Next string `json:"next"`
 }
 
-// searching looks for text in a topic.
-type searching struct {
-	*reading
-	text   []byte
-	ends   map[int32]int64
-	events *events
-	report progress
-	told   time.Time // when the last report was sent
-	begin  int64     // of the partition, less what was searched before it
-	found  []*record // since then
+// topicSearch scans a topic for records that contain a substring.
+type topicSearch struct {
+	*topicReader
+	text         []byte
+	endOffsets   map[int32]int64
+	events       *sseWriter
+	progress     searchProgress
+	lastProgress time.Time // When the last progress event was sent.
+	// The current partition's starting offset minus the offsets scanned in earlier partitions.
+	progressBase int64
+	pending      []*recordView // Matches found since the last progress event.
 }
 
-// onward is a reading that goes on from the oldest record, or another place.
-func onward(ctx context.Context, c *clusterClient, r *http.Request) (*reading, map[int32]admin.OffsetRange, error) {
+// newForwardReader returns a topicReader that reads forward, by default from the oldest record.
+func newForwardReader(ctx context.Context, c *clusterClient, r *http.Request) (*topicReader, map[int32]admin.OffsetRange, error) {
 	if q := r.URL.Query(); !q.Has("from") {
 		q.Set("from", "oldest")
 		r.URL.RawQuery = q.Encode()
 	}
-	read, bounds, err := newReading(ctx, c, r)
+	reader, ranges, err := newTopicReader(ctx, c, r)
 	if err != nil {
 		return nil, nil, err
 	}
-	if read.older {
-		return nil, nil, problemf(http.StatusBadRequest, "it begins at the oldest record, an offset or a time, and goes on from there")
+	if reader.reverse {
+		return nil, nil, httpErrorf(http.StatusBadRequest, "search and export read forward: from must be oldest, an offset or a timestamp")
 	}
-	return read, bounds, nil
+	return reader, ranges, nil
 }
 
-// search reads a topic from its oldest record on, and sends those that have q in their key, value or a header.
-func search(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+// startSearch returns a stream of the records whose key, value or header values contain the q
+// parameter.
+func startSearch(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query().Get("q")
 	if q == "" {
-		return nil, problemf(http.StatusBadRequest, "q is missing: the text to search for")
+		return nil, httpErrorf(http.StatusBadRequest, "missing query parameter q (the search text)")
 	}
-	read, bounds, err := onward(ctx, c, r)
+	reader, ranges, err := newForwardReader(ctx, c, r)
 	if err != nil {
 		return nil, err
 	}
-	s := &searching{reading: read, text: []byte(q), ends: map[int32]int64{}}
-	read.wanted, read.processor = s.matches, c.searching
-	for p, e := range bounds {
-		s.ends[p] = e.HighWatermark
-		s.report.Total += e.HighWatermark - read.at[p]
+	s := &topicSearch{topicReader: reader, text: []byte(q), endOffsets: map[int32]int64{}}
+	reader.filter, reader.scanLock = s.matches, c.searchMu
+	for p, e := range ranges {
+		s.endOffsets[p] = e.HighWatermark
+		s.progress.Total += e.HighWatermark - reader.offsets[p]
 	}
-	return sending(s.run), nil
+	return serveSSE(s.run), nil
 }
 
-func (s *searching) matches(offset int64, r *protocol.Record) bool {
-	if offset%1024 == 0 && time.Since(s.told) > progressPause {
-		s.report.Searched = offset - s.begin
-		s.tellOutOfTurn()
+func (s *topicSearch) matches(offset int64, r *protocol.Record) bool {
+	if offset%1024 == 0 && time.Since(s.lastProgress) > progressInterval {
+		s.progress.Searched = offset - s.progressBase
+		s.sendProgressUnlocked()
 	}
 	return recordContains(r, s.text)
 }
 
-// tellOutOfTurn lets others search meanwhile: the reader may take his time. The next fetch notices when he has gone.
-func (s *searching) tellOutOfTurn() {
-	s.processor.Unlock()
-	defer s.processor.Lock()
-	_ = s.tell()
+// sendProgressUnlocked releases scanLock while it sends progress, so that a slow client does not
+// block other searches. The next fetch detects a disconnected client.
+func (s *topicSearch) sendProgressUnlocked() {
+	s.scanLock.Unlock()
+	defer s.scanLock.Lock()
+	_ = s.sendProgress()
 }
 
-// has says that a record has a text in its key, its value or that of a header.
+// recordContains reports whether text occurs in the record's key, value or a header value.
 func recordContains(e *protocol.Record, text []byte) bool {
 	if bytes.Contains(e.Value, text) || bytes.Contains(e.Key, text) {
 		return true
@@ -289,23 +305,23 @@ func recordContains(e *protocol.Record, text []byte) bool {
 	return false
 }
 
-// run goes through the partitions one after the other.
-func (s *searching) run(ctx context.Context, e *events) error {
-	ctx, cancel := context.WithTimeout(ctx, searchTime)
+// run searches the partitions sequentially and sends a final progress event.
+func (s *topicSearch) run(ctx context.Context, e *sseWriter) error {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	s.events, s.told = e, time.Now()
-	for _, p := range slices.Sorted(maps.Keys(s.ends)) {
-		if s.report.Found == s.limit {
+	s.events, s.lastProgress = e, time.Now()
+	for _, p := range slices.Sorted(maps.Keys(s.endOffsets)) {
+		if s.progress.Found == s.limit {
 			break
 		}
-		begin, before := s.at[p], s.report.Searched
-		s.begin = begin - before
-		next, err := s.read(ctx, p, begin, s.ends[p], func(m *record) bool {
-			s.found = append(s.found, m)
-			s.report.Found++
-			return s.report.Found < s.limit
+		start, before := s.offsets[p], s.progress.Searched
+		s.progressBase = start - before
+		next, err := s.readRange(ctx, p, start, s.endOffsets[p], func(m *recordView) bool {
+			s.pending = append(s.pending, m)
+			s.progress.Found++
+			return s.progress.Found < s.limit
 		})
-		s.at[p], s.report.Searched = next, before+next-begin
+		s.offsets[p], s.progress.Searched = next, before+next-start
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			break
 		}
@@ -313,21 +329,21 @@ func (s *searching) run(ctx context.Context, e *events) error {
 			return err
 		}
 	}
-	s.report.Done = true
-	if s.report.Searched < s.report.Total {
-		s.report.Next = s.cursor()
+	s.progress.Done = true
+	if s.progress.Searched < s.progress.Total {
+		s.progress.Next = s.formatCursor()
 	}
-	return s.tell()
+	return s.sendProgress()
 }
 
-// tell sends what was found since the last time, and how far the search is.
-func (s *searching) tell() error {
-	s.told = time.Now()
-	if len(s.found) > 0 {
-		if err := s.events.send("records", s.found); err != nil {
+// sendProgress sends the pending matches, followed by a progress event.
+func (s *topicSearch) sendProgress() error {
+	s.lastProgress = time.Now()
+	if len(s.pending) > 0 {
+		if err := s.events.send("records", s.pending); err != nil {
 			return err
 		}
-		s.found = nil
+		s.pending = nil
 	}
-	return s.events.send("progress", s.report)
+	return s.events.send("progress", s.progress)
 }

@@ -13,10 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/testtier"
 )
 
-// follow opens a stream; next returns the following event, and "" at its end.
-func (s *site) follow(path string) (next func() (name, data string)) {
+// openEventStream opens a server-sent event stream. next returns the next event, or empty strings
+// at the end of the stream.
+func (s *testConsole) openEventStream(path string) (next func() (name, data string)) {
 	s.Helper()
 	ctx, cancel := context.WithCancel(s.Context())
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
@@ -40,9 +43,9 @@ func (s *site) follow(path string) (next func() (name, data string)) {
 	}
 }
 
-func TestSearchFindsWhatIsInKeysValuesAndHeaders(t *testing.T) {
-	s := open(t)
-	s.create("t", 2)
+func TestSearchMatchesKeysValuesAndHeaders(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("t", 2)
 	var records []*kgo.Record
 	for i := range 5000 {
 		r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: fmt.Appendf(nil, "v%d.", i)}
@@ -57,14 +60,14 @@ func TestSearchFindsWhatIsInKeysValuesAndHeaders(t *testing.T) {
 		records = append(records, r)
 	}
 	s.produce(records...)
-	// run is a search to its end.
+	// run executes a search to completion and returns the matches and the resume cursor.
 	run := func(path string) (ids []string, next string) {
-		event := s.follow("/api/v1/topics/t/search?" + path)
+		event := s.openEventStream("/api/v1/topics/t/search?" + path)
 		for {
 			name, data := event()
 			switch name {
 			case "records":
-				var found []shown
+				var found []recordJSON
 				require.NoError(t, json.Unmarshal([]byte(data), &found))
 				for _, m := range found {
 					ids = append(ids, m.id())
@@ -79,11 +82,11 @@ func TestSearchFindsWhatIsInKeysValuesAndHeaders(t *testing.T) {
 				require.LessOrEqual(t, p.Searched, p.Total)
 				if p.Done {
 					name, _ = event()
-					require.Empty(t, name, "the stream ends")
+					require.Empty(t, name, "the stream must end after the final progress event")
 					return ids, p.Next
 				}
 			default:
-				require.Fail(t, "another event", "%s %s", name, data)
+				require.Fail(t, "unexpected event", "%s %s", name, data)
 			}
 		}
 	}
@@ -95,16 +98,16 @@ func TestSearchFindsWhatIsInKeysValuesAndHeaders(t *testing.T) {
 	ids, _ = run("q=needle&limit=2&cursor=" + next)
 	require.Equal(t, []string{"1:1500"}, ids)
 	status, body := s.get("/api/v1/topics/t/search")
-	require.Equal(t, `400 {"error":"q is missing: the text to search for"}`, fmt.Sprintf("%d %s", status, strings.TrimSpace(body)))
+	require.Equal(t, `400 {"error":"missing query parameter q (the search text)"}`, fmt.Sprintf("%d %s", status, strings.TrimSpace(body)))
 }
 
-func TestLiveViewSaysWhatItLeavesOut(t *testing.T) {
-	s := open(t)
-	s.create("t", 2)
+func TestLiveTailReportsSkippedOffsets(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("t", 2)
 	s.produce(&kgo.Record{Topic: "t", Value: []byte("old")})
-	event := s.follow("/api/v1/topics/t/tail")
+	event := s.openEventStream("/api/v1/topics/t/tail")
 	_, data := event()
-	require.Equal(t, "[]", data, "it is open")
+	require.Equal(t, "[]", data, "the stream must start with an empty records event")
 	const all = 5000
 	var records []*kgo.Record
 	for i := range all {
@@ -115,11 +118,11 @@ func TestLiveViewSaysWhatItLeavesOut(t *testing.T) {
 	for seen := int64(0); seen < all; {
 		switch name, data := event(); name {
 		case "skipped":
-			var over struct{ Offsets int64 }
-			require.NoError(t, json.Unmarshal([]byte(data), &over))
-			seen += over.Offsets
+			var skipped struct{ Offsets int64 }
+			require.NoError(t, json.Unmarshal([]byte(data), &skipped))
+			seen += skipped.Offsets
 		case "records":
-			var found []shown
+			var found []recordJSON
 			require.NoError(t, json.Unmarshal([]byte(data), &found))
 			for _, m := range found {
 				require.Greater(t, m.Offset, last[m.Partition]-1)
@@ -128,32 +131,34 @@ func TestLiveViewSaysWhatItLeavesOut(t *testing.T) {
 			seen += int64(len(found))
 			require.LessOrEqual(t, seen, int64(all))
 		default:
-			require.Fail(t, "another event", "%s %s", name, data)
+			require.Fail(t, "unexpected event", "%s %s", name, data)
 		}
 	}
-	require.Equal(t, map[int32]int64{0: all/2 + 1, 1: all / 2}, last, "the newest are shown")
+	require.Equal(t, map[int32]int64{0: all/2 + 1, 1: all / 2}, last, "the newest records must be delivered")
 
-	s.follow("/api/v1/topics/t/tail")
+	s.openEventStream("/api/v1/topics/t/tail")
 	status, body := s.get("/api/v1/topics/t/tail")
 	require.Equal(t, http.StatusServiceUnavailable, status, body)
 }
 
-func TestLiveViewEndsWithItsTopic(t *testing.T) {
-	t.Parallel() // it tries for some seconds
-	s := open(t)
-	s.create("t", 1)
-	event := s.follow("/api/v1/topics/t/tail")
+func TestLiveTailFailsWhenTopicIsDeleted(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel() // The tail retries for several seconds before it fails.
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	event := s.openEventStream("/api/v1/topics/t/tail")
 	_, data := event()
-	require.Equal(t, "[]", data, "it is open")
+	require.Equal(t, "[]", data, "the stream must start with an empty records event")
 	_, err := kadm.NewClient(s.client).DeleteTopic(t.Context(), "t")
 	require.NoError(t, err)
 	name, data := event()
-	require.Equal(t, `problem "there is no topic \"t\""`, name+" "+data)
+	require.Equal(t, `problem "topic \"t\" does not exist"`, name+" "+data)
 }
 
-func TestASearchWaitsWhereAQuotaHoldsItBack(t *testing.T) {
-	s := open(t, "quota.window.num=2", "quota.window.size.seconds=1")
-	s.create("t", 1)
+func TestSearchCompletesWhenThrottledByQuota(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, "quota.window.num=2", "quota.window.size.seconds=1")
+	s.createTopic("t", 1)
 	random := rand.NewChaCha8([32]byte{})
 	for range 4 {
 		large := make([]byte, 900000)
@@ -161,8 +166,8 @@ func TestASearchWaitsWhereAQuotaHoldsItBack(t *testing.T) {
 		s.produce(&kgo.Record{Topic: "t", Value: large})
 	}
 	s.produce(&kgo.Record{Topic: "t", Value: []byte("a needle")})
-	require.Contains(t, s.change(http.MethodPost, "/api/v1/quotas", `{"entity":{"client-id":"minikafka-console"},"limits":{"consumer_byte_rate":2000000}}`), "200 ")
-	answer := s.change(http.MethodGet, "/api/v1/topics/t/search?q=a+needle", "")
-	require.Contains(t, answer, `"text":"a needle"`)
-	require.NotContains(t, answer, "event: problem")
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/quotas", `{"entity":{"client-id":"minikafka-console"},"limits":{"consumer_byte_rate":2000000}}`), "200 ")
+	resp := s.request(http.MethodGet, "/api/v1/topics/t/search?q=a+needle", "")
+	require.Contains(t, resp, `"text":"a needle"`)
+	require.NotContains(t, resp, "event: problem")
 }

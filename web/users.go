@@ -7,33 +7,33 @@ import (
 	"minikafka/admin"
 )
 
-// listUsers: ?filter=a part of the name.
-func listUsers(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+// handleListUsers lists SCRAM users. The filter parameter matches a substring of the name.
+func handleListUsers(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	all, err := c.Users(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return filtered(r, all, func(u admin.User) string { return u.Name })
+	return filterAndPaginate(r, all, func(u admin.User) string { return u.Name })
 }
 
-func (c *Console) putUser(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
-	if err := c.o.Login.overheard(r); err != nil {
+func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
+	if err := c.opts.Login.requireSecureTransport(r); err != nil {
 		return nil, err
 	}
 	var u struct {
 		Name     string `json:"name"`
 		Password string `json:"password"`
 	}
-	if err := body(r, &u); err != nil {
+	if err := decodeJSONBody(r, &u); err != nil {
 		return nil, err
 	}
 	if u.Name == "" || u.Password == "" {
-		return nil, problemf(http.StatusBadRequest, "a user has to have a name and a password")
+		return nil, httpErrorf(http.StatusBadRequest, "name and password are required")
 	}
 	return cluster.SetPassword(ctx, u.Name, u.Password)
 }
 
-func deleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+func handleDeleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("user")
-	return named{name}, c.DeleteUser(ctx, name)
+	return nameResponse{name}, c.DeleteUser(ctx, name)
 }

@@ -1,10 +1,8 @@
-// Package web is the console that ships in the broker: pages for a browser, and the JSON API that they are made of
-// (docs/guides/console.md).
+// Package web implements the broker's built-in web console: the browser UI and its JSON API (see
+// docs/guides/console.md).
 //
-// It is a Kafka client like any other: it knows what a client may know, and all rules of the broker hold for it. A user who logs in to it
-// has a client of his own. A broker at which nobody looks does nothing for any.
-//
-// Next: [minikafka/brokertest], to try all of it in a test.
+// The console is a regular Kafka client, subject to the broker's ACLs and quotas. Each login
+// session has its own client. Clients are created on demand, so an unused console does no work.
 package web
 
 import (
@@ -24,153 +22,163 @@ import (
 	"minikafka/internal/limit"
 )
 
-// Limits of what requests may use of the broker's process.
+// Limits on the broker resources that console requests can use.
 const (
-	// requestTime is what a request to the API has.
-	requestTime = 10 * time.Second
-	// answerTime is what its sender has to take the answer.
-	answerTime = 20 * time.Second
-	// retryTime is how long a broker that does not answer is asked again.
-	retryTime = 2 * time.Second
-	// requestsAtOnce are worked on, requestsOfOne user, or address without a log-in; others wait for them.
-	requestsAtOnce = 4
-	requestsOfOne  = 2
-	// answerBytes is the largest answer that is taken from a broker.
-	answerBytes = 32 << 20
-	// idleTime is how long the connections stay after the last request.
-	idleTime = time.Minute
+	// requestTimeout bounds the handling of an API request, including queueing.
+	requestTimeout = 10 * time.Second
+	// responseWriteTimeout is the additional time a client has to read the response.
+	responseWriteTimeout = 20 * time.Second
+	// retryTimeout bounds the retries of a failed Kafka request.
+	retryTimeout = 2 * time.Second
+	// maxConcurrentRequests and maxRequestsPerCaller limit the API requests in progress; further
+	// requests queue. A caller is a logged-in user or an anonymous client address.
+	maxConcurrentRequests = 4
+	maxRequestsPerCaller  = 2
+	// maxKafkaResponseBytes is the largest response accepted from a broker.
+	maxKafkaResponseBytes = 32 << 20
+	// clientIdleTimeout is how long a Kafka client stays connected after its last request.
+	clientIdleTimeout = time.Minute
 )
 
-// Options say how the console reaches the cluster.
+// Options configures the console's cluster connection and access control.
 type Options struct {
-	// Admit says why the sender of a request may not use the console: he is told. nil: everybody may.
+	// AuthorizeRead returns an error, which is shown to the caller, if an anonymous request may not
+	// use the console. If nil, all requests are allowed.
 	Admit func(*http.Request) error
-	// Change says why the sender of a request may look, but change nothing. nil: nobody may.
+	// AuthorizeWrite returns an error if an anonymous request may not modify the cluster. If nil,
+	// anonymous access is read-only.
 	Change func(*http.Request) error
-	// Broker is host:port of a listener that asks nobody who he is. It is called when a client is made.
+	// Broker returns the host:port of a listener that requires no authentication. It is called
+	// whenever the anonymous client is created.
 	Broker func() string
-	// Connections makes a list of those that are open to the broker that serves the console. nil: they are not known.
+	// Connections returns a new slice of the local broker's open connections. If nil, none are
+	// listed.
 	Connections func() []Connection
-	// Dial connects to the brokers that the cluster names; nil: by TCP.
+	// Dial connects to a broker's advertised address. If nil, plain TCP is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Login is how people log in; nil: they cannot. Admit and Change are for those who have not.
+	// Login enables console login if it is not nil. Logged-in users are subject to ACLs instead of
+	// AuthorizeRead and AuthorizeWrite.
 	Login *Login
 }
 
-// Console is a http.Handler of everything below /.
+// Console is the http.Handler that serves the UI and /api/v1. Mount it at "/".
 type Console struct {
-	o      Options
-	mux    *http.ServeMux
-	asking *limit.Keyed  // of requests to the API
-	trying chan struct{} // one taken by each log-in that is tried
+	opts           Options
+	mux            *http.ServeMux
+	requestLimiter *limit.Keyed  // Limits concurrent non-streaming API requests.
+	loginPermits   chan struct{} // Semaphore for login attempts in progress.
 	// Limits on running and queued login attempts, per TCP peer and per forwarded client.
 	loginsByPeer, loginsByClient *limit.Keyed
 
-	searching sync.Mutex // see reading.processor
+	searchMu sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
 
-	anybody  *access // of those who have not logged in
-	sessions sessions
+	anonymous *lazyClient // Shared by all callers that are not logged in.
+	sessions  sessionStore
 }
 
-// New makes a console that does nothing before its first request.
+// New returns a Console. It does not connect to the cluster until the first API request.
 func New(o Options) *Console {
-	c := &Console{o: o, mux: http.NewServeMux(), asking: limit.NewKeyed(requestsAtOnce, requestsOfOne),
-		loginsByPeer: limit.NewKeyed(limit.Unlimited, loginsOfProxy), loginsByClient: limit.NewKeyed(limit.Unlimited, loginsOfOne),
-		trying: make(chan struct{}, loginsAtOnce), sessions: sessions{all: map[string]*session{}}}
-	c.anybody = &access{idle: idleTime, newClient: func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) }}
-	for pattern, answer := range c.routes() {
-		c.mux.Handle(pattern, c.api(answer))
+	c := &Console{opts: o, mux: http.NewServeMux(), requestLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
+		loginsByPeer: limit.NewKeyed(limit.Unlimited, maxLoginsPerPeer), loginsByClient: limit.NewKeyed(limit.Unlimited, maxLoginsPerClient),
+		loginPermits: make(chan struct{}, maxConcurrentLogins), sessions: sessionStore{byID: map[string]*session{}}}
+	c.anonymous = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) }}
+	for pattern, handle := range c.queryRoutes() {
+		c.mux.Handle(pattern, c.apiHandler(handle))
 	}
-	for pattern, answer := range c.changes() {
-		c.mux.Handle(pattern, c.api(changing(answer)))
+	for pattern, handle := range c.mutationRoutes() {
+		c.mux.Handle(pattern, c.apiHandler(requireWriteAccess(handle)))
 	}
-	for pattern, begin := range streams() {
-		c.mux.Handle(pattern, c.stream(begin))
+	for pattern, route := range streamRoutes() {
+		c.mux.Handle(pattern, c.streamHandler(route))
 	}
-	c.mux.HandleFunc("GET /api/v1/session", c.showSession)
-	c.mux.HandleFunc("POST /api/v1/session", c.logIn)
+	c.mux.HandleFunc("GET /api/v1/session", c.handleGetSession)
+	c.mux.HandleFunc("POST /api/v1/session", c.handleLogin)
 	c.mux.HandleFunc("DELETE /api/v1/session", func(w http.ResponseWriter, r *http.Request) { c.logOut(w, r, nil) })
 	c.mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, problemf(http.StatusNotFound, "%s %s is not in the API: docs/guides/console.md lists it", r.Method, r.URL.Path))
+		writeError(w, httpErrorf(http.StatusNotFound, "unknown API endpoint %s %s; see docs/guides/console.md", r.Method, r.URL.Path))
 	})
-	c.mux.Handle("/", pages())
+	c.mux.Handle("/", staticHandler())
 	return c
 }
 
 // ServeHTTP implements http.Handler.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.mux.ServeHTTP(w, r) }
 
-// Close ends all sessions, and the connections to the cluster.
+// Close closes all sessions and their connections to the cluster.
 func (c *Console) Close() {
-	c.anybody.end()
+	c.anonymous.close()
 	c.sessions.mu.Lock()
-	ids := slices.Collect(maps.Keys(c.sessions.all))
+	ids := slices.Collect(maps.Keys(c.sessions.byID))
 	c.sessions.mu.Unlock()
 	for _, id := range ids {
-		c.endSession(id)
+		c.closeSession(id)
 	}
 }
 
 // clusterClient gives one HTTP request access to the cluster with its caller's permissions.
 type clusterClient struct {
 	*admin.Cluster
-	raw   *kgo.Client
-	fixed error // why the user may change nothing; nil: he may
+	raw         *kgo.Client
+	readOnlyErr error // Why the caller cannot make changes. Nil if the caller has write access.
 
-	searching sync.Locker // see reading.processor
+	searchMu sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
 }
 
-var errReadOnly = errors.New("this console changes nothing")
+var errReadOnly = errors.New("the console is read-only")
 
-// visitor is who sends a request, with his way to the cluster.
-type visitor struct {
-	*access
-	user  string // "": he has not logged in
-	fixed error  // why he may change nothing; nil: he may
+// caller holds the identity and the Kafka client of an HTTP request's sender.
+type caller struct {
+	*lazyClient
+	user        string // Empty for anonymous callers.
+	readOnlyErr error  // Why the caller cannot make changes. Nil if the caller has write access.
 }
 
-// visitor is an error for those who may not look. What somebody may do who has logged in is for the cluster to say.
-func (c *Console) visitor(r *http.Request) (*visitor, error) {
-	if s := c.session(r); s != nil {
-		return &visitor{s.access, s.user, nil}, nil
+// identifyCaller returns the request's caller, or an error if anonymous access is denied. Logged-in
+// users are authorized by the cluster's ACLs instead.
+func (c *Console) identifyCaller(r *http.Request) (*caller, error) {
+	if s := c.touchSession(r); s != nil {
+		return &caller{s.lazyClient, s.user, nil}, nil
 	}
-	if c.o.Admit != nil {
-		if err := c.o.Admit(r); err != nil {
+	if c.opts.Admit != nil {
+		if err := c.opts.Admit(r); err != nil {
 			status := http.StatusForbidden
-			if c.o.Login != nil {
+			if c.opts.Login != nil {
 				status = http.StatusUnauthorized
 			}
-			return nil, &problem{status, err.Error()}
+			return nil, &httpError{status, err.Error()}
 		}
 	}
-	v := &visitor{access: c.anybody, fixed: errReadOnly}
-	if c.o.Change != nil {
-		v.fixed = c.o.Change(r)
+	v := &caller{lazyClient: c.anonymous, readOnlyErr: errReadOnly}
+	if c.opts.Change != nil {
+		v.readOnlyErr = c.opts.Change(r)
 	}
 	return v, nil
 }
 
-// name is by what his requests are counted.
-func (v *visitor) name(r *http.Request) string {
+// limiterKey returns the key for per-caller concurrency limits: the username, or the client address
+// if anonymous.
+func (v *caller) limiterKey(r *http.Request) string {
 	if v.user != "" {
 		return "user " + v.user
 	}
-	_, client := origin(r)
+	_, client := remoteAddresses(r)
 	return client
 }
 
-// connect lends the visitor's client. done must be called.
-func (c *Console) connect(v *visitor) (_ *clusterClient, done func(), err error) {
-	client, done, err := v.connect()
+// acquireClient returns the caller's cluster client. release must be called after the request.
+func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), err error) {
+	client, release, err := v.acquire()
 	if err != nil {
-		return nil, nil, &problem{http.StatusServiceUnavailable, err.Error()}
+		return nil, nil, &httpError{http.StatusServiceUnavailable, err.Error()}
 	}
-	return &clusterClient{admin.NewCluster(client), client, v.fixed, &c.searching}, done, nil
+	return &clusterClient{admin.NewCluster(client), client, v.readOnlyErr, &c.searchMu}, release, nil
 }
 
-// origin is the machine that sent a request, and for whom: a proxy puts the address of its client behind what that said itself.
-func origin(r *http.Request) (machine, client string) {
-	machine, _, _ = net.SplitHostPort(r.RemoteAddr)
+// remoteAddresses returns the TCP peer's host and a key for the client it forwards for. Only the
+// last X-Forwarded-For entry is used: the proxy appends it, while earlier entries are
+// client-controlled.
+func remoteAddresses(r *http.Request) (peer, client string) {
+	peer, _, _ = net.SplitHostPort(r.RemoteAddr)
 	forwarded := strings.Join(r.Header.Values("X-Forwarded-For"), ",")
-	return machine, machine + " for " + strings.TrimSpace(forwarded[strings.LastIndexByte(forwarded, ',')+1:])
+	return peer, peer + " for " + strings.TrimSpace(forwarded[strings.LastIndexByte(forwarded, ',')+1:])
 }

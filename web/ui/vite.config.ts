@@ -1,6 +1,6 @@
 import { defineConfig } from 'vite'
 
-// Names without a hash: a change shows in git as a change, and the broker's ETag tells browsers.
+// Output names have no content hash, which keeps Git diffs readable. ETags handle cache validation.
 export default defineConfig({
   build: {
     outDir: '../dist', emptyOutDir: true, modulePreload: false, assetsInlineLimit: 0, target: 'es2022',

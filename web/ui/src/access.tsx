@@ -1,92 +1,92 @@
-import { api, change, type Connection, type Quota, type Rule, type User } from './api'
-import { Badge, Change, count, Delete, Listing } from './parts'
+import { api, mutate, type Connection, type Quota, type Acl, type User } from './api'
+import { Badge, ActionForm, formatCount, DeleteButton, ListPage } from './components'
 
 export const Connections = () => <>
-  <Listing<Connection> name="Connections" sorts={['client', 'requests', 'since']} heads={['Client', 'Software', 'Address', 'User', 'Listener', 'Since', '#Requests']}
-    none="There are no connections."
+  <ListPage<Connection> name="Connections" sorts={['client', 'requests', 'since']} columns={['Client ID', 'Software', 'Address', 'Principal', 'Listener', 'Connected since', '#Requests']}
+    emptyMessage="No open connections."
     row={c => <tr key={c.address}>
-      <td class="value">{c.client || <span class="soft">no client.id</span>}</td><td>{c.software || '–'}</td><td>{c.address}</td>
-      <td class="value">{c.user.replace(/^User:/, '') || <Badge kind="warn">not logged in</Badge>}</td>
-      <td>{c.listener}</td><td class="time">{new Date(c.since).toLocaleString('sv')}</td><td class="n">{count(c.requests)}</td>
+      <td class="value">{c.clientId || <span class="muted">no client.id</span>}</td><td>{c.software || '–'}</td><td>{c.address}</td>
+      <td class="value">{c.principal || <Badge kind="warn">unauthenticated</Badge>}</td>
+      <td>{c.listener}</td><td class="time">{new Date(c.since).toLocaleString('sv')}</td><td class="n">{formatCount(c.requests)}</td>
     </tr>} />
-  <p class="soft">These are the connections to this broker. Those to others are in their consoles.</p>
+  <p class="muted">Only connections to this broker are listed. Each broker has its own console.</p>
 </>
 
 export const Users = () =>
-  <Listing<User> name="Users" heads={['User', 'Logs in by', '']} none="No user has a password in the cluster (SCRAM)."
-    row={(u, again) => <tr key={u.name}>
+  <ListPage<User> name="Users" columns={['User', 'Mechanisms', '']} emptyMessage="No SCRAM users."
+    row={(u, refresh) => <tr key={u.name}>
       <td class="value">{u.name}</td><td>{u.mechanisms.join(', ')}</td>
-      <td><Delete of={u.name} does={async () => { await change('DELETE', api('users', u.name)); again() }} /></td>
+      <td><DeleteButton of={u.name} action={async () => { await mutate('DELETE', api('users', u.name)); refresh() }} /></td>
     </tr>}>
-    {again => <Change name="Create a user, or change a password" act="Save" does={async form => {
-      const u = await change<User>('POST', api('users'), { name: form.get('name'), password: form.get('password') })
-      again()
-      return `${u.name} has this password now.`
+    {refresh => <ActionForm name="Create user or change password" submitLabel="Save" action={async form => {
+      const u = await mutate<User>('POST', api('users'), { name: form.get('name'), password: form.get('password') })
+      refresh()
+      return `Saved the password for ${u.name}.`
     }}>
       <label>Name <input name="name" required autocomplete="off" /></label>
       <label>Password <input name="password" type="password" required autocomplete="new-password" /></label>
-    </Change>}
-  </Listing>
+    </ActionForm>}
+  </ListPage>
 
-const kinds = ['topic', 'group', 'cluster', 'transactional-id', 'delegation-token', 'user']
+const resourceTypes = ['topic', 'group', 'cluster', 'transactional-id', 'delegation-token', 'user']
 const operations = ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe-configs', 'alter-configs', 'cluster-action',
   'idempotent-write', 'create-tokens', 'describe-tokens', 'all']
 const options = (of: string[]) => of.map(o => <option value={o}>{o}</option>)
 
 export const Acls = () =>
-  <Listing<Rule> name="ACLs" heads={['User', 'May', 'Operation', 'On', 'From', '']} none="There are no ACLs yet."
-    row={(r, again) => <tr key={Object.values(r).join('\n')}>
-      <td class="value">{r.user === '*' ? 'everybody' : r.user}</td><td><Badge kind={r.allowed ? 'good' : 'bad'}>{r.allowed ? 'may' : 'may not'}</Badge></td>
-      <td>{r.operation}</td><td class="value">{r.kind} {r.name}{r.prefix && '…'}</td><td>{r.host === '*' ? 'everywhere' : r.host}</td>
-      <td><Delete of={`${r.user} ${r.operation} ${r.kind} ${r.name}`} does={async () => { await change('DELETE', api('acls'), r); again() }} /></td>
+  <ListPage<Acl> name="ACLs" columns={['Principal', 'Permission', 'Operation', 'Resource', 'Pattern type', 'Host', '']} emptyMessage="No ACLs."
+    row={(r, refresh) => <tr key={Object.values(r).join('\n')}>
+      <td class="value">{r.principal}</td><td><Badge kind={r.permissionType === 'allow' ? 'good' : 'bad'}>{r.permissionType}</Badge></td>
+      <td>{r.operation}</td><td class="value">{r.resourceType} {r.resourceName}</td><td>{r.patternType}</td><td>{r.host}</td>
+      <td><DeleteButton of={`${r.principal} ${r.operation} ${r.resourceType} ${r.resourceName}`} action={async () => { await mutate('DELETE', api('acls'), r); refresh() }} /></td>
     </tr>}>
-    {again => <Change name="Create an ACL" act="Create" does={async form => {
-      const made = await change<Rule>('POST', api('acls'), {
-        user: form.get('user'), allowed: form.get('allowed') === 'yes', operation: form.get('operation'), kind: form.get('kind'),
-        name: form.get('name'), prefix: !!form.get('prefix'), host: form.get('host'),
+    {refresh => <ActionForm name="Create ACL" submitLabel="Create" action={async form => {
+      const created = await mutate<Acl>('POST', api('acls'), {
+        principal: form.get('principal'), permissionType: form.get('permissionType'), operation: form.get('operation'),
+        resourceType: form.get('resourceType'), resourceName: form.get('resourceName'), patternType: form.get('patternType'), host: form.get('host'),
       })
-      again()
-      return `It holds for ${made.user === '*' ? 'everybody' : made.user} from now on.`
+      refresh()
+      return `Created the ACL for ${created.principal}.`
     }}>
-      <label>User <input name="user" required placeholder="* is everybody" /></label>
-      <label>May <select name="allowed"><option value="yes">may</option><option value="no">may not</option></select></label>
+      <label>Principal <input name="principal" required placeholder="User:alice or User:*" /></label>
+      <label>Permission <select name="permissionType">{options(['allow', 'deny'])}</select></label>
       <label>Operation <select name="operation">{options(operations)}</select></label>
-      <label>On <select name="kind">{options(kinds)}</select></label>
-      <label>Name <input name="name" placeholder="* is all" /></label>
-      <label><input name="prefix" type="checkbox" /> all that begin so</label>
-      <label>From <input name="host" placeholder="everywhere" /></label>
-    </Change>}
-  </Listing>
+      <label>Resource type <select name="resourceType">{options(resourceTypes)}</select></label>
+      <label>Resource name <input name="resourceName" placeholder="* for all" /></label>
+      <label>Pattern type <select name="patternType">{options(['literal', 'prefixed'])}</select></label>
+      <label>Host <input name="host" placeholder="*" /></label>
+    </ActionForm>}
+  </ListPage>
 
 const units: { [limit: string]: string } = {
   producer_byte_rate: 'bytes/s', consumer_byte_rate: 'bytes/s', request_percentage: '%', controller_mutation_rate: 'partitions/s', connection_creation_rate: 'connections/s',
 }
-const whose = { user: 'user', 'client-id': 'client id', ip: 'address' }
+const entityLabels = { user: 'user', 'client-id': 'client ID', ip: 'IP' }
 
-const owner = (q: Quota) => Object.entries(whose).filter(([kind]) => kind in q.entity)
-  .map(([kind, called]) => q.entity[kind] === null ? `each ${called} without its own` : `${called} ${q.entity[kind]}`).join(', ')
+const formatEntity = (q: Quota) => Object.entries(entityLabels).filter(([kind]) => kind in q.entity)
+  .map(([kind, label]) => q.entity[kind] === null ? `default ${label}` : `${label} ${q.entity[kind]}`).join(', ')
 
 export const Quotas = () =>
-  <Listing<Quota> name="Quotas" heads={['Of', 'Limits', '']} none="There are no quotas: everybody may use all there is."
-    row={(q, again) => <tr key={owner(q)}>
-      <td class="value">{owner(q)}</td>
-      <td>{Object.entries(q.limits).map(([name, limit]) => <div>{name}: {count(limit!)} {units[name]}</div>)}</td>
-      <td><Delete of={`the quota of ${owner(q)}`} does={async () => {
-        await change('POST', api('quotas'), { entity: q.entity, limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])) })
-        again()
+  <ListPage<Quota> name="Quotas" columns={['Entity', 'Limits', '']} emptyMessage="No quotas are configured."
+    row={(q, refresh) => <tr key={formatEntity(q)}>
+      <td class="value">{formatEntity(q)}</td>
+      <td>{Object.entries(q.limits).map(([name, limit]) => <div>{name}: {formatCount(limit!)} {units[name]}</div>)}</td>
+      <td><DeleteButton of={`the quota of ${formatEntity(q)}`} action={async () => {
+        await mutate('POST', api('quotas'), { entity: q.entity, limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])) })
+        refresh()
       }} /></td>
     </tr>}>
-    {again => <Change name="Set a quota" act="Set" does={async form => {
-      const named = Object.keys(whose).map(kind => [kind, form.get(kind)]).filter(([, name]) => name)
+    {refresh => <ActionForm name="Set quota" submitLabel="Set" action={async form => {
+      const named = Object.keys(entityLabels).map(kind => [kind, form.get(kind)]).filter(([, name]) => name)
       const q: Quota = { entity: Object.fromEntries(named.map(([kind, name]) => [kind, name === '*' ? null : name])), limits: { [String(form.get('limit'))]: Number(form.get('value')) } }
-      await change('POST', api('quotas'), q)
-      again()
-      return `It holds for ${owner(q)} from now on.`
+      await mutate('POST', api('quotas'), q)
+      refresh()
+      return `Updated the quota for ${formatEntity(q)}.`
     }}>
-      <label>User <input name="user" placeholder="* is each" /></label>
-      <label>Client id <input name="client-id" placeholder="* is each" /></label>
-      <label>Or address <input name="ip" placeholder="* is each" /></label>
+      <label>User <input name="user" placeholder="* for default" /></label>
+      <label>Client ID <input name="client-id" placeholder="* for default" /></label>
+      <label>IP address <input name="ip" placeholder="* for default" /></label>
       <label>Limit <select name="limit">{Object.entries(units).map(([name, unit]) => <option value={name}>{name}, {unit}</option>)}</select></label>
-      <label>To <input name="value" type="number" min={0} step="any" required /></label>
-    </Change>}
-  </Listing>
+      <label>Value <input name="value" type="number" min={0} step="any" required /></label>
+    </ActionForm>}
+  </ListPage>

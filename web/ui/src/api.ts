@@ -1,59 +1,62 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 
-// What the API answers: docs/console.md and the Go types of package web have the meaning of each field.
-export type Dir = { path: string; bytes: number; total: number; usable: number; error?: string }
-export type Broker = { id: number; address: string; rack: string | null; leads: number; replicas: number; logDirs: Dir[]; error?: string }
+// API response types. See docs/guides/console.md and the Go packages admin and web for the fields.
+export type LogDir = { path: string; bytes: number; total: number; usable: number; error?: string }
+export type Broker = { id: number; address: string; rack: string | null; leaderCount: number; replicaCount: number; logDirs: LogDir[]; error?: string }
 export type Cluster = {
   id: string; controller: number; brokers: Broker[]; topics: number; partitions: number
-  offline: number; underReplicated: number; trouble: string[]; readOnly: string
+  offline: number; underReplicated: number; problems: string[]; readOnlyReason: string
 }
-export type Config = { name: string; value: string | null; source: string; secret?: boolean }
+export type Config = { name: string; value: string | null; source: string; sensitive?: boolean }
 export type BrokerDetail = Broker & { configs: Config[] }
-export type List<T> = { total: number; items: T[]; off?: string }
+export type List<T> = { total: number; items: T[]; disabledReason?: string }
 export type Topic = {
-  name: string; internal: boolean; partitions: number; replicas: number
-  offline: number; underReplicated: number; offsets: number; bytes: number
+  name: string; internal: boolean; partitions: number; replicationFactor: number
+  offline: number; underReplicated: number; approxRecordCount: number; bytes: number
 }
 export type Partition = {
   partition: number; leader: number; leaderEpoch: number; replicas: number[]; isr: number[]
-  start: number; end: number; stable: number; bytes: number
+  logStartOffset: number; highWatermark: number; lastStableOffset: number; bytes: number
 }
 export type TopicDetail = { name: string; id: string; internal: boolean; partitions: Partition[]; configs: Config[] }
 export type Content = { size: number; text?: string; base64?: string }
 export type Message = {
-  partition: number; offset: number; time: string; key: Content | null; value: Content | null
+  partition: number; offset: number; timestamp: string; key: Content | null; value: Content | null
   headers: { name: string; value: Content | null }[]; skippedHeaders?: number
-  transaction?: string; control?: string; producer: number; error?: string
+  transaction?: string; control?: string; producerId: number; error?: string
 }
 export type Messages = { records: Message[]; next: string }
 export type Group = { name: string; type: string; protocol: string; state: string; coordinator: number; lag: number }
-export type Owned = { topic: string; partitions: number[] }
-export type Member = { id: string; instance: string | null; client: string; host: string; partitions: Owned[]; target?: Owned[] }
+export type TopicPartitions = { topic: string; partitions: number[] }
+export type Member = { id: string; groupInstanceId: string | null; clientId: string; host: string; partitions: TopicPartitions[]; target?: TopicPartitions[] }
 export type GroupOffset = {
-  topic: string; partition: number; committed: number; start: number; end: number; stable: number; lag: number; member: string
+  topic: string; partition: number; committed: number; logStartOffset: number; highWatermark: number; lastStableOffset: number; lag: number; member: string
 }
 export type GroupDetail = Group & { assignor: string; members: Member[]; offsets: GroupOffset[] }
 export type Reset = { offsets: { partition: number; from: number; to: number }[]; done: boolean }
-export type Session = { user: string; login: boolean; refused: string; readOnly: string }
+export type Session = { user: string; login: boolean; deniedReason: string; readOnlyReason: string }
 export type Connection = {
-  client: string; software: string; address: string; user: string; listener: string; since: string; requests: number
+  clientId: string; software: string; address: string; principal: string; listener: string; since: string; requests: number
 }
 export type User = { name: string; mechanisms: string[] }
-export type Rule = { user: string; allowed: boolean; operation: string; kind: string; name: string; prefix: boolean; host: string }
+export type Acl = {
+  principal: string; permissionType: 'allow' | 'deny'; operation: string
+  resourceType: string; resourceName: string; patternType: 'literal' | 'prefixed'; host: string
+}
 export type Quota = { entity: { [kind: string]: string | null }; limits: { [name: string]: number | null } }
 export type Findings = { findings: { problem: string; cause: string; remedy: string }[] }
 
 export const api = (...path: string[]) => '/api/v1/' + path.map(encodeURIComponent).join('/')
 
-export const get = <T,>(url: string, signal?: AbortSignal) => ask<T>(url, { signal })
+export const get = <T,>(url: string, signal?: AbortSignal) => request<T>(url, { signal })
 
-// change sends a change to the cluster.
-export const change = <T,>(method: 'POST' | 'DELETE', url: string, body?: object) =>
-  ask<T>(url, { method, headers: { 'Content-Type': 'application/json' }, body: body && JSON.stringify(body) })
+// mutate sends a write request with an optional JSON body.
+export const mutate = <T,>(method: 'POST' | 'DELETE', url: string, body?: object) =>
+  request<T>(url, { method, headers: { 'Content-Type': 'application/json' }, body: body && JSON.stringify(body) })
 
-async function ask<T>(url: string, how: RequestInit): Promise<T> {
-  const response = await fetch(url, how)
-  if (response.status === 401) dispatchEvent(new Event('stranger')) // the session has ended
+async function request<T>(url: string, init: RequestInit): Promise<T> {
+  const response = await fetch(url, init)
+  if (response.status === 401) dispatchEvent(new Event('sessionexpired')) // Makes App reload the session.
   const text = await response.text()
   let body
   try {
@@ -67,7 +70,8 @@ async function ask<T>(url: string, how: RequestInit): Promise<T> {
 
 export type Progress = { searched: number; total: number; found: number; done: boolean; next: string }
 
-// stream reads server-sent events until they end. EventSource would not tell why the broker refuses.
+// stream dispatches server-sent events until the response ends. It uses fetch because EventSource
+// does not expose error responses.
 export async function stream(url: string, signal: AbortSignal, on: { [event: string]: (data: any) => void }) {
   const response = await fetch(url, { signal })
   if (!response.ok) throw new Error((await response.json()).error)
@@ -85,37 +89,38 @@ export async function stream(url: string, signal: AbortSignal, on: { [event: str
   }
 }
 
-// useApi asks again every few seconds while somebody looks, and when again is called. An error leaves the last answer in place.
-export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string; again: () => void } {
+// useApi polls url while the tab is visible and whenever refresh is called. After an error it keeps
+// the last successful response.
+export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string; refresh: () => void } {
   const [state, set] = useState<{ url: string; data?: T; error?: string }>({ url })
-  const [times, more] = useState(0)
-  useLayoutEffect(() => { // another effect would ask after the empty page is drawn
-    const stop = new AbortController()
+  const [refreshCount, setRefreshCount] = useState(0)
+  useLayoutEffect(() => { // useEffect would delay the request until after the first paint.
+    const controller = new AbortController()
     let timer = 0
-    const ask = async () => {
+    const poll = async () => {
       try {
-        const data = await get<T>(url, stop.signal)
+        const data = await get<T>(url, controller.signal)
         set({ url, data })
       } catch (e) {
-        if (stop.signal.aborted) return
-        set(last => ({ url, data: last.url === url ? last.data : undefined, error: text(e) }))
+        if (controller.signal.aborted) return
+        set(last => ({ url, data: last.url === url ? last.data : undefined, error: errorMessage(e) }))
       }
-      plan()
+      schedulePoll()
     }
-    const plan = () => {
+    const schedulePoll = () => {
       clearTimeout(timer)
-      if (!document.hidden && !stop.signal.aborted) timer = window.setTimeout(ask, seconds * 1000)
+      if (!document.hidden && !controller.signal.aborted) timer = window.setTimeout(poll, seconds * 1000)
     }
-    document.addEventListener('visibilitychange', plan)
-    void ask()
+    document.addEventListener('visibilitychange', schedulePoll)
+    void poll()
     return () => {
-      stop.abort()
+      controller.abort()
       clearTimeout(timer)
-      document.removeEventListener('visibilitychange', plan)
+      document.removeEventListener('visibilitychange', schedulePoll)
     }
-  }, [url, seconds, times])
-  return { ...state.url === url ? state : {}, again: () => more(n => n + 1) }
+  }, [url, seconds, refreshCount])
+  return { ...state.url === url ? state : {}, refresh: () => setRefreshCount(n => n + 1) }
 }
 
-export const text = (e: unknown) =>
-  e instanceof TypeError ? 'The broker does not answer.' : e instanceof Error ? e.message : String(e)
+export const errorMessage = (e: unknown) =>
+  e instanceof TypeError ? 'Cannot connect to the broker.' : e instanceof Error ? e.message : String(e)

@@ -3,15 +3,15 @@ import { useEffect, useState } from 'preact/hooks'
 import 'uplot/dist/uPlot.min.css'
 import './style.css'
 import { Acls, Connections, Quotas, Users } from './access'
-import { api, change, text, useApi, type Session } from './api'
+import { api, mutate, errorMessage, useApi, type Session } from './api'
 import { BrokerPage, Overview } from './cluster'
 import { GroupPage, Groups } from './groups'
 import { MessagesPage } from './messages'
-import { Failure, Who } from './parts'
+import { ErrorMessage, SessionContext } from './components'
 import { TopicPage, Topics } from './topics'
 
 const decode = (part: string) => { try { return decodeURIComponent(part) } catch { return part } }
-const here = () => location.hash.replace(/^#?\/?/, '').split('/').map(decode)
+const currentPath = () => location.hash.replace(/^#?\/?/, '').split('/').map(decode)
 
 const tabs = [['', 'Overview'], ['topics', 'Topics'], ['groups', 'Groups'],
   ['connections', 'Connections'], ['users', 'Users'], ['acls', 'ACLs'], ['quotas', 'Quotas']] as const
@@ -28,57 +28,57 @@ function Page({ path: [kind, name, part] }: { path: string[] }) {
   return <Overview />
 }
 
-function LogIn({ done }: { done: () => void }) {
-  const [error, fail] = useState<string>()
+function LoginForm({ onLogin }: { onLogin: () => void }) {
+  const [error, setError] = useState<string>()
   const [busy, setBusy] = useState(false)
   return <form class="login" onSubmit={async e => {
     e.preventDefault()
     const form = e.currentTarget
-    const who = new FormData(form)
+    const credentials = new FormData(form)
     setBusy(true)
-    fail(undefined)
+    setError(undefined)
     try {
-      await change('POST', api('session'), { user: who.get('user'), password: who.get('password') })
+      await mutate('POST', api('session'), { user: credentials.get('user'), password: credentials.get('password') })
       form.reset()
       if (location.hash === '#/login') location.hash = '#/'
-      done()
-    } catch (e) { fail(text(e)) }
+      onLogin()
+    } catch (e) { setError(errorMessage(e)) }
     setBusy(false)
   }}>
     <h1>Log in</h1>
-    <p class="soft">With the user and the password of any Kafka client: you see and may do what its ACLs allow.</p>
+    <p class="muted">Use your Kafka SASL credentials. Your ACLs determine what you can view and change.</p>
     <label>User <input name="user" required autocomplete="username" /></label>
     <label>Password <input name="password" type="password" required autocomplete="current-password" /></label>
-    <Failure of={error} />
+    <ErrorMessage of={error} />
     <button disabled={busy}>Log in</button>
   </form>
 }
 
 function App() {
-  const [path, go] = useState(here)
+  const [path, navigate] = useState(currentPath)
   useEffect(() => {
-    const moved = () => { go(here()); scrollTo(0, 0) }
-    addEventListener('hashchange', moved)
-    return () => removeEventListener('hashchange', moved)
+    const onHashChange = () => { navigate(currentPath()); scrollTo(0, 0) }
+    addEventListener('hashchange', onHashChange)
+    return () => removeEventListener('hashchange', onHashChange)
   }, [])
   useEffect(() => { document.title = [...path.filter(Boolean).reverse(), 'Mini Kafka'].join(' · ') }, [path])
-  const { data: who, error, again } = useApi<Session>(api('session'), 60)
+  const { data: session, error, refresh } = useApi<Session>(api('session'), 60)
   useEffect(() => {
-    addEventListener('stranger', again)
-    return () => removeEventListener('stranger', again)
+    addEventListener('sessionexpired', refresh)
+    return () => removeEventListener('sessionexpired', refresh)
   }, [])
   const tab = path[0] === 'brokers' ? '' : path[0]
   return <>
     <header>
       <a class="brand" href="#/"><img src="/icon.svg" alt="" width="22" height="22" />Mini Kafka</a>
-      <nav aria-label="Pages of the console">
+      <nav aria-label="Main navigation">
         {tabs.map(([to, title]) => <a href={'#/' + to} aria-current={tab === to ? 'page' : undefined}>{title}</a>)}
       </nav>
-      {who?.user ? <span class="who">{who.user} <button class="quiet" onClick={async () => { await change('DELETE', api('session')); again() }}>Log out</button></span>
-        : who?.login && <a class="who" href="#/login">Log in</a>}
+      {session?.user ? <span class="account">{session.user} <button class="quiet" onClick={async () => { await mutate('DELETE', api('session')); refresh() }}>Log out</button></span>
+        : session?.login && <a class="account" href="#/login">Log in</a>}
     </header>
-    <main key={[who?.user, ...path].join('/')}>{who?.login && !who.user && (who.refused || path[0] === 'login') ? <LogIn done={again} />
-      : (who || error) && <Who.Provider value={who}><Page path={path} /></Who.Provider>}</main>
+    <main key={[session?.user, ...path].join('/')}>{session?.login && !session.user && (session.deniedReason || path[0] === 'login') ? <LoginForm onLogin={refresh} />
+      : (session || error) && <SessionContext.Provider value={session}><Page path={path} /></SessionContext.Provider>}</main>
   </>
 }
 

@@ -13,30 +13,31 @@ import (
 	"minikafka/admin"
 )
 
-// message is what produce --json reads of a line that consume, or an export of the console, has written.
-type message struct {
-	Time    time.Time `json:"time"`
-	Key     *string   `json:"key"`   // null: none
-	Value   *string   `json:"value"` // null: none, which deletes the key from a compacted topic
-	Headers []header  `json:"headers"`
-	// Base64 says that the key, the value and those of the headers are in base64, since one of them is no text.
+// jsonRecord is an input line of "produce --json", as written by consume or a console export.
+type jsonRecord struct {
+	Time    time.Time    `json:"timestamp"`
+	Key     *string      `json:"key"`   // Nil for a null key.
+	Value   *string      `json:"value"` // Nil for a null value (tombstone).
+	Headers []jsonHeader `json:"headers"`
+	// Base64 is set if the key, the value and the header values are base64-encoded.
 	Base64 bool `json:"base64"`
-	// Error is the last line of an export that was broken off.
+	// Error is set on the last line of a failed export.
 	Error string `json:"error"`
 }
 
-type header struct {
+type jsonHeader struct {
 	Name  string  `json:"name"`
 	Value *string `json:"value"`
 }
 
-// record is what a producer sends of it: not where the record was before.
-func (m *message) record() (*kgo.Record, error) {
+// toKafkaRecord converts the line to a record for producing. The original topic, partition and
+// offset are not kept.
+func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 	if m.Error != "" {
-		return nil, fmt.Errorf("the export ended here: %s", m.Error)
+		return nil, fmt.Errorf("input is an incomplete export: %s", m.Error)
 	}
-	var failed error
-	data := func(s *string) []byte {
+	var decodeErr error
+	decode := func(s *string) []byte {
 		if s == nil {
 			return nil
 		}
@@ -45,22 +46,22 @@ func (m *message) record() (*kgo.Record, error) {
 		}
 		b, err := base64.StdEncoding.DecodeString(*s)
 		if err != nil {
-			failed = fmt.Errorf("%q is not base64: %w", *s, err)
+			decodeErr = fmt.Errorf("invalid base64 %q: %w", *s, err)
 		}
 		return append([]byte{}, b...)
 	}
-	r := &kgo.Record{Key: data(m.Key), Value: data(m.Value), Timestamp: m.Time}
+	r := &kgo.Record{Key: decode(m.Key), Value: decode(m.Value), Timestamp: m.Time}
 	for _, h := range m.Headers {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name, Value: data(h.Value)})
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name, Value: decode(h.Value)})
 	}
-	return r, failed
+	return r, decodeErr
 }
 
-// printer writes a record.
-type printer func(*bufio.Writer, *kgo.Record) error
+// recordPrinter writes one formatted record.
+type recordPrinter func(*bufio.Writer, *kgo.Record) error
 
 func printJSON(out *bufio.Writer, r *kgo.Record) error {
-	whole := admin.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, Key: r.Key, Value: r.Value,
+	record := admin.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, Key: r.Key, Value: r.Value,
 		Headers: func(yield func(name, value []byte) bool) {
 			for _, h := range r.Headers {
 				if !yield([]byte(h.Key), h.Value) {
@@ -68,18 +69,19 @@ func printJSON(out *bufio.Writer, r *kgo.Record) error {
 				}
 			}
 		}}
-	return whole.WriteJSON(out)
+	return record.WriteJSON(out)
 }
 
-// newPrinter reads a format as kcat has it, like %t-%p %o: %s\n.
-func newPrinter(format string) (printer, error) {
+// newRecordPrinter parses a kcat-style format such as "%t-%p %o: %s". An empty format selects JSON
+// lines.
+func newRecordPrinter(format string) (recordPrinter, error) {
 	if format == "" {
 		return printJSON, nil
 	}
 	quoted := strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(format)
 	text, err := strconv.Unquote(`"` + quoted + `"`)
 	if err != nil {
-		return nil, misuse(`--format %s: a \ is there without what it stands for: \n, \t, \\ and \x00 are known`, format)
+		return nil, usageError(`invalid --format %s: bad escape sequence; use \n, \t, \\ or \x00`, format)
 	}
 	fields := map[byte]func(*kgo.Record) string{
 		't': func(r *kgo.Record) string { return r.Topic },
@@ -88,9 +90,9 @@ func newPrinter(format string) (printer, error) {
 		'T': func(r *kgo.Record) string { return strconv.FormatInt(r.Timestamp.UnixMilli(), 10) },
 		'k': func(r *kgo.Record) string { return string(r.Key) },
 		's': func(r *kgo.Record) string { return string(r.Value) },
-		'K': func(r *kgo.Record) string { return length(r.Key) },
-		'S': func(r *kgo.Record) string { return length(r.Value) },
-		'h': headers,
+		'K': func(r *kgo.Record) string { return formatLength(r.Key) },
+		'S': func(r *kgo.Record) string { return formatLength(r.Value) },
+		'h': formatHeaders,
 		'%': func(*kgo.Record) string { return "%" },
 	}
 	var parts []func(*kgo.Record) string
@@ -101,7 +103,7 @@ func newPrinter(format string) (printer, error) {
 			break
 		}
 		if after == "" || fields[after[0]] == nil {
-			return nil, misuse("--format %s: %%%.1s is not known: it can have %%t topic, %%p partition, %%o offset, %%T time in ms, "+
+			return nil, usageError("invalid --format %s: unknown placeholder %%%.1s; use %%t topic, %%p partition, %%o offset, %%T timestamp in ms, "+
 				"%%k key, %%s value, %%h headers, %%K and %%S lengths, and %%%%", format, after)
 		}
 		parts = append(parts, fields[after[0]])
@@ -117,15 +119,15 @@ func newPrinter(format string) (printer, error) {
 	}, nil
 }
 
-// length is -1 for no field, as kcat has it.
-func length(field []byte) string {
+// formatLength returns the length of a key or value, or "-1" if it is null, as kcat does.
+func formatLength(field []byte) string {
 	if field == nil {
 		return "-1"
 	}
 	return strconv.Itoa(len(field))
 }
 
-func headers(r *kgo.Record) string {
+func formatHeaders(r *kgo.Record) string {
 	var all []string
 	for _, h := range r.Headers {
 		all = append(all, h.Key+"="+string(h.Value))

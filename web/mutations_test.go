@@ -1,0 +1,85 @@
+package web_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// request sends a JSON request and returns the response as "status body".
+func (s *testConsole) request(method, path, body string, header ...string) string {
+	s.Helper()
+	req, err := http.NewRequestWithContext(context.WithoutCancel(s.Context()), method, s.url+path, strings.NewReader(body))
+	require.NoError(s, err)
+	req.Header.Set("Content-Type", "application/json")
+	for i := 0; i < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+	}
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(s, err)
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(s, err)
+	return fmt.Sprintf("%d %s", resp.StatusCode, strings.TrimSpace(string(text)))
+}
+
+func TestCreateProduceAndDeleteTopic(t *testing.T) {
+	s := startConsole(t)
+	require.Equal(t, `200 {"name":"t","partitions":2,"replicationFactor":1,"configs":{"retention.ms":"5000"}}`,
+		s.request(http.MethodPost, "/api/v1/topics", `{"name":"t","partitions":2,"configs":{"retention.ms":"5000"}}`))
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"t"}`), "409 {\"error\":\"TOPIC_ALREADY_EXISTS")
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"u","replicationFactor":3}`), "409 {\"error\":\"INVALID_REPLICATION_FACTOR")
+	created := s.request(http.MethodPost, "/api/v1/topics/t/messages", `{"key":"k","value":"v","headers":{"b":"2","a":"1"}}`)
+	require.Regexp(t, `200 {"partition":[01],"offset":0}`, created)
+	var page messagesPage
+	s.getJSON("/api/v1/topics/t/messages", &page)
+	require.Len(t, page.Records, 1)
+	require.Equal(t, "v", *page.Records[0].Value.Text)
+	require.Equal(t, "a", page.Records[0].Headers[0].Name)
+	require.Equal(t, `200 {"name":"t"}`, s.request(http.MethodDelete, "/api/v1/topics/t", ""))
+	require.Regexp(t, `^404 `, s.request(http.MethodPost, "/api/v1/topics/t/messages", `{}`), "producing must not auto-create the deleted topic")
+}
+
+func TestResetGroupOffsets(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
+	member := s.newKafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"))
+	require.NoError(t, member.PollFetches(t.Context()).Err())
+	require.NoError(t, member.CommitUncommittedOffsets(t.Context()))
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`), "409 {\"error\":\"group g has 1 active member")
+	member.LeaveGroup()
+	for _, c := range [][2]string{
+		{`{"topic":"t","to":"1","dryRun":true}`, `200 {"offsets":[{"partition":0,"from":3,"to":1}],"done":false}`},
+		{`{"topic":"t","to":"1"}`, `200 {"offsets":[{"partition":0,"from":3,"to":1}],"done":true}`},
+		{`{"topic":"t","to":"99"}`, `200 {"offsets":[{"partition":0,"from":1,"to":3}],"done":true}`},
+		{`{"topic":"t","to":"oldest"}`, `200 {"offsets":[{"partition":0,"from":3,"to":0}],"done":true}`},
+		{`{"topic":"t","to":"2999-01-01T00:00:00Z"}`, `200 {"offsets":[{"partition":0,"from":0,"to":3}],"done":true}`},
+	} {
+		require.Equal(t, c[1], s.request(http.MethodPost, "/api/v1/groups/g/reset", c[0]), c[0])
+	}
+}
+
+func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	for _, c := range [][3]string{
+		{http.MethodPost, "/api/v1/topics", `{"name":"u"}`},
+		{http.MethodDelete, "/api/v1/topics/t", ""},
+		{http.MethodPost, "/api/v1/topics/t/messages", `{"value":"v"}`},
+		{http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`},
+	} {
+		require.Equal(t, `403 {"error":"write access denied"}`, s.request(c[0], c[1], c[2], "Referer", "read-only-caller"), c[1])
+	}
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"u"}`, "Content-Type", "text/plain"), "415 ")
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"nome":"u"}`), `400 {"error":"invalid request body: json: unknown field`)
+	var topics struct{ Total int }
+	s.getJSON("/api/v1/topics", &topics)
+	require.Equal(t, 1, topics.Total)
+}
