@@ -53,7 +53,7 @@ func TestPerfCountsProduceErrors(t *testing.T) {
 	s := newTestCLI(t, b.Addr)
 	s.run("", "topic", "create", "load")
 	// With this seed, the first Produce request succeeds and the second fails.
-	fault := `{"api":"Produce","error":"TOPIC_AUTHORIZATION_FAILED","chance":0.5,"seed":3}`
+	fault := `{"api":"Produce","error":"TOPIC_AUTHORIZATION_FAILED","probability":0.5,"seed":3}`
 	resp, err := http.Post("http://"+b.HTTPAddress()+"/faults", "application/json", strings.NewReader(fault))
 	require.NoError(t, err)
 	require.NoError(t, resp.Body.Close())
