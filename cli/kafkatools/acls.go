@@ -13,151 +13,152 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ACLs is kafka-acls.
+// ACLs returns the kafka-acls command.
 func ACLs() *cobra.Command {
-	return command("acls", "This tool helps to manage acls on kafka.", func(f *pflag.FlagSet) {
-		f.String("bootstrap-server", "", "the brokers to connect to first, host:port[,host:port…]")
-		f.String("bootstrap-controller", "", "the controllers to connect to instead")
-		optional(f, "command-config", "a file with properties of the client")
-		f.Bool("add", false, "add rules")
-		f.Bool("remove", false, "remove rules; without principals: all of the resource")
-		f.Bool("list", false, "print the rules of a resource, or all")
+	return newToolCommand("acls", "This tool helps to manage acls on kafka.", func(f *pflag.FlagSet) {
+		f.String("bootstrap-server", "", "bootstrap brokers, as host:port[,host:port…]")
+		f.String("bootstrap-controller", "", "controllers to connect to instead of brokers")
+		addOptionalArgFlag(f, "command-config", "client properties file")
+		f.Bool("add", false, "add ACLs")
+		f.Bool("remove", false, "remove ACLs; without a principal, remove all ACLs of the resource")
+		f.Bool("list", false, "list the ACLs of a resource, or all ACLs")
 		f.StringArray("topic", nil, "a topic, or * for all")
 		f.StringArray("group", nil, "a group, or * for all")
 		f.StringArray("transactional-id", nil, "a transactional id, or * for all")
 		f.StringArray("delegation-token", nil, "a delegation token, or * for all")
-		f.StringArray("user-principal", nil, "a user whose tokens are meant")
-		f.Bool("cluster", false, "the cluster itself")
-		f.String("resource-pattern-type", "literal", "literal or prefixed; to list or remove also any, which is both, and match: all that affect the name")
+		f.StringArray("user-principal", nil, "user principal resource, for delegation token operations")
+		f.Bool("cluster", false, "the cluster resource")
+		f.String("resource-pattern-type", "literal", "literal or prefixed; --list and --remove also accept any (both types) and match (all patterns that match the name)")
 		f.StringArray("operation", []string{"All"}, "Read, Write, Create, Delete, Alter, Describe, ClusterAction, AlterConfigs, DescribeConfigs, "+
 			"IdempotentWrite, CreateTokens, DescribeTokens, TwoPhaseCommit or All")
-		f.StringArray("allow-principal", nil, "who may, like User:alice; User:* is everybody")
-		f.StringArray("deny-principal", nil, "who may not: this is stronger")
-		f.StringArray("allow-host", nil, "from where --allow-principal may; everywhere when it is not there")
-		f.StringArray("deny-host", nil, "from where --deny-principal may not; everywhere when it is not there")
-		f.StringArray("principal", nil, "with --list: print the rules for this principal alone")
-		f.Lookup("principal").NoOptDefVal = absent
-		f.Bool("producer", false, "what a producer needs: Write, Describe and Create on the topic")
-		f.Bool("consumer", false, "what a consumer needs: Read and Describe on the topic, Read on the group")
+		f.StringArray("allow-principal", nil, "principal to allow, such as User:alice; User:* matches all users")
+		f.StringArray("deny-principal", nil, "principal to deny; deny takes precedence over allow")
+		f.StringArray("allow-host", nil, "host from which --allow-principal is allowed (default: all hosts)")
+		f.StringArray("deny-host", nil, "host from which --deny-principal is denied (default: all hosts)")
+		f.StringArray("principal", nil, "with --list: show only the ACLs of this principal")
+		f.Lookup("principal").NoOptDefVal = noArgValue
+		f.Bool("producer", false, "producer role: Write, Describe and Create on the topic")
+		f.Bool("consumer", false, "consumer role: Read and Describe on the topic, Read on the group")
 		f.Bool("idempotent", false, "with --producer: also IdempotentWrite on the cluster, for brokers before 3.0")
-		f.Bool("force", false, "do not ask before rules are removed")
+		f.Bool("force", false, "remove ACLs without prompting for confirmation")
 	}, runACLs)
 }
 
-func runACLs(l *line) error {
-	if err := checkACLs(l); err != nil {
+func runACLs(l *commandLine) error {
+	if err := validateACLsFlags(l); err != nil {
 		return err
 	}
-	do := listACLs
+	handler := listACLs
 	switch {
-	case l.has("add"):
-		do = addACLs
-	case l.has("remove"):
-		do = removeACLs
+	case l.hasFlag("add"):
+		handler = addACLs
+	case l.hasFlag("remove"):
+		handler = removeACLs
 	}
-	if !slices.Contains([]string{"any", "match", "literal", "prefixed"}, strings.ToLower(l.value("resource-pattern-type"))) {
-		do = func(*line) error {
-			return fmt.Errorf("Cannot parse argument '%s' of option resource-pattern-type", l.value("resource-pattern-type"))
+	if !slices.Contains([]string{"any", "match", "literal", "prefixed"}, strings.ToLower(l.stringFlag("resource-pattern-type"))) {
+		handler = func(*commandLine) error {
+			return fmt.Errorf("Cannot parse argument '%s' of option resource-pattern-type", l.stringFlag("resource-pattern-type"))
 		}
 	}
-	err := do(l)
-	if wrong := new(misuse); err == nil || errors.As(err, &wrong) {
+	err := handler(l)
+	if usageErr := new(usageError); err == nil || errors.As(err, &usageErr) {
 		return err
 	}
-	l.printf("Error while executing ACL command: %v\n", thrown(err))
-	return errSaid
+	l.printf("Error while executing ACL command: %v\n", asJavaException(err))
+	return errAlreadyReported
 }
 
-func checkACLs(l *line) error {
-	switch l.count("bootstrap-server", "bootstrap-controller") {
+func validateACLsFlags(l *commandLine) error {
+	switch l.countFlags("bootstrap-server", "bootstrap-controller") {
 	case 0:
-		return l.usage("One of --bootstrap-server or --bootstrap-controller must be specified")
+		return l.usageErrorf("One of --bootstrap-server or --bootstrap-controller must be specified")
 	case 2:
-		return l.usage("Only one of --bootstrap-server or --bootstrap-controller must be specified")
+		return l.usageErrorf("Only one of --bootstrap-server or --bootstrap-controller must be specified")
 	}
-	if l.count("add", "remove", "list") != 1 {
-		return l.usage("Command must include exactly one action: --list, --add, --remove. ")
+	if l.countFlags("add", "remove", "list") != 1 {
+		return l.usageErrorf("Command must include exactly one action: --list, --add, --remove. ")
 	}
 	if err := errors.Join(
-		l.forbid("list", "producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"),
-		l.forbid("producer", "operation", "deny-principal", "deny-host"),
-		l.forbid("consumer", "operation", "deny-principal", "deny-host")); err != nil {
+		l.rejectConflicts("list", "producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"),
+		l.rejectConflicts("producer", "operation", "deny-principal", "deny-host"),
+		l.rejectConflicts("consumer", "operation", "deny-principal", "deny-host")); err != nil {
 		return err
 	}
 	switch {
-	case l.has("principal") && !l.has("list"):
-		return l.usage("The --principal option is only available if --list is set")
-	case l.has("producer") && !l.has("topic"):
-		return l.usage("With --producer you must specify a --topic")
-	case l.has("idempotent") && !l.has("producer"):
-		return l.usage("The --idempotent option is only available if --producer is set")
-	case l.has("consumer") && (l.count("topic", "group") < 2 || !l.has("producer") && l.count("cluster", "transactional-id") > 0):
-		return l.usage("With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
+	case l.hasFlag("principal") && !l.hasFlag("list"):
+		return l.usageErrorf("The --principal option is only available if --list is set")
+	case l.hasFlag("producer") && !l.hasFlag("topic"):
+		return l.usageErrorf("With --producer you must specify a --topic")
+	case l.hasFlag("idempotent") && !l.hasFlag("producer"):
+		return l.usageErrorf("The --idempotent option is only available if --producer is set")
+	case l.hasFlag("consumer") && (l.countFlags("topic", "group") < 2 || !l.hasFlag("producer") && l.countFlags("cluster", "transactional-id") > 0):
+		return l.usageErrorf("With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
 	}
 	return nil
 }
 
-// resource is what rules are about: of one name, or of all that match.
-type resource struct {
+// resourcePattern identifies the resources that an ACL applies to (Kafka's ResourcePattern).
+type resourcePattern struct {
 	kind    kmsg.ACLResourceType
 	name    string
 	pattern kmsg.ACLResourcePatternType
 }
 
-func (r resource) String() string {
+func (r resourcePattern) String() string {
 	return fmt.Sprintf("ResourcePattern(resourceType=%v, name=%s, patternType=%v)", r.kind, r.name, r.pattern)
 }
 
-// rule is one entry of a resource's list.
-type rule struct {
+// aclEntry is one ACL of a resource (Kafka's AccessControlEntry).
+type aclEntry struct {
 	principal, host string
 	operation       kmsg.ACLOperation
 	permission      kmsg.ACLPermissionType
 }
 
-func (r rule) String() string {
+func (r aclEntry) String() string {
 	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%v)", r.principal, r.host, operationName(r.operation), r.permission)
 }
 
-// twoPhaseCommit is newer than kmsg.
-const twoPhaseCommit kmsg.ACLOperation = 15
+// aclOperationTwoPhaseCommit is the TWO_PHASE_COMMIT operation (KIP-939), which kmsg does not
+// define yet.
+const aclOperationTwoPhaseCommit kmsg.ACLOperation = 15
 
 func parseOperation(name string) kmsg.ACLOperation {
 	if strings.EqualFold(name, "TwoPhaseCommit") {
-		return twoPhaseCommit
+		return aclOperationTwoPhaseCommit
 	}
-	operation, _ := kmsg.ParseACLOperation(name) // 0 is none
+	operation, _ := kmsg.ParseACLOperation(name) // An invalid name yields 0 (UNKNOWN).
 	return operation
 }
 
 func operationName(o kmsg.ACLOperation) string {
-	if o == twoPhaseCommit {
+	if o == aclOperationTwoPhaseCommit {
 		return "TWO_PHASE_COMMIT"
 	}
 	return o.String()
 }
 
-// ruleLines are rules as Kafka prints a set of them.
-func ruleLines(rules []rule) string {
-	lines := make([]string, len(rules))
-	for i, r := range rules {
+// formatACLEntries formats ACLs one per line, as kafka-acls does.
+func formatACLEntries(entries []aclEntry) string {
+	lines := make([]string, len(entries))
+	for i, r := range entries {
 		lines[i] = "\t" + r.String()
 	}
 	return strings.Join(lines, "\n")
 }
 
-// ruled is a resource with its rules.
-type ruled struct {
-	resource
-	rules []rule
+// resourceACLs is a resource pattern with its ACL entries.
+type resourceACLs struct {
+	resourcePattern
+	entries []aclEntry
 }
 
-const clusterName = "kafka-cluster"
+const clusterResourceName = "kafka-cluster"
 
-// resources are those that the options name.
-func (l *line) resources() []resource {
-	pattern, _ := kmsg.ParseACLResourcePatternType(l.value("resource-pattern-type"))
-	var list []resource
+// resourcePatterns returns the resource patterns selected by the flags.
+func (l *commandLine) resourcePatterns() []resourcePattern {
+	pattern, _ := kmsg.ParseACLResourcePatternType(l.stringFlag("resource-pattern-type"))
+	var list []resourcePattern
 	for _, option := range []struct {
 		name string
 		kind kmsg.ACLResourceType
@@ -168,19 +169,20 @@ func (l *line) resources() []resource {
 		{"delegation-token", kmsg.ACLResourceTypeDelegationToken},
 		{"user-principal", kmsg.ACLResourceTypeUser},
 	} {
-		for _, name := range l.values(option.name) {
-			list = append(list, resource{option.kind, strings.TrimSpace(name), pattern})
+		for _, name := range l.stringsFlag(option.name) {
+			list = append(list, resourcePattern{option.kind, strings.TrimSpace(name), pattern})
 		}
 	}
-	if l.has("idempotent") || l.has("cluster") && pattern == kmsg.ACLResourcePatternTypeLiteral {
-		list = append(list, resource{kmsg.ACLResourceTypeCluster, clusterName, kmsg.ACLResourcePatternTypeLiteral})
+	if l.hasFlag("idempotent") || l.hasFlag("cluster") && pattern == kmsg.ACLResourcePatternTypeLiteral {
+		list = append(list, resourcePattern{kmsg.ACLResourceTypeCluster, clusterResourceName, kmsg.ACLResourcePatternTypeLiteral})
 	}
 	return list
 }
 
-// rulesFor are the rules that the options say for these operations.
-func (l *line) rulesFor(operations ...kmsg.ACLOperation) ([]rule, error) {
-	var list []rule
+// aclEntries returns one ACL entry per combination of the given operations and the principal and
+// host flags.
+func (l *commandLine) aclEntries(operations ...kmsg.ACLOperation) ([]aclEntry, error) {
+	var list []aclEntry
 	for _, side := range []struct {
 		principals, hosts string
 		permission        kmsg.ACLPermissionType
@@ -188,18 +190,18 @@ func (l *line) rulesFor(operations ...kmsg.ACLOperation) ([]rule, error) {
 		{"allow-principal", "allow-host", kmsg.ACLPermissionTypeAllow},
 		{"deny-principal", "deny-host", kmsg.ACLPermissionTypeDeny},
 	} {
-		hosts := l.values(side.hosts)
+		hosts := l.stringsFlag(side.hosts)
 		if len(hosts) == 0 {
 			hosts = []string{"*"}
 		}
-		for _, principal := range l.values(side.principals) {
+		for _, principal := range l.stringsFlag(side.principals) {
 			principal = strings.TrimSpace(principal)
 			if kind, _, ok := strings.Cut(principal, ":"); !ok || kind == "" {
 				return nil, fmt.Errorf("expected a string in format principalType:principalName but got %s", principal)
 			}
 			for _, operation := range operations {
 				for _, host := range hosts {
-					list = append(list, rule{principal, strings.TrimSpace(host), operation, side.permission})
+					list = append(list, aclEntry{principal, strings.TrimSpace(host), operation, side.permission})
 				}
 			}
 		}
@@ -207,53 +209,54 @@ func (l *line) rulesFor(operations ...kmsg.ACLOperation) ([]rule, error) {
 	return list, nil
 }
 
-// asked are the resources with the rules that the options say: those of --operation, or those of a role.
-func (l *line) asked() ([]ruled, error) {
-	resources := l.resources()
+// requestedACLs returns the ACLs described by the flags, grouped by resource. The operations come
+// from --operation, or from the --producer and --consumer roles.
+func (l *commandLine) requestedACLs() ([]resourceACLs, error) {
+	resources := l.resourcePatterns()
 	if len(resources) == 0 {
-		return nil, l.usage("You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")
+		return nil, l.usageErrorf("You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")
 	}
-	var list []ruled
+	var list []resourceACLs
 	for _, r := range resources {
 		operations := l.roleOperations(r.kind)
-		if l.count("producer", "consumer") == 0 {
-			for _, name := range l.values("operation") {
+		if l.countFlags("producer", "consumer") == 0 {
+			for _, name := range l.stringsFlag("operation") {
 				operations = append(operations, parseOperation(strings.TrimSpace(name)))
 			}
 		}
 		if len(operations) == 0 {
-			continue // not the role's concern
+			continue // The role needs no permission on this resource type.
 		}
-		rules, err := l.rulesFor(operations...)
+		entries, err := l.aclEntries(operations...)
 		if err != nil {
 			return nil, err
 		}
-		allowed := operationsOf(r.kind)
-		if slices.ContainsFunc(rules, func(r rule) bool { return !slices.Contains(allowed, r.operation) }) {
+		allowed := supportedOperations(r.kind)
+		if slices.ContainsFunc(entries, func(r aclEntry) bool { return !slices.Contains(allowed, r.operation) }) {
 			names := make([]string, len(allowed))
 			for i, o := range allowed {
 				names[i] = operationName(o)
 			}
-			return nil, l.usage("ResourceType %v only supports operations [%s]", r.kind, strings.Join(names, ", "))
+			return nil, l.usageErrorf("ResourceType %v only supports operations [%s]", r.kind, strings.Join(names, ", "))
 		}
-		list = append(list, ruled{r, rules})
+		list = append(list, resourceACLs{r, entries})
 	}
 	return list, nil
 }
 
-// roleOperations are what --producer and --consumer do with a resource.
-func (l *line) roleOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
+// roleOperations returns the operations that --producer and --consumer grant on a resource type.
+func (l *commandLine) roleOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
 	var list []kmsg.ACLOperation
-	if l.has("producer") {
+	if l.hasFlag("producer") {
 		list = append(list, map[kmsg.ACLResourceType][]kmsg.ACLOperation{
 			kmsg.ACLResourceTypeTopic:           {kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe, kmsg.ACLOperationCreate},
 			kmsg.ACLResourceTypeTransactionalId: {kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe},
 		}[kind]...)
-		if l.has("idempotent") && kind == kmsg.ACLResourceTypeCluster {
+		if l.hasFlag("idempotent") && kind == kmsg.ACLResourceTypeCluster {
 			list = append(list, kmsg.ACLOperationIdempotentWrite)
 		}
 	}
-	if l.has("consumer") {
+	if l.hasFlag("consumer") {
 		list = append(list, map[kmsg.ACLResourceType][]kmsg.ACLOperation{
 			kmsg.ACLResourceTypeTopic: {kmsg.ACLOperationRead, kmsg.ACLOperationDescribe},
 			kmsg.ACLResourceTypeGroup: {kmsg.ACLOperationRead},
@@ -263,8 +266,8 @@ func (l *line) roleOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
 	return slices.Compact(list)
 }
 
-// operationsOf are the operations that Kafka knows on a kind of resource.
-func operationsOf(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
+// supportedOperations returns the ACL operations that are valid for a resource type.
+func supportedOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
 	const (
 		read, write, create, remove    = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete
 		alter, describe                = kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe
@@ -276,45 +279,45 @@ func operationsOf(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
 		kmsg.ACLResourceTypeTopic:           {read, write, create, remove, alter, describe, describeConfigs, alterConfigs},
 		kmsg.ACLResourceTypeGroup:           {read, remove, describe, describeConfigs, alterConfigs},
 		kmsg.ACLResourceTypeCluster:         {create, alter, describe, clusterAction, describeConfigs, alterConfigs, idempotentWrite},
-		kmsg.ACLResourceTypeTransactionalId: {write, describe, twoPhaseCommit},
+		kmsg.ACLResourceTypeTransactionalId: {write, describe, aclOperationTwoPhaseCommit},
 		kmsg.ACLResourceTypeDelegationToken: {describe},
 		kmsg.ACLResourceTypeUser:            {createTokens, describeTokens},
 	}[kind], kmsg.ACLOperationAll)
 }
 
-func addACLs(l *line) error {
-	pattern, _ := kmsg.ParseACLResourcePatternType(l.value("resource-pattern-type"))
+func addACLs(l *commandLine) error {
+	pattern, _ := kmsg.ParseACLResourcePatternType(l.stringFlag("resource-pattern-type"))
 	if pattern != kmsg.ACLResourcePatternTypeLiteral && pattern != kmsg.ACLResourcePatternTypePrefixed {
-		return l.usage("A '--resource-pattern-type' value of '%v' is not valid when adding acls.", pattern)
+		return l.usageErrorf("A '--resource-pattern-type' value of '%v' is not valid when adding acls.", pattern)
 	}
-	list, err := l.asked()
+	list, err := l.requestedACLs()
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(list, func(r ruled) bool { return len(r.rules) == 0 }) {
-		return l.usage("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
+	if slices.ContainsFunc(list, func(r resourceACLs) bool { return len(r.entries) == 0 }) {
+		return l.usageErrorf("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
 	}
-	a, err := l.adminOf(l.value("command-config"))
+	a, err := l.connectBrokerOrController(l.stringFlag("command-config"))
 	if err != nil {
 		return err
 	}
 	defer a.close()
 	for _, r := range list {
-		there, err := a.acls(r.resource)
+		existing, err := a.describeACLs(r.resourcePattern)
 		if err != nil {
 			return err
 		}
-		r.rules = slices.DeleteFunc(r.rules, func(new rule) bool {
-			exists := slices.ContainsFunc(there, func(t ruled) bool { return slices.Contains(t.rules, new) })
+		r.entries = slices.DeleteFunc(r.entries, func(new aclEntry) bool {
+			exists := slices.ContainsFunc(existing, func(t resourceACLs) bool { return slices.Contains(t.entries, new) })
 			if exists {
-				l.printf("Acl (pattern=%v, entry=%v) already exists.\n", r.resource, new)
+				l.printf("Acl (pattern=%v, entry=%v) already exists.\n", r.resourcePattern, new)
 			}
 			return exists
 		})
-		if len(r.rules) == 0 {
+		if len(r.entries) == 0 {
 			continue
 		}
-		l.printf("Adding ACLs for resource `%v`: \n %s\n\n", r.resource, ruleLines(r.rules))
+		l.printf("Adding ACLs for resource `%v`: \n %s\n\n", r.resourcePattern, formatACLEntries(r.entries))
 		if err := a.createACLs(r); err != nil {
 			return err
 		}
@@ -322,69 +325,70 @@ func addACLs(l *line) error {
 	return nil
 }
 
-func (a *admin) createACLs(r ruled) error {
+func (a *adminClient) createACLs(r resourceACLs) error {
 	req := kmsg.NewPtrCreateACLsRequest()
-	for _, rule := range r.rules {
+	for _, entry := range r.entries {
 		c := kmsg.NewCreateACLsRequestCreation()
 		c.ResourceType, c.ResourceName, c.ResourcePatternType = r.kind, r.name, r.pattern
-		c.Principal, c.Host, c.Operation, c.PermissionType = rule.principal, rule.host, rule.operation, rule.permission
+		c.Principal, c.Host, c.Operation, c.PermissionType = entry.principal, entry.host, entry.operation, entry.permission
 		req.Creations = append(req.Creations, c)
 	}
-	resp, err := ask[*kmsg.CreateACLsResponse](a, req)
+	resp, err := sendRequest[*kmsg.CreateACLsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	return firstRefusal(resp.Results, func(r kmsg.CreateACLsResponseResult) (int16, *string) { return r.ErrorCode, r.ErrorMessage })
+	return firstAPIError(resp.Results, func(r kmsg.CreateACLsResponseResult) (int16, *string) { return r.ErrorCode, r.ErrorMessage })
 }
 
-// acls are the rules of the resources that match, by resource.
-func (a *admin) acls(filter resource) ([]ruled, error) {
+// describeACLs returns the ACLs that match filter, grouped and sorted by resource.
+func (a *adminClient) describeACLs(filter resourcePattern) ([]resourceACLs, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = filter.kind, filter.pattern
 	if filter.name != "" {
 		req.ResourceName = &filter.name
 	}
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	resp, err := ask[*kmsg.DescribeACLsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DescribeACLsResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, err
 	}
-	list := make([]ruled, 0, len(resp.Resources))
+	list := make([]resourceACLs, 0, len(resp.Resources))
 	for _, r := range resp.Resources {
-		one := ruled{resource: resource{r.ResourceType, r.ResourceName, r.ResourcePatternType}}
+		acls := resourceACLs{resourcePattern: resourcePattern{r.ResourceType, r.ResourceName, r.ResourcePatternType}}
 		for _, acl := range r.ACLs {
-			one.rules = append(one.rules, rule{acl.Principal, acl.Host, acl.Operation, acl.PermissionType})
+			acls.entries = append(acls.entries, aclEntry{acl.Principal, acl.Host, acl.Operation, acl.PermissionType})
 		}
-		list = append(list, one)
+		list = append(list, acls)
 	}
-	slices.SortFunc(list, func(a, b ruled) int { return cmp.Compare(a.String(), b.String()) })
+	slices.SortFunc(list, func(a, b resourceACLs) int { return cmp.Compare(a.String(), b.String()) })
 	return list, nil
 }
 
-func listACLs(l *line) error {
-	a, err := l.adminOf(l.value("command-config"))
+func listACLs(l *commandLine) error {
+	a, err := l.connectBrokerOrController(l.stringFlag("command-config"))
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	filters := l.resources()
+	filters := l.resourcePatterns()
 	if len(filters) == 0 {
-		filters = []resource{{kind: kmsg.ACLResourceTypeAny, pattern: kmsg.ACLResourcePatternTypeAny}}
+		filters = []resourcePattern{{kind: kmsg.ACLResourceTypeAny, pattern: kmsg.ACLResourcePatternTypeAny}}
 	}
-	var found []ruled
+	var found []resourceACLs
 	for _, filter := range filters {
-		some, err := a.acls(filter)
+		matches, err := a.describeACLs(filter)
 		if err != nil {
 			return err
 		}
-		found = append(found, some...)
+		found = append(found, matches...)
 	}
-	slices.SortFunc(found, func(a, b ruled) int { return cmp.Compare(a.String(), b.String()) })
-	found = slices.CompactFunc(found, func(a, b ruled) bool { return a.resource == b.resource }) // two filters may find one
-	principals := slices.DeleteFunc(l.values("principal"), func(p string) bool { return p == absent })
+	slices.SortFunc(found, func(a, b resourceACLs) int { return cmp.Compare(a.String(), b.String()) })
+	// Several filters may match the same resource.
+	found = slices.CompactFunc(found, func(a, b resourceACLs) bool { return a.resourcePattern == b.resourcePattern })
+	principals := slices.DeleteFunc(l.stringsFlag("principal"), func(p string) bool { return p == noArgValue })
 	if len(principals) == 0 {
 		printACLs(l, found, "")
 	}
@@ -395,42 +399,42 @@ func listACLs(l *line) error {
 	return nil
 }
 
-// printACLs prints the rules of one principal; "" is all.
-func printACLs(l *line, list []ruled, principal string) {
+// printACLs prints the ACLs of a principal, or all ACLs if principal is empty.
+func printACLs(l *commandLine, list []resourceACLs, principal string) {
 	for _, r := range list {
-		rules := slices.DeleteFunc(slices.Clone(r.rules), func(r rule) bool { return principal != "" && r.principal != principal })
-		if len(rules) > 0 {
-			l.printf("Current ACLs for resource `%v`:\n%s\n\n", r.resource, ruleLines(rules))
+		entries := slices.DeleteFunc(slices.Clone(r.entries), func(r aclEntry) bool { return principal != "" && r.principal != principal })
+		if len(entries) > 0 {
+			l.printf("Current ACLs for resource `%v`:\n%s\n\n", r.resourcePattern, formatACLEntries(entries))
 		}
 	}
 }
 
-func removeACLs(l *line) error {
-	list, err := l.asked()
+func removeACLs(l *commandLine) error {
+	list, err := l.requestedACLs()
 	if err != nil {
 		return err
 	}
-	a, err := l.adminOf(l.value("command-config"))
+	a, err := l.connectBrokerOrController(l.stringFlag("command-config"))
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	answers := bufio.NewReader(l.in)
+	stdin := bufio.NewReader(l.in)
 	for _, r := range list {
-		question := fmt.Sprintf("Are you sure you want to delete all ACLs for resource filter `%v`? (y/n)", r.resource)
-		if len(r.rules) > 0 {
-			question = fmt.Sprintf("Are you sure you want to remove ACLs: \n %s\n from resource filter `%v`? (y/n)", ruleLines(r.rules), r.resource)
+		prompt := fmt.Sprintf("Are you sure you want to delete all ACLs for resource filter `%v`? (y/n)", r.resourcePattern)
+		if len(r.entries) > 0 {
+			prompt = fmt.Sprintf("Are you sure you want to remove ACLs: \n %s\n from resource filter `%v`? (y/n)", formatACLEntries(r.entries), r.resourcePattern)
 		}
-		if !l.has("force") {
-			l.printf("%s\n", question)
+		if !l.hasFlag("force") {
+			l.printf("%s\n", prompt)
 			if err := l.out.Flush(); err != nil {
 				return err
 			}
-			answer, err := answers.ReadString('\n')
-			if err != nil && answer == "" {
-				return errors.New("nobody answers: --force removes without a question")
+			input, err := stdin.ReadString('\n')
+			if err != nil && input == "" {
+				return errors.New("failed to read confirmation from standard input; use --force to skip the prompt")
 			}
-			if !strings.EqualFold(strings.TrimSpace(answer), "y") {
+			if !strings.EqualFold(strings.TrimSpace(input), "y") {
 				continue
 			}
 		}
@@ -441,8 +445,9 @@ func removeACLs(l *line) error {
 	return nil
 }
 
-// deleteACLs removes these rules from the resources that match; all where there are none.
-func (a *admin) deleteACLs(r ruled) error {
+// deleteACLs deletes r's entries from the matching resources, or all of their ACLs if r has no
+// entries.
+func (a *adminClient) deleteACLs(r resourceACLs) error {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	add := func(change func(*kmsg.DeleteACLsRequestFilter)) {
 		f := kmsg.NewDeleteACLsRequestFilter()
@@ -451,17 +456,17 @@ func (a *admin) deleteACLs(r ruled) error {
 		change(&f)
 		req.Filters = append(req.Filters, f)
 	}
-	for _, rule := range r.rules {
+	for _, entry := range r.entries {
 		add(func(f *kmsg.DeleteACLsRequestFilter) {
-			f.Principal, f.Host, f.Operation, f.PermissionType = &rule.principal, &rule.host, rule.operation, rule.permission
+			f.Principal, f.Host, f.Operation, f.PermissionType = &entry.principal, &entry.host, entry.operation, entry.permission
 		})
 	}
-	if len(r.rules) == 0 {
+	if len(r.entries) == 0 {
 		add(func(*kmsg.DeleteACLsRequestFilter) {})
 	}
-	resp, err := ask[*kmsg.DeleteACLsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DeleteACLsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	return firstRefusal(resp.Results, func(r kmsg.DeleteACLsResponseResult) (int16, *string) { return r.ErrorCode, r.ErrorMessage })
+	return firstAPIError(resp.Results, func(r kmsg.DeleteACLsResponseResult) (int16, *string) { return r.ErrorCode, r.ErrorMessage })
 }

@@ -24,10 +24,11 @@ import (
 	"minikafka/security"
 )
 
-// Properties are a Java client's.
+// Properties holds client configuration under the Java client's key names, such as
+// security.protocol.
 type Properties map[string]string
 
-// ReadProperties reads a file of properties; "" is none.
+// ReadProperties parses a Java properties file. If file is empty, it returns empty Properties.
 func ReadProperties(file string) (Properties, error) {
 	if file == "" {
 		return Properties{}, nil
@@ -43,68 +44,72 @@ func ReadProperties(file string) (Properties, error) {
 	return props, nil
 }
 
-// set takes key=value pairs of a command line.
-func (p Properties) set(pairs []string) {
+// setPairs applies key=value pairs from the command line.
+func (p Properties) setPairs(pairs []string) {
 	for _, pair := range pairs {
 		name, value, _ := strings.Cut(pair, "=")
 		p[name] = value
 	}
 }
 
-// Millis is a property that is a time in milliseconds.
-func (p Properties) Millis(name string, otherwise time.Duration) time.Duration {
+// Millis parses a property in milliseconds. It returns fallback if the property is unset or not an
+// integer.
+func (p Properties) Millis(name string, fallback time.Duration) time.Duration {
 	if ms, err := strconv.ParseInt(p[name], 10, 64); err == nil {
 		return time.Duration(ms) * time.Millisecond
 	}
-	return otherwise
+	return fallback
 }
 
-// connection defines the options of each tool that say how to reach the cluster.
-func connection(flags *pflag.FlagSet) {
-	flags.String("bootstrap-server", "", "the brokers to connect to first, host:port[,host:port…]")
-	flags.String("command-config", "", "a file with properties of the client")
+// addConnectionFlags defines --bootstrap-server and --command-config.
+func addConnectionFlags(flags *pflag.FlagSet) {
+	flags.String("bootstrap-server", "", "bootstrap brokers, as host:port[,host:port…]")
+	flags.String("command-config", "", "client properties file")
 }
 
-// checkServers is what the tools check that read records or offsets.
-func (l *line) checkServers() error {
-	switch servers := l.value("bootstrap-server"); {
+// validateBootstrapServer checks that --bootstrap-server is non-empty and includes a port.
+func (l *commandLine) validateBootstrapServer() error {
+	switch servers := l.stringFlag("bootstrap-server"); {
 	case strings.TrimSpace(servers) == "":
-		return l.usage("Error while validating the bootstrap address\n")
+		return l.usageErrorf("Error while validating the bootstrap address\n")
 	case !strings.Contains(servers, ":"):
-		return l.usage("Please provide valid host:port like host1:9091,host2:9092\n")
+		return l.usageErrorf("Please provide valid host:port like host1:9091,host2:9092\n")
 	}
 	return nil
 }
 
-// admin is a client for a tool that asks and alters. It waits for a broker as long as Kafka's admin client does, 60 s.
-type admin struct {
+// adminClient sends a tool's admin requests. Its context expires after default.api.timeout.ms,
+// which defaults to 60 s as in Kafka's Admin client.
+type adminClient struct {
 	*kgo.Client
-	ctx context.Context
-	end context.CancelFunc
-	// direct is the controller that is asked, if not brokers: it has no metadata that a client could use.
-	direct *kgo.Broker
+	ctx    context.Context
+	cancel context.CancelFunc
+	// controller is the target of all requests with --bootstrap-controller, and nil otherwise.
+	// Controllers serve no Metadata for kgo to route by.
+	controller *kgo.Broker
 }
 
-func (l *line) admin() (*admin, error) {
-	return l.connect(l.value("command-config"), l.value("bootstrap-server"))
+func (l *commandLine) newAdminClient() (*adminClient, error) {
+	return l.connect(l.stringFlag("command-config"), l.stringFlag("bootstrap-server"))
 }
 
-// asks runs a tool that needs these options, with a client for all that it does.
-func asks(do func(*line, *admin) error, needed ...string) func(*line) error {
-	return func(l *line) error {
-		if err := l.need(needed...); err != nil {
+// withAdminClient wraps a tool action: it checks the required flags, creates an admin client, and
+// closes it afterward.
+func withAdminClient(handler func(*commandLine, *adminClient) error, required ...string) func(*commandLine) error {
+	return func(l *commandLine) error {
+		if err := l.requireFlags(required...); err != nil {
 			return err
 		}
-		a, err := l.admin()
+		a, err := l.newAdminClient()
 		if err != nil {
 			return err
 		}
 		defer a.close()
-		return do(l, a)
+		return handler(l, a)
 	}
 }
 
-func (l *line) connect(file, servers string) (*admin, error) {
+func (l *commandLine) connect(file, servers string) (*adminClient, error) {
 	props, err := ReadProperties(file)
 	if err != nil {
 		return nil, err
@@ -119,33 +124,35 @@ func (l *line) connect(file, servers string) (*admin, error) {
 		return nil, fmt.Errorf("Failed to create new KafkaAdminClient\n%w", err)
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
-	return &admin{Client: client, ctx: ctx, end: cancel}, nil
+	return &adminClient{Client: client, ctx: ctx, cancel: cancel}, nil
 }
 
-func (a *admin) close() {
-	a.end()
+func (a *adminClient) close() {
+	a.cancel()
 	a.Close()
 }
 
-// ask sends a request to the broker that can answer it.
-func ask[R kmsg.Response](a *admin, req kmsg.Request) (R, error) {
-	var to asker = a.Client
-	if a.direct != nil {
-		to = a.direct
+// sendRequest sends req to the responsible broker or the controller, retrying dial errors until the
+// client's timeout.
+func sendRequest[R kmsg.Response](a *adminClient, req kmsg.Request) (R, error) {
+	var target requestor = a.Client
+	if a.controller != nil {
+		target = a.controller
 	}
-	resp, err := to.Request(a.ctx, req)
-	for dial := new(net.OpError); errors.As(err, &dial) && dial.Op == "dial" && pause(a.ctx); {
-		resp, err = to.Request(a.ctx, req) // scripts start a tool and a broker together
+	resp, err := target.Request(a.ctx, req)
+	for dial := new(net.OpError); errors.As(err, &dial) && dial.Op == "dial" && waitBackoff(a.ctx); {
+		// Scripts often run a tool while the broker is still starting.
+		resp, err = target.Request(a.ctx, req)
 	}
 	if err != nil {
-		var none R
-		return none, unreachable(err, req)
+		var zero R
+		return zero, requestError(err, req)
 	}
 	return resp.(R), nil
 }
 
-// pause waits a moment; false says that the time is up.
-func pause(ctx context.Context) bool {
+// waitBackoff sleeps for the retry backoff. It returns false if ctx is done first.
+func waitBackoff(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
@@ -154,10 +161,11 @@ func pause(ctx context.Context) bool {
 	}
 }
 
-// unreachable is Kafka's message for a request that no broker has answered, and why.
-func unreachable(err error, req kmsg.Request) error {
+// requestError converts the error of a failed request. Network errors and timeouts get Apache
+// Kafka's timeout message, followed by the cause.
+func requestError(err error, req kmsg.Request) error {
 	if broker := new(kerr.Error); errors.As(err, &broker) {
-		return refusal(broker.Code, nil)
+		return errorForCode(broker.Code, nil)
 	}
 	name := kmsg.NameForKey(req.Key())
 	if dial := new(net.OpError); !errors.As(err, &dial) && !errors.Is(err, context.DeadlineExceeded) {
@@ -166,45 +174,48 @@ func unreachable(err error, req kmsg.Request) error {
 	if req.Key() == int16(kmsg.Metadata) {
 		name = "listTopics"
 	}
-	return fmt.Errorf("Timed out waiting for a node assignment. Call: %s%s\nIs a broker there (--bootstrap-server)? %w",
+	return fmt.Errorf("Timed out waiting for a node assignment. Call: %s%s\nCheck that a broker is reachable at --bootstrap-server: %w",
 		strings.ToLower(name[:1]), name[1:], err)
 }
 
-// refused is what a broker says of a request that it does not do.
-type refused struct {
-	code int16
-	text string
+// apiError is an error code and message from a Kafka response.
+type apiError struct {
+	code    int16
+	message string
 }
 
-func (r *refused) Error() string { return r.text }
+func (r *apiError) Error() string { return r.message }
 
-// refusal is nil for code 0.
-func refusal(code int16, message *string) error {
+// errorForCode returns an *apiError for a response's error code and optional message, or nil if the
+// code is 0.
+func errorForCode(code int16, message *string) error {
 	if code == 0 {
 		return nil
 	}
 	if message != nil && *message != "" {
-		return &refused{code, *message}
+		return &apiError{code, *message}
 	}
 	if e := kerr.TypedErrorForCode(code); e != nil {
-		return &refused{code, e.Description}
+		return &apiError{code, e.Description}
 	}
-	return &refused{code, fmt.Sprintf("unknown error code %d", code)}
+	return &apiError{code, fmt.Sprintf("unknown error code %d", code)}
 }
 
-// firstRefusal is what the broker says of the first result that it refuses; of is a result's code and message.
-func firstRefusal[R any](results []R, of func(R) (int16, *string)) error {
+// firstAPIError returns the error of the first failed result, or nil. errorFields extracts a
+// result's error code and message.
+func firstAPIError[R any](results []R, errorFields func(R) (int16, *string)) error {
 	for _, r := range results {
-		if err := refusal(of(r)); err != nil {
+		if err := errorForCode(errorFields(r)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// thrown is an error as the tools print it that do not unwrap Java's exceptions: with the class before the text.
-func thrown(err error) error {
-	r := new(refused)
+// asJavaException prefixes an API error with its Java exception class, as some of Kafka's tools
+// print it. Other errors are returned unchanged.
+func asJavaException(err error) error {
+	r := new(apiError)
 	if !errors.As(err, &r) {
 		return err
 	}
@@ -217,13 +228,15 @@ func thrown(err error) error {
 	return fmt.Errorf("org.apache.kafka.common.errors.%sException: %w", class, err)
 }
 
-// Client is a Kafka client with these properties. It knows what a client needs to be let in; of other properties it says nothing.
+// NewClient returns a franz-go client configured from bootstrap.servers, client.id,
+// retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
+// precedence. The caller must close the client.
 func (p Properties) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 	servers := strings.Split(p["bootstrap.servers"], ",")
 	for i, server := range servers {
 		servers[i] = strings.TrimSpace(server)
 		if !strings.Contains(server, ":") {
-			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server is host:port[,host:port…]", server)
+			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]", server)
 		}
 	}
 	all := []kgo.Opt{
@@ -235,13 +248,13 @@ func (p Properties) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 	}
 	protocol := strings.ToUpper(p["security.protocol"])
 	if strings.HasSuffix(protocol, "SSL") {
-		if _, err := p.tls(""); err != nil {
+		if _, err := p.tlsConfig(""); err != nil {
 			return nil, err
 		}
 		all = append(all, kgo.Dialer(p.dialTLS))
 	}
 	if strings.HasPrefix(protocol, "SASL_") {
-		mechanism, err := p.sasl()
+		mechanism, err := p.saslMechanism()
 		if err != nil {
 			return nil, err
 		}
@@ -250,7 +263,7 @@ func (p Properties) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(all, opts...)...)
 }
 
-func (p Properties) sasl() (sasl.Mechanism, error) {
+func (p Properties) saslMechanism() (sasl.Mechanism, error) {
 	login, err := security.ParseLogin(p["sasl.jaas.config"])
 	if err != nil {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
@@ -265,12 +278,13 @@ func (p Properties) sasl() (sasl.Mechanism, error) {
 	case security.ScramSHA512:
 		return scram.Auth{User: user, Pass: password, IsToken: token}.AsSha512Mechanism(), nil
 	default:
-		return nil, fmt.Errorf("sasl.mechanism is %q: this tool knows PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512", mechanism)
+		return nil, fmt.Errorf("unsupported sasl.mechanism %q: must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", mechanism)
 	}
 }
 
-// tls is for a host; "": for any.
-func (p Properties) tls(host string) (*tls.Config, error) {
+// tlsConfig returns the client TLS configuration for host. The host may be empty when only
+// validating the properties.
+func (p Properties) tlsConfig(host string) (*tls.Config, error) {
 	return security.ClientTLS(config.New(p), host, os.ReadFile)
 }
 
@@ -279,9 +293,9 @@ func (p Properties) dialTLS(ctx context.Context, network, address string) (net.C
 	if err != nil {
 		return nil, err
 	}
-	settings, err := p.tls(cmp.Or(host, "localhost"))
+	cfg, err := p.tlsConfig(cmp.Or(host, "localhost"))
 	if err != nil {
 		return nil, err
 	}
-	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: settings}).DialContext(ctx, network, address)
+	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: cfg}).DialContext(ctx, network, address)
 }

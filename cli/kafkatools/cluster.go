@@ -12,21 +12,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Cluster is kafka-cluster.
+// Cluster returns the kafka-cluster command.
 func Cluster() *cobra.Command {
-	id := func(f *pflag.FlagSet) { f.IntP("id", "i", 0, "the node's id") }
-	return group("cluster", "The Kafka cluster tool.",
-		subcommand("cluster-id", "Print the cluster's id", nil, printClusterID),
-		subcommand("unregister", "Forget a broker that is stopped", id, unregisterBroker, "id"),
-		subcommand("unregister-controller", "Forget a controller that is stopped", id, unregisterController, "id"),
-		subcommand("list-endpoints", "List the addresses of brokers or controllers", func(f *pflag.FlagSet) {
-			f.Bool("include-fenced-brokers", false, "brokers that are stopped or not yet ready, too")
+	id := func(f *pflag.FlagSet) { f.IntP("id", "i", 0, "node ID") }
+	return newParentCommand("cluster", "The Kafka cluster tool.",
+		newSubcommand("cluster-id", "Print the cluster ID", nil, printClusterID),
+		newSubcommand("unregister", "Unregister a stopped broker", id, unregisterBroker, "id"),
+		newSubcommand("unregister-controller", "Unregister a stopped controller", id, unregisterController, "id"),
+		newSubcommand("list-endpoints", "List the addresses of brokers or controllers", func(f *pflag.FlagSet) {
+			f.Bool("include-fenced-brokers", false, "include fenced brokers")
 		}, listEndpoints),
-		subcommand("api-versions", "List the requests that each node answers", nil, printAPIVersions))
+		newSubcommand("api-versions", "List the API versions that each node supports", nil, printAPIVersions))
 }
 
-func printClusterID(l *line, a *admin) error {
-	cluster, err := a.cluster(false)
+func printClusterID(l *commandLine, a *adminClient) error {
+	cluster, err := a.describeCluster(false)
 	if err != nil {
 		return err
 	}
@@ -34,54 +34,55 @@ func printClusterID(l *line, a *admin) error {
 	return nil
 }
 
-// cluster describes the brokers, or the controllers where those are asked.
-func (a *admin) cluster(fenced bool) (*kmsg.DescribeClusterResponse, error) {
+// describeCluster returns the brokers sorted by ID, or the controllers if the client is connected
+// to a controller.
+func (a *adminClient) describeCluster(fenced bool) (*kmsg.DescribeClusterResponse, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = fenced
-	if a.direct != nil {
-		req.EndpointType = controllers
+	if a.controller != nil {
+		req.EndpointType = endpointTypeController
 	}
-	resp, err := ask[*kmsg.DescribeClusterResponse](a, req)
+	resp, err := sendRequest[*kmsg.DescribeClusterResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return resp, refusal(resp.ErrorCode, resp.ErrorMessage)
+	return resp, errorForCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
-func unregisterBroker(l *line, a *admin) error {
+func unregisterBroker(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
-	req.BrokerID = int32(l.number("id"))
-	resp, err := ask[*kmsg.UnregisterBrokerResponse](a, req)
+	req.BrokerID = int32(l.intFlag("id"))
+	resp, err := sendRequest[*kmsg.UnregisterBrokerResponse](a, req)
 	if err != nil {
 		return err
 	}
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
 	l.printf("Broker %d is no longer registered.\n", req.BrokerID)
 	return nil
 }
 
-func unregisterController(l *line, a *admin) error {
+func unregisterController(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrUnregisterControllerRequest()
-	req.ControllerID = int32(l.number("id"))
-	resp, err := ask[*kmsg.UnregisterControllerResponse](a, req)
+	req.ControllerID = int32(l.intFlag("id"))
+	resp, err := sendRequest[*kmsg.UnregisterControllerResponse](a, req)
 	if err != nil {
 		return err
 	}
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
 	l.printf("Controller %d is no longer registered.\n", req.ControllerID)
 	return nil
 }
 
-func listEndpoints(l *line, a *admin) error {
-	if a.direct != nil && l.has("include-fenced-brokers") {
+func listEndpoints(l *commandLine, a *adminClient) error {
+	if a.controller != nil && l.hasFlag("include-fenced-brokers") {
 		return fmt.Errorf("The option --include-fenced-brokers is only supported with --bootstrap-server option")
 	}
-	cluster, err := a.cluster(l.has("include-fenced-brokers"))
+	cluster, err := a.describeCluster(l.hasFlag("include-fenced-brokers"))
 	if err != nil {
 		return err
 	}
@@ -101,61 +102,63 @@ func listEndpoints(l *line, a *admin) error {
 		}
 		return "unfenced"
 	}
-	row := func(id, address, port, where, state, kind string) {
-		l.printf("%-10s %-*s %-10s %-*s ", id, host, address, port, rack, where)
-		if a.direct == nil {
+	row := func(id, address, port, rackName, state, kind string) {
+		l.printf("%-10s %-*s %-10s %-*s ", id, host, address, port, rack, rackName)
+		if a.controller == nil {
 			l.printf("%-10s ", state)
 		}
 		l.printf("%-15s\n", kind)
 	}
 	row("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")
 	kind := "broker"
-	if a.direct != nil {
+	if a.controller != nil {
 		kind = "controller"
 	}
 	for _, b := range cluster.Brokers {
-		row(fmt.Sprint(b.NodeID), b.Host, fmt.Sprint(b.Port), orNull(b.Rack), state(b.IsFenced), kind)
+		row(fmt.Sprint(b.NodeID), b.Host, fmt.Sprint(b.Port), stringOrNull(b.Rack), state(b.IsFenced), kind)
 	}
 	return nil
 }
 
-// BrokerAPIVersions is kafka-broker-api-versions.
+// BrokerAPIVersions returns the kafka-broker-api-versions command.
 func BrokerAPIVersions() *cobra.Command {
-	return command("broker-api-versions", "This tool helps to retrieve broker version information.", connection, asks(printAPIVersions, "bootstrap-server"))
+	return newToolCommand("broker-api-versions", "This tool helps to retrieve broker version information.", addConnectionFlags, withAdminClient(printAPIVersions, "bootstrap-server"))
 }
 
-func printAPIVersions(l *line, a *admin) error {
-	cluster, err := a.cluster(false)
+func printAPIVersions(l *commandLine, a *adminClient) error {
+	cluster, err := a.describeCluster(false)
 	if err != nil {
 		return err
 	}
 	for _, node := range cluster.Brokers {
-		var to asker = a.Broker(int(node.NodeID))
-		if a.direct != nil && node.NodeID == cluster.ControllerID {
-			to = a.direct
+		var target requestor = a.Broker(int(node.NodeID))
+		if a.controller != nil && node.NodeID == cluster.ControllerID {
+			target = a.controller
 		}
-		l.printf("%s:%d (id: %d rack: %s isFenced: %t) -> ", node.Host, node.Port, node.NodeID, orNull(node.Rack), node.IsFenced)
+		l.printf("%s:%d (id: %d rack: %s isFenced: %t) -> ", node.Host, node.Port, node.NodeID, stringOrNull(node.Rack), node.IsFenced)
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "minikafka-tools", KafkaVersion
-		resp, err := to.Request(a.ctx, req)
+		resp, err := target.Request(a.ctx, req)
 		if err != nil {
 			l.printf("ERROR: %v\n", err)
 			continue
 		}
-		l.printf("(\n\t%s\n)\n", strings.Join(apiVersions(resp.(*kmsg.ApiVersionsResponse).ApiKeys), ",\n\t"))
+		l.printf("(\n\t%s\n)\n", strings.Join(formatAPIVersions(resp.(*kmsg.ApiVersionsResponse).ApiKeys), ",\n\t"))
 	}
 	return nil
 }
 
-// betweenNodes are requests that clients do not send: only what a node answers of them is listed.
-func betweenNodes() []int16 {
+// interNodeAPIKeys returns the API keys that clients never send. They are omitted from the output
+// unless the node supports them.
+func interNodeAPIKeys() []int16 {
 	return []int16{4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82}
 }
 
-// apiVersions says of each request which versions the node answers, and which a client of KafkaVersion takes.
-func apiVersions(answered []kmsg.ApiVersionsResponseApiKey) []string {
+// formatAPIVersions returns one line per API with the node's supported version range and the
+// highest version this client can use.
+func formatAPIVersions(supported []kmsg.ApiVersionsResponseApiKey) []string {
 	versions := map[int16]kmsg.ApiVersionsResponseApiKey{}
-	for _, k := range answered {
+	for _, k := range supported {
 		versions[k.ApiKey] = k
 	}
 	renamed := strings.NewReplacer("SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ProducerID", "ProducerId", "PartitionAssignments", "PartitionReassignments")
@@ -164,7 +167,7 @@ func apiVersions(answered []kmsg.ApiVersionsResponseApiKey) []string {
 		name := renamed.Replace(kmsg.NameForKey(key))
 		v, ok := versions[key]
 		if !ok {
-			if !slices.Contains(betweenNodes(), key) {
+			if !slices.Contains(interNodeAPIKeys(), key) {
 				list = append(list, fmt.Sprintf("%s(%d): UNSUPPORTED", name, key))
 			}
 			continue

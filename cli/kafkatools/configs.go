@@ -14,61 +14,63 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// entity is what has configurations: a topic, a broker, a user…
-type entity struct {
-	kind string // in the plural, as --entity-type has it
-	name string // "" is the default entity
-	all  bool   // no name was given: all of them
+// configEntity identifies a topic, broker, user or other entity that has configs.
+type configEntity struct {
+	kind string // --entity-type value, such as "topics"
+	name string // empty for the default entity
+	all  bool   // true if no name was given, which selects all entities of the type
 }
 
-// singular is the kind as it is called in sentences.
-func (e entity) singular() string { return strings.TrimSuffix(e.kind, "s") }
+// singularType returns the entity type in singular form, for messages.
+func (e configEntity) singularType() string { return strings.TrimSuffix(e.kind, "s") }
 
-// nameFlag collects names in the order in which options give them; --entity-default gives "".
-type nameFlag struct {
-	names *[]string
-	plain bool // the option has no argument
+// entityNameFlag is a pflag.Value that collects entity names in command-line order.
+// --entity-default adds an empty name.
+type entityNameFlag struct {
+	names     *[]string
+	isDefault bool // true for --entity-default, which takes no argument
 }
 
-func (n nameFlag) String() string { return "" }
+func (n entityNameFlag) String() string { return "" }
 
-func (n nameFlag) Type() string {
-	if n.plain {
+func (n entityNameFlag) Type() string {
+	if n.isDefault {
 		return "bool"
 	}
 	return "string"
 }
 
-func (n nameFlag) Set(value string) error {
-	if n.plain {
+func (n entityNameFlag) Set(value string) error {
+	if n.isDefault {
 		value = ""
 	}
 	*n.names = append(*n.names, value)
 	return nil
 }
 
-// entityKinds are the options that name an entity of a kind, and the kind.
-func entityKinds() [][2]string {
+// entityShorthandFlags returns pairs of a shorthand flag, such as "topic", and its entity type,
+// such as "topics".
+func entityShorthandFlags() [][2]string {
 	return [][2]string{
 		{"topic", "topics"}, {"client", "clients"}, {"user", "users"}, {"broker", "brokers"}, {"broker-logger", "broker-loggers"},
 		{"ip", "ips"}, {"client-metrics", "client-metrics"}, {"group", "groups"},
 	}
 }
 
-// Configs is kafka-configs.
+// Configs returns the kafka-configs command.
 func Configs() *cobra.Command {
 	var names []string
-	return command("configs", "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group", func(f *pflag.FlagSet) {
-		connection(f)
-		f.String("bootstrap-controller", "", "the controllers to connect to instead")
-		f.Bool("describe", false, "show configurations")
-		f.Bool("alter", false, "change them")
-		f.Bool("all", false, "show those that nobody has set, too")
+	return newToolCommand("configs", "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group", func(f *pflag.FlagSet) {
+		addConnectionFlags(f)
+		f.String("bootstrap-controller", "", "controllers to connect to instead of brokers")
+		f.Bool("describe", false, "describe configs")
+		f.Bool("alter", false, "alter configs")
+		f.Bool("all", false, "include static and default configs")
 		f.StringArray("entity-type", nil, "topics, brokers, groups, clients, users, ips, client-metrics, broker-loggers")
-		f.Var(nameFlag{&names, false}, "entity-name", "which one; all when there is none")
-		f.Var(nameFlag{&names, true}, "entity-default", "what holds for all that have nothing of their own")
+		f.Var(entityNameFlag{&names, false}, "entity-name", "entity name (default: all entities of the type)")
+		f.Var(entityNameFlag{&names, true}, "entity-default", "select the default entity, whose configs apply unless overridden")
 		f.Lookup("entity-default").NoOptDefVal = "true"
-		for _, kind := range entityKinds() {
+		for _, kind := range entityShorthandFlags() {
 			f.String(kind[0], "", "short for --entity-type "+kind[1]+" --entity-name")
 			if slices.Contains([]string{"client", "user", "broker", "ip"}, kind[0]) {
 				f.Bool(kind[0]+"-defaults", false, "short for --entity-type "+kind[1]+" --entity-default")
@@ -77,61 +79,62 @@ func Configs() *cobra.Command {
 		f.String("add-config", "", "k1=v1,k2=[v1,v2],k3=v3")
 		f.String("add-config-file", "", "a file with properties to set")
 		f.String("delete-config", "", "k1,k2")
-	}, func(l *line) error { return runConfigs(l, names) })
+	}, func(l *commandLine) error { return runConfigs(l, names) })
 }
 
-func runConfigs(l *line, names []string) error {
-	if l.count("describe", "alter") != 1 {
-		return l.usage("Command must include exactly one action: --describe, --alter")
+func runConfigs(l *commandLine, names []string) error {
+	if l.countFlags("describe", "alter") != 1 {
+		return l.usageErrorf("Command must include exactly one action: --describe, --alter")
 	}
-	if err := l.forbid("describe", "add-config", "delete-config"); err != nil {
+	if err := l.rejectConflicts("describe", "add-config", "delete-config"); err != nil {
 		return err
 	}
-	entities, err := l.entities(names)
+	entities, err := l.configEntities(names)
 	if err != nil {
 		return err
 	}
-	set, err := l.toSet()
+	set, err := l.configsToAdd()
 	if err != nil {
 		return err
 	}
-	a, err := l.adminOf(l.value("command-config"))
+	a, err := l.connectBrokerOrController(l.stringFlag("command-config"))
 	if err != nil {
 		return err
 	}
 	defer a.close()
 	quotas := slices.Contains([]string{"clients", "users", "ips"}, entities[0].kind)
 	switch {
-	case l.has("alter") && quotas:
+	case l.hasFlag("alter") && quotas:
 		err = alterQuotas(l, a, entities, set)
-	case l.has("alter"):
+	case l.hasFlag("alter"):
 		err = alterConfigs(l, a, entities[0], set)
 	case quotas:
 		err = describeQuotas(l, a, entities)
 	default:
 		err = describeConfigs(l, a, entities[0])
 	}
-	if r := new(refused); errors.As(err, &r) {
-		return fmt.Errorf("Error while executing config command with args '%s'\n%w", strings.Join(l.words, " "), thrown(err))
+	if r := new(apiError); errors.As(err, &r) {
+		return fmt.Errorf("Error while executing config command with args '%s'\n%w", strings.Join(l.args, " "), asJavaException(err))
 	}
 	return err
 }
 
-// entities are what the options name, checked in Kafka's order.
-func (l *line) entities(names []string) ([]entity, error) {
-	kinds := l.values("entity-type")
+// configEntities returns the entities selected by the flags. It validates them in the same order as
+// Kafka, so the same error is reported first.
+func (l *commandLine) configEntities(names []string) ([]configEntity, error) {
+	kinds := l.stringsFlag("entity-type")
 	short := false
-	for _, kind := range entityKinds() {
-		if l.has(kind[0]) {
-			kinds, names, short = append(kinds, kind[1]), append(names, l.value(kind[0])), true
+	for _, kind := range entityShorthandFlags() {
+		if l.hasFlag(kind[0]) {
+			kinds, names, short = append(kinds, kind[1]), append(names, l.stringFlag(kind[0])), true
 		}
 	}
-	for _, kind := range entityKinds() {
-		if l.has(kind[0] + "-defaults") {
+	for _, kind := range entityShorthandFlags() {
+		if l.hasFlag(kind[0] + "-defaults") {
 			kinds, names, short = append(kinds, kind[1]), append(names, ""), true
 		}
 	}
-	if l.count("bootstrap-server", "bootstrap-controller") == 0 {
+	if l.countFlags("bootstrap-server", "bootstrap-controller") == 0 {
 		return nil, errors.New("Either --bootstrap-server or --bootstrap-controller must be specified.")
 	}
 	known := []string{"broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"}
@@ -146,31 +149,31 @@ func (l *line) entities(names []string) ([]entity, error) {
 		return nil, errors.New("At least one entity type must be specified")
 	case len(kinds) > 1 && !slices.Equal(slices.Sorted(slices.Values(kinds)), []string{"clients", "users"}):
 		return nil, errors.New("Only 'users' and 'clients' entity types may be specified together")
-	case short && l.count("entity-type", "entity-name", "entity-default") > 0:
+	case short && l.countFlags("entity-type", "entity-name", "entity-default") > 0:
 		return nil, errors.New("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
-	case l.count("bootstrap-server", "bootstrap-controller") == 2:
+	case l.countFlags("bootstrap-server", "bootstrap-controller") == 2:
 		return nil, errors.New("Only one of --bootstrap-server or --bootstrap-controller can be specified")
 	case len(names) > len(kinds):
 		return nil, errors.New("More entity names specified than entity types")
 	}
-	list := make([]entity, len(kinds))
+	list := make([]configEntity, len(kinds))
 	for i, kind := range kinds {
-		list[i] = entity{kind: kind, all: i >= len(names)}
+		list[i] = configEntity{kind: kind, all: i >= len(names)}
 		if !list[i].all {
 			list[i].name = names[i]
 		}
 	}
-	return list, l.checkEntity(list)
+	return list, l.validateEntities(list)
 }
 
-func (l *line) checkEntity(list []entity) error {
+func (l *commandLine) validateEntities(list []configEntity) error {
 	first := list[0]
 	withDefault := slices.Contains([]string{"users", "clients", "brokers", "ips"}, first.kind)
 	if _, err := strconv.Atoi(first.name); err != nil && first.name != "" && strings.HasPrefix(first.kind, "broker") {
 		return fmt.Errorf("The entity name for %s must be a valid integer broker id, but it is: %s", first.kind, first.name)
 	}
-	if l.has("describe") {
-		if !withDefault && l.has("entity-default") {
+	if l.hasFlag("describe") {
+		if !withDefault && l.hasFlag("entity-default") {
 			return fmt.Errorf("--entity-default must not be specified with --describe of %s", first.kind)
 		}
 		if first.kind == "broker-loggers" && first.name == "" {
@@ -183,9 +186,9 @@ func (l *line) checkEntity(list []entity) error {
 		return errors.New("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
 	case !withDefault && first.name == "":
 		return fmt.Errorf("An entity name must be specified with --alter of %s", first.kind)
-	case l.count("add-config", "add-config-file") == 2:
+	case l.countFlags("add-config", "add-config-file") == 2:
 		return errors.New("Only one of --add-config or --add-config-file must be specified")
-	case l.count("add-config", "add-config-file", "delete-config") == 0:
+	case l.countFlags("add-config", "add-config-file", "delete-config") == 0:
 		return errors.New("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
 	case list[len(list)-1].all:
 		return errors.New("An entity name must be specified for every entity type")
@@ -193,13 +196,13 @@ func (l *line) checkEntity(list []entity) error {
 	return nil
 }
 
-// toSet are the configurations to set: k1=v1,k2=[v1,v2], or a file's.
-func (l *line) toSet() (Properties, error) {
-	set, err := ReadProperties(l.value("add-config-file"))
-	if err != nil || !l.has("add-config") {
+// configsToAdd parses --add-config (k1=v1,k2=[v1,v2]) or reads --add-config-file.
+func (l *commandLine) configsToAdd() (Properties, error) {
+	set, err := ReadProperties(l.stringFlag("add-config-file"))
+	if err != nil || !l.hasFlag("add-config") {
 		return set, err
 	}
-	for _, pair := range regexp.MustCompile(`(?:\[[^\]]*\]|[^,\[])+`).FindAllString(l.value("add-config"), -1) {
+	for _, pair := range regexp.MustCompile(`(?:\[[^\]]*\]|[^,\[])+`).FindAllString(l.stringFlag("add-config"), -1) {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok {
 			return nil, errors.New(`Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" to group values which contain commas.`)
@@ -214,17 +217,18 @@ func (l *line) toSet() (Properties, error) {
 	return set, nil
 }
 
-// toDelete are the names of --delete-config.
-func (l *line) toDelete() []string {
-	names := strings.FieldsFunc(l.value("delete-config"), func(r rune) bool { return r == ',' })
+// configsToDelete returns the config names in --delete-config.
+func (l *commandLine) configsToDelete() []string {
+	names := strings.FieldsFunc(l.stringFlag("delete-config"), func(r rune) bool { return r == ',' })
 	for i := range names {
 		names[i] = strings.TrimSpace(names[i])
 	}
 	return names
 }
 
-// resource is the protocol's type of an entity, and the source of what was set of it.
-func (e entity) resource() (kmsg.ConfigResourceType, kmsg.ConfigSource) {
+// resourceType returns the entity's config resource type and the config source of its dynamic
+// configs.
+func (e configEntity) resourceType() (kmsg.ConfigResourceType, kmsg.ConfigSource) {
 	switch e.kind {
 	case "topics":
 		return kmsg.ConfigResourceTypeTopic, kmsg.ConfigSourceDynamicTopicConfig
@@ -242,11 +246,11 @@ func (e entity) resource() (kmsg.ConfigResourceType, kmsg.ConfigSource) {
 	}
 }
 
-func alterConfigs(l *line, a *admin, e entity, set Properties) error {
+func alterConfigs(l *commandLine, a *adminClient, e configEntity, set Properties) error {
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-	resource.ResourceType, _ = e.resource()
+	resource.ResourceType, _ = e.resourceType()
 	resource.ResourceName = e.name
-	for _, name := range l.toDelete() {
+	for _, name := range l.configsToDelete() {
 		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 		c.Name, c.Op = name, kmsg.IncrementalAlterConfigOpDelete
 		resource.Configs = append(resource.Configs, c)
@@ -258,43 +262,43 @@ func alterConfigs(l *line, a *admin, e entity, set Properties) error {
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
-	if err := a.alter(req); err != nil {
+	if err := a.incrementalAlterConfigs(req); err != nil {
 		return err
 	}
-	l.completed(e)
+	l.printConfigUpdated(e)
 	return nil
 }
 
-func (a *admin) alter(req *kmsg.IncrementalAlterConfigsRequest) error {
-	resp, err := ask[*kmsg.IncrementalAlterConfigsResponse](a, req)
+func (a *adminClient) incrementalAlterConfigs(req *kmsg.IncrementalAlterConfigsRequest) error {
+	resp, err := sendRequest[*kmsg.IncrementalAlterConfigsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	return firstRefusal(resp.Resources, func(r kmsg.IncrementalAlterConfigsResponseResource) (int16, *string) {
+	return firstAPIError(resp.Resources, func(r kmsg.IncrementalAlterConfigsResponseResource) (int16, *string) {
 		return r.ErrorCode, r.ErrorMessage
 	})
 }
 
-func (l *line) completed(e entity) {
+func (l *commandLine) printConfigUpdated(e configEntity) {
 	if e.name == "" {
 		l.printf("Completed updating default config for %s in the cluster.\n", e.kind)
 		return
 	}
-	l.printf("Completed updating config for %s %s.\n", e.singular(), e.name)
+	l.printf("Completed updating config for %s %s.\n", e.singularType(), e.name)
 }
 
-// entityNames are all entities of a kind.
-func (a *admin) entityNames(e entity) ([]string, error) {
+// listEntityNames returns the names of all entities of e's type.
+func (a *adminClient) listEntityNames(e configEntity) ([]string, error) {
 	var names []string
 	switch e.kind {
 	case "topics":
-		topics, err := a.topics()
+		topics, err := a.topicMetadata()
 		for _, t := range topics {
 			names = append(names, *t.Topic)
 		}
 		return names, err
 	case "brokers", "broker-loggers":
-		cluster, err := a.cluster(false)
+		cluster, err := a.describeCluster(false)
 		if err != nil {
 			return nil, err
 		}
@@ -303,7 +307,7 @@ func (a *admin) entityNames(e entity) ([]string, error) {
 		}
 		return append(names, ""), nil
 	case "groups":
-		resp, err := ask[*kmsg.ListGroupsResponse](a, kmsg.NewPtrListGroupsRequest())
+		resp, err := sendRequest[*kmsg.ListGroupsResponse](a, kmsg.NewPtrListGroupsRequest())
 		if err != nil {
 			return nil, err
 		}
@@ -312,9 +316,9 @@ func (a *admin) entityNames(e entity) ([]string, error) {
 		}
 	}
 	req := kmsg.NewPtrListConfigResourcesRequest()
-	kind, _ := e.resource()
+	kind, _ := e.resourceType()
 	req.ResourceTypes = []int8{int8(kind)}
-	resp, err := ask[*kmsg.ListConfigResourcesResponse](a, req)
+	resp, err := sendRequest[*kmsg.ListConfigResourcesResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -322,79 +326,79 @@ func (a *admin) entityNames(e entity) ([]string, error) {
 		names = append(names, r.Name)
 	}
 	slices.Sort(names)
-	return slices.Compact(names), refusal(resp.ErrorCode, nil)
+	return slices.Compact(names), errorForCode(resp.ErrorCode, nil)
 }
 
-func describeConfigs(l *line, a *admin, e entity) error {
+func describeConfigs(l *commandLine, a *adminClient, e configEntity) error {
 	names := []string{e.name}
-	if e.all || !l.has("all") {
-		known, err := a.entityNames(e)
+	if e.all || !l.hasFlag("all") {
+		known, err := a.listEntityNames(e)
 		if err != nil {
 			return err
 		}
 		if e.all {
 			names = known
 		} else if !slices.Contains(known, e.name) {
-			l.printf("The %s '%s' doesn't exist and doesn't have dynamic config.\n", e.singular(), e.name)
+			l.printf("The %s '%s' doesn't exist and doesn't have dynamic config.\n", e.singularType(), e.name)
 			return nil
 		}
 	}
 	for _, name := range names {
-		if err := describeEntity(l, a, entity{kind: e.kind, name: name}); err != nil {
+		if err := describeEntity(l, a, configEntity{kind: e.kind, name: name}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func describeEntity(l *line, a *admin, e entity) error {
-	kind, source := e.resource()
+func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
+	kind, source := e.resourceType()
 	resource := kmsg.NewDescribeConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName = kind, e.name
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources, req.IncludeSynonyms = append(req.Resources, resource), true
-	resp, err := ask[*kmsg.DescribeConfigsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	what := "Dynamic"
-	if l.has("all") {
-		what = "All"
+	label := "Dynamic"
+	if l.hasFlag("all") {
+		label = "All"
 	}
 	if e.name == "" {
 		l.printf("Default configs for %s in the cluster are:\n", e.kind)
 	} else {
-		l.printf("%s configs for %s %s are:\n", what, e.singular(), e.name)
+		l.printf("%s configs for %s %s are:\n", label, e.singularType(), e.name)
 	}
 	for _, r := range resp.Resources {
-		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 		slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 		for _, c := range r.Configs {
-			if !l.has("all") && c.Source != source {
+			if !l.hasFlag("all") && c.Source != source {
 				continue
 			}
 			synonyms := make([]string, len(c.ConfigSynonyms))
 			for i, s := range c.ConfigSynonyms {
-				synonyms[i] = fmt.Sprintf("%s:%s=%s", sourceName(s.Source), s.Name, orNull(s.Value))
+				synonyms[i] = fmt.Sprintf("%s:%s=%s", configSourceName(s.Source), s.Name, stringOrNull(s.Value))
 			}
-			l.printf("  %s=%s sensitive=%t synonyms={%s}\n", c.Name, orNull(c.Value), c.IsSensitive, strings.Join(synonyms, ", "))
+			l.printf("  %s=%s sensitive=%t synonyms={%s}\n", c.Name, stringOrNull(c.Value), c.IsSensitive, strings.Join(synonyms, ", "))
 		}
 	}
 	return nil
 }
 
-func orNull(s *string) string {
+func stringOrNull(s *string) string {
 	if s == nil {
 		return "null"
 	}
 	return *s
 }
 
-// sourceName is what Kafka's clients call a source.
-func sourceName(source kmsg.ConfigSource) string {
-	switch source { //nolint:exhaustive // the others are called alike
+// configSourceName returns the Java client's name for a config source.
+func configSourceName(source kmsg.ConfigSource) string {
+	switch source { //nolint:exhaustive // kmsg uses the Java names for the other sources
 	case kmsg.ConfigSourceGroupConfig:
 		return "DYNAMIC_GROUP_CONFIG"
 	case kmsg.ConfigSourceClientMetricsConfig:

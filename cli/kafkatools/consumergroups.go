@@ -13,167 +13,169 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ConsumerGroups is kafka-consumer-groups.
+// ConsumerGroups returns the kafka-consumer-groups command.
 func ConsumerGroups() *cobra.Command {
-	return command("consumer-groups", "This tool helps to list, describe, delete and manage the offsets of consumer groups.", func(f *pflag.FlagSet) {
-		connection(f)
+	return newToolCommand("consumer-groups", "This tool helps to list, describe, delete and manage the offsets of consumer groups.", func(f *pflag.FlagSet) {
+		addConnectionFlags(f)
 		f.Bool("list", false, "list groups")
 		f.Bool("describe", false, "show offsets and lag, or --members, or --state")
 		f.Bool("delete", false, "delete groups without members")
-		f.Bool("reset-offsets", false, "show where a group would go on, or with --execute change it: --to-earliest and others say where")
-		f.Bool("delete-offsets", false, "forget a group's offsets of topics")
-		f.String("validate-regex", "", "say whether this is a regular expression")
-		f.StringArray("group", nil, "the group; may be there several times")
+		f.Bool("reset-offsets", false, "reset committed offsets (a dry run without --execute); choose the target with --to-earliest or a similar option")
+		f.Bool("delete-offsets", false, "delete a group's committed offsets for the given topics")
+		f.String("validate-regex", "", "check that a regular expression is valid")
+		f.StringArray("group", nil, "consumer group (repeatable)")
 		f.Bool("all-groups", false, "all groups")
-		f.StringArray("topic", nil, "a topic, or topic:0,1,2 for some partitions; may be there several times")
-		f.Bool("all-topics", false, "all topics that the group has offsets of")
-		f.Int("timeout", 30000, "has no effect here; see default.api.timeout.ms")
+		f.StringArray("topic", nil, "topic, or topic:0,1,2 for specific partitions (repeatable)")
+		f.Bool("all-topics", false, "all topics for which the group has committed offsets")
+		f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
 		f.Bool("members", false, "describe the members")
-		f.Bool("offsets", false, "describe the offsets, as without it")
-		f.Bool("verbose", false, "describe more")
-		optional(f, "state", "describe, or list, states; with --list also a list of states to choose")
-		optional(f, "type", "list types; with a value, groups of these types: classic, consumer")
-		f.Bool("dry-run", false, "change nothing")
-		f.Bool("execute", false, "change it")
+		f.Bool("offsets", false, "describe the offsets (default)")
+		f.Bool("verbose", false, "show additional columns")
+		addOptionalArgFlag(f, "state", "show the group state; with --list, optionally filter by comma-separated states")
+		addOptionalArgFlag(f, "type", "with --list, show the group type and optionally filter by it: classic, consumer")
+		f.Bool("dry-run", false, "show the new offsets without committing them")
+		f.Bool("execute", false, "commit the new offsets")
 		f.Bool("export", false, "print as CSV")
-		f.Int64("to-offset", 0, "this offset")
-		f.Int64("shift-by", 0, "so many records on, or with - back")
-		f.String("to-datetime", "", "the first record since then: YYYY-MM-DDThh:mm:ss.sss")
-		f.String("by-duration", "", "the first record of the last time: PnDTnHnMnS")
-		f.Bool("to-earliest", false, "the earliest record")
-		f.Bool("to-latest", false, "the end")
-		f.Bool("to-current", false, "where the group is")
-		f.String("from-file", "", "what --export has printed")
+		f.Int64("to-offset", 0, "reset to this offset")
+		f.Int64("shift-by", 0, "shift the committed offset by this amount, which may be negative")
+		f.String("to-datetime", "", "reset to the first offset at or after this time: YYYY-MM-DDThh:mm:ss.sss")
+		f.String("by-duration", "", "reset to the offset this long ago: PnDTnHnMnS")
+		f.Bool("to-earliest", false, "reset to the earliest offset")
+		f.Bool("to-latest", false, "reset to the latest offset")
+		f.Bool("to-current", false, "reset to the current committed offset")
+		f.String("from-file", "", "reset to the offsets in a CSV file written by --export")
 	}, runConsumerGroups)
 }
 
-// positions are the options that say where a group is to go on.
-func positions() []string {
+// resetTargetFlags returns the mutually exclusive flags that select the target of --reset-offsets.
+func resetTargetFlags() []string {
 	return []string{"to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"}
 }
 
-func runConsumerGroups(l *line) error {
-	if err := checkConsumerGroups(l); err != nil {
+func runConsumerGroups(l *commandLine) error {
+	if err := validateConsumerGroupsFlags(l); err != nil {
 		return err
 	}
-	if l.has("validate-regex") {
-		if _, err := regexp.Compile(l.value("validate-regex")); err != nil {
-			l.printf("The regular expression `%s` is invalid: %v.\n", l.value("validate-regex"), err)
+	if l.hasFlag("validate-regex") {
+		if _, err := regexp.Compile(l.stringFlag("validate-regex")); err != nil {
+			l.printf("The regular expression `%s` is invalid: %v.\n", l.stringFlag("validate-regex"), err)
 			return nil
 		}
-		l.printf("The regular expression `%s` is valid.\n", l.value("validate-regex"))
+		l.printf("The regular expression `%s` is valid.\n", l.stringFlag("validate-regex"))
 		return nil
 	}
-	a, err := l.admin()
+	a, err := l.newAdminClient()
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	run := map[string]func(*line, *admin) error{
+	run := map[string]func(*commandLine, *adminClient) error{
 		"list": listGroups, "describe": describeGroups, "delete": deleteGroups, "reset-offsets": resetOffsets, "delete-offsets": deleteOffsets,
 	}
-	for action, do := range run {
-		if l.has(action) {
-			err = do(l, a)
+	for action, handler := range run {
+		if l.hasFlag(action) {
+			err = handler(l, a)
 		}
 	}
-	if wrong := new(misuse); err == nil || errors.As(err, &wrong) {
+	if usageErr := new(usageError); err == nil || errors.As(err, &usageErr) {
 		return err
 	}
 	l.printf("\nError: Executing consumer group command failed due to %v\n", err)
-	return nil // Kafka's status is 0, too
+	return nil // Kafka's tool also exits with status 0 here.
 }
 
-func checkConsumerGroups(l *line) error {
-	if !l.has("validate-regex") {
-		if err := l.need("bootstrap-server"); err != nil {
+func validateConsumerGroupsFlags(l *commandLine) error {
+	if !l.hasFlag("validate-regex") {
+		if err := l.requireFlags("bootstrap-server"); err != nil {
 			return err
 		}
 	}
-	scope := l.count("group", "all-groups")
+	scope := l.countFlags("group", "all-groups")
 	for _, action := range []string{"describe", "delete", "reset-offsets"} {
-		if l.has(action) && scope == 0 {
-			return l.usage("Option [%s] takes one of these options: [all-groups], [group]", action)
+		if l.hasFlag(action) && scope == 0 {
+			return l.usageErrorf("Option [%s] takes one of these options: [all-groups], [group]", action)
 		}
 	}
 	switch {
-	case l.has("describe") && l.count("members", "offsets", "state") > 1:
-		return l.usage("Option [describe] takes at most one of these options: [members], [offsets], [state]")
-	case l.has("describe") && l.value("state") != "":
-		return l.usage("Option [describe] does not take a value for [state]")
-	case l.has("delete") && l.has("topic"):
-		return l.usage("The consumer does not support topic-specific offset deletion from a consumer group.")
-	case l.has("delete-offsets") && l.count("group", "topic") < 2:
-		return l.usage("Option [delete-offsets] takes the following options: [topic], [group]")
+	case l.hasFlag("describe") && l.countFlags("members", "offsets", "state") > 1:
+		return l.usageErrorf("Option [describe] takes at most one of these options: [members], [offsets], [state]")
+	case l.hasFlag("describe") && l.stringFlag("state") != "":
+		return l.usageErrorf("Option [describe] does not take a value for [state]")
+	case l.hasFlag("delete") && l.hasFlag("topic"):
+		return l.usageErrorf("The consumer does not support topic-specific offset deletion from a consumer group.")
+	case l.hasFlag("delete-offsets") && l.countFlags("group", "topic") < 2:
+		return l.usageErrorf("Option [delete-offsets] takes the following options: [topic], [group]")
 	}
-	if l.has("reset-offsets") {
-		if l.count("dry-run", "execute") == 2 {
-			return l.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]")
+	if l.hasFlag("reset-offsets") {
+		if l.countFlags("dry-run", "execute") == 2 {
+			return l.usageErrorf("Option [reset-offsets] only accepts one of [execute] and [dry-run]")
 		}
-		if l.count("dry-run", "execute") == 0 {
-			l.complain("WARN: No action will be performed as the --execute option is missing. Give --dry-run or --execute.\n")
+		if l.countFlags("dry-run", "execute") == 0 {
+			l.printErrf("WARN: No action will be performed as the --execute option is missing. Give --dry-run or --execute.\n")
 		}
-		for _, p := range positions() {
-			if err := l.forbid(p, slices.DeleteFunc(positions(), func(other string) bool { return other == p })...); err != nil {
+		for _, p := range resetTargetFlags() {
+			if err := l.rejectConflicts(p, slices.DeleteFunc(resetTargetFlags(), func(other string) bool { return other == p })...); err != nil {
 				return err
 			}
 		}
 	}
-	if err := l.forbid("group", "all-groups", "list"); err != nil {
+	if err := l.rejectConflicts("group", "all-groups", "list"); err != nil {
 		return err
 	}
-	if l.count("list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex") != 1 {
-		return l.usage("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex")
+	if l.countFlags("list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex") != 1 {
+		return l.usageErrorf("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex")
 	}
 	return nil
 }
 
-// consumerGroups are the groups of consumers, sorted.
-func (a *admin) consumerGroups(states, types []string) ([]kmsg.ListGroupsResponseGroup, error) {
+// listConsumerGroups returns the consumer groups with the given states and types, sorted by group
+// ID.
+func (a *adminClient) listConsumerGroups(states, types []string) ([]kmsg.ListGroupsResponseGroup, error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
-	resp, err := ask[*kmsg.ListGroupsResponse](a, req)
+	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
-	if err := refusal(resp.ErrorCode, nil); err != nil {
-		return nil, thrown(err)
+	if err := errorForCode(resp.ErrorCode, nil); err != nil {
+		return nil, asJavaException(err)
 	}
 	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.ProtocolType != "consumer" && g.ProtocolType != "" })
 	slices.SortFunc(groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return groups, nil
 }
 
-// chosen finds the names that a comma-separated list has, whatever their case.
-func chosen(text, what string, known []string) ([]string, error) {
+// parseEnumList matches a comma-separated list case-insensitively against known and returns the
+// canonical names.
+func parseEnumList(text, label string, known []string) ([]string, error) {
 	var list []string
 	for name := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' }) {
 		i := slices.IndexFunc(known, func(k string) bool { return strings.EqualFold(k, strings.TrimSpace(name)) })
 		if i < 0 {
-			return nil, fmt.Errorf("Invalid %s list '%s'. Valid %ss are: %s", what, text, what, strings.Join(known, ", "))
+			return nil, fmt.Errorf("Invalid %s list '%s'. Valid %ss are: %s", label, text, label, strings.Join(known, ", "))
 		}
 		list = append(list, known[i])
 	}
 	return list, nil
 }
 
-func listGroups(l *line, a *admin) error {
-	states, err := chosen(l.value("state"), "state", []string{"PreparingRebalance", "Stable", "Assigning", "Empty", "Reconciling", "CompletingRebalance", "Dead"})
+func listGroups(l *commandLine, a *adminClient) error {
+	states, err := parseEnumList(l.stringFlag("state"), "state", []string{"PreparingRebalance", "Stable", "Assigning", "Empty", "Reconciling", "CompletingRebalance", "Dead"})
 	if err != nil {
-		return l.usage("%v", err)
+		return l.usageErrorf("%v", err)
 	}
-	types, err := chosen(l.value("type"), "types", []string{"Classic", "Consumer"})
+	types, err := parseEnumList(l.stringFlag("type"), "types", []string{"Classic", "Consumer"})
 	if err != nil {
-		return l.usage("%v", err)
+		return l.usageErrorf("%v", err)
 	}
 	if len(types) == 0 {
 		types = []string{"Classic", "Consumer"}
 	}
-	groups, err := a.consumerGroups(states, types)
+	groups, err := a.listConsumerGroups(states, types)
 	if err != nil {
 		return err
 	}
-	if l.count("state", "type") == 0 {
+	if l.countFlags("state", "type") == 0 {
 		for _, g := range groups {
 			l.printf("%s\n", g.Group)
 		}
@@ -185,31 +187,31 @@ func listGroups(l *line, a *admin) error {
 	}
 	row := func(group, kind, state string) {
 		l.printf("%-*s", width+10, group)
-		if l.has("type") {
+		if l.hasFlag("type") {
 			l.printf(" %-20s", kind)
 		}
-		if l.has("state") {
+		if l.hasFlag("state") {
 			l.printf(" %-20s", state)
 		}
 		l.printf("\n")
 	}
 	row("GROUP", "TYPE", "STATE")
 	for _, g := range groups {
-		row(g.Group, capital(g.GroupType), g.GroupState)
+		row(g.Group, capitalize(g.GroupType), g.GroupState)
 	}
 	return nil
 }
 
-func capital(word string) string {
+func capitalize(word string) string {
 	return strings.ToUpper(word[:min(1, len(word))]) + word[min(1, len(word)):]
 }
 
-// groupNames are the groups that the options choose.
-func groupNames(l *line, a *admin) ([]string, error) {
-	if !l.has("all-groups") {
-		return slices.Compact(slices.Sorted(slices.Values(l.values("group")))), nil
+// selectedGroups returns the group IDs selected by --group or --all-groups.
+func selectedGroups(l *commandLine, a *adminClient) ([]string, error) {
+	if !l.hasFlag("all-groups") {
+		return slices.Compact(slices.Sorted(slices.Values(l.stringsFlag("group")))), nil
 	}
-	groups, err := a.consumerGroups(nil, []string{"Classic", "Consumer"})
+	groups, err := a.listConsumerGroups(nil, []string{"Classic", "Consumer"})
 	names := make([]string, len(groups))
 	for i, g := range groups {
 		names[i] = g.Group
@@ -217,21 +219,21 @@ func groupNames(l *line, a *admin) ([]string, error) {
 	return names, err
 }
 
-func deleteGroups(l *line, a *admin) error {
-	names, err := groupNames(l, a)
+func deleteGroups(l *commandLine, a *adminClient) error {
+	names, err := selectedGroups(l, a)
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Groups = names
-	resp, err := ask[*kmsg.DeleteGroupsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DeleteGroupsResponse](a, req)
 	if err != nil {
 		return err
 	}
 	var deleted, failed []string
 	for _, g := range resp.Groups {
-		if err := refusal(g.ErrorCode, nil); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n", g.Group, thrown(err)))
+		if err := errorForCode(g.ErrorCode, nil); err != nil {
+			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n", g.Group, asJavaException(err)))
 		} else {
 			deleted = append(deleted, "'"+g.Group+"'")
 		}
@@ -248,13 +250,13 @@ func deleteGroups(l *line, a *admin) error {
 	return nil
 }
 
-func deleteOffsets(l *line, a *admin) error {
-	found, missing, err := a.partitionsOf(l.values("topic"))
+func deleteOffsets(l *commandLine, a *adminClient) error {
+	found, missing, err := a.parseTopicArgs(l.stringsFlag("topic"))
 	if err != nil {
-		return l.usage("%v", err)
+		return l.usageErrorf("%v", err)
 	}
 	req := kmsg.NewPtrOffsetDeleteRequest()
-	req.Group = l.values("group")[0]
+	req.Group = l.stringsFlag("group")[0]
 	for _, p := range found {
 		rp := kmsg.NewOffsetDeleteRequestTopicPartition()
 		rp.Partition = p.id
@@ -262,44 +264,46 @@ func deleteOffsets(l *line, a *admin) error {
 		rt.Topic, rt.Partitions = p.topic, append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := ask[*kmsg.OffsetDeleteResponse](a, req)
+	resp, err := sendRequest[*kmsg.OffsetDeleteResponse](a, req)
 	if err != nil {
 		return err
 	}
-	whole := refusal(resp.ErrorCode, nil)
-	results := map[partition]error{}
+	topLevelErr := errorForCode(resp.ErrorCode, nil)
+	results := map[topicPartition]error{}
 	for _, p := range found {
-		results[p] = whole
+		results[p] = topLevelErr
 	}
-	partly := false
+	hasPartitionErrors := false
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			results[partition{t.Topic, p.Partition}] = cmp.Or(whole, refusal(p.ErrorCode, nil))
-			partly = partly || p.ErrorCode != 0
+			results[topicPartition{t.Topic, p.Partition}] = cmp.Or(topLevelErr, errorForCode(p.ErrorCode, nil))
+			hasPartitionErrors = hasPartitionErrors || p.ErrorCode != 0
 		}
 	}
 	switch {
-	case whole != nil:
-		l.printf("\nError: %v\n", whole)
-	case partly:
+	case topLevelErr != nil:
+		l.printf("\nError: %v\n", topLevelErr)
+	case hasPartitionErrors:
 		l.printf("\nError: Encountered some partition-level error, see the follow-up details.\n")
 	default:
 		l.printf("Request succeeded for deleting offsets from group %s.\n", req.Group)
 	}
-	printDeleted(l, results, missing)
+	printOffsetDeleteResults(l, results, missing)
 	return nil
 }
 
-func printDeleted(l *line, results map[partition]error, missing []string) {
+func printOffsetDeleteResults(l *commandLine, results map[topicPartition]error, missing []string) {
 	for _, topic := range missing {
-		results[partition{topic, -1}] = refusal(unknownTopic, nil)
+		results[topicPartition{topic, -1}] = errorForCode(unknownTopicErrorCode, nil)
 	}
 	width := 15
-	all := make([]partition, 0, len(results))
+	all := make([]topicPartition, 0, len(results))
 	for p := range results {
 		all, width = append(all, p), max(width, len(p.topic))
 	}
-	slices.SortFunc(all, func(a, b partition) int { return cmp.Compare(fmt.Sprint(a.topic, a.id), fmt.Sprint(b.topic, b.id)) })
+	slices.SortFunc(all, func(a, b topicPartition) int {
+		return cmp.Compare(fmt.Sprint(a.topic, a.id), fmt.Sprint(b.topic, b.id))
+	})
 	l.printf("\n%-*s %-10s %-15s", width, "TOPIC", "PARTITION", "STATUS")
 	for _, p := range all {
 		id, status := fmt.Sprint(p.id), "Successful"
@@ -307,7 +311,7 @@ func printDeleted(l *line, results map[partition]error, missing []string) {
 			id = "-"
 		}
 		if results[p] != nil {
-			status = "Error: " + thrown(results[p]).Error()
+			status = "Error: " + asJavaException(results[p]).Error()
 		}
 		l.printf("\n%-*s %-10s %-15s", width, p.topic, id, status)
 	}

@@ -11,27 +11,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// groupMember is a member of a group of either protocol.
+// groupMember describes a member of a classic or KIP-848 consumer group.
 type groupMember struct {
 	id, instance, host, client string
-	epoch                      string // "-" in the classic protocol
-	assigned, target           []partition
+	epoch                      string // member epoch, or "-" in a classic group
+	assigned, target           []topicPartition
 }
 
-// consumerGroup is a group of either protocol.
+// consumerGroup describes a classic or KIP-848 consumer group.
 type consumerGroup struct {
 	name, state, assignor string
 	epoch, targetEpoch    string
 	members               []groupMember
 }
 
-const missing = "-"
+const missingColumnValue = "-"
 
-// describeGroup asks for a group as one of the new protocol, then as a classic one.
-func (a *admin) describeGroup(name string) (*consumerGroup, error) {
+// describeGroup sends ConsumerGroupDescribe and falls back to DescribeGroups for classic groups.
+func (a *adminClient) describeGroup(name string) (*consumerGroup, error) {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = []string{name}
-	resp, err := ask[*kmsg.ConsumerGroupDescribeResponse](a, req)
+	resp, err := sendRequest[*kmsg.ConsumerGroupDescribeResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -39,59 +39,59 @@ func (a *admin) describeGroup(name string) (*consumerGroup, error) {
 		return a.describeClassicGroup(name)
 	}
 	r := resp.Groups[0]
-	if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
-		return nil, thrown(err)
+	if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		return nil, asJavaException(err)
 	}
 	g := &consumerGroup{name: name, state: r.State, assignor: r.AssignorName, epoch: fmt.Sprint(r.Epoch), targetEpoch: fmt.Sprint(r.AssignmentEpoch)}
 	for _, m := range r.Members {
 		g.members = append(g.members, groupMember{
-			id: m.MemberID, instance: text(m.InstanceID), host: m.ClientHost, client: m.ClientID, epoch: fmt.Sprint(m.MemberEpoch),
-			assigned: assignment(m.Assignment), target: assignment(m.TargetAssignment),
+			id: m.MemberID, instance: stringOrEmpty(m.InstanceID), host: m.ClientHost, client: m.ClientID, epoch: fmt.Sprint(m.MemberEpoch),
+			assigned: assignedPartitions(m.Assignment), target: assignedPartitions(m.TargetAssignment),
 		})
 	}
 	return g, nil
 }
 
-func text(s *string) string {
+func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}
 	return *s
 }
 
-func assignment(a kmsg.Assignment) []partition {
-	var list []partition
+func assignedPartitions(a kmsg.Assignment) []topicPartition {
+	var list []topicPartition
 	for _, t := range a.TopicPartitions {
 		for _, p := range t.Partitions {
-			list = append(list, partition{t.Topic, p})
+			list = append(list, topicPartition{t.Topic, p})
 		}
 	}
 	return list
 }
 
-func (a *admin) describeClassicGroup(name string) (*consumerGroup, error) {
+func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{name}
-	resp, err := ask[*kmsg.DescribeGroupsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DescribeGroupsResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
 	r := resp.Groups[0]
-	if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
-		return nil, thrown(err)
+	if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		return nil, asJavaException(err)
 	}
-	g := &consumerGroup{name: name, state: r.State, assignor: r.Protocol, epoch: missing, targetEpoch: missing}
+	g := &consumerGroup{name: name, state: r.State, assignor: r.Protocol, epoch: missingColumnValue, targetEpoch: missingColumnValue}
 	for _, m := range r.Members {
-		member := groupMember{id: m.MemberID, instance: text(m.InstanceID), host: m.ClientHost, client: m.ClientID, epoch: missing}
+		member := groupMember{id: m.MemberID, instance: stringOrEmpty(m.InstanceID), host: m.ClientHost, client: m.ClientID, epoch: missingColumnValue}
 		var assigned kmsg.ConsumerMemberAssignment
 		if len(m.MemberAssignment) > 0 {
 			if err := assigned.ReadFrom(m.MemberAssignment); err != nil {
-				return nil, fmt.Errorf("the assignment of member %s: %w", m.MemberID, err)
+				return nil, fmt.Errorf("failed to decode the assignment of member %s: %w", m.MemberID, err)
 			}
 		}
 		for _, t := range assigned.Topics {
 			for _, p := range t.Partitions {
-				member.assigned = append(member.assigned, partition{t.Topic, p})
+				member.assigned = append(member.assigned, topicPartition{t.Topic, p})
 			}
 		}
 		g.members = append(g.members, member)
@@ -99,8 +99,8 @@ func (a *admin) describeClassicGroup(name string) (*consumerGroup, error) {
 	return g, nil
 }
 
-func describeGroups(l *line, a *admin) error {
-	names, err := groupNames(l, a)
+func describeGroups(l *commandLine, a *adminClient) error {
+	names, err := selectedGroups(l, a)
 	if err != nil {
 		return err
 	}
@@ -114,9 +114,9 @@ func describeGroups(l *line, a *admin) error {
 	}
 	for _, g := range groups {
 		switch {
-		case l.has("members"):
+		case l.hasFlag("members"):
 			g.printMembers(l)
-		case l.has("state"):
+		case l.hasFlag("state"):
 			err = g.printState(l, a)
 		default:
 			err = g.printOffsets(l, a)
@@ -128,53 +128,54 @@ func describeGroups(l *line, a *admin) error {
 	return nil
 }
 
-// alive says what is special about the group's state.
-func (g *consumerGroup) alive(l *line) bool {
+// warnIfNotStable prints a notice if the group is dead, empty or rebalancing. It returns false if
+// the group is dead.
+func (g *consumerGroup) warnIfNotStable(l *commandLine) bool {
 	switch g.state {
 	case "Dead":
 		l.printf("\nError: Consumer group '%s' does not exist.\n", g.name)
 		return false
 	case "Empty":
-		l.complain("\nConsumer group '%s' has no active members.\n", g.name)
+		l.printErrf("\nConsumer group '%s' has no active members.\n", g.name)
 	case "Stable":
 	default:
-		l.complain("\nWarning: Consumer group '%s' is rebalancing.\n", g.name)
+		l.printErrf("\nWarning: Consumer group '%s' is rebalancing.\n", g.name)
 	}
 	return true
 }
 
-func (g *consumerGroup) printState(l *line, a *admin) error {
-	if !g.alive(l) {
+func (g *consumerGroup) printState(l *commandLine, a *adminClient) error {
+	if !g.warnIfNotStable(l) {
 		return nil
 	}
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKeys = []string{g.name}
-	resp, err := ask[*kmsg.FindCoordinatorResponse](a, req)
+	resp, err := sendRequest[*kmsg.FindCoordinatorResponse](a, req)
 	if err != nil {
 		return err
 	}
 	c := resp.Coordinators[0]
-	if err := refusal(c.ErrorCode, c.ErrorMessage); err != nil {
-		return thrown(err)
+	if err := errorForCode(c.ErrorCode, c.ErrorMessage); err != nil {
+		return asJavaException(err)
 	}
 	coordinator := fmt.Sprintf("%s:%d  (%d)", c.Host, c.Port, c.NodeID)
 	row := func(group, coordinator, assignor, state, epoch, target, members string) {
 		l.printf("\n%-*s %-*s %-20s %-20s ", max(15, len(g.name)), group, max(25, len(coordinator)), coordinator, assignor, state)
-		if l.has("verbose") {
+		if l.hasFlag("verbose") {
 			l.printf("%-15s %-25s ", epoch, target)
 		}
 		l.printf("%s", members)
 	}
 	row("GROUP", fmt.Sprintf("%-*s", len(coordinator), "COORDINATOR (ID)"), "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS")
-	row(g.name, coordinator, cmp.Or(g.assignor, missing), g.state, g.epoch, g.targetEpoch, fmt.Sprint(len(g.members)))
+	row(g.name, coordinator, cmp.Or(g.assignor, missingColumnValue), g.state, g.epoch, g.targetEpoch, fmt.Sprint(len(g.members)))
 	l.printf("\n")
 	return nil
 }
 
-// written has partitions as topic:0,1;topic2:0.
-func written(partitions []partition) string {
+// formatAssignment formats partitions as topic:0,1;topic2:0.
+func formatAssignment(partitions []topicPartition) string {
 	if len(partitions) == 0 {
-		return missing
+		return missingColumnValue
 	}
 	partitions = slices.SortedFunc(slices.Values(partitions), comparePartitions)
 	var text strings.Builder
@@ -191,23 +192,23 @@ func written(partitions []partition) string {
 	return text.String()
 }
 
-func comparePartitions(a, b partition) int {
+func comparePartitions(a, b topicPartition) int {
 	return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id))
 }
 
-func (g *consumerGroup) printMembers(l *line) {
-	if !g.alive(l) {
+func (g *consumerGroup) printMembers(l *commandLine) {
+	if !g.warnIfNotStable(l) {
 		return
 	}
 	rows := [][]string{{"GROUP", "CONSUMER-ID", "GROUP-INSTANCE-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"}}
 	static := false
 	for _, m := range g.members {
 		static = static || m.instance != ""
-		target := missing
-		if g.targetEpoch != missing {
-			target = written(m.target)
+		target := missingColumnValue
+		if g.targetEpoch != missingColumnValue {
+			target = formatAssignment(m.target)
 		}
-		rows = append(rows, []string{g.name, m.id, m.instance, m.host, m.client, fmt.Sprint(len(m.assigned)), m.epoch, written(m.assigned), g.targetEpoch, target})
+		rows = append(rows, []string{g.name, m.id, m.instance, m.host, m.client, fmt.Sprint(len(m.assigned)), m.epoch, formatAssignment(m.assigned), g.targetEpoch, target})
 	}
 	widths := []int{15, 15, 17, 15, 15, 15, 15, 20, 15, 20}
 	for _, row := range rows[1:] {
@@ -220,7 +221,7 @@ func (g *consumerGroup) printMembers(l *line) {
 			l.printf("\n")
 		}
 		for column, field := range row {
-			if column == 2 && !static || column > 5 && !l.has("verbose") {
+			if column == 2 && !static || column > 5 && !l.hasFlag("verbose") {
 				continue
 			}
 			l.printf("%-*s ", widths[column], field)
@@ -229,56 +230,56 @@ func (g *consumerGroup) printMembers(l *line) {
 	}
 }
 
-// offsetRow is a line of --describe.
+// offsetRow is one row of the kafka-consumer-groups --describe table.
 type offsetRow struct {
-	partition
+	topicPartition
 	consumer, host, client string
 }
 
-func (g *consumerGroup) printOffsets(l *line, a *admin) error {
-	committed, err := a.committed(g.name)
+func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
+	committed, err := a.fetchCommittedOffsets(g.name)
 	if err != nil {
 		return err
 	}
 	var rows []offsetRow
-	var partitions []partition
+	var partitions []topicPartition
 	slices.SortStableFunc(g.members, func(a, b groupMember) int { return len(b.assigned) - len(a.assigned) })
 	for _, m := range g.members {
 		for _, p := range slices.SortedFunc(slices.Values(m.assigned), comparePartitions) {
 			rows, partitions = append(rows, offsetRow{p, m.id, m.host, m.client}), append(partitions, p)
 		}
 	}
-	var left []partition
+	var unassigned []topicPartition
 	for p := range committed {
 		if !slices.Contains(partitions, p) {
-			left = append(left, p)
+			unassigned = append(unassigned, p)
 		}
 	}
-	slices.SortFunc(left, comparePartitions)
-	for _, p := range left {
-		rows, partitions = append(rows, offsetRow{p, missing, missing, missing}), append(partitions, p)
+	slices.SortFunc(unassigned, comparePartitions)
+	for _, p := range unassigned {
+		rows, partitions = append(rows, offsetRow{p, missingColumnValue, missingColumnValue, missingColumnValue}), append(partitions, p)
 	}
-	if !g.alive(l) || len(rows) == 0 {
+	if !g.warnIfNotStable(l) || len(rows) == 0 {
 		return nil
 	}
-	ends, failed, err := a.offsets(partitions, -1)
+	endOffsets, failed, err := a.listOffsets(partitions, -1)
 	if err != nil {
 		return err
 	}
 	table := [][]string{{"GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID"}}
 	for _, r := range rows {
-		epoch, current, end, lag := missing, missing, missing, missing
-		offset, known := committed[r.partition]
+		epoch, current, end, lag := missingColumnValue, missingColumnValue, missingColumnValue, missingColumnValue
+		offset, known := committed[r.topicPartition]
 		if known {
 			current = fmt.Sprint(offset.At)
 			if offset.LeaderEpoch >= 0 {
 				epoch = fmt.Sprint(offset.LeaderEpoch)
 			}
 		}
-		if at, ok := ends[r.partition]; ok && failed[r.partition] == nil {
-			end = fmt.Sprint(at)
+		if endOffset, ok := endOffsets[r.topicPartition]; ok && failed[r.topicPartition] == nil {
+			end = fmt.Sprint(endOffset)
 			if known {
-				lag = fmt.Sprint(at - offset.At)
+				lag = fmt.Sprint(endOffset - offset.At)
 			}
 		}
 		table = append(table, []string{g.name, r.topic, fmt.Sprint(r.id), epoch, current, end, lag, r.consumer, r.host, r.client})
@@ -287,7 +288,7 @@ func (g *consumerGroup) printOffsets(l *line, a *admin) error {
 	return nil
 }
 
-func printOffsetTable(l *line, table [][]string) {
+func printOffsetTable(l *commandLine, table [][]string) {
 	widths := []int{15, 15, 10, 15, 15, 15, 15, 15, 15, 0}
 	for _, row := range table[1:] {
 		for _, column := range []int{0, 1, 7, 8} {
@@ -298,7 +299,7 @@ func printOffsetTable(l *line, table [][]string) {
 		l.printf("\n")
 		for column, field := range row {
 			switch {
-			case column == 3 && !l.has("verbose"):
+			case column == 3 && !l.hasFlag("verbose"):
 			case column == len(row)-1:
 				l.printf("%s", field)
 			default:
@@ -309,20 +310,20 @@ func printOffsetTable(l *line, table [][]string) {
 	l.printf("\n")
 }
 
-// committed are a group's offsets.
-func (a *admin) committed(group string) (map[partition]kadm.Offset, error) {
-	answers, err := kadm.NewClient(a.Client).FetchOffsets(a.ctx, group)
+// fetchCommittedOffsets returns a group's committed offsets by partition.
+func (a *adminClient) fetchCommittedOffsets(group string) (map[topicPartition]kadm.Offset, error) {
+	responses, err := kadm.NewClient(a.Client).FetchOffsets(a.ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	offsets := map[partition]kadm.Offset{}
-	for topic, partitions := range answers {
-		for id, answer := range partitions {
-			if answer.Err != nil {
-				return nil, answer.Err
+	offsets := map[topicPartition]kadm.Offset{}
+	for topic, partitions := range responses {
+		for id, resp := range partitions {
+			if resp.Err != nil {
+				return nil, resp.Err
 			}
-			if answer.At >= 0 {
-				offsets[partition{topic, id}] = answer.Offset
+			if resp.At >= 0 {
+				offsets[topicPartition{topic, id}] = resp.Offset
 			}
 		}
 	}

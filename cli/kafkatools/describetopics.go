@@ -9,61 +9,65 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// described is what kafka-topics --describe needs to know.
-type described struct {
-	live    []int32                                                                    // brokers
-	configs map[string][]kmsg.DescribeConfigsResponseResourceConfig                    // by topic
-	moves   map[string]map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition // by topic and partition
+// topicDetails holds the cluster state that kafka-topics --describe needs in addition to partition
+// metadata.
+type topicDetails struct {
+	// IDs of the live brokers.
+	liveBrokers []int32
+	// Topic configs, keyed by topic name.
+	configs map[string][]kmsg.DescribeConfigsResponseResourceConfig
+	// Ongoing reassignments, keyed by topic and partition.
+	reassignments map[string]map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition
 }
 
-func describeTopics(l *line, a *admin) error {
-	if l.has("topic") && l.has("topic-id") && l.has("if-exists") {
+func describeTopics(l *commandLine, a *adminClient) error {
+	if l.hasFlag("topic") && l.hasFlag("topic-id") && l.hasFlag("if-exists") {
 		l.printf("Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID\n")
 	}
-	names, err := namesToDescribe(l, a)
+	names, err := topicsToDescribe(l, a)
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	topics, err := a.describeTopics(names, int32(l.number("partition-size-limit-per-response")))
+	topics, err := a.describeTopics(names, int32(l.intFlag("partition-size-limit-per-response")))
 	if err != nil {
 		return err
 	}
-	d, err := a.describeMore(names)
+	d, err := a.fetchTopicDetails(names)
 	if err != nil {
 		return err
 	}
 	for _, t := range topics {
-		d.print(l, t)
+		d.printTopic(l, t)
 	}
 	return nil
 }
 
-func namesToDescribe(l *line, a *admin) ([]string, error) {
-	if !l.has("topic-id") || l.value("topic-id") == uuid([16]byte{}) {
-		topics, err := chosenTopics(l, a, l.has("if-exists"))
+func topicsToDescribe(l *commandLine, a *adminClient) ([]string, error) {
+	if !l.hasFlag("topic-id") || l.stringFlag("topic-id") == formatUUID([16]byte{}) {
+		topics, err := selectedTopics(l, a, l.hasFlag("if-exists"))
 		names := make([]string, len(topics))
 		for i, t := range topics {
 			names[i] = *t.Topic
 		}
 		return names, err
 	}
-	topics, err := a.topics()
+	topics, err := a.topicMetadata()
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range topics {
-		if uuid(t.TopicID) == l.value("topic-id") && (!t.IsInternal || !l.has("exclude-internal")) {
+		if formatUUID(t.TopicID) == l.stringFlag("topic-id") && (!t.IsInternal || !l.hasFlag("exclude-internal")) {
 			return []string{*t.Topic}, nil
 		}
 	}
-	if l.has("if-exists") {
+	if l.hasFlag("if-exists") {
 		return nil, nil
 	}
-	return nil, fmt.Errorf("TopicId '%s' does not exist as expected", l.value("topic-id"))
+	return nil, fmt.Errorf("TopicId '%s' does not exist as expected", l.stringFlag("topic-id"))
 }
 
-// describeTopics asks page by page: an answer has at most limit partitions.
-func (a *admin) describeTopics(names []string, limit int32) ([]kmsg.DescribeTopicPartitionsResponseTopic, error) {
+// describeTopics pages through DescribeTopicPartitions responses of at most limit partitions each.
+func (a *adminClient) describeTopics(names []string, limit int32) ([]kmsg.DescribeTopicPartitionsResponseTopic, error) {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.ResponsePartitionLimit = limit
 	for _, name := range names {
@@ -73,12 +77,12 @@ func (a *admin) describeTopics(names []string, limit int32) ([]kmsg.DescribeTopi
 	}
 	var all []kmsg.DescribeTopicPartitionsResponseTopic
 	for {
-		resp, err := ask[*kmsg.DescribeTopicPartitionsResponse](a, req)
+		resp, err := sendRequest[*kmsg.DescribeTopicPartitionsResponse](a, req)
 		if err != nil {
 			return nil, err
 		}
 		for _, t := range resp.Topics {
-			if err := refusal(t.ErrorCode, nil); err != nil {
+			if err := errorForCode(t.ErrorCode, nil); err != nil {
 				return nil, err
 			}
 			if last := len(all) - 1; last >= 0 && *all[last].Topic == *t.Topic {
@@ -97,19 +101,19 @@ func (a *admin) describeTopics(names []string, limit int32) ([]kmsg.DescribeTopi
 	}
 }
 
-func (a *admin) describeMore(names []string) (described, error) {
-	d := described{
-		configs: map[string][]kmsg.DescribeConfigsResponseResourceConfig{},
-		moves:   map[string]map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition{},
+func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
+	d := topicDetails{
+		configs:       map[string][]kmsg.DescribeConfigsResponseResourceConfig{},
+		reassignments: map[string]map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition{},
 	}
-	none := kmsg.NewPtrMetadataRequest()
-	none.Topics = []kmsg.MetadataRequestTopic{}
-	cluster, err := ask[*kmsg.MetadataResponse](a, none)
+	brokersReq := kmsg.NewPtrMetadataRequest()
+	brokersReq.Topics = []kmsg.MetadataRequestTopic{}
+	cluster, err := sendRequest[*kmsg.MetadataResponse](a, brokersReq)
 	if err != nil {
 		return d, err
 	}
 	for _, b := range cluster.Brokers {
-		d.live = append(d.live, b.NodeID)
+		d.liveBrokers = append(d.liveBrokers, b.NodeID)
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
@@ -117,37 +121,38 @@ func (a *admin) describeMore(names []string) (described, error) {
 		resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeTopic, name
 		req.Resources = append(req.Resources, resource)
 	}
-	configs, err := ask[*kmsg.DescribeConfigsResponse](a, req)
+	configs, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
 	if err != nil {
 		return d, err
 	}
 	for _, r := range configs.Resources {
-		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return d, err
 		}
 		d.configs[r.ResourceName] = r.Configs
 	}
-	// Whoever may not ask for moves sees the rest, as with Kafka.
-	moves, err := ask[*kmsg.ListPartitionReassignmentsResponse](a, kmsg.NewPtrListPartitionReassignmentsRequest())
+	// The response's error code is ignored: as in Kafka, a user who may not list reassignments
+	// still sees the rest.
+	reassignments, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](a, kmsg.NewPtrListPartitionReassignmentsRequest())
 	if err != nil {
 		return d, err
 	}
-	for _, t := range moves.Topics {
-		d.moves[t.Topic] = map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition{}
+	for _, t := range reassignments.Topics {
+		d.reassignments[t.Topic] = map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition{}
 		for _, p := range t.Partitions {
-			d.moves[t.Topic][p.Partition] = p
+			d.reassignments[t.Topic][p.Partition] = p
 		}
 	}
 	return d, nil
 }
 
-// print says all of a topic, or what the options ask for.
-func (d described) print(l *line, t kmsg.DescribeTopicPartitionsResponseTopic) {
+// printTopic prints a topic's summary line and partitions, subject to the filter flags.
+func (d topicDetails) printTopic(l *commandLine, t kmsg.DescribeTopicPartitionsResponseTopic) {
 	slices.SortFunc(t.Partitions, func(a, b kmsg.DescribeTopicPartitionsResponseTopicPartition) int {
 		return int(a.Partition - b.Partition)
 	})
 	minISR := 1
-	var own []string
+	var overrides []string
 	for _, c := range d.configs[*t.Topic] {
 		value := ""
 		if c.Value != nil {
@@ -157,41 +162,42 @@ func (d described) print(l *line, t kmsg.DescribeTopicPartitionsResponseTopic) {
 			minISR, _ = strconv.Atoi(value)
 		}
 		if c.Source != kmsg.ConfigSourceDefaultConfig {
-			own = append(own, c.Name+"="+value)
+			overrides = append(overrides, c.Name+"="+value)
 		}
 	}
-	filtered := l.count("under-replicated-partitions", "unavailable-partitions", "under-min-isr-partitions", "at-min-isr-partitions") > 0
-	if !filtered && (!l.has("topics-with-overrides") || len(own) > 0) {
+	filtered := l.countFlags("under-replicated-partitions", "unavailable-partitions", "under-min-isr-partitions", "at-min-isr-partitions") > 0
+	if !filtered && (!l.hasFlag("topics-with-overrides") || len(overrides) > 0) {
 		l.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
-			*t.Topic, uuid(t.TopicID), len(t.Partitions), d.replicas(*t.Topic, t.Partitions[0]), strings.Join(own, ","))
+			*t.Topic, formatUUID(t.TopicID), len(t.Partitions), d.replicationFactor(*t.Topic, t.Partitions[0]), strings.Join(overrides, ","))
 	}
-	if l.has("topics-with-overrides") {
+	if l.hasFlag("topics-with-overrides") {
 		return
 	}
 	for _, p := range t.Partitions {
 		if !filtered ||
-			l.has("under-replicated-partitions") && d.replicas(*t.Topic, p) > len(p.ISR) ||
-			l.has("unavailable-partitions") && !slices.Contains(d.live, p.LeaderID) ||
-			l.has("under-min-isr-partitions") && (p.LeaderID < 0 || len(p.ISR) < minISR) ||
-			l.has("at-min-isr-partitions") && len(p.ISR) == minISR {
+			l.hasFlag("under-replicated-partitions") && d.replicationFactor(*t.Topic, p) > len(p.ISR) ||
+			l.hasFlag("unavailable-partitions") && !slices.Contains(d.liveBrokers, p.LeaderID) ||
+			l.hasFlag("under-min-isr-partitions") && (p.LeaderID < 0 || len(p.ISR) < minISR) ||
+			l.hasFlag("at-min-isr-partitions") && len(p.ISR) == minISR {
 			d.printPartition(l, *t.Topic, p)
 		}
 	}
 }
 
-// replicas is the replication factor: while a partition moves, without the replicas that it is to get.
-func (d described) replicas(topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition) int {
-	return len(p.Replicas) - len(d.moves[topic][p.Partition].AddingReplicas)
+// replicationFactor returns the partition's replica count, excluding replicas that a reassignment
+// is adding.
+func (d topicDetails) replicationFactor(topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition) int {
+	return len(p.Replicas) - len(d.reassignments[topic][p.Partition].AddingReplicas)
 }
 
-func (d described) printPartition(l *line, topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition) {
+func (d topicDetails) printPartition(l *commandLine, topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition) {
 	leader := strconv.Itoa(int(p.LeaderID))
 	if p.LeaderID < 0 {
 		leader = "none"
 	}
-	l.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.Partition, leader, ids(p.Replicas, ","), ids(p.ISR, ","))
-	if move, ok := d.moves[topic][p.Partition]; ok {
-		l.printf("\tAdding Replicas: %s\tRemoving Replicas: %s", ids(move.AddingReplicas, ","), ids(move.RemovingReplicas, ","))
+	l.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.Partition, leader, joinIDs(p.Replicas, ","), joinIDs(p.ISR, ","))
+	if move, ok := d.reassignments[topic][p.Partition]; ok {
+		l.printf("\tAdding Replicas: %s\tRemoving Replicas: %s", joinIDs(move.AddingReplicas, ","), joinIDs(move.RemovingReplicas, ","))
 	}
-	l.printf("\tElr: %s\tLastKnownElr: %s\n", ids(p.EligibleLeaderReplicas, ","), ids(p.LastKnownELR, ","))
+	l.printf("\tElr: %s\tLastKnownElr: %s\n", joinIDs(p.EligibleLeaderReplicas, ","), joinIDs(p.LastKnownELR, ","))
 }

@@ -15,7 +15,8 @@ import (
 
 const metadataVersion = "metadata.version"
 
-// metadataVersions are the names of the levels of metadata.version from 7 on. The last is not in production yet.
+// metadataVersions returns the names of the metadata.version levels, starting at level 7. The last
+// one is not yet production-ready.
 func metadataVersions() []string {
 	return []string{
 		"3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1", "3.7-IV2", "3.7-IV3",
@@ -26,8 +27,9 @@ func metadataVersions() []string {
 
 const firstMetadataVersion = 7
 
-// metadataLevel is the level of a metadata version: 4.4-IV2, or 4.4 for the last one of a release.
-func metadataLevel(name string) (int16, bool) {
+// metadataVersionLevel returns the level of a metadata version such as 4.4-IV2. A release such as
+// 4.4 means its latest level.
+func metadataVersionLevel(name string) (int16, bool) {
 	level, ok := int16(0), false
 	for i, known := range metadataVersions() {
 		if release, _, _ := strings.Cut(known, "-"); known == name || release == name {
@@ -37,8 +39,9 @@ func metadataLevel(name string) (int16, bool) {
 	return level, ok
 }
 
-// metadataName is the name of a level, if it has one.
-func metadataName(level int16) (string, bool) {
+// metadataVersionName returns the name of a metadata.version level, or false if the level is
+// unknown.
+func metadataVersionName(level int16) (string, bool) {
 	i := int(level) - firstMetadataVersion
 	if i < 0 || i >= len(metadataVersions()) {
 		return "", false
@@ -46,9 +49,9 @@ func metadataName(level int16) (string, bool) {
 	return metadataVersions()[i], true
 }
 
-// featureLevels are the features beside metadata.version in Kafka's order. since is, for each level from 1 on, the metadata version from which it is the default.
-func featureLevels() []featureLevel {
-	return []featureLevel{
+// knownFeatures returns the features other than metadata.version, in Kafka's order.
+func knownFeatures() []featureSpec {
+	return []featureSpec{
 		{"kraft.version", []int16{21}, 0},
 		{"transaction.version", []int16{24, 24}, 0},
 		{"group.version", []int16{22}, 0},
@@ -58,15 +61,16 @@ func featureLevels() []featureLevel {
 	}
 }
 
-type featureLevel struct {
-	name  string
-	since []int16
-	needs int16 // the metadata version that its levels need, if any
+type featureSpec struct {
+	name string
+	// defaultSince[i] is the first metadata.version in which level i+1 is the default.
+	defaultSince       []int16
+	minMetadataVersion int16 // metadata.version required by nonzero levels, or 0
 }
 
-// byDefault is the level of a new cluster of a metadata version.
-func (f featureLevel) byDefault(metadata int16) (level int16) {
-	for i, since := range f.since {
+// defaultLevel returns the feature's level in a new cluster with the given metadata.version.
+func (f featureSpec) defaultLevel(metadata int16) (level int16) {
+	for i, since := range f.defaultSince {
 		if since <= metadata {
 			level = int16(i + 1)
 		}
@@ -74,54 +78,54 @@ func (f featureLevel) byDefault(metadata int16) (level int16) {
 	return level
 }
 
-// Features is kafka-features.
+// Features returns the kafka-features command.
 func Features() *cobra.Command {
 	change := func(f *pflag.FlagSet) {
-		f.String("metadata", "", "the old way to say --feature metadata.version=…, with a name like 4.0-IV3")
-		f.String("release-version", "", "all features as a new cluster of this release has them")
+		f.String("metadata", "", "deprecated: set metadata.version by name, such as 4.0-IV3")
+		f.String("release-version", "", "set all features to the defaults of this release")
 		f.StringArray("feature", nil, "feature=level")
-		f.Bool("dry-run", false, "ask only whether it can be done")
+		f.Bool("dry-run", false, "validate the change without applying it")
 	}
 	lower := func(f *pflag.FlagSet) {
 		change(f)
-		f.Bool("unsafe", false, "also where metadata are lost")
+		f.Bool("unsafe", false, "allow a downgrade that may lose metadata")
 	}
-	release := func(f *pflag.FlagSet) { f.String("release-version", "4.4-IV2", "the release") }
-	cmd := group("features", "This tool manages feature flags in Kafka.",
-		subcommand("describe", "Describes the current active feature flags.", func(f *pflag.FlagSet) {
-			f.Int("node-id", 0, "the node that is asked; any when it is not given")
+	release := func(f *pflag.FlagSet) { f.String("release-version", "4.4-IV2", "Kafka release or metadata version") }
+	cmd := newParentCommand("features", "This tool manages feature flags in Kafka.",
+		newSubcommand("describe", "Describes the current active feature flags.", func(f *pflag.FlagSet) {
+			f.Int("node-id", 0, "node to query (default: any node)")
 		}, describeFeatures),
-		subcommand("upgrade", "Upgrade one or more feature flags.", change, changeFeatures("upgrade")),
-		subcommand("downgrade", "Downgrade one or more feature flags.", lower, changeFeatures("downgrade")),
-		subcommand("disable", "Disable one or more feature flags. This is the same as downgrading the version to zero.", func(f *pflag.FlagSet) {
-			f.StringArray("feature", nil, "the feature")
-			f.Bool("unsafe", false, "also where metadata are lost")
-			f.Bool("dry-run", false, "ask only whether it can be done")
-		}, changeFeatures("disable")),
-		subcommand("version-mapping", "Print the features of a new cluster of a release", release, mapVersion),
-		subcommand("feature-dependencies", "Print what a level of a feature needs", func(f *pflag.FlagSet) {
+		newSubcommand("upgrade", "Upgrade one or more feature flags.", change, updateFeatures("upgrade")),
+		newSubcommand("downgrade", "Downgrade one or more feature flags.", lower, updateFeatures("downgrade")),
+		newSubcommand("disable", "Disable one or more feature flags. This is the same as downgrading the version to zero.", func(f *pflag.FlagSet) {
+			f.StringArray("feature", nil, "feature name")
+			f.Bool("unsafe", false, "allow a downgrade that may lose metadata")
+			f.Bool("dry-run", false, "validate the change without applying it")
+		}, updateFeatures("disable")),
+		newSubcommand("version-mapping", "Print the default feature levels of a release", release, printVersionMapping),
+		newSubcommand("feature-dependencies", "Print the dependencies of a feature level", func(f *pflag.FlagSet) {
 			f.StringArray("feature", nil, "feature=level")
-		}, featureDependencies, "feature"))
+		}, printFeatureDependencies, "feature"))
 	cmd.Annotations = map[string]string{"terse": "yes"}
 	return cmd
 }
 
-func describeFeatures(l *line, a *admin) error {
-	var to asker = a.Client
+func describeFeatures(l *commandLine, a *adminClient) error {
+	var target requestor = a.Client
 	switch {
-	case a.direct != nil:
-		to = a.direct
-	case l.has("node-id"):
-		to = a.Broker(l.number("node-id"))
+	case a.controller != nil:
+		target = a.controller
+	case l.hasFlag("node-id"):
+		target = a.Broker(l.intFlag("node-id"))
 	}
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "minikafka-tools", KafkaVersion
-	answer, err := to.Request(a.ctx, req)
+	rawResp, err := target.Request(a.ctx, req)
 	if err != nil {
-		return unreachable(err, req)
+		return requestError(err, req)
 	}
-	resp := answer.(*kmsg.ApiVersionsResponse)
-	if err := refusal(resp.ErrorCode, nil); err != nil {
+	resp := rawResp.(*kmsg.ApiVersionsResponse)
+	if err := errorForCode(resp.ErrorCode, nil); err != nil {
 		return err
 	}
 	final := map[string]int16{}
@@ -135,23 +139,23 @@ func describeFeatures(l *line, a *admin) error {
 	}
 	for _, f := range resp.SupportedFeatures {
 		l.printf("Feature: %-40s  SupportedMinVersion: %-15s  SupportedMaxVersion: %-15s  FinalizedVersionLevel: %-15s  Epoch: %s\n",
-			f.Name, levelText(f.Name, f.MinVersion), levelText(f.Name, f.MaxVersion), levelText(f.Name, final[f.Name]), epoch)
+			f.Name, formatFeatureLevel(f.Name, f.MinVersion), formatFeatureLevel(f.Name, f.MaxVersion), formatFeatureLevel(f.Name, final[f.Name]), epoch)
 	}
 	return nil
 }
 
-func levelText(feature string, level int16) string {
+func formatFeatureLevel(feature string, level int16) string {
 	if feature != metadataVersion {
 		return strconv.Itoa(int(level))
 	}
-	if name, ok := metadataName(level); ok {
+	if name, ok := metadataVersionName(level); ok {
 		return name
 	}
 	return fmt.Sprintf("UNKNOWN %d", level)
 }
 
-// nameAndLevel reads feature=level.
-func nameAndLevel(text string) (string, int16, error) {
+// parseFeatureLevel parses a feature=level argument.
+func parseFeatureLevel(text string) (string, int16, error) {
 	name, level, ok := strings.Cut(text, "=")
 	if !ok {
 		return "", 0, fmt.Errorf("Can't parse feature=level string %s: equals sign not found.", text)
@@ -163,51 +167,52 @@ func nameAndLevel(text string) (string, int16, error) {
 	return strings.TrimSpace(name), int16(n), nil
 }
 
-// metadataOption is the level that --metadata or --release-version names.
-func metadataOption(name string) (int16, error) {
-	level, ok := metadataLevel(name)
+// parseMetadataVersion returns the level for the value of --metadata or --release-version.
+func parseMetadataVersion(name string) (int16, error) {
+	level, ok := metadataVersionLevel(name)
 	if !ok {
 		return 0, fmt.Errorf("Unknown metadata.version '%s'. Supported metadata.version are: %s", name, strings.Join(metadataVersions(), ", "))
 	}
 	return level, nil
 }
 
-// wantedLevels are the levels that a line of upgrade, downgrade or disable asks for.
-func wantedLevels(l *line, verb string) (map[string]int16, error) {
+// requestedFeatureLevels returns the target level of each feature for the upgrade, downgrade or
+// disable subcommand.
+func requestedFeatureLevels(l *commandLine, verb string) (map[string]int16, error) {
 	levels := map[string]int16{}
-	if verb != "disable" && l.has("release-version") {
-		if l.count("metadata", "feature") > 0 {
+	if verb != "disable" && l.hasFlag("release-version") {
+		if l.countFlags("metadata", "feature") > 0 {
 			return nil, errors.New("Can not specify `release-version` with other feature flags.")
 		}
-		level, err := metadataOption(l.value("release-version"))
+		level, err := parseMetadataVersion(l.stringFlag("release-version"))
 		if err != nil {
 			return nil, err
 		}
 		levels[metadataVersion] = level
-		for _, f := range featureLevels() {
-			if level := f.byDefault(level); level > 0 || verb != "upgrade" {
+		for _, f := range knownFeatures() {
+			if level := f.defaultLevel(level); level > 0 || verb != "upgrade" {
 				levels[f.name] = level
 			}
 		}
 		return levels, nil
 	}
-	if verb != "disable" && l.has("metadata") {
+	if verb != "disable" && l.hasFlag("metadata") {
 		l.printf(" `metadata` flag is deprecated and may be removed in a future release.\n")
-		level, err := metadataOption(l.value("metadata"))
+		level, err := parseMetadataVersion(l.stringFlag("metadata"))
 		if err != nil {
 			return nil, err
 		}
 		levels[metadataVersion] = level
 	}
-	for _, text := range l.values("feature") {
+	for _, text := range l.stringsFlag("feature") {
 		name, level, err := text, int16(0), error(nil)
 		if verb != "disable" {
-			name, level, err = nameAndLevel(text)
+			name, level, err = parseFeatureLevel(text)
 		}
 		if err != nil {
 			return nil, err
 		}
-		if _, twice := levels[name]; twice {
+		if _, duplicate := levels[name]; duplicate {
 			return nil, fmt.Errorf("Feature %s was specified more than once.", name)
 		}
 		levels[name] = level
@@ -218,21 +223,21 @@ func wantedLevels(l *line, verb string) (map[string]int16, error) {
 	return levels, nil
 }
 
-// The ways to change a feature's level.
+// UpgradeType values of the UpdateFeatures request.
 const (
-	upgrade         = 1
-	safeDowngrade   = 2
-	unsafeDowngrade = 3
+	featureUpgrade         = 1
+	featureSafeDowngrade   = 2
+	featureUnsafeDowngrade = 3
 )
 
-func changeFeatures(verb string) func(*line, *admin) error {
-	return func(l *line, a *admin) error {
-		levels, err := wantedLevels(l, verb)
+func updateFeatures(verb string) func(*commandLine, *adminClient) error {
+	return func(l *commandLine, a *adminClient) error {
+		levels, err := requestedFeatureLevels(l, verb)
 		if err != nil {
 			return err
 		}
 		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.TimeoutMillis, req.ValidateOnly = 60000, l.has("dry-run")
+		req.TimeoutMillis, req.ValidateOnly = 60000, l.hasFlag("dry-run")
 		names := make([]string, 0, len(levels))
 		for name, level := range levels {
 			names = append(names, name)
@@ -240,30 +245,30 @@ func changeFeatures(verb string) func(*line, *admin) error {
 			update.Feature, update.MaxVersionLevel = name, level
 			switch {
 			case verb == "upgrade":
-				update.UpgradeType = upgrade
-			case l.has("unsafe"):
-				update.UpgradeType = unsafeDowngrade
+				update.UpgradeType = featureUpgrade
+			case l.hasFlag("unsafe"):
+				update.UpgradeType = featureUnsafeDowngrade
 			default:
-				update.UpgradeType = safeDowngrade
+				update.UpgradeType = featureSafeDowngrade
 			}
 			req.FeatureUpdates = append(req.FeatureUpdates, update)
 		}
 		slices.Sort(names)
-		resp, err := ask[*kmsg.UpdateFeaturesResponse](a, req)
+		resp, err := sendRequest[*kmsg.UpdateFeaturesResponse](a, req)
 		if err != nil {
 			return err
 		}
-		refused := map[string]error{} // by brokers before 4.0, which answer for each feature
+		featureErrs := map[string]error{} // Brokers before 4.0 return a separate error per feature.
 		for _, r := range resp.Results {
-			refused[r.Feature] = refusal(r.ErrorCode, r.ErrorMessage)
+			featureErrs[r.Feature] = errorForCode(r.ErrorCode, r.ErrorMessage)
 		}
 		failed := 0
 		for _, name := range names {
-			err := cmp.Or(refusal(resp.ErrorCode, resp.ErrorMessage), refused[name])
+			err := cmp.Or(errorForCode(resp.ErrorCode, resp.ErrorMessage), featureErrs[name])
 			if err != nil {
 				failed++
 			}
-			l.printf("%s\n", changed(verb, name, levels[name], l.has("dry-run"), err))
+			l.printf("%s\n", formatFeatureUpdate(verb, name, levels[name], l.hasFlag("dry-run"), err))
 		}
 		if failed > 0 {
 			return fmt.Errorf("%d out of %d operation(s) failed.", failed, len(levels))
@@ -272,65 +277,65 @@ func changeFeatures(verb string) func(*line, *admin) error {
 	}
 }
 
-// changed says what became of a feature.
-func changed(verb, name string, level int16, dryRun bool, err error) string {
-	what := fmt.Sprintf("%s %s to %d", verb, name, level)
+// formatFeatureUpdate returns the output line for the result of one feature update.
+func formatFeatureUpdate(verb, name string, level int16, dryRun bool, err error) string {
+	operation := fmt.Sprintf("%s %s to %d", verb, name, level)
 	done := fmt.Sprintf("%sd to %d.", verb, level)
 	if verb == "disable" {
-		what, done = "disable "+name, "disabled."
+		operation, done = "disable "+name, "disabled."
 	}
 	switch {
 	case err != nil && dryRun:
-		return fmt.Sprintf("Can not %s. %v", what, err)
+		return fmt.Sprintf("Can not %s. %v", operation, err)
 	case err != nil:
-		return fmt.Sprintf("Could not %s. %v", what, err)
+		return fmt.Sprintf("Could not %s. %v", operation, err)
 	case dryRun:
 		return name + " can be " + done
 	}
 	return name + " was " + done
 }
 
-func mapVersion(l *line, _ *admin) error {
-	release := l.value("release-version")
-	level, err := metadataOption(release)
+func printVersionMapping(l *commandLine, _ *adminClient) error {
+	release := l.stringFlag("release-version")
+	level, err := parseMetadataVersion(release)
 	if err != nil {
 		return err
 	}
 	l.printf("metadata.version=%d (%s)\n", level, release)
-	for _, f := range featureLevels() {
-		l.printf("%s=%d\n", f.name, f.byDefault(level))
+	for _, f := range knownFeatures() {
+		l.printf("%s=%d\n", f.name, f.defaultLevel(level))
 	}
 	return nil
 }
 
-func featureDependencies(l *line, _ *admin) error {
-	for _, text := range l.values("feature") {
-		name, level, err := nameAndLevel(text)
+func printFeatureDependencies(l *commandLine, _ *adminClient) error {
+	for _, text := range l.stringsFlag("feature") {
+		name, level, err := parseFeatureLevel(text)
 		if err != nil {
 			return err
 		}
 		if name == metadataVersion {
-			release, ok := metadataName(level)
+			release, ok := metadataVersionName(level)
 			if !ok {
 				return fmt.Errorf("Unknown metadata.version %d", level)
 			}
 			l.printf("%s=%d (%s) has no dependencies.\n", name, level, release)
 			continue
 		}
-		i := slices.IndexFunc(featureLevels(), func(f featureLevel) bool { return f.name == name })
+		i := slices.IndexFunc(knownFeatures(), func(f featureSpec) bool { return f.name == name })
 		if i < 0 {
 			return fmt.Errorf("Unknown feature: %s", name)
 		}
-		f := featureLevels()[i]
-		if level < 0 || int(level) > len(f.since) {
+		f := knownFeatures()[i]
+		if level < 0 || int(level) > len(f.defaultSince) {
 			return fmt.Errorf("No feature:%s with feature level %d", name, level)
 		}
-		if f.needs == 0 || level == 0 {
+		if f.minMetadataVersion == 0 || level == 0 {
 			l.printf("%s=%d has no dependencies.\n", name, level)
 			continue
 		}
-		release, _ := metadataName(f.needs)
-		l.printf("%s=%d requires:\n    %s=%d (%s)\n", name, level, metadataVersion, f.needs, release)
+		release, _ := metadataVersionName(f.minMetadataVersion)
+		l.printf("%s=%d requires:\n    %s=%d (%s)\n", name, level, metadataVersion, f.minMetadataVersion, release)
 	}
 	return nil
 }

@@ -7,48 +7,53 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Meter measures records: how many there are in what time, and how long each takes.
+// Meter accumulates record throughput and a latency histogram. It is not safe for concurrent use.
 type Meter struct {
 	Start          time.Time
 	Records, Bytes int64
 
-	total time.Duration
-	took  *hdrhistogram.Histogram // µs
+	totalLatency time.Duration
+	latencies    *hdrhistogram.Histogram // latency in microseconds
 }
 
-// NewMeter measures from now on.
+// NewMeter returns a Meter whose measurement interval starts now.
 func NewMeter() *Meter {
-	return &Meter{Start: time.Now(), took: hdrhistogram.New(1, longest.Microseconds(), 3)}
+	return &Meter{Start: time.Now(), latencies: hdrhistogram.New(1, maxTrackedLatency.Microseconds(), 3)}
 }
 
-// longest is what a Meter can tell; what takes longer counts as this.
-const longest = time.Hour
+// maxTrackedLatency is the upper bound of the histogram. Higher latencies are clamped to it.
+const maxTrackedLatency = time.Hour
 
-// Add counts a record and how long it took; 0: that is not known.
-func (m *Meter) Add(bytes int, took time.Duration) {
+// Add counts one record of the given size and latency. A latency of 0 means unknown and is not
+// recorded.
+func (m *Meter) Add(bytes int, latency time.Duration) {
 	m.Records++
 	m.Bytes += int64(bytes)
-	if took > 0 {
-		m.total += took
-		_ = m.took.RecordValue(min(took, longest).Microseconds()) // it knows all up to longest
+	if latency > 0 {
+		m.totalLatency += latency
+		// RecordValue cannot fail for a clamped value.
+		_ = m.latencies.RecordValue(min(latency, maxTrackedLatency).Microseconds())
 	}
 }
 
-// Rates are records and bytes in a second, until a moment.
+// Rates returns the average records and bytes per second between m.Start and until.
 func (m *Meter) Rates(until time.Time) (records, bytes float64) {
 	seconds := max(until.Sub(m.Start).Seconds(), 1e-3)
 	return float64(m.Records) / seconds, float64(m.Bytes) / seconds
 }
 
-// mean is how many milliseconds a record took.
-func (m *Meter) mean() float64 { return m.total.Seconds() * 1000 / float64(m.Records) }
-
-// Took is the time within which so many percent of the records were done. 100 gives that of the slowest.
-func (m *Meter) Took(percent float64) time.Duration {
-	return time.Duration(m.took.ValueAtPercentile(percent)) * time.Microsecond
+// meanLatencyMillis returns the mean record latency in milliseconds.
+func (m *Meter) meanLatencyMillis() float64 {
+	return m.totalLatency.Seconds() * 1000 / float64(m.Records)
 }
 
-// KeepPace waits where more records were sent since start than rate, in a second, allows. A rate of 0 or less is none.
+// LatencyPercentile returns the latency at a percentile from 0 to 100. 100 returns the maximum.
+func (m *Meter) Took(percent float64) time.Duration {
+	return time.Duration(m.latencies.ValueAtPercentile(percent)) * time.Microsecond
+}
+
+// ThrottleRate sleeps until sending sent records since start no longer exceeds rate records per
+// second, or until ctx is done. A rate of 0 or less means unlimited.
 func KeepPace(ctx context.Context, start time.Time, sent int64, rate float64) {
 	if rate <= 0 {
 		return

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// partitionFile is the JSON in which Kafka's tools take partitions.
+// partitionFile is the JSON input of kafka-delete-records and kafka-leader-election.
 type partitionFile struct {
 	Version    *int `json:"version"`
 	Partitions []struct {
@@ -25,7 +25,7 @@ type partitionFile struct {
 	} `json:"partitions"`
 }
 
-func readPartitions(file string) (partitionFile, error) {
+func readPartitionFile(file string) (partitionFile, error) {
 	var list partitionFile
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -35,7 +35,7 @@ func readPartitions(file string) (partitionFile, error) {
 		return list, fmt.Errorf("The input string is not a valid JSON\n%s: %w", file, err)
 	}
 	if list.Partitions == nil {
-		return list, fmt.Errorf("Missing partitions field\n%s is to be {\"partitions\":[{\"topic\":\"t\",\"partition\":0}],\"version\":1}", file)
+		return list, fmt.Errorf("Missing partitions field\n%s must have the form {\"partitions\":[{\"topic\":\"t\",\"partition\":0}],\"version\":1}", file)
 	}
 	if list.Version != nil && *list.Version != 1 {
 		return list, fmt.Errorf("Not supported version field value %d", *list.Version)
@@ -43,20 +43,20 @@ func readPartitions(file string) (partitionFile, error) {
 	return list, nil
 }
 
-// DeleteRecords is kafka-delete-records.
+// DeleteRecords returns the kafka-delete-records command.
 func DeleteRecords() *cobra.Command {
-	return command("delete-records", "This tool helps to delete records of the given partitions down to the specified offset.", func(f *pflag.FlagSet) {
-		connection(f)
-		f.String("offset-json-file", "", `the records before these offsets go: {"partitions":[{"topic":"t","partition":0,"offset":5}],"version":1}`)
-	}, func(l *line) error {
-		if err := l.need("bootstrap-server", "offset-json-file"); err != nil {
+	return newToolCommand("delete-records", "This tool helps to delete records of the given partitions down to the specified offset.", func(f *pflag.FlagSet) {
+		addConnectionFlags(f)
+		f.String("offset-json-file", "", `delete the records before these offsets: {"partitions":[{"topic":"t","partition":0,"offset":5}],"version":1}`)
+	}, func(l *commandLine) error {
+		if err := l.requireFlags("bootstrap-server", "offset-json-file"); err != nil {
 			return err
 		}
-		list, err := readPartitions(l.value("offset-json-file"))
+		list, err := readPartitionFile(l.stringFlag("offset-json-file"))
 		if err != nil {
 			return err
 		}
-		a, err := l.admin()
+		a, err := l.newAdminClient()
 		if err != nil {
 			return err
 		}
@@ -65,15 +65,15 @@ func DeleteRecords() *cobra.Command {
 	})
 }
 
-func deleteRecords(l *line, a *admin, list partitionFile) error {
+func deleteRecords(l *commandLine, a *adminClient, list partitionFile) error {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = 30000
-	var seen []partition
+	var seen []topicPartition
 	for _, p := range list.Partitions {
-		if at := (partition{p.Topic, p.Partition}); slices.Contains(seen, at) {
-			return fmt.Errorf("Offset json file contains duplicate topic partitions: %s", at)
+		if tp := (topicPartition{p.Topic, p.Partition}); slices.Contains(seen, tp) {
+			return fmt.Errorf("Offset json file contains duplicate topic partitions: %s", tp)
 		}
-		seen = append(seen, partition{p.Topic, p.Partition})
+		seen = append(seen, topicPartition{p.Topic, p.Partition})
 		rp := kmsg.NewDeleteRecordsRequestTopicPartition()
 		rp.Partition, rp.Offset = p.Partition, p.Offset
 		rt := kmsg.NewDeleteRecordsRequestTopic()
@@ -81,15 +81,15 @@ func deleteRecords(l *line, a *admin, list partitionFile) error {
 		req.Topics = append(req.Topics, rt)
 	}
 	l.printf("Executing records delete operation\n")
-	resp, err := ask[*kmsg.DeleteRecordsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DeleteRecordsResponse](a, req)
 	if err != nil {
 		return err
 	}
 	l.printf("Records delete operation completed:\n")
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if err := refusal(p.ErrorCode, nil); err != nil {
-				l.printf("partition: %s-%d\terror: %v\n", t.Topic, p.Partition, thrown(err))
+			if err := errorForCode(p.ErrorCode, nil); err != nil {
+				l.printf("partition: %s-%d\terror: %v\n", t.Topic, p.Partition, asJavaException(err))
 				continue
 			}
 			l.printf("partition: %s-%d\tlow_watermark: %d\n", t.Topic, p.Partition, p.LowWatermark)
@@ -98,53 +98,53 @@ func deleteRecords(l *line, a *admin, list partitionFile) error {
 	return nil
 }
 
-// LeaderElection is kafka-leader-election.
+// LeaderElection returns the kafka-leader-election command.
 func LeaderElection() *cobra.Command {
-	return command("leader-election", "This tool attempts to elect a new leader for a set of topic partitions. "+
+	return newToolCommand("leader-election", "This tool attempts to elect a new leader for a set of topic partitions. "+
 		"The type of elections supported are preferred replicas and unclean replicas.", func(f *pflag.FlagSet) {
-		connection(f)
-		f.String("admin.config", "", "the old name of --command-config")
-		f.String("election-type", "", "preferred, or unclean: also replicas that are not in sync, which loses records")
+		addConnectionFlags(f)
+		f.String("admin.config", "", "deprecated alias of --command-config")
+		f.String("election-type", "", "preferred, or unclean (may elect an out-of-sync replica and lose records)")
 		f.String("topic", "", "the topic of --partition")
-		f.Int("partition", 0, "the partition")
-		f.Bool("all-topic-partitions", false, "all partitions that need it")
+		f.Int("partition", 0, "partition ID")
+		f.Bool("all-topic-partitions", false, "all eligible partitions")
 		f.String("path-to-json-file", "", `{"partitions":[{"topic":"t","partition":0}]}`)
 	}, electLeaders)
 }
 
-func checkElection(l *line) error {
+func validateElectionFlags(l *commandLine) error {
 	var missing []string
 	for _, name := range []string{"bootstrap-server", "election-type"} {
-		if !l.has(name) {
+		if !l.hasFlag(name) {
 			missing = append(missing, name)
 		}
 	}
-	kind := strings.ToLower(l.value("election-type"))
+	kind := strings.ToLower(l.stringFlag("election-type"))
 	switch {
 	case len(missing) > 0:
 		return fmt.Errorf("Missing required option(s): %s", strings.Join(missing, ", "))
-	case l.count("topic", "all-topic-partitions", "path-to-json-file") != 1:
+	case l.countFlags("topic", "all-topic-partitions", "path-to-json-file") != 1:
 		return errors.New("One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
-	case l.has("topic") && !l.has("partition"):
+	case l.hasFlag("topic") && !l.hasFlag("partition"):
 		return errors.New("Missing required option(s): partition")
-	case !l.has("topic") && l.has("partition"):
+	case !l.hasFlag("topic") && l.hasFlag("partition"):
 		return errors.New("Option partition is only allowed if topic is used")
 	case kind != "preferred" && kind != "unclean":
-		return l.usage("Cannot parse argument '%s' of option election-type", l.value("election-type"))
+		return l.usageErrorf("Cannot parse argument '%s' of option election-type", l.stringFlag("election-type"))
 	}
-	return l.forbid("admin.config", "command-config")
+	return l.rejectConflicts("admin.config", "command-config")
 }
 
-func electLeaders(l *line) error {
-	if err := checkElection(l); err != nil {
+func electLeaders(l *commandLine) error {
+	if err := validateElectionFlags(l); err != nil {
 		return err
 	}
-	if l.has("admin.config") {
+	if l.hasFlag("admin.config") {
 		l.printf("Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 	}
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.TimeoutMillis = 30000
-	kind := strings.ToUpper(l.value("election-type"))
+	kind := strings.ToUpper(l.stringFlag("election-type"))
 	if kind == "UNCLEAN" {
 		req.ElectionType = 1
 	}
@@ -153,11 +153,11 @@ func electLeaders(l *line) error {
 		rt.Topic, rt.Partitions = topic, []int32{id}
 		req.Topics = append(req.Topics, rt)
 	}
-	if l.has("topic") {
-		add(l.value("topic"), int32(l.number("partition")))
+	if l.hasFlag("topic") {
+		add(l.stringFlag("topic"), int32(l.intFlag("partition")))
 	}
-	if l.has("path-to-json-file") {
-		list, err := readPartitions(l.value("path-to-json-file"))
+	if l.hasFlag("path-to-json-file") {
+		list, err := readPartitionFile(l.stringFlag("path-to-json-file"))
 		if err != nil {
 			return err
 		}
@@ -165,33 +165,33 @@ func electLeaders(l *line) error {
 			add(p.Topic, p.Partition)
 		}
 	}
-	a, err := l.connect(l.value("command-config")+l.value("admin.config"), l.value("bootstrap-server"))
+	a, err := l.connect(l.stringFlag("command-config")+l.stringFlag("admin.config"), l.stringFlag("bootstrap-server"))
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	resp, err := ask[*kmsg.ElectLeadersResponse](a, req)
+	resp, err := sendRequest[*kmsg.ElectLeadersResponse](a, req)
 	if err != nil {
 		return err
 	}
-	if err := refusal(resp.ErrorCode, nil); err != nil {
-		return thrown(err)
+	if err := errorForCode(resp.ErrorCode, nil); err != nil {
+		return asJavaException(err)
 	}
-	return printElection(l, kind, resp)
+	return printElectionResults(l, kind, resp)
 }
 
-func printElection(l *line, kind string, resp *kmsg.ElectLeadersResponse) error {
+func printElectionResults(l *commandLine, kind string, resp *kmsg.ElectLeadersResponse) error {
 	var elected, already, failed []string
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			name := partition{t.Topic, p.Partition}.String()
-			switch err := refusal(p.ErrorCode, p.ErrorMessage); {
+			name := topicPartition{t.Topic, p.Partition}.String()
+			switch err := errorForCode(p.ErrorCode, p.ErrorMessage); {
 			case err == nil:
 				elected = append(elected, name)
 			case p.ErrorCode == kerr.ElectionNotNeeded.Code:
 				already = append(already, name)
 			default:
-				failed = append(failed, fmt.Sprintf("Error completing leader election (%s) for partition: %s: %v\n", kind, name, thrown(err)))
+				failed = append(failed, fmt.Sprintf("Error completing leader election (%s) for partition: %s: %v\n", kind, name, asJavaException(err)))
 			}
 		}
 	}
@@ -208,41 +208,42 @@ func printElection(l *line, kind string, resp *kmsg.ElectLeadersResponse) error 
 	return nil
 }
 
-// LogDirs is kafka-log-dirs.
+// LogDirs returns the kafka-log-dirs command.
 func LogDirs() *cobra.Command {
-	return command("log-dirs", "This tool helps to query log directory usage on the specified brokers.", func(f *pflag.FlagSet) {
-		connection(f)
+	return newToolCommand("log-dirs", "This tool helps to query log directory usage on the specified brokers.", func(f *pflag.FlagSet) {
+		addConnectionFlags(f)
 		f.Bool("describe", false, "print the directories as JSON")
-		f.String("topic-list", "", "topics, with commas between; all when there are none")
-		f.String("broker-list", "", "brokers, with commas between; all when there are none")
-	}, asks(describeLogDirs, "bootstrap-server", "describe"))
+		f.String("topic-list", "", "comma-separated topics (default: all)")
+		f.String("broker-list", "", "comma-separated broker IDs (default: all)")
+	}, withAdminClient(describeLogDirs, "bootstrap-server", "describe"))
 }
 
-func fields(list string) []string {
+func splitCommaList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
-// logDir and replica are in the order of Kafka's JSON.
-type logDir struct {
-	Partitions []replica `json:"partitions"`
-	Error      *string   `json:"error"`
-	LogDir     string    `json:"logDir"`
+// logDirInfo is a log directory in the kafka-log-dirs output. Its fields and those of replicaInfo
+// are in the order of Kafka's JSON.
+type logDirInfo struct {
+	Partitions []replicaInfo `json:"partitions"`
+	Error      *string       `json:"error"`
+	LogDir     string        `json:"logDir"`
 }
 
-type replica struct {
+type replicaInfo struct {
 	Partition string `json:"partition"`
 	Size      int64  `json:"size"`
 	OffsetLag int64  `json:"offsetLag"`
 	IsFuture  bool   `json:"isFuture"`
 }
 
-type brokerDirs struct {
-	Broker  int32    `json:"broker"`
-	LogDirs []logDir `json:"logDirs"`
+type brokerLogDirs struct {
+	Broker  int32        `json:"broker"`
+	LogDirs []logDirInfo `json:"logDirs"`
 }
 
-func describeLogDirs(l *line, a *admin) error {
-	cluster, err := a.cluster(false)
+func describeLogDirs(l *commandLine, a *adminClient) error {
+	cluster, err := a.describeCluster(false)
 	if err != nil {
 		return err
 	}
@@ -250,7 +251,7 @@ func describeLogDirs(l *line, a *admin) error {
 	for _, b := range cluster.Brokers {
 		live = append(live, strconv.Itoa(int(b.NodeID)))
 	}
-	brokers := fields(l.value("broker-list"))
+	brokers := splitCommaList(l.stringFlag("broker-list"))
 	for _, id := range brokers {
 		if !slices.Contains(live, id) {
 			absent = append(absent, id)
@@ -264,17 +265,17 @@ func describeLogDirs(l *line, a *admin) error {
 	}
 	l.printf("Querying brokers for log directories information\n")
 	var all struct {
-		Brokers []brokerDirs `json:"brokers"`
-		Version int          `json:"version"`
+		Brokers []brokerLogDirs `json:"brokers"`
+		Version int             `json:"version"`
 	}
 	all.Version = 1
 	for _, text := range brokers {
 		id, _ := strconv.ParseInt(text, 10, 32)
 		resp, err := a.Broker(int(id)).Request(a.ctx, kmsg.NewPtrDescribeLogDirsRequest())
 		if err != nil {
-			return fmt.Errorf("broker %d: %w", id, err)
+			return fmt.Errorf("failed to describe log directories of broker %d: %w", id, err)
 		}
-		all.Brokers = append(all.Brokers, brokerDirs{int32(id), logDirs(resp.(*kmsg.DescribeLogDirsResponse), fields(l.value("topic-list")))})
+		all.Brokers = append(all.Brokers, brokerLogDirs{int32(id), logDirsFromResponse(resp.(*kmsg.DescribeLogDirsResponse), splitCommaList(l.stringFlag("topic-list")))})
 	}
 	l.printf("Received log directory information from brokers %s\n", strings.Join(brokers, ","))
 	text, err := json.Marshal(all)
@@ -282,18 +283,18 @@ func describeLogDirs(l *line, a *admin) error {
 	return err
 }
 
-func logDirs(resp *kmsg.DescribeLogDirsResponse, topics []string) []logDir {
-	list := []logDir{}
+func logDirsFromResponse(resp *kmsg.DescribeLogDirsResponse, topics []string) []logDirInfo {
+	list := []logDirInfo{}
 	for _, d := range resp.Dirs {
-		dir := logDir{LogDir: d.Dir, Partitions: []replica{}}
-		if err := refusal(d.ErrorCode, nil); err != nil {
-			class, _, _ := strings.Cut(thrown(err).Error(), ": ")
+		dir := logDirInfo{LogDir: d.Dir, Partitions: []replicaInfo{}}
+		if err := errorForCode(d.ErrorCode, nil); err != nil {
+			class, _, _ := strings.Cut(asJavaException(err).Error(), ": ")
 			dir.Error = &class
 		}
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
 				if len(topics) == 0 || slices.Contains(topics, t.Topic) {
-					dir.Partitions = append(dir.Partitions, replica{partition{t.Topic, p.Partition}.String(), p.Size, p.OffsetLag, p.IsFuture})
+					dir.Partitions = append(dir.Partitions, replicaInfo{topicPartition{t.Topic, p.Partition}.String(), p.Size, p.OffsetLag, p.IsFuture})
 				}
 			}
 		}

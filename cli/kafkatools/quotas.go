@@ -15,18 +15,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// quotaType is what the protocol calls a kind of entities.
-func quotaType(kind string) string {
+// quotaEntityType converts an --entity-type value to the protocol's quota entity type.
+func quotaEntityType(kind string) string {
 	return map[string]string{"users": "user", "clients": "client-id", "ips": "ip"}[kind]
 }
 
-// quotas are those of just these entities.
-func (a *admin) quotas(entities []entity) ([]kmsg.DescribeClientQuotasResponseEntry, error) {
+// describeClientQuotas returns the quotas that match exactly the given entities.
+func (a *adminClient) describeClientQuotas(entities []configEntity) ([]kmsg.DescribeClientQuotasResponseEntry, error) {
 	req := kmsg.NewPtrDescribeClientQuotasRequest()
 	req.Strict = true
 	for _, e := range entities {
 		c := kmsg.NewDescribeClientQuotasRequestComponent()
-		c.EntityType = quotaType(e.kind)
+		c.EntityType = quotaEntityType(e.kind)
 		switch {
 		case e.all:
 			c.MatchType = kmsg.QuotasMatchTypeAny
@@ -37,44 +37,44 @@ func (a *admin) quotas(entities []entity) ([]kmsg.DescribeClientQuotasResponseEn
 		}
 		req.Components = append(req.Components, c)
 	}
-	resp, err := ask[*kmsg.DescribeClientQuotasResponse](a, req)
+	resp, err := sendRequest[*kmsg.DescribeClientQuotasResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
-	return resp.Entries, refusal(resp.ErrorCode, resp.ErrorMessage)
+	return resp.Entries, errorForCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
-func describeQuotas(l *line, a *admin, entities []entity) error {
-	entries, err := a.quotas(entities)
+func describeQuotas(l *commandLine, a *adminClient, entities []configEntity) error {
+	entries, err := a.describeClientQuotas(entities)
 	if err != nil {
 		return err
 	}
 	for _, entry := range entries {
-		var whose, what []string
+		var entityLabels, quotaValues []string
 		for _, kind := range []string{"user", "client-id", "ip"} {
 			for _, e := range entry.Entity {
-				called := strings.Replace(kind, "user", "user-principal", 1)
+				label := strings.Replace(kind, "user", "user-principal", 1)
 				switch {
 				case e.Type != kind:
 				case e.Name == nil:
-					whose = append(whose, "the default "+called)
+					entityLabels = append(entityLabels, "the default "+label)
 				default:
-					whose = append(whose, fmt.Sprintf("%s '%s'", called, *e.Name))
+					entityLabels = append(entityLabels, fmt.Sprintf("%s '%s'", label, *e.Name))
 				}
 			}
 		}
 		for _, v := range entry.Values {
-			what = append(what, v.Key+"="+javaFloat(v.Value, 64))
+			quotaValues = append(quotaValues, v.Key+"="+formatJavaFloat(v.Value, 64))
 		}
-		l.printf("Quota configs for %s are %s\n", strings.Join(whose, ", "), strings.Join(what, ", "))
+		l.printf("Quota configs for %s are %s\n", strings.Join(entityLabels, ", "), strings.Join(quotaValues, ", "))
 	}
-	if slices.ContainsFunc(entities, func(e entity) bool { return e.kind != "users" || e.name == "" && !e.all }) {
+	if slices.ContainsFunc(entities, func(e configEntity) bool { return e.kind != "users" || e.name == "" && !e.all }) {
 		return nil
 	}
 	return describeScram(l, a, entities[0])
 }
 
-func describeScram(l *line, a *admin, user entity) error {
+func describeScram(l *commandLine, a *adminClient, user configEntity) error {
 	var names []string
 	if !user.all {
 		names = append(names, user.name)
@@ -85,7 +85,7 @@ func describeScram(l *line, a *admin, user entity) error {
 	}
 	for _, u := range users.Sorted() {
 		if errors.Is(u.Err, kerr.ResourceNotFound) {
-			continue // a user with quotas alone
+			continue // The user has no SCRAM credentials.
 		}
 		if u.Err != nil {
 			l.printf("Error retrieving SCRAM credential configs for user-principal '%s': ResourceNotFoundException: %s\n", u.User, u.ErrMessage)
@@ -100,39 +100,40 @@ func describeScram(l *line, a *admin, user entity) error {
 	return nil
 }
 
-// configsOf are the configs that each kind of entities may have, and what Kafka's tool calls them.
-var configsOf = map[string]struct { //nolint:gochecknoglobals // a table
-	called string
-	names  []string
+// quotaConfigsByEntityType lists the valid configs of each quota entity type, with their label in
+// Kafka's error messages.
+var quotaConfigsByEntityType = map[string]struct { //nolint:gochecknoglobals // read-only lookup table
+	label string
+	names []string
 }{
 	"ips":     {"connection quota", []string{"connection_creation_rate"}},
-	"clients": {"quota", clientQuotas},
-	"users":   {"quota and SCRAM credential", append([]string{"SCRAM-SHA-256", "SCRAM-SHA-512"}, clientQuotas...)},
+	"clients": {"quota", clientQuotaNames},
+	"users":   {"quota and SCRAM credential", append([]string{"SCRAM-SHA-256", "SCRAM-SHA-512"}, clientQuotaNames...)},
 }
 
-var clientQuotas = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"} //nolint:gochecknoglobals // a table
+var clientQuotaNames = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"} //nolint:gochecknoglobals // read-only lookup table
 
-// checkQuotaNames refuses configs that entities of this kind cannot have.
-func checkQuotaNames(kind, done string, names []string) error {
-	known := configsOf[kind]
+// validateQuotaNames returns an error if a config name is invalid for the entity type.
+func validateQuotaNames(kind, verb string, names []string) error {
+	known := quotaConfigsByEntityType[kind]
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(known.names, name) })
 	if len(unknown) == 0 {
 		return nil
 	}
 	if kind == "ips" {
-		done = "added" // so says Kafka's tool of both
+		verb = "added" // For IPs, Kafka's message says "added" even for deletions.
 	}
-	return fmt.Errorf("Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s", known.called, done, kind, strings.Join(unknown, ","))
+	return fmt.Errorf("Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s", known.label, verb, kind, strings.Join(unknown, ","))
 }
 
-func alterQuotas(l *line, a *admin, entities []entity, set Properties) error {
-	remove := l.toDelete()
+func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set Properties) error {
+	remove := l.configsToDelete()
 	kind := entities[0].kind
 	if len(entities) == 2 {
 		kind = "clients"
 	}
 	added := slices.Sorted(maps.Keys(set))
-	if err := cmp.Or(checkQuotaNames(kind, "added", added), checkQuotaNames(kind, "deleted", remove)); err != nil {
+	if err := cmp.Or(validateQuotaNames(kind, "added", added), validateQuotaNames(kind, "deleted", remove)); err != nil {
 		return err
 	}
 	scram := func(name string) bool { return strings.HasPrefix(name, "SCRAM") }
@@ -143,13 +144,13 @@ func alterQuotas(l *line, a *admin, entities []entity, set Properties) error {
 		if err := alterScram(a, entities[0].name, set, remove); err != nil {
 			return err
 		}
-		l.completed(entities[0])
+		l.printConfigUpdated(entities[0])
 		return nil
 	}
 	entry := kmsg.NewAlterClientQuotasRequestEntry()
 	for _, e := range entities {
 		re := kmsg.NewAlterClientQuotasRequestEntryEntity()
-		re.Type = quotaType(e.kind)
+		re.Type = quotaEntityType(e.kind)
 		if e.name != "" {
 			re.Name = &e.name
 		}
@@ -167,19 +168,20 @@ func alterQuotas(l *line, a *admin, entities []entity, set Properties) error {
 	}
 	req := kmsg.NewPtrAlterClientQuotasRequest()
 	req.Entries = append(req.Entries, entry)
-	resp, err := ask[*kmsg.AlterClientQuotasResponse](a, req)
+	resp, err := sendRequest[*kmsg.AlterClientQuotasResponse](a, req)
 	if err != nil {
 		return err
 	}
-	err = firstRefusal(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) (int16, *string) { return e.ErrorCode, e.ErrorMessage })
+	err = firstAPIError(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) (int16, *string) { return e.ErrorCode, e.ErrorMessage })
 	if err == nil {
-		l.completed(entities[0])
+		l.printConfigUpdated(entities[0])
 	}
 	return err
 }
 
-// alterScram reads SCRAM-SHA-256=[iterations=8192,password=secret].
-func alterScram(a *admin, user string, set Properties, remove []string) error {
+// alterScram sets or deletes a user's SCRAM credentials. Values have the form
+// iterations=8192,password=secret.
+func alterScram(a *adminClient, user string, set Properties, remove []string) error {
 	mechanisms := map[string]kadm.ScramMechanism{"SCRAM-SHA-256": kadm.ScramSha256, "SCRAM-SHA-512": kadm.ScramSha512}
 	var deletions []kadm.DeleteSCRAM
 	var additions []kadm.UpsertSCRAM

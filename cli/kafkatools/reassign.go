@@ -15,34 +15,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ReassignPartitions is kafka-reassign-partitions.
+// ReassignPartitions returns the kafka-reassign-partitions command.
 func ReassignPartitions() *cobra.Command {
-	return command("reassign-partitions", "This tool helps to move topic partitions between replicas.", func(f *pflag.FlagSet) {
-		connection(f)
-		f.String("bootstrap-controller", "", "the controllers to connect to instead, for --list and --cancel")
-		f.Bool("verify", false, "say how far the moves of --reassignment-json-file are; when all are done, take the throttles away")
-		f.Bool("generate", false, "propose an assignment, and do nothing")
-		f.Bool("execute", false, "start the moves of --reassignment-json-file")
-		f.Bool("cancel", false, "undo what has begun of them")
-		f.Bool("list", false, "list the partitions that are moving")
-		f.String("reassignment-json-file", "", `{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/data"]}],"version":1}; log_dirs may be left out`)
+	return newToolCommand("reassign-partitions", "This tool helps to move topic partitions between replicas.", func(f *pflag.FlagSet) {
+		addConnectionFlags(f)
+		f.String("bootstrap-controller", "", "controllers to connect to instead of brokers, for --list and --cancel")
+		f.Bool("verify", false, "show the status of the reassignment in --reassignment-json-file, and clear the throttles once it is complete")
+		f.Bool("generate", false, "propose an assignment without executing it")
+		f.Bool("execute", false, "start the reassignment in --reassignment-json-file")
+		f.Bool("cancel", false, "cancel the ongoing reassignment in --reassignment-json-file")
+		f.Bool("list", false, "list ongoing partition reassignments")
+		f.String("reassignment-json-file", "", `{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/data"]}],"version":1}; log_dirs is optional`)
 		f.String("topics-to-move-json-file", "", `{"topics":[{"topic":"t"}],"version":1}`)
-		f.String("broker-list", "", "the brokers that --generate spreads the topics over: 1,2,3")
-		f.Bool("disable-rack-aware", false, "--generate does not look at racks")
-		f.Int64("throttle", -1, "bytes a second that brokers send and take for moves, at least 1000")
-		f.Int64("replica-alter-log-dirs-throttle", -1, "bytes a second for moves between the directories of a broker")
-		f.Int64("timeout", 10000, "how long to wait until moves between directories begin, in ms")
-		f.Bool("additional", false, "--execute beside moves that are under way, or change their throttle")
-		f.Bool("preserve-throttles", false, "leave throttles as they are")
-		f.Bool("disallow-replication-factor-change", false, "refuse another number of replicas")
-	}, reassign)
+		f.String("broker-list", "", "target brokers for --generate, such as 1,2,3")
+		f.Bool("disable-rack-aware", false, "ignore racks in --generate")
+		f.Int64("throttle", -1, "inter-broker replication throttle in bytes per second, at least 1000")
+		f.Int64("replica-alter-log-dirs-throttle", -1, "throttle for moves between log directories, in bytes per second")
+		f.Int64("timeout", 10000, "milliseconds to wait for log directory moves to start")
+		f.Bool("additional", false, "allow --execute while other reassignments are in progress, or change their throttle")
+		f.Bool("preserve-throttles", false, "do not clear the throttles")
+		f.Bool("disallow-replication-factor-change", false, "reject a reassignment that changes the replication factor")
+	}, runReassignPartitions)
 }
 
-// reassignAction is what the tool does, with the options that it must and may have.
+// reassignAction is one action of kafka-reassign-partitions, with its required and optional flags.
 type reassignAction struct {
-	name      string
-	run       func(*line, *admin) error
-	need, may []string
+	name               string
+	run                func(*commandLine, *adminClient) error
+	required, optional []string
 }
 
 func reassignActions() []reassignAction {
@@ -56,290 +56,293 @@ func reassignActions() []reassignAction {
 	}
 }
 
-func (l *line) reassignAction() (reassignAction, error) {
+func (l *commandLine) parseReassignAction() (reassignAction, error) {
 	var names []string
 	var chosen []reassignAction
 	for _, action := range reassignActions() {
 		names = append(names, "--"+action.name)
-		if l.has(action.name) {
+		if l.hasFlag(action.name) {
 			chosen = append(chosen, action)
 		}
 	}
 	switch {
 	case len(chosen) != 1:
-		return reassignAction{}, l.usage("Command must include exactly one action: %s", strings.Join(names, ", "))
-	case l.count("bootstrap-server", "bootstrap-controller") == 2:
-		return reassignAction{}, l.usage("Please don't specify both --bootstrap-server and --bootstrap-controller")
-	case l.count("bootstrap-server", "bootstrap-controller") == 0:
-		return reassignAction{}, l.usage("Please specify either --bootstrap-server or --bootstrap-controller")
+		return reassignAction{}, l.usageErrorf("Command must include exactly one action: %s", strings.Join(names, ", "))
+	case l.countFlags("bootstrap-server", "bootstrap-controller") == 2:
+		return reassignAction{}, l.usageErrorf("Please don't specify both --bootstrap-server and --bootstrap-controller")
+	case l.countFlags("bootstrap-server", "bootstrap-controller") == 0:
+		return reassignAction{}, l.usageErrorf("Please specify either --bootstrap-server or --bootstrap-controller")
 	}
 	action := chosen[0]
-	if err := l.need(action.need...); err != nil {
+	if err := l.requireFlags(action.required...); err != nil {
 		return action, err
 	}
-	allowed := slices.Concat(action.need, action.may, []string{action.name, "bootstrap-server", "command-config"})
-	var wrong error
+	allowed := slices.Concat(action.required, action.optional, []string{action.name, "bootstrap-server", "command-config"})
+	var usageErr error
 	l.flags.Visit(func(f *pflag.Flag) {
-		if wrong == nil && !slices.Contains(allowed, f.Name) {
-			wrong = l.usage("Option \"[%s]\" can't be used with action \"[%s]\"", f.Name, action.name)
+		if usageErr == nil && !slices.Contains(allowed, f.Name) {
+			usageErr = l.usageErrorf("Option \"[%s]\" can't be used with action \"[%s]\"", f.Name, action.name)
 		}
 	})
-	return action, wrong
+	return action, usageErr
 }
 
-func reassign(l *line) error {
-	action, err := l.reassignAction()
+func runReassignPartitions(l *commandLine) error {
+	action, err := l.parseReassignAction()
 	if err != nil {
 		return err
 	}
-	a, err := l.adminOf(l.value("command-config"))
+	a, err := l.connectBrokerOrController(l.stringFlag("command-config"))
 	if err != nil {
-		return l.said(err)
+		return l.reportReassignError(err)
 	}
 	defer a.close()
-	return l.said(action.run(l, a))
+	return l.reportReassignError(action.run(l, a))
 }
 
-// said prints an error on the output: this tool has no other place for it.
-func (l *line) said(err error) error {
+// reportReassignError prints a non-nil err to stdout, as Kafka's tool does, and returns
+// errAlreadyReported.
+func (l *commandLine) reportReassignError(err error) error {
 	if err == nil {
 		return nil
 	}
-	if r := new(refused); errors.As(err, &r) {
-		err = fmt.Errorf("Error: %w", thrown(err))
+	if r := new(apiError); errors.As(err, &r) {
+		err = fmt.Errorf("Error: %w", asJavaException(err))
 	}
 	l.printf("%v\n", err)
-	return errSaid
+	return errAlreadyReported
 }
 
-// failed is an error that Kafka's tool prints with a stack trace.
-func failed(format string, args ...any) error { return fmt.Errorf("Error: "+format, args...) }
+// reassignErrorf returns an error with the "Error: " prefix that Kafka's tool uses for errors it
+// prints with a stack trace.
+func reassignErrorf(format string, args ...any) error { return fmt.Errorf("Error: "+format, args...) }
 
-// moving are the partitions whose replicas change, as the controller has them; nil asks for all.
-func (a *admin) moving(of []partition) (map[partition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error) {
+// ongoingReassignments returns the reassignments in progress for the given partitions, or for all
+// partitions if nil.
+func (a *adminClient) ongoingReassignments(partitions []topicPartition) (map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
-	for _, p := range of {
+	for _, p := range partitions {
 		topic := kmsg.NewListPartitionReassignmentsRequestTopic()
 		topic.Topic, topic.Partitions = p.topic, []int32{p.id}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := ask[*kmsg.ListPartitionReassignmentsResponse](a, req)
+	resp, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](a, req)
 	if err != nil {
 		return nil, err
 	}
-	found := map[partition]kmsg.ListPartitionReassignmentsResponseTopicPartition{}
+	found := map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			found[partition{t.Topic, p.Partition}] = p
+			found[topicPartition{t.Topic, p.Partition}] = p
 		}
 	}
-	return found, refusal(resp.ErrorCode, resp.ErrorMessage)
+	return found, errorForCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
-func listReassignments(l *line, a *admin) error {
-	moving, err := a.moving(nil)
+func listReassignments(l *commandLine, a *adminClient) error {
+	ongoing, err := a.ongoingReassignments(nil)
 	if err != nil {
 		return err
 	}
-	if len(moving) == 0 {
+	if len(ongoing) == 0 {
 		l.printf("No partition reassignments found.\n")
 		return nil
 	}
 	l.printf("Current partition reassignments:\n")
-	for _, p := range sortedPartitions(moving) {
-		m := moving[p]
-		l.printf("%s: replicas: %s.", p, ids(m.Replicas, ","))
+	for _, p := range sortedPartitions(ongoing) {
+		m := ongoing[p]
+		l.printf("%s: replicas: %s.", p, joinIDs(m.Replicas, ","))
 		if len(m.AddingReplicas) > 0 {
-			l.printf(" adding: %s.", ids(m.AddingReplicas, ","))
+			l.printf(" adding: %s.", joinIDs(m.AddingReplicas, ","))
 		}
 		if len(m.RemovingReplicas) > 0 {
-			l.printf(" removing: %s.", ids(m.RemovingReplicas, ","))
+			l.printf(" removing: %s.", joinIDs(m.RemovingReplicas, ","))
 		}
 		l.printf("\n")
 	}
 	return nil
 }
 
-func sortedPartitions[V any](of map[partition]V) []partition {
-	return slices.SortedFunc(maps.Keys(of), func(a, b partition) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id)) })
+func sortedPartitions[V any](partitions map[topicPartition]V) []topicPartition {
+	return slices.SortedFunc(maps.Keys(partitions), func(a, b topicPartition) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id)) })
 }
 
-func names(of []partition) string {
-	text := make([]string, len(of))
-	for i, p := range of {
+func formatPartitions(partitions []topicPartition) string {
+	text := make([]string, len(partitions))
+	for i, p := range partitions {
 		text[i] = p.String()
 	}
 	return strings.Join(text, ",")
 }
 
-func plural(n int) string {
+func pluralSuffix(n int) string {
 	if n == 1 {
 		return ""
 	}
 	return "s"
 }
 
-func executeReassignment(l *line, a *admin) error {
-	plan, err := readReassignment(l.value("reassignment-json-file"))
+func executeReassignment(l *commandLine, a *adminClient) error {
+	plan, err := readReassignment(l.stringFlag("reassignment-json-file"))
 	if err != nil {
 		return err
 	}
-	if err := plan.check(); err != nil {
+	if err := plan.validate(); err != nil {
 		return err
 	}
-	moving, err := a.moving(nil)
+	ongoing, err := a.ongoingReassignments(nil)
 	if err != nil {
 		return err
 	}
-	if len(moving) > 0 && !l.has("additional") {
+	if len(ongoing) > 0 && !l.hasFlag("additional") {
 		return errors.New("Cannot execute because there is an existing partition assignment.  Use --additional to override this and " +
 			"create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle " +
 			"by resubmitting the current reassignment.")
 	}
-	now, err := a.placed(plan)
+	current, err := a.currentAssignment(plan)
 	if err != nil {
 		return err
 	}
-	text, err := a.reassignmentJSON(now)
+	text, err := a.reassignmentJSON(current)
 	if err != nil {
 		return err
 	}
 	l.printf("Current partition replica assignment\n\n%s\n\nSave this to use as the --reassignment-json-file option during rollback\n", text)
-	if err := throttle(l, a, plan, now, moving); err != nil {
+	if err := applyThrottles(l, a, plan, current, ongoing); err != nil {
 		return err
 	}
-	wanted := plan.replicas()
-	if refused, err := a.alterReassignments(wanted, !l.has("disallow-replication-factor-change")); err != nil || refused != "" {
-		return cmp.Or(err, fmt.Errorf("Error reassigning partition(s):\n%s", refused))
+	targets := plan.replicas()
+	if failures, err := a.alterReassignments(targets, !l.hasFlag("disallow-replication-factor-change")); err != nil || failures != "" {
+		return cmp.Or(err, fmt.Errorf("Error reassigning partition(s):\n%s", failures))
 	}
-	l.printf("Successfully started partition reassignment%s for %s\n", plural(len(wanted)), names(sortedPartitions(wanted)))
-	return l.moveDirs(a, plan.dirs())
+	l.printf("Successfully started partition reassignment%s for %s\n", pluralSuffix(len(targets)), formatPartitions(sortedPartitions(targets)))
+	return l.startLogDirMoves(a, plan.targetLogDirs())
 }
 
-// alterReassignments asks for other replicas, or with none to leave them as they were. refused has a line for each partition
-// that cannot have them.
-func (a *admin) alterReassignments(wanted map[partition][]int32, anyFactor bool) (refused string, err error) {
+// alterReassignments sets the target replicas of partitions; nil replicas cancel a reassignment.
+// failures has one line per rejected partition.
+func (a *adminClient) alterReassignments(targets map[topicPartition][]int32, allowFactorChange bool) (failures string, err error) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.TimeoutMillis, req.AllowReplicationFactorChange = 60000, anyFactor
-	for _, p := range sortedPartitions(wanted) {
-		topic, asked := kmsg.NewAlterPartitionAssignmentsRequestTopic(), kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-		asked.Partition, asked.Replicas = p.id, wanted[p]
-		topic.Topic, topic.Partitions = p.topic, append(topic.Partitions, asked)
+	req.TimeoutMillis, req.AllowReplicationFactorChange = 60000, allowFactorChange
+	for _, p := range sortedPartitions(targets) {
+		topic, entry := kmsg.NewAlterPartitionAssignmentsRequestTopic(), kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+		entry.Partition, entry.Replicas = p.id, targets[p]
+		topic.Topic, topic.Partitions = p.topic, append(topic.Partitions, entry)
 		if last := len(req.Topics) - 1; last >= 0 && req.Topics[last].Topic == p.topic {
-			req.Topics[last].Partitions = append(req.Topics[last].Partitions, asked)
+			req.Topics[last].Partitions = append(req.Topics[last].Partitions, entry)
 			continue
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := ask[*kmsg.AlterPartitionAssignmentsResponse](a, req)
+	resp, err := sendRequest[*kmsg.AlterPartitionAssignmentsResponse](a, req)
 	if err != nil {
 		return "", err
 	}
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return "", err
 	}
 	var lines []string
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if err := refusal(p.ErrorCode, p.ErrorMessage); err != nil {
-				lines = append(lines, fmt.Sprintf("%s: %v", partition{t.Topic, p.Partition}, err))
+			if err := errorForCode(p.ErrorCode, p.ErrorMessage); err != nil {
+				lines = append(lines, fmt.Sprintf("%s: %v", topicPartition{t.Topic, p.Partition}, err))
 			}
 		}
 	}
 	return strings.Join(lines, "\n"), nil
 }
 
-func verifyReassignment(l *line, a *admin) error {
-	plan, err := readReassignment(l.value("reassignment-json-file"))
+func verifyReassignment(l *commandLine, a *adminClient) error {
+	plan, err := readReassignment(l.stringFlag("reassignment-json-file"))
 	if err != nil {
 		return err
 	}
-	moving, err := a.moving(nil)
+	ongoing, err := a.ongoingReassignments(nil)
 	if err != nil {
 		return err
 	}
 	l.printf("Status of partition reassignment:\n")
-	wanted := plan.replicas()
-	now, err := a.replicas()
+	targets := plan.replicas()
+	current, err := a.replicasByPartition()
 	if err != nil {
 		return err
 	}
-	for _, p := range sortedPartitions(wanted) {
-		if _, active := moving[p]; active {
+	for _, p := range sortedPartitions(targets) {
+		if _, active := ongoing[p]; active {
 			l.printf("Reassignment of partition %s is still in progress.\n", p)
-		} else if slices.Equal(now[p], wanted[p]) {
+		} else if slices.Equal(current[p], targets[p]) {
 			l.printf("Reassignment of partition %s is completed.\n", p)
 		} else {
-			l.printf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n", p, ids(now[p], ","), ids(wanted[p], ","))
+			l.printf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n", p, joinIDs(current[p], ","), joinIDs(targets[p], ","))
 		}
 	}
-	text, busy, err := a.dirStates(plan.dirs())
+	text, inProgress, err := a.logDirMoveStatus(plan.targetLogDirs())
 	if err != nil {
 		return err
 	}
 	l.printf("%s\n", text)
-	if len(moving) > 0 || busy || l.has("preserve-throttles") {
+	if len(ongoing) > 0 || inProgress || l.hasFlag("preserve-throttles") {
 		return nil
 	}
 	return clearThrottles(l, a, plan)
 }
 
-func cancelReassignment(l *line, a *admin) error {
-	plan, err := readReassignment(l.value("reassignment-json-file"))
+func cancelReassignment(l *commandLine, a *adminClient) error {
+	plan, err := readReassignment(l.stringFlag("reassignment-json-file"))
 	if err != nil {
 		return err
 	}
-	moving, err := a.moving(sortedPartitions(plan.replicas()))
+	ongoing, err := a.ongoingReassignments(sortedPartitions(plan.replicas()))
 	if err != nil {
 		return err
 	}
-	none := map[partition][]int32{}
-	for p, m := range moving {
+	cancellations := map[topicPartition][]int32{}
+	for p, m := range ongoing {
 		if len(m.AddingReplicas)+len(m.RemovingReplicas) > 0 {
-			none[p] = nil
+			cancellations[p] = nil
 		}
 	}
-	if len(none) == 0 {
+	if len(cancellations) == 0 {
 		l.printf("None of the specified partition reassignments are active.\n")
 	} else {
-		if refused, err := a.alterReassignments(none, true); err != nil || refused != "" {
-			return cmp.Or(err, fmt.Errorf("Error cancelling partition reassignment%s for:\n%s", plural(strings.Count(refused, "\n")+1), refused))
+		if failures, err := a.alterReassignments(cancellations, true); err != nil || failures != "" {
+			return cmp.Or(err, fmt.Errorf("Error cancelling partition reassignment%s for:\n%s", pluralSuffix(strings.Count(failures, "\n")+1), failures))
 		}
-		l.printf("Successfully cancelled partition reassignment%s for: %s\n", plural(len(none)), names(sortedPartitions(none)))
+		l.printf("Successfully cancelled partition reassignment%s for: %s\n", pluralSuffix(len(cancellations)), formatPartitions(sortedPartitions(cancellations)))
 	}
-	back, err := a.dirsBefore(plan.dirs())
+	sourceDirs, err := a.logDirMoveSources(plan.targetLogDirs())
 	if err != nil {
 		return err
 	}
-	if len(back) == 0 {
+	if len(sourceDirs) == 0 {
 		l.printf("None of the specified partition moves are active.")
-	} else if err := l.moveDirs(a, back); err != nil {
+	} else if err := l.startLogDirMoves(a, sourceDirs); err != nil {
 		return err
 	}
-	if l.has("preserve-throttles") {
+	if l.hasFlag("preserve-throttles") {
 		return nil
 	}
 	return clearThrottles(l, a, plan)
 }
 
-// moveDirs has replicas move to other directories of their brokers. One that is only just coming to its broker is asked for
-// again until the time of --timeout is over.
-func (l *line) moveDirs(a *admin, to map[replicaOf]string) error {
-	most, _ := l.flags.GetInt64("timeout")
-	for until := time.Now().Add(time.Duration(most) * time.Millisecond); len(to) > 0; {
-		for _, r := range sortedReplicas(to) {
-			err := a.moveDir(r, to[r])
-			if refused := new(refused); errors.As(err, &refused) && refused.code == kerr.ReplicaNotAvailable.Code {
+// startLogDirMoves moves replicas to other log directories on their brokers. It retries replicas
+// that do not exist on the broker yet until --timeout expires.
+func (l *commandLine) startLogDirMoves(a *adminClient, targetDirs map[partitionReplica]string) error {
+	timeoutMillis, _ := l.flags.GetInt64("timeout")
+	for deadline := time.Now().Add(time.Duration(timeoutMillis) * time.Millisecond); len(targetDirs) > 0; {
+		for _, r := range sortedReplicas(targetDirs) {
+			err := a.alterReplicaLogDir(r, targetDirs[r])
+			if apiErr := new(apiError); errors.As(err, &apiErr) && apiErr.code == kerr.ReplicaNotAvailable.Code {
 				continue
 			}
 			if err != nil {
-				return failed("Failed to alter dir for %s: %v", r, thrown(err))
+				return reassignErrorf("Failed to alter dir for %s: %v", r, asJavaException(err))
 			}
-			l.printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", to[r], r.topic, r.id, r.broker)
-			delete(to, r)
+			l.printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", targetDirs[r], r.topic, r.id, r.broker)
+			delete(targetDirs, r)
 		}
-		if len(to) > 0 && (time.Now().After(until) || !pause(a.ctx)) {
-			return fmt.Errorf("Timed out before log directory move%s could be started for: %s", plural(len(to)), replicaNames(sortedReplicas(to)))
+		if len(targetDirs) > 0 && (time.Now().After(deadline) || !waitBackoff(a.ctx)) {
+			return fmt.Errorf("Timed out before log directory move%s could be started for: %s", pluralSuffix(len(targetDirs)), formatReplicas(sortedReplicas(targetDirs)))
 		}
 	}
 	return nil

@@ -10,32 +10,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// dirState is in which directories a replica is. future is where it is being copied to.
-type dirState struct{ current, future string }
+// replicaDirState holds a replica's current log directory and, during a move, its future log
+// directory.
+type replicaDirState struct{ current, future string }
 
-// dirsOf asks the brokers of some replicas for their directories.
-func (a *admin) dirsOf(replicas map[replicaOf]string) (map[replicaOf]dirState, error) {
-	states, asked := map[replicaOf]dirState{}, map[int32]bool{}
+// describeReplicaDirs returns the log directories of the replicas on the brokers that host the
+// given replicas.
+func (a *adminClient) describeReplicaDirs(replicas map[partitionReplica]string) (map[partitionReplica]replicaDirState, error) {
+	states, queried := map[partitionReplica]replicaDirState{}, map[int32]bool{}
 	for r := range replicas {
-		if asked[r.broker] {
+		if queried[r.broker] {
 			continue
 		}
-		asked[r.broker] = true
+		queried[r.broker] = true
 		resp, err := a.Broker(int(r.broker)).Request(a.ctx, kmsg.NewPtrDescribeLogDirsRequest())
 		if err != nil {
-			return nil, failed("broker %d does not say where its replicas are: %w", r.broker, err)
+			return nil, reassignErrorf("failed to describe log directories of broker %d: %w", r.broker, err)
 		}
 		for _, dir := range resp.(*kmsg.DescribeLogDirsResponse).Dirs {
 			for _, t := range dir.Topics {
 				for _, p := range t.Partitions {
-					at := replicaOf{partition{t.Topic, p.Partition}, r.broker}
-					state := states[at]
+					key := partitionReplica{topicPartition{t.Topic, p.Partition}, r.broker}
+					state := states[key]
 					if p.IsFuture {
 						state.future = dir.Dir
 					} else {
 						state.current = dir.Dir
 					}
-					states[at] = state
+					states[key] = state
 				}
 			}
 		}
@@ -43,38 +45,39 @@ func (a *admin) dirsOf(replicas map[replicaOf]string) (map[replicaOf]dirState, e
 	return states, nil
 }
 
-// dirStates says how far replicas are that were to move to other directories. busy: one still moves.
-func (a *admin) dirStates(wanted map[replicaOf]string) (text string, busy bool, err error) {
-	states, err := a.dirsOf(wanted)
+// logDirMoveStatus returns one status line per requested log directory move, and whether any move
+// is still in progress.
+func (a *adminClient) logDirMoveStatus(targets map[partitionReplica]string) (text string, inProgress bool, err error) {
+	states, err := a.describeReplicaDirs(targets)
 	if err != nil {
 		return "", false, err
 	}
 	var lines []string
-	for _, r := range sortedReplicas(wanted) {
-		state, to := states[r], wanted[r]
-		busy = busy || state.future != ""
-		say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	for _, r := range sortedReplicas(targets) {
+		state, to := states[r], targets[r]
+		inProgress = inProgress || state.future != ""
+		addLine := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 		switch {
 		case state.current == "":
-			say("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.", r.partition, r.broker)
+			addLine("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.", r.topicPartition, r.broker)
 		case state.future == to:
-			say("Reassignment of replica %s is still in progress.", r)
+			addLine("Reassignment of replica %s is still in progress.", r)
 		case state.future != "":
-			say("Partition %s on broker %d is being moved to log dir %s instead of %s.", r.partition, r.broker, state.future, to)
+			addLine("Partition %s on broker %d is being moved to log dir %s instead of %s.", r.topicPartition, r.broker, state.future, to)
 		case state.current == to:
-			say("Reassignment of replica %s completed successfully.", r)
+			addLine("Reassignment of replica %s completed successfully.", r)
 		default:
-			say("Partition %s on broker %d is not being moved from log dir %s to %s.", r.partition, r.broker, state.current, to)
+			addLine("Partition %s on broker %d is not being moved from log dir %s to %s.", r.topicPartition, r.broker, state.current, to)
 		}
 	}
-	return strings.Join(lines, "\n"), busy, nil
+	return strings.Join(lines, "\n"), inProgress, nil
 }
 
-// dirsBefore are the directories from which the replicas move at the moment.
-func (a *admin) dirsBefore(wanted map[replicaOf]string) (map[replicaOf]string, error) {
-	states, err := a.dirsOf(wanted)
-	before := map[replicaOf]string{}
-	for r := range wanted {
+// logDirMoveSources returns the current log directory of each given replica that is being moved.
+func (a *adminClient) logDirMoveSources(targets map[partitionReplica]string) (map[partitionReplica]string, error) {
+	states, err := a.describeReplicaDirs(targets)
+	before := map[partitionReplica]string{}
+	for r := range targets {
 		if states[r].future != "" {
 			before[r] = states[r].current
 		}
@@ -82,7 +85,7 @@ func (a *admin) dirsBefore(wanted map[replicaOf]string) (map[replicaOf]string, e
 	return before, err
 }
 
-func (a *admin) moveDir(r replicaOf, to string) error {
+func (a *adminClient) alterReplicaLogDir(r partitionReplica, to string) error {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 	topic := kmsg.AlterReplicaLogDirsRequestDirTopic{Topic: r.topic, Partitions: []int32{r.id}}
 	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: to, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{topic}}}
@@ -92,7 +95,7 @@ func (a *admin) moveDir(r replicaOf, to string) error {
 	}
 	for _, t := range resp.(*kmsg.AlterReplicaLogDirsResponse).Topics {
 		for _, p := range t.Partitions {
-			if err := refusal(p.ErrorCode, nil); err != nil {
+			if err := errorForCode(p.ErrorCode, nil); err != nil {
 				return err
 			}
 		}
@@ -101,60 +104,62 @@ func (a *admin) moveDir(r replicaOf, to string) error {
 }
 
 const (
-	leaderRate, followerRate         = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
-	dirsRate                         = "replica.alter.log.dirs.io.max.bytes.per.second"
-	leaderReplicas, followerReplicas = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+	leaderThrottleRateConfig, followerThrottleRateConfig           = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
+	logDirThrottleRateConfig                                       = "replica.alter.log.dirs.io.max.bytes.per.second"
+	leaderThrottledReplicasConfig, followerThrottledReplicasConfig = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
 )
 
-// throttle limits what the moves of a plan may take, by configurations of topics and brokers.
-func throttle(l *line, a *admin, plan, now *reassignment, moving map[partition]kmsg.ListPartitionReassignmentsResponseTopicPartition) error {
-	between, _ := l.flags.GetInt64("throttle")
-	within, _ := l.flags.GetInt64("replica-alter-log-dirs-throttle")
-	if between < 0 && within < 0 {
+// applyThrottles sets the topic and broker configs that throttle the plan's replication and log
+// directory moves.
+func applyThrottles(l *commandLine, a *adminClient, plan, current *reassignmentPlan, ongoing map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition) error {
+	interBrokerRate, _ := l.flags.GetInt64("throttle")
+	logDirRate, _ := l.flags.GetInt64("replica-alter-log-dirs-throttle")
+	if interBrokerRate < 0 && logDirRate < 0 {
 		return nil
 	}
 	l.printf("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.\n")
-	if between >= 0 {
-		if err := a.throttleMoves(plan, now, moving, strconv.FormatInt(between, 10)); err != nil {
+	if interBrokerRate >= 0 {
+		if err := a.setReplicationThrottle(plan, current, ongoing, strconv.FormatInt(interBrokerRate, 10)); err != nil {
 			return err
 		}
-		l.printf("The inter-broker throttle limit was set to %d B/s\n", between)
+		l.printf("The inter-broker throttle limit was set to %d B/s\n", interBrokerRate)
 	}
-	if within >= 0 {
-		var changes []change
-		limit := strconv.FormatInt(within, 10)
-		for r := range plan.dirs() {
-			changes = append(changes, change{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(r.broker)), dirsRate, &limit})
+	if logDirRate >= 0 {
+		var changes []configChange
+		limit := strconv.FormatInt(logDirRate, 10)
+		for r := range plan.targetLogDirs() {
+			changes = append(changes, configChange{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(r.broker)), logDirThrottleRateConfig, &limit})
 		}
-		if err := a.change(changes); err != nil {
+		if err := a.applyConfigChanges(changes); err != nil {
 			return err
 		}
-		l.printf("The replica-alter-dir throttle limit was set to %d B/s\n", within)
+		l.printf("The replica-alter-dir throttle limit was set to %d B/s\n", logDirRate)
 	}
 	return nil
 }
 
-// throttleMoves names who sends and who takes: the replicas that a partition has, and those that it gets.
-func (a *admin) throttleMoves(plan, now *reassignment, moving map[partition]kmsg.ListPartitionReassignmentsResponseTopicPartition, rate string) error {
-	from, to := map[partition][]int32{}, map[partition][]int32{}
-	for p, m := range moving {
+// setReplicationThrottle applies the leader throttle to each partition's existing replicas and the
+// follower throttle to the replicas being added.
+func (a *adminClient) setReplicationThrottle(plan, current *reassignmentPlan, ongoing map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, rate string) error {
+	from, to := map[topicPartition][]int32{}, map[topicPartition][]int32{}
+	for p, m := range ongoing {
 		from[p] = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.AddingReplicas, id) })
 		to[p] = m.AddingReplicas
 	}
-	for _, p := range now.Partitions {
-		if from[p.name()] == nil {
-			from[p.name()] = p.Replicas
+	for _, p := range current.Partitions {
+		if from[p.topicPartition()] == nil {
+			from[p.topicPartition()] = p.Replicas
 		}
 	}
 	for _, p := range plan.Partitions {
-		to[p.name()] = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(from[p.name()], id) })
+		to[p.topicPartition()] = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(from[p.topicPartition()], id) })
 	}
 	brokers := map[int32]bool{}
-	var changes []change
+	var changes []configChange
 	for _, side := range []struct {
 		name string
-		of   map[partition][]int32
-	}{{leaderReplicas, from}, {followerReplicas, to}} {
+		of   map[topicPartition][]int32
+	}{{leaderThrottledReplicasConfig, from}, {followerThrottledReplicasConfig, to}} {
 		byTopic := map[string][]string{}
 		for p, replicas := range side.of {
 			byTopic[p.topic] = slices.Grow(byTopic[p.topic], len(replicas))
@@ -165,21 +170,22 @@ func (a *admin) throttleMoves(plan, now *reassignment, moving map[partition]kmsg
 		}
 		for topic, replicas := range byTopic {
 			slices.Sort(replicas)
-			list := strings.Join(replicas, ",") // "" where none is added
-			changes = append(changes, change{kmsg.ConfigResourceTypeTopic, topic, side.name, &list})
+			list := strings.Join(replicas, ",") // empty if the topic gains no replicas
+			changes = append(changes, configChange{kmsg.ConfigResourceTypeTopic, topic, side.name, &list})
 		}
 	}
 	for id := range brokers {
-		for _, name := range []string{leaderRate, followerRate} {
-			changes = append(changes, change{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), name, &rate})
+		for _, name := range []string{leaderThrottleRateConfig, followerThrottleRateConfig} {
+			changes = append(changes, configChange{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), name, &rate})
 		}
 	}
-	return a.change(changes)
+	return a.applyConfigChanges(changes)
 }
 
-// clearThrottles takes all throttles of moves away, as nobody knows which brokers had one.
-func clearThrottles(l *line, a *admin, plan *reassignment) error {
-	cluster, err := a.cluster(false)
+// clearThrottles removes the throttles from the plan's topics and from all brokers, because the
+// plan does not record the source brokers.
+func clearThrottles(l *commandLine, a *adminClient, plan *reassignmentPlan) error {
+	cluster, err := a.describeCluster(false)
 	if err != nil {
 		return err
 	}
@@ -193,58 +199,58 @@ func clearThrottles(l *line, a *admin, plan *reassignment) error {
 			brokers[id] = true
 		}
 	}
-	var changes []change
+	var changes []configChange
 	all := slices.Sorted(maps.Keys(brokers))
 	for _, id := range all {
-		for _, name := range []string{leaderRate, followerRate, dirsRate} {
-			changes = append(changes, change{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), name, nil})
+		for _, name := range []string{leaderThrottleRateConfig, followerThrottleRateConfig, logDirThrottleRateConfig} {
+			changes = append(changes, configChange{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), name, nil})
 		}
 	}
-	l.printf("Clearing broker-level throttles on broker%s %s\n", plural(len(all)), ids(all, ","))
-	if err := a.change(changes); err != nil {
+	l.printf("Clearing broker-level throttles on broker%s %s\n", pluralSuffix(len(all)), joinIDs(all, ","))
+	if err := a.applyConfigChanges(changes); err != nil {
 		return err
 	}
 	named := slices.Sorted(maps.Keys(topics))
 	changes = nil
 	for _, topic := range named {
-		for _, name := range []string{leaderReplicas, followerReplicas} {
-			changes = append(changes, change{kmsg.ConfigResourceTypeTopic, topic, name, nil})
+		for _, name := range []string{leaderThrottledReplicasConfig, followerThrottledReplicasConfig} {
+			changes = append(changes, configChange{kmsg.ConfigResourceTypeTopic, topic, name, nil})
 		}
 	}
-	l.printf("Clearing topic-level throttles on topic%s %s\n", plural(len(named)), strings.Join(named, ","))
-	return a.change(changes)
+	l.printf("Clearing topic-level throttles on topic%s %s\n", pluralSuffix(len(named)), strings.Join(named, ","))
+	return a.applyConfigChanges(changes)
 }
 
-// change is a configuration that is set, or deleted.
-type change struct {
-	kind  kmsg.ConfigResourceType
-	of    string
-	name  string
-	value *string // nil: deleted
+// configChange sets or deletes one config of a topic or broker.
+type configChange struct {
+	kind         kmsg.ConfigResourceType
+	resourceName string
+	name         string
+	value        *string // nil deletes the config
 }
 
-func (a *admin) change(list []change) error {
+func (a *adminClient) applyConfigChanges(list []configChange) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	places := map[[2]string]int{}
+	indexByResource := map[[2]string]int{}
 	for _, c := range list {
 		config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 		config.Name, config.Op = c.name, kmsg.IncrementalAlterConfigOpDelete
 		if c.value != nil {
 			config.Op, config.Value = kmsg.IncrementalAlterConfigOpSet, c.value
 		}
-		key := [2]string{c.kind.String(), c.of}
-		at, ok := places[key]
+		key := [2]string{c.kind.String(), c.resourceName}
+		i, ok := indexByResource[key]
 		if !ok {
-			at = len(req.Resources)
-			places[key] = at
+			i = len(req.Resources)
+			indexByResource[key] = i
 			resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-			resource.ResourceType, resource.ResourceName = c.kind, c.of
+			resource.ResourceType, resource.ResourceName = c.kind, c.resourceName
 			req.Resources = append(req.Resources, resource)
 		}
-		req.Resources[at].Configs = append(req.Resources[at].Configs, config)
+		req.Resources[i].Configs = append(req.Resources[i].Configs, config)
 	}
 	if len(req.Resources) == 0 {
 		return nil
 	}
-	return a.alter(req)
+	return a.incrementalAlterConfigs(req)
 }

@@ -15,269 +15,275 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// anyDir stands for the directory that the broker chooses.
-const anyDir = "any"
+// anyLogDir is the log_dirs value that lets the broker choose the directory.
+const anyLogDir = "any"
 
-// assigned is where a partition is, or is to be; in the order of Kafka's JSON.
-type assigned struct {
+// partitionAssignment is a partition's current or target replica placement. The field order matches
+// Kafka's JSON.
+type partitionAssignment struct {
 	Topic     string   `json:"topic"`
 	Partition int32    `json:"partition"`
 	Replicas  []int32  `json:"replicas"`
 	LogDirs   []string `json:"log_dirs"`
 }
 
-func (p assigned) name() partition { return partition{p.Topic, p.Partition} }
-
-// reassignment is a file of --reassignment-json-file.
-type reassignment struct {
-	Version    int        `json:"version"`
-	Partitions []assigned `json:"partitions"`
+func (p partitionAssignment) topicPartition() topicPartition {
+	return topicPartition{p.Topic, p.Partition}
 }
 
-// replicaOf is a partition's replica on a broker.
-type replicaOf struct {
-	partition
+// reassignmentPlan is the content of --reassignment-json-file.
+type reassignmentPlan struct {
+	Version    int                   `json:"version"`
+	Partitions []partitionAssignment `json:"partitions"`
+}
+
+// partitionReplica identifies a partition's replica on one broker.
+type partitionReplica struct {
+	topicPartition
 	broker int32
 }
 
-func (r replicaOf) String() string { return fmt.Sprintf("%s-%d", r.partition, r.broker) }
+func (r partitionReplica) String() string { return fmt.Sprintf("%s-%d", r.topicPartition, r.broker) }
 
-func sortedReplicas(of map[replicaOf]string) []replicaOf {
-	return slices.SortedFunc(maps.Keys(of), func(a, b replicaOf) int {
+func sortedReplicas(replicas map[partitionReplica]string) []partitionReplica {
+	return slices.SortedFunc(maps.Keys(replicas), func(a, b partitionReplica) int {
 		return cmp.Or(cmp.Compare(a.broker, b.broker), cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id))
 	})
 }
 
-func replicaNames(of []replicaOf) string {
-	text := make([]string, len(of))
-	for i, r := range of {
+func formatReplicas(replicas []partitionReplica) string {
+	text := make([]string, len(replicas))
+	for i, r := range replicas {
 		text[i] = r.String()
 	}
 	return strings.Join(text, ",")
 }
 
-// readJSON reads a file of version 1 into a struct whose version is 1 where the file has none.
-func readJSON(file string, into any, version *int) error {
+// readVersionedJSON decodes a JSON file and requires its version field, which defaults to 1, to be
+// 1. version must point into the destination struct.
+func readVersionedJSON(file string, into any, version *int) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
 	*version = 1
 	if err := json.Unmarshal(text, into); err != nil {
-		return failed("The input string is not a valid JSON\n%s: %w", file, err)
+		return reassignErrorf("The input string is not a valid JSON\n%s: %w", file, err)
 	}
 	if *version != 1 {
-		return failed("Not supported version field value %d", *version)
+		return reassignErrorf("Not supported version field value %d", *version)
 	}
 	return nil
 }
 
-func readReassignment(file string) (*reassignment, error) {
-	plan := &reassignment{}
-	if err := readJSON(file, plan, &plan.Version); err != nil {
+func readReassignment(file string) (*reassignmentPlan, error) {
+	plan := &reassignmentPlan{}
+	if err := readVersionedJSON(file, plan, &plan.Version); err != nil {
 		return nil, err
 	}
 	for _, p := range plan.Partitions {
 		if p.LogDirs != nil && len(p.LogDirs) != len(p.Replicas) {
-			return nil, failed("Size of replicas list [%s] is different from size of log dirs list [%s] for partition %s",
-				ids(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.name())
+			return nil, reassignErrorf("Size of replicas list [%s] is different from size of log dirs list [%s] for partition %s",
+				joinIDs(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.topicPartition())
 		}
 	}
 	return plan, nil
 }
 
-// check is what --execute wants of a plan.
-func (plan *reassignment) check() error {
-	seen := map[partition]bool{}
+// validate rejects empty plans, empty replica lists, and duplicate partitions or replicas.
+func (plan *reassignmentPlan) validate() error {
+	seen := map[topicPartition]bool{}
 	for _, p := range plan.Partitions {
-		twice := map[int32]bool{}
+		duplicates := map[int32]bool{}
 		for i, id := range p.Replicas {
-			twice[id] = twice[id] || slices.Contains(p.Replicas[:i], id)
+			duplicates[id] = duplicates[id] || slices.Contains(p.Replicas[:i], id)
 		}
-		maps.DeleteFunc(twice, func(_ int32, is bool) bool { return !is })
+		maps.DeleteFunc(duplicates, func(_ int32, is bool) bool { return !is })
 		switch {
 		case len(p.Replicas) == 0:
-			return failed("Partition replica list cannot be empty")
-		case seen[p.name()]:
-			return failed("Partition reassignment contains duplicate topic partitions: %s", p.name())
-		case len(twice) > 0:
-			return failed("Partition replica lists may not contain duplicate entries: %s contains multiple entries for %s",
-				p.name(), ids(slices.Sorted(maps.Keys(twice)), ","))
+			return reassignErrorf("Partition replica list cannot be empty")
+		case seen[p.topicPartition()]:
+			return reassignErrorf("Partition reassignment contains duplicate topic partitions: %s", p.topicPartition())
+		case len(duplicates) > 0:
+			return reassignErrorf("Partition replica lists may not contain duplicate entries: %s contains multiple entries for %s",
+				p.topicPartition(), joinIDs(slices.Sorted(maps.Keys(duplicates)), ","))
 		}
-		seen[p.name()] = true
+		seen[p.topicPartition()] = true
 	}
 	if len(seen) == 0 {
-		return failed("Partition reassignment list cannot be empty")
+		return reassignErrorf("Partition reassignment list cannot be empty")
 	}
 	return nil
 }
 
-func (plan *reassignment) replicas() map[partition][]int32 {
-	all := map[partition][]int32{}
+func (plan *reassignmentPlan) replicas() map[topicPartition][]int32 {
+	all := map[topicPartition][]int32{}
 	for _, p := range plan.Partitions {
-		all[p.name()] = p.Replicas
+		all[p.topicPartition()] = p.Replicas
 	}
 	return all
 }
 
-// dirs are the directories that the plan names.
-func (plan *reassignment) dirs() map[replicaOf]string {
-	all := map[replicaOf]string{}
+// targetLogDirs returns the log directory of each replica for which the plan specifies one.
+func (plan *reassignmentPlan) targetLogDirs() map[partitionReplica]string {
+	all := map[partitionReplica]string{}
 	for _, p := range plan.Partitions {
 		for i, dir := range p.LogDirs {
-			if dir != anyDir {
-				all[replicaOf{p.name(), p.Replicas[i]}] = dir
+			if dir != anyLogDir {
+				all[partitionReplica{p.topicPartition(), p.Replicas[i]}] = dir
 			}
 		}
 	}
 	return all
 }
 
-// placed are the plan's partitions with the replicas that they have now.
-func (a *admin) placed(plan *reassignment) (*reassignment, error) {
-	cluster, err := a.cluster(false)
+// currentAssignment returns the current replicas of the plan's partitions. It fails if a partition
+// or target broker does not exist.
+func (a *adminClient) currentAssignment(plan *reassignmentPlan) (*reassignmentPlan, error) {
+	cluster, err := a.describeCluster(false)
 	if err != nil {
 		return nil, err
 	}
-	now := &reassignment{Version: 1}
+	current := &reassignmentPlan{Version: 1}
 	for _, p := range plan.Partitions {
 		for _, id := range p.Replicas {
 			if !slices.ContainsFunc(cluster.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id }) {
-				return nil, failed("Unknown broker id %d", id)
+				return nil, reassignErrorf("Unknown broker id %d", id)
 			}
 		}
 	}
-	replicas, err := a.replicas()
+	replicas, err := a.replicasByPartition()
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range plan.Partitions {
-		if replicas[p.name()] == nil {
-			return nil, &refused{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Unable to find partition: %s", p.name())}
+		if replicas[p.topicPartition()] == nil {
+			return nil, &apiError{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Unable to find partition: %s", p.topicPartition())}
 		}
-		now.Partitions = append(now.Partitions, assigned{Topic: p.Topic, Partition: p.Partition, Replicas: replicas[p.name()]})
+		current.Partitions = append(current.Partitions, partitionAssignment{Topic: p.Topic, Partition: p.Partition, Replicas: replicas[p.topicPartition()]})
 	}
-	return now, nil
+	return current, nil
 }
 
-// replicas are those of all partitions.
-func (a *admin) replicas() (map[partition][]int32, error) {
-	topics, err := a.topics()
-	all := map[partition][]int32{}
+// replicasByPartition returns the current replicas of every partition in the cluster.
+func (a *adminClient) replicasByPartition() (map[topicPartition][]int32, error) {
+	topics, err := a.topicMetadata()
+	all := map[topicPartition][]int32{}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			all[partition{*t.Topic, p.Partition}] = p.Replicas
+			all[topicPartition{*t.Topic, p.Partition}] = p.Replicas
 		}
 	}
 	return all, err
 }
 
-// reassignmentJSON is an assignment as a file, with the directories in which the replicas are.
-func (a *admin) reassignmentJSON(of *reassignment) (string, error) {
-	replicas := map[replicaOf]string{}
-	for _, p := range of.Partitions {
+// reassignmentJSON fills in each replica's current log directory and returns the plan as JSON.
+func (a *adminClient) reassignmentJSON(plan *reassignmentPlan) (string, error) {
+	replicas := map[partitionReplica]string{}
+	for _, p := range plan.Partitions {
 		for _, id := range p.Replicas {
-			replicas[replicaOf{p.name(), id}] = ""
+			replicas[partitionReplica{p.topicPartition(), id}] = ""
 		}
 	}
-	states, err := a.dirsOf(replicas)
+	states, err := a.describeReplicaDirs(replicas)
 	if err != nil {
 		return "", err
 	}
-	for i := range of.Partitions {
-		p := &of.Partitions[i]
+	for i := range plan.Partitions {
+		p := &plan.Partitions[i]
 		for _, id := range p.Replicas {
-			p.LogDirs = append(p.LogDirs, cmp.Or(states[replicaOf{p.name(), id}].current, anyDir))
+			p.LogDirs = append(p.LogDirs, cmp.Or(states[partitionReplica{p.topicPartition(), id}].current, anyLogDir))
 		}
 	}
-	return of.json()
+	return plan.toJSON()
 }
 
-func (plan *reassignment) json() (string, error) {
-	slices.SortFunc(plan.Partitions, func(a, b assigned) int {
+func (plan *reassignmentPlan) toJSON() (string, error) {
+	slices.SortFunc(plan.Partitions, func(a, b partitionAssignment) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	text, err := json.Marshal(plan)
 	return string(text), err
 }
 
-// generateReassignment proposes for each topic what a new topic would get on these brokers.
-func generateReassignment(l *line, a *admin) error {
-	var to struct {
+// generateReassignment proposes an assignment that places each topic on --broker-list as if it were
+// newly created.
+func generateReassignment(l *commandLine, a *adminClient) error {
+	var input struct {
 		Version int `json:"version"`
 		Topics  []struct {
 			Topic string `json:"topic"`
 		} `json:"topics"`
 	}
-	if err := readJSON(l.value("topics-to-move-json-file"), &to, &to.Version); err != nil {
+	if err := readVersionedJSON(l.stringFlag("topics-to-move-json-file"), &input, &input.Version); err != nil {
 		return err
 	}
-	brokers, err := l.brokersToUse(a)
+	brokers, err := l.targetBrokers(a)
 	if err != nil {
 		return err
 	}
-	topics, err := a.topics()
+	topics, err := a.topicMetadata()
 	if err != nil {
 		return err
 	}
-	now, proposed := &reassignment{Version: 1}, &reassignment{Version: 1}
-	for i, t := range to.Topics {
-		if slices.ContainsFunc(to.Topics[:i], func(other struct {
+	current, proposed := &reassignmentPlan{Version: 1}, &reassignmentPlan{Version: 1}
+	for i, t := range input.Topics {
+		if slices.ContainsFunc(input.Topics[:i], func(other struct {
 			Topic string `json:"topic"`
 		}) bool {
 			return other == t
 		}) {
-			return failed("List of topics to reassign contains duplicate entries: [%s]", t.Topic)
+			return reassignErrorf("List of topics to reassign contains duplicate entries: [%s]", t.Topic)
 		}
-		at := slices.IndexFunc(topics, func(found kmsg.MetadataResponseTopic) bool { return *found.Topic == t.Topic })
-		if at < 0 {
-			return &refused{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Topic %s not found.", t.Topic)}
+		index := slices.IndexFunc(topics, func(found kmsg.MetadataResponseTopic) bool { return *found.Topic == t.Topic })
+		if index < 0 {
+			return &apiError{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Topic %s not found.", t.Topic)}
 		}
-		factor := len(topics[at].Partitions[0].Replicas)
+		factor := len(topics[index].Partitions[0].Replicas)
 		if factor > len(brokers) {
-			return failed("The target replication factor of %d cannot be reached because only %d broker(s) are registered.", factor, len(brokers))
+			return reassignErrorf("The target replication factor of %d cannot be reached because only %d broker(s) are registered.", factor, len(brokers))
 		}
-		start := rand.IntN(len(brokers)) //nolint:gosec // no secret
-		for _, p := range topics[at].Partitions {
-			now.Partitions = append(now.Partitions, assigned{Topic: t.Topic, Partition: p.Partition, Replicas: p.Replicas})
-			proposed.Partitions = append(proposed.Partitions, assigned{
-				Topic: t.Topic, Partition: p.Partition, Replicas: spread(brokers, start+int(p.Partition), factor), LogDirs: slices.Repeat([]string{anyDir}, factor),
+		start := rand.IntN(len(brokers)) //nolint:gosec // not security-sensitive
+		for _, p := range topics[index].Partitions {
+			current.Partitions = append(current.Partitions, partitionAssignment{Topic: t.Topic, Partition: p.Partition, Replicas: p.Replicas})
+			proposed.Partitions = append(proposed.Partitions, partitionAssignment{
+				Topic: t.Topic, Partition: p.Partition, Replicas: placeReplicas(brokers, start+int(p.Partition), factor), LogDirs: slices.Repeat([]string{anyLogDir}, factor),
 			})
 		}
 	}
-	before, err := a.reassignmentJSON(now)
+	before, err := a.reassignmentJSON(current)
 	if err != nil {
 		return err
 	}
-	after, err := proposed.json()
+	after, err := proposed.toJSON()
 	l.printf("Current partition replica assignment\n%s\n\nProposed partition reassignment configuration\n%s\n", before, after)
 	return err
 }
 
-// brokersToUse are those of --broker-list, one rack after the other in turn.
-func (l *line) brokersToUse(a *admin) (brokers []kmsg.DescribeClusterResponseBroker, err error) {
+// targetBrokers returns the brokers in --broker-list, interleaved by rack.
+func (l *commandLine) targetBrokers(a *adminClient) (brokers []kmsg.DescribeClusterResponseBroker, err error) {
 	var wanted []int32
-	for _, text := range strings.Split(l.value("broker-list"), ",") {
+	for _, text := range strings.Split(l.stringFlag("broker-list"), ",") {
 		id, err := strconv.ParseInt(text, 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("For input string: %q\n--broker-list is broker ids with commas between: 1,2,3", text)
+			return nil, fmt.Errorf("For input string: %q\n--broker-list must be comma-separated broker IDs, such as 1,2,3", text)
 		}
 		if slices.Contains(wanted, int32(id)) {
-			return nil, failed("Broker list contains duplicate entries: [%d]", id)
+			return nil, reassignErrorf("Broker list contains duplicate entries: [%d]", id)
 		}
 		wanted = append(wanted, int32(id))
 	}
-	cluster, err := a.cluster(false)
+	cluster, err := a.describeCluster(false)
 	if err != nil {
 		return nil, err
 	}
 	inRack, rackless := map[string]int{}, 0
-	turn := map[int32]int{} // how many of its rack come before it
+	rackIndex := map[int32]int{} // each broker's index within its rack
 	for _, b := range cluster.Brokers {
 		if !slices.Contains(wanted, b.NodeID) {
 			continue
 		}
-		if l.has("disable-rack-aware") {
+		if l.hasFlag("disable-rack-aware") {
 			b.Rack = nil
 		}
 		rack := ""
@@ -286,33 +292,36 @@ func (l *line) brokersToUse(a *admin) (brokers []kmsg.DescribeClusterResponseBro
 		} else {
 			rack = *b.Rack
 		}
-		turn[b.NodeID] = inRack[rack]
+		rackIndex[b.NodeID] = inRack[rack]
 		inRack[rack]++
 		brokers = append(brokers, b)
 	}
 	if rackless != 0 && rackless != len(brokers) {
-		return nil, failed("Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information.")
+		return nil, reassignErrorf("Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information.")
 	}
 	if rackless == 0 {
-		slices.SortStableFunc(brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(turn[a.NodeID], turn[b.NodeID]) })
+		slices.SortStableFunc(brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
+			return cmp.Compare(rackIndex[a.NodeID], rackIndex[b.NodeID])
+		})
 	}
 	return brokers, nil
 }
 
-// spread are the replicas of a partition: from a broker on around the ring, a rack that has one already last.
-func spread(brokers []kmsg.DescribeClusterResponseBroker, start, factor int) []int32 {
+// placeReplicas picks factor brokers round-robin from index start, preferring racks that have no
+// replica yet.
+func placeReplicas(brokers []kmsg.DescribeClusterResponseBroker, start, factor int) []int32 {
 	racks := map[string]bool{}
-	var fresh, again []int32
+	var preferred, fallback []int32
 	for i := range brokers {
 		b := brokers[(start+i)%len(brokers)]
 		if b.Rack != nil && racks[*b.Rack] {
-			again = append(again, b.NodeID)
+			fallback = append(fallback, b.NodeID)
 			continue
 		}
 		if b.Rack != nil {
 			racks[*b.Rack] = true
 		}
-		fresh = append(fresh, b.NodeID)
+		preferred = append(preferred, b.NodeID)
 	}
-	return append(fresh, again...)[:factor]
+	return append(preferred, fallback...)[:factor]
 }

@@ -15,23 +15,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-const unknownTopic = 3 // UNKNOWN_TOPIC_OR_PARTITION
+const unknownTopicErrorCode = 3 // UNKNOWN_TOPIC_OR_PARTITION
 
-// partitionsOf reads topic, or topic:0,1. missing are topics that do not exist.
-func (a *admin) partitionsOf(arguments []string) (found []partition, missing []string, err error) {
-	topics, err := a.topics()
+// parseTopicArgs expands arguments of the form topic or topic:0,1 to partitions. missing lists the
+// topics that do not exist.
+func (a *adminClient) parseTopicArgs(arguments []string) (found []topicPartition, missing []string, err error) {
+	topics, err := a.topicMetadata()
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, argument := range arguments {
-		topic, list, some := strings.Cut(argument, ":")
+		topic, list, hasPartitions := strings.Cut(argument, ":")
 		for id := range strings.SplitSeq(list, ",") {
 			n, err := strconv.ParseInt(id, 10, 32)
-			if some && err != nil {
+			if hasPartitions && err != nil {
 				return nil, nil, fmt.Errorf("Invalid partition '%s' specified in topic arg '%s''", id, argument)
 			}
-			if some {
-				found = append(found, partition{topic, int32(n)})
+			if hasPartitions {
+				found = append(found, topicPartition{topic, int32(n)})
 			}
 		}
 		exists := false
@@ -41,8 +42,8 @@ func (a *admin) partitionsOf(arguments []string) (found []partition, missing []s
 			}
 			exists = true
 			for _, p := range t.Partitions {
-				if !some {
-					found = append(found, partition{topic, p.Partition})
+				if !hasPartitions {
+					found = append(found, topicPartition{topic, p.Partition})
 				}
 			}
 		}
@@ -53,15 +54,15 @@ func (a *admin) partitionsOf(arguments []string) (found []partition, missing []s
 	return found, missing, nil
 }
 
-func resetOffsets(l *line, a *admin) error {
-	names, err := groupNames(l, a)
+func resetOffsets(l *commandLine, a *adminClient) error {
+	names, err := selectedGroups(l, a)
 	if err != nil {
 		return err
 	}
-	plans := map[string]map[partition]int64{}
+	plans := map[string]map[topicPartition]int64{}
 	for _, name := range names {
 		g, err := a.describeGroup(name)
-		if r := new(refused); errors.As(err, &r) && r.code == kerr.GroupIDNotFound.Code {
+		if r := new(apiError); errors.As(err, &r) && r.code == kerr.GroupIDNotFound.Code {
 			g, err = &consumerGroup{state: "Dead"}, nil
 		}
 		if err != nil {
@@ -72,22 +73,22 @@ func resetOffsets(l *line, a *admin) error {
 			plans[name] = nil
 			continue
 		}
-		plan, err := a.plan(l, name)
+		plan, err := a.planOffsetReset(l, name)
 		if err != nil {
 			return err
 		}
-		if l.has("execute") && len(plan) > 0 {
-			if err := a.commit(name, plan); err != nil {
+		if l.hasFlag("execute") && len(plan) > 0 {
+			if err := a.commitOffsets(name, plan); err != nil {
 				return err
 			}
 		}
 		plans[name] = plan
 	}
-	printPlans(l, plans)
+	printResetPlans(l, plans)
 	return nil
 }
 
-func printPlans(l *line, plans map[string]map[partition]int64) {
+func printResetPlans(l *commandLine, plans map[string]map[topicPartition]int64) {
 	group, topic := 15, 15
 	for name, plan := range plans {
 		group = max(group, len(name))
@@ -95,15 +96,15 @@ func printPlans(l *line, plans map[string]map[partition]int64) {
 			topic = max(topic, len(p.topic))
 		}
 	}
-	if !l.has("export") && len(plans) > 0 {
+	if !l.hasFlag("export") && len(plans) > 0 {
 		l.printf("\n%-*s %-*s %-10s %s", group, "GROUP", topic, "TOPIC", "PARTITION", "NEW-OFFSET")
 	}
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		for _, p := range slices.SortedFunc(maps.Keys(plans[name]), comparePartitions) {
 			switch offset := plans[name][p]; {
-			case !l.has("export"):
+			case !l.hasFlag("export"):
 				l.printf("\n%-*s %-*s %-10d %d", group, name, topic, p.topic, p.id, offset)
-			case len(l.values("group")) == 1:
+			case len(l.stringsFlag("group")) == 1:
 				l.printf("%s,%d,%d\n", p.topic, p.id, offset)
 			default:
 				l.printf("%s,%s,%d,%d\n", name, p.topic, p.id, offset)
@@ -113,37 +114,37 @@ func printPlans(l *line, plans map[string]map[partition]int64) {
 	l.printf("\n")
 }
 
-// commit sets a group's offsets.
-func (a *admin) commit(group string, plan map[partition]int64) error {
+// commitOffsets commits the given offsets on behalf of a group.
+func (a *adminClient) commitOffsets(group string, plan map[topicPartition]int64) error {
 	offsets := kadm.Offsets{}
-	for p, at := range plan {
-		offsets.AddOffset(p.topic, p.id, at, -1)
+	for p, offset := range plan {
+		offsets.AddOffset(p.topic, p.id, offset, -1)
 	}
-	answers, err := kadm.NewClient(a.Client).CommitOffsets(a.ctx, group, offsets)
+	responses, err := kadm.NewClient(a.Client).CommitOffsets(a.ctx, group, offsets)
 	if err != nil {
 		return err
 	}
-	return answers.Error()
+	return responses.Error()
 }
 
-// scope are the partitions whose offsets are to change.
-func (a *admin) scope(l *line, committed map[partition]kadm.Offset) ([]partition, error) {
+// partitionsToReset returns the partitions selected by --topic or --all-topics.
+func (a *adminClient) partitionsToReset(l *commandLine, committed map[topicPartition]kadm.Offset) ([]topicPartition, error) {
 	switch {
-	case l.has("all-topics"):
+	case l.hasFlag("all-topics"):
 		return slices.SortedFunc(maps.Keys(committed), comparePartitions), nil
-	case !l.has("topic") && l.has("from-file"):
+	case !l.hasFlag("topic") && l.hasFlag("from-file"):
 		return nil, nil
-	case !l.has("topic"):
-		return nil, l.usage("One of the reset scopes should be defined: --all-topics, --topic.")
+	case !l.hasFlag("topic"):
+		return nil, l.usageErrorf("One of the reset scopes should be defined: --all-topics, --topic.")
 	}
-	found, missing, err := a.partitionsOf(l.values("topic"))
+	found, missing, err := a.parseTopicArgs(l.stringsFlag("topic"))
 	switch {
 	case err != nil:
-		return nil, l.usage("%v", err)
+		return nil, l.usageErrorf("%v", err)
 	case len(missing) > 0:
-		return nil, refusal(unknownTopic, nil)
+		return nil, errorForCode(unknownTopicErrorCode, nil)
 	}
-	topics, err := a.topics()
+	topics, err := a.topicMetadata()
 	if err != nil {
 		return nil, err
 	}
@@ -161,115 +162,117 @@ func (a *admin) scope(l *line, committed map[partition]kadm.Offset) ([]partition
 	return found, nil
 }
 
-// plan is where the options have a group go on.
-func (a *admin) plan(l *line, group string) (map[partition]int64, error) {
-	committed, err := a.committed(group)
+// planOffsetReset returns the new offset of each selected partition of a group.
+func (a *adminClient) planOffsetReset(l *commandLine, group string) (map[topicPartition]int64, error) {
+	committed, err := a.fetchCommittedOffsets(group)
 	if err != nil {
 		return nil, err
 	}
-	partitions, err := a.scope(l, committed)
+	partitions, err := a.partitionsToReset(l, committed)
 	if err != nil {
 		return nil, err
 	}
-	plan := map[partition]int64{}
+	plan := map[topicPartition]int64{}
 	switch {
-	case l.has("to-earliest"):
-		return a.sure(partitions, -2)
-	case l.has("to-latest"):
-		return a.sure(partitions, -1)
-	case l.has("to-datetime"), l.has("by-duration"):
-		since, err := l.since()
+	case l.hasFlag("to-earliest"):
+		return a.listOffsetsStrict(partitions, -2)
+	case l.hasFlag("to-latest"):
+		return a.listOffsetsStrict(partitions, -1)
+	case l.hasFlag("to-datetime"), l.hasFlag("by-duration"):
+		since, err := l.resetTimestamp()
 		if err != nil {
 			return nil, err
 		}
-		return a.since(l, partitions, since)
-	case l.has("to-current"):
-		ends, err := a.sure(partitions, -1)
-		for p := range ends {
+		return a.offsetsForTime(l, partitions, since)
+	case l.hasFlag("to-current"):
+		endOffsets, err := a.listOffsetsStrict(partitions, -1)
+		for p := range endOffsets {
 			if offset, ok := committed[p]; ok {
-				ends[p] = offset.At
+				endOffsets[p] = offset.At
 			}
 		}
-		return ends, err
-	case l.has("to-offset"):
+		return endOffsets, err
+	case l.hasFlag("to-offset"):
 		offset, _ := l.flags.GetInt64("to-offset")
 		for _, p := range partitions {
 			plan[p] = offset
 		}
-	case l.has("shift-by"):
+	case l.hasFlag("shift-by"):
 		by, _ := l.flags.GetInt64("shift-by")
 		for _, p := range partitions {
 			offset, ok := committed[p]
 			if !ok {
-				return nil, l.usage("Cannot shift offset for partition %s since there is no current committed offset", p)
+				return nil, l.usageErrorf("Cannot shift offset for partition %s since there is no current committed offset", p)
 			}
 			plan[p] = offset.At + by
 		}
-	case l.has("from-file"):
-		if plan, err = l.planFromFile(group); err != nil || len(plan) == 0 {
+	case l.hasFlag("from-file"):
+		if plan, err = l.readResetPlan(group); err != nil || len(plan) == 0 {
 			return nil, err
 		}
 	default:
-		return nil, l.usage("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(positions(), "], ["))
+		return nil, l.usageErrorf("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetTargetFlags(), "], ["))
 	}
-	return a.bounded(l, plan)
+	return a.clampOffsets(l, plan)
 }
 
-// sure are the partitions' offsets at a time. That one cannot be had is an error.
-func (a *admin) sure(partitions []partition, at int64) (map[partition]int64, error) {
+// listOffsetsStrict is like listOffsets, but fails if any partition has an error.
+func (a *adminClient) listOffsetsStrict(partitions []topicPartition, timestamp int64) (map[topicPartition]int64, error) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
-	offsets, failed, err := a.offsets(partitions, at)
-	for p, why := range failed {
-		return nil, fmt.Errorf("Error getting offset of topic partition: %s: %w", p, why)
+	offsets, failed, err := a.listOffsets(partitions, timestamp)
+	for p, cause := range failed {
+		return nil, fmt.Errorf("Error getting offset of topic partition: %s: %w", p, cause)
 	}
 	return offsets, err
 }
 
-// since are the first offsets since a time, or the end.
-func (a *admin) since(l *line, partitions []partition, at time.Time) (map[partition]int64, error) {
-	offsets, err := a.sure(partitions, at.UnixMilli())
+// offsetsForTime returns each partition's first offset at or after timestamp, or its latest offset
+// if there is none.
+func (a *adminClient) offsetsForTime(l *commandLine, partitions []topicPartition, timestamp time.Time) (map[topicPartition]int64, error) {
+	offsets, err := a.listOffsetsStrict(partitions, timestamp.UnixMilli())
 	if err != nil {
 		return nil, err
 	}
-	ends, err := a.sure(partitions, -1)
+	endOffsets, err := a.listOffsetsStrict(partitions, -1)
 	for _, p := range partitions {
 		if offsets[p] < 0 {
 			l.printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", p.id, p.topic)
-			offsets[p] = ends[p]
+			offsets[p] = endOffsets[p]
 		}
 	}
 	return offsets, err
 }
 
-// bounded has no offset outside of the log.
-func (a *admin) bounded(l *line, plan map[partition]int64) (map[partition]int64, error) {
+// clampOffsets limits each planned offset to the range between the partition's earliest and latest
+// offsets.
+func (a *adminClient) clampOffsets(l *commandLine, plan map[topicPartition]int64) (map[topicPartition]int64, error) {
 	partitions := slices.Collect(maps.Keys(plan))
-	first, err := a.sure(partitions, -2)
+	first, err := a.listOffsetsStrict(partitions, -2)
 	if err != nil {
 		return nil, err
 	}
-	end, err := a.sure(partitions, -1)
+	end, err := a.listOffsetsStrict(partitions, -1)
 	for p, offset := range plan {
 		if plan[p] = min(max(offset, first[p]), end[p]); plan[p] != offset {
-			l.complain("New offset (%d) of topic partition %s is not in the log. Value will be set to %d.\n", offset, p, plan[p])
+			l.printErrf("New offset (%d) of topic partition %s is not in the log. Value will be set to %d.\n", offset, p, plan[p])
 		}
 	}
 	return plan, err
 }
 
-// since is the time that --to-datetime or --by-duration says.
-func (l *line) since() (time.Time, error) {
-	if text := l.value("to-datetime"); text != "" {
+// resetTimestamp returns the time specified by --to-datetime or --by-duration.
+func (l *commandLine) resetTimestamp() (time.Time, error) {
+	if text := l.stringFlag("to-datetime"); text != "" {
 		for _, layout := range []string{"2006-01-02T15:04:05.000Z07:00", "2006-01-02T15:04:05.000Z0700", "2006-01-02T15:04:05.000Z07", "2006-01-02T15:04:05.000"} {
-			if at, err := time.Parse(layout, text); err == nil {
-				return at, nil
+			if timestamp, err := time.Parse(layout, text); err == nil {
+				return timestamp, nil
 			}
 		}
-		return time.Time{}, fmt.Errorf("java.text.ParseException: Unparseable date: \"%s\"\n--to-datetime is YYYY-MM-DDThh:mm:ss.sss, perhaps with a zone", text)
+		return time.Time{}, fmt.Errorf("java.text.ParseException: Unparseable date: \"%s\"\n--to-datetime must be YYYY-MM-DDThh:mm:ss.sss, with an optional time zone", text)
 	}
-	text := l.value("by-duration")
+	text := l.stringFlag("by-duration")
 	match := regexp.MustCompile(`(?i)^P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?$`).FindStringSubmatch(text)
 	if match == nil {
 		return time.Time{}, fmt.Errorf("Text cannot be parsed to a Duration\n--by-duration %s is not of the form PnDTnHnMnS", text)
@@ -282,28 +285,29 @@ func (l *line) since() (time.Time, error) {
 	return time.Now().Add(-ago), nil
 }
 
-// planFromFile reads what --export has printed: topic,partition,offset, or with the group before.
-func (l *line) planFromFile(group string) (map[partition]int64, error) {
-	text, err := os.ReadFile(l.value("from-file"))
+// readResetPlan reads a group's offsets from the CSV format of --export:
+// [group,]topic,partition,offset.
+func (l *commandLine) readResetPlan(group string) (map[topicPartition]int64, error) {
+	text, err := os.ReadFile(l.stringFlag("from-file"))
 	if err != nil {
 		return nil, err
 	}
-	plan := map[partition]int64{}
+	plan := map[topicPartition]int64{}
 	for row := range strings.FieldsSeq(string(text)) {
 		fields := strings.Split(row, ",")
-		if len(fields) == 3 && len(l.values("group")) == 1 {
+		if len(fields) == 3 && len(l.stringsFlag("group")) == 1 {
 			fields = append([]string{group}, fields...)
 		}
 		if len(fields) != 4 {
-			return nil, fmt.Errorf("%s: %q is not group,topic,partition,offset", l.value("from-file"), row)
+			return nil, fmt.Errorf("%s: invalid line %q: expected group,topic,partition,offset", l.stringFlag("from-file"), row)
 		}
-		id, wrong := strconv.ParseInt(fields[2], 10, 32)
+		id, idErr := strconv.ParseInt(fields[2], 10, 32)
 		offset, err := strconv.ParseInt(fields[3], 10, 64)
-		if err := errors.Join(wrong, err); err != nil {
-			return nil, fmt.Errorf("%s: %q: %w", l.value("from-file"), row, err)
+		if err := errors.Join(idErr, err); err != nil {
+			return nil, fmt.Errorf("%s: %q: %w", l.stringFlag("from-file"), row, err)
 		}
 		if fields[0] == group {
-			plan[partition{fields[1], int32(id)}] = offset
+			plan[topicPartition{fields[1], int32(id)}] = offset
 		}
 	}
 	if len(plan) == 0 {

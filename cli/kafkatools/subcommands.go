@@ -12,145 +12,147 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// group is a tool whose first word is a command. Apache Kafka reads the lines of such tools with argparse4j: an error is the
-// usage, then what is wrong.
-func group(name, about string, commands ...*cobra.Command) *cobra.Command {
-	parent := &cobra.Command{Use: name, Short: about, Args: cobra.ArbitraryArgs}
+// newParentCommand returns a tool that has subcommands. Apache Kafka parses these with argparse4j,
+// so errors consist of a usage line followed by the message.
+func newParentCommand(name, description string, commands ...*cobra.Command) *cobra.Command {
+	parent := &cobra.Command{Use: name, Short: description, Args: cobra.ArbitraryArgs}
 	names := make([]string, len(commands))
 	for i, c := range commands {
 		names[i] = c.Name()
 	}
 	choice := "{" + strings.Join(names, ",") + "}"
 	parent.RunE = func(_ *cobra.Command, args []string) error {
-		wrong := "too few arguments"
+		message := "too few arguments"
 		if len(args) > 0 {
-			wrong = fmt.Sprintf("invalid choice: '%s' (choose from '%s')", args[0], strings.Join(names, "', '"))
+			message = fmt.Sprintf("invalid choice: '%s' (choose from '%s')", args[0], strings.Join(names, "', '"))
 		}
-		if isTerse(parent) {
-			return misused(parent, wrong)
+		if omitsUsage(parent) {
+			return argparseUsageError(parent, message)
 		}
-		return fmt.Errorf("usage: kafka-%s [-h] %s ...\nkafka-%s: error: %s", name, choice, name, wrong)
+		return fmt.Errorf("usage: kafka-%s [-h] %s ...\nkafka-%s: error: %s", name, choice, name, message)
 	}
-	parent.FParseErrWhitelist.UnknownFlags = true // those of its commands
-	parent.SetFlagErrorFunc(wrongFlag)
+	parent.FParseErrWhitelist.UnknownFlags = true // The flags are defined on the subcommands.
+	parent.SetFlagErrorFunc(argparseFlagError)
 	parent.CompletionOptions.DisableDefaultCmd = true
 	parent.AddCommand(commands...)
 	return parent
 }
 
-// wrongFlag says what argparse4j says of such an option.
-func wrongFlag(cmd *cobra.Command, err error) error {
+// argparseFlagError translates a pflag parse error to the message that argparse4j prints.
+func argparseFlagError(cmd *cobra.Command, err error) error {
 	unknown, missing, invalid := new(pflag.NotExistError), new(pflag.ValueRequiredError), new(pflag.InvalidValueError)
 	switch {
 	case errors.As(err, &unknown):
-		return misused(cmd, fmt.Sprintf("unrecognized arguments: '--%s'", unknown.GetSpecifiedName()))
+		return argparseUsageError(cmd, fmt.Sprintf("unrecognized arguments: '--%s'", unknown.GetSpecifiedName()))
 	case errors.As(err, &missing):
-		return misused(cmd, fmt.Sprintf("argument --%s: expected one argument", missing.GetSpecifiedName()))
+		return argparseUsageError(cmd, fmt.Sprintf("argument --%s: expected one argument", missing.GetSpecifiedName()))
 	case errors.As(err, &invalid):
 		kind := map[string]string{"int": "Integer", "int32": "Integer", "int64": "Long", "int16": "Short", "float64": "Double"}[invalid.GetFlag().Value.Type()]
-		return misused(cmd, fmt.Sprintf("argument --%s: could not convert '%s' to %s (For input string: \"%[2]s\")", invalid.GetFlag().Name, invalid.GetValue(), kind))
+		return argparseUsageError(cmd, fmt.Sprintf("argument --%s: could not convert '%s' to %s (For input string: \"%[2]s\")", invalid.GetFlag().Name, invalid.GetValue(), kind))
 	}
-	return misused(cmd, err.Error())
+	return argparseUsageError(cmd, err.Error())
 }
 
-// isTerse says that a command is kafka-features', which does not print how it is used when it is misused.
-func isTerse(cmd *cobra.Command) bool {
-	return cmd.Annotations["terse"] != "" || cmd.HasParent() && isTerse(cmd.Parent())
+// omitsUsage reports whether cmd belongs to kafka-features, which prints no usage line with its
+// errors.
+func omitsUsage(cmd *cobra.Command) bool {
+	return cmd.Annotations["terse"] != "" || cmd.HasParent() && omitsUsage(cmd.Parent())
 }
 
-// misused is the error of a wrong line of a command.
-func misused(cmd *cobra.Command, wrong string) error {
-	if isTerse(cmd) {
-		return fmt.Errorf("Command line error: %s. Type --help for help.", wrong)
+// argparseUsageError formats a command-line error as argparse4j does.
+func argparseUsageError(cmd *cobra.Command, message string) error {
+	if omitsUsage(cmd) {
+		return fmt.Errorf("Command line error: %s. Type --help for help.", message)
 	}
 	words := strings.Fields(cmd.CommandPath())
 	tool := strings.TrimSuffix(words[0], ".sh")
-	return fmt.Errorf("usage: %s %s\n%s: error: %s", tool, strings.Join(words[1:], " "), tool, wrong)
+	return fmt.Errorf("usage: %s %s\n%s: error: %s", tool, strings.Join(words[1:], " "), tool, message)
 }
 
-// subcommand is one command of a group. required are options that must be there.
-func subcommand(name, about string, define func(*pflag.FlagSet), run func(*line, *admin) error, required ...string) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: about, Args: cobra.ArbitraryArgs}
+// newSubcommand returns a subcommand that checks the required flags and runs with an admin client.
+func newSubcommand(name, description string, define func(*pflag.FlagSet), run func(*commandLine, *adminClient) error, required ...string) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: description, Args: cobra.ArbitraryArgs}
 	f := cmd.Flags()
-	f.StringP("bootstrap-server", "b", "", "the brokers to connect to first, host:port[,host:port…]")
-	f.StringP("bootstrap-controller", "C", "", "the controllers to connect to instead")
-	f.StringP("command-config", "c", "", "a file with properties of the client")
-	f.String("config", "", "the old name of --command-config")
+	f.StringP("bootstrap-server", "b", "", "bootstrap brokers, as host:port[,host:port…]")
+	f.StringP("bootstrap-controller", "C", "", "controllers to connect to instead of brokers")
+	f.StringP("command-config", "c", "", "client properties file")
+	f.String("config", "", "deprecated alias of --command-config")
 	if define != nil {
 		define(f)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		l := newLine(cmd, args)
+		l := newCommandLine(cmd, args)
 		switch {
 		case len(args) > 0:
-			return misused(cmd, fmt.Sprintf("unrecognized arguments: '%s'", args[0]))
-		case l.count("bootstrap-server", "bootstrap-controller") == 0 && isTerse(cmd):
-			return misused(cmd, "You must specify either --bootstrap-controller or --bootstrap-server.")
-		case l.count("bootstrap-server", "bootstrap-controller") == 0 && !slices.Contains(required, "bootstrap-server"):
-			return misused(cmd, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
-		case l.count("bootstrap-server", "bootstrap-controller") == 2:
-			return misused(cmd, "argument --bootstrap-controller/-C: not allowed with argument --bootstrap-server/-b")
+			return argparseUsageError(cmd, fmt.Sprintf("unrecognized arguments: '%s'", args[0]))
+		case l.countFlags("bootstrap-server", "bootstrap-controller") == 0 && omitsUsage(cmd):
+			return argparseUsageError(cmd, "You must specify either --bootstrap-controller or --bootstrap-server.")
+		case l.countFlags("bootstrap-server", "bootstrap-controller") == 0 && !slices.Contains(required, "bootstrap-server"):
+			return argparseUsageError(cmd, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
+		case l.countFlags("bootstrap-server", "bootstrap-controller") == 2:
+			return argparseUsageError(cmd, "argument --bootstrap-controller/-C: not allowed with argument --bootstrap-server/-b")
 		}
 		for _, option := range required {
-			if !l.has(option) {
-				return misused(cmd, fmt.Sprintf("argument --%s is required", option))
+			if !l.hasFlag(option) {
+				return argparseUsageError(cmd, fmt.Sprintf("argument --%s is required", option))
 			}
 		}
-		if l.has("config") {
+		if l.hasFlag("config") {
 			l.printf("Option --config has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 		}
-		a, err := l.adminOf(l.value("command-config") + l.value("config"))
+		a, err := l.connectBrokerOrController(l.stringFlag("command-config") + l.stringFlag("config"))
 		if err != nil {
 			return err
 		}
 		defer a.close()
-		return errors.Join(thrown(run(l, a)), l.out.Flush())
+		return errors.Join(asJavaException(run(l, a)), l.out.Flush())
 	}
 	return cmd
 }
 
-// adminOf is a client of the brokers, or of the active controller.
-func (l *line) adminOf(file string) (*admin, error) {
-	servers := l.value("bootstrap-server")
-	if !l.has("bootstrap-controller") {
+// connectBrokerOrController returns an admin client for --bootstrap-server, or for the active
+// controller if --bootstrap-controller is set.
+func (l *commandLine) connectBrokerOrController(file string) (*adminClient, error) {
+	servers := l.stringFlag("bootstrap-server")
+	if !l.hasFlag("bootstrap-controller") {
 		return l.connect(file, servers)
 	}
-	first, err := l.connect(file, l.value("bootstrap-controller"))
+	bootstrap, err := l.connect(file, l.stringFlag("bootstrap-controller"))
 	if err != nil {
 		return nil, err
 	}
-	defer first.close()
+	defer bootstrap.close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = controllers
+	req.EndpointType = endpointTypeController
 	var resp kmsg.Response
-	for _, seed := range first.SeedBrokers() {
-		if resp, err = seed.Request(first.ctx, req); err == nil {
+	for _, seed := range bootstrap.SeedBrokers() {
+		if resp, err = seed.Request(bootstrap.ctx, req); err == nil {
 			break
 		}
 	}
 	if err != nil {
-		return nil, unreachable(err, req)
+		return nil, requestError(err, req)
 	}
 	cluster := resp.(*kmsg.DescribeClusterResponse)
-	if err := refusal(cluster.ErrorCode, cluster.ErrorMessage); err != nil {
+	if err := errorForCode(cluster.ErrorCode, cluster.ErrorMessage); err != nil {
 		return nil, err
 	}
 	for _, node := range cluster.Brokers {
 		if node.NodeID == cluster.ControllerID {
 			a, err := l.connect(file, fmt.Sprintf("%s:%d", node.Host, node.Port))
 			if err == nil {
-				a.direct = a.SeedBrokers()[0]
+				a.controller = a.SeedBrokers()[0]
 			}
 			return a, err
 		}
 	}
-	return nil, errors.New("no controller is active: start more than half of them")
+	return nil, errors.New("no active controller: start a majority of the controllers")
 }
 
-// controllers is the endpoint type of DescribeCluster for controllers; brokers are 1.
-const controllers = 2
+// endpointTypeController is the DescribeCluster endpoint type for controllers. Brokers are type 1.
+const endpointTypeController = 2
 
-// asker is what answers requests: a client, or one of its brokers.
-type asker interface {
+// requestor sends Kafka requests. It is implemented by *kgo.Client and *kgo.Broker.
+type requestor interface {
 	Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }

@@ -16,86 +16,86 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Topics is kafka-topics.
+// Topics returns the kafka-topics command.
 func Topics() *cobra.Command {
-	return command("topics", "This tool helps to create, delete, describe, or change a topic.", func(f *pflag.FlagSet) {
-		connection(f)
+	return newToolCommand("topics", "This tool helps to create, delete, describe, or change a topic.", func(f *pflag.FlagSet) {
+		addConnectionFlags(f)
 		f.Bool("list", false, "list topics")
 		f.Bool("create", false, "create a topic")
 		f.Bool("delete", false, "delete topics")
 		f.Bool("alter", false, "add partitions")
-		f.Bool("describe", false, "show topics")
-		f.String("topic", "", "the topic; a regular expression, but for --create")
+		f.Bool("describe", false, "describe topics")
+		f.String("topic", "", "topic name for --create; otherwise a regular expression")
 		f.String("topic-id", "", "the id of the topic to describe")
-		f.StringArray("config", nil, "name=value of the new topic")
+		f.StringArray("config", nil, "config of the new topic, as name=value")
 		f.String("delete-config", "", "has no effect; see kafka-configs")
-		f.Int("partitions", -1, "how many partitions the topic gets")
-		f.Int("replication-factor", -1, "replicas of each partition")
-		f.String("replica-assignment", "", "brokers of each partition: 1:2,2:3 are two partitions of two replicas")
-		f.Bool("under-replicated-partitions", false, "describe only partitions without some of their replicas")
+		f.Int("partitions", -1, "number of partitions")
+		f.Int("replication-factor", -1, "number of replicas per partition")
+		f.String("replica-assignment", "", "manual replica assignment; 1:2,2:3 means two partitions with two replicas each")
+		f.Bool("under-replicated-partitions", false, "describe only under-replicated partitions")
 		f.Bool("unavailable-partitions", false, "describe only partitions without a leader")
-		f.Bool("under-min-isr-partitions", false, "describe only partitions with fewer replicas in sync than min.insync.replicas")
-		f.Bool("at-min-isr-partitions", false, "describe only partitions with just min.insync.replicas in sync")
-		f.Bool("topics-with-overrides", false, "describe only topics with configurations of their own")
+		f.Bool("under-min-isr-partitions", false, "describe only partitions whose ISR is smaller than min.insync.replicas")
+		f.Bool("at-min-isr-partitions", false, "describe only partitions whose ISR size equals min.insync.replicas")
+		f.Bool("topics-with-overrides", false, "describe only topics with config overrides")
 		f.Bool("if-exists", false, "no error when the topic does not exist")
 		f.Bool("if-not-exists", false, "no error when the topic exists")
-		f.Bool("exclude-internal", false, "leave internal topics out")
-		f.Int("partition-size-limit-per-response", 2000, "partitions that one answer may have")
+		f.Bool("exclude-internal", false, "exclude internal topics")
+		f.Int("partition-size-limit-per-response", 2000, "maximum partitions per response")
 	}, runTopics)
 }
 
-func runTopics(l *line) error {
-	if err := checkTopics(l); err != nil {
+func runTopics(l *commandLine) error {
+	if err := validateTopicsFlags(l); err != nil {
 		return err
 	}
-	a, err := l.admin()
+	a, err := l.newAdminClient()
 	if err != nil {
 		return err
 	}
 	defer a.close()
 	switch {
-	case l.has("create"):
+	case l.hasFlag("create"):
 		err = createTopic(l, a)
-	case l.has("alter"):
+	case l.hasFlag("alter"):
 		err = addPartitions(l, a)
-	case l.has("list"):
+	case l.hasFlag("list"):
 		err = listTopics(l, a)
-	case l.has("describe"):
+	case l.hasFlag("describe"):
 		err = describeTopics(l, a)
 	default:
 		err = deleteTopics(l, a)
 	}
 	if err != nil {
 		l.printf("Error while executing topic command : %v\n", err)
-		return errSaid
+		return errAlreadyReported
 	}
 	return nil
 }
 
-func checkTopics(l *line) error {
+func validateTopicsFlags(l *commandLine) error {
 	actions := []string{"list", "describe", "create", "alter", "delete"}
-	if l.count(actions...) != 1 {
-		return l.usage("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
+	if l.countFlags(actions...) != 1 {
+		return l.usageErrorf("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
 	}
-	if l.has("delete-config") {
-		l.complain("delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases.\n")
+	if l.hasFlag("delete-config") {
+		l.printErrf("delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases.\n")
 	}
-	if !l.has("bootstrap-server") {
-		return l.usage("--bootstrap-server must be specified")
+	if !l.hasFlag("bootstrap-server") {
+		return l.usageErrorf("--bootstrap-server must be specified")
 	}
-	if l.has("describe") && l.has("if-exists") && l.count("topic", "topic-id") == 0 {
-		return l.usage("--topic or --topic-id is required to describe a topic")
+	if l.hasFlag("describe") && l.hasFlag("if-exists") && l.countFlags("topic", "topic-id") == 0 {
+		return l.usageErrorf("--topic or --topic-id is required to describe a topic")
 	}
-	if l.count("list", "describe") == 0 {
-		if err := l.need("topic"); err != nil {
+	if l.countFlags("list", "describe") == 0 {
+		if err := l.requireFlags("topic"); err != nil {
 			return err
 		}
 	}
-	if l.has("alter") {
-		if l.has("config") {
-			return l.usage(`Option combination "[[config], [bootstrap-server]]" can't be used with option "[alter]" (To alter topic configurations, the kafka-configs tool can be used.)`)
+	if l.hasFlag("alter") {
+		if l.hasFlag("config") {
+			return l.usageErrorf(`Option combination "[[config], [bootstrap-server]]" can't be used with option "[alter]" (To alter topic configurations, the kafka-configs tool can be used.)`)
 		}
-		if err := l.need("partitions"); err != nil {
+		if err := l.requireFlags("partitions"); err != nil {
 			return err
 		}
 	}
@@ -114,26 +114,26 @@ func checkTopics(l *line) error {
 	} {
 		allowed := strings.Fields(option.actions)
 		forbidden := slices.DeleteFunc(slices.Clone(actions), func(a string) bool { return slices.Contains(allowed, a) })
-		if err := l.forbid(option.name, append(forbidden, strings.Fields(option.others)...)...); err != nil {
+		if err := l.rejectConflicts(option.name, append(forbidden, strings.Fields(option.others)...)...); err != nil {
 			return err
 		}
 	}
-	if l.has("create") {
-		return l.forbid("replica-assignment", "partitions", "replication-factor")
+	if l.hasFlag("create") {
+		return l.rejectConflicts("replica-assignment", "partitions", "replication-factor")
 	}
 	return nil
 }
 
-func createTopic(l *line, a *admin) error {
+func createTopic(l *commandLine, a *adminClient) error {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = l.value("topic"), int32(l.number("partitions")), int16(l.number("replication-factor"))
-	if n := l.number("replication-factor"); l.has("replication-factor") && (n < 1 || n > 32767) {
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = l.stringFlag("topic"), int32(l.intFlag("partitions")), int16(l.intFlag("replication-factor"))
+	if n := l.intFlag("replication-factor"); l.hasFlag("replication-factor") && (n < 1 || n > 32767) {
 		return errors.New("The replication factor must be between 1 and 32767 inclusive")
 	}
-	if l.has("partitions") && l.number("partitions") < 1 {
+	if l.hasFlag("partitions") && l.intFlag("partitions") < 1 {
 		return errors.New("The partitions must be greater than 0")
 	}
-	for _, pair := range l.values("config") {
+	for _, pair := range l.stringsFlag("config") {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok {
 			return errors.New(`requirement failed: Invalid topic config: all configs to be added must be in the format "key=val".`)
@@ -142,7 +142,7 @@ func createTopic(l *line, a *admin) error {
 		c.Name, c.Value = strings.TrimSpace(name), kmsg.StringPtr(strings.TrimSpace(value))
 		topic.Configs = append(topic.Configs, c)
 	}
-	assignment, err := replicaAssignment(l.value("replica-assignment"))
+	assignment, err := parseReplicaAssignment(l.stringFlag("replica-assignment"))
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func createTopic(l *line, a *admin) error {
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics, req.TimeoutMillis = append(req.Topics, topic), 30000
-	resp, err := ask[*kmsg.CreateTopicsResponse](a, req)
+	resp, err := sendRequest[*kmsg.CreateTopicsResponse](a, req)
 	if err != nil {
 		return err
 	}
@@ -160,10 +160,10 @@ func createTopic(l *line, a *admin) error {
 			l.printf("WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. " +
 				"To avoid issues it is best to use either, but not both.\n")
 		}
-		if t.ErrorCode == kerr.TopicAlreadyExists.Code && l.has("if-not-exists") {
+		if t.ErrorCode == kerr.TopicAlreadyExists.Code && l.hasFlag("if-not-exists") {
 			return nil
 		}
-		if err := refusal(t.ErrorCode, t.ErrorMessage); err != nil {
+		if err := errorForCode(t.ErrorCode, t.ErrorMessage); err != nil {
 			return err
 		}
 		l.printf("Created topic %s.\n", t.Topic)
@@ -171,8 +171,8 @@ func createTopic(l *line, a *admin) error {
 	return nil
 }
 
-// replicaAssignment reads 1:2,2:3: the brokers of each partition.
-func replicaAssignment(text string) ([][]int32, error) {
+// parseReplicaAssignment parses a list such as 1:2,2:3 into the broker IDs of each partition.
+func parseReplicaAssignment(text string) ([][]int32, error) {
 	if text == "" {
 		return nil, nil
 	}
@@ -191,14 +191,14 @@ func replicaAssignment(text string) ([][]int32, error) {
 		}
 		all = append(all, brokers)
 		if len(brokers) != len(all[0]) {
-			return nil, fmt.Errorf("Partition %d has different replication factor: [%s]", i, ids(brokers, ", "))
+			return nil, fmt.Errorf("Partition %d has different replication factor: [%s]", i, joinIDs(brokers, ", "))
 		}
 	}
 	return all, nil
 }
 
-// ids joins broker ids.
-func ids(list []int32, separator string) string {
+// joinIDs formats broker IDs with the given separator.
+func joinIDs(list []int32, separator string) string {
 	words := make([]string, len(list))
 	for i, id := range list {
 		words[i] = strconv.Itoa(int(id))
@@ -206,8 +206,9 @@ func ids(list []int32, separator string) string {
 	return strings.Join(words, separator)
 }
 
-// topicPattern is Kafka's filter for topics: a regular expression of the whole name, in which a comma is an "or".
-func topicPattern(text string) (*regexp.Regexp, error) {
+// compileTopicPattern compiles a Kafka topic filter: a regular expression that must match the
+// entire name, with commas treated as alternation.
+func compileTopicPattern(text string) (*regexp.Regexp, error) {
 	text = strings.Trim(strings.NewReplacer(",", "|", " ", "").Replace(strings.TrimSpace(text)), `"'`)
 	pattern, err := regexp.Compile(`^(?:` + text + `)$`)
 	if err != nil {
@@ -216,9 +217,9 @@ func topicPattern(text string) (*regexp.Regexp, error) {
 	return pattern, nil
 }
 
-// topics are all topics, sorted by name.
-func (a *admin) topics() ([]kmsg.MetadataResponseTopic, error) {
-	resp, err := ask[*kmsg.MetadataResponse](a, kmsg.NewPtrMetadataRequest())
+// topicMetadata returns the metadata of all topics, sorted by name.
+func (a *adminClient) topicMetadata() ([]kmsg.MetadataResponseTopic, error) {
+	resp, err := sendRequest[*kmsg.MetadataResponse](a, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -226,27 +227,28 @@ func (a *admin) topics() ([]kmsg.MetadataResponseTopic, error) {
 	return resp.Topics, nil
 }
 
-// chosenTopics are those that --topic and --exclude-internal leave. None is an error when --topic is there, unless --if-exists is.
-func chosenTopics(l *line, a *admin, mayBeNone bool) ([]kmsg.MetadataResponseTopic, error) {
-	all, err := a.topics()
+// selectedTopics returns the topics selected by --topic and --exclude-internal. It fails if --topic
+// matches nothing, unless allowEmpty is true.
+func selectedTopics(l *commandLine, a *adminClient, allowEmpty bool) ([]kmsg.MetadataResponseTopic, error) {
+	all, err := a.topicMetadata()
 	if err != nil {
 		return nil, err
 	}
-	pattern, err := topicPattern(cmp.Or(l.value("topic"), ".*"))
+	pattern, err := compileTopicPattern(cmp.Or(l.stringFlag("topic"), ".*"))
 	if err != nil {
 		return nil, err
 	}
 	chosen := slices.DeleteFunc(all, func(t kmsg.MetadataResponseTopic) bool {
-		return !pattern.MatchString(*t.Topic) || t.IsInternal && l.has("exclude-internal")
+		return !pattern.MatchString(*t.Topic) || t.IsInternal && l.hasFlag("exclude-internal")
 	})
-	if len(chosen) == 0 && l.value("topic") != "" && !mayBeNone {
-		return nil, fmt.Errorf("Topic '%s' does not exist as expected", l.value("topic"))
+	if len(chosen) == 0 && l.stringFlag("topic") != "" && !allowEmpty {
+		return nil, fmt.Errorf("Topic '%s' does not exist as expected", l.stringFlag("topic"))
 	}
 	return chosen, nil
 }
 
-func listTopics(l *line, a *admin) error {
-	topics, err := chosenTopics(l, a, true)
+func listTopics(l *commandLine, a *adminClient) error {
+	topics, err := selectedTopics(l, a, true)
 	if err != nil {
 		return err
 	}
@@ -258,12 +260,12 @@ func listTopics(l *line, a *admin) error {
 	return nil
 }
 
-func addPartitions(l *line, a *admin) error {
-	assignment, err := replicaAssignment(l.value("replica-assignment"))
+func addPartitions(l *commandLine, a *adminClient) error {
+	assignment, err := parseReplicaAssignment(l.stringFlag("replica-assignment"))
 	if err != nil {
 		return err
 	}
-	topics, err := chosenTopics(l, a, l.has("if-exists"))
+	topics, err := selectedTopics(l, a, l.hasFlag("if-exists"))
 	if err != nil || len(topics) == 0 {
 		return err
 	}
@@ -271,21 +273,21 @@ func addPartitions(l *line, a *admin) error {
 	req.TimeoutMillis = 30000
 	for _, t := range topics {
 		topic := kmsg.NewCreatePartitionsRequestTopic()
-		topic.Topic, topic.Count = *t.Topic, int32(l.number("partitions"))
+		topic.Topic, topic.Count = *t.Topic, int32(l.intFlag("partitions"))
 		for _, replicas := range assignment[min(len(t.Partitions), len(assignment)):] {
 			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := ask[*kmsg.CreatePartitionsResponse](a, req)
+	resp, err := sendRequest[*kmsg.CreatePartitionsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	return firstRefusal(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (int16, *string) { return t.ErrorCode, t.ErrorMessage })
+	return firstAPIError(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (int16, *string) { return t.ErrorCode, t.ErrorMessage })
 }
 
-func deleteTopics(l *line, a *admin) error {
-	topics, err := chosenTopics(l, a, l.has("if-exists"))
+func deleteTopics(l *commandLine, a *adminClient) error {
+	topics, err := selectedTopics(l, a, l.hasFlag("if-exists"))
 	if err != nil || len(topics) == 0 {
 		return err
 	}
@@ -296,12 +298,12 @@ func deleteTopics(l *line, a *admin) error {
 		topic.Topic = t.Topic
 		req.Topics, req.TopicNames = append(req.Topics, topic), append(req.TopicNames, *t.Topic)
 	}
-	resp, err := ask[*kmsg.DeleteTopicsResponse](a, req)
+	resp, err := sendRequest[*kmsg.DeleteTopicsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	return firstRefusal(resp.Topics, func(t kmsg.DeleteTopicsResponseTopic) (int16, *string) { return t.ErrorCode, t.ErrorMessage })
+	return firstAPIError(resp.Topics, func(t kmsg.DeleteTopicsResponseTopic) (int16, *string) { return t.ErrorCode, t.ErrorMessage })
 }
 
-// uuid is an id as Kafka prints it.
-func uuid(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+// formatUUID encodes a UUID as unpadded URL-safe Base64, as Kafka does.
+func formatUUID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }

@@ -12,14 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The formatters of Kafka that are built in.
+// Class names of the supported Kafka message formatters.
 const (
 	defaultFormatter = "org.apache.kafka.tools.consumer.DefaultMessageFormatter"
-	noFormatter      = "org.apache.kafka.tools.consumer.NoOpMessageFormatter"
+	noOpFormatter    = "org.apache.kafka.tools.consumer.NoOpMessageFormatter"
 )
 
-// formatter prints records as Kafka's DefaultMessageFormatter does.
-type formatter struct {
+// messageFormatter prints records like Kafka's DefaultMessageFormatter.
+type messageFormatter struct {
 	silent                                                   bool
 	timestamp, partition, offset, epoch, headers, key, value bool
 	delivery                                                 bool
@@ -28,25 +28,25 @@ type formatter struct {
 	readKey, readValue, readHeader                           func([]byte) (string, error)
 }
 
-func newFormatter(l *line) (*formatter, error) {
-	f := &formatter{value: true, keySeparator: "\t", lineSeparator: "\n", headersSeparator: ",", null: []byte("null")}
-	switch class := l.value("formatter"); class {
+func newMessageFormatter(l *commandLine) (*messageFormatter, error) {
+	f := &messageFormatter{value: true, keySeparator: "\t", lineSeparator: "\n", headersSeparator: ",", null: []byte("null")}
+	switch class := l.stringFlag("formatter"); class {
 	case defaultFormatter, "kafka.tools.DefaultMessageFormatter":
-	case noFormatter, "kafka.tools.NoOpMessageFormatter":
+	case noOpFormatter, "kafka.tools.NoOpMessageFormatter":
 		f.silent = true
 	default:
-		return nil, l.usage("%s\n--formatter: this tool has no Java; %s and %s are built in", class, defaultFormatter, noFormatter)
+		return nil, l.usageErrorf("%s\n--formatter: Java classes cannot be loaded; only %s and %s are built in", class, defaultFormatter, noOpFormatter)
 	}
-	props, err := ReadProperties(l.value("formatter-config"))
+	props, err := ReadProperties(l.stringFlag("formatter-config"))
 	if err != nil {
 		return nil, err
 	}
 	for option, name := range map[string]string{"key-deserializer": "key.deserializer", "value-deserializer": "value.deserializer"} {
-		if l.value(option) != "" {
-			props[name] = l.value(option)
+		if l.stringFlag(option) != "" {
+			props[name] = l.stringFlag(option)
 		}
 	}
-	props.set(append(l.values("formatter-property"), l.values("property")...))
+	props.setPairs(append(l.stringsFlag("formatter-property"), l.stringsFlag("property")...))
 	for name, field := range map[string]*bool{
 		"print.timestamp": &f.timestamp, "print.partition": &f.partition, "print.offset": &f.offset, "print.epoch": &f.epoch,
 		"print.headers": &f.headers, "print.key": &f.key, "print.value": &f.value, "print.delivery": &f.delivery,
@@ -68,15 +68,16 @@ func newFormatter(l *line) (*formatter, error) {
 	for name, field := range map[string]*func([]byte) (string, error){
 		"key.deserializer": &f.readKey, "value.deserializer": &f.readValue, "headers.deserializer": &f.readHeader,
 	} {
-		if *field, err = deserializer(props[name]); err != nil {
-			return nil, l.usage("%s: %v", name, err)
+		if *field, err = newDeserializer(props[name]); err != nil {
+			return nil, l.usageErrorf("%s: %v", name, err)
 		}
 	}
 	return f, nil
 }
 
-// deserializer is one of Kafka's own classes; nil leaves bytes as they are.
-func deserializer(class string) (func([]byte) (string, error), error) {
+// newDeserializer returns the equivalent of a built-in Kafka deserializer class, or nil if bytes
+// are printed unchanged.
+func newDeserializer(class string) (func([]byte) (string, error), error) {
 	name, _ := strings.CutPrefix(class, "org.apache.kafka.common.serialization.")
 	number := func(size int, text func([]byte) string) func([]byte) (string, error) {
 		return func(b []byte) (string, error) {
@@ -96,15 +97,18 @@ func deserializer(class string) (func([]byte) (string, error), error) {
 	case "LongDeserializer":
 		return number(8, func(b []byte) string { return strconv.FormatInt(int64(binary.BigEndian.Uint64(b)), 10) }), nil
 	case "FloatDeserializer":
-		return number(4, func(b []byte) string { return javaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32) }), nil
+		return number(4, func(b []byte) string {
+			return formatJavaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
+		}), nil
 	case "DoubleDeserializer":
-		return number(8, func(b []byte) string { return javaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64) }), nil
+		return number(8, func(b []byte) string { return formatJavaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64) }), nil
 	}
-	return nil, fmt.Errorf("%s: this tool has no Java; String, Short, Integer, Long, Float and DoubleDeserializer are built in", class)
+	return nil, fmt.Errorf("%s: Java classes cannot be loaded; only String, Short, Integer, Long, Float and DoubleDeserializer are built in", class)
 }
 
-// javaFloat is a number as Java prints it: always with a decimal point; with an exponent from 10^7 and below 10^-3.
-func javaFloat(x float64, bits int) string {
+// formatJavaFloat formats x as Java does: always with a decimal point, and with an exponent outside
+// [1e-3, 1e7).
+func formatJavaFloat(x float64, bits int) string {
 	if a := math.Abs(x); a == 0 || a >= 1e-3 && a < 1e7 {
 		text := strconv.FormatFloat(x, 'f', -1, bits)
 		if !strings.Contains(text, ".") {
@@ -123,7 +127,7 @@ func javaFloat(x float64, bits int) string {
 	return mantissa + "E" + strconv.Itoa(n)
 }
 
-func (f *formatter) print(out *bufio.Writer, r *kgo.Record) {
+func (f *messageFormatter) print(out *bufio.Writer, r *kgo.Record) {
 	if f.silent {
 		return
 	}
@@ -144,15 +148,16 @@ func (f *formatter) print(out *bufio.Writer, r *kgo.Record) {
 	text(f.partition, "Partition:%d", r.Partition)
 	text(f.offset, "Offset:%d", r.Offset)
 	text(f.delivery, "Delivery:NOT_PRESENT")
-	text(f.epoch, "Epoch:NOT_PRESENT") // the console consumer of Kafka loses it
+	// Kafka's console consumer drops the leader epoch before formatting.
+	text(f.epoch, "Epoch:NOT_PRESENT")
 	if f.headers {
 		fields = append(fields, func() { f.printHeaders(out, r.Headers) })
 	}
 	if f.key {
-		fields = append(fields, func() { f.field(out, r.Key, f.readKey) })
+		fields = append(fields, func() { f.printField(out, r.Key, f.readKey) })
 	}
 	if f.value {
-		fields = append(fields, func() { f.field(out, r.Value, f.readValue) })
+		fields = append(fields, func() { f.printField(out, r.Value, f.readValue) })
 	}
 	for i, print := range fields {
 		print()
@@ -164,7 +169,7 @@ func (f *formatter) print(out *bufio.Writer, r *kgo.Record) {
 	}
 }
 
-func (f *formatter) printHeaders(out *bufio.Writer, headers []kgo.RecordHeader) {
+func (f *messageFormatter) printHeaders(out *bufio.Writer, headers []kgo.RecordHeader) {
 	if len(headers) == 0 {
 		_, _ = out.WriteString("NO_HEADERS")
 	}
@@ -173,11 +178,11 @@ func (f *formatter) printHeaders(out *bufio.Writer, headers []kgo.RecordHeader) 
 			_, _ = out.WriteString(f.headersSeparator)
 		}
 		_, _ = io.WriteString(out, h.Key+":")
-		f.field(out, h.Value, f.readHeader)
+		f.printField(out, h.Value, f.readHeader)
 	}
 }
 
-func (f *formatter) field(out *bufio.Writer, data []byte, read func([]byte) (string, error)) {
+func (f *messageFormatter) printField(out *bufio.Writer, data []byte, read func([]byte) (string, error)) {
 	if data == nil {
 		data = f.null
 	}

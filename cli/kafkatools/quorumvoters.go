@@ -14,9 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// addController makes a controller a voter. --command-config is that controller's own configuration, and the client's.
-func addController(l *line, a *admin) error {
-	file := l.value("command-config") + l.value("config")
+// addController adds a controller to the voter set (KIP-853). --command-config is both the new
+// controller's configuration and the client's.
+func addController(l *commandLine, a *adminClient) error {
+	file := l.stringFlag("command-config") + l.stringFlag("config")
 	if file == "" {
 		return errors.New("You must supply the configuration file of the controller you are adding when using add-controller.")
 	}
@@ -37,12 +38,12 @@ func addController(l *line, a *admin) error {
 	if req.Listeners, err = props.controllerListeners(); err != nil {
 		return err
 	}
-	done := "DRY RUN of adding"
-	if !l.has("dry-run") {
-		done, req.TimeoutMillis = "Added", int32(props.Millis("request.timeout.ms", 30*time.Second).Milliseconds())
-		resp, err := ask[*kmsg.AddRaftVoterResponse](a, req)
+	verb := "DRY RUN of adding"
+	if !l.hasFlag("dry-run") {
+		verb, req.TimeoutMillis = "Added", int32(props.Millis("request.timeout.ms", 30*time.Second).Milliseconds())
+		resp, err := sendRequest[*kmsg.AddRaftVoterResponse](a, req)
 		if err == nil {
-			err = refusal(resp.ErrorCode, resp.ErrorMessage)
+			err = errorForCode(resp.ErrorCode, resp.ErrorMessage)
 		}
 		if err != nil {
 			return err
@@ -52,29 +53,30 @@ func addController(l *line, a *admin) error {
 	for i, e := range req.Listeners {
 		endpoints[i] = e.Name + "://" + net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 	}
-	l.printf("%s controller %d with directory id %s and endpoints: %s\n", done, req.VoterID, uuid(req.VoterDirectoryID), strings.Join(endpoints, ", "))
+	l.printf("%s controller %d with directory id %s and endpoints: %s\n", verb, req.VoterID, formatUUID(req.VoterDirectoryID), strings.Join(endpoints, ", "))
 	return nil
 }
 
 func (p Properties) controllerID() (int32, error) {
-	const doubt = " in configuration file. Is this a valid controller configuration file?"
+	const hint = " in configuration file. Is this a valid controller configuration file?"
 	text, ok := p["node.id"]
 	if !ok {
-		return 0, errors.New("node.id not found" + doubt)
+		return 0, errors.New("node.id not found" + hint)
 	}
 	id, err := strconv.ParseInt(text, 10, 32)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("For input string: %q", text)
 	case id < 0:
-		return 0, errors.New("node.id was negative" + doubt)
+		return 0, errors.New("node.id was negative" + hint)
 	case !strings.Contains(p["process.roles"], "controller"):
-		return 0, errors.New("process.roles did not contain 'controller'" + doubt)
+		return 0, errors.New("process.roles did not contain 'controller'" + hint)
 	}
 	return int32(id), nil
 }
 
-// metadataDirectoryID reads the id that a controller's directory has since its first start.
+// metadataDirectoryID reads directory.id from meta.properties in the controller's metadata log
+// directory.
 func (p Properties) metadataDirectoryID() (id [16]byte, err error) {
 	dir, ok := p["metadata.log.dir"]
 	if !ok {
@@ -96,7 +98,8 @@ func (p Properties) metadataDirectoryID() (id [16]byte, err error) {
 	return parseUUID(meta["directory.id"])
 }
 
-// controllerListeners are where others find a controller: those that are advertised, else those that it binds.
+// controllerListeners returns the controller's endpoints, preferring advertised.listeners over
+// listeners.
 func (p Properties) controllerListeners() (list []kmsg.AddRaftVoterRequestListener, err error) {
 	known := map[string]kmsg.AddRaftVoterRequestListener{}
 	for _, property := range []string{"listeners", "advertised.listeners"} {
@@ -126,11 +129,11 @@ func (p Properties) controllerListeners() (list []kmsg.AddRaftVoterRequestListen
 	}
 	for _, name := range strings.Split(names, ",") {
 		name = strings.ToUpper(strings.TrimSpace(name))
-		one, ok := known[name]
+		listener, ok := known[name]
 		if !ok {
 			return nil, fmt.Errorf("Cannot find information about controller listener name: %s", name)
 		}
-		list = append(list, one)
+		list = append(list, listener)
 	}
 	return list, nil
 }
@@ -143,26 +146,26 @@ func parseUUID(text string) (id [16]byte, err error) {
 	return [16]byte(raw), nil
 }
 
-func removeController(l *line, a *admin) error {
+func removeController(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	if req.VoterID = int32(l.number("controller-id")); req.VoterID < 0 {
+	if req.VoterID = int32(l.intFlag("controller-id")); req.VoterID < 0 {
 		return fmt.Errorf("Invalid negative --controller-id: %d", req.VoterID)
 	}
 	var err error
-	if req.VoterDirectoryID, err = parseUUID(l.value("controller-directory-id")); err != nil {
+	if req.VoterDirectoryID, err = parseUUID(l.stringFlag("controller-directory-id")); err != nil {
 		return fmt.Errorf("Failed to parse --controller-directory-id: %w", err)
 	}
-	done := "DRY RUN of removing "
-	if !l.has("dry-run") {
-		done = "Removed "
-		resp, err := ask[*kmsg.RemoveRaftVoterResponse](a, req)
+	verb := "DRY RUN of removing "
+	if !l.hasFlag("dry-run") {
+		verb = "Removed "
+		resp, err := sendRequest[*kmsg.RemoveRaftVoterResponse](a, req)
 		if err == nil {
-			err = refusal(resp.ErrorCode, resp.ErrorMessage)
+			err = errorForCode(resp.ErrorCode, resp.ErrorMessage)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	l.printf("%s KRaft controller %d with directory id %s\n", done, req.VoterID, uuid(req.VoterDirectoryID))
+	l.printf("%s KRaft controller %d with directory id %s\n", verb, req.VoterID, formatUUID(req.VoterDirectoryID))
 	return nil
 }
