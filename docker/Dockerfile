@@ -1,7 +1,10 @@
-# A drop-in for apache/kafka and confluentinc/cp-kafka. With Docker, from the repository's root:
+# A drop-in replacement for the apache/kafka and confluentinc/cp-kafka images. From the repository
+# root:
 #   docker build -f docker/Dockerfile -t localhost/minikafka .
-# (and with buildx, --platform linux/amd64,linux/arm64). `make image` builds the same with podman, without a registry: there
-# docker/build.sh makes what is called "files" here.
+#   docker run -d --name minikafka -p 9092:9092 localhost/minikafka
+# With buildx, add --platform linux/amd64,linux/arm64 for a multi-platform image. `make image`
+# builds the same image with podman and no registry: docker/build.sh prepares the "files" stage on
+# the host.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETARCH
 ARG VERSION=dev
@@ -28,10 +31,11 @@ COPY --from=files --chown=1000:0 /user/etc-kafka /etc/kafka
 COPY --from=files --chown=1000:0 /user/etc-confluent /etc/confluent
 COPY --from=files --chown=1000:0 /user/data /var/lib/kafka
 COPY --from=files --chown=1000:0 /user/shared /mnt/shared
-# A volume of Bitnami's users is mounted here. A new one gets the owner of what it covers (cmd/minikafka/datadir.go).
+# Users of the Bitnami image mount their volume here (see cli/server/datadir.go). The directory must
+# exist because a new volume inherits its owner.
 COPY --from=files --chown=1000:0 /user/data /bitnami/kafka
 LABEL org.opencontainers.image.title="Mini Kafka" \
-      org.opencontainers.image.description="A broker that speaks Apache Kafka's protocol" \
+      org.opencontainers.image.description="A Kafka-compatible message broker" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/usr/bin:/bin:/usr/sbin:/sbin:/opt/kafka/bin
 USER appuser

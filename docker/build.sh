@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# build.sh [ARCH]: builds the image localhost/minikafka:latest with podman, from nothing: no registry is asked. The shells are Debian's.
-# That of another processor, amd64 or arm64, is localhost/minikafka:ARCH.
+# Usage: build.sh [amd64|arm64]
+# Builds localhost/minikafka:latest with podman, without a registry. BusyBox and bash come from
+# Debian packages. A cross-architecture build is tagged localhost/minikafka:ARCH.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/podman.sh"
@@ -8,9 +9,9 @@ context=$(mktemp -d)
 trap 'rm -rf "$context"; cleanup_podman' EXIT
 need_podman
 
-own=$(go env GOHOSTARCH)
-arch=${1:-$own}
-if [ "$arch" = "$own" ]; then
+host_arch=$(go env GOHOSTARCH)
+arch=${1:-$host_arch}
+if [ "$arch" = "$host_arch" ]; then
   tag=latest
   need busybox busybox-static
   need bash-static bash-static
@@ -20,11 +21,11 @@ else
   case $arch in
   amd64) EMULATOR=qemu-x86_64-static ;;
   arm64) EMULATOR=qemu-aarch64-static ;;
-  *) echo "make image: ARCH=$arch: there is amd64 and arm64" >&2; exit 1 ;;
+  *) echo "make image: unsupported ARCH=$arch: must be amd64 or arm64" >&2; exit 1 ;;
   esac
   need "$EMULATOR" qemu-user-static
   export EMULATOR
-  # Lists of packages for that processor alone: this machine's stay as they are.
+  # Use separate package lists for the target architecture, leaving the host's lists unchanged.
   mkdir -p "$context/lists/partial" "$context/shells"
   apt=(apt-get -q -o "APT::Architecture=$arch" -o "APT::Architectures=$arch" -o "Dir::State::Lists=$context/lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=
     -o APT::Sandbox::User=root)
@@ -37,8 +38,9 @@ fi
 cd "$here/.."
 GOARCH=$arch make -s build BIN="$context/minikafka"
 docker/files.sh "$context/files" "$context/minikafka" "$busybox" "$bash"
-# The last stage of the Dockerfile alone, with those files in the place of the others.
+# Build only the final stage of the Dockerfile; the "files" build context replaces the earlier
+# stages.
 sed -n '/^FROM scratch$/,$p' docker/Dockerfile >"$context/Dockerfile"
-# Without a layer, and so a copy, for each of its lines.
+# --layers=false avoids an intermediate image copy for each instruction.
 podman build -q --layers=false --format docker --platform "linux/$arch" --build-context "files=$context/files" -f "$context/Dockerfile" -t "localhost/minikafka:$tag" "$context"
 podman image inspect --format '{{.Size}} bytes' "localhost/minikafka:$tag"

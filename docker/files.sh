@@ -1,6 +1,8 @@
 #!/bin/sh
-# files.sh DEST MINIKAFKA BUSYBOX BASH: lays out the files of the image: DEST/root is root's, DEST/user the broker's. Where Apache
-# Kafka's and Confluent's images have something that people use, it is in the same place. EMULATOR runs programs of another processor.
+# Usage: files.sh DEST MINIKAFKA BUSYBOX BASH
+# Lays out the image's file system: DEST/root is owned by root and DEST/user by the broker user.
+# Paths match the Apache Kafka and Confluent images. Set EMULATOR to run binaries of another
+# architecture.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 dest=$1 minikafka=$2 busybox=$3 bash=$4
@@ -16,7 +18,7 @@ ${EMULATOR:-} "$busybox" --list-full | while read -r applet; do
   [ -d "$root/${applet%/*}" ] || mkdir -p "$root/${applet%/*}"
   ln -s /bin/busybox "$root/$applet"
 done
-# The binary is an init for shells: cmd/minikafka/shell_linux.go.
+# The binary acts as an init process when a shell is PID 1; see cli/server/shell_linux.go.
 ln -s /usr/bin/minikafka "$root/bin/sh"
 ln -s /usr/bin/minikafka "$root/bin/bash"
 printf 'root:x:0:0:root:/root:/bin/sh\nappuser:x:1000:1000::/home/appuser:/bin/bash\n' >"$root/etc/passwd"
@@ -32,4 +34,4 @@ ${EMULATOR:-} "$minikafka" tools | while read -r tool; do
   ln -s minikafka "$root/usr/bin/$tool"
   ln -s /usr/bin/minikafka "$user/kafka/bin/$tool.sh"
 done
-chmod -R g=u "$user" # any user id works, with group 0
+chmod -R g=u "$user" # allow running as any UID with group 0

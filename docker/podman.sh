@@ -1,5 +1,6 @@
-# Sourced: podman where ulimits may not be raised and no cgroup manager runs (CI, containers in
-# containers). Sets CONTAINERS_CONF to a file of its own that cleanup_podman removes.
+# Source this file to run podman where ulimits cannot be raised and no cgroup manager runs, such as
+# CI and nested containers. It points CONTAINERS_CONF at a temporary file, which cleanup_podman
+# removes.
 podman_conf=$(mktemp)
 cat >"$podman_conf" <<'CONF'
 [containers]
@@ -14,8 +15,8 @@ export CONTAINERS_CONF=$podman_conf
 
 cleanup_podman() { rm -f "$podman_conf"; }
 
-# need_podman: with what the configuration above names. Debian's podman only recommends its network program, which lies
-# outside the PATH.
+# need_podman installs podman and the programs that the configuration above requires. On Debian,
+# netavark is only a recommended package and is installed outside PATH.
 need_podman() {
   need podman podman
   need runc runc
@@ -23,7 +24,7 @@ need_podman() {
   PATH=$PATH:/usr/lib/podman:/usr/libexec/podman:/usr/local/libexec/podman need netavark netavark
 }
 
-# need PROGRAM PACKAGE
+# need PROGRAM PACKAGE installs the Debian package if the program is missing.
 need() {
   command -v "$1" >/dev/null && return
   apt-get install -y -q --no-install-recommends "$2" >/dev/null 2>&1 ||

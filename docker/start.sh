@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# start.sh: what the users of the image wait for, beside Apache Kafka in the same run. From `podman run` to a client's first record; and
-# `podman stop` while a client writes, of which no acknowledged record may be missing. Medians of RUNS runs in turn.
+# Compares container startup and shutdown with Apache Kafka: the time from `podman run` to the first
+# acknowledged record, and the duration of `podman stop` while a client produces. Fails if an
+# acknowledged record is lost. Prints the medians of RUNS interleaved runs (default 5).
 #
-# There is no registry here, so Apache Kafka runs from its jars in a container of our image, with this machine's Java. As in its own image it formats
-# its directory first, has the heap and flags of its start script, and archives of its classes, which make it start sooner.
+# To avoid a registry, Apache Kafka runs from its jars inside the Mini Kafka image, using the host's
+# Java. As in the official image, it formats its log directory first and uses the start script's JVM
+# flags and class data sharing archives.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/podman.sh"
@@ -18,10 +20,10 @@ need kcat kcat
 
 die() { podman logs "$name" 2>&1 | tail -n 30; echo "start: $*" >&2; exit 1; }
 
-run() { podman run -d --name "$name" -p "127.0.0.1:$port:$port" "$@" >/dev/null 2>&1 || die "it does not start"; }
+run() { podman run -d --name "$name" -p "127.0.0.1:$port:$port" "$@" >/dev/null 2>&1 || die "container failed to start"; }
 
 minikafka() { run -e "KAFKA_LISTENERS=PLAINTEXT://:$port" $image "$@"; }
-behind_a_shell() { minikafka sh -c '/etc/kafka/docker/run; true'; }
+shell_wrapper() { minikafka sh -c '/etc/kafka/docker/run; true'; }
 
 cat >"$work/server.properties" <<END
 process.roles=broker,controller
@@ -36,7 +38,8 @@ END
 java="$(readlink -f "$(command -v java)") -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent \
   -XX:MaxInlineLevel=15 -Djava.awt.headless=true -Dlog4j2.configurationFile=/settings/log4j2.properties -Dkafka.log.level=info -cp '/jars/*'"
 
-# apache_kafka [FLAG]: what to do with the archives of classes.
+# apache_kafka [FLAG] starts Apache Kafka. FLAG is the JVM option that uses or creates the class
+# data archives.
 apache_kafka() {
   local archive=${1:--XX:SharedArchiveFile} directory mounts=(-v "$work:/work" -v "$here/../compat-tests/kafka:/settings:ro"
     -v "${KAFKA_CACHE:-$here/../compat-tests/.cache}/broker-4.4.0:/jars:ro")
@@ -46,25 +49,26 @@ apache_kafka() {
     exec $java -Xms1g -Xmx1g $archive=/work/kafka.jsa kafka.Kafka /work/server.properties"
 }
 
-# client FLAG …: one that tries again at once.
+# client FLAG... runs kcat with minimal retry backoff.
 client() {
   kcat -b "localhost:$port" -t first -X reconnect.backoff.ms=10 -X reconnect.backoff.max.ms=10 -X topic.metadata.refresh.fast.interval.ms=10 \
     -X retry.backoff.ms=10 -X message.timeout.ms=1000 "$@" 2>/dev/null
 }
 
-# until_done COMMAND …: for as long as Apache Kafka may need.
-until_done() {
-  local began=$SECONDS
+# retry COMMAND... repeats a command until it succeeds, for up to 60 s.
+retry() {
+  local start_time=$SECONDS
   until "$@"; do
-    [ $((SECONDS - began)) -lt 60 ] || die "no answer within 60 s"
+    [ $((SECONDS - start_time)) -lt 60 ] || die "no response within 60 s"
     sleep 0.02
   done
 }
 
 first_record() { client -P <<<0; }
 
-# write: records one by one, until the broker is gone. Those that it has acknowledged are in $work/acked.
-write() {
+# produce_until_stopped produces one record at a time until a send fails, and appends the
+# acknowledged records to $work/acked.
+produce_until_stopped() {
   local n
   for ((n = 1; ; n++)); do
     client -P <<<"$n" || return 0
@@ -72,49 +76,49 @@ write() {
   done
 }
 
-resident() {
+rss_mib() {
   local pid
   for pid in $(podman top "$name" hpid | tail -n +2); do awk '/^VmRSS/ { print $2 }' "/proc/$pid/status"; done | awk '{ n += $1 } END { printf "%.0f", n / 1024 }'
 }
 
-# measure HOW: adds to $work/HOW.
+# measure TARGET runs one start and stop cycle and appends the results to $work/TARGET.
 measure() {
-  local began=$EPOCHREALTIME started memory writer
+  local start_time=$EPOCHREALTIME started memory producer
   "$1"
-  until_done first_record
-  started=$(((${EPOCHREALTIME/./} - ${began/./}) / 1000))
-  memory=$(resident)
+  retry first_record
+  started=$(((${EPOCHREALTIME/./} - ${start_time/./}) / 1000))
+  memory=$(rss_mib)
 
   echo 0 >"$work/acked"
-  write &
-  writer=$!
+  produce_until_stopped &
+  producer=$!
   until [ "$(wc -l <"$work/acked")" -ge 10 ]; do sleep 0.01; done
-  began=$EPOCHREALTIME
+  start_time=$EPOCHREALTIME
   podman stop -t 30 "$name" >/dev/null 2>&1
-  echo "$started $memory $(((${EPOCHREALTIME/./} - ${began/./}) / 1000))" >>"$work/$1"
-  wait $writer
+  echo "$started $memory $(((${EPOCHREALTIME/./} - ${start_time/./}) / 1000))" >>"$work/$1"
+  wait $producer
 
   podman start "$name" >/dev/null 2>&1
-  until_done client -C -o beginning -e -q >"$work/read"
+  retry client -C -o beginning -e -q >"$work/read"
   [ -z "$(comm -23 <(sort -u "$work/acked") <(sort -u "$work/read"))" ] || die "$1: acknowledged records are missing"
   podman rm -f -v -t 1 "$name" >/dev/null 2>&1
 }
 
 median() { sort -n | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)], "(" v[1] " to " v[NR] ")" }'; }
 
-# The first run makes the archives of classes, when it ends.
+# A warm-up run creates the class data archives on exit.
 apache_kafka -XX:ArchiveClassesAtExit
-until_done first_record
+retry first_record
 podman stop -t 60 "$name" >/dev/null 2>&1
 podman rm -v "$name" >/dev/null 2>&1
-[ -s "$work/storage.jsa" ] && [ -s "$work/kafka.jsa" ] || die "Java has made no archives"
+[ -s "$work/storage.jsa" ] && [ -s "$work/kafka.jsa" ] || die "Java did not create the class data archives"
 
 for run in $(seq "${RUNS:-5}"); do
-  for how in minikafka behind_a_shell apache_kafka; do measure $how; done
+  for target in minikafka shell_wrapper apache_kafka; do measure $target; done
 done
 printf '%-16s %20s %20s %20s\n' '' 'first record, ms' 'resident, MiB' 'stop, ms'
-for how in minikafka behind_a_shell apache_kafka; do
-  printf '%-16s' "${how//_/ }"
-  for column in 1 2 3; do printf ' %20s' "$(cut -d' ' -f$column "$work/$how" | median)"; done
+for target in minikafka shell_wrapper apache_kafka; do
+  printf '%-16s' "${target//_/ }"
+  for column in 1 2 3; do printf ' %20s' "$(cut -d' ' -f$column "$work/$target" | median)"; done
   echo
 done

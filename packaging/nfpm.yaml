@@ -1,20 +1,19 @@
-# The packages for Debian and for those with rpm: build.sh lays out the files and runs nfpm beside them.
+# nfpm configuration for the .deb and .rpm packages. build.sh stages the files and runs nfpm.
 name: minikafka
 arch: ${ARCH}
-version: ${NUMBER}
+version: ${PACKAGE_VERSION}
 section: net
 priority: optional
 maintainer: ${MAINTAINER}
 license: Apache-2.0
 description: |-
-  broker that speaks Apache Kafka's protocol
-  Clients and tools of Apache Kafka work with it without a change. It is one
-  program without dependencies, takes a few MB of memory and starts at once.
-  Apache Kafka's tools (kafka-topics and others) and a command line for people
-  are in the same program.
+  Kafka-compatible message broker
+  Mini Kafka works with unmodified Apache Kafka clients and tools. It is a single
+  static binary with low memory use and fast startup. It includes Apache Kafka's
+  command-line tools (kafka-topics and others) and its own CLI.
 contents:
   - { src: files, dst: /, type: tree }
-  # Keys and passwords lie here: only root and the broker read them.
+  # This directory holds keys and passwords, so only root and the broker may read it.
   - { dst: /etc/minikafka, type: dir, file_info: { mode: 0750, group: minikafka } }
   - { src: server.properties, dst: /etc/minikafka/server.properties, type: config|noreplace, file_info: { mode: 0640, group: minikafka } }
   - { dst: /var/lib/minikafka, type: dir, file_info: { mode: 0750, owner: minikafka, group: minikafka } }
@@ -23,10 +22,10 @@ contents:
 overrides:
   deb:
     recommends: [ca-certificates]
-    scripts: { preinstall: user, postinstall: deb/postinst, preremove: deb/prerm, postremove: deb/postrm }
+    scripts: { preinstall: preinstall, postinstall: deb/postinst, preremove: deb/prerm, postremove: deb/postrm }
   rpm:
     depends: [/usr/sbin/useradd]
-    scripts: { preinstall: user, postinstall: rpm/post, preremove: rpm/preun, postremove: rpm/postun }
+    scripts: { preinstall: preinstall, postinstall: rpm/post, preremove: rpm/preun, postremove: rpm/postun }
 deb:
   compression: xz
   predepends: [passwd]

@@ -1,5 +1,5 @@
-# Three nodes, each a broker and a controller, with the environment of Apache Kafka's example. From the host they are
-# localhost:29092, :39092 and :49092.
+# Three combined broker and controller nodes, with the environment variables of Apache Kafka's
+# example. From the host, connect to localhost:29092, :39092 or :49092.
 version: "2.4"
 x-node: &node
   KAFKA_PROCESS_ROLES: "broker,controller"

@@ -1,4 +1,4 @@
-# Configuration in a mounted server.properties; variables are stronger than the file.
+# Configuration from a mounted server.properties. Environment variables override the file.
 version: "2.4"
 services:
   broker:

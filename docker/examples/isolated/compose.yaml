@@ -1,5 +1,5 @@
-# Three controllers and three brokers, with the environment of Apache Kafka's example. From the host the brokers are
-# localhost:29092, :39092 and :49092.
+# Three dedicated controllers and three brokers, with the environment variables of Apache Kafka's
+# example. From the host, connect to localhost:29092, :39092 or :49092.
 version: "2.4"
 x-node: &node
   KAFKA_CONTROLLER_QUORUM_VOTERS: "1@controller-1:9093,2@controller-2:9093,3@controller-3:9093"

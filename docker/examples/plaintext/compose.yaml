@@ -1,4 +1,4 @@
-# The environment of Apache Kafka's example for one node, word for word; only the image is another.
+# Apache Kafka's single-node example, with only the image name changed.
 version: "2.4"
 services:
   broker:

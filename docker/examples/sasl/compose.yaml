@@ -1,4 +1,5 @@
-# Clients log in with SASL/PLAIN: the users stand in secrets/kafka_server_jaas.conf, as in Apache Kafka's example.
+# SASL/PLAIN authentication, as in Apache Kafka's example. Users are defined in
+# secrets/kafka_server_jaas.conf.
 version: "2.4"
 services:
   broker:

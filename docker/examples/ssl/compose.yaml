@@ -1,4 +1,4 @@
-# Clients use TLS. First: ./certificate
+# TLS for client connections. Run ./certificate first to generate the keystore.
 version: "2.4"
 services:
   broker:
