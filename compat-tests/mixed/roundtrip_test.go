@@ -219,7 +219,7 @@ func (r *roundTrip) move(pairs string) {
 }
 
 func (r *roundTrip) moveTopics(pairs, pattern string) {
-	plan := []string{"migrate", "plan", "--bootstrap-server", r.bootstrap, "--move", pairs, "--topic", pattern}
+	plan := []string{"migrate", "plan", "--bootstrap-server", r.bootstrap, "--broker-map", pairs, "--topic", pattern}
 	file := filepath.Join(r.t.TempDir(), "plan.json")
 	require.NoError(r.t, os.WriteFile(file, []byte(r.until(`"partitions"`, plan...)), 0o600))
 	reassign := []string{"kafka-reassign-partitions", "--bootstrap-server", r.bootstrap, "--reassignment-json-file", file}
