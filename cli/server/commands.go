@@ -6,6 +6,8 @@
 // [broker.Broker].
 package server
 
+//go:generate go test -count=1 -run TestPlansAreCurrent . -update
+
 import "github.com/spf13/cobra"
 
 // RootCommand returns the minikafka command with this package's subcommands. Without a subcommand
