@@ -12,15 +12,15 @@ import (
 	"minikafka/metadata"
 )
 
-// DescribeAcls, CreateAcls and DeleteAcls v1-v3. What is wrong with an entry or a filter is the controller's to say. Without an
-// authorizer there are no entries: SECURITY_DISABLED.
+// This file implements DescribeAcls, CreateAcls and DeleteAcls v1-v3. The controller validates ACLs
+// and filters. Without an authorizer, all three return SECURITY_DISABLED.
 
-const noAuthorizer = "No Authorizer is configured."
+const noAuthorizerMessage = "No Authorizer is configured."
 
-// errUnknownInACL: Apache Kafka cannot read the request, and closes the connection.
-var errUnknownInACL = errors.New("an access control entry has the code 0, which means nothing, as type, pattern, operation or permission")
+// errUnknownACLField closes the connection, because Apache Kafka fails to parse such a request.
+var errUnknownACLField = errors.New("ACL has an UNKNOWN resource type, pattern type, operation or permission type")
 
-func (h *Handlers) describeACLs(_ context.Context, _ *Request, req *kmsg.DescribeACLsRequest) Answer {
+func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.DescribeACLsRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	resp.ErrorMessage, resp.Resources = new(string), []kmsg.DescribeACLsResponseResource{}
 	if h.Authorizer == nil {
@@ -32,23 +32,23 @@ func (h *Handlers) describeACLs(_ context.Context, _ *Request, req *kmsg.Describ
 		ResourceType: int8(req.ResourceType), PatternType: int8(req.ResourcePatternType), ResourceName: req.ResourceName,
 		Principal: req.Principal, Host: req.Host, Operation: int8(req.Operation), PermissionType: int8(req.PermissionType),
 	}
-	if hasUnknown(filter.ResourceType, filter.PatternType, filter.Operation, filter.PermissionType) {
-		return Answer{Close: errUnknownInACL}
+	if hasUnknownACLCode(filter.ResourceType, filter.PatternType, filter.Operation, filter.PermissionType) {
+		return Answer{Close: errUnknownACLField}
 	}
 	type pattern struct {
 		kind, match int8
 		name        string
 	}
-	at := map[pattern]int{}
+	index := map[pattern]int{}
 	for e := range h.Image().ACLs() {
 		if !filter.Matches(e) {
 			continue
 		}
 		p := pattern{e.ResourceType, e.PatternType, e.ResourceName}
-		i, known := at[p]
+		i, known := index[p]
 		if !known {
 			i = len(resp.Resources)
-			at[p] = i
+			index[p] = i
 			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
 				ResourceType: kmsg.ACLResourceType(p.kind), ResourceName: p.name, ResourcePatternType: kmsg.ACLResourcePatternType(p.match),
 			})
@@ -63,82 +63,83 @@ func (h *Handlers) describeACLs(_ context.Context, _ *Request, req *kmsg.Describ
 	return Answer{Now: resp}
 }
 
-func hasUnknown(codes ...int8) bool { return slices.Contains(codes, 0) }
+func hasUnknownACLCode(codes ...int8) bool { return slices.Contains(codes, 0) }
 
-// createACLs refuses the whole where an entry is about any type, as Kafka does: only filters have that.
-func (h *Handlers) createACLs(ctx context.Context, r *Request, req *kmsg.CreateACLsRequest) Answer {
+// handleCreateACLs serves CreateAcls. Like Kafka, it rejects the whole request if an ACL uses ANY
+// or MATCH, which are valid only in filters.
+func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.CreateACLsRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
-	refuse := func(refused *refusal) Answer {
+	reject := func(rejected *apiError) Answer {
 		resp.Results = make([]kmsg.CreateACLsResponseResult, len(req.Creations))
 		for i := range resp.Results {
-			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = refused.Code.Code, refused.Message()
+			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = rejected.Code.Code, rejected.Message()
 		}
 		return Answer{Now: resp}
 	}
 	filters := false
 	for i := range req.Creations {
 		c := &req.Creations[i]
-		if hasUnknown(int8(c.ResourceType), int8(c.ResourcePatternType), int8(c.Operation), int8(c.PermissionType)) {
-			return Answer{Close: errUnknownInACL}
+		if hasUnknownACLCode(int8(c.ResourceType), int8(c.ResourcePatternType), int8(c.Operation), int8(c.PermissionType)) {
+			return Answer{Close: errUnknownACLField}
 		}
 		filters = filters || c.ResourceType == kmsg.ACLResourceTypeAny || c.Operation == kmsg.ACLOperationAny || c.PermissionType == kmsg.ACLPermissionTypeAny ||
 			c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
 	}
 	switch {
-	case !r.allowCluster(opAlter):
-		return refuse(unauthorized(onCluster))
+	case !r.authorizeCluster(opAlter):
+		return reject(authorizationError(resourceCluster))
 	case h.Authorizer == nil:
-		return refuse(&refusal{Code: kerr.SecurityDisabled, Text: noAuthorizer})
+		return reject(&apiError{Code: kerr.SecurityDisabled, Text: noAuthorizerMessage})
 	case filters:
-		return refuse(&refusal{Code: kerr.UnknownServerError})
+		return reject(&apiError{Code: kerr.UnknownServerError})
 	}
-	answered, err := ask[*kmsg.CreateACLsResponse](r.with(ctx), h.Controller, req)
+	controllerResp, err := callController[*kmsg.CreateACLsResponse](r.controllerContext(ctx), h.Controller, req)
 	if err != nil {
-		return refuse(h.controllerError("CreateAcls", err))
+		return reject(h.controllerError("CreateAcls", err))
 	}
-	for i := range answered.Results {
-		if c := &req.Creations[i]; answered.Results[i].ErrorCode == 0 {
-			r.guard.audit.ChangedACL(&r.guard.client, "ACL created", &metadata.AccessControlEntryRecord{
+	for i := range controllerResp.Results {
+		if c := &req.Creations[i]; controllerResp.Results[i].ErrorCode == 0 {
+			r.auth.audit.ChangedACL(&r.auth.client, "ACL created", &metadata.AccessControlEntryRecord{
 				ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
 				Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
 			})
 		}
 	}
-	return Answer{Now: answered}
+	return Answer{Now: controllerResp}
 }
 
-func (h *Handlers) deleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteACLsRequest) Answer {
+func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteACLsRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
-	refuse := func(refused *refusal) Answer {
+	reject := func(rejected *apiError) Answer {
 		resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 		for i := range resp.Results {
-			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = refused.Code.Code, refused.Message()
+			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = rejected.Code.Code, rejected.Message()
 		}
 		return Answer{Now: resp}
 	}
 	for i := range req.Filters {
 		f := &req.Filters[i]
-		if hasUnknown(int8(f.ResourceType), int8(f.ResourcePatternType), int8(f.Operation), int8(f.PermissionType)) {
-			return Answer{Close: errUnknownInACL}
+		if hasUnknownACLCode(int8(f.ResourceType), int8(f.ResourcePatternType), int8(f.Operation), int8(f.PermissionType)) {
+			return Answer{Close: errUnknownACLField}
 		}
 	}
 	switch {
-	case !r.allowCluster(opAlter):
-		return refuse(unauthorized(onCluster))
+	case !r.authorizeCluster(opAlter):
+		return reject(authorizationError(resourceCluster))
 	case h.Authorizer == nil:
-		return refuse(&refusal{Code: kerr.SecurityDisabled, Text: noAuthorizer})
+		return reject(&apiError{Code: kerr.SecurityDisabled, Text: noAuthorizerMessage})
 	}
-	answered, err := ask[*kmsg.DeleteACLsResponse](r.with(ctx), h.Controller, req)
+	controllerResp, err := callController[*kmsg.DeleteACLsResponse](r.controllerContext(ctx), h.Controller, req)
 	if err != nil {
-		return refuse(h.controllerError("DeleteAcls", err))
+		return reject(h.controllerError("DeleteAcls", err))
 	}
-	for i := range answered.Results {
-		for _, m := range answered.Results[i].MatchingACLs {
-			r.guard.audit.ChangedACL(&r.guard.client, "ACL deleted", &metadata.AccessControlEntryRecord{
+	for i := range controllerResp.Results {
+		for _, m := range controllerResp.Results[i].MatchingACLs {
+			r.auth.audit.ChangedACL(&r.auth.client, "ACL deleted", &metadata.AccessControlEntryRecord{
 				ResourceType: int8(m.ResourceType), ResourceName: m.ResourceName, PatternType: int8(m.ResourcePatternType),
 				Principal: m.Principal, Host: m.Host, Operation: int8(m.Operation), PermissionType: int8(m.PermissionType),
 			})
 		}
 	}
-	return Answer{Now: answered}
+	return Answer{Now: controllerResp}
 }

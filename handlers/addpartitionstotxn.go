@@ -12,47 +12,49 @@ import (
 	"minikafka/txncoord"
 )
 
-// addInBatches is the version of AddPartitionsToTxn from which brokers ask, for several producers at once.
-const addInBatches = 4
+// addPartitionsBatchVersion is the first AddPartitionsToTxn version that is sent by brokers and
+// batches several transactions.
+const addPartitionsBatchVersion = 4
 
-// addedTopics are the partitions of one transaction and their codes.
-type addedTopics []kmsg.AddPartitionsToTxnResponseTransactionTopic
+// addPartitionsResults holds the per-partition error codes of one transaction.
+type addPartitionsResults []kmsg.AddPartitionsToTxnResponseTransactionTopic
 
-// AddPartitionsToTxn v0-v5. Where one partition does not exist, none is added.
-func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request, req *kmsg.AddPartitionsToTxnRequest) Answer {
+// handleAddPartitionsToTxn serves AddPartitionsToTxn v0-v5. If any partition of a transaction does
+// not exist, none is added.
+func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *kmsg.AddPartitionsToTxnRequest) Answer {
 	version, image := req.Version, h.Image()
 	transactions := req.Transactions
-	if version < addInBatches {
-		one := kmsg.AddPartitionsToTxnRequestTransaction{
+	if version < addPartitionsBatchVersion {
+		txn := kmsg.AddPartitionsToTxnRequestTransaction{
 			TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch,
 		}
 		for _, t := range req.Topics {
-			one.Topics = append(one.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: t.Topic, Partitions: t.Partitions})
+			txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: t.Topic, Partitions: t.Partitions})
 		}
-		transactions = []kmsg.AddPartitionsToTxnRequestTransaction{one}
+		transactions = []kmsg.AddPartitionsToTxnRequestTransaction{txn}
 	}
-	if version >= addInBatches && !r.allowCluster(opClusterAction) {
+	if version >= addPartitionsBatchVersion && !r.authorizeCluster(opClusterAction) {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return Answer{Now: resp}
 	}
-	answers := make([]func(context.Context) addedTopics, 0, len(transactions))
+	results := make([]func(context.Context) addPartitionsResults, 0, len(transactions))
 	for i := range transactions {
-		answers = append(answers, h.addToTxn(r, &transactions[i], version, image))
+		results = append(results, h.submitAddPartitions(r, &transactions[i], version, image))
 	}
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
-		if version >= addInBatches {
+		if version >= addPartitionsBatchVersion {
 			resp.Transactions = []kmsg.AddPartitionsToTxnResponseTransaction{}
-			for i, answer := range answers {
+			for i, result := range results {
 				resp.Transactions = append(resp.Transactions, kmsg.AddPartitionsToTxnResponseTransaction{
-					TransactionalID: transactions[i].TransactionalID, Topics: answer(ctx),
+					TransactionalID: transactions[i].TransactionalID, Topics: result(ctx),
 				})
 			}
 			return resp
 		}
 		resp.Topics = []kmsg.AddPartitionsToTxnResponseTopic{}
-		for _, t := range answers[0](ctx) {
+		for _, t := range results[0](ctx) {
 			old := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
 				old.Partitions = append(old.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
@@ -63,21 +65,23 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request, req *kmsg.A
 	}}
 }
 
-// addToTxn posts one transaction's part. Its strings are copies: a Later outlives the request's bytes.
-func (h *Handlers) addToTxn(r *Request, t *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image) func(context.Context) addedTopics {
+// submitAddPartitions submits one transaction and returns a function that awaits the result. Its
+// strings are copies, because an async response outlives the request buffer.
+func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image) func(context.Context) addPartitionsResults {
 	add := txncoord.Add{
 		TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, VerifyOnly: t.VerifyOnly,
 	}
-	if version >= addInBatches {
+	if version >= addPartitionsBatchVersion {
 		add.Version, add.AtOnce = transactionV2, true
 	}
-	refused := map[txncoord.TopicPartition]*kerr.Error{}
-	denied := version < addInBatches && !r.Allow(opWrite, onTransactionalID, t.TransactionalID)
+	rejected := map[txncoord.TopicPartition]*kerr.Error{}
+	denied := version < addPartitionsBatchVersion && !r.Allow(opWrite, resourceTransactionalID, t.TransactionalID)
 	for _, topic := range t.Topics {
 		known, err := findTopic(image, topic.Topic)
-		if version < addInBatches && !denied { // brokers ask for what their clients may do
-			known, err = r.topic(opWrite, image, topic.Topic)
-			if isInternal(topic.Topic) { // coordinators add those that they need
+		// In batched versions, the sending broker has already authorized its client.
+		if version < addPartitionsBatchVersion && !denied {
+			known, err = r.authorizedTopic(opWrite, image, topic.Topic)
+			if isInternalTopic(topic.Topic) { // Clients may not add internal topics directly.
 				err = ErrTopicAuthorization
 			}
 		}
@@ -86,31 +90,31 @@ func (h *Handlers) addToTxn(r *Request, t *kmsg.AddPartitionsToTxnRequestTransac
 			add.Partitions = append(add.Partitions, tp)
 			switch {
 			case denied:
-				refused[tp] = kerr.TransactionalIDAuthorizationFailed
+				rejected[tp] = kerr.TransactionalIDAuthorizationFailed
 			case errors.Is(err, ErrTopicAuthorization):
-				refused[tp] = kerr.TopicAuthorizationFailed
-			case partitionOf(known, err, p) != nil:
-				refused[tp] = kerr.UnknownTopicOrPartition
+				rejected[tp] = kerr.TopicAuthorizationFailed
+			case checkPartitionExists(known, err, p) != nil:
+				rejected[tp] = kerr.UnknownTopicOrPartition
 			}
 		}
 	}
-	if len(refused) > 0 {
-		rows := codesOf(add.Partitions, func(tp txncoord.TopicPartition) *kerr.Error {
-			if e := refused[tp]; e != nil {
+	if len(rejected) > 0 {
+		entries := buildAddPartitionsResults(add.Partitions, func(tp txncoord.TopicPartition) *kerr.Error {
+			if e := rejected[tp]; e != nil {
 				return e
 			}
 			return kerr.OperationNotAttempted
 		})
-		return func(context.Context) addedTopics { return rows }
+		return func(context.Context) addPartitionsResults { return entries }
 	}
 	call := h.Transactions.AddPartitions(add)
-	return func(ctx context.Context) addedTopics {
+	return func(ctx context.Context) addPartitionsResults {
 		added, e := txncoord.Wait[txncoord.Added](ctx, call)
 		if e == nil {
 			e = added.Code
 		}
-		e = fencedAs(e, version, 2)
-		return codesOf(add.Partitions, func(tp txncoord.TopicPartition) *kerr.Error {
+		e = downgradeProducerFenced(e, version, 2)
+		return buildAddPartitionsResults(add.Partitions, func(tp txncoord.TopicPartition) *kerr.Error {
 			if e == nil && added.Missing[tp] {
 				return kerr.TransactionAbortable
 			}
@@ -119,14 +123,14 @@ func (h *Handlers) addToTxn(r *Request, t *kmsg.AddPartitionsToTxnRequestTransac
 	}
 }
 
-// codesOf are rows for partitions, a topic's together.
-func codesOf(partitions []txncoord.TopicPartition, code func(txncoord.TopicPartition) *kerr.Error) addedTopics {
-	topics, at := addedTopics{}, map[string]int{}
+// buildAddPartitionsResults returns each partition's error code, grouped by topic.
+func buildAddPartitionsResults(partitions []txncoord.TopicPartition, code func(txncoord.TopicPartition) *kerr.Error) addPartitionsResults {
+	topics, index := addPartitionsResults{}, map[string]int{}
 	for _, tp := range partitions {
-		i, ok := at[tp.Topic]
+		i, ok := index[tp.Topic]
 		if !ok {
 			i = len(topics)
-			at[tp.Topic] = i
+			index[tp.Topic] = i
 			topics = append(topics, kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: tp.Topic})
 		}
 		topics[i].Partitions = append(topics[i].Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{
@@ -136,19 +140,20 @@ func codesOf(partitions []txncoord.TopicPartition, code func(txncoord.TopicParti
 	return topics
 }
 
-// AddOffsetsToTxn v0-v4: the partition of the group's offsets becomes part of the transaction.
-func (h *Handlers) addOffsetsToTxn(_ context.Context, r *Request, req *kmsg.AddOffsetsToTxnRequest) Answer {
+// handleAddOffsetsToTxn serves AddOffsetsToTxn v0-v4. It adds the group's __consumer_offsets
+// partition to the transaction.
+func (h *Handlers) handleAddOffsetsToTxn(_ context.Context, r *Request, req *kmsg.AddOffsetsToTxnRequest) Answer {
 	version := req.Version
-	refuse := func(e *kerr.Error) Answer {
+	reject := func(e *kerr.Error) Answer {
 		resp := kmsg.NewPtrAddOffsetsToTxnResponse()
 		resp.ErrorCode = e.Code
 		return Answer{Now: resp}
 	}
 	switch {
-	case !r.Allow(opWrite, onTransactionalID, req.TransactionalID):
-		return refuse(kerr.TransactionalIDAuthorizationFailed)
-	case !r.Allow(opRead, onGroup, req.Group):
-		return refuse(kerr.GroupAuthorizationFailed)
+	case !r.Allow(opWrite, resourceTransactionalID, req.TransactionalID):
+		return reject(kerr.TransactionalIDAuthorizationFailed)
+	case !r.Allow(opRead, resourceGroup, req.Group):
+		return reject(kerr.GroupAuthorizationFailed)
 	}
 	call := h.Transactions.AddPartitions(txncoord.Add{
 		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
@@ -160,7 +165,7 @@ func (h *Handlers) addOffsetsToTxn(_ context.Context, r *Request, req *kmsg.AddO
 			e = added.Code
 		}
 		resp := kmsg.NewPtrAddOffsetsToTxnResponse()
-		resp.ErrorCode = errorCode(fencedAs(e, version, 2))
+		resp.ErrorCode = errorCode(downgradeProducerFenced(e, version, 2))
 		return resp
 	}}
 }

@@ -10,12 +10,13 @@ import (
 	"minikafka/metadata"
 )
 
-// Else markers of whomever come to stand among the coordinators' records. The code is Apache Kafka's, whatever the client may write.
-func TestClientsAddNoInternalTopicsToTransactions(t *testing.T) {
+// Otherwise any client could write markers into coordinator logs. Kafka returns this code
+// regardless of ACLs.
+func TestAddPartitionsToTxnRejectsInternalTopics(t *testing.T) {
 	h := &Handlers{Image: func() *metadata.Image { return &metadata.Image{} }}
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
-	req.Version, req.TransactionalID = addInBatches-1, "t"
+	req.Version, req.TransactionalID = addPartitionsBatchVersion-1, "t"
 	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: transactionTopic, Partitions: []int32{0}}}
-	resp := h.addPartitionsToTxn(t.Context(), &Request{}, req).Later(t.Context()).(*kmsg.AddPartitionsToTxnResponse)
+	resp := h.handleAddPartitionsToTxn(t.Context(), &Request{}, req).Later(t.Context()).(*kmsg.AddPartitionsToTxnResponse)
 	require.Equal(t, kerr.TopicAuthorizationFailed.Code, resp.Topics[0].Partitions[0].ErrorCode)
 }

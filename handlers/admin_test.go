@@ -17,21 +17,21 @@ import (
 	"minikafka/metadata"
 )
 
-// Codes and texts in the tests of admin requests were observed on Apache Kafka 4.4.0.
+// The error codes and messages in the admin tests were observed on Apache Kafka 4.4.0.
 
-func adminPtr[T any](v T) *T { return &v }
+func ptrTo[T any](v T) *T { return &v }
 
 var adminTopicID = metadata.UUID{0: 1, 15: 7}
 
-// adminHandlers are of broker 1 with one topic, t1, that overrides segment.bytes. There is no
-// controller: a request that reaches it fails the test with a nil dereference.
-func adminHandlers(t *testing.T, props map[string]string) *Handlers {
+// newAdminHandlers returns handlers for broker 1 with topic t1, which overrides segment.bytes. The
+// controller is nil, so forwarding a request panics.
+func newAdminHandlers(t *testing.T, props map[string]string) *Handlers {
 	t.Helper()
 	image, _, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
 		&metadata.TopicRecord{Name: "t1", TopicID: adminTopicID},
 		&metadata.PartitionRecord{TopicID: adminTopicID, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory}},
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t1", Name: "segment.bytes", Value: adminPtr("2000000")},
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: "1", Name: "log.cleanup.policy", Value: adminPtr("delete")},
+		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t1", Name: "segment.bytes", Value: ptrTo("2000000")},
+		&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: "1", Name: "log.cleanup.policy", Value: ptrTo("delete")},
 	}, metadata.Position{Offset: 3, Epoch: 1})
 	require.NoError(t, err)
 	static := config.Dev("/data")
@@ -50,14 +50,14 @@ func adminHandlers(t *testing.T, props map[string]string) *Handlers {
 	}
 }
 
-func adminCode(code int16) string {
+func errorName(code int16) string {
 	if code == 0 {
 		return "NONE"
 	}
 	return kerr.TypedErrorForCode(code).Message
 }
 
-func adminText(s *string) string {
+func stringOrNull(s *string) string {
 	if s == nil {
 		return "null"
 	}
@@ -65,7 +65,7 @@ func adminText(s *string) string {
 }
 
 func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
-	h := adminHandlers(t, nil)
+	h := newAdminHandlers(t, nil)
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Version, req.IncludeSynonyms, req.IncludeDocumentation = 4, true, true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{
@@ -76,8 +76,8 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 		{ResourceType: kmsg.ConfigResourceTypeClientMetrics, ResourceName: "m"},
 		{ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: "1"},
 	}
-	answer := h.describeConfigs(context.Background(), &Request{}, req).Now
-	resp := described(t, answer)
+	result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+	resp := decodeDescribeConfigs(t, result)
 	require.EqualValues(t, 4, resp.Version)
 	counts := make([]int, 0, len(resp.Resources))
 	for _, r := range resp.Resources {
@@ -97,31 +97,31 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 	require.Equal(t, "INFO", *resp.Resources[5].Configs[0].Value)
 
 	req.IncludeSynonyms, req.IncludeDocumentation = false, false
-	answer = h.describeConfigs(context.Background(), &Request{}, req).Now
-	segment = described(t, answer).Resources[0].Configs[1]
+	result = h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+	segment = decodeDescribeConfigs(t, result).Resources[0].Configs[1]
 	require.Empty(t, segment.ConfigSynonyms)
 	require.Nil(t, segment.Documentation)
 	require.EqualValues(t, config.TopicSource, segment.Source)
 }
 
-// described is a DescribeConfigs answer as a client decodes it.
-func described(t *testing.T, answer kmsg.Response) *kmsg.DescribeConfigsResponse {
+// decodeDescribeConfigs encodes a DescribeConfigs response and decodes it as a client would.
+func decodeDescribeConfigs(t *testing.T, result kmsg.Response) *kmsg.DescribeConfigsResponse {
 	t.Helper()
 	resp := kmsg.NewPtrDescribeConfigsResponse()
-	resp.Version = answer.GetVersion()
-	require.NoError(t, resp.ReadFrom(answer.AppendTo(nil)))
+	resp.Version = result.GetVersion()
+	require.NoError(t, resp.ReadFrom(result.AppendTo(nil)))
 	return resp
 }
 
 func TestDescribeConfigsErrors(t *testing.T) {
-	h := adminHandlers(t, nil)
+	h := newAdminHandlers(t, nil)
 	describe := func(resources ...kmsg.DescribeConfigsRequestResource) (lines []string) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version, req.Resources = 4, resources
-		answer := h.describeConfigs(context.Background(), &Request{}, req).Now
-		for _, r := range described(t, answer).Resources {
+		result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+		for _, r := range decodeDescribeConfigs(t, result).Resources {
 			require.Empty(t, r.Configs)
-			lines = append(lines, fmt.Sprintf("%d %q %s %s", r.ResourceType, r.ResourceName, adminCode(r.ErrorCode), adminText(r.ErrorMessage)))
+			lines = append(lines, fmt.Sprintf("%d %q %s %s", r.ResourceType, r.ResourceName, errorName(r.ErrorCode), stringOrNull(r.ErrorMessage)))
 		}
 		return lines
 	}
@@ -147,11 +147,11 @@ func TestDescribeConfigsErrors(t *testing.T) {
 	}
 }
 
-func TestAlterationsAreRefusedBeforeTheController(t *testing.T) {
-	h := adminHandlers(t, nil)
+func TestInvalidConfigChangesAreRejectedBeforeForwarding(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	for _, c := range []struct {
 		resource string
-		changes  []string // op key value
+		changes  []string // Each change has the form "op key value".
 		want     string
 	}{
 		{"4:2", []string{"0 log.segment.bytes 5000000"}, "INVALID_REQUEST Unexpected broker id, expected 1, but received 2"},
@@ -176,16 +176,16 @@ func TestAlterationsAreRefusedBeforeTheController(t *testing.T) {
 		{"8:1", []string{"0 root DEBUG"}, "NONE null"},
 	} {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{adminAlteration(t, c.resource, c.changes)}
-		answer := h.incrementalAlterConfigs(context.Background(), &Request{}, req).Now
-		r := answer.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
-		require.Equal(t, c.want, adminCode(r.ErrorCode)+" "+adminText(r.ErrorMessage), "%s %v", c.resource, c.changes)
+		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, c.resource, c.changes)}
+		result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Now
+		r := result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+		require.Equal(t, c.want, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage), "%s %v", c.resource, c.changes)
 		require.Equal(t, req.Resources[0].ResourceName, r.ResourceName)
 	}
 	require.Equal(t, slog.LevelDebug, h.LogLevel.Level())
 }
 
-func adminAlteration(t *testing.T, resource string, changes []string) (r kmsg.IncrementalAlterConfigsRequestResource) {
+func parseAlterConfigsResource(t *testing.T, resource string, changes []string) (r kmsg.IncrementalAlterConfigsRequestResource) {
 	t.Helper()
 	kind, name, _ := strings.Cut(resource, ":")
 	var n int8
@@ -207,18 +207,18 @@ func adminAlteration(t *testing.T, resource string, changes []string) (r kmsg.In
 	return r
 }
 
-func TestLoggersKeepTheirLevelWhenOnlyValidated(t *testing.T) {
-	h := adminHandlers(t, nil)
+func TestValidateOnlyDoesNotChangeLogLevel(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = true
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{adminAlteration(t, "8:1", []string{"0 root ERROR"})}
-	answer := h.incrementalAlterConfigs(context.Background(), &Request{}, req).Now
-	require.Zero(t, answer.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, "8:1", []string{"0 root ERROR"})}
+	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Now
+	require.Zero(t, result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 	require.Equal(t, slog.LevelInfo, h.LogLevel.Level())
 }
 
-func TestAlterConfigsRefusesResourcesThatComeTwice(t *testing.T) {
-	h := adminHandlers(t, nil)
+func TestAlterConfigsRejectsDuplicateResources(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	req := kmsg.NewPtrAlterConfigsRequest()
 	set := func(key, value string) []kmsg.AlterConfigsRequestResourceConfig {
 		return []kmsg.AlterConfigsRequestResourceConfig{{Name: key, Value: &value}}
@@ -229,10 +229,10 @@ func TestAlterConfigsRefusesResourcesThatComeTwice(t *testing.T) {
 		{ResourceType: 2, ResourceName: "t1", Configs: set("retention.ms", "2")},
 		{ResourceType: 4, ResourceName: "1", Configs: set("node.id", "2")},
 	}
-	answer := h.alterConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleAlterConfigs(context.Background(), &Request{}, req).Now
 	var got []string
-	for _, r := range answer.(*kmsg.AlterConfigsResponse).Resources {
-		got = append(got, adminCode(r.ErrorCode)+" "+adminText(r.ErrorMessage))
+	for _, r := range result.(*kmsg.AlterConfigsResponse).Resources {
+		got = append(got, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage))
 	}
 	require.Equal(t, []string{
 		"INVALID_REQUEST Each resource must appear at most once.",
@@ -242,20 +242,20 @@ func TestAlterConfigsRefusesResourcesThatComeTwice(t *testing.T) {
 	}, got)
 }
 
-func TestCreateTopicsRefusesDuplicatesTheMetadataLogAndNoTime(t *testing.T) {
-	h := adminHandlers(t, nil)
+func TestCreateTopicsRejectsDuplicatesReservedNameAndZeroTimeout(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	create := func(timeout int32, names ...string) (lines []string) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Version, req.TimeoutMillis = 7, timeout
 		for _, n := range names {
 			req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: n})
 		}
-		answer := h.createTopics(context.Background(), &Request{}, req).Now
-		resp := answer.(*kmsg.CreateTopicsResponse)
+		result := h.handleCreateTopics(context.Background(), &Request{}, req).Now
+		resp := result.(*kmsg.CreateTopicsResponse)
 		require.NotNil(t, resp.Topics)
 		for _, r := range resp.Topics {
 			require.NotNil(t, r.Configs, "TopicCommand fails on null")
-			lines = append(lines, fmt.Sprintf("%s %s %s %d %d", r.Topic, adminCode(r.ErrorCode), adminText(r.ErrorMessage), r.NumPartitions, r.ReplicationFactor))
+			lines = append(lines, fmt.Sprintf("%s %s %s %d %d", r.Topic, errorName(r.ErrorCode), stringOrNull(r.ErrorMessage), r.NumPartitions, r.ReplicationFactor))
 		}
 		return lines
 	}
@@ -271,21 +271,21 @@ func TestCreateTopicsRefusesDuplicatesTheMetadataLogAndNoTime(t *testing.T) {
 	require.Empty(t, create(5000))
 }
 
-func TestDeleteTopicsRefusesWhatIsNamedTwice(t *testing.T) {
-	h := adminHandlers(t, nil)
+func TestDeleteTopicsRejectsDuplicates(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	id1, id2, id3 := [16]byte{1}, [16]byte{2}, [16]byte{3}
 	byName := func(n string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &n} }
 	byID := func(id [16]byte) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{TopicID: id} }
-	wanted, refused := admitDeletions([]kmsg.DeleteTopicsRequestTopic{
-		byName("bb"), byName("bb"), byID(id1), byID(id2), byID(id2), {}, {Topic: adminPtr("cc"), TopicID: id3},
+	wanted, rejected := validateTopicDeletions([]kmsg.DeleteTopicsRequestTopic{
+		byName("bb"), byName("bb"), byID(id1), byID(id2), byID(id2), {}, {Topic: ptrTo("cc"), TopicID: id3},
 		byName("nope"), byName("t1"), byID(adminTopicID),
 	}, h.Image())
 	require.Len(t, wanted, 2)
 	require.Equal(t, id1, wanted[0].TopicID)
 	require.Equal(t, "nope", *wanted[1].Topic)
 	var got []string
-	for _, r := range refused {
-		got = append(got, fmt.Sprintf("%s %d %s %s", adminText(r.Topic), r.TopicID[0], adminCode(r.ErrorCode), adminText(r.ErrorMessage)))
+	for _, r := range rejected {
+		got = append(got, fmt.Sprintf("%s %d %s %s", stringOrNull(r.Topic), r.TopicID[0], errorName(r.ErrorCode), stringOrNull(r.ErrorMessage)))
 	}
 	slices.Sort(got)
 	require.Equal(t, []string{
@@ -297,35 +297,35 @@ func TestDeleteTopicsRefusesWhatIsNamedTwice(t *testing.T) {
 	}, got)
 }
 
-func TestDeleteTopicsWithoutTimeOrPermissionAnswersEveryTopic(t *testing.T) {
+func TestDeleteTopicsFailsAllTopicsWhenDisabledOrTimedOut(t *testing.T) {
 	for _, c := range []struct {
 		enabled string
 		version int16
 		want    string
 	}{{"true", 5, "REQUEST_TIMED_OUT"}, {"false", 2, "INVALID_REQUEST"}, {"false", 3, "TOPIC_DELETION_DISABLED"}} {
-		h := adminHandlers(t, map[string]string{"delete.topic.enable": c.enabled})
+		h := newAdminHandlers(t, map[string]string{"delete.topic.enable": c.enabled})
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Version, req.TimeoutMillis, req.TopicNames = c.version, 0, []string{"aa", "bb"}
-		answer := h.deleteTopics(context.Background(), &Request{}, req).Now
-		topics := answer.(*kmsg.DeleteTopicsResponse).Topics
+		result := h.handleDeleteTopics(context.Background(), &Request{}, req).Now
+		topics := result.(*kmsg.DeleteTopicsResponse).Topics
 		require.Len(t, topics, 2)
 		for i, name := range req.TopicNames {
 			require.Equal(t, name, *topics[i].Topic)
-			require.Equal(t, c.want, adminCode(topics[i].ErrorCode))
+			require.Equal(t, c.want, errorName(topics[i].ErrorCode))
 			require.Nil(t, topics[i].ErrorMessage)
 		}
 	}
 }
 
-func TestCreatePartitionsRefusesDuplicatesFirst(t *testing.T) {
-	h := adminHandlers(t, nil)
+func TestCreatePartitionsRejectsDuplicatesFirst(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.TimeoutMillis = 0
 	req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "gg", Count: 2}, {Topic: "t1", Count: 3}, {Topic: "t1", Count: 4}}
-	answer := h.createPartitions(context.Background(), &Request{}, req).Now
+	result := h.handleCreatePartitions(context.Background(), &Request{}, req).Now
 	var got []string
-	for _, r := range answer.(*kmsg.CreatePartitionsResponse).Topics {
-		got = append(got, r.Topic+" "+adminCode(r.ErrorCode)+" "+adminText(r.ErrorMessage))
+	for _, r := range result.(*kmsg.CreatePartitionsResponse).Topics {
+		got = append(got, r.Topic+" "+errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage))
 	}
 	require.Equal(t, []string{"t1 INVALID_REQUEST Duplicate topic name.", "gg REQUEST_TIMED_OUT null"}, got)
 }

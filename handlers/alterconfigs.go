@@ -17,127 +17,129 @@ import (
 	"minikafka/metadata"
 )
 
-// IncrementalAlterConfigs v0-v1 and AlterConfigs v0-v2. The broker checks what Kafka's broker checks
-// before it forwards: resources and keys that come twice, nulls, and for BROKER resources that they
-// name this broker and that the new set is one that it could run with (INVALID_REQUEST, not
-// INVALID_CONFIG: KAFKA-13609). Loggers are changed here. Everything else is the controller's.
+// This file implements IncrementalAlterConfigs v0-v1 and AlterConfigs v0-v2. Like Kafka, the broker
+// rejects duplicate resources, duplicate keys and null values before forwarding. A BROKER resource
+// must name this broker and yield a valid configuration, or it fails with INVALID_REQUEST rather
+// than INVALID_CONFIG (KAFKA-13609). Log levels are changed locally; the controller applies all
+// other changes.
 
-// alteration is one resource of either request.
-type alteration struct {
+// configAlteration holds the changes to one resource, from either request type.
+type configAlteration struct {
 	kind        kmsg.ConfigResourceType
 	name        string
-	changes     []change
+	changes     []configChange
 	incremental bool
 }
 
-// change is one key of an alteration. A value of nil is allowed for DELETE only.
-type change struct {
+// configChange is an operation on one config key. The value may be nil only for DELETE.
+type configChange struct {
 	op    kmsg.IncrementalAlterConfigOp
 	key   string
 	value *string
 }
 
-// verdict says what became of an alteration before the controller saw it.
-type verdict struct {
-	refused *refusal
-	done    bool // nothing is left to do for the controller
+// preprocessResult is the outcome of validating a configAlteration on the broker.
+type preprocessResult struct {
+	err  *apiError
+	done bool // Applied locally; not forwarded to the controller.
 }
 
-func (h *Handlers) incrementalAlterConfigs(
+func (h *Handlers) handleIncrementalAlterConfigs(
 	ctx context.Context, r *Request, req *kmsg.IncrementalAlterConfigsRequest,
 ) Answer {
-	all := make([]alteration, 0, len(req.Resources))
-	for _, asked := range req.Resources {
-		a := alteration{kind: asked.ResourceType, name: asked.ResourceName, incremental: true}
-		for _, c := range asked.Configs {
-			a.changes = append(a.changes, change{c.Op, c.Name, c.Value})
+	all := make([]configAlteration, 0, len(req.Resources))
+	for _, requested := range req.Resources {
+		a := configAlteration{kind: requested.ResourceType, name: requested.ResourceName, incremental: true}
+		for _, c := range requested.Configs {
+			a.changes = append(a.changes, configChange{c.Op, c.Name, c.Value})
 		}
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = h.alter(r, "IncrementalAlterConfigs", all, req.ValidateOnly, func(verdicts []verdict) ([]altered, error) {
+	resp.Resources = h.alterConfigResources(r, "IncrementalAlterConfigs", all, req.ValidateOnly, func(preprocessed []preprocessResult) ([]alterConfigResult, error) {
 		forwarded := *req
-		forwarded.Resources = forward(req.Resources, verdicts)
-		answered, err := ask[*kmsg.IncrementalAlterConfigsResponse](r.with(ctx), h.Controller, &forwarded)
+		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
+		controllerResp, err := callController[*kmsg.IncrementalAlterConfigsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
 		if err != nil {
 			return nil, err
 		}
-		return answered.Resources, nil
+		return controllerResp.Resources, nil
 	})
 	return Answer{Now: resp}
 }
 
-func (h *Handlers) alterConfigs(ctx context.Context, r *Request, req *kmsg.AlterConfigsRequest) Answer {
-	all := make([]alteration, 0, len(req.Resources))
-	for _, asked := range req.Resources {
-		a := alteration{kind: asked.ResourceType, name: asked.ResourceName}
-		for _, c := range asked.Configs {
-			a.changes = append(a.changes, change{kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value})
+func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg.AlterConfigsRequest) Answer {
+	all := make([]configAlteration, 0, len(req.Resources))
+	for _, requested := range req.Resources {
+		a := configAlteration{kind: requested.ResourceType, name: requested.ResourceName}
+		for _, c := range requested.Configs {
+			a.changes = append(a.changes, configChange{kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value})
 		}
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	rows := h.alter(r, "AlterConfigs", all, req.ValidateOnly, func(verdicts []verdict) (rows []altered, err error) {
+	entries := h.alterConfigResources(r, "AlterConfigs", all, req.ValidateOnly, func(preprocessed []preprocessResult) (entries []alterConfigResult, err error) {
 		forwarded := *req
-		forwarded.Resources = forward(req.Resources, verdicts)
-		answered, err := ask[*kmsg.AlterConfigsResponse](r.with(ctx), h.Controller, &forwarded)
+		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
+		controllerResp, err := callController[*kmsg.AlterConfigsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
 		if err != nil {
 			return nil, err
 		}
-		for _, row := range answered.Resources {
-			rows = append(rows, altered(row))
+		for _, entry := range controllerResp.Resources {
+			entries = append(entries, alterConfigResult(entry))
 		}
-		return rows, nil
+		return entries, nil
 	})
-	for _, row := range rows {
-		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(row))
+	for _, entry := range entries {
+		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(entry))
 	}
 	return Answer{Now: resp}
 }
 
-// altered is a resource's row in the answer; AlterConfigs' rows have the same fields.
-type altered = kmsg.IncrementalAlterConfigsResponseResource
+// alterConfigResult is the response entry for one resource. AlterConfigs entries have the same
+// fields.
+type alterConfigResult = kmsg.IncrementalAlterConfigsResponseResource
 
-// alter makes the answer's rows: what was judged here, and what the controller answers, which send asks for all that is
-// left to it.
-func (h *Handlers) alter(asker *Request, api string, all []alteration, validateOnly bool, send func([]verdict) ([]altered, error)) []altered {
-	verdicts := h.preprocess(asker, all, validateOnly)
-	answers := map[metadata.Resource]altered{}
-	var failed *refusal
-	if slices.ContainsFunc(verdicts, verdict.open) {
-		answered, err := send(verdicts)
+// alterConfigResources validates the alterations, forwards the remaining ones to the controller
+// with send, and merges the results in request order.
+func (h *Handlers) alterConfigResources(caller *Request, api string, all []configAlteration, validateOnly bool, send func([]preprocessResult) ([]alterConfigResult, error)) []alterConfigResult {
+	preprocessed := h.preprocessAlterations(caller, all, validateOnly)
+	results := map[metadata.Resource]alterConfigResult{}
+	var failed *apiError
+	if slices.ContainsFunc(preprocessed, preprocessResult.needsForwarding) {
+		controllerResp, err := send(preprocessed)
 		if err != nil {
 			failed = h.controllerError(api, err)
 		}
-		for _, r := range answered {
-			answers[metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}] = r
+		for _, r := range controllerResp {
+			results[metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}] = r
 		}
 	}
-	rows := make([]altered, 0, len(all))
+	entries := make([]alterConfigResult, 0, len(all))
 	for i, a := range all {
-		r, ok := answers[a.resource()]
+		r, ok := results[a.resource()]
 		if !ok {
 			r = kmsg.NewIncrementalAlterConfigsResponseResource()
 			r.ResourceType, r.ResourceName = a.kind, a.name
-			r.ErrorCode, r.ErrorMessage = verdicts[i].answer(failed)
+			r.ErrorCode, r.ErrorMessage = preprocessed[i].errorFields(failed)
 		}
-		rows = append(rows, r)
+		entries = append(entries, r)
 	}
-	return rows
+	return entries
 }
 
-func (a *alteration) resource() metadata.Resource {
+func (a *configAlteration) resource() metadata.Resource {
 	return metadata.Resource{Type: int8(a.kind), Name: a.name}
 }
 
-// open says that the controller has to see the resource.
-func (v verdict) open() bool { return v.refused == nil && !v.done }
+// needsForwarding reports whether the resource must be sent to the controller.
+func (v preprocessResult) needsForwarding() bool { return v.err == nil && !v.done }
 
-// answer is the code and text of a resource that the controller did not answer.
-func (v verdict) answer(failed *refusal) (int16, *string) {
+// errorFields returns the error code and message for a resource that has no controller result.
+func (v preprocessResult) errorFields(failed *apiError) (int16, *string) {
 	switch {
-	case v.refused != nil:
-		return v.refused.Code.Code, v.refused.Message()
+	case v.err != nil:
+		return v.err.Code.Code, v.err.Message()
 	case v.done:
 		return 0, nil
 	case failed != nil:
@@ -146,37 +148,39 @@ func (v verdict) answer(failed *refusal) (int16, *string) {
 	return kerr.UnknownServerError.Code, nil
 }
 
-// forward keeps the resources that the controller has to see.
-func forward[R any](resources []R, verdicts []verdict) (kept []R) {
+// resourcesToForward returns the resources that must be sent to the controller.
+func resourcesToForward[R any](resources []R, preprocessed []preprocessResult) (forwarded []R) {
 	for i, r := range resources {
-		if verdicts[i].open() {
-			kept = append(kept, r)
+		if preprocessed[i].needsForwarding() {
+			forwarded = append(forwarded, r)
 		}
 	}
-	return kept
+	return forwarded
 }
 
-// preprocess judges each resource alone: an error of one does not hinder the others.
-func (h *Handlers) preprocess(asker *Request, all []alteration, validateOnly bool) []verdict {
+// preprocessAlterations validates each resource independently, so one error does not affect the
+// others.
+func (h *Handlers) preprocessAlterations(caller *Request, all []configAlteration, validateOnly bool) []preprocessResult {
 	count := map[metadata.Resource]int{}
 	for _, a := range all {
 		count[a.resource()]++
 	}
-	verdicts := make([]verdict, len(all))
+	preprocessed := make([]preprocessResult, len(all))
 	for i, a := range all {
 		if count[a.resource()] > 1 {
-			verdicts[i].refused = invalidRequest("Each resource must appear at most once.")
+			preprocessed[i].err = invalidRequest("Each resource must appear at most once.")
 			continue
 		}
-		if err := h.judge(asker, a, validateOnly, &verdicts[i]); err != nil {
-			errors.As(err, &verdicts[i].refused)
+		if err := h.validateAlteration(caller, a, validateOnly, &preprocessed[i]); err != nil {
+			errors.As(err, &preprocessed[i].err)
 		}
 	}
-	return verdicts
+	return preprocessed
 }
 
-// judge checks one resource; the error is a *refusal.
-func (h *Handlers) judge(asker *Request, a alteration, validateOnly bool, v *verdict) error {
+// validateAlteration validates one resource and applies logger changes. It returns an *apiError or
+// nil.
+func (h *Handlers) validateAlteration(caller *Request, a configAlteration, validateOnly bool, v *preprocessResult) error {
 	seen := map[string]bool{}
 	var nulls []string
 	for _, c := range a.changes {
@@ -191,10 +195,10 @@ func (h *Handlers) judge(asker *Request, a alteration, validateOnly bool, v *ver
 	if len(nulls) > 0 {
 		return invalidRequest("Null value not supported for : " + strings.Join(nulls, ", "))
 	}
-	if isResourceType(a.kind) && (a.incremental || a.kind != kmsg.ConfigResourceTypeBrokerLogger) {
-		if denied := asker.refuseConfigs(opAlterConfigs, a.kind, a.name); denied != nil {
+	if isConfigResourceType(a.kind) && (a.incremental || a.kind != kmsg.ConfigResourceTypeBrokerLogger) {
+		if denied := caller.authorizeConfigResource(opAlterConfigs, a.kind, a.name); denied != nil {
 			if a.kind == kmsg.ConfigResourceTypeBroker || a.kind == kmsg.ConfigResourceTypeBrokerLogger {
-				denied.Text = "" // as in Kafka
+				denied.Text = "" // Kafka returns no message here.
 			}
 			return denied
 		}
@@ -202,26 +206,27 @@ func (h *Handlers) judge(asker *Request, a alteration, validateOnly bool, v *ver
 	switch {
 	case a.kind == kmsg.ConfigResourceTypeTopic && a.name != "":
 		if err := metadata.CheckTopicName(a.name); err != nil {
-			return &refusal{Code: kerr.InvalidTopicException, Text: err.Error()}
+			return &apiError{Code: kerr.InvalidTopicException, Text: err.Error()}
 		}
 	case a.kind == kmsg.ConfigResourceTypeBroker:
-		return h.judgeBroker(a)
+		return h.validateBrokerAlteration(a)
 	case a.kind == kmsg.ConfigResourceTypeBrokerLogger && a.incremental:
 		v.done = true
 		return h.alterLoggers(a, validateOnly)
-	case a.kind == kmsg.ConfigResourceTypeBrokerLogger, !isResourceType(a.kind):
+	case a.kind == kmsg.ConfigResourceTypeBrokerLogger, !isConfigResourceType(a.kind):
 		return invalidRequest(fmt.Sprintf("Unknown resource type %d", a.kind))
 	}
 	return nil
 }
 
-func (h *Handlers) judgeBroker(a alteration) error {
+func (h *Handlers) validateBrokerAlteration(a configAlteration) error {
 	if a.name != "" {
 		id, err := strconv.ParseInt(a.name, 10, 32)
 		if err != nil {
 			return invalidRequest("Node id must be an integer, but it is: " + a.name)
 		}
-		if int32(id) != h.NodeID && h.Quorum == nil { // a controller hears it of the broker itself
+		// A controller accepts changes forwarded by any broker.
+		if int32(id) != h.NodeID && h.Quorum == nil {
 			return invalidRequest(fmt.Sprintf("Unexpected broker id, expected %d, but received %s", h.NodeID, a.name))
 		}
 	}
@@ -240,18 +245,18 @@ func (h *Handlers) judgeBroker(a alteration) error {
 	return nil
 }
 
-// applyBrokerChange makes one change on a broker's dynamic configs.
-func applyBrokerChange(props map[string]string, c change) error {
+// applyBrokerChange applies one operation to a broker's dynamic configs.
+func applyBrokerChange(props map[string]string, c configChange) error {
 	value := ""
 	if c.value != nil {
 		value = *c.value
 	}
-	row := config.Lookup(config.BrokerScope, c.key)
-	isList := row != nil && row.Type == config.List
-	present := func() string {
+	def := config.Lookup(config.BrokerScope, c.key)
+	isList := def != nil && def.Type == config.List
+	current := func() string {
 		text, ok := props[c.key]
 		if !ok {
-			text, _ = row.Default()
+			text, _ = def.Default()
 		}
 		return text
 	}
@@ -262,22 +267,22 @@ func applyBrokerChange(props map[string]string, c change) error {
 		delete(props, c.key)
 	case kmsg.IncrementalAlterConfigOpAppend:
 		if !isList {
-			return &refusal{Code: kerr.InvalidConfig, Text: "Config value append is not allowed for config key: " + c.key}
+			return &apiError{Code: kerr.InvalidConfig, Text: "Config value append is not allowed for config key: " + c.key}
 		}
-		props[c.key] = config.AppendToList(present(), value)
+		props[c.key] = config.AppendToList(current(), value)
 	case kmsg.IncrementalAlterConfigOpSubtract:
 		if !isList {
-			return &refusal{Code: kerr.InvalidConfig, Text: "Config value subtract is not allowed for config key: " + c.key}
+			return &apiError{Code: kerr.InvalidConfig, Text: "Config value subtract is not allowed for config key: " + c.key}
 		}
-		props[c.key] = config.SubtractFromList(present(), value)
+		props[c.key] = config.SubtractFromList(current(), value)
 	default:
 		return invalidRequest(fmt.Sprintf("Unknown operations type %d", c.op))
 	}
 	return nil
 }
 
-// alterLoggers sets the level of the root logger: there is no other.
-func (h *Handlers) alterLoggers(a alteration, validateOnly bool) error {
+// alterLoggers sets the level of the root logger, which is the only logger.
+func (h *Handlers) alterLoggers(a configAlteration, validateOnly bool) error {
 	id, err := strconv.ParseInt(a.name, 10, 32)
 	if err != nil {
 		return invalidRequest("Node id must be an integer, but it is: " + a.name)
@@ -287,7 +292,7 @@ func (h *Handlers) alterLoggers(a alteration, validateOnly bool) error {
 	}
 	level := slog.LevelInfo
 	for _, c := range a.changes {
-		if level, err = judgeLogger(c); err != nil {
+		if level, err = parseLoggerChange(c); err != nil {
 			return err
 		}
 	}
@@ -297,22 +302,22 @@ func (h *Handlers) alterLoggers(a alteration, validateOnly bool) error {
 	return nil
 }
 
-func judgeLogger(c change) (slog.Level, error) {
+func parseLoggerChange(c configChange) (slog.Level, error) {
 	switch c.op {
 	case kmsg.IncrementalAlterConfigOpSet:
 		if c.key != rootLogger {
-			return 0, &refusal{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
+			return 0, &apiError{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
 		}
 		for _, l := range logLevels() {
 			if l.name == *c.value {
 				return l.level, nil
 			}
 		}
-		return 0, &refusal{Code: kerr.InvalidConfig, Text: "Cannot set the log level of " + c.key + " to " + *c.value +
+		return 0, &apiError{Code: kerr.InvalidConfig, Text: "Cannot set the log level of " + c.key + " to " + *c.value +
 			" as it is not a supported log level. Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"}
 	case kmsg.IncrementalAlterConfigOpDelete:
 		if c.key != rootLogger {
-			return 0, &refusal{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
+			return 0, &apiError{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
 		}
 		return 0, invalidRequest("Removing the log level of the " + rootLogger + " logger is not allowed")
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:

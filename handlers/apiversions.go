@@ -10,14 +10,14 @@ import (
 	"minikafka/metadata"
 )
 
-// ApiVersions v0-v5. The connection answers versions that are not served; see broker/conn.go.
+// This file implements ApiVersions v0-v5. The network layer responds to unsupported versions.
 
-// softwareName is what a client's name and version must look like.
-var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
+// clientSoftwarePattern matches a valid client software name or version (KIP-511).
+var clientSoftwarePattern = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
-func (h *Handlers) apiVersions(_ context.Context, r *Request, req *kmsg.ApiVersionsRequest) Answer {
+func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.ApiVersionsRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
-	if resp.ErrorCode = h.checkClient(req); resp.ErrorCode != 0 {
+	if resp.ErrorCode = h.validateAPIVersionsRequest(req); resp.ErrorCode != 0 {
 		return Answer{Now: resp}
 	}
 	if r.Software != nil && req.Version >= 3 {
@@ -35,10 +35,11 @@ func (h *Handlers) apiVersions(_ context.Context, r *Request, req *kmsg.ApiVersi
 	return Answer{Now: resp}
 }
 
-// checkClient is the code for a client that names itself wrongly, or means another broker than this.
-func (h *Handlers) checkClient(req *kmsg.ApiVersionsRequest) int16 {
-	wellNamed := softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)
-	if req.Version >= 3 && !wellNamed {
+// validateAPIVersionsRequest returns the error code for an invalid software name or a mismatched
+// cluster or node ID, or 0.
+func (h *Handlers) validateAPIVersionsRequest(req *kmsg.ApiVersionsRequest) int16 {
+	validSoftware := clientSoftwarePattern.MatchString(req.ClientSoftwareName) && clientSoftwarePattern.MatchString(req.ClientSoftwareVersion)
+	if req.Version >= 3 && !validSoftware {
 		return kerr.InvalidRequest.Code
 	}
 	if req.Version < 5 {
@@ -53,8 +54,8 @@ func (h *Handlers) checkClient(req *kmsg.ApiVersionsRequest) int16 {
 	return 0
 }
 
-// addFeatures leaves supported features that begin at 0 out below version 4: older clients cannot read
-// them (KAFKA-17492).
+// addFeatures adds the supported and finalized features. Before v4 it omits supported features with
+// minimum version 0, which older clients cannot parse (KAFKA-17492).
 func addFeatures(resp *kmsg.ApiVersionsResponse, image *metadata.Image) {
 	for _, f := range metadata.SupportedFeatures() {
 		if resp.Version < 4 && f.Min == 0 {

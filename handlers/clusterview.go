@@ -11,46 +11,48 @@ import (
 	"minikafka/metadata"
 )
 
-// clusterView is the cluster as a client of one listener sees it: brokers that are not fenced, by the
-// endpoints of that listener.
+// clusterView presents the metadata to a client of one listener: unfenced brokers and their
+// endpoints for that listener.
 type clusterView struct {
 	image   *metadata.Image
 	request *Request
 	nodeID  int32
 }
 
-func (h *Handlers) view(r *Request) clusterView { return clusterView{h.Image(), r, h.NodeID} }
+func (h *Handlers) newClusterView(r *Request) clusterView { return clusterView{h.Image(), r, h.NodeID} }
 
-// alive says whether a broker serves at all, and here whether this listener has an endpoint of it.
-func (v clusterView) alive(id int32) (alive, here bool) {
+// brokerStatus reports whether a broker is registered and unfenced, and whether it also has an
+// endpoint for this listener.
+func (v clusterView) brokerStatus(id int32) (alive, reachable bool) {
 	b := v.image.Broker(id)
 	if b == nil || b.Fenced {
 		return false, false
 	}
-	_, here = b.Endpoint(v.request.Listener)
-	return true, here
+	_, reachable = b.Endpoint(v.request.Listener)
+	return true, reachable
 }
 
-// brokers are the visible brokers, by id. When all are fenced, as the only one is while it stops, this one is shown:
-// librdkafka forgets every broker that an answer leaves out, and without one it asks nobody any more.
-func (v clusterView) brokers() []kmsg.MetadataResponseBroker {
+// visibleBrokers returns the unfenced brokers, sorted by ID. If there are none, as during a single
+// node's shutdown, it returns this broker: librdkafka drops brokers missing from the response and
+// could never reconnect.
+func (v clusterView) visibleBrokers() []kmsg.MetadataResponseBroker {
 	list := []kmsg.MetadataResponseBroker{}
 	for b := range v.image.Brokers() {
 		if !b.Fenced {
-			list = v.show(b, list)
+			list = v.appendBroker(b, list)
 		}
 	}
-	if this := v.image.Broker(v.nodeID); len(list) == 0 && this != nil {
-		return v.show(this, list)
+	if self := v.image.Broker(v.nodeID); len(list) == 0 && self != nil {
+		return v.appendBroker(self, list)
 	}
 	slices.SortFunc(list, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	return list
 }
 
-// show adds a broker to an answer, unless it has no endpoint for this listener.
-func (v clusterView) show(b *metadata.Broker, list []kmsg.MetadataResponseBroker) []kmsg.MetadataResponseBroker {
-	e, here := v.request.place().endpoint(v.image, b)
-	if !here {
+// appendBroker appends b to list if it has an endpoint for this listener.
+func (v clusterView) appendBroker(b *metadata.Broker, list []kmsg.MetadataResponseBroker) []kmsg.MetadataResponseBroker {
+	e, reachable := v.request.endpointResolver().resolve(v.image, b)
+	if !reachable {
 		return list
 	}
 	m := kmsg.NewMetadataResponseBroker()
@@ -58,10 +60,10 @@ func (v clusterView) show(b *metadata.Broker, list []kmsg.MetadataResponseBroker
 	return append(list, m)
 }
 
-// controller is a broker that admin requests may be sent to, whichever controller is active: this one,
-// or any other that is alive; -1: none.
-func (v clusterView) controller() int32 {
-	if alive, _ := v.alive(v.nodeID); alive {
+// advertisedControllerID returns a live broker for admin requests, preferably this one, or -1. It
+// is unrelated to the active controller.
+func (v clusterView) advertisedControllerID() int32 {
+	if alive, _ := v.brokerStatus(v.nodeID); alive {
 		return v.nodeID
 	}
 	for b := range v.image.Brokers() {
@@ -72,21 +74,22 @@ func (v clusterView) controller() int32 {
 	return -1
 }
 
-// offline are the replicas that a client of this listener cannot reach.
-func (v clusterView) offline(p *metadata.Partition) []int32 {
+// offlineReplicas returns the replicas that are unreachable through this listener.
+func (v clusterView) offlineReplicas(p *metadata.Partition) []int32 {
 	list := []int32{}
 	for _, id := range p.Replicas {
-		if _, here := v.alive(id); !here {
+		if _, reachable := v.brokerStatus(id); !reachable {
 			list = append(list, id)
 		}
 	}
 	return list
 }
 
-// leader is the partition's leader as shown in a version, with the code beside it.
-func (v clusterView) leader(p *metadata.Partition, listenerNotFound bool) (id int32, code int16) {
-	switch alive, here := v.alive(p.Leader); {
-	case here:
+// partitionLeader returns the leader ID, or -1 and an error code. listenerNotFound is true if the
+// client understands LISTENER_NOT_FOUND.
+func (v clusterView) partitionLeader(p *metadata.Partition, listenerNotFound bool) (id int32, code int16) {
+	switch alive, reachable := v.brokerStatus(p.Leader); {
+	case reachable:
 		return p.Leader, 0
 	case alive && listenerNotFound:
 		return -1, kerr.ListenerNotFound.Code
@@ -94,17 +97,17 @@ func (v clusterView) leader(p *metadata.Partition, listenerNotFound bool) (id in
 	return -1, kerr.LeaderNotAvailable.Code
 }
 
-// topic is a topic in a Metadata answer.
-func (v clusterView) topic(t *metadata.Topic, version int16) kmsg.MetadataResponseTopic {
+// topicMetadata returns the Metadata response entry for t.
+func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
-	m.Topic, m.TopicID, m.IsInternal = &t.Name, t.ID, isInternal(t.Name)
+	m.Topic, m.TopicID, m.IsInternal = &t.Name, t.ID, isInternalTopic(t.Name)
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		r := kmsg.NewMetadataResponseTopicPartition()
 		r.Partition, r.LeaderEpoch = int32(i), p.LeaderEpoch
-		r.Leader, r.ErrorCode = v.leader(p, version >= 6)
-		r.Replicas, r.ISR, r.OfflineReplicas = p.Replicas, p.ISR, v.offline(p)
+		r.Leader, r.ErrorCode = v.partitionLeader(p, version >= 6)
+		r.Replicas, r.ISR, r.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
 		if version == 0 && r.ErrorCode == 0 && len(r.OfflineReplicas) > 0 {
 			r.ErrorCode = kerr.ReplicaNotAvailable.Code
 		}
@@ -113,40 +116,40 @@ func (v clusterView) topic(t *metadata.Topic, version int16) kmsg.MetadataRespon
 	return m
 }
 
-// named are the topics of a Metadata request, by name or id, each once. As in Kafka, names count only
-// where there is no id. denied are not there, and cannot be created by the client.
-func (v clusterView) named(req *kmsg.MetadataRequest, denied map[string]bool) []kmsg.MetadataResponseTopic {
-	byID := asksByID(req)
-	answer := make([]kmsg.MetadataResponseTopic, 0, len(req.Topics))
+// requestedTopicMetadata returns one entry per distinct requested topic. As in Kafka, names are
+// ignored if any topic ID is given. denied holds the missing topics that the client may not create.
+func (v clusterView) requestedTopicMetadata(req *kmsg.MetadataRequest, denied map[string]bool) []kmsg.MetadataResponseTopic {
+	byID := hasTopicIDs(req)
+	result := make([]kmsg.MetadataResponseTopic, 0, len(req.Topics))
 	names, ids := map[string]bool{}, map[[16]byte]bool{}
-	for _, asked := range req.Topics {
-		if asked.TopicID != [16]byte{} {
-			if !ids[asked.TopicID] {
-				ids[asked.TopicID] = true
-				answer = append(answer, v.byID(asked.TopicID, req.Version))
+	for _, requested := range req.Topics {
+		if requested.TopicID != [16]byte{} {
+			if !ids[requested.TopicID] {
+				ids[requested.TopicID] = true
+				result = append(result, v.topicMetadataByID(requested.TopicID, req.Version))
 			}
 			continue
 		}
-		if !byID && !names[*asked.Topic] {
-			names[*asked.Topic] = true
-			if denied[*asked.Topic] {
-				answer = append(answer, unseen(*asked.Topic, kerr.TopicAuthorizationFailed.Code))
+		if !byID && !names[*requested.Topic] {
+			names[*requested.Topic] = true
+			if denied[*requested.Topic] {
+				result = append(result, topicMetadataError(*requested.Topic, kerr.TopicAuthorizationFailed.Code))
 				continue
 			}
-			answer = append(answer, v.byName(*asked.Topic, req.Version))
+			result = append(result, v.topicMetadataByName(*requested.Topic, req.Version))
 		}
 	}
-	return answer
+	return result
 }
 
-func asksByID(req *kmsg.MetadataRequest) bool {
+func hasTopicIDs(req *kmsg.MetadataRequest) bool {
 	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
 }
 
-func (v clusterView) byID(id [16]byte, version int16) kmsg.MetadataResponseTopic {
-	t, err := v.request.topicByID(opDescribe, v.image, id)
+func (v clusterView) topicMetadataByID(id [16]byte, version int16) kmsg.MetadataResponseTopic {
+	t, err := v.request.authorizedTopicByID(opDescribe, v.image, id)
 	if err == nil {
-		return v.topic(t, version)
+		return v.topicMetadata(t, version)
 	}
 	m := kmsg.NewMetadataResponseTopic()
 	m.TopicID, m.ErrorCode, m.Partitions = id, kerr.UnknownTopicID.Code, []kmsg.MetadataResponseTopicPartition{}
@@ -156,28 +159,29 @@ func (v clusterView) byID(id [16]byte, version int16) kmsg.MetadataResponseTopic
 	return m
 }
 
-func (v clusterView) byName(name string, version int16) kmsg.MetadataResponseTopic {
-	t, err := v.request.topic(opDescribe, v.image, name)
+func (v clusterView) topicMetadataByName(name string, version int16) kmsg.MetadataResponseTopic {
+	t, err := v.request.authorizedTopic(opDescribe, v.image, name)
 	switch {
 	case err == nil:
-		return v.topic(t, version)
+		return v.topicMetadata(t, version)
 	case errors.Is(err, ErrTopicAuthorization):
-		m := unseen(name, kerr.TopicAuthorizationFailed.Code)
+		m := topicMetadataError(name, kerr.TopicAuthorizationFailed.Code)
 		m.IsInternal = false
 		return m
 	}
-	return unseen(name, unknownName(name))
+	return topicMetadataError(name, missingTopicErrorCode(name))
 }
 
-// unseen is a topic that is only a name.
-func unseen(name string, code int16) kmsg.MetadataResponseTopic {
+// topicMetadataError returns a Metadata entry with only a name and an error code.
+func topicMetadataError(name string, code int16) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
-	m.Topic, m.IsInternal, m.Partitions, m.ErrorCode = &name, isInternal(name), []kmsg.MetadataResponseTopicPartition{}, code
+	m.Topic, m.IsInternal, m.Partitions, m.ErrorCode = &name, isInternalTopic(name), []kmsg.MetadataResponseTopicPartition{}, code
 	return m
 }
 
-// unknownName is the code for a topic that is not there: its name may not even be a topic's.
-func unknownName(name string) int16 {
+// missingTopicErrorCode returns INVALID_TOPIC_EXCEPTION for an invalid name and
+// UNKNOWN_TOPIC_OR_PARTITION otherwise.
+func missingTopicErrorCode(name string) int16 {
 	if metadata.CheckTopicName(name) != nil {
 		return kerr.InvalidTopicException.Code
 	}

@@ -15,16 +15,17 @@ import (
 )
 
 var (
-	threeID  = metadata.UUID{3}
-	hiddenID = metadata.UUID{4}
+	userTopicID     = metadata.UUID{3}
+	internalTopicID = metadata.UUID{4}
 )
 
-// words prints values with a blank between each two.
-func words(values ...any) string { return strings.TrimSpace(fmt.Sprintln(values...)) }
+// joinWithSpaces formats values separated by spaces.
+func joinWithSpaces(values ...any) string { return strings.TrimSpace(fmt.Sprintln(values...)) }
 
-// clusterHandlers are of broker 1 in a cluster of four: 2 has only the internal listener, 3 is fenced, 4
-// is not registered. Topic "three" has a partition led by each of 1 to 4, and one without leader.
-func clusterHandlers(t *testing.T) *Handlers {
+// newClusterHandlers returns handlers for broker 1. Broker 2 has only the internal listener, 3 is
+// fenced and 4 is unregistered. Topic "three" has a partition led by each of them and a leaderless
+// one.
+func newClusterHandlers(t *testing.T) *Handlers {
 	t.Helper()
 	rack := "r1"
 	client := metadata.Endpoint{Name: "CLIENT", Host: "h", Port: 9092}
@@ -35,13 +36,13 @@ func clusterHandlers(t *testing.T) *Handlers {
 		(&metadata.Broker{ID: 3, Endpoints: []metadata.Endpoint{client, internal}, Fenced: true}).Registration(),
 		&metadata.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
 		&metadata.FeatureLevelRecord{Name: "group.version", FeatureLevel: 1},
-		&metadata.TopicRecord{Name: "three", TopicID: threeID},
-		&metadata.TopicRecord{Name: "__consumer_offsets", TopicID: hiddenID},
-		&metadata.PartitionRecord{TopicID: hiddenID, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1},
+		&metadata.TopicRecord{Name: "three", TopicID: userTopicID},
+		&metadata.TopicRecord{Name: "__consumer_offsets", TopicID: internalTopicID},
+		&metadata.PartitionRecord{TopicID: internalTopicID, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1},
 	}
 	for i, leader := range []int32{1, 2, 3, 4, -1} {
 		records = append(records, &metadata.PartitionRecord{
-			TopicID: threeID, PartitionID: int32(i), Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}, Leader: leader, LeaderEpoch: int32(10 + i),
+			TopicID: userTopicID, PartitionID: int32(i), Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}, Leader: leader, LeaderEpoch: int32(10 + i),
 		})
 	}
 	image, _, err := metadata.Apply(metadata.Empty("c"), records, metadata.Position{Offset: 77, Epoch: 1})
@@ -57,18 +58,18 @@ func clusterHandlers(t *testing.T) *Handlers {
 	}
 }
 
-func askMetadata(t *testing.T, version int16, listener string, change func(*kmsg.MetadataRequest)) *kmsg.MetadataResponse {
+func requestMetadata(t *testing.T, version int16, listener string, change func(*kmsg.MetadataRequest)) *kmsg.MetadataResponse {
 	t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = version
 	if change != nil {
 		change(req)
 	}
-	resp := clusterHandlers(t).metadata(t.Context(), &Request{Listener: listener}, req).Now
+	resp := newClusterHandlers(t).handleMetadata(t.Context(), &Request{Listener: listener}, req).Now
 	return resp.(*kmsg.MetadataResponse)
 }
 
-func namedTopics(names ...string) func(*kmsg.MetadataRequest) {
+func withTopicNames(names ...string) func(*kmsg.MetadataRequest) {
 	return func(r *kmsg.MetadataRequest) {
 		for _, n := range names {
 			topic := kmsg.NewMetadataRequestTopic()
@@ -78,20 +79,20 @@ func namedTopics(names ...string) func(*kmsg.MetadataRequest) {
 	}
 }
 
-func TestMetadataShowsUnfencedBrokersByTheRequestsListener(t *testing.T) {
-	resp := askMetadata(t, 9, "CLIENT", nil)
+func TestMetadataListsUnfencedBrokersForListener(t *testing.T) {
+	resp := requestMetadata(t, 9, "CLIENT", nil)
 	require.Len(t, resp.Brokers, 1)
 	b := resp.Brokers[0]
-	require.Equal(t, "1 h 9092 r1", words(b.NodeID, b.Host, b.Port, *b.Rack))
+	require.Equal(t, "1 h 9092 r1", joinWithSpaces(b.NodeID, b.Host, b.Port, *b.Rack))
 	require.EqualValues(t, 1, resp.ControllerID)
-	resp = askMetadata(t, 9, "INTERNAL", nil)
+	resp = requestMetadata(t, 9, "INTERNAL", nil)
 	require.Len(t, resp.Brokers, 2)
 	require.Nil(t, resp.Brokers[1].Rack)
 	require.EqualValues(t, 9093, resp.Brokers[1].Port)
 }
 
 func TestMetadataShowsThisBrokerWhenAllAreFenced(t *testing.T) {
-	h := clusterHandlers(t)
+	h := newClusterHandlers(t)
 	client := []metadata.Endpoint{{Name: "CLIENT", Host: "h", Port: 9092}}
 	image, _, err := metadata.Apply(h.Image(), []metadata.Record{
 		(&metadata.Broker{ID: 1, Endpoints: client, Fenced: true}).Registration(),
@@ -99,17 +100,17 @@ func TestMetadataShowsThisBrokerWhenAllAreFenced(t *testing.T) {
 	}, metadata.Position{Offset: 79, Epoch: 1})
 	require.NoError(t, err)
 	h.Image = func() *metadata.Image { return image }
-	resp := h.metadata(t.Context(), &Request{Listener: "CLIENT"}, kmsg.NewPtrMetadataRequest()).Now.(*kmsg.MetadataResponse)
+	resp := h.handleMetadata(t.Context(), &Request{Listener: "CLIENT"}, kmsg.NewPtrMetadataRequest()).Now.(*kmsg.MetadataResponse)
 	require.Len(t, resp.Brokers, 1)
 	require.EqualValues(t, 1, resp.Brokers[0].NodeID)
 }
 
-func TestMetadataNamesWhyAPartitionHasNoLeader(t *testing.T) {
+func TestMetadataErrorCodesForUnavailableLeaders(t *testing.T) {
 	for _, c := range []struct {
 		version int16
-		codes   []int16 // leaders: here, alive without this listener, fenced, unregistered, none
+		codes   []int16 // By leader: reachable, missing the listener, fenced, unregistered, none.
 	}{{6, []int16{0, 72, 5, 5, 5}}, {5, []int16{0, 5, 5, 5, 5}}, {0, []int16{9, 5, 5, 5, 5}}} {
-		resp := askMetadata(t, c.version, "CLIENT", namedTopics("three"))
+		resp := requestMetadata(t, c.version, "CLIENT", withTopicNames("three"))
 		require.Len(t, resp.Topics, 1)
 		var codes []int16
 		for i, p := range resp.Topics[0].Partitions {
@@ -122,79 +123,79 @@ func TestMetadataNamesWhyAPartitionHasNoLeader(t *testing.T) {
 	}
 }
 
-func TestMetadataOfAllTopicsMarksInternalOnes(t *testing.T) {
-	resp := askMetadata(t, 12, "CLIENT", nil)
+func TestMetadataMarksInternalTopics(t *testing.T) {
+	resp := requestMetadata(t, 12, "CLIENT", nil)
 	require.Len(t, resp.Topics, 2)
 	require.True(t, resp.Topics[0].IsInternal)
 	require.False(t, resp.Topics[1].IsInternal)
-	require.Empty(t, askMetadata(t, 1, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).Topics)
-	require.Len(t, askMetadata(t, 0, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).Topics, 2)
+	require.Empty(t, requestMetadata(t, 1, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).Topics)
+	require.Len(t, requestMetadata(t, 0, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).Topics, 2)
 }
 
-func TestMetadataByNameAnswersEachNameOnce(t *testing.T) {
-	resp := askMetadata(t, 4, "CLIENT", namedTopics("three", "nope", "three", "a b", ""))
+func TestMetadataDeduplicatesTopicNames(t *testing.T) {
+	resp := requestMetadata(t, 4, "CLIENT", withTopicNames("three", "nope", "three", "a b", ""))
 	require.Len(t, resp.Topics, 4)
 	for i, code := range []int16{0, 3, 17, 17} {
 		require.Equal(t, code, resp.Topics[i].ErrorCode)
 	}
 }
 
-func TestMetadataByIDNeedsVersionTwelve(t *testing.T) {
-	ask := func(r *kmsg.MetadataRequest) {
-		for _, id := range []metadata.UUID{threeID, threeID, {99}} {
+func TestMetadataByTopicIDRequiresV12(t *testing.T) {
+	byID := func(r *kmsg.MetadataRequest) {
+		for _, id := range []metadata.UUID{userTopicID, userTopicID, {99}} {
 			topic := kmsg.NewMetadataRequestTopic()
 			topic.TopicID = id
 			r.Topics = append(r.Topics, topic)
 		}
 	}
-	resp := askMetadata(t, 12, "CLIENT", ask)
+	resp := requestMetadata(t, 12, "CLIENT", byID)
 	require.Len(t, resp.Topics, 2)
 	require.Equal(t, "three", *resp.Topics[0].Topic)
 	require.EqualValues(t, 100, resp.Topics[1].ErrorCode)
 	require.Nil(t, resp.Topics[1].Topic)
-	resp = askMetadata(t, 11, "CLIENT", ask)
+	resp = requestMetadata(t, 11, "CLIENT", byID)
 	require.Len(t, resp.Topics, 3)
 	require.Empty(t, resp.Brokers)
 	require.EqualValues(t, 42, resp.Topics[0].ErrorCode)
-	resp = askMetadata(t, 13, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{{}} })
+	resp = requestMetadata(t, 13, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{{}} })
 	require.EqualValues(t, -1, resp.ErrorCode)
 }
 
-func TestAuthorizedOperationsAreShownWhenAskedFor(t *testing.T) {
-	resp := askMetadata(t, 9, "CLIENT", namedTopics("three"))
+func TestMetadataIncludesAuthorizedOperationsOnRequest(t *testing.T) {
+	resp := requestMetadata(t, 9, "CLIENT", withTopicNames("three"))
 	require.EqualValues(t, -2147483648, resp.AuthorizedOperations)
 	require.EqualValues(t, -2147483648, resp.Topics[0].AuthorizedOperations)
-	resp = askMetadata(t, 9, "CLIENT", func(r *kmsg.MetadataRequest) {
+	resp = requestMetadata(t, 9, "CLIENT", func(r *kmsg.MetadataRequest) {
 		r.IncludeClusterAuthorizedOperations, r.IncludeTopicAuthorizedOperations = true, true
 	})
 	require.EqualValues(t, 8096, resp.AuthorizedOperations)
 	require.EqualValues(t, 3576, resp.Topics[0].AuthorizedOperations)
 }
 
-func TestApiVersionsShowsTheTableAndTheFeatures(t *testing.T) {
-	h := clusterHandlers(t)
-	ask := func(version int16, change func(*kmsg.ApiVersionsRequest)) *kmsg.ApiVersionsResponse {
+func TestApiVersionsListsAPIsAndFeatures(t *testing.T) {
+	h := newClusterHandlers(t)
+	send := func(version int16, change func(*kmsg.ApiVersionsRequest)) *kmsg.ApiVersionsResponse {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion, req.NodeID = version, "n", "1.0", -1
 		if change != nil {
 			change(req)
 		}
 		var s Software
-		resp := h.apiVersions(t.Context(), &Request{Software: &s}, req).Now
+		resp := h.handleAPIVersions(t.Context(), &Request{Software: &s}, req).Now
 		return resp.(*kmsg.ApiVersionsResponse)
 	}
-	resp := ask(4, nil)
+	resp := send(4, nil)
 	require.Len(t, resp.ApiKeys, len(Table))
 	require.Len(t, resp.SupportedFeatures, 7)
 	require.Len(t, resp.FinalizedFeatures, 2)
 	require.EqualValues(t, 77, resp.FinalizedFeaturesEpoch)
-	require.Len(t, ask(3, nil).SupportedFeatures, 1, "only metadata.version begins above 0")
-	require.Empty(t, ask(2, nil).FinalizedFeatures)
+	require.Len(t, send(3, nil).SupportedFeatures, 1, "only metadata.version has a minimum above 0")
+	require.Empty(t, send(2, nil).FinalizedFeatures)
 
-	require.EqualValues(t, 42, ask(3, func(r *kmsg.ApiVersionsRequest) { r.ClientSoftwareVersion = "1+2" }).ErrorCode)
-	require.Zero(t, ask(2, func(r *kmsg.ApiVersionsRequest) { r.ClientSoftwareVersion = "1+2" }).ErrorCode)
+	require.EqualValues(t, 42, send(3, func(r *kmsg.ApiVersionsRequest) { r.ClientSoftwareVersion = "1+2" }).ErrorCode)
+	require.Zero(t, send(2, func(r *kmsg.ApiVersionsRequest) { r.ClientSoftwareVersion = "1+2" }).ErrorCode)
 	identity := func(cluster string, node int32) int16 {
-		return ask(5, func(r *kmsg.ApiVersionsRequest) {
+		return send(5, func(r *kmsg.ApiVersionsRequest) {
 			if r.NodeID = node; cluster != "" {
 				r.ClusterID = &cluster
 			}
@@ -208,12 +209,12 @@ func TestApiVersionsShowsTheTableAndTheFeatures(t *testing.T) {
 	require.EqualValues(t, 42, identity("", 1))
 }
 
-func TestDescribeClusterShowsFencedBrokersWhenAskedFor(t *testing.T) {
-	h := clusterHandlers(t)
+func TestDescribeClusterIncludesFencedBrokersOnRequest(t *testing.T) {
+	h := newClusterHandlers(t)
 	for _, fenced := range []bool{false, true} {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.IncludeFencedBrokers = 2, fenced
-		r := h.describeCluster(t.Context(), &Request{Listener: "CLIENT"}, req).Now
+		r := h.handleDescribeCluster(t.Context(), &Request{Listener: "CLIENT"}, req).Now
 		resp := r.(*kmsg.DescribeClusterResponse)
 		require.Equal(t, "c", resp.ClusterID)
 		if !fenced {
@@ -225,18 +226,18 @@ func TestDescribeClusterShowsFencedBrokersWhenAskedFor(t *testing.T) {
 	}
 }
 
-func TestDescribeTopicPartitionsPages(t *testing.T) {
-	h := clusterHandlers(t)
+func TestDescribeTopicPartitionsPagination(t *testing.T) {
+	h := newClusterHandlers(t)
 	var seen []string
 	var next *kmsg.DescribeTopicPartitionsRequestCursor
 	for page := range 10 {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit, req.Cursor = 2, next
-		r := h.describeTopicPartitions(t.Context(), &Request{Listener: "CLIENT"}, req).Now
+		r := h.handleDescribeTopicPartitions(t.Context(), &Request{Listener: "CLIENT"}, req).Now
 		resp := r.(*kmsg.DescribeTopicPartitionsResponse)
 		for _, topic := range resp.Topics {
 			for _, p := range topic.Partitions {
-				seen = append(seen, words(page, *topic.Topic, p.Partition))
+				seen = append(seen, joinWithSpaces(page, *topic.Topic, p.Partition))
 			}
 		}
 		if resp.NextCursor == nil {

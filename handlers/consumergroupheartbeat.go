@@ -9,26 +9,28 @@ import (
 	"minikafka/groupcoord"
 )
 
-// ConsumerGroupHeartbeat v0-v1. From v1 on clients make their member ids, and may subscribe a pattern.
-func (h *Handlers) consumerGroupHeartbeat(ctx context.Context, r *Request, req *kmsg.ConsumerGroupHeartbeatRequest) Answer {
-	refuse := func(e *kerr.Error) *kmsg.ConsumerGroupHeartbeatResponse {
+// handleConsumerGroupHeartbeat serves ConsumerGroupHeartbeat v0-v1. In v1, clients generate their
+// member IDs and may subscribe by regex.
+func (h *Handlers) handleConsumerGroupHeartbeat(ctx context.Context, r *Request, req *kmsg.ConsumerGroupHeartbeatRequest) Answer {
+	reject := func(e *kerr.Error) *kmsg.ConsumerGroupHeartbeatResponse {
 		return groupcoord.ConsumerHeartbeatError(e, "")
 	}
 	if !h.Groups.ServesConsumerGroups() {
-		return Answer{Now: refuse(kerr.UnsupportedVersion)}
+		return Answer{Now: reject(kerr.UnsupportedVersion)}
 	}
-	if !r.Allow(opRead, onGroup, req.Group) {
-		return Answer{Now: refuse(kerr.GroupAuthorizationFailed)}
+	if !r.Allow(opRead, resourceGroup, req.Group) {
+		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
 	}
-	if _, denied := r.partNames(opDescribe, onTopic, req.SubscribedTopicNames); len(denied) > 0 {
-		return Answer{Now: refuse(kerr.TopicAuthorizationFailed)}
+	if _, denied := r.splitByAuthorization(opDescribe, resourceTopic, req.SubscribedTopicNames); len(denied) > 0 {
+		return Answer{Now: reject(kerr.TopicAuthorizationFailed)}
 	}
-	if wrong := h.Groups.CheckConsumerHeartbeat(req); wrong != nil {
-		return Answer{Now: wrong}
+	if errResp := h.Groups.CheckConsumerHeartbeat(req); errResp != nil {
+		return Answer{Now: errResp}
 	}
 	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
-	if asker := (Request{guard: r.guard}); asker.guard != nil { // it outlives the request
-		client.Describes = func(topic string) bool { return asker.sees(opDescribe, onTopic, topic) }
+	// Copy only the authorization context, because the callback outlives the request.
+	if caller := (Request{auth: r.auth}); caller.auth != nil {
+		client.Describes = func(topic string) bool { return caller.authorizeUnaudited(opDescribe, resourceTopic, topic) }
 	}
-	return groupAnswer(h.Groups.ConsumerGroupHeartbeat(ctx, client, req), refuse)
+	return groupCallResult(h.Groups.ConsumerGroupHeartbeat(ctx, client, req), reject)
 }

@@ -8,21 +8,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// CreatePartitions v0-v3. Topics that come twice are refused here, first in the answer; counts and
-// assignments are the controller's to check.
-func (h *Handlers) createPartitions(
+// handleCreatePartitions serves CreatePartitions v0-v3. Duplicate topics are rejected and listed
+// first; the controller validates counts and assignments.
+func (h *Handlers) handleCreatePartitions(
 	ctx context.Context, r *Request, req *kmsg.CreatePartitionsRequest,
 ) Answer {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
-	wanted, duplicates := admitPartitions(req.Topics)
+	wanted, duplicates := splitDuplicateTopics(req.Topics)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
 	for _, name := range duplicates {
-		resp.Topics = append(resp.Topics, refusedPartitions(name, invalidRequest(duplicateTopicName)))
+		resp.Topics = append(resp.Topics, createPartitionsError(name, invalidRequest(duplicateTopicMessage)))
 	}
 	wanted = slices.DeleteFunc(wanted, func(t kmsg.CreatePartitionsRequestTopic) bool {
-		denied := !r.Allow(opAlter, onTopic, t.Topic)
+		denied := !r.Allow(opAlter, resourceTopic, t.Topic)
 		if denied {
-			resp.Topics = append(resp.Topics, refusedPartitions(t.Topic, &refusal{Code: kerr.TopicAuthorizationFailed}))
+			resp.Topics = append(resp.Topics, createPartitionsError(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed}))
 		}
 		return denied
 	})
@@ -31,24 +31,24 @@ func (h *Handlers) createPartitions(
 	}
 	forwarded := *req
 	forwarded.Topics = wanted
-	var answered *kmsg.CreatePartitionsResponse
+	var controllerResp *kmsg.CreatePartitionsResponse
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
-		answered, err = ask[*kmsg.CreatePartitionsResponse](r.with(ctx), h.Controller, &forwarded)
+		controllerResp, err = callController[*kmsg.CreatePartitionsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
 	}
 	if err != nil {
 		for _, t := range wanted {
-			resp.Topics = append(resp.Topics, refusedPartitions(t.Topic, h.controllerError("CreatePartitions", err)))
+			resp.Topics = append(resp.Topics, createPartitionsError(t.Topic, h.controllerError("CreatePartitions", err)))
 		}
 		return Answer{Now: resp}
 	}
-	resp.Topics = append(resp.Topics, answered.Topics...)
-	resp.ThrottleMillis = answered.ThrottleMillis
+	resp.Topics = append(resp.Topics, controllerResp.Topics...)
+	resp.ThrottleMillis = controllerResp.ThrottleMillis
 	return Answer{Now: resp}
 }
 
-// admitPartitions parts topics that come once from the names that come more than once.
-func admitPartitions(topics []kmsg.CreatePartitionsRequestTopic) (wanted []kmsg.CreatePartitionsRequestTopic, duplicates []string) {
+// splitDuplicateTopics separates the topics that appear once from the duplicated names.
+func splitDuplicateTopics(topics []kmsg.CreatePartitionsRequestTopic) (wanted []kmsg.CreatePartitionsRequestTopic, duplicates []string) {
 	count := map[string]int{}
 	for _, t := range topics {
 		count[t.Topic]++
@@ -65,7 +65,7 @@ func admitPartitions(topics []kmsg.CreatePartitionsRequestTopic) (wanted []kmsg.
 	return wanted, duplicates
 }
 
-func refusedPartitions(name string, r *refusal) kmsg.CreatePartitionsResponseTopic {
+func createPartitionsError(name string, r *apiError) kmsg.CreatePartitionsResponseTopic {
 	t := kmsg.NewCreatePartitionsResponseTopic()
 	t.Topic, t.ErrorCode, t.ErrorMessage = name, r.Code.Code, r.Message()
 	return t

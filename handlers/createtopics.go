@@ -10,117 +10,117 @@ import (
 	"minikafka/controller"
 )
 
-// CreateTopics v2-v7. Here is what concerns the request as a whole (names that come twice, the metadata
-// log's own name, the time allowed); what concerns a topic is the controller's.
+// This file implements CreateTopics v2-v7. The broker checks for duplicate names, the reserved
+// metadata topic and the timeout; the controller validates each topic.
 
-// metadataTopic is the metadata log: no topic that anybody can make, change or delete.
+// metadataTopic is the name of the metadata log, which clients cannot create, alter or delete.
 const metadataTopic = "__cluster_metadata"
 
-const duplicateTopicName = "Duplicate topic name."
+const duplicateTopicMessage = "Duplicate topic name."
 
-func (h *Handlers) createTopics(
+func (h *Handlers) handleCreateTopics(
 	ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest,
 ) Answer {
-	wanted, refused := admitTopics(req.Topics)
-	wanted, refused = r.admitCreations(wanted, refused)
+	wanted, rejected := validateTopicCreations(req.Topics)
+	wanted, rejected = r.authorizeTopicCreations(wanted, rejected)
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	resp.Topics = []kmsg.CreateTopicsResponseTopic{}
 	if len(wanted) > 0 {
 		forwarded := *req
 		forwarded.Topics = wanted
-		var answered *kmsg.CreateTopicsResponse
+		var controllerResp *kmsg.CreateTopicsResponse
 		err := checkTimeout(req.TimeoutMillis)
 		if err == nil {
-			answered, err = ask[*kmsg.CreateTopicsResponse](r.with(ctx), h.Controller, &forwarded)
+			controllerResp, err = callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
 		}
 		if err == nil {
-			resp.Topics = append(resp.Topics, answered.Topics...)
-			resp.ThrottleMillis = answered.ThrottleMillis
+			resp.Topics = append(resp.Topics, controllerResp.Topics...)
+			resp.ThrottleMillis = controllerResp.ThrottleMillis
 		} else {
 			for _, t := range wanted {
-				resp.Topics = append(resp.Topics, refusedTopic(t.Topic, h.controllerError("CreateTopics", err)))
+				resp.Topics = append(resp.Topics, createTopicError(t.Topic, h.controllerError("CreateTopics", err)))
 			}
 		}
 	}
-	resp.Topics = append(resp.Topics, refused...)
+	resp.Topics = append(resp.Topics, rejected...)
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
-		if t.ErrorCode == 0 && t.ConfigErrorCode == 0 && !r.sees(opDescribeConfigs, onTopic, t.Topic) {
+		if t.ErrorCode == 0 && t.ConfigErrorCode == 0 && !r.authorizeUnaudited(opDescribeConfigs, resourceTopic, t.Topic) {
 			t.ConfigErrorCode, t.NumPartitions, t.ReplicationFactor, t.Configs = kerr.TopicAuthorizationFailed.Code, -1, -1, nil
 		}
-		if t.Configs == nil { // Kafka's own tool fails on null
+		if t.Configs == nil { // Kafka's TopicCommand fails on a null array.
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 	}
 	return Answer{Now: resp}
 }
 
-// admitCreations refuses what the client may not create.
-func (r *Request) admitCreations(topics []kmsg.CreateTopicsRequestTopic, refused []kmsg.CreateTopicsResponseTopic) (
+// authorizeTopicCreations moves the topics that the client may not create to the rejected list.
+func (r *Request) authorizeTopicCreations(topics []kmsg.CreateTopicsRequestTopic, rejected []kmsg.CreateTopicsResponseTopic) (
 	[]kmsg.CreateTopicsRequestTopic, []kmsg.CreateTopicsResponseTopic,
 ) {
-	if r.guard == nil {
-		return topics, refused
+	if r.auth == nil {
+		return topics, rejected
 	}
 	var wanted []kmsg.CreateTopicsRequestTopic
 	for _, t := range topics {
-		if r.allowHereOrAll(opCreate, t.Topic) {
+		if r.authorizeTopicOrCluster(opCreate, t.Topic) {
 			wanted = append(wanted, t)
 		} else {
-			refused = append(refused, refusedTopic(t.Topic, &refusal{Code: kerr.TopicAuthorizationFailed, Text: notAuthorized}))
+			rejected = append(rejected, createTopicError(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed, Text: authorizationFailedMessage}))
 		}
 	}
-	return wanted, refused
+	return wanted, rejected
 }
 
-const notAuthorized = "Authorization failed."
+const authorizationFailedMessage = "Authorization failed."
 
-// admitTopics parts the topics that the controller is asked for from those that are refused here. A
-// name that comes twice is refused once, and not created at all.
-func admitTopics(topics []kmsg.CreateTopicsRequestTopic) (wanted []kmsg.CreateTopicsRequestTopic, refused []kmsg.CreateTopicsResponseTopic) {
+// validateTopicCreations splits topics into those to forward and those rejected locally. A
+// duplicated name gets one error and is not created.
+func validateTopicCreations(topics []kmsg.CreateTopicsRequestTopic) (wanted []kmsg.CreateTopicsRequestTopic, rejected []kmsg.CreateTopicsResponseTopic) {
 	count := map[string]int{}
 	for _, t := range topics {
 		count[t.Topic]++
 	}
-	var own []kmsg.CreateTopicsResponseTopic
+	var reserved []kmsg.CreateTopicsResponseTopic
 	for _, t := range topics {
 		switch {
 		case t.Topic == metadataTopic && count[t.Topic] > 0:
-			own = append(own, refusedTopic(t.Topic,
+			reserved = append(reserved, createTopicError(t.Topic,
 				invalidRequest("Creation of internal topic "+metadataTopic+" is prohibited.")))
 		case count[t.Topic] > 1:
-			refused = append(refused, refusedTopic(t.Topic, invalidRequest(duplicateTopicName)))
+			rejected = append(rejected, createTopicError(t.Topic, invalidRequest(duplicateTopicMessage)))
 		case count[t.Topic] == 1:
 			wanted = append(wanted, t)
 		}
 		count[t.Topic] = 0
 	}
-	return wanted, append(refused, own...)
+	return wanted, append(rejected, reserved...)
 }
 
-func refusedTopic(name string, r *refusal) kmsg.CreateTopicsResponseTopic {
+func createTopicError(name string, r *apiError) kmsg.CreateTopicsResponseTopic {
 	t := kmsg.NewCreateTopicsResponseTopic()
 	t.Topic, t.ErrorCode, t.ErrorMessage = name, r.Code.Code, r.Message()
 	return t
 }
 
-// controllerError is what clients are told when the controller gave no answer.
-func (h *Handlers) controllerError(api string, err error) *refusal {
+// controllerError maps a failed controller request to the error returned to the client.
+func (h *Handlers) controllerError(api string, err error) *apiError {
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, controller.ErrTimedOut), errors.Is(err, context.DeadlineExceeded):
-		return &refusal{Code: kerr.RequestTimedOut}
+		return &apiError{Code: kerr.RequestTimedOut}
 	case errors.Is(err, controller.ErrClosed):
-		return &refusal{Code: kerr.NotController}
+		return &apiError{Code: kerr.NotController}
 	case errors.As(err, &known):
-		return &refusal{Code: known}
+		return &apiError{Code: known}
 	}
-	h.Logger.Error("the controller failed", "api", api, "error", err)
-	return &refusal{Code: kerr.UnknownServerError}
+	h.Logger.Error("controller request failed", "api", api, "error", err)
+	return &apiError{Code: kerr.UnknownServerError}
 }
 
-// checkTimeout refuses a timeoutMs that is no time at all: in Kafka, too, it is over before anything
-// is done. Any other timeout is kept by the controller, whose clock may be a test's.
+// checkTimeout fails a non-positive timeout, which in Kafka also expires before any work is done.
+// The controller enforces other timeouts with its own, possibly simulated, clock.
 func checkTimeout(millis int32) error {
 	if millis <= 0 {
 		return controller.ErrTimedOut

@@ -11,150 +11,156 @@ import (
 	"minikafka/replication"
 )
 
-// Delayed stands for a response that waits for what other connections do. No goroutine waits: whoever does it looks
-// whether the response can be made.
+// DelayedResponse is a response that waits for appends or fetches on other connections, like an
+// operation in Kafka's purgatory. No goroutine blocks on it: partition changes trigger completion
+// attempts.
 type Delayed interface {
-	// Begin starts the wait. From now on run is called, on any goroutine but by one at a time, with a function that
-	// makes the response, or returns nil while there is none; after a response or a panic no more.
-	Begin(run func(look func() kmsg.Response))
-	// End has the response made now, with what there is: the connection ends.
+	// Start begins the wait. run is then called serially, on any goroutine, with a function that
+	// returns the response or nil if it is not ready. The calls stop after a response or a panic.
+	Begin(run func(tryComplete func() kmsg.Response))
+	// ForceComplete completes the response with the data available now, for example when the
+	// connection closes.
 	End()
 }
 
-// attempt is what a delayed response is made of.
-type attempt interface {
-	// due says whether a look may bring a response. It takes no lock.
-	due() bool
-	// attempt makes the response; nil: there is none yet. When the time is over there has to be one.
-	attempt(over bool) kmsg.Response
+// delayedCompleter is the API-specific part of a delayed operation.
+type delayedCompleter interface {
+	// mayComplete reports whether tryRespond could return a response. It must not take locks.
+	mayComplete() bool
+	// tryRespond returns the response, or nil if it is not ready. If expired is set, it must return
+	// one.
+	tryRespond(expired bool) kmsg.Response
 }
 
-// delayed is a response that waits at partitions, until its time is over.
-type delayed struct {
-	of     attempt
-	clock  clock.Clock
-	beside func(func()) // Handlers.Beside
-	wait   time.Duration
-	run    func(look func() kmsg.Response)
-	look   func() kmsg.Response // is d.try; made once
-	await  *replication.Await
-	timer  clock.Timer
+// delayedOperation watches partitions until its response is ready or its timeout expires.
+type delayedOperation struct {
+	completer   delayedCompleter
+	clock       clock.Clock
+	runAsync    func(func()) // See Handlers.RunAsync.
+	timeout     time.Duration
+	run         func(tryComplete func() kmsg.Response)
+	attemptFunc func() kmsg.Response // d.attempt, bound once to avoid allocations.
+	watches     *replication.Await
+	timer       clock.Timer
 
-	over  atomic.Bool  // the time is over, or the connection
-	looks atomic.Int32 // that were asked for since the present one began; stays above 0 after the last
-	made  bool         // the response; only who looks
+	expired       atomic.Bool  // The timeout expired or the connection closed.
+	pendingChecks atomic.Int32 // Requested completion checks. Stays positive after completion.
+	completed     bool         // Accessed only by the checking goroutine.
 }
 
-// prepare comes before the response is registered anywhere, at so many partitions: nobody looks before all is in place.
-func (d *delayed) prepare(run func(look func() kmsg.Response), partitions int) {
-	d.run, d.look, d.await = run, d.try, replication.NewAwait(partitions)
-	d.looks.Store(1)
+// prepare initializes d for the given number of partitions. Call it before registering watchers: it
+// blocks completion checks until startWaiting.
+func (d *delayedOperation) prepare(run func(tryComplete func() kmsg.Response), partitions int) {
+	d.run, d.attemptFunc, d.watches = run, d.attempt, replication.NewAwait(partitions)
+	d.pendingChecks.Store(1)
 }
 
-// begin has the first look.
-func (d *delayed) begin() {
-	d.timer = d.clock.AfterFunc(d.wait, d.End)
-	d.lookWhileWoken()
+// startWaiting arms the timeout and runs the first completion check.
+func (d *delayedOperation) startWaiting() {
+	d.timer = d.clock.AfterFunc(d.timeout, d.End)
+	d.runCompletionChecks()
 }
 
-// End implements Delayed.
-func (d *delayed) End() {
-	d.over.Store(true)
+// ForceComplete implements DelayedResponse.
+func (d *delayedOperation) End() {
+	d.expired.Store(true)
 	d.Look()
 }
 
-// Due implements replication.Operation.
-func (d *delayed) Due() bool { return d.of.due() }
+// MayComplete implements replication.DelayedOperation.
+func (d *delayedOperation) Due() bool { return d.completer.mayComplete() }
 
 // Wake implements replication.Waiter.
-func (d *delayed) Wake() {
+func (d *delayedOperation) Wake() {
 	switch {
-	case d.looks.Add(1) > 1:
-	case d.beside != nil:
-		d.beside(d.lookWhileWoken)
+	case d.pendingChecks.Add(1) > 1:
+	case d.runAsync != nil:
+		d.runAsync(d.runCompletionChecks)
 	default:
-		go d.lookWhileWoken()
+		go d.runCompletionChecks()
 	}
 }
 
-// Look implements replication.Operation. Where another is at it, that one looks again.
-func (d *delayed) Look() {
-	if d.looks.Add(1) == 1 {
-		d.lookWhileWoken()
+// TryComplete implements replication.DelayedOperation. If another goroutine is checking, that
+// goroutine checks again.
+func (d *delayedOperation) Look() {
+	if d.pendingChecks.Add(1) == 1 {
+		d.runCompletionChecks()
 	}
 }
 
-// lookWhileWoken looks until the response is made, or nothing happened during the last look.
-func (d *delayed) lookWhileWoken() {
+// runCompletionChecks repeats the check until the operation completes or no wake-up arrived during
+// the last check.
+func (d *delayedOperation) runCompletionChecks() {
 	for {
-		asked := d.looks.Load()
-		d.run(d.look)
-		if d.made {
-			d.await.Close()
+		requested := d.pendingChecks.Load()
+		d.run(d.attemptFunc)
+		if d.completed {
+			d.watches.Close()
 			d.timer.Stop()
 			return
 		}
-		if d.looks.CompareAndSwap(asked, 0) {
+		if d.pendingChecks.CompareAndSwap(requested, 0) {
 			return
 		}
 	}
 }
 
-func (d *delayed) try() kmsg.Response {
-	d.made = true // also when this panics
-	if over := d.over.Load(); over || d.of.due() {
-		if resp := d.of.attempt(over); resp != nil {
+func (d *delayedOperation) attempt() kmsg.Response {
+	d.completed = true // Set first, so that a panic also ends the operation.
+	if expired := d.expired.Load(); expired || d.completer.mayComplete() {
+		if resp := d.completer.tryRespond(expired); resp != nil {
 			return resp
 		}
 	}
-	d.made = false
+	d.completed = false
 	return nil
 }
 
-// delayedProduce is a Produce with acks=all that waits for replicas.
+// delayedProduce is an acks=all Produce request that waits for replication.
 type delayedProduce struct {
-	delayed
+	delayedOperation
 	call produceCall
-	// committed is how many of the pending partitions are: they are looked at one after the other.
+	// committed is the number of finished pending partitions, which are checked in order.
 	committed atomic.Int32
 }
 
-func (c *produceCall) delayed(wait time.Duration) *delayedProduce {
-	d := &delayedProduce{delayed: delayed{clock: clock.Steady(c.h.Clock), beside: c.h.Beside, wait: wait}, call: *c}
-	d.of = d
+func (c *produceCall) newDelayedProduce(wait time.Duration) *delayedProduce {
+	d := &delayedProduce{delayedOperation: delayedOperation{clock: clock.Steady(c.h.Clock), runAsync: c.h.Beside, timeout: wait}, call: *c}
+	d.completer = d
 	return d
 }
 
-// Begin implements Delayed.
-func (d *delayedProduce) Begin(run func(look func() kmsg.Response)) {
+// Start implements DelayedResponse.
+func (d *delayedProduce) Begin(run func(tryComplete func() kmsg.Response)) {
 	d.prepare(run, len(d.call.pending))
 	for i := range d.call.pending {
-		d.await.Add(d.call.pending[i].partition, &d.delayed)
+		d.watches.Add(d.call.pending[i].partition, &d.delayedOperation)
 	}
-	d.begin()
+	d.startWaiting()
 }
 
-func (d *delayedProduce) due() bool {
+func (d *delayedProduce) mayComplete() bool {
 	p := &d.call.pending[d.committed.Load()]
 	return p.partition.MayBeCommitted(p.lastOffset, p.leaderEpoch)
 }
 
-func (d *delayedProduce) attempt(over bool) kmsg.Response {
+func (d *delayedProduce) tryRespond(expired bool) kmsg.Response {
 	c := &d.call
 	for i := int(d.committed.Load()); i < len(c.pending); i++ {
 		p := &c.pending[i]
 		done, err := p.partition.Committed(p.lastOffset, p.leaderEpoch)
 		switch {
-		case !done && !over:
+		case !done && !expired:
 			d.committed.Store(int32(i))
 			return nil
 		case !done:
-			err = context.DeadlineExceeded // the records stay
+			err = context.DeadlineExceeded // The appended records remain in the log.
 		}
 		if err != nil {
-			c.fail(p.answer, err)
+			c.failPartition(p.resp, err)
 		}
 	}
-	c.endpoints()
+	c.addLeaderHints()
 	return c.resp
 }

@@ -9,30 +9,31 @@ import (
 	"minikafka/groupcoord"
 )
 
-// DeleteGroups v0-v3: groups without members. A name that comes twice counts once.
-func (h *Handlers) deleteGroups(_ context.Context, r *Request, req *kmsg.DeleteGroupsRequest) Answer {
-	allowed, denied := r.partNames(opDelete, onGroup, distinct(req.Groups))
-	refused := refuseEach(nil, denied, groupcoord.NotDeleted, kerr.GroupAuthorizationFailed)
-	asked := h.Groups.Delete(allowed)
+// handleDeleteGroups serves DeleteGroups v0-v3. Only empty groups can be deleted; duplicate IDs are
+// ignored.
+func (h *Handlers) handleDeleteGroups(_ context.Context, r *Request, req *kmsg.DeleteGroupsRequest) Answer {
+	allowed, denied := r.splitByAuthorization(opDelete, resourceGroup, distinct(req.Groups))
+	rejected := appendGroupErrors(nil, denied, groupcoord.NotDeleted, kerr.GroupAuthorizationFailed)
+	calls := h.Groups.Delete(allowed)
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrDeleteGroupsResponse()
-		resp.Groups = answersOf(ctx, refused, asked, len(allowed))
+		resp.Groups = appendGroupResults(ctx, rejected, calls, len(allowed))
 		return resp
 	}}
 }
 
-// refuseEach appends an answer with an error about each group.
-func refuseEach[A any](answers []A, groups []string, failed func(string, *kerr.Error) A, e *kerr.Error) []A {
+// appendGroupErrors appends an entry with error e for each group.
+func appendGroupErrors[A any](results []A, groups []string, failed func(string, *kerr.Error) A, e *kerr.Error) []A {
 	for _, group := range groups {
-		answers = append(answers, failed(group, e))
+		results = append(results, failed(group, e))
 	}
-	return answers
+	return results
 }
 
-// answersOf appends what the coordinators say about so many groups.
-func answersOf[A any](ctx context.Context, answers []A, asked *groupcoord.Groups[A], groups int) []A {
-	refused := len(answers)
-	answers = append(answers, make([]A, groups)...)
-	asked.Each(ctx, func(at int, answer A) { answers[refused+at] = answer })
-	return answers
+// appendGroupResults waits for the coordinator calls and appends their results in request order.
+func appendGroupResults[A any](ctx context.Context, results []A, calls *groupcoord.Groups[A], groups int) []A {
+	base := len(results)
+	results = append(results, make([]A, groups)...)
+	calls.Each(ctx, func(index int, result A) { results[base+index] = result })
+	return results
 }

@@ -13,34 +13,35 @@ import (
 	"minikafka/replication"
 )
 
-// DeleteRecords v0-v2: moves the log start, and waits until no live replica has the records, as long as timeoutMs says.
-func (h *Handlers) deleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Answer {
+// handleDeleteRecords serves DeleteRecords v0-v2. It advances the log start offset and waits, up to
+// the request timeout, for all live replicas to follow.
+func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Answer {
 	image := h.Image()
-	req.Topics = mergeDeletions(req.Topics)
+	req.Topics = mergeDeleteRecordsTopics(req.Topics)
 	resp := &kmsg.DeleteRecordsResponse{Version: req.Version, Topics: make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))}
-	var pending []pendingDeletion
+	var pending []pendingDeleteRecords
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
-		to.Topic = strings.Clone(from.Topic) // the answer may outlive the request
+		to.Topic = strings.Clone(from.Topic) // The response may outlive the request buffer.
 		to.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(from.Partitions))
-		topic, topicErr := r.topic(opDelete, image, from.Topic)
+		topic, topicErr := r.authorizedTopic(opDelete, image, from.Topic)
 		for p := range from.Partitions {
-			asked, row := &from.Partitions[p], &to.Partitions[p]
-			row.Default()
-			row.Partition, row.LowWatermark = asked.Partition, -1
-			err := partitionOf(topic, topicErr, asked.Partition)
+			requested, entry := &from.Partitions[p], &to.Partitions[p]
+			entry.Default()
+			entry.Partition, entry.LowWatermark = requested.Partition, -1
+			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			switch {
 			case err != nil:
-			case isInternal(from.Topic):
+			case isInternalTopic(from.Topic):
 				err = ErrInternalTopic
 			default:
-				d := pendingDeletion{partition: h.Partitions.Partition(from.Topic, asked.Partition), row: row}
-				if err = d.begin(asked.Offset); err == nil && !d.over(h, req.Version) {
+				d := pendingDeleteRecords{partition: h.Partitions.Partition(from.Topic, requested.Partition), resp: entry}
+				if err = d.deleteOnLeader(requested.Offset); err == nil && !d.tryComplete(h, req.Version) {
 					pending = append(pending, d)
 				}
 			}
 			if err != nil {
-				row.ErrorCode = h.codeOf(err, kmsg.DeleteRecords, req.Version)
+				entry.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, req.Version)
 			}
 		}
 	}
@@ -49,19 +50,19 @@ func (h *Handlers) deleteRecords(_ context.Context, r *Request, req *kmsg.Delete
 	}
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
-		h.awaitDeletions(ctx, pending, resp.Version, timeout)
+		h.awaitLowWatermarks(ctx, pending, resp.Version, timeout)
 		return resp
 	}}
 }
 
-// pendingDeletion is a partition of which a replica may have the records yet.
-type pendingDeletion struct {
+// pendingDeleteRecords is a partition whose low watermark has not reached the requested offset yet.
+type pendingDeleteRecords struct {
 	partition *replication.Partition
-	row       *kmsg.DeleteRecordsResponseTopicPartition
-	logStart  int64 // what all replicas have to reach
+	resp      *kmsg.DeleteRecordsResponseTopicPartition
+	logStart  int64 // The log start offset that all replicas must reach.
 }
 
-func (d *pendingDeletion) begin(offset int64) (err error) {
+func (d *pendingDeleteRecords) deleteOnLeader(offset int64) (err error) {
 	if d.partition == nil {
 		return replication.ErrNotLeader
 	}
@@ -69,24 +70,24 @@ func (d *pendingDeletion) begin(offset int64) (err error) {
 	return err
 }
 
-// over fills the row, and says whether that is the answer.
-func (d *pendingDeletion) over(h *Handlers, version int16) bool {
+// tryComplete updates the response entry and reports whether it is final.
+func (d *pendingDeleteRecords) tryComplete(h *Handlers, version int16) bool {
 	low, err := d.partition.LowWatermark()
-	d.row.LowWatermark, d.row.ErrorCode = low, h.codeOf(err, kmsg.DeleteRecords, version)
+	d.resp.LowWatermark, d.resp.ErrorCode = low, h.errorCodeFor(err, kmsg.DeleteRecords, version)
 	return err != nil || low >= d.logStart
 }
 
-func (h *Handlers) awaitDeletions(ctx context.Context, pending []pendingDeletion, version int16, timeout time.Duration) {
+func (h *Handlers) awaitLowWatermarks(ctx context.Context, pending []pendingDeleteRecords, version int16, timeout time.Duration) {
 	timer := clock.Steady(h.Clock).NewTimer(timeout)
 	defer timer.Stop()
 	changed := make(chan struct{}, 1)
-	await := replication.NewAwait(len(pending))
-	defer await.Close()
+	watches := replication.NewAwait(len(pending))
+	defer watches.Close()
 	for i := range pending {
-		await.Add(pending[i].partition, replication.Signal(changed))
+		watches.Add(pending[i].partition, replication.Signal(changed))
 	}
 	for {
-		pending = slices.DeleteFunc(pending, func(d pendingDeletion) bool { return d.over(h, version) })
+		pending = slices.DeleteFunc(pending, func(d pendingDeleteRecords) bool { return d.tryComplete(h, version) })
 		if len(pending) == 0 {
 			return
 		}
@@ -96,15 +97,15 @@ func (h *Handlers) awaitDeletions(ctx context.Context, pending []pendingDeletion
 		case <-timer.C():
 		case <-ctx.Done():
 		}
-		for _, d := range pending { // the replicas will follow all the same
-			d.row.ErrorCode = kerr.RequestTimedOut.Code
+		for _, d := range pending { // The followers still delete the records after the timeout.
+			d.resp.ErrorCode = kerr.RequestTimedOut.Code
 		}
 		return
 	}
 }
 
-// mergeDeletions puts the rows of a topic together; of a partition that comes twice the last row counts.
-func mergeDeletions(topics []kmsg.DeleteRecordsRequestTopic) []kmsg.DeleteRecordsRequestTopic {
+// mergeDeleteRecordsTopics merges duplicate topics. For duplicate partitions, the last entry wins.
+func mergeDeleteRecordsTopics(topics []kmsg.DeleteRecordsRequestTopic) []kmsg.DeleteRecordsRequestTopic {
 	merged := mergeBy(topics, func(t *kmsg.DeleteRecordsRequestTopic) string { return t.Topic },
 		func(into, from *kmsg.DeleteRecordsRequestTopic) {
 			into.Partitions = append(into.Partitions, from.Partitions...)

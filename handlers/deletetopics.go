@@ -11,11 +11,11 @@ import (
 	"minikafka/metadata"
 )
 
-// DeleteTopics v1-v6: by name, and from v6 by name or id. Topics that the request names more than once,
-// in whatever way, are refused here and not deleted; whether the others exist is the controller's to
-// say. Answers come in random order, so that nobody can read from it which names exist.
+// This file implements DeleteTopics v1-v6; v6 adds topic IDs. A topic referenced more than once is
+// rejected and not deleted; the controller checks whether the others exist. Results are shuffled so
+// that their order does not reveal which topics exist.
 
-func (h *Handlers) deleteTopics(
+func (h *Handlers) handleDeleteTopics(
 	ctx context.Context, r *Request, req *kmsg.DeleteTopicsRequest,
 ) Answer {
 	topics := topicsToDelete(req)
@@ -24,31 +24,31 @@ func (h *Handlers) deleteTopics(
 		if req.Version < 3 {
 			code = kerr.InvalidRequest
 		}
-		return Answer{Now: refuseDeletions(req, topics, &refusal{Code: code})}
+		return Answer{Now: deleteTopicsErrorResponse(req, topics, &apiError{Code: code})}
 	}
-	wanted, refused := admitDeletions(topics, h.Image())
-	wanted, refused = r.allowDeletions(wanted, refused, h.Image())
-	forwarded := forwardedDeletions(req.Version, wanted)
+	wanted, rejected := validateTopicDeletions(topics, h.Image())
+	wanted, rejected = r.authorizeTopicDeletions(wanted, rejected, h.Image())
+	forwarded := buildDeleteTopicsRequest(req.Version, wanted)
 	forwarded.TimeoutMillis = req.TimeoutMillis
-	answered := kmsg.NewPtrDeleteTopicsResponse()
+	controllerResp := kmsg.NewPtrDeleteTopicsResponse()
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil && len(wanted) > 0 {
-		answered, err = ask[*kmsg.DeleteTopicsResponse](r.with(ctx), h.Controller, forwarded)
+		controllerResp, err = callController[*kmsg.DeleteTopicsResponse](r.controllerContext(ctx), h.Controller, forwarded)
 	}
 	if err != nil {
-		return Answer{Now: refuseDeletions(req, topics, h.controllerError("DeleteTopics", err))}
+		return Answer{Now: deleteTopicsErrorResponse(req, topics, h.controllerError("DeleteTopics", err))}
 	}
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
-	resp.ThrottleMillis = answered.ThrottleMillis
-	resp.Topics = append(refused, answered.Topics...)
-	//nolint:gosec // the order has to be no pattern, not a secret
+	resp.ThrottleMillis = controllerResp.ThrottleMillis
+	resp.Topics = append(rejected, controllerResp.Topics...)
+	//nolint:gosec // the shuffle does not need cryptographic randomness
 	rand.Shuffle(len(resp.Topics), func(i, j int) { resp.Topics[i], resp.Topics[j] = resp.Topics[j], resp.Topics[i] })
 	return Answer{Now: resp}
 }
 
-// forwardedDeletions is in the version of v6, unless the client's is so old that it knows no quota: then the controller must not refuse it
-// for that.
-func forwardedDeletions(version int16, topics []kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsRequest {
+// buildDeleteTopicsRequest builds the controller request as v6. Versions before 5 are preserved,
+// because the controller must not reject them for exceeding the mutation quota.
+func buildDeleteTopicsRequest(version int16, topics []kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsRequest {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	if version >= 5 {
 		req.Version, req.Topics = 6, topics
@@ -61,7 +61,7 @@ func forwardedDeletions(version int16, topics []kmsg.DeleteTopicsRequestTopic) *
 	return req
 }
 
-// topicsToDelete is the request's list in the form of v6.
+// topicsToDelete returns the request's topics in v6 form.
 func topicsToDelete(req *kmsg.DeleteTopicsRequest) []kmsg.DeleteTopicsRequestTopic {
 	if req.Version >= 6 {
 		return req.Topics
@@ -73,105 +73,110 @@ func topicsToDelete(req *kmsg.DeleteTopicsRequest) []kmsg.DeleteTopicsRequestTop
 	return topics
 }
 
-func refuseDeletions(req *kmsg.DeleteTopicsRequest, topics []kmsg.DeleteTopicsRequestTopic, r *refusal) *kmsg.DeleteTopicsResponse {
+func deleteTopicsErrorResponse(req *kmsg.DeleteTopicsRequest, topics []kmsg.DeleteTopicsRequestTopic, r *apiError) *kmsg.DeleteTopicsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))
 	for _, t := range topics {
-		resp.Topics = append(resp.Topics, refusedDeletion(t.Topic, t.TopicID, r))
+		resp.Topics = append(resp.Topics, deleteTopicError(t.Topic, t.TopicID, r))
 	}
 	return resp
 }
 
-func refusedDeletion(name *string, id metadata.UUID, r *refusal) kmsg.DeleteTopicsResponseTopic {
+func deleteTopicError(name *string, id metadata.UUID, r *apiError) kmsg.DeleteTopicsResponseTopic {
 	t := kmsg.NewDeleteTopicsResponseTopic()
 	t.Topic, t.TopicID, t.ErrorCode, t.ErrorMessage = name, id, r.Code.Code, r.Message()
 	return t
 }
 
-// admitDeletions parts topics that are named once from those that are refused: a name or id that comes
-// twice (refused once), both or neither given, and a name of a topic whose id came as well.
-func admitDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metadata.Image) (
-	wanted []kmsg.DeleteTopicsRequestTopic, refused []kmsg.DeleteTopicsResponseTopic,
+// validateTopicDeletions rejects duplicate names and IDs (once each), entries with both or neither,
+// and topics referenced by both name and ID. It returns the rest as wanted.
+func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metadata.Image) (
+	wanted []kmsg.DeleteTopicsRequestTopic, rejected []kmsg.DeleteTopicsResponseTopic,
 ) {
-	names, ids, refused := countDeletions(topics)
+	names, ids, rejected := countTopicReferences(topics)
 	for name, n := range names {
 		topic := image.TopicByName(name)
 		if n != 1 || topic == nil || ids[topic.ID] == 0 {
 			continue
 		}
 		names[name], ids[topic.ID] = 0, 0
-		refused = append(refused, refusedDeletion(&name, topic.ID,
+		rejected = append(rejected, deleteTopicError(&name, topic.ID,
 			invalidRequest("The provided topic name maps to an ID that was already supplied.")))
 	}
 	for _, t := range topics {
-		if isByName(t) && names[*t.Topic] == 1 || isByID(t) && ids[t.TopicID] == 1 {
+		if hasOnlyTopicName(t) && names[*t.Topic] == 1 || hasOnlyTopicID(t) && ids[t.TopicID] == 1 {
 			wanted = append(wanted, t)
 		}
 	}
-	return wanted, refused
+	return wanted, rejected
 }
 
-// allowDeletions refuses what the client may not delete. Whether a name exists is told to those who may describe it.
-func (r *Request) allowDeletions(topics []kmsg.DeleteTopicsRequestTopic, refused []kmsg.DeleteTopicsResponseTopic, image *metadata.Image) (
+// authorizeTopicDeletions rejects the topics that the client may not delete. It reveals whether a
+// name exists only to clients that may describe it.
+func (r *Request) authorizeTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, rejected []kmsg.DeleteTopicsResponseTopic, image *metadata.Image) (
 	wanted []kmsg.DeleteTopicsRequestTopic, _ []kmsg.DeleteTopicsResponseTopic,
 ) {
-	if r.guard == nil {
-		return topics, refused
+	if r.auth == nil {
+		return topics, rejected
 	}
-	all := r.sees(opDelete, onCluster, theCluster)
-	denied := unauthorized(onTopic)
+	all := r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
+	denied := authorizationError(resourceTopic)
 	for _, t := range topics {
 		known := image.TopicByID(t.TopicID)
 		if t.Topic != nil {
 			known = image.TopicByName(*t.Topic)
 		}
 		switch {
-		case t.Topic != nil && !all && !r.Allow(opDescribe, onTopic, *t.Topic):
-			refused = append(refused, refusedDeletion(t.Topic, t.TopicID, denied))
-		case known == nil && (all || t.Topic != nil && r.sees(opDelete, onTopic, *t.Topic)): // the controller says so
+		case t.Topic != nil && !all && !r.Allow(opDescribe, resourceTopic, *t.Topic):
+			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, denied))
+		case known == nil && (all || t.Topic != nil && r.authorizeUnaudited(opDelete, resourceTopic, *t.Topic)):
+			// The controller reports whether the topic exists.
 			wanted = append(wanted, t)
-		case known == nil: // the controller may know a topic that is being made: do not ask it for a client that may not delete that
-			refused = append(refused, refusedDeletion(t.Topic, t.TopicID, unknownTopic(t)))
-		case r.allowHereOrAll(opDelete, known.Name):
+		case known == nil:
+			// Do not forward: the controller may know a newly created topic that this client may
+			// not delete.
+			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, unknownTopicError(t)))
+		case r.authorizeTopicOrCluster(opDelete, known.Name):
 			wanted = append(wanted, t)
 		case t.Topic != nil:
-			refused = append(refused, refusedDeletion(t.Topic, t.TopicID, denied))
-		case r.sees(opDescribe, onTopic, known.Name):
-			refused = append(refused, refusedDeletion(&known.Name, known.ID, denied))
+			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, denied))
+		case r.authorizeUnaudited(opDescribe, resourceTopic, known.Name):
+			rejected = append(rejected, deleteTopicError(&known.Name, known.ID, denied))
 		default:
-			refused = append(refused, refusedDeletion(nil, t.TopicID, denied))
+			rejected = append(rejected, deleteTopicError(nil, t.TopicID, denied))
 		}
 	}
-	return wanted, refused
+	return wanted, rejected
 }
 
-func unknownTopic(t kmsg.DeleteTopicsRequestTopic) *refusal {
+func unknownTopicError(t kmsg.DeleteTopicsRequestTopic) *apiError {
 	if t.Topic == nil {
-		return &refusal{Code: kerr.UnknownTopicID, Text: kerr.UnknownTopicID.Description}
+		return &apiError{Code: kerr.UnknownTopicID, Text: kerr.UnknownTopicID.Description}
 	}
-	return &refusal{Code: kerr.UnknownTopicOrPartition, Text: kerr.UnknownTopicOrPartition.Description}
+	return &apiError{Code: kerr.UnknownTopicOrPartition, Text: kerr.UnknownTopicOrPartition.Description}
 }
 
-func isByName(t kmsg.DeleteTopicsRequestTopic) bool {
+func hasOnlyTopicName(t kmsg.DeleteTopicsRequestTopic) bool {
 	return t.Topic != nil && t.TopicID == metadata.UUID{}
 }
-func isByID(t kmsg.DeleteTopicsRequestTopic) bool {
+func hasOnlyTopicID(t kmsg.DeleteTopicsRequestTopic) bool {
 	return t.Topic == nil && t.TopicID != metadata.UUID{}
 }
 
-// countDeletions counts how often each name and each id comes, and refuses what needs no look-up.
-func countDeletions(topics []kmsg.DeleteTopicsRequestTopic) (
-	names map[string]int, ids map[metadata.UUID]int, refused []kmsg.DeleteTopicsResponseTopic,
+// countTopicReferences counts each name and ID, and rejects the entries that are invalid without a
+// metadata lookup.
+func countTopicReferences(topics []kmsg.DeleteTopicsRequestTopic) (
+	names map[string]int, ids map[metadata.UUID]int, rejected []kmsg.DeleteTopicsResponseTopic,
 ) {
 	names, ids = map[string]int{}, map[metadata.UUID]int{}
 	for _, t := range topics {
 		text := ""
 		switch {
-		case isByName(t):
+		case hasOnlyTopicName(t):
 			if names[*t.Topic]++; names[*t.Topic] == 2 {
-				text = duplicateTopicName
+				text = duplicateTopicMessage
 			}
-		case isByID(t):
+		case hasOnlyTopicID(t):
 			if ids[t.TopicID]++; ids[t.TopicID] == 2 {
 				text = "Duplicate topic id."
 			}
@@ -181,8 +186,8 @@ func countDeletions(topics []kmsg.DeleteTopicsRequestTopic) (
 			text = "You may not specify both topic name and topic id."
 		}
 		if text != "" {
-			refused = append(refused, refusedDeletion(t.Topic, t.TopicID, invalidRequest(text)))
+			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, invalidRequest(text)))
 		}
 	}
-	return names, ids, refused
+	return names, ids, rejected
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeCluster v0-v2, of a broker's listener: endpoint type 1 is brokers, 2 controllers.
+// handleDescribeCluster serves DescribeCluster v0-v2 on a broker listener. Endpoint type 1 means
+// brokers and 2 means controllers.
 
-func (h *Handlers) describeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Answer {
+func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, noOperations, -1
+	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
 	if req.Version >= 1 && req.EndpointType != 1 {
 		text := fmt.Sprintf("Unsupported endpoint type %d", req.EndpointType)
 		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
@@ -25,14 +26,14 @@ func (h *Handlers) describeCluster(_ context.Context, r *Request, req *kmsg.Desc
 		resp.ErrorMessage = &text
 		return Answer{Now: resp}
 	}
-	v := h.view(r)
+	v := h.newClusterView(r)
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = r.clusterOperations()
+		resp.ClusterAuthorizedOperations = r.authorizedClusterOperations()
 	}
-	resp.ClusterID, resp.ControllerID = h.ClusterID, v.controller()
+	resp.ClusterID, resp.ControllerID = h.ClusterID, v.advertisedControllerID()
 	for b := range v.image.Brokers() {
-		e, here := r.place().endpoint(v.image, b)
-		if !here || (b.Fenced && !req.IncludeFencedBrokers) {
+		e, reachable := r.endpointResolver().resolve(v.image, b)
+		if !reachable || (b.Fenced && !req.IncludeFencedBrokers) {
 			continue
 		}
 		m := kmsg.NewDescribeClusterResponseBroker()

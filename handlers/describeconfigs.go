@@ -16,139 +16,144 @@ import (
 	"minikafka/protocol"
 )
 
-// DescribeConfigs v1-v4. Topics are described by any broker, BROKER and BROKER_LOGGER resources only by
-// the broker that they name ("" is the default of all brokers). Keys that do not exist are left out
-// without an error; an unknown resource type fails the whole request.
+// This file implements DescribeConfigs v1-v4. Any broker describes topics, but only the named
+// broker describes BROKER and BROKER_LOGGER resources; an empty name means the cluster default.
+// Unknown keys are omitted, and an unknown resource type fails the whole request.
 
-// mostDescribedBytes of an answer are enough for 10,000 topics. Resources beyond that are refused.
-const mostDescribedBytes = 16 << 20
+// maxDescribeConfigsBytes limits the response size, allowing about 10,000 topics. Further resources
+// are rejected.
+const maxDescribeConfigsBytes = 16 << 20
 
-// describedBytes is about how long the answer is, rather longer.
-func describedBytes(req *kmsg.DescribeConfigsRequest) (bytes int) {
-	const config, ofTopic, ofBroker = 64, 40, 400 // bytes of a config, and how many configs a resource has
+// estimateDescribeConfigsBytes returns a conservative estimate of the response size.
+func estimateDescribeConfigsBytes(req *kmsg.DescribeConfigsRequest) (bytes int) {
+	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400 // Typical config size and config counts.
 	for i := range req.Resources {
-		r, configs := &req.Resources[i], ofTopic
+		r, configs := &req.Resources[i], topicConfigs
 		if r.ResourceType == kmsg.ConfigResourceTypeBroker {
-			configs = ofBroker
+			configs = brokerConfigs
 		}
 		if len(r.ConfigNames) > 0 {
 			configs = min(configs, len(r.ConfigNames))
 		}
-		bytes += len(r.ResourceName) + configs*config
+		bytes += len(r.ResourceName) + configs*configBytes
 	}
 	if req.IncludeSynonyms || req.IncludeDocumentation {
 		bytes *= 4
 	}
-	return min(bytes, mostDescribedBytes*5/4) // refused resources have rows, too
+	return min(bytes, maxDescribeConfigsBytes*5/4) // Rejected resources also take space.
 }
 
-// describedResources is an answer that is made while it is encoded: a row takes many times the memory of its bytes, and
-// there may be one for every topic.
-type describedResources struct {
-	*kmsg.DescribeConfigsResponse // without rows
-	asked                         []kmsg.DescribeConfigsRequestResource
+// lazyDescribeConfigsResponse builds each entry during encoding. A decoded entry is many times its
+// encoded size, and a request may cover every topic.
+type lazyDescribeConfigsResponse struct {
+	*kmsg.DescribeConfigsResponse // Resources is left empty.
+	requested                     []kmsg.DescribeConfigsRequestResource
 	describe                      func(*kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource
-	room                          int // bytes within which the answer is not copied
+	sizeHint                      int // Bytes to preallocate for encoding.
 	codes                         map[int16]int
 }
 
-// ErrorCodes implements protocol.MadeWhileEncoded.
-func (d *describedResources) ErrorCodes() map[int16]int { return d.codes }
+// ErrorCodes implements protocol.LazyResponse.
+func (d *lazyDescribeConfigsResponse) ErrorCodes() map[int16]int { return d.codes }
 
-// AppendTo implements kmsg.Response. It encodes an answer of one row for each, and cuts the row out.
-func (d *describedResources) AppendTo(dst []byte) []byte {
-	one := kmsg.DescribeConfigsResponse{Version: d.Version, Resources: make([]kmsg.DescribeConfigsResponseResource, 1)}
+// AppendTo implements kmsg.Response. It encodes a single-entry response for each resource and
+// copies out the entry's bytes.
+func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
+	single := kmsg.DescribeConfigsResponse{Version: d.Version, Resources: make([]kmsg.DescribeConfigsResponseResource, 1)}
 	const throttle = 4
 	dst = append(dst, make([]byte, throttle)...)
 	before, after := throttle+4, 0
 	if d.IsFlexible() {
-		before, after = throttle+1, 1 // the array's length and the tags
-		dst = binary.AppendUvarint(dst, uint64(len(d.asked))+1)
+		before, after = throttle+1, 1 // One byte each for the array length and the tagged fields.
+		dst = binary.AppendUvarint(dst, uint64(len(d.requested))+1)
 	} else {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.asked)))
+		dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.requested)))
 	}
-	start, row := len(dst), []byte(nil)
+	start, entry := len(dst), []byte(nil)
 	d.codes = map[int16]int{}
-	for i := range d.asked {
-		if len(dst)-start < mostDescribedBytes {
-			one.Resources[0] = d.describe(&d.asked[i])
+	for i := range d.requested {
+		if len(dst)-start < maxDescribeConfigsBytes {
+			single.Resources[0] = d.describe(&d.requested[i])
 		} else {
-			one.Resources[0] = undescribed(&d.asked[i], invalidRequest("Ask for fewer resources at once."))
+			single.Resources[0] = newDescribeConfigsResult(&d.requested[i], invalidRequest("The response is too large. Request fewer resources at a time."))
 		}
-		d.codes[one.Resources[0].ErrorCode]++
-		if one.Resources[0].ErrorCode == 0 && d.codes[0] == 2 { // for one row, and for refused ones, no room is made ahead
-			dst = slices.Grow(dst, d.room)
+		d.codes[single.Resources[0].ErrorCode]++
+		// Preallocate only at the second successful entry, to keep small and failed responses
+		// cheap.
+		if single.Resources[0].ErrorCode == 0 && d.codes[0] == 2 {
+			dst = slices.Grow(dst, d.sizeHint)
 		}
-		row = one.AppendTo(row[:0])
-		dst = append(dst, row[before:len(row)-after]...)
+		entry = single.AppendTo(entry[:0])
+		dst = append(dst, entry[before:len(entry)-after]...)
 	}
 	return append(dst, make([]byte, after)...)
 }
 
-type refusal = protocol.Refusal
+type apiError = protocol.Refusal
 
-func invalidRequest(text string) *refusal { return &refusal{Code: kerr.InvalidRequest, Text: text} }
+func invalidRequest(text string) *apiError { return &apiError{Code: kerr.InvalidRequest, Text: text} }
 
-func (h *Handlers) describeConfigs(
+func (h *Handlers) handleDescribeConfigs(
 	_ context.Context, r *Request, req *kmsg.DescribeConfigsRequest,
 ) Answer {
 	known := !slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
-		return !isResourceType(r.ResourceType)
+		return !isConfigResourceType(r.ResourceType)
 	})
-	req.Resources = withFewRepeats(req.Resources, resourceOf)
-	return Answer{Now: &describedResources{
+	req.Resources = limitDuplicates(req.Resources, toConfigResource)
+	return Answer{Now: &lazyDescribeConfigsResponse{
 		DescribeConfigsResponse: req.ResponseKind().(*kmsg.DescribeConfigsResponse),
-		asked:                   req.Resources,
-		room:                    describedBytes(req),
-		describe: func(asked *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
+		requested:               req.Resources,
+		sizeHint:                estimateDescribeConfigsBytes(req),
+		describe: func(requested *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
 			if !known {
-				return undescribed(asked, &refusal{Code: kerr.InvalidRequest, Text: kerr.InvalidRequest.Description})
+				return newDescribeConfigsResult(requested, &apiError{Code: kerr.InvalidRequest, Text: kerr.InvalidRequest.Description})
 			}
-			if denied := r.refuseConfigs(opDescribeConfigs, asked.ResourceType, asked.ResourceName); denied != nil {
-				return undescribed(asked, denied)
+			if denied := r.authorizeConfigResource(opDescribeConfigs, requested.ResourceType, requested.ResourceName); denied != nil {
+				return newDescribeConfigsResult(requested, denied)
 			}
-			entries, err := h.describeResource(asked.ResourceType, asked.ResourceName)
-			out := undescribed(asked, err)
-			out.Configs = describedConfigs(entries, asked.ConfigNames, req)
+			entries, err := h.describeResource(requested.ResourceType, requested.ResourceName)
+			out := newDescribeConfigsResult(requested, err)
+			out.Configs = toResponseConfigs(entries, requested.ConfigNames, req)
 			return out
 		},
 	}}
 }
 
-func resourceOf(r kmsg.DescribeConfigsRequestResource) metadata.Resource {
+func toConfigResource(r kmsg.DescribeConfigsRequestResource) metadata.Resource {
 	return metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}
 }
 
-// undescribed is a resource's row without configs. err is a *refusal, or nil.
-func undescribed(r *kmsg.DescribeConfigsRequestResource, err error) kmsg.DescribeConfigsResponseResource {
+// newDescribeConfigsResult returns a resource's entry without configs. err is an *apiError or nil.
+func newDescribeConfigsResult(r *kmsg.DescribeConfigsRequestResource, err error) kmsg.DescribeConfigsResponseResource {
 	out := kmsg.NewDescribeConfigsResponseResource()
 	out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
 	text := ""
-	if refused := (*refusal)(nil); errors.As(err, &refused) {
-		out.ErrorCode, text = refused.Code.Code, refused.Text
+	if rejected := (*apiError)(nil); errors.As(err, &rejected) {
+		out.ErrorCode, text = rejected.Code.Code, rejected.Text
 	}
 	out.ErrorMessage, out.Configs = &text, []kmsg.DescribeConfigsResponseResourceConfig{}
 	return out
 }
 
-// refuseConfigs is why the client may not ask for a resource's configs, or change them; nil: it may.
-func (r *Request) refuseConfigs(op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *refusal {
+// authorizeConfigResource returns an error unless the client may perform op on the resource's
+// configs.
+func (r *Request) authorizeConfigResource(op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *apiError {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic:
-		if !r.Allow(op, onTopic, name) {
-			return unauthorized(onTopic)
+		if !r.Allow(op, resourceTopic, name) {
+			return authorizationError(resourceTopic)
 		}
 	case kind == kmsg.ConfigResourceTypeGroupConfig:
-		if !r.Allow(op, onGroup, name) {
-			return unauthorized(onGroup)
+		if !r.Allow(op, resourceGroup, name) {
+			return authorizationError(resourceGroup)
 		}
-	case !r.allowCluster(op): // brokers, their loggers, client metrics
-		return unauthorized(onCluster)
+	case !r.authorizeCluster(op): // Brokers, broker loggers and client metrics use the cluster ACL.
+		return authorizationError(resourceCluster)
 	}
 	return nil
 }
 
-func isResourceType(t kmsg.ConfigResourceType) bool {
+func isConfigResourceType(t kmsg.ConfigResourceType) bool {
 	switch t {
 	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger,
 		kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig:
@@ -158,17 +163,17 @@ func isResourceType(t kmsg.ConfigResourceType) bool {
 	return false
 }
 
-// describeResource lists a resource's configs; the error is a *refusal.
+// describeResource returns a resource's configs. Its error is an *apiError.
 func (h *Handlers) describeResource(t kmsg.ConfigResourceType, name string) ([]config.Entry, error) {
 	values, image := h.Config(), h.Image()
 	set := image.Configs(metadata.Resource{Type: int8(t), Name: name})
 	switch t {
 	case kmsg.ConfigResourceTypeTopic:
 		if err := metadata.CheckTopicName(name); err != nil {
-			return nil, &refusal{Code: kerr.InvalidTopicException, Text: err.Error()}
+			return nil, &apiError{Code: kerr.InvalidTopicException, Text: err.Error()}
 		}
 		if image.TopicByName(name) == nil {
-			return nil, &refusal{Code: kerr.UnknownTopicOrPartition}
+			return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
 		}
 		return values.DescribeTopic(set), nil
 	case kmsg.ConfigResourceTypeBroker:
@@ -194,7 +199,7 @@ func (h *Handlers) describeBroker(values *config.Values, name string) ([]config.
 	if name == "" {
 		return values.DescribeDefaultBroker(), nil
 	}
-	id, err := brokerID(name)
+	id, err := parseBrokerID(name)
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +210,7 @@ func (h *Handlers) describeBroker(values *config.Values, name string) ([]config.
 	return values.DescribeBroker(), nil
 }
 
-func brokerID(name string) (int32, error) {
+func parseBrokerID(name string) (int32, error) {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
 		return 0, invalidRequest("Broker id must be an integer, but it is: " + name)
@@ -213,7 +218,7 @@ func brokerID(name string) (int32, error) {
 	return int32(id), nil
 }
 
-// rootLogger is the one logger that there is: all packages write to it.
+// rootLogger is the name of the only logger, which all packages share.
 const rootLogger = "root"
 
 type logLevel struct {
@@ -221,7 +226,7 @@ type logLevel struct {
 	level slog.Level
 }
 
-// logLevels are Kafka's names, the most talkative first, and slog's levels.
+// logLevels maps Kafka's log level names to slog levels, most verbose first.
 func logLevels() []logLevel {
 	return []logLevel{
 		{"TRACE", slog.LevelDebug - 4},
@@ -237,7 +242,7 @@ func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 	if name == "" {
 		return nil, invalidRequest("Broker id must not be empty")
 	}
-	id, err := brokerID(name)
+	id, err := parseBrokerID(name)
 	if err != nil {
 		return nil, err
 	}
@@ -254,8 +259,9 @@ func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 	return []config.Entry{{Name: rootLogger, Value: &level, Source: config.BrokerLoggerSource, Doc: &none}}, nil
 }
 
-// describedConfigs are the entries whose names were asked for (none: all), never a null array.
-func describedConfigs(
+// toResponseConfigs converts the entries with the given names, or all if names is empty. It never
+// returns nil.
+func toResponseConfigs(
 	entries []config.Entry, names []string, req *kmsg.DescribeConfigsRequest,
 ) []kmsg.DescribeConfigsResponseResourceConfig {
 	wanted := make(map[string]bool, len(names))

@@ -9,20 +9,21 @@ import (
 	"minikafka/groupcoord"
 )
 
-// DescribeGroups v0-v6, classic groups: a group of another type is not known here.
-func (h *Handlers) describeGroups(_ context.Context, r *Request, req *kmsg.DescribeGroupsRequest) Answer {
-	allowed, denied := r.partNames(opDescribe, onGroup, withFewRepeats(req.Groups, itself))
-	refused := refuseEach(nil, denied, groupcoord.NotDescribed, kerr.GroupAuthorizationFailed)
-	asked := h.Groups.Describe(allowed, req.Version)
+// handleDescribeGroups serves DescribeGroups v0-v6. Groups other than classic groups are reported
+// as not found.
+func (h *Handlers) handleDescribeGroups(_ context.Context, r *Request, req *kmsg.DescribeGroupsRequest) Answer {
+	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, limitDuplicates(req.Groups, identityKey))
+	rejected := appendGroupErrors(nil, denied, groupcoord.NotDescribed, kerr.GroupAuthorizationFailed)
+	calls := h.Groups.Describe(allowed, req.Version)
 	operations := req.IncludeAuthorizedOperations
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrDescribeGroupsResponse()
-		resp.Groups = answersOf(ctx, refused, asked, len(allowed))
+		resp.Groups = appendGroupResults(ctx, rejected, calls, len(allowed))
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			g.AuthorizedOperations = noOperations
+			g.AuthorizedOperations = authorizedOperationsOmitted
 			if operations && g.ErrorCode == 0 {
-				g.AuthorizedOperations = r.operations(onGroup, g.Group, allGroupOperations)
+				g.AuthorizedOperations = r.authorizedOperations(resourceGroup, g.Group, allGroupOperations)
 			}
 		}
 		return resp

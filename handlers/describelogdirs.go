@@ -10,10 +10,10 @@ import (
 	"minikafka/logstore"
 )
 
-// DescribeLogDirs v1-v5: what lies in each log directory; null topics are all topics.
-func (h *Handlers) describeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Answer {
+// handleDescribeLogDirs serves DescribeLogDirs v1-v5. A null topic list selects all topics.
+func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Answer {
 	logs := map[string][]*logstore.Log{}
-	for _, l := range h.wantedLogs(ctx, req) {
+	for _, l := range h.requestedLogs(ctx, req) {
 		logs[l.Dir()] = append(logs[l.Dir()], l)
 	}
 	resp := &kmsg.DescribeLogDirsResponse{Version: req.Version, Dirs: []kmsg.DescribeLogDirsResponseDir{}}
@@ -25,18 +25,18 @@ func (h *Handlers) describeLogDirs(ctx context.Context, _ *Request, req *kmsg.De
 		if d.Offline {
 			dir.ErrorCode, dir.TotalBytes, dir.UsableBytes = kerr.KafkaStorageError.Code, -1, -1
 		} else {
-			dir.Topics = h.topicsOf(logs[d.Path])
+			dir.Topics = h.describeLogsByTopic(logs[d.Path])
 		}
 		resp.Dirs = append(resp.Dirs, dir)
 	}
 	return Answer{Now: resp}
 }
 
-// wantedLogs are the logs that a request asks for, with the copies that are to take their places.
-func (h *Handlers) wantedLogs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) []*logstore.Log {
+// requestedLogs returns the current and future logs of the requested partitions.
+func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) []*logstore.Log {
 	if req.Topics == nil {
 		h.Partitions.Settle(ctx, nil)
-		_ = h.Store.LoadAll(ctx) // an error is the end of ctx
+		_ = h.Store.LoadAll(ctx) // Fails only if ctx is canceled.
 		return append(h.Store.Logs(), h.Store.Copies()...)
 	}
 	wanted := map[logstore.TopicPartition]bool{}
@@ -55,37 +55,38 @@ func (h *Handlers) wantedLogs(ctx context.Context, req *kmsg.DescribeLogDirsRequ
 			logs = append(logs, l)
 		}
 	}
-	// Later than the logs: a copy that takes its log's place in between would be listed beside it, in one directory.
-	copies := slices.DeleteFunc(h.Store.Copies(), func(l *logstore.Log) bool { return !wanted[l.TopicPartition()] })
-	return append(logs, copies...)
+	// List future logs last. Otherwise a future log promoted in between would appear twice in one
+	// directory.
+	futureLogs := slices.DeleteFunc(h.Store.Copies(), func(l *logstore.Log) bool { return !wanted[l.TopicPartition()] })
+	return append(logs, futureLogs...)
 }
 
-// topicsOf groups logs by topic, in the order of their first partition.
-func (h *Handlers) topicsOf(logs []*logstore.Log) []kmsg.DescribeLogDirsResponseDirTopic {
-	most := min(len(logs), h.Image().TopicCount())
-	topics, index := make([]kmsg.DescribeLogDirsResponseDirTopic, 0, most), make(map[string]int, most)
+// describeLogsByTopic groups logs by topic, in order of first appearance.
+func (h *Handlers) describeLogsByTopic(logs []*logstore.Log) []kmsg.DescribeLogDirsResponseDirTopic {
+	limit := min(len(logs), h.Image().TopicCount())
+	topics, index := make([]kmsg.DescribeLogDirsResponseDirTopic, 0, limit), make(map[string]int, limit)
 	for _, l := range logs {
 		tp := l.TopicPartition()
-		at, known := index[tp.Topic]
+		i, known := index[tp.Topic]
 		if !known {
-			at = len(topics)
-			index[tp.Topic] = at
+			i = len(topics)
+			index[tp.Topic] = i
 			topics = append(topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: tp.Topic})
 		}
-		row := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		row.Partition, row.Size = tp.Partition, l.SizeBytes()
+		entry := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
+		entry.Partition, entry.Size = tp.Partition, l.SizeBytes()
 		if p := h.Partitions.Partition(tp.Topic, tp.Partition); p != nil {
 			_, highWatermark, _, logEnd := p.Offsets()
-			if row.OffsetLag = max(0, highWatermark-logEnd); p.Log() != l {
-				row.IsFuture, row.OffsetLag = true, logEnd-l.LogEndOffset()
+			if entry.OffsetLag = max(0, highWatermark-logEnd); p.Log() != l {
+				entry.IsFuture, entry.OffsetLag = true, logEnd-l.LogEndOffset()
 			}
 		}
-		topics[at].Partitions = append(topics[at].Partitions, row)
+		topics[i].Partitions = append(topics[i].Partitions, entry)
 	}
 	return topics
 }
 
-// cordonedDirs are the directories that take no new partitions.
+// cordonedDirs returns the log directories that accept no new partitions.
 func (h *Handlers) cordonedDirs() map[logstore.UUID]bool {
 	cordoned := map[logstore.UUID]bool{}
 	if b := h.Image().Broker(h.NodeID); b != nil {

@@ -11,65 +11,66 @@ import (
 	"minikafka/metadata"
 )
 
-// DescribeTopicPartitions v0: topics by name, in pages of partitions.
+// handleDescribeTopicPartitions serves DescribeTopicPartitions v0, paginated by partition count.
 
-func (h *Handlers) describeTopicPartitions(
+func (h *Handlers) handleDescribeTopicPartitions(
 	_ context.Context, r *Request, req *kmsg.DescribeTopicPartitionsRequest,
 ) Answer {
-	v := h.view(r)
-	names, code := pageNames(v.image, req)
+	v := h.newClusterView(r)
+	names, code := topicNamesFromCursor(v.image, req)
 	if code != 0 {
-		return Answer{Now: refusedPages(req, code)}
+		return Answer{Now: describeTopicPartitionsError(req, code)}
 	}
-	names, denied := r.partSeen(names, len(req.Topics) > 0)
+	names, denied := r.filterDescribableTopics(names, len(req.Topics) > 0)
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	resp.Topics = []kmsg.DescribeTopicPartitionsResponseTopic{}
-	left := max(1, min(config.Get(h.Config(), config.MaxRequestPartitionSizeLimit), req.ResponsePartitionLimit))
+	remaining := max(1, min(config.Get(h.Config(), config.MaxRequestPartitionSizeLimit), req.ResponsePartitionLimit))
 	for _, name := range names {
-		if left == 0 {
-			resp.NextCursor = cursor(name, 0)
+		if remaining == 0 {
+			resp.NextCursor = newPageCursor(name, 0)
 			break
 		}
 		t := v.image.TopicByName(name)
 		if t == nil {
-			resp.Topics = append(resp.Topics, describedUnknown(name))
+			resp.Topics = append(resp.Topics, describeUnknownTopic(name))
 			continue
 		}
 		first := int32(0)
 		if req.Cursor != nil && req.Cursor.Topic == name {
 			first = req.Cursor.Partition
 		}
-		end := min(int32(len(t.Partitions)), first+left)
-		resp.Topics = append(resp.Topics, v.described(t, first, end))
+		end := min(int32(len(t.Partitions)), first+remaining)
+		resp.Topics = append(resp.Topics, v.describePartitionRange(t, first, end))
 		if end < int32(len(t.Partitions)) {
-			resp.NextCursor = cursor(name, end)
+			resp.NextCursor = newPageCursor(name, end)
 			break
 		}
-		left -= max(0, end-first)
+		remaining -= max(0, end-first)
 	}
 	for _, name := range denied {
-		d := describedUnknown(name)
-		d.ErrorCode, d.IsInternal, d.AuthorizedOperations = kerr.TopicAuthorizationFailed.Code, false, noOperations
+		d := describeUnknownTopic(name)
+		d.ErrorCode, d.IsInternal, d.AuthorizedOperations = kerr.TopicAuthorizationFailed.Code, false, authorizedOperationsOmitted
 		resp.Topics = append(resp.Topics, d)
 	}
 	for i := range resp.Topics {
-		if d := &resp.Topics[i]; r.guard != nil && d.ErrorCode != kerr.TopicAuthorizationFailed.Code {
-			d.AuthorizedOperations = r.operations(onTopic, *d.Topic, allTopicOperations)
+		if d := &resp.Topics[i]; r.auth != nil && d.ErrorCode != kerr.TopicAuthorizationFailed.Code {
+			d.AuthorizedOperations = r.authorizedOperations(resourceTopic, *d.Topic, allTopicOperations)
 		}
 	}
 	return Answer{Now: resp}
 }
 
-// partSeen parts names by what the client may know of. A client that asked for all is not told of others.
-func (r *Request) partSeen(names []string, asked bool) (seen, denied []string) {
-	if asked {
-		return r.partNames(opDescribe, onTopic, names)
+// filterDescribableTopics splits names by DESCRIBE permission. Denied topics are returned only if
+// they were explicitly requested.
+func (r *Request) filterDescribableTopics(names []string, requested bool) (allowed, denied []string) {
+	if requested {
+		return r.splitByAuthorization(opDescribe, resourceTopic, names)
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return !r.sees(opDescribe, onTopic, name) }), nil
+	return slices.DeleteFunc(names, func(name string) bool { return !r.authorizeUnaudited(opDescribe, resourceTopic, name) }), nil
 }
 
-// pageNames are the topics that are asked for, sorted, from the cursor's on.
-func pageNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) (names []string, code int16) {
+// topicNamesFromCursor returns the requested topic names in order, starting at the cursor.
+func topicNamesFromCursor(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) (names []string, code int16) {
 	from := ""
 	if req.Cursor != nil {
 		from = req.Cursor.Topic
@@ -92,55 +93,55 @@ func pageNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) 
 	case req.Cursor != nil && len(req.Topics) > 0 && !slices.Contains(names, from),
 		req.Cursor != nil && req.Cursor.Partition < 0:
 		return nil, kerr.InvalidRequest.Code
-	case slices.Contains(names, ""): // Kafka fails on it as a whole
+	case slices.Contains(names, ""): // Kafka fails the whole request on an empty name.
 		return nil, kerr.UnknownServerError.Code
 	}
 	return names, 0
 }
 
-func refusedPages(req *kmsg.DescribeTopicPartitionsRequest, code int16) kmsg.Response {
+func describeTopicPartitionsError(req *kmsg.DescribeTopicPartitionsRequest, code int16) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	resp.Topics = []kmsg.DescribeTopicPartitionsResponseTopic{}
 	for _, t := range req.Topics {
 		d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		d.ErrorCode, d.Topic, d.AuthorizedOperations = code, &t.Topic, noOperations
+		d.ErrorCode, d.Topic, d.AuthorizedOperations = code, &t.Topic, authorizedOperationsOmitted
 		d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 		resp.Topics = append(resp.Topics, d)
 	}
 	return resp
 }
 
-func cursor(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
+func newPageCursor(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
 	c := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
 	c.Topic, c.Partition = topic, partition
 	return &c
 }
 
-func describedUnknown(name string) kmsg.DescribeTopicPartitionsResponseTopic {
+func describeUnknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic {
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.ErrorCode, d.Topic, d.IsInternal = unknownName(name), &name, isInternal(name)
+	d.ErrorCode, d.Topic, d.IsInternal = missingTopicErrorCode(name), &name, isInternalTopic(name)
 	d.AuthorizedOperations, d.Partitions = allTopicOperations, []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	return d
 }
 
-// described is a topic with its partitions [first, end).
-func (v clusterView) described(t *metadata.Topic, first, end int32) kmsg.DescribeTopicPartitionsResponseTopic {
+// describePartitionRange returns the response entry for t's partitions in [first, end).
+func (v clusterView) describePartitionRange(t *metadata.Topic, first, end int32) kmsg.DescribeTopicPartitionsResponseTopic {
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.Topic, d.TopicID, d.IsInternal, d.AuthorizedOperations = &t.Name, t.ID, isInternal(t.Name), allTopicOperations
+	d.Topic, d.TopicID, d.IsInternal, d.AuthorizedOperations = &t.Name, t.ID, isInternalTopic(t.Name), allTopicOperations
 	d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	for i := first; i < end; i++ {
 		p := &t.Partitions[i]
 		m := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 		m.Partition, m.LeaderEpoch = i, p.LeaderEpoch
-		m.LeaderID, m.ErrorCode = v.leader(p, true)
-		m.Replicas, m.ISR, m.OfflineReplicas = p.Replicas, p.ISR, v.offline(p)
-		m.EligibleLeaderReplicas, m.LastKnownELR = notNull(p.ELR), notNull(p.LastKnownELR)
+		m.LeaderID, m.ErrorCode = v.partitionLeader(p, true)
+		m.Replicas, m.ISR, m.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
+		m.EligibleLeaderReplicas, m.LastKnownELR = emptyIfNil(p.ELR), emptyIfNil(p.LastKnownELR)
 		d.Partitions = append(d.Partitions, m)
 	}
 	return d
 }
 
-func notNull(ids []int32) []int32 {
+func emptyIfNil(ids []int32) []int32 {
 	if ids == nil {
 		return []int32{}
 	}

@@ -13,39 +13,40 @@ import (
 	"minikafka/txncoord"
 )
 
-// DescribeTransactions v0.
-func (h *Handlers) describeTransactions(_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest) Answer {
+// handleDescribeTransactions serves DescribeTransactions v0.
+func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest) Answer {
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
-	ids := withFewRepeats(req.TransactionalIDs, itself)
+	ids := limitDuplicates(req.TransactionalIDs, identityKey)
 	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, len(ids))
 	var wanted []string
-	var places []int // of the wanted ones
+	var indexes []int // Response index of each wanted ID.
 	for i, id := range ids {
 		switch {
-		case !r.Allow(opDescribe, onTransactionalID, id):
+		case !r.Allow(opDescribe, resourceTransactionalID, id):
 			resp.TransactionStates[i] = txncoord.NotDescribed(id, kerr.TransactionalIDAuthorizationFailed)
 		case id == "":
 			resp.TransactionStates[i] = txncoord.NotDescribed(id, kerr.InvalidRequest)
 		default:
-			wanted, places = append(wanted, id), append(places, i)
+			wanted, indexes = append(wanted, id), append(indexes, i)
 		}
 	}
-	asked := h.Transactions.Describe(wanted)
+	calls := h.Transactions.Describe(wanted)
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
-		asked.Each(ctx, func(at int, found kmsg.DescribeTransactionsResponseTransactionState) {
-			if r.guard != nil {
+		calls.Each(ctx, func(index int, found kmsg.DescribeTransactionsResponseTransactionState) {
+			if r.auth != nil {
 				found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
-					return !r.sees(opDescribe, onTopic, t.Topic)
+					return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)
 				})
 			}
-			resp.TransactionStates[places[at]] = found
+			resp.TransactionStates[indexes[index]] = found
 		})
 		return resp
 	}}
 }
 
-// ListTransactions v0-v2: those that this broker coordinates. A partition that is loading fails the whole.
-func (h *Handlers) listTransactions(_ context.Context, r *Request, req *kmsg.ListTransactionsRequest) Answer {
+// handleListTransactions serves ListTransactions v0-v2 for the transactions that this broker
+// coordinates. A loading shard fails the whole request.
+func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *kmsg.ListTransactionsRequest) Answer {
 	resp := kmsg.NewPtrListTransactionsResponse()
 	resp.UnknownStateFilters, resp.TransactionStates = []string{}, []kmsg.ListTransactionsResponseTransactionState{}
 	filter := txncoord.Filter{ProducerIDs: req.ProducerIDFilters, Duration: -1}
@@ -69,95 +70,96 @@ func (h *Handlers) listTransactions(_ context.Context, r *Request, req *kmsg.Lis
 	calls := h.Transactions.List(filter)
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		for _, c := range calls {
-			rows, e := txncoord.Wait[[]kmsg.ListTransactionsResponseTransactionState](ctx, c)
+			entries, e := txncoord.Wait[[]kmsg.ListTransactionsResponseTransactionState](ctx, c)
 			switch {
-			case e == kerr.NotCoordinator: // it is another broker's by now
+			case e == kerr.NotCoordinator: // The shard has moved to another broker.
 			case e != nil:
 				resp.ErrorCode, resp.TransactionStates = e.Code, []kmsg.ListTransactionsResponseTransactionState{}
 				return resp
 			default:
-				resp.TransactionStates = append(resp.TransactionStates, rows...)
+				resp.TransactionStates = append(resp.TransactionStates, entries...)
 			}
 		}
-		if r.guard != nil {
+		if r.auth != nil {
 			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-				return !r.sees(opDescribe, onTransactionalID, t.TransactionalID)
+				return !r.authorizeUnaudited(opDescribe, resourceTransactionalID, t.TransactionalID)
 			})
 		}
 		if pattern != nil {
-			keepMatching(ctx, r.ClientHost, resp, pattern)
+			filterTransactionsByRegex(ctx, r.ClientHost, resp, pattern)
 		}
 		return resp
 	}}
 }
 
-// mostMatchingSteps are about a second's. Ids may be long, and there may be many.
-const mostMatchingSteps = 200_000_000
+// maxRegexMatchSteps limits matching to about one CPU-second, as transactional IDs can be long and
+// numerous.
+const maxRegexMatchSteps = 200_000_000
 
-// keepMatching applies a pattern here, where no transaction waits for it. A costly one may have to wait for others, and when that
-// takes too long the client is told to ask again.
-func keepMatching(ctx context.Context, host string, resp *kmsg.ListTransactionsResponse, pattern *groupcoord.Pattern) {
-	refuse := func(e *kerr.Error) {
+// filterTransactionsByRegex filters resp outside the coordinator's event loop, so it delays no
+// transaction. An expensive regex waits for a permit, and fails with a retriable error on timeout.
+func filterTransactionsByRegex(ctx context.Context, host string, resp *kmsg.ListTransactionsResponse, pattern *groupcoord.Pattern) {
+	reject := func(e *kerr.Error) {
 		resp.ErrorCode, resp.TransactionStates = e.Code, []kmsg.ListTransactionsResponseTransactionState{}
 	}
 	steps := 0
 	for i := range resp.TransactionStates {
 		steps += pattern.Cost(resp.TransactionStates[i].TransactionalID)
 	}
-	if steps > mostMatchingSteps {
-		refuse(kerr.InvalidRegularExpression)
+	if steps > maxRegexMatchSteps {
+		reject(kerr.InvalidRegularExpression)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, groupcoord.PatternPatience)
 	defer cancel()
-	end, err := pattern.Begin(ctx, host)
+	release, err := pattern.Begin(ctx, host)
 	if err != nil {
-		refuse(kerr.CoordinatorLoadInProgress)
+		reject(kerr.CoordinatorLoadInProgress)
 		return
 	}
-	defer end()
+	defer release()
 	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
 		return !pattern.Matches(t.TransactionalID)
 	})
 }
 
-// notHosted is Kafka's text of an unknown topic; of a topic's unknown partition it has none.
-const notHosted = "This server does not host this topic-partition."
+// unknownTopicMessage is Kafka's message for an unknown topic. An unknown partition has no message.
+const unknownTopicMessage = "This server does not host this topic-partition."
 
-// DescribeProducers v0: what a partition's leader knows of its producers.
-func (h *Handlers) describeProducers(_ context.Context, r *Request, req *kmsg.DescribeProducersRequest) Answer {
+// handleDescribeProducers serves DescribeProducers v0 from the partition leader's producer state.
+func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *kmsg.DescribeProducersRequest) Answer {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	resp.Topics = []kmsg.DescribeProducersResponseTopic{}
 	image := h.Image()
-	asked := mergeBy(req.Topics, func(t *kmsg.DescribeProducersRequestTopic) string { return t.Topic },
+	requested := mergeBy(req.Topics, func(t *kmsg.DescribeProducersRequestTopic) string { return t.Topic },
 		func(into, from *kmsg.DescribeProducersRequestTopic) {
 			into.Partitions = append(into.Partitions, from.Partitions...)
 		})
-	for _, t := range asked {
+	for _, t := range requested {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
-		known, topicErr := r.topic(opRead, image, t.Topic)
+		known, topicErr := r.authorizedTopic(opRead, image, t.Topic)
 		for _, p := range distinct(t.Partitions) {
-			row := kmsg.DescribeProducersResponseTopicPartition{
+			entry := kmsg.DescribeProducersResponseTopicPartition{
 				Partition: p, ActiveProducers: []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{},
 			}
-			err := partitionOf(known, topicErr, p)
+			err := checkPartitionExists(known, topicErr, p)
 			if err == nil {
-				err = h.describePartitionProducers(t.Topic, &row)
+				err = h.describePartitionProducers(t.Topic, &entry)
 			}
-			if row.ErrorCode = h.codeOf(err, kmsg.DescribeProducers, req.Version); errors.Is(topicErr, ErrUnknownTopic) {
-				row.ErrorMessage = kmsg.StringPtr(notHosted)
+			if entry.ErrorCode = h.errorCodeFor(err, kmsg.DescribeProducers, req.Version); errors.Is(topicErr, ErrUnknownTopic) {
+				entry.ErrorMessage = kmsg.StringPtr(unknownTopicMessage)
 			} else if errors.Is(topicErr, ErrTopicAuthorization) {
-				row.ErrorMessage = unauthorized(onTopic).Message()
+				entry.ErrorMessage = authorizationError(resourceTopic).Message()
 			}
-			topic.Partitions = append(topic.Partitions, row)
+			topic.Partitions = append(topic.Partitions, entry)
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
 	return Answer{Now: resp}
 }
 
-func (h *Handlers) describePartitionProducers(topic string, row *kmsg.DescribeProducersResponseTopicPartition) error {
-	p := h.Partitions.Partition(topic, row.Partition)
+func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.DescribeProducersResponseTopicPartition) error {
+	p := h.Partitions.Partition(topic, entry.Partition)
 	if p == nil {
 		return kerr.NotLeaderForPartition
 	}
@@ -165,7 +167,7 @@ func (h *Handlers) describePartitionProducers(topic string, row *kmsg.DescribePr
 		return err
 	}
 	for _, a := range p.Log().ActiveProducers() {
-		row.ActiveProducers = append(row.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+		entry.ActiveProducers = append(entry.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 			ProducerID: a.ProducerID, ProducerEpoch: int32(a.Epoch), LastSequence: a.LastSequence, LastTimestamp: a.LastTimestamp,
 			CoordinatorEpoch: a.CoordinatorEpoch, CurrentTxnStartOffset: a.CurrentTxnStartOffset,
 		})

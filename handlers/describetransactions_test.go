@@ -12,8 +12,8 @@ import (
 	"minikafka/groupcoord"
 )
 
-// TestAPatternForTransactionsIsBoundedInWhatItCosts: a kilobyte of pattern, and ids of 32 KB, took minutes.
-func TestAPatternForTransactionsIsBoundedInWhatItCosts(t *testing.T) {
+// Without a limit, a 1 KB regex against 32 KB IDs takes minutes.
+func TestListTransactionsLimitsRegexCost(t *testing.T) {
 	match := func(pattern string, ids ...string) *kmsg.ListTransactionsResponse {
 		resp := kmsg.NewPtrListTransactionsResponse()
 		for _, id := range ids {
@@ -21,7 +21,7 @@ func TestAPatternForTransactionsIsBoundedInWhatItCosts(t *testing.T) {
 		}
 		p, err := groupcoord.ParsePattern(pattern)
 		require.NoError(t, err)
-		keepMatching(t.Context(), "", resp, p)
+		filterTransactionsByRegex(t.Context(), "", resp, p)
 		return resp
 	}
 	found := match("a|b.*", "a", "ab", "bc")
@@ -39,5 +39,5 @@ func TestAPatternForTransactionsIsBoundedInWhatItCosts(t *testing.T) {
 	end, err := other.Begin(t.Context(), "")
 	require.NoError(t, err)
 	defer end()
-	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, match("(a?){999}", "aa").ErrorCode, "the client asks again")
+	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, match("(a?){999}", "aa").ErrorCode, "a permit timeout must be retriable")
 }

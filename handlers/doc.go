@@ -1,7 +1,6 @@
-// Package handlers answers requests. Table has a row for each API: the versions that are served, how much may be asked for
-// at once, and the handler, mostly in a file with the API's name. A handler turns a request into calls on partitions,
-// controller and coordinators, and Go errors into Kafka's codes. Handlers is what all of them share: its fields are
-// the parts of a broker.
+// Package handlers implements the Kafka APIs, like Kafka's KafkaApis and ControllerApis.
 //
-// Next: [minikafka/protocol], what a request is made of.
+// [Table] lists each API's versions, size limit, required ACLs and handler. Most handlers are in a
+// file named after their API. A handler translates a request into calls to the partitions,
+// controller and coordinators held by [Handlers], and maps Go errors to Kafka error codes.
 package handlers

@@ -12,21 +12,22 @@ import (
 	"minikafka/replication"
 )
 
-// Errors of the handlers themselves.
+// Errors that originate in the request handlers.
 var (
-	ErrInternalTopic       = errors.New("the topic is internal")
-	ErrUnknownTopicID      = errors.New("topic id is not known")
-	ErrInconsistentTopicID = errors.New("topic id is not that of the log")
-	ErrUnknownTopic        = errors.New("topic or partition is not known")
-	ErrTopicAuthorization  = errors.New("the client may not do this on the topic")
+	ErrInternalTopic       = errors.New("operation is not allowed on an internal topic")
+	ErrUnknownTopicID      = errors.New("unknown topic ID")
+	ErrInconsistentTopicID = errors.New("topic ID does not match the log's topic ID")
+	ErrUnknownTopic        = errors.New("unknown topic or partition")
+	ErrTopicAuthorization  = errors.New("topic authorization failed")
 	ErrInvalidAcks         = errors.New("acks must be -1, 0 or 1")
-	// ErrTransactionalID: transactional records without a transactional id, or one that may not be used.
+	// ErrTransactionalIDAuthorization means that transactional records have a missing or
+	// unauthorized transactional ID.
 	ErrTransactionalID = errors.New("transactional id is not authorized")
-	ErrDuplicate       = errors.New("partition comes twice in the request")
+	ErrDuplicate       = errors.New("duplicate partition in request")
 )
 
-// errorTable maps Go errors to Kafka's codes: the first row that errors.Is matches. It is the only place
-// where that is decided; a test fails for an exported Err* without a row.
+// errorTable is the single mapping from Go errors to Kafka error codes. The first errors.Is match
+// wins. A test requires an entry for every exported Err variable.
 var errorTable = []struct {
 	err  error
 	code *kerr.Error
@@ -72,11 +73,13 @@ var errorTable = []struct {
 	{ErrDuplicate, kerr.InvalidRequest},
 
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
-	{context.Canceled, kerr.RequestTimedOut}, // the connection ends, or the broker stops: what was asked for may happen all the same
+	// The connection or broker is closing; the operation may still take effect.
+	{context.Canceled, kerr.RequestTimedOut},
 }
 
-// fallbacks are codes that clients of old versions do not know: below the version another code goes out.
-var fallbacks = []struct {
+// legacyErrorCodes substitutes error codes that clients before a given API version do not
+// understand.
+var legacyErrorCodes = []struct {
 	key    kmsg.Key
 	before int16
 	code   *kerr.Error
@@ -87,9 +90,9 @@ var fallbacks = []struct {
 	{kmsg.ListOffsets, 5, kerr.OffsetNotAvailable, kerr.LeaderNotAvailable},
 }
 
-// codeOf is the code that an API answers in a version. What the table does not know is
-// UNKNOWN_SERVER_ERROR, and somebody's bug: it is logged.
-func (h *Handlers) codeOf(err error, key kmsg.Key, version int16) int16 {
+// errorCodeFor returns the Kafka error code for err in the given API version. An unmapped error
+// indicates a bug: it is logged and becomes UNKNOWN_SERVER_ERROR.
+func (h *Handlers) errorCodeFor(err error, key kmsg.Key, version int16) int16 {
 	if err == nil {
 		return 0
 	}
@@ -98,7 +101,7 @@ func (h *Handlers) codeOf(err error, key kmsg.Key, version int16) int16 {
 			continue
 		}
 		code := errorTable[i].code
-		for _, f := range fallbacks {
+		for _, f := range legacyErrorCodes {
 			if f.key == key && version < f.before && f.code == code {
 				return f.old.Code
 			}

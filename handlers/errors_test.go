@@ -22,13 +22,12 @@ import (
 	"minikafka/protocol"
 )
 
-// errNames are the exported Err* variables that a package's files declare, or, of errors.go's table,
-// those that it names.
-func errNames(t *testing.T, file string, node func(*ast.File) []string) []string {
+// parseErrorNames parses a Go file and returns the error names that extract finds in it.
+func parseErrorNames(t *testing.T, file string, extract func(*ast.File) []string) []string {
 	t.Helper()
 	f, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
 	require.NoError(t, err)
-	return node(f)
+	return extract(f)
 }
 
 func declaredErrs(f *ast.File) (names []string) {
@@ -54,8 +53,8 @@ func tableErrs(f *ast.File) (names []string) {
 		if !ok || v.Names[0].Name != "errorTable" {
 			return true
 		}
-		for _, row := range v.Values[0].(*ast.CompositeLit).Elts {
-			switch e := row.(*ast.CompositeLit).Elts[0].(type) {
+		for _, entry := range v.Values[0].(*ast.CompositeLit).Elts {
+			switch e := entry.(*ast.CompositeLit).Elts[0].(type) {
 			case *ast.SelectorExpr:
 				names = append(names, e.X.(*ast.Ident).Name+"."+e.Sel.Name)
 			case *ast.Ident:
@@ -67,11 +66,11 @@ func tableErrs(f *ast.File) (names []string) {
 	return names
 }
 
-// internalErrs never reach a handler: they end a start or a connection, or a record is passed over.
+// internalErrs lists the errors that never reach a handler, with the reason.
 var internalErrs = map[string]string{
-	"protocol.ErrMalformedRecord": "a coordinator or the controller read it in its log",
+	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",
 
-	"protocol.ErrNoCommonVersion": "another node said it to this one",
+	"protocol.ErrNoCommonVersion": "occurs only on outgoing inter-node requests",
 
 	"protocol.ErrFrameSize":  "the connection is closed",
 	"protocol.ErrUnknownAPI": "the connection is closed",
@@ -81,8 +80,8 @@ var internalErrs = map[string]string{
 
 func TestEveryExportedErrorHasACode(t *testing.T) {
 	mapped := map[string]bool{}
-	for _, n := range errNames(t, "errors.go", tableErrs) {
-		require.False(t, mapped[n], "%s has two rows", n)
+	for _, n := range parseErrorNames(t, "errors.go", tableErrs) {
+		require.False(t, mapped[n], "%s appears twice in errorTable", n)
 		mapped[n] = true
 	}
 	require.NotEmpty(t, mapped)
@@ -92,16 +91,16 @@ func TestEveryExportedErrorHasACode(t *testing.T) {
 			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
 			}
-			for _, n := range errNames(t, path, declaredErrs) {
+			for _, n := range parseErrorNames(t, path, declaredErrs) {
 				declared[n] = true
 				if internalErrs[n] == "" {
-					require.True(t, mapped[n], "%s (%s) has no row in errorTable", n, path)
+					require.True(t, mapped[n], "%s (%s) is missing from errorTable", n, path)
 				}
 			}
 			return nil
 		})
 		if pkg == "security" && errors.Is(err, os.ErrNotExist) {
-			continue // it comes with the authorizer
+			continue // The security package is optional for this check.
 		}
 		require.NoError(t, err)
 	}
@@ -111,7 +110,7 @@ func TestEveryExportedErrorHasACode(t *testing.T) {
 	}
 }
 
-func TestCodesOldClientsKnow(t *testing.T) {
+func TestErrorCodeMappingByAPIVersion(t *testing.T) {
 	h := &Handlers{Logger: slog.New(slog.DiscardHandler)}
 	wrapped := fmt.Errorf("append t-0: %w", logstore.ErrStorage)
 	for _, c := range []struct {
@@ -123,14 +122,15 @@ func TestCodesOldClientsKnow(t *testing.T) {
 		{wrapped, kmsg.Fetch, 5, kerr.NotLeaderForPartition},
 		{wrapped, kmsg.Fetch, 6, kerr.KafkaStorageError},
 		{wrapped, kmsg.ListOffsets, 1, kerr.KafkaStorageError},
-		{errNotAdded, kmsg.Produce, 10, kerr.InvalidTxnState},
+		{errPartitionNotInTxn, kmsg.Produce, 10, kerr.InvalidTxnState},
 		{protocol.ErrShortBatch, kmsg.Produce, 9, kerr.CorruptMessage},
 		{&protocol.RecordErrors{Err: protocol.ErrInvalidTimestamp}, kmsg.Produce, 9, kerr.InvalidTimestamp},
-		{errors.New("of nobody"), kmsg.Produce, 9, kerr.UnknownServerError},
+		{errors.New("unmapped error"), kmsg.Produce, 9, kerr.UnknownServerError},
 		{kerr.NotController, kmsg.Produce, 9, kerr.NotController},
-		{context.Canceled, kmsg.WriteTxnMarkers, 1, kerr.RequestTimedOut}, // after UNKNOWN_SERVER_ERROR Apache Kafka's coordinators give up
+		// Kafka's coordinators do not retry UNKNOWN_SERVER_ERROR.
+		{context.Canceled, kmsg.WriteTxnMarkers, 1, kerr.RequestTimedOut},
 	} {
-		require.Equal(t, c.want.Code, h.codeOf(c.err, c.key, c.version), "%v", c)
+		require.Equal(t, c.want.Code, h.errorCodeFor(c.err, c.key, c.version), "%v", c)
 	}
-	require.Zero(t, h.codeOf(nil, kmsg.Fetch, 1))
+	require.Zero(t, h.errorCodeFor(nil, kmsg.Fetch, 1))
 }

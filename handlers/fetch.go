@@ -20,121 +20,128 @@ import (
 	"minikafka/security"
 )
 
-// Fetch v4-v18. Partitions are served in the order of the request or session, each up to its own limit and
-// what is left of the whole; the first one with records may exceed both by one batch. It answers at once
-// with enough bytes, an error, a divergence, or when nothing is to wait for; else it waits at all its
-// partitions. Records are never copied: the answer has file ranges, which the connection releases.
+// This file implements Fetch v4-v18. Partitions are read in request or session order, each within
+// its own limit and the remaining response limit; the first partition with records may exceed both
+// by one batch. The response is immediate if there are enough bytes, an error or a diverging epoch,
+// or nothing to wait for. Otherwise the fetch is delayed. Records are not copied: the response
+// holds file ranges, which the connection releases.
 
-// fetchTarget is one partition of a fetch.
+// fetchTarget holds the read parameters and result for one partition of a fetch.
 type fetchTarget struct {
 	key    fetchKey
-	name   string           // "" while the id is not known
-	cached *cachedPartition // nil without a session
+	name   string           // Topic name; empty if the topic ID is unknown.
+	cached *cachedPartition // Nil without a fetch session.
 
 	partition *replication.Partition
 	read      replication.ReadRequest
 	maxBytes  int32
-	// reported: the partition knows how far this follower is.
-	reported bool
-	// stirred: it was quiet when the request came. The next request reports it, which may let the follower into the ISR.
-	stirred     bool
-	ownLogStart int64 // the follower's
+	// progressReported is true once the follower's offset has been reported to the partition.
+	progressReported bool
+	// wasIdle is true if the partition was idle when the request arrived. It stays active so that
+	// the next request reports the follower's progress, which may expand the ISR.
+	wasIdle          bool
+	followerLogStart int64 // The log start offset sent by a follower.
 
 	result    replication.ReadResult
-	preferred int32 // the replica that the consumer is to read from instead; -1: none
+	preferred int32 // Preferred read replica, or -1.
 	err       error
 }
 
-// refusedTarget is a partition whose answer is known without it (unknown topic). It is no reason not to wait. One request can name
-// tens of thousands.
-type refusedTarget struct {
+// rejectedTarget is a partition that fails without a read, such as an unknown topic. It does not
+// end the wait early. It is kept small because a request can have tens of thousands.
+type rejectedTarget struct {
 	key fetchKey
 	fetchParams
 	code int16
 }
 
-// fetchCall is one Fetch request under way. It has no part in the request's bytes.
+// fetchCall is the state of one Fetch request. It does not reference the request buffer.
 type fetchCall struct {
-	h       *Handlers
-	request *Request
-	context fetchContext
-	image   *metadata.Image
-	from    place
-	version int16
-	share   *security.Share // of what consumers may fetch; nil: as much as they like
-	readLimits
-	denied  bool             // a follower that may not follow
-	quiet   *quietPartitions // of its session, which are no targets; nil: all partitions are
-	targets []fetchTarget
-	only    [1]fetchTarget  // targets, when there is one: it saves an allocation
-	refused []refusedTarget // they come last, as in Kafka's answers
-	refusal struct {        // the last one
+	h         *Handlers
+	request   *Request
+	context   fetchContext
+	image     *metadata.Image
+	endpoints endpointResolver
+	version   int16
+	quota     *security.Share // The consumer's fetch quota; nil if unlimited.
+	fetchOptions
+	denied bool // A follower fetch without CLUSTER_ACTION.
+	// The session's idle partitions, excluded from targets. Nil if not tracked.
+	idle         *idlePartitions
+	targets      []fetchTarget
+	inlineTarget [1]fetchTarget   // Backs targets for one partition, saving an allocation.
+	rejected     []rejectedTarget // Listed last in the response, as in Kafka.
+	lastError    struct {         // Caches the last error code mapping.
 		err  error
 		code int16
 	}
-	// last is the topic that was looked up last: partitions of one come together.
-	last struct {
+	// lastTopic caches the last topic lookup, because a topic's partitions are adjacent.
+	lastTopic struct {
 		name  string
 		topic *metadata.Topic
 		err   error
 	}
 }
 
-// readLimits are the limits of the whole request.
-type readLimits struct {
-	replica            int32  // that fetches; -1: a consumer
-	brokerEpoch        int64  // of the replica's broker; -1: not told
-	rack               string // where a consumer says that it is: its leader may have sent it to this follower (KIP-392)
-	selects            bool   // replica.selector.class is set: followers serve consumers
+// fetchOptions holds the request-wide parameters of a fetch.
+type fetchOptions struct {
+	replica     int32 // The follower's ID, or -1 for a consumer.
+	brokerEpoch int64 // The follower's broker epoch, or -1 if absent.
+	// The consumer's rack. If set, a follower may serve the fetch (KIP-392).
+	rack               string
+	hasSelector        bool // replica.selector.class is configured.
 	isolation          replication.Isolation
-	noIsolation        bool // of that name
+	invalidIsolation   bool // The requested isolation level does not exist.
 	minBytes, maxBytes int
 }
 
-func (h *Handlers) fetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Answer {
+func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Answer {
 	var fetchContext fetchContext
-	refused := kerr.UnknownServerError // of an isolation level that does not exist
+	rejected := kerr.UnknownServerError // Returned for an invalid isolation level.
 	if req.IsolationLevel == 0 || req.IsolationLevel == 1 || req.Version < 7 {
-		fetchContext, refused = h.fetchSessions.begin(req, h.Clock.Now())
+		fetchContext, rejected = h.fetchSessions.newContext(req, h.Clock.Now())
 	}
-	if refused != nil {
-		return failedFetch(req, refused)
+	if rejected != nil {
+		return fetchErrorResult(req, rejected)
 	}
-	if before := fetchContext.before; before != nil {
-		fetchContext.before = nil
-		before.End() // its answer is an error by now
+	if superseded := fetchContext.superseded; superseded != nil {
+		fetchContext.superseded = nil
+		superseded.End() // The superseded fetch fails with INVALID_FETCH_SESSION_EPOCH.
 	}
 	c := &fetchCall{
-		h: h, request: r, context: fetchContext, image: h.Image(), from: r.place(), version: req.Version,
-		readLimits: h.limits(req),
+		h: h, request: r, context: fetchContext, image: h.Image(), endpoints: r.endpointResolver(), version: req.Version,
+		fetchOptions: h.parseFetchOptions(req),
 	}
-	c.denied = c.replica >= 0 && !r.allowCluster(opClusterAction)
+	c.denied = c.replica >= 0 && !r.authorizeCluster(opClusterAction)
 	c.limitByQuota()
-	c.collect(req)
-	if s := c.context.session; s != nil && !s.privileged && (len(c.refused) > mostRefusedInSession || c.fromBroker()) {
-		h.fetchSessions.remove(s.id) // a client goes on without one; a follower, whose registration was not here yet, gets one as a follower
-		return failedFetch(req, kerr.FetchSessionIDNotFound)
+	c.collectTargets(req)
+	if s := c.context.session; s != nil && !s.privileged && (len(c.rejected) > maxRejectedPerSession || c.isRegisteredFollower()) {
+		// A consumer continues without a session. A follower whose registration has just arrived
+		// gets a privileged session next.
+		h.fetchSessions.remove(s.id)
+		return fetchErrorResult(req, kerr.FetchSessionIDNotFound)
 	}
-	done := c.try()
+	done := c.readAll()
 	if c.replica >= 0 && r.Woken.Any() {
-		r.Woken.Look() // producers come first: the answer to a follower may be long
+		// Complete delayed produces first, because the follower's response may be large.
+		r.Woken.Look()
 	}
-	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && c.quiet == nil {
-		return Answer{Now: c.answer()}
+	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && c.idle == nil {
+		return Answer{Now: c.buildResponse()}
 	}
-	c.release()
-	return Answer{Delayed: c.delayed(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
+	c.releaseRecords()
+	return Answer{Delayed: c.newDelayedFetch(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
 }
 
-// failedFetch is the answer to a request that is refused as a whole.
-func failedFetch(req *kmsg.FetchRequest, code *kerr.Error) Answer {
+// fetchErrorResult returns a Fetch response with only a top-level error.
+func fetchErrorResult(req *kmsg.FetchRequest, code *kerr.Error) Answer {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version, resp.ErrorCode, resp.Topics = req.Version, code.Code, []kmsg.FetchResponseTopic{}
 	return Answer{Now: &protocol.FetchResponse{FetchResponse: resp}}
 }
 
-func (h *Handlers) limits(req *kmsg.FetchRequest) readLimits {
-	l := readLimits{replica: req.ReplicaID, brokerEpoch: -1, noIsolation: req.IsolationLevel != 0 && req.IsolationLevel != 1}
+func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
+	l := fetchOptions{replica: req.ReplicaID, brokerEpoch: -1, invalidIsolation: req.IsolationLevel != 0 && req.IsolationLevel != 1}
 	if req.Version >= 15 {
 		l.replica, l.brokerEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
 	}
@@ -147,84 +154,90 @@ func (h *Handlers) limits(req *kmsg.FetchRequest) readLimits {
 	if l.replica < 0 {
 		l.rack = req.Rack
 	}
-	l.selects = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
+	l.hasSelector = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
 	l.maxBytes = int(min(req.MaxBytes, config.Get(h.Config(), config.FetchMaxBytes)))
 	l.minBytes = min(int(req.MinBytes), l.maxBytes)
 	return l
 }
 
-// collect makes the targets: those of the session, or else those of the request.
-func (c *fetchCall) collect(req *kmsg.FetchRequest) {
+// collectTargets builds the targets from the fetch session or, without one, from the request.
+func (c *fetchCall) collectTargets(req *kmsg.FetchRequest) {
 	if s := c.context.session; s != nil {
-		c.collectSession(s)
+		c.collectSessionTargets(s)
 		return
 	}
-	n := c.makeRoom(req)
+	n := c.allocateTargets(req)
 	if n == 1 {
-		eachPartition(req, func(k fetchKey, p fetchParams) { c.add(k, c.resolve(k), p, nil) })
+		forEachFetchPartition(req, func(k fetchKey, p fetchParams) { c.addTarget(k, c.resolveTopicName(k), p, nil) })
 		return
 	}
-	// Of a partition that comes twice the last row counts, in the first one's place. Places are by hash: keys take five times the memory.
-	seed, places := maphash.MakeSeed(), make(map[uint64]int32, n)
-	eachPartition(req, func(k fetchKey, p fetchParams) {
+	// For duplicate partitions, the last entry wins and keeps the first position. The map is keyed
+	// by hash because full keys take five times the memory.
+	seed, indexes := maphash.MakeSeed(), make(map[uint64]int32, n)
+	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
 		hash := maphash.Comparable(seed, k)
-		at, twice := places[hash]
+		index, duplicate := indexes[hash]
 		switch {
-		case twice && at < 0 && c.refused[^at].key == k:
-			c.refused[^at].fetchParams = p
-		case twice && at >= 0 && c.targets[at].key == k:
-			c.targets[at] = c.target(k, c.targets[at].name, p, nil)
+		case duplicate && index < 0 && c.rejected[^index].key == k:
+			c.rejected[^index].fetchParams = p
+		case duplicate && index >= 0 && c.targets[index].key == k:
+			c.targets[index] = c.newTarget(k, c.targets[index].name, p, nil)
 		default:
-			places[hash] = c.add(k, c.resolve(k), p, nil)
+			indexes[hash] = c.addTarget(k, c.resolveTopicName(k), p, nil)
 		}
 	})
 }
 
-// makeRoom makes room for the targets of a request, and says how many partitions it names.
-func (c *fetchCall) makeRoom(req *kmsg.FetchRequest) (n int) {
+// allocateTargets preallocates the target slices and returns the request's partition count.
+func (c *fetchCall) allocateTargets(req *kmsg.FetchRequest) (n int) {
 	for i := range req.Topics {
 		n += len(req.Topics[i].Partitions)
 	}
-	room := n
-	if n > largeFetch { // a target takes some 300 bytes, and it may be that none of them exists
-		room = 0
-		eachPartition(req, func(k fetchKey, _ fetchParams) {
-			topic, err := findTopic(c.image, c.resolve(k)) // rights are asked for once, when the targets are made
-			if partitionOf(topic, err, k.partition) == nil {
-				room++
+	capacity := n
+	// A target takes about 300 bytes, so allocate only for partitions that exist.
+	if n > largeFetchThreshold {
+		capacity = 0
+		forEachFetchPartition(req, func(k fetchKey, _ fetchParams) {
+			// Authorization happens once, in addTarget.
+			topic, err := findTopic(c.image, c.resolveTopicName(k))
+			if checkPartitionExists(topic, err, k.partition) == nil {
+				capacity++
 			}
 		})
 	}
-	c.targets = roomFor(room, &c.only)
-	c.refused = make([]refusedTarget, 0, n-room)
+	c.targets = sliceWithInlineStorage(capacity, &c.inlineTarget)
+	c.rejected = make([]rejectedTarget, 0, n-capacity)
 	return n
 }
 
-// roomFor is an empty slice with room for n elements. One element lies in only, which its owner has allocated along with itself.
-func roomFor[T any](n int, only *[1]T) []T {
+// sliceWithInlineStorage returns an empty slice of capacity n. For n <= 1 it uses inline instead of
+// allocating.
+func sliceWithInlineStorage[T any](n int, inline *[1]T) []T {
 	if n <= 1 {
-		return only[:0]
+		return inline[:0]
 	}
 	return make([]T, 0, n)
 }
 
-// add returns the place of a target, or the complement of a refused one's.
-func (c *fetchCall) add(k fetchKey, name string, p fetchParams, cached *cachedPartition) int32 {
-	if err := c.refuse(name, k.partition); err != nil {
-		if cached != nil { // errors are always answered, and what follows one, too
+// addTarget adds a partition and returns its index in targets, or the bitwise complement of its
+// index in rejected.
+func (c *fetchCall) addTarget(k fetchKey, name string, p fetchParams, cached *cachedPartition) int32 {
+	if err := c.checkFetchable(name, k.partition); err != nil {
+		// Reset the cached offsets so that the first result after an error is also sent.
+		if cached != nil {
 			cached.highWatermark, cached.logStart = -1, -1
 		}
-		if err != c.refusal.err { //nolint:errorlint // the same one, as for the partition before
-			c.refusal.err, c.refusal.code = err, c.h.codeOf(err, kmsg.Fetch, c.version)
+		if err != c.lastError.err { //nolint:errorlint // identity comparison with the cached error
+			c.lastError.err, c.lastError.code = err, c.h.errorCodeFor(err, kmsg.Fetch, c.version)
 		}
-		c.refused = append(c.refused, refusedTarget{k, p, c.refusal.code})
-		return ^int32(len(c.refused) - 1)
+		c.rejected = append(c.rejected, rejectedTarget{k, p, c.lastError.code})
+		return ^int32(len(c.rejected) - 1)
 	}
-	c.targets = append(c.targets, c.target(k, name, p, cached))
+	c.targets = append(c.targets, c.newTarget(k, name, p, cached))
 	return int32(len(c.targets) - 1)
 }
 
-func (c *fetchCall) resolve(k fetchKey) string {
+func (c *fetchCall) resolveTopicName(k fetchKey) string {
 	if c.version < 13 {
 		return k.name
 	}
@@ -234,38 +247,40 @@ func (c *fetchCall) resolve(k fetchKey) string {
 	return ""
 }
 
-// refuse says why a partition is not fetched; nil: it is. Followers may fetch all, or nothing.
-func (c *fetchCall) refuse(name string, partition int32) error {
+// checkFetchable returns an error if the partition is unknown or unauthorized. Followers are
+// authorized for all partitions or none.
+func (c *fetchCall) checkFetchable(name string, partition int32) error {
 	switch {
-	case c.noIsolation:
+	case c.invalidIsolation:
 		return kerr.UnknownServerError
 	case c.denied:
 		return ErrTopicAuthorization
 	case name == "" && c.version >= 13:
 		return ErrUnknownTopicID
 	}
-	if l := &c.last; l.name != name || l.topic == nil && l.err == nil {
+	if l := &c.lastTopic; l.name != name || l.topic == nil && l.err == nil {
 		l.name = name
 		if c.replica < 0 {
-			l.topic, l.err = c.request.topic(opRead, c.image, name)
+			l.topic, l.err = c.request.authorizedTopic(opRead, c.image, name)
 		} else {
 			l.topic, l.err = findTopic(c.image, name)
 		}
 	}
-	return partitionOf(c.last.topic, c.last.err, partition)
+	return checkPartitionExists(c.lastTopic.topic, c.lastTopic.err, partition)
 }
 
-func (c *fetchCall) target(k fetchKey, name string, p fetchParams, cached *cachedPartition) fetchTarget {
-	t := fetchTarget{key: k, name: name, cached: cached, maxBytes: p.maxBytes, ownLogStart: p.ownLogStart, preferred: -1}
+func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *cachedPartition) fetchTarget {
+	t := fetchTarget{key: k, name: name, cached: cached, maxBytes: p.maxBytes, followerLogStart: p.followerLogStart, preferred: -1}
 	t.read = replication.ReadRequest{
 		Offset: p.offset, Isolation: c.isolation,
-		// Fetch leaves every negative epoch unchecked; ListOffsets and OffsetForLeaderEpoch only -1.
+		// Fetch skips the check for any negative epoch; ListOffsets and OffsetForLeaderEpoch only
+		// for -1.
 		CurrentLeaderEpoch: max(p.currentLeaderEpoch, -1), LastFetchedEpoch: p.lastFetchedEpoch,
 		KnownLogStart: math.MaxInt64, KnownHighWatermark: math.MaxInt64, AnyReplica: c.rack != "",
 	}
 	if cached != nil && cached.logStart >= 0 {
 		t.read.KnownLogStart = cached.logStart
-		if c.selects { // its consumers wait for it
+		if c.hasSelector { // Consumers reading from the follower wait for its high watermark.
 			t.read.KnownHighWatermark = cached.highWatermark
 		}
 	}
@@ -273,23 +288,24 @@ func (c *fetchCall) target(k fetchKey, name string, p fetchParams, cached *cache
 	return t
 }
 
-// try reads every partition and says whether that is an answer. What it has read is to be released or
-// answered.
-func (c *fetchCall) try() (done bool) {
-	left, minOne, size := c.maxBytes, true, 0
+// readAll reads every target and reports whether the fetch can complete. The caller must send or
+// release the records.
+func (c *fetchCall) readAll() (done bool) {
+	remaining, minOne, size := c.maxBytes, true, 0
 	for i := range c.targets {
-		n, answers := c.readUpTo(&c.targets[i], left, minOne)
-		done = done || answers
+		n, mustRespond := c.readUpTo(&c.targets[i], remaining, minOne)
+		done = done || mustRespond
 		size += n
-		left = max(0, left-n)
+		remaining = max(0, remaining-n)
 		minOne = minOne && n == 0
 	}
 	return done || size >= c.minBytes
 }
 
-// readUpTo reads a partition into its target. answers: there is something that is told at once, however few bytes it has.
-func (c *fetchCall) readUpTo(t *fetchTarget, most int, minOne bool) (size int, answers bool) {
-	t.read.MaxBytes, t.read.MinOne = min(t.maxBytes, int32(most)), minOne
+// readUpTo reads up to limit bytes into t. mustRespond is true if the result must be sent
+// regardless of minBytes.
+func (c *fetchCall) readUpTo(t *fetchTarget, limit int, minOne bool) (size int, mustRespond bool) {
+	t.read.MaxBytes, t.read.MinOne = min(t.maxBytes, int32(limit)), minOne
 	t.result, t.err = c.readTarget(t)
 	if t.result.Records != nil {
 		size = t.result.Records.Size()
@@ -304,9 +320,9 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, replication.ErrNotLeader
 	case c.version >= 13 && t.partition.TopicID() != metadata.UUID(t.key.id):
 		return none, ErrInconsistentTopicID
-	case c.replica >= 0 && !t.reported && c.knowsLife():
-		t.reported = true
-		if err := c.report(t); err != nil {
+	case c.replica >= 0 && !t.progressReported && c.isBrokerEpochKnown():
+		t.progressReported = true
+		if err := c.reportFollowerProgress(t); err != nil {
 			return none, err
 		}
 	}
@@ -314,7 +330,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		if err := t.partition.CheckEpoch(t.read.CurrentLeaderEpoch); err != nil {
 			return none, err
 		}
-		return none, kerr.UnknownServerError // as in Kafka
+		return none, kerr.UnknownServerError // Kafka fails a negative partition limit the same way.
 	}
 	if t.preferred = c.preferredReplica(t); t.preferred >= 0 || c.replica >= 0 && t.partition.HoldsBack(c.replica) {
 		read := t.read
@@ -325,84 +341,87 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	if c.replica >= 0 || !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 		return result, err
 	}
-	if _, _, leads := t.partition.Leader(); !leads { // the leader may have it: a consumer that gives its offset up loses its place
+	// The leader may have the offset, and OFFSET_OUT_OF_RANGE would make the consumer reset.
+	if _, _, leads := t.partition.Leader(); !leads {
 		return none, replication.ErrNotLeader
 	}
-	if t.read.Offset >= t.partition.Log().LogStartOffset() { // beyond the end, or of an epoch that is not known here
-		err = c.h.behind(err)
+	// The offset is past the log end or from an unknown epoch.
+	if t.read.Offset >= t.partition.Log().LogStartOffset() {
+		err = c.h.notLeaderIfFenced(err)
 	}
 	return result, err
 }
 
-// preferredReplica is the one in the consumer's rack that has the most, where the leader is in another; -1: there is none, and the leader serves.
-// It is what Apache Kafka's RackAwareReplicaSelector chooses.
+// preferredReplica returns the most caught-up follower in the consumer's rack, like Kafka's
+// RackAwareReplicaSelector. It returns -1 if there is none or the leader is in that rack.
 func (c *fetchCall) preferredReplica(t *fetchTarget) int32 {
-	if c.rack == "" || !c.selects {
+	if c.rack == "" || !c.hasSelector {
 		return -1
 	}
-	isThere := func(b *metadata.Broker) bool { return b != nil && b.Rack != nil && *b.Rack == c.rack }
-	if leader, _, here := t.partition.Leader(); !here || isThere(c.image.Broker(leader)) {
+	inRack := func(b *metadata.Broker) bool { return b != nil && b.Rack != nil && *b.Rack == c.rack }
+	if leader, _, isLeader := t.partition.Leader(); !isLeader || inRack(c.image.Broker(leader)) {
 		return -1
 	}
 	return t.partition.PreferredReplica(t.read.Offset, func(id int32) bool {
 		b := c.image.Broker(id)
-		if !isThere(b) || b.Fenced {
+		if !inRack(b) || b.Fenced {
 			return false
 		}
-		_, reached := c.from.endpoint(c.image, b)
+		_, reached := c.endpoints.resolve(c.image, b)
 		return reached
 	})
 }
 
-// knowsLife says whether the metadata knows this life of the follower. Another may read, but counts for nothing: the one that is
-// known would be taken for an earlier life, and be shut out.
-func (c *fetchCall) knowsLife() bool {
+// isBrokerEpochKnown reports whether the follower's broker epoch is at most the registered one. A
+// higher epoch may read, but recording it would fence the registered incarnation as stale.
+func (c *fetchCall) isBrokerEpochKnown() bool {
 	if c.brokerEpoch < 0 {
-		return true // it does not say
+		return true // The request has no broker epoch.
 	}
 	b := c.image.Broker(c.replica)
 	return b != nil && c.brokerEpoch <= b.Epoch
 }
 
-// fromBroker says whether a broker of the cluster asks as a follower: with the epoch that the controller gave it, which others may guess, and
-// the right to follow.
-func (c *fetchCall) fromBroker() bool {
-	if c.replica < 0 || c.denied { // a consumer, as nearly always
+// isRegisteredFollower reports whether the fetch has a registered broker epoch and, because epochs
+// can be guessed, the CLUSTER_ACTION permission.
+func (c *fetchCall) isRegisteredFollower() bool {
+	if c.replica < 0 || c.denied { // Fast path for consumers.
 		return false
 	}
 	b := c.image.Broker(c.replica)
 	return b != nil && c.brokerEpoch == b.Epoch
 }
 
-// report tells the partition how far a follower is.
-func (c *fetchCall) report(t *fetchTarget) error {
+// reportFollowerProgress passes the follower's offsets to the partition.
+func (c *fetchCall) reportFollowerProgress(t *fetchTarget) error {
 	b := c.image.Broker(c.replica)
 	return t.partition.Fetched(replication.FollowerFetch{
-		Replica: c.replica, BrokerEpoch: c.brokerEpoch, Offset: t.read.Offset, LastEpoch: t.read.LastFetchedEpoch, LogStart: t.ownLogStart,
+		Replica: c.replica, BrokerEpoch: c.brokerEpoch, Offset: t.read.Offset, LastEpoch: t.read.LastFetchedEpoch, LogStart: t.followerLogStart,
 		Eligible: b != nil && b.Active() && (c.brokerEpoch == -1 || c.brokerEpoch == b.Epoch),
 		Woken:    c.request.Woken,
 	}, t.read.CurrentLeaderEpoch)
 }
 
-// release lets go of what was read.
-func (c *fetchCall) release() {
+// releaseRecords releases the records of all targets.
+func (c *fetchCall) releaseRecords() {
 	for i := range c.targets {
-		c.targets[i].drop()
+		c.targets[i].releaseRecords()
 	}
 }
 
-// fetchAnswer is a response with room for one partition: the usual answer is one allocation.
-type fetchAnswer struct {
+// fetchResponseStorage holds a single-partition response, so the common case needs one allocation.
+type fetchResponseStorage struct {
 	protocol.FetchResponse
-	body   kmsg.FetchResponse
-	topic  [1]kmsg.FetchResponseTopic
-	row    [1]kmsg.FetchResponseTopicPartition
-	source [1]protocol.RecordSource
+	body      kmsg.FetchResponse
+	topic     [1]kmsg.FetchResponseTopic
+	partition [1]kmsg.FetchResponseTopicPartition
+	source    [1]protocol.RecordSource
 }
 
-// answer makes the response. Of a session's partitions only those are in it that have something new.
-func (c *fetchCall) answer() kmsg.Response {
-	a := new(fetchAnswer)
+// buildResponse builds the Fetch response. In a session it includes only the partitions that
+// changed.
+func (c *fetchCall) buildResponse() kmsg.Response {
+	a := new(fetchResponseStorage)
 	a.body.Default()
 	resp := &a.FetchResponse
 	resp.FetchResponse = &a.body
@@ -411,66 +430,66 @@ func (c *fetchCall) answer() kmsg.Response {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		resp.SessionID = s.id
-		if s.epoch != c.context.epoch { // a newer request came meanwhile
-			c.release()
+		if s.epoch != c.context.epoch { // A newer request has superseded this fetch.
+			c.releaseRecords()
 			resp.ErrorCode = kerr.InvalidFetchSessionEpoch.Code
 			return resp
 		}
 		s.waiting = nil
-		if c.quiet != nil {
-			c.quiet.waiting.Store(nil)
+		if c.idle != nil {
+			c.idle.waiting.Store(nil)
 		}
 	}
-	wait, given := c.offer()
+	wait, allowed := c.chargeFetchQuota()
 	resp.ThrottleMillis = int32(wait.Milliseconds())
-	if !given {
-		c.release()
+	if !allowed {
+		c.releaseRecords()
 		return resp
 	}
-	resp.Sources = roomFor(len(c.targets), &a.source)
+	resp.Sources = sliceWithInlineStorage(len(c.targets), &a.source)
 	for i := range c.targets {
-		c.addRow(a, i)
-		if c.quiet != nil {
-			c.quiet.settle(&c.targets[i])
+		c.addPartitionResponse(a, i)
+		if c.idle != nil {
+			c.idle.maybeMarkIdle(&c.targets[i])
 		}
 	}
-	c.addRefused(resp)
+	c.addRejectedPartitions(resp)
 	if c.context.create {
-		resp.SessionID = c.newSession(resp.FetchResponse)
+		resp.SessionID = c.createSession(resp.FetchResponse)
 	}
 	return resp
 }
 
-func (c *fetchCall) addRow(a *fetchAnswer, at int) {
-	resp, t := &a.FetchResponse, &c.targets[at]
-	row := kmsg.NewFetchResponseTopicPartition()
-	row.Partition, row.HighWatermark = t.key.partition, -1
-	row.LastStableOffset, row.LogStartOffset, row.PreferredReadReplica = -1, -1, -1
-	c.fillRow(&row, t)
+func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
+	resp, t := &a.FetchResponse, &c.targets[index]
+	entry := kmsg.NewFetchResponseTopicPartition()
+	entry.Partition, entry.HighWatermark = t.key.partition, -1
+	entry.LastStableOffset, entry.LogStartOffset, entry.PreferredReadReplica = -1, -1, -1
+	c.fillPartitionResponse(&entry, t)
 	size := 0
 	if t.result.Records != nil {
 		size = t.result.Records.Size()
 	}
 	if t.cached != nil {
-		if !t.cached.changed(&row, size) {
-			t.drop()
+		if !t.cached.updateFromResponse(&entry, size) {
+			t.releaseRecords()
 			return
 		}
 		if size > 0 {
-			c.context.session.served(t.cached)
+			c.context.session.moveToBack(t.cached)
 		}
 	}
-	topic := topicOfAnswer(resp, t.key)
-	if len(resp.Sources) == 0 { // the first row
-		topic.Partitions = roomFor(c.rowsOfTopic(at), &a.row)
+	topic := ensureResponseTopic(resp, t.key)
+	if len(resp.Sources) == 0 { // The first partition can use the inline storage.
+		topic.Partitions = sliceWithInlineStorage(c.expectedPartitionCount(index), &a.partition)
 	} else if topic.Partitions == nil {
-		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.rowsOfTopic(at))
+		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.expectedPartitionCount(index))
 	}
-	if row.CurrentLeader.LeaderID >= 0 && c.replica < 0 {
-		c.endpoint(resp.FetchResponse, row.CurrentLeader.LeaderID)
+	if entry.CurrentLeader.LeaderID >= 0 && c.replica < 0 {
+		c.addLeaderEndpoint(resp.FetchResponse, entry.CurrentLeader.LeaderID)
 	}
-	topic.Partitions = append(topic.Partitions, row)
-	var source protocol.RecordSource // an interface without a value when there are no records
+	topic.Partitions = append(topic.Partitions, entry)
+	var source protocol.RecordSource // Must be a nil interface if there are no records.
 	if t.result.Records != nil {
 		source = t.result.Records
 		if c.replica >= 0 {
@@ -483,8 +502,9 @@ func (c *fetchCall) addRow(a *fetchAnswer, at int) {
 	resp.Sources = append(resp.Sources, source)
 }
 
-// topicOfAnswer is the answer's last topic. It is made when the last one is another.
-func topicOfAnswer(resp *protocol.FetchResponse, k fetchKey) *kmsg.FetchResponseTopic {
+// ensureResponseTopic returns the last topic of resp, after appending a new one if it does not
+// match k.
+func ensureResponseTopic(resp *protocol.FetchResponse, k fetchKey) *kmsg.FetchResponseTopic {
 	n := len(resp.Topics)
 	if n == 0 || resp.Topics[n-1].Topic != k.name || resp.Topics[n-1].TopicID != k.id {
 		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: k.name, TopicID: k.id})
@@ -493,62 +513,63 @@ func topicOfAnswer(resp *protocol.FetchResponse, k fetchKey) *kmsg.FetchResponse
 	return &resp.Topics[n-1]
 }
 
-func (c *fetchCall) addRefused(resp *protocol.FetchResponse) {
-	if len(c.refused) == 0 {
+func (c *fetchCall) addRejectedPartitions(resp *protocol.FetchResponse) {
+	if len(c.rejected) == 0 {
 		return
 	}
-	resp.Refused = make([]protocol.RefusedPartition, len(c.refused))
-	for i := range c.refused {
-		r := &c.refused[i]
-		topicOfAnswer(resp, r.key)
+	resp.Refused = make([]protocol.RefusedPartition, len(c.rejected))
+	for i := range c.rejected {
+		r := &c.rejected[i]
+		ensureResponseTopic(resp, r.key)
 		resp.Refused[i] = protocol.RefusedPartition{Topic: int32(len(resp.Topics) - 1), Partition: r.key.partition, ErrorCode: r.code}
 	}
 }
 
-// rowsOfTopic is how many rows the answer will have of a target's topic from there on. In a session most have nothing new.
-func (c *fetchCall) rowsOfTopic(at int) int {
-	end := at + 1
-	for c.context.session == nil && end < len(c.targets) && c.targets[end].key.name == c.targets[at].key.name && c.targets[end].key.id == c.targets[at].key.id {
+// expectedPartitionCount returns the capacity for a topic's partition responses, starting at index.
+// It is 1 in a session, where most partitions are unchanged.
+func (c *fetchCall) expectedPartitionCount(index int) int {
+	end := index + 1
+	for c.context.session == nil && end < len(c.targets) && c.targets[end].key.name == c.targets[index].key.name && c.targets[end].key.id == c.targets[index].key.id {
 		end++
 	}
-	return end - at
+	return end - index
 }
 
-// drop lets go of what was read.
-func (t *fetchTarget) drop() {
+// releaseRecords releases the target's records, if any.
+func (t *fetchTarget) releaseRecords() {
 	if t.result.Records != nil {
 		t.result.Records.Release()
 		t.result.Records = nil
 	}
 }
 
-// fillRow puts a target's outcome into its row, whose offsets are all -1.
-func (c *fetchCall) fillRow(row *kmsg.FetchResponseTopicPartition, t *fetchTarget) {
+// fillPartitionResponse copies t's result into entry, whose offsets must be initialized to -1.
+func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartition, t *fetchTarget) {
 	if t.err != nil {
-		row.ErrorCode = c.h.codeOf(t.err, kmsg.Fetch, c.version)
-		moved := row.ErrorCode == kerr.NotLeaderForPartition.Code || row.ErrorCode == kerr.FencedLeaderEpoch.Code
+		entry.ErrorCode = c.h.errorCodeFor(t.err, kmsg.Fetch, c.version)
+		moved := entry.ErrorCode == kerr.NotLeaderForPartition.Code || entry.ErrorCode == kerr.FencedLeaderEpoch.Code
 		if moved && c.version >= 16 {
-			row.CurrentLeader.LeaderID, row.CurrentLeader.LeaderEpoch, _ = currentLeader(c.h.Image(), t.name, t.key.partition)
+			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, _ = currentLeader(c.h.Image(), t.name, t.key.partition)
 		}
 		return
 	}
 	r := &t.result
-	row.HighWatermark, row.LastStableOffset, row.LogStartOffset = r.HighWatermark, r.LastStableOffset, r.LogStartOffset
-	row.PreferredReadReplica = t.preferred
+	entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset = r.HighWatermark, r.LastStableOffset, r.LogStartOffset
+	entry.PreferredReadReplica = t.preferred
 	if r.DivergingEpoch >= 0 {
-		row.DivergingEpoch.Epoch, row.DivergingEpoch.EndOffset = r.DivergingEpoch, r.DivergingEndOffset
+		entry.DivergingEpoch.Epoch, entry.DivergingEpoch.EndOffset = r.DivergingEpoch, r.DivergingEndOffset
 	}
 	if r.Aborted == nil || t.preferred >= 0 {
 		return
 	}
-	row.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
+	entry.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
 	for i, a := range r.Aborted {
-		row.AbortedTransactions[i].ProducerID, row.AbortedTransactions[i].FirstOffset = a.ProducerID, a.FirstOffset
+		entry.AbortedTransactions[i].ProducerID, entry.AbortedTransactions[i].FirstOffset = a.ProducerID, a.FirstOffset
 	}
 }
 
-// endpoint adds where a leader is that a row names (KIP-951).
-func (c *fetchCall) endpoint(resp *kmsg.FetchResponse, leader int32) {
+// addLeaderEndpoint adds the endpoint of a partition's current leader to resp (KIP-951).
+func (c *fetchCall) addLeaderEndpoint(resp *kmsg.FetchResponse, leader int32) {
 	for i := range resp.Brokers {
 		if resp.Brokers[i].NodeID == leader {
 			return
@@ -558,39 +579,40 @@ func (c *fetchCall) endpoint(resp *kmsg.FetchResponse, leader int32) {
 	if b == nil {
 		return
 	}
-	if e, ok := c.from.endpoint(c.image, b); ok {
+	if e, ok := c.endpoints.resolve(c.image, b); ok {
 		node := kmsg.NewFetchResponseBroker()
 		node.NodeID, node.Host, node.Port, node.Rack = b.ID, e.Host, int32(e.Port), b.Rack
 		resp.Brokers = append(resp.Brokers, node)
 	}
 }
 
-// newSession keeps what a full fetch asked and was answered; 0: the cache has no place for it.
-func (c *fetchCall) newSession(resp *kmsg.FetchResponse) int32 {
+// createSession caches a full fetch as a new session and returns its ID, or 0 if it cannot be
+// cached.
+func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 	slots := int(config.Get(c.h.Config(), config.MaxIncrementalFetchSessionCacheSlots))
-	partitions := len(c.targets) + len(c.refused)
-	s := newFetchSession(c.version >= 13, c.fromBroker())
-	if slots <= 0 || !s.privileged && (partitions > mostCachedPartitions || len(c.refused) > mostRefusedInSession) ||
-		slices.ContainsFunc(c.refused, func(r refusedTarget) bool { return r.key.isNoTopics() }) {
+	partitions := len(c.targets) + len(c.rejected)
+	s := newFetchSession(c.version >= 13, c.isRegisteredFollower())
+	if slots <= 0 || !s.privileged && (partitions > maxCachedPartitions || len(c.rejected) > maxRejectedPerSession) ||
+		slices.ContainsFunc(c.rejected, func(r rejectedTarget) bool { return r.key.topicNameTooLong() }) {
 		return 0
 	}
-	if !c.h.fetchSessions.admits(s, partitions, slots, c.h.Clock.Now()) {
+	if !c.h.fetchSessions.tryAdmit(s, partitions, slots, c.h.Clock.Now()) {
 		return 0
 	}
 	s.partitions = make(map[fetchKey]*cachedPartition, partitions)
 	next := 0
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
-			row, t := &resp.Topics[i].Partitions[j], &c.targets[next]
+			entry, t := &resp.Topics[i].Partitions[j], &c.targets[next]
 			next++
-			p := s.set(t.key, fetchParams{t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch, t.ownLogStart})
-			p.name, p.highWatermark, p.logStart = t.name, row.HighWatermark, row.LogStartOffset
+			p := s.setPartition(t.key, fetchParams{t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch, t.followerLogStart})
+			p.name, p.highWatermark, p.logStart = t.name, entry.HighWatermark, entry.LogStartOffset
 		}
 	}
-	for i := range c.refused {
-		s.set(c.refused[i].key, c.refused[i].fetchParams)
+	for i := range c.rejected {
+		s.setPartition(c.rejected[i].key, c.rejected[i].fetchParams)
 	}
 	return c.h.fetchSessions.add(s, slots, c.h.Clock.Now(), func() int32 {
-		return 1 + rand.Int32N(1<<31-1) //nolint:gosec // an id, no secret
+		return 1 + rand.Int32N(1<<31-1) //nolint:gosec // session IDs are not secret
 	})
 }

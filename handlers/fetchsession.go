@@ -13,104 +13,104 @@ import (
 	"minikafka/metadata"
 )
 
-// Fetch sessions (KIP-227): the broker remembers what a client fetches, so that a request carries only
-// what changed and an answer only what is new. A session itself is pure; fetchSessions is the cache
-// around them. Epochs: a full request has 0 (make a session) or -1 (make none), the session then counts
-// 1, 2, … and after 2147483647 comes 1.
+// In a fetch session (KIP-227) the broker caches a client's partitions, so requests and responses
+// carry only changes. A full fetch has epoch 0 to create a session, or -1 for none. Incremental
+// fetches count up from 1 and wrap from 2147483647 to 1.
 
-// fetchKey names a partition of a session: by topic name below v13, by topic id from there on.
+// fetchKey identifies a partition by topic name before Fetch v13, and by topic ID from v13.
 type fetchKey struct {
 	name      string
 	id        [16]byte
 	partition int32
 }
 
-// isNoTopics: no topic can have the name. It is not worth the memory of a session.
-func (k fetchKey) isNoTopics() bool { return len(k.name) > metadata.MaxTopicNameLength }
+// topicNameTooLong reports whether the name exceeds the maximum topic name length. Such keys are
+// never cached.
+func (k fetchKey) topicNameTooLong() bool { return len(k.name) > metadata.MaxTopicNameLength }
 
-// fetchParams are what the request says of a partition.
+// fetchParams holds the request parameters for one partition.
 type fetchParams struct {
 	offset                               int64
 	maxBytes                             int32
 	currentLeaderEpoch, lastFetchedEpoch int32
-	ownLogStart                          int64 // of a follower
+	followerLogStart                     int64 // Set only by followers.
 }
 
-// cachedPartition is a partition of a session, in the order in which it will be served.
+// cachedPartition is a partition of a fetch session, linked in serving order.
 type cachedPartition struct {
 	key  fetchKey
-	name string // resolved once; "" while the id is not known
+	name string // Resolved topic name; empty while the topic ID is unknown.
 	fetchParams
-	// What was last answered; -1 before, and the high watermark again after an error.
+	// The offsets last sent to the client, initially -1. An error resets highWatermark to -1.
 	highWatermark, logStart int64
 	prev, next              *cachedPartition
-	watch                   *partitionWatch // nil: its session has no quiet partitions
+	watch                   *partitionWatch // Nil unless the session tracks idle partitions.
 }
 
-// changed says whether a row must be answered: it has records, an error or a divergence, or the offsets
-// are not those that were answered last. It remembers the new ones.
-func (c *cachedPartition) changed(row *kmsg.FetchResponseTopicPartition, size int) bool {
-	must := size > 0 || row.ErrorCode != 0 || row.DivergingEpoch.EndOffset >= 0 || row.PreferredReadReplica >= 0
-	if c.highWatermark != row.HighWatermark || c.logStart != row.LogStartOffset {
-		c.highWatermark, c.logStart = row.HighWatermark, row.LogStartOffset
-		must = true
+// updateFromResponse caches entry's offsets and reports whether it must be sent: it has records, an
+// error, a diverging epoch, a preferred replica or new offsets.
+func (c *cachedPartition) updateFromResponse(entry *kmsg.FetchResponseTopicPartition, size int) bool {
+	mustRespond := size > 0 || entry.ErrorCode != 0 || entry.DivergingEpoch.EndOffset >= 0 || entry.PreferredReadReplica >= 0
+	if c.highWatermark != entry.HighWatermark || c.logStart != entry.LogStartOffset {
+		c.highWatermark, c.logStart = entry.HighWatermark, entry.LogStartOffset
+		mustRespond = true
 	}
-	if row.ErrorCode != 0 {
+	if entry.ErrorCode != 0 {
 		c.highWatermark = -1
 	}
-	return must
+	return mustRespond
 }
 
-// fetchSession is one session. Its owner locks mu.
+// fetchSession is an incremental fetch session. Its fields are guarded by mu unless noted.
 type fetchSession struct {
-	mu         sync.Mutex
-	id         int32
-	epoch      int32 // expected of the next request
-	byID       bool  // made by v13 or later
-	privileged bool  // a broker's, which follows: it has as many partitions as it needs
+	mu           sync.Mutex
+	id           int32
+	epoch        int32 // The epoch expected in the next request.
+	usesTopicIDs bool  // Created by Fetch v13 or later.
+	privileged   bool  // A follower's session, exempt from partition limits.
 
-	// Under the cache's lock, which may be taken while mu is held.
+	// These fields are guarded by the cache's lock, which may be acquired while holding mu.
 	created, lastUsed time.Time
-	size              int         // number of partitions at the last use
-	watchEnd          clock.Timer // quietPartitions.end; nil: it never had any
+	size              int         // Partition count at the last use.
+	watchExpiry       clock.Timer // idlePartitions.expiry, or nil if never set.
 
 	partitions map[fetchKey]*cachedPartition
-	ring       cachedPartition // the order: ring.next is served first
-	waiting    *delayedFetch   // of the newest request
-	// quiet has the partitions that are not in the ring; nil: all are.
-	quiet *quietPartitions
+	ring       cachedPartition // Sentinel of the active list; ring.next is served first.
+	waiting    *delayedFetch   // The latest request, if it is delayed.
+	// idle holds the partitions removed from ring. It is nil if idle tracking is off.
+	idle *idlePartitions
 }
 
 func newFetchSession(byID, privileged bool) *fetchSession {
-	s := &fetchSession{epoch: 1, byID: byID, privileged: privileged, partitions: map[fetchKey]*cachedPartition{}}
+	s := &fetchSession{epoch: 1, usesTopicIDs: byID, privileged: privileged, partitions: map[fetchKey]*cachedPartition{}}
 	s.ring.next, s.ring.prev = &s.ring, &s.ring
 	return s
 }
 
-func (s *fetchSession) pushBack(c *cachedPartition) { link(&s.ring, c) }
+func (s *fetchSession) pushBack(c *cachedPartition) { linkBefore(&s.ring, c) }
 
-// link puts c before next, so at the end if that is the ring itself.
-func link(next, c *cachedPartition) {
+// linkBefore inserts c before next. If next is the sentinel, c becomes the last element.
+func linkBefore(next, c *cachedPartition) {
 	c.prev, c.next = next.prev, next
 	c.prev.next, c.next.prev = c, c
 }
 
 func unlink(c *cachedPartition) { c.prev.next, c.next.prev = c.next, c.prev }
 
-// set adds a partition at the end, or changes what is asked of it.
-func (s *fetchSession) set(k fetchKey, p fetchParams) *cachedPartition {
+// setPartition appends a new partition or updates the parameters of an existing one.
+func (s *fetchSession) setPartition(k fetchKey, p fetchParams) *cachedPartition {
 	c := s.partitions[k]
 	if c == nil {
 		c = &cachedPartition{key: k, name: k.name, highWatermark: -1, logStart: -1}
 		s.partitions[k] = c
 		s.pushBack(c)
 	}
-	s.stir(c)
+	s.activatePartition(c)
 	c.fetchParams = p
 	return c
 }
 
-func (s *fetchSession) forget(k fetchKey) {
+func (s *fetchSession) forgetPartition(k fetchKey) {
 	if c := s.partitions[k]; c != nil {
 		unlink(c)
 		c.unwatch()
@@ -118,32 +118,33 @@ func (s *fetchSession) forget(k fetchKey) {
 	}
 }
 
-// served moves a partition that got records behind the others.
-func (s *fetchSession) served(c *cachedPartition) {
+// moveToBack moves a partition that returned records to the end of the list, for fairness.
+func (s *fetchSession) moveToBack(c *cachedPartition) {
 	if s.partitions[c.key] == c {
 		unlink(c)
 		s.pushBack(c)
 	}
 }
 
-// update takes a request's changes; false: the session would have more than most partitions, or names that no topic can have.
-func (s *fetchSession) update(req *kmsg.FetchRequest, most int) bool {
+// applyRequest applies an incremental request. It returns false if the session would exceed limit
+// partitions or contain an overlong topic name.
+func (s *fetchSession) applyRequest(req *kmsg.FetchRequest, limit int) bool {
 	full := false
-	eachPartition(req, func(k fetchKey, p fetchParams) {
-		if full = full || k.isNoTopics() || len(s.partitions) >= most && s.partitions[k] == nil; !full {
-			s.set(k, p)
+	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
+		if full = full || k.topicNameTooLong() || len(s.partitions) >= limit && s.partitions[k] == nil; !full {
+			s.setPartition(k, p)
 		}
 	})
 	for i := range req.ForgottenTopics {
 		t := &req.ForgottenTopics[i]
 		for _, p := range t.Partitions {
-			s.forget(fetchKey{t.Topic, t.TopicID, p})
+			s.forgetPartition(fetchKey{t.Topic, t.TopicID, p})
 		}
 	}
 	return !full
 }
 
-func eachPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)) {
+func forEachFetchPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)) {
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
@@ -154,7 +155,7 @@ func eachPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)) {
 	}
 }
 
-// nextFetchEpoch follows an epoch.
+// nextFetchEpoch returns the session epoch after epoch, wrapping to 1.
 func nextFetchEpoch(epoch int32) int32 {
 	switch {
 	case epoch < 0:
@@ -165,50 +166,51 @@ func nextFetchEpoch(epoch int32) int32 {
 	return epoch + 1
 }
 
-// fetchEvictionAge is how long a session is safe from others that want its place.
+// fetchEvictionAge is how long a session is protected from eviction by sessions of equal privilege.
 const fetchEvictionAge = 120 * time.Second
 
-// mostCachedPartitions is how many partitions all clients' sessions may have together: each takes some 200 bytes. Clients beyond
-// that name all their partitions in every request, which is slower, but nothing fails. Brokers are few, and are not counted.
-const mostCachedPartitions = 100_000
+// maxCachedPartitions limits the total partitions in consumer sessions, at about 200 bytes each.
+// Further consumers fall back to full fetches. Follower sessions are few and not counted.
+const maxCachedPartitions = 100_000
 
-// A session of very many partitions that do not exist is not made, and one that gets them ends: a request of two megabytes would leave
-// ten. Its client goes on with full fetches.
+// A consumer that exceeds these limits loses its session and falls back to full fetches. Otherwise
+// a 2 MB request for nonexistent partitions would retain 10 MB.
 const (
-	mostRefusedInSession = 1_000  // partitions that do not exist, or may not be read
-	mostAddedToSession   = 10_000 // by one request; a client with more names all of them for a new session
+	maxRejectedPerSession = 1_000  // Unknown or unauthorized partitions.
+	maxSessionGrowth      = 10_000 // Partitions added by one incremental request.
 )
 
-// fetchSessions is the cache. The zero value is ready.
-type fetchSessions struct {
+// fetchSessionCache holds the fetch sessions. The zero value is ready to use.
+type fetchSessionCache struct {
 	mu         sync.Mutex
 	byID       map[int32]*fetchSession
-	partitions int // of clients' sessions, by their size
-	// full: until then no place is looked for that a client with so many partitions could take. There was none a moment ago, and thousands of
-	// clients without a session ask with every fetch.
+	partitions int // Total partitions in consumer sessions.
+	// full caches a failed eviction scan: consumer sessions up to this size are rejected until this
+	// time. Thousands of sessionless consumers may request a session on every fetch.
 	full struct {
 		until time.Time
 		size  int
 	}
 }
 
-// fetchContext is how a request is to be answered.
+// fetchContext is the session state of one Fetch request.
 type fetchContext struct {
-	session *fetchSession // nil: sessionless, or a full fetch whose session is made with the answer
-	create  bool          // a session is made with the answer
-	epoch   int32         // that the session has while this answer is current
-	before  *delayedFetch // waits for the session's request before this one; nil: none
+	session    *fetchSession // Nil for a full or sessionless fetch.
+	create     bool          // Create a session when responding.
+	epoch      int32         // The session's epoch until a newer request arrives.
+	superseded *delayedFetch // The session's previous delayed fetch, or nil.
 }
 
-// begin decides how a request is answered and takes its changes into its session. The error is top-level.
-func (f *fetchSessions) begin(req *kmsg.FetchRequest, now time.Time) (fetchContext, *kerr.Error) {
+// newContext validates the request's session and applies its changes. The error is the response's
+// top-level error.
+func (f *fetchSessionCache) newContext(req *kmsg.FetchRequest, now time.Time) (fetchContext, *kerr.Error) {
 	if req.SessionEpoch == 0 || req.SessionEpoch == -1 {
 		if req.SessionID != 0 {
 			f.remove(req.SessionID)
 		}
 		return fetchContext{create: req.SessionEpoch == 0}, nil
 	}
-	s, most := f.find(req.SessionID)
+	s, limit := f.lookup(req.SessionID)
 	if s == nil {
 		return fetchContext{}, kerr.FetchSessionIDNotFound
 	}
@@ -217,12 +219,12 @@ func (f *fetchSessions) begin(req *kmsg.FetchRequest, now time.Time) (fetchConte
 	switch {
 	case s.epoch != req.SessionEpoch:
 		return fetchContext{}, kerr.InvalidFetchSessionEpoch
-	case s.byID != (req.Version >= 13):
+	case s.usesTopicIDs != (req.Version >= 13):
 		return fetchContext{}, kerr.FetchSessionTopicIDError
 	}
-	if !s.update(req, most) {
+	if !s.applyRequest(req, limit) {
 		f.remove(s.id)
-		return fetchContext{}, kerr.FetchSessionIDNotFound // the client makes a new one, or does without
+		return fetchContext{}, kerr.FetchSessionIDNotFound // The client falls back to a full fetch.
 	}
 	if len(s.partitions) == 0 {
 		f.remove(s.id)
@@ -230,27 +232,28 @@ func (f *fetchSessions) begin(req *kmsg.FetchRequest, now time.Time) (fetchConte
 	}
 	s.epoch = nextFetchEpoch(s.epoch)
 	f.touch(s, now)
-	before := s.waiting
+	superseded := s.waiting
 	s.waiting = nil
-	return fetchContext{session: s, epoch: s.epoch, before: before}, nil
+	return fetchContext{session: s, epoch: s.epoch, superseded: superseded}, nil
 }
 
-// wait notes the request that waits in a session; false: a newer request came meanwhile.
-func (s *fetchSession) wait(d *delayedFetch) bool {
+// setDelayedFetch records d as the session's waiting fetch. It returns false if a newer request has
+// arrived.
+func (s *fetchSession) setDelayedFetch(d *delayedFetch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.epoch != d.call.context.epoch {
 		return false
 	}
 	s.waiting = d
-	if s.quiet != nil {
-		s.quiet.waiting.Store(d)
+	if s.idle != nil {
+		s.idle.waiting.Store(d)
 	}
 	return true
 }
 
-// find returns a session, and how many partitions it may have while the others have what they have.
-func (f *fetchSessions) find(id int32) (s *fetchSession, most int) {
+// lookup returns a session, or nil, and the partition count that it may grow to.
+func (f *fetchSessionCache) lookup(id int32) (s *fetchSession, limit int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s = f.byID[id]; s == nil {
@@ -259,52 +262,54 @@ func (f *fetchSessions) find(id int32) (s *fetchSession, most int) {
 	if s.privileged {
 		return s, math.MaxInt
 	}
-	return s, s.size + min(mostCachedPartitions-f.partitions, mostAddedToSession)
+	return s, s.size + min(maxCachedPartitions-f.partitions, maxSessionGrowth)
 }
 
-// touch notes a use; the session is locked.
-func (f *fetchSessions) touch(s *fetchSession, now time.Time) {
+// touch updates the session's last-used time and size. The caller holds s.mu.
+func (f *fetchSessionCache) touch(s *fetchSession, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.byID[s.id] == s { // not put out meanwhile
-		f.count(s, len(s.partitions)-s.size)
+	if f.byID[s.id] == s { // The session may have been evicted since the lookup.
+		f.adjustPartitionCount(s, len(s.partitions)-s.size)
 	}
 	s.lastUsed, s.size = now, len(s.partitions)
 }
 
-// count notes that a session has more partitions, or fewer. It is called with mu held.
-func (f *fetchSessions) count(s *fetchSession, more int) {
+// adjustPartitionCount adds delta to the total for consumer sessions. The caller holds mu.
+func (f *fetchSessionCache) adjustPartitionCount(s *fetchSession, delta int) {
 	if !s.privileged {
-		f.partitions += more
+		f.partitions += delta
 	}
 }
 
-func (f *fetchSessions) remove(id int32) {
+func (f *fetchSessionCache) remove(id int32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.drop(id)
+	f.removeLocked(id)
 }
 
-// drop is called with mu held.
-func (f *fetchSessions) drop(id int32) {
+// removeLocked removes a session. The caller holds mu.
+func (f *fetchSessionCache) removeLocked(id int32) {
 	if s := f.byID[id]; s != nil {
-		f.count(s, -s.size)
+		f.adjustPartitionCount(s, -s.size)
 		delete(f.byID, id)
-		if s.watchEnd != nil {
-			s.watchEnd.Reset(0) // the session's lock cannot be taken here
+		if s.watchExpiry != nil {
+			// Stop watching via the timer: the lock order forbids taking s.mu here.
+			s.watchExpiry.Reset(0)
 		}
 	}
 }
 
-// add stores a new session and gives it an id, or 0 when its place is taken by more valuable ones.
-func (f *fetchSessions) add(s *fetchSession, slots int, now time.Time, random func() int32) int32 {
+// add caches a new session and returns its ID, or 0 if the cache is full and nothing can be
+// evicted.
+func (f *fetchSessionCache) add(s *fetchSession, slots int, now time.Time, random func() int32) int32 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s.size = len(s.partitions)
 	if f.byID == nil {
 		f.byID = map[int32]*fetchSession{}
 	}
-	if !f.makeRoom(s, slots, now) {
+	if !f.evictToFit(s, slots, now) {
 		return 0
 	}
 	for s.id <= 0 || f.byID[s.id] != nil {
@@ -312,60 +317,63 @@ func (f *fetchSessions) add(s *fetchSession, slots int, now time.Time, random fu
 	}
 	s.created, s.lastUsed = now, now
 	f.byID[s.id] = s
-	f.count(s, s.size)
+	f.adjustPartitionCount(s, s.size)
 	return s.id
 }
 
-// admits says whether add would take a session of so many partitions now. One that it would not take need not be made.
-func (f *fetchSessions) admits(s *fetchSession, partitions, slots int, now time.Time) bool {
+// tryAdmit evicts sessions as needed and reports whether s would fit with that many partitions. It
+// avoids building a session that add would reject.
+func (f *fetchSessionCache) tryAdmit(s *fetchSession, partitions, slots int, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s.size = partitions
-	return f.makeRoom(s, slots, now)
+	return f.evictToFit(s, slots, now)
 }
 
-// makeRoom puts out others that are worth less, and is called with mu held.
-func (f *fetchSessions) makeRoom(s *fetchSession, slots int, now time.Time) bool {
-	for len(f.byID) >= slots || !s.privileged && f.partitions+s.size > mostCachedPartitions {
+// evictToFit evicts lower-priority sessions until s fits, and reports whether it does. The caller
+// holds mu.
+func (f *fetchSessionCache) evictToFit(s *fetchSession, slots int, now time.Time) bool {
+	for len(f.byID) >= slots || !s.privileged && f.partitions+s.size > maxCachedPartitions {
 		if !s.privileged && s.size <= f.full.size && now.Before(f.full.until) {
 			return false
 		}
-		victim := f.victim(s, now)
+		victim := f.evictionCandidate(s, now)
 		if victim == nil {
 			if !s.privileged {
 				f.full.until, f.full.size = now.Add(time.Second), s.size
 			}
 			return false
 		}
-		f.drop(victim.id)
+		f.removeLocked(victim.id)
 	}
 	return true
 }
 
-// victim is a session to put out for a new one: one that was not used for long, or an old one that is
-// worth less, many partitions being worth more than few. A follower puts out any client's, and no client a follower's.
-func (f *fetchSessions) victim(candidate *fetchSession, now time.Time) *fetchSession {
+// evictionCandidate returns the session to evict for candidate, or nil: a stale session, or else
+// the smallest old session that is no larger. A follower can evict any consumer session; a consumer
+// cannot evict an active follower session.
+func (f *fetchSessionCache) evictionCandidate(candidate *fetchSession, now time.Time) *fetchSession {
 	var idle, cheapest *fetchSession
 	for _, s := range f.byID {
 		if idle == nil || s.lastUsed.Before(idle.lastUsed) {
 			idle = s
 		}
 		evictable := candidate.privileged && !s.privileged || now.Sub(s.created) > fetchEvictionAge && candidate.privileged == s.privileged
-		if evictable && (cheapest == nil || s.compare(cheapest) < 0) {
+		if evictable && (cheapest == nil || s.comparePriority(cheapest) < 0) {
 			cheapest = s
 		}
 	}
 	switch {
 	case idle != nil && now.Sub(idle.lastUsed) > fetchEvictionAge:
 		return idle
-	case cheapest != nil && candidate.compare(cheapest) >= 0:
+	case cheapest != nil && candidate.comparePriority(cheapest) >= 0:
 		return cheapest
 	}
 	return nil
 }
 
-// compare orders sessions by worth.
-func (s *fetchSession) compare(o *fetchSession) int {
+// comparePriority orders sessions by privilege, then by partition count.
+func (s *fetchSession) comparePriority(o *fetchSession) int {
 	if s.privileged != o.privileged {
 		if o.privileged {
 			return -1

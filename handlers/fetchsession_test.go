@@ -21,37 +21,36 @@ func sessionRequest(version int16, id, epoch int32, partitions ...int32) *kmsg.F
 	req.Version, req.SessionID, req.SessionEpoch = version, id, epoch
 	topic := kmsg.FetchRequestTopic{Topic: "t"}
 	for _, p := range partitions {
-		row := kmsg.NewFetchRequestTopicPartition()
-		row.Partition = p
-		topic.Partitions = append(topic.Partitions, row)
+		entry := kmsg.NewFetchRequestTopicPartition()
+		entry.Partition = p
+		topic.Partitions = append(topic.Partitions, entry)
 	}
 	req.Topics = []kmsg.FetchRequestTopic{topic}
 	return req
 }
 
-func sequence() func() int32 {
+func sequentialIDs() func() int32 {
 	next := int32(0)
 	return func() int32 { next++; return next }
 }
 
-// sessionRow is what a broker knows of a partition, and what a client has been told.
-type sessionRow struct{ highWatermark, logStart int64 }
+// partitionOffsets is the broker's or the client's view of a partition's offsets.
+type partitionOffsets struct{ highWatermark, logStart int64 }
 
-// TestIncrementalAnswersAddUpToFullOnes drives one session at random. After each round the client's view,
-// to which only the incremental rows were added, is what a full fetch would have said, and records come
-// exactly for the partitions that the client still wants.
-func TestIncrementalAnswersAddUpToFullOnes(t *testing.T) {
+// The test drives a session at random. After each round, the client's view built from incremental
+// responses must equal a full fetch and cover exactly its current partitions.
+func TestIncrementalFetchesMatchFullFetch(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		var cache fetchSessions
+		var cache fetchSessionCache
 		s := newFetchSession(false, false)
-		broker, told, wanted := map[int32]sessionRow{}, map[int32]sessionRow{}, map[int32]bool{}
+		broker, clientView, wanted := map[int32]partitionOffsets{}, map[int32]partitionOffsets{}, map[int32]bool{}
 		for p := range int32(4) {
-			broker[p] = sessionRow{}
+			broker[p] = partitionOffsets{}
 			wanted[p] = true
-			s.set(fetchKey{name: "t", partition: p}, fetchParams{})
+			s.setPartition(fetchKey{name: "t", partition: p}, fetchParams{})
 		}
-		id, epoch := cache.add(s, 10, time.Unix(0, 0), sequence()), int32(1)
+		id, epoch := cache.add(s, 10, time.Unix(0, 0), sequentialIDs()), int32(1)
 		for range 30 {
 			req := sessionRequest(12, id, epoch)
 			for p := range int32(6) {
@@ -59,11 +58,11 @@ func TestIncrementalAnswersAddUpToFullOnes(t *testing.T) {
 				case 0:
 					req.Topics[0].Partitions = append(req.Topics[0].Partitions, sessionRequest(12, 0, 0, p).Topics[0].Partitions...)
 					if !wanted[p] {
-						delete(told, p)
+						delete(clientView, p)
 					}
 					wanted[p] = true
 				case 1:
-					if len(wanted) > 1 && !added(req, p) {
+					if len(wanted) > 1 && !requestHasPartition(req, p) {
 						req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: "t", Partitions: []int32{p}})
 						delete(wanted, p)
 					}
@@ -72,11 +71,11 @@ func TestIncrementalAnswersAddUpToFullOnes(t *testing.T) {
 					b.highWatermark++
 					broker[p] = b
 				case 3:
-					broker[p] = sessionRow{broker[p].highWatermark, broker[p].highWatermark}
+					broker[p] = partitionOffsets{broker[p].highWatermark, broker[p].highWatermark}
 				}
 			}
-			c, refused := cache.begin(req, time.Unix(0, 0))
-			require.Nil(t, refused)
+			c, rejected := cache.newContext(req, time.Unix(0, 0))
+			require.Nil(t, rejected)
 			require.Same(t, s, c.session)
 			epoch++
 			require.Equal(t, epoch, c.epoch)
@@ -86,25 +85,25 @@ func TestIncrementalAnswersAddUpToFullOnes(t *testing.T) {
 				inOrder++
 				id := p.key.partition
 				require.True(t, wanted[id], "seed %d: partition %d was forgotten", seed, id)
-				row := kmsg.NewFetchResponseTopicPartition()
-				row.PreferredReadReplica = -1
-				row.HighWatermark, row.LogStartOffset = broker[id].highWatermark, broker[id].logStart
+				entry := kmsg.NewFetchResponseTopicPartition()
+				entry.PreferredReadReplica = -1
+				entry.HighWatermark, entry.LogStartOffset = broker[id].highWatermark, broker[id].logStart
 				if r.IntN(10) == 0 {
-					row.ErrorCode, row.HighWatermark, row.LogStartOffset = kerr.UnknownServerError.Code, -1, -1
+					entry.ErrorCode, entry.HighWatermark, entry.LogStartOffset = kerr.UnknownServerError.Code, -1, -1
 				}
-				if p.changed(&row, 0) {
-					told[id] = sessionRow{row.HighWatermark, row.LogStartOffset}
+				if p.updateFromResponse(&entry, 0) {
+					clientView[id] = partitionOffsets{entry.HighWatermark, entry.LogStartOffset}
 				} else {
-					require.Zero(t, row.ErrorCode, "an error is always told")
-					require.Equal(t, broker[id], told[id], "seed %d: partition %d changed and was not told", seed, id)
+					require.Zero(t, entry.ErrorCode, "errors must always be sent")
+					require.Equal(t, broker[id], clientView[id], "seed %d: partition %d changed but was omitted", seed, id)
 				}
 				if r.IntN(3) == 0 {
-					s.served(p)
-					require.Same(t, p, s.ring.prev, "who got records goes last")
+					s.moveToBack(p)
+					require.Same(t, p, s.ring.prev, "a partition that returned records must move to the back")
 				}
 				p = next
 				if inOrder > len(s.partitions) {
-					break // those moved back come once more
+					break // Partitions moved to the back are visited again.
 				}
 			}
 			require.Len(t, s.partitions, len(wanted))
@@ -112,21 +111,21 @@ func TestIncrementalAnswersAddUpToFullOnes(t *testing.T) {
 	}
 }
 
-func added(req *kmsg.FetchRequest, p int32) bool {
-	for _, row := range req.Topics[0].Partitions {
-		if row.Partition == p {
+func requestHasPartition(req *kmsg.FetchRequest, p int32) bool {
+	for _, entry := range req.Topics[0].Partitions {
+		if entry.Partition == p {
 			return true
 		}
 	}
 	return false
 }
 
-func TestSessionErrors(t *testing.T) {
-	var cache fetchSessions
+func TestFetchSessionErrors(t *testing.T) {
+	var cache fetchSessionCache
 	now := time.Unix(0, 0)
 	s := newFetchSession(false, false)
-	s.set(fetchKey{name: "t"}, fetchParams{})
-	id := cache.add(s, 10, now, sequence())
+	s.setPartition(fetchKey{name: "t"}, fetchParams{})
+	id := cache.add(s, 10, now, sequentialIDs())
 	for _, c := range []struct {
 		req  *kmsg.FetchRequest
 		want *kerr.Error
@@ -137,101 +136,102 @@ func TestSessionErrors(t *testing.T) {
 		{sessionRequest(12, id, 1, 0), nil},
 		{sessionRequest(12, id, 1, 0), kerr.InvalidFetchSessionEpoch},
 		{sessionRequest(12, id, 2, 0), nil},
-		{sessionRequest(12, id, 0, 0), nil}, // a full request closes the session that it names
+		{sessionRequest(12, id, 0, 0), nil}, // A full fetch closes the session that it references.
 		{sessionRequest(12, id, 3, 0), kerr.FetchSessionIDNotFound},
 	} {
-		_, refused := cache.begin(c.req, now)
-		require.Equal(t, c.want, refused, "%d %d", c.req.SessionID, c.req.SessionEpoch)
+		_, rejected := cache.newContext(c.req, now)
+		require.Equal(t, c.want, rejected, "%d %d", c.req.SessionID, c.req.SessionEpoch)
 	}
 	require.EqualValues(t, 1, nextFetchEpoch(1<<31-1))
 }
 
-func TestSessionThatIsLeftEmptyIsClosed(t *testing.T) {
-	var cache fetchSessions
+func TestEmptyFetchSessionIsClosed(t *testing.T) {
+	var cache fetchSessionCache
 	s := newFetchSession(false, false)
-	s.set(fetchKey{name: "t"}, fetchParams{})
-	id := cache.add(s, 10, time.Unix(0, 0), sequence())
+	s.setPartition(fetchKey{name: "t"}, fetchParams{})
+	id := cache.add(s, 10, time.Unix(0, 0), sequentialIDs())
 	req := sessionRequest(12, id, 1)
 	req.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: "t", Partitions: []int32{0}}}
-	c, refused := cache.begin(req, time.Unix(0, 0))
-	require.Nil(t, refused)
+	c, rejected := cache.newContext(req, time.Unix(0, 0))
+	require.Nil(t, rejected)
 	require.Nil(t, c.session)
 	require.Empty(t, cache.byID)
 }
 
-func TestCacheKeepsTheMoreValuableSessions(t *testing.T) {
-	var cache fetchSessions
-	ids := sequence()
+func TestFetchSessionEvictionPriority(t *testing.T) {
+	var cache fetchSessionCache
+	ids := sequentialIDs()
 	session := func(n int, privileged bool) *fetchSession {
 		s := newFetchSession(false, privileged)
 		for p := range n {
-			s.set(fetchKey{name: "t", partition: int32(p)}, fetchParams{})
+			s.setPartition(fetchKey{name: "t", partition: int32(p)}, fetchParams{})
 		}
 		return s
 	}
-	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
-	first := cache.add(session(2, false), 2, at(0), ids)
-	follower := cache.add(session(1, true), 2, at(0), ids)
-	require.Zero(t, cache.add(session(9, false), 2, at(60), ids), "all are young")
-	cache.touch(cache.byID[first], at(100))
-	cache.touch(cache.byID[follower], at(100))
-	require.Zero(t, cache.add(session(1, false), 2, at(130), ids), "smaller than what it would put out")
-	third := cache.add(session(3, false), 2, at(130), ids)
+	atSecond := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
+	first := cache.add(session(2, false), 2, atSecond(0), ids)
+	follower := cache.add(session(1, true), 2, atSecond(0), ids)
+	require.Zero(t, cache.add(session(9, false), 2, atSecond(60), ids), "no session is old enough to evict")
+	cache.touch(cache.byID[first], atSecond(100))
+	cache.touch(cache.byID[follower], atSecond(100))
+	require.Zero(t, cache.add(session(1, false), 2, atSecond(130), ids), "a smaller session must not evict a larger one")
+	third := cache.add(session(3, false), 2, atSecond(130), ids)
 	require.NotZero(t, third)
 	require.Nil(t, cache.byID[first])
 	require.NotNil(t, cache.byID[follower])
-	require.NotZero(t, cache.add(session(1, false), 2, at(300), ids), "unused for more than 120 s")
-	require.NotZero(t, cache.add(session(9, false), 2, at(300), ids))
-	require.NotZero(t, cache.add(session(1, true), 2, at(301), ids), "a follower does not wait until clients' sessions are old")
+	require.NotZero(t, cache.add(session(1, false), 2, atSecond(300), ids), "unused for more than 120 s")
+	require.NotZero(t, cache.add(session(9, false), 2, atSecond(300), ids))
+	require.NotZero(t, cache.add(session(1, true), 2, atSecond(301), ids), "a follower may evict a recent consumer session")
 }
 
-// A client whose session does not fit is told to make a new one, and that one it does not get.
-func TestAllClientsSessionsTogetherHaveNoMorePartitionsThanTheCacheHolds(t *testing.T) {
-	var cache fetchSessions
-	now, ids := time.Unix(0, 0), sequence()
+// A session that outgrows the limit is closed, and an oversized new session is not created.
+func TestFetchSessionCacheLimitsTotalPartitions(t *testing.T) {
+	var cache fetchSessionCache
+	now, ids := time.Unix(0, 0), sequentialIDs()
 	session := func(n int) *fetchSession {
 		s := newFetchSession(false, false)
 		for p := range n {
-			s.set(fetchKey{name: "t", partition: int32(p)}, fetchParams{})
+			s.setPartition(fetchKey{name: "t", partition: int32(p)}, fetchParams{})
 		}
 		return s
 	}
-	first := cache.add(session(mostCachedPartitions-10), 1000, now, ids)
+	first := cache.add(session(maxCachedPartitions-10), 1000, now, ids)
 	require.Zero(t, cache.add(session(11), 1000, now, ids))
-	require.False(t, cache.admits(session(0), 11, 1000, now), "it need not be made")
-	require.True(t, cache.admits(session(0), 10, 1000, now))
+	require.False(t, cache.tryAdmit(session(0), 11, 1000, now), "an oversized session must be rejected before it is built")
+	require.True(t, cache.tryAdmit(session(0), 10, 1000, now))
 	second := cache.add(session(8), 1000, now, ids)
 	require.NotZero(t, second)
 	grow := func(id, epoch int32, partitions ...int32) *kerr.Error {
-		_, refused := cache.begin(sessionRequest(12, id, epoch, partitions...), now)
-		return refused
+		_, rejected := cache.newContext(sessionRequest(12, id, epoch, partitions...), now)
+		return rejected
 	}
 	require.Nil(t, grow(second, 1, 7, 8, 9))
-	require.Nil(t, grow(second, 2, 0, 9), "they are there already")
+	require.Nil(t, grow(second, 2, 0, 9), "existing partitions must not count again")
 	require.Equal(t, kerr.FetchSessionIDNotFound, grow(second, 3, 10))
-	require.Equal(t, mostCachedPartitions-10, cache.partitions)
-	broker := session(mostCachedPartitions)
+	require.Equal(t, maxCachedPartitions-10, cache.partitions)
+	broker := session(maxCachedPartitions)
 	broker.privileged = true
-	require.NotZero(t, cache.add(broker, 1000, now, ids), "a follower needs what it asks for")
+	require.NotZero(t, cache.add(broker, 1000, now, ids), "follower sessions are exempt from the limit")
 	require.Nil(t, grow(first, 1, -1, -2))
 	cache.remove(first)
 	require.Zero(t, cache.partitions)
 }
 
-// Ten thousand clients for whom there is no session ask for one with every fetch, under the lock that all sessions need.
-func TestWhoAsksAgainForASessionIsRefusedWithoutASearch(t *testing.T) {
-	var cache fetchSessions
-	now, ids := time.Unix(0, 0), sequence()
+// Thousands of sessionless consumers may request a session on every fetch, and the eviction scan
+// holds the cache-wide lock.
+func TestFullSessionCacheSkipsRepeatedEvictionScans(t *testing.T) {
+	var cache fetchSessionCache
+	now, ids := time.Unix(0, 0), sequentialIDs()
 	session := func(privileged bool) *fetchSession {
 		s := newFetchSession(false, privileged)
-		s.set(fetchKey{name: "t"}, fetchParams{})
+		s.setPartition(fetchKey{name: "t"}, fetchParams{})
 		return s
 	}
 	old := cache.add(session(false), 1, now, ids)
 	now = now.Add(fetchEvictionAge)
 	require.Zero(t, cache.add(session(false), 1, now, ids))
 	now = now.Add(time.Millisecond)
-	require.Zero(t, cache.add(session(false), 1, now, ids), "a search would find the old one")
+	require.Zero(t, cache.add(session(false), 1, now, ids), "a repeated scan would have evicted the stale session")
 	require.NotNil(t, cache.byID[old])
 	now = now.Add(time.Second)
 	next := cache.add(session(false), 1, now, ids)
@@ -239,37 +239,39 @@ func TestWhoAsksAgainForASessionIsRefusedWithoutASearch(t *testing.T) {
 	now = now.Add(fetchEvictionAge)
 	require.Zero(t, cache.add(session(false), 1, now, ids))
 	now = now.Add(time.Millisecond)
-	require.NotZero(t, cache.add(session(true), 1, now, ids), "brokers do not wait")
+	require.NotZero(t, cache.add(session(true), 1, now, ids), "followers must always trigger a scan")
 }
 
-// A session is kept for minutes, and there may be a hundred thousand partitions in all of them.
-func TestNamesThatNoTopicCanHaveAreInNoSession(t *testing.T) {
-	n := newDataNode(t)
-	ask := func(id, epoch int32, name string) *protocol.FetchResponse {
+// Sessions hold up to 100,000 partitions for minutes, so long names would waste much memory.
+func TestFetchSessionRejectsOverlongTopicNames(t *testing.T) {
+	n := newTestBroker(t)
+	send := func(id, epoch int32, name string) *protocol.FetchResponse {
 		req := sessionRequest(12, id, epoch, 0)
 		req.Topics[0].Topic = name
-		return n.fetch(t.Context(), &Request{}, req).Now.(*protocol.FetchResponse)
+		return n.handleFetch(t.Context(), &Request{}, req).Now.(*protocol.FetchResponse)
 	}
 	long := strings.Repeat("x", 30_000)
-	resp := ask(0, 0, long)
+	resp := send(0, 0, long)
 	require.Zero(t, resp.SessionID)
 	require.Len(t, resp.Refused, 1)
-	id := ask(0, 0, "unknown").SessionID
+	id := send(0, 0, "unknown").SessionID
 	require.NotZero(t, id)
-	require.Equal(t, kerr.FetchSessionIDNotFound.Code, ask(id, 1, long).ErrorCode)
+	require.Equal(t, kerr.FetchSessionIDNotFound.Code, send(id, 1, long).ErrorCode)
 }
 
-// Clients' fetches of very many partitions wait for a moment only, when there are many of them.
-func TestFetchesOfBrokersAreNotCountedAmongClients(t *testing.T) {
-	for l, counted := range map[readLimits]int{{replica: 1}: 0, {replica: 1, brokerEpoch: 5}: 3, {replica: -1}: 3} { // 5 is of no broker
-		c := &fetchCall{image: clusterHandlers(t).Image(), targets: make([]fetchTarget, 3), readLimits: l}
-		require.Equal(t, counted, c.partitions(), "%+v", l)
+// Only consumers have their max wait shortened when there are too many large fetches.
+func TestFollowersAreExemptFromLargeFetchLimit(t *testing.T) {
+	// Broker epoch 5 is not registered.
+	for l, counted := range map[fetchOptions]int{{replica: 1}: 0, {replica: 1, brokerEpoch: 5}: 3, {replica: -1}: 3} {
+		c := &fetchCall{image: newClusterHandlers(t).Image(), targets: make([]fetchTarget, 3), fetchOptions: l}
+		require.Equal(t, counted, c.limitedPartitionCount(), "%+v", l)
 	}
 }
 
-// Whoever may not follow is a client, whatever it says that it is: the sessions of brokers have no limit.
-func TestSessionOfOneWhoOnlySaysThatItIsABrokerIsAClients(t *testing.T) {
-	n := newDataNode(t)
+// Privileged sessions are unlimited, so a client without CLUSTER_ACTION must not get one by posing
+// as a follower.
+func TestPrivilegedFetchSessionRequiresClusterAction(t *testing.T) {
+	n := newTestBroker(t)
 	second := metadata.Broker{ID: 2, Epoch: 5, Directories: []metadata.UUID{{8}}}
 	n.apply(second.Registration())
 	authorizer, err := security.NewAuthorizer(config.New(map[string]string{"authorizer.class.name": security.StandardAuthorizer, "super.users": "User:broker"}))
@@ -277,27 +279,27 @@ func TestSessionOfOneWhoOnlySaysThatItIsABrokerIsAClients(t *testing.T) {
 	n.Authorizer, n.Audit = authorizer, security.NewAudit(n.Logger, time.Now)
 	req := fetchRequest(0, 0)
 	req.Version, req.SessionEpoch, req.ReplicaState.ID, req.ReplicaState.Epoch = 17, 0, 2, 5
-	for i := range mostRefusedInSession + 1 {
+	for i := range maxRejectedPerSession + 1 {
 		topic := req.Topics[0]
 		topic.TopicID = [16]byte{1, byte(i), byte(i >> 8)}
 		req.Topics = append(req.Topics, topic)
 	}
-	row, _ := Lookup(kmsg.Fetch.Int16())
+	entry, _ := Lookup(kmsg.Fetch.Int16())
 	for user, code := range map[string]*kerr.Error{"User:broker": kerr.UnknownTopicID, "User:client": kerr.TopicAuthorizationFailed} {
-		resp := asReceived(t, n.Serve(t.Context(), row, &Request{Principal: user}, req).Now)
+		resp := decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{Principal: user}, req).Now)
 		require.Equal(t, user == "User:broker", resp.SessionID != 0, user)
 		require.Equal(t, code.Code, resp.Topics[1].Partitions[0].ErrorCode, user)
 	}
 }
 
-func TestFollowerThatCameBeforeItsRegistrationGetsAFollowersSession(t *testing.T) {
-	n := newDataNode(t)
-	row, _ := Lookup(kmsg.Fetch.Int16())
+func TestFollowerGetsPrivilegedSessionAfterRegistration(t *testing.T) {
+	n := newTestBroker(t)
+	entry, _ := Lookup(kmsg.Fetch.Int16())
 	fetch := func(id, epoch int32) *kmsg.FetchResponse {
 		req := fetchRequest(0, 0)
 		req.Version, req.SessionID, req.SessionEpoch, req.ReplicaState.ID, req.ReplicaState.Epoch = 17, id, epoch, 2, 5
 		req.Topics[0].TopicID = n.Image().TopicByName("t").ID
-		return asReceived(t, n.Serve(t.Context(), row, &Request{}, req).Now)
+		return decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{}, req).Now)
 	}
 	early := fetch(0, 0).SessionID
 	require.Zero(t, fetch(early, 1).ErrorCode)

@@ -15,41 +15,44 @@ import (
 
 // Key types of FindCoordinator.
 const (
-	groupKey       int8 = 0
-	transactionKey int8 = 1
-	shareKey       int8 = 2
+	keyTypeGroup       int8 = 0
+	keyTypeTransaction int8 = 1
+	keyTypeShare       int8 = 2
 )
 
-// Versions of FindCoordinator from which something is different.
+// First FindCoordinator versions with batched keys and with share groups.
 const (
-	findInBatches  = 4
-	findKnowsShare = 6
+	findCoordinatorBatchVersion = 4
+	findCoordinatorShareVersion = 6
 )
 
-// found is the coordinator of one key.
-type found struct {
-	node int32
-	host string
-	port int32
-	code *kerr.Error // nil: found
-	text string      // v4+
+// coordinatorResult is the coordinator endpoint for one key, or an error.
+type coordinatorResult struct {
+	node    int32
+	host    string
+	port    int32
+	code    *kerr.Error // Nil on success.
+	message string      // Error message for v4 and later.
 }
 
-func notFound(e *kerr.Error) found { return found{node: -1, port: -1, code: e} }
+func coordinatorError(e *kerr.Error) coordinatorResult {
+	return coordinatorResult{node: -1, port: -1, code: e}
+}
 
-// FindCoordinator v0-v6. Kafka makes the internal topic and answers COORDINATOR_NOT_AVAILABLE until it is
-// there; here the answer waits for it, which saves the client's first group a back-off.
-func (h *Handlers) findCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest) Answer {
+// handleFindCoordinator serves FindCoordinator v0-v6. Kafka returns COORDINATOR_NOT_AVAILABLE while
+// it creates the internal topic; this handler waits for the topic instead, which saves the client a
+// backoff.
+func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest) Answer {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
-	if req.Version < findInBatches {
-		h.findOne(ctx, r, req, resp)
+	if req.Version < findCoordinatorBatchVersion {
+		h.findSingleCoordinator(ctx, r, req, resp)
 		return Answer{Now: resp}
 	}
 	resp.Coordinators = make([]kmsg.FindCoordinatorResponseCoordinator, 0, len(req.CoordinatorKeys))
 	tried := false
 	for _, key := range req.CoordinatorKeys {
-		f := h.coordinatorOf(ctx, r, req, key, &tried)
-		c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: f.node, Host: f.host, Port: f.port, ErrorMessage: &f.text}
+		f := h.lookupCoordinator(ctx, r, req, key, &tried)
+		c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: f.node, Host: f.host, Port: f.port, ErrorMessage: &f.message}
 		if f.code != nil {
 			c.ErrorCode = f.code.Code
 		}
@@ -58,14 +61,15 @@ func (h *Handlers) findCoordinator(ctx context.Context, r *Request, req *kmsg.Fi
 	return Answer{Now: resp}
 }
 
-// findOne answers old versions. Their message is never null: Kafka writes the name of "no error".
-func (h *Handlers) findOne(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
-	f := h.coordinatorOf(ctx, r, req, req.CoordinatorKey, new(bool))
+// findSingleCoordinator serves v0-v3. As in Kafka, the error message is "NONE" rather than null on
+// success.
+func (h *Handlers) findSingleCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
+	f := h.lookupCoordinator(ctx, r, req, req.CoordinatorKey, new(bool))
 	text := "NONE"
 	if f.code != nil {
 		resp.ErrorCode, text = f.code.Code, f.code.Description
-		for _, on := range []kmsg.ACLResourceType{onGroup, onTransactionalID} {
-			if denied := unauthorized(on); denied.Code == f.code {
+		for _, resourceType := range []kmsg.ACLResourceType{resourceGroup, resourceTransactionalID} {
+			if denied := authorizationError(resourceType); denied.Code == f.code {
 				text = denied.Text
 			}
 		}
@@ -73,30 +77,31 @@ func (h *Handlers) findOne(ctx context.Context, r *Request, req *kmsg.FindCoordi
 	resp.NodeID, resp.Host, resp.Port, resp.ErrorMessage = f.node, f.host, f.port, &text
 }
 
-// coordinatorOf makes the internal topic where it is missing, unless another key of the request has tried to.
-func (h *Handlers) coordinatorOf(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, key string, tried *bool) found {
+// lookupCoordinator returns the coordinator for key. It creates a missing internal topic at most
+// once per request, as tracked by tried.
+func (h *Handlers) lookupCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, key string, tried *bool) coordinatorResult {
 	name, partitionFor := groupcoord.Topic, h.Groups.PartitionFor
 	switch req.CoordinatorType {
-	case groupKey:
-		if !r.Allow(opDescribe, onGroup, key) {
-			return notFound(kerr.GroupAuthorizationFailed)
+	case keyTypeGroup:
+		if !r.Allow(opDescribe, resourceGroup, key) {
+			return coordinatorError(kerr.GroupAuthorizationFailed)
 		}
-	case transactionKey:
-		if !r.Allow(opDescribe, onTransactionalID, key) {
-			return notFound(kerr.TransactionalIDAuthorizationFailed)
+	case keyTypeTransaction:
+		if !r.Allow(opDescribe, resourceTransactionalID, key) {
+			return coordinatorError(kerr.TransactionalIDAuthorizationFailed)
 		}
 		name, partitionFor = txncoord.Topic, h.Transactions.PartitionFor
-	case shareKey:
-		if req.Version < findKnowsShare {
-			return notFound(kerr.InvalidRequest)
+	case keyTypeShare:
+		if req.Version < findCoordinatorShareVersion {
+			return coordinatorError(kerr.InvalidRequest)
 		}
-		if !r.allowCluster(opClusterAction) {
-			return notFound(kerr.ClusterAuthorizationFailed)
+		if !r.authorizeCluster(opClusterAction) {
+			return coordinatorError(kerr.ClusterAuthorizationFailed)
 		}
-		return notFound(kerr.CoordinatorNotAvailable) // nor share groups
+		return coordinatorError(kerr.CoordinatorNotAvailable) // Share groups are not supported.
 	default:
-		f := notFound(kerr.InvalidRequest)
-		f.text = kerr.InvalidRequest.Description
+		f := coordinatorError(kerr.InvalidRequest)
+		f.message = kerr.InvalidRequest.Description
 		return f
 	}
 	topic := h.Image().TopicByName(name)
@@ -105,30 +110,30 @@ func (h *Handlers) coordinatorOf(ctx context.Context, r *Request, req *kmsg.Find
 		if name == txncoord.Topic {
 			h.createTransactionTopic(ctx)
 		} else {
-			h.createGroupTopic(ctx)
+			h.createOffsetsTopic(ctx)
 		}
 		topic = h.Image().TopicByName(name)
 	}
 	if topic == nil {
-		return notFound(kerr.CoordinatorNotAvailable)
+		return coordinatorError(kerr.CoordinatorNotAvailable)
 	}
-	return h.view(r).coordinator(topic, partitionFor(key))
+	return h.newClusterView(r).coordinatorEndpoint(topic, partitionFor(key))
 }
 
-// coordinator is the leader of a partition, by its endpoint on the listener.
-func (v clusterView) coordinator(t *metadata.Topic, partition int32) found {
+// coordinatorEndpoint returns the partition leader's endpoint for the client's listener.
+func (v clusterView) coordinatorEndpoint(t *metadata.Topic, partition int32) coordinatorResult {
 	if int(partition) >= len(t.Partitions) {
-		return notFound(kerr.CoordinatorNotAvailable)
+		return coordinatorError(kerr.CoordinatorNotAvailable)
 	}
-	leader, code := v.leader(&t.Partitions[partition], true)
+	leader, code := v.partitionLeader(&t.Partitions[partition], true)
 	if code != 0 {
-		return notFound(kerr.CoordinatorNotAvailable)
+		return coordinatorError(kerr.CoordinatorNotAvailable)
 	}
-	e, _ := v.request.place().endpoint(v.image, v.image.Broker(leader))
-	return found{node: leader, host: e.Host, port: int32(e.Port)}
+	e, _ := v.request.endpointResolver().resolve(v.image, v.image.Broker(leader))
+	return coordinatorResult{node: leader, host: e.Host, port: int32(e.Port)}
 }
 
-func (h *Handlers) createGroupTopic(ctx context.Context) {
+func (h *Handlers) createOffsetsTopic(ctx context.Context) {
 	values := h.Config()
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic = groupcoord.Topic
@@ -156,21 +161,21 @@ func (h *Handlers) createTransactionTopic(ctx context.Context) {
 	})
 }
 
-// createInternalTopic makes a coordinator's topic; somebody else may do so at the same time.
+// createInternalTopic creates a coordinator's topic. Concurrent creation is not an error.
 func (h *Handlers) createInternalTopic(ctx context.Context, t kmsg.CreateTopicsRequestTopic, configs [][2]string) {
 	for _, c := range configs {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c[0], Value: &c[1]})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis, req.Topics = 7, autoCreateTimeoutMs, []kmsg.CreateTopicsRequestTopic{t}
-	resp, err := ask[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
+	resp, err := callController[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
 	if err != nil {
-		h.Logger.Error("cannot create an internal topic", "topic", t.Topic, "error", err)
+		h.Logger.Error("failed to create internal topic", "topic", t.Topic, "error", err)
 		return
 	}
-	for _, answered := range resp.Topics {
-		if e := answered.ErrorCode; e != 0 && e != kerr.TopicAlreadyExists.Code {
-			h.Logger.Error("cannot create an internal topic", "topic", t.Topic, "error", kerr.ErrorForCode(e))
+	for _, result := range resp.Topics {
+		if e := result.ErrorCode; e != 0 && e != kerr.TopicAlreadyExists.Code {
+			h.Logger.Error("failed to create internal topic", "topic", t.Topic, "error", kerr.ErrorForCode(e))
 		}
 	}
 }

@@ -14,29 +14,30 @@ import (
 	"minikafka/metadata"
 )
 
-// silentController counts who waits for it in vain.
-type silentController struct{ asked int }
+// timeoutController counts requests and fails each with a timeout.
+type timeoutController struct{ requests int }
 
-func (s *silentController) Request(context.Context, kmsg.Request) (kmsg.Response, error) {
-	s.asked++
+func (s *timeoutController) Request(context.Context, kmsg.Request) (kmsg.Response, error) {
+	s.requests++
 	return nil, controller.ErrTimedOut
 }
 
-// TestAnInternalTopicIsMadeOnceForAllKeys: while the controller is away each try takes ten seconds, and a request may have 50,000 keys.
-func TestAnInternalTopicIsMadeOnceForAllKeys(t *testing.T) {
-	silent := &silentController{}
+// With the controller unavailable, each attempt takes ten seconds, and a request may have 50,000
+// keys.
+func TestFindCoordinatorCreatesInternalTopicOncePerRequest(t *testing.T) {
+	unavailable := &timeoutController{}
 	h := &Handlers{
-		Logger: slog.New(slog.DiscardHandler), Controller: silent,
+		Logger: slog.New(slog.DiscardHandler), Controller: unavailable,
 		Config: func() *config.Values { return config.New(nil) }, Image: func() *metadata.Image { return &metadata.Image{} },
 	}
-	for i, kind := range []int8{groupKey, transactionKey} {
+	for i, kind := range []int8{keyTypeGroup, keyTypeTransaction} {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorType, req.CoordinatorKeys = 4, kind, []string{"a", "b", "c"}
-		resp := h.findCoordinator(t.Context(), &Request{}, req).Now.(*kmsg.FindCoordinatorResponse)
+		resp := h.handleFindCoordinator(t.Context(), &Request{}, req).Now.(*kmsg.FindCoordinatorResponse)
 		require.Len(t, resp.Coordinators, 3)
 		for _, c := range resp.Coordinators {
 			require.Equal(t, kerr.CoordinatorNotAvailable.Code, c.ErrorCode)
 		}
-		require.Equal(t, i+1, silent.asked)
+		require.Equal(t, i+1, unavailable.requests)
 	}
 }

@@ -13,50 +13,51 @@ import (
 	"minikafka/protocol"
 )
 
-// An Apache Kafka broker with replica.selector.class sends consumers to a follower that is nearer. Were that one of ours, and refused
-// them, they would be sent to it again, for ever.
-func TestConsumerThatWasSentToAFollowerIsServed(t *testing.T) {
-	n := newDataNode(t)
-	n.produced(produceRequest(9, 1, "t", 0, dataBatch(t, false)))
+// An Apache Kafka leader with replica.selector.class may redirect consumers to this follower.
+// Rejecting them would cause an endless redirect loop.
+func TestFollowerServesConsumerWithRack(t *testing.T) {
+	n := newTestBroker(t)
+	n.produceOne(produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: new(int32(2)), Directories: make([]metadata.UUID, 2)})
-	ask := func(rack string, epoch int32) *protocol.FetchResponse {
+	send := func(rack string, epoch int32) *protocol.FetchResponse {
 		req := fetchRequest(0, 0)
 		req.Rack, req.Topics[0].Partitions[0].CurrentLeaderEpoch = rack, epoch
-		return n.fetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse)
+		return n.handleFetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse)
 	}
-	got := ask("here", 1)
+	got := send("here", 1)
 	require.Zero(t, got.Topics[0].Partitions[0].ErrorCode)
-	require.Equal(t, len(dataBatch(t, false)), got.Sources[0].Size())
+	require.Equal(t, len(newTestBatch(t, false)), got.Sources[0].Size())
 	got.Sources[0].Release()
 	for _, c := range []struct {
 		rack  string
 		epoch int32
 		want  *kerr.Error
 	}{
-		{"", 1, kerr.NotLeaderForPartition}, // nobody sends it: it does not know who leads
+		// Without a rack, the consumer was not redirected and has stale metadata.
+		{"", 1, kerr.NotLeaderForPartition},
 		{"here", 0, kerr.FencedLeaderEpoch},
 		{"here", 2, kerr.UnknownLeaderEpoch},
 	} {
-		require.Equal(t, c.want.Code, ask(c.rack, c.epoch).Topics[0].Partitions[0].ErrorCode)
+		require.Equal(t, c.want.Code, send(c.rack, c.epoch).Topics[0].Partitions[0].ErrorCode)
 	}
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{2}, ISR: []int32{2}, Leader: new(int32(2)), Directories: make([]metadata.UUID, 1)})
-	require.Equal(t, kerr.NotLeaderForPartition.Code, ask("here", 2).Topics[0].Partitions[0].ErrorCode, "it is no replica any more")
+	require.Equal(t, kerr.NotLeaderForPartition.Code, send("here", 2).Topics[0].Partitions[0].ErrorCode, "the broker is no longer a replica")
 }
 
-// Some clients do not say in which epoch they take a broker for the leader. One that led until a moment ago may have less by now: a consumer that
-// heard that its offset is out of range would begin anew, and skip records or read all of them again.
-func TestConsumerWhoseOffsetAFollowerDoesNotHaveAsksTheLeader(t *testing.T) {
-	n := newDataNode(t)
+// Some clients send no leader epoch, and a former leader may have truncated its log.
+// OFFSET_OUT_OF_RANGE would make the consumer reset and skip or reread records.
+func TestFollowerReturnsNotLeaderForOutOfRangeOffset(t *testing.T) {
+	n := newTestBroker(t)
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: new(int32(2)), Directories: make([]metadata.UUID, 2)})
 	req := fetchRequest(5, 0)
 	req.Rack = "here"
-	got := n.fetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse)
+	got := n.handleFetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse)
 	require.Equal(t, kerr.NotLeaderForPartition.Code, got.Topics[0].Partitions[0].ErrorCode)
 }
 
-// What Apache Kafka's RackAwareReplicaSelector chooses, as TestConsumersReadInTheirRack of compat-tests/cluster asks either.
-func TestConsumerIsSentToTheReplicaInItsRack(t *testing.T) {
-	n := newDataNode(t)
+// The choice matches Kafka's RackAwareReplicaSelector; compat-tests/cluster checks both brokers.
+func TestFetchReturnsPreferredReplicaInConsumerRack(t *testing.T) {
+	n := newTestBroker(t)
 	for id, rack := range []string{1: "a", 2: "b", 3: "c"} {
 		if id > 0 {
 			b := metadata.Broker{ID: int32(id), Epoch: 5, Rack: &rack, Endpoints: []metadata.Endpoint{{Name: "L", Host: "h", Port: 1}}, Directories: []metadata.UUID{{byte(id)}}}
@@ -64,32 +65,32 @@ func TestConsumerIsSentToTheReplicaInItsRack(t *testing.T) {
 		}
 	}
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([]metadata.UUID, 3)})
-	n.produced(produceRequest(9, 1, "t", 0, dataBatch(t, false)))
+	n.produceOne(produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
 	for _, replica := range []int32{2, 3} {
 		req := fetchRequest(1, 0)
 		req.ReplicaID = replica
-		require.Zero(t, asReceived(t, n.fetch(context.Background(), &Request{}, req).Now).Topics[0].Partitions[0].ErrorCode)
+		require.Zero(t, decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Now).Topics[0].Partitions[0].ErrorCode)
 	}
-	ask := func(rack string, wait int32) kmsg.FetchResponseTopicPartition {
+	send := func(rack string, wait int32) kmsg.FetchResponseTopicPartition {
 		req := fetchRequest(0, wait)
 		req.Rack, req.IsolationLevel = rack, 1
-		return asReceived(t, n.fetch(context.Background(), &Request{Listener: "L"}, req).Now).Topics[0].Partitions[0]
+		return decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{Listener: "L"}, req).Now).Topics[0].Partitions[0]
 	}
-	require.EqualValues(t, -1, ask("b", 0).PreferredReadReplica, "without replica.selector.class")
+	require.EqualValues(t, -1, send("b", 0).PreferredReadReplica, "without replica.selector.class")
 
-	n.selectReplicas()
+	n.enableRackAwareSelector()
 	for rack, want := range map[string]int32{"": -1, "a": -1, "b": 2, "c": 3, "elsewhere": -1} {
-		row := ask(rack, 0)
-		require.Equal(t, want, row.PreferredReadReplica, "rack %q", rack)
-		require.Equal(t, want < 0, len(row.RecordBatches) > 0, "the leader of rack %q has no records for others", rack)
-		require.EqualValues(t, 1, row.HighWatermark)
+		entry := send(rack, 0)
+		require.Equal(t, want, entry.PreferredReadReplica, "rack %q", rack)
+		require.Equal(t, want < 0, len(entry.RecordBatches) > 0, "rack %q: the leader must return records only if it does not redirect", rack)
+		require.EqualValues(t, 1, entry.HighWatermark)
 	}
 	n.apply(&metadata.FenceBrokerRecord{ID: 3, Epoch: 5})
-	require.EqualValues(t, -1, ask("c", 0).PreferredReadReplica, "a fenced one serves nobody")
-	require.EqualValues(t, 2, ask("b", 60000).PreferredReadReplica, "it is told at once")
+	require.EqualValues(t, -1, send("c", 0).PreferredReadReplica, "a fenced replica must not be selected")
+	require.EqualValues(t, 2, send("b", 60000).PreferredReadReplica, "the redirect must not wait")
 }
 
-func (n *dataNode) selectReplicas() {
+func (n *testBroker) enableRackAwareSelector() {
 	n.t.Helper()
 	properties := config.Dev("/d")
 	properties["replica.selector.class"] = config.RackAwareReplicaSelector
@@ -98,23 +99,24 @@ func (n *dataNode) selectReplicas() {
 	n.Config = func() *config.Values { return values }
 }
 
-// With Apache Kafka consumers at a follower get the last record up to half a second late: when its fetch has waited long enough.
-func TestFollowerThatServesConsumersHearsOfTheHighWatermarkAtOnce(t *testing.T) {
-	n := newDataNode(t)
-	n.selectReplicas()
+// In Apache Kafka, consumers of a follower may see the last record 500 ms late, when the replica
+// fetch times out.
+func TestHighWatermarkChangeCompletesFollowerFetch(t *testing.T) {
+	n := newTestBroker(t)
+	n.enableRackAwareSelector()
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([]metadata.UUID, 3)})
-	n.produced(produceRequest(9, 1, "t", 0, dataBatch(t, false)))
+	n.produceOne(produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
 	follower := func(replica int32, wait int32) *kmsg.FetchRequest {
 		req := fetchRequest(1, wait)
 		req.ReplicaID, req.SessionEpoch = replica, 0
 		return req
 	}
-	first := asReceived(t, n.fetch(context.Background(), &Request{}, follower(2, 0)).Now)
+	first := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, follower(2, 0)).Now)
 	require.Zero(t, first.Topics[0].Partitions[0].HighWatermark, "replica 3 does not have the record")
 	next := follower(2, 60000)
 	next.SessionID, next.SessionEpoch, next.Topics = first.SessionID, 1, nil
-	_, answered := n.delayed(next)
-	require.Empty(t, answered)
-	require.Zero(t, asReceived(t, n.fetch(context.Background(), &Request{}, follower(3, 0)).Now).Topics[0].Partitions[0].ErrorCode)
-	require.EqualValues(t, 1, asReceived(t, <-answered).Topics[0].Partitions[0].HighWatermark)
+	_, respCh := n.startDelayedFetch(next)
+	require.Empty(t, respCh)
+	require.Zero(t, decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, follower(3, 0)).Now).Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, 1, decodeFetchResponse(t, <-respCh).Topics[0].Partitions[0].HighWatermark)
 }

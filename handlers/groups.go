@@ -9,18 +9,20 @@ import (
 	"minikafka/groupcoord"
 )
 
-// What the group APIs share.
+// This file holds helpers shared by the group APIs.
 
-// allGroupOperations are READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS, as bits.
+// allGroupOperations is the bit field of READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and
+// ALTER_CONFIGS.
 const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-// groupAnswer is a call's answer, at once if it is there in a moment: nothing else of the connection is
-// handled meanwhile, whoever waits. refuse makes the answer where there is none.
-func groupAnswer[R kmsg.Response](call *groupcoord.Call, refuse func(*kerr.Error) R) Answer {
+// groupCallResult converts a coordinator call to a Result. It first waits briefly inline, as the
+// connection handles no other request in the meantime anyway. reject builds the response for a
+// failed call.
+func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.Error) R) Answer {
 	finish := func(ctx context.Context) kmsg.Response {
 		resp, e := groupcoord.Wait[R](ctx, call)
 		if e != nil {
-			return refuse(e)
+			return reject(e)
 		}
 		return resp
 	}

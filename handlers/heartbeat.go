@@ -7,20 +7,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Heartbeat v0-v4. While the groups are loading it succeeds: the sessions start when they are loaded.
-func (h *Handlers) heartbeat(_ context.Context, r *Request, req *kmsg.HeartbeatRequest) Answer {
-	refuse := func(e *kerr.Error) *kmsg.HeartbeatResponse {
+// handleHeartbeat serves Heartbeat v0-v4. It succeeds while the coordinator is loading, because
+// session timeouts start only after the load.
+func (h *Handlers) handleHeartbeat(_ context.Context, r *Request, req *kmsg.HeartbeatRequest) Answer {
+	reject := func(e *kerr.Error) *kmsg.HeartbeatResponse {
 		resp := kmsg.NewPtrHeartbeatResponse()
 		if e != kerr.CoordinatorLoadInProgress {
 			resp.ErrorCode = e.Code
 		}
 		return resp
 	}
-	if !r.Allow(opRead, onGroup, req.Group) {
-		return Answer{Now: refuse(kerr.GroupAuthorizationFailed)}
+	if !r.Allow(opRead, resourceGroup, req.Group) {
+		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
 	}
 	if req.Group == "" {
-		return Answer{Now: refuse(kerr.InvalidGroupID)}
+		return Answer{Now: reject(kerr.InvalidGroupID)}
 	}
-	return groupAnswer(h.Groups.Heartbeat(req), refuse)
+	return groupCallResult(h.Groups.Heartbeat(req), reject)
 }

@@ -10,27 +10,27 @@ import (
 	"minikafka/txncoord"
 )
 
-// InitProducerId v0-v5. Without a transactional id the broker gives a new producer id with epoch 0,
-// whatever id and epoch the client had (KIP-360: an idempotent producer that lost its sequence starts
-// anew). With one, the transaction coordinator decides.
+// This file implements InitProducerId v0-v5. Without a transactional ID, the broker always assigns
+// a new producer ID with epoch 0, so an idempotent producer restarts its sequences (KIP-360).
+// Otherwise the transaction coordinator handles the request.
 
-// producerIDTimeout bounds how long a block of ids is waited for; then clients try again.
+// producerIDTimeout limits the wait for a producer ID block, after which the client retries.
 const producerIDTimeout = 10 * time.Second
 
-func (h *Handlers) initProducerID(
+func (h *Handlers) handleInitProducerID(
 	ctx context.Context, r *Request, req *kmsg.InitProducerIDRequest,
 ) Answer {
 	version := req.Version
 	resp := &kmsg.InitProducerIDResponse{Version: req.Version, ProducerID: -1, ProducerEpoch: -1}
 	switch {
-	case req.TransactionalID != nil && !r.Allow(opWrite, onTransactionalID, *req.TransactionalID):
+	case req.TransactionalID != nil && !r.Allow(opWrite, resourceTransactionalID, *req.TransactionalID):
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
-	case req.TransactionalID == nil && !r.sees(opIdempotentWrite, onCluster, theCluster) && !r.allowWriteAnywhere():
+	case req.TransactionalID == nil && !r.authorizeUnaudited(opIdempotentWrite, resourceCluster, clusterResourceName) && !r.authorizeWriteAnyTopic():
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 	case req.TransactionalID != nil && *req.TransactionalID == "":
 		resp.ErrorCode = kerr.InvalidRequest.Code
 	case (req.ProducerID == -1) != (req.ProducerEpoch == -1):
-		resp.ErrorCode = kerr.InvalidRequest.Code // one without the other
+		resp.ErrorCode = kerr.InvalidRequest.Code // The producer ID and epoch must be set together.
 	case req.TransactionalID != nil:
 		if e := h.Transactions.CheckInit(req.TransactionTimeoutMillis); e != nil {
 			resp.ErrorCode = e.Code
@@ -42,7 +42,7 @@ func (h *Handlers) initProducerID(
 		}
 		return Answer{Later: func(ctx context.Context) kmsg.Response {
 			identity := h.Transactions.InitProducerID(ctx, init)
-			resp.ErrorCode = errorCode(fencedAs(identity.Code, version, 4))
+			resp.ErrorCode = errorCode(downgradeProducerFenced(identity.Code, version, 4))
 			resp.ProducerID, resp.ProducerEpoch = identity.ProducerID, identity.Epoch
 			return resp
 		}}
@@ -57,8 +57,8 @@ func (h *Handlers) newProducerID(ctx context.Context, resp *kmsg.InitProducerIDR
 	defer cancel()
 	id, err := h.ProducerIDs.Next(ctx)
 	if err != nil {
-		h.Logger.Warn("no producer id to give", "error", err)
-		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // clients try again, as in Kafka
+		h.Logger.Warn("failed to allocate a producer ID", "error", err)
+		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // Retriable, as in Kafka.
 		return
 	}
 	resp.ProducerID, resp.ProducerEpoch = id, 0

@@ -9,17 +9,17 @@ import (
 	"minikafka/groupcoord"
 )
 
-// JoinGroup v0-v9. What concerns the group is groupcoord's: see its machine_join.go.
+// handleJoinGroup serves JoinGroup v0-v9. The rebalance logic is in package groupcoord.
 
-func (h *Handlers) joinGroup(_ context.Context, r *Request, req *kmsg.JoinGroupRequest) Answer {
-	if !r.Allow(opRead, onGroup, req.Group) {
+func (h *Handlers) handleJoinGroup(_ context.Context, r *Request, req *kmsg.JoinGroupRequest) Answer {
+	if !r.Allow(opRead, resourceGroup, req.Group) {
 		return Answer{Now: groupcoord.JoinError("", kerr.GroupAuthorizationFailed)}
 	}
 	if e := h.Groups.CheckJoin(req); e != nil {
 		return Answer{Now: groupcoord.JoinError(req.MemberID, e)}
 	}
 	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
-	return groupAnswer(h.Groups.JoinGroup(client, req), func(e *kerr.Error) *kmsg.JoinGroupResponse {
+	return groupCallResult(h.Groups.JoinGroup(client, req), func(e *kerr.Error) *kmsg.JoinGroupResponse {
 		return groupcoord.JoinError("", e)
 	})
 }

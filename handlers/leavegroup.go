@@ -7,34 +7,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// leaveInBatches is the version from which LeaveGroup names several members, each with a code.
-const leaveInBatches = 3
+// leaveGroupBatchVersion is the first LeaveGroup version with a member list and per-member errors.
+const leaveGroupBatchVersion = 3
 
-// LeaveGroup v0-v5.
-func (h *Handlers) leaveGroup(_ context.Context, r *Request, req *kmsg.LeaveGroupRequest) Answer {
-	refuse := func(e *kerr.Error) *kmsg.LeaveGroupResponse {
+// handleLeaveGroup serves LeaveGroup v0-v5.
+func (h *Handlers) handleLeaveGroup(_ context.Context, r *Request, req *kmsg.LeaveGroupRequest) Answer {
+	reject := func(e *kerr.Error) *kmsg.LeaveGroupResponse {
 		resp := kmsg.NewPtrLeaveGroupResponse()
 		resp.ErrorCode = e.Code
 		return resp
 	}
-	if !r.Allow(opRead, onGroup, req.Group) {
-		return Answer{Now: refuse(kerr.GroupAuthorizationFailed)}
+	if !r.Allow(opRead, resourceGroup, req.Group) {
+		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
 	}
 	if req.Group == "" {
-		return Answer{Now: refuse(kerr.InvalidGroupID)}
+		return Answer{Now: reject(kerr.InvalidGroupID)}
 	}
-	if req.Version < leaveInBatches {
+	if req.Version < leaveGroupBatchVersion {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
-	answer := groupAnswer(h.Groups.LeaveGroup(req), refuse)
-	if req.Version >= leaveInBatches {
-		return answer
+	result := groupCallResult(h.Groups.LeaveGroup(req), reject)
+	if req.Version >= leaveGroupBatchVersion {
+		return result
 	}
-	return answer.then(leftAlone)
+	return result.mapResponse(toLegacyLeaveGroupResponse)
 }
 
-// leftAlone is the answer of old versions: the one member's code is the request's.
-func leftAlone(resp kmsg.Response) kmsg.Response {
+// toLegacyLeaveGroupResponse moves the single member's error code to the top level, for v0-v2.
+func toLegacyLeaveGroupResponse(resp kmsg.Response) kmsg.Response {
 	r := resp.(*kmsg.LeaveGroupResponse)
 	if len(r.Members) == 1 {
 		r.ErrorCode = r.Members[0].ErrorCode

@@ -11,9 +11,9 @@ import (
 	"minikafka/metadata"
 )
 
-// listConfigResources is ListConfigResources v0-v1: what can be asked for in DescribeConfigs. Version 0 knows client
-// metrics alone.
-func (h *Handlers) listConfigResources(_ context.Context, _ *Request, req *kmsg.ListConfigResourcesRequest) Answer {
+// handleListConfigResources serves ListConfigResources v0-v1, which lists the resources for
+// DescribeConfigs. v0 lists only client metrics.
+func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req *kmsg.ListConfigResourcesRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
 	resp.ConfigResources = []kmsg.ListConfigResourcesResponseConfigResource{}
 	all := []kmsg.ConfigResourceType{
@@ -35,16 +35,17 @@ func (h *Handlers) listConfigResources(_ context.Context, _ *Request, req *kmsg.
 		if !wanted {
 			continue
 		}
-		for _, name := range configResources(image, kind) {
+		for _, name := range configResourceNames(image, kind) {
 			resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
 		}
 	}
 	return Answer{Now: resp}
 }
 
-// configResources are the names of a kind. Groups and client metrics are there when they have configs.
-func configResources(image *metadata.Image, kind kmsg.ConfigResourceType) (names []string) {
-	switch kind { //nolint:exhaustive // the others are known by their configs
+// configResourceNames returns the sorted resource names of a type. Groups and client metrics are
+// listed only if they have configs.
+func configResourceNames(image *metadata.Image, kind kmsg.ConfigResourceType) (names []string) {
+	switch kind { //nolint:exhaustive // the default case handles all other types
 	case kmsg.ConfigResourceTypeTopic:
 		for t := range image.Topics() {
 			names = append(names, t.Name)

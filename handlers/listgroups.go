@@ -9,9 +9,10 @@ import (
 	"minikafka/groupcoord"
 )
 
-// ListGroups v0-v5: the groups that this broker coordinates. A partition that is loading fails the whole.
-func (h *Handlers) listGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Answer {
-	all := r.sees(opDescribe, onCluster, theCluster)
+// handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates. A loading
+// shard fails the whole request.
+func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Answer {
+	all := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
 	calls := h.Groups.List(req.StatesFilter, req.TypesFilter)
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrListGroupsResponse()
@@ -19,13 +20,13 @@ func (h *Handlers) listGroups(_ context.Context, r *Request, req *kmsg.ListGroup
 		for _, c := range calls {
 			groups, e := groupcoord.Wait[[]kmsg.ListGroupsResponseGroup](ctx, c)
 			switch {
-			case e == kerr.NotCoordinator: // it is another broker's by now
+			case e == kerr.NotCoordinator: // The shard has moved to another broker.
 			case e != nil:
 				resp.ErrorCode, resp.Groups = e.Code, []kmsg.ListGroupsResponseGroup{}
 				return resp
 			default:
 				for _, g := range groups {
-					if all || r.sees(opDescribe, onGroup, g.Group) {
+					if all || r.authorizeUnaudited(opDescribe, resourceGroup, g.Group) {
 						resp.Groups = append(resp.Groups, g)
 					}
 				}

@@ -11,38 +11,38 @@ import (
 	"minikafka/replication"
 )
 
-// ListOffsets v1-v11: by time, or by a special timestamp, each from the version on that brought it. A time is looked for inside
-// compressed batches. One request has no more than so much decompressed: for the partitions beyond that the client asks again.
+// This file implements ListOffsets v1-v11. A timestamp lookup may decompress batches, so each
+// request has a decompression budget. Partitions beyond the budget fail with a retriable error.
 
-// specialSince is the first version of a special timestamp.
-var specialSince = map[int64]int16{ //nolint:gochecknoglobals // a table
+// sentinelTimestampMinVersion maps each sentinel timestamp to the first version that supports it.
+var sentinelTimestampMinVersion = map[int64]int16{ //nolint:gochecknoglobals // immutable lookup table
 	replication.TimestampLatest: 0, replication.TimestampEarliest: 0, replication.TimestampMax: 7,
 	replication.TimestampEarliestLocal: 8, replication.TimestampLatestTiered: 9, replication.TimestampEarliestToUpload: 11,
 }
 
-func (h *Handlers) listOffsets(_ context.Context, r *Request, req *kmsg.ListOffsetsRequest) Answer {
-	image, count, expands := h.Image(), countPartitions(req), protocol.NewDecompression(0)
+func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.ListOffsetsRequest) Answer {
+	image, count, decompression := h.Image(), countPartitions(req), protocol.NewDecompression(0)
 	resp := &kmsg.ListOffsetsResponse{Version: req.Version, Topics: make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))}
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic = from.Topic
 		to.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(from.Partitions))
-		topic, topicErr := r.topic(opDescribe, image, from.Topic)
+		topic, topicErr := r.authorizedTopic(opDescribe, image, from.Topic)
 		for p := range from.Partitions {
-			asked, row := &from.Partitions[p], kmsg.NewListOffsetsResponseTopicPartition()
-			row.Partition = asked.Partition
-			err := partitionOf(topic, topicErr, asked.Partition)
-			tp := logstore.TopicPartition{Topic: from.Topic, Partition: asked.Partition}
+			requested, entry := &from.Partitions[p], kmsg.NewListOffsetsResponseTopicPartition()
+			entry.Partition = requested.Partition
+			err := checkPartitionExists(topic, topicErr, requested.Partition)
+			tp := logstore.TopicPartition{Topic: from.Topic, Partition: requested.Partition}
 			switch n := count[tp]; {
 			case n == 0:
-				continue // refused already
+				continue // This duplicate has already been rejected.
 			case n > 1:
 				err, count[tp] = ErrDuplicate, 0
 			case err == nil:
-				err = h.listOffset(req, from.Topic, asked, expands, &row)
+				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
-			row.ErrorCode = h.codeOf(err, kmsg.ListOffsets, req.Version)
-			to.Partitions = append(to.Partitions, row)
+			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
+			to.Partitions = append(to.Partitions, entry)
 		}
 	}
 	return Answer{Now: resp}
@@ -60,15 +60,15 @@ func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]i
 
 func (h *Handlers) listOffset(
 	req *kmsg.ListOffsetsRequest, topic string,
-	asked *kmsg.ListOffsetsRequestTopicPartition, expands *protocol.Decompression, row *kmsg.ListOffsetsResponseTopicPartition,
+	requested *kmsg.ListOffsetsRequestTopicPartition, decompression *protocol.Decompression, entry *kmsg.ListOffsetsResponseTopicPartition,
 ) error {
 	if req.IsolationLevel != 0 && req.IsolationLevel != 1 {
-		return kerr.UnknownServerError // as in Kafka
+		return kerr.UnknownServerError // Kafka fails an invalid isolation level the same way.
 	}
-	if since, special := specialSince[asked.Timestamp]; asked.Timestamp < 0 && (!special || req.Version < since) {
+	if since, special := sentinelTimestampMinVersion[requested.Timestamp]; requested.Timestamp < 0 && (!special || req.Version < since) {
 		return replication.ErrUnsupportedTimestamp
 	}
-	partition := h.Partitions.Partition(topic, asked.Partition)
+	partition := h.Partitions.Partition(topic, requested.Partition)
 	if partition == nil {
 		return replication.ErrNotLeader
 	}
@@ -80,11 +80,11 @@ func (h *Handlers) listOffset(
 		isolation = replication.ReadCommitted
 	}
 	found, err := partition.ListOffset(replication.ListOffsetsRequest{
-		Timestamp: asked.Timestamp, Isolation: isolation, CurrentLeaderEpoch: asked.CurrentLeaderEpoch, Decompression: expands,
+		Timestamp: requested.Timestamp, Isolation: isolation, CurrentLeaderEpoch: requested.CurrentLeaderEpoch, Decompression: decompression,
 	})
 	if err != nil {
 		return err
 	}
-	row.Offset, row.Timestamp, row.LeaderEpoch = found.Offset, found.Timestamp, found.LeaderEpoch
+	entry.Offset, entry.Timestamp, entry.LeaderEpoch = found.Offset, found.Timestamp, found.LeaderEpoch
 	return nil
 }

@@ -12,15 +12,15 @@ import (
 	"minikafka/replication"
 )
 
-// TestConsumerOfALostLogIsToldSo: the partition is led here, and its log directory was not there at the start. An answer there has to
-// be: other partitions are fetched over the same connection.
-func TestConsumerOfALostLogIsToldSo(t *testing.T) {
-	n := newDataNode(t)
+// The leader's log directory was missing at startup. The fetch must still get a response, because
+// other partitions share the connection.
+func TestFetchFromLostLogReturnsStorageError(t *testing.T) {
+	n := newTestBroker(t)
 	n.Partitions = replication.NewManager(replication.Options{Store: n.Store, NodeID: 1, Clock: clock.Real(), Logger: n.Logger, Config: n.Config})
 	n.apply(&metadata.TopicRecord{Name: "u", TopicID: metadata.UUID{8}},
 		&metadata.PartitionRecord{TopicID: metadata.UUID{8}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{9}}})
 	req := fetchRequest(0, 60000)
 	req.Topics[0].Topic = "u"
-	row := asReceived(t, n.fetch(context.Background(), &Request{}, req).Now).Topics[0].Partitions[0]
-	require.Equal(t, kerr.KafkaStorageError.Code, row.ErrorCode)
+	entry := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Now).Topics[0].Partitions[0]
+	require.Equal(t, kerr.KafkaStorageError.Code, entry.ErrorCode)
 }

@@ -11,67 +11,70 @@ import (
 	"minikafka/metadata"
 )
 
-// commitByID is the version from which OffsetCommit and OffsetFetch name topics by id.
-const commitByID = 10
+// offsetTopicIDVersion is the first version of OffsetCommit and OffsetFetch that uses topic IDs.
+const offsetTopicIDVersion = 10
 
-// OffsetCommit v2-v10. Topics and partitions that do not exist are refused here; the group sees the rest.
-func (h *Handlers) offsetCommit(_ context.Context, r *Request, req *kmsg.OffsetCommitRequest) Answer {
-	if !r.Allow(opRead, onGroup, req.Group) {
+// handleOffsetCommit serves OffsetCommit v2-v10. It rejects unknown topics and partitions and
+// passes the rest to the coordinator.
+func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.OffsetCommitRequest) Answer {
+	if !r.Allow(opRead, resourceGroup, req.Group) {
 		return Answer{Now: groupcoord.CommitOf(req).Refused(kerr.GroupAuthorizationFailed)}
 	}
-	refused, known := admitCommits(r, req.Topics, req.Version >= commitByID, h.Image())
+	rejected, known := validateCommitTopics(r, req.Topics, req.Version >= offsetTopicIDVersion, h.Image())
 	if len(known) == 0 {
-		return Answer{Now: refused}
+		return Answer{Now: rejected}
 	}
 	commit := groupcoord.CommitOf(req)
 	commit.Topics = known
-	return groupAnswer(h.Groups.OffsetCommit(commit), commit.Refused).
-		then(func(resp kmsg.Response) kmsg.Response { return mergeCommits(refused, resp) })
+	return groupCallResult(h.Groups.OffsetCommit(commit), commit.Refused).
+		mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
 }
 
-// admitCommits parts what exists, with names and ids, from what is refused.
-func admitCommits(r *Request, topics []kmsg.OffsetCommitRequestTopic, byID bool, image *metadata.Image) (
+// validateCommitTopics returns the errors for unknown or unauthorized partitions, and the valid
+// topics with both name and ID set.
+func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, byID bool, image *metadata.Image) (
 	*kmsg.OffsetCommitResponse, []kmsg.OffsetCommitRequestTopic,
 ) {
-	refused := kmsg.NewPtrOffsetCommitResponse()
-	refused.Topics = []kmsg.OffsetCommitResponseTopic{}
+	rejected := kmsg.NewPtrOffsetCommitResponse()
+	rejected.Topics = []kmsg.OffsetCommitResponseTopic{}
 	known := make([]kmsg.OffsetCommitRequestTopic, 0, len(topics))
-	for _, asked := range topics {
-		t, missing := topicOf(r, opRead, image, asked.Topic, asked.TopicID, byID)
-		bad := kmsg.OffsetCommitResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}
+	for _, requested := range topics {
+		t, missing := resolveOffsetTopic(r, opRead, image, requested.Topic, requested.TopicID, byID)
+		invalid := kmsg.OffsetCommitResponseTopic{Topic: requested.Topic, TopicID: requested.TopicID}
 		if t == nil {
-			for _, p := range asked.Partitions {
-				bad.Partitions = append(bad.Partitions, refusedCommit(p.Partition, missing))
+			for _, p := range requested.Partitions {
+				invalid.Partitions = append(invalid.Partitions, commitPartitionError(p.Partition, missing))
 			}
-			refused.Topics = append(refused.Topics, bad)
+			rejected.Topics = append(rejected.Topics, invalid)
 			continue
 		}
-		bad.Topic = t.Name
-		good := kmsg.OffsetCommitRequestTopic{Topic: t.Name, TopicID: t.ID}
-		for _, p := range asked.Partitions {
+		invalid.Topic = t.Name
+		valid := kmsg.OffsetCommitRequestTopic{Topic: t.Name, TopicID: t.ID}
+		for _, p := range requested.Partitions {
 			if p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
-				good.Partitions = append(good.Partitions, p)
+				valid.Partitions = append(valid.Partitions, p)
 			} else {
-				bad.Partitions = append(bad.Partitions, refusedCommit(p.Partition, kerr.UnknownTopicOrPartition))
+				invalid.Partitions = append(invalid.Partitions, commitPartitionError(p.Partition, kerr.UnknownTopicOrPartition))
 			}
 		}
-		if len(bad.Partitions) > 0 {
-			refused.Topics = append(refused.Topics, bad)
+		if len(invalid.Partitions) > 0 {
+			rejected.Topics = append(rejected.Topics, invalid)
 		}
-		if len(good.Partitions) > 0 {
-			known = append(known, good)
+		if len(valid.Partitions) > 0 {
+			known = append(known, valid)
 		}
 	}
-	return refused, known
+	return rejected, known
 }
 
-// topicOf finds what offsets are asked for, by name or by id; e says why there is none.
-func topicOf(r *Request, op kmsg.ACLOperation, image *metadata.Image, name string, id metadata.UUID, byID bool) (t *metadata.Topic, e *kerr.Error) {
+// resolveOffsetTopic authorizes and looks up a topic by name or ID, returning a Kafka error on
+// failure.
+func resolveOffsetTopic(r *Request, op kmsg.ACLOperation, image *metadata.Image, name string, id metadata.UUID, byID bool) (t *metadata.Topic, e *kerr.Error) {
 	var err error
 	if byID {
-		t, err = r.topicByID(op, image, id)
+		t, err = r.authorizedTopicByID(op, image, id)
 	} else {
-		t, err = r.topic(op, image, name)
+		t, err = r.authorizedTopic(op, image, name)
 	}
 	switch {
 	case errors.Is(err, ErrTopicAuthorization):
@@ -84,28 +87,29 @@ func topicOf(r *Request, op kmsg.ACLOperation, image *metadata.Image, name strin
 	return t, nil
 }
 
-func refusedCommit(partition int32, e *kerr.Error) kmsg.OffsetCommitResponseTopicPartition {
+func commitPartitionError(partition int32, e *kerr.Error) kmsg.OffsetCommitResponseTopicPartition {
 	return kmsg.OffsetCommitResponseTopicPartition{Partition: partition, ErrorCode: e.Code}
 }
 
-// mergeCommits adds the group's answer to what was refused: a topic that is there gets more partitions.
-func mergeCommits(refused *kmsg.OffsetCommitResponse, answered kmsg.Response) *kmsg.OffsetCommitResponse {
-	resp := answered.(*kmsg.OffsetCommitResponse)
-	if len(refused.Topics) == 0 {
+// mergeCommitResponses merges the coordinator's response with the locally rejected partitions, by
+// topic.
+func mergeCommitResponses(rejected *kmsg.OffsetCommitResponse, coordinatorResp kmsg.Response) *kmsg.OffsetCommitResponse {
+	resp := coordinatorResp.(*kmsg.OffsetCommitResponse)
+	if len(rejected.Topics) == 0 {
 		return resp
 	}
-	at := map[string]int{}
-	for i := range refused.Topics {
-		if refused.Topics[i].Topic != "" {
-			at[refused.Topics[i].Topic] = i
+	index := map[string]int{}
+	for i := range rejected.Topics {
+		if rejected.Topics[i].Topic != "" {
+			index[rejected.Topics[i].Topic] = i
 		}
 	}
 	for _, t := range resp.Topics {
-		if i, ok := at[t.Topic]; ok {
-			refused.Topics[i].Partitions = append(refused.Topics[i].Partitions, t.Partitions...)
+		if i, ok := index[t.Topic]; ok {
+			rejected.Topics[i].Partitions = append(rejected.Topics[i].Partitions, t.Partitions...)
 		} else {
-			refused.Topics = append(refused.Topics, t)
+			rejected.Topics = append(rejected.Topics, t)
 		}
 	}
-	return refused
+	return rejected
 }

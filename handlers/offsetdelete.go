@@ -9,71 +9,73 @@ import (
 	"minikafka/metadata"
 )
 
-// OffsetDelete v0. Topics and partitions that do not exist are refused here.
-func (h *Handlers) offsetDelete(_ context.Context, r *Request, req *kmsg.OffsetDeleteRequest) Answer {
-	refuse := func(e *kerr.Error) *kmsg.OffsetDeleteResponse {
+// handleOffsetDelete serves OffsetDelete v0. It rejects unknown topics and partitions before
+// calling the coordinator.
+func (h *Handlers) handleOffsetDelete(_ context.Context, r *Request, req *kmsg.OffsetDeleteRequest) Answer {
+	reject := func(e *kerr.Error) *kmsg.OffsetDeleteResponse {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		resp.ErrorCode, resp.Topics = e.Code, []kmsg.OffsetDeleteResponseTopic{}
 		return resp
 	}
-	if !r.Allow(opDelete, onGroup, req.Group) {
-		return Answer{Now: refuse(kerr.GroupAuthorizationFailed)}
+	if !r.Allow(opDelete, resourceGroup, req.Group) {
+		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
 	}
 	if req.Group == "" {
-		return Answer{Now: refuse(kerr.InvalidGroupID)}
+		return Answer{Now: reject(kerr.InvalidGroupID)}
 	}
-	refused, known := admitOffsetDeletes(r, req, h.Image())
+	rejected, known := validateOffsetDeletes(r, req, h.Image())
 	part := *req
 	part.Topics = known
-	return groupAnswer(h.Groups.OffsetDelete(&part), refuse).then(func(resp kmsg.Response) kmsg.Response {
-		return mergeOffsetDeletes(refused, resp)
+	return groupCallResult(h.Groups.OffsetDelete(&part), reject).mapResponse(func(resp kmsg.Response) kmsg.Response {
+		return mergeOffsetDeletes(rejected, resp)
 	})
 }
 
-func admitOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *metadata.Image) (
-	refused []kmsg.OffsetDeleteResponseTopic, known []kmsg.OffsetDeleteRequestTopic,
+func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *metadata.Image) (
+	rejected []kmsg.OffsetDeleteResponseTopic, known []kmsg.OffsetDeleteRequestTopic,
 ) {
-	for _, asked := range req.Topics {
-		t, missing := topicOf(r, opRead, image, asked.Topic, metadata.UUID{}, false)
-		bad, good := kmsg.OffsetDeleteResponseTopic{Topic: asked.Topic}, kmsg.OffsetDeleteRequestTopic{Topic: asked.Topic}
-		for _, p := range asked.Partitions {
+	for _, requested := range req.Topics {
+		t, missing := resolveOffsetTopic(r, opRead, image, requested.Topic, metadata.UUID{}, false)
+		invalid, valid := kmsg.OffsetDeleteResponseTopic{Topic: requested.Topic}, kmsg.OffsetDeleteRequestTopic{Topic: requested.Topic}
+		for _, p := range requested.Partitions {
 			if t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
-				good.Partitions = append(good.Partitions, p)
+				valid.Partitions = append(valid.Partitions, p)
 				continue
 			}
 			code := kerr.UnknownTopicOrPartition.Code
 			if missing != nil {
 				code = missing.Code
 			}
-			bad.Partitions = append(bad.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+			invalid.Partitions = append(invalid.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 		}
-		if len(bad.Partitions) > 0 {
-			refused = append(refused, bad)
+		if len(invalid.Partitions) > 0 {
+			rejected = append(rejected, invalid)
 		}
-		if len(good.Partitions) > 0 {
-			known = append(known, good)
+		if len(valid.Partitions) > 0 {
+			known = append(known, valid)
 		}
 	}
-	return refused, known
+	return rejected, known
 }
 
-// mergeOffsetDeletes adds the group's answer to what was refused; an error of the group stands alone.
-func mergeOffsetDeletes(refused []kmsg.OffsetDeleteResponseTopic, answered kmsg.Response) *kmsg.OffsetDeleteResponse {
-	resp := answered.(*kmsg.OffsetDeleteResponse)
-	if resp.ErrorCode != 0 || len(refused) == 0 {
+// mergeOffsetDeletes merges the coordinator's response with the locally rejected partitions, unless
+// it has a group-level error.
+func mergeOffsetDeletes(rejected []kmsg.OffsetDeleteResponseTopic, coordinatorResp kmsg.Response) *kmsg.OffsetDeleteResponse {
+	resp := coordinatorResp.(*kmsg.OffsetDeleteResponse)
+	if resp.ErrorCode != 0 || len(rejected) == 0 {
 		return resp
 	}
-	at := map[string]int{}
-	for i := range refused {
-		at[refused[i].Topic] = i
+	index := map[string]int{}
+	for i := range rejected {
+		index[rejected[i].Topic] = i
 	}
 	for _, t := range resp.Topics {
-		if i, ok := at[t.Topic]; ok {
-			refused[i].Partitions = append(refused[i].Partitions, t.Partitions...)
+		if i, ok := index[t.Topic]; ok {
+			rejected[i].Partitions = append(rejected[i].Partitions, t.Partitions...)
 		} else {
-			refused = append(refused, t)
+			rejected = append(rejected, t)
 		}
 	}
-	resp.Topics = refused
+	resp.Topics = rejected
 	return resp
 }

@@ -11,53 +11,53 @@ import (
 	"minikafka/metadata"
 )
 
-// Versions of OffsetFetch from which something is different.
+// First OffsetFetch versions with a group-level error code and with multiple groups.
 const (
-	fetchHasGroupCode = 2 // below, an error is each partition's
-	fetchByGroups     = 8
+	offsetFetchGroupErrorVersion = 2 // Earlier versions repeat the error on each partition.
+	offsetFetchBatchVersion      = 8
 )
 
-// groupFetch is one group's part of the request.
-type groupFetch struct {
-	asked   *kmsg.OffsetFetchRequestGroup
-	refused []kmsg.OffsetFetchResponseGroupTopic // topics that do not exist, v10
-	denied  bool                                 // the group
+// groupOffsetFetch is the state of one group in an OffsetFetch request.
+type groupOffsetFetch struct {
+	req      *kmsg.OffsetFetchRequestGroup
+	rejected []kmsg.OffsetFetchResponseGroupTopic // Unauthorized topics and unknown topic IDs.
+	denied   bool                                 // The client may not describe the group.
 }
 
-// OffsetFetch v1-v10: one group below v8, then several; topics by id from v10. Topics that are not known
-// by name are not refused: they have no offsets.
-func (h *Handlers) offsetFetch(_ context.Context, r *Request, req *kmsg.OffsetFetchRequest) Answer {
-	groups := mergeBy(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group }, mergeFetches)
-	if req.Version < fetchByGroups {
-		groups = []kmsg.OffsetFetchRequestGroup{oldFetch(req)}
+// handleOffsetFetch serves OffsetFetch v1-v10. v8 adds multiple groups and v10 topic IDs. An
+// unknown topic name is not an error; it has no offsets.
+func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.OffsetFetchRequest) Answer {
+	groups := mergeBy(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group }, mergeOffsetFetchGroups)
+	if req.Version < offsetFetchBatchVersion {
+		groups = []kmsg.OffsetFetchRequestGroup{fromLegacyOffsetFetch(req)}
 	}
-	fetches := make([]groupFetch, len(groups))
+	fetches := make([]groupOffsetFetch, len(groups))
 	var wanted []*groupcoord.Fetch
-	var places []int // of the wanted ones
+	var indexes []int // Response index of each authorized group.
 	for i := range groups {
 		f := &fetches[i]
-		f.asked, f.denied = &groups[i], !r.Allow(opDescribe, onGroup, groups[i].Group)
+		f.req, f.denied = &groups[i], !r.Allow(opDescribe, resourceGroup, groups[i].Group)
 		if !f.denied {
-			wanted, places = append(wanted, h.wantedOffsets(r, req, f)), append(places, i)
+			wanted, indexes = append(wanted, h.buildCoordinatorFetch(r, req, f)), append(indexes, i)
 		}
 	}
-	asked, version, image := h.Groups.OffsetFetch(wanted), req.Version, h.Image
+	calls, version, image := h.Groups.OffsetFetch(wanted), req.Version, h.Image
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrOffsetFetchResponse()
 		resp.Topics, resp.Groups = []kmsg.OffsetFetchResponseTopic{}, make([]kmsg.OffsetFetchResponseGroup, len(fetches))
-		asked.Each(ctx, func(at int, found kmsg.OffsetFetchResponseGroup) { resp.Groups[places[at]] = found })
+		calls.Each(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) { resp.Groups[indexes[index]] = found })
 		for i := range fetches {
-			fetches[i].complete(r, &resp.Groups[i], version, image())
+			fetches[i].finishResponse(r, &resp.Groups[i], version, image())
 		}
-		if version < fetchByGroups {
-			makeOldFetch(resp, version)
+		if version < offsetFetchBatchVersion {
+			toLegacyOffsetFetchResponse(resp, version)
 		}
 		return resp
 	}}
 }
 
-// mergeFetches adds what a request wants of a group to what it wanted before; null topics are all.
-func mergeFetches(into, from *kmsg.OffsetFetchRequestGroup) {
+// mergeOffsetFetchGroups merges duplicate entries for a group. A null topic list means all topics.
+func mergeOffsetFetchGroups(into, from *kmsg.OffsetFetchRequestGroup) {
 	if into.Topics == nil || from.Topics == nil {
 		into.Topics = nil
 		return
@@ -65,15 +65,17 @@ func mergeFetches(into, from *kmsg.OffsetFetchRequestGroup) {
 	into.Topics = append(into.Topics, from.Topics...)
 }
 
-// fetchedTopic names a topic as the request's version does.
-type fetchedTopic struct {
+// offsetFetchTopicKey identifies a topic by name or ID, depending on the request version.
+type offsetFetchTopicKey struct {
 	name string
 	id   [16]byte
 }
 
-// mergeFetchedTopics leaves each partition once: its metadata may be long.
-func mergeFetchedTopics(topics []kmsg.OffsetFetchRequestGroupTopic) []kmsg.OffsetFetchRequestGroupTopic {
-	merged := mergeBy(topics, func(t *kmsg.OffsetFetchRequestGroupTopic) fetchedTopic { return fetchedTopic{t.Topic, t.TopicID} },
+// mergeOffsetFetchTopics removes duplicate partitions, because their offset metadata can be large.
+func mergeOffsetFetchTopics(topics []kmsg.OffsetFetchRequestGroupTopic) []kmsg.OffsetFetchRequestGroupTopic {
+	merged := mergeBy(topics, func(t *kmsg.OffsetFetchRequestGroupTopic) offsetFetchTopicKey {
+		return offsetFetchTopicKey{t.Topic, t.TopicID}
+	},
 		func(into, from *kmsg.OffsetFetchRequestGroupTopic) {
 			into.Partitions = append(into.Partitions, from.Partitions...)
 		})
@@ -83,8 +85,8 @@ func mergeFetchedTopics(topics []kmsg.OffsetFetchRequestGroupTopic) []kmsg.Offse
 	return merged
 }
 
-// oldFetch is the one group of old versions in the form of v8.
-func oldFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
+// fromLegacyOffsetFetch converts a single-group request to the v8 form.
+func fromLegacyOffsetFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	g := kmsg.OffsetFetchRequestGroup{Group: req.Group, MemberEpoch: -1}
 	if req.Topics == nil {
 		return g
@@ -96,20 +98,21 @@ func oldFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	return g
 }
 
-// wantedOffsets is what the coordinator is asked for a group.
-func (h *Handlers) wantedOffsets(r *Request, req *kmsg.OffsetFetchRequest, f *groupFetch) *groupcoord.Fetch {
-	g := f.asked
-	g.Topics = mergeFetchedTopics(g.Topics)
+// buildCoordinatorFetch returns the coordinator request for a group and records its rejected topics
+// in f.
+func (h *Handlers) buildCoordinatorFetch(r *Request, req *kmsg.OffsetFetchRequest, f *groupOffsetFetch) *groupcoord.Fetch {
+	g := f.req
+	g.Topics = mergeOffsetFetchTopics(g.Topics)
 	wanted := &groupcoord.Fetch{Group: g.Group, MemberID: g.MemberID, MemberEpoch: g.MemberEpoch, RequireStable: req.RequireStable, All: g.Topics == nil}
 	image := h.Image()
-	for _, asked := range g.Topics {
-		t := groupcoord.FetchTopic{Topic: asked.Topic, TopicID: asked.TopicID, Partitions: asked.Partitions}
-		known, e := topicOf(r, opDescribe, image, asked.Topic, asked.TopicID, req.Version >= commitByID)
+	for _, requested := range g.Topics {
+		t := groupcoord.FetchTopic{Topic: requested.Topic, TopicID: requested.TopicID, Partitions: requested.Partitions}
+		known, e := resolveOffsetTopic(r, opDescribe, image, requested.Topic, requested.TopicID, req.Version >= offsetTopicIDVersion)
 		switch {
 		case known != nil:
 			t.Topic, t.TopicID = known.Name, known.ID
 		case e != kerr.UnknownTopicOrPartition:
-			f.refused = append(f.refused, refusedFetch(asked, e.Code))
+			f.rejected = append(f.rejected, offsetFetchTopicError(requested, e.Code))
 			continue
 		}
 		wanted.Topics = append(wanted.Topics, t)
@@ -117,10 +120,10 @@ func (h *Handlers) wantedOffsets(r *Request, req *kmsg.OffsetFetchRequest, f *gr
 	return wanted
 }
 
-func refusedFetch(asked kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg.OffsetFetchResponseGroupTopic {
+func offsetFetchTopicError(requested kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg.OffsetFetchResponseGroupTopic {
 	none := ""
-	t := kmsg.OffsetFetchResponseGroupTopic{Topic: asked.Topic, TopicID: asked.TopicID}
-	for _, p := range asked.Partitions {
+	t := kmsg.OffsetFetchResponseGroupTopic{Topic: requested.Topic, TopicID: requested.TopicID}
+	for _, p := range requested.Partitions {
 		t.Partitions = append(t.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{
 			Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: &none, ErrorCode: code,
 		})
@@ -128,32 +131,32 @@ func refusedFetch(asked kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg.Offs
 	return t
 }
 
-// complete makes the answer of what the coordinator found for a group.
-func (f *groupFetch) complete(r *Request, g *kmsg.OffsetFetchResponseGroup, version int16, image *metadata.Image) {
+// finishResponse applies authorization, topic IDs and local errors to the coordinator's result.
+func (f *groupOffsetFetch) finishResponse(r *Request, g *kmsg.OffsetFetchResponseGroup, version int16, image *metadata.Image) {
 	if f.denied {
-		g.Group, g.ErrorCode = f.asked.Group, kerr.GroupAuthorizationFailed.Code
+		g.Group, g.ErrorCode = f.req.Group, kerr.GroupAuthorizationFailed.Code
 	}
 	if g.ErrorCode != 0 {
-		if version < fetchHasGroupCode {
-			for _, t := range f.asked.Topics {
-				g.Topics = append(g.Topics, refusedFetch(t, g.ErrorCode))
+		if version < offsetFetchGroupErrorVersion {
+			for _, t := range f.req.Topics {
+				g.Topics = append(g.Topics, offsetFetchTopicError(t, g.ErrorCode))
 			}
 		}
 		return
 	}
-	if f.asked.Topics == nil && r.guard != nil {
+	if f.req.Topics == nil && r.auth != nil {
 		g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
-			return !r.sees(opDescribe, onTopic, t.Topic)
+			return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)
 		})
 	}
-	if f.asked.Topics == nil && version >= commitByID {
-		g.Topics = withIDs(g.Topics, image)
+	if f.req.Topics == nil && version >= offsetTopicIDVersion {
+		g.Topics = withTopicIDs(g.Topics, image)
 	}
-	g.Topics = append(g.Topics, f.refused...)
+	g.Topics = append(g.Topics, f.rejected...)
 }
 
-// withIDs adds the ids of all of a group's topics; those that are no more have none and are left out.
-func withIDs(topics []kmsg.OffsetFetchResponseGroupTopic, image *metadata.Image) []kmsg.OffsetFetchResponseGroupTopic {
+// withTopicIDs fills in topic IDs and drops deleted topics, which have none.
+func withTopicIDs(topics []kmsg.OffsetFetchResponseGroupTopic, image *metadata.Image) []kmsg.OffsetFetchResponseGroupTopic {
 	known := topics[:0]
 	for _, t := range topics {
 		if topic := image.TopicByName(t.Topic); topic != nil {
@@ -164,11 +167,11 @@ func withIDs(topics []kmsg.OffsetFetchResponseGroupTopic, image *metadata.Image)
 	return known
 }
 
-// makeOldFetch moves the one group's answer to where old versions have it.
-func makeOldFetch(resp *kmsg.OffsetFetchResponse, version int16) {
+// toLegacyOffsetFetchResponse moves the single group's result to the pre-v8 fields.
+func toLegacyOffsetFetchResponse(resp *kmsg.OffsetFetchResponse, version int16) {
 	g := resp.Groups[0]
 	resp.Groups = nil
-	if version >= fetchHasGroupCode {
+	if version >= offsetFetchGroupErrorVersion {
 		resp.ErrorCode = g.ErrorCode
 	}
 	for _, t := range g.Topics {

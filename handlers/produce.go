@@ -17,95 +17,96 @@ import (
 	"minikafka/txncoord"
 )
 
-// Produce v3-v13, advertised from 0 (KAFKA-18659). The order of checks is Kafka's: transactional id (the
-// whole request); per partition topic id or name, framing, then acks, the topic's being internal, the
-// transaction, and what the partition says. acks=0 has no answer: an error closes the connection.
+// This file implements Produce v3-v13, advertised from v0 (KAFKA-18659). Checks follow Kafka's
+// order: the transactional ID, then for each partition the topic, batch framing, acks, internal
+// topic, transaction state and the append itself. acks=0 has no response, so an error closes the
+// connection.
 
-// adminClientID may produce to internal topics, as in Kafka.
+// adminClientID is the client ID that may produce to internal topics, as in Kafka.
 const adminClientID = "__admin_client"
 
 // pendingCommit is a partition of an acks=-1 request that is appended but not committed.
 type pendingCommit struct {
 	partition   *replication.Partition
-	answer      *kmsg.ProduceResponseTopicPartition
+	resp        *kmsg.ProduceResponseTopicPartition
 	lastOffset  int64
 	leaderEpoch int32
 }
 
-// produceCall is one Produce request under way. It has no part in the request's bytes.
+// produceCall is the state of one Produce request. It does not reference the request buffer.
 type produceCall struct {
-	h        *Handlers
-	request  *Request
-	resp     *kmsg.ProduceResponse
-	version  int16
-	acks     int16
-	from     place
-	woken    *replication.Woken
-	image    *metadata.Image
-	internal bool // internal topics are allowed
-	pending  []pendingCommit
-	failed   error                              // the first error, for acks=0
-	refused  error                              // of the whole request
-	joined   map[txncoord.TopicPartition]joined // of a transactional request
-	expands  *protocol.Decompression            // nil until a batch is compressed
+	h             *Handlers
+	request       *Request
+	resp          *kmsg.ProduceResponse
+	version       int16
+	acks          int16
+	endpoints     endpointResolver
+	actions       *replication.Woken
+	image         *metadata.Image
+	allowInternal bool // The client may produce to internal topics.
+	pending       []pendingCommit
+	firstErr      error                                             // Closes the connection if acks=0.
+	requestErr    error                                             // Fails every partition.
+	verified      map[txncoord.TopicPartition]txnVerificationResult // Set for transactional requests.
+	decompression *protocol.Decompression                           // Created at the first compressed batch.
 }
 
-func (h *Handlers) produce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Answer {
+func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Answer {
 	c := produceCall{
 		h: h, request: r, resp: newProduceResponse(req), version: req.Version, acks: req.Acks,
-		from: r.place(), woken: r.Woken, image: h.Image(), internal: r.ClientID == adminClientID,
+		endpoints: r.endpointResolver(), actions: r.Woken, image: h.Image(), allowInternal: r.ClientID == adminClientID,
 	}
 	switch {
 	case req.TransactionID == nil && hasTransactionalRecords(req),
-		req.TransactionID != nil && r.guard != nil && hasTransactionalRecords(req) && !r.Allow(opWrite, onTransactionalID, *req.TransactionID):
-		c.refused = ErrTransactionalID
+		req.TransactionID != nil && r.auth != nil && hasTransactionalRecords(req) && !r.Allow(opWrite, resourceTransactionalID, *req.TransactionID):
+		c.requestErr = ErrTransactionalID
 	case req.TransactionID != nil:
-		c.joinTransaction(ctx, req)
+		c.verifyTransaction(ctx, req)
 	}
 	for t := range req.Topics {
-		topic, err := c.topic(&c.resp.Topics[t])
-		if c.refused != nil {
-			err = c.refused
+		topic, err := c.resolveTopic(&c.resp.Topics[t])
+		if c.requestErr != nil {
+			err = c.requestErr
 		}
 		for p := range req.Topics[t].Partitions {
-			row, rowErr := &c.resp.Topics[t].Partitions[p], err
+			entry, partitionErr := &c.resp.Topics[t].Partitions[p], err
 			if err == nil {
-				rowErr = c.partition(topic, req.Topics[t].Partitions[p].Records, row)
+				partitionErr = c.appendToPartition(topic, req.Topics[t].Partitions[p].Records, entry)
 			}
-			if rowErr != nil {
-				c.fail(row, rowErr)
+			if partitionErr != nil {
+				c.failPartition(entry, partitionErr)
 			}
 		}
 	}
-	c.endpoints()
+	c.addLeaderHints()
 	c.resp.Topics = slices.DeleteFunc(c.resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
-	wait := r.produced()
+	wait := r.chargeProduceQuota()
 	switch {
-	case req.Acks == 0 && c.failed != nil:
-		return Answer{Close: c.failed}
+	case req.Acks == 0 && c.firstErr != nil:
+		return Answer{Close: c.firstErr}
 	case req.Acks == 0:
 		return Answer{Wait: wait}
 	case len(c.pending) > 0:
-		return Answer{Delayed: c.delayed(time.Duration(req.TimeoutMillis) * time.Millisecond), Wait: wait}
+		return Answer{Delayed: c.newDelayedProduce(time.Duration(req.TimeoutMillis) * time.Millisecond), Wait: wait}
 	}
 	return Answer{Now: c.resp, Wait: wait}
 }
 
-// newProduceResponse has a row for each partition of the request, in its order, as Kafka's rows are
-// before anything is known.
+// newProduceResponse returns a response with Kafka's default values for each requested partition,
+// in request order.
 func newProduceResponse(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
-	a := new(struct { // the usual answer is one allocation
-		resp  kmsg.ProduceResponse
-		topic [1]kmsg.ProduceResponseTopic
-		row   [1]kmsg.ProduceResponseTopicPartition
+	a := new(struct { // A single-partition response needs one allocation.
+		resp      kmsg.ProduceResponse
+		topic     [1]kmsg.ProduceResponseTopic
+		partition [1]kmsg.ProduceResponseTopicPartition
 	})
 	resp := &a.resp
-	resp.Version, resp.Topics = req.Version, roomFor(len(req.Topics), &a.topic)[:len(req.Topics)]
+	resp.Version, resp.Topics = req.Version, sliceWithInlineStorage(len(req.Topics), &a.topic)[:len(req.Topics)]
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic, to.TopicID = from.Topic, from.TopicID
 		if n := len(from.Partitions); t == 0 {
-			to.Partitions = roomFor(n, &a.row)[:n]
+			to.Partitions = sliceWithInlineStorage(n, &a.partition)[:n]
 		} else {
 			to.Partitions = make([]kmsg.ProduceResponseTopicPartition, n)
 		}
@@ -118,7 +119,7 @@ func newProduceResponse(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 	return resp
 }
 
-// hasTransactionalRecords looks at the first batch of each partition.
+// hasTransactionalRecords reports whether the first batch of any partition is transactional.
 func hasTransactionalRecords(req *kmsg.ProduceRequest) bool {
 	for t := range req.Topics {
 		for p := range req.Topics[t].Partitions {
@@ -131,76 +132,77 @@ func hasTransactionalRecords(req *kmsg.ProduceRequest) bool {
 	return false
 }
 
-// topic is a topic of the request, which from v13 on is asked for by id.
-func (c *produceCall) topic(t *kmsg.ProduceResponseTopic) (*metadata.Topic, error) {
+// resolveTopic authorizes and looks up a topic, by ID from v13 on.
+func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (*metadata.Topic, error) {
 	if c.version < 13 {
-		return c.request.topic(opWrite, c.image, t.Topic)
+		return c.request.authorizedTopic(opWrite, c.image, t.Topic)
 	}
-	return c.request.topicByID(opWrite, c.image, t.TopicID)
+	return c.request.authorizedTopicByID(opWrite, c.image, t.TopicID)
 }
 
-// partition appends one partition's records and fills its row. An error is the row's.
-func (c *produceCall) partition(topic *metadata.Topic, records []byte, row *kmsg.ProduceResponseTopicPartition) error {
-	if err := partitionOf(topic, nil, row.Partition); err != nil {
+// appendToPartition appends one partition's records and fills its response entry. An error affects
+// only that partition.
+func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, entry *kmsg.ProduceResponseTopicPartition) error {
+	if err := checkPartitionExists(topic, nil, entry.Partition); err != nil {
 		return err
 	}
 	name := topic.Name
 	batch, err := protocol.OnlyBatch(records, c.version)
 	switch {
 	case err != nil:
-		row.ErrorMessage = framingMessage(err)
+		entry.ErrorMessage = framingErrorMessage(err)
 		return err
 	case c.acks < -1 || c.acks > 1:
 		return ErrInvalidAcks
-	case isInternal(name) && !c.internal:
+	case isInternalTopic(name) && !c.allowInternal:
 		return ErrInternalTopic
 	}
-	partition := c.h.Partitions.Partition(name, row.Partition)
+	partition := c.h.Partitions.Partition(name, entry.Partition)
 	switch {
 	case partition == nil:
 		return replication.ErrNotLeader
-	case c.version >= 13 && partition.TopicID() != topic.ID: // it was deleted, and made again
+	case c.version >= 13 && partition.TopicID() != topic.ID: // The topic was deleted and recreated.
 		return ErrUnknownTopicID
 	}
-	if c.expands == nil && batch.Codec() != protocol.CodecNone {
-		c.expands = protocol.NewDecompression(c.request.Size)
+	if c.decompression == nil && batch.Codec() != protocol.CodecNone {
+		c.decompression = protocol.NewDecompression(c.request.Size)
 	}
-	r := replication.AppendRequest{Batch: records, Acks: c.acks, ProduceVersion: c.version, Woken: c.woken, Decompression: c.expands}
+	r := replication.AppendRequest{Batch: records, Acks: c.acks, ProduceVersion: c.version, Woken: c.actions, Decompression: c.decompression}
 	if batch.IsTransactional() {
-		joined := c.joinedTo(txncoord.TopicPartition{Topic: name, Partition: row.Partition}, partition)
-		if errors.Is(joined.err, errNotAdded) {
-			row.ErrorMessage = kmsg.StringPtr(notAddedText)
+		verified := c.verificationResult(txncoord.TopicPartition{Topic: name, Partition: entry.Partition}, partition)
+		if errors.Is(verified.err, errPartitionNotInTxn) {
+			entry.ErrorMessage = kmsg.StringPtr(partitionNotInTxnMessage)
 		}
-		if joined.err != nil {
-			return joined.err
+		if verified.err != nil {
+			return verified.err
 		}
-		r.Verification, r.TransactionV2 = joined.verification, c.version >= produceAdds
+		r.Verification, r.TransactionV2 = verified.verification, c.version >= produceImplicitAddVersion
 	}
 	result, err := partition.Append(r)
 	if err != nil {
-		if tellsLogStart(err) {
-			row.LogStartOffset, _, _, _ = partition.Offsets()
-			partition.Count(replication.FailedProduces, 1) // as Apache Kafka, which counts what it cannot explain by the cluster's state
+		if errorIncludesLogStart(err) {
+			entry.LogStartOffset, _, _, _ = partition.Offsets()
+			// Like Kafka, count only these unexpected errors as failed requests.
+			partition.Count(replication.FailedProduces, 1)
 		}
 		if errors.Is(err, protocol.ErrTooLarge) {
 			partition.Count(replication.BytesRejected, int64(len(records)))
 		}
 		return err
 	}
-	row.BaseOffset, row.LogAppendTime, row.LogStartOffset = result.FirstOffset, result.LogAppendTime, result.LogStartOffset
+	entry.BaseOffset, entry.LogAppendTime, entry.LogStartOffset = result.FirstOffset, result.LogAppendTime, result.LogStartOffset
 	if c.acks != -1 {
 		return nil
 	}
 	done, err := partition.Committed(result.LastOffset, result.LeaderEpoch)
 	if !done {
-		c.pending = append(c.pending, pendingCommit{partition, row, result.LastOffset, result.LeaderEpoch})
+		c.pending = append(c.pending, pendingCommit{partition, entry, result.LastOffset, result.LeaderEpoch})
 	}
 	return err
 }
 
-// framingMessage is Kafka's text of a batch that cannot even be framed; other errors of the framing have
-// none.
-func framingMessage(err error) *string {
+// framingErrorMessage returns Kafka's message for a corrupt batch frame, or nil for other errors.
+func framingErrorMessage(err error) *string {
 	text, found := strings.CutPrefix(err.Error(), protocol.ErrCorrupt.Error()+": ")
 	if !found || text == "" {
 		return nil
@@ -209,9 +211,9 @@ func framingMessage(err error) *string {
 	return &text
 }
 
-// tellsLogStart: Kafka fills the log start offset beside errors of the records' contents, sequences and
-// the ISR, and leaves -1 beside those that it knows before.
-func tellsLogStart(err error) bool {
+// errorIncludesLogStart reports whether Kafka returns the log start offset with err. It does for
+// record, sequence and ISR errors, but returns -1 for the errors listed here.
+func errorIncludesLogStart(err error) bool {
 	for _, known := range []error{
 		protocol.ErrCorrupt, protocol.ErrTooLarge, protocol.ErrUnsupportedCodec, logstore.ErrRecordListTooBig,
 		logstore.ErrStorage, logstore.ErrNoRoom, replication.ErrNotLeader, replication.ErrUnknownPartition,
@@ -223,12 +225,12 @@ func tellsLogStart(err error) bool {
 	return true
 }
 
-// fail fills a row with an error.
-func (c *produceCall) fail(to *kmsg.ProduceResponseTopicPartition, err error) {
-	if c.failed == nil {
-		c.failed = err
+// failPartition sets err on a partition's response entry.
+func (c *produceCall) failPartition(to *kmsg.ProduceResponseTopicPartition, err error) {
+	if c.firstErr == nil {
+		c.firstErr = err
 	}
-	to.ErrorCode = c.h.codeOf(err, kmsg.Produce, c.version)
+	to.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
 	var records *protocol.RecordErrors
 	if !errors.As(err, &records) {
 		return
@@ -243,12 +245,13 @@ func (c *produceCall) fail(to *kmsg.ProduceResponseTopicPartition, err error) {
 	}
 }
 
-// endpoints tells clients of v10 on who leads instead (KIP-951).
-func (c *produceCall) endpoints() {
-	if c.version < 10 || c.failed == nil {
+// addLeaderHints adds the current leader to NOT_LEADER_OR_FOLLOWER errors, from v10 on (KIP-951).
+func (c *produceCall) addLeaderHints() {
+	if c.version < 10 || c.firstErr == nil {
 		return
 	}
-	image := c.h.Image() // not the one of when the records came: the leader may have changed while they waited
+	// Use the latest image: the leader may have changed while the request was delayed.
+	image := c.h.Image()
 	for t := range c.resp.Topics {
 		name := c.resp.Topics[t].Topic
 		if c.version >= 13 {
@@ -258,18 +261,18 @@ func (c *produceCall) endpoints() {
 			}
 		}
 		for p := range c.resp.Topics[t].Partitions {
-			row := &c.resp.Topics[t].Partitions[p]
-			if row.ErrorCode != kerr.NotLeaderForPartition.Code {
+			entry := &c.resp.Topics[t].Partitions[p]
+			if entry.ErrorCode != kerr.NotLeaderForPartition.Code {
 				continue
 			}
 			var leader *metadata.Broker
-			row.CurrentLeader.LeaderID, row.CurrentLeader.LeaderEpoch, leader = currentLeader(image, name, row.Partition)
-			c.endpoint(leader)
+			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, leader = currentLeader(image, name, entry.Partition)
+			c.addLeaderEndpoint(leader)
 		}
 	}
 }
 
-func (c *produceCall) endpoint(leader *metadata.Broker) {
+func (c *produceCall) addLeaderEndpoint(leader *metadata.Broker) {
 	if leader == nil {
 		return
 	}
@@ -278,14 +281,15 @@ func (c *produceCall) endpoint(leader *metadata.Broker) {
 			return
 		}
 	}
-	if e, ok := c.from.endpoint(c.image, leader); ok {
+	if e, ok := c.endpoints.resolve(c.image, leader); ok {
 		b := kmsg.NewProduceResponseBroker()
 		b.NodeID, b.Host, b.Port, b.Rack = leader.ID, e.Host, int32(e.Port), leader.Rack
 		c.resp.Brokers = append(c.resp.Brokers, b)
 	}
 }
 
-// currentLeader is what the metadata says of a partition's leader; -1s and nil when it knows none.
+// currentLeader returns a partition's leader from the metadata, or (-1, -1, nil) if the partition
+// is unknown.
 func currentLeader(image *metadata.Image, name string, partition int32) (id, epoch int32, broker *metadata.Broker) {
 	t := image.TopicByName(name)
 	if t == nil || int(partition) >= len(t.Partitions) {

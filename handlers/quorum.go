@@ -16,63 +16,63 @@ import (
 	"minikafka/security"
 )
 
-// What a controller's listener serves: the metadata log, the requests that brokers send for themselves, and those that
-// they forward for their clients.
+// This file implements the controller listener: metadata log fetches, brokers' own requests, and
+// forwarded client requests.
 
-// ControllerTable is every API of a controller's listener, by key.
+// ControllerTable lists the APIs of a controller listener, sorted by key.
 var ControllerTable = []API{
-	forCluster(api(kmsg.Fetch, 17, 18, fewOptions, (*Handlers).fetchMetadata), opClusterAction),
-	api(kmsg.SASLHandshake, 0, 1, fewOptions, (*Handlers).saslHandshake, forEveryone),
-	api(kmsg.ApiVersions, 0, 5, fewOptions, (*Handlers).apiVersions, forEveryone),
-	api(kmsg.CreateTopics, 2, 7, manyTopics, (*Handlers).createTopicsForBroker, need(onCluster, opCreate), need(onTopic, opCreate, opDescribeConfigs)),
-	api(kmsg.DeleteTopics, 1, 6, manyTopics, (*Handlers).deleteTopics, need(onCluster, opDelete), need(onTopic, opDescribe, opDelete)),
-	forCluster(api(kmsg.DescribeACLs, 1, 3, fewOptions, (*Handlers).describeACLs), opDescribe),
-	api(kmsg.CreateACLs, 1, 3, manyACLs, (*Handlers).createACLs, need(onCluster, opAlter)),
-	api(kmsg.DeleteACLs, 1, 3, fewOptions, (*Handlers).deleteACLs, need(onCluster, opAlter)),
-	inPool(PoolConfigs, api(kmsg.DescribeConfigs, 1, 4, manyTopics, (*Handlers).describeConfigs, needConfigs(opDescribeConfigs))),
-	api(kmsg.AlterConfigs, 0, 2, manyTopics, (*Handlers).alterConfigs, needConfigs(opAlterConfigs)),
-	api(kmsg.SASLAuthenticate, 0, 2, fewOptions, (*Handlers).saslAuthenticate, forEveryone),
-	api(kmsg.CreatePartitions, 0, 3, manyTopics, (*Handlers).createPartitions, need(onTopic, opAlter)),
-	api(kmsg.CreateDelegationToken, 1, 3, fewOptions, (*Handlers).createDelegationToken, need(onUser, opCreateTokens)),
-	api(kmsg.RenewDelegationToken, 1, 2, fewOptions, (*Handlers).renewDelegationToken, forEveryone),
-	api(kmsg.ExpireDelegationToken, 1, 2, fewOptions, (*Handlers).expireDelegationToken, forEveryone),
-	api(kmsg.ElectLeaders, 0, 2, manyPartitions, (*Handlers).electLeaders, need(onCluster, opAlter)),
-	api(kmsg.IncrementalAlterConfigs, 0, 1, manyTopics, (*Handlers).incrementalAlterConfigs, needConfigs(opAlterConfigs)),
-	api(kmsg.AlterPartitionAssignments, 0, 1, manyPartitions, (*Handlers).alterPartitionReassignments, need(onCluster, opAlter)),
-	forCluster(api(kmsg.ListPartitionReassignments, 0, 0, manyPartitions, (*Handlers).listPartitionReassignments), opDescribe),
-	api(kmsg.AlterClientQuotas, 0, 1, manyACLs, (*Handlers).alterClientQuotas, need(onCluster, opAlterConfigs)),
-	api(kmsg.AlterUserSCRAMCredentials, 0, 0, manyGroups, (*Handlers).alterUserScramCredentials, need(onCluster, opAlter)),
-	forCluster(api(kmsg.DescribeQuorum, 0, 2, fewOptions, (*Handlers).describeQuorum), opDescribe),
-	forCluster(api(kmsg.AlterPartition, 2, 3, manyPartitions, decided[*kmsg.AlterPartitionRequest]), opClusterAction),
-	forCluster(api(kmsg.UpdateFeatures, 0, 2, fewOptions, (*Handlers).updateFeatures), opAlter),
-	forCluster(api(kmsg.Envelope, 0, 0, fewOptions, (*Handlers).envelope), opClusterAction),
-	forCluster(api(kmsg.FetchSnapshot, 0, 1, fewOptions, (*Handlers).fetchSnapshot), opClusterAction),
-	forCluster(api(kmsg.DescribeCluster, 0, 2, fewOptions, (*Handlers).describeControllers), opAlter, opClusterAction),
-	forCluster(api(kmsg.BrokerRegistration, 0, 4, fewOptions, decided[*kmsg.BrokerRegistrationRequest]), opClusterAction),
-	forCluster(api(kmsg.BrokerHeartbeat, 0, 2, fewOptions, (*Handlers).brokerHeartbeat), opClusterAction),
-	forCluster(api(kmsg.UnregisterBroker, 0, 0, fewOptions, (*Handlers).unregisterBroker), opAlter),
-	forCluster(api(kmsg.AllocateProducerIDs, 0, 0, fewOptions, decided[*kmsg.AllocateProducerIDsRequest]), opClusterAction),
-	forCluster(api(kmsg.AssignReplicasToDirs, 0, 0, manyPartitions, decided[*kmsg.AssignReplicasToDirsRequest]), opClusterAction),
-	forCluster(api(kmsg.AddRaftVoter, 0, 1, fewOptions, changeQuorum[*kmsg.AddRaftVoterRequest]), opAlter),
-	forCluster(api(kmsg.RemoveRaftVoter, 0, 0, fewOptions, changeQuorum[*kmsg.RemoveRaftVoterRequest]), opAlter),
-	forCluster(api(kmsg.UpdateRaftVoter, 0, 0, fewOptions, changeQuorum[*kmsg.UpdateRaftVoterRequest]), opClusterAction),
-	forCluster(api(kmsg.UnregisterController, 0, 0, fewOptions, changeQuorum[*kmsg.UnregisterControllerRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.Fetch, 17, 18, maxOptions, (*Handlers).handleMetadataLogFetch), opClusterAction),
+	newAPI(kmsg.SASLHandshake, 0, 1, maxOptions, (*Handlers).handleSASLHandshake, noACLRequired),
+	newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions, noACLRequired),
+	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleControllerCreateTopics, requireACLs(resourceCluster, opCreate), requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
+	newAPI(kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete), requireACLs(resourceTopic, opDescribe, opDelete)),
+	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxOptions, (*Handlers).handleDescribeACLs), opDescribe),
+	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
+	newAPI(kmsg.DeleteACLs, 1, 3, maxOptions, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
+	inPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
+	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
+	newAPI(kmsg.SASLAuthenticate, 0, 2, maxOptions, (*Handlers).handleSASLAuthenticate, noACLRequired),
+	newAPI(kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter)),
+	newAPI(kmsg.CreateDelegationToken, 1, 3, maxOptions, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
+	newAPI(kmsg.RenewDelegationToken, 1, 2, maxOptions, (*Handlers).handleRenewDelegationToken, noACLRequired),
+	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxOptions, (*Handlers).handleExpireDelegationToken, noACLRequired),
+	newAPI(kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter)),
+	newAPI(kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs, requireConfigACLs(opAlterConfigs)),
+	newAPI(kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments, requireACLs(resourceCluster, opAlter)),
+	withClusterACL(newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments), opDescribe),
+	newAPI(kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas, requireACLs(resourceCluster, opAlterConfigs)),
+	newAPI(kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials, requireACLs(resourceCluster, opAlter)),
+	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxOptions, (*Handlers).handleDescribeQuorum), opDescribe),
+	withClusterACL(newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, handleControllerRequest[*kmsg.AlterPartitionRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxOptions, (*Handlers).handleUpdateFeatures), opAlter),
+	withClusterACL(newAPI(kmsg.Envelope, 0, 0, maxOptions, (*Handlers).handleEnvelope), opClusterAction),
+	withClusterACL(newAPI(kmsg.FetchSnapshot, 0, 1, maxOptions, (*Handlers).handleFetchSnapshot), opClusterAction),
+	withClusterACL(newAPI(kmsg.DescribeCluster, 0, 2, maxOptions, (*Handlers).handleDescribeControllers), opAlter, opClusterAction),
+	withClusterACL(newAPI(kmsg.BrokerRegistration, 0, 4, maxOptions, handleControllerRequest[*kmsg.BrokerRegistrationRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.BrokerHeartbeat, 0, 2, maxOptions, (*Handlers).handleBrokerHeartbeat), opClusterAction),
+	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxOptions, (*Handlers).handleUnregisterBroker), opAlter),
+	withClusterACL(newAPI(kmsg.AllocateProducerIDs, 0, 0, maxOptions, handleControllerRequest[*kmsg.AllocateProducerIDsRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.AssignReplicasToDirs, 0, 0, maxPartitions, handleControllerRequest[*kmsg.AssignReplicasToDirsRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxOptions, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxOptions, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.UpdateRaftVoter, 0, 0, maxOptions, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxOptions, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
 }
 
-// LookupController finds the row of a key; false: the connection is closed.
-func LookupController(key int16) (API, bool) { return find(ControllerTable, key) }
+// LookupController returns the ControllerTable entry for key, or false if the API is not served.
+func LookupController(key int16) (API, bool) { return findAPI(ControllerTable, key) }
 
-// forwarded is the row of an API that a broker may forward.
-func (h *Handlers) forwarded(key int16) (API, bool) {
-	if !isForwarded(key) {
+// lookupForwardableAPI returns the entry for key if brokers may forward that API.
+func (h *Handlers) lookupForwardableAPI(key int16) (API, bool) {
+	if !isForwardable(key) {
 		return API{}, false
 	}
-	return find(h.APIs, key)
+	return findAPI(h.APIs, key)
 }
 
-// isForwarded: a broker forwards these in an Envelope.
-func isForwarded(key int16) bool {
-	switch kmsg.Key(key) { //nolint:exhaustive // the others are not
+// isForwardable reports whether brokers forward the API to the controller in an Envelope.
+func isForwardable(key int16) bool {
+	switch kmsg.Key(key) { //nolint:exhaustive // all other APIs are not forwardable
 	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.AlterConfigs, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs,
 		kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments,
 		kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.DescribeQuorum, kmsg.UpdateFeatures, kmsg.UnregisterBroker,
@@ -83,25 +83,26 @@ func isForwarded(key int16) bool {
 	return false
 }
 
-// fetchMetadata waits for new metadata off the connection's goroutine.
-func (h *Handlers) fetchMetadata(_ context.Context, r *Request, req *kmsg.FetchRequest) Answer {
-	own := *req // the request's bytes go when this returns; none of its strings and slices are theirs but the cluster's id
-	own.Topics = slices.Clone(req.Topics)
+// handleMetadataLogFetch long-polls the metadata log off the connection's goroutine.
+func (h *Handlers) handleMetadataLogFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Answer {
+	// Copy the request: its buffer is reused after this returns. Only the cluster ID refers to it.
+	reqCopy := *req
+	reqCopy.Topics = slices.Clone(req.Topics)
 	listener := r.Listener
-	return Answer{Later: func(ctx context.Context) kmsg.Response { return h.Quorum.Fetch(ctx, &own, listener) }}
+	return Answer{Later: func(ctx context.Context) kmsg.Response { return h.Quorum.Fetch(ctx, &reqCopy, listener) }}
 }
 
-// hasCode says whether a response has an error code, on top or in any of its parts.
-func hasCode(v reflect.Value, code int16) bool {
-	switch v.Kind() { //nolint:exhaustive // nothing else holds one
+// containsErrorCode reports whether a response has the error code at any nesting level.
+func containsErrorCode(v reflect.Value, code int16) bool {
+	switch v.Kind() { //nolint:exhaustive // other kinds cannot contain an error code
 	case reflect.Pointer:
-		return !v.IsNil() && hasCode(v.Elem(), code)
+		return !v.IsNil() && containsErrorCode(v.Elem(), code)
 	case reflect.Slice:
 		if v.Type().Elem().Kind() != reflect.Struct {
 			return false
 		}
 		for i := range v.Len() {
-			if hasCode(v.Index(i), code) {
+			if containsErrorCode(v.Index(i), code) {
 				return true
 			}
 		}
@@ -110,7 +111,7 @@ func hasCode(v reflect.Value, code int16) bool {
 			return true
 		}
 		for i := range v.NumField() {
-			if hasCode(v.Field(i), code) {
+			if containsErrorCode(v.Field(i), code) {
 				return true
 			}
 		}
@@ -118,10 +119,10 @@ func hasCode(v reflect.Value, code int16) bool {
 	return false
 }
 
-// describeControllers is DescribeCluster as a controller answers it (KIP-919): endpoint type 2.
-func (h *Handlers) describeControllers(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Answer {
+// handleDescribeControllers serves DescribeCluster with endpoint type 2 on a controller (KIP-919).
+func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, noOperations, -1
+	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
 	if req.EndpointType != 2 {
 		text := "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER"
 		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, &text
@@ -139,15 +140,15 @@ func (h *Handlers) describeControllers(_ context.Context, r *Request, req *kmsg.
 	return Answer{Now: resp}
 }
 
-func (h *Handlers) fetchSnapshot(_ context.Context, r *Request, req *kmsg.FetchSnapshotRequest) Answer {
+func (h *Handlers) handleFetchSnapshot(_ context.Context, r *Request, req *kmsg.FetchSnapshotRequest) Answer {
 	return Answer{Now: h.Quorum.FetchSnapshot(req, r.Listener)}
 }
 
-// decided are the requests whose whole answer is the active controller's.
-func decided[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Answer { //nolint:revive // a method in all but name
+// handleControllerRequest passes a broker's request to the active controller unchanged.
+func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Answer { //nolint:revive // h comes first because methods cannot be generic
 	resp, err := h.Controller.Request(ctx, req)
-	if errors.Is(err, kerr.NotController) { // the broker looks for the active one elsewhere
-		return Answer{Now: refusedOnTop(req, kerr.NotController, "")}
+	if errors.Is(err, kerr.NotController) { // The broker retries at another controller.
+		return Answer{Now: topLevelErrorResponse(req, kerr.NotController, "")}
 	}
 	if err != nil {
 		return Answer{Close: err}
@@ -155,88 +156,93 @@ func decided[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req
 	return Answer{Now: resp}
 }
 
-func (h *Handlers) brokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Answer {
+func (h *Handlers) handleBrokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Answer {
 	h.Quorum.Heard(ctx, req.BrokerID, req.BrokerEpoch)
-	answer := decided(h, ctx, r, req)
-	if beat, ok := answer.Now.(*kmsg.BrokerHeartbeatResponse); ok { // with older metadata the broker may not know that it was fenced
-		h.tellApplied(&beat.UnknownTags)
+	result := handleControllerRequest(h, ctx, r, req)
+	// With metadata older than this offset, the broker may not know that it was fenced.
+	if resp, ok := result.Now.(*kmsg.BrokerHeartbeatResponse); ok {
+		h.setAppliedOffsetTag(&resp.UnknownTags)
 	}
-	return answer
+	return result
 }
 
-// createTopicsForBroker is createTopics on a controller's listener: brokers ask it for their internal topics.
-func (h *Handlers) createTopicsForBroker(ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest) Answer {
-	answer := h.createTopics(ctx, r, req)
-	h.tellApplied(&answer.Now.(*kmsg.CreateTopicsResponse).UnknownTags)
-	return answer
+// handleControllerCreateTopics serves CreateTopics on a controller listener. Brokers use it for
+// internal topics.
+func (h *Handlers) handleControllerCreateTopics(ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest) Answer {
+	result := h.handleCreateTopics(ctx, r, req)
+	h.setAppliedOffsetTag(&result.Now.(*kmsg.CreateTopicsResponse).UnknownTags)
+	return result
 }
 
-// envelope answers a request that a broker forwards for a client (KIP-590), with Kafka's order of checks.
-func (h *Handlers) envelope(ctx context.Context, r *Request, req *kmsg.EnvelopeRequest) Answer {
+// handleEnvelope serves a client request forwarded by a broker (KIP-590), with checks in Kafka's
+// order.
+func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.EnvelopeRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
-	refuse := func(code *kerr.Error) Answer {
+	reject := func(code *kerr.Error) Answer {
 		resp.ErrorCode = code.Code
 		return Answer{Now: resp}
 	}
 	if controller.FromPeer(req.RequestData) {
 		data, err := h.Quorum.Hear(ctx, req.RequestData)
 		if err != nil {
-			h.Logger.Warn("another controller is refused", "address", r.ClientHost, "error", err)
-			return refuse(kerr.InvalidRequest)
+			h.Logger.Warn("rejected message from peer controller", "address", r.ClientHost, "error", err)
+			return reject(kerr.InvalidRequest)
 		}
 		resp.ResponseData = data
 		return Answer{Now: resp}
 	}
 	if len(req.ClientHostAddress) != net.IPv4len && len(req.ClientHostAddress) != net.IPv6len {
-		return refuse(kerr.InvalidRequest)
+		return reject(kerr.InvalidRequest)
 	}
 	principal, byToken, ok := controller.ParsePrincipal(req.RequestPrincipal)
 	if !ok {
-		return refuse(kerr.PrincipalDeserializationFailure)
+		return reject(kerr.PrincipalDeserializationFailure)
 	}
 	header, body, err := protocol.ParseHeader(req.RequestData)
 	if err != nil {
-		return refuse(kerr.UnsupportedVersion)
+		return reject(kerr.UnsupportedVersion)
 	}
-	row, ok := h.forwarded(header.Key)
+	api, ok := h.lookupForwardableAPI(header.Key)
 	if !ok {
-		return refuse(kerr.InvalidRequest)
+		return reject(kerr.InvalidRequest)
 	}
-	if _, err := protocol.CheckRequest(header.Key, header.Version, body, row.MostElements); err != nil || header.Version < row.Min || header.Version > row.Max {
-		return refuse(kerr.UnsupportedVersion)
+	if _, err := protocol.CheckRequest(header.Key, header.Version, body, api.MostElements); err != nil || header.Version < api.Min || header.Version > api.Max {
+		return reject(kerr.UnsupportedVersion)
 	}
 	inner := kmsg.RequestForKey(header.Key)
 	inner.SetVersion(header.Version)
 	if err := inner.ReadFrom(body); err != nil {
-		return refuse(kerr.UnsupportedVersion)
+		return reject(kerr.UnsupportedVersion)
 	}
-	asked := *r
-	asked.Header, asked.Principal, asked.Proof = header, principal, security.OwnProof // the broker has seen to that
+	forwarded := *r
+	// The forwarding broker has checked the authentication method.
+	forwarded.Header, forwarded.Principal, forwarded.Proof = header, principal, security.OwnProof
 	if byToken {
-		asked.Proof = security.TokenProof
+		forwarded.Proof = security.TokenProof
 	}
-	asked.ClientHost = "/" + security.HostText(net.IP(req.ClientHostAddress).String())
+	forwarded.ClientHost = "/" + security.HostText(net.IP(req.ClientHostAddress).String())
 	if active, _ := h.Quorum.Controllers(); active != h.NodeID {
-		return refuse(kerr.NotController)
+		return reject(kerr.NotController)
 	}
-	answered := h.Serve(ctx, row, &asked, inner)
-	answer := answered.Now
-	if answered.Later != nil {
-		answer = answered.Later(ctx)
+	result := h.Serve(ctx, api, &forwarded, inner)
+	innerResp := result.Now
+	if result.Later != nil {
+		innerResp = result.Later(ctx)
 	}
-	if answer == nil {
-		return refuse(kerr.UnknownServerError)
+	if innerResp == nil {
+		return reject(kerr.UnknownServerError)
 	}
-	if v := reflect.ValueOf(answer); hasCode(v, kerr.NotController.Code) || hasCode(v, kerr.NotLeaderForPartition.Code) {
-		return refuse(kerr.NotController) // the broker asks the new controller, and its client waits
+	if v := reflect.ValueOf(innerResp); containsErrorCode(v, kerr.NotController.Code) || containsErrorCode(v, kerr.NotLeaderForPartition.Code) {
+		// The broker retries at the new controller while its client waits.
+		return reject(kerr.NotController)
 	}
-	answer.SetVersion(header.Version)
-	resp.ResponseData = answer.AppendTo(protocol.AppendResponseHeader(nil, header))
-	h.tellApplied(&resp.UnknownTags)
+	innerResp.SetVersion(header.Version)
+	resp.ResponseData = innerResp.AppendTo(protocol.AppendResponseHeader(nil, header))
+	h.setAppliedOffsetTag(&resp.UnknownTags)
 	return Answer{Now: resp}
 }
 
-// tellApplied tells a broker from when on its request's change is true.
-func (h *Handlers) tellApplied(tags *kmsg.Tags) {
+// setAppliedOffsetTag adds the metadata offset at which the request's changes are visible.
+func (h *Handlers) setAppliedOffsetTag(tags *kmsg.Tags) {
 	tags.Set(controller.AppliedTag, binary.BigEndian.AppendUint64(nil, uint64(h.Image().Offset)))
 }

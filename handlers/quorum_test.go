@@ -13,8 +13,8 @@ import (
 	"minikafka/security"
 )
 
-func TestEnvelopeSaysThatTheControllerIsAnother(t *testing.T) {
-	h := controlledHandlers(t)
+func TestEnvelopeReturnsNotControllerWhenInactive(t *testing.T) {
+	h := newHandlersWithController(t)
 	h.APIs, h.Quorum = ControllerTable, h.Controller.(*controller.Controller)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version, create.TimeoutMillis, create.Topics = 7, 5000, []kmsg.CreateTopicsRequestTopic{newTestTopic("t", 1)}
@@ -22,12 +22,12 @@ func TestEnvelopeSaysThatTheControllerIsAnother(t *testing.T) {
 		req := kmsg.NewPtrEnvelopeRequest()
 		req.RequestData = kmsg.NewRequestFormatter().AppendRequest(nil, create, 1)[4:]
 		req.RequestPrincipal, req.ClientHostAddress = []byte("\x00\x00\x05User\x06alice\x00\x00"), []byte{127, 0, 0, 1}
-		return h.envelope(t.Context(), &Request{}, req).Now.(*kmsg.EnvelopeResponse)
+		return h.handleEnvelope(t.Context(), &Request{}, req).Now.(*kmsg.EnvelopeResponse)
 	}
 	first := forward()
 	require.Zero(t, first.ErrorCode)
 	require.NotEmpty(t, first.ResponseData)
-	require.Zero(t, forward().ErrorCode, "that the topic is there already is the client's to know")
+	require.Zero(t, forward().ErrorCode, "TOPIC_ALREADY_EXISTS belongs in the inner response")
 
 	require.NoError(t, h.Controller.(*controller.Controller).Close())
 	last := forward()
@@ -35,9 +35,9 @@ func TestEnvelopeSaysThatTheControllerIsAnother(t *testing.T) {
 	require.Empty(t, last.ResponseData)
 }
 
-// Heartbeats, changes of the ISR and the controllers' own votes come here: none of them may wait for a quota of users.
-func TestControllersListenersDoNotCountWork(t *testing.T) {
-	h := controlledHandlers(t)
+// Client quotas must not throttle heartbeats, ISR changes or raft votes.
+func TestControllerListenerIsExemptFromRequestQuota(t *testing.T) {
+	h := newHandlersWithController(t)
 	h.APIs, h.Quorum, h.Quotas = ControllerTable, h.Controller.(*controller.Controller), security.NewQuotas(config.New(nil))
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{
 		Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaUser}}, QuotaKey: "request_percentage", Value: 1e-9,

@@ -6,51 +6,53 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// alterPartitionReassignments is AlterPartitionReassignments v0-v1. What concerns a partition is the controller's.
-func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request, req *kmsg.AlterPartitionAssignmentsRequest) Answer {
+// handleAlterPartitionReassignments serves AlterPartitionReassignments v0-v1. The controller
+// validates the partitions.
+func (h *Handlers) handleAlterPartitionReassignments(ctx context.Context, r *Request, req *kmsg.AlterPartitionAssignmentsRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{}
-	if !r.allowCluster(opAlter) {
-		refuseReassignments(req, resp, unauthorized(onCluster))
+	if !r.authorizeCluster(opAlter) {
+		rejectReassignments(req, resp, authorizationError(resourceCluster))
 		return Answer{Now: resp}
 	}
 	if len(req.Topics) == 0 {
-		resp.ErrorMessage = new(string) // Kafka's is empty here, and null elsewhere
+		// Kafka returns an empty message in this case and null otherwise.
+		resp.ErrorMessage = new(string)
 		return Answer{Now: resp}
 	}
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
-		var answered *kmsg.AlterPartitionAssignmentsResponse
-		if answered, err = ask[*kmsg.AlterPartitionAssignmentsResponse](r.with(ctx), h.Controller, req); err == nil {
-			return Answer{Now: answered}
+		var controllerResp *kmsg.AlterPartitionAssignmentsResponse
+		if controllerResp, err = callController[*kmsg.AlterPartitionAssignmentsResponse](r.controllerContext(ctx), h.Controller, req); err == nil {
+			return Answer{Now: controllerResp}
 		}
 	}
-	refuseReassignments(req, resp, h.controllerError("AlterPartitionReassignments", err))
+	rejectReassignments(req, resp, h.controllerError("AlterPartitionReassignments", err))
 	return Answer{Now: resp}
 }
 
-// refuseReassignments says the same of the request and of each partition in it.
-func refuseReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse, r *refusal) {
+// rejectReassignments sets the error at the top level and on each partition.
+func rejectReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse, r *apiError) {
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	for _, t := range req.Topics {
-		answers := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		answers.Topic = t.Topic
+		results := kmsg.NewAlterPartitionAssignmentsResponseTopic()
+		results.Topic = t.Topic
 		for _, p := range t.Partitions {
-			answer := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			answer.Partition, answer.ErrorCode, answer.ErrorMessage = p.Partition, r.Code.Code, r.Message()
-			answers.Partitions = append(answers.Partitions, answer)
+			result := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
+			result.Partition, result.ErrorCode, result.ErrorMessage = p.Partition, r.Code.Code, r.Message()
+			results.Partitions = append(results.Partitions, result)
 		}
-		resp.Topics = append(resp.Topics, answers)
+		resp.Topics = append(resp.Topics, results)
 	}
 }
 
-// listPartitionReassignments is ListPartitionReassignments v0.
-func (h *Handlers) listPartitionReassignments(ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest) Answer {
-	answered, err := ask[*kmsg.ListPartitionReassignmentsResponse](r.with(ctx), h.Controller, req)
+// handleListPartitionReassignments serves ListPartitionReassignments v0.
+func (h *Handlers) handleListPartitionReassignments(ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest) Answer {
+	controllerResp, err := callController[*kmsg.ListPartitionReassignmentsResponse](r.controllerContext(ctx), h.Controller, req)
 	if err != nil {
-		refused := h.controllerError("ListPartitionReassignments", err)
-		answered = req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
-		answered.ErrorCode, answered.ErrorMessage = refused.Code.Code, refused.Message()
+		rejected := h.controllerError("ListPartitionReassignments", err)
+		controllerResp = req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+		controllerResp.ErrorCode, controllerResp.ErrorMessage = rejected.Code.Code, rejected.Message()
 	}
-	return Answer{Now: answered}
+	return Answer{Now: controllerResp}
 }

@@ -9,34 +9,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// saslHandshake and saslAuthenticate are for connections that have nothing to log in to, or are logged in for good. All others
-// the connection answers itself (broker/login.go).
+// handleSASLHandshake and handleSASLAuthenticate return ILLEGAL_SASL_STATE. They are reached only
+// if the connection has no SASL or cannot reauthenticate; the network layer performs the actual
+// authentication.
 
-func (*Handlers) saslHandshake(_ context.Context, _ *Request, req *kmsg.SASLHandshakeRequest) Answer {
+func (*Handlers) handleSASLHandshake(_ context.Context, _ *Request, req *kmsg.SASLHandshakeRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.ErrorCode, resp.SupportedMechanisms = kerr.IllegalSaslState.Code, []string{}
 	return Answer{Now: resp}
 }
 
-func (*Handlers) saslAuthenticate(_ context.Context, _ *Request, req *kmsg.SASLAuthenticateRequest) Answer {
+func (*Handlers) handleSASLAuthenticate(_ context.Context, _ *Request, req *kmsg.SASLAuthenticateRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	text := "SaslAuthenticate request received after successful authentication"
 	resp.ErrorCode, resp.ErrorMessage, resp.SASLAuthBytes = kerr.IllegalSaslState.Code, &text, []byte{}
 	return Answer{Now: resp}
 }
 
-// describeUserScramCredentials is DescribeUserScramCredentials v0: which mechanisms users have credentials for.
-func (h *Handlers) describeUserScramCredentials(_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) Answer {
+// handleDescribeUserScramCredentials serves DescribeUserScramCredentials v0.
+func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
-	none := "" // Kafka's text where all is well
+	none := "" // Kafka returns an empty message on success.
 	resp.ErrorMessage, resp.Results = &none, []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	found := map[string][]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
 	for c := range h.Image().ScramCredentials() {
 		found[c.Name] = append(found[c.Name], kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: c.Mechanism, Iterations: c.Iterations})
 	}
-	times, names := map[string]int{}, []string{}
+	counts, names := map[string]int{}, []string{}
 	for _, u := range req.Users {
-		if times[u.Name]++; times[u.Name] == 1 {
+		if counts[u.Name]++; counts[u.Name] == 1 {
 			names = append(names, u.Name)
 		}
 	}
@@ -53,7 +54,7 @@ func (h *Handlers) describeUserScramCredentials(_ context.Context, _ *Request, r
 		})
 		text := ""
 		switch {
-		case times[name] > 1:
+		case counts[name] > 1:
 			result.ErrorCode, result.CredentialInfos = kerr.DuplicateResource.Code, nil
 			text = "Cannot describe SCRAM credentials for the same user twice in a single request: " + name
 		case found[name] == nil:
@@ -66,26 +67,27 @@ func (h *Handlers) describeUserScramCredentials(_ context.Context, _ *Request, r
 	return Answer{Now: resp}
 }
 
-// alterUserScramCredentials is AlterUserScramCredentials v0. The controller decides.
-func (h *Handlers) alterUserScramCredentials(ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest) Answer {
-	refused := unauthorized(onCluster)
-	if r.allowCluster(opAlter) {
-		answered, err := ask[*kmsg.AlterUserSCRAMCredentialsResponse](r.with(ctx), h.Controller, req)
+// handleAlterUserScramCredentials serves AlterUserScramCredentials v0 by forwarding it to the
+// controller.
+func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest) Answer {
+	apiErr := authorizationError(resourceCluster)
+	if r.authorizeCluster(opAlter) {
+		controllerResp, err := callController[*kmsg.AlterUserSCRAMCredentialsResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
-			return Answer{Now: answered}
+			return Answer{Now: controllerResp}
 		}
-		refused = h.controllerError("AlterUserScramCredentials", err)
+		apiErr = h.controllerError("AlterUserScramCredentials", err)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
-	refuse := func(name string) {
-		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: refused.Code.Code, ErrorMessage: refused.Message()})
+	reject := func(name string) {
+		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: apiErr.Code.Code, ErrorMessage: apiErr.Message()})
 	}
 	for _, d := range req.Deletions {
-		refuse(d.Name)
+		reject(d.Name)
 	}
 	for _, u := range req.Upsertions {
-		refuse(u.Name)
+		reject(u.Name)
 	}
 	return Answer{Now: resp}
 }

@@ -9,18 +9,18 @@ import (
 	"minikafka/groupcoord"
 )
 
-// syncNamesProtocol is the version from which SyncGroup has to name the group's protocol.
-const syncNamesProtocol = 5
+// syncGroupProtocolVersion is the first SyncGroup version that requires the protocol type and name.
+const syncGroupProtocolVersion = 5
 
-// SyncGroup v0-v5.
-func (h *Handlers) syncGroup(_ context.Context, r *Request, req *kmsg.SyncGroupRequest) Answer {
+// handleSyncGroup serves SyncGroup v0-v5.
+func (h *Handlers) handleSyncGroup(_ context.Context, r *Request, req *kmsg.SyncGroupRequest) Answer {
 	switch {
-	case req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil):
+	case req.Version >= syncGroupProtocolVersion && (req.ProtocolType == nil || req.Protocol == nil):
 		return Answer{Now: groupcoord.SyncError(kerr.InconsistentGroupProtocol)}
-	case !r.Allow(opRead, onGroup, req.Group):
+	case !r.Allow(opRead, resourceGroup, req.Group):
 		return Answer{Now: groupcoord.SyncError(kerr.GroupAuthorizationFailed)}
 	case req.Group == "":
 		return Answer{Now: groupcoord.SyncError(kerr.InvalidGroupID)}
 	}
-	return groupAnswer(h.Groups.SyncGroup(req), groupcoord.SyncError)
+	return groupCallResult(h.Groups.SyncGroup(req), groupcoord.SyncError)
 }

@@ -12,88 +12,93 @@ import (
 	"minikafka/security"
 )
 
-// Request is what a handler knows beside the body.
+// Request holds a request's header and connection context.
 type Request struct {
 	protocol.Header
-	Listener   string // the listener's name: answers carry endpoints of the same one
-	ClientHost string // "/127.0.0.1", as Kafka writes it
+	Listener   string // Listener name; responses advertise this listener's endpoints.
+	ClientHost string // In Kafka's format, such as "/127.0.0.1".
 	Own        *OwnAddress
-	Principal  string // "User:ANONYMOUS"
+	Principal  string // For example, "User:ANONYMOUS".
 	Proof      security.Proof
-	Stranger   bool   // the client has yet to log in
-	guard      *guard // set by Serve; nil: everything is allowed
+	Stranger   bool         // The client has not completed authentication.
+	auth       *authContext // Set by Serve; nil if there is no authorizer.
 	Software   *Software
-	// Woken takes the operations that the request's appends wake: the connection looks at them once it has answered.
-	// nil: they are looked at beside it.
+	// Actions collects the delayed operations that the request unblocks; the connection completes
+	// them after responding. If nil, they complete asynchronously.
 	Woken *replication.Woken
-	Size  int // of the request, in bytes
-	// quotas are set by Serve; nil: nobody has any.
+	Size  int // Request size in bytes.
+	// quotas is set by Serve. It is nil if no quotas are configured.
 	quotas    *security.Quotas
-	now       func() time.Time    // with quotas
-	mutations *security.Mutations // what the request changed in the topics; nil: that has no quota
+	now       func() time.Time    // Set only if quotas is not nil.
+	mutations *security.Mutations // Controller mutation quota usage; nil if unlimited.
 }
 
-// Software is what the connection's client said of itself in ApiVersions; one per connection.
+// ClientSoftware is the name and version that a connection's client sent in ApiVersions.
 type Software struct{ Name, Version string }
 
-// Answer is what a handler returns: one of its fields is set, or none, where no answer is due (Produce with acks=0).
+// Result is a handler's outcome. At most one of Response, Async, Delayed and CloseErr is set; none
+// is set for Produce with acks=0.
 type Answer struct {
+	// Response is the immediate response.
 	Now kmsg.Response
-	// Later completes the response on a goroutine of its own. It must not touch the request: its bytes belong to the
-	// connection again once the handler has returned. ctx ends with the connection.
+	// Async builds the response on its own goroutine. It must not access the request buffer, which
+	// is reused once the handler returns. ctx is canceled when the connection closes.
 	Later func(ctx context.Context) kmsg.Response
-	// Delayed is a response that waits for what other connections do.
+	// Delayed is a response that waits for appends or fetches on other connections.
 	Delayed Delayed
-	// Close is an error that cannot be told: the connection is closed.
+	// CloseErr closes the connection, for errors that no response can carry.
 	Close error
-	// Wait is how long nothing is to be read from the connection once it is answered: the client is over a quota.
+	// Throttle is how long to stop reading from the connection after responding, because the client
+	// exceeded a quota.
 	Wait time.Duration
 }
 
-// then changes the response when it is there.
-func (a Answer) then(change func(kmsg.Response) kmsg.Response) Answer {
+// mapResponse returns a Result that applies change to the immediate or async response.
+func (a Answer) mapResponse(change func(kmsg.Response) kmsg.Response) Answer {
 	if a.Now != nil {
 		return Answer{Now: change(a.Now)}
 	}
 	return Answer{Later: func(ctx context.Context) kmsg.Response { return change(a.Later(ctx)) }}
 }
 
-// API is one row: a key, what is served of it, how much may be asked for at once, and its handler.
+// API describes one Kafka API: its key, supported versions, limits, ACLs and handler.
 type API struct {
 	Key, Min, Max int16
-	// AdvertisedMin differs from Min for Produce alone (KAFKA-18659).
+	// AdvertisedMin differs from Min only for Produce (KAFKA-18659).
 	AdvertisedMin int16
-	// MostElements is how many elements all arrays of a request may have together.
+	// MaxElements limits the total number of array elements in a request.
 	MostElements int
 	// Pool selects the memory pools that large requests and responses reserve from.
 	Pool PoolClass
-	// Needs are the operations that the handler asks for: all others are refused.
+	// RequiredACLs lists the permissions that the handler may check. All others are denied.
 	Needs []Need
-	// whole: a client that has none of these rights is refused before the handler, by the code on top of the answer.
-	whole  bool
-	handle func(*Handlers, context.Context, *Request, kmsg.Request) Answer
+	// preauthorize makes Serve return a top-level error unless the client has one of RequiredACLs.
+	preauthorize bool
+	handle       func(*Handlers, context.Context, *Request, kmsg.Request) Answer
 }
 
-// What a request may name at once. More is answered with INVALID_REQUEST before it is decoded. Large clients need this much:
+// Values for API.MaxElements, sized for large clients. Larger requests fail with INVALID_REQUEST
+// before decoding.
 const (
-	fewOptions     = 1_000   // protocols, states, kinds: a client has a handful
-	manyACLs       = 10_000  // as many as Apache Kafka writes at once
-	manyGroups     = 50_000  // monitoring describes all groups of a cluster in one request
-	manyTopics     = 50_000  // an admin client asks for the configuration of every topic; mirroring names each of them
-	manyOffsets    = 50_000  // one group's, which must fit into one batch of records when they are committed
-	manyFetches    = 60_000  // a client fetches from each broker what it leads: tens of thousands where it mirrors everything
-	manyPartitions = 100_000 // MirrorMaker and Streams name tens of thousands; where each has a topic of its own that is two elements
+	maxOptions         = 1_000  // Short lists of protocols, states or types.
+	maxACLs            = 10_000 // Apache Kafka's limit for one write.
+	maxGroups          = 50_000 // Monitoring tools describe all groups in one request.
+	maxTopics          = 50_000 // Admin and mirroring tools list every topic.
+	maxOffsets         = 50_000 // A group's commit must fit in one record batch.
+	maxFetchPartitions = 60_000 // Mirroring fetches every partition that a broker leads.
+	// MirrorMaker and Streams list tens of thousands; a single-partition topic counts as two.
+	maxPartitions = 100_000
 )
 
-func api[R kmsg.Request](key kmsg.Key, lo, hi int16, most int, fn func(*Handlers, context.Context, *Request, R) Answer, needs ...[]Need) API {
-	return API{Key: int16(key), Min: lo, Max: hi, AdvertisedMin: lo, MostElements: most, Needs: slices.Concat(needs...),
+func newAPI[R kmsg.Request](key kmsg.Key, lo, hi int16, limit int, fn func(*Handlers, context.Context, *Request, R) Answer, acls ...[]Need) API {
+	return API{Key: int16(key), Min: lo, Max: hi, AdvertisedMin: lo, MostElements: limit, Needs: slices.Concat(acls...),
 		handle: func(h *Handlers, ctx context.Context, r *Request, body kmsg.Request) Answer {
 			return fn(h, ctx, r, body.(R))
 		}}
 }
 
-// advertised makes a row that ApiVersions shows from an older version on than is served.
-func advertised(from int16, a API) API {
+// withAdvertisedMin returns a with an advertised minimum version below the served one.
+func withAdvertisedMin(from int16, a API) API {
 	a.AdvertisedMin = from
 	return a
 }
@@ -118,16 +123,16 @@ func inPool(class PoolClass, a API) API {
 	return a
 }
 
-// forCluster makes a row for those who may do one of these on the cluster; others are refused as a whole.
-func forCluster(a API, anyOf ...kmsg.ACLOperation) API {
-	a.Needs, a.whole = need(onCluster, anyOf...), true
+// withClusterACL returns a restricted to clients that have one of the given cluster permissions.
+func withClusterACL(a API, anyOf ...kmsg.ACLOperation) API {
+	a.Needs, a.preauthorize = requireACLs(resourceCluster, anyOf...), true
 	return a
 }
 
-// Lookup finds the row of a key; false: the connection is closed.
-func Lookup(key int16) (API, bool) { return find(Table, key) }
+// Lookup returns the Table entry for key, or false if the API is not served.
+func Lookup(key int16) (API, bool) { return findAPI(Table, key) }
 
-func find(table []API, key int16) (API, bool) {
+func findAPI(table []API, key int16) (API, bool) {
 	for _, a := range table {
 		if a.Key == key {
 			return a, true
@@ -136,15 +141,17 @@ func find(table []API, key int16) (API, bool) {
 	return API{}, false
 }
 
-// Serve calls the row's handler. A row that does not say what its API needs is served to nobody.
+// Serve runs a's handler with authorization and quotas. It rejects APIs that declare no ACLs.
 func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Request) Answer {
 	if len(a.Needs) == 0 {
-		return Answer{Close: errNoNeeds}
+		return Answer{Close: errNoRequiredACLs}
 	}
-	if r.guard = h.guard(a, r); a.whole && !r.allowOneOf(a.Needs) {
-		return Answer{Now: refusedWhole(body)}
+	if r.auth = h.newAuthContext(a, r); a.preauthorize && !r.authorizeClusterAny(a.Needs) {
+		return Answer{Now: clusterAuthFailedResponse(body)}
 	}
-	if r.Stranger { // else it could use up what the clients may whose id it takes
+	// Skip quotas, or an unauthenticated client could exhaust the quota of a client ID that it
+	// spoofs.
+	if r.Stranger {
 		return a.handle(h, ctx, r, body)
 	}
 	if r.quotas = h.Quotas.Any(); r.quotas != nil {
@@ -153,68 +160,69 @@ func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Reque
 	return a.handle(h, ctx, r, body)
 }
 
-// Table is every API that is served, by key. ApiVersions, dispatch, docs/reference/apis.md and the coverage test derive from it.
+// Table lists the APIs of a broker listener, sorted by key. It drives ApiVersions, dispatch,
+// docs/reference/apis.md and the version coverage test.
 var Table = []API{
-	advertised(0, api(kmsg.Produce, 3, 13, manyPartitions, (*Handlers).produce, need(onTopic, opWrite), need(onTransactionalID, opWrite))),
-	api(kmsg.Fetch, 4, 18, manyFetches, (*Handlers).fetch, need(onTopic, opRead), need(onCluster, opClusterAction)),
-	api(kmsg.ListOffsets, 1, 11, manyPartitions, (*Handlers).listOffsets, need(onTopic, opDescribe)),
-	api(kmsg.Metadata, 0, 13, manyTopics, (*Handlers).metadata, need(onTopic, opDescribe, opCreate), need(onCluster, opDescribe, opCreate)),
-	api(kmsg.OffsetCommit, 2, 10, manyOffsets, (*Handlers).offsetCommit, need(onGroup, opRead), need(onTopic, opRead)),
-	inPool(PoolCoordinator, api(kmsg.OffsetFetch, 1, 10, manyPartitions, (*Handlers).offsetFetch, need(onGroup, opDescribe), need(onTopic, opDescribe))),
-	api(kmsg.FindCoordinator, 0, 6, manyGroups, (*Handlers).findCoordinator, need(onGroup, opDescribe), need(onTransactionalID, opDescribe), need(onCluster, opClusterAction)),
-	api(kmsg.JoinGroup, 0, 9, fewOptions, (*Handlers).joinGroup, need(onGroup, opRead)),
-	api(kmsg.Heartbeat, 0, 4, fewOptions, (*Handlers).heartbeat, need(onGroup, opRead)),
-	api(kmsg.LeaveGroup, 0, 5, manyGroups, (*Handlers).leaveGroup, need(onGroup, opRead)),
-	api(kmsg.SyncGroup, 0, 5, manyGroups, (*Handlers).syncGroup, need(onGroup, opRead)),
-	inPool(PoolCoordinator, api(kmsg.DescribeGroups, 0, 6, manyGroups, (*Handlers).describeGroups, need(onGroup, opDescribe))),
-	inPool(PoolCoordinator, api(kmsg.ListGroups, 0, 5, fewOptions, (*Handlers).listGroups, need(onCluster, opDescribe), need(onGroup, opDescribe))),
-	api(kmsg.SASLHandshake, 0, 1, fewOptions, (*Handlers).saslHandshake, forEveryone),
-	api(kmsg.ApiVersions, 0, 5, fewOptions, (*Handlers).apiVersions, forEveryone),
-	api(kmsg.CreateTopics, 2, 7, manyTopics, (*Handlers).createTopics, need(onCluster, opCreate), need(onTopic, opCreate, opDescribeConfigs)),
-	api(kmsg.DeleteTopics, 1, 6, manyTopics, (*Handlers).deleteTopics, need(onCluster, opDelete), need(onTopic, opDescribe, opDelete)),
-	api(kmsg.DeleteRecords, 0, 2, manyPartitions, (*Handlers).deleteRecords, need(onTopic, opDelete)),
-	api(kmsg.InitProducerID, 0, 5, fewOptions, (*Handlers).initProducerID, need(onTransactionalID, opWrite), need(onCluster, opIdempotentWrite), need(onTopic, opWrite)),
-	api(kmsg.OffsetForLeaderEpoch, 2, 4, manyPartitions, (*Handlers).offsetForLeaderEpoch, need(onCluster, opClusterAction), need(onTopic, opDescribe)),
-	api(kmsg.AddPartitionsToTxn, 0, 5, manyPartitions, (*Handlers).addPartitionsToTxn, need(onTransactionalID, opWrite), need(onTopic, opWrite), need(onCluster, opClusterAction)),
-	api(kmsg.AddOffsetsToTxn, 0, 4, fewOptions, (*Handlers).addOffsetsToTxn, need(onTransactionalID, opWrite), need(onGroup, opRead)),
-	api(kmsg.EndTxn, 0, 5, fewOptions, (*Handlers).endTxn, need(onTransactionalID, opWrite)),
-	api(kmsg.WriteTxnMarkers, 1, 2, manyPartitions, (*Handlers).writeTxnMarkers, need(onCluster, opAlter, opClusterAction)),
-	api(kmsg.TxnOffsetCommit, 0, 6, manyOffsets, (*Handlers).txnOffsetCommit, need(onTransactionalID, opWrite), need(onGroup, opRead), need(onTopic, opRead)),
-	forCluster(api(kmsg.DescribeACLs, 1, 3, fewOptions, (*Handlers).describeACLs), opDescribe),
-	api(kmsg.CreateACLs, 1, 3, manyACLs, (*Handlers).createACLs, need(onCluster, opAlter)),
-	api(kmsg.DeleteACLs, 1, 3, fewOptions, (*Handlers).deleteACLs, need(onCluster, opAlter)),
-	inPool(PoolConfigs, api(kmsg.DescribeConfigs, 1, 4, manyTopics, (*Handlers).describeConfigs, needConfigs(opDescribeConfigs))),
-	api(kmsg.AlterConfigs, 0, 2, manyTopics, (*Handlers).alterConfigs, needConfigs(opAlterConfigs)),
-	api(kmsg.AlterReplicaLogDirs, 1, 2, manyPartitions, (*Handlers).alterReplicaLogDirs, need(onCluster, opAlter)),
-	forCluster(api(kmsg.DescribeLogDirs, 1, 5, manyPartitions, (*Handlers).describeLogDirs), opDescribe),
-	api(kmsg.SASLAuthenticate, 0, 2, fewOptions, (*Handlers).saslAuthenticate, forEveryone),
-	api(kmsg.CreatePartitions, 0, 3, manyTopics, (*Handlers).createPartitions, need(onTopic, opAlter)),
-	api(kmsg.CreateDelegationToken, 1, 3, fewOptions, (*Handlers).createDelegationToken, need(onUser, opCreateTokens)),
-	api(kmsg.RenewDelegationToken, 1, 2, fewOptions, (*Handlers).renewDelegationToken, forEveryone),
-	api(kmsg.ExpireDelegationToken, 1, 2, fewOptions, (*Handlers).expireDelegationToken, forEveryone),
-	api(kmsg.DescribeDelegationToken, 1, 3, fewOptions, (*Handlers).describeDelegationToken, need(onToken, opDescribe), need(onUser, opDescribeTokens)),
-	inPool(PoolCoordinator, api(kmsg.DeleteGroups, 0, 3, manyGroups, (*Handlers).deleteGroups, need(onGroup, opDelete))),
-	api(kmsg.ElectLeaders, 0, 2, manyPartitions, (*Handlers).electLeaders, need(onCluster, opAlter)),
-	api(kmsg.IncrementalAlterConfigs, 0, 1, manyTopics, (*Handlers).incrementalAlterConfigs, needConfigs(opAlterConfigs)),
-	api(kmsg.AlterPartitionAssignments, 0, 1, manyPartitions, (*Handlers).alterPartitionReassignments, need(onCluster, opAlter)),
-	forCluster(api(kmsg.ListPartitionReassignments, 0, 0, manyPartitions, (*Handlers).listPartitionReassignments), opDescribe),
-	api(kmsg.OffsetDelete, 0, 0, manyOffsets, (*Handlers).offsetDelete, need(onGroup, opDelete), need(onTopic, opRead)),
-	forCluster(api(kmsg.DescribeClientQuotas, 0, 1, fewOptions, (*Handlers).describeClientQuotas), opDescribeConfigs),
-	api(kmsg.AlterClientQuotas, 0, 1, manyACLs, (*Handlers).alterClientQuotas, need(onCluster, opAlterConfigs)),
-	forCluster(api(kmsg.DescribeUserSCRAMCredentials, 0, 0, manyGroups, (*Handlers).describeUserScramCredentials), opDescribe),
-	api(kmsg.AlterUserSCRAMCredentials, 0, 0, manyGroups, (*Handlers).alterUserScramCredentials, need(onCluster, opAlter)),
-	forCluster(api(kmsg.DescribeQuorum, 0, 2, fewOptions, (*Handlers).describeQuorum), opDescribe),
-	forCluster(api(kmsg.UpdateFeatures, 0, 2, fewOptions, (*Handlers).updateFeatures), opAlter),
-	api(kmsg.DescribeCluster, 0, 2, fewOptions, (*Handlers).describeCluster, need(onCluster, opDescribe)),
-	api(kmsg.DescribeProducers, 0, 0, manyPartitions, (*Handlers).describeProducers, need(onTopic, opRead)),
-	forCluster(api(kmsg.UnregisterBroker, 0, 0, fewOptions, (*Handlers).unregisterBroker), opAlter),
-	inPool(PoolCoordinator, api(kmsg.DescribeTransactions, 0, 0, manyGroups, (*Handlers).describeTransactions, need(onTransactionalID, opDescribe), need(onTopic, opDescribe))),
-	inPool(PoolCoordinator, api(kmsg.ListTransactions, 0, 2, fewOptions, (*Handlers).listTransactions, need(onTransactionalID, opDescribe))),
-	api(kmsg.ConsumerGroupHeartbeat, 0, 1, manyPartitions, (*Handlers).consumerGroupHeartbeat, need(onGroup, opRead), need(onTopic, opDescribe)),
-	inPool(PoolCoordinator, api(kmsg.ConsumerGroupDescribe, 0, 1, manyGroups, (*Handlers).consumerGroupDescribe, need(onGroup, opDescribe), need(onTopic, opDescribe))),
-	forCluster(api(kmsg.ListConfigResources, 0, 1, fewOptions, (*Handlers).listConfigResources), opDescribeConfigs),
-	api(kmsg.DescribeTopicPartitions, 0, 0, manyTopics, (*Handlers).describeTopicPartitions, need(onTopic, opDescribe)),
-	forCluster(api(kmsg.AddRaftVoter, 0, 1, fewOptions, changeQuorum[*kmsg.AddRaftVoterRequest]), opAlter),
-	forCluster(api(kmsg.RemoveRaftVoter, 0, 0, fewOptions, changeQuorum[*kmsg.RemoveRaftVoterRequest]), opAlter),
-	forCluster(api(kmsg.UnregisterController, 0, 0, fewOptions, changeQuorum[*kmsg.UnregisterControllerRequest]), opAlter),
+	withAdvertisedMin(0, newAPI(kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite), requireACLs(resourceTransactionalID, opWrite))),
+	newAPI(kmsg.Fetch, 4, 18, maxFetchPartitions, (*Handlers).handleFetch, requireACLs(resourceTopic, opRead), requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.ListOffsets, 1, 11, maxPartitions, (*Handlers).handleListOffsets, requireACLs(resourceTopic, opDescribe)),
+	newAPI(kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate), requireACLs(resourceCluster, opDescribe, opCreate)),
+	newAPI(kmsg.OffsetCommit, 2, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
+	inPool(PoolCoordinator, newAPI(kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	newAPI(kmsg.FindCoordinator, 0, 6, maxGroups, (*Handlers).handleFindCoordinator, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.JoinGroup, 0, 9, maxOptions, (*Handlers).handleJoinGroup, requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.Heartbeat, 0, 4, maxOptions, (*Handlers).handleHeartbeat, requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.LeaveGroup, 0, 5, maxGroups, (*Handlers).handleLeaveGroup, requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.SyncGroup, 0, 5, maxGroups, (*Handlers).handleSyncGroup, requireACLs(resourceGroup, opRead)),
+	inPool(PoolCoordinator, newAPI(kmsg.DescribeGroups, 0, 6, maxGroups, (*Handlers).handleDescribeGroups, requireACLs(resourceGroup, opDescribe))),
+	inPool(PoolCoordinator, newAPI(kmsg.ListGroups, 0, 5, maxOptions, (*Handlers).handleListGroups, requireACLs(resourceCluster, opDescribe), requireACLs(resourceGroup, opDescribe))),
+	newAPI(kmsg.SASLHandshake, 0, 1, maxOptions, (*Handlers).handleSASLHandshake, noACLRequired),
+	newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions, noACLRequired),
+	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleCreateTopics, requireACLs(resourceCluster, opCreate), requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
+	newAPI(kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete), requireACLs(resourceTopic, opDescribe, opDelete)),
+	newAPI(kmsg.DeleteRecords, 0, 2, maxPartitions, (*Handlers).handleDeleteRecords, requireACLs(resourceTopic, opDelete)),
+	newAPI(kmsg.InitProducerID, 0, 5, maxOptions, (*Handlers).handleInitProducerID, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opIdempotentWrite), requireACLs(resourceTopic, opWrite)),
+	newAPI(kmsg.OffsetForLeaderEpoch, 2, 4, maxPartitions, (*Handlers).handleOffsetForLeaderEpoch, requireACLs(resourceCluster, opClusterAction), requireACLs(resourceTopic, opDescribe)),
+	newAPI(kmsg.AddPartitionsToTxn, 0, 5, maxPartitions, (*Handlers).handleAddPartitionsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceTopic, opWrite), requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.AddOffsetsToTxn, 0, 4, maxOptions, (*Handlers).handleAddOffsetsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.EndTxn, 0, 5, maxOptions, (*Handlers).handleEndTxn, requireACLs(resourceTransactionalID, opWrite)),
+	newAPI(kmsg.WriteTxnMarkers, 1, 2, maxPartitions, (*Handlers).handleWriteTxnMarkers, requireACLs(resourceCluster, opAlter, opClusterAction)),
+	newAPI(kmsg.TxnOffsetCommit, 0, 6, maxOffsets, (*Handlers).handleTxnOffsetCommit, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
+	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxOptions, (*Handlers).handleDescribeACLs), opDescribe),
+	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
+	newAPI(kmsg.DeleteACLs, 1, 3, maxOptions, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
+	inPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
+	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
+	newAPI(kmsg.AlterReplicaLogDirs, 1, 2, maxPartitions, (*Handlers).handleAlterReplicaLogDirs, requireACLs(resourceCluster, opAlter)),
+	withClusterACL(newAPI(kmsg.DescribeLogDirs, 1, 5, maxPartitions, (*Handlers).handleDescribeLogDirs), opDescribe),
+	newAPI(kmsg.SASLAuthenticate, 0, 2, maxOptions, (*Handlers).handleSASLAuthenticate, noACLRequired),
+	newAPI(kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter)),
+	newAPI(kmsg.CreateDelegationToken, 1, 3, maxOptions, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
+	newAPI(kmsg.RenewDelegationToken, 1, 2, maxOptions, (*Handlers).handleRenewDelegationToken, noACLRequired),
+	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxOptions, (*Handlers).handleExpireDelegationToken, noACLRequired),
+	newAPI(kmsg.DescribeDelegationToken, 1, 3, maxOptions, (*Handlers).handleDescribeDelegationToken, requireACLs(resourceToken, opDescribe), requireACLs(resourceUser, opDescribeTokens)),
+	inPool(PoolCoordinator, newAPI(kmsg.DeleteGroups, 0, 3, maxGroups, (*Handlers).handleDeleteGroups, requireACLs(resourceGroup, opDelete))),
+	newAPI(kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter)),
+	newAPI(kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs, requireConfigACLs(opAlterConfigs)),
+	newAPI(kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments, requireACLs(resourceCluster, opAlter)),
+	withClusterACL(newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments), opDescribe),
+	newAPI(kmsg.OffsetDelete, 0, 0, maxOffsets, (*Handlers).handleOffsetDelete, requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead)),
+	withClusterACL(newAPI(kmsg.DescribeClientQuotas, 0, 1, maxOptions, (*Handlers).handleDescribeClientQuotas), opDescribeConfigs),
+	newAPI(kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas, requireACLs(resourceCluster, opAlterConfigs)),
+	withClusterACL(newAPI(kmsg.DescribeUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleDescribeUserScramCredentials), opDescribe),
+	newAPI(kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials, requireACLs(resourceCluster, opAlter)),
+	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxOptions, (*Handlers).handleDescribeQuorum), opDescribe),
+	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxOptions, (*Handlers).handleUpdateFeatures), opAlter),
+	newAPI(kmsg.DescribeCluster, 0, 2, maxOptions, (*Handlers).handleDescribeCluster, requireACLs(resourceCluster, opDescribe)),
+	newAPI(kmsg.DescribeProducers, 0, 0, maxPartitions, (*Handlers).handleDescribeProducers, requireACLs(resourceTopic, opRead)),
+	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxOptions, (*Handlers).handleUnregisterBroker), opAlter),
+	inPool(PoolCoordinator, newAPI(kmsg.DescribeTransactions, 0, 0, maxGroups, (*Handlers).handleDescribeTransactions, requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	inPool(PoolCoordinator, newAPI(kmsg.ListTransactions, 0, 2, maxOptions, (*Handlers).handleListTransactions, requireACLs(resourceTransactionalID, opDescribe))),
+	newAPI(kmsg.ConsumerGroupHeartbeat, 0, 1, maxPartitions, (*Handlers).handleConsumerGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
+	inPool(PoolCoordinator, newAPI(kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	withClusterACL(newAPI(kmsg.ListConfigResources, 0, 1, maxOptions, (*Handlers).handleListConfigResources), opDescribeConfigs),
+	newAPI(kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions, requireACLs(resourceTopic, opDescribe)),
+	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxOptions, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxOptions, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxOptions, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
 }

@@ -7,39 +7,41 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// serveWithQuotas counts the time that a request takes, where that has a quota, and finds out how long its client has to wait.
+// serveWithQuotas runs the handler, charges its time to the request quota and sets the throttle
+// time.
 func (h *Handlers) serveWithQuotas(ctx context.Context, a API, r *Request, body kmsg.Request) Answer {
 	r.now = h.Clock.Now
-	// A controller's listener is where nodes ask each other.
-	timed, began := h.Quorum == nil && r.quotas.LimitWork() && countsWork(body), time.Time{}
+	// Controller listeners carry inter-node traffic and are exempt from the request quota.
+	timed, start := h.Quorum == nil && r.quotas.LimitWork() && countsTowardRequestQuota(body), time.Time{}
 	if timed {
-		began = r.now()
+		start = r.now()
 	}
-	answer := a.handle(h, ctx, r, body)
-	wait := max(answer.Wait, r.mutations.Wait())
+	result := a.handle(h, ctx, r, body)
+	wait := max(result.Wait, r.mutations.Wait())
 	if timed {
 		now := r.now()
-		wait = max(wait, r.quotas.Worked(r.Principal, r.ClientID, now.Sub(began), now))
+		wait = max(wait, r.quotas.Worked(r.Principal, r.ClientID, now.Sub(start), now))
 	}
-	answer.Wait = Throttled(answer.Now, wait)
-	return answer
+	result.Wait = Throttled(result.Now, wait)
+	return result
 }
 
-// Throttled has a response say how long its client has to wait: for as long as it says already, or is given here.
+// ApplyThrottleTime raises resp's throttle time to at least wait and returns the result.
 func Throttled(resp kmsg.Response, wait time.Duration) time.Duration {
-	told, ok := resp.(kmsg.ThrottleResponse)
+	throttled, ok := resp.(kmsg.ThrottleResponse)
 	if !ok {
 		return wait
 	}
-	millis, _ := told.Throttle()
+	millis, _ := throttled.Throttle()
 	wait = max(wait, time.Duration(millis)*time.Millisecond)
 	resp.(kmsg.SetThrottleResponse).SetThrottle(int32(wait.Milliseconds()))
 	return wait
 }
 
-// countsWork says whether the time of a request counts for request_percentage. As in Apache Kafka that of brokers' requests
-// does not, nor that of a Produce without an answer. Requests for the controller mostly wait for it.
-func countsWork(body kmsg.Request) bool {
+// countsTowardRequestQuota reports whether a request is charged to request_percentage. As in Kafka,
+// inter-broker requests and acks=0 produces are exempt. Forwarded requests are too, as they mostly
+// wait for the controller.
+func countsTowardRequestQuota(body kmsg.Request) bool {
 	switch req := body.(type) {
 	case *kmsg.ProduceRequest:
 		return req.Acks != 0
@@ -48,15 +50,15 @@ func countsWork(body kmsg.Request) bool {
 	case *kmsg.WriteTxnMarkersRequest:
 		return false
 	case *kmsg.AddPartitionsToTxnRequest:
-		return req.Version < addInBatches
+		return req.Version < addPartitionsBatchVersion
 	}
-	return !isForwarded(body.Key())
+	return !isForwardable(body.Key())
 }
 
-// refusesMutations says whether the request's version knows that too many changes are refused (KIP-599). Those of others are made, and
-// waited for afterwards.
-func (r *Request) refusesMutations() bool {
-	switch kmsg.Key(r.Key) { //nolint:exhaustive // the others change no topics, or make them in passing
+// hasStrictMutationQuota reports whether this request version is rejected when over the mutation
+// quota (KIP-599). Other requests are applied and then throttled.
+func (r *Request) hasStrictMutationQuota() bool {
+	switch kmsg.Key(r.Key) { //nolint:exhaustive // other APIs change topics only by auto-creation
 	case kmsg.CreateTopics:
 		return r.Version >= 6
 	case kmsg.DeleteTopics:
@@ -67,32 +69,33 @@ func (r *Request) refusesMutations() bool {
 	return false
 }
 
-// produced counts a Produce request for its client's quota, and says how long the client has to wait.
-func (r *Request) produced() time.Duration {
+// chargeProduceQuota charges the request size to the client's quota and returns the throttle time.
+func (r *Request) chargeProduceQuota() time.Duration {
 	if r.quotas == nil {
 		return 0
 	}
-	share := r.quotas.Produce.Share(r.Principal, r.ClientID)
-	if share == nil {
+	quota := r.quotas.Produce.Share(r.Principal, r.ClientID)
+	if quota == nil {
 		return 0
 	}
-	return share.Use(float64(r.Size), r.now())
+	return quota.Use(float64(r.Size), r.now())
 }
 
-// limitByQuota has a consumer fetch no more than it may have at once. Followers have no quota.
+// limitByQuota caps a consumer's fetch size at its quota window. Followers are exempt.
 func (c *fetchCall) limitByQuota() {
 	if c.replica >= 0 || c.request.quotas == nil {
 		return
 	}
-	if c.share = c.request.quotas.Fetch.Share(c.request.Principal, c.request.ClientID); c.share != nil {
-		c.maxBytes = int(min(float64(c.maxBytes), c.share.Most()))
+	if c.quota = c.request.quotas.Fetch.Share(c.request.Principal, c.request.ClientID); c.quota != nil {
+		c.maxBytes = int(min(float64(c.maxBytes), c.quota.Most()))
 		c.minBytes = min(c.minBytes, c.maxBytes)
 	}
 }
 
-// offer says whether the client may have what was read, and how long it has to wait.
-func (c *fetchCall) offer() (wait time.Duration, given bool) {
-	if c.share == nil {
+// chargeFetchQuota returns the throttle time and whether the quota allows sending the records that
+// were read.
+func (c *fetchCall) chargeFetchQuota() (wait time.Duration, allowed bool) {
+	if c.quota == nil {
 		return 0, true
 	}
 	size := 0
@@ -101,5 +104,5 @@ func (c *fetchCall) offer() (wait time.Duration, given bool) {
 			size += records.Size()
 		}
 	}
-	return c.share.Offer(float64(size), c.h.Clock.Now())
+	return c.quota.Offer(float64(size), c.h.Clock.Now())
 }

@@ -23,27 +23,27 @@ func (c *countingClock) Now() time.Time {
 	return c.Clock.Now()
 }
 
-func TestRequestsAreTimedWhereThatHasAQuota(t *testing.T) {
+func TestRequestsAreTimedOnlyWithRequestQuota(t *testing.T) {
 	for key, reads := range map[string]int{"producer_byte_rate": 0, "request_percentage": 2} {
 		image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{
 			Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaUser}}, QuotaKey: key, Value: 1,
 		}}, metadata.Position{})
 		require.NoError(t, err)
-		hands := &countingClock{Clock: clock.Real()}
-		h := &Handlers{Clock: hands, Quotas: security.NewQuotas(config.New(nil)), Image: func() *metadata.Image { return image }}
+		clk := &countingClock{Clock: clock.Real()}
+		h := &Handlers{Clock: clk, Quotas: security.NewQuotas(config.New(nil)), Image: func() *metadata.Image { return image }}
 		h.Quotas.Published(image, delta)
 		api, _ := Lookup(kmsg.ApiVersions.Int16())
 		h.Serve(t.Context(), api, &Request{Principal: security.Anonymous}, kmsg.NewPtrApiVersionsRequest())
-		require.Equal(t, reads, hands.reads, key)
+		require.Equal(t, reads, clk.reads, key)
 		h.Serve(t.Context(), api, &Request{Principal: security.Anonymous, Stranger: true}, kmsg.NewPtrApiVersionsRequest())
-		require.Equal(t, reads, hands.reads, "nobody knows yet whose quota that is")
+		require.Equal(t, reads, clk.reads, "unauthenticated requests must not be charged to a quota")
 	}
 }
 
-func TestWorkForBrokersDoesNotCount(t *testing.T) {
+func TestInterBrokerRequestsAreExemptFromRequestQuota(t *testing.T) {
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
-	for version, counts := range map[int16]bool{addInBatches - 1: true, addInBatches: false} {
+	for version, counts := range map[int16]bool{addPartitionsBatchVersion - 1: true, addPartitionsBatchVersion: false} {
 		add.Version = version
-		require.Equal(t, counts, countsWork(add), "v%d", version)
+		require.Equal(t, counts, countsTowardRequestQuota(add), "v%d", version)
 	}
 }

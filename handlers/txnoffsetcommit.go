@@ -13,51 +13,52 @@ import (
 	"minikafka/txncoord"
 )
 
-// txnCommitByID is the version from which TxnOffsetCommit names topics by id.
-const txnCommitByID = 6
+// txnCommitTopicIDVersion is the first TxnOffsetCommit version that uses topic IDs.
+const txnCommitTopicIDVersion = 6
 
-// TxnOffsetCommit v0-v6. The offsets are checked as those of OffsetCommit, the transaction as a producer's.
-func (h *Handlers) txnOffsetCommit(_ context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest) Answer {
+// handleTxnOffsetCommit serves TxnOffsetCommit v0-v6. It validates the offsets like OffsetCommit
+// and verifies the transaction like Produce.
+func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest) Answer {
 	version := req.Version
-	commit := txnCommit(req)
+	commit := newTxnCommit(req)
 	switch {
-	case !r.Allow(opWrite, onTransactionalID, req.TransactionalID):
-		return Answer{Now: asTxnCommit(commit.Refused(kerr.TransactionalIDAuthorizationFailed))}
-	case !r.Allow(opRead, onGroup, req.Group):
-		return Answer{Now: asTxnCommit(commit.Refused(kerr.GroupAuthorizationFailed))}
+	case !r.Allow(opWrite, resourceTransactionalID, req.TransactionalID):
+		return Answer{Now: toTxnCommitResponse(commit.Refused(kerr.TransactionalIDAuthorizationFailed))}
+	case !r.Allow(opRead, resourceGroup, req.Group):
+		return Answer{Now: toTxnCommitResponse(commit.Refused(kerr.GroupAuthorizationFailed))}
 	case req.Group == "":
-		return Answer{Now: asTxnCommit(commit.Refused(kerr.InvalidGroupID))}
+		return Answer{Now: toTxnCommitResponse(commit.Refused(kerr.InvalidGroupID))}
 	}
-	refused, known := admitCommits(r, commit.Topics, version >= txnCommitByID, h.Image())
+	rejected, known := validateCommitTopics(r, commit.Topics, version >= txnCommitTopicIDVersion, h.Image())
 	if len(known) == 0 {
-		return Answer{Now: asTxnCommit(refused)}
+		return Answer{Now: toTxnCommitResponse(rejected)}
 	}
 	commit.Topics = known
-	j := joining{
+	txn := txnVerification{
 		transactionalID: req.TransactionalID, producerID: req.ProducerID, epoch: req.ProducerEpoch,
-		adds: version >= txnCommitAdds, aborts: version >= txnCommitAborts,
+		implicitAdd: version >= txnCommitImplicitAddVersion, supportsAbortable: version >= txnCommitAbortableVersion,
 	}
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
-		resp, e := h.commitInTxn(ctx, j, commit)
+		resp, e := h.commitInTxn(ctx, txn, commit)
 		if e != nil {
-			resp = commit.Refused(txnCommitCode(e, version, j))
+			resp = commit.Refused(txnCommitError(e, version, txn))
 		}
-		return asTxnCommit(mergeCommits(refused, resp))
+		return toTxnCommitResponse(mergeCommitResponses(rejected, resp))
 	}}
 }
 
-func (h *Handlers) commitInTxn(ctx context.Context, j joining, commit *groupcoord.Commit) (*kmsg.OffsetCommitResponse, error) {
+func (h *Handlers) commitInTxn(ctx context.Context, txn txnVerification, commit *groupcoord.Commit) (*kmsg.OffsetCommitResponse, error) {
 	tp := txncoord.TopicPartition{Topic: groupcoord.Topic, Partition: h.Groups.PartitionFor(commit.Group)}
 	p := h.Partitions.Partition(tp.Topic, tp.Partition)
 	if p == nil || p.Log() == nil {
 		return nil, kerr.NotCoordinator
 	}
-	row := h.join(ctx, j, map[txncoord.TopicPartition]*replication.Partition{tp: p})[tp]
-	if row.err != nil {
-		return nil, row.err
+	entry := h.verifyTxnPartitions(ctx, txn, map[txncoord.TopicPartition]*replication.Partition{tp: p})[tp]
+	if entry.err != nil {
+		return nil, entry.err
 	}
 	call := h.Groups.TxnOffsetCommit(groupcoord.Producer{
-		ID: j.producerID, Epoch: j.epoch, VerifiedSince: row.verification.Since,
+		ID: txn.producerID, Epoch: txn.epoch, VerifiedSince: entry.verification.Since,
 	}, commit)
 	resp, e := groupcoord.Wait[*kmsg.OffsetCommitResponse](ctx, call)
 	if e == nil {
@@ -69,13 +70,13 @@ func (h *Handlers) commitInTxn(ctx context.Context, j joining, commit *groupcoor
 	return nil, e
 }
 
-// txnCommitCode is what the client is told.
-func txnCommitCode(err error, version int16, j joining) *kerr.Error {
+// txnCommitError maps err to an error that this TxnOffsetCommit version understands.
+func txnCommitError(err error, version int16, txn txnVerification) *kerr.Error {
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, logstore.ErrProducerEpoch), errors.Is(err, kerr.ProducerFenced):
 		return kerr.InvalidProducerEpoch
-	case errors.Is(err, logstore.ErrTxnState), errors.Is(err, kerr.TransactionAbortable) && !j.aborts:
+	case errors.Is(err, logstore.ErrTxnState), errors.Is(err, kerr.TransactionAbortable) && !txn.supportsAbortable:
 		return kerr.InvalidTxnState
 	case errors.Is(err, replication.ErrNotLeader):
 		return kerr.NotCoordinator
@@ -91,15 +92,15 @@ func txnCommitCode(err error, version int16, j joining) *kerr.Error {
 	return kerr.UnknownServerError
 }
 
-// txnCommitNamesMember is the version from which TxnOffsetCommit says whose the offsets are.
-const txnCommitNamesMember = 3
+// txnCommitMemberVersion is the first TxnOffsetCommit version with a member ID and generation.
+const txnCommitMemberVersion = 3
 
-func txnCommit(req *kmsg.TxnOffsetCommitRequest) *groupcoord.Commit {
+func newTxnCommit(req *kmsg.TxnOffsetCommitRequest) *groupcoord.Commit {
 	c := &groupcoord.Commit{
 		Group: req.Group, Generation: -1, MemberID: req.MemberID, InstanceID: req.InstanceID, RetentionMs: -1,
-		KnowsEpochs: req.Version >= txnCommitByID, Transactional: true,
+		KnowsEpochs: req.Version >= txnCommitTopicIDVersion, Transactional: true,
 	}
-	if req.Version >= txnCommitNamesMember {
+	if req.Version >= txnCommitMemberVersion {
 		c.Generation = req.Generation
 	}
 	for _, t := range req.Topics {
@@ -114,7 +115,7 @@ func txnCommit(req *kmsg.TxnOffsetCommitRequest) *groupcoord.Commit {
 	return c
 }
 
-func asTxnCommit(c *kmsg.OffsetCommitResponse) *kmsg.TxnOffsetCommitResponse {
+func toTxnCommitResponse(c *kmsg.OffsetCommitResponse) *kmsg.TxnOffsetCommitResponse {
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	resp.Topics = []kmsg.TxnOffsetCommitResponseTopic{}
 	for _, t := range c.Topics {

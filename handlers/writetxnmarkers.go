@@ -13,56 +13,56 @@ import (
 	"minikafka/txncoord"
 )
 
-// markersTimeout is how long markers may take until they are committed; Kafka's default request.timeout.ms.
+// markersTimeout limits the wait for markers to commit. It is Kafka's default request.timeout.ms.
 const markersTimeout = 30 * time.Second
 
-// WriteTxnMarkers v1-v2: markers from another broker's coordinator, or of an operator who ends a transaction
-// that hangs. No partition waits for another.
-func (h *Handlers) writeTxnMarkers(_ context.Context, r *Request, req *kmsg.WriteTxnMarkersRequest) Answer {
+// handleWriteTxnMarkers serves WriteTxnMarkers v1-v2, sent by a remote coordinator or by an
+// operator aborting a hanging transaction. Partitions are written concurrently.
+func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kmsg.WriteTxnMarkersRequest) Answer {
 	markers := req.Markers
-	allowed := r.sees(opAlter, onCluster, theCluster) || r.allowCluster(opClusterAction)
+	allowed := r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) || r.authorizeCluster(opClusterAction)
 	return Answer{Later: func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, markersTimeout)
 		defer cancel()
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()
 		resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(markers))
 		for i := range markers {
-			m, row := &markers[i], &resp.Markers[i]
-			row.ProducerID, row.Topics = m.ProducerID, make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
+			m, entry := &markers[i], &resp.Markers[i]
+			entry.ProducerID, entry.Topics = m.ProducerID, make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
 			for j, t := range m.Topics {
-				row.Topics[j].Topic = t.Topic
+				entry.Topics[j].Topic = t.Topic
 				partitions := distinct(t.Partitions)
-				row.Topics[j].Partitions = make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(partitions))
+				entry.Topics[j].Partitions = make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(partitions))
 				for k, p := range partitions {
-					answer := &row.Topics[j].Partitions[k]
-					answer.Partition = p
-					all.Add(1)
+					result := &entry.Topics[j].Partitions[k]
+					result.Partition = p
+					wg.Add(1)
 					if !allowed {
-						answer.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-						all.Done()
+						result.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+						wg.Done()
 						continue
 					}
 					h.writeTxnMarker(ctx, m, txncoord.TopicPartition{Topic: t.Topic, Partition: p}, func(code int16) {
-						answer.ErrorCode = code
-						all.Done()
+						result.ErrorCode = code
+						wg.Done()
 					})
 				}
 			}
 		}
-		all.Wait()
+		wg.Wait()
 		return resp
 	}}
 }
 
 func (h *Handlers) writeTxnMarker(
-	ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, on txncoord.TopicPartition, done func(code int16),
+	ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, tp txncoord.TopicPartition, done func(code int16),
 ) {
-	if t, err := findTopic(h.Image(), on.Topic); partitionOf(t, err, on.Partition) != nil {
+	if t, err := findTopic(h.Image(), tp.Topic); checkPartitionExists(t, err, tp.Partition) != nil {
 		done(kerr.UnknownTopicOrPartition.Code)
 		return
 	}
-	h.Markers.WriteMarker(ctx, on, txncoord.Marker{
+	h.Markers.WriteMarker(ctx, tp, txncoord.Marker{
 		ProducerID: m.ProducerID, ProducerEpoch: m.ProducerEpoch, Commit: m.Committed,
 		CoordinatorEpoch: m.CoordinatorEpoch, Version: m.TransactionVersion,
 	}, func(err error) {
@@ -72,7 +72,7 @@ func (h *Handlers) writeTxnMarker(
 		case errors.Is(err, logstore.ErrCoordinatorEpoch):
 			done(kerr.TransactionCoordinatorFenced.Code)
 		default:
-			done(h.codeOf(err, kmsg.WriteTxnMarkers, 0))
+			done(h.errorCodeFor(err, kmsg.WriteTxnMarkers, 0))
 		}
 	})
 }

@@ -11,34 +11,34 @@ import (
 	"minikafka/txncoord"
 )
 
-// heldMarkers are answered when all that are expected were asked for.
-type heldMarkers struct {
+// barrierMarkerWriter completes no marker until the expected number has been submitted.
+type barrierMarkerWriter struct {
 	expected int
 	held     []func()
 }
 
-func (h *heldMarkers) WriteMarker(_ context.Context, on txncoord.TopicPartition, _ txncoord.Marker, done func(error)) {
+func (h *barrierMarkerWriter) WriteMarker(_ context.Context, tp txncoord.TopicPartition, _ txncoord.Marker, done func(error)) {
 	h.held = append(h.held, func() {
-		if on.Partition == 0 {
+		if tp.Partition == 0 {
 			done(context.DeadlineExceeded)
 			return
 		}
 		done(nil)
 	})
 	if len(h.held) == h.expected {
-		for _, answer := range h.held {
-			answer()
+		for _, complete := range h.held {
+			complete()
 		}
 	}
 }
 
-func TestNoMarkerWaitsForThatOfAnotherPartition(t *testing.T) {
-	h := clusterHandlers(t)
-	h.Markers = &heldMarkers{expected: 4}
+func TestWriteTxnMarkersWritesPartitionsConcurrently(t *testing.T) {
+	h := newClusterHandlers(t)
+	h.Markers = &barrierMarkerWriter{expected: 4}
 	topics := []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "three", Partitions: []int32{0, 1, 7}}}
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: 5, Topics: topics}, {ProducerID: 6, Topics: topics}}
-	resp := h.writeTxnMarkers(t.Context(), &Request{}, req).Later(t.Context()).(*kmsg.WriteTxnMarkersResponse)
+	resp := h.handleWriteTxnMarkers(t.Context(), &Request{}, req).Later(t.Context()).(*kmsg.WriteTxnMarkersResponse)
 	require.Len(t, resp.Markers, 2)
 	for i, m := range resp.Markers {
 		require.EqualValues(t, 5+i, m.ProducerID)

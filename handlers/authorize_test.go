@@ -15,7 +15,7 @@ import (
 	"minikafka/security"
 )
 
-func TestEveryRowSaysWhatItsAPINeeds(t *testing.T) {
+func TestEveryAPIDeclaresRequiredACLs(t *testing.T) {
 	for _, table := range [][]API{Table, ControllerTable} {
 		for _, a := range table {
 			require.NotEmpty(t, a.Needs, kmsg.NameForKey(a.Key))
@@ -23,16 +23,16 @@ func TestEveryRowSaysWhatItsAPINeeds(t *testing.T) {
 	}
 }
 
-func TestARowWithoutRuleIsServedToNobody(t *testing.T) {
-	row := api(kmsg.ApiVersions, 0, 5, fewOptions, (*Handlers).apiVersions)
-	answer := (&Handlers{}).Serve(context.Background(), row, &Request{}, kmsg.NewPtrApiVersionsRequest())
-	require.Nil(t, answer.Now)
-	require.ErrorIs(t, answer.Close, errNoNeeds)
+func TestServeRejectsAPIWithoutDeclaredACLs(t *testing.T) {
+	entry := newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions)
+	result := (&Handlers{}).Serve(context.Background(), entry, &Request{}, kmsg.NewPtrApiVersionsRequest())
+	require.Nil(t, result.Now)
+	require.ErrorIs(t, result.Close, errNoRequiredACLs)
 }
 
-// A program with a name that no topic can have asks again and again, and could name thousands.
-func TestTheAuditHasNothingOfTopicsThatCannotBe(t *testing.T) {
-	h := adminHandlers(t, nil)
+// A client with an invalid topic name retries indefinitely and could flood the audit log.
+func TestAutoCreateOfInvalidTopicIsNotAudited(t *testing.T) {
+	h := newAdminHandlers(t, nil)
 	authorizer, err := security.NewAuthorizer(config.New(map[string]string{"authorizer.class.name": security.StandardAuthorizer, "super.users": "User:a"}))
 	require.NoError(t, err)
 	var log strings.Builder
@@ -41,10 +41,10 @@ func TestTheAuditHasNothingOfTopicsThatCannotBe(t *testing.T) {
 	req.Version, req.AllowAutoTopicCreation = 9, true
 	name := "no topic"
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	row, _ := Lookup(kmsg.Metadata.Int16())
+	entry, _ := Lookup(kmsg.Metadata.Int16())
 	for user, code := range map[string]*kerr.Error{"User:a": kerr.InvalidTopicException, "User:b": kerr.TopicAuthorizationFailed} {
-		answer := h.Serve(t.Context(), row, &Request{Principal: user}, req).Now.(*kmsg.MetadataResponse)
-		require.Equal(t, code.Code, answer.Topics[0].ErrorCode, user)
+		result := h.Serve(t.Context(), entry, &Request{Principal: user}, req).Now.(*kmsg.MetadataResponse)
+		require.Equal(t, code.Code, result.Topics[0].ErrorCode, user)
 	}
 	require.NotContains(t, log.String(), "msg=Allowed")
 }

@@ -12,11 +12,10 @@ import (
 	"minikafka/replication"
 )
 
-// TestAppendCostsALargeFetchOnlyWhatItTouched: a consumer of 200 partitions wants many bytes at once. Each append to one of them had all
-// of them read again.
-func TestAppendCostsALargeFetchOnlyWhatItTouched(t *testing.T) {
+// With 200 partitions and a large minBytes, an append to one partition must not reread the others.
+func TestLargeDelayedFetchRereadsOnlyChangedPartitions(t *testing.T) {
 	const partitions, appends = 200, 20
-	n := newDataNode(t)
+	n := newTestBroker(t)
 	records := []metadata.Record{&metadata.TopicRecord{Name: "many", TopicID: metadata.UUID{9}}}
 	for i := range int32(partitions) {
 		records = append(records, &metadata.PartitionRecord{
@@ -25,36 +24,36 @@ func TestAppendCostsALargeFetchOnlyWhatItTouched(t *testing.T) {
 	}
 	n.apply(records...)
 	produce := func(partition int32) {
-		require.Zero(t, n.produced(produceRequest(9, 1, "many", partition, dataBatch(t, false))).ErrorCode)
+		require.Zero(t, n.produceOne(produceRequest(9, 1, "many", partition, newTestBatch(t, false))).ErrorCode)
 	}
 	reads := func() int64 {
 		all, _ := n.Partitions.Totals()
 		return all[replication.Fetches]
 	}
 	req := fetchRequest(0, 60_000)
-	req.MinBytes = int32((partitions + appends) * len(dataBatch(t, false)))
-	row := req.Topics[0].Partitions[0]
+	req.MinBytes = int32((partitions + appends) * len(newTestBatch(t, false)))
+	entry := req.Topics[0].Partitions[0]
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: "many"}}
-	for row.Partition = range int32(partitions) {
-		produce(row.Partition)
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, row)
+	for entry.Partition = range int32(partitions) {
+		produce(entry.Partition)
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, entry)
 	}
-	d, answered := n.delayed(req)
-	quiet := func() {
-		require.Eventually(t, func() bool { return d.(*delayedFetch).looks.Load() == 0 }, time.Minute, time.Millisecond)
+	d, respCh := n.startDelayedFetch(req)
+	awaitChecks := func() {
+		require.Eventually(t, func() bool { return d.(*delayedFetch).pendingChecks.Load() == 0 }, time.Minute, time.Millisecond)
 	}
-	quiet()
+	awaitChecks()
 	before := reads()
 	for i := range int32(appends - 1) {
 		produce(i % 3)
-		quiet()
+		awaitChecks()
 	}
-	require.Empty(t, answered, "there are fewer bytes than it wants")
+	require.Empty(t, respCh, "minBytes has not been reached")
 	require.LessOrEqual(t, reads()-before, int64(appends))
 
 	produce(partitions - 1)
 	size := 0
-	for _, source := range (<-answered).(*protocol.FetchResponse).Sources {
+	for _, source := range (<-respCh).(*protocol.FetchResponse).Sources {
 		size += source.Size()
 		source.Release()
 	}

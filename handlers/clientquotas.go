@@ -16,30 +16,30 @@ import (
 	"minikafka/metadata"
 )
 
-// describeClientQuotas is DescribeClientQuotas v0-v1: the quotas of the entities that a filter finds.
-func (h *Handlers) describeClientQuotas(_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest) Answer {
+// handleDescribeClientQuotas serves DescribeClientQuotas v0-v1.
+func (h *Handlers) handleDescribeClientQuotas(_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
-	if refused := checkQuotaFilter(req.Components); refused != nil {
-		resp.ErrorCode, resp.ErrorMessage = refused.Code.Code, refused.Message()
+	if apiErr := checkQuotaFilter(req.Components); apiErr != nil {
+		resp.ErrorCode, resp.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		return Answer{Now: resp}
 	}
-	none := "" // Kafka's text where all is well
+	none := "" // Kafka returns an empty message on success.
 	resp.ErrorMessage, resp.Entries = &none, []kmsg.DescribeClientQuotasResponseEntry{}
 	if req.Strict && len(req.Components) == 0 {
 		return Answer{Now: resp}
 	}
-	rows := map[string]int{}
+	indexes := map[string]int{}
 	for quota := range h.Image().ClientQuotas() {
-		if req.Strict && len(quota.Entity) != len(req.Components) || !matchesAll(req.Components, quota.Entity) {
+		if req.Strict && len(quota.Entity) != len(req.Components) || !matchesQuotaFilter(req.Components, quota.Entity) {
 			continue
 		}
 		id := metadata.QuotaEntityID(quota.Entity)
-		row, there := rows[id]
-		if !there {
-			row = len(resp.Entries)
-			rows[id], resp.Entries = row, append(resp.Entries, describedQuotaEntity(quota.Entity))
+		index, ok := indexes[id]
+		if !ok {
+			index = len(resp.Entries)
+			indexes[id], resp.Entries = index, append(resp.Entries, newQuotaResponseEntry(quota.Entity))
 		}
-		resp.Entries[row].Values = append(resp.Entries[row].Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: quota.QuotaKey, Value: quota.Value})
+		resp.Entries[index].Values = append(resp.Entries[index].Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: quota.QuotaKey, Value: quota.Value})
 	}
 	for i := range resp.Entries {
 		slices.SortFunc(resp.Entries[i].Values, func(a, b kmsg.DescribeClientQuotasResponseEntryValue) int { return cmp.Compare(a.Key, b.Key) })
@@ -47,23 +47,23 @@ func (h *Handlers) describeClientQuotas(_ context.Context, _ *Request, req *kmsg
 	return Answer{Now: resp}
 }
 
-func describedQuotaEntity(entity []metadata.QuotaEntity) (row kmsg.DescribeClientQuotasResponseEntry) {
+func newQuotaResponseEntry(entity []metadata.QuotaEntity) (entry kmsg.DescribeClientQuotasResponseEntry) {
 	for _, e := range entity {
-		row.Entity = append(row.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: e.EntityType, Name: e.EntityName})
+		entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: e.EntityType, Name: e.EntityName})
 	}
-	return row
+	return entry
 }
 
-func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *refusal {
-	asked := map[string]bool{}
+func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *apiError {
+	seen := map[string]bool{}
 	for _, c := range components {
 		switch {
 		case c.EntityType == "":
 			return invalidRequest("Invalid empty entity type.")
-		case asked[c.EntityType]:
+		case seen[c.EntityType]:
 			return invalidRequest("Entity type " + c.EntityType + " cannot appear more than once in the filter.")
 		case c.EntityType != metadata.QuotaUser && c.EntityType != metadata.QuotaClientID && c.EntityType != metadata.QuotaIP:
-			return &refusal{Code: kerr.UnsupportedVersion, Text: "Unsupported entity type " + c.EntityType}
+			return &apiError{Code: kerr.UnsupportedVersion, Text: "Unsupported entity type " + c.EntityType}
 		case c.MatchType == kmsg.QuotasMatchTypeExact && c.Match == nil:
 			return invalidRequest("Request specified MATCH_TYPE_EXACT, but set match string to null.")
 		case c.MatchType == kmsg.QuotasMatchTypeDefault && c.Match != nil:
@@ -73,16 +73,17 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *r
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
 			return invalidRequest("Unknown match type " + strconv.Itoa(int(c.MatchType)))
 		}
-		asked[c.EntityType] = true
+		seen[c.EntityType] = true
 	}
-	if asked[metadata.QuotaIP] && len(asked) > 1 {
+	if seen[metadata.QuotaIP] && len(seen) > 1 {
 		return invalidRequest("Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.")
 	}
 	return nil
 }
 
-// matchesAll: an entity may have more types than the filter.
-func matchesAll(components []kmsg.DescribeClientQuotasRequestComponent, entity []metadata.QuotaEntity) bool {
+// matchesQuotaFilter reports whether entity matches every component. It may have additional entity
+// types.
+func matchesQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent, entity []metadata.QuotaEntity) bool {
 	for _, c := range components {
 		if !slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool {
 			switch {
@@ -101,29 +102,30 @@ func matchesAll(components []kmsg.DescribeClientQuotasRequestComponent, entity [
 	return true
 }
 
-// alterClientQuotas is AlterClientQuotas v0-v1. The controller decides, but whether the host of an address is known is looked up here.
-func (h *Handlers) alterClientQuotas(ctx context.Context, r *Request, req *kmsg.AlterClientQuotasRequest) Answer {
+// handleAlterClientQuotas serves AlterClientQuotas v0-v1. The broker resolves IP entity names; the
+// controller validates the rest.
+func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req *kmsg.AlterClientQuotasRequest) Answer {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
-	refuse := func(e *kmsg.AlterClientQuotasRequestEntry, refused *refusal) {
-		row := kmsg.AlterClientQuotasResponseEntry{ErrorCode: refused.Code.Code, ErrorMessage: refused.Message()}
+	reject := func(e *kmsg.AlterClientQuotasRequestEntry, apiErr *apiError) {
+		entry := kmsg.AlterClientQuotasResponseEntry{ErrorCode: apiErr.Code.Code, ErrorMessage: apiErr.Message()}
 		for _, part := range e.Entity {
-			row.Entity = append(row.Entity, kmsg.AlterClientQuotasResponseEntryEntity(part))
+			entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasResponseEntryEntity(part))
 		}
-		resp.Entries = append(resp.Entries, row)
+		resp.Entries = append(resp.Entries, entry)
 	}
 	forwarded := *req
 	forwarded.Entries = nil
-	allowed := r.allowCluster(opAlterConfigs)
-	looksUp, cancel := context.WithTimeout(ctx, lookUpWithin)
+	allowed := r.authorizeCluster(opAlterConfigs)
+	lookupCtx, cancel := context.WithTimeout(ctx, hostLookupTimeout)
 	defer cancel()
 	for i := range req.Entries {
 		e := &req.Entries[i]
 		switch host := quotaHost(e.Entity); {
 		case !allowed:
-			refuse(e, unauthorized(onCluster))
-		case host != "" && !hostIsKnown(looksUp, host):
-			refuse(e, invalidRequest(host+" is not a valid IP or resolvable host."))
+			reject(e, authorizationError(resourceCluster))
+		case host != "" && !isResolvableHost(lookupCtx, host):
+			reject(e, invalidRequest(host+" is not a valid IP or resolvable host."))
 		default:
 			forwarded.Entries = append(forwarded.Entries, *e)
 		}
@@ -131,19 +133,20 @@ func (h *Handlers) alterClientQuotas(ctx context.Context, r *Request, req *kmsg.
 	if len(forwarded.Entries) == 0 {
 		return Answer{Now: resp}
 	}
-	answered, err := ask[*kmsg.AlterClientQuotasResponse](r.with(ctx), h.Controller, &forwarded)
+	controllerResp, err := callController[*kmsg.AlterClientQuotasResponse](r.controllerContext(ctx), h.Controller, &forwarded)
 	if err != nil {
-		refused := h.controllerError("AlterClientQuotas", err)
+		apiErr := h.controllerError("AlterClientQuotas", err)
 		for i := range forwarded.Entries {
-			refuse(&forwarded.Entries[i], refused)
+			reject(&forwarded.Entries[i], apiErr)
 		}
 		return Answer{Now: resp}
 	}
-	resp.Entries = append(resp.Entries, answered.Entries...)
+	resp.Entries = append(resp.Entries, controllerResp.Entries...)
 	return Answer{Now: resp}
 }
 
-// quotaHost is the name of an entity that is an address, and nothing else; "": it is none, or the default.
+// quotaHost returns the host of an IP-only entity, or "" for the default IP entity and all other
+// entities.
 func quotaHost(entity []kmsg.AlterClientQuotasRequestEntryEntity) string {
 	if len(entity) != 1 || entity[0].Type != metadata.QuotaIP || entity[0].Name == nil {
 		return ""
@@ -151,11 +154,12 @@ func quotaHost(entity []kmsg.AlterClientQuotasRequestEntryEntity) string {
 	return *entity[0].Name
 }
 
-// lookUpWithin is the time that the names of a request's hosts may take together.
-const lookUpWithin = 5 * time.Second
+// hostLookupTimeout limits the total DNS time of one request.
+const hostLookupTimeout = 5 * time.Second
 
-// hostIsKnown: names that end in a number are no hosts', and asked of nobody.
-func hostIsKnown(ctx context.Context, host string) bool {
+// isResolvableHost reports whether host is an IP address or resolves. A name with a numeric last
+// label is rejected without a DNS query.
+func isResolvableHost(ctx context.Context, host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}

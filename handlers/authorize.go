@@ -1,0 +1,230 @@
+package handlers
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/controller"
+	"minikafka/security"
+)
+
+// Each entry of the API table declares the ACLs that its handler checks. A check for an undeclared
+// ACL is always denied.
+
+// Short names for Kafka's ACL operations and resource types.
+const (
+	opRead            = kmsg.ACLOperationRead
+	opWrite           = kmsg.ACLOperationWrite
+	opCreate          = kmsg.ACLOperationCreate
+	opDelete          = kmsg.ACLOperationDelete
+	opAlter           = kmsg.ACLOperationAlter
+	opDescribe        = kmsg.ACLOperationDescribe
+	opClusterAction   = kmsg.ACLOperationClusterAction
+	opDescribeConfigs = kmsg.ACLOperationDescribeConfigs
+	opAlterConfigs    = kmsg.ACLOperationAlterConfigs
+	opIdempotentWrite = kmsg.ACLOperationIdempotentWrite
+	opCreateTokens    = kmsg.ACLOperationCreateTokens
+	opDescribeTokens  = kmsg.ACLOperationDescribeTokens
+
+	resourceTopic           = kmsg.ACLResourceTypeTopic
+	resourceGroup           = kmsg.ACLResourceTypeGroup
+	resourceCluster         = kmsg.ACLResourceTypeCluster
+	resourceTransactionalID = kmsg.ACLResourceTypeTransactionalId
+	resourceToken           = kmsg.ACLResourceTypeDelegationToken
+	// The resource name is a principal, such as "User:alice".
+	resourceUser = kmsg.ACLResourceTypeUser
+
+	clusterResourceName = "kafka-cluster"
+)
+
+// RequiredACL is an operation and resource type that an API's handler may check.
+type Need struct {
+	Operation kmsg.ACLOperation
+	On        kmsg.ACLResourceType
+}
+
+func requireACLs(resourceType kmsg.ACLResourceType, operations ...kmsg.ACLOperation) []Need {
+	list := make([]Need, 0, len(operations))
+	for _, op := range operations {
+		list = append(list, Need{op, resourceType})
+	}
+	return list
+}
+
+// requireConfigACLs declares op on topics, groups and the cluster, which covers all other config
+// resources.
+func requireConfigACLs(op kmsg.ACLOperation) []Need {
+	return slices.Concat(requireACLs(resourceTopic, op), requireACLs(resourceGroup, op), requireACLs(resourceCluster, op))
+}
+
+// noACLRequired marks APIs that need no authorization.
+var noACLRequired = []Need{{}} //nolint:gochecknoglobals // immutable
+
+// errNoRequiredACLs rejects every request to an API that does not declare its ACLs.
+var errNoRequiredACLs = errors.New("API does not declare its required ACLs")
+
+// authContext holds the authorization state of one request, like Kafka's AuthHelper. It is nil if
+// no authorizer is configured.
+type authContext struct {
+	authorizer *security.Authorizer
+	audit      *security.Audit
+	client     security.Client
+	api        API
+}
+
+func (h *Handlers) newAuthContext(a API, r *Request) *authContext {
+	if h.Authorizer == nil {
+		return nil
+	}
+	return &authContext{h.Authorizer, h.Audit, security.Client{Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/")}, a}
+}
+
+// Authorize reports whether the client may perform op on a resource, and audits the decision. It
+// denies ACLs that the API does not declare.
+func (r *Request) Allow(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) bool {
+	if r.auth == nil {
+		return true
+	}
+	d, declared := r.auth.authorize(op, resourceType, name)
+	r.auth.audit.Decided(&r.auth.client, r.auth.auditAction(op, resourceType, name), d)
+	return d.Allowed && declared
+}
+
+// authorizeCluster calls Authorize for the cluster resource.
+func (r *Request) authorizeCluster(op kmsg.ACLOperation) bool {
+	return r.Allow(op, resourceCluster, clusterResourceName)
+}
+
+// authorizeClusterAny reports whether the client has any of the cluster permissions. A denial is
+// audited under the first.
+func (r *Request) authorizeClusterAny(acls []Need) bool {
+	for _, n := range acls[1:] {
+		if r.authorizeUnaudited(n.Operation, n.On, clusterResourceName) {
+			return true
+		}
+	}
+	return r.authorizeCluster(acls[0].Operation)
+}
+
+// clusterAuthFailedResponse returns a response with the top-level error
+// CLUSTER_AUTHORIZATION_FAILED.
+func clusterAuthFailedResponse(req kmsg.Request) kmsg.Response {
+	return topLevelErrorResponse(req, kerr.ClusterAuthorizationFailed, authorizationError(resourceCluster).Text)
+}
+
+// topLevelErrorResponse returns an empty response with the top-level error code and message set, if
+// it has those fields.
+func topLevelErrorResponse(req kmsg.Request, reason *kerr.Error, text string) kmsg.Response {
+	resp := req.ResponseKind()
+	v := reflect.ValueOf(resp).Elem()
+	if code := v.FieldByName("ErrorCode"); code.IsValid() {
+		code.SetInt(int64(reason.Code))
+	}
+	if message := v.FieldByName("ErrorMessage"); message.IsValid() {
+		message.Set(reflect.ValueOf(&text))
+	}
+	return resp
+}
+
+// authorizationError returns Kafka's authorization error for a resource type.
+func authorizationError(resourceType kmsg.ACLResourceType) *apiError {
+	switch resourceType { //nolint:exhaustive // all other types use the cluster error
+	case resourceTopic:
+		return &apiError{Code: kerr.TopicAuthorizationFailed, Text: "Topic authorization failed."}
+	case resourceGroup:
+		return &apiError{Code: kerr.GroupAuthorizationFailed, Text: "Group authorization failed."}
+	case resourceTransactionalID:
+		return &apiError{Code: kerr.TransactionalIDAuthorizationFailed, Text: "Transactional Id authorization failed."}
+	}
+	return &apiError{Code: kerr.ClusterAuthorizationFailed, Text: "Cluster authorization failed."}
+}
+
+// authorizeUnaudited is like Authorize but does not audit. Use it where a denial is routine: when
+// filtering listings or trying alternative permissions.
+func (r *Request) authorizeUnaudited(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) bool {
+	if r.auth == nil {
+		return true
+	}
+	d, declared := r.auth.authorize(op, resourceType, name)
+	return d.Allowed && declared
+}
+
+func (g *authContext) authorize(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) (d security.Decision, declared bool) {
+	return g.authorizer.Authorize(&g.client, op, resourceType, name), slices.Contains(g.api.Needs, Need{op, resourceType})
+}
+
+func (g *authContext) auditAction(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) security.Question {
+	return security.Question{Operation: op, On: resourceType, Name: name, API: kmsg.NameForKey(g.api.Key)}
+}
+
+// splitByAuthorization splits resource names into allowed and denied, preserving their order.
+func (r *Request) splitByAuthorization(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, names []string) (allowed, denied []string) {
+	if r.auth == nil {
+		return names, nil
+	}
+	for _, name := range names {
+		if r.Allow(op, resourceType, name) {
+			allowed = append(allowed, name)
+		} else {
+			denied = append(denied, name)
+		}
+	}
+	return allowed, denied
+}
+
+// authorizeWriteAnyTopic reports whether the client may write to at least one topic.
+func (r *Request) authorizeWriteAnyTopic() bool {
+	return r.auth == nil || r.auth.authorizer.AuthorizeAnywhere(&r.auth.client, opWrite, resourceTopic)
+}
+
+// authorizeTopicOrCluster reports whether op is allowed on the cluster or on the topic.
+func (r *Request) authorizeTopicOrCluster(op kmsg.ACLOperation, topic string) bool {
+	if r.auth == nil {
+		return true
+	}
+	if d, declared := r.auth.authorize(op, resourceCluster, clusterResourceName); d.Allowed && declared {
+		r.auth.audit.Decided(&r.auth.client, r.auth.auditAction(op, resourceTopic, topic), d)
+		return true
+	}
+	return r.Allow(op, resourceTopic, topic)
+}
+
+// authorizedClusterOperations returns the client's cluster operations as a bit field, or 0 if it
+// may not describe the cluster.
+func (r *Request) authorizedClusterOperations() int32 {
+	if !r.authorizeCluster(opDescribe) {
+		return 0
+	}
+	return r.authorizedOperations(resourceCluster, clusterResourceName, allClusterOperations)
+}
+
+// controllerContext returns a context that carries the client's principal and mutation quota to the
+// controller.
+func (r *Request) controllerContext(ctx context.Context) context.Context {
+	r.mutations = r.quotas.Mutations(r.Principal, r.ClientID, r.hasStrictMutationQuota(), r.now)
+	return controller.OnBehalfOf(ctx, controller.Asker{
+		Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/"), ClientID: r.ClientID, Spend: r.mutations.Spend,
+		ByToken: r.Proof == security.TokenProof,
+	})
+}
+
+// authorizedOperations returns the subset of all, a bit field indexed by operation code, that the
+// client may perform on a resource.
+func (r *Request) authorizedOperations(resourceType kmsg.ACLResourceType, name string, all int32) int32 {
+	if r.auth == nil {
+		return all
+	}
+	allowed := int32(0)
+	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationDescribeTokens; op++ {
+		if bit := int32(1) << op; all&bit != 0 && r.auth.authorizer.Authorize(&r.auth.client, op, resourceType, name).Allowed {
+			allowed |= bit
+		}
+	}
+	return allowed
+}

@@ -1,0 +1,168 @@
+package handlers
+
+import (
+	"math/bits"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// delayedFetch is a fetch that waits for records, an error or its timeout, like Kafka's
+// DelayedFetch.
+type delayedFetch struct {
+	delayedOperation
+	call *fetchCall
+}
+
+func (c *fetchCall) newDelayedFetch(wait time.Duration) *delayedFetch {
+	return &delayedFetch{delayedOperation{completer: c, clock: c.h.Clock, runAsync: c.h.Beside, timeout: wait}, c}
+}
+
+// maxInlineFetchPartitions is the largest fetch that an appending goroutine completes inline. Each
+// attempt reads all of its partitions.
+const maxInlineFetchPartitions = 16
+
+// Start implements DelayedResponse.
+func (d *delayedFetch) Begin(run func(tryComplete func() kmsg.Response)) {
+	c := d.call
+	switch {
+	case c.idle != nil:
+		d.prepare(run, 0)
+		c.removeIdleTargets()
+		d.completer = idleSessionFetch{c}
+	case len(c.targets) > maxInlineFetchPartitions:
+		d.prepare(run, len(c.targets))
+		d.watchLargeFetch()
+	default:
+		d.prepare(run, len(c.targets))
+		for i := range c.targets {
+			d.watches.Add(c.targets[i].partition, &d.delayedOperation)
+		}
+	}
+	if s := c.context.session; s != nil && !s.setDelayedFetch(d) {
+		d.expired.Store(true)
+	}
+	d.timeout = c.h.largeFetches.acquire(c.limitedPartitionCount(), d.timeout)
+	d.startWaiting()
+}
+
+// limitedPartitionCount returns the partition count charged to largeFetchLimiter. Followers are
+// exempt.
+func (c *fetchCall) limitedPartitionCount() int {
+	if c.isRegisteredFollower() {
+		return 0
+	}
+	return len(c.targets) + len(c.rejected)
+}
+
+// mayComplete reports whether any partition has data, which avoids needless reads.
+func (c *fetchCall) mayComplete() bool {
+	for i := range c.targets {
+		if t := &c.targets[i]; t.partition.Ready(&t.read) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *fetchCall) tryRespond(expired bool) kmsg.Response {
+	if c.readAll() || expired {
+		c.h.largeFetches.release(c.limitedPartitionCount())
+		return c.buildResponse()
+	}
+	c.releaseRecords()
+	return nil
+}
+
+// largeDelayedFetch is a delayed fetch with too many partitions to reread on each change. It caches
+// each partition's available bytes and reads only those that changed.
+type largeDelayedFetch struct {
+	call  *fetchCall
+	woken []atomic.Uint64 // Bitmap of the targets that changed.
+	sizes []int32         // Last known available bytes per target.
+	size  int64           // Sum of sizes.
+}
+
+// partitionWaiter watches one partition of a largeDelayedFetch. It is not a
+// replication.DelayedOperation, so appending goroutines never complete it inline.
+type partitionWaiter struct {
+	fetch  *delayedFetch
+	woken  *atomic.Uint64
+	target int32
+}
+
+// Wake implements replication.Waiter.
+func (o *partitionWaiter) Wake() {
+	o.woken.Or(1 << (o.target % 64))
+	o.fetch.Wake()
+}
+
+func (d *delayedFetch) watchLargeFetch() {
+	n := len(d.call.targets)
+	f := &largeDelayedFetch{call: d.call, woken: make([]atomic.Uint64, (n+63)/64), sizes: make([]int32, n)}
+	d.completer = f
+	waiters := make([]partitionWaiter, n)
+	for i := range waiters {
+		w := &waiters[i]
+		*w = partitionWaiter{d, &f.woken[i/64], int32(i)}
+		w.woken.Or(1 << (i % 64)) // The first check reads every partition.
+		d.watches.Add(d.call.targets[i].partition, w)
+	}
+}
+
+// mayComplete rereads the changed partitions and reports whether the fetch can complete.
+func (f *largeDelayedFetch) mayComplete() (due bool) {
+	for word := range f.woken {
+		if f.woken[word].Load() == 0 {
+			continue
+		}
+		for set := f.woken[word].Swap(0); set != 0; set &= set - 1 {
+			index := word*64 + bits.TrailingZeros64(set)
+			size, mustRespond := f.availableBytes(&f.call.targets[index])
+			f.size += int64(size - f.sizes[index])
+			f.sizes[index] = size
+			due = due || mustRespond
+		}
+	}
+	return due || f.size >= int64(f.call.minBytes)
+}
+
+func (f *largeDelayedFetch) availableBytes(t *fetchTarget) (size int32, mustRespond bool) {
+	if !t.partition.Ready(&t.read) {
+		return 0, false
+	}
+	n, mustRespond := f.call.readUpTo(t, f.call.maxBytes, true)
+	t.releaseRecords()
+	return int32(n), mustRespond
+}
+
+// tryRespond reads all partitions and always responds, because the fetch is ready or has expired.
+func (f *largeDelayedFetch) tryRespond(bool) kmsg.Response { return f.call.tryRespond(true) }
+
+// largeFetchLimiter counts the partitions of large delayed fetches. Each holds about 300 bytes
+// until the response, or 80 if it was rejected.
+type largeFetchLimiter struct{ partitions atomic.Int64 }
+
+const (
+	// largeFetchThreshold is the partition count above which a fetch is charged to the limiter.
+	largeFetchThreshold     = 100
+	maxLargeFetchPartitions = 100_000 // Total across all large delayed fetches.
+	// overloadedFetchMaxWait caps the wait of a large fetch over the limit. The client just fetches
+	// again sooner.
+	overloadedFetchMaxWait = 100 * time.Millisecond
+)
+
+// acquire charges a fetch to the limiter and returns how long it may wait.
+func (w *largeFetchLimiter) acquire(partitions int, wait time.Duration) time.Duration {
+	if partitions > largeFetchThreshold && w.partitions.Add(int64(partitions)) > maxLargeFetchPartitions {
+		return min(wait, overloadedFetchMaxWait)
+	}
+	return wait
+}
+
+func (w *largeFetchLimiter) release(partitions int) {
+	if partitions > largeFetchThreshold {
+		w.partitions.Add(int64(-partitions))
+	}
+}

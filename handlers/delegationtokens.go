@@ -1,0 +1,124 @@
+package handlers
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/controller/fsm"
+	"minikafka/metadata"
+	"minikafka/security"
+)
+
+// This file implements delegation tokens (KIP-48). Clients must authenticate with their own
+// credentials: a token cannot create tokens, and an anonymous connection has no principal to own
+// one.
+
+// handleCreateDelegationToken serves CreateDelegationToken v1-v3. The controller creates the token.
+func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest) Answer {
+	owner := fsm.TokenOwner(req, r.Principal)
+	code := kerr.DelegationTokenRequestNotAllowed
+	switch {
+	case r.Proof != security.OwnProof:
+	case owner != r.Principal && !r.Allow(opCreateTokens, resourceUser, owner):
+		code = kerr.DelegationTokenAuthorizationFailed
+	case slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }):
+		code = kerr.InvalidPrincipalType
+	default:
+		controllerResp, err := callController[*kmsg.CreateDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
+		if err == nil {
+			return Answer{Now: controllerResp}
+		}
+		code = h.controllerError("CreateDelegationToken", err).Code
+	}
+	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
+	resp.ErrorCode, resp.HMAC = code.Code, []byte{}
+	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = -1, -1, -1
+	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
+	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(r.Principal, ":")
+	return Answer{Now: resp}
+}
+
+// handleRenewDelegationToken serves RenewDelegationToken v1-v2.
+func (h *Handlers) handleRenewDelegationToken(ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest) Answer {
+	code := kerr.DelegationTokenRequestNotAllowed
+	if r.Proof == security.OwnProof {
+		controllerResp, err := callController[*kmsg.RenewDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
+		if err == nil {
+			return Answer{Now: controllerResp}
+		}
+		code = h.controllerError("RenewDelegationToken", err).Code
+	}
+	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
+	resp.ErrorCode, resp.ExpiryTimestamp = code.Code, -1
+	return Answer{Now: resp}
+}
+
+// handleExpireDelegationToken serves ExpireDelegationToken v1-v2.
+func (h *Handlers) handleExpireDelegationToken(ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest) Answer {
+	code := kerr.DelegationTokenRequestNotAllowed
+	if r.Proof == security.OwnProof {
+		controllerResp, err := callController[*kmsg.ExpireDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
+		if err == nil {
+			return Answer{Now: controllerResp}
+		}
+		code = h.controllerError("ExpireDelegationToken", err).Code
+	}
+	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
+	resp.ErrorCode, resp.ExpiryTimestamp = code.Code, -1
+	return Answer{Now: resp}
+}
+
+// handleDescribeDelegationToken serves DescribeDelegationToken v1-v3. It returns the tokens that
+// the client may describe, including their HMACs.
+func (h *Handlers) handleDescribeDelegationToken(_ context.Context, r *Request, req *kmsg.DescribeDelegationTokenRequest) Answer {
+	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
+	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}
+	secret := config.Get(h.Config(), config.DelegationTokenSecretKey)
+	switch {
+	case r.Proof != security.OwnProof:
+		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
+		return Answer{Now: resp}
+	case secret == "":
+		resp.ErrorCode = kerr.DelegationTokenAuthDisabled.Code
+		return Answer{Now: resp}
+	}
+	owners := map[string]bool{}
+	for _, o := range req.Owners {
+		owners[o.PrincipalType+":"+o.PrincipalName] = true
+	}
+	for token := range h.Image().DelegationTokens() {
+		if (req.Owners == nil || tokenHasPrincipal(token, func(principal string) bool { return owners[principal] })) && r.canDescribeToken(token) {
+			resp.TokenDetails = append(resp.TokenDetails, toTokenDetail(token, metadata.TokenHMAC(string(secret), token.TokenID)))
+		}
+	}
+	return Answer{Now: resp}
+}
+
+func tokenHasPrincipal(token *metadata.DelegationTokenRecord, match func(principal string) bool) bool {
+	return match(token.Owner) || match(token.Requester) || slices.ContainsFunc(token.Renewers, match)
+}
+
+func (r *Request) canDescribeToken(token *metadata.DelegationTokenRecord) bool {
+	return tokenHasPrincipal(token, func(principal string) bool { return principal == r.Principal }) ||
+		r.authorizeUnaudited(opDescribe, resourceToken, token.TokenID) || r.authorizeUnaudited(opDescribeTokens, resourceUser, token.Owner)
+}
+
+func toTokenDetail(token *metadata.DelegationTokenRecord, secret []byte) kmsg.DescribeDelegationTokenResponseTokenDetail {
+	entry := kmsg.DescribeDelegationTokenResponseTokenDetail{
+		IssueTimestamp: token.IssueTimestamp, ExpiryTimestamp: token.ExpirationTimestamp, MaxTimestamp: token.MaxTimestamp,
+		TokenID: token.TokenID, HMAC: secret, Renewers: []kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{},
+	}
+	entry.PrincipalType, entry.PrincipalName, _ = strings.Cut(token.Owner, ":")
+	entry.TokenRequesterPrincipalType, entry.TokenRequesterPrincipalName, _ = strings.Cut(token.Requester, ":")
+	for _, principal := range token.Renewers {
+		var renewer kmsg.DescribeDelegationTokenResponseTokenDetailRenewer
+		renewer.PrincipalType, renewer.PrincipalName, _ = strings.Cut(principal, ":")
+		entry.Renewers = append(entry.Renewers, renewer)
+	}
+	return entry
+}

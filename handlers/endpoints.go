@@ -1,0 +1,29 @@
+package handlers
+
+import "minikafka/metadata"
+
+// AutoAdvertisedAddress is this broker's address as derived from a client's connection, used if no
+// advertised listener is configured.
+type OwnAddress struct {
+	NodeID int32
+	Host   string
+	Port   uint16
+}
+
+// endpointResolver selects the broker endpoints to advertise to a client.
+type endpointResolver struct {
+	listener    string
+	autoAddress *OwnAddress // If nil, the registered endpoint is used.
+}
+
+func (r *Request) endpointResolver() endpointResolver { return endpointResolver{r.Listener, r.Own} }
+
+// resolve returns b's endpoint for the client's listener. Multi-broker clusters always use the
+// registered endpoint, so that all brokers agree.
+func (p endpointResolver) resolve(image *metadata.Image, b *metadata.Broker) (metadata.Endpoint, bool) {
+	e, ok := b.Endpoint(p.listener)
+	if ok && p.autoAddress != nil && p.autoAddress.NodeID == b.ID && image.BrokerCount() == 1 {
+		e.Host, e.Port = p.autoAddress.Host, p.autoAddress.Port
+	}
+	return e, ok
+}

@@ -1,0 +1,277 @@
+package handlers
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/clock"
+	"minikafka/metadata"
+	"minikafka/replication"
+)
+
+// A follower's session holds every partition that it replicates from this broker, and an acks=all
+// produce waits for two of its fetches. Reading all partitions on each fetch would make produce
+// latency proportional to the partition count. So a caught-up partition leaves the session's active
+// list and becomes idle until it changes, a request lists it, or a sweep runs.
+//
+// A sweep reactivates all partitions, periodically and after metadata changes, so that each records
+// the follower as alive. It also propagates changes that trigger no wake-up, such as retention
+// advancing the log start offset.
+
+const (
+	// The sweep interval is baseSweepInterval plus sweepIntervalPerPartition for each partition.
+	baseSweepInterval, sweepIntervalPerPartition = 400 * time.Millisecond, 100 * time.Microsecond
+	// minSweepsPerLagTime ensures several progress reports within replica.lag.time.max.ms.
+	minSweepsPerLagTime = 8
+	// idleWatchTimeout is how long after its last sweep a session stops watching, in case the
+	// follower is gone.
+	idleWatchTimeout = time.Minute
+)
+
+// idlePartitions tracks a session's idle partitions. The session's lock guards the non-atomic
+// fields.
+type idlePartitions struct {
+	ring      cachedPartition
+	lastSweep time.Time
+	inputs    sweepInputs // Inputs of the last sweep.
+	expiry    clock.Timer // Fires after idleWatchTimeout.
+
+	changed atomic.Pointer[partitionWatch] // Lock-free stack of woken watches.
+	waiting atomic.Pointer[delayedFetch]   // The delayed fetch to wake on a change.
+}
+
+// sweepInputs holds the request-wide inputs of follower progress reports. A change forces a sweep.
+type sweepInputs struct {
+	image   *metadata.Image
+	replica int32
+}
+
+// partitionWatch watches one session partition, idle or active, across requests.
+type partitionWatch struct {
+	owner     *idlePartitions
+	cached    *cachedPartition
+	partition *replication.Partition
+	watches   *replication.Await
+	idle      bool
+
+	onStack atomic.Bool // The goroutine that sets onStack may write next.
+	next    *partitionWatch
+}
+
+// Wake implements replication.Waiter.
+func (w *partitionWatch) Wake() {
+	if w.onStack.Swap(true) {
+		return
+	}
+	for w.next = w.owner.changed.Load(); !w.owner.changed.CompareAndSwap(w.next, w); {
+		w.next = w.owner.changed.Load()
+	}
+	if d := w.owner.waiting.Load(); d != nil {
+		d.Wake()
+	}
+}
+
+// collectSessionTargets builds the targets for the session's active partitions.
+func (c *fetchCall) collectSessionTargets(s *fetchSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	capacity := len(s.partitions)
+	if c.activateIdlePartitions(s); c.idle != nil {
+		capacity = 0
+		for p := s.ring.next; p != &s.ring; p = p.next {
+			capacity++
+		}
+	}
+	c.targets = sliceWithInlineStorage(capacity, &c.inlineTarget)
+	for p := s.ring.next; p != &s.ring; p = p.next {
+		if p.name == "" {
+			p.name = c.resolveTopicName(p.key)
+		}
+		if index := c.addTarget(p.key, p.name, p.fetchParams, p); index >= 0 && c.idle != nil {
+			c.idle.watchTarget(&c.targets[index])
+		}
+	}
+}
+
+// activateIdlePartitions reactivates the partitions that this request must read. The caller holds
+// s.mu.
+func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
+	// Small sessions are faster when the appending goroutine completes them inline. A fetch with a
+	// larger minBytes would reread its active partitions on every append.
+	trackIdle := (len(s.partitions) > maxInlineFetchPartitions || c.h.AlwaysQuiet) && c.minBytes <= 1
+	if !trackIdle || !s.privileged || !c.isRegisteredFollower() || s.epoch != c.context.epoch {
+		s.stopWatching()
+		return
+	}
+	q, now := s.idle, clock.Steady(c.h.Clock).Now()
+	if q == nil {
+		q = &idlePartitions{}
+		q.ring.next, q.ring.prev = &q.ring, &q.ring
+		q.expiry = clock.Steady(c.h.Clock).AfterFunc(idleWatchTimeout, func() { s.expireWatch(q) })
+		s.idle = q
+	}
+	c.idle = q
+	s.activateChanged(nil)
+	lagTime := config.Get(c.h.Config(), config.ReplicaLagTimeMaxMs)
+	interval := min(baseSweepInterval+time.Duration(len(s.partitions))*sweepIntervalPerPartition, lagTime/minSweepsPerLagTime)
+	if inputs := (sweepInputs{c.image, c.replica}); inputs != q.inputs || now.Sub(q.lastSweep) >= interval {
+		q.inputs, q.lastSweep = inputs, now
+		c.h.fetchSessions.extendWatch(s, q.expiry)
+		s.activateAllPartitions()
+	}
+}
+
+// extendWatch resets the session's watch timeout, or fires it now if the session was removed.
+func (f *fetchSessionCache) extendWatch(s *fetchSession, expiry clock.Timer) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if s.watchExpiry = expiry; f.byID[s.id] == s {
+		expiry.Reset(idleWatchTimeout)
+	} else {
+		expiry.Reset(0)
+	}
+}
+
+func (s *fetchSession) activateAllPartitions() {
+	for ring := &s.idle.ring; ring.next != ring; {
+		s.activatePartition(ring.next)
+	}
+}
+
+// activatePartition moves an idle partition to the active list and reports whether it was idle. It
+// goes second: ahead of partitions that may have gigabytes to copy, but behind the first, which
+// alone may return an oversized batch.
+func (s *fetchSession) activatePartition(c *cachedPartition) bool {
+	if c.watch == nil || !c.watch.idle {
+		return false
+	}
+	c.watch.idle = false
+	unlink(c)
+	linkBefore(s.ring.next.next, c)
+	return true
+}
+
+// activateChanged activates the changed partitions and calls onActivate, if not nil, for those that
+// were idle. Read the partitions afterward so that no change is missed.
+func (s *fetchSession) activateChanged(onActivate func(*cachedPartition)) (changed bool) {
+	for next := s.idle.changed.Swap(nil); next != nil; {
+		w := next
+		next, w.next, changed = w.next, nil, true
+		w.onStack.Store(false)
+		if w.cached.watch == w && s.activatePartition(w.cached) && onActivate != nil {
+			onActivate(w.cached)
+		}
+	}
+	return changed
+}
+
+// watchTarget subscribes to changes of t's partition. Read t afterward so that no change is missed.
+func (q *idlePartitions) watchTarget(t *fetchTarget) {
+	if w := t.cached.watch; w != nil && w.partition == t.partition {
+		return
+	}
+	t.cached.unwatch()
+	if t.partition != nil {
+		w := &partitionWatch{owner: q, cached: t.cached, partition: t.partition, watches: replication.NewAwait(1)}
+		t.cached.watch = w
+		w.watches.Add(t.partition, w)
+	}
+}
+
+func (c *cachedPartition) unwatch() {
+	if c.watch != nil {
+		c.watch.watches.Close()
+		c.watch = nil
+	}
+}
+
+// maybeMarkIdle marks t idle if it has no error and the follower has all its records and offsets.
+// The caller holds the session's lock.
+func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
+	c, r := t.cached, &t.result
+	if c.watch == nil || t.wasIdle || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark || r.LogStartOffset != c.logStart ||
+		t.partition.Ready(&t.read) {
+		return false
+	}
+	c.watch.idle = true
+	unlink(c)
+	linkBefore(&q.ring, c)
+	return true
+}
+
+// removeIdleTargets drops caught-up targets before a fetch waits. After a sweep, that is most of
+// them.
+func (c *fetchCall) removeIdleTargets() {
+	s := c.context.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.epoch != c.context.epoch {
+		return
+	}
+	var remaining []fetchTarget
+	for i := range c.targets {
+		if !c.idle.maybeMarkIdle(&c.targets[i]) {
+			remaining = append(remaining, c.targets[i])
+		}
+	}
+	c.targets = remaining
+}
+
+// stopWatching turns off idle tracking. It completes any delayed fetch, which would otherwise get
+// no more wake-ups.
+func (s *fetchSession) stopWatching() {
+	q := s.idle
+	if q == nil {
+		return
+	}
+	q.expiry.Stop()
+	s.activateAllPartitions()
+	for c := s.ring.next; c != &s.ring; c = c.next {
+		c.unwatch()
+	}
+	s.idle = nil
+	if d := q.waiting.Load(); d != nil {
+		d.Wake()
+	}
+}
+
+func (s *fetchSession) expireWatch(q *idlePartitions) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.idle == q {
+		s.stopWatching()
+	}
+}
+
+// idleSessionFetch is a delayed fetch that waits for any partition of its session to change.
+type idleSessionFetch struct{ call *fetchCall }
+
+func (idleSessionFetch) mayComplete() bool { return true }
+
+func (f idleSessionFetch) tryRespond(expired bool) kmsg.Response {
+	changed, watched := f.call.addChangedTargets()
+	if expired = expired || !watched; !expired && !changed {
+		return nil
+	}
+	return f.call.tryRespond(expired)
+}
+
+// addChangedTargets adds targets for the idle partitions that changed. watched is false if the
+// fetch was superseded or idle tracking has stopped.
+func (c *fetchCall) addChangedTargets() (changed, watched bool) {
+	s := c.context.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.idle != c.idle || s.epoch != c.context.epoch {
+		return false, false
+	}
+	changed = s.activateChanged(func(p *cachedPartition) {
+		t := c.newTarget(p.key, p.name, p.fetchParams, p)
+		t.partition, t.progressReported, t.wasIdle = p.watch.partition, true, true
+		c.targets = append(c.targets, t)
+	})
+	return changed, true
+}

@@ -1,0 +1,106 @@
+package handlers
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/groupcoord"
+	"minikafka/internal/clock"
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/replication"
+	"minikafka/security"
+	"minikafka/txncoord"
+)
+
+// Controller sends metadata requests to the active controller, local or remote. Request returns
+// once the change is visible on this broker. See controller.Controller for its errors.
+type Controller interface {
+	Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
+}
+
+// Quorum is the controller node behind a controller listener. It serves the metadata log to
+// brokers.
+type Quorum interface {
+	Fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse
+	FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener string) *kmsg.FetchSnapshotResponse
+	// Heard records the connection of a broker's heartbeat. conn is canceled when the connection
+	// closes.
+	Heard(conn context.Context, id int32, epoch int64)
+	// Hear handles a message from another controller, carried in an Envelope, and returns the
+	// response.
+	Hear(conn context.Context, request []byte) ([]byte, error)
+	// Controllers returns the active controller's ID, or -1 if unknown, and all voters.
+	Controllers() (active int32, all []metadata.KRaftVoter)
+}
+
+// TxnPartitionAdder adds partitions to a transaction, or verifies them, at its local or remote
+// coordinator. It returns an error for each partition that must not be written.
+type Adding interface {
+	AddPartitions(ctx context.Context, r txncoord.Add) map[txncoord.TopicPartition]*kerr.Error
+}
+
+// TxnMarkerWriter asynchronously writes a transaction marker to a locally led partition and calls
+// done once.
+type Markers interface {
+	WriteMarker(ctx context.Context, tp txncoord.TopicPartition, m txncoord.Marker, done func(error))
+}
+
+// callController sends req to the controller and returns its response as a Resp.
+func callController[Resp kmsg.Response](ctx context.Context, c Controller, req kmsg.Request) (Resp, error) {
+	resp, err := c.Request(ctx, req)
+	result, _ := resp.(Resp)
+	return result, err
+}
+
+// Handlers holds the broker components shared by all request handlers.
+type Handlers struct {
+	NodeID    int32
+	ClusterID string
+	// The API table that ApiVersions advertises. Referring to Table directly would be an
+	// initialization cycle.
+	APIs       []API
+	Logger     *slog.Logger
+	LogLevel   *slog.LevelVar // Logger's level, exposed as the "root" BROKER_LOGGER.
+	Clock      clock.Clock
+	Config     func() *config.Values // Includes dynamic broker configs.
+	Image      func() *metadata.Image
+	Partitions *replication.Manager
+	Store      *logstore.Store
+	Controller Controller
+	// Authorizer checks ACLs and Audit logs its decisions. If Authorizer is nil, all requests are
+	// allowed.
+	Authorizer *security.Authorizer
+	Audit      *security.Audit
+	// Quotas enforces client quotas. If nil, clients are not throttled.
+	Quotas *security.Quotas
+	// Quorum is set only for a controller listener.
+	Quorum       Quorum
+	Groups       *groupcoord.Service
+	Transactions *txncoord.Service
+	// TxnPartitionAdder reaches local and remote transaction coordinators.
+	Adding Adding
+	// Markers writes transaction markers on this broker's partitions.
+	Markers Markers
+	// MayBeFenced reports whether the controller may have fenced this broker and elected other
+	// leaders. A nil function means never.
+	CutOff func() bool
+	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
+	// each runs on a new goroutine.
+	Beside func(func())
+	// AlwaysTrackIdle enables idle partition tracking for small follower sessions too, so that
+	// simulations cover it.
+	AlwaysQuiet bool
+	// ProducerIDs allocates producer IDs for InitProducerId.
+	ProducerIDs interface {
+		Next(ctx context.Context) (int64, error)
+	}
+
+	fetchSessions fetchSessionCache
+	largeFetches  largeFetchLimiter
+	deleted       recentlyDeletedTopics
+}
