@@ -26,7 +26,8 @@ const maxDescribeConfigsBytes = 16 << 20
 
 // estimateDescribeConfigsBytes returns a conservative estimate of the response size.
 func estimateDescribeConfigsBytes(req *kmsg.DescribeConfigsRequest) (bytes int) {
-	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400 // Typical config size and config counts.
+	// Typical config size and config counts.
+	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400
 	for i := range req.Resources {
 		r, configs := &req.Resources[i], topicConfigs
 		if r.ResourceType == kmsg.ConfigResourceTypeBroker {

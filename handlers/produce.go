@@ -45,10 +45,13 @@ type produceCall struct {
 	image         *metadata.Image
 	allowInternal bool // The client may produce to internal topics.
 	pending       []pendingCommit
-	firstErr      error                                             // Closes the connection if acks=0.
-	requestErr    error                                             // Fails every partition.
-	verified      map[txncoord.TopicPartition]txnVerificationResult // Set for transactional requests.
-	decompression *protocol.Decompression                           // Created at the first compressed batch.
+	// Closes the connection if acks=0.
+	firstErr   error
+	requestErr error // Fails every partition.
+	// Set for transactional requests.
+	verified map[txncoord.TopicPartition]txnVerificationResult
+	// Created at the first compressed batch.
+	decompression *protocol.Decompression
 }
 
 func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Answer {

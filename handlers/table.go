@@ -111,7 +111,8 @@ type PoolClass uint8
 const (
 	// PoolDefault is the class of APIs that need no isolation.
 	PoolDefault PoolClass = iota
-	// PoolCoordinator is for APIs that query coordinators, which may wait for disks or other brokers.
+	// PoolCoordinator is for APIs that query coordinators, which may wait for disks or other
+	// brokers.
 	PoolCoordinator
 	// PoolConfigs is for DescribeConfigs, whose slow, large responses must not delay Metadata.
 	PoolConfigs

@@ -1,0 +1,221 @@
+package handlers
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/protocol"
+	"minikafka/replication"
+)
+
+// fetchResponseStorage holds a single-partition response, so the common case needs one allocation.
+type fetchResponseStorage struct {
+	protocol.FetchResponse
+	body      kmsg.FetchResponse
+	topic     [1]kmsg.FetchResponseTopic
+	partition [1]kmsg.FetchResponseTopicPartition
+	source    [1]protocol.RecordSource
+}
+
+// buildResponse builds the Fetch response. In a session it includes only the partitions that
+// changed.
+func (c *fetchCall) buildResponse() kmsg.Response {
+	a := new(fetchResponseStorage)
+	a.body.Default()
+	resp := &a.FetchResponse
+	resp.FetchResponse = &a.body
+	resp.Version, resp.Topics = c.version, a.topic[:0]
+	if s := c.context.session; s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		resp.SessionID = s.id
+		if s.epoch != c.context.epoch { // A newer request has superseded this fetch.
+			c.releaseRecords()
+			resp.ErrorCode = kerr.InvalidFetchSessionEpoch.Code
+			return resp
+		}
+		s.waiting = nil
+		if c.idle != nil {
+			c.idle.waiting.Store(nil)
+		}
+	}
+	wait, allowed := c.chargeFetchQuota()
+	resp.ThrottleMillis = int32(wait.Milliseconds())
+	if !allowed {
+		c.releaseRecords()
+		return resp
+	}
+	resp.Sources = sliceWithInlineStorage(len(c.targets), &a.source)
+	for i := range c.targets {
+		c.addPartitionResponse(a, i)
+		if c.idle != nil {
+			c.idle.maybeMarkIdle(&c.targets[i])
+		}
+	}
+	c.addRejectedPartitions(resp)
+	if c.context.create {
+		resp.SessionID = c.createSession(resp.FetchResponse)
+	}
+	return resp
+}
+
+func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
+	resp, t := &a.FetchResponse, &c.targets[index]
+	entry := kmsg.NewFetchResponseTopicPartition()
+	entry.Partition, entry.HighWatermark = t.key.partition, -1
+	entry.LastStableOffset, entry.LogStartOffset, entry.PreferredReadReplica = -1, -1, -1
+	c.fillPartitionResponse(&entry, t)
+	size := 0
+	if t.result.Records != nil {
+		size = t.result.Records.Size()
+	}
+	if t.cached != nil {
+		if !t.cached.updateFromResponse(&entry, size) {
+			t.releaseRecords()
+			return
+		}
+		if size > 0 {
+			c.context.session.moveToBack(t.cached)
+		}
+	}
+	topic := ensureResponseTopic(resp, t.key)
+	if len(resp.Sources) == 0 { // The first partition can use the inline storage.
+		topic.Partitions = sliceWithInlineStorage(c.expectedPartitionCount(index), &a.partition)
+	} else if topic.Partitions == nil {
+		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.expectedPartitionCount(index))
+	}
+	if entry.CurrentLeader.LeaderID >= 0 && c.replica < 0 {
+		c.addLeaderEndpoint(resp.FetchResponse, entry.CurrentLeader.LeaderID)
+	}
+	topic.Partitions = append(topic.Partitions, entry)
+	var source protocol.RecordSource // Must be a nil interface if there are no records.
+	if t.result.Records != nil {
+		source = t.result.Records
+		if c.replica >= 0 {
+			t.partition.Sent(size)
+		} else {
+			t.partition.Count(replication.BytesOut, int64(size))
+		}
+		t.result.Records = nil
+	}
+	resp.Sources = append(resp.Sources, source)
+}
+
+// ensureResponseTopic returns the last topic of resp, after appending a new one if it does not
+// match k.
+func ensureResponseTopic(resp *protocol.FetchResponse, k fetchKey) *kmsg.FetchResponseTopic {
+	n := len(resp.Topics)
+	if n == 0 || resp.Topics[n-1].Topic != k.name || resp.Topics[n-1].TopicID != k.id {
+		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: k.name, TopicID: k.id})
+		n++
+	}
+	return &resp.Topics[n-1]
+}
+
+func (c *fetchCall) addRejectedPartitions(resp *protocol.FetchResponse) {
+	if len(c.rejected) == 0 {
+		return
+	}
+	resp.Refused = make([]protocol.RefusedPartition, len(c.rejected))
+	for i := range c.rejected {
+		r := &c.rejected[i]
+		ensureResponseTopic(resp, r.key)
+		resp.Refused[i] = protocol.RefusedPartition{Topic: int32(len(resp.Topics) - 1), Partition: r.key.partition, ErrorCode: r.code}
+	}
+}
+
+// expectedPartitionCount returns the capacity for a topic's partition responses, starting at index.
+// It is 1 in a session, where most partitions are unchanged.
+func (c *fetchCall) expectedPartitionCount(index int) int {
+	end := index + 1
+	for c.context.session == nil && end < len(c.targets) && c.targets[end].key.name == c.targets[index].key.name && c.targets[end].key.id == c.targets[index].key.id {
+		end++
+	}
+	return end - index
+}
+
+// releaseRecords releases the target's records, if any.
+func (t *fetchTarget) releaseRecords() {
+	if t.result.Records != nil {
+		t.result.Records.Release()
+		t.result.Records = nil
+	}
+}
+
+// fillPartitionResponse copies t's result into entry, whose offsets must be initialized to -1.
+func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartition, t *fetchTarget) {
+	if t.err != nil {
+		entry.ErrorCode = c.h.errorCodeFor(t.err, kmsg.Fetch, c.version)
+		moved := entry.ErrorCode == kerr.NotLeaderForPartition.Code || entry.ErrorCode == kerr.FencedLeaderEpoch.Code
+		if moved && c.version >= 16 {
+			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, _ = currentLeader(c.h.Image(), t.name, t.key.partition)
+		}
+		return
+	}
+	r := &t.result
+	entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset = r.HighWatermark, r.LastStableOffset, r.LogStartOffset
+	entry.PreferredReadReplica = t.preferred
+	if r.DivergingEpoch >= 0 {
+		entry.DivergingEpoch.Epoch, entry.DivergingEpoch.EndOffset = r.DivergingEpoch, r.DivergingEndOffset
+	}
+	if r.Aborted == nil || t.preferred >= 0 {
+		return
+	}
+	entry.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
+	for i, a := range r.Aborted {
+		entry.AbortedTransactions[i].ProducerID, entry.AbortedTransactions[i].FirstOffset = a.ProducerID, a.FirstOffset
+	}
+}
+
+// addLeaderEndpoint adds the endpoint of a partition's current leader to resp (KIP-951).
+func (c *fetchCall) addLeaderEndpoint(resp *kmsg.FetchResponse, leader int32) {
+	for i := range resp.Brokers {
+		if resp.Brokers[i].NodeID == leader {
+			return
+		}
+	}
+	b := c.image.Broker(leader)
+	if b == nil {
+		return
+	}
+	if e, ok := c.endpoints.resolve(c.image, b); ok {
+		node := kmsg.NewFetchResponseBroker()
+		node.NodeID, node.Host, node.Port, node.Rack = b.ID, e.Host, int32(e.Port), b.Rack
+		resp.Brokers = append(resp.Brokers, node)
+	}
+}
+
+// createSession caches a full fetch as a new session and returns its ID, or 0 if it cannot be
+// cached.
+func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
+	slots := int(config.Get(c.h.Config(), config.MaxIncrementalFetchSessionCacheSlots))
+	partitions := len(c.targets) + len(c.rejected)
+	s := newFetchSession(c.version >= 13, c.isRegisteredFollower())
+	if slots <= 0 || !s.privileged && (partitions > maxCachedPartitions || len(c.rejected) > maxRejectedPerSession) ||
+		slices.ContainsFunc(c.rejected, func(r rejectedTarget) bool { return r.key.topicNameTooLong() }) {
+		return 0
+	}
+	if !c.h.fetchSessions.tryAdmit(s, partitions, slots, c.h.Clock.Now()) {
+		return 0
+	}
+	s.partitions = make(map[fetchKey]*cachedPartition, partitions)
+	next := 0
+	for i := range resp.Topics {
+		for j := range resp.Topics[i].Partitions {
+			entry, t := &resp.Topics[i].Partitions[j], &c.targets[next]
+			next++
+			p := s.setPartition(t.key, fetchParams{t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch, t.followerLogStart})
+			p.name, p.highWatermark, p.logStart = t.name, entry.HighWatermark, entry.LogStartOffset
+		}
+	}
+	for i := range c.rejected {
+		s.setPartition(c.rejected[i].key, c.rejected[i].fetchParams)
+	}
+	return c.h.fetchSessions.add(s, slots, c.h.Clock.Now(), func() int32 {
+		return 1 + rand.Int32N(1<<31-1) //nolint:gosec // session IDs are not secret
+	})
+}
