@@ -7,7 +7,7 @@ import (
 	"math"
 )
 
-// A record batch v2, big-endian (Kafka's DefaultRecordBatch):
+// Layout of a v2 record batch, big-endian (Kafka's DefaultRecordBatch):
 //
 //	 0 baseOffset i64          21 attributes i16       43 producerId i64
 //	 8 batchLength i32         23 lastOffsetDelta i32  51 producerEpoch i16
@@ -15,27 +15,28 @@ import (
 //	16 magic i8                35 maxTimestamp i64     57 recordsCount i32
 //	17 crc u32 (of 21..end)                            61 records
 //
-// batchLength counts the bytes after itself: the batch has batchLength+12. Base offset and leader epoch
-// lie outside the CRC, so a leader sets them in place.
+// batchLength counts the bytes that follow it, so the total size is batchLength+12. The CRC
+// excludes the base offset and leader epoch, so the leader can set them in place.
 const (
-	LogOverhead     = 12 // base offset and length
+	LogOverhead     = 12 // Size of the baseOffset and batchLength fields.
 	BatchHeaderSize = 61
-	// minLegacySize is Kafka's least batchLength at the framing layer: the overhead of a v0 message.
+	// minLegacySize is the smallest batchLength that Kafka's framing accepts: the overhead of a v0
+	// message.
 	minLegacySize = 14
 	magicV2       = 2
 
-	lengthAt          = 8
-	leaderEpochAt     = 12
-	magicAt           = 16
-	crcAt             = 17
-	attributesAt      = 21
-	lastOffsetDeltaAt = 23
-	baseTimestampAt   = 27
-	maxTimestampAt    = 35
-	producerIDAt      = 43
-	producerEpochAt   = 51
-	baseSequenceAt    = 53
-	countAt           = 57
+	lengthPos          = 8
+	leaderEpochPos     = 12
+	magicPos           = 16
+	crcPos             = 17
+	attributesPos      = 21
+	lastOffsetDeltaPos = 23
+	baseTimestampPos   = 27
+	maxTimestampPos    = 35
+	producerIDPos      = 43
+	producerEpochPos   = 51
+	baseSequencePos    = 53
+	recordCountPos     = 57
 )
 
 // Attribute bits. Only the low byte is used.
@@ -47,7 +48,7 @@ const (
 	attrDeleteHorizon = 0x40
 )
 
-// Values of absent fields.
+// Sentinel values for unset batch header fields.
 const (
 	NoTimestamp     int64 = -1
 	NoProducerID    int64 = -1
@@ -55,9 +56,9 @@ const (
 	NoSequence      int32 = -1
 )
 
-// Errors of framing and validation; handlers/errors.go maps them to Kafka's codes. Only the message of a
-// *RecordErrors goes on the wire (Produce v8+ error_message); all other texts are for our log, as Kafka
-// answers those codes without text.
+// Batch framing and validation errors, which handlers/errors.go maps to Kafka error codes. As in
+// Kafka, only the message of a *RecordErrors is sent to the client (error_message, Produce v8+).
+// Other messages are only logged.
 var (
 	ErrCorrupt          = errors.New("corrupt record batch")      // CORRUPT_MESSAGE
 	ErrInvalidRecord    = errors.New("invalid record")            // INVALID_RECORD
@@ -66,17 +67,17 @@ var (
 	ErrUnsupportedCodec = errors.New("compression not supported") // UNSUPPORTED_COMPRESSION_TYPE
 )
 
-// ErrShortBatch says that the bytes end within a batch: the tail of a fetch, or a torn write. It wraps
-// ErrCorrupt for callers that do not care.
-var ErrShortBatch = fmt.Errorf("%w: bytes end within a batch", ErrCorrupt)
+// ErrShortBatch indicates a truncated batch, as at the end of a fetch response or after a torn
+// write. It wraps ErrCorrupt.
+var ErrShortBatch = fmt.Errorf("%w: truncated batch", ErrCorrupt)
 
-// Batch is a zero-copy view of one record batch v2. A Batch that NextBatch returned has its whole
-// header and exactly Size bytes; the accessors of any other Batch may panic.
+// Batch is a zero-copy view of a v2 record batch. A Batch returned by NextBatch has a complete
+// header and exactly Size bytes. Accessors may panic on any other byte slice.
 type Batch []byte
 
-// NextBatch splits the first batch off b; rest is what follows, and batch aliases b. Errors: ErrShortBatch
-// when b ends before the batch does (also when b is empty), else ErrCorrupt with the cause: a length
-// below Kafka's minimum, or a magic other than 2 (batches of Kafka before 0.11 are not read).
+// NextBatch returns the first batch in b, which aliases b, and the remaining bytes. It returns
+// ErrShortBatch if b is empty or ends mid-batch, and ErrCorrupt if the length is invalid or the
+// magic is not 2 (the formats before Kafka 0.11).
 func NextBatch(b []byte) (batch Batch, rest []byte, err error) {
 	size, err := BatchSize(b)
 	if err != nil {
@@ -88,14 +89,14 @@ func NextBatch(b []byte) (batch Batch, rest []byte, err error) {
 	return Batch(b[:size:size]), b[size:], nil
 }
 
-// BatchSize is the size in bytes of the batch whose first bytes are b, from its header alone: 17 bytes are
-// enough. The errors are NextBatch's; the batch may be longer than b.
+// BatchSize returns the total size in bytes of the batch that starts at b. It needs only the first
+// 17 bytes and returns the same errors as NextBatch.
 func BatchSize(b []byte) (int, error) {
-	if len(b) < magicAt+1 {
+	if len(b) < magicPos+1 {
 		return 0, ErrShortBatch
 	}
-	length := int32(binary.BigEndian.Uint32(b[lengthAt:]))
-	magic := int8(b[magicAt])
+	length := int32(binary.BigEndian.Uint32(b[lengthPos:]))
+	magic := int8(b[magicPos])
 	switch {
 	case length < minLegacySize:
 		return 0, fmt.Errorf("%w: record size %d is less than the minimum record overhead (%d)", ErrCorrupt, length, minLegacySize)
@@ -109,81 +110,85 @@ func BatchSize(b []byte) (int, error) {
 	return int(length) + LogOverhead, nil
 }
 
-func (b Batch) i16(at int) int16 { return int16(binary.BigEndian.Uint16(b[at:])) }
-func (b Batch) i32(at int) int32 { return int32(binary.BigEndian.Uint32(b[at:])) }
-func (b Batch) i64(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
+func (b Batch) int16At(pos int) int16 { return int16(binary.BigEndian.Uint16(b[pos:])) }
+func (b Batch) int32At(pos int) int32 { return int32(binary.BigEndian.Uint32(b[pos:])) }
+func (b Batch) int64At(pos int) int64 { return int64(binary.BigEndian.Uint64(b[pos:])) }
 
-// BaseOffset is the offset of the first record (kept by compaction).
-func (b Batch) BaseOffset() int64 { return b.i64(0) }
+// BaseOffset returns the offset of the batch's first record. Compaction preserves it.
+func (b Batch) BaseOffset() int64 { return b.int64At(0) }
 
-// Size is the size in bytes as the header says it, header included.
+// Size returns the total size in bytes that the header declares, including the header.
 func (b Batch) Size() int { return int(b.Length()) + LogOverhead }
 
-// Length is what the batch says of its length: the bytes behind the first LogOverhead.
-func (b Batch) Length() int32 { return b.i32(lengthAt) }
+// Length returns the batchLength field, which is Size minus LogOverhead.
+func (b Batch) Length() int32 { return b.int32At(lengthPos) }
 
-// LeaderEpoch is the leader epoch at which the batch was appended.
-func (b Batch) LeaderEpoch() int32 { return b.i32(leaderEpochAt) }
+// LeaderEpoch returns the partition leader epoch in which the batch was appended.
+func (b Batch) LeaderEpoch() int32 { return b.int32At(leaderEpochPos) }
 
-// Magic is the format version: 2.
-func (b Batch) Magic() int8 { return int8(b[magicAt]) }
+// Magic returns the record format version.
+func (b Batch) Magic() int8 { return int8(b[magicPos]) }
 
-// CRC is the stored checksum.
-func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[crcAt:]) }
+// CRC returns the stored CRC-32C checksum.
+func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[crcPos:]) }
 
-// CheckCRC reports whether the stored checksum is that of the bytes.
+// CheckCRC reports whether the stored checksum matches the batch contents.
 func (b Batch) CheckCRC() bool { return b.CRC() == b.computeCRC() }
 
-func (b Batch) computeCRC() uint32 { return checksum(b[attributesAt:]) }
+func (b Batch) computeCRC() uint32 { return checksum(b[attributesPos:]) }
 
-// Attributes are the attribute bits.
-func (b Batch) Attributes() int16 { return b.i16(attributesAt) }
+// Attributes returns the batch's attribute bits.
+func (b Batch) Attributes() int16 { return b.int16At(attributesPos) }
 
-// Codec is the compression of the records; it may be one that does not exist (5 to 7).
-func (b Batch) Codec() Codec { return Codec(b[attributesAt+1] & attrCodecMask) }
+// Codec returns the compression codec ID, which may be invalid (5 to 7).
+func (b Batch) Codec() Codec { return Codec(b[attributesPos+1] & attrCodecMask) }
 
-// IsLogAppendTime reports the timestamp type: the batch's max timestamp stands for every record's.
-func (b Batch) IsLogAppendTime() bool { return b[attributesAt+1]&attrLogAppendTime != 0 }
+// IsLogAppendTime reports whether the timestamp type is LogAppendTime, in which case MaxTimestamp
+// applies to every record.
+func (b Batch) IsLogAppendTime() bool { return b[attributesPos+1]&attrLogAppendTime != 0 }
 
-// IsTransactional is true for data and markers of transactions.
-func (b Batch) IsTransactional() bool { return b[attributesAt+1]&attrTransactional != 0 }
+// IsTransactional reports whether the batch holds transactional records or a transaction marker.
+func (b Batch) IsTransactional() bool { return b[attributesPos+1]&attrTransactional != 0 }
 
-// IsControl is true for batches that no client sees: transaction markers, leader changes and the like.
-func (b Batch) IsControl() bool { return b[attributesAt+1]&attrControl != 0 }
+// IsControl reports whether the batch holds control records, such as transaction markers or leader
+// changes, which applications never see.
+func (b Batch) IsControl() bool { return b[attributesPos+1]&attrControl != 0 }
 
-// DeleteHorizonMs is when compaction may drop tombstones and markers of this batch; false: not set.
+// DeleteHorizonMs returns the time after which compaction may remove the batch's tombstones and
+// transaction markers, and whether that time is set.
 func (b Batch) DeleteHorizonMs() (int64, bool) {
-	return b.i64(baseTimestampAt), b[attributesAt+1]&attrDeleteHorizon != 0
+	return b.int64At(baseTimestampPos), b[attributesPos+1]&attrDeleteHorizon != 0
 }
 
-// LastOffsetDelta is the last offset less the base offset (kept by compaction).
-func (b Batch) LastOffsetDelta() int32 { return b.i32(lastOffsetDeltaAt) }
+// LastOffsetDelta returns the last offset minus the base offset. Compaction preserves it.
+func (b Batch) LastOffsetDelta() int32 { return b.int32At(lastOffsetDeltaPos) }
 
-// LastOffset is the offset of the last record (inclusive).
+// LastOffset returns the offset of the batch's last record.
 func (b Batch) LastOffset() int64 { return b.BaseOffset() + int64(b.LastOffsetDelta()) }
 
-// NextOffset is the offset after the batch.
+// NextOffset returns the first offset after the batch.
 func (b Batch) NextOffset() int64 { return b.LastOffset() + 1 }
 
-// BaseTimestamp is what the records' timestamp deltas add to, in ms.
-func (b Batch) BaseTimestamp() int64 { return b.i64(baseTimestampAt) }
+// BaseTimestamp returns the timestamp in milliseconds that record timestamp deltas are relative to.
+func (b Batch) BaseTimestamp() int64 { return b.int64At(baseTimestampPos) }
 
-// MaxTimestamp is the largest timestamp of the records in ms, -1 for none.
-func (b Batch) MaxTimestamp() int64 { return b.i64(maxTimestampAt) }
+// MaxTimestamp returns the largest record timestamp in milliseconds, or NoTimestamp.
+func (b Batch) MaxTimestamp() int64 { return b.int64At(maxTimestampPos) }
 
-// ProducerID is the idempotent producer's id, -1 for none.
-func (b Batch) ProducerID() int64 { return b.i64(producerIDAt) }
+// ProducerID returns the idempotent producer's ID, or NoProducerID.
+func (b Batch) ProducerID() int64 { return b.int64At(producerIDPos) }
 
 // HasProducerID reports whether an idempotent or transactional producer wrote the batch.
 func (b Batch) HasProducerID() bool { return b.ProducerID() > NoProducerID }
 
-// ProducerEpoch is the producer's epoch, -1 for none.
-func (b Batch) ProducerEpoch() int16 { return b.i16(producerEpochAt) }
+// ProducerEpoch returns the producer epoch, or NoProducerEpoch.
+func (b Batch) ProducerEpoch() int16 { return b.int16At(producerEpochPos) }
 
-// BaseSequence is the sequence number of the first record, -1 for none.
-func (b Batch) BaseSequence() int32 { return b.i32(baseSequenceAt) }
+// BaseSequence returns the sequence number of the first record, or NoSequence.
+func (b Batch) BaseSequence() int32 { return b.int32At(baseSequencePos) }
 
-// LastSequence is the sequence number of the last record, -1 for none; after 2147483647 comes 0.
+// LastSequence returns the sequence number of the last record, or NoSequence. Sequence numbers wrap
+// from math.MaxInt32 to 0.
 func (b Batch) LastSequence() int32 {
 	base := b.BaseSequence()
 	if base == NoSequence {
@@ -192,10 +197,10 @@ func (b Batch) LastSequence() int32 {
 	return IncrementSequence(base, b.LastOffsetDelta())
 }
 
-// Count is the number of records; 0 is legal after compaction.
-func (b Batch) Count() int32 { return b.i32(countAt) }
+// Count returns the number of records, which can be 0 after compaction.
+func (b Batch) Count() int32 { return b.int32At(recordCountPos) }
 
-// Body is the records, compressed as one block when Codec is not CodecNone.
+// Body returns the encoded records, which are compressed together unless Codec is CodecNone.
 func (b Batch) Body() []byte { return b[BatchHeaderSize:] }
 
 // SetBaseOffset sets the base offset in place; the CRC does not cover it.
@@ -203,27 +208,29 @@ func (b Batch) SetBaseOffset(offset int64) { binary.BigEndian.PutUint64(b, uint6
 
 // SetLeaderEpoch sets the leader epoch in place; the CRC does not cover it.
 func (b Batch) SetLeaderEpoch(epoch int32) {
-	binary.BigEndian.PutUint32(b[leaderEpochAt:], uint32(epoch))
+	binary.BigEndian.PutUint32(b[leaderEpochPos:], uint32(epoch))
 }
 
-// SetMaxTimestamp sets timestamp type and max timestamp in place, and the CRC if either changed.
+// SetMaxTimestamp sets the timestamp type and max timestamp in place, and updates the CRC if either
+// changed.
 func (b Batch) SetMaxTimestamp(logAppendTime bool, maxTimestamp int64) {
 	if b.IsLogAppendTime() == logAppendTime && b.MaxTimestamp() == maxTimestamp {
 		return
 	}
-	attributes := int16(b[attributesAt+1]) &^ attrLogAppendTime // the high byte is cleared, as Kafka does
+	// Like Kafka, clear the high byte of the attributes.
+	attributes := int16(b[attributesPos+1]) &^ attrLogAppendTime
 	if logAppendTime {
 		attributes |= attrLogAppendTime
 	}
-	binary.BigEndian.PutUint16(b[attributesAt:], uint16(attributes))
-	binary.BigEndian.PutUint64(b[maxTimestampAt:], uint64(maxTimestamp))
+	binary.BigEndian.PutUint16(b[attributesPos:], uint16(attributes))
+	binary.BigEndian.PutUint64(b[maxTimestampPos:], uint64(maxTimestamp))
 	b.SetCRC()
 }
 
-// SetCRC stores the checksum of the bytes.
-func (b Batch) SetCRC() { binary.BigEndian.PutUint32(b[crcAt:], b.computeCRC()) }
+// SetCRC recomputes and stores the batch checksum.
+func (b Batch) SetCRC() { binary.BigEndian.PutUint32(b[crcPos:], b.computeCRC()) }
 
-// IncrementSequence is Kafka's: the sequence n after s, where 0 follows 2147483647.
+// IncrementSequence returns sequence number s advanced by n, wrapping from math.MaxInt32 to 0.
 func IncrementSequence(s, n int32) int32 {
 	if s > math.MaxInt32-n {
 		return n - (math.MaxInt32 - s) - 1

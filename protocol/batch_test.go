@@ -24,7 +24,7 @@ func buildBatch(t testing.TB, o BuilderOptions, values ...string) Batch {
 	return out
 }
 
-func TestBatchFieldsAreThoseThatKmsgEncodes(t *testing.T) {
+func TestBatchAccessorsMatchKmsgEncoding(t *testing.T) {
 	k := kmsg.RecordBatch{
 		FirstOffset: 42, PartitionLeaderEpoch: 7, Magic: 2, Attributes: 0x30, LastOffsetDelta: 3,
 		FirstTimestamp: 100, MaxTimestamp: 200, ProducerID: 9, ProducerEpoch: 5, FirstSequence: math.MaxInt32 - 1,
@@ -54,11 +54,11 @@ func TestBatchFieldsAreThoseThatKmsgEncodes(t *testing.T) {
 	require.True(t, b.CheckCRC())
 }
 
-func TestSettersKeepTheChecksumRight(t *testing.T) {
+func TestBatchSettersKeepCRCValid(t *testing.T) {
 	b := buildBatch(t, NoProducer(), "v")
 	b.SetBaseOffset(77)
 	b.SetLeaderEpoch(3)
-	require.True(t, b.CheckCRC(), "outside the checksum")
+	require.True(t, b.CheckCRC(), "the CRC must not cover the base offset and leader epoch")
 	b.SetMaxTimestamp(true, 5000)
 	require.True(t, b.CheckCRC())
 	require.True(t, b.IsLogAppendTime())
@@ -68,21 +68,21 @@ func TestSettersKeepTheChecksumRight(t *testing.T) {
 	require.False(t, b.IsLogAppendTime())
 }
 
-func TestFramingRefusesWhatKafkaRefuses(t *testing.T) {
-	good := buildBatch(t, NoProducer(), "v")
-	for cut := range len(good) {
-		_, _, err := NextBatch(good[:cut])
-		require.ErrorIs(t, err, ErrShortBatch, "cut at %d", cut)
+func TestNextBatchRejectsTruncatedAndCorruptBatches(t *testing.T) {
+	valid := buildBatch(t, NoProducer(), "v")
+	for length := range len(valid) {
+		_, _, err := NextBatch(valid[:length])
+		require.ErrorIs(t, err, ErrShortBatch, "truncated to %d bytes", length)
 		require.ErrorIs(t, err, ErrCorrupt)
 	}
 	for name, change := range map[string]func(Batch){
-		"length below a v0 message": func(b Batch) { copy(b[lengthAt:], []byte{0, 0, 0, 13}) },
-		"negative length":           func(b Batch) { b[lengthAt] = 0xff },
-		"length below the header":   func(b Batch) { copy(b[lengthAt:], []byte{0, 0, 0, 48}) },
-		"magic 1":                   func(b Batch) { b[magicAt] = 1 },
-		"magic 3":                   func(b Batch) { b[magicAt] = 3 },
+		"length below a v0 message": func(b Batch) { copy(b[lengthPos:], []byte{0, 0, 0, 13}) },
+		"negative length":           func(b Batch) { b[lengthPos] = 0xff },
+		"length below the header":   func(b Batch) { copy(b[lengthPos:], []byte{0, 0, 0, 48}) },
+		"magic 1":                   func(b Batch) { b[magicPos] = 1 },
+		"magic 3":                   func(b Batch) { b[magicPos] = 3 },
 	} {
-		b := append(Batch(nil), good...)
+		b := append(Batch(nil), valid...)
 		change(b)
 		_, _, err := NextBatch(b)
 		require.ErrorIs(t, err, ErrCorrupt, name)
@@ -90,12 +90,13 @@ func TestFramingRefusesWhatKafkaRefuses(t *testing.T) {
 	}
 }
 
-func TestMarkerIsKafkas78Bytes(t *testing.T) {
+func TestTxnMarkerEncodingMatchesKafka(t *testing.T) {
 	b := Batch(AppendMarker(nil, 1234, 5, Marker{Commit: true, CoordinatorEpoch: 9}, 1000))
 	require.Len(t, b, 78)
 	require.Equal(t, int16(0x30), b.Attributes())
 	require.Equal(t, NoSequence, b.BaseSequence())
-	// length 16, attributes 0, deltas 0 0, key of 4, value of 6, no headers, as Apache Kafka 4.4.0 writes it
+	// Apache Kafka 4.4.0's encoding: length 16, attributes 0, zero deltas, 4-byte key, 6-byte
+	// value, no headers.
 	require.Equal(t, "20000000"+"08"+"00000001"+"0c"+"000000000009"+"00", hex.EncodeToString(b.Body()))
 	m, ok, err := MarkerOf(b)
 	require.NoError(t, err)
@@ -116,46 +117,47 @@ func TestRaftControlBatchHasNoProducer(t *testing.T) {
 	require.True(t, b.CheckCRC())
 	_, ok, err := MarkerOf(b)
 	require.NoError(t, err)
-	require.False(t, ok, "a leader change ends no transaction")
+	require.False(t, ok, "a leader change is not a transaction marker")
 }
 
-type flat struct {
+type decodedRecord struct {
 	ts         int64
 	delta      int32
 	key, value string
 	headers    int
 }
 
-func collect(t testing.TB, b Batch) []flat {
+func decodeRecords(t testing.TB, b Batch) []decodedRecord {
 	t.Helper()
 	it := b.Iterate()
 	defer it.Close()
 	var r Record
-	var out []flat
+	var out []decodedRecord
 	for it.Next(&r) {
-		out = append(out, flat{b.BaseTimestamp() + r.TimestampDelta, r.OffsetDelta, string(r.Key), string(r.Value), len(r.Headers(nil))})
+		out = append(out, decodedRecord{b.BaseTimestamp() + r.TimestampDelta, r.OffsetDelta, string(r.Key), string(r.Value), len(r.Headers(nil))})
 	}
 	require.NoError(t, it.Err())
 	return out
 }
 
 func TestEveryCodecRoundTrips(t *testing.T) {
-	big := strings.Repeat("0123456789", 20_000) // larger than a stream's buffer
-	want := []flat{{1000, 0, "k", "a", 2}, {1001, 1, "k", big, 2}, {1002, 2, "k", "", 2}}
+	big := strings.Repeat("0123456789", 20_000) // Larger than streamBufferSize.
+	want := []decodedRecord{{1000, 0, "k", "a", 2}, {1001, 1, "k", big, 2}, {1002, 2, "k", "", 2}}
 	for codec := CodecNone; codec <= CodecZstd; codec++ {
 		o := NoProducer()
 		o.Codec = codec
 		b := buildBatch(t, o, "a", big, "")
 		require.True(t, b.CheckCRC())
 		require.Equal(t, codec, b.Codec())
-		require.Equal(t, want, collect(t, b), codec.String())
-		require.Equal(t, want, collect(t, b), "again, with a pooled decoder: %s", codec)
+		require.Equal(t, want, decodeRecords(t, b), codec.String())
+		require.Equal(t, want, decodeRecords(t, b), "again, with a pooled decoder: %s", codec)
 	}
 }
 
 func TestIteratingDoesNotAllocatePerRecord(t *testing.T) {
 	values := make([]string, 200)
-	// A decoder may cost a few, also because the race detector makes pools forget.
+	// Decoders may allocate a little, especially because sync.Pool drops items under the race
+	// detector.
 	for codec, limit := range map[Codec]float64{CodecNone: 0, CodecGzip: 50, CodecSnappy: 50, CodecLz4: 50, CodecZstd: 50} {
 		o := NoProducer()
 		o.Codec = codec
@@ -171,7 +173,8 @@ func TestIteratingDoesNotAllocatePerRecord(t *testing.T) {
 	}
 }
 
-// oneConn hands a client one end of a pipe.
+// captureProduce starts a fake broker and returns its address and the Produce requests that it
+// receives.
 func captureProduce(t *testing.T) (addr string, requests chan *kmsg.ProduceRequest) {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")

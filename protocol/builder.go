@@ -6,14 +6,14 @@ import (
 	"math/bits"
 )
 
-// RecordHeader is one header of a record; a nil Value is null.
+// RecordHeader is a record header. A nil Value encodes as null.
 type RecordHeader struct {
 	Key   string
 	Value []byte
 }
 
-// BuilderOptions are the batch's fields that do not come from its records. The zero producer fields name
-// producer 0: a batch without a producer has NoProducerID, NoProducerEpoch and NoSequence.
+// BuilderOptions holds the batch header fields that are not derived from the records. The zero
+// value means producer ID 0; start from NoProducer for a batch without a producer.
 type BuilderOptions struct {
 	BaseOffset    int64
 	LeaderEpoch   int32
@@ -23,19 +23,19 @@ type BuilderOptions struct {
 	BaseSequence  int32
 	Transactional bool
 	Control       bool
-	// LogAppendTimeMs, when positive, sets the timestamp type and is the max timestamp.
+	// LogAppendTimeMs, if positive, selects the LogAppendTime timestamp type and becomes the max
+	// timestamp.
 	LogAppendTimeMs int64
 }
 
-// NoProducer are the options of a batch that no producer wrote.
+// NoProducer returns the options for a batch without a producer ID, epoch or sequence.
 func NoProducer() BuilderOptions {
 	return BuilderOptions{ProducerID: NoProducerID, ProducerEpoch: NoProducerEpoch, BaseSequence: NoSequence}
 }
 
-// Builder makes one record batch. The zero value is not ready: call Reset. It keeps its buffer from
-// batch to batch.
+// Builder encodes record batches, reusing its buffer between them. Call Reset before first use.
 type Builder struct {
-	o             BuilderOptions
+	opts          BuilderOptions
 	records       []byte
 	count         int32
 	baseTimestamp int64
@@ -44,16 +44,16 @@ type Builder struct {
 
 // Reset starts a new batch.
 func (b *Builder) Reset(o BuilderOptions) {
-	*b = Builder{o: o, records: b.records[:0], maxTimestamp: NoTimestamp}
+	*b = Builder{opts: o, records: b.records[:0], maxTimestamp: NoTimestamp}
 }
 
-// Count is the number of records so far.
+// Count returns the number of records appended since Reset.
 func (b *Builder) Count() int { return int(b.count) }
 
-// Size is the size in bytes of the batch if it is not compressed.
+// Size returns the uncompressed size of the batch in bytes.
 func (b *Builder) Size() int { return BatchHeaderSize + len(b.records) }
 
-// Append adds a record; nil key or value is null. The bytes are copied.
+// Append copies a record into the batch. A nil key or value encodes as null.
 func (b *Builder) Append(timestampMs int64, key, value []byte, headers []RecordHeader) {
 	if b.count == 0 {
 		b.baseTimestamp = timestampMs
@@ -63,10 +63,10 @@ func (b *Builder) Append(timestampMs int64, key, value []byte, headers []RecordH
 	b.count++
 }
 
-// AppendTo finishes the batch and appends it to dst. A batch without records is legal only on disk. The
-// error is a compressor's, or ErrTooLarge for a batch of 2 GiB.
+// AppendTo appends the encoded batch to dst. An empty batch is valid only on disk. AppendTo fails
+// if compression fails, or with ErrTooLarge if the batch reaches 2 GiB.
 func (b *Builder) AppendTo(dst []byte) ([]byte, error) {
-	if b.o.Codec == CodecNone {
+	if b.opts.Codec == CodecNone {
 		if b.Size() > math.MaxInt32 {
 			return nil, ErrTooLarge
 		}
@@ -74,7 +74,7 @@ func (b *Builder) AppendTo(dst []byte) ([]byte, error) {
 	}
 	start := len(dst)
 	dst = append(dst, make([]byte, BatchHeaderSize)...)
-	dst, err := AppendCompressed(dst, b.o.Codec, 0, b.records)
+	dst, err := AppendCompressed(dst, b.opts.Codec, 0, b.records)
 	if err != nil {
 		return nil, err
 	}
@@ -94,44 +94,44 @@ func (b *Builder) appendUncompressed(dst []byte) []byte {
 }
 
 func (b *Builder) writeHeader(h []byte) {
-	attributes := uint16(b.o.Codec)
-	if b.o.Transactional {
+	attributes := uint16(b.opts.Codec)
+	if b.opts.Transactional {
 		attributes |= attrTransactional
 	}
-	if b.o.Control {
+	if b.opts.Control {
 		attributes |= attrControl
 	}
 	maxTimestamp, baseTimestamp := b.maxTimestamp, b.baseTimestamp
-	if b.o.LogAppendTimeMs > 0 {
+	if b.opts.LogAppendTimeMs > 0 {
 		attributes |= attrLogAppendTime
-		maxTimestamp = b.o.LogAppendTimeMs
+		maxTimestamp = b.opts.LogAppendTimeMs
 	}
 	if b.count == 0 {
 		baseTimestamp = NoTimestamp
 	}
-	binary.BigEndian.PutUint64(h, uint64(b.o.BaseOffset))
-	binary.BigEndian.PutUint32(h[lengthAt:], uint32(len(h)-LogOverhead))
-	binary.BigEndian.PutUint32(h[leaderEpochAt:], uint32(b.o.LeaderEpoch))
-	h[magicAt] = magicV2
-	binary.BigEndian.PutUint16(h[attributesAt:], attributes)
-	binary.BigEndian.PutUint32(h[lastOffsetDeltaAt:], uint32(max(b.count-1, 0)))
-	binary.BigEndian.PutUint64(h[baseTimestampAt:], uint64(baseTimestamp))
-	binary.BigEndian.PutUint64(h[maxTimestampAt:], uint64(maxTimestamp))
-	binary.BigEndian.PutUint64(h[producerIDAt:], uint64(b.o.ProducerID))
-	binary.BigEndian.PutUint16(h[producerEpochAt:], uint16(b.o.ProducerEpoch))
-	binary.BigEndian.PutUint32(h[baseSequenceAt:], uint32(b.o.BaseSequence))
-	binary.BigEndian.PutUint32(h[countAt:], uint32(b.count))
+	binary.BigEndian.PutUint64(h, uint64(b.opts.BaseOffset))
+	binary.BigEndian.PutUint32(h[lengthPos:], uint32(len(h)-LogOverhead))
+	binary.BigEndian.PutUint32(h[leaderEpochPos:], uint32(b.opts.LeaderEpoch))
+	h[magicPos] = magicV2
+	binary.BigEndian.PutUint16(h[attributesPos:], attributes)
+	binary.BigEndian.PutUint32(h[lastOffsetDeltaPos:], uint32(max(b.count-1, 0)))
+	binary.BigEndian.PutUint64(h[baseTimestampPos:], uint64(baseTimestamp))
+	binary.BigEndian.PutUint64(h[maxTimestampPos:], uint64(maxTimestamp))
+	binary.BigEndian.PutUint64(h[producerIDPos:], uint64(b.opts.ProducerID))
+	binary.BigEndian.PutUint16(h[producerEpochPos:], uint16(b.opts.ProducerEpoch))
+	binary.BigEndian.PutUint32(h[baseSequencePos:], uint32(b.opts.BaseSequence))
+	binary.BigEndian.PutUint32(h[recordCountPos:], uint32(b.count))
 	Batch(h).SetCRC()
 }
 
-// appendRecord encodes one record (format: records.go).
+// appendRecord encodes one record in the format described in records.go.
 func appendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key, value []byte, headers []RecordHeader) []byte {
 	size := 1 + varintSize(timestampDelta) + varintSize(int64(offsetDelta)) + bytesSize(key) + bytesSize(value) + varintSize(int64(len(headers)))
 	for _, h := range headers {
 		size += varintSize(int64(len(h.Key))) + len(h.Key) + bytesSize(h.Value)
 	}
 	dst = binary.AppendVarint(dst, int64(size))
-	dst = append(dst, 0) // attributes
+	dst = append(dst, 0) // Record attributes, unused.
 	dst = binary.AppendVarint(dst, timestampDelta)
 	dst = binary.AppendVarint(dst, int64(offsetDelta))
 	dst = appendBytes(dst, key)

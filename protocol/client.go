@@ -13,45 +13,50 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Client is a connection to another node of the cluster, with one request in flight, as Apache Kafka's nodes have them
-// among themselves. It connects at the first request and after an error. One goroutine at a time uses it.
+// Client sends Kafka requests to another cluster node over one connection, with one request in
+// flight. It connects on first use and reconnects after an error. It is not safe for concurrent
+// use.
 type Client struct {
-	// Dial connects to the node; nil: by TCP. A connection that wraps another has a method NetConn, as tls.Conn has.
+	// Dial opens the connection; nil means plain TCP. A wrapping connection must implement NetConn,
+	// like tls.Conn.
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error)
-	Address string // host:port
-	ID      string // the client id
-	// AskVersions: the first request of a connection asks for the other node's versions, and those that follow are in
-	// the highest one that both have. Followers do not ask: the metadata says which versions their leaders have.
+	Address string // The peer's host:port.
+	ID      string // Client ID sent in request headers.
+	// NegotiateVersions sends ApiVersions on each new connection and downgrades requests to the
+	// highest version that the peer supports. Replica fetchers do not need it, because they derive
+	// versions from the cluster metadata.
 	AskVersions bool
-	// Timeout is how long an answer may take, and a connection; that twice as long after each attempt for which it was too short, up to
-	// connectTimeout. A caller that sets it may pass one context to all requests, and is then spared the cost of a new deadline for each. Zero: as long as
-	// the context lasts.
+	// Timeout limits each request and each dial. The dial timeout doubles each time it expires, up
+	// to maxDialTimeout. With a Timeout, callers can reuse one context for all requests and avoid
+	// the cost of per-request deadlines. If zero, only the context applies.
 	Timeout time.Duration
 
-	conn        net.Conn
-	connecting  time.Duration // what was too short for the last attempt to connect; 0: nothing was
-	correlation int32
-	versions    map[int16][2]int16 // by key: lowest and highest
-	buf         []byte
+	conn          net.Conn
+	dialTimeout   time.Duration // Timeout of the previous dial if it timed out, otherwise 0.
+	correlationID int32
+	versions      map[int16][2]int16 // The peer's min and max version, by API key.
+	buf           []byte
 
-	watched  context.Context //nolint:containedctx // whose end ends what the connection waits for
-	forget   func() bool     // ends that
-	deadline time.Time       // the connection's, with a Timeout
+	watchedCtx context.Context //nolint:containedctx // its cancellation interrupts I/O on conn
+	stopWatch  func() bool     // Unregisters the callback on watchedCtx.
+	deadline   time.Time       // Current I/O deadline of conn.
 }
 
-// connectTimeout is Kafka's socket.connection.setup.timeout.ms. To find a name, to shake hands and to log in may take longer than any answer.
-const connectTimeout = 10 * time.Second
+// maxDialTimeout is Kafka's default socket.connection.setup.timeout.ms. DNS resolution, the TLS
+// handshake and authentication can take longer than a request.
+const maxDialTimeout = 10 * time.Second
 
-// maxResponseBytes bounds an answer. The largest ones are fetches: their limit, and one batch that may exceed it.
+// maxResponseBytes limits the response size. The largest responses are fetches, which can exceed
+// their byte limit by one batch.
 const maxResponseBytes = 256 << 20
 
-// ErrNoCommonVersion says that the other node does not have a version of the API that is wanted.
-var ErrNoCommonVersion = errors.New("the other node has no version of this API that is known here")
+// ErrNoCommonVersion indicates that the peer supports no usable version of the requested API.
+var ErrNoCommonVersion = errors.New("peer supports no compatible version of this API")
 
-// Do sends a request and reads its answer. Byte slices in the answer belong to the client, and are valid until the next
-// request; strings are copies. After an error the connection is closed.
+// Do sends a request and returns its response. Byte slices in the response alias the client's
+// buffer and are valid until the next request; strings are copies. Any error closes the connection.
 func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	resp, err := c.do(ctx, req)
+	resp, err := c.connectAndSend(ctx, req)
 	if err != nil {
 		c.Close()
 		return nil, fmt.Errorf("%s to %s: %w", kmsg.Key(req.Key()).Name(), c.Address, err)
@@ -59,38 +64,38 @@ func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 	return resp, nil
 }
 
-// Close closes the connection; the next request opens another.
+// Close closes the connection. The next request reconnects.
 func (c *Client) Close() {
 	if c.conn != nil {
 		_ = c.conn.Close()
 		c.conn = nil
 	}
-	c.unwatch()
+	c.unwatchContext()
 }
 
-func (c *Client) do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (c *Client) connectAndSend(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if c.Timeout == 0 {
-		defer c.answered(ctx)
+		defer c.finishRequest(ctx)
 	}
 	if err := c.connect(ctx); err != nil {
 		return nil, err
 	}
 	if c.versions != nil {
-		have, ok := c.versions[req.Key()]
-		if !ok || have[0] > req.GetVersion() {
-			return nil, fmt.Errorf("%w: versions %d to %d", ErrNoCommonVersion, have[0], have[1])
+		supported, ok := c.versions[req.Key()]
+		if !ok || supported[0] > req.GetVersion() {
+			return nil, fmt.Errorf("%w: versions %d to %d", ErrNoCommonVersion, supported[0], supported[1])
 		}
-		req.SetVersion(min(req.GetVersion(), have[1]))
+		req.SetVersion(min(req.GetVersion(), supported[1]))
 	}
-	return c.exchange(ctx, req)
+	return c.roundTrip(ctx, req)
 }
 
 func (c *Client) connect(ctx context.Context) error {
-	if c.watched != nil && c.watched.Err() != nil {
-		c.Close() // its deadline may be over at any moment
+	if c.watchedCtx != nil && c.watchedCtx.Err() != nil {
+		c.Close() // The cancellation callback may still expire the connection's deadline.
 	}
 	if session, ok := c.conn.(interface{ Expired() bool }); ok && session.Expired() {
-		c.Close() // the other node would close it
+		c.Close() // The peer closes connections whose SASL session has expired.
 	}
 	if c.conn != nil {
 		return nil
@@ -99,31 +104,31 @@ func (c *Client) connect(ctx context.Context) error {
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
 	}
-	dialing, cancel := ctx, func() {}
+	dialCtx, cancel := ctx, func() {}
 	if c.Timeout > 0 {
-		c.connecting = max(c.Timeout, min(2*c.connecting, connectTimeout))
-		dialing, cancel = context.WithTimeout(ctx, c.connecting)
+		c.dialTimeout = max(c.Timeout, min(2*c.dialTimeout, maxDialTimeout))
+		dialCtx, cancel = context.WithTimeout(ctx, c.dialTimeout)
 	}
 	defer cancel()
-	conn, err := dial(dialing, "tcp", c.Address)
-	if dialing.Err() == nil {
-		c.connecting = 0
+	conn, err := dial(dialCtx, "tcp", c.Address)
+	if dialCtx.Err() == nil {
+		c.dialTimeout = 0
 	}
 	if err != nil {
-		return err //nolint:wrapcheck // Do says what it was for
+		return err //nolint:wrapcheck // wrapped by Do
 	}
 	c.conn, c.versions = conn, nil
 	if !c.AskVersions {
 		return nil
 	}
-	return c.askVersions(ctx)
+	return c.fetchAPIVersions(ctx)
 }
 
-// askVersions asks in the newest version; a node that does not have it answers in version 0, and says which it has.
-func (c *Client) askVersions(ctx context.Context) error {
+// fetchAPIVersions sends an ApiVersions request and caches the peer's supported version ranges.
+func (c *Client) fetchAPIVersions(ctx context.Context) error {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = apiVersionsVersion, "minikafka", "4.4.0"
-	resp, err := c.exchange(ctx, req)
+	resp, err := c.roundTrip(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -135,125 +140,126 @@ func (c *Client) askVersions(ctx context.Context) error {
 	return nil
 }
 
-// apiVersionsVersion is one that every Kafka from 2.4 on answers.
+// apiVersionsVersion is the ApiVersions request version, supported since Kafka 2.4.
 const apiVersionsVersion = 3
 
-// watch has the connection's deadline end with ctx.
-func (c *Client) watch(ctx context.Context) error {
+// watchContext sets the connection's deadline and makes cancellation of ctx interrupt pending I/O.
+func (c *Client) watchContext(ctx context.Context) error {
 	now := time.Now()
-	if c.watched == ctx && c.deadline.Sub(now) > c.Timeout/8*7 {
+	if c.watchedCtx == ctx && c.deadline.Sub(now) > c.Timeout/8*7 {
 		return nil
 	}
-	c.unwatch()
-	c.deadline, _ = ctx.Deadline() // zero: none
+	c.unwatchContext()
+	c.deadline, _ = ctx.Deadline() // Zero if ctx has no deadline.
 	if c.Timeout > 0 {
 		c.deadline = now.Add(c.Timeout)
 	}
 	if err := c.conn.SetDeadline(c.deadline); err != nil {
-		return err //nolint:wrapcheck // Do says what it was for
+		return err //nolint:wrapcheck // wrapped by Do
 	}
 	conn := c.conn
-	c.watched, c.forget = ctx, context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	c.watchedCtx, c.stopWatch = ctx, context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	return nil
 }
 
-func (c *Client) unwatch() {
-	if c.forget != nil {
-		c.forget()
-		c.watched, c.forget = nil, nil
+func (c *Client) unwatchContext() {
+	if c.stopWatch != nil {
+		c.stopWatch()
+		c.watchedCtx, c.stopWatch = nil, nil
 	}
 }
 
-// answered follows a request that has its context for itself. If that has ended, the connection's deadline may be over at any
-// moment, which would end the next request.
-func (c *Client) answered(ctx context.Context) {
-	if c.unwatch(); ctx.Err() != nil {
+// finishRequest stops watching a per-request context. If the context is already canceled, it closes
+// the connection, because the cancellation callback could interrupt the next request.
+func (c *Client) finishRequest(ctx context.Context) {
+	if c.unwatchContext(); ctx.Err() != nil {
 		c.Close()
 	}
 }
 
-// exchange writes one request and reads one answer.
-func (c *Client) exchange(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	if err := c.watch(ctx); err != nil {
+// roundTrip writes one request and reads its response.
+func (c *Client) roundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if err := c.watchContext(ctx); err != nil {
 		return nil, err
 	}
-	c.correlation++
-	c.buf = kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.ID)).AppendRequest(c.buf[:0], req, c.correlation)
+	c.correlationID++
+	c.buf = kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.ID)).AppendRequest(c.buf[:0], req, c.correlationID)
 	var frame []byte
 	_, err := c.conn.Write(c.buf)
 	if err == nil {
-		frame, err = c.read()
+		frame, err = c.readFrame()
 	}
 	if err != nil {
-		dropUnsent(c.conn)
+		resetOnClose(c.conn)
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
-	if id := int32(binary.BigEndian.Uint32(frame)); id != c.correlation {
-		return nil, fmt.Errorf("the answer has correlation id %d, not %d", id, c.correlation)
+	if id := int32(binary.BigEndian.Uint32(frame)); id != c.correlationID {
+		return nil, fmt.Errorf("response has correlation ID %d, expected %d", id, c.correlationID)
 	}
 	return ReadResponse(req, frame)
 }
 
-// dropUnsent makes the next Close a reset. After a plain one the kernel goes on sending for minutes. So a request that was given up could
-// arrive long after its second try, and for example make a topic again that was deleted meanwhile. What has already reached
-// the other machine cannot be taken back.
-func dropUnsent(conn net.Conn) {
+// resetOnClose makes Close discard unsent data and send a TCP RST. After a normal close the kernel
+// retransmits for minutes, so an abandoned request could arrive long after its retry and, for
+// example, recreate a deleted topic. Data that already reached the peer is unaffected.
+func resetOnClose(conn net.Conn) {
 	switch c := conn.(type) {
 	case *net.TCPConn:
 		_ = c.SetLinger(0)
-	case interface{ NetConn() net.Conn }: // a layer over another connection, as TLS is
-		dropUnsent(c.NetConn())
+	case interface{ NetConn() net.Conn }: // Unwrap layered connections such as TLS.
+		resetOnClose(c.NetConn())
 	}
 }
 
-// ReadResponse decodes the answer to a request: correlation id, header and body. Byte slices in it are the frame's.
+// ReadResponse decodes the header and body of the response to req. Byte slices in the result alias
+// frame.
 func ReadResponse(req kmsg.Request, frame []byte) (kmsg.Response, error) {
-	if len(frame) < correlationBytes {
+	if len(frame) < correlationIDBytes {
 		return nil, fmt.Errorf("%w: %d bytes", ErrBadHeader, len(frame))
 	}
-	body := frame[correlationBytes:]
+	body := frame[correlationIDBytes:]
 	if req.IsFlexible() && req.Key() != keyApiVersions {
-		w := walk{b: body, memory: memoryBase}
-		if err := w.layout(&layout{flexible: true}); err != nil {
+		w := schemaWalker{b: body, memory: decodeMemoryBase}
+		if err := w.walkLayout(&layout{flexible: true}); err != nil {
 			return nil, fmt.Errorf("%w: %s: %s", ErrBadHeader, err.Path, err.Reason)
 		}
 		body = w.b
 	}
 	resp := req.ResponseKind()
 	if err := resp.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("reading the answer in version %d: %w", req.GetVersion(), err)
+		return nil, fmt.Errorf("failed to decode response version %d: %w", req.GetVersion(), err)
 	}
 	return resp, nil
 }
 
-const correlationBytes = 4
+const correlationIDBytes = 4
 
-// read is the next answer, without its size. Nothing can lie behind it. The buffer grows with what arrives, not with what
-// is announced.
-func (c *Client) read() ([]byte, error) {
-	c.buf = slices.Grow(c.buf[:0], responseStep)
-	n, err := io.ReadAtLeast(c.conn, c.buf[:cap(c.buf)], sizeBytes)
+// readFrame returns the next response without its size prefix. With one request in flight, no data
+// may follow it. The buffer grows as data arrives, because the declared size is untrusted.
+func (c *Client) readFrame() ([]byte, error) {
+	c.buf = slices.Grow(c.buf[:0], minBufferGrowth)
+	n, err := io.ReadAtLeast(c.conn, c.buf[:cap(c.buf)], sizePrefixBytes)
 	if err != nil {
-		return nil, err //nolint:wrapcheck // Do says what it was for
+		return nil, err //nolint:wrapcheck // wrapped by Do
 	}
 	c.buf = c.buf[:n]
 	size := int(binary.BigEndian.Uint32(c.buf))
-	if size < correlationBytes || size > maxResponseBytes || n > sizeBytes+size {
+	if size < correlationIDBytes || size > maxResponseBytes || n > sizePrefixBytes+size {
 		return nil, fmt.Errorf("%w: %d", ErrFrameSize, size)
 	}
-	for end := sizeBytes + size; len(c.buf) < end; {
+	for end := sizePrefixBytes + size; len(c.buf) < end; {
 		from := len(c.buf)
-		c.buf = slices.Grow(c.buf, min(end-from, max(from, responseStep)))
+		c.buf = slices.Grow(c.buf, min(end-from, max(from, minBufferGrowth)))
 		c.buf = c.buf[:min(end, cap(c.buf))]
 		if _, err := io.ReadFull(c.conn, c.buf[from:]); err != nil {
-			return nil, err //nolint:wrapcheck // Do says what it was for
+			return nil, err //nolint:wrapcheck // wrapped by Do
 		}
 	}
-	return c.buf[sizeBytes:], nil
+	return c.buf[sizePrefixBytes:], nil
 }
 
 const (
-	sizeBytes = 4
-	// responseStep is how much a buffer grows at least.
-	responseStep = 4 << 10
+	sizePrefixBytes = 4
+	// minBufferGrowth is the minimum increment of the response buffer, in bytes.
+	minBufferGrowth = 4 << 10
 )

@@ -16,22 +16,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// peer is the other end of a client's connections: answer makes the body and header of each answer.
-func peer(t *testing.T, answer func(h Header, body []byte) kmsg.Response) func(context.Context, string, string) (net.Conn, error) {
+// fakePeerDialer returns a dial function for an in-memory peer that calls handle for each request.
+func fakePeerDialer(t *testing.T, handle func(h Header, body []byte) kmsg.Response) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, _, _ string) (net.Conn, error) {
-		if err := ctx.Err(); err != nil { // as every dialer does
+		if err := ctx.Err(); err != nil { // Real dialers also fail on a canceled context.
 			return nil, err
 		}
-		ours, theirs := net.Pipe()
+		clientConn, serverConn := net.Pipe()
 		go func() {
-			defer func() { _ = theirs.Close() }()
+			defer func() { _ = serverConn.Close() }()
 			for {
 				var size [4]byte
-				if _, err := io.ReadFull(theirs, size[:]); err != nil {
+				if _, err := io.ReadFull(serverConn, size[:]); err != nil {
 					return
 				}
 				frame := make([]byte, binary.BigEndian.Uint32(size[:]))
-				if _, err := io.ReadFull(theirs, frame); err != nil {
+				if _, err := io.ReadFull(serverConn, frame); err != nil {
 					return
 				}
 				h, body, err := ParseHeader(frame)
@@ -39,34 +39,34 @@ func peer(t *testing.T, answer func(h Header, body []byte) kmsg.Response) func(c
 					t.Errorf("header: %v", err)
 					return
 				}
-				resp := answer(h, body)
+				resp := handle(h, body)
 				if resp == nil {
 					return
 				}
 				resp.SetVersion(h.Version)
 				out := resp.AppendTo(AppendResponseHeader(make([]byte, 4), h))
 				binary.BigEndian.PutUint32(out, uint32(len(out)-4))
-				if _, err := theirs.Write(out); err != nil {
+				if _, err := serverConn.Write(out); err != nil {
 					return
 				}
 			}
 		}()
-		return ours, nil
+		return clientConn, nil
 	}
 }
 
-func versions(highest int16) kmsg.Response {
+func apiVersionsResponse(highest int16) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: 63, MinVersion: 0, MaxVersion: highest}}
 	return resp
 }
 
-func TestClientSpeaksTheHighestCommonVersion(t *testing.T) {
+func TestClientNegotiatesHighestCommonVersion(t *testing.T) {
 	var seen []Header
-	c := &Client{ID: "7", AskVersions: true, Dial: peer(t, func(h Header, body []byte) kmsg.Response {
+	c := &Client{ID: "7", AskVersions: true, Dial: fakePeerDialer(t, func(h Header, body []byte) kmsg.Response {
 		seen = append(seen, h)
 		if h.Key == 18 {
-			return versions(1)
+			return apiVersionsResponse(1)
 		}
 		req := kmsg.NewPtrBrokerHeartbeatRequest()
 		req.Version = h.Version
@@ -90,9 +90,9 @@ func TestClientSpeaksTheHighestCommonVersion(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoCommonVersion)
 }
 
-func TestClientReadsALargeAnswerAndReusesItsMemory(t *testing.T) {
+func TestClientReusesBufferForLargeResponses(t *testing.T) {
 	records := strings.Repeat("x", 3<<20)
-	c := &Client{Dial: peer(t, func(Header, []byte) kmsg.Response {
+	c := &Client{Dial: fakePeerDialer(t, func(Header, []byte) kmsg.Response {
 		resp := kmsg.NewPtrFetchSnapshotResponse()
 		p := kmsg.NewFetchSnapshotResponseTopicPartition()
 		p.Bytes = []byte(records)
@@ -113,11 +113,11 @@ func TestClientReadsALargeAnswerAndReusesItsMemory(t *testing.T) {
 	}
 }
 
-func TestClientConnectsAnewAfterAnErrorAndEndsWithItsContext(t *testing.T) {
+func TestClientReconnectsAfterErrorAndHonorsCancellation(t *testing.T) {
 	calls := 0
-	c := &Client{Dial: peer(t, func(Header, []byte) kmsg.Response {
+	c := &Client{Dial: fakePeerDialer(t, func(Header, []byte) kmsg.Response {
 		if calls++; calls == 1 {
-			return nil // it hangs up
+			return nil // The peer closes the connection.
 		}
 		if calls == 3 {
 			time.Sleep(time.Minute)
@@ -135,14 +135,14 @@ func TestClientConnectsAnewAfterAnErrorAndEndsWithItsContext(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
-// A follower asks thousands of times a second with one context: its end counts for all of them, and no late one ends a request
-// of the next.
-func TestClientWithATimeoutWatchesOneContextForManyRequests(t *testing.T) {
+// A replica fetcher sends thousands of requests per second with one context. Canceling that context
+// must fail its requests without affecting requests that use a later context.
+func TestClientWithTimeoutReusesContextAcrossRequests(t *testing.T) {
 	connections := 0
-	answer := func(Header, []byte) kmsg.Response { return kmsg.NewPtrBrokerHeartbeatResponse() }
+	handle := func(Header, []byte) kmsg.Response { return kmsg.NewPtrBrokerHeartbeatResponse() }
 	c := &Client{Timeout: time.Minute, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		connections++
-		return peer(t, answer)(ctx, network, address)
+		return fakePeerDialer(t, handle)(ctx, network, address)
 	}}
 	defer c.Close()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -160,19 +160,19 @@ func TestClientWithATimeoutWatchesOneContextForManyRequests(t *testing.T) {
 	}
 	c.Timeout = 10 * time.Millisecond
 	c.Close()
-	answer = func(Header, []byte) kmsg.Response { time.Sleep(time.Minute); return nil }
+	handle = func(Header, []byte) kmsg.Response { time.Sleep(time.Minute); return nil }
 	_, err = c.Do(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest())
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
-// A node may be out of reach for a moment, or take a connection and say nothing more (TLS). The context of a follower ends only when
-// another leads.
-func TestClientDoesNotConnectForEver(t *testing.T) {
+// A peer may be unreachable or stall in the TLS handshake. The dial needs its own timeout, because
+// a replica fetcher's context lasts until the leader changes.
+func TestClientDialTimesOut(t *testing.T) {
 	c := &Client{Timeout: 10 * time.Millisecond, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Minute):
-			t.Error("it waits on")
+			t.Error("dial did not time out")
 		}
 		return nil, ctx.Err()
 	}}
@@ -180,9 +180,9 @@ func TestClientDoesNotConnectForEver(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
-// Controllers give each other two seconds for an answer. The system may need five to find a name where the first of its name servers is down, and the
-// next attempt begins with that one again.
-func TestClientHasLongerToConnectEachTime(t *testing.T) {
+// Controllers use a 2 s request timeout, but every DNS lookup can take 5 s if the first name server
+// is down.
+func TestClientDialTimeoutDoublesOnRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &Client{Timeout: 2 * time.Second, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			select {
@@ -199,34 +199,36 @@ func TestClientHasLongerToConnectEachTime(t *testing.T) {
 	})
 }
 
-// lateInterrupt is a connection on which a deadline in the past comes after the first answer.
-type lateInterrupt struct {
+// delayedDeadlineConn delays setting an expired deadline until after the first response has been
+// read.
+type delayedDeadlineConn struct {
 	net.Conn
-	once     sync.Once
-	answered chan struct{} // closed when the first answer was read, which is one read
+	once sync.Once
+	// Closed after the first Read, which returns the entire first response.
+	responseRead chan struct{}
 }
 
-func (c *lateInterrupt) Read(b []byte) (int, error) {
+func (c *delayedDeadlineConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.once.Do(func() { close(c.answered) })
+	c.once.Do(func() { close(c.responseRead) })
 	return n, err
 }
 
-func (c *lateInterrupt) SetDeadline(t time.Time) error {
+func (c *delayedDeadlineConn) SetDeadline(t time.Time) error {
 	if !t.IsZero() && t.Before(time.Now()) {
-		<-c.answered
+		<-c.responseRead
 		time.Sleep(10 * time.Millisecond)
 	}
 	return c.Conn.SetDeadline(t)
 }
 
-// A context may end in the moment in which the answer comes.
-func TestRequestThatIsGivenUpTooLateDoesNotEndTheNext(t *testing.T) {
-	first, giveUp := context.WithCancel(t.Context())
-	answers := 0
-	dial := peer(t, func(Header, []byte) kmsg.Response {
-		if answers++; answers == 1 {
-			giveUp()
+// Context cancellation can race with the arrival of the response.
+func TestClientLateCancellationDoesNotFailNextRequest(t *testing.T) {
+	first, cancel := context.WithCancel(t.Context())
+	responses := 0
+	dial := fakePeerDialer(t, func(Header, []byte) kmsg.Response {
+		if responses++; responses == 1 {
+			cancel()
 		} else {
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -234,7 +236,7 @@ func TestRequestThatIsGivenUpTooLateDoesNotEndTheNext(t *testing.T) {
 	})
 	c := &Client{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
-		return &lateInterrupt{Conn: conn, answered: make(chan struct{})}, err
+		return &delayedDeadlineConn{Conn: conn, responseRead: make(chan struct{})}, err
 	}}
 	defer c.Close()
 	_, err := c.Do(first, kmsg.NewPtrBrokerHeartbeatRequest())
@@ -243,19 +245,20 @@ func TestRequestThatIsGivenUpTooLateDoesNotEndTheNext(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// The answer about the versions may be there just when the context ends: the request that it was for fails.
-func TestRequestThatIsGivenUpAfterTheVersionsFails(t *testing.T) {
-	ctx, giveUp := context.WithCancel(t.Context())
-	dial := peer(t, func(h Header, _ []byte) kmsg.Response {
+// If the context is canceled just as the ApiVersions response arrives, the original request must
+// fail.
+func TestClientRequestFailsIfCanceledDuringVersionNegotiation(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	dial := fakePeerDialer(t, func(h Header, _ []byte) kmsg.Response {
 		if h.Key != kmsg.ApiVersions.Int16() {
 			return nil
 		}
-		giveUp()
-		return versions(1)
+		cancel()
+		return apiVersionsResponse(1)
 	})
 	c := &Client{AskVersions: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
-		return &lateInterrupt{Conn: conn, answered: make(chan struct{})}, err
+		return &delayedDeadlineConn{Conn: conn, responseRead: make(chan struct{})}, err
 	}}
 	defer c.Close()
 	_, err := c.Do(ctx, kmsg.NewPtrBrokerHeartbeatRequest())

@@ -14,10 +14,10 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Codec is the compression of a batch's records, by its id in the attributes.
+// Codec is the compression codec ID in a batch's attributes.
 type Codec int8
 
-// The codecs. A header can name others (5 to 7): they are errors.
+// Compression codecs. IDs 5 to 7 fit in the batch header but are invalid.
 const (
 	CodecNone Codec = iota
 	CodecGzip
@@ -26,6 +26,7 @@ const (
 	CodecZstd
 )
 
+// String returns Kafka's name for the codec.
 func (c Codec) String() string {
 	switch c {
 	case CodecNone:
@@ -43,8 +44,8 @@ func (c Codec) String() string {
 	}
 }
 
-// CodecForType is the codec of a compression.type; ok is false for "producer" (keep what comes) and for
-// names that are none.
+// CodecForType returns the codec for a compression.type value. ok is false for unknown values and
+// for "producer", which retains the producer's codec.
 func CodecForType(compressionType string) (c Codec, ok bool) {
 	switch compressionType {
 	case "none", "uncompressed":
@@ -62,18 +63,18 @@ func CodecForType(compressionType string) (c Codec, ok bool) {
 	}
 }
 
-// snappyBlockSize is the Java library's.
+// snappyBlockSize is the default block size of snappy-java.
 const snappyBlockSize = 32 << 10
 
-// sink appends what a compressor writes, up to most bytes in all.
-type sink struct {
-	b    []byte
-	most int
+// limitedBuffer collects compressor output and returns ErrTooLarge beyond maxBytes.
+type limitedBuffer struct {
+	b        []byte
+	maxBytes int
 }
 
-func (s *sink) Write(p []byte) (int, error) {
-	if len(p) > s.most-len(s.b) {
-		return 0, fmt.Errorf("%w: more than %d bytes", ErrTooLarge, s.most)
+func (s *limitedBuffer) Write(p []byte) (int, error) {
+	if len(p) > s.maxBytes-len(s.b) {
+		return 0, fmt.Errorf("%w: more than %d bytes", ErrTooLarge, s.maxBytes)
 	}
 	s.b = append(s.b, p...)
 	return len(p), nil
@@ -85,13 +86,14 @@ type compressor interface {
 	Reset(w io.Writer)
 }
 
-//nolint:gochecknoglobals // compressors are dear, and hold no state between uses
+//nolint:gochecknoglobals // pooled because compressors are expensive to create
 var (
-	compressors  [CodecZstd + 1][gzip.BestCompression + 1]sync.Pool // by codec, and the number that speedOf gives a level
+	// Indexed by codec and libraryLevel.
+	compressors  [CodecZstd + 1][gzip.BestCompression + 1]sync.Pool
 	zstdEncoders [zstd.SpeedBestCompression + 1]zstdEncoder
 )
 
-// zstdEncoder is made when it is first wanted, and shared.
+// zstdEncoder is a shared, lazily created zstd encoder.
 type zstdEncoder struct {
 	once    sync.Once
 	encoder *zstd.Encoder
@@ -105,15 +107,16 @@ func (e *zstdEncoder) get(speed zstd.EncoderLevel) (*zstd.Encoder, error) {
 	return e.encoder, e.err
 }
 
-// AppendCompressed appends src compressed by codec, as a batch's body: gzip, the Java library's snappy
-// stream, an lz4 or a zstd frame. level is Kafka's of that codec (compression.gzip.level and the like), 0 its
-// default. The error is a compressor's, or says that there is no such codec.
+// AppendCompressed compresses src as a batch body and appends it to dst. The format is gzip, a
+// snappy-java stream, an LZ4 frame or a zstd frame. level is Kafka's compression.CODEC.level, or 0
+// for the default. It returns ErrUnknownCodec or the compressor's error.
 func AppendCompressed(dst []byte, codec Codec, level int32, src []byte) ([]byte, error) {
 	switch codec {
 	case CodecNone:
 		return append(dst, src...), nil
-	case CodecZstd: // the content's size is known: smaller frames, and less memory
-		speed := speedOf(codec, int(level))
+	case CodecZstd:
+		// With a known content size, EncodeAll uses less memory and emits smaller frames.
+		speed := libraryLevel(codec, int(level))
 		encoder, err := zstdEncoders[speed].get(zstd.EncoderLevel(speed))
 		if err != nil {
 			return nil, err
@@ -121,7 +124,7 @@ func AppendCompressed(dst []byte, codec Codec, level int32, src []byte) ([]byte,
 		return encoder.EncodeAll(src, dst), nil
 	case CodecGzip, CodecSnappy, CodecLz4:
 	}
-	out := sink{dst, math.MaxInt}
+	out := limitedBuffer{dst, math.MaxInt}
 	err := compress(&out, codec, level, func(w io.Writer) error {
 		_, err := w.Write(src)
 		return err
@@ -129,12 +132,12 @@ func AppendCompressed(dst []byte, codec Codec, level int32, src []byte) ([]byte,
 	return out.b, err
 }
 
-// compress appends to out what write writes, compressed.
-func compress(out *sink, codec Codec, level int32, write func(io.Writer) error) error {
+// compress calls write with a pooled compressor whose output goes to out.
+func compress(out *limitedBuffer, codec Codec, level int32, write func(io.Writer) error) error {
 	if codec < CodecNone || codec > CodecZstd {
 		return fmt.Errorf("%w id: %d", ErrUnknownCodec, int8(codec))
 	}
-	speed := speedOf(codec, int(level))
+	speed := libraryLevel(codec, int(level))
 	pool := &compressors[codec][speed]
 	w, _ := pool.Get().(compressor)
 	if w == nil {
@@ -145,7 +148,7 @@ func compress(out *sink, codec Codec, level int32, write func(io.Writer) error) 
 	}
 	defer pool.Put(w)
 	w.Reset(out)
-	defer w.Reset(io.Discard) // let go of out
+	defer w.Reset(io.Discard) // The pool must not retain out.
 	if err := write(w); err != nil {
 		return err
 	}
@@ -153,23 +156,23 @@ func compress(out *sink, codec Codec, level int32, write func(io.Writer) error) 
 }
 
 const (
-	lz4Levels  = 9 // of the compressor that searches; 0 is the fast one
-	lz4Default = 9 // Kafka's default level: its name for the fast compressor
+	lz4MaxLevel     = 9 // Highest LZ4 high-compression level; 0 selects the fast compressor.
+	lz4DefaultLevel = 9 // Kafka's default level, which selects the fast compressor.
 )
 
-// speedOf is what a codec's library has for one of Kafka's levels.
-func speedOf(codec Codec, level int) int {
+// libraryLevel maps a Kafka compression level to the level of the Go compression library.
+func libraryLevel(codec Codec, level int) int {
 	switch codec {
 	case CodecGzip:
 		if level >= gzip.BestSpeed && level <= gzip.BestCompression {
 			return level
 		}
 	case CodecLz4:
-		if level > 0 && level != lz4Default {
-			return min(level, lz4Levels) // Kafka's library knows up to 17
+		if level > 0 && level != lz4DefaultLevel {
+			return min(level, lz4MaxLevel) // Kafka allows LZ4 levels up to 17.
 		}
-	case CodecZstd: // -131072 to 22, where our library has four
-		if level == 0 { // zstd's own name for its default
+	case CodecZstd: // Kafka's range, -131072 to 22, maps to four library levels.
+		if level == 0 { // In zstd, level 0 means the default level.
 			return int(zstd.SpeedDefault)
 		}
 		return int(zstd.EncoderLevelFromZstd(level))
@@ -178,13 +181,14 @@ func speedOf(codec Codec, level int) int {
 	return 0
 }
 
-// zstdWriteWindow is how far back a stream's compressor looks. It holds twice as much.
+// zstdWriteWindow is the window size of the streaming zstd encoder, which buffers twice that
+// amount.
 const zstdWriteWindow = 1 << 20
 
 func newCompressor(codec Codec, speed int) (compressor, error) {
 	switch codec {
 	case CodecGzip:
-		if speed == 0 { // the library's own choice, as -1 is in Kafka
+		if speed == 0 { // Use the library default, like Kafka's level -1.
 			speed = gzip.DefaultCompression
 		}
 		return gzip.NewWriterLevel(nil, speed)
@@ -193,7 +197,8 @@ func newCompressor(codec Codec, speed int) (compressor, error) {
 		if speed > 0 {
 			level = 1 << (8 + speed)
 		}
-		return w, w.Apply(lz4.CompressionLevelOption(level), lz4.BlockSizeOption(lz4.Block64Kb)) // Kafka's, else each reader needs 8 MiB
+		// Use Kafka's 64 KiB blocks; with the library default, each reader needs 8 MiB.
+		return w, w.Apply(lz4.CompressionLevelOption(level), lz4.BlockSizeOption(lz4.Block64Kb))
 	case CodecZstd:
 		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true),
 			zstd.WithWindowSize(zstdWriteWindow), zstd.WithEncoderLevel(zstd.EncoderLevel(speed)))
@@ -201,20 +206,20 @@ func newCompressor(codec Codec, speed int) (compressor, error) {
 		return &snappyWriter{}, nil
 	case CodecNone:
 	}
-	return &plainWriter{}, nil
+	return &passthroughWriter{}, nil
 }
 
-// plainWriter does not compress.
-type plainWriter struct{ io.Writer }
+// passthroughWriter is the compressor for CodecNone.
+type passthroughWriter struct{ io.Writer }
 
-func (p *plainWriter) Reset(w io.Writer) { p.Writer = w }
-func (p *plainWriter) Close() error      { return nil }
+func (p *passthroughWriter) Reset(w io.Writer) { p.Writer = w }
+func (p *passthroughWriter) Close() error      { return nil }
 
-// snappyWriter makes the Java library's stream.
+// snappyWriter writes the snappy-java (xerial) stream format.
 type snappyWriter struct {
 	w       io.Writer
 	started bool
-	block   []byte // not compressed yet
+	block   []byte // Buffered uncompressed input.
 	buf     []byte
 }
 
@@ -236,7 +241,8 @@ func (s *snappyWriter) Write(p []byte) (int, error) {
 
 func (s *snappyWriter) Close() error { return s.flush() }
 
-// flush writes a block {length i32, raw block}, the first one behind the stream's header.
+// flush writes the buffered input as an int32 length and a raw snappy block. The first call also
+// writes the stream header.
 func (s *snappyWriter) flush() error {
 	s.buf = s.buf[:0]
 	if !s.started {
@@ -244,9 +250,9 @@ func (s *snappyWriter) flush() error {
 		s.buf = append(append(s.buf, snappyMagic...), 0, 0, 0, 1, 0, 0, 0, 1)
 	}
 	if len(s.block) > 0 {
-		at := len(s.buf)
+		pos := len(s.buf)
 		s.buf = slices.Grow(s.buf, 4+snappy.MaxEncodedLen(len(s.block)))
-		block := snappy.Encode(s.buf[at+4:cap(s.buf)], s.block)
+		block := snappy.Encode(s.buf[pos+4:cap(s.buf)], s.block)
 		s.buf = append(binary.BigEndian.AppendUint32(s.buf, uint32(len(block))), block...)
 		s.block = s.block[:0]
 	}

@@ -5,27 +5,30 @@ import (
 	"math"
 )
 
-// What compaction makes of a batch (Kafka's MemoryRecords.filterTo). Base offset, last offset delta,
-// producer, sequence, leader epoch, codec and timestamp type stay, so that offsets and sequence numbers
-// do not change when records go.
+// This file rewrites batches for log compaction, like Kafka's MemoryRecords.filterTo. The base
+// offset, last offset delta, producer, sequence, leader epoch, codec and timestamp type are
+// preserved, so removing records does not change offsets or sequence numbers.
 
-// NoDeleteHorizon says that a batch has no delete horizon.
+// NoDeleteHorizon indicates that a batch has no delete horizon.
 const NoDeleteHorizon int64 = -1
 
-// AppendRetained appends b with only the records that keep names by their ordinal. deleteHorizonMs >= 0
-// sets the delete horizon, which is then what the timestamp deltas add to. At least one record must stay:
-// a batch without records is AppendEmptied's. The codec stays, its level is the default one, as in Kafka. most is
-// IterateWithin's. Errors are the iterator's, a compressor's, or ErrTooLarge.
-func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, most int32, scratch []byte) (out, scratchOut []byte, err error) {
-	it := b.IterateWithin(most)
+// AppendRetained appends a copy of b that contains only the records for whose index keep returns
+// true. At least one record must be retained; otherwise use AppendEmptied. If deleteHorizonMs >= 0,
+// it becomes the delete horizon and the base timestamp. As in Kafka, the records are recompressed
+// with the same codec at its default level.
+//
+// maxRecordBytes is passed to IterateWithLimit. AppendRetained returns iterator errors, compressor
+// errors and ErrTooLarge.
+func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, maxRecordBytes int32, scratch []byte) (out, scratchOut []byte, err error) {
+	it := b.IterateWithin(maxRecordBytes)
 	defer it.Close()
 	var (
-		r       Record
-		headers []RecordHeader
-		count   int32
-		base    = deleteHorizonMs
-		largest = NoTimestamp
-		body    = scratch[:0]
+		r            Record
+		headers      []RecordHeader
+		count        int32
+		base         = deleteHorizonMs
+		maxTimestamp = NoTimestamp
+		body         = scratch[:0]
 	)
 	for ordinal := 0; it.Next(&r); ordinal++ {
 		if !keep(ordinal) {
@@ -38,7 +41,7 @@ func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHori
 		if count == 0 && deleteHorizonMs < 0 {
 			base = timestamp
 		}
-		largest = max(largest, timestamp)
+		maxTimestamp = max(maxTimestamp, timestamp)
 		headers = r.Headers(headers[:0])
 		body = appendRecord(body, timestamp-base, r.OffsetDelta, r.Key, r.Value, headers)
 		count++
@@ -59,29 +62,29 @@ func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHori
 		attributes |= attrDeleteHorizon
 	}
 	if b.IsLogAppendTime() {
-		largest = b.MaxTimestamp()
+		maxTimestamp = b.MaxTimestamp()
 	}
-	Batch(dst[start:]).finishCompacted(attributes, base, largest, count)
+	Batch(dst[start:]).updateCompactedHeader(attributes, base, maxTimestamp, count)
 	return dst, body, nil
 }
 
-// AppendEmptied appends the header of b as a batch without records: what is left of the last batch of a
-// producer, whose sequence number must not be lost.
+// AppendEmptied appends b's header as a batch without records. Compaction uses it to preserve a
+// producer's last sequence number.
 func AppendEmptied(dst []byte, b Batch) []byte {
 	start := len(dst)
 	dst = append(dst, b[:BatchHeaderSize]...)
 	attributes := b.lowAttributes() &^ (attrDeleteHorizon | attrCodecMask)
-	Batch(dst[start:]).finishCompacted(attributes, NoTimestamp, b.MaxTimestamp(), 0)
+	Batch(dst[start:]).updateCompactedHeader(attributes, NoTimestamp, b.MaxTimestamp(), 0)
 	return dst
 }
 
-func (b Batch) lowAttributes() uint16 { return uint16(b[attributesAt+1]) }
+func (b Batch) lowAttributes() uint16 { return uint16(b[attributesPos+1]) }
 
-func (b Batch) finishCompacted(attributes uint16, baseTimestamp, maxTimestamp int64, count int32) {
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LogOverhead))
-	binary.BigEndian.PutUint16(b[attributesAt:], attributes)
-	binary.BigEndian.PutUint64(b[baseTimestampAt:], uint64(baseTimestamp))
-	binary.BigEndian.PutUint64(b[maxTimestampAt:], uint64(maxTimestamp))
-	binary.BigEndian.PutUint32(b[countAt:], uint32(count))
+func (b Batch) updateCompactedHeader(attributes uint16, baseTimestamp, maxTimestamp int64, count int32) {
+	binary.BigEndian.PutUint32(b[lengthPos:], uint32(len(b)-LogOverhead))
+	binary.BigEndian.PutUint16(b[attributesPos:], attributes)
+	binary.BigEndian.PutUint64(b[baseTimestampPos:], uint64(baseTimestamp))
+	binary.BigEndian.PutUint64(b[maxTimestampPos:], uint64(maxTimestamp))
+	binary.BigEndian.PutUint32(b[recordCountPos:], uint32(count))
 	b.SetCRC()
 }

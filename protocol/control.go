@@ -8,7 +8,7 @@ import (
 // ControlType is the type in a control record's key (Kafka's ControlRecordType).
 type ControlType int16
 
-// The control records.
+// Control record types.
 const (
 	ControlAbort          ControlType = 0
 	ControlCommit         ControlType = 1
@@ -24,14 +24,14 @@ const (
 	markerSize     = 6 // version i16 = 0, coordinator epoch i32
 )
 
-// Marker ends a transaction on a partition (EndTxnMarker).
+// Marker is a transaction commit or abort marker (Kafka's EndTxnMarker).
 type Marker struct {
 	Commit           bool
 	CoordinatorEpoch int32
 }
 
-// ControlTypeOf reads a control record's key. Versions above 0 may have more bytes, which are ignored.
-// ErrInvalidRecord for a key that is too short or of a negative version.
+// ParseControlType decodes a control record's key, ignoring any extra bytes from newer versions. It
+// returns ErrInvalidRecord if the key is too short or its version is negative.
 func ControlTypeOf(key []byte) (ControlType, error) {
 	if len(key) < controlKeySize || int16(binary.BigEndian.Uint16(key)) < 0 {
 		return 0, fmt.Errorf("%w: control record key % x", ErrInvalidRecord, key)
@@ -39,8 +39,8 @@ func ControlTypeOf(key []byte) (ControlType, error) {
 	return ControlType(binary.BigEndian.Uint16(key[2:])), nil
 }
 
-// MarkerOf reads a control batch's transaction marker. ok is false when it has none: compaction emptied
-// it, or it is another kind of control batch. ErrInvalidRecord when it does not parse.
+// ParseMarker decodes the transaction marker in a control batch. ok is false if compaction emptied
+// the batch or it has another control type. A malformed marker returns ErrInvalidRecord.
 func MarkerOf(b Batch) (m Marker, ok bool, err error) {
 	if b.Count() == 0 {
 		return Marker{}, false, nil
@@ -64,8 +64,8 @@ func MarkerOf(b Batch) (m Marker, ok bool, err error) {
 	return Marker{kind == ControlCommit, int32(binary.BigEndian.Uint32(r.Value[2:]))}, true, nil
 }
 
-// AppendMarker appends a transaction marker: a control batch of 78 bytes with base offset 0 (the log sets
-// it and the leader epoch).
+// AppendMarker appends a 78-byte control batch that holds a transaction marker. The log assigns the
+// base offset and leader epoch on append.
 func AppendMarker(dst []byte, producerID int64, producerEpoch int16, m Marker, timestampMs int64) []byte {
 	kind := ControlAbort
 	if m.Commit {
@@ -79,13 +79,14 @@ func AppendMarker(dst []byte, producerID int64, producerEpoch int16, m Marker, t
 	return b.appendUncompressed(dst)
 }
 
-// ControlRecord is one record of a control batch that belongs to no transaction; Value is encoded already.
+// ControlRecord is a non-transactional control record with an already encoded Value.
 type ControlRecord struct {
 	Type  ControlType
 	Value []byte
 }
 
-// AppendControl appends a control batch of raft: leader change, snapshot header and footer, voters.
+// AppendControl appends a KRaft control batch, such as a leader change, a snapshot header or
+// footer, or a voter set.
 func AppendControl(dst []byte, baseOffset int64, leaderEpoch int32, timestampMs int64, records ...ControlRecord) []byte {
 	var b Builder
 	b.Reset(BuilderOptions{BaseOffset: baseOffset, LeaderEpoch: leaderEpoch, ProducerID: NoProducerID, ProducerEpoch: NoProducerEpoch, BaseSequence: NoSequence, Control: true})

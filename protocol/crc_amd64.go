@@ -3,26 +3,27 @@ package protocol
 import "golang.org/x/sys/cpu"
 
 const (
-	crcBlock = 256 // bytes that foldBlocks takes in one step
-	// foldFrom so many bytes on foldBlocks is faster than hash/crc32.
-	foldFrom = 4 * crcBlock
+	crcBlockSize = 256 // Bytes that foldBlocks processes per iteration.
+	// minFoldBytes is the input size at which foldBlocks becomes faster than hash/crc32.
+	minFoldBytes = 4 * crcBlockSize
 )
 
-var canFold = cpu.X86.HasSSE42 && cpu.X86.HasAVX2 && hasVPCLMULQDQ() //nolint:gochecknoglobals // a fact of the machine
+var cpuSupportsCRCFolding = cpu.X86.HasSSE42 && cpu.X86.HasAVX2 && hasVPCLMULQDQ() //nolint:gochecknoglobals // CPU features are constant
 
-// checksumBlocks is the CRC-32C of b without rest.
+// checksumBlocks returns the CRC-32C of a prefix of b and the unprocessed remainder.
 func checksumBlocks(b []byte) (crc uint32, rest []byte) {
-	if len(b) < foldFrom || !canFold {
+	if len(b) < minFoldBytes || !cpuSupportsCRCFolding {
 		return 0, b
 	}
-	blocks := len(b) / crcBlock
-	return foldBlocks(&b[0], blocks), b[blocks*crcBlock:]
+	blocks := len(b) / crcBlockSize
+	return foldBlocks(&b[0], blocks), b[blocks*crcBlockSize:]
 }
 
-// foldBlocks is the CRC-32C of so many blocks, at least one.
+// foldBlocks returns the CRC-32C of blocks × crcBlockSize bytes at p. blocks must be at least 1.
 //
 //go:noescape
 func foldBlocks(p *byte, blocks int) uint32
 
-// hasVPCLMULQDQ asks a processor that has AVX2. Package cpu knows the answer only for those with AVX-512.
+// hasVPCLMULQDQ queries CPUID and requires a CPU with AVX2. Package cpu reports this feature only
+// for CPUs with AVX-512.
 func hasVPCLMULQDQ() bool

@@ -1,28 +1,32 @@
 #include "textflag.h"
 
-// A processor has two units that can compute a CRC: one for the instruction CRC32, one for multiplication without carry.
-// hash/crc32 uses the first. Here each takes half of the bytes, at the same time. Two changes of a message keep its CRC:
+// The CPU can compute a CRC with the CRC32 instruction, as hash/crc32 does, or with carry-less
+// multiplication. This code uses both execution units in parallel, each for half of the input.
+// It relies on two transformations that preserve the CRC of a message:
 //
-//  1. Bytes become zeros, and their own CRC is added (XOR) to the four bytes behind them.
-//  2. 16 bytes become zeros, are multiplied by a constant, and are added to the 16 bytes one block later. This is "folding":
-//     Gopal and others, "Fast CRC Computation for Generic Polynomials Using PCLMULQDQ Instruction", Intel, 2009.
+//  1. Zero a run of bytes and XOR its CRC into the next four bytes.
+//  2. Multiply 16 bytes by a constant, XOR the product into the 16 bytes one block later, and
+//     zero the original bytes. This is "folding"; see
+//     Gopal et al., "Fast CRC Computation for Generic Polynomials Using PCLMULQDQ Instruction", Intel, 2009.
 //
-// Of each 64 bytes the first 32 go the first way, the others the second. In the end all is zero but half of the last block.
+// In each 64 bytes, the first 32 use method 1 and the last 32 use method 2. At the end, only half
+// of the last block is nonzero.
 
 // x^(2048+31) and x^(2048-33) modulo the polynomial, with the lowest power in bit 31. A block has 2048 bits.
 DATA oneBlock<>+0(SB)/8, $0xdcb17aa4
 DATA oneBlock<>+8(SB)/8, $0xb9e02b86
 GLOBL oneBlock<>(SB), RODATA|NOPTR, $16
 
-// CRC4 goes on with the CRC in AX over the 32 bytes at at(SI).
+// CRC4 updates the CRC in AX with the 32 bytes at at(SI).
 #define CRC4(at) \
 	CRC32Q (at+0)(SI), AX;  \
 	CRC32Q (at+8)(SI), AX;  \
 	CRC32Q (at+16)(SI), AX; \
 	CRC32Q (at+24)(SI), AX
 
-// FOLD moves sum one block on, and adds the 64 bytes at at(SI) to it. It also asks for bytes that come later: a large batch is no
-// longer in the nearest caches, and the processor's own look-ahead ends with each page. Asking behind the end does no harm.
+// FOLD advances sum by one block and adds the 64 bytes at at(SI). It also prefetches, because a
+// large batch is no longer in the nearest caches and the hardware prefetcher stops at page
+// boundaries. Prefetching past the end of the input is harmless.
 #define FOLD(at, sum) \
 	PREFETCHT0 (at+2048)(SI);       \
 	CRC4(at);                       \
@@ -34,7 +38,7 @@ GLOBL oneBlock<>(SB), RODATA|NOPTR, $16
 	VPXOR      Y5, Y6, Y6;          \
 	VPXOR      Y6, sum, sum
 
-// LAST goes on with the CRC in AX over the 32 zeros at SI, and over sum.
+// LAST updates the CRC in AX with the 32 zeroed bytes at SI and with sum.
 #define LAST(sum) \
 	VMOVDQU sum, 32(SI); \
 	CRC4(0);             \
@@ -50,7 +54,7 @@ TEXT ·foldBlocks(SB), NOSPLIT, $64-20
 	VPXOR          Y2, Y2, Y2
 	VPXOR          Y3, Y3, Y3
 	VMOVDQU        Y0, 0(SP)
-	MOVL           $0xffffffff, AX    // a CRC-32C begins with ones
+	MOVL           $0xffffffff, AX    // CRC-32C initial value
 
 block:
 	FOLD(0, Y0)

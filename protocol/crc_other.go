@@ -2,5 +2,6 @@
 
 package protocol
 
-// checksumBlocks leaves all to hash/crc32.
+// checksumBlocks has no assembly implementation on this architecture, so hash/crc32 processes all
+// of b.
 func checksumBlocks(b []byte) (crc uint32, rest []byte) { return 0, b }

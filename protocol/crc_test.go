@@ -9,10 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestChecksumIsThatOfTheStandardLibrary(t *testing.T) {
+func TestChecksumMatchesStandardLibrary(t *testing.T) {
 	data := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
-	for size := 0; size < len(data)-64; size += 1 + size/5000*1001 { // each of the small ones
+	// Test every size below 5000 and sample larger sizes.
+	for size := 0; size < len(data)-64; size += 1 + size/5000*1001 {
 		b := data[size%61:][:size]
 		require.Equal(t, crc32.Checksum(b, castagnoli), checksum(b), "%d bytes", size)
 	}
@@ -20,8 +21,8 @@ func TestChecksumIsThatOfTheStandardLibrary(t *testing.T) {
 
 func BenchmarkChecksum(b *testing.B) {
 	for _, size := range []int{100, 1 << 10, 16 << 10, 1 << 20} {
-		data := make([]byte, attributesAt+size)[attributesAt:]
-		clear(data) // else all its pages are one
+		data := make([]byte, attributesPos+size)[attributesPos:]
+		clear(data) // Touch the pages so that they do not all map to the shared zero page.
 		run := func(name string, sum func([]byte) uint32) {
 			b.Run(fmt.Sprint(name, "/", size), func(b *testing.B) {
 				b.SetBytes(int64(size))

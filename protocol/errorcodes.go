@@ -5,15 +5,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// MadeWhileEncoded is an answer whose rows are not there before it is encoded.
+// LazyResponse is a response whose entries are generated during encoding.
 type MadeWhileEncoded interface {
-	// ErrorCodes are those of the rows that were encoded last, with how many rows have each; 0 is one of them.
+	// ErrorCodes returns the number of entries per error code, including 0, in the most recent
+	// encoding.
 	ErrorCodes() map[int16]int
 }
 
-// EachErrorCode calls failed for each error code of an answer that is not 0, and returns how many are. The answer has been encoded in
-// this version. As Apache Kafka's errorCounts: a code for all of an answer counts beside those of its rows.
-func EachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (fine int) {
+// EachErrorCode calls failed for each nonzero error code in resp and returns the number of zero
+// codes. resp must already have been encoded in the given version. Like Kafka's errorCounts, it
+// counts both top-level and per-entry codes.
+func EachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (successes int) {
 	switch r := resp.(type) {
 	case *FetchResponse:
 		for i := range r.Refused {
@@ -21,21 +23,21 @@ func EachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 		}
 		return eachErrorCode(r.FetchResponse, version, failed)
 	case MadeWhileEncoded:
-		for code, rows := range r.ErrorCodes() {
+		for code, count := range r.ErrorCodes() {
 			if code == 0 {
-				fine += rows
+				successes += count
 				continue
 			}
-			for range rows {
+			for range count {
 				failed(code)
 			}
 		}
-		return fine
+		return successes
 	}
 	return eachErrorCode(resp, version, failed)
 }
 
-func lookAtCode(code int16, failed func(code int16)) (fine int) {
+func visitErrorCode(code int16, failed func(code int16)) (successes int) {
 	if code == 0 {
 		return 1
 	}
@@ -43,14 +45,14 @@ func lookAtCode(code int16, failed func(code int16)) (fine int) {
 	return 0
 }
 
-// ErrorName is what Apache Kafka calls an error code.
+// ErrorName returns Apache Kafka's name for an error code.
 func ErrorName(code int16) string {
 	switch e := kerr.TypedErrorForCode(code); {
 	case code == 0:
 		return "NONE"
 	case e == nil:
 		return kerr.UnknownServerError.Message
-	case e == kerr.NotLeaderForPartition: // the name of before 2.6
+	case e == kerr.NotLeaderForPartition: // kerr uses the name from before Kafka 2.6.
 		return "NOT_LEADER_OR_FOLLOWER"
 	default:
 		return e.Message

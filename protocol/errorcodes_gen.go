@@ -6,26 +6,26 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // eachErrorCode calls failed for each nonzero error code in a response of the given version, and
 // returns the number of zero codes.
-func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (fine int) {
+func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (successes int) {
 	switch r := resp.(type) {
 	case *kmsg.ProduceResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.FetchResponse:
 		if version >= 7 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
@@ -34,21 +34,21 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.MetadataResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 		if version >= 13 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 
 	case *kmsg.OffsetCommitResponse:
@@ -56,7 +56,7 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
@@ -65,11 +65,11 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 		if version >= 2 && version <= 7 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 		for i := range r.Groups {
 			a := &r.Groups[i]
@@ -77,62 +77,62 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 				b := &a.Topics[i]
 				for i := range b.Partitions {
 					c := &b.Partitions[i]
-					fine += lookAtCode(c.ErrorCode, failed)
+					successes += visitErrorCode(c.ErrorCode, failed)
 				}
 			}
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.FindCoordinatorResponse:
 		if version <= 3 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 		for i := range r.Coordinators {
 			a := &r.Coordinators[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.JoinGroupResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.HeartbeatResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.LeaveGroupResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Members {
 			a := &r.Members[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.SyncGroupResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.DescribeGroupsResponse:
 		for i := range r.Groups {
 			a := &r.Groups[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.ListGroupsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.SASLHandshakeResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.ApiVersionsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.CreateTopicsResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.DeleteTopicsResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.DeleteRecordsResponse:
@@ -140,25 +140,25 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.InitProducerIDResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.OffsetForLeaderEpochResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.AddPartitionsToTxnResponse:
 		if version >= 4 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 		for i := range r.Transactions {
 			a := &r.Transactions[i]
@@ -166,7 +166,7 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 				b := &a.Topics[i]
 				for i := range b.Partitions {
 					c := &b.Partitions[i]
-					fine += lookAtCode(c.ErrorCode, failed)
+					successes += visitErrorCode(c.ErrorCode, failed)
 				}
 			}
 		}
@@ -174,15 +174,15 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.AddOffsetsToTxnResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.EndTxnResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.WriteTxnMarkersResponse:
 		for i := range r.Markers {
@@ -191,7 +191,7 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 				b := &a.Topics[i]
 				for i := range b.Partitions {
 					c := &b.Partitions[i]
-					fine += lookAtCode(c.ErrorCode, failed)
+					successes += visitErrorCode(c.ErrorCode, failed)
 				}
 			}
 		}
@@ -201,39 +201,39 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DescribeACLsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.CreateACLsResponse:
 		for i := range r.Results {
 			a := &r.Results[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.DeleteACLsResponse:
 		for i := range r.Results {
 			a := &r.Results[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 			for i := range a.MatchingACLs {
 				b := &a.MatchingACLs[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DescribeConfigsResponse:
 		for i := range r.Resources {
 			a := &r.Resources[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.AlterConfigsResponse:
 		for i := range r.Resources {
 			a := &r.Resources[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.AlterReplicaLogDirsResponse:
@@ -241,300 +241,300 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DescribeLogDirsResponse:
 		if version >= 3 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 		for i := range r.Dirs {
 			a := &r.Dirs[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.SASLAuthenticateResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.CreatePartitionsResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.CreateDelegationTokenResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.RenewDelegationTokenResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.ExpireDelegationTokenResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.DescribeDelegationTokenResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.DeleteGroupsResponse:
 		for i := range r.Groups {
 			a := &r.Groups[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.ElectLeadersResponse:
 		if version >= 1 {
-			fine += lookAtCode(r.ErrorCode, failed)
+			successes += visitErrorCode(r.ErrorCode, failed)
 		}
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.IncrementalAlterConfigsResponse:
 		for i := range r.Resources {
 			a := &r.Resources[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.AlterPartitionAssignmentsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.ListPartitionReassignmentsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.OffsetDeleteResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DescribeClientQuotasResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.AlterClientQuotasResponse:
 		for i := range r.Entries {
 			a := &r.Entries[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.DescribeUserSCRAMCredentialsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Results {
 			a := &r.Results[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.AlterUserSCRAMCredentialsResponse:
 		for i := range r.Results {
 			a := &r.Results[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.VoteResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.BeginQuorumEpochResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.EndQuorumEpochResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DescribeQuorumResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.AlterPartitionResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.UpdateFeaturesResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Results {
 			a := &r.Results[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.EnvelopeResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.FetchSnapshotResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DescribeClusterResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.DescribeProducersResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.BrokerRegistrationResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.BrokerHeartbeatResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.UnregisterBrokerResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.DescribeTransactionsResponse:
 		for i := range r.TransactionStates {
 			a := &r.TransactionStates[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.ListTransactionsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.AllocateProducerIDsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.ConsumerGroupHeartbeatResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.ConsumerGroupDescribeResponse:
 		for i := range r.Groups {
 			a := &r.Groups[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.ControllerRegistrationResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.GetTelemetrySubscriptionsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.PushTelemetryResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.AssignReplicasToDirsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Directories {
 			a := &r.Directories[i]
 			for i := range a.Topics {
 				b := &a.Topics[i]
 				for i := range b.Partitions {
 					c := &b.Partitions[i]
-					fine += lookAtCode(c.ErrorCode, failed)
+					successes += visitErrorCode(c.ErrorCode, failed)
 				}
 			}
 		}
 
 	case *kmsg.ListConfigResourcesResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.DescribeTopicPartitionsResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.ShareGroupHeartbeatResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.ShareGroupDescribeResponse:
 		for i := range r.Groups {
 			a := &r.Groups[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.ShareFetchResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.ShareAcknowledgeResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.AddRaftVoterResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.RemoveRaftVoterResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.UpdateRaftVoterResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.InitializeShareGroupStateResponse:
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
@@ -543,7 +543,7 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
@@ -552,7 +552,7 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
@@ -561,7 +561,7 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
@@ -570,17 +570,17 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.StreamsGroupHeartbeatResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.StreamsGroupDescribeResponse:
 		for i := range r.Groups {
 			a := &r.Groups[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.DescribeShareGroupOffsetsResponse:
@@ -590,35 +590,35 @@ func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 				b := &a.Topics[i]
 				for i := range b.Partitions {
 					c := &b.Partitions[i]
-					fine += lookAtCode(c.ErrorCode, failed)
+					successes += visitErrorCode(c.ErrorCode, failed)
 				}
 			}
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.AlterShareGroupOffsetsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
 			for i := range a.Partitions {
 				b := &a.Partitions[i]
-				fine += lookAtCode(b.ErrorCode, failed)
+				successes += visitErrorCode(b.ErrorCode, failed)
 			}
 		}
 
 	case *kmsg.DeleteShareGroupOffsetsResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 		for i := range r.Topics {
 			a := &r.Topics[i]
-			fine += lookAtCode(a.ErrorCode, failed)
+			successes += visitErrorCode(a.ErrorCode, failed)
 		}
 
 	case *kmsg.StreamsGroupTopologyDescriptionUpdateResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	case *kmsg.UnregisterControllerResponse:
-		fine += lookAtCode(r.ErrorCode, failed)
+		successes += visitErrorCode(r.ErrorCode, failed)
 
 	}
-	return fine
+	return successes
 }

@@ -8,42 +8,47 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FetchResponse is a kmsg.FetchResponse whose records are elsewhere: Sources has one entry for each
-// partition, in the order of the response; nil, and one that is missing at the end, is empty. The
-// RecordBatches fields are ignored.
+// FetchResponse is a kmsg.FetchResponse that references its records instead of copying them.
+// Sources has one entry per partition, in response order; a nil or missing entry means no records.
+// The RecordBatches fields are ignored.
 type FetchResponse struct {
 	*kmsg.FetchResponse
 	Sources []RecordSource
-	// Refused are further partitions of the topics, by topic. They come behind the topic's own.
+	// Rejected lists additional error-only partitions, sorted by topic index. They are encoded
+	// after each topic's Partitions.
 	Refused []RefusedPartition
 }
 
-// RefusedPartition is a partition of which there is nothing to say but an error. One request can name tens of thousands, and a whole
-// row takes many times the memory.
+// RejectedPartition is a compact partition response that holds only an error code. A request can
+// list tens of thousands of partitions, and the full kmsg struct is many times larger.
 type RefusedPartition struct {
-	Topic     int32 // index in Topics
+	Topic     int32 // Index into FetchResponse.Topics.
 	Partition int32
 	ErrorCode int16
 }
 
-// Part is a piece of an encoded response: bytes, or a source to be sent.
+// ResponsePart is a fragment of an encoded response: either bytes or a record source.
 type Part struct {
 	Bytes  []byte
 	Source RecordSource
 }
 
 const (
-	fetchFlexible   = 12 // first version with tag sections
-	fetchEndpoints  = 16 // first version with node endpoints (kmsg: Brokers)
-	fetchRowReserve = 96 // bytes for one partition without aborted transactions
-	refusedReserve  = 48 // and for a refused one
+	fetchFlexibleVersion = 12 // First Fetch version with tagged fields.
+	// First Fetch version with node endpoints (kmsg's Brokers field).
+	fetchNodeEndpointsVersion = 16
+	// Encoded bytes per partition, excluding aborted transactions.
+	partitionSizeEstimate         = 96
+	rejectedPartitionSizeEstimate = 48 // Encoded bytes per rejected partition.
 )
 
-// AppendParts encodes the body (no header) as pieces; size is the sum of their lengths. Every non-nil
-// source becomes a part, empty or not, and whoever sends the parts releases it. If the last of the given
-// parts is bytes, the body is appended to them in their capacity: so one buffer holds the frame's size,
-// the header and all that is not records. Versions 4 to 18; the encoding is kmsg's, except that node
-// endpoints are left out before version 16 and records are never null, as in Kafka.
+// AppendParts encodes the response body, without a header, and appends it to parts. size is the
+// body length in bytes. Every non-nil source becomes a part, even if empty, and the sender must
+// release it. If the last input part holds bytes, encoding continues in its buffer, so that one
+// buffer holds the frame size, the header and all non-record data.
+//
+// AppendParts supports versions 4 to 18. Its output matches kmsg, except that, as in Kafka, node
+// endpoints are omitted before version 16 and records are never null.
 func (r *FetchResponse) AppendParts(parts []Part) (out []Part, size int) {
 	e := fetchEncoder{version: r.Version, parts: parts, sources: r.Sources}
 	if n := len(parts); n > 0 && parts[n-1].Source == nil {
@@ -51,15 +56,15 @@ func (r *FetchResponse) AppendParts(parts []Part) (out []Part, size int) {
 		e.parts = parts[:n-1]
 	}
 	before := len(e.dst)
-	e.dst = slices.Grow(e.dst, reserve(r))
-	e.response(r)
+	e.dst = slices.Grow(e.dst, estimateFetchResponseSize(r))
+	e.writeResponse(r)
 	e.flush()
 	return e.parts, e.size - before
 }
 
-// AppendTo encodes the body in one piece, with what it reads from the sources, and releases them. A
-// partition whose records cannot be read answers KAFKA_STORAGE_ERROR without records. It is for tests and
-// broker-internal calls; what goes to a client goes by AppendParts.
+// AppendTo encodes the body into dst, copying and releasing the record sources. A partition whose
+// source cannot be read gets KAFKA_STORAGE_ERROR and no records. AppendTo is for tests and
+// in-process calls; client responses use AppendParts.
 func (r *FetchResponse) AppendTo(dst []byte) []byte {
 	next := 0
 	for t := range r.Topics {
@@ -72,7 +77,7 @@ func (r *FetchResponse) AppendTo(dst []byte) []byte {
 					r.Topics[t].Partitions[p].ErrorCode = kerr.KafkaStorageError.Code
 					b = nil
 				}
-				r.Sources[next] = loaded(b)
+				r.Sources[next] = memoryRecordSource(b)
 			}
 			next++
 		}
@@ -88,65 +93,65 @@ func (r *FetchResponse) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// loaded is a source that is in memory.
-type loaded []byte
+// memoryRecordSource is a RecordSource backed by a byte slice.
+type memoryRecordSource []byte
 
-func (l loaded) Size() int                           { return len(l) }
-func (l loaded) AppendTo(dst []byte) ([]byte, error) { return append(dst, l...), nil }
-func (l loaded) FileRange() (uintptr, int64, bool)   { return 0, 0, false }
-func (l loaded) Release()                            {}
+func (l memoryRecordSource) Size() int                           { return len(l) }
+func (l memoryRecordSource) AppendTo(dst []byte) ([]byte, error) { return append(dst, l...), nil }
+func (l memoryRecordSource) FileRange() (uintptr, int64, bool)   { return 0, 0, false }
+func (l memoryRecordSource) Release()                            {}
 
-// fetchEncoder appends to dst; what is before start belongs to parts that are done.
+// fetchEncoder encodes a Fetch response into dst. dst[:start] belongs to completed parts.
 type fetchEncoder struct {
 	version int16
 	dst     []byte
 	start   int
-	size    int // of all parts that are done
+	size    int // Total bytes in completed parts.
 	parts   []Part
-	sources []RecordSource // of the partitions that are still to come
+	sources []RecordSource // Sources of the partitions not yet encoded.
 }
 
-func (e *fetchEncoder) flexible() bool { return e.version >= fetchFlexible }
+func (e *fetchEncoder) flexible() bool { return e.version >= fetchFlexibleVersion }
 
-func (e *fetchEncoder) int16(v int16)     { e.dst = binary.BigEndian.AppendUint16(e.dst, uint16(v)) }
-func (e *fetchEncoder) int32(v int32)     { e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(v)) }
-func (e *fetchEncoder) int64(v int64)     { e.dst = binary.BigEndian.AppendUint64(e.dst, uint64(v)) }
-func (e *fetchEncoder) uvarint(v int)     { e.dst = binary.AppendUvarint(e.dst, uint64(v)) }
-func (e *fetchEncoder) tag(number, n int) { e.uvarint(number); e.uvarint(n) }
+func (e *fetchEncoder) writeInt16(v int16)           { e.dst = binary.BigEndian.AppendUint16(e.dst, uint16(v)) }
+func (e *fetchEncoder) writeInt32(v int32)           { e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(v)) }
+func (e *fetchEncoder) writeInt64(v int64)           { e.dst = binary.BigEndian.AppendUint64(e.dst, uint64(v)) }
+func (e *fetchEncoder) writeUvarint(v int)           { e.dst = binary.AppendUvarint(e.dst, uint64(v)) }
+func (e *fetchEncoder) writeTagHeader(number, n int) { e.writeUvarint(number); e.writeUvarint(n) }
 
-// length is that of an array or of records; -1 is null.
-func (e *fetchEncoder) length(n int) {
+// writeLength encodes the length of an array or records field; -1 means null.
+func (e *fetchEncoder) writeLength(n int) {
 	if e.flexible() {
-		e.uvarint(n + 1)
+		e.writeUvarint(n + 1)
 		return
 	}
-	e.int32(int32(n))
+	e.writeInt32(int32(n))
 }
 
-func (e *fetchEncoder) text(s string) {
+func (e *fetchEncoder) writeString(s string) {
 	if e.flexible() {
-		e.uvarint(len(s) + 1)
+		e.writeUvarint(len(s) + 1)
 	} else {
-		e.int16(int16(len(s)))
+		e.writeInt16(int16(len(s)))
 	}
 	e.dst = append(e.dst, s...)
 }
 
-// unknownTags appends a tag section, or the end of one, of tags that are not ours.
-func (e *fetchEncoder) unknownTags(t *kmsg.Tags) {
+// writeUnknownTags encodes unknown tagged fields, without the tag count.
+func (e *fetchEncoder) writeUnknownTags(t *kmsg.Tags) {
 	if t.Len() > 0 {
 		e.dst = t.AppendEach(e.dst)
 	}
 }
 
-func (e *fetchEncoder) tags(t *kmsg.Tags) {
+func (e *fetchEncoder) writeTagSection(t *kmsg.Tags) {
 	if e.flexible() {
-		e.uvarint(t.Len())
-		e.unknownTags(t)
+		e.writeUvarint(t.Len())
+		e.writeUnknownTags(t)
 	}
 }
 
-// flush makes a part of what was appended since the last one.
+// flush emits the bytes appended since the previous flush as a part.
 func (e *fetchEncoder) flush() {
 	if n := len(e.dst); n > e.start {
 		e.parts = append(e.parts, Part{Bytes: e.dst[e.start:n:n]})
@@ -155,124 +160,125 @@ func (e *fetchEncoder) flush() {
 	}
 }
 
-func (e *fetchEncoder) response(r *FetchResponse) {
-	e.int32(r.ThrottleMillis)
+func (e *fetchEncoder) writeResponse(r *FetchResponse) {
+	e.writeInt32(r.ThrottleMillis)
 	if e.version >= 7 {
-		e.int16(r.ErrorCode)
-		e.int32(r.SessionID)
+		e.writeInt16(r.ErrorCode)
+		e.writeInt32(r.SessionID)
 	}
-	e.length(len(r.Topics))
-	refused := r.Refused
+	e.writeLength(len(r.Topics))
+	rejected := r.Refused
 	for i := range r.Topics {
 		t, n := &r.Topics[i], 0
-		for n < len(refused) && refused[n].Topic == int32(i) {
+		for n < len(rejected) && rejected[n].Topic == int32(i) {
 			n++
 		}
 		if e.version >= 13 {
 			e.dst = append(e.dst, t.TopicID[:]...)
 		} else {
-			e.text(t.Topic)
+			e.writeString(t.Topic)
 		}
-		e.length(len(t.Partitions) + n)
+		e.writeLength(len(t.Partitions) + n)
 		for j := range t.Partitions {
-			e.partition(&t.Partitions[j])
+			e.writePartition(&t.Partitions[j])
 		}
-		e.refused(refused[:n])
-		refused = refused[n:]
-		e.tags(&t.UnknownTags)
+		e.writeRejectedPartitions(rejected[:n])
+		rejected = rejected[n:]
+		e.writeTagSection(&t.UnknownTags)
 	}
 	if e.flexible() {
-		e.responseTags(r.FetchResponse)
+		e.writeResponseTags(r.FetchResponse)
 	}
 }
 
-func (e *fetchEncoder) refused(partitions []RefusedPartition) {
+func (e *fetchEncoder) writeRejectedPartitions(partitions []RefusedPartition) {
 	if len(partitions) == 0 {
 		return
 	}
-	row := kmsg.NewFetchResponseTopicPartition()
-	row.HighWatermark, row.LastStableOffset, row.LogStartOffset, row.PreferredReadReplica = -1, -1, -1, -1
-	row.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+	entry := kmsg.NewFetchResponseTopicPartition()
+	entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset, entry.PreferredReadReplica = -1, -1, -1, -1
+	entry.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 	sources := e.sources
 	e.sources = nil
 	for _, p := range partitions {
-		row.Partition, row.ErrorCode = p.Partition, p.ErrorCode
-		e.partition(&row)
+		entry.Partition, entry.ErrorCode = p.Partition, p.ErrorCode
+		e.writePartition(&entry)
 	}
 	e.sources = sources
 }
 
-func (e *fetchEncoder) responseTags(r *kmsg.FetchResponse) {
-	if len(r.Brokers) == 0 || e.version < fetchEndpoints {
-		e.tags(&r.UnknownTags)
+func (e *fetchEncoder) writeResponseTags(r *kmsg.FetchResponse) {
+	if len(r.Brokers) == 0 || e.version < fetchNodeEndpointsVersion {
+		e.writeTagSection(&r.UnknownTags)
 		return
 	}
-	e.uvarint(1 + r.UnknownTags.Len())
+	e.writeUvarint(1 + r.UnknownTags.Len())
 	endpoints := fetchEncoder{version: e.version}
-	endpoints.length(len(r.Brokers))
+	endpoints.writeLength(len(r.Brokers))
 	for i := range r.Brokers {
 		b := &r.Brokers[i]
-		endpoints.int32(b.NodeID)
-		endpoints.text(b.Host)
-		endpoints.int32(b.Port)
+		endpoints.writeInt32(b.NodeID)
+		endpoints.writeString(b.Host)
+		endpoints.writeInt32(b.Port)
 		if b.Rack == nil {
-			endpoints.uvarint(0)
+			endpoints.writeUvarint(0)
 		} else {
-			endpoints.text(*b.Rack)
+			endpoints.writeString(*b.Rack)
 		}
-		endpoints.tags(&b.UnknownTags)
+		endpoints.writeTagSection(&b.UnknownTags)
 	}
-	e.tag(0, len(endpoints.dst))
+	e.writeTagHeader(0, len(endpoints.dst))
 	e.dst = append(e.dst, endpoints.dst...)
-	e.unknownTags(&r.UnknownTags)
+	e.writeUnknownTags(&r.UnknownTags)
 }
 
-func (e *fetchEncoder) partition(p *kmsg.FetchResponseTopicPartition) {
-	e.int32(p.Partition)
-	e.int16(p.ErrorCode)
-	e.int64(p.HighWatermark)
-	e.int64(p.LastStableOffset)
+func (e *fetchEncoder) writePartition(p *kmsg.FetchResponseTopicPartition) {
+	e.writeInt32(p.Partition)
+	e.writeInt16(p.ErrorCode)
+	e.writeInt64(p.HighWatermark)
+	e.writeInt64(p.LastStableOffset)
 	if e.version >= 5 {
-		e.int64(p.LogStartOffset)
+		e.writeInt64(p.LogStartOffset)
 	}
 	if p.AbortedTransactions == nil {
-		e.length(-1)
+		e.writeLength(-1)
 	} else {
-		e.length(len(p.AbortedTransactions))
+		e.writeLength(len(p.AbortedTransactions))
 	}
 	for i := range p.AbortedTransactions {
 		a := &p.AbortedTransactions[i]
-		e.int64(a.ProducerID)
-		e.int64(a.FirstOffset)
-		e.tags(&a.UnknownTags)
+		e.writeInt64(a.ProducerID)
+		e.writeInt64(a.FirstOffset)
+		e.writeTagSection(&a.UnknownTags)
 	}
 	if e.version >= 11 {
-		e.int32(p.PreferredReadReplica)
+		e.writeInt32(p.PreferredReadReplica)
 	}
-	e.records()
+	e.writeRecords()
 	if e.flexible() {
-		e.partitionTags(p)
+		e.writePartitionTags(p)
 	}
 }
 
-// records appends the length of the next source and makes it a part.
-func (e *fetchEncoder) records() {
+// writeRecords encodes the length of the next record source and emits the source as a part.
+func (e *fetchEncoder) writeRecords() {
 	var source RecordSource
 	if len(e.sources) > 0 {
 		source, e.sources = e.sources[0], e.sources[1:]
 	}
 	if source == nil {
-		e.length(0)
+		e.writeLength(0)
 		return
 	}
-	e.length(source.Size())
+	e.writeLength(source.Size())
 	e.flush()
 	e.parts = append(e.parts, Part{Source: source})
 	e.size += source.Size()
 }
 
-// partitionTags appends those of the three tags that are not at their default, as Kafka does.
-func (e *fetchEncoder) partitionTags(p *kmsg.FetchResponseTopicPartition) {
+// writePartitionTags encodes DivergingEpoch, CurrentLeader and SnapshotID, omitting default values
+// as Kafka does.
+func (e *fetchEncoder) writePartitionTags(p *kmsg.FetchResponseTopicPartition) {
 	d, l, s := &p.DivergingEpoch, &p.CurrentLeader, &p.SnapshotID
 	diverging := d.Epoch != -1 || d.EndOffset != -1 || d.UnknownTags.Len() > 0
 	leader := l.LeaderID != -1 || l.LeaderEpoch != -1 || l.UnknownTags.Len() > 0
@@ -283,29 +289,30 @@ func (e *fetchEncoder) partitionTags(p *kmsg.FetchResponseTopicPartition) {
 			n++
 		}
 	}
-	e.uvarint(n)
+	e.writeUvarint(n)
 	if diverging {
-		e.tag(0, 12+tagsSize(&d.UnknownTags))
-		e.int32(d.Epoch)
-		e.int64(d.EndOffset)
-		e.tags(&d.UnknownTags)
+		e.writeTagHeader(0, 12+tagsSize(&d.UnknownTags))
+		e.writeInt32(d.Epoch)
+		e.writeInt64(d.EndOffset)
+		e.writeTagSection(&d.UnknownTags)
 	}
 	if leader {
-		e.tag(1, 8+tagsSize(&l.UnknownTags))
-		e.int32(l.LeaderID)
-		e.int32(l.LeaderEpoch)
-		e.tags(&l.UnknownTags)
+		e.writeTagHeader(1, 8+tagsSize(&l.UnknownTags))
+		e.writeInt32(l.LeaderID)
+		e.writeInt32(l.LeaderEpoch)
+		e.writeTagSection(&l.UnknownTags)
 	}
 	if snapshot {
-		e.tag(2, 12+tagsSize(&s.UnknownTags))
-		e.int64(s.EndOffset)
-		e.int32(s.Epoch)
-		e.tags(&s.UnknownTags)
+		e.writeTagHeader(2, 12+tagsSize(&s.UnknownTags))
+		e.writeInt64(s.EndOffset)
+		e.writeInt32(s.Epoch)
+		e.writeTagSection(&s.UnknownTags)
 	}
-	e.unknownTags(&p.UnknownTags)
+	e.writeUnknownTags(&p.UnknownTags)
 }
 
-// tagsSize is the size of a section of tags that are not ours: one byte, but for tests.
+// tagsSize returns the encoded size of a section of unknown tags. Outside tests the section is
+// empty and takes one byte.
 func tagsSize(t *kmsg.Tags) int {
 	if t.Len() == 0 {
 		return 1
@@ -313,12 +320,13 @@ func tagsSize(t *kmsg.Tags) int {
 	return len(binary.AppendUvarint(nil, uint64(t.Len()))) + len(t.AppendEach(nil))
 }
 
-// reserve is about how many bytes the body takes without the records, so that the buffer grows once.
-func reserve(r *FetchResponse) int {
-	n := 32 + 64*len(r.Brokers) + refusedReserve*len(r.Refused)
+// estimateFetchResponseSize estimates the body size excluding records, so that the buffer grows
+// only once.
+func estimateFetchResponseSize(r *FetchResponse) int {
+	n := 32 + 64*len(r.Brokers) + rejectedPartitionSizeEstimate*len(r.Refused)
 	for i := range r.Topics {
 		t := &r.Topics[i]
-		n += 24 + len(t.Topic) + fetchRowReserve*len(t.Partitions)
+		n += 24 + len(t.Topic) + partitionSizeEstimate*len(t.Partitions)
 		for j := range t.Partitions {
 			n += 17 * len(t.Partitions[j].AbortedTransactions)
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fakeSource is a source that counts its releases.
+// fakeSource is a RecordSource that counts Release calls.
 type fakeSource struct {
-	loaded
+	memoryRecordSource
 	err      error
 	released int
 }
@@ -23,14 +23,15 @@ func (s *fakeSource) AppendTo(dst []byte) ([]byte, error) {
 	if s.err != nil {
 		return nil, s.err
 	}
-	return s.loaded.AppendTo(dst)
+	return s.memoryRecordSource.AppendTo(dst)
 }
 func (s *fakeSource) Release() { s.released++ }
 
-// randomFetch is a response with the records both in kmsg's fields and in sources.
-func randomFetch(rng *rand.Rand, version int16) *FetchResponse {
+// randomFetchResponse returns a random response with the same records in both RecordBatches and
+// Sources.
+func randomFetchResponse(rng *rand.Rand, version int16) *FetchResponse {
 	k := kmsg.NewPtrFetchResponse()
-	(&filler{rng: rng, wide: 3}).fill(reflect.ValueOf(k).Elem(), 0)
+	(&randomFiller{rng: rng, arrayLen: 3}).fill(reflect.ValueOf(k).Elem(), 0)
 	k.Version = version
 	if version < 16 {
 		k.Brokers = nil
@@ -38,26 +39,26 @@ func randomFetch(rng *rand.Rand, version int16) *FetchResponse {
 	r := &FetchResponse{FetchResponse: k}
 	for t := range k.Topics {
 		for p := range k.Topics[t].Partitions {
-			row := &k.Topics[t].Partitions[p]
+			entry := &k.Topics[t].Partitions[p]
 			if rng.IntN(2) == 0 {
-				row.DivergingEpoch.Default()
-				row.DivergingEpoch.UnknownTags = kmsg.Tags{}
+				entry.DivergingEpoch.Default()
+				entry.DivergingEpoch.UnknownTags = kmsg.Tags{}
 			}
 			if rng.IntN(2) == 0 {
-				row.CurrentLeader.Default()
-				row.CurrentLeader.UnknownTags = kmsg.Tags{}
+				entry.CurrentLeader.Default()
+				entry.CurrentLeader.UnknownTags = kmsg.Tags{}
 			}
 			if rng.IntN(2) == 0 {
-				row.SnapshotID.Default()
-				row.SnapshotID.UnknownTags = kmsg.Tags{}
+				entry.SnapshotID.Default()
+				entry.SnapshotID.UnknownTags = kmsg.Tags{}
 			}
-			row.RecordBatches = make([]byte, rng.IntN(400)) // never null
-			for i := range row.RecordBatches {
-				row.RecordBatches[i] = byte(rng.Uint32())
+			entry.RecordBatches = make([]byte, rng.IntN(400)) // Records are never null.
+			for i := range entry.RecordBatches {
+				entry.RecordBatches[i] = byte(rng.Uint32())
 			}
 			var source RecordSource
-			if len(row.RecordBatches) > 0 || rng.IntN(2) == 0 {
-				source = &fakeSource{loaded: row.RecordBatches}
+			if len(entry.RecordBatches) > 0 || rng.IntN(2) == 0 {
+				source = &fakeSource{memoryRecordSource: entry.RecordBatches}
 			}
 			r.Sources = append(r.Sources, source)
 		}
@@ -65,7 +66,7 @@ func randomFetch(rng *rand.Rand, version int16) *FetchResponse {
 	return r
 }
 
-func join(parts []Part) (all []byte) {
+func concatParts(parts []Part) (all []byte) {
 	for _, p := range parts {
 		if p.Source != nil {
 			all, _ = p.Source.AppendTo(all)
@@ -75,54 +76,54 @@ func join(parts []Part) (all []byte) {
 	return all
 }
 
-func TestFetchResponsePartsAreKmsgsBytes(t *testing.T) {
+func TestFetchResponsePartsMatchKmsgEncoding(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for version := int16(4); version <= 18; version++ {
 		for range 60 {
-			r := randomFetch(rng, version)
+			r := randomFetchResponse(rng, version)
 			want := r.FetchResponse.AppendTo(nil)
 			parts, size := r.AppendParts(nil)
-			require.Equal(t, want, join(parts), "version %d", version)
+			require.Equal(t, want, concatParts(parts), "version %d", version)
 			require.Equal(t, len(want), size)
 			for _, p := range parts {
-				require.True(t, (p.Source == nil) != (len(p.Bytes) == 0), "bytes or a source")
+				require.True(t, (p.Source == nil) != (len(p.Bytes) == 0), "a part must hold either bytes or a source")
 				if p.Source != nil {
-					require.Zero(t, p.Source.(*fakeSource).released, "who sends releases")
+					require.Zero(t, p.Source.(*fakeSource).released, "AppendParts must not release sources")
 				}
 			}
 
 			head := append(make([]byte, 0, 4096), "header"...)
 			parts, size = r.AppendParts([]Part{{Bytes: head}})
-			require.Equal(t, append([]byte("header"), want...), join(parts))
+			require.Equal(t, append([]byte("header"), want...), concatParts(parts))
 			require.Equal(t, len(want), size)
-			parts, _ = r.AppendParts([]Part{{Bytes: []byte("before")}, {Source: loaded("source")}})
-			require.Equal(t, append([]byte("beforesource"), want...), join(parts))
+			parts, _ = r.AppendParts([]Part{{Bytes: []byte("before")}, {Source: memoryRecordSource("source")}})
+			require.Equal(t, append([]byte("beforesource"), want...), concatParts(parts))
 
 			require.Equal(t, append([]byte("x"), want...), r.AppendTo([]byte("x")))
-			require.Equal(t, want, r.AppendTo(nil), "once more")
+			require.Equal(t, want, r.AppendTo(nil), "AppendTo must be repeatable")
 		}
 	}
 }
 
-func TestRefusedPartitionsAreRowsWithAnErrorAlone(t *testing.T) {
+func TestRejectedPartitionsEncodeAsErrorOnlyEntries(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for version := int16(4); version <= 18; version++ {
-		whole, short := randomFetch(rng, version), &FetchResponse{}
-		rest := *whole.FetchResponse
-		rest.Topics = slices.Clone(whole.Topics)
-		short.FetchResponse, short.Sources = &rest, whole.Sources
-		for i := range whole.Topics {
+		full, compact := randomFetchResponse(rng, version), &FetchResponse{}
+		rest := *full.FetchResponse
+		rest.Topics = slices.Clone(full.Topics)
+		compact.FetchResponse, compact.Sources = &rest, full.Sources
+		for i := range full.Topics {
 			for p := range int32(i % 3) {
-				row := kmsg.NewFetchResponseTopicPartition()
-				row.Partition, row.ErrorCode, row.HighWatermark, row.LastStableOffset = 100+p, 3, -1, -1
-				row.AbortedTransactions, row.RecordBatches = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}, []byte{}
-				whole.Topics[i].Partitions = append(slices.Clip(whole.Topics[i].Partitions), row)
-				short.Refused = append(short.Refused, RefusedPartition{Topic: int32(i), Partition: 100 + p, ErrorCode: 3})
+				entry := kmsg.NewFetchResponseTopicPartition()
+				entry.Partition, entry.ErrorCode, entry.HighWatermark, entry.LastStableOffset = 100+p, 3, -1, -1
+				entry.AbortedTransactions, entry.RecordBatches = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}, []byte{}
+				full.Topics[i].Partitions = append(slices.Clip(full.Topics[i].Partitions), entry)
+				compact.Refused = append(compact.Refused, RefusedPartition{Topic: int32(i), Partition: 100 + p, ErrorCode: 3})
 			}
 		}
-		parts, _ := short.AppendParts(nil)
-		require.Equal(t, whole.FetchResponse.AppendTo(nil), join(parts), "version %d", version)
-		require.Equal(t, errorCodes(whole), errorCodes(short), "as metrics count them")
+		parts, _ := compact.AppendParts(nil)
+		require.Equal(t, full.FetchResponse.AppendTo(nil), concatParts(parts), "version %d", version)
+		require.Equal(t, errorCodes(full), errorCodes(compact), "error counts for metrics must match")
 	}
 }
 
@@ -132,7 +133,7 @@ func errorCodes(r *FetchResponse) map[int16]int {
 	return codes
 }
 
-func TestSmallFetchResponseUsesTheBufferOfItsHeader(t *testing.T) {
+func TestSmallFetchResponseReusesHeaderBuffer(t *testing.T) {
 	r := &FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 	r.Version = 12
 	r.Topics = []kmsg.FetchResponseTopic{{Topic: "t", Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()}}}
@@ -142,7 +143,7 @@ func TestSmallFetchResponseUsesTheBufferOfItsHeader(t *testing.T) {
 		in[0] = Part{Bytes: buffer}
 		parts, _ := r.AppendParts(in)
 		if len(parts) != 1 || &parts[0].Bytes[0] != &buffer[0] {
-			t.Fatal("another buffer")
+			t.Fatal("header buffer was not reused")
 		}
 	}))
 }
@@ -155,13 +156,13 @@ func TestPartitionWithoutSourceHasEmptyRecordsNotNull(t *testing.T) {
 		parts, _ := r.AppendParts(nil)
 		got := kmsg.NewPtrFetchResponse()
 		got.Version = version
-		require.NoError(t, got.ReadFrom(join(parts)))
+		require.NoError(t, got.ReadFrom(concatParts(parts)))
 		require.NotNil(t, got.Topics[0].Partitions[0].RecordBatches)
 		require.Empty(t, got.Topics[0].Partitions[0].RecordBatches)
 	}
 }
 
-func TestNodeEndpointsAreLeftOutBeforeVersion16(t *testing.T) {
+func TestFetchResponseOmitsNodeEndpointsBeforeV16(t *testing.T) {
 	r := &FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 	r.Brokers = []kmsg.FetchResponseBroker{{NodeID: 1, Host: "h"}}
 	for version, want := range map[int16]int{12: 0, 15: 0, 16: 1, 18: 1} {
@@ -169,18 +170,18 @@ func TestNodeEndpointsAreLeftOutBeforeVersion16(t *testing.T) {
 		parts, _ := r.AppendParts(nil)
 		got := kmsg.NewPtrFetchResponse()
 		got.Version = version
-		require.NoError(t, got.ReadFrom(join(parts)))
+		require.NoError(t, got.ReadFrom(concatParts(parts)))
 		require.Len(t, got.Brokers, want, "version %d", version)
 	}
 }
 
-func TestUnreadableRecordsAnswerStorageError(t *testing.T) {
+func TestUnreadableRecordsReturnStorageError(t *testing.T) {
 	r := &FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 	r.Version = 18
-	rows := []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition(), kmsg.NewFetchResponseTopicPartition()}
-	r.Topics = []kmsg.FetchResponseTopic{{Partitions: rows}}
-	broken, good := &fakeSource{loaded: loaded("lost"), err: errors.New("disk")}, &fakeSource{loaded: loaded("kept")}
-	r.Sources = []RecordSource{broken, good}
+	partitions := []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition(), kmsg.NewFetchResponseTopicPartition()}
+	r.Topics = []kmsg.FetchResponseTopic{{Partitions: partitions}}
+	broken, valid := &fakeSource{memoryRecordSource: memoryRecordSource("lost"), err: errors.New("disk")}, &fakeSource{memoryRecordSource: memoryRecordSource("kept")}
+	r.Sources = []RecordSource{broken, valid}
 	got := kmsg.NewPtrFetchResponse()
 	got.Version = 18
 	require.NoError(t, got.ReadFrom(r.AppendTo(nil)))
@@ -188,5 +189,5 @@ func TestUnreadableRecordsAnswerStorageError(t *testing.T) {
 	require.Empty(t, got.Topics[0].Partitions[0].RecordBatches)
 	require.Equal(t, "kept", string(got.Topics[0].Partitions[1].RecordBatches))
 	require.Equal(t, 1, broken.released)
-	require.Equal(t, 1, good.released)
+	require.Equal(t, 1, valid.released)
 }

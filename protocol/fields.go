@@ -8,24 +8,26 @@ import (
 	"math"
 )
 
-// What the generated codecs of records (metadata/record_gen.go, groupcoord/record_gen.go) stand on.
+// This file holds the encoding primitives used by the generated record codecs
+// (metadata/record_gen.go, groupcoord/record_gen.go).
 
-// ErrMalformedRecord is a record's key or value that is cut short, announces more than there is, has a null
-// where none may be, or has bytes after its end.
+// ErrMalformedRecord indicates a record key or value that is truncated or has an invalid length, a
+// null in a non-nullable field, or trailing bytes.
 var ErrMalformedRecord = errors.New("malformed record")
 
-// FieldReader takes the fields of one record from bytes. After its first error every method returns zero
-// and consumes nothing, so that callers look at Err once, at the end. No length is believed before it is
-// compared with what remains.
+// FieldReader decodes the fields of one record. Errors are sticky: after the first error, methods
+// return zero values, so callers need to check Err only once. Every length is checked against the
+// remaining input.
 type FieldReader struct {
 	b   []byte
 	err error
 }
 
-// NewFieldReader reads b, which stays the caller's: what the methods return is copied.
+// NewFieldReader returns a reader of b. Returned values are copies unless a method documents
+// otherwise.
 func NewFieldReader(b []byte) *FieldReader { return &FieldReader{b: b} }
 
-// Err is the first error.
+// Err returns the first decoding error.
 func (r *FieldReader) Err() error { return r.err }
 
 func (r *FieldReader) fail(format string, args ...any) {
@@ -35,21 +37,21 @@ func (r *FieldReader) fail(format string, args ...any) {
 	r.b = nil
 }
 
-// End is the error of the whole, which bytes that are left over are too.
+// End returns the first decoding error, or an error if unread bytes remain.
 func (r *FieldReader) End() error {
 	if len(r.b) > 0 {
-		r.fail("%d bytes after its end", len(r.b))
+		r.fail("%d trailing bytes", len(r.b))
 	}
 	return r.err
 }
 
-// take is the next n bytes, not copied; nil when there are fewer.
-func (r *FieldReader) take(n uint64) []byte {
+// readBytes returns the next n bytes without copying, or nil if fewer remain.
+func (r *FieldReader) readBytes(n uint64) []byte {
 	if r.err != nil {
 		return nil
 	}
 	if n > uint64(len(r.b)) {
-		r.fail("%d bytes announced, %d remain", n, len(r.b))
+		r.fail("length %d exceeds the %d remaining bytes", n, len(r.b))
 		return nil
 	}
 	b := r.b[:n:n]
@@ -57,96 +59,96 @@ func (r *FieldReader) take(n uint64) []byte {
 	return b
 }
 
-// Uvarint reads at most five bytes, as Kafka does: 32 bits.
+// Uvarint reads an unsigned varint, limited to 32 bits (five bytes) as in Kafka.
 func (r *FieldReader) Uvarint() uint64 {
 	if r.err != nil {
 		return 0
 	}
 	v, n := binary.Uvarint(r.b[:min(len(r.b), binary.MaxVarintLen32)])
 	if n <= 0 || v > math.MaxUint32 {
-		r.fail("bad varint")
+		r.fail("invalid varint")
 		return 0
 	}
 	r.b = r.b[n:]
 	return v
 }
 
-func (r *FieldReader) fixed(n uint64) uint64 {
+func (r *FieldReader) readBigEndian(n uint64) uint64 {
 	var v uint64
-	for _, b := range r.take(n) {
+	for _, b := range r.readBytes(n) {
 		v = v<<8 | uint64(b)
 	}
 	return v
 }
 
-// Boolean is a byte that is not zero.
-func (r *FieldReader) Boolean() bool { return r.fixed(1) != 0 }
+// Boolean reads one byte and reports whether it is nonzero.
+func (r *FieldReader) Boolean() bool { return r.readBigEndian(1) != 0 }
 
-// Int8 is a byte.
-func (r *FieldReader) Int8() int8 { return int8(r.fixed(1)) }
+// Int8 reads a signed byte.
+func (r *FieldReader) Int8() int8 { return int8(r.readBigEndian(1)) }
 
-// Int16 is two bytes, big endian as all.
-func (r *FieldReader) Int16() int16 { return int16(r.fixed(2)) }
+// Int16 reads a big-endian int16.
+func (r *FieldReader) Int16() int16 { return int16(r.readBigEndian(2)) }
 
-// Uint16 is two bytes.
-func (r *FieldReader) Uint16() uint16 { return uint16(r.fixed(2)) }
+// Uint16 reads a big-endian uint16.
+func (r *FieldReader) Uint16() uint16 { return uint16(r.readBigEndian(2)) }
 
-// Int32 is four bytes.
-func (r *FieldReader) Int32() int32 { return int32(r.fixed(4)) }
+// Int32 reads a big-endian int32.
+func (r *FieldReader) Int32() int32 { return int32(r.readBigEndian(4)) }
 
-// Int64 is eight bytes.
-func (r *FieldReader) Int64() int64 { return int64(r.fixed(8)) }
+// Int64 reads a big-endian int64.
+func (r *FieldReader) Int64() int64 { return int64(r.readBigEndian(8)) }
 
-// Float64 is eight bytes.
-func (r *FieldReader) Float64() float64 { return math.Float64frombits(r.fixed(8)) }
+// Float64 reads a big-endian IEEE 754 double.
+func (r *FieldReader) Float64() float64 { return math.Float64frombits(r.readBigEndian(8)) }
 
-// UUID is 16 bytes.
+// UUID reads a 16-byte UUID.
 func (r *FieldReader) UUID() (u [16]byte) {
-	copy(u[:], r.take(16))
+	copy(u[:], r.readBytes(16))
 	return u
 }
 
-// compactLength reads a length plus one; zero is null.
+// compactLength reads a compact length, which is encoded as length+1, with 0 meaning null.
 func (r *FieldReader) compactLength(nullable bool) (n uint64, null bool) {
 	n = r.Uvarint()
 	if n == 0 {
 		if !nullable {
-			r.fail("null where none may be")
+			r.fail("null in non-nullable field")
 		}
 		return 0, true
 	}
 	return n - 1, false
 }
 
-// CompactCount reads an array's count, which must fit what remains if each element takes at least
-// elementMin bytes. Null is true for a null array and after an error.
+// CompactCount reads a compact array length and checks that so many elements of at least elementMin
+// bytes fit in the remaining input. null is true for a null array and after an error.
 func (r *FieldReader) CompactCount(elementMin int, nullable bool) (n int, null bool) {
 	count, null := r.compactLength(nullable)
 	if null || r.err != nil {
 		return 0, true
 	}
 	if count > uint64(len(r.b)/elementMin) {
-		r.fail("%d elements announced, %d bytes remain", count, len(r.b))
+		r.fail("array length %d is too large for the %d remaining bytes", count, len(r.b))
 		return 0, true
 	}
 	return int(count), false
 }
 
-// stringBytes are n bytes of text, of which Kafka allows no more than an int16 can count.
+// stringBytes reads a string of n bytes, enforcing Kafka's limit of math.MaxInt16.
 func (r *FieldReader) stringBytes(n uint64) []byte {
 	if n > math.MaxInt16 {
-		r.fail("a string of %d bytes", n)
+		r.fail("string too long: %d bytes", n)
 	}
-	return r.take(n)
+	return r.readBytes(n)
 }
 
-// CompactString is a varint and so much text.
+// CompactString reads a COMPACT_STRING.
 func (r *FieldReader) CompactString() string {
 	n, _ := r.compactLength(false)
 	return string(r.stringBytes(n))
 }
 
-// CompactNullableString is nil for null.
+// CompactNullableString reads a COMPACT_NULLABLE_STRING and returns nil for null.
 func (r *FieldReader) CompactNullableString() *string {
 	n, null := r.compactLength(true)
 	if null || r.err != nil {
@@ -156,61 +158,64 @@ func (r *FieldReader) CompactNullableString() *string {
 	return &s
 }
 
-// CompactBytes is a copy.
+// CompactBytes reads a COMPACT_BYTES field and returns a copy.
 func (r *FieldReader) CompactBytes() []byte {
 	n, _ := r.compactLength(false)
-	return append([]byte{}, r.take(n)...)
+	return append([]byte{}, r.readBytes(n)...)
 }
 
-// Count reads the count of an array in the layout from before compact ones; null counts as none.
+// Count reads the int32 length of a non-compact array whose elements take at least elementMin
+// bytes. It returns 0 for a null array.
 func (r *FieldReader) Count(elementMin int) int {
 	n := max(r.Int32(), 0)
 	if int(n) > len(r.b)/elementMin {
-		r.fail("%d elements announced, %d bytes remain", n, len(r.b))
+		r.fail("array length %d is too large for the %d remaining bytes", n, len(r.b))
 		return 0
 	}
 	return int(n)
 }
 
-// Text is an int16 and so much text.
+// NonNullString reads a string with an int16 length prefix.
 func (r *FieldReader) Text() string {
 	n := r.Int16()
 	if n < 0 {
-		r.fail("null where none may be")
+		r.fail("null in non-nullable field")
 	}
-	return string(r.take(uint64(n)))
+	return string(r.readBytes(uint64(n)))
 }
 
-// NullableText is nil for null, which is a negative length.
+// NullableString reads a string with an int16 length prefix and returns nil if the length is
+// negative.
 func (r *FieldReader) NullableText() *string {
 	n := r.Int16()
 	if n < 0 || r.err != nil {
 		return nil
 	}
-	s := string(r.take(uint64(n)))
+	s := string(r.readBytes(uint64(n)))
 	return &s
 }
 
-// Opaque is an int32 and so many bytes, which are not copied; null has none.
-func (r *FieldReader) Opaque() []byte { return r.take(uint64(max(r.Int32(), 0))) }
+// RawBytes reads bytes with an int32 length prefix, without copying. Null is returned as empty.
+func (r *FieldReader) Opaque() []byte { return r.readBytes(uint64(max(r.Int32(), 0))) }
 
-// SkipCompact passes over a compact string or compact bytes, null or not.
+// SkipCompact skips a nullable compact string or bytes field.
 func (r *FieldReader) SkipCompact() {
 	n, _ := r.compactLength(true)
-	r.take(n)
+	r.readBytes(n)
 }
 
-// Tags visits a tag section: the number and a reader of just that tag's bytes, which must all be read.
+// Tags iterates over a tagged field section, yielding each tag number and a reader of its value.
+// The caller must consume each value completely.
 func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 	return func(yield func(uint64, *FieldReader) bool) {
 		for n := r.Uvarint(); n > 0 && r.err == nil; n-- {
 			tag := r.Uvarint()
-			one := &FieldReader{b: r.take(r.Uvarint()), err: r.err}
+			field := &FieldReader{b: r.readBytes(r.Uvarint()), err: r.err}
 			if r.err != nil {
 				return
 			}
-			more := yield(tag, one)
-			if err := one.End(); err != nil {
+			more := yield(tag, field)
+			if err := field.End(); err != nil {
 				r.err, r.b = fmt.Errorf("tag %d: %w", tag, err), nil
 			}
 			if !more {
@@ -220,23 +225,23 @@ func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 	}
 }
 
-// Skip passes over what remains: an unknown tag.
+// Skip discards the remaining input, such as the value of an unknown tag.
 func (r *FieldReader) Skip() { r.b = nil }
 
-// SkipTags passes over a tag section.
+// SkipTags skips a tagged field section.
 func (r *FieldReader) SkipTags() {
 	for _, tag := range r.Tags() {
 		tag.Skip()
 	}
 }
 
-// TaggedFields collects a tag section; tags are added in ascending order.
+// TaggedFields builds a tagged field section. Tags must be added in ascending order.
 type TaggedFields struct {
 	n     uint64
 	bytes []byte
 }
 
-// Add adds a field; value appends it.
+// Add adds a tagged field. value must append the field's encoding to dst.
 func (t *TaggedFields) Add(tag uint64, value func(dst []byte) []byte) {
 	b := value(nil)
 	t.bytes = binary.AppendUvarint(t.bytes, tag)
@@ -245,12 +250,12 @@ func (t *TaggedFields) Add(tag uint64, value func(dst []byte) []byte) {
 	t.n++
 }
 
-// AppendTo appends the section.
+// AppendTo appends the encoded tagged field section to dst.
 func (t *TaggedFields) AppendTo(dst []byte) []byte {
 	return append(binary.AppendUvarint(dst, t.n), t.bytes...)
 }
 
-// AppendBool appends a byte.
+// AppendBool appends v as one byte.
 func AppendBool(dst []byte, v bool) []byte {
 	if v {
 		return append(dst, 1)
@@ -258,12 +263,12 @@ func AppendBool(dst []byte, v bool) []byte {
 	return append(dst, 0)
 }
 
-// AppendFloat64 appends eight bytes.
+// AppendFloat64 appends a big-endian IEEE 754 double.
 func AppendFloat64(dst []byte, v float64) []byte {
 	return binary.BigEndian.AppendUint64(dst, math.Float64bits(v))
 }
 
-// AppendCompactCount appends an array's count.
+// AppendCompactCount appends a compact array length, or the null marker.
 func AppendCompactCount(dst []byte, n int, null bool) []byte {
 	if null {
 		return append(dst, 0)
@@ -271,12 +276,12 @@ func AppendCompactCount(dst []byte, n int, null bool) []byte {
 	return binary.AppendUvarint(dst, uint64(n)+1)
 }
 
-// AppendCompactString appends a varint and the text.
+// AppendCompactString appends s as a COMPACT_STRING.
 func AppendCompactString(dst []byte, s string) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))+1), s...)
 }
 
-// AppendCompactNullableString appends null for nil.
+// AppendCompactNullableString appends s as a COMPACT_NULLABLE_STRING; nil encodes as null.
 func AppendCompactNullableString(dst []byte, s *string) []byte {
 	if s == nil {
 		return append(dst, 0)
@@ -284,7 +289,7 @@ func AppendCompactNullableString(dst []byte, s *string) []byte {
 	return AppendCompactString(dst, *s)
 }
 
-// AppendCompactBytes appends a varint and the bytes.
+// AppendCompactBytes appends b as COMPACT_BYTES.
 func AppendCompactBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))+1), b...)
 }

@@ -7,20 +7,21 @@ import (
 	"math"
 )
 
-// ErrFrameSize is a frame whose announced size is negative or over the limit: close the connection.
-var ErrFrameSize = errors.New("bad frame size")
+// ErrFrameSize indicates a negative or oversized frame size. The caller must close the connection.
+var ErrFrameSize = errors.New("invalid frame size")
 
-// Frame limits in bytes; a frame's size announces nothing that may be allocated before it has come.
+// Frame size limits in bytes. A declared size is untrusted: allocate only for data that has
+// arrived.
 const (
-	maxProduceFrame = 100 << 20 // socket.request.max.bytes by default
+	maxProduceFrame = 100 << 20 // The default socket.request.max.bytes.
 	maxLargeFrame   = 8 << 20
 	maxSmallFrame   = 1 << 20
-	produceOverhead = 1 << 20 // around one batch of the largest size
+	produceOverhead = 1 << 20 // Request overhead allowed on top of one maximum-size batch.
 )
 
-// ParseFrameSize reads the four bytes before a frame. The size may be 0 (no header fits: ParseHeader
-// refuses it) and is at most limit bytes. The reader must grow its buffer with what arrives: four bytes
-// alone must not make it allocate.
+// ParseFrameSize decodes a frame's size prefix and returns ErrFrameSize unless it is between 0 and
+// limit. ParseHeader rejects empty frames. Callers must grow their buffer as data arrives instead
+// of allocating the declared size.
 func ParseFrameSize(b [4]byte, limit int32) (int32, error) {
 	n := int32(binary.BigEndian.Uint32(b[:]))
 	if n < 0 || n > limit {
@@ -29,13 +30,14 @@ func ParseFrameSize(b [4]byte, limit int32) (int32, error) {
 	return n, nil
 }
 
-// MaxFrameBytes is the largest frame of an API; messageMaxBytes is the broker's message.max.bytes. A
-// Produce request carries many partitions with up to that size each, so its limit is Kafka's default
-// for all requests, or more where one batch alone needs it; the caller takes the lesser of this and
-// socket.request.max.bytes. An API whose requests have neither array nor bytes is small. A key that is
-// unknown gets the small limit, too.
+// MaxFrameBytes returns the request size limit for an API key. Callers must also apply
+// socket.request.max.bytes.
+//
+// A Produce request can carry up to messageMaxBytes (message.max.bytes) per partition, so it gets
+// Kafka's default request limit, or more if a single batch needs it. Unknown APIs and APIs without
+// array or bytes fields get the smallest limit.
 func MaxFrameBytes(key int16, messageMaxBytes int32) int32 {
-	api := request(key)
+	api := lookupAPI(key)
 	switch {
 	case key == 0:
 		return int32(min(max(maxProduceFrame, int64(messageMaxBytes)+produceOverhead), math.MaxInt32))

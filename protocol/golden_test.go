@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func kafkaBatches(t *testing.T) map[string]Batch {
+func loadGoldenBatches(t *testing.T) map[string]Batch {
 	t.Helper()
 	text, err := os.ReadFile("testdata/kafka-batches.txt")
 	require.NoError(t, err)
@@ -27,25 +27,25 @@ func kafkaBatches(t *testing.T) map[string]Batch {
 	return batches
 }
 
-func TestBatchesOfTheJavaClientAreAcceptedUnchanged(t *testing.T) {
-	batches := kafkaBatches(t)
+func TestValidateAcceptsJavaClientBatchesUnchanged(t *testing.T) {
+	batches := loadGoldenBatches(t)
 	value := strings.Repeat("a", 60)
 	for codec := CodecNone; codec <= CodecZstd; codec++ {
 		b := batches[codec.String()]
 		want := append(Batch(nil), b...)
-		out, err := Validate(b, clientOptions())
+		out, err := Validate(b, defaultValidateOptions())
 		require.NoError(t, err, codec.String())
 		require.Equal(t, []byte(want), out)
 		require.Equal(t, codec, b.Codec())
 		require.Equal(t, int32(7), b.LastSequence())
-		require.Equal(t, []flat{{1000, 0, "key", value, 2}, {1500, 1, "", "", 0}, {900, 2, "", "", 0}}, collect(t, b))
+		require.Equal(t, []decodedRecord{{1000, 0, "key", value, 2}, {1500, 1, "", "", 0}, {900, 2, "", "", 0}}, decodeRecords(t, b))
 		it := b.Iterate()
 		var r Record
 		require.True(t, it.Next(&r))
 		require.Equal(t, []RecordHeader{{"h", []byte("x")}, {"n", nil}}, r.Headers(nil))
 		require.True(t, it.Next(&r))
 		require.Nil(t, r.Key)
-		require.NotNil(t, r.Value, "empty is not null")
+		require.NotNil(t, r.Value, "an empty value must not decode as null")
 		require.True(t, it.Next(&r))
 		require.NotNil(t, r.Key)
 		require.Nil(t, r.Value)
@@ -54,9 +54,10 @@ func TestBatchesOfTheJavaClientAreAcceptedUnchanged(t *testing.T) {
 	}
 }
 
-func TestBuilderWritesKafkasBytes(t *testing.T) {
-	batches := kafkaBatches(t)
-	for _, codec := range []Codec{CodecNone, CodecSnappy} { // the other compressors are free in their choices
+func TestBuilderOutputMatchesKafka(t *testing.T) {
+	batches := loadGoldenBatches(t)
+	// The output of the other codecs depends on the implementation.
+	for _, codec := range []Codec{CodecNone, CodecSnappy} {
 		var b Builder
 		b.Reset(BuilderOptions{LeaderEpoch: 3, Codec: codec, ProducerID: 9, ProducerEpoch: 1, BaseSequence: 5})
 		b.Append(1000, []byte("key"), []byte(strings.Repeat("a", 60)), []RecordHeader{{"h", []byte("x")}, {"n", nil}})

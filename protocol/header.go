@@ -10,38 +10,42 @@ import (
 type Header struct {
 	Key, Version  int16
 	CorrelationID int32
-	ClientID      string // null is ""
+	ClientID      string // Empty if the client ID is null.
 }
 
-// ErrUnknownAPI is a key that Kafka 4.4 does not have, or has no version of any more.
+// ErrUnknownAPI indicates an API key that is undefined or removed in Kafka 4.4.
 var ErrUnknownAPI = errors.New("unknown API key")
 
-func unknownAPI(key int16) error { return fmt.Errorf("%w %d", ErrUnknownAPI, key) }
+func unknownAPIError(key int16) error { return fmt.Errorf("%w %d", ErrUnknownAPI, key) }
 
-// ErrBadHeader is a request header that is cut short or has a broken tag section.
+// ErrBadHeader indicates a header that is truncated or has malformed tagged fields.
 var ErrBadHeader = errors.New("bad request header")
 
-// UnsupportedVersionError is a version of an API that Kafka 4.4 does not have.
+// UnsupportedVersionError indicates an API version outside the range that Kafka 4.4 defines.
 type UnsupportedVersionError struct {
 	Key, Version, Min, Max int16
 }
 
+// Error describes the requested version and the supported range.
 func (e *UnsupportedVersionError) Error() string {
-	return fmt.Sprintf("API key %d has no version %d, only %d to %d", e.Key, e.Version, e.Min, e.Max)
+	return fmt.Sprintf("API key %d: unsupported version %d (supported: %d to %d)", e.Key, e.Version, e.Min, e.Max)
 }
 
 const keyApiVersions = 18
 
-// ParseHeader reads the header of a frame (without its size) and returns the body after it. An error
-// means: close the connection; it wraps ErrUnknownAPI or ErrBadHeader or is an *UnsupportedVersionError.
-// Versions are Kafka's; what we serve of them, the table of handlers says. An ApiVersions request of
-// an unknown version is no error, because it is answered (UNSUPPORTED_VERSION, in version 0).
+// ParseHeader decodes the request header of a frame without its size prefix, and returns the body.
+// On error the caller must close the connection. The error wraps ErrUnknownAPI or ErrBadHeader, or
+// is an *UnsupportedVersionError.
+//
+// Versions are checked against Kafka's ranges; the handler table defines the versions that this
+// broker serves. An unknown ApiVersions version is accepted, because it needs a version 0 response
+// with UNSUPPORTED_VERSION.
 func ParseHeader(frame []byte) (h Header, body []byte, err error) {
 	return ParseHeaderReusing(frame, "")
 }
 
-// ParseHeaderReusing is ParseHeader for a connection whose last request had this client id: an equal one
-// costs no allocation.
+// ParseHeaderReusing is like ParseHeader, but avoids an allocation if the header's client ID equals
+// clientID, typically the ID from the connection's previous request.
 func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, err error) {
 	if len(frame) < 10 {
 		return h, nil, fmt.Errorf("%w: %d bytes, at least 10 are needed", ErrBadHeader, len(frame))
@@ -49,18 +53,18 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 	h.Key = int16(binary.BigEndian.Uint16(frame))
 	h.Version = int16(binary.BigEndian.Uint16(frame[2:]))
 	h.CorrelationID = int32(binary.BigEndian.Uint32(frame[4:]))
-	api := request(h.Key)
+	api := lookupAPI(h.Key)
 	if api == nil {
-		return h, nil, unknownAPI(h.Key)
+		return h, nil, unknownAPIError(h.Key)
 	}
 	if (h.Version < api.min || h.Version > api.max) && h.Key != keyApiVersions {
 		return h, nil, &UnsupportedVersionError{Key: h.Key, Version: h.Version, Min: api.min, Max: api.max}
 	}
-	// The client id has the classic form in header v2 too.
+	// The client ID is a non-compact string even in header v2.
 	n := int(int16(binary.BigEndian.Uint16(frame[8:])))
 	body = frame[10:]
 	if n > len(body) {
-		return h, nil, fmt.Errorf("%w: client id of %d bytes, %d remain", ErrBadHeader, n, len(body))
+		return h, nil, fmt.Errorf("%w: client ID length %d exceeds the %d remaining bytes", ErrBadHeader, n, len(body))
 	}
 	if n > 0 {
 		if string(body[:n]) == clientID {
@@ -73,18 +77,19 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 	if h.Version < api.flexible {
 		return h, body, nil
 	}
-	w := walk{b: body, memory: memoryBase}
-	if err := w.layout(&layout{flexible: true}); err != nil { // Kafka knows no tag there
+	w := schemaWalker{b: body, memory: decodeMemoryBase}
+	// Kafka defines no tagged fields for the request header.
+	if err := w.walkLayout(&layout{flexible: true}); err != nil {
 		return h, nil, fmt.Errorf("%w: %s: %s (%d, limit %d)", ErrBadHeader, err.Path, err.Reason, err.Value, err.Limit)
 	}
 	return h, w.b, nil
 }
 
-// AppendResponseHeader appends correlation id and, for flexible versions of all but ApiVersions, an
-// empty tag section.
+// AppendResponseHeader appends the correlation ID. For flexible versions of every API except
+// ApiVersions, it also appends an empty tagged field section.
 func AppendResponseHeader(dst []byte, h Header) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(h.CorrelationID))
-	if api := request(h.Key); api != nil && h.Version >= api.flexible && h.Key != keyApiVersions {
+	if api := lookupAPI(h.Key); api != nil && h.Version >= api.flexible && h.Key != keyApiVersions {
 		dst = append(dst, 0)
 	}
 	return dst

@@ -9,15 +9,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// header is what a client sends: kmsg's formatter is the second witness.
-func header(req kmsg.Request, correlationID int32) []byte {
+// encodeRequestFrame encodes req without a size prefix, using kmsg as an independent
+// implementation.
+func encodeRequestFrame(req kmsg.Request, correlationID int32) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("client")).AppendRequest(nil, req, correlationID)[4:]
 }
 
-func TestHeadersOfEveryRequestAreRead(t *testing.T) {
-	everyRequest(func(api *requestLayouts, req kmsg.Request) {
+func TestParseHeaderAcceptsAllAPIVersions(t *testing.T) {
+	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
 		body := req.AppendTo(nil)
-		h, rest, err := ParseHeader(header(req, 77))
+		h, rest, err := ParseHeader(encodeRequestFrame(req, 77))
 		require.NoError(t, err)
 		require.Equal(t, Header{req.Key(), req.GetVersion(), 77, "client"}, h, "%s", api.name)
 		require.Equal(t, len(body), len(rest), "%s v%d", api.name, req.GetVersion())
@@ -30,7 +31,7 @@ func TestHeadersOfEveryRequestAreRead(t *testing.T) {
 	})
 }
 
-func TestHeaderDetails(t *testing.T) {
+func TestParseHeaderEdgeCases(t *testing.T) {
 	classic := []byte{0, 3, 0, 8, 0, 0, 0, 1, 0xff, 0xff, 9}
 	h, body, err := ParseHeader(classic)
 	require.NoError(t, err)
@@ -45,7 +46,7 @@ func TestHeaderDetails(t *testing.T) {
 
 	for n := range len(flexible) - 1 {
 		_, _, err := ParseHeader(flexible[:n])
-		require.ErrorIs(t, err, ErrBadHeader, "cut to %d", n)
+		require.ErrorIs(t, err, ErrBadHeader, "truncated to %d bytes", n)
 	}
 	bomb := append([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x0f)
 	_, _, err = ParseHeader(bomb)
@@ -54,7 +55,7 @@ func TestHeaderDetails(t *testing.T) {
 	require.ErrorIs(t, err, ErrBadHeader)
 }
 
-func TestHeaderOfUnknownAPIOrVersion(t *testing.T) {
+func TestParseHeaderRejectsUnknownAPIOrVersion(t *testing.T) {
 	frame := func(key, version int16) []byte {
 		b := binary.BigEndian.AppendUint16(nil, uint16(key))
 		b = binary.BigEndian.AppendUint16(b, uint16(version))
@@ -71,16 +72,16 @@ func TestHeaderOfUnknownAPIOrVersion(t *testing.T) {
 
 	for _, v := range []int16{-1, 6, 99} {
 		h, _, err := ParseHeader(frame(18, v))
-		require.NoError(t, err, "ApiVersions of an unknown version is answered")
+		require.NoError(t, err, "an unknown ApiVersions version must be accepted")
 		require.Equal(t, Header{Key: 18, Version: v, CorrelationID: 5}, h)
 		require.Equal(t, []byte{0, 0, 0, 5}, AppendResponseHeader(nil, h))
 	}
 }
 
-func TestSameClientIDIsNotAllocatedAgain(t *testing.T) {
+func TestParseHeaderReusesClientIDWithoutAllocating(t *testing.T) {
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(12)
-	frame := header(req, 1)
+	frame := encodeRequestFrame(req, 1)
 	previous, _, err := ParseHeader(frame)
 	require.NoError(t, err)
 	require.Zero(t, testing.AllocsPerRun(100, func() {
@@ -94,7 +95,7 @@ func TestSameClientIDIsNotAllocatedAgain(t *testing.T) {
 	require.Equal(t, "client", h.ClientID)
 }
 
-func TestFrameSizes(t *testing.T) {
+func TestFrameSizeLimits(t *testing.T) {
 	for size, ok := range map[int32]bool{0: true, 10: true, 100: true, 101: false, -1: false, math.MaxInt32: false, math.MinInt32: false} {
 		var b [4]byte
 		binary.BigEndian.PutUint32(b[:], uint32(size))
@@ -110,12 +111,12 @@ func TestFrameSizes(t *testing.T) {
 	require.EqualValues(t, 201<<20, MaxFrameBytes(0, 200<<20), "one batch of message.max.bytes must fit")
 	require.EqualValues(t, math.MaxInt32, MaxFrameBytes(0, math.MaxInt32))
 	require.EqualValues(t, 8<<20, MaxFrameBytes(1, 1<<20))
-	require.EqualValues(t, 1<<20, MaxFrameBytes(18, 1<<20), "ApiVersions has two strings")
+	require.EqualValues(t, 1<<20, MaxFrameBytes(18, 1<<20), "ApiVersions has no arrays, so the small limit applies")
 	require.EqualValues(t, 1<<20, MaxFrameBytes(-5, 1<<20))
 }
 
 func FuzzParseHeader(f *testing.F) {
-	everyRequest(func(_ *requestLayouts, req kmsg.Request) { f.Add(header(req, 1)) })
+	forEachRequestVersion(func(_ *requestLayouts, req kmsg.Request) { f.Add(encodeRequestFrame(req, 1)) })
 	f.Add(append([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x0f))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		h, body, err := ParseHeader(frame)
@@ -131,13 +132,13 @@ func FuzzParseHeader(f *testing.F) {
 func FuzzFrame(f *testing.F) {
 	f.Add(uint32(0), int32(10))
 	f.Add(uint32(1<<31), int32(math.MaxInt32))
-	f.Fuzz(func(t *testing.T, announced uint32, limit int32) {
+	f.Fuzz(func(t *testing.T, declared uint32, limit int32) {
 		var b [4]byte
-		binary.BigEndian.PutUint32(b[:], announced)
+		binary.BigEndian.PutUint32(b[:], declared)
 		n, err := ParseFrameSize(b, limit)
-		require.Equal(t, int64(int32(announced)) >= 0 && int32(announced) <= limit, err == nil)
+		require.Equal(t, int64(int32(declared)) >= 0 && int32(declared) <= limit, err == nil)
 		if err == nil {
-			require.Equal(t, announced, uint32(n))
+			require.Equal(t, declared, uint32(n))
 		}
 	})
 }

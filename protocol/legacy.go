@@ -7,51 +7,55 @@ import (
 	"math"
 )
 
-// A message set of magic 0 or 1, which Apache Kafka wrote before 0.11 and may still lie in a log:
+// Layout of a legacy message (magic 0 or 1), which logs written before Kafka 0.11 may contain:
 //
-//	0 offset i64 · 8 size i32 (what follows) · 12 crc u32 (of 16..end) · 16 magic i8 · 17 attributes i8 ·
+//	0 offset i64 · 8 size i32 · 12 crc u32 (of 16..end) · 16 magic i8 · 17 attributes i8 ·
 //	[magic 1: 18 timestamp i64] · keyLength i32 (-1 null) key · valueLength i32 (-1 null) value
 //
-// One with a codec is a wrapper: its value is a set of such messages, compressed as one, and its offset that of
-// the last of them. Inside one of magic 1 the offsets count from the first message that there was.
+// size counts the bytes that follow it. A compressed message is a wrapper: its value is a
+// compressed message set, and its offset is the last inner message's offset. With magic 1, inner
+// offsets are relative to the original first message.
 
-const legacyAttributesAt = 17
+const legacyAttributesPos = 17
 
-// legacyMessage is one message that is no wrapper.
+// legacyMessage is a decoded message of magic 0 or 1.
 type legacyMessage struct {
 	offset, timestamp int64
 	key, value        []byte
 }
 
-// AppendConverted appends the messages of a set as one batch, as Kafka's compaction does: offsets, timestamps, keys,
-// values, codec and timestamp type stay. The set's checksum was verified. Errors: ErrInvalidRecord, ErrUndecodable,
-// ErrTooLarge; ErrRecordSize for what most (max.decompressed.message.bytes) forbids.
-func AppendConverted(dst, set []byte, most int32) ([]byte, error) {
-	wrapper, err := parseLegacy(set)
+// AppendUpconverted converts a legacy message set to one v2 batch and appends it to dst. Like
+// Kafka's log cleaner, it preserves offsets, timestamps, keys, values, codec and timestamp type.
+// The caller must have verified the checksum.
+//
+// It returns ErrInvalidRecord, ErrUndecodable, ErrTooLarge, or ErrRecordSize if a message exceeds
+// maxRecordBytes (max.decompressed.message.bytes).
+func AppendConverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
+	wrapper, err := parseLegacyMessage(set)
 	if err != nil {
 		return dst, err
 	}
-	attributes := set[legacyAttributesAt]
+	attributes := set[legacyAttributesPos]
 	o := NoProducer()
 	o.Codec, o.LeaderEpoch = Codec(attributes&attrCodecMask), -1
 	messages := []legacyMessage{wrapper}
 	if o.Codec != CodecNone {
-		if messages, err = unwrap(wrapper, o.Codec, set[magicAt], most); err != nil {
+		if messages, err = decompressLegacyWrapper(wrapper, o.Codec, set[magicPos], maxRecordBytes); err != nil {
 			return dst, err
 		}
 	}
-	if set[magicAt] == 1 && attributes&attrLogAppendTime != 0 {
+	if set[magicPos] == 1 && attributes&attrLogAppendTime != 0 {
 		o.LogAppendTimeMs = wrapper.timestamp
 	}
 	first, last := messages[0], messages[len(messages)-1]
 	if last.offset < first.offset || last.offset-first.offset > math.MaxInt32 {
-		return dst, fmt.Errorf("%w: message set with offsets %d to %d", ErrInvalidRecord, first.offset, last.offset)
+		return dst, fmt.Errorf("%w: invalid message set offset range %d to %d", ErrInvalidRecord, first.offset, last.offset)
 	}
 	o.BaseOffset = first.offset
-	b := Builder{o: o, maxTimestamp: NoTimestamp, baseTimestamp: first.timestamp}
+	b := Builder{opts: o, maxTimestamp: NoTimestamp, baseTimestamp: first.timestamp}
 	for _, m := range messages {
 		if m.offset < o.BaseOffset || m.offset > last.offset {
-			return dst, fmt.Errorf("%w: message with offset %d between %d and %d", ErrInvalidRecord, m.offset, first.offset, last.offset)
+			return dst, fmt.Errorf("%w: message offset %d is outside the range %d to %d", ErrInvalidRecord, m.offset, first.offset, last.offset)
 		}
 		b.maxTimestamp = max(b.maxTimestamp, m.timestamp)
 		b.records = appendRecord(b.records, m.timestamp-b.baseTimestamp, int32(m.offset-o.BaseOffset), m.key, m.value, nil)
@@ -62,74 +66,74 @@ func AppendConverted(dst, set []byte, most int32) ([]byte, error) {
 		return dst, err
 	}
 	out := Batch(dst[start:])
-	binary.BigEndian.PutUint32(out[lastOffsetDeltaAt:], uint32(last.offset-first.offset))
+	binary.BigEndian.PutUint32(out[lastOffsetDeltaPos:], uint32(last.offset-first.offset))
 	out.SetCRC()
 	return dst, nil
 }
 
-// parseLegacy reads one whole message.
-func parseLegacy(b []byte) (m legacyMessage, err error) {
-	bad := fmt.Errorf("%w: message of magic 0 or 1", ErrInvalidRecord)
-	if len(b) < LogOverhead+minLegacySize || b[magicAt] > 1 {
-		return m, bad
+// parseLegacyMessage decodes b, which must hold exactly one message.
+func parseLegacyMessage(b []byte) (m legacyMessage, err error) {
+	errMalformed := fmt.Errorf("%w: malformed legacy message (magic 0 or 1)", ErrInvalidRecord)
+	if len(b) < LogOverhead+minLegacySize || b[magicPos] > 1 {
+		return m, errMalformed
 	}
 	m.offset, m.timestamp = int64(binary.BigEndian.Uint64(b)), NoTimestamp
-	at := legacyAttributesAt + 1
-	if b[magicAt] == 1 {
-		if len(b) < at+8 {
-			return m, bad
+	pos := legacyAttributesPos + 1
+	if b[magicPos] == 1 {
+		if len(b) < pos+8 {
+			return m, errMalformed
 		}
-		m.timestamp = int64(binary.BigEndian.Uint64(b[at:]))
-		at += 8
+		m.timestamp = int64(binary.BigEndian.Uint64(b[pos:]))
+		pos += 8
 	}
 	for _, field := range []*[]byte{&m.key, &m.value} {
-		if len(b)-at < 4 {
-			return m, bad
+		if len(b)-pos < 4 {
+			return m, errMalformed
 		}
-		n := int32(binary.BigEndian.Uint32(b[at:]))
-		at += 4
+		n := int32(binary.BigEndian.Uint32(b[pos:]))
+		pos += 4
 		if n < 0 {
 			continue
 		}
-		if int(n) > len(b)-at {
-			return m, bad
+		if int(n) > len(b)-pos {
+			return m, errMalformed
 		}
-		*field, at = b[at:at+int(n):at+int(n)], at+int(n)
+		*field, pos = b[pos:pos+int(n):pos+int(n)], pos+int(n)
 	}
-	if at != len(b) {
-		return m, bad
+	if pos != len(b) {
+		return m, errMalformed
 	}
 	return m, nil
 }
 
-// unwrap decompresses the messages of a wrapper and gives them their offsets.
-func unwrap(wrapper legacyMessage, codec Codec, magic byte, most int32) (messages []legacyMessage, err error) {
-	s, err := openStream(codec, wrapper.value, MaxDecompressedBytes)
+// decompressLegacyWrapper returns a wrapper's inner messages with absolute offsets.
+func decompressLegacyWrapper(wrapper legacyMessage, codec Codec, magic byte, maxRecordBytes int32) (messages []legacyMessage, err error) {
+	s, err := openDecompressStream(codec, wrapper.value, MaxDecompressedBytes)
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
 	for {
-		head, err := s.take(LogOverhead)
-		if err == io.EOF && s.r == s.w { //nolint:errorlint // the decoder's own, and nothing is left
+		head, err := s.readBytes(LogOverhead)
+		if err == io.EOF && s.r == s.w { //nolint:errorlint // decoders return io.EOF unwrapped
 			break
 		}
 		if err != nil {
-			return nil, endOfStream(err)
+			return nil, mapStreamError(err)
 		}
 		message := append([]byte(nil), head...)
-		size := int32(binary.BigEndian.Uint32(message[lengthAt:]))
+		size := int32(binary.BigEndian.Uint32(message[lengthPos:]))
 		if size < minLegacySize {
-			return nil, errStructure
+			return nil, errInvalidRecordStructure
 		}
-		if most > 0 && size > most {
-			return nil, fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, most)
+		if maxRecordBytes > 0 && size > maxRecordBytes {
+			return nil, fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, maxRecordBytes)
 		}
-		body, err := s.take(int(size))
+		body, err := s.readBytes(int(size))
 		if err != nil {
-			return nil, endOfStream(err)
+			return nil, mapStreamError(err)
 		}
-		m, err := parseLegacy(append(message, body...))
+		m, err := parseLegacyMessage(append(message, body...))
 		if err != nil {
 			return nil, err
 		}

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// legacyBytes is a message of an old producer's: key or value nil is null.
-func legacyBytes(magic, attributes byte, offset, timestamp int64, key, value []byte) []byte {
+// encodeLegacyMessage encodes a message of magic 0 or 1. A nil key or value encodes as null.
+func encodeLegacyMessage(magic, attributes byte, offset, timestamp int64, key, value []byte) []byte {
 	b := binary.BigEndian.AppendUint64(nil, uint64(offset))
-	b = append(b, make([]byte, 8)...) // size and checksum
+	b = append(b, make([]byte, 8)...) // Placeholders for the size and checksum.
 	b = append(b, magic, attributes)
 	if magic == 1 {
 		b = binary.BigEndian.AppendUint64(b, uint64(timestamp))
@@ -25,12 +25,12 @@ func legacyBytes(magic, attributes byte, offset, timestamp int64, key, value []b
 		b = binary.BigEndian.AppendUint32(b, uint32(len(f)))
 		b = append(b, f...)
 	}
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LogOverhead))
-	binary.BigEndian.PutUint32(b[LogOverhead:], crc32.ChecksumIEEE(b[magicAt:]))
+	binary.BigEndian.PutUint32(b[lengthPos:], uint32(len(b)-LogOverhead))
+	binary.BigEndian.PutUint32(b[LogOverhead:], crc32.ChecksumIEEE(b[magicPos:]))
 	return b
 }
 
-func TestMessageSetsBecomeBatchesOfTheSameRecords(t *testing.T) {
+func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 	list := func(b Batch) (got []string) {
 		require.True(t, b.CheckCRC())
 		it := b.Iterate()
@@ -53,25 +53,25 @@ func TestMessageSetsBecomeBatchesOfTheSameRecords(t *testing.T) {
 			}
 			return n
 		}
-		plain, err := AppendConverted(nil, legacyBytes(magic, 0, 41, 1000, []byte("k"), nil), 0)
+		plain, err := AppendConverted(nil, encodeLegacyMessage(magic, 0, 41, 1000, []byte("k"), nil), 0)
 		require.NoError(t, err)
 		require.Equal(t, []string{fmt.Sprintf("41 %d %q %q true", ts(1000), "k", "")}, list(plain))
 		require.EqualValues(t, 41, Batch(plain).LastOffset())
 		require.EqualValues(t, -1, Batch(plain).LeaderEpoch())
 
 		for _, codec := range []Codec{CodecGzip, CodecSnappy, CodecLz4} {
-			// Compaction took messages 1 and 3 of five away.
+			// Simulate compaction having removed messages 1 and 3 of five.
 			var inner []byte
 			for _, n := range []int64{0, 2, 4} {
 				offset := n
 				if magic == 0 {
 					offset += 100
 				}
-				inner = append(inner, legacyBytes(magic, 0, offset, 1000+n, nil, fmt.Append(nil, "v", n))...)
+				inner = append(inner, encodeLegacyMessage(magic, 0, offset, 1000+n, nil, fmt.Append(nil, "v", n))...)
 			}
 			value, err := AppendCompressed(nil, codec, 0, inner)
 			require.NoError(t, err)
-			set := legacyBytes(magic, byte(codec), 104, 1004, nil, value)
+			set := encodeLegacyMessage(magic, byte(codec), 104, 1004, nil, value)
 			out, err := AppendConverted([]byte("before"), set, 0)
 			require.NoError(t, err)
 			b := Batch(out[6:])
@@ -84,7 +84,7 @@ func TestMessageSetsBecomeBatchesOfTheSameRecords(t *testing.T) {
 			_, err = AppendConverted(nil, set, 10)
 			require.ErrorIs(t, err, ErrRecordSize)
 			if magic == 1 {
-				out, err := AppendConverted(nil, legacyBytes(1, byte(codec)|attrLogAppendTime, 104, 5555, nil, value), 0)
+				out, err := AppendConverted(nil, encodeLegacyMessage(1, byte(codec)|attrLogAppendTime, 104, 5555, nil, value), 0)
 				require.NoError(t, err)
 				require.Equal(t, "100 5555", list(out)[0][:8])
 			}
@@ -92,18 +92,18 @@ func TestMessageSetsBecomeBatchesOfTheSameRecords(t *testing.T) {
 	}
 }
 
-func TestBrokenMessageSetsAreErrors(t *testing.T) {
-	good := legacyBytes(1, 0, 1, 2, []byte("key"), []byte("value"))
-	for n := range good {
-		_, err := AppendConverted(nil, good[:n], 0)
-		require.ErrorIs(t, err, ErrInvalidRecord, "cut to %d", n)
+func TestLegacyUpconversionRejectsMalformedMessageSets(t *testing.T) {
+	valid := encodeLegacyMessage(1, 0, 1, 2, []byte("key"), []byte("value"))
+	for n := range valid {
+		_, err := AppendConverted(nil, valid[:n], 0)
+		require.ErrorIs(t, err, ErrInvalidRecord, "truncated to %d bytes", n)
 	}
-	for _, inner := range [][]byte{nil, good[:20], good[:len(good)-1], append(append([]byte(nil), good...), 0), make([]byte, 40)} {
+	for _, inner := range [][]byte{nil, valid[:20], valid[:len(valid)-1], append(append([]byte(nil), valid...), 0), make([]byte, 40)} {
 		value, err := AppendCompressed(nil, CodecGzip, 0, inner)
 		require.NoError(t, err)
-		_, err = AppendConverted(nil, legacyBytes(1, byte(CodecGzip), 1, 2, nil, value), 0)
+		_, err = AppendConverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, value), 0)
 		require.Error(t, err)
 	}
-	_, err := AppendConverted(nil, legacyBytes(1, byte(CodecGzip), 1, 2, nil, []byte("no gzip")), 0)
+	_, err := AppendConverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, []byte("no gzip")), 0)
 	require.ErrorIs(t, err, ErrUndecodable)
 }

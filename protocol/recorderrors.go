@@ -1,22 +1,25 @@
 package protocol
 
-// RecordErrors is ErrInvalidRecord or ErrInvalidTimestamp with the records that are at fault (Produce
-// v8+). Records holds at most maxRecordErrors of them: Kafka lists all, but a compressed batch can hold
-// more than an answer should.
+// RecordErrors lists the records that caused a batch to be rejected (Produce v8+). Unlike in Kafka,
+// the list is capped at maxRecordErrors, because a compressed batch can hold enough records to make
+// the response huge.
 type RecordErrors struct {
-	Err     error  // unwraps to it
-	Message string // the partition's error_message
+	Err     error  // ErrInvalidRecord or ErrInvalidTimestamp.
+	Message string // The partition response's error_message.
 	Records []RecordError
 }
 
-// maxRecordErrors bounds the memory that a refused batch costs.
+// maxRecordErrors bounds the memory used to report a rejected batch.
 const maxRecordErrors = 1000
 
-// RecordError is one row of record_errors.
+// RecordError is one entry of a Produce response's record_errors.
 type RecordError struct {
 	Index   int32
 	Message string
 }
 
+// Error returns Message.
 func (e *RecordErrors) Error() string { return e.Message }
+
+// Unwrap returns Err.
 func (e *RecordErrors) Unwrap() error { return e.Err }

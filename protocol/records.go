@@ -11,61 +11,65 @@ import (
 	"math"
 )
 
-// A record in a batch; varints are zig-zag:
+// Layout of a record in a v2 batch, with zigzag varints:
 //
 //	length varint · attributes i8 = 0 · timestampDelta varlong · offsetDelta varint ·
 //	keyLength varint (-1 null) key · valueLength varint (-1 null) value ·
 //	headerCount varint { keyLength varint, key, valueLength varint (-1 null), value }
 //
-// length counts what follows it.
+// length counts the bytes that follow it.
 
-// MaxDecompressedBytes is the most that the records of one batch may decompress to, unless a topic's
-// max.decompressed.message.bytes allows a single record more. Memory is bounded by the largest record, not by
-// this: it bounds the time that a compression bomb costs.
+// MaxDecompressedBytes limits the decompressed size of one batch, unless the topic's
+// max.decompressed.message.bytes allows a larger single record. It bounds the CPU time of a
+// compression bomb; memory is bounded by the largest record.
 const MaxDecompressedBytes = 256 << 20
 
-// partBytes is what a record or a header counts as beside its own bytes, which may be two: it is the work for each that takes time. As
-// offsets differ, a batch of a producer has at least a byte for each record when it is compressed.
-const partBytes = 64
+// itemCostBytes is the extra cost charged for each record and header. A header can be only two
+// bytes long, so per-item work dominates CPU time. Legitimate batches have at least one compressed
+// byte per record, because their offset deltas differ.
+const itemCostBytes = 64
 
-// Decompression is what the batches of one request may decompress to together: MaxDecompressedBytes, and a thousand times the
-// request's own size, which is gzip's limit. zstd makes 30,000 bytes of one: a request of a megabyte took seconds. The first batch counts,
-// but is not refused. One goroutine uses it.
+// DecompressionBudget limits the total decompressed size of all batches in one request to
+// MaxDecompressedBytes plus 1,000 times the request size, gzip's maximum ratio. zstd reaches
+// 30,000:1, so a 1 MB request could otherwise take seconds. The first batch is charged but never
+// rejected by the budget. It is not safe for concurrent use.
 type Decompression struct {
-	left int64
-	more bool // than one batch
+	remaining      int64
+	seenFirstBatch bool // Set once the first batch has been seen.
 }
 
-// NewDecompression is for a request of so many bytes of records.
+// NewDecompressionBudget returns the budget for a request with requestBytes of record data.
 func NewDecompression(requestBytes int) *Decompression {
-	return &Decompression{left: MaxDecompressedBytes + 1000*int64(requestBytes)}
+	return &Decompression{remaining: MaxDecompressedBytes + 1000*int64(requestBytes)}
 }
 
-// Over says that there is nothing left; never for nil.
-func (d *Decompression) Over() bool { return d != nil && d.left <= 0 }
+// Exhausted reports whether the budget is used up. A nil budget is unlimited.
+func (d *Decompression) Over() bool { return d != nil && d.remaining <= 0 }
 
-// limit has a batch's stream end where there is nothing left.
-func (d *Decompression) limit(s *bodyStream) {
-	if d.more {
-		s.left = min(s.left, max(d.left, 0))
+// limitStream caps a stream's output at the remaining budget, except for the first batch.
+func (d *Decompression) limitStream(s *decompressStream) {
+	if d.seenFirstBatch {
+		s.remaining = min(s.remaining, max(d.remaining, 0))
 	}
-	d.more = true
+	d.seenFirstBatch = true
 }
 
-// AnyRecordSize is Kafka's default of max.decompressed.message.bytes: no limit on a record of its own.
+// UnlimitedRecordSize is Kafka's default for max.decompressed.message.bytes, meaning no per-record
+// limit.
 const AnyRecordSize = math.MaxInt32 - 8
 
-// Record is one record of a batch. Key, Value and headers alias the iterator's buffer: they are valid
-// until its Next or Close.
+// Record is a decoded record. Its key, value and headers alias the iterator's buffer and are valid
+// until the next call to Next or Close.
 type Record struct {
-	TimestampDelta int64  // to the batch's base timestamp (ignore it when the batch is LogAppendTime)
-	OffsetDelta    int32  // to the batch's base offset
-	Key, Value     []byte // nil is null
+	// Relative to the batch's base timestamp; ignore it for LogAppendTime batches.
+	TimestampDelta int64
+	OffsetDelta    int32  // Relative to the batch's base offset.
+	Key, Value     []byte // Nil means null.
 	HeaderCount    int
 	headers        []byte
 }
 
-// Headers appends the record's headers to dst; their bytes alias the record's.
+// Headers appends the record's headers to dst. Header values alias the record's bytes.
 func (r *Record) Headers(dst []RecordHeader) []RecordHeader {
 	i := 0
 	for range r.HeaderCount {
@@ -93,38 +97,39 @@ func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// RecordIterator walks the records of a batch, decompressing as it goes. Errors: ErrInvalidRecord for
-// records that break the format or do not agree with the header's count, ErrUndecodable for a body that
-// does not decompress, ErrTooLarge for one of more than MaxDecompressedBytes.
+// RecordIterator iterates over a batch's records, decompressing incrementally. Err returns
+// ErrInvalidRecord for malformed records or a wrong record count, ErrUndecodable if decompression
+// fails, and ErrTooLarge if the body exceeds MaxDecompressedBytes.
 type RecordIterator struct {
-	left   int32
-	most   int64          // size of the largest record of a compressed batch
-	body   []byte         // uncompressed rest
-	stream *bodyStream    // nil for uncompressed batches
-	skim   bool           // do not buffer large records: their Key and Value are empty or nil, and no headers
-	all    *Decompression // counts what is decompressed; may be nil
-	done   func()         // gives back the share of the memory for decoders; nil: there is none
-	ended  bool
-	err    error
+	remaining      int32
+	maxRecordBytes int64             // Record size limit for compressed batches.
+	body           []byte            // Unread part of an uncompressed body.
+	stream         *decompressStream // Nil for uncompressed batches.
+	// Do not buffer large records: their Key and Value are empty or nil, and headers are omitted.
+	skipPayloads bool
+	budget       *Decompression // Charged for decompressed data on Close; may be nil.
+	release      func()         // Releases the decompression permit and memory; may be nil.
+	finished     bool
+	err          error
 }
 
-// Iterate starts at the first record. Close the iterator: it gives a decoder back. An unknown codec shows
-// as an error of Err.
+// Iterate returns an iterator over the batch's records. The caller must close it to return its
+// decoder to the pool. An unknown codec is reported by Err.
 func (b Batch) Iterate() RecordIterator { return b.IterateWithin(AnyRecordSize) }
 
-// IterateWithin is Iterate with max.decompressed.message.bytes: a larger record of a compressed batch is
-// ErrRecordSize. 0 is AnyRecordSize.
-func (b Batch) IterateWithin(most int32) RecordIterator {
-	if most <= 0 {
-		most = AnyRecordSize
+// IterateWithLimit is like Iterate, but fails with ErrRecordSize if a record of a compressed batch
+// exceeds maxRecordBytes (max.decompressed.message.bytes). 0 means unlimited.
+func (b Batch) IterateWithin(maxRecordBytes int32) RecordIterator {
+	if maxRecordBytes <= 0 {
+		maxRecordBytes = AnyRecordSize
 	}
-	it := RecordIterator{left: b.Count(), body: b.Body(), most: int64(most)}
-	if b.Codec() != CodecNone && it.left > 0 {
-		all := int64(MaxDecompressedBytes)
-		if most < AnyRecordSize {
-			all = max(all, int64(most)+binary.MaxVarintLen32)
+	it := RecordIterator{remaining: b.Count(), body: b.Body(), maxRecordBytes: int64(maxRecordBytes)}
+	if b.Codec() != CodecNone && it.remaining > 0 {
+		maxTotalBytes := int64(MaxDecompressedBytes)
+		if maxRecordBytes < AnyRecordSize {
+			maxTotalBytes = max(maxTotalBytes, int64(maxRecordBytes)+binary.MaxVarintLen32)
 		}
-		it.stream, it.err = openStream(b.Codec(), b.Body(), all)
+		it.stream, it.err = openDecompressStream(b.Codec(), b.Body(), maxTotalBytes)
 	}
 	return it
 }
@@ -133,8 +138,8 @@ func (b Batch) IterateWithin(most int32) RecordIterator {
 // not hold a pooled decoder. If a compressed batch expands to more than maxBytes, the iterator
 // yields no records and Err returns ErrTooLarge.
 func (b Batch) IterateBuffered(maxBytes int) RecordIterator {
-	it := RecordIterator{left: b.Count(), body: b.Body()}
-	if b.Codec() != CodecNone && it.left > 0 {
+	it := RecordIterator{remaining: b.Count(), body: b.Body()}
+	if b.Codec() != CodecNone && it.remaining > 0 {
 		it.body, it.err = decompressBody(b.Codec(), b.Body(), maxBytes)
 	}
 	return it
@@ -143,76 +148,79 @@ func (b Batch) IterateBuffered(maxBytes int) RecordIterator {
 // decompressBody returns the decompressed body of a batch, or ErrTooLarge if it exceeds maxBytes.
 func decompressBody(codec Codec, body []byte, maxBytes int) ([]byte, error) {
 	// The snappy decoder allocates a full block before the stream's limit applies.
-	if codec == CodecSnappy && largestBlock(body) > maxBytes {
+	if codec == CodecSnappy && largestSnappyBlock(body) > maxBytes {
 		return nil, fmt.Errorf("%w: decompresses to more than %d bytes", ErrTooLarge, maxBytes)
 	}
-	s, err := openStream(codec, body, int64(maxBytes))
+	s, err := openDecompressStream(codec, body, int64(maxBytes))
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
 	var out bytes.Buffer
 	if err := s.copyTo(&out, math.MaxInt64); !errors.Is(err, io.EOF) {
-		return nil, endOfStream(err)
+		return nil, mapStreamError(err)
 	}
 	return out.Bytes(), nil
 }
 
-// SkimWithin is IterateWithin for offsets and timestamps alone: records whose keys and values are large are not held. It may
-// have to wait for memory, and whoever iterates must only compute. all counts what is decompressed, and may be nil.
-func (b Batch) SkimWithin(most int32, all *Decompression) RecordIterator {
-	done := shareDecoding(b)
-	it := b.IterateWithin(most)
-	it.skim, it.done, it.all = true, done, all
+// IterateSkippingPayloads is like IterateWithLimit for callers that need only offsets and
+// timestamps: large keys and values are not buffered. It may wait for decoder memory, so the caller
+// must not block until it closes the iterator. budget, if not nil, is charged for the decompressed
+// data.
+func (b Batch) SkimWithin(maxRecordBytes int32, budget *Decompression) RecordIterator {
+	release := acquireDecompression(b)
+	it := b.IterateWithin(maxRecordBytes)
+	it.skipPayloads, it.release, it.budget = true, release, budget
 	return it
 }
 
-// Close gives the decoder back. The iterator's records are no longer valid.
+// Close returns the decoder to its pool and invalidates the iterator's records.
 func (it *RecordIterator) Close() {
-	if it.done != nil {
-		defer it.done()
-		it.done = nil
+	if it.release != nil {
+		defer it.release()
+		it.release = nil
 	}
 	if it.stream != nil {
-		if it.all != nil {
-			it.all.left -= it.stream.read + it.stream.parts*partBytes
+		if it.budget != nil {
+			it.budget.remaining -= it.stream.decompressed + it.stream.items*itemCostBytes
 		}
 		it.stream.close()
 		it.stream = nil
 	}
-	it.ended = true
+	it.finished = true
 }
 
-// Err is why Next returned false; nil at the end.
+// Err returns the error that stopped iteration, or nil at the end of the batch.
 func (it *RecordIterator) Err() error { return it.err }
 
-// Next reads the next record into r; false at the end or on an error.
+// Next decodes the next record into r. It returns false at the end of the batch or on error.
 func (it *RecordIterator) Next(r *Record) bool {
-	if it.err != nil || it.ended {
+	if it.err != nil || it.finished {
 		return false
 	}
-	if it.left <= 0 {
-		it.ended, it.err = true, it.checkEnd()
+	if it.remaining <= 0 {
+		it.finished, it.err = true, it.checkNoTrailingBytes()
 		return false
 	}
-	it.left--
+	it.remaining--
 	if it.stream != nil {
-		it.err = it.nextStreamed(r)
+		it.err = it.nextCompressed(r)
 	} else {
-		it.err = it.nextPlain(r)
+		it.err = it.nextUncompressed(r)
 	}
 	return it.err == nil
 }
 
 var (
-	errPrematureEOF = fmt.Errorf("%w: incorrect declared batch size, premature EOF reached", ErrInvalidRecord)
-	errRemaining    = fmt.Errorf("%w: incorrect declared batch size, records still remaining in file", ErrInvalidRecord)
-	// ErrRecordSize is a record of a compressed batch that is larger than max.decompressed.message.bytes.
-	ErrRecordSize = fmt.Errorf("%w: invalid record size", ErrInvalidRecord)
-	errStructure  = fmt.Errorf("%w: found invalid record structure", ErrInvalidRecord)
+	errPrematureEOF    = fmt.Errorf("%w: incorrect declared batch size, premature EOF reached", ErrInvalidRecord)
+	errTrailingRecords = fmt.Errorf("%w: incorrect declared batch size, records still remaining in file", ErrInvalidRecord)
+	// ErrRecordSize indicates that a record in a compressed batch exceeds
+	// max.decompressed.message.bytes.
+	ErrRecordSize             = fmt.Errorf("%w: invalid record size", ErrInvalidRecord)
+	errInvalidRecordStructure = fmt.Errorf("%w: found invalid record structure", ErrInvalidRecord)
 )
 
-func (it *RecordIterator) nextPlain(r *Record) error {
+func (it *RecordIterator) nextUncompressed(r *Record) error {
 	body, end := bytesAt(it.body, 0)
 	if body == nil {
 		return errPrematureEOF
@@ -221,35 +229,35 @@ func (it *RecordIterator) nextPlain(r *Record) error {
 	return parseRecord(body, r)
 }
 
-func (it *RecordIterator) nextStreamed(r *Record) error {
-	size, err := it.stream.varint()
+func (it *RecordIterator) nextCompressed(r *Record) error {
+	size, err := it.stream.readVarint()
 	if err == nil {
-		err = it.stream.count(1)
+		err = it.stream.countItems(1)
 	}
 	if err != nil {
-		return endOfStream(err)
+		return mapStreamError(err)
 	}
 	if size < 0 || size > math.MaxInt32 {
-		return errStructure
+		return errInvalidRecordStructure
 	}
-	if size > it.most {
-		return fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, it.most)
+	if size > it.maxRecordBytes {
+		return fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, it.maxRecordBytes)
 	}
-	if it.skim && size > streamBufferSize {
-		return endOfStream(skimRecord(it.stream, size, r))
+	if it.skipPayloads && size > streamBufferSize {
+		return mapStreamError(skipRecordPayload(it.stream, size, r))
 	}
-	body, err := it.stream.take(int(size))
+	body, err := it.stream.readBytes(int(size))
 	if err != nil {
-		return endOfStream(err)
+		return mapStreamError(err)
 	}
 	if err := parseRecord(body, r); err != nil {
 		return err
 	}
-	return it.stream.count(int64(r.HeaderCount))
+	return it.stream.countItems(int64(r.HeaderCount))
 }
 
-// endOfStream turns the stream's end into what it means here.
-func endOfStream(err error) error {
+// mapStreamError converts a decompression stream error to a record validation error.
+func mapStreamError(err error) error {
 	if err == nil || errors.Is(err, ErrInvalidRecord) {
 		return err
 	}
@@ -262,100 +270,101 @@ func endOfStream(err error) error {
 	return fmt.Errorf("%w: %w", ErrUndecodable, err)
 }
 
-func (it *RecordIterator) checkEnd() error {
+func (it *RecordIterator) checkNoTrailingBytes() error {
 	if it.stream == nil {
 		if len(it.body) > 0 {
-			return errRemaining
+			return errTrailingRecords
 		}
 		return nil
 	}
 	switch _, err := it.stream.ReadByte(); {
 	case err == nil:
-		return errRemaining
+		return errTrailingRecords
 	case errors.Is(err, io.EOF):
 		return nil
 	default:
-		return endOfStream(err)
+		return mapStreamError(err)
 	}
 }
 
-// skimRecord checks a record of size bytes without holding it: r gets the deltas and whether key and
-// value are null. Errors: ErrInvalidRecord, or the stream's.
-func skimRecord(s *bodyStream, size int64, r *Record) error {
-	end := s.taken() + size
+// skipRecordPayload validates a record of size bytes without buffering it. It sets only r's deltas
+// and whether the key and value are null. It returns ErrInvalidRecord or a stream error.
+func skipRecordPayload(s *decompressStream, size int64, r *Record) error {
+	end := s.consumedBytes() + size
 	var err error
 	varint := func() (v int64) {
 		if err == nil {
-			v, err = s.varint()
+			v, err = s.readVarint()
 		}
 		return v
 	}
-	skip := func() []byte { // one nullable field
+	skip := func() []byte { // Skips one nullable field.
 		n := varint()
 		if n < 0 || err != nil {
 			return nil
 		}
-		if n > end-s.taken() {
-			err = errStructure
+		if n > end-s.consumedBytes() {
+			err = errInvalidRecordStructure
 			return nil
 		}
 		err = s.skip(n)
 		return []byte{}
 	}
-	_, err = s.ReadByte() // attributes
+	_, err = s.ReadByte() // Skip the record attributes.
 	*r = Record{TimestampDelta: varint(), OffsetDelta: int32(varint()), Key: skip(), Value: skip()}
 	headers := varint()
 	if headers < 0 || headers > size {
-		return cmp.Or(err, errStructure)
+		return cmp.Or(err, errInvalidRecordStructure)
 	}
 	if err == nil {
-		err = s.count(headers)
+		err = s.countItems(headers)
 	}
 	for i := int64(0); i < 2*headers && err == nil; i++ {
-		if field := skip(); field == nil && i%2 == 0 { // only a header's value may be null
-			return cmp.Or(err, errStructure)
+		if field := skip(); field == nil && i%2 == 0 { // Header keys must not be null.
+			return cmp.Or(err, errInvalidRecordStructure)
 		}
 	}
-	if err == nil && s.taken() != end {
-		err = errStructure
+	if err == nil && s.consumedBytes() != end {
+		err = errInvalidRecordStructure
 	}
 	return err
 }
 
-// parseRecord decodes the record whose bytes after the length are exactly b. It is the inner loop of every
-// produce request: positions in locals, no helper object.
+// parseRecord decodes a record from b, which excludes the length prefix. This is the hot loop of
+// every Produce request, so it tracks its position in a local instead of a reader object.
 func parseRecord(b []byte, r *Record) error {
 	var delta, count int64
 	var i int
-	r.TimestampDelta, i = varintAt(b, 1) // after the attributes
+	r.TimestampDelta, i = varintAt(b, 1) // Position 0 holds the attributes.
 	delta, i = varintAt(b, i)
 	r.OffsetDelta = int32(delta)
 	r.Key, i = bytesAt(b, i)
 	r.Value, i = bytesAt(b, i)
 	count, i = varintAt(b, i)
 	if int64(r.OffsetDelta) != delta || count < 0 || count > int64(len(b)-i) {
-		return errStructure
+		return errInvalidRecordStructure
 	}
 	r.HeaderCount, r.headers = int(count), b[i:]
 	for ; count > 0; count-- {
 		var key []byte
 		if key, i = bytesAt(b, i); key == nil {
-			return errStructure
+			return errInvalidRecordStructure
 		}
 		_, i = bytesAt(b, i)
 	}
 	if i != len(b) {
-		return errStructure
+		return errInvalidRecordStructure
 	}
 	return nil
 }
 
-// pastEnd is a position that no later read comes back from.
-const pastEnd = math.MaxInt
+// invalidPos is the position returned by a failed read. All subsequent reads from it also fail.
+const invalidPos = math.MaxInt
 
-// varintAt reads a zig-zag varint at position i and returns the position after it, pastEnd if there is none.
+// varintAt decodes a zigzag varint at position i and returns the next position, or invalidPos on
+// failure.
 func varintAt(b []byte, i int) (v int64, next int) {
-	if i < len(b) && b[i] < 0x80 { // most are one byte
+	if i < len(b) && b[i] < 0x80 { // Fast path for one-byte varints.
 		return int64(b[i]>>1) ^ -int64(b[i]&1), i + 1
 	}
 	return longVarintAt(b, i)
@@ -363,28 +372,28 @@ func varintAt(b []byte, i int) (v int64, next int) {
 
 func longVarintAt(b []byte, i int) (v int64, next int) {
 	if i >= len(b) {
-		return 0, pastEnd
+		return 0, invalidPos
 	}
-	if i+1 < len(b) && b[i+1] < 0x80 { // the lengths of records up to 8 KiB
+	if i+1 < len(b) && b[i+1] < 0x80 { // Two-byte fast path, for lengths up to 8 KiB.
 		u := uint64(b[i]&0x7f) | uint64(b[i+1])<<7
 		return int64(u>>1) ^ -int64(u&1), i + 2
 	}
 	v, n := binary.Varint(b[i:])
 	if n <= 0 {
-		return 0, pastEnd
+		return 0, invalidPos
 	}
 	return v, i + n
 }
 
-// bytesAt reads a nullable field at position i: nil for a negative length, and when there is none (then
-// next is pastEnd).
+// bytesAt decodes a length-prefixed field at position i. It returns nil for a negative length, and
+// nil and invalidPos if the field is truncated.
 func bytesAt(b []byte, i int) (field []byte, next int) {
 	n, i := varintAt(b, i)
 	if n < 0 {
 		return nil, i
 	}
 	if n > int64(len(b)-i) {
-		return nil, pastEnd
+		return nil, invalidPos
 	}
 	end := i + int(n)
 	return b[i:end:end], end

@@ -8,99 +8,103 @@ import (
 	"strconv"
 )
 
-// Limits of one request's body. A frame's size is limited before (MaxFrameBytes).
+// Limits on a request body, in addition to MaxFrameBytes.
 const (
-	maxTags = 64 // in one tag section
+	maxTags = 64 // Per tagged field section.
 
-	// Memory that decoding with kmsg may take: a fixed part, and a multiple of the body. The most that
-	// honest requests come to is 4.5 times (Fetch v4, 16 bytes a partition); a hostile one 64 to 152.
-	memoryBase   = 1 << 20
-	memoryFactor = 8
+	// Decoding with kmsg may allocate a fixed base plus a multiple of the body size. Legitimate
+	// requests need at most 4.5 times their size (Fetch v4, 16 bytes per partition); malicious
+	// requests reach 64 to 152 times.
+	decodeMemoryBase   = 1 << 20
+	decodeMemoryFactor = 8
 
-	// What kmsg's map of unknown tags costs: the map, and each tag in it.
-	memoryTagMap = 512
-	memoryTag    = 128
+	// Memory cost in bytes of kmsg's unknown-tag map and of each entry.
+	unknownTagMapBytes = 512
+	unknownTagBytes    = 128
 )
 
-// kind is how a field is encoded; each nullable and compact kind is one with a flag.
-type kind uint8
+// fieldKind is a field's wire encoding. Nullable and compact variants are flags in layoutField.
+type fieldKind uint8
 
 const (
-	fixed     kind = iota // size bytes: one or more fields of fixed size
-	text                  // a string: int16 length, or compact
-	blob                  // bytes or records: int32 length, or compact
-	array                 // int32 count, or compact, and elements of a layout
-	object                // a struct in place; nullable: int8 before it
-	forbidden             // a tag that only later versions have
+	kindFixed        fieldKind = iota // One or more consecutive fixed-size fields.
+	kindString                        // A string with an int16 or compact length.
+	kindBytes                         // Bytes or records with an int32 or compact length.
+	kindArray                         // An int32 or compact count, followed by the elements.
+	kindStruct                        // An inline struct, preceded by an int8 marker if nullable.
+	kindForbiddenTag                  // A tagged field that is valid only in later versions.
 )
 
-// layout is the encoding of one struct, or of an array's element.
+// layout describes the wire encoding of a struct or array element.
 type layout struct {
 	fields   []layoutField
-	tags     []layoutField // those that any version knows, ascending
-	flexible bool          // a tag section follows the fields
-	size     int           // in bytes, when it never varies
-	least    int           // bytes that the smallest takes
+	tags     []layoutField // Tagged fields of all versions, in ascending order.
+	flexible bool          // A tagged field section follows the fields.
+	size     int           // Encoded size in bytes if constant, otherwise 0.
+	minSize  int           // Minimum encoded size in bytes.
 }
 
 type layoutField struct {
-	name     string // Kafka's; of a run of fixed fields the first one's
-	kind     kind
+	name     string // Kafka's field name; the first name for merged fixed-size fields.
+	kind     fieldKind
 	compact  bool
 	nullable bool
 	tag      uint32
-	size     int     // of a fixed field
-	elem     *layout // of arrays and objects
-	memory   int     // bytes that an element, or a nullable object, takes in kmsg's types
+	size     int     // Size in bytes of a fixed-size field.
+	elem     *layout // Layout of the array element or struct.
+	memory   int     // Bytes that kmsg allocates per array element or nullable struct.
 }
 
-// requestLayouts is an API; the zero value is none.
+// requestLayouts holds the request layout of each version of an API. It is zero for unknown API
+// keys.
 type requestLayouts struct {
 	name     string
-	min, max int16     // versions
-	flexible int16     // first version with tag sections, and request header v2
-	large    bool      // has an array or bytes
-	layouts  []*layout // from version min on
+	min, max int16     // Supported version range.
+	flexible int16     // First version with tagged fields and request header v2.
+	large    bool      // The request has an array or bytes field.
+	layouts  []*layout // Indexed by version minus min.
 }
 
-// APIName is what Apache Kafka calls an API; a number for one that it does not have.
+// APIName returns Apache Kafka's name for an API key, or the key in decimal if it is unknown.
 func APIName(key int16) string {
-	if api := request(key); api != nil {
+	if api := lookupAPI(key); api != nil {
 		return api.name
 	}
 	return strconv.Itoa(int(key))
 }
 
-// request is an API's row; nil when Kafka 4.4 has no such API.
-func request(key int16) *requestLayouts {
+// lookupAPI returns the request layouts for an API key, or nil if Kafka 4.4 has no such API.
+func lookupAPI(key int16) *requestLayouts {
 	if key < 0 || int(key) >= len(requests) || requests[key].layouts == nil {
 		return nil
 	}
 	return &requests[key]
 }
 
-// ErrBadRequest is a body that Kafka could not parse, or that is beyond our limits: close the connection.
+// ErrBadRequest indicates a request body that is malformed or exceeds a decoding limit. The caller
+// must close the connection.
 var ErrBadRequest = errors.New("bad request")
 
-// LayoutError says where and why a body was refused; it wraps ErrBadRequest.
+// LayoutError identifies the field that made a request body invalid. It wraps ErrBadRequest.
 type LayoutError struct {
 	API     string
 	Version int16
-	Path    string // e.g. topics[3].partitions[0].records
+	Path    string // Field path, such as topics[3].partitions[0].records.
 	Reason  string
-	Value   int64 // what the body says
-	Limit   int64 // what could be
+	Value   int64 // The value found in the request.
+	Limit   int64 // The limit that the value violated.
 }
 
+// Error describes the API, the field path and the violated limit.
 func (e *LayoutError) Error() string {
 	return fmt.Sprintf("%s version %d: %s: %s (%d, limit %d)", e.API, e.Version, e.Path, e.Reason, e.Value, e.Limit)
 }
 
-// Unwrap is ErrBadRequest.
+// Unwrap returns ErrBadRequest.
 func (e *LayoutError) Unwrap() error { return ErrBadRequest }
 
-// in puts the name of what surrounds the place before the path.
-func (e *LayoutError) in(name string) *LayoutError {
+// prependPath adds the enclosing field's name to the front of Path.
+func (e *LayoutError) prependPath(name string) *LayoutError {
 	switch {
 	case e.Path == "" || name == "":
 		e.Path = name + e.Path
@@ -112,139 +116,144 @@ func (e *LayoutError) in(name string) *LayoutError {
 	return e
 }
 
-// tooManyElements is the reason of a refusal that has nothing to do with the protocol.
+// tooManyElements is the LayoutError reason for exceeding the element limit, which is not a
+// protocol violation.
 const tooManyElements = "too many elements"
 
-// IsTooManyElements says whether a body was refused for its number of elements alone: the peer can be answered.
+// IsTooManyElements reports whether CheckRequest failed on the element limit, in which case the
+// broker can still send an error response.
 func IsTooManyElements(err error) bool {
-	var at *LayoutError
-	return errors.As(err, &at) && at.Reason == tooManyElements
+	var layoutErr *LayoutError
+	return errors.As(err, &layoutErr) && layoutErr.Reason == tooManyElements
 }
 
-func refuse(reason string, value, limit int64) *LayoutError {
+func newLayoutError(reason string, value, limit int64) *LayoutError {
 	return &LayoutError{Reason: reason, Value: value, Limit: limit}
 }
 
-// CheckRequest walks an untrusted body before kmsg decodes it: every length and count against what remains, nulls,
-// tags, the memory that decoding would take, and that all arrays together have at most mostElements. What it accepts,
-// kmsg decodes within that memory. It returns the number of elements. Bytes after the body are allowed, as Kafka allows
-// them. It allocates nothing unless it refuses. The error is a *LayoutError, an *UnsupportedVersionError or wraps
-// ErrUnknownAPI, and means: close the connection, or refuse where IsTooManyElements. (An ApiVersions request of a version that is not ours has no body
-// that could be checked: answer it from its header.)
+// CheckRequest validates an untrusted request body before kmsg decodes it, and returns the total
+// number of array elements. It checks lengths, counts, nulls and tagged fields, bounds the memory
+// that decoding will allocate, and enforces maxElements. As in Kafka, trailing bytes are allowed.
+// It allocates only on failure.
 //
-// Where kmsg and Kafka differ, this decides: a null where the layout has none is an error (kmsg takes it
-// for empty); so are a compact string over 32,767 bytes, a varint of more than 32 bits and a known tag
-// whose size is not that of its content (Kafka reads on at the wrong place); of a nullable struct's
-// marker only -1 is null and other negative values are errors (Kafka: all negative are null; kmsg: all
-// but -1 are present). A tag that only a later version has is an error, as in Kafka (kmsg takes it).
-func CheckRequest(key, version int16, body []byte, mostElements int) (elements int, err error) {
-	api := request(key)
+// The error is a *LayoutError or an *UnsupportedVersionError, or wraps ErrUnknownAPI. The caller
+// must close the connection unless IsTooManyElements is true. An ApiVersions request of an unknown
+// version cannot be checked; respond based on its header.
+//
+// CheckRequest rejects these inputs, on which kmsg and Kafka disagree:
+//   - null in a non-nullable field (kmsg reads it as empty)
+//   - a compact string over 32,767 bytes, or a varint over 32 bits
+//   - a known tag whose size differs from its content (Kafka continues at the wrong position)
+//   - a negative nullable-struct marker other than -1 (null in Kafka, present in kmsg)
+//   - a tag from a later version (rejected by Kafka, accepted by kmsg)
+func CheckRequest(key, version int16, body []byte, maxElements int) (elements int, err error) {
+	api := lookupAPI(key)
 	if api == nil {
-		return 0, unknownAPI(key)
+		return 0, unknownAPIError(key)
 	}
 	if version < api.min || version > api.max {
 		return 0, &UnsupportedVersionError{Key: key, Version: version, Min: api.min, Max: api.max}
 	}
-	w := walk{b: body, elements: mostElements, memory: memoryBase + memoryFactor*len(body)}
-	if bad := w.layout(api.layouts[version-api.min]); bad != nil {
-		bad.API, bad.Version = api.name, version
-		return 0, bad
+	w := schemaWalker{b: body, elements: maxElements, memory: decodeMemoryBase + decodeMemoryFactor*len(body)}
+	if layoutErr := w.walkLayout(api.layouts[version-api.min]); layoutErr != nil {
+		layoutErr.API, layoutErr.Version = api.name, version
+		return 0, layoutErr
 	}
-	return mostElements - w.elements, nil
+	return maxElements - w.elements, nil
 }
 
-// walk is the state of one check.
-type walk struct {
-	b        []byte // what remains
-	elements int    // what may still come
+// schemaWalker validates encoded bytes against a layout without decoding them.
+type schemaWalker struct {
+	b        []byte // Unread input.
+	elements int    // Remaining array element budget.
 	memory   int
 }
 
-// layout walks one struct.
-func (w *walk) layout(l *layout) *LayoutError {
+// walkLayout validates one struct and its tagged fields.
+func (w *schemaWalker) walkLayout(l *layout) *LayoutError {
 	for i := range l.fields {
 		f := &l.fields[i]
-		if f.kind == fixed {
+		if f.kind == kindFixed {
 			if len(w.b) < f.size {
-				return refuse("cut short", int64(f.size), int64(len(w.b))).in(f.name)
+				return newLayoutError("truncated field", int64(f.size), int64(len(w.b))).prependPath(f.name)
 			}
 			w.b = w.b[f.size:]
 			continue
 		}
-		if err := w.value(f); err != nil {
-			return err.in(f.name)
+		if err := w.walkField(f); err != nil {
+			return err.prependPath(f.name)
 		}
 	}
 	if !l.flexible {
 		return nil
 	}
-	if len(w.b) > 0 && w.b[0] == 0 { // nearly always: no tags
+	if len(w.b) > 0 && w.b[0] == 0 { // Fast path: no tagged fields.
 		w.b = w.b[1:]
 		return nil
 	}
-	if err := w.tags(l); err != nil {
+	if err := w.walkTagSection(l); err != nil {
 		return err
 	}
 	return nil
 }
 
-// value walks a field.
-func (w *walk) value(f *layoutField) *LayoutError {
+// walkField validates one field.
+func (w *schemaWalker) walkField(f *layoutField) *LayoutError {
 	switch f.kind {
-	case text:
-		return w.text(f)
-	case blob:
-		n, err := w.length(f)
+	case kindString:
+		return w.walkString(f)
+	case kindBytes:
+		n, err := w.readLength(f)
 		if err != nil || n < 0 {
 			return err
 		}
 		return w.skip(n)
-	case array:
-		return w.array(f)
-	case object:
-		return w.object(f)
-	case fixed:
+	case kindArray:
+		return w.walkArray(f)
+	case kindStruct:
+		return w.walkStruct(f)
+	case kindFixed:
 		return w.skip(f.size)
-	case forbidden:
+	case kindForbiddenTag:
 	}
-	return refuse("tag is not valid in this version", int64(f.tag), 0)
+	return newLayoutError("tag is not valid in this version", int64(f.tag), 0)
 }
 
-func (w *walk) skip(n int) *LayoutError {
+func (w *schemaWalker) skip(n int) *LayoutError {
 	if n > len(w.b) {
-		return refuse("more bytes announced than there are", int64(n), int64(len(w.b)))
+		return newLayoutError("length exceeds remaining bytes", int64(n), int64(len(w.b)))
 	}
 	w.b = w.b[n:]
 	return nil
 }
 
-// take charges memory.
-func (w *walk) take(bytes int) *LayoutError {
+// chargeMemory deducts bytes from the decoding memory budget.
+func (w *schemaWalker) chargeMemory(bytes int) *LayoutError {
 	w.memory -= bytes
 	if w.memory < 0 {
-		return refuse("decoding would take too much memory", int64(bytes), int64(bytes+w.memory))
+		return newLayoutError("decoding would take too much memory", int64(bytes), int64(bytes+w.memory))
 	}
 	return nil
 }
 
-func (w *walk) text(f *layoutField) *LayoutError {
+func (w *schemaWalker) walkString(f *layoutField) *LayoutError {
 	var n int
 	if f.compact {
 		var err *LayoutError
-		if n, err = w.length(f); err != nil {
+		if n, err = w.readLength(f); err != nil {
 			return err
 		}
 		if n > math.MaxInt16 {
-			return refuse("string too long", int64(n), math.MaxInt16)
+			return newLayoutError("string too long", int64(n), math.MaxInt16)
 		}
 	} else {
 		if len(w.b) < 2 {
-			return refuse("cut short", 2, int64(len(w.b)))
+			return newLayoutError("truncated field", 2, int64(len(w.b)))
 		}
 		n = int(int16(binary.BigEndian.Uint16(w.b)))
 		w.b = w.b[2:]
 		if n < 0 && !f.nullable {
-			return refuse("null where none may be", int64(n), 0)
+			return newLayoutError("null in non-nullable field", int64(n), 0)
 		}
 	}
 	if n < 0 {
@@ -254,34 +263,35 @@ func (w *walk) text(f *layoutField) *LayoutError {
 		return err
 	}
 	if f.nullable {
-		n += 16 // the string that the pointer points to
+		n += 16 // A *string also allocates a string header.
 	}
-	return w.take(n)
+	return w.chargeMemory(n)
 }
 
-// length reads a length or count of int32 or compact form; negative is null, which is allowed.
-func (w *walk) length(f *layoutField) (int, *LayoutError) {
+// readLength reads an int32 or compact length. A negative result means null and is returned only
+// for nullable fields.
+func (w *schemaWalker) readLength(f *layoutField) (int, *LayoutError) {
 	var n int
 	if f.compact {
-		v, err := w.uvarint()
+		v, err := w.readUvarint()
 		if err != nil {
 			return 0, err
 		}
 		n = int(v) - 1
 	} else {
 		if len(w.b) < 4 {
-			return 0, refuse("cut short", 4, int64(len(w.b)))
+			return 0, newLayoutError("truncated field", 4, int64(len(w.b)))
 		}
 		n = int(int32(binary.BigEndian.Uint32(w.b)))
 		w.b = w.b[4:]
 	}
 	if n < 0 && !f.nullable {
-		return 0, refuse("null where none may be", int64(n), 0)
+		return 0, newLayoutError("null in non-nullable field", int64(n), 0)
 	}
 	return n, nil
 }
 
-func (w *walk) uvarint() (uint32, *LayoutError) {
+func (w *schemaWalker) readUvarint() (uint32, *LayoutError) {
 	if len(w.b) > 0 && w.b[0] < 0x80 {
 		v := w.b[0]
 		w.b = w.b[1:]
@@ -290,41 +300,41 @@ func (w *walk) uvarint() (uint32, *LayoutError) {
 	head := w.b[:min(len(w.b), binary.MaxVarintLen32)]
 	v, n := binary.Uvarint(head)
 	if n <= 0 || v > math.MaxUint32 {
-		return 0, refuse("varint without end or too large", int64(len(head)), binary.MaxVarintLen32)
+		return 0, newLayoutError("unterminated or oversized varint", int64(len(head)), binary.MaxVarintLen32)
 	}
 	w.b = w.b[n:]
 	return uint32(v), nil
 }
 
-func (w *walk) array(f *layoutField) *LayoutError {
-	n, err := w.length(f)
+func (w *schemaWalker) walkArray(f *layoutField) *LayoutError {
+	n, err := w.readLength(f)
 	if err != nil || n <= 0 {
 		return err
 	}
-	if n > len(w.b)/f.elem.least {
-		return refuse("more elements announced than there can be", int64(n), int64(len(w.b)/f.elem.least))
+	if n > len(w.b)/f.elem.minSize {
+		return newLayoutError("array length exceeds remaining bytes", int64(n), int64(len(w.b)/f.elem.minSize))
 	}
 	if w.elements -= n; w.elements < 0 {
-		return refuse(tooManyElements, int64(n), int64(n+w.elements))
+		return newLayoutError(tooManyElements, int64(n), int64(n+w.elements))
 	}
-	if err := w.take(n * f.memory); err != nil {
+	if err := w.chargeMemory(n * f.memory); err != nil {
 		return err
 	}
 	if f.elem.size > 0 {
 		return w.skip(n * f.elem.size)
 	}
 	for i := range n {
-		if err := w.layout(f.elem); err != nil {
-			return err.in("[" + strconv.Itoa(i) + "]")
+		if err := w.walkLayout(f.elem); err != nil {
+			return err.prependPath("[" + strconv.Itoa(i) + "]")
 		}
 	}
 	return nil
 }
 
-func (w *walk) object(f *layoutField) *LayoutError {
+func (w *schemaWalker) walkStruct(f *layoutField) *LayoutError {
 	if f.nullable {
 		if len(w.b) == 0 {
-			return refuse("cut short", 1, 0)
+			return newLayoutError("truncated field", 1, 0)
 		}
 		present := int8(w.b[0])
 		w.b = w.b[1:]
@@ -332,68 +342,68 @@ func (w *walk) object(f *layoutField) *LayoutError {
 			return nil
 		}
 		if present < 0 {
-			return refuse("bad marker of a nullable struct", int64(present), -1)
+			return newLayoutError("invalid nullable struct marker", int64(present), -1)
 		}
-		if err := w.take(f.memory); err != nil {
+		if err := w.chargeMemory(f.memory); err != nil {
 			return err
 		}
 	}
-	return w.layout(f.elem)
+	return w.walkLayout(f.elem)
 }
 
-// tags walks a tag section: known ones by their layout, to exactly their end.
-func (w *walk) tags(l *layout) *LayoutError {
-	n, err := w.uvarint()
+// walkTagSection validates known tagged fields against their layouts and skips unknown tags.
+func (w *schemaWalker) walkTagSection(l *layout) *LayoutError {
+	n, err := w.readUvarint()
 	if err != nil {
-		return err.in("tags")
+		return err.prependPath("tags")
 	}
 	if n > maxTags {
-		return refuse("too many tags", int64(n), maxTags).in("tags")
+		return newLayoutError("too many tags", int64(n), maxTags).prependPath("tags")
 	}
 	unknown := 0
 	for range n {
-		number, err := w.uvarint()
+		number, err := w.readUvarint()
 		if err != nil {
-			return err.in("tags")
+			return err.prependPath("tags")
 		}
-		size, err := w.uvarint()
+		size, err := w.readUvarint()
 		if err != nil {
-			return err.in("tags")
+			return err.prependPath("tags")
 		}
 		if int(size) > len(w.b) {
-			return refuse("more bytes announced than there are", int64(size), int64(len(w.b))).in("tags")
+			return newLayoutError("length exceeds remaining bytes", int64(size), int64(len(w.b))).prependPath("tags")
 		}
-		f := l.tag(number)
+		f := l.findTag(number)
 		if f == nil {
 			unknown++
 			w.b = w.b[size:]
 			continue
 		}
-		if err := w.tag(f, int(size)); err != nil {
-			return err.in(f.name)
+		if err := w.walkTaggedField(f, int(size)); err != nil {
+			return err.prependPath(f.name)
 		}
 	}
 	if unknown > 0 {
-		return w.take(memoryTagMap + unknown*memoryTag)
+		return w.chargeMemory(unknownTagMapBytes + unknown*unknownTagBytes)
 	}
 	return nil
 }
 
-// tag walks one known tag, which has the next size bytes to itself.
-func (w *walk) tag(f *layoutField, size int) *LayoutError {
+// walkTaggedField validates a known tagged field, which must occupy exactly size bytes.
+func (w *schemaWalker) walkTaggedField(f *layoutField, size int) *LayoutError {
 	rest := w.b[size:]
 	w.b = w.b[:size]
-	if err := w.value(f); err != nil {
+	if err := w.walkField(f); err != nil {
 		return err
 	}
 	if len(w.b) > 0 {
-		return refuse("tag longer than its content", int64(size), int64(size-len(w.b)))
+		return newLayoutError("tag longer than its content", int64(size), int64(size-len(w.b)))
 	}
 	w.b = rest
 	return nil
 }
 
-func (l *layout) tag(number uint32) *layoutField {
+func (l *layout) findTag(number uint32) *layoutField {
 	for i := range l.tags {
 		if l.tags[i].tag == number {
 			return &l.tags[i]

@@ -8,14 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// benchmarkCheck measures the check alone and, beside it, the decoding that it comes before.
+// benchmarkCheck measures CheckRequest and, for comparison, kmsg's decoding of the same body.
 func benchmarkCheck(b *testing.B, req kmsg.Request) {
 	body := req.AppendTo(nil)
-	require.NoError(b, check(req.Key(), req.GetVersion(), body))
+	require.NoError(b, checkRequestBody(req.Key(), req.GetVersion(), body))
 	b.Run("check", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			if err := check(req.Key(), req.GetVersion(), body); err != nil {
+			if err := checkRequestBody(req.Key(), req.GetVersion(), body); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -72,7 +72,7 @@ func BenchmarkFetchResponseParts(b *testing.B) {
 	topic := kmsg.NewFetchResponseTopic()
 	for range 100 {
 		topic.Partitions = append(topic.Partitions, kmsg.NewFetchResponseTopicPartition())
-		r.Sources = append(r.Sources, loaded("records"))
+		r.Sources = append(r.Sources, memoryRecordSource("records"))
 	}
 	r.Topics = []kmsg.FetchResponseTopic{topic}
 	buffer, parts := make([]byte, 9, 64<<10), make([]Part, 0, 256)

@@ -98,2050 +98,2050 @@ var requests = [...]requestLayouts{
 }
 
 var layout0 = layout{fields: []layoutField{
-	{name: "index", kind: fixed, size: 4},
-	{name: "records", kind: blob, nullable: true},
-}, least: 8}
+	{name: "index", kind: kindFixed, size: 4},
+	{name: "records", kind: kindBytes, nullable: true},
+}, minSize: 8}
 
 var layout1 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partition_data", kind: array, elem: &layout0, memory: 63},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partition_data", kind: kindArray, elem: &layout0, memory: 63},
+}, minSize: 6}
 
 var layout2 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, nullable: true},
-	{name: "acks", kind: fixed, size: 6},
-	{name: "topic_data", kind: array, elem: &layout1, memory: 90},
-}, least: 12}
+	{name: "transactional_id", kind: kindString, nullable: true},
+	{name: "acks", kind: kindFixed, size: 6},
+	{name: "topic_data", kind: kindArray, elem: &layout1, memory: 90},
+}, minSize: 12}
 
 var layout3 = layout{fields: []layoutField{
-	{name: "index", kind: fixed, size: 4},
-	{name: "records", kind: blob, compact: true, nullable: true},
-}, flexible: true, least: 6}
+	{name: "index", kind: kindFixed, size: 4},
+	{name: "records", kind: kindBytes, compact: true, nullable: true},
+}, flexible: true, minSize: 6}
 
 var layout4 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partition_data", kind: array, elem: &layout3, memory: 63, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partition_data", kind: kindArray, elem: &layout3, memory: 63, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout5 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true, nullable: true},
-	{name: "acks", kind: fixed, size: 6},
-	{name: "topic_data", kind: array, elem: &layout4, memory: 90, compact: true},
-}, flexible: true, least: 9}
+	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
+	{name: "acks", kind: kindFixed, size: 6},
+	{name: "topic_data", kind: kindArray, elem: &layout4, memory: 90, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout6 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partition_data", kind: array, elem: &layout3, memory: 63, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partition_data", kind: kindArray, elem: &layout3, memory: 63, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout7 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true, nullable: true},
-	{name: "acks", kind: fixed, size: 6},
-	{name: "topic_data", kind: array, elem: &layout6, memory: 90, compact: true},
-}, flexible: true, least: 9}
+	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
+	{name: "acks", kind: kindFixed, size: 6},
+	{name: "topic_data", kind: kindArray, elem: &layout6, memory: 90, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout8 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 16},
-}, size: 16, least: 16}
+	{name: "partition", kind: kindFixed, size: 16},
+}, size: 16, minSize: 16}
 
 var layout9 = layout{fields: []layoutField{
-	{name: "topic", kind: text},
-	{name: "partitions", kind: array, elem: &layout8, memory: 108},
-}, least: 6}
+	{name: "topic", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout8, memory: 108},
+}, minSize: 6}
 
 var layout10 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 17},
-	{name: "topics", kind: array, elem: &layout9, memory: 90},
-}, least: 21}
+	{name: "replica_id", kind: kindFixed, size: 17},
+	{name: "topics", kind: kindArray, elem: &layout9, memory: 90},
+}, minSize: 21}
 
 var layout11 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 24},
-}, size: 24, least: 24}
+	{name: "partition", kind: kindFixed, size: 24},
+}, size: 24, minSize: 24}
 
 var layout12 = layout{fields: []layoutField{
-	{name: "topic", kind: text},
-	{name: "partitions", kind: array, elem: &layout11, memory: 108},
-}, least: 6}
+	{name: "topic", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout11, memory: 108},
+}, minSize: 6}
 
 var layout13 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 17},
-	{name: "topics", kind: array, elem: &layout12, memory: 90},
-}, least: 21}
+	{name: "replica_id", kind: kindFixed, size: 17},
+	{name: "topics", kind: kindArray, elem: &layout12, memory: 90},
+}, minSize: 21}
 
-var layout14 = layout{size: 4, least: 4}
+var layout14 = layout{size: 4, minSize: 4}
 
 var layout15 = layout{fields: []layoutField{
-	{name: "topic", kind: text},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5},
-}, least: 6}
+	{name: "topic", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 6}
 
 var layout16 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 25},
-	{name: "topics", kind: array, elem: &layout12, memory: 90},
-	{name: "forgotten_topics_data", kind: array, elem: &layout15, memory: 90},
-}, least: 33}
+	{name: "replica_id", kind: kindFixed, size: 25},
+	{name: "topics", kind: kindArray, elem: &layout12, memory: 90},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout15, memory: 90},
+}, minSize: 33}
 
 var layout17 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 28},
-}, size: 28, least: 28}
+	{name: "partition", kind: kindFixed, size: 28},
+}, size: 28, minSize: 28}
 
 var layout18 = layout{fields: []layoutField{
-	{name: "topic", kind: text},
-	{name: "partitions", kind: array, elem: &layout17, memory: 108},
-}, least: 6}
+	{name: "topic", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout17, memory: 108},
+}, minSize: 6}
 
 var layout19 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 25},
-	{name: "topics", kind: array, elem: &layout18, memory: 90},
-	{name: "forgotten_topics_data", kind: array, elem: &layout15, memory: 90},
-}, least: 33}
+	{name: "replica_id", kind: kindFixed, size: 25},
+	{name: "topics", kind: kindArray, elem: &layout18, memory: 90},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout15, memory: 90},
+}, minSize: 33}
 
 var layout20 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 25},
-	{name: "topics", kind: array, elem: &layout18, memory: 90},
-	{name: "forgotten_topics_data", kind: array, elem: &layout15, memory: 90},
-	{name: "rack_id", kind: text},
-}, least: 35}
+	{name: "replica_id", kind: kindFixed, size: 25},
+	{name: "topics", kind: kindArray, elem: &layout18, memory: 90},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout15, memory: 90},
+	{name: "rack_id", kind: kindString},
+}, minSize: 35}
 
 var layout21 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 32},
+	{name: "partition", kind: kindFixed, size: 32},
 }, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: forbidden},
-	{name: "high_watermark", tag: 1, kind: forbidden},
-}, least: 33}
+	{name: "replica_directory_id", tag: 0, kind: kindForbiddenTag},
+	{name: "high_watermark", tag: 1, kind: kindForbiddenTag},
+}, minSize: 33}
 
 var layout22 = layout{fields: []layoutField{
-	{name: "topic", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout21, memory: 108, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout21, memory: 108, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout23 = layout{fields: []layoutField{
-	{name: "topic", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout24 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 25},
-	{name: "topics", kind: array, elem: &layout22, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout23, memory: 90, compact: true},
-	{name: "rack_id", kind: text, compact: true},
+	{name: "replica_id", kind: kindFixed, size: 25},
+	{name: "topics", kind: kindArray, elem: &layout22, memory: 90, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout23, memory: 90, compact: true},
+	{name: "rack_id", kind: kindString, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: forbidden},
-}, least: 29}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+	{name: "replica_state", tag: 1, kind: kindForbiddenTag},
+}, minSize: 29}
 
 var layout25 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout21, memory: 108, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout21, memory: 108, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout26 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout27 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 25},
-	{name: "topics", kind: array, elem: &layout25, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: text, compact: true},
+	{name: "replica_id", kind: kindFixed, size: 25},
+	{name: "topics", kind: kindArray, elem: &layout25, memory: 90, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
+	{name: "rack_id", kind: kindString, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: forbidden},
-}, least: 29}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+	{name: "replica_state", tag: 1, kind: kindForbiddenTag},
+}, minSize: 29}
 
 var layout28 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 12},
-}, flexible: true, least: 13}
+	{name: "replica_id", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 13}
 
 var layout29 = layout{fields: []layoutField{
-	{name: "max_wait_ms", kind: fixed, size: 21},
-	{name: "topics", kind: array, elem: &layout25, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: text, compact: true},
+	{name: "max_wait_ms", kind: kindFixed, size: 21},
+	{name: "topics", kind: kindArray, elem: &layout25, memory: 90, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
+	{name: "rack_id", kind: kindString, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: object, elem: &layout28},
-}, least: 25}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+	{name: "replica_state", tag: 1, kind: kindStruct, elem: &layout28},
+}, minSize: 25}
 
 var layout30 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 32},
+	{name: "partition", kind: kindFixed, size: 32},
 }, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: fixed, size: 16},
-	{name: "high_watermark", tag: 1, kind: forbidden},
-}, least: 33}
+	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
+	{name: "high_watermark", tag: 1, kind: kindForbiddenTag},
+}, minSize: 33}
 
 var layout31 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout30, memory: 108, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout30, memory: 108, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout32 = layout{fields: []layoutField{
-	{name: "max_wait_ms", kind: fixed, size: 21},
-	{name: "topics", kind: array, elem: &layout31, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: text, compact: true},
+	{name: "max_wait_ms", kind: kindFixed, size: 21},
+	{name: "topics", kind: kindArray, elem: &layout31, memory: 90, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
+	{name: "rack_id", kind: kindString, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: object, elem: &layout28},
-}, least: 25}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+	{name: "replica_state", tag: 1, kind: kindStruct, elem: &layout28},
+}, minSize: 25}
 
 var layout33 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 32},
+	{name: "partition", kind: kindFixed, size: 32},
 }, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: fixed, size: 16},
-	{name: "high_watermark", tag: 1, kind: fixed, size: 8},
-}, least: 33}
+	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
+	{name: "high_watermark", tag: 1, kind: kindFixed, size: 8},
+}, minSize: 33}
 
 var layout34 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout33, memory: 108, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout33, memory: 108, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout35 = layout{fields: []layoutField{
-	{name: "max_wait_ms", kind: fixed, size: 21},
-	{name: "topics", kind: array, elem: &layout34, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: text, compact: true},
+	{name: "max_wait_ms", kind: kindFixed, size: 21},
+	{name: "topics", kind: kindArray, elem: &layout34, memory: 90, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
+	{name: "rack_id", kind: kindString, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: object, elem: &layout28},
-}, least: 25}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+	{name: "replica_state", tag: 1, kind: kindStruct, elem: &layout28},
+}, minSize: 25}
 
 var layout36 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 12},
-}, size: 12, least: 12}
+	{name: "partition_index", kind: kindFixed, size: 12},
+}, size: 12, minSize: 12}
 
 var layout37 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout36, memory: 54},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout36, memory: 54},
+}, minSize: 6}
 
 var layout38 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout37, memory: 72},
-}, least: 8}
+	{name: "replica_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout37, memory: 72},
+}, minSize: 8}
 
 var layout39 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 5},
-	{name: "topics", kind: array, elem: &layout37, memory: 72},
-}, least: 9}
+	{name: "replica_id", kind: kindFixed, size: 5},
+	{name: "topics", kind: kindArray, elem: &layout37, memory: 72},
+}, minSize: 9}
 
 var layout40 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 16},
-}, size: 16, least: 16}
+	{name: "partition_index", kind: kindFixed, size: 16},
+}, size: 16, minSize: 16}
 
 var layout41 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout40, memory: 54},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout40, memory: 54},
+}, minSize: 6}
 
 var layout42 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 5},
-	{name: "topics", kind: array, elem: &layout41, memory: 72},
-}, least: 9}
+	{name: "replica_id", kind: kindFixed, size: 5},
+	{name: "topics", kind: kindArray, elem: &layout41, memory: 72},
+}, minSize: 9}
 
 var layout43 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 16},
-}, flexible: true, least: 17}
+	{name: "partition_index", kind: kindFixed, size: 16},
+}, flexible: true, minSize: 17}
 
 var layout44 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout43, memory: 54, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout43, memory: 54, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout45 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 5},
-	{name: "topics", kind: array, elem: &layout44, memory: 72, compact: true},
-}, flexible: true, least: 7}
+	{name: "replica_id", kind: kindFixed, size: 5},
+	{name: "topics", kind: kindArray, elem: &layout44, memory: 72, compact: true},
+}, flexible: true, minSize: 7}
 
 var layout46 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 5},
-	{name: "topics", kind: array, elem: &layout44, memory: 72, compact: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, flexible: true, least: 11}
+	{name: "replica_id", kind: kindFixed, size: 5},
+	{name: "topics", kind: kindArray, elem: &layout44, memory: 72, compact: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 11}
 
 var layout47 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-}, least: 2}
+	{name: "name", kind: kindString},
+}, minSize: 2}
 
 var layout48 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout47, memory: 63},
-}, least: 4}
+	{name: "topics", kind: kindArray, elem: &layout47, memory: 63},
+}, minSize: 4}
 
 var layout49 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout47, memory: 63, nullable: true},
-}, least: 4}
+	{name: "topics", kind: kindArray, elem: &layout47, memory: 63, nullable: true},
+}, minSize: 4}
 
 var layout50 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout47, memory: 63, nullable: true},
-	{name: "allow_auto_topic_creation", kind: fixed, size: 1},
-}, least: 5}
+	{name: "topics", kind: kindArray, elem: &layout47, memory: 63, nullable: true},
+	{name: "allow_auto_topic_creation", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout51 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout47, memory: 63, nullable: true},
-	{name: "allow_auto_topic_creation", kind: fixed, size: 3},
-}, least: 7}
+	{name: "topics", kind: kindArray, elem: &layout47, memory: 63, nullable: true},
+	{name: "allow_auto_topic_creation", kind: kindFixed, size: 3},
+}, minSize: 7}
 
 var layout52 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-}, flexible: true, least: 2}
+	{name: "name", kind: kindString, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout53 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout52, memory: 63, compact: true, nullable: true},
-	{name: "allow_auto_topic_creation", kind: fixed, size: 3},
-}, flexible: true, least: 5}
+	{name: "topics", kind: kindArray, elem: &layout52, memory: 63, compact: true, nullable: true},
+	{name: "allow_auto_topic_creation", kind: kindFixed, size: 3},
+}, flexible: true, minSize: 5}
 
 var layout54 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "name", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "name", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 18}
 
 var layout55 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout54, memory: 63, compact: true, nullable: true},
-	{name: "allow_auto_topic_creation", kind: fixed, size: 3},
-}, flexible: true, least: 5}
+	{name: "topics", kind: kindArray, elem: &layout54, memory: 63, compact: true, nullable: true},
+	{name: "allow_auto_topic_creation", kind: kindFixed, size: 3},
+}, flexible: true, minSize: 5}
 
 var layout56 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout54, memory: 63, compact: true, nullable: true},
-	{name: "allow_auto_topic_creation", kind: fixed, size: 2},
-}, flexible: true, least: 4}
+	{name: "topics", kind: kindArray, elem: &layout54, memory: 63, compact: true, nullable: true},
+	{name: "allow_auto_topic_creation", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 4}
 
 var layout57 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 12},
-	{name: "committed_metadata", kind: text, nullable: true},
-}, least: 14}
+	{name: "partition_index", kind: kindFixed, size: 12},
+	{name: "committed_metadata", kind: kindString, nullable: true},
+}, minSize: 14}
 
 var layout58 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout57, memory: 72},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout57, memory: 72},
+}, minSize: 6}
 
 var layout59 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id_or_member_epoch", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "retention_time_ms", kind: fixed, size: 8},
-	{name: "topics", kind: array, elem: &layout58, memory: 90},
-}, least: 20}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "retention_time_ms", kind: kindFixed, size: 8},
+	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
+}, minSize: 20}
 
 var layout60 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id_or_member_epoch", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "topics", kind: array, elem: &layout58, memory: 90},
-}, least: 12}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
+}, minSize: 12}
 
 var layout61 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 16},
-	{name: "committed_metadata", kind: text, nullable: true},
-}, least: 18}
+	{name: "partition_index", kind: kindFixed, size: 16},
+	{name: "committed_metadata", kind: kindString, nullable: true},
+}, minSize: 18}
 
 var layout62 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout61, memory: 72},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout61, memory: 72},
+}, minSize: 6}
 
 var layout63 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id_or_member_epoch", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "topics", kind: array, elem: &layout62, memory: 90},
-}, least: 12}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout62, memory: 90},
+}, minSize: 12}
 
 var layout64 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id_or_member_epoch", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "group_instance_id", kind: text, nullable: true},
-	{name: "topics", kind: array, elem: &layout62, memory: 90},
-}, least: 14}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "group_instance_id", kind: kindString, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout62, memory: 90},
+}, minSize: 14}
 
 var layout65 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 16},
-	{name: "committed_metadata", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 18}
+	{name: "partition_index", kind: kindFixed, size: 16},
+	{name: "committed_metadata", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 18}
 
 var layout66 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout65, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout65, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout67 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "generation_id_or_member_epoch", kind: fixed, size: 4},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "topics", kind: array, elem: &layout66, memory: 90, compact: true},
-}, flexible: true, least: 9}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout66, memory: 90, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout68 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout65, memory: 72, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout65, memory: 72, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout69 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "generation_id_or_member_epoch", kind: fixed, size: 4},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "topics", kind: array, elem: &layout68, memory: 90, compact: true},
-}, flexible: true, least: 9}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout68, memory: 90, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout70 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partition_indexes", kind: array, elem: &layout14, memory: 5},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 6}
 
 var layout71 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "topics", kind: array, elem: &layout70, memory: 72},
-}, least: 6}
+	{name: "group_id", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout70, memory: 72},
+}, minSize: 6}
 
 var layout72 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "topics", kind: array, elem: &layout70, memory: 72, nullable: true},
-}, least: 6}
+	{name: "group_id", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout70, memory: 72, nullable: true},
+}, minSize: 6}
 
 var layout73 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partition_indexes", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout74 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout73, memory: 72, compact: true, nullable: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout75 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout73, memory: 72, compact: true, nullable: true},
-	{name: "require_stable", kind: fixed, size: 1},
-}, flexible: true, least: 4}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true, nullable: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 4}
 
 var layout76 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout73, memory: 90, compact: true, nullable: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 90, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout77 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout76, memory: 99, compact: true},
-	{name: "require_stable", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "groups", kind: kindArray, elem: &layout76, memory: 99, compact: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout78 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true, nullable: true},
-	{name: "member_epoch", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout73, memory: 90, compact: true, nullable: true},
-}, flexible: true, least: 8}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_epoch", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 90, compact: true, nullable: true},
+}, flexible: true, minSize: 8}
 
 var layout79 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout78, memory: 99, compact: true},
-	{name: "require_stable", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "groups", kind: kindArray, elem: &layout78, memory: 99, compact: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout80 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partition_indexes", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout81 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true, nullable: true},
-	{name: "member_epoch", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout80, memory: 90, compact: true, nullable: true},
-}, flexible: true, least: 8}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_epoch", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout80, memory: 90, compact: true, nullable: true},
+}, flexible: true, minSize: 8}
 
 var layout82 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout81, memory: 99, compact: true},
-	{name: "require_stable", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "groups", kind: kindArray, elem: &layout81, memory: 99, compact: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout83 = layout{fields: []layoutField{
-	{name: "key", kind: text},
-}, least: 2}
+	{name: "key", kind: kindString},
+}, minSize: 2}
 
 var layout84 = layout{fields: []layoutField{
-	{name: "key", kind: text},
-	{name: "key_type", kind: fixed, size: 1},
-}, least: 3}
+	{name: "key", kind: kindString},
+	{name: "key_type", kind: kindFixed, size: 1},
+}, minSize: 3}
 
 var layout85 = layout{fields: []layoutField{
-	{name: "key", kind: text, compact: true},
-	{name: "key_type", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "key", kind: kindString, compact: true},
+	{name: "key_type", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
-var layout86 = layout{fields: []layoutField{{name: "", kind: text, compact: true}}, least: 1}
+var layout86 = layout{fields: []layoutField{{name: "", kind: kindString, compact: true}}, minSize: 1}
 
 var layout87 = layout{fields: []layoutField{
-	{name: "key_type", kind: fixed, size: 1},
-	{name: "coordinator_keys", kind: array, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, least: 3}
+	{name: "key_type", kind: kindFixed, size: 1},
+	{name: "coordinator_keys", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout88 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "metadata", kind: blob},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "metadata", kind: kindBytes},
+}, minSize: 6}
 
 var layout89 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "session_timeout_ms", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "protocol_type", kind: text},
-	{name: "protocols", kind: array, elem: &layout88, memory: 72},
-}, least: 14}
+	{name: "group_id", kind: kindString},
+	{name: "session_timeout_ms", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "protocol_type", kind: kindString},
+	{name: "protocols", kind: kindArray, elem: &layout88, memory: 72},
+}, minSize: 14}
 
 var layout90 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "session_timeout_ms", kind: fixed, size: 8},
-	{name: "member_id", kind: text},
-	{name: "protocol_type", kind: text},
-	{name: "protocols", kind: array, elem: &layout88, memory: 72},
-}, least: 18}
+	{name: "group_id", kind: kindString},
+	{name: "session_timeout_ms", kind: kindFixed, size: 8},
+	{name: "member_id", kind: kindString},
+	{name: "protocol_type", kind: kindString},
+	{name: "protocols", kind: kindArray, elem: &layout88, memory: 72},
+}, minSize: 18}
 
 var layout91 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "session_timeout_ms", kind: fixed, size: 8},
-	{name: "member_id", kind: text},
-	{name: "group_instance_id", kind: text, nullable: true},
-	{name: "protocol_type", kind: text},
-	{name: "protocols", kind: array, elem: &layout88, memory: 72},
-}, least: 20}
+	{name: "group_id", kind: kindString},
+	{name: "session_timeout_ms", kind: kindFixed, size: 8},
+	{name: "member_id", kind: kindString},
+	{name: "group_instance_id", kind: kindString, nullable: true},
+	{name: "protocol_type", kind: kindString},
+	{name: "protocols", kind: kindArray, elem: &layout88, memory: 72},
+}, minSize: 20}
 
 var layout92 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "metadata", kind: blob, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "metadata", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout93 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "session_timeout_ms", kind: fixed, size: 8},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "protocol_type", kind: text, compact: true},
-	{name: "protocols", kind: array, elem: &layout92, memory: 72, compact: true},
-}, flexible: true, least: 14}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "session_timeout_ms", kind: kindFixed, size: 8},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "protocol_type", kind: kindString, compact: true},
+	{name: "protocols", kind: kindArray, elem: &layout92, memory: 72, compact: true},
+}, flexible: true, minSize: 14}
 
 var layout94 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "session_timeout_ms", kind: fixed, size: 8},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "protocol_type", kind: text, compact: true},
-	{name: "protocols", kind: array, elem: &layout92, memory: 72, compact: true},
-	{name: "reason", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 15}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "session_timeout_ms", kind: kindFixed, size: 8},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "protocol_type", kind: kindString, compact: true},
+	{name: "protocols", kind: kindArray, elem: &layout92, memory: 72, compact: true},
+	{name: "reason", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 15}
 
 var layout95 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-}, least: 8}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+}, minSize: 8}
 
 var layout96 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "group_instance_id", kind: text, nullable: true},
-}, least: 10}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "group_instance_id", kind: kindString, nullable: true},
+}, minSize: 10}
 
 var layout97 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 8}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 8}
 
 var layout98 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "member_id", kind: text},
-}, least: 4}
+	{name: "group_id", kind: kindString},
+	{name: "member_id", kind: kindString},
+}, minSize: 4}
 
 var layout99 = layout{fields: []layoutField{
-	{name: "member_id", kind: text},
-	{name: "group_instance_id", kind: text, nullable: true},
-}, least: 4}
+	{name: "member_id", kind: kindString},
+	{name: "group_instance_id", kind: kindString, nullable: true},
+}, minSize: 4}
 
 var layout100 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "members", kind: array, elem: &layout99, memory: 81},
-}, least: 6}
+	{name: "group_id", kind: kindString},
+	{name: "members", kind: kindArray, elem: &layout99, memory: 81},
+}, minSize: 6}
 
 var layout101 = layout{fields: []layoutField{
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 3}
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout102 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "members", kind: array, elem: &layout101, memory: 81, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "members", kind: kindArray, elem: &layout101, memory: 81, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout103 = layout{fields: []layoutField{
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "reason", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 4}
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "reason", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 4}
 
 var layout104 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "members", kind: array, elem: &layout103, memory: 81, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "members", kind: kindArray, elem: &layout103, memory: 81, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout105 = layout{fields: []layoutField{
-	{name: "member_id", kind: text},
-	{name: "assignment", kind: blob},
-}, least: 6}
+	{name: "member_id", kind: kindString},
+	{name: "assignment", kind: kindBytes},
+}, minSize: 6}
 
 var layout106 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "assignments", kind: array, elem: &layout105, memory: 72},
-}, least: 12}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "assignments", kind: kindArray, elem: &layout105, memory: 72},
+}, minSize: 12}
 
 var layout107 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text},
-	{name: "group_instance_id", kind: text, nullable: true},
-	{name: "assignments", kind: array, elem: &layout105, memory: 72},
-}, least: 14}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "group_instance_id", kind: kindString, nullable: true},
+	{name: "assignments", kind: kindArray, elem: &layout105, memory: 72},
+}, minSize: 14}
 
 var layout108 = layout{fields: []layoutField{
-	{name: "member_id", kind: text, compact: true},
-	{name: "assignment", kind: blob, compact: true},
-}, flexible: true, least: 3}
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "assignment", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout109 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "assignments", kind: array, elem: &layout108, memory: 72, compact: true},
-}, flexible: true, least: 9}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout110 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "generation_id", kind: fixed, size: 4},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "protocol_type", kind: text, compact: true, nullable: true},
-	{name: "protocol_name", kind: text, compact: true, nullable: true},
-	{name: "assignments", kind: array, elem: &layout108, memory: 72, compact: true},
-}, flexible: true, least: 11}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "generation_id", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "protocol_type", kind: kindString, compact: true, nullable: true},
+	{name: "protocol_name", kind: kindString, compact: true, nullable: true},
+	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72, compact: true},
+}, flexible: true, minSize: 11}
 
-var layout111 = layout{fields: []layoutField{{name: "", kind: text}}, least: 2}
+var layout111 = layout{fields: []layoutField{{name: "", kind: kindString}}, minSize: 2}
 
 var layout112 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout111, memory: 18},
-}, least: 4}
+	{name: "groups", kind: kindArray, elem: &layout111, memory: 18},
+}, minSize: 4}
 
 var layout113 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout111, memory: 18},
-	{name: "include_authorized_operations", kind: fixed, size: 1},
-}, least: 5}
+	{name: "groups", kind: kindArray, elem: &layout111, memory: 18},
+	{name: "include_authorized_operations", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout114 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "include_authorized_operations", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "groups", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "include_authorized_operations", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
-var layout115 = layout{least: 0}
+var layout115 = layout{minSize: 0}
 
-var layout116 = layout{flexible: true, least: 1}
+var layout116 = layout{flexible: true, minSize: 1}
 
 var layout117 = layout{fields: []layoutField{
-	{name: "states_filter", kind: array, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, least: 2}
+	{name: "states_filter", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout118 = layout{fields: []layoutField{
-	{name: "states_filter", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "types_filter", kind: array, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, least: 3}
+	{name: "states_filter", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "types_filter", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout119 = layout{fields: []layoutField{
-	{name: "mechanism", kind: text},
-}, least: 2}
+	{name: "mechanism", kind: kindString},
+}, minSize: 2}
 
 var layout120 = layout{fields: []layoutField{
-	{name: "client_software_name", kind: text, compact: true},
-	{name: "client_software_version", kind: text, compact: true},
-}, flexible: true, least: 3}
+	{name: "client_software_name", kind: kindString, compact: true},
+	{name: "client_software_version", kind: kindString, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout121 = layout{fields: []layoutField{
-	{name: "client_software_name", kind: text, compact: true},
-	{name: "client_software_version", kind: text, compact: true},
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "node_id", kind: fixed, size: 4},
-}, flexible: true, least: 8}
+	{name: "client_software_name", kind: kindString, compact: true},
+	{name: "client_software_version", kind: kindString, compact: true},
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "node_id", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 8}
 
 var layout122 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 4},
-	{name: "broker_ids", kind: array, elem: &layout14, memory: 5},
-}, least: 8}
+	{name: "partition_index", kind: kindFixed, size: 4},
+	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 8}
 
 var layout123 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "value", kind: text, nullable: true},
-}, least: 4}
+	{name: "name", kind: kindString},
+	{name: "value", kind: kindString, nullable: true},
+}, minSize: 4}
 
 var layout124 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "num_partitions", kind: fixed, size: 6},
-	{name: "assignments", kind: array, elem: &layout122, memory: 63},
-	{name: "configs", kind: array, elem: &layout123, memory: 63},
-}, least: 16}
+	{name: "name", kind: kindString},
+	{name: "num_partitions", kind: kindFixed, size: 6},
+	{name: "assignments", kind: kindArray, elem: &layout122, memory: 63},
+	{name: "configs", kind: kindArray, elem: &layout123, memory: 63},
+}, minSize: 16}
 
 var layout125 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout124, memory: 117},
-	{name: "timeout_ms", kind: fixed, size: 5},
-}, least: 9}
+	{name: "topics", kind: kindArray, elem: &layout124, memory: 117},
+	{name: "timeout_ms", kind: kindFixed, size: 5},
+}, minSize: 9}
 
 var layout126 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 4},
-	{name: "broker_ids", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 6}
+	{name: "partition_index", kind: kindFixed, size: 4},
+	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 6}
 
 var layout127 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "value", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "value", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout128 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "num_partitions", kind: fixed, size: 6},
-	{name: "assignments", kind: array, elem: &layout126, memory: 63, compact: true},
-	{name: "configs", kind: array, elem: &layout127, memory: 63, compact: true},
-}, flexible: true, least: 10}
+	{name: "name", kind: kindString, compact: true},
+	{name: "num_partitions", kind: kindFixed, size: 6},
+	{name: "assignments", kind: kindArray, elem: &layout126, memory: 63, compact: true},
+	{name: "configs", kind: kindArray, elem: &layout127, memory: 63, compact: true},
+}, flexible: true, minSize: 10}
 
 var layout129 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout128, memory: 117, compact: true},
-	{name: "timeout_ms", kind: fixed, size: 5},
-}, flexible: true, least: 7}
+	{name: "topics", kind: kindArray, elem: &layout128, memory: 117, compact: true},
+	{name: "timeout_ms", kind: kindFixed, size: 5},
+}, flexible: true, minSize: 7}
 
 var layout130 = layout{fields: []layoutField{
-	{name: "topic_names", kind: array, elem: &layout111, memory: 18},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, least: 8}
+	{name: "topic_names", kind: kindArray, elem: &layout111, memory: 18},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, minSize: 8}
 
 var layout131 = layout{fields: []layoutField{
-	{name: "topic_names", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, flexible: true, least: 6}
+	{name: "topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 6}
 
 var layout132 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true, nullable: true},
-	{name: "topic_id", kind: fixed, size: 16},
-}, flexible: true, least: 18}
+	{name: "name", kind: kindString, compact: true, nullable: true},
+	{name: "topic_id", kind: kindFixed, size: 16},
+}, flexible: true, minSize: 18}
 
 var layout133 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout132, memory: 63, compact: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, flexible: true, least: 6}
+	{name: "topics", kind: kindArray, elem: &layout132, memory: 63, compact: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 6}
 
 var layout134 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout36, memory: 45},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout36, memory: 45},
+}, minSize: 6}
 
 var layout135 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout134, memory: 72},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, least: 8}
+	{name: "topics", kind: kindArray, elem: &layout134, memory: 72},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, minSize: 8}
 
 var layout136 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 12},
-}, flexible: true, least: 13}
+	{name: "partition_index", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 13}
 
 var layout137 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout136, memory: 45, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout136, memory: 45, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout138 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout137, memory: 72, compact: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, flexible: true, least: 6}
+	{name: "topics", kind: kindArray, elem: &layout137, memory: 72, compact: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 6}
 
 var layout139 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, nullable: true},
-	{name: "transaction_timeout_ms", kind: fixed, size: 4},
-}, least: 6}
+	{name: "transactional_id", kind: kindString, nullable: true},
+	{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
+}, minSize: 6}
 
 var layout140 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true, nullable: true},
-	{name: "transaction_timeout_ms", kind: fixed, size: 4},
-}, flexible: true, least: 6}
+	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
+	{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 6}
 
 var layout141 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true, nullable: true},
-	{name: "transaction_timeout_ms", kind: fixed, size: 14},
-}, flexible: true, least: 16}
+	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
+	{name: "transaction_timeout_ms", kind: kindFixed, size: 14},
+}, flexible: true, minSize: 16}
 
 var layout142 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true, nullable: true},
-	{name: "transaction_timeout_ms", kind: fixed, size: 16},
-}, flexible: true, least: 18}
+	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
+	{name: "transaction_timeout_ms", kind: kindFixed, size: 16},
+}, flexible: true, minSize: 18}
 
 var layout143 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 12},
-}, size: 12, least: 12}
+	{name: "partition", kind: kindFixed, size: 12},
+}, size: 12, minSize: 12}
 
 var layout144 = layout{fields: []layoutField{
-	{name: "topic", kind: text},
-	{name: "partitions", kind: array, elem: &layout143, memory: 54},
-}, least: 6}
+	{name: "topic", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout143, memory: 54},
+}, minSize: 6}
 
 var layout145 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout144, memory: 72},
-}, least: 4}
+	{name: "topics", kind: kindArray, elem: &layout144, memory: 72},
+}, minSize: 4}
 
 var layout146 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout144, memory: 72},
-}, least: 8}
+	{name: "replica_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout144, memory: 72},
+}, minSize: 8}
 
 var layout147 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 12},
-}, flexible: true, least: 13}
+	{name: "partition", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 13}
 
 var layout148 = layout{fields: []layoutField{
-	{name: "topic", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout147, memory: 54, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout147, memory: 54, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout149 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout148, memory: 72, compact: true},
-}, flexible: true, least: 6}
+	{name: "replica_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout148, memory: 72, compact: true},
+}, flexible: true, minSize: 6}
 
 var layout150 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 6}
 
 var layout151 = layout{fields: []layoutField{
-	{name: "v3_and_below_transactional_id", kind: text},
-	{name: "v3_and_below_producer_id", kind: fixed, size: 10},
-	{name: "v3_and_below_topics", kind: array, elem: &layout150, memory: 72},
-}, least: 16}
+	{name: "v3_and_below_transactional_id", kind: kindString},
+	{name: "v3_and_below_producer_id", kind: kindFixed, size: 10},
+	{name: "v3_and_below_topics", kind: kindArray, elem: &layout150, memory: 72},
+}, minSize: 16}
 
 var layout152 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout153 = layout{fields: []layoutField{
-	{name: "v3_and_below_transactional_id", kind: text, compact: true},
-	{name: "v3_and_below_producer_id", kind: fixed, size: 10},
-	{name: "v3_and_below_topics", kind: array, elem: &layout152, memory: 72, compact: true},
-}, flexible: true, least: 13}
+	{name: "v3_and_below_transactional_id", kind: kindString, compact: true},
+	{name: "v3_and_below_producer_id", kind: kindFixed, size: 10},
+	{name: "v3_and_below_topics", kind: kindArray, elem: &layout152, memory: 72, compact: true},
+}, flexible: true, minSize: 13}
 
 var layout154 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true},
-	{name: "producer_id", kind: fixed, size: 11},
-	{name: "topics", kind: array, elem: &layout152, memory: 72, compact: true},
-}, flexible: true, least: 14}
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 11},
+	{name: "topics", kind: kindArray, elem: &layout152, memory: 72, compact: true},
+}, flexible: true, minSize: 14}
 
 var layout155 = layout{fields: []layoutField{
-	{name: "transactions", kind: array, elem: &layout154, memory: 99, compact: true},
-}, flexible: true, least: 2}
+	{name: "transactions", kind: kindArray, elem: &layout154, memory: 99, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout156 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text},
-	{name: "producer_id", kind: fixed, size: 10},
-	{name: "group_id", kind: text},
-}, least: 14}
+	{name: "transactional_id", kind: kindString},
+	{name: "producer_id", kind: kindFixed, size: 10},
+	{name: "group_id", kind: kindString},
+}, minSize: 14}
 
 var layout157 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true},
-	{name: "producer_id", kind: fixed, size: 10},
-	{name: "group_id", kind: text, compact: true},
-}, flexible: true, least: 13}
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 10},
+	{name: "group_id", kind: kindString, compact: true},
+}, flexible: true, minSize: 13}
 
 var layout158 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text},
-	{name: "producer_id", kind: fixed, size: 11},
-}, least: 13}
+	{name: "transactional_id", kind: kindString},
+	{name: "producer_id", kind: kindFixed, size: 11},
+}, minSize: 13}
 
 var layout159 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true},
-	{name: "producer_id", kind: fixed, size: 11},
-}, flexible: true, least: 13}
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 11},
+}, flexible: true, minSize: 13}
 
 var layout160 = layout{fields: []layoutField{
-	{name: "producer_id", kind: fixed, size: 11},
-	{name: "topics", kind: array, elem: &layout73, memory: 72, compact: true},
-	{name: "coordinator_epoch", kind: fixed, size: 4},
-}, flexible: true, least: 17}
+	{name: "producer_id", kind: kindFixed, size: 11},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true},
+	{name: "coordinator_epoch", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 17}
 
 var layout161 = layout{fields: []layoutField{
-	{name: "markers", kind: array, elem: &layout160, memory: 99, compact: true},
-}, flexible: true, least: 2}
+	{name: "markers", kind: kindArray, elem: &layout160, memory: 99, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout162 = layout{fields: []layoutField{
-	{name: "producer_id", kind: fixed, size: 11},
-	{name: "topics", kind: array, elem: &layout73, memory: 72, compact: true},
-	{name: "coordinator_epoch", kind: fixed, size: 5},
-}, flexible: true, least: 18}
+	{name: "producer_id", kind: kindFixed, size: 11},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true},
+	{name: "coordinator_epoch", kind: kindFixed, size: 5},
+}, flexible: true, minSize: 18}
 
 var layout163 = layout{fields: []layoutField{
-	{name: "markers", kind: array, elem: &layout162, memory: 99, compact: true},
-}, flexible: true, least: 2}
+	{name: "markers", kind: kindArray, elem: &layout162, memory: 99, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout164 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text},
-	{name: "group_id", kind: text},
-	{name: "producer_id", kind: fixed, size: 10},
-	{name: "topics", kind: array, elem: &layout58, memory: 90},
-}, least: 18}
+	{name: "transactional_id", kind: kindString},
+	{name: "group_id", kind: kindString},
+	{name: "producer_id", kind: kindFixed, size: 10},
+	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
+}, minSize: 18}
 
 var layout165 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text},
-	{name: "group_id", kind: text},
-	{name: "producer_id", kind: fixed, size: 10},
-	{name: "topics", kind: array, elem: &layout62, memory: 90},
-}, least: 18}
+	{name: "transactional_id", kind: kindString},
+	{name: "group_id", kind: kindString},
+	{name: "producer_id", kind: kindFixed, size: 10},
+	{name: "topics", kind: kindArray, elem: &layout62, memory: 90},
+}, minSize: 18}
 
 var layout166 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true},
-	{name: "group_id", kind: text, compact: true},
-	{name: "producer_id", kind: fixed, size: 14},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "topics", kind: array, elem: &layout66, memory: 90, compact: true},
-}, flexible: true, least: 20}
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 14},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout66, memory: 90, compact: true},
+}, flexible: true, minSize: 20}
 
 var layout167 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: text, compact: true},
-	{name: "group_id", kind: text, compact: true},
-	{name: "producer_id", kind: fixed, size: 14},
-	{name: "member_id", kind: text, compact: true},
-	{name: "group_instance_id", kind: text, compact: true, nullable: true},
-	{name: "topics", kind: array, elem: &layout68, memory: 90, compact: true},
-}, flexible: true, least: 20}
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 14},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout68, memory: 90, compact: true},
+}, flexible: true, minSize: 20}
 
 var layout168 = layout{fields: []layoutField{
-	{name: "resource_type_filter", kind: fixed, size: 1},
-	{name: "resource_name_filter", kind: text, nullable: true},
-	{name: "pattern_type_filter", kind: fixed, size: 1},
-	{name: "principal_filter", kind: text, nullable: true},
-	{name: "host_filter", kind: text, nullable: true},
-	{name: "operation", kind: fixed, size: 2},
-}, least: 10}
+	{name: "resource_type_filter", kind: kindFixed, size: 1},
+	{name: "resource_name_filter", kind: kindString, nullable: true},
+	{name: "pattern_type_filter", kind: kindFixed, size: 1},
+	{name: "principal_filter", kind: kindString, nullable: true},
+	{name: "host_filter", kind: kindString, nullable: true},
+	{name: "operation", kind: kindFixed, size: 2},
+}, minSize: 10}
 
 var layout169 = layout{fields: []layoutField{
-	{name: "resource_type_filter", kind: fixed, size: 1},
-	{name: "resource_name_filter", kind: text, compact: true, nullable: true},
-	{name: "pattern_type_filter", kind: fixed, size: 1},
-	{name: "principal_filter", kind: text, compact: true, nullable: true},
-	{name: "host_filter", kind: text, compact: true, nullable: true},
-	{name: "operation", kind: fixed, size: 2},
-}, flexible: true, least: 8}
+	{name: "resource_type_filter", kind: kindFixed, size: 1},
+	{name: "resource_name_filter", kind: kindString, compact: true, nullable: true},
+	{name: "pattern_type_filter", kind: kindFixed, size: 1},
+	{name: "principal_filter", kind: kindString, compact: true, nullable: true},
+	{name: "host_filter", kind: kindString, compact: true, nullable: true},
+	{name: "operation", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 8}
 
 var layout170 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text},
-	{name: "resource_pattern_type", kind: fixed, size: 1},
-	{name: "principal", kind: text},
-	{name: "host", kind: text},
-	{name: "operation", kind: fixed, size: 2},
-}, least: 10}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString},
+	{name: "resource_pattern_type", kind: kindFixed, size: 1},
+	{name: "principal", kind: kindString},
+	{name: "host", kind: kindString},
+	{name: "operation", kind: kindFixed, size: 2},
+}, minSize: 10}
 
 var layout171 = layout{fields: []layoutField{
-	{name: "creations", kind: array, elem: &layout170, memory: 117},
-}, least: 4}
+	{name: "creations", kind: kindArray, elem: &layout170, memory: 117},
+}, minSize: 4}
 
 var layout172 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text, compact: true},
-	{name: "resource_pattern_type", kind: fixed, size: 1},
-	{name: "principal", kind: text, compact: true},
-	{name: "host", kind: text, compact: true},
-	{name: "operation", kind: fixed, size: 2},
-}, flexible: true, least: 8}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString, compact: true},
+	{name: "resource_pattern_type", kind: kindFixed, size: 1},
+	{name: "principal", kind: kindString, compact: true},
+	{name: "host", kind: kindString, compact: true},
+	{name: "operation", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 8}
 
 var layout173 = layout{fields: []layoutField{
-	{name: "creations", kind: array, elem: &layout172, memory: 117, compact: true},
-}, flexible: true, least: 2}
+	{name: "creations", kind: kindArray, elem: &layout172, memory: 117, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout174 = layout{fields: []layoutField{
-	{name: "filters", kind: array, elem: &layout168, memory: 117},
-}, least: 4}
+	{name: "filters", kind: kindArray, elem: &layout168, memory: 117},
+}, minSize: 4}
 
 var layout175 = layout{fields: []layoutField{
-	{name: "filters", kind: array, elem: &layout169, memory: 117, compact: true},
-}, flexible: true, least: 2}
+	{name: "filters", kind: kindArray, elem: &layout169, memory: 117, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout176 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text},
-	{name: "configuration_keys", kind: array, elem: &layout111, memory: 18, nullable: true},
-}, least: 7}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString},
+	{name: "configuration_keys", kind: kindArray, elem: &layout111, memory: 18, nullable: true},
+}, minSize: 7}
 
 var layout177 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout176, memory: 81},
-	{name: "include_synonyms", kind: fixed, size: 1},
-}, least: 5}
+	{name: "resources", kind: kindArray, elem: &layout176, memory: 81},
+	{name: "include_synonyms", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout178 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout176, memory: 81},
-	{name: "include_synonyms", kind: fixed, size: 2},
-}, least: 6}
+	{name: "resources", kind: kindArray, elem: &layout176, memory: 81},
+	{name: "include_synonyms", kind: kindFixed, size: 2},
+}, minSize: 6}
 
 var layout179 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text, compact: true},
-	{name: "configuration_keys", kind: array, elem: &layout86, memory: 18, compact: true, nullable: true},
-}, flexible: true, least: 4}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString, compact: true},
+	{name: "configuration_keys", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+}, flexible: true, minSize: 4}
 
 var layout180 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout179, memory: 81, compact: true},
-	{name: "include_synonyms", kind: fixed, size: 2},
-}, flexible: true, least: 4}
+	{name: "resources", kind: kindArray, elem: &layout179, memory: 81, compact: true},
+	{name: "include_synonyms", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 4}
 
 var layout181 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text},
-	{name: "configs", kind: array, elem: &layout123, memory: 63},
-}, least: 7}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString},
+	{name: "configs", kind: kindArray, elem: &layout123, memory: 63},
+}, minSize: 7}
 
 var layout182 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout181, memory: 81},
-	{name: "validate_only", kind: fixed, size: 1},
-}, least: 5}
+	{name: "resources", kind: kindArray, elem: &layout181, memory: 81},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout183 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text, compact: true},
-	{name: "configs", kind: array, elem: &layout127, memory: 63, compact: true},
-}, flexible: true, least: 4}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString, compact: true},
+	{name: "configs", kind: kindArray, elem: &layout127, memory: 63, compact: true},
+}, flexible: true, minSize: 4}
 
 var layout184 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout183, memory: 81, compact: true},
-	{name: "validate_only", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "resources", kind: kindArray, elem: &layout183, memory: 81, compact: true},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout185 = layout{fields: []layoutField{
-	{name: "path", kind: text},
-	{name: "topics", kind: array, elem: &layout150, memory: 72},
-}, least: 6}
+	{name: "path", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout150, memory: 72},
+}, minSize: 6}
 
 var layout186 = layout{fields: []layoutField{
-	{name: "dirs", kind: array, elem: &layout185, memory: 72},
-}, least: 4}
+	{name: "dirs", kind: kindArray, elem: &layout185, memory: 72},
+}, minSize: 4}
 
 var layout187 = layout{fields: []layoutField{
-	{name: "path", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout152, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "path", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout152, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout188 = layout{fields: []layoutField{
-	{name: "dirs", kind: array, elem: &layout187, memory: 72, compact: true},
-}, flexible: true, least: 2}
+	{name: "dirs", kind: kindArray, elem: &layout187, memory: 72, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout189 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout15, memory: 72, nullable: true},
-}, least: 4}
+	{name: "topics", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
+}, minSize: 4}
 
 var layout190 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout23, memory: 72, compact: true, nullable: true},
-}, flexible: true, least: 2}
+	{name: "topics", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 2}
 
 var layout191 = layout{fields: []layoutField{
-	{name: "auth_bytes", kind: blob},
-}, least: 4}
+	{name: "auth_bytes", kind: kindBytes},
+}, minSize: 4}
 
 var layout192 = layout{fields: []layoutField{
-	{name: "auth_bytes", kind: blob, compact: true},
-}, flexible: true, least: 2}
+	{name: "auth_bytes", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout193 = layout{fields: []layoutField{
-	{name: "broker_ids", kind: array, elem: &layout14, memory: 5},
-}, least: 4}
+	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 4}
 
 var layout194 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "count", kind: fixed, size: 4},
-	{name: "assignments", kind: array, elem: &layout193, memory: 54, nullable: true},
-}, least: 10}
+	{name: "name", kind: kindString},
+	{name: "count", kind: kindFixed, size: 4},
+	{name: "assignments", kind: kindArray, elem: &layout193, memory: 54, nullable: true},
+}, minSize: 10}
 
 var layout195 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout194, memory: 81},
-	{name: "timeout_ms", kind: fixed, size: 5},
-}, least: 9}
+	{name: "topics", kind: kindArray, elem: &layout194, memory: 81},
+	{name: "timeout_ms", kind: kindFixed, size: 5},
+}, minSize: 9}
 
 var layout196 = layout{fields: []layoutField{
-	{name: "broker_ids", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 2}
+	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout197 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "count", kind: fixed, size: 4},
-	{name: "assignments", kind: array, elem: &layout196, memory: 54, compact: true, nullable: true},
-}, flexible: true, least: 7}
+	{name: "name", kind: kindString, compact: true},
+	{name: "count", kind: kindFixed, size: 4},
+	{name: "assignments", kind: kindArray, elem: &layout196, memory: 54, compact: true, nullable: true},
+}, flexible: true, minSize: 7}
 
 var layout198 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout197, memory: 81, compact: true},
-	{name: "timeout_ms", kind: fixed, size: 5},
-}, flexible: true, least: 7}
+	{name: "topics", kind: kindArray, elem: &layout197, memory: 81, compact: true},
+	{name: "timeout_ms", kind: kindFixed, size: 5},
+}, flexible: true, minSize: 7}
 
 var layout199 = layout{fields: []layoutField{
-	{name: "principal_type", kind: text},
-	{name: "principal_name", kind: text},
-}, least: 4}
+	{name: "principal_type", kind: kindString},
+	{name: "principal_name", kind: kindString},
+}, minSize: 4}
 
 var layout200 = layout{fields: []layoutField{
-	{name: "renewers", kind: array, elem: &layout199, memory: 63},
-	{name: "max_lifetime_ms", kind: fixed, size: 8},
-}, least: 12}
+	{name: "renewers", kind: kindArray, elem: &layout199, memory: 63},
+	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
+}, minSize: 12}
 
 var layout201 = layout{fields: []layoutField{
-	{name: "principal_type", kind: text, compact: true},
-	{name: "principal_name", kind: text, compact: true},
-}, flexible: true, least: 3}
+	{name: "principal_type", kind: kindString, compact: true},
+	{name: "principal_name", kind: kindString, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout202 = layout{fields: []layoutField{
-	{name: "renewers", kind: array, elem: &layout201, memory: 63, compact: true},
-	{name: "max_lifetime_ms", kind: fixed, size: 8},
-}, flexible: true, least: 10}
+	{name: "renewers", kind: kindArray, elem: &layout201, memory: 63, compact: true},
+	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 10}
 
 var layout203 = layout{fields: []layoutField{
-	{name: "owner_principal_type", kind: text, compact: true, nullable: true},
-	{name: "owner_principal_name", kind: text, compact: true, nullable: true},
-	{name: "renewers", kind: array, elem: &layout201, memory: 63, compact: true},
-	{name: "max_lifetime_ms", kind: fixed, size: 8},
-}, flexible: true, least: 12}
+	{name: "owner_principal_type", kind: kindString, compact: true, nullable: true},
+	{name: "owner_principal_name", kind: kindString, compact: true, nullable: true},
+	{name: "renewers", kind: kindArray, elem: &layout201, memory: 63, compact: true},
+	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 12}
 
 var layout204 = layout{fields: []layoutField{
-	{name: "hmac", kind: blob},
-	{name: "renew_period_ms", kind: fixed, size: 8},
-}, least: 12}
+	{name: "hmac", kind: kindBytes},
+	{name: "renew_period_ms", kind: kindFixed, size: 8},
+}, minSize: 12}
 
 var layout205 = layout{fields: []layoutField{
-	{name: "hmac", kind: blob, compact: true},
-	{name: "renew_period_ms", kind: fixed, size: 8},
-}, flexible: true, least: 10}
+	{name: "hmac", kind: kindBytes, compact: true},
+	{name: "renew_period_ms", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 10}
 
 var layout206 = layout{fields: []layoutField{
-	{name: "hmac", kind: blob},
-	{name: "expiry_time_period_ms", kind: fixed, size: 8},
-}, least: 12}
+	{name: "hmac", kind: kindBytes},
+	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
+}, minSize: 12}
 
 var layout207 = layout{fields: []layoutField{
-	{name: "hmac", kind: blob, compact: true},
-	{name: "expiry_time_period_ms", kind: fixed, size: 8},
-}, flexible: true, least: 10}
+	{name: "hmac", kind: kindBytes, compact: true},
+	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 10}
 
 var layout208 = layout{fields: []layoutField{
-	{name: "owners", kind: array, elem: &layout199, memory: 63, nullable: true},
-}, least: 4}
+	{name: "owners", kind: kindArray, elem: &layout199, memory: 63, nullable: true},
+}, minSize: 4}
 
 var layout209 = layout{fields: []layoutField{
-	{name: "owners", kind: array, elem: &layout201, memory: 63, compact: true, nullable: true},
-}, flexible: true, least: 2}
+	{name: "owners", kind: kindArray, elem: &layout201, memory: 63, compact: true, nullable: true},
+}, flexible: true, minSize: 2}
 
 var layout210 = layout{fields: []layoutField{
-	{name: "groups_names", kind: array, elem: &layout111, memory: 18},
-}, least: 4}
+	{name: "groups_names", kind: kindArray, elem: &layout111, memory: 18},
+}, minSize: 4}
 
 var layout211 = layout{fields: []layoutField{
-	{name: "groups_names", kind: array, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, least: 2}
+	{name: "groups_names", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout212 = layout{fields: []layoutField{
-	{name: "topic_partitions", kind: array, elem: &layout15, memory: 72, nullable: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, least: 8}
+	{name: "topic_partitions", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, minSize: 8}
 
 var layout213 = layout{fields: []layoutField{
-	{name: "election_type", kind: fixed, size: 1},
-	{name: "topic_partitions", kind: array, elem: &layout15, memory: 72, nullable: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, least: 9}
+	{name: "election_type", kind: kindFixed, size: 1},
+	{name: "topic_partitions", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, minSize: 9}
 
 var layout214 = layout{fields: []layoutField{
-	{name: "election_type", kind: fixed, size: 1},
-	{name: "topic_partitions", kind: array, elem: &layout23, memory: 72, compact: true, nullable: true},
-	{name: "timeout_ms", kind: fixed, size: 4},
-}, flexible: true, least: 7}
+	{name: "election_type", kind: kindFixed, size: 1},
+	{name: "topic_partitions", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 7}
 
 var layout215 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "config_operation", kind: fixed, size: 1},
-	{name: "value", kind: text, nullable: true},
-}, least: 5}
+	{name: "name", kind: kindString},
+	{name: "config_operation", kind: kindFixed, size: 1},
+	{name: "value", kind: kindString, nullable: true},
+}, minSize: 5}
 
 var layout216 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text},
-	{name: "configs", kind: array, elem: &layout215, memory: 72},
-}, least: 7}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString},
+	{name: "configs", kind: kindArray, elem: &layout215, memory: 72},
+}, minSize: 7}
 
 var layout217 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout216, memory: 81},
-	{name: "validate_only", kind: fixed, size: 1},
-}, least: 5}
+	{name: "resources", kind: kindArray, elem: &layout216, memory: 81},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout218 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "config_operation", kind: fixed, size: 1},
-	{name: "value", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 4}
+	{name: "name", kind: kindString, compact: true},
+	{name: "config_operation", kind: kindFixed, size: 1},
+	{name: "value", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 4}
 
 var layout219 = layout{fields: []layoutField{
-	{name: "resource_type", kind: fixed, size: 1},
-	{name: "resource_name", kind: text, compact: true},
-	{name: "configs", kind: array, elem: &layout218, memory: 72, compact: true},
-}, flexible: true, least: 4}
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString, compact: true},
+	{name: "configs", kind: kindArray, elem: &layout218, memory: 72, compact: true},
+}, flexible: true, minSize: 4}
 
 var layout220 = layout{fields: []layoutField{
-	{name: "resources", kind: array, elem: &layout219, memory: 81, compact: true},
-	{name: "validate_only", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "resources", kind: kindArray, elem: &layout219, memory: 81, compact: true},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout221 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 4},
-	{name: "replicas", kind: array, elem: &layout14, memory: 5, compact: true, nullable: true},
-}, flexible: true, least: 6}
+	{name: "partition_index", kind: kindFixed, size: 4},
+	{name: "replicas", kind: kindArray, elem: &layout14, memory: 5, compact: true, nullable: true},
+}, flexible: true, minSize: 6}
 
 var layout222 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout221, memory: 63, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout221, memory: 63, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout223 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout222, memory: 72, compact: true},
-}, flexible: true, least: 6}
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout222, memory: 72, compact: true},
+}, flexible: true, minSize: 6}
 
 var layout224 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: fixed, size: 5},
-	{name: "topics", kind: array, elem: &layout222, memory: 72, compact: true},
-}, flexible: true, least: 7}
+	{name: "timeout_ms", kind: kindFixed, size: 5},
+	{name: "topics", kind: kindArray, elem: &layout222, memory: 72, compact: true},
+}, flexible: true, minSize: 7}
 
 var layout225 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout73, memory: 72, compact: true, nullable: true},
-}, flexible: true, least: 6}
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 6}
 
 var layout226 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 4},
-}, size: 4, least: 4}
+	{name: "partition_index", kind: kindFixed, size: 4},
+}, size: 4, minSize: 4}
 
 var layout227 = layout{fields: []layoutField{
-	{name: "name", kind: text},
-	{name: "partitions", kind: array, elem: &layout226, memory: 36},
-}, least: 6}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout226, memory: 36},
+}, minSize: 6}
 
 var layout228 = layout{fields: []layoutField{
-	{name: "group_id", kind: text},
-	{name: "topics", kind: array, elem: &layout227, memory: 72},
-}, least: 6}
+	{name: "group_id", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout227, memory: 72},
+}, minSize: 6}
 
 var layout229 = layout{fields: []layoutField{
-	{name: "entity_type", kind: text},
-	{name: "match_type", kind: fixed, size: 1},
-	{name: "match", kind: text, nullable: true},
-}, least: 5}
+	{name: "entity_type", kind: kindString},
+	{name: "match_type", kind: kindFixed, size: 1},
+	{name: "match", kind: kindString, nullable: true},
+}, minSize: 5}
 
 var layout230 = layout{fields: []layoutField{
-	{name: "components", kind: array, elem: &layout229, memory: 72},
-	{name: "strict", kind: fixed, size: 1},
-}, least: 5}
+	{name: "components", kind: kindArray, elem: &layout229, memory: 72},
+	{name: "strict", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout231 = layout{fields: []layoutField{
-	{name: "entity_type", kind: text, compact: true},
-	{name: "match_type", kind: fixed, size: 1},
-	{name: "match", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 4}
+	{name: "entity_type", kind: kindString, compact: true},
+	{name: "match_type", kind: kindFixed, size: 1},
+	{name: "match", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 4}
 
 var layout232 = layout{fields: []layoutField{
-	{name: "components", kind: array, elem: &layout231, memory: 72, compact: true},
-	{name: "strict", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "components", kind: kindArray, elem: &layout231, memory: 72, compact: true},
+	{name: "strict", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout233 = layout{fields: []layoutField{
-	{name: "entity_type", kind: text},
-	{name: "entity_name", kind: text, nullable: true},
-}, least: 4}
+	{name: "entity_type", kind: kindString},
+	{name: "entity_name", kind: kindString, nullable: true},
+}, minSize: 4}
 
 var layout234 = layout{fields: []layoutField{
-	{name: "key", kind: text},
-	{name: "value", kind: fixed, size: 9},
-}, least: 11}
+	{name: "key", kind: kindString},
+	{name: "value", kind: kindFixed, size: 9},
+}, minSize: 11}
 
 var layout235 = layout{fields: []layoutField{
-	{name: "entity", kind: array, elem: &layout233, memory: 63},
-	{name: "ops", kind: array, elem: &layout234, memory: 63},
-}, least: 8}
+	{name: "entity", kind: kindArray, elem: &layout233, memory: 63},
+	{name: "ops", kind: kindArray, elem: &layout234, memory: 63},
+}, minSize: 8}
 
 var layout236 = layout{fields: []layoutField{
-	{name: "entries", kind: array, elem: &layout235, memory: 81},
-	{name: "validate_only", kind: fixed, size: 1},
-}, least: 5}
+	{name: "entries", kind: kindArray, elem: &layout235, memory: 81},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, minSize: 5}
 
 var layout237 = layout{fields: []layoutField{
-	{name: "entity_type", kind: text, compact: true},
-	{name: "entity_name", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 3}
+	{name: "entity_type", kind: kindString, compact: true},
+	{name: "entity_name", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout238 = layout{fields: []layoutField{
-	{name: "key", kind: text, compact: true},
-	{name: "value", kind: fixed, size: 9},
-}, flexible: true, least: 11}
+	{name: "key", kind: kindString, compact: true},
+	{name: "value", kind: kindFixed, size: 9},
+}, flexible: true, minSize: 11}
 
 var layout239 = layout{fields: []layoutField{
-	{name: "entity", kind: array, elem: &layout237, memory: 63, compact: true},
-	{name: "ops", kind: array, elem: &layout238, memory: 63, compact: true},
-}, flexible: true, least: 3}
+	{name: "entity", kind: kindArray, elem: &layout237, memory: 63, compact: true},
+	{name: "ops", kind: kindArray, elem: &layout238, memory: 63, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout240 = layout{fields: []layoutField{
-	{name: "entries", kind: array, elem: &layout239, memory: 81, compact: true},
-	{name: "validate_only", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "entries", kind: kindArray, elem: &layout239, memory: 81, compact: true},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout241 = layout{fields: []layoutField{
-	{name: "users", kind: array, elem: &layout52, memory: 45, compact: true, nullable: true},
-}, flexible: true, least: 2}
+	{name: "users", kind: kindArray, elem: &layout52, memory: 45, compact: true, nullable: true},
+}, flexible: true, minSize: 2}
 
 var layout242 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "mechanism", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "mechanism", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout243 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "mechanism", kind: fixed, size: 5},
-	{name: "salt", kind: blob, compact: true},
-	{name: "salted_password", kind: blob, compact: true},
-}, flexible: true, least: 9}
+	{name: "name", kind: kindString, compact: true},
+	{name: "mechanism", kind: kindFixed, size: 5},
+	{name: "salt", kind: kindBytes, compact: true},
+	{name: "salted_password", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout244 = layout{fields: []layoutField{
-	{name: "deletions", kind: array, elem: &layout242, memory: 54, compact: true},
-	{name: "upsertions", kind: array, elem: &layout243, memory: 117, compact: true},
-}, flexible: true, least: 3}
+	{name: "deletions", kind: kindArray, elem: &layout242, memory: 54, compact: true},
+	{name: "upsertions", kind: kindArray, elem: &layout243, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout245 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 24},
-}, flexible: true, least: 25}
+	{name: "partition_index", kind: kindFixed, size: 24},
+}, flexible: true, minSize: 25}
 
 var layout246 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout245, memory: 117, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout245, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout247 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "topics", kind: array, elem: &layout246, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout246, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout248 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 56},
-}, flexible: true, least: 57}
+	{name: "partition_index", kind: kindFixed, size: 56},
+}, flexible: true, minSize: 57}
 
 var layout249 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout248, memory: 117, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout248, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout250 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "voter_id", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout249, memory: 72, compact: true},
-}, flexible: true, least: 7}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "voter_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout249, memory: 72, compact: true},
+}, flexible: true, minSize: 7}
 
 var layout251 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 57},
-}, flexible: true, least: 58}
+	{name: "partition_index", kind: kindFixed, size: 57},
+}, flexible: true, minSize: 58}
 
 var layout252 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout251, memory: 117, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout251, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout253 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "voter_id", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout252, memory: 72, compact: true},
-}, flexible: true, least: 7}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "voter_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout252, memory: 72, compact: true},
+}, flexible: true, minSize: 7}
 
 var layout254 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text},
-	{name: "partitions", kind: array, elem: &layout36, memory: 72},
-}, least: 6}
+	{name: "topic_name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout36, memory: 72},
+}, minSize: 6}
 
 var layout255 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, nullable: true},
-	{name: "topics", kind: array, elem: &layout254, memory: 72},
-}, least: 6}
+	{name: "cluster_id", kind: kindString, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout254, memory: 72},
+}, minSize: 6}
 
 var layout256 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 28},
-}, flexible: true, least: 29}
+	{name: "partition_index", kind: kindFixed, size: 28},
+}, flexible: true, minSize: 29}
 
 var layout257 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout256, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout256, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout258 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "host", kind: text, compact: true},
-	{name: "port", kind: fixed, size: 2},
-}, flexible: true, least: 5}
+	{name: "name", kind: kindString, compact: true},
+	{name: "host", kind: kindString, compact: true},
+	{name: "port", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 5}
 
 var layout259 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "voter_id", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout257, memory: 72, compact: true},
-	{name: "leader_endpoints", kind: array, elem: &layout258, memory: 72, compact: true},
-}, flexible: true, least: 8}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "voter_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout257, memory: 72, compact: true},
+	{name: "leader_endpoints", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+}, flexible: true, minSize: 8}
 
 var layout260 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 12},
-	{name: "preferred_successors", kind: array, elem: &layout14, memory: 5},
-}, least: 16}
+	{name: "partition_index", kind: kindFixed, size: 12},
+	{name: "preferred_successors", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 16}
 
 var layout261 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text},
-	{name: "partitions", kind: array, elem: &layout260, memory: 108},
-}, least: 6}
+	{name: "topic_name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout260, memory: 108},
+}, minSize: 6}
 
 var layout262 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, nullable: true},
-	{name: "topics", kind: array, elem: &layout261, memory: 72},
-}, least: 6}
+	{name: "cluster_id", kind: kindString, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout261, memory: 72},
+}, minSize: 6}
 
 var layout263 = layout{fields: []layoutField{
-	{name: "candidate_id", kind: fixed, size: 20},
-}, flexible: true, least: 21}
+	{name: "candidate_id", kind: kindFixed, size: 20},
+}, flexible: true, minSize: 21}
 
 var layout264 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 12},
-	{name: "preferred_candidates", kind: array, elem: &layout263, memory: 54, compact: true},
-}, flexible: true, least: 14}
+	{name: "partition_index", kind: kindFixed, size: 12},
+	{name: "preferred_candidates", kind: kindArray, elem: &layout263, memory: 54, compact: true},
+}, flexible: true, minSize: 14}
 
 var layout265 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout264, memory: 108, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout264, memory: 108, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout266 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "topics", kind: array, elem: &layout265, memory: 72, compact: true},
-	{name: "leader_endpoints", kind: array, elem: &layout258, memory: 72, compact: true},
-}, flexible: true, least: 4}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout265, memory: 72, compact: true},
+	{name: "leader_endpoints", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+}, flexible: true, minSize: 4}
 
 var layout267 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 4},
-}, flexible: true, least: 5}
+	{name: "partition_index", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 5}
 
 var layout268 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout267, memory: 36, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout267, memory: 36, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout269 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout268, memory: 72, compact: true},
-}, flexible: true, least: 2}
+	{name: "topics", kind: kindArray, elem: &layout268, memory: 72, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout270 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 8},
-	{name: "new_isr", kind: array, elem: &layout14, memory: 5, compact: true},
-	{name: "leader_recovery_state", kind: fixed, size: 5},
-}, flexible: true, least: 15}
+	{name: "partition_index", kind: kindFixed, size: 8},
+	{name: "new_isr", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+	{name: "leader_recovery_state", kind: kindFixed, size: 5},
+}, flexible: true, minSize: 15}
 
 var layout271 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout270, memory: 117, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout270, memory: 117, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout272 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 12},
-	{name: "topics", kind: array, elem: &layout271, memory: 72, compact: true},
-}, flexible: true, least: 14}
+	{name: "broker_id", kind: kindFixed, size: 12},
+	{name: "topics", kind: kindArray, elem: &layout271, memory: 72, compact: true},
+}, flexible: true, minSize: 14}
 
 var layout273 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 12},
-}, flexible: true, least: 13}
+	{name: "broker_id", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 13}
 
 var layout274 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 8},
-	{name: "new_isr_with_epochs", kind: array, elem: &layout273, memory: 45, compact: true},
-	{name: "leader_recovery_state", kind: fixed, size: 5},
-}, flexible: true, least: 15}
+	{name: "partition_index", kind: kindFixed, size: 8},
+	{name: "new_isr_with_epochs", kind: kindArray, elem: &layout273, memory: 45, compact: true},
+	{name: "leader_recovery_state", kind: kindFixed, size: 5},
+}, flexible: true, minSize: 15}
 
 var layout275 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout274, memory: 117, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout274, memory: 117, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout276 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 12},
-	{name: "topics", kind: array, elem: &layout275, memory: 72, compact: true},
-}, flexible: true, least: 14}
+	{name: "broker_id", kind: kindFixed, size: 12},
+	{name: "topics", kind: kindArray, elem: &layout275, memory: 72, compact: true},
+}, flexible: true, minSize: 14}
 
 var layout277 = layout{fields: []layoutField{
-	{name: "feature", kind: text, compact: true},
-	{name: "max_version_level", kind: fixed, size: 3},
-}, flexible: true, least: 5}
+	{name: "feature", kind: kindString, compact: true},
+	{name: "max_version_level", kind: kindFixed, size: 3},
+}, flexible: true, minSize: 5}
 
 var layout278 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: fixed, size: 4},
-	{name: "feature_updates", kind: array, elem: &layout277, memory: 72, compact: true},
-}, flexible: true, least: 6}
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+	{name: "feature_updates", kind: kindArray, elem: &layout277, memory: 72, compact: true},
+}, flexible: true, minSize: 6}
 
 var layout279 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: fixed, size: 4},
-	{name: "feature_updates", kind: array, elem: &layout277, memory: 72, compact: true},
-	{name: "validate_only", kind: fixed, size: 1},
-}, flexible: true, least: 7}
+	{name: "timeout_ms", kind: kindFixed, size: 4},
+	{name: "feature_updates", kind: kindArray, elem: &layout277, memory: 72, compact: true},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 7}
 
 var layout280 = layout{fields: []layoutField{
-	{name: "request_data", kind: blob, compact: true},
-	{name: "request_principal", kind: blob, compact: true, nullable: true},
-	{name: "client_host_address", kind: blob, compact: true},
-}, flexible: true, least: 4}
+	{name: "request_data", kind: kindBytes, compact: true},
+	{name: "request_principal", kind: kindBytes, compact: true, nullable: true},
+	{name: "client_host_address", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 4}
 
 var layout281 = layout{fields: []layoutField{
-	{name: "end_offset", kind: fixed, size: 12},
-}, flexible: true, least: 13}
+	{name: "end_offset", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 13}
 
 var layout282 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 8},
-	{name: "snapshot_id", kind: object, elem: &layout281},
-	{name: "position", kind: fixed, size: 8},
+	{name: "partition", kind: kindFixed, size: 8},
+	{name: "snapshot_id", kind: kindStruct, elem: &layout281},
+	{name: "position", kind: kindFixed, size: 8},
 }, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: forbidden},
-}, least: 30}
+	{name: "replica_directory_id", tag: 0, kind: kindForbiddenTag},
+}, minSize: 30}
 
 var layout283 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout282, memory: 117, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout282, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout284 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 8},
-	{name: "topics", kind: array, elem: &layout283, memory: 72, compact: true},
+	{name: "replica_id", kind: kindFixed, size: 8},
+	{name: "topics", kind: kindArray, elem: &layout283, memory: 72, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-}, least: 10}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+}, minSize: 10}
 
 var layout285 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 8},
-	{name: "snapshot_id", kind: object, elem: &layout281},
-	{name: "position", kind: fixed, size: 8},
+	{name: "partition", kind: kindFixed, size: 8},
+	{name: "snapshot_id", kind: kindStruct, elem: &layout281},
+	{name: "position", kind: kindFixed, size: 8},
 }, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: fixed, size: 16},
-}, least: 30}
+	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
+}, minSize: 30}
 
 var layout286 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout285, memory: 117, compact: true},
-}, flexible: true, least: 3}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout285, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout287 = layout{fields: []layoutField{
-	{name: "replica_id", kind: fixed, size: 8},
-	{name: "topics", kind: array, elem: &layout286, memory: 72, compact: true},
+	{name: "replica_id", kind: kindFixed, size: 8},
+	{name: "topics", kind: kindArray, elem: &layout286, memory: 72, compact: true},
 }, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: text, compact: true, nullable: true},
-}, least: 10}
+	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
+}, minSize: 10}
 
 var layout288 = layout{fields: []layoutField{
-	{name: "include_cluster_authorized_operations", kind: fixed, size: 1},
-}, flexible: true, least: 2}
+	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 2}
 
 var layout289 = layout{fields: []layoutField{
-	{name: "include_cluster_authorized_operations", kind: fixed, size: 2},
-}, flexible: true, least: 3}
+	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 3}
 
 var layout290 = layout{fields: []layoutField{
-	{name: "include_cluster_authorized_operations", kind: fixed, size: 3},
-}, flexible: true, least: 4}
+	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 3},
+}, flexible: true, minSize: 4}
 
 var layout291 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout73, memory: 72, compact: true},
-}, flexible: true, least: 2}
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout292 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "host", kind: text, compact: true},
-	{name: "port", kind: fixed, size: 4},
-}, flexible: true, least: 7}
+	{name: "name", kind: kindString, compact: true},
+	{name: "host", kind: kindString, compact: true},
+	{name: "port", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 7}
 
 var layout293 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "min_supported_version", kind: fixed, size: 4},
-}, flexible: true, least: 6}
+	{name: "name", kind: kindString, compact: true},
+	{name: "min_supported_version", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 6}
 
 var layout294 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 4},
-	{name: "cluster_id", kind: text, compact: true},
-	{name: "incarnation_id", kind: fixed, size: 16},
-	{name: "listeners", kind: array, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: array, elem: &layout293, memory: 63, compact: true},
-	{name: "rack", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 25}
+	{name: "broker_id", kind: kindFixed, size: 4},
+	{name: "cluster_id", kind: kindString, compact: true},
+	{name: "incarnation_id", kind: kindFixed, size: 16},
+	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "rack", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 25}
 
 var layout295 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 4},
-	{name: "cluster_id", kind: text, compact: true},
-	{name: "incarnation_id", kind: fixed, size: 16},
-	{name: "listeners", kind: array, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: array, elem: &layout293, memory: 63, compact: true},
-	{name: "rack", kind: text, compact: true, nullable: true},
-	{name: "is_migrating_zk_broker", kind: fixed, size: 1},
-}, flexible: true, least: 26}
+	{name: "broker_id", kind: kindFixed, size: 4},
+	{name: "cluster_id", kind: kindString, compact: true},
+	{name: "incarnation_id", kind: kindFixed, size: 16},
+	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "rack", kind: kindString, compact: true, nullable: true},
+	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 26}
 
-var layout296 = layout{size: 16, least: 16}
+var layout296 = layout{size: 16, minSize: 16}
 
 var layout297 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 4},
-	{name: "cluster_id", kind: text, compact: true},
-	{name: "incarnation_id", kind: fixed, size: 16},
-	{name: "listeners", kind: array, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: array, elem: &layout293, memory: 63, compact: true},
-	{name: "rack", kind: text, compact: true, nullable: true},
-	{name: "is_migrating_zk_broker", kind: fixed, size: 1},
-	{name: "log_dirs", kind: array, elem: &layout296, memory: 18, compact: true},
-}, flexible: true, least: 27}
+	{name: "broker_id", kind: kindFixed, size: 4},
+	{name: "cluster_id", kind: kindString, compact: true},
+	{name: "incarnation_id", kind: kindFixed, size: 16},
+	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "rack", kind: kindString, compact: true, nullable: true},
+	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
+	{name: "log_dirs", kind: kindArray, elem: &layout296, memory: 18, compact: true},
+}, flexible: true, minSize: 27}
 
 var layout298 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 4},
-	{name: "cluster_id", kind: text, compact: true},
-	{name: "incarnation_id", kind: fixed, size: 16},
-	{name: "listeners", kind: array, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: array, elem: &layout293, memory: 63, compact: true},
-	{name: "rack", kind: text, compact: true, nullable: true},
-	{name: "is_migrating_zk_broker", kind: fixed, size: 1},
-	{name: "log_dirs", kind: array, elem: &layout296, memory: 18, compact: true},
-	{name: "previous_broker_epoch", kind: fixed, size: 8},
-}, flexible: true, least: 35}
+	{name: "broker_id", kind: kindFixed, size: 4},
+	{name: "cluster_id", kind: kindString, compact: true},
+	{name: "incarnation_id", kind: kindFixed, size: 16},
+	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "rack", kind: kindString, compact: true, nullable: true},
+	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
+	{name: "log_dirs", kind: kindArray, elem: &layout296, memory: 18, compact: true},
+	{name: "previous_broker_epoch", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 35}
 
 var layout299 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 22},
+	{name: "broker_id", kind: kindFixed, size: 22},
 }, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: forbidden},
-	{name: "cordoned_log_dirs", tag: 1, kind: forbidden},
-}, least: 23}
+	{name: "offline_log_dirs", tag: 0, kind: kindForbiddenTag},
+	{name: "cordoned_log_dirs", tag: 1, kind: kindForbiddenTag},
+}, minSize: 23}
 
 var layout300 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 22},
+	{name: "broker_id", kind: kindFixed, size: 22},
 }, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: array, elem: &layout296, memory: 18, compact: true},
-	{name: "cordoned_log_dirs", tag: 1, kind: forbidden},
-}, least: 23}
+	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout296, memory: 18, compact: true},
+	{name: "cordoned_log_dirs", tag: 1, kind: kindForbiddenTag},
+}, minSize: 23}
 
 var layout301 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 22},
+	{name: "broker_id", kind: kindFixed, size: 22},
 }, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: array, elem: &layout296, memory: 18, compact: true},
-	{name: "cordoned_log_dirs", tag: 1, kind: array, elem: &layout296, memory: 18, compact: true, nullable: true},
-}, least: 23}
+	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout296, memory: 18, compact: true},
+	{name: "cordoned_log_dirs", tag: 1, kind: kindArray, elem: &layout296, memory: 18, compact: true, nullable: true},
+}, minSize: 23}
 
 var layout302 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 4},
-}, flexible: true, least: 5}
+	{name: "broker_id", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 5}
 
 var layout303 = layout{fields: []layoutField{
-	{name: "transactional_ids", kind: array, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, least: 2}
+	{name: "transactional_ids", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+}, flexible: true, minSize: 2}
 
-var layout304 = layout{size: 8, least: 8}
+var layout304 = layout{size: 8, minSize: 8}
 
 var layout305 = layout{fields: []layoutField{
-	{name: "state_filters", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: array, elem: &layout304, memory: 9, compact: true},
-}, flexible: true, least: 3}
+	{name: "state_filters", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "producer_id_filters", kind: kindArray, elem: &layout304, memory: 9, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout306 = layout{fields: []layoutField{
-	{name: "state_filters", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: array, elem: &layout304, memory: 9, compact: true},
-	{name: "duration_filter", kind: fixed, size: 8},
-}, flexible: true, least: 11}
+	{name: "state_filters", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "producer_id_filters", kind: kindArray, elem: &layout304, memory: 9, compact: true},
+	{name: "duration_filter", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 11}
 
 var layout307 = layout{fields: []layoutField{
-	{name: "state_filters", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: array, elem: &layout304, memory: 9, compact: true},
-	{name: "duration_filter", kind: fixed, size: 8},
-	{name: "transactional_id_pattern", kind: text, compact: true, nullable: true},
-}, flexible: true, least: 12}
+	{name: "state_filters", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "producer_id_filters", kind: kindArray, elem: &layout304, memory: 9, compact: true},
+	{name: "duration_filter", kind: kindFixed, size: 8},
+	{name: "transactional_id_pattern", kind: kindString, compact: true, nullable: true},
+}, flexible: true, minSize: 12}
 
 var layout308 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true},
-	{name: "member_epoch", kind: fixed, size: 4},
-	{name: "instance_id", kind: text, compact: true, nullable: true},
-	{name: "rack_id", kind: text, compact: true, nullable: true},
-	{name: "rebalance_timeout_ms", kind: fixed, size: 4},
-	{name: "subscribed_topic_names", kind: array, elem: &layout86, memory: 18, compact: true, nullable: true},
-	{name: "server_assignor", kind: text, compact: true, nullable: true},
-	{name: "topic_partitions", kind: array, elem: &layout26, memory: 72, compact: true, nullable: true},
-}, flexible: true, least: 16}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "member_epoch", kind: kindFixed, size: 4},
+	{name: "instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "rack_id", kind: kindString, compact: true, nullable: true},
+	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
+	{name: "subscribed_topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+	{name: "server_assignor", kind: kindString, compact: true, nullable: true},
+	{name: "topic_partitions", kind: kindArray, elem: &layout26, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 16}
 
 var layout309 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true},
-	{name: "member_epoch", kind: fixed, size: 4},
-	{name: "instance_id", kind: text, compact: true, nullable: true},
-	{name: "rack_id", kind: text, compact: true, nullable: true},
-	{name: "rebalance_timeout_ms", kind: fixed, size: 4},
-	{name: "subscribed_topic_names", kind: array, elem: &layout86, memory: 18, compact: true, nullable: true},
-	{name: "subscribed_topic_regex", kind: text, compact: true, nullable: true},
-	{name: "server_assignor", kind: text, compact: true, nullable: true},
-	{name: "topic_partitions", kind: array, elem: &layout26, memory: 72, compact: true, nullable: true},
-}, flexible: true, least: 17}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "member_epoch", kind: kindFixed, size: 4},
+	{name: "instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "rack_id", kind: kindString, compact: true, nullable: true},
+	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
+	{name: "subscribed_topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+	{name: "subscribed_topic_regex", kind: kindString, compact: true, nullable: true},
+	{name: "server_assignor", kind: kindString, compact: true, nullable: true},
+	{name: "topic_partitions", kind: kindArray, elem: &layout26, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 17}
 
 var layout310 = layout{fields: []layoutField{
-	{name: "group_ids", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "include_authorized_operations", kind: fixed, size: 1},
-}, flexible: true, least: 3}
+	{name: "group_ids", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "include_authorized_operations", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout311 = layout{fields: []layoutField{
-	{name: "controller_id", kind: fixed, size: 21},
-	{name: "listeners", kind: array, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: array, elem: &layout293, memory: 63, compact: true},
-}, flexible: true, least: 24}
+	{name: "controller_id", kind: kindFixed, size: 21},
+	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+}, flexible: true, minSize: 24}
 
 var layout312 = layout{fields: []layoutField{
-	{name: "client_instance_id", kind: fixed, size: 16},
-}, flexible: true, least: 17}
+	{name: "client_instance_id", kind: kindFixed, size: 16},
+}, flexible: true, minSize: 17}
 
 var layout313 = layout{fields: []layoutField{
-	{name: "client_instance_id", kind: fixed, size: 22},
-	{name: "metrics", kind: blob, compact: true},
-}, flexible: true, least: 24}
+	{name: "client_instance_id", kind: kindFixed, size: 22},
+	{name: "metrics", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 24}
 
 var layout314 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout267, memory: 36, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout267, memory: 36, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout315 = layout{fields: []layoutField{
-	{name: "id", kind: fixed, size: 16},
-	{name: "topics", kind: array, elem: &layout314, memory: 72, compact: true},
-}, flexible: true, least: 18}
+	{name: "id", kind: kindFixed, size: 16},
+	{name: "topics", kind: kindArray, elem: &layout314, memory: 72, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout316 = layout{fields: []layoutField{
-	{name: "broker_id", kind: fixed, size: 12},
-	{name: "directories", kind: array, elem: &layout315, memory: 72, compact: true},
-}, flexible: true, least: 14}
+	{name: "broker_id", kind: kindFixed, size: 12},
+	{name: "directories", kind: kindArray, elem: &layout315, memory: 72, compact: true},
+}, flexible: true, minSize: 14}
 
-var layout317 = layout{size: 1, least: 1}
+var layout317 = layout{size: 1, minSize: 1}
 
 var layout318 = layout{fields: []layoutField{
-	{name: "resource_types", kind: array, elem: &layout317, memory: 2, compact: true},
-}, flexible: true, least: 2}
+	{name: "resource_types", kind: kindArray, elem: &layout317, memory: 2, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout319 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partition_index", kind: fixed, size: 4},
-}, flexible: true, least: 6}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partition_index", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 6}
 
 var layout320 = layout{fields: []layoutField{
-	{name: "topics", kind: array, elem: &layout52, memory: 45, compact: true},
-	{name: "response_partition_limit", kind: fixed, size: 4},
-	{name: "cursor", kind: object, elem: &layout319, memory: 54, nullable: true},
-}, flexible: true, least: 7}
+	{name: "topics", kind: kindArray, elem: &layout52, memory: 45, compact: true},
+	{name: "response_partition_limit", kind: kindFixed, size: 4},
+	{name: "cursor", kind: kindStruct, elem: &layout319, memory: 54, nullable: true},
+}, flexible: true, minSize: 7}
 
 var layout321 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true},
-	{name: "member_epoch", kind: fixed, size: 4},
-	{name: "rack_id", kind: text, compact: true, nullable: true},
-	{name: "subscribed_topic_names", kind: array, elem: &layout86, memory: 18, compact: true, nullable: true},
-}, flexible: true, least: 9}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "member_epoch", kind: kindFixed, size: 4},
+	{name: "rack_id", kind: kindString, compact: true, nullable: true},
+	{name: "subscribed_topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+}, flexible: true, minSize: 9}
 
 var layout322 = layout{fields: []layoutField{
-	{name: "first_offset", kind: fixed, size: 16},
-	{name: "acknowledge_types", kind: array, elem: &layout317, memory: 2, compact: true},
-}, flexible: true, least: 18}
+	{name: "first_offset", kind: kindFixed, size: 16},
+	{name: "acknowledge_types", kind: kindArray, elem: &layout317, memory: 2, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout323 = layout{fields: []layoutField{
-	{name: "partition_index", kind: fixed, size: 4},
-	{name: "acknowledgement_batches", kind: array, elem: &layout322, memory: 72, compact: true},
-}, flexible: true, least: 6}
+	{name: "partition_index", kind: kindFixed, size: 4},
+	{name: "acknowledgement_batches", kind: kindArray, elem: &layout322, memory: 72, compact: true},
+}, flexible: true, minSize: 6}
 
 var layout324 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout323, memory: 63, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout323, memory: 63, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout325 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true, nullable: true},
-	{name: "member_id", kind: text, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: fixed, size: 24},
-	{name: "topics", kind: array, elem: &layout324, memory: 72, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout26, memory: 72, compact: true},
-}, flexible: true, least: 29}
+	{name: "group_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "share_session_epoch", kind: kindFixed, size: 24},
+	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 72, compact: true},
+}, flexible: true, minSize: 29}
 
 var layout326 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true, nullable: true},
-	{name: "member_id", kind: text, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: fixed, size: 26},
-	{name: "topics", kind: array, elem: &layout324, memory: 72, compact: true},
-	{name: "forgotten_topics_data", kind: array, elem: &layout26, memory: 72, compact: true},
-}, flexible: true, least: 31}
+	{name: "group_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "share_session_epoch", kind: kindFixed, size: 26},
+	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 72, compact: true},
+}, flexible: true, minSize: 31}
 
 var layout327 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true, nullable: true},
-	{name: "member_id", kind: text, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: fixed, size: 4},
-	{name: "topics", kind: array, elem: &layout324, memory: 72, compact: true},
-}, flexible: true, least: 8}
+	{name: "group_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "share_session_epoch", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+}, flexible: true, minSize: 8}
 
 var layout328 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true, nullable: true},
-	{name: "member_id", kind: text, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: fixed, size: 5},
-	{name: "topics", kind: array, elem: &layout324, memory: 72, compact: true},
-}, flexible: true, least: 9}
+	{name: "group_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "share_session_epoch", kind: kindFixed, size: 5},
+	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+}, flexible: true, minSize: 9}
 
 var layout329 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "timeout_ms", kind: fixed, size: 24},
-	{name: "listeners", kind: array, elem: &layout258, memory: 72, compact: true},
-}, flexible: true, least: 27}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "timeout_ms", kind: kindFixed, size: 24},
+	{name: "listeners", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+}, flexible: true, minSize: 27}
 
 var layout330 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "timeout_ms", kind: fixed, size: 24},
-	{name: "listeners", kind: array, elem: &layout258, memory: 72, compact: true},
-	{name: "ack_when_committed", kind: fixed, size: 1},
-}, flexible: true, least: 28}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "timeout_ms", kind: kindFixed, size: 24},
+	{name: "listeners", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+	{name: "ack_when_committed", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 28}
 
 var layout331 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "voter_id", kind: fixed, size: 20},
-}, flexible: true, least: 22}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "voter_id", kind: kindFixed, size: 20},
+}, flexible: true, minSize: 22}
 
 var layout332 = layout{fields: []layoutField{
-	{name: "min_supported_version", kind: fixed, size: 4},
-}, flexible: true, least: 5}
+	{name: "min_supported_version", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 5}
 
 var layout333 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: text, compact: true, nullable: true},
-	{name: "current_leader_epoch", kind: fixed, size: 24},
-	{name: "listeners", kind: array, elem: &layout258, memory: 72, compact: true},
-	{name: "kraft_version_feature", kind: object, elem: &layout332},
-}, flexible: true, least: 32}
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "current_leader_epoch", kind: kindFixed, size: 24},
+	{name: "listeners", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+	{name: "kraft_version_feature", kind: kindStruct, elem: &layout332},
+}, flexible: true, minSize: 32}
 
 var layout334 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 16},
-}, flexible: true, least: 17}
+	{name: "partition", kind: kindFixed, size: 16},
+}, flexible: true, minSize: 17}
 
 var layout335 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout334, memory: 54, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout334, memory: 54, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout336 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout335, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout335, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout337 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 8},
-}, flexible: true, least: 9}
+	{name: "partition", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 9}
 
 var layout338 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout337, memory: 45, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout337, memory: 45, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout339 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout338, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout338, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout340 = layout{fields: []layoutField{
-	{name: "first_offset", kind: fixed, size: 19},
-}, flexible: true, least: 20}
+	{name: "first_offset", kind: kindFixed, size: 19},
+}, flexible: true, minSize: 20}
 
 var layout341 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 20},
-	{name: "state_batches", kind: array, elem: &layout340, memory: 63, compact: true},
-}, flexible: true, least: 22}
+	{name: "partition", kind: kindFixed, size: 20},
+	{name: "state_batches", kind: kindArray, elem: &layout340, memory: 63, compact: true},
+}, flexible: true, minSize: 22}
 
 var layout342 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout341, memory: 99, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout341, memory: 99, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout343 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout342, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout342, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout344 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 24},
-	{name: "state_batches", kind: array, elem: &layout340, memory: 63, compact: true},
-}, flexible: true, least: 26}
+	{name: "partition", kind: kindFixed, size: 24},
+	{name: "state_batches", kind: kindArray, elem: &layout340, memory: 63, compact: true},
+}, flexible: true, minSize: 26}
 
 var layout345 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout344, memory: 99, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout344, memory: 99, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout346 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout345, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout345, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout347 = layout{fields: []layoutField{
-	{name: "partition", kind: fixed, size: 4},
-}, flexible: true, least: 5}
+	{name: "partition", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 5}
 
 var layout348 = layout{fields: []layoutField{
-	{name: "topic_id", kind: fixed, size: 16},
-	{name: "partitions", kind: array, elem: &layout347, memory: 36, compact: true},
-}, flexible: true, least: 18}
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout347, memory: 36, compact: true},
+}, flexible: true, minSize: 18}
 
 var layout349 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout348, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout348, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout350 = layout{fields: []layoutField{
-	{name: "key", kind: text, compact: true},
-	{name: "value", kind: text, compact: true},
-}, flexible: true, least: 3}
+	{name: "key", kind: kindString, compact: true},
+	{name: "value", kind: kindString, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout351 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "partitions", kind: fixed, size: 6},
-	{name: "topic_configs", kind: array, elem: &layout350, memory: 63, compact: true},
-}, flexible: true, least: 9}
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindFixed, size: 6},
+	{name: "topic_configs", kind: kindArray, elem: &layout350, memory: 63, compact: true},
+}, flexible: true, minSize: 9}
 
-var layout352 = layout{size: 2, least: 2}
+var layout352 = layout{size: 2, minSize: 2}
 
 var layout353 = layout{fields: []layoutField{
-	{name: "source_topics", kind: array, elem: &layout352, memory: 3, compact: true},
-	{name: "source_topic_regex", kind: array, elem: &layout352, memory: 3, compact: true},
-	{name: "repartition_source_topics", kind: array, elem: &layout352, memory: 3, compact: true},
-}, flexible: true, least: 4}
+	{name: "source_topics", kind: kindArray, elem: &layout352, memory: 3, compact: true},
+	{name: "source_topic_regex", kind: kindArray, elem: &layout352, memory: 3, compact: true},
+	{name: "repartition_source_topics", kind: kindArray, elem: &layout352, memory: 3, compact: true},
+}, flexible: true, minSize: 4}
 
 var layout354 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: text, compact: true},
-	{name: "source_topics", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "source_topic_regex", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "state_changelog_topics", kind: array, elem: &layout351, memory: 90, compact: true},
-	{name: "repartition_sink_topics", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "repartition_source_topics", kind: array, elem: &layout351, memory: 90, compact: true},
-	{name: "copartition_groups", kind: array, elem: &layout353, memory: 108, compact: true},
-}, flexible: true, least: 8}
+	{name: "subtopology_id", kind: kindString, compact: true},
+	{name: "source_topics", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "source_topic_regex", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "state_changelog_topics", kind: kindArray, elem: &layout351, memory: 90, compact: true},
+	{name: "repartition_sink_topics", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "repartition_source_topics", kind: kindArray, elem: &layout351, memory: 90, compact: true},
+	{name: "copartition_groups", kind: kindArray, elem: &layout353, memory: 108, compact: true},
+}, flexible: true, minSize: 8}
 
 var layout355 = layout{fields: []layoutField{
-	{name: "epoch", kind: fixed, size: 4},
-	{name: "subtopologies", kind: array, elem: &layout354, memory: 207, compact: true},
-}, flexible: true, least: 6}
+	{name: "epoch", kind: kindFixed, size: 4},
+	{name: "subtopologies", kind: kindArray, elem: &layout354, memory: 207, compact: true},
+}, flexible: true, minSize: 6}
 
 var layout356 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 3}
+	{name: "subtopology_id", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout357 = layout{fields: []layoutField{
-	{name: "host", kind: text, compact: true},
-	{name: "port", kind: fixed, size: 2},
-}, flexible: true, least: 4}
+	{name: "host", kind: kindString, compact: true},
+	{name: "port", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 4}
 
 var layout358 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: text, compact: true},
-	{name: "partition", kind: fixed, size: 12},
-}, flexible: true, least: 14}
+	{name: "subtopology_id", kind: kindString, compact: true},
+	{name: "partition", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 14}
 
 var layout359 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true},
-	{name: "member_epoch", kind: fixed, size: 8},
-	{name: "instance_id", kind: text, compact: true, nullable: true},
-	{name: "rack_id", kind: text, compact: true, nullable: true},
-	{name: "rebalance_timeout_ms", kind: fixed, size: 4},
-	{name: "topology", kind: object, elem: &layout355, memory: 63, nullable: true},
-	{name: "active_tasks", kind: array, elem: &layout356, memory: 72, compact: true, nullable: true},
-	{name: "standby_tasks", kind: array, elem: &layout356, memory: 72, compact: true, nullable: true},
-	{name: "warmup_tasks", kind: array, elem: &layout356, memory: 72, compact: true, nullable: true},
-	{name: "process_id", kind: text, compact: true, nullable: true},
-	{name: "user_endpoint", kind: object, elem: &layout357, memory: 54, nullable: true},
-	{name: "client_tags", kind: array, elem: &layout350, memory: 63, compact: true, nullable: true},
-	{name: "task_offsets", kind: array, elem: &layout358, memory: 63, compact: true, nullable: true},
-	{name: "task_end_offsets", kind: array, elem: &layout358, memory: 63, compact: true, nullable: true},
-	{name: "shutdown_application", kind: fixed, size: 1},
-}, flexible: true, least: 27}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "member_epoch", kind: kindFixed, size: 8},
+	{name: "instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "rack_id", kind: kindString, compact: true, nullable: true},
+	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
+	{name: "topology", kind: kindStruct, elem: &layout355, memory: 63, nullable: true},
+	{name: "active_tasks", kind: kindArray, elem: &layout356, memory: 72, compact: true, nullable: true},
+	{name: "standby_tasks", kind: kindArray, elem: &layout356, memory: 72, compact: true, nullable: true},
+	{name: "warmup_tasks", kind: kindArray, elem: &layout356, memory: 72, compact: true, nullable: true},
+	{name: "process_id", kind: kindString, compact: true, nullable: true},
+	{name: "user_endpoint", kind: kindStruct, elem: &layout357, memory: 54, nullable: true},
+	{name: "client_tags", kind: kindArray, elem: &layout350, memory: 63, compact: true, nullable: true},
+	{name: "task_offsets", kind: kindArray, elem: &layout358, memory: 63, compact: true, nullable: true},
+	{name: "task_end_offsets", kind: kindArray, elem: &layout358, memory: 63, compact: true, nullable: true},
+	{name: "shutdown_application", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 27}
 
 var layout360 = layout{fields: []layoutField{
-	{name: "group_ids", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "include_authorized_operations", kind: fixed, size: 2},
-}, flexible: true, least: 4}
+	{name: "group_ids", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "include_authorized_operations", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 4}
 
 var layout361 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout362 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout361, memory: 72, compact: true, nullable: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout361, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout363 = layout{fields: []layoutField{
-	{name: "groups", kind: array, elem: &layout362, memory: 72, compact: true},
-}, flexible: true, least: 2}
+	{name: "groups", kind: kindArray, elem: &layout362, memory: 72, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout364 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-	{name: "partitions", kind: array, elem: &layout136, memory: 45, compact: true},
-}, flexible: true, least: 3}
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout136, memory: 45, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout365 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout364, memory: 72, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout364, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout366 = layout{fields: []layoutField{
-	{name: "topic_name", kind: text, compact: true},
-}, flexible: true, least: 2}
+	{name: "topic_name", kind: kindString, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout367 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "topics", kind: array, elem: &layout366, memory: 45, compact: true},
-}, flexible: true, least: 3}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout366, memory: 45, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout368 = layout{fields: []layoutField{
-	{name: "name", kind: text, compact: true},
-	{name: "node_type", kind: fixed, size: 1},
-	{name: "source_topics", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "sink_topic", kind: text, compact: true, nullable: true},
-	{name: "stores", kind: array, elem: &layout86, memory: 18, compact: true},
-	{name: "successors", kind: array, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, least: 7}
+	{name: "name", kind: kindString, compact: true},
+	{name: "node_type", kind: kindFixed, size: 1},
+	{name: "source_topics", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "sink_topic", kind: kindString, compact: true, nullable: true},
+	{name: "stores", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "successors", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+}, flexible: true, minSize: 7}
 
 var layout369 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: text, compact: true},
-	{name: "nodes", kind: array, elem: &layout368, memory: 153, compact: true},
-}, flexible: true, least: 3}
+	{name: "subtopology_id", kind: kindString, compact: true},
+	{name: "nodes", kind: kindArray, elem: &layout368, memory: 153, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout370 = layout{fields: []layoutField{
-	{name: "source", kind: object, elem: &layout368},
-	{name: "processor", kind: object, elem: &layout368},
-}, flexible: true, least: 15}
+	{name: "source", kind: kindStruct, elem: &layout368},
+	{name: "processor", kind: kindStruct, elem: &layout368},
+}, flexible: true, minSize: 15}
 
 var layout371 = layout{fields: []layoutField{
-	{name: "subtopologies", kind: array, elem: &layout369, memory: 72, compact: true},
-	{name: "global_stores", kind: array, elem: &layout370, memory: 333, compact: true},
-}, flexible: true, least: 3}
+	{name: "subtopologies", kind: kindArray, elem: &layout369, memory: 72, compact: true},
+	{name: "global_stores", kind: kindArray, elem: &layout370, memory: 333, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout372 = layout{fields: []layoutField{
-	{name: "group_id", kind: text, compact: true},
-	{name: "member_id", kind: text, compact: true},
-	{name: "topology_epoch", kind: fixed, size: 4},
-	{name: "topology_description", kind: object, elem: &layout371},
-}, flexible: true, least: 10}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "topology_epoch", kind: kindFixed, size: 4},
+	{name: "topology_description", kind: kindStruct, elem: &layout371},
+}, flexible: true, minSize: 10}
 
 var layout373 = layout{fields: []layoutField{
-	{name: "controller_id", kind: fixed, size: 4},
-}, flexible: true, least: 5}
+	{name: "controller_id", kind: kindFixed, size: 4},
+}, flexible: true, minSize: 5}

@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNewUUIDIsAnIDOfKafkas(t *testing.T) {
+func TestNewUUIDIsVersion4WithoutLeadingDash(t *testing.T) {
 	seen := map[[16]byte]bool{}
-	for range 2000 { // one of 64 would begin with "-"
+	for range 2000 { // One in 64 unfiltered UUIDs starts with "-".
 		id := NewUUID()
 		require.False(t, seen[id])
 		seen[id] = true

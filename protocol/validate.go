@@ -7,39 +7,42 @@ import (
 	"strings"
 )
 
-// ValidateOptions are the topic's rules.
+// ValidateOptions holds the topic configs and request context for validating a produced batch.
 type ValidateOptions struct {
 	Topic                   string
-	Partition               int32 // for messages
+	Partition               int32 // Used only in error messages.
 	ProduceVersion          int16
 	MaxMessageBytes         int32
-	Compacted               bool // a key is required
-	LogAppendTime           bool // message.timestamp.type
+	Compacted               bool // Records must have a key.
+	LogAppendTime           bool // message.timestamp.type is LogAppendTime.
 	BeforeMaxMs, AfterMaxMs int64
-	CompressionType         string         // "producer" keeps what came
-	CompressionLevel        int32          // of CompressionType's codec; 0 is its default
-	MaxDecompressedBytes    int32          // of one record (max.decompressed.message.bytes); 0 is no limit
-	Decompression           *Decompression // of the request; nil: its batches do not count together
-	NowMs                   int64
-	Internal                bool // control batches and sequences are the coordinator's business
+	CompressionType         string // "producer" retains the batch's codec.
+	CompressionLevel        int32  // Level for CompressionType; 0 means the default.
+	// Per-record limit (max.decompressed.message.bytes); 0 means unlimited.
+	MaxDecompressedBytes int32
+	// Budget shared by the request's batches; nil means no shared limit.
+	Decompression *Decompression
+	NowMs         int64
+	// The broker built the batches, so control record and sequence checks are skipped.
+	Internal bool
 }
 
-// Validate checks one partition's records of a produce request in Kafka's order and returns the bytes to
-// append: records itself, changed in place where needed, or a rebuilt batch.
-// Base offset and leader epoch are left to the log.
+// Validate checks one partition's records from a Produce request, in the same order as Kafka, and
+// returns the bytes to append. The result is either records, possibly modified in place, or a
+// recompressed batch. The log assigns the base offset and leader epoch.
 //
-// Every record is walked, compressed ones too: only so is a batch refused whose body does not decompress,
-// whose record count is wrong, or which breaks the topic's rules for keys and timestamps; and the max
-// timestamp, which retention and lookups by time believe, is the records' own. Memory is bounded whatever
-// the bytes say; with Internal, batches that this broker built are not walked.
+// Unless o.Internal is set, Validate reads every record, including compressed records, in bounded
+// memory. That detects undecodable bodies, wrong record counts and invalid keys or timestamps. It
+// also recomputes the max timestamp, which retention and timestamp lookups rely on.
 //
-// Errors: ErrInvalidRecord, ErrCorrupt, ErrTooLarge, ErrUnsupportedCodec, ErrInvalidTimestamp, wrapped in
-// a text; *RecordErrors for records at fault; any other (an unknown codec) is UNKNOWN_SERVER_ERROR.
+// Errors wrap ErrInvalidRecord, ErrCorrupt, ErrTooLarge, ErrUnsupportedCodec or
+// ErrInvalidTimestamp, and per-record failures are a *RecordErrors. Other errors, such as
+// ErrUnknownCodec, map to UNKNOWN_SERVER_ERROR.
 func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if o.Internal {
 		return validateInternal(records, o)
 	}
-	b, err := onlyBatch(records, o.ProduceVersion)
+	b, err := parseProduceBatch(records, o.ProduceVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -49,45 +52,46 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if err := checkHeader(b, o); err != nil {
 		return nil, err
 	}
-	defer shareDecoding(b)()
-	walked, err := walkRecords(b, o)
+	defer acquireDecompression(b)()
+	summary, err := validateRecords(b, o)
 	if err != nil {
 		return nil, err
 	}
-	maxTimestamp := walked.maxTimestamp
+	maxTimestamp := summary.maxTimestamp
 	if o.LogAppendTime {
 		maxTimestamp = o.NowMs
 	}
-	target, fixed := CodecForType(o.CompressionType)
-	if (!fixed || target == b.Codec()) && walked.sequential {
+	target, codecConfigured := CodecForType(o.CompressionType)
+	if (!codecConfigured || target == b.Codec()) && summary.sequential {
 		b.SetMaxTimestamp(o.LogAppendTime, maxTimestamp)
 		return b, nil
 	}
-	if !fixed {
+	if !codecConfigured {
 		target, o.CompressionLevel = b.Codec(), 0
 	}
 	if target == b.Codec() && target != CodecNone {
-		return nil, fmt.Errorf("%w in topic partition %s", errInnerOffsets, o.partition())
+		return nil, fmt.Errorf("%w in topic partition %s", errNonSequentialOffsets, o.topicPartition())
 	}
-	rebuilt, err := rebuild(b, target, &o)
+	rebuilt, err := recompress(b, target, &o)
 	if err != nil {
-		return nil, fmt.Errorf("compressing as %s in append to %s: %w", target, o.partition(), err)
+		return nil, fmt.Errorf("compressing as %s in append to %s: %w", target, o.topicPartition(), err)
 	}
 	rebuilt.SetMaxTimestamp(o.LogAppendTime, maxTimestamp)
 	return rebuilt, nil
 }
 
-// errInnerOffsets: Kafka keeps no keys and values while it checks a compressed batch that can stay as it is. When it
-// then finds that it cannot, it fails (UNKNOWN_SERVER_ERROR).
-var errInnerOffsets = fmt.Errorf("%w: the records' offsets are not consecutive", ErrUndecodable)
+// errNonSequentialOffsets reproduces Kafka's UNKNOWN_SERVER_ERROR for a compressed batch with
+// non-sequential offsets. Kafka skips keys and values when the codec is unchanged, so it cannot
+// rebuild such a batch.
+var errNonSequentialOffsets = fmt.Errorf("%w: the records' offsets are not consecutive", ErrUndecodable)
 
-// partition is Kafka's text of a TopicPartition. It is for messages: the good path never builds it.
-func (o *ValidateOptions) partition() string { return fmt.Sprintf("%s-%d", o.Topic, o.Partition) }
+// topicPartition formats "topic-partition" for error messages. The success path never calls it.
+func (o *ValidateOptions) topicPartition() string { return fmt.Sprintf("%s-%d", o.Topic, o.Partition) }
 
-// onlyBatch frames the record set and checks what Kafka checks before it looks at the partition
-// (ProduceRequest.validateRecords): exactly one batch, of version 2, in a codec of the request's version.
-// An incomplete batch after it is cut off.
-func onlyBatch(records []byte, version int16) (Batch, error) {
+// parseProduceBatch implements Kafka's ProduceRequest.validateRecords: records must hold exactly
+// one v2 batch, with a codec that the request version supports. A trailing partial batch is
+// discarded.
+func parseProduceBatch(records []byte, version int16) (Batch, error) {
 	if len(records) < LogOverhead {
 		return nil, errNoBatch(version)
 	}
@@ -95,7 +99,7 @@ func onlyBatch(records []byte, version int16) (Batch, error) {
 		return nil, err
 	}
 	size := frameSize(records)
-	if len(records) <= magicAt || size > int64(len(records)) {
+	if len(records) <= magicPos || size > int64(len(records)) {
 		return nil, errNoBatch(version)
 	}
 	b, rest := Batch(records[:size:size]), records[size:]
@@ -103,7 +107,7 @@ func onlyBatch(records []byte, version int16) (Batch, error) {
 		return nil, fmt.Errorf("%w: produce requests with version %d are only allowed to contain record batches with magic version 2", ErrInvalidRecord, version)
 	}
 	if len(b) < BatchHeaderSize {
-		return nil, fmt.Errorf("%w: record batch of %d bytes has no whole header", ErrCorrupt, len(b))
+		return nil, fmt.Errorf("%w: record batch of %d bytes has a truncated header", ErrCorrupt, len(b))
 	}
 	if version < 7 && b.Codec() == CodecZstd {
 		return nil, fmt.Errorf("%w: produce requests with version %d are not allowed to use ZStandard compression", ErrUnsupportedCodec, version)
@@ -112,7 +116,7 @@ func onlyBatch(records []byte, version int16) (Batch, error) {
 		if err := checkFrame(rest); err != nil {
 			return nil, err
 		}
-		if len(rest) > magicAt && frameSize(rest) <= int64(len(rest)) {
+		if len(rest) > magicPos && frameSize(rest) <= int64(len(rest)) {
 			return nil, fmt.Errorf("%w: produce requests with version %d are only allowed to contain exactly one record batch per partition", ErrInvalidRecord, version)
 		}
 	}
@@ -123,33 +127,35 @@ func errNoBatch(version int16) error {
 	return fmt.Errorf("%w: produce requests with version %d must have at least one record batch per partition", ErrInvalidRecord, version)
 }
 
-// frameSize is the size that the header of a batch or an old message says; b has at least LogOverhead bytes.
+// frameSize returns the total size declared by a batch or legacy message. b must hold at least
+// LogOverhead bytes.
 func frameSize(b []byte) int64 {
-	return int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + LogOverhead
+	return int64(int32(binary.BigEndian.Uint32(b[lengthPos:]))) + LogOverhead
 }
 
-// checkFrame is Kafka's ByteBufferLogInputStream: ErrCorrupt for an impossible length or magic. b has at
-// least LogOverhead bytes.
+// checkFrame returns ErrCorrupt for an invalid length or magic, like Kafka's
+// ByteBufferLogInputStream. b must hold at least LogOverhead bytes.
 func checkFrame(b []byte) error {
 	if size := frameSize(b) - LogOverhead; size < minLegacySize {
 		return fmt.Errorf("%w: record size %d is less than the minimum record overhead (%d)", ErrCorrupt, size, minLegacySize)
 	}
-	if len(b) > magicAt && b[magicAt] > magicV2 {
-		return fmt.Errorf("%w: invalid magic found in record: %d", ErrCorrupt, int8(b[magicAt]))
+	if len(b) > magicPos && b[magicPos] > magicV2 {
+		return fmt.Errorf("%w: invalid magic found in record: %d", ErrCorrupt, int8(b[magicPos]))
 	}
 	return nil
 }
 
-// checkBatch is Kafka's UnifiedLog.analyzeAndValidateRecords.
+// checkBatch validates the base offset, size, CRC and codec, like Kafka's
+// UnifiedLog.analyzeAndValidateRecords.
 func checkBatch(b Batch, o ValidateOptions) error {
 	if b.BaseOffset() != 0 {
-		return fmt.Errorf("%w: the baseOffset of the record batch in the append to %s should be 0, but it is %d", ErrInvalidRecord, o.partition(), b.BaseOffset())
+		return fmt.Errorf("%w: the baseOffset of the record batch in the append to %s should be 0, but it is %d", ErrInvalidRecord, o.topicPartition(), b.BaseOffset())
 	}
 	if len(b) > int(o.MaxMessageBytes) {
-		return fmt.Errorf("%w: the record batch size in the append to %s is %d bytes which exceeds the maximum configured value of %d", ErrTooLarge, o.partition(), len(b), o.MaxMessageBytes)
+		return fmt.Errorf("%w: the record batch size in the append to %s is %d bytes which exceeds the maximum configured value of %d", ErrTooLarge, o.topicPartition(), len(b), o.MaxMessageBytes)
 	}
 	if !b.CheckCRC() {
-		return fmt.Errorf("%w: record is corrupt (stored crc = %d) in topic partition %s", ErrCorrupt, b.CRC(), o.partition())
+		return fmt.Errorf("%w: record is corrupt (stored crc = %d) in topic partition %s", ErrCorrupt, b.CRC(), o.topicPartition())
 	}
 	if b.Codec() > CodecZstd {
 		return fmt.Errorf("%w id: %d", ErrUnknownCodec, int8(b.Codec()))
@@ -157,46 +163,48 @@ func checkBatch(b Batch, o ValidateOptions) error {
 	return nil
 }
 
-// checkHeader is Kafka's LogValidator.validateBatch.
+// checkHeader validates the offset range, record count, control flag and sequence, like Kafka's
+// LogValidator.validateBatch.
 func checkHeader(b Batch, o ValidateOptions) error {
 	span := int64(b.LastOffsetDelta()) + 1
 	switch count := b.Count(); {
 	case span <= 0:
-		return fmt.Errorf("%w: batch has an invalid offset range: [%d, %d] in topic partition %s", ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), o.partition())
+		return fmt.Errorf("%w: batch has an invalid offset range: [%d, %d] in topic partition %s", ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), o.topicPartition())
 	case count <= 0:
-		return fmt.Errorf("%w: invalid reported count for record batch: %d in topic partition %s", ErrInvalidRecord, count, o.partition())
+		return fmt.Errorf("%w: invalid reported count for record batch: %d in topic partition %s", ErrInvalidRecord, count, o.topicPartition())
 	case span != int64(count):
-		return fmt.Errorf("%w: inconsistent batch offset range [%d, %d] and count of records %d in topic partition %s", ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), count, o.partition())
+		return fmt.Errorf("%w: inconsistent batch offset range [%d, %d] and count of records %d in topic partition %s", ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), count, o.topicPartition())
 	case b.IsControl():
-		return fmt.Errorf("%w: clients are not allowed to write control records in topic partition %s", ErrInvalidRecord, o.partition())
+		return fmt.Errorf("%w: clients are not allowed to write control records in topic partition %s", ErrInvalidRecord, o.topicPartition())
 	case b.HasProducerID() && b.BaseSequence() < 0:
-		return fmt.Errorf("%w: invalid sequence number %d in record batch with producerId %d in topic partition %s", ErrInvalidRecord, b.BaseSequence(), b.ProducerID(), o.partition())
+		return fmt.Errorf("%w: invalid sequence number %d in record batch with producerId %d in topic partition %s", ErrInvalidRecord, b.BaseSequence(), b.ProducerID(), o.topicPartition())
 	}
 	return nil
 }
 
-// walkResult is what the records say.
-type walkResult struct {
-	maxTimestamp int64 // -1 for none
-	sequential   bool  // the offset deltas are 0, 1, 2, ...
+// recordsSummary holds the batch properties computed from its records.
+type recordsSummary struct {
+	maxTimestamp int64 // NoTimestamp if no record has a timestamp.
+	sequential   bool  // The offset deltas are 0, 1, 2, ...
 }
 
-// walkRecords checks every record (LogValidator.validateRecord). Nothing is allocated for good records.
-func walkRecords(b Batch, o ValidateOptions) (walkResult, error) {
-	res := walkResult{NoTimestamp, true}
+// validateRecords checks every record, like Kafka's LogValidator.validateRecord. Valid records
+// cause no allocations.
+func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
+	res := recordsSummary{NoTimestamp, true}
 	it := b.IterateWithin(o.MaxDecompressedBytes)
 	defer it.Close()
-	it.skim, it.all = true, o.Decompression
+	it.skipPayloads, it.budget = true, o.Decompression
 	if it.stream != nil {
-		it.stream.most = MaxDecompressedBytes/partBytes + int64(len(b))
-		if it.all != nil {
-			it.all.limit(it.stream)
+		it.stream.maxItems = MaxDecompressedBytes/itemCostBytes + int64(len(b))
+		if it.budget != nil {
+			it.budget.limitStream(it.stream)
 		}
 	}
 	var (
-		r     Record
-		bad   faults
-		index int32
+		r          Record
+		recordErrs recordErrorCollector
+		index      int32
 	)
 	base, logAppendTime := b.BaseTimestamp(), b.IsLogAppendTime()
 	earliest, latest := o.timestampRange()
@@ -207,29 +215,30 @@ func walkRecords(b Batch, o ValidateOptions) (walkResult, error) {
 		}
 		switch {
 		case o.Compacted && r.Key == nil:
-			if bad.note(false) {
-				bad.list(index, "Compacted topic cannot accept message without key in topic partition "+o.partition())
+			if recordErrs.countError(false) {
+				recordErrs.add(index, "Compacted topic cannot accept message without key in topic partition "+o.topicPartition())
 			}
 		case !o.LogAppendTime && timestamp != NoTimestamp:
-			if (timestamp < earliest || timestamp > latest) && bad.note(true) {
-				bad.list(index, fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
+			if (timestamp < earliest || timestamp > latest) && recordErrs.countError(true) {
+				recordErrs.add(index, fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
 					timestamp, r.OffsetDelta, o.NowMs-o.BeforeMaxMs, o.NowMs+o.AfterMaxMs))
 			}
 		case logAppendTime:
-			if bad.note(true) {
-				bad.list(index, fmt.Sprintf("Invalid timestamp type in message with offset %d. Producer should not set timestamp type to LogAppendTime.", r.OffsetDelta))
+			if recordErrs.countError(true) {
+				recordErrs.add(index, fmt.Sprintf("Invalid timestamp type in message with offset %d. Producer should not set timestamp type to LogAppendTime.", r.OffsetDelta))
 			}
 		}
 		res.maxTimestamp = max(res.maxTimestamp, timestamp)
 		res.sequential = res.sequential && r.OffsetDelta == index
 	}
 	if err := it.Err(); err != nil {
-		return res, fmt.Errorf("%w in topic partition %s", err, o.partition())
+		return res, fmt.Errorf("%w in topic partition %s", err, o.topicPartition())
 	}
-	return res, bad.err()
+	return res, recordErrs.err()
 }
 
-// timestampRange saturates, where Kafka's own message wraps.
+// timestampRange returns the accepted range of record timestamps. The bounds saturate, whereas the
+// bounds in Kafka's error message overflow.
 func (o *ValidateOptions) timestampRange() (earliest, latest int64) {
 	earliest, latest = math.MinInt64, math.MaxInt64
 	if o.BeforeMaxMs < math.MaxInt64+min(o.NowMs, 0) {
@@ -241,29 +250,30 @@ func (o *ValidateOptions) timestampRange() (earliest, latest int64) {
 	return earliest, latest
 }
 
-// faults collects the records that are refused.
-type faults struct {
-	records   []RecordError
-	count     int
-	timestamp bool
+// recordErrorCollector accumulates the per-record errors of a batch.
+type recordErrorCollector struct {
+	records           []RecordError
+	count             int
+	hasTimestampError bool
 }
 
-// note counts a record and says whether it is to be listed: no message is built for the others.
-func (f *faults) note(timestamp bool) bool {
+// countError counts an invalid record and reports whether the list has capacity for it, so that
+// callers format only the messages that are kept.
+func (f *recordErrorCollector) countError(timestamp bool) bool {
 	f.count++
-	f.timestamp = f.timestamp || timestamp
+	f.hasTimestampError = f.hasTimestampError || timestamp
 	return len(f.records) < maxRecordErrors
 }
 
-func (f *faults) list(index int32, message string) {
+func (f *recordErrorCollector) add(index int32, message string) {
 	f.records = append(f.records, RecordError{index, message})
 }
 
-func (f *faults) err() error {
+func (f *recordErrorCollector) err() error {
 	switch {
 	case f.count == 0:
 		return nil
-	case f.timestamp:
+	case f.hasTimestampError:
 		return &RecordErrors{ErrInvalidTimestamp, "One or more records have been rejected due to invalid timestamp", f.records}
 	}
 	shown := make([]string, 0, 3)
@@ -274,7 +284,8 @@ func (f *faults) err() error {
 		f.count, strings.Join(shown, ", ")), f.records}
 }
 
-// validateInternal is for batches that this broker built: framing, size and checksum, any number of them.
+// validateInternal checks only the framing, size and checksum of one or more broker-generated
+// batches.
 func validateInternal(records []byte, o ValidateOptions) ([]byte, error) {
 	for rest := records; ; {
 		b, after, err := NextBatch(rest)
@@ -282,10 +293,10 @@ func validateInternal(records []byte, o ValidateOptions) ([]byte, error) {
 			return nil, err
 		}
 		if len(b) > int(o.MaxMessageBytes) {
-			return nil, fmt.Errorf("%w: %d bytes in append to %s, more than %d", ErrTooLarge, len(b), o.partition(), o.MaxMessageBytes)
+			return nil, fmt.Errorf("%w: %d bytes in append to %s exceed the limit of %d", ErrTooLarge, len(b), o.topicPartition(), o.MaxMessageBytes)
 		}
 		if !b.CheckCRC() {
-			return nil, fmt.Errorf("%w: stored crc = %d in topic partition %s", ErrCorrupt, b.CRC(), o.partition())
+			return nil, fmt.Errorf("%w: stored crc = %d in topic partition %s", ErrCorrupt, b.CRC(), o.topicPartition())
 		}
 		if o.LogAppendTime {
 			b.SetMaxTimestamp(true, o.NowMs)

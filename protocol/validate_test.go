@@ -14,16 +14,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func clientOptions() ValidateOptions {
+func defaultValidateOptions() ValidateOptions {
 	return ValidateOptions{
 		Topic: "T", ProduceVersion: 8, MaxMessageBytes: 1 << 20, BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000,
 		CompressionType: "producer", NowMs: 1_000_000,
 	}
 }
 
-func TestHeaderRulesInKafkasOrder(t *testing.T) {
-	put32 := func(at int, v uint32) func(Batch) {
-		return func(b Batch) { binary.BigEndian.PutUint32(b[at:], v); b.SetCRC() }
+func TestValidateChecksBatchHeaderInKafkaOrder(t *testing.T) {
+	put32 := func(pos int, v uint32) func(Batch) {
+		return func(b Batch) { binary.BigEndian.PutUint32(b[pos:], v); b.SetCRC() }
 	}
 	all := func(fs ...func(Batch)) func(Batch) {
 		return func(b Batch) {
@@ -33,77 +33,78 @@ func TestHeaderRulesInKafkasOrder(t *testing.T) {
 		}
 	}
 	badCRC := func(b Batch) { b[len(b)-1] ^= 1 }
-	control := func(b Batch) { b[attributesAt+1] |= attrControl; b.SetCRC() }
+	control := func(b Batch) { b[attributesPos+1] |= attrControl; b.SetCRC() }
 	for _, c := range []struct {
 		name   string
 		change func(Batch)
 		want   error
 	}{
-		{"magic 1", func(b Batch) { b[magicAt] = 1 }, ErrInvalidRecord},
-		{"magic 3", func(b Batch) { b[magicAt] = 3 }, ErrCorrupt},
-		{"length 13", func(b Batch) { copy(b[lengthAt:], []byte{0, 0, 0, 13}) }, ErrCorrupt},
-		{"length past the end", func(b Batch) { b[lengthAt] = 1 }, ErrInvalidRecord},
+		{"magic 1", func(b Batch) { b[magicPos] = 1 }, ErrInvalidRecord},
+		{"magic 3", func(b Batch) { b[magicPos] = 3 }, ErrCorrupt},
+		{"length 13", func(b Batch) { copy(b[lengthPos:], []byte{0, 0, 0, 13}) }, ErrCorrupt},
+		{"length past the end", func(b Batch) { b[lengthPos] = 1 }, ErrInvalidRecord},
 		{"base offset before checksum", all(badCRC, func(b Batch) { b.SetBaseOffset(1) }), ErrInvalidRecord},
 		{"checksum before control", all(control, badCRC), ErrCorrupt},
 		{"control", control, ErrInvalidRecord},
-		{"negative last offset delta", put32(lastOffsetDeltaAt, math.MaxUint32), ErrInvalidRecord},
-		{"count 0", all(put32(lastOffsetDeltaAt, 0), put32(countAt, 0)), ErrInvalidRecord},
-		{"count and delta differ", put32(countAt, 3), ErrInvalidRecord},
-		{"more records announced", all(put32(lastOffsetDeltaAt, 2), put32(countAt, 3)), ErrInvalidRecord},
-		{"fewer records announced", all(put32(lastOffsetDeltaAt, 0), put32(countAt, 1)), ErrInvalidRecord},
-		{"producer without sequence", func(b Batch) { binary.BigEndian.PutUint64(b[producerIDAt:], 5); b.SetCRC() }, ErrInvalidRecord},
-		{"unknown codec", func(b Batch) { b[attributesAt+1] |= 5; b.SetCRC() }, ErrUnknownCodec},
-		{"body that is not gzip", func(b Batch) { b[attributesAt+1] |= 1; b.SetCRC() }, ErrUndecodable},
-		{"body that is not snappy", func(b Batch) { b[attributesAt+1] |= 2; b.SetCRC() }, ErrUndecodable},
-		{"body that is not lz4", func(b Batch) { b[attributesAt+1] |= 3; b.SetCRC() }, ErrUndecodable},
-		{"body that is not zstd", func(b Batch) { b[attributesAt+1] |= 4; b.SetCRC() }, ErrUndecodable},
+		{"negative last offset delta", put32(lastOffsetDeltaPos, math.MaxUint32), ErrInvalidRecord},
+		{"count 0", all(put32(lastOffsetDeltaPos, 0), put32(recordCountPos, 0)), ErrInvalidRecord},
+		{"count and delta differ", put32(recordCountPos, 3), ErrInvalidRecord},
+		{"record count too high", all(put32(lastOffsetDeltaPos, 2), put32(recordCountPos, 3)), ErrInvalidRecord},
+		{"record count too low", all(put32(lastOffsetDeltaPos, 0), put32(recordCountPos, 1)), ErrInvalidRecord},
+		{"producer without sequence", func(b Batch) { binary.BigEndian.PutUint64(b[producerIDPos:], 5); b.SetCRC() }, ErrInvalidRecord},
+		{"unknown codec", func(b Batch) { b[attributesPos+1] |= 5; b.SetCRC() }, ErrUnknownCodec},
+		{"body that is not gzip", func(b Batch) { b[attributesPos+1] |= 1; b.SetCRC() }, ErrUndecodable},
+		{"body that is not snappy", func(b Batch) { b[attributesPos+1] |= 2; b.SetCRC() }, ErrUndecodable},
+		{"body that is not lz4", func(b Batch) { b[attributesPos+1] |= 3; b.SetCRC() }, ErrUndecodable},
+		{"body that is not zstd", func(b Batch) { b[attributesPos+1] |= 4; b.SetCRC() }, ErrUndecodable},
 	} {
 		b := buildBatch(t, NoProducer(), "a", "b")
 		c.change(b)
-		_, err := Validate(b, clientOptions())
+		_, err := Validate(b, defaultValidateOptions())
 		require.ErrorIs(t, err, c.want, c.name)
 		var perRecord *RecordErrors
 		require.NotErrorAs(t, err, &perRecord, c.name)
 	}
 }
 
-func TestRecordSetRules(t *testing.T) {
+func TestValidateChecksBatchCountSizeAndCodec(t *testing.T) {
 	one := buildBatch(t, NoProducer(), "a")
 	for _, records := range [][]byte{nil, {}, one[:11], one[:40]} {
-		_, err := Validate(records, clientOptions())
+		_, err := Validate(records, defaultValidateOptions())
 		require.ErrorIs(t, err, ErrInvalidRecord)
 	}
-	_, err := Validate(append(bytes.Clone(one), one...), clientOptions())
+	_, err := Validate(append(bytes.Clone(one), one...), defaultValidateOptions())
 	require.ErrorIs(t, err, ErrInvalidRecord, "two batches")
-	out, err := Validate(append(bytes.Clone(one), one[:50]...), clientOptions())
+	out, err := Validate(append(bytes.Clone(one), one[:50]...), defaultValidateOptions())
 	require.NoError(t, err)
-	require.Len(t, out, len(one), "half a batch at the end is cut off")
+	require.Len(t, out, len(one), "a trailing partial batch must be discarded")
 
-	o := clientOptions()
+	o := defaultValidateOptions()
 	o.MaxMessageBytes = int32(len(one)) - 1
 	_, err = Validate(bytes.Clone(one), o)
 	require.ErrorIs(t, err, ErrTooLarge)
 
 	zo := NoProducer()
 	zo.Codec = CodecZstd
-	o = clientOptions()
+	o = defaultValidateOptions()
 	o.ProduceVersion = 6
 	_, err = Validate(buildBatch(t, zo, "a"), o)
 	require.ErrorIs(t, err, ErrUnsupportedCodec)
 }
 
-func TestCompactedTopicNamesTheRecordsWithoutKey(t *testing.T) {
+func TestValidateReportsNullKeysOnCompactedTopic(t *testing.T) {
 	for codec := CodecNone; codec <= CodecZstd; codec++ {
 		bo := NoProducer()
 		bo.Codec = codec
 		var b Builder
 		b.Reset(bo)
 		b.Append(1000, []byte("k"), nil, nil)
-		b.Append(1000, nil, bytes.Repeat([]byte("v"), 200_000), nil) // larger than the stream's buffer
+		// Larger than streamBufferSize.
+		b.Append(1000, nil, bytes.Repeat([]byte("v"), 200_000), nil)
 		b.Append(1000, []byte{}, nil, nil)
 		records, err := b.AppendTo(nil)
 		require.NoError(t, err)
-		o := clientOptions()
+		o := defaultValidateOptions()
 		o.Compacted = true
 		_, err = Validate(records, o)
 		var e *RecordErrors
@@ -115,7 +116,7 @@ func TestCompactedTopicNamesTheRecordsWithoutKey(t *testing.T) {
 	}
 }
 
-func TestRefusingAMillionRecordsIsCheap(t *testing.T) {
+func TestValidateCapsRecordErrors(t *testing.T) {
 	o := NoProducer()
 	o.Codec = CodecZstd
 	var b Builder
@@ -125,7 +126,7 @@ func TestRefusingAMillionRecordsIsCheap(t *testing.T) {
 	}
 	records, err := b.AppendTo(nil)
 	require.NoError(t, err)
-	rules := clientOptions()
+	rules := defaultValidateOptions()
 	rules.Compacted = true
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -138,9 +139,9 @@ func TestRefusingAMillionRecordsIsCheap(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(16<<20))
 }
 
-func TestTimestampRules(t *testing.T) {
-	b := buildBatch(t, NoProducer(), "a", "b") // at 1000 and 1001
-	o := clientOptions()
+func TestValidateChecksTimestampRangeAndType(t *testing.T) {
+	b := buildBatch(t, NoProducer(), "a", "b") // The record timestamps are 1000 and 1001.
+	o := defaultValidateOptions()
 	o.NowMs, o.AfterMaxMs = 500, 500
 	_, err := Validate(bytes.Clone(b), o)
 	var e *RecordErrors
@@ -150,7 +151,7 @@ func TestTimestampRules(t *testing.T) {
 	require.Equal(t, int32(1), e.Records[0].Index)
 	require.True(t, strings.HasPrefix(e.Records[0].Message, "Timestamp 1001 of message with offset 1 is out of range."))
 
-	o = clientOptions()
+	o = defaultValidateOptions()
 	o.NowMs, o.BeforeMaxMs = 2001, 1000
 	_, err = Validate(bytes.Clone(b), o)
 	require.ErrorIs(t, err, ErrInvalidTimestamp, "1000 is 1001 ms old")
@@ -160,7 +161,7 @@ func TestTimestampRules(t *testing.T) {
 
 	logAppend := bytes.Clone(b)
 	Batch(logAppend).SetMaxTimestamp(true, 1001)
-	o = clientOptions()
+	o = defaultValidateOptions()
 	o.LogAppendTime = true
 	_, err = Validate(logAppend, o)
 	require.ErrorIs(t, err, ErrInvalidTimestamp, "a producer must not claim LogAppendTime")
@@ -171,22 +172,22 @@ func TestTimestampRules(t *testing.T) {
 	require.True(t, Batch(out).CheckCRC())
 }
 
-func TestMaxTimestampIsTheRecordsOwn(t *testing.T) {
+func TestValidateRecomputesMaxTimestamp(t *testing.T) {
 	b := buildBatch(t, NoProducer(), "a", "b")
 	b.SetMaxTimestamp(false, 1<<50)
-	out, err := Validate(b, clientOptions())
+	out, err := Validate(b, defaultValidateOptions())
 	require.NoError(t, err)
 	require.Equal(t, int64(1001), Batch(out).MaxTimestamp())
 	require.True(t, Batch(out).CheckCRC())
 }
 
-func TestCompressionTypeOfTheTopicRebuilds(t *testing.T) {
+func TestValidateRecompressesToTopicCodec(t *testing.T) {
 	for from := CodecNone; from <= CodecZstd; from++ {
 		for to := CodecNone; to <= CodecZstd; to++ {
 			bo := BuilderOptions{Codec: from, ProducerID: 4, ProducerEpoch: 1, BaseSequence: 10, Transactional: true}
 			b := buildBatch(t, bo, "a", "b", "c")
-			want := collect(t, b)
-			o := clientOptions()
+			want := decodeRecords(t, b)
+			o := defaultValidateOptions()
 			o.CompressionType = to.String()
 			if to == CodecNone {
 				o.CompressionType = "uncompressed"
@@ -196,38 +197,38 @@ func TestCompressionTypeOfTheTopicRebuilds(t *testing.T) {
 			require.Equal(t, to, Batch(out).Codec())
 			require.True(t, Batch(out).CheckCRC())
 			require.Equal(t, len(out), Batch(out).Size())
-			require.Equal(t, want, collect(t, out))
+			require.Equal(t, want, decodeRecords(t, out))
 			require.Equal(t, int64(4), Batch(out).ProducerID())
 			require.True(t, Batch(out).IsTransactional())
-			require.Equal(t, from == to, &b[0] == &out[0], "the same codec stays in place")
+			require.Equal(t, from == to, &b[0] == &out[0], "the batch must be reused in place only if the codec is unchanged")
 		}
 	}
 }
 
-func TestWrongInnerOffsetsAreRebuilt(t *testing.T) {
+func TestValidateRewritesNonSequentialOffsets(t *testing.T) {
 	b := buildBatch(t, NoProducer(), "a", "b")
 	size := len(b.Body()) / 2
-	b.Body()[size+3] = 2 * 5 // the second record's offset delta: 5
+	b.Body()[size+3] = 2 * 5 // Set the second record's offset delta to 5 (zigzag).
 	b.SetCRC()
-	out, err := Validate(b, clientOptions())
+	out, err := Validate(b, defaultValidateOptions())
 	require.NoError(t, err)
-	require.Equal(t, []flat{{1000, 0, "k", "a", 2}, {1001, 1, "k", "b", 2}}, collect(t, out))
+	require.Equal(t, []decodedRecord{{1000, 0, "k", "a", 2}, {1001, 1, "k", "b", 2}}, decodeRecords(t, out))
 }
 
-func TestRawSnappyOfOldClientsIsRead(t *testing.T) {
+func TestValidateAcceptsRawSnappy(t *testing.T) {
 	plain := buildBatch(t, NoProducer(), "a", "b")
 	raw := append(Batch(nil), plain[:BatchHeaderSize]...)
 	raw = append(raw, snappy.Encode(nil, plain.Body())...)
-	raw[attributesAt+1] |= byte(CodecSnappy)
-	binary.BigEndian.PutUint32(raw[lengthAt:], uint32(len(raw)-LogOverhead))
+	raw[attributesPos+1] |= byte(CodecSnappy)
+	binary.BigEndian.PutUint32(raw[lengthPos:], uint32(len(raw)-LogOverhead))
 	raw.SetCRC()
-	out, err := Validate(raw, clientOptions())
+	out, err := Validate(raw, defaultValidateOptions())
 	require.NoError(t, err)
-	require.Equal(t, collect(t, plain), collect(t, out))
+	require.Equal(t, decodeRecords(t, plain), decodeRecords(t, out))
 }
 
-func TestInternalMarkersPass(t *testing.T) {
-	o := clientOptions()
+func TestValidateAcceptsInternalTxnMarkers(t *testing.T) {
+	o := defaultValidateOptions()
 	o.Internal, o.Compacted = true, true
 	two := AppendMarker(AppendMarker(nil, 1, 0, Marker{}, 5), 2, 0, Marker{Commit: true}, 5)
 	out, err := Validate(two, o)
@@ -238,45 +239,46 @@ func TestInternalMarkersPass(t *testing.T) {
 	require.ErrorIs(t, err, ErrCorrupt)
 }
 
-// bomb is a batch of about size/32000 bytes whose only record has a value of size zeroes.
-func bomb(t testing.TB, size int, options ...zstd.EOption) Batch {
+// zstdBomb returns a batch of about size/32000 bytes with one record whose value is size zero
+// bytes.
+func zstdBomb(t testing.TB, size int, options ...zstd.EOption) Batch {
 	t.Helper()
-	return packed(t, appendRecord(nil, 0, 0, nil, make([]byte, size), nil), options...)
+	return zstdBatch(t, appendRecord(nil, 0, 0, nil, make([]byte, size), nil), options...)
 }
 
-// packed is a batch of one record, compressed by zstd.
-func packed(t testing.TB, record []byte, options ...zstd.EOption) Batch {
+// zstdBatch returns a zstd batch that holds one encoded record.
+func zstdBatch(t testing.TB, record []byte, options ...zstd.EOption) Batch {
 	t.Helper()
 	encoder, err := zstd.NewWriter(nil, options...)
 	require.NoError(t, err)
 	defer func() { _ = encoder.Close() }()
 	b := append(Batch(nil), buildBatch(t, NoProducer(), "a")[:BatchHeaderSize]...)
 	b = encoder.EncodeAll(record, b)
-	b[attributesAt+1] |= byte(CodecZstd)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LogOverhead))
+	b[attributesPos+1] |= byte(CodecZstd)
+	binary.BigEndian.PutUint32(b[lengthPos:], uint32(len(b)-LogOverhead))
 	b.SetCRC()
 	return b
 }
 
-func TestZstdBombCostsBoundedMemory(t *testing.T) {
-	legal := bomb(t, 100<<20, zstd.WithWindowSize(1<<20), zstd.WithSingleSegment(false))
-	tooMuch := bomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
-	require.Less(t, len(tooMuch), 1<<20, "it is a bomb")
+func TestZstdBombUsesBoundedMemory(t *testing.T) {
+	legal := zstdBomb(t, 100<<20, zstd.WithWindowSize(1<<20), zstd.WithSingleSegment(false))
+	oversized := zstdBomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
+	require.Less(t, len(oversized), 1<<20, "the compressed batch must be small")
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	_, err := Validate(legal, clientOptions())
-	require.NoError(t, err, "a large value is legal, and is not held")
-	_, err = Validate(tooMuch, clientOptions())
+	_, err := Validate(legal, defaultValidateOptions())
+	require.NoError(t, err, "a large value is valid and must not be buffered")
+	_, err = Validate(oversized, defaultValidateOptions())
 	require.ErrorIs(t, err, ErrTooLarge)
 	runtime.ReadMemStats(&after)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32<<20))
 }
 
-// TestBatchesOfARequestDecompressWithinOneLimit: a hundred of seven kilobytes took seconds.
-func TestBatchesOfARequestDecompressWithinOneLimit(t *testing.T) {
-	b := bomb(t, 200<<20, zstd.WithWindowSize(1<<20))
-	o := clientOptions()
+// Without a per-request budget, 100 batches of 7 KB take seconds to decompress.
+func TestDecompressionBudgetIsSharedAcrossBatches(t *testing.T) {
+	b := zstdBomb(t, 200<<20, zstd.WithWindowSize(1<<20))
+	o := defaultValidateOptions()
 	o.Decompression = NewDecompression(len(b))
 	_, err := Validate(b, o)
 	require.NoError(t, err)
@@ -285,70 +287,71 @@ func TestBatchesOfARequestDecompressWithinOneLimit(t *testing.T) {
 	o.Decompression = NewDecompression(1 << 20)
 	for range 5 {
 		_, err := Validate(b, o)
-		require.NoError(t, err, "a large request may have more of them")
+		require.NoError(t, err, "a larger request gets a larger budget")
 	}
 }
 
-// TestFewBytesDoNotHoldVeryManyRecordsOrHeaders: 23 kilobytes took seconds.
-func TestFewBytesDoNotHoldVeryManyRecordsOrHeaders(t *testing.T) {
-	const much = MaxDecompressedBytes / 10
-	withHeaders := func(n int) []byte { // each takes two bytes: no key, and a null value
+// Without a limit on the number of records and headers, a 23 KB batch takes seconds to validate.
+func TestValidateLimitsRecordAndHeaderCount(t *testing.T) {
+	const bodyBytes = MaxDecompressedBytes / 10
+	// Each header takes two bytes: an empty key and a null value.
+	withHeaders := func(n int) []byte {
 		body := binary.AppendVarint([]byte{0, 0, 0, 1, 1}, int64(n))
 		body = append(body, bytes.Repeat([]byte{0, 1}, n)...)
 		return append(binary.AppendVarint(nil, int64(len(body))), body...)
 	}
 	repeated := func(record []byte) Batch {
-		n := uint32(much / len(record))
-		b := packed(t, bytes.Repeat(record, int(n)))
-		binary.BigEndian.PutUint32(b[countAt:], n)
-		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], n-1)
+		n := uint32(bodyBytes / len(record))
+		b := zstdBatch(t, bytes.Repeat(record, int(n)))
+		binary.BigEndian.PutUint32(b[recordCountPos:], n)
+		binary.BigEndian.PutUint32(b[lastOffsetDeltaPos:], n-1)
 		b.SetCRC()
 		return b
 	}
 	for name, b := range map[string]Batch{
-		"records": repeated(withHeaders(0)), "headers in a large record": packed(t, withHeaders(much/2)), "headers in small ones": repeated(withHeaders(1000)),
+		"records": repeated(withHeaders(0)), "headers in a large record": zstdBatch(t, withHeaders(bodyBytes/2)), "headers in small records": repeated(withHeaders(1000)),
 	} {
-		_, err := Validate(b, clientOptions())
-		if name == "records" { // of which there may be so many
-			require.ErrorIs(t, err, errInnerOffsets)
+		_, err := Validate(b, defaultValidateOptions())
+		if name == "records" { // This record count is within the limit.
+			require.ErrorIs(t, err, errNonSequentialOffsets)
 		} else {
 			require.ErrorIs(t, err, ErrTooLarge, name)
 		}
 		all := NewDecompression(0)
 		it := b.SkimWithin(0, all)
 		var r Record
-		for it.Next(&r) { // it counts
+		for it.Next(&r) { // Iterate only to charge the budget.
 		}
-		require.NoError(t, it.Err(), "what is in a log can be read")
+		require.NoError(t, it.Err(), "batches already in a log must remain readable")
 		it.Close()
-		require.Less(t, all.left, int64(MaxDecompressedBytes-much-MaxDecompressedBytes/2), name)
+		require.Less(t, all.remaining, int64(MaxDecompressedBytes-bodyBytes-MaxDecompressedBytes/2), name)
 	}
 }
 
-// compressed is a batch with one record of these bytes, as gzip.
-func compressed(t testing.TB, record []byte) Batch {
+// gzipBatch returns a gzip batch that holds one encoded record.
+func gzipBatch(t testing.TB, record []byte) Batch {
 	t.Helper()
 	b := append(Batch(nil), buildBatch(t, NoProducer(), "a")[:BatchHeaderSize]...)
 	b, err := AppendCompressed(b, CodecGzip, 0, record)
 	require.NoError(t, err)
-	b[attributesAt+1] |= byte(CodecGzip)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LogOverhead))
+	b[attributesPos+1] |= byte(CodecGzip)
+	binary.BigEndian.PutUint32(b[lengthPos:], uint32(len(b)-LogOverhead))
 	b.SetCRC()
 	return b
 }
 
-func TestLargeRecordsAreCheckedLikeSmallOnes(t *testing.T) {
+func TestValidateRejectsMalformedLargeRecords(t *testing.T) {
 	value := make([]byte, 2*streamBufferSize)
-	good := appendRecord(nil, 0, 0, []byte("k"), value, []RecordHeader{{"h", nil}, {"", value}})
-	_, err := Validate(compressed(t, good), clientOptions())
+	valid := appendRecord(nil, 0, 0, []byte("k"), value, []RecordHeader{{"h", nil}, {"", value}})
+	_, err := Validate(gzipBatch(t, valid), defaultValidateOptions())
 	require.NoError(t, err)
-	_, err = Validate(compressed(t, append(bytes.Clone(good), 0)), clientOptions())
+	_, err = Validate(gzipBatch(t, append(bytes.Clone(valid), 0)), defaultValidateOptions())
 	require.ErrorIs(t, err, ErrInvalidRecord, "bytes after the record")
-	_, err = Validate(compressed(t, good[:len(good)-1]), clientOptions())
-	require.ErrorIs(t, err, ErrInvalidRecord, "record cut off")
+	_, err = Validate(gzipBatch(t, valid[:len(valid)-1]), defaultValidateOptions())
+	require.ErrorIs(t, err, ErrInvalidRecord, "truncated record")
 
 	frame := func(fields ...any) []byte {
-		body := []byte{0, 0, 0} // attributes, deltas
+		body := []byte{0, 0, 0} // Attributes, timestamp delta, offset delta.
 		for _, f := range fields {
 			switch f := f.(type) {
 			case int:
@@ -367,45 +370,45 @@ func TestLargeRecordsAreCheckedLikeSmallOnes(t *testing.T) {
 		"header without key":          frame(-1, len(value), value, 1, -1, 0),
 		"header past the end":         frame(-1, len(value), value, 1, 5, 0),
 	} {
-		_, err := Validate(compressed(t, record), clientOptions())
+		_, err := Validate(gzipBatch(t, record), defaultValidateOptions())
 		require.ErrorIs(t, err, ErrInvalidRecord, name)
 	}
-	o := clientOptions()
+	o := defaultValidateOptions()
 	o.Compacted = true
-	_, err = Validate(compressed(t, frame(-1, len(value), value, 0)), o)
+	_, err = Validate(gzipBatch(t, frame(-1, len(value), value, 0)), o)
 	var e *RecordErrors
 	require.ErrorAs(t, err, &e, "no key")
-	_, err = Validate(compressed(t, frame(len(value), value, -1, 0)), o)
+	_, err = Validate(gzipBatch(t, frame(len(value), value, -1, 0)), o)
 	require.NoError(t, err)
 }
 
-func TestZstdOfALargeWindowIsReadWithinALimit(t *testing.T) {
-	b := bomb(t, 20<<20, zstd.WithWindowSize(32<<20), zstd.WithSingleSegment(true))
-	_, err := Validate(b, clientOptions())
+func TestLargeWindowZstdOutputIsLimited(t *testing.T) {
+	b := zstdBomb(t, 20<<20, zstd.WithWindowSize(32<<20), zstd.WithSingleSegment(true))
+	_, err := Validate(b, defaultValidateOptions())
 	require.NoError(t, err)
-	b = bomb(t, zstdWholeBytes+1, zstd.WithWindowSize(32<<20), zstd.WithSingleSegment(true))
-	_, err = Validate(b, clientOptions())
+	b = zstdBomb(t, zstdMaxOneShotBytes+1, zstd.WithWindowSize(32<<20), zstd.WithSingleSegment(true))
+	_, err = Validate(b, defaultValidateOptions())
 	require.ErrorIs(t, err, ErrTooLarge)
 }
 
-func TestSnappyLengthIsCheckedBeforeUse(t *testing.T) {
+func TestSnappyLengthIsCheckedBeforeAllocation(t *testing.T) {
 	plain := buildBatch(t, NoProducer(), "a")
 	b := append(Batch(nil), plain[:BatchHeaderSize]...)
-	b = append(b, 0xff, 0xff, 0xff, 0x7f, 1, 2, 3) // says that it holds 256 MiB
-	b[attributesAt+1] |= byte(CodecSnappy)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LogOverhead))
+	b = append(b, 0xff, 0xff, 0xff, 0x7f, 1, 2, 3) // Declares a decompressed size of 256 MiB.
+	b[attributesPos+1] |= byte(CodecSnappy)
+	binary.BigEndian.PutUint32(b[lengthPos:], uint32(len(b)-LogOverhead))
 	b.SetCRC()
 	allocated := testing.Benchmark(func(tb *testing.B) {
 		for range tb.N {
-			_, err := Validate(bytes.Clone(b), clientOptions())
+			_, err := Validate(bytes.Clone(b), defaultValidateOptions())
 			require.ErrorIs(tb, err, ErrUndecodable)
 		}
 	}).AllocedBytesPerOp()
 	require.Less(t, allocated, int64(1<<20))
 }
 
-// FuzzValidate: any bytes under any rule neither panic nor hang, and what is accepted is a batch that
-// validates again and can be read.
+// FuzzValidate checks that Validate never panics or hangs, and that accepted batches have a valid
+// CRC and are readable.
 func FuzzValidate(f *testing.F) {
 	for codec := CodecNone; codec <= CodecZstd; codec++ {
 		o := NoProducer()
@@ -414,11 +417,12 @@ func FuzzValidate(f *testing.F) {
 	}
 	f.Add(AppendMarker(nil, 1, 1, Marker{}, 1), uint8(64))
 	f.Fuzz(func(t *testing.T, records []byte, rules uint8) {
-		if len(records) >= BatchHeaderSize { // let it past the checksum
+		// Fix the CRC so that the input reaches the later checks.
+		if len(records) >= BatchHeaderSize {
 			size := min(max(frameSize(records), BatchHeaderSize), int64(len(records)))
 			Batch(records[:size]).SetCRC()
 		}
-		o := clientOptions()
+		o := defaultValidateOptions()
 		o.Compacted, o.LogAppendTime, o.Internal = rules&8 != 0, rules&16 != 0, rules&64 != 0
 		if rules&32 != 0 {
 			o.CompressionType = Codec(rules & 7).String()
@@ -434,7 +438,7 @@ func FuzzValidate(f *testing.F) {
 		require.NoError(t, err)
 		require.True(t, b.CheckCRC())
 		if !o.Internal {
-			require.Len(t, collect(t, b), int(b.Count()))
+			require.Len(t, decodeRecords(t, b), int(b.Count()))
 		}
 	})
 }
@@ -465,7 +469,7 @@ func BenchmarkValidate(b *testing.B) {
 			b.SetBytes(int64(len(batch)))
 			b.ReportAllocs()
 			for range b.N {
-				if _, err := Validate(batch, clientOptions()); err != nil {
+				if _, err := Validate(batch, defaultValidateOptions()); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -473,7 +477,8 @@ func BenchmarkValidate(b *testing.B) {
 	}
 }
 
-// BenchmarkIterateKilobyteRecords walks what a producer of 1 KB records sends: lengths of two bytes.
+// BenchmarkIterateKilobyteRecords walks what a producer of 1 KB records sends: lengths of two
+// bytes.
 func BenchmarkIterateKilobyteRecords(b *testing.B) {
 	values := make([]string, 1000)
 	for i := range values {

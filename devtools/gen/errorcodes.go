@@ -18,7 +18,7 @@ func generateErrorCodes(all []*schemadef.Message) string {
 	c.linef("%s\npackage protocol\n", generatedHeader)
 	c.linef("import \"github.com/twmb/franz-go/pkg/kmsg\"\n")
 	c.linef("// eachErrorCode calls failed for each nonzero error code in a response of the given version, and\n// returns the number of zero codes.")
-	c.linef("func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (fine int) {\nswitch r := resp.(type) {")
+	c.linef("func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (successes int) {\nswitch r := resp.(type) {")
 	for _, m := range all {
 		resp := kmsg.ResponseForKey(m.Key)
 		if m.MaxVersion < m.MinVersion || resp == nil {
@@ -29,7 +29,7 @@ func generateErrorCodes(all []*schemadef.Message) string {
 			c.linef("case *kmsg.%s:\n%s", t.Name(), loops)
 		}
 	}
-	c.linef("}\nreturn fine\n}")
+	c.linef("}\nreturn successes\n}")
 	return c.String()
 }
 
@@ -63,9 +63,9 @@ func errorCodeLoops(t reflect.Type, expr string, depth int, condition string) st
 		f := t.Field(i)
 		switch {
 		case f.Name == "ErrorCode" && condition == "":
-			fmt.Fprintf(&b, "fine += lookAtCode(%s.ErrorCode, failed)\n", expr)
+			fmt.Fprintf(&b, "successes += visitErrorCode(%s.ErrorCode, failed)\n", expr)
 		case f.Name == "ErrorCode" && condition != "false":
-			fmt.Fprintf(&b, "if %s {\nfine += lookAtCode(%s.ErrorCode, failed)\n}\n", condition, expr)
+			fmt.Fprintf(&b, "if %s {\nsuccesses += visitErrorCode(%s.ErrorCode, failed)\n}\n", condition, expr)
 		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
 			elem := string(rune('a' + depth))
 			if inner := errorCodeLoops(f.Type.Elem(), elem, depth+1, ""); inner != "" {

@@ -129,7 +129,7 @@ func (t *schemaTableWriter) emitLayout(path string, l *schemadef.Layout) (string
 			run += fixedSizes[l.Fields[j].Type.Kind]
 		}
 		if run > 0 {
-			fields = append(fields, fmt.Sprintf("{name: %q, kind: fixed, size: %d}", l.Fields[i].Name, run))
+			fields = append(fields, fmt.Sprintf("{name: %q, kind: kindFixed, size: %d}", l.Fields[i].Name, run))
 			i = j - 1
 			continue
 		}
@@ -150,7 +150,7 @@ func (t *schemaTableWriter) emitLayout(path string, l *schemadef.Layout) (string
 		var tags []string
 		for _, n := range slices.Sorted(maps.Keys(p.tags)) {
 			if !slices.ContainsFunc(l.Tags, func(f schemadef.Field) bool { return f.Tag == n }) {
-				tags = append(tags, fmt.Sprintf("{name: %q, tag: %d, kind: forbidden}", p.tags[n].Name, n))
+				tags = append(tags, fmt.Sprintf("{name: %q, tag: %d, kind: kindForbiddenTag}", p.tags[n].Name, n))
 				continue
 			}
 			text, err := t.fieldLiteral(path, p.tags[n])
@@ -166,7 +166,7 @@ func (t *schemaTableWriter) emitLayout(path string, l *schemadef.Layout) (string
 	if size := fixedLayoutSize(l); size > 0 {
 		fmt.Fprintf(&b, "size: %d, ", size)
 	}
-	fmt.Fprintf(&b, "least: %d}", minWireSize(&schemadef.Type{Kind: "struct", Layout: l}))
+	fmt.Fprintf(&b, "minSize: %d}", minWireSize(&schemadef.Type{Kind: "struct", Layout: l}))
 	return t.internLayout(b.String()), nil
 }
 
@@ -209,23 +209,23 @@ func (t *schemaTableWriter) fieldLiteral(path string, f schemadef.Field) (string
 	s := f.Type
 	switch {
 	case fixedSizes[s.Kind] > 0:
-		fmt.Fprintf(&b, "kind: fixed, size: %d", fixedSizes[s.Kind])
+		fmt.Fprintf(&b, "kind: kindFixed, size: %d", fixedSizes[s.Kind])
 	case s.Kind == "string":
-		b.WriteString("kind: text")
+		b.WriteString("kind: kindString")
 	case s.Kind == "bytes" || s.Kind == "records":
-		b.WriteString("kind: blob")
+		b.WriteString("kind: kindBytes")
 	case s.Kind == "array":
 		elem, memory, err := t.emitElementLayout(path, s.Elem)
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(&b, "kind: array, elem: &%s, memory: %d", elem, memory)
+		fmt.Fprintf(&b, "kind: kindArray, elem: &%s, memory: %d", elem, memory)
 	case s.Layout != nil:
 		elem, err := t.emitLayout(path, s.Layout)
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(&b, "kind: object, elem: &%s", elem)
+		fmt.Fprintf(&b, "kind: kindStruct, elem: &%s", elem)
 		if s.Nullable {
 			fmt.Fprintf(&b, ", memory: %d", allocationSize(t.structSize(path)))
 		}
@@ -256,12 +256,12 @@ func (t *schemaTableWriter) emitElementLayout(path string, s *schemadef.Type) (n
 		return "", 0, fmt.Errorf("%s: nested arrays are not supported", path)
 	}
 	if size := fixedSizes[s.Kind]; size > 0 {
-		return t.internLayout(fmt.Sprintf("layout{size: %d, least: %d}", size, size)), allocationSize(size), nil
+		return t.internLayout(fmt.Sprintf("layout{size: %d, minSize: %d}", size, size)), allocationSize(size), nil
 	}
 	literal, err := t.fieldLiteral(path, schemadef.Field{Name: "", Tag: -1, Type: s})
 	if err != nil {
 		return "", 0, err
 	}
-	text := fmt.Sprintf("layout{fields: []layoutField{%s}, least: %d}", literal, minWireSize(s))
+	text := fmt.Sprintf("layout{fields: []layoutField{%s}, minSize: %d}", literal, minWireSize(s))
 	return t.internLayout(text), allocationSize(t.goSize(path, s)), nil
 }

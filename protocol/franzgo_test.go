@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// serveProduce is the least broker that franz-go produces to: one topic "t" with one partition.
+// serveProduce is a minimal fake broker for a franz-go producer, with a single-partition topic "t".
 func serveProduce(c net.Conn, port int, requests chan<- *kmsg.ProduceRequest) {
 	defer func() { _ = c.Close() }()
 	for {
@@ -35,7 +35,7 @@ func serveProduce(c net.Conn, port int, requests chan<- *kmsg.ProduceRequest) {
 		if err := req.ReadFrom(body); err != nil {
 			return
 		}
-		resp := answer(req, port, requests)
+		resp := fakeBrokerResponse(req, port, requests)
 		out := append(make([]byte, 4), frame[4:8]...)
 		if resp.IsFlexible() && resp.Key() != 18 {
 			out = append(out, 0)
@@ -48,14 +48,14 @@ func serveProduce(c net.Conn, port int, requests chan<- *kmsg.ProduceRequest) {
 	}
 }
 
-func answer(req kmsg.Request, port int, requests chan<- *kmsg.ProduceRequest) kmsg.Response {
+func fakeBrokerResponse(req kmsg.Request, port int, requests chan<- *kmsg.ProduceRequest) kmsg.Response {
 	resp := req.ResponseKind()
 	resp.SetVersion(req.GetVersion())
 	switch resp := resp.(type) {
 	case *kmsg.ApiVersionsResponse:
-		for key, top := range map[int16]int16{0: 9, 3: 9, 18: 3, 22: 1} {
+		for key, maxVersion := range map[int16]int16{0: 9, 3: 9, 18: 3, 22: 1} {
 			k := kmsg.NewApiVersionsResponseApiKey()
-			k.ApiKey, k.MaxVersion = key, top
+			k.ApiKey, k.MaxVersion = key, maxVersion
 			resp.ApiKeys = append(resp.ApiKeys, k)
 		}
 	case *kmsg.MetadataResponse:
@@ -76,7 +76,7 @@ func answer(req kmsg.Request, port int, requests chan<- *kmsg.ProduceRequest) km
 	return resp
 }
 
-func TestBatchesOfFranzGoAreAcceptedUnchanged(t *testing.T) {
+func TestValidateAcceptsFranzGoBatchesUnchanged(t *testing.T) {
 	for name, codec := range map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
@@ -96,15 +96,15 @@ func TestBatchesOfFranzGoAreAcceptedUnchanged(t *testing.T) {
 			records := (<-requests).Topics[0].Partitions[0].Records
 			want := append([]byte(nil), records...)
 
-			o := clientOptions()
+			o := defaultValidateOptions()
 			o.NowMs = time.Now().UnixMilli()
 			out, err := Validate(records, o)
 			require.NoError(t, err)
 			require.Equal(t, want, out)
 			require.Equal(t, name, Batch(out).Codec().String())
 			require.Equal(t, int64(77), Batch(out).ProducerID())
-			require.Len(t, collect(t, out), int(Batch(out).Count()))
-			require.Equal(t, value, collect(t, out)[0].value)
+			require.Len(t, decodeRecords(t, out), int(Batch(out).Count()))
+			require.Equal(t, value, decodeRecords(t, out)[0].value)
 		})
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// words are records that compress better the harder one tries.
-func words(t testing.TB) Batch {
+// compressibleBatch returns a batch that compresses better at higher compression levels.
+func compressibleBatch(t testing.TB) Batch {
 	t.Helper()
 	r := rand.New(rand.NewPCG(1, 2))
 	var b Builder
@@ -27,31 +27,32 @@ func words(t testing.TB) Batch {
 	return out
 }
 
-// TestTopicsCompressionLevelIsUsedWhereTheBrokerCompresses tries every level of Kafka's ranges.
-func TestTopicsCompressionLevelIsUsedWhereTheBrokerCompresses(t *testing.T) {
-	original := words(t)
+// The tested levels span Kafka's valid range for each codec.
+func TestRecompressionUsesTopicCompressionLevel(t *testing.T) {
+	original := compressibleBatch(t)
 	for _, c := range []struct {
 		codec  string
 		levels []int32
-		// smaller: more than the first level is to compress better than that.
-		least, most int32
+		// bestLevel must produce smaller output than fastLevel.
+		fastLevel, bestLevel int32
 	}{
 		{"gzip", []int32{-1, 1, 2, 3, 4, 5, 6, 7, 8, 9}, 1, 9},
-		{"lz4", []int32{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 17}, 9, 17}, // 9 is the fast one, as in Kafka
+		// As in Kafka, level 9 selects the fast compressor.
+		{"lz4", []int32{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 17}, 9, 17},
 		{"zstd", []int32{-131072, -1, 0, 1, 3, 6, 10, 22}, 1, 22},
 	} {
 		size := map[int32]int{}
 		for _, level := range c.levels {
-			o := clientOptions()
+			o := defaultValidateOptions()
 			o.CompressionType, o.CompressionLevel = c.codec, level
 			out, err := Validate(append(Batch(nil), original...), o)
 			require.NoError(t, err, "%s %d", c.codec, level)
 			require.Equal(t, c.codec, Batch(out).Codec().String())
-			require.Equal(t, contents(t, original), contents(t, out))
+			require.Equal(t, recordValues(t, original), recordValues(t, out))
 			size[level] = len(out)
 		}
-		require.Less(t, size[c.most], size[c.least], "%s: %v", c.codec, size)
-		def := clientOptions()
+		require.Less(t, size[c.bestLevel], size[c.fastLevel], "%s: %v", c.codec, size)
+		def := defaultValidateOptions()
 		def.CompressionType = c.codec
 		out, err := Validate(append(Batch(nil), original...), def)
 		require.NoError(t, err)
@@ -59,7 +60,7 @@ func TestTopicsCompressionLevelIsUsedWhereTheBrokerCompresses(t *testing.T) {
 	}
 }
 
-func contents(t testing.TB, b Batch) (values []string) {
+func recordValues(t testing.TB, b Batch) (values []string) {
 	t.Helper()
 	it := b.Iterate()
 	defer it.Close()
@@ -71,17 +72,17 @@ func contents(t testing.TB, b Batch) (values []string) {
 	return values
 }
 
-// TestRecordSizeLimitIsForCompressedBatches: max.decompressed.message.bytes is the size of a record's body, and
-// Kafka looks at it only where it decompresses.
-func TestRecordSizeLimitIsForCompressedBatches(t *testing.T) {
-	o := clientOptions()
+// max.decompressed.message.bytes limits a record's body, and Kafka enforces it only during
+// decompression.
+func TestRecordSizeLimitAppliesOnlyToCompressedBatches(t *testing.T) {
+	o := defaultValidateOptions()
 	record := appendRecord(nil, 0, 0, nil, make([]byte, 1000), nil)
-	body := int32(len(record) - 2) // its own length takes two bytes
+	body := int32(len(record) - 2) // Exclude the two-byte length prefix.
 	o.MaxDecompressedBytes = body
-	_, err := Validate(compressed(t, record), o)
+	_, err := Validate(gzipBatch(t, record), o)
 	require.NoError(t, err)
 	o.MaxDecompressedBytes = body - 1
-	_, err = Validate(compressed(t, record), o)
+	_, err = Validate(gzipBatch(t, record), o)
 	require.ErrorIs(t, err, ErrInvalidRecord)
 	require.ErrorIs(t, err, ErrRecordSize)
 	require.ErrorContains(t, err, fmt.Sprintf("%d exceeds the configured maximum record size of %d", body, body-1))
@@ -89,10 +90,10 @@ func TestRecordSizeLimitIsForCompressedBatches(t *testing.T) {
 	require.NoError(t, err, "an uncompressed batch is bounded by max.message.bytes")
 }
 
-// TestBatchMayDecompressToOneLargeRecordThatTheTopicAllows: the bomb's limit follows the topic's.
-func TestBatchMayDecompressToOneLargeRecordThatTheTopicAllows(t *testing.T) {
-	large := bomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
-	o := clientOptions()
+// The compression bomb limit must grow with the topic's max.decompressed.message.bytes.
+func TestTopicRecordSizeLimitRaisesDecompressionLimit(t *testing.T) {
+	large := zstdBomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
+	o := defaultValidateOptions()
 	_, err := Validate(large, o)
 	require.ErrorIs(t, err, ErrTooLarge)
 	o.MaxDecompressedBytes = MaxDecompressedBytes + 100

@@ -1,0 +1,30 @@
+package protocol
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// APIError is the Kafka error code and message for a rejected request, or for one topic, resource
+// or member in it. It corresponds to Kafka's ApiError.
+type Refusal struct {
+	Code *kerr.Error
+	Text string // Empty if the response has no error message.
+}
+
+// NewAPIError returns an APIError with a message formatted by fmt.Sprintf.
+func Refuse(code *kerr.Error, format string, args ...any) *Refusal {
+	return &Refusal{code, fmt.Sprintf(format, args...)}
+}
+
+// Error returns the error code's name and the message.
+func (r *Refusal) Error() string { return r.Code.Message + ": " + r.Text }
+
+// Message returns the value for a nullable error_message field: nil if Text is empty.
+func (r *Refusal) Message() *string {
+	if r.Text == "" {
+		return nil
+	}
+	return &r.Text
+}

@@ -1,0 +1,98 @@
+package protocol
+
+import (
+	"runtime"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// These semaphores limit concurrent decompression. A few kilobytes of input can occupy a decoder
+// and megabytes of memory for 100 ms, so unlimited concurrency would exhaust memory and CPU.
+// Batches that may have a large output queue per codec, so that they do not delay small batches.
+//
+//nolint:gochecknoglobals // process-wide limits
+var (
+	largeBatchSemaphores = [...]countingSemaphore{CodecGzip: newCountingSemaphore(1), CodecSnappy: newCountingSemaphore(1), CodecLz4: newCountingSemaphore(1), CodecZstd: newCountingSemaphore(1)}
+	smallBatchSemaphore  = newCountingSemaphore(4)
+)
+
+// countingSemaphore limits the number of goroutines that decompress concurrently.
+type countingSemaphore struct {
+	permits chan struct{}
+	release func() // Created once, so that acquire does not allocate.
+}
+
+func newCountingSemaphore(permitsPerCPU int) countingSemaphore {
+	permits := make(chan struct{}, permitsPerCPU*runtime.GOMAXPROCS(0))
+	return countingSemaphore{permits, func() { <-permits }}
+}
+
+func (t countingSemaphore) acquire() (release func()) {
+	t.permits <- struct{}{}
+	return t.release
+}
+
+// acquireDecompressPermit blocks until a concurrency permit is available for body. memory is the
+// decoder's memory requirement in bytes.
+func acquireDecompressPermit(codec Codec, body []byte, memory int) (release func()) {
+	switch {
+	case codec == CodecGzip: // gzipDecoder uses little memory and acquires permits in Read.
+	case !hasSmallOutput(codec, body):
+		return largeBatchSemaphores[codec].acquire()
+	case memory <= maxUnreservedDecoderBytes:
+		return smallBatchSemaphore.acquire()
+	}
+	return func() {} // decoderMemorySemaphore limits the remaining batches.
+}
+
+// maxSmallOutputBytes is an output size that takes a few milliseconds to decompress.
+const maxSmallOutputBytes = 4 << 20
+
+// hasSmallOutput reports whether body is guaranteed to decompress to at most maxSmallOutputBytes.
+func hasSmallOutput(codec Codec, body []byte) bool {
+	switch codec {
+	case CodecSnappy:
+		return len(body) <= maxSmallOutputBytes/snappyMaxRatio
+	case CodecLz4:
+		_, blocks := firstLZ4Frame(body)
+		return blocks == 0 || blocks <= maxSmallOutputBytes/lz4BlockSize(body)
+	case CodecZstd:
+		return zstdHasSmallOutput(body)
+	case CodecNone, CodecGzip:
+	}
+	return true // An unknown codec is rejected without decompression.
+}
+
+// zstd frame layout: header, blocks, [checksum u32]. A block decompresses to at most 128 KiB. Its
+// 24-bit little-endian header holds a last-block flag (1 bit), the type (2 bits) and the size (21
+// bits).
+const (
+	zstdBlockHeaderSize = 3
+	zstdChecksumSize    = 4
+	zstdBlockTypeRLE    = 1 // An RLE block stores one byte regardless of its size field.
+	maxSmallZstdBlocks  = maxSmallOutputBytes / (128 << 10)
+)
+
+// zstdHasSmallOutput reports whether body is a single frame of at most maxSmallZstdBlocks blocks.
+// It reads only headers.
+func zstdHasSmallOutput(body []byte) bool {
+	var h zstd.Header
+	if h.Decode(body) != nil || h.Skippable {
+		return false
+	}
+	pos := h.HeaderSize
+	for range maxSmallZstdBlocks {
+		if pos+zstdBlockHeaderSize > len(body) {
+			return false
+		}
+		bits := int(body[pos]) | int(body[pos+1])<<8 | int(body[pos+2])<<16
+		last, kind, size := bits&1 == 1, bits>>1&3, bits>>3
+		if kind == zstdBlockTypeRLE {
+			size = 1
+		}
+		if pos += zstdBlockHeaderSize + size; last {
+			return len(body)-pos <= zstdChecksumSize
+		}
+	}
+	return false
+}

@@ -1,6 +1,0 @@
-//go:build race
-
-package protocol
-
-// raceFactor: with the race detector append(s, make(…)...) makes its argument, too.
-const raceFactor = 2
