@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Source says which level a value comes from; the numbers are DescribeConfigs'.
+// Source identifies where a config value was set. Its values match ConfigSource in DescribeConfigs.
 type Source int8
 
-// Sources, as DescribeConfigs numbers them.
+// Config sources, with their wire values.
 const (
 	TopicSource                Source = 1
 	DynamicBrokerSource        Source = 2
@@ -22,57 +22,60 @@ const (
 	GroupSource                Source = 8
 )
 
-// Synonym is one place that a value can come from. Value is nil for a secret.
+// Synonym is one candidate value of a config in a DescribeConfigs response. Value is nil for
+// sensitive configs.
 type Synonym struct {
 	Name   string
 	Value  *string
 	Source Source
 }
 
-// Entry is one configuration as DescribeConfigs shows it. Value is nil for null and for a secret.
+// Entry describes one config in a DescribeConfigs response. Value is nil if it is null or
+// sensitive.
 type Entry struct {
 	Name                string
 	Value               *string
 	Source              Source
-	Type                Type // 0: not a name of Kafka's
+	Type                Type // Zero for unknown configs.
 	ReadOnly, Sensitive bool
-	Synonyms            []Synonym // the strongest first
-	Doc                 *string   // nil: not a name of Kafka's
+	Synonyms            []Synonym // Highest precedence first.
+	Doc                 *string   // Nil for unknown configs.
 }
 
-// inherited is how a topic is described that sets nothing itself. A request can be about thousands of topics, so it is made once.
-type inherited struct {
-	once    sync.Once
-	entries []Entry           // by name
-	created map[string]Source // of each, in CreateTopics' way
+// topicDefaultsCache holds the entries of a topic without overrides. They are computed once,
+// because a request can describe thousands of topics.
+type topicDefaultsCache struct {
+	once                sync.Once
+	entries             []Entry           // Sorted by name.
+	createTopicsSources map[string]Source // Config sources as CreateTopics reports them.
 }
 
-func (v *Values) inherited() *inherited {
-	t := v.topics
+func (v *Values) cachedTopicDefaults() *topicDefaultsCache {
+	t := v.topicDefaults
 	t.once.Do(func() {
-		t.created = map[string]Source{}
+		t.createTopicsSources = map[string]Source{}
 		for _, r := range Rows(TopicScope) {
-			e := r.entry()
+			e := r.newEntry()
 			if len(r.synonyms) > 0 {
 				e.Synonyms = v.synonyms(r.synonyms[0].Name)
 			}
 			text, source := v.topicDefault(r)
-			e.Value, e.Source, t.created[r.Name] = &text, firstSource(e.Synonyms), source
+			e.Value, e.Source, t.createTopicsSources[r.Name] = &text, firstSource(e.Synonyms), source
 			t.entries = append(t.entries, e)
 		}
-		sorted(t.entries)
+		sortEntries(t.entries)
 	})
 	return t
 }
 
-// DescribeTopic lists every topic config of a topic with these overrides, sorted by name. v is the
-// node's values, not a topic's view.
+// DescribeTopic returns all topic configs with the given overrides applied, sorted by name. v must
+// be the node's Values, not the result of Topic.
 func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
-	entries := slices.Clone(v.inherited().entries)
+	entries := slices.Clone(v.cachedTopicDefaults().entries)
 	known := len(entries)
 	for name, text := range overrides {
 		r := Lookup(TopicScope, name)
-		if r == nil { // of another release
+		if r == nil { // Unknown config, written by a different release.
 			entries = append(entries, Entry{Name: name, Source: TopicSource, Sensitive: true,
 				Synonyms: []Synonym{{name, nil, TopicSource}}})
 			continue
@@ -83,15 +86,15 @@ func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
 		e.Value, e.Source, e.Synonyms = &text, TopicSource, append([]Synonym{{name, &text, TopicSource}}, e.Synonyms...)
 	}
 	if len(entries) > known {
-		sorted(entries)
+		sortEntries(entries)
 	}
 	return entries
 }
 
-// CreatedTopic lists the same in CreateTopics' way: what was given stays as it was written, and the
-// source is where the value comes from, be it hours that stand in for milliseconds.
+// DescribeCreatedTopic is like DescribeTopic, but for a CreateTopics response. Overrides are not
+// canonicalized, and the source also reflects synonyms such as log.retention.hours.
 func (v *Values) CreatedTopic(overrides map[string]string) []Entry {
-	entries, created := v.DescribeTopic(overrides), v.inherited().created
+	entries, created := v.DescribeTopic(overrides), v.cachedTopicDefaults().createTopicsSources
 	for i, e := range entries {
 		text, given := overrides[e.Name]
 		switch {
@@ -104,7 +107,8 @@ func (v *Values) CreatedTopic(overrides map[string]string) []Entry {
 	return entries
 }
 
-// DescribeBroker lists every broker config of this node, and what was set beside them.
+// DescribeBroker returns all broker configs, including any unknown or listener-prefixed configs
+// that are set.
 func (v *Values) DescribeBroker() []Entry {
 	names := map[string]bool{}
 	for _, r := range Rows(BrokerScope) {
@@ -119,10 +123,10 @@ func (v *Values) DescribeBroker() []Entry {
 	for name := range names {
 		entries = append(entries, v.brokerEntry(name))
 	}
-	return sorted(entries)
+	return sortEntries(entries)
 }
 
-// DescribeDefaultBroker lists what is set as the default of all brokers.
+// DescribeDefaultBroker returns the cluster-wide dynamic default configs.
 func (v *Values) DescribeDefaultBroker() []Entry {
 	entries := make([]Entry, 0, len(v.cluster))
 	for name, text := range v.cluster {
@@ -134,49 +138,51 @@ func (v *Values) DescribeDefaultBroker() []Entry {
 		}
 		entries = append(entries, e)
 	}
-	return sorted(entries)
+	return sortEntries(entries)
 }
 
 func (v *Values) brokerEntry(name string) Entry {
-	r := Lookup(BrokerScope, baseName(name))
+	r := Lookup(BrokerScope, stripListenerPrefix(name))
 	if r == nil {
 		e := Entry{Name: name, ReadOnly: true, Sensitive: true, Synonyms: v.synonyms(name)}
 		e.Source = firstSource(e.Synonyms)
 		return e
 	}
-	e := r.entry()
+	e := r.newEntry()
 	e.Name = name
-	e.ReadOnly = r.Mode == ReadOnly || name != r.Name // as Kafka: names with a listener prefix show as read-only
+	// Kafka reports listener-prefixed configs as read-only.
+	e.ReadOnly = r.Mode == ReadOnly || name != r.Name
 	e.Synonyms = v.synonyms(name)
 	e.Source = firstSource(e.Synonyms)
 	named := *r
 	named.Name = name
-	if text, ok := v.raw(&named); ok && !e.Sensitive {
+	if text, ok := v.rawOrDefault(&named); ok && !e.Sensitive {
 		text = r.Canonical(text)
 		e.Value = &text
 	}
 	return e
 }
 
-// DescribeGroup lists every group config of a group with these overrides.
+// DescribeGroup returns all group configs with the given overrides applied.
 func (v *Values) DescribeGroup(overrides map[string]string) []Entry {
-	return v.describeOwn(GroupScope, GroupSource, overrides)
+	return v.describeScope(GroupScope, GroupSource, overrides)
 }
 
-// DescribeClientMetrics lists a metrics subscription with these settings.
+// DescribeClientMetrics returns the configs of a client metrics subscription with the given
+// overrides applied.
 func (v *Values) DescribeClientMetrics(overrides map[string]string) []Entry {
-	return v.describeOwn(ClientMetricsScope, ClientMetricsSource, overrides)
+	return v.describeScope(ClientMetricsScope, ClientMetricsSource, overrides)
 }
 
-func (v *Values) describeOwn(s Scope, source Source, overrides map[string]string) []Entry {
+func (v *Values) describeScope(s Scope, source Source, overrides map[string]string) []Entry {
 	entries := make([]Entry, 0, len(Rows(s)))
 	for _, r := range Rows(s) {
-		e := r.entry()
+		e := r.newEntry()
 		text, _ := r.Default()
 		switch {
 		case len(r.synonyms) > 0:
 			e.Synonyms = v.synonyms(r.synonyms[0].Name)
-			text, _ = v.raw(r.synonyms[0])
+			text, _ = v.rawOrDefault(r.synonyms[0])
 		case s == GroupScope:
 			e.Synonyms = []Synonym{{r.Name, &text, DefaultSource}}
 		}
@@ -192,10 +198,10 @@ func (v *Values) describeOwn(s Scope, source Source, overrides map[string]string
 		e.Source = firstSource(e.Synonyms)
 		entries = append(entries, e)
 	}
-	return sorted(entries)
+	return sortEntries(entries)
 }
 
-func (r *Row) entry() Entry {
+func (r *Definition) newEntry() Entry {
 	return Entry{Name: r.Name, Type: r.Type, Sensitive: r.Sensitive(), Doc: &r.Doc}
 }
 
@@ -206,43 +212,45 @@ func firstSource(s []Synonym) Source {
 	return s[0].Source
 }
 
-func sorted(entries []Entry) []Entry {
+func sortEntries(entries []Entry) []Entry {
 	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	return entries
 }
 
-// timeFamilies are the rows that lend each other values: a family is asked as a whole.
-var timeFamilies = [][]string{
+// timeSynonymGroups lists the duration configs that are synonyms of each other, in precedence
+// order.
+var timeSynonymGroups = [][]string{
 	{"log.roll.ms", "log.roll.hours"},
 	{"log.roll.jitter.ms", "log.roll.jitter.hours"},
 	{"log.flush.interval.ms", "log.flush.scheduler.interval.ms"},
 	{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
 }
 
-// synonyms lists, level by level, every name that has a value; what stands before the first value of
-// the name itself is left out (so hours alone do not show as milliseconds).
+// synonyms returns the values of name and its synonyms in precedence order, starting at the first
+// value of name itself. For example, log.retention.ms has no synonyms if only log.retention.hours
+// is set.
 func (v *Values) synonyms(name string) (list []Synonym) {
 	names := []string{name}
-	for _, family := range timeFamilies {
+	for _, family := range timeSynonymGroups {
 		if family[0] == name || slices.Contains(family, name) && name != "log.flush.scheduler.interval.ms" {
 			names = family
 		}
 	}
-	if base := baseName(name); base != name {
+	if base := stripListenerPrefix(name); base != name {
 		names = append(names, base)
 	}
 	levels := v.brokerLevels()
 	for i, source := range brokerSources {
 		for _, n := range names {
 			if text, ok := levels[i][n]; ok {
-				list = append(list, synonym(n, text, source))
+				list = append(list, newSynonym(n, text, source))
 			}
 		}
 	}
 	for _, n := range names {
 		if r := Lookup(BrokerScope, n); r != nil {
 			if text, ok := r.Default(); ok {
-				list = append(list, synonym(n, text, DefaultSource))
+				list = append(list, newSynonym(n, text, DefaultSource))
 			}
 		}
 	}
@@ -253,18 +261,18 @@ func (v *Values) synonyms(name string) (list []Synonym) {
 	return list[first:]
 }
 
-func synonym(name, text string, source Source) Synonym {
-	if r := Lookup(BrokerScope, baseName(name)); r == nil || r.Sensitive() {
+func newSynonym(name, text string, source Source) Synonym {
+	if r := Lookup(BrokerScope, stripListenerPrefix(name)); r == nil || r.Sensitive() {
 		return Synonym{name, nil, source}
 	}
 	return Synonym{name, &text, source}
 }
 
-// brokerSources are the sources of Values.brokerLevels, in the same order.
+// brokerSources holds the Source of each element of Values.brokerLevels.
 var brokerSources = [3]Source{DynamicBrokerSource, DynamicDefaultBrokerSource, StaticBrokerSource}
 
-// topicDefault is the text that a topic config has where the topic does not override it, and its level.
-func (v *Values) topicDefault(t *Row) (string, Source) {
+// topicDefault returns the value and source that a topic config inherits if it is not overridden.
+func (v *Values) topicDefault(t *Definition) (string, Source) {
 	for i, level := range v.brokerLevels() {
 		for _, r := range t.synonyms {
 			text, ok := level[r.Name]
@@ -272,7 +280,7 @@ func (v *Values) topicDefault(t *Row) (string, Source) {
 				continue
 			}
 			if parsed, err := r.Parse(text); err == nil {
-				return t.converted(r, parsed), brokerSources[i]
+				return t.formatSynonymValue(r, parsed), brokerSources[i]
 			}
 		}
 	}
@@ -280,14 +288,14 @@ func (v *Values) topicDefault(t *Row) (string, Source) {
 	return text, DefaultSource
 }
 
-// converted is the parsed value of a synonym, in the unit of the row.
-func (r *Row) converted(synonym *Row, parsed any) string {
+// formatSynonymValue formats a synonym's parsed value in r's unit.
+func (r *Definition) formatSynonymValue(synonym *Definition, parsed any) string {
 	n, ok := parsed.(int64)
 	if !ok || r.unit == 0 {
-		return render(parsed)
+		return formatValue(parsed)
 	}
-	if n < 0 && r == RetentionMs.row.topic {
-		return "-1" // Kafka's "no limit", however it was written
+	if n < 0 && r == RetentionMs.def.topic {
+		return "-1" // Kafka reports any negative retention as -1 (unlimited).
 	}
-	return render(n * int64(synonym.unit/time.Millisecond))
+	return formatValue(n * int64(synonym.unit/time.Millisecond))
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// observedValues are what the broker had that testdata/describe-4.4.0.txt was observed on.
-func observedValues(t *testing.T) *Values {
+// recordedBrokerValues returns the configuration of the broker that testdata/describe-4.4.0.txt was
+// recorded from.
+func recordedBrokerValues(t *testing.T) *Values {
 	t.Helper()
 	v, err := Static(map[string]string{
 		"process.roles": "broker,controller", "node.id": "1",
@@ -34,17 +35,17 @@ func observedValues(t *testing.T) *Values {
 		})
 }
 
-func TestDescribeEqualsKafkas(t *testing.T) {
+func TestDescribeConfigsMatchesKafka(t *testing.T) {
 	want, err := os.ReadFile("testdata/describe-4.4.0.txt")
 	require.NoError(t, err)
-	v := observedValues(t)
+	v := recordedBrokerValues(t)
 	var got strings.Builder
 	write := func(kind int, name string, entries []Entry) {
 		fmt.Fprintf(&got, "R %d %q err=0 msg= n=%d\n", kind, name, len(entries))
 		for _, e := range entries {
-			fmt.Fprintf(&got, "%s=%s src=%d type=%d ro=%v sens=%v", e.Name, shown(e.Value), e.Source, e.Type, e.ReadOnly, e.Sensitive)
+			fmt.Fprintf(&got, "%s=%s src=%d type=%d ro=%v sens=%v", e.Name, quoteOrNull(e.Value), e.Source, e.Type, e.ReadOnly, e.Sensitive)
 			for _, s := range e.Synonyms {
-				fmt.Fprintf(&got, " {%d:%s=%s}", s.Source, s.Name, shown(s.Value))
+				fmt.Fprintf(&got, " {%d:%s=%s}", s.Source, s.Name, quoteOrNull(s.Value))
 			}
 			got.WriteString("\n")
 		}
@@ -64,14 +65,14 @@ func TestDescribeEqualsKafkas(t *testing.T) {
 	require.Len(t, gotLines, len(wantLines))
 }
 
-func shown(s *string) string {
+func quoteOrNull(s *string) string {
 	if s == nil {
 		return "null"
 	}
 	return fmt.Sprintf("%q", *s)
 }
 
-func TestTopicThatSetsNothingInheritsHoursWithoutShowingThem(t *testing.T) {
+func TestDescribeTopicReportsInheritedRetentionHoursAsDefault(t *testing.T) {
 	v := New(map[string]string{"log.retention.hours": "2"})
 	for _, e := range v.DescribeTopic(nil) {
 		if e.Name == "retention.ms" {
@@ -82,7 +83,7 @@ func TestTopicThatSetsNothingInheritsHoursWithoutShowingThem(t *testing.T) {
 	}
 }
 
-func TestSecretsAreNeverShown(t *testing.T) {
+func TestDescribeBrokerHidesSensitiveValues(t *testing.T) {
 	v := New(map[string]string{"sasl.jaas.config": "secret", "plugin.password": "secret", "listener.name.x.plain.sasl.jaas.config": "secret"})
 	for _, e := range v.DescribeBroker() {
 		require.False(t, e.Value != nil && strings.Contains(*e.Value, "secret"), e.Name)
@@ -92,7 +93,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	}
 }
 
-func TestCreatedTopicKeepsTextAsGiven(t *testing.T) {
+func TestDescribeCreatedTopicReturnsOverridesVerbatim(t *testing.T) {
 	for _, e := range New(nil).CreatedTopic(map[string]string{"cleanup.policy": " compact , delete "}) {
 		if e.Name == "cleanup.policy" {
 			require.Equal(t, " compact , delete ", *e.Value)
@@ -101,7 +102,7 @@ func TestCreatedTopicKeepsTextAsGiven(t *testing.T) {
 	}
 }
 
-func TestCreatedTopicNamesTheLevelOfHours(t *testing.T) {
+func TestDescribeCreatedTopicReportsRetentionHoursAsStatic(t *testing.T) {
 	v := New(map[string]string{"log.retention.hours": "2"})
 	for _, e := range v.CreatedTopic(nil) {
 		if e.Name == "retention.ms" {

@@ -1,25 +1,24 @@
-// Package config is the table of configurations: one declaration is one row, and the typed key is the
-// row. server.properties, the environment, DescribeConfigs, validation and docs/reference/configs.md derive from it.
+// Package config defines, loads and validates broker, topic and group configs. Each config has one
+// [Definition], like an entry in Kafka's ConfigDef, which drives parsing, validation,
+// DescribeConfigs and docs/reference/configs.md.
 //
-// A node's Values come from Load (or Static); WithDynamic puts the dynamic broker configs of the metadata
-// image on top, and Topic makes a topic's view. All are immutable: make them once per image, not per
-// request. Get costs an index and a type assertion.
+// [Load] returns a node's [Values]. [Values.WithDynamic] applies dynamic broker configs, and
+// [Values.Topic] applies topic overrides. Values are immutable: build them once per metadata image,
+// not per request. [Get] costs only a slice index and a type assertion.
 //
-// What is not obvious:
-//   - A topic config's key is the row of the broker config that is its default: Get(node, SegmentBytes) is
-//     log.segment.bytes, Get(view, SegmentBytes) is segment.bytes.
-//   - Within a level, milliseconds win over minutes over hours; a stronger level's hours would win over a
-//     weaker level's milliseconds, but hours are never dynamic.
-//   - A long time ("for ever" is the largest int64 of milliseconds) saturates at the largest Duration.
-//     Limits that Kafka writes as -1 are negative Durations.
-//   - DescribeConfigs leaves hours alone out of the synonyms of milliseconds and so calls the source
-//     DEFAULT; CreateTopics calls the same value STATIC. Both as Kafka does.
-//   - known_gen.go holds Kafka's names that nothing here reads (Row.Effect is false): described and
-//     validated, and warned about when a start sets one. A row that gets a reader moves to topic.go or
-//     broker.go; then go test ./config -update, twice.
+// Notable behavior:
+//   - A topic config shares its [Key] with the broker config that supplies its default.
+//     SegmentBytes reads log.segment.bytes from a node's Values and segment.bytes from a topic's.
+//   - Within one source, milliseconds take precedence over minutes, and minutes over hours. Source
+//     precedence applies first, but configs in hours are never dynamic.
+//   - Durations saturate at the maximum time.Duration. Kafka's -1 (unlimited) is a negative
+//     Duration.
+//   - As in Kafka, a topic value inherited from a config in hours has the source DEFAULT in
+//     DescribeConfigs but STATIC in CreateTopics.
+//   - noeffect_gen.go defines the Kafka configs that are not implemented. They are validated and
+//     described, and setting them logs a warning at startup. To implement one, declare its key in
+//     topic.go or broker.go and run "go test ./config -update" twice.
 //
-// testdata holds what Apache Kafka 4.4.0 says: its table (configs-4.4.0.tsv), its checks
-// (checks-4.4.0.tsv), and a DescribeConfigs of everything (describe-4.4.0.txt).
-//
-// Next: [minikafka/cmd/minikafka], where a process begins.
+// testdata holds recordings from Apache Kafka 4.4.0: config definitions (configs-4.4.0.tsv),
+// validation results (checks-4.4.0.tsv) and DescribeConfigs output (describe-4.4.0.txt).
 package config

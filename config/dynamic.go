@@ -9,42 +9,43 @@ import (
 	"sync"
 )
 
-// perListenerOnly are security configs that can change only with a listener's prefix.
-var perListenerOnly = []string{
+// perListenerOnlyConfigs can be updated dynamically only with a listener prefix.
+var perListenerOnlyConfigs = []string{
 	"ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password", "ssl.key.password",
 	"ssl.keystore.certificate.chain", "ssl.keystore.key",
 	"ssl.truststore.type", "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.certificates",
 }
 
-// clusterWideListener are the rows that may have a listener's prefix in the default of all brokers.
-var clusterWideListener = []string{"max.connections", "max.connection.creation.rate", "num.network.threads"}
+// clusterWideListenerConfigs can be set as cluster-wide defaults with a listener prefix.
+var clusterWideListenerConfigs = []string{"max.connections", "max.connection.creation.rate", "num.network.threads"}
 
-// threadPools cannot grow or shrink by more than half or double at once.
-var threadPools = []string{
+// threadPoolConfigs can at most be halved or doubled by one dynamic update.
+var threadPoolConfigs = []string{
 	"num.io.threads", "num.network.threads", "num.replica.fetchers", "background.threads", "num.recovery.threads.per.data.dir",
 }
 
-// ValidateBroker checks the whole set of dynamic configs that this broker is to have (or, isDefault,
-// all brokers), against v as it is now. Names that are not Kafka's pass: plug-ins may read them. The
-// error is an *Error with Kafka's text: INVALID_REQUEST (KAFKA-13609), never INVALID_CONFIG.
+// ValidateBroker validates the complete proposed set of dynamic configs for this broker, or for the
+// cluster-wide default if isDefault is true. Unknown names are allowed, because Kafka plugins may
+// read them. The error is an *Error that maps to INVALID_REQUEST, never INVALID_CONFIG
+// (KAFKA-13609).
 func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
 	if uses := dynamicProviderUses(props, providerAliases(v.static)); len(uses) > 0 {
 		return &Error{Text: "Config providers and ${...} placeholders are supported only in the static configuration; " +
 			"delete these dynamic configs or use literal values: [" + strings.Join(uses, ", ") + "]"}
 	}
 	names := slices.Sorted(maps.Keys(props))
-	if err := refuse(names, "Cannot update these configs dynamically", func(name string) bool {
+	if err := rejectMatchingConfigs(names, "Cannot update these configs dynamically", func(name string) bool {
 		r := Lookup(BrokerScope, name)
 		return r != nil && r.Mode == ReadOnly
 	}); err != nil {
 		return err
 	}
-	if err := refuse(names, "These security configs can be dynamically updated only per-listener using the listener prefix",
-		func(name string) bool { return slices.Contains(perListenerOnly, name) }); err != nil {
+	if err := rejectMatchingConfigs(names, "These security configs can be dynamically updated only per-listener using the listener prefix",
+		func(name string) bool { return slices.Contains(perListenerOnlyConfigs, name) }); err != nil {
 		return err
 	}
 	for _, name := range names {
-		if r := Lookup(BrokerScope, baseName(name)); r != nil {
+		if r := Lookup(BrokerScope, stripListenerPrefix(name)); r != nil {
 			if _, err := r.Parse(props[name]); err != nil {
 				return err
 			}
@@ -52,7 +53,7 @@ func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
 	}
 	next := v.WithDynamic(props, v.cluster)
 	if isDefault {
-		if err := refuse(names, "Cannot update these configs at default cluster level, broker id must be specified",
+		if err := rejectMatchingConfigs(names, "Cannot update these configs at default cluster level, broker id must be specified",
 			isPerBroker); err != nil {
 			return err
 		}
@@ -61,61 +62,62 @@ func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
 	if err := next.validateStatic(); err != nil {
 		return err
 	}
-	return v.validateThreads(next)
+	return v.validateThreadPoolResize(next)
 }
 
 func isPerBroker(name string) bool {
-	if base := baseName(name); base != name {
-		return !slices.Contains(clusterWideListener, base)
+	if base := stripListenerPrefix(name); base != name {
+		return !slices.Contains(clusterWideListenerConfigs, base)
 	}
 	r := Lookup(BrokerScope, name)
 	return r != nil && r.Mode == PerBroker
 }
 
-func refuse(names []string, why string, refused func(string) bool) error {
-	var bad []string
+func rejectMatchingConfigs(names []string, reason string, matches func(string) bool) error {
+	var rejected []string
 	for _, name := range names {
-		if refused(name) {
-			bad = append(bad, name)
+		if matches(name) {
+			rejected = append(rejected, name)
 		}
 	}
-	if bad == nil {
+	if rejected == nil {
 		return nil
 	}
-	return &Error{Text: why + ": [" + strings.Join(bad, ", ") + "]"}
+	return &Error{Text: reason + ": [" + strings.Join(rejected, ", ") + "]"}
 }
 
-// validateThreads compares the sizes of thread pools before and after.
-func (v *Values) validateThreads(next *Values) error {
-	change := func(format string, args ...any) error {
+// validateThreadPoolResize applies Kafka's limits on dynamic changes to thread counts.
+func (v *Values) validateThreadPoolResize(next *Values) error {
+	resizeError := func(format string, args ...any) error {
 		return &Error{Text: "Invalid value org.apache.kafka.common.config.ConfigException: " +
 			fmt.Sprintf(format, args...) + " for configuration Invalid dynamic configuration"}
 	}
-	for _, name := range threadPools {
-		was, is := v.number(name), next.number(name)
+	for _, name := range threadPoolConfigs {
+		oldCount, newCount := v.int64Value(name), next.int64Value(name)
 		const failed = "Dynamic thread count update validation failed for %s=%d, value should "
 		switch {
-		case is < was/2:
-			return change(failed+"be at least half the current value %d", name, is, was)
-		case is > was*2:
-			return change(failed+"not be greater than double the current value %d", name, is, was)
+		case newCount < oldCount/2:
+			return resizeError(failed+"be at least half the current value %d", name, newCount, oldCount)
+		case newCount > oldCount*2:
+			return resizeError(failed+"not be greater than double the current value %d", name, newCount, oldCount)
 		}
 	}
-	was, is := v.number("log.cleaner.threads"), next.number("log.cleaner.threads")
+	oldCount, newCount := v.int64Value("log.cleaner.threads"), next.int64Value("log.cleaner.threads")
 	switch {
-	case is == was:
+	case newCount == oldCount:
 		return nil
-	case is < 1:
-		return change("Log cleaner threads should be at least 1")
-	case is < was/2:
-		return change("Log cleaner threads cannot be reduced to less than half the current value %d", was)
-	case is > was*2:
-		return change("Log cleaner threads cannot be increased to more than double the current value %d", was)
+	case newCount < 1:
+		return resizeError("Log cleaner threads should be at least 1")
+	case newCount < oldCount/2:
+		return resizeError("Log cleaner threads cannot be reduced to less than half the current value %d", oldCount)
+	case newCount > oldCount*2:
+		return resizeError("Log cleaner threads cannot be increased to more than double the current value %d", oldCount)
 	}
 	return nil
 }
 
-// ValidateGroup checks a group's whole set of configs. The error is an *Error: INVALID_CONFIG.
+// ValidateGroup validates a group's complete set of configs. The error is an *Error that maps to
+// INVALID_CONFIG.
 func (v *Values) ValidateGroup(overrides map[string]string) error {
 	names := slices.Sorted(maps.Keys(overrides))
 	for _, name := range names {
@@ -129,7 +131,7 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 			return err
 		}
 		if n, ok := parsed.(int64); ok {
-			if err := v.groupRange(name, n); err != nil {
+			if err := v.checkGroupBounds(name, n); err != nil {
 				return err
 			}
 		}
@@ -137,51 +139,54 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 	return nil
 }
 
-// groupRange: the broker bounds what a group may ask for (group.consumer.min.session.timeout.ms …).
-func (v *Values) groupRange(name string, n int64) error {
+// checkGroupBounds checks a group config against the broker's bounds, such as
+// group.consumer.min.session.timeout.ms.
+func (v *Values) checkGroupBounds(name string, n int64) error {
 	low, high := groupBounds(name)
 	switch {
 	case high == nil:
 		return nil
-	case low == nil && n > v.number(high.Name):
-		return &Error{Text: fmt.Sprintf("%s must be less than or equal to %d", name, v.number(high.Name))}
-	case low != nil && (n < v.number(low.Name) || n > v.number(high.Name)):
-		return &Error{Text: fmt.Sprintf("%s must be in the range %d to %d inclusive.", name, v.number(low.Name), v.number(high.Name))}
+	case low == nil && n > v.int64Value(high.Name):
+		return &Error{Text: fmt.Sprintf("%s must be less than or equal to %d", name, v.int64Value(high.Name))}
+	case low != nil && (n < v.int64Value(low.Name) || n > v.int64Value(high.Name)):
+		return &Error{Text: fmt.Sprintf("%s must be in the range %d to %d inclusive.", name, v.int64Value(low.Name), v.int64Value(high.Name))}
 	}
 	return nil
 }
 
-// groupBounds are the broker's rows that bound a group's row; nil where there is none.
-func groupBounds(name string) (low, high *Row) {
+// groupBounds returns the broker configs that hold a group config's minimum and maximum. Either may
+// be nil.
+func groupBounds(name string) (low, high *Definition) {
 	family, rest, _ := strings.Cut(name, ".")
 	rest = strings.TrimPrefix(rest, "num.")
 	return Lookup(BrokerScope, "group."+family+".min."+rest), Lookup(BrokerScope, "group."+family+".max."+rest)
 }
 
-// offsetReset is share.auto.offset.reset: two words, or a duration as ISO 8601 writes it.
-type offsetReset struct{}
+// offsetResetValidator validates share.auto.offset.reset: earliest, latest, or by_duration with an
+// ISO 8601 duration.
+type offsetResetValidator struct{}
 
 var isoDuration = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?i)^by_duration:[-+]?P([-+]?[0-9]+D)?(T([-+]?[0-9]+H)?([-+]?[0-9]+M)?([-+]?[0-9]+([.,][0-9]{0,9})?S)?)?$`)
 })
 
-func (offsetReset) check(name string, value any) error {
+func (offsetResetValidator) check(name string, value any) error {
 	s, _ := value.(string)
 	if s == "latest" || s == "earliest" || isoDuration().MatchString(s) && strings.ContainsAny(s[len("by_duration:"):], "0123456789") {
 		return nil
 	}
-	return invalid(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+
+	return invalidValueError(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+
 		"'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.", s, name))
 }
 
-func (offsetReset) String() string { return "[latest, earliest, by_duration:PnDTnHnMn.nS]" }
+func (offsetResetValidator) String() string { return "[latest, earliest, by_duration:PnDTnHnMn.nS]" }
 
 var metricsMatchKeys = []string{
 	"client_instance_id", "client_id", "client_software_name", "client_software_version",
 	"client_source_address", "client_source_port",
 }
 
-// ValidateClientMetrics checks a metrics subscription. An *Error with Request set is INVALID_REQUEST.
+// ValidateClientMetrics validates a client metrics subscription. The error is an *Error.
 func ValidateClientMetrics(settings map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		r := Lookup(ClientMetricsScope, name)
@@ -198,7 +203,7 @@ func ValidateClientMetrics(settings map[string]string) error {
 				return &Error{Text: fmt.Sprintf("Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", p), Request: true}
 			}
 		case []string:
-			if err := validateMatch(name, p); err != nil {
+			if err := validateClientMatchPatterns(name, p); err != nil {
 				return err
 			}
 		}
@@ -206,11 +211,11 @@ func ValidateClientMetrics(settings map[string]string) error {
 	return nil
 }
 
-func validateMatch(name string, patterns []string) error {
+func validateClientMatchPatterns(name string, patterns []string) error {
 	if name != "match" {
 		return nil
 	}
-	if readingSteps(strings.Join(patterns, "|")) > mostReadingSteps {
+	if regexParseCost(strings.Join(patterns, "|")) > maxRegexParseCost {
 		return &Error{Text: "Illegal client matching pattern: " + ErrCostlyPattern.Error()}
 	}
 	for _, p := range patterns {

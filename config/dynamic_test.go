@@ -6,9 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Texts observed on Apache Kafka 4.4.0 (IncrementalAlterConfigs of broker, group and client metrics).
+// The expected messages in this file were recorded from IncrementalAlterConfigs on Apache Kafka
+// 4.4.0.
 
-func TestDynamicBrokerConfigsAreRefusedWithKafkasTexts(t *testing.T) {
+func TestValidateBrokerErrorsMatchKafka(t *testing.T) {
 	v, err := Static(map[string]string{
 		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER",
 		"controller.quorum.voters": "1@localhost:9093", "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
@@ -54,7 +55,7 @@ func TestDynamicBrokerConfigsAreRefusedWithKafkasTexts(t *testing.T) {
 	}
 }
 
-func TestGroupConfigsStayInTheBrokersRange(t *testing.T) {
+func TestValidateGroupEnforcesBrokerBounds(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
 		{"consumer.session.timeout.ms", "5", "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."},
 		{"consumer.session.timeout.ms", "50000", ""},
@@ -79,7 +80,7 @@ func TestGroupConfigsStayInTheBrokersRange(t *testing.T) {
 	}
 }
 
-func TestClientMetricsAreRefusedWithKafkasTexts(t *testing.T) {
+func TestValidateClientMetricsErrorsMatchKafka(t *testing.T) {
 	for _, c := range []struct {
 		name, value, want string
 		request           bool

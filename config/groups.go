@@ -5,33 +5,33 @@ import (
 	"time"
 )
 
-func short(name string, def int16, doc string, opts ...option) Key[int16] {
-	return Key[int16]{declare(&Row{Name: name, Type: Short, def: strconv.Itoa(int(def)), Doc: doc}, opts)}
+func shortKey(name string, def int16, doc string, opts ...definitionOption) Key[int16] {
+	return Key[int16]{declareConfig(&Definition{Name: name, Type: Short, defaultValue: strconv.Itoa(int(def)), Doc: doc}, opts)}
 }
 
-// Consumer groups.
+// Classic group and committed offset configs.
 var (
-	GroupMinSessionTimeoutMs = millis("group.min.session.timeout.ms", 6000,
-		"Shortest session time-out that a member of a classic group may ask for.", asInt)
-	GroupMaxSessionTimeoutMs = millis("group.max.session.timeout.ms", 1800000,
-		"Longest session time-out that a member of a classic group may ask for.", asInt)
-	GroupInitialRebalanceDelayMs = millis("group.initial.rebalance.delay.ms", 3000,
+	GroupMinSessionTimeoutMs = durationKey("group.min.session.timeout.ms", 6000,
+		"Minimum session timeout that a classic group member may request.", asInt)
+	GroupMaxSessionTimeoutMs = durationKey("group.max.session.timeout.ms", 1800000,
+		"Maximum session timeout that a classic group member may request.", asInt)
+	GroupInitialRebalanceDelayMs = durationKey("group.initial.rebalance.delay.ms", 3000,
 		"How long an empty classic group waits for more members before its first rebalance.", asInt)
-	GroupMaxSize = number("group.max.size", 2147483647, "Members that a classic group may have.", atLeast(1))
+	GroupMaxSize = intKey("group.max.size", 2147483647, "Maximum number of members in a classic group.", atLeast(1))
 
-	OffsetMetadataMaxBytes = size("offset.metadata.max.bytes", 4096, "Longest metadata of a committed offset, in UTF-16 units.")
-	OffsetsCommitTimeoutMs = millis("offsets.commit.timeout.ms", 5000,
-		"How long a group's records may take to be on all in-sync replicas.", asInt, atLeast(1))
-	OffsetsLoadBufferSize = size("offsets.load.buffer.size", 5242880,
-		"Bytes that are read at once when a partition's groups are loaded.", atLeast(1))
-	OffsetsRetentionMinutes = millis("offsets.retention.minutes", 10080,
-		"How long offsets are kept that no member uses.", asInt, in(time.Minute), atLeast(1))
-	OffsetsRetentionCheckIntervalMs = millis("offsets.retention.check.interval.ms", 600000,
-		"How often offsets are checked for expiry.", atLeast(1))
+	OffsetMetadataMaxBytes = bytesKey("offset.metadata.max.bytes", 4096, "Maximum length of a committed offset's metadata, in UTF-16 code units.")
+	OffsetsCommitTimeoutMs = durationKey("offsets.commit.timeout.ms", 5000,
+		"Timeout for replicating offset commits and other group records to all in-sync replicas.", asInt, atLeast(1))
+	OffsetsLoadBufferSize = bytesKey("offsets.load.buffer.size", 5242880,
+		"Read size in bytes for loading a __consumer_offsets partition.", atLeast(1))
+	OffsetsRetentionMinutes = durationKey("offsets.retention.minutes", 10080,
+		"Retention time for committed offsets that no group member uses.", asInt, withUnit(time.Minute), atLeast(1))
+	OffsetsRetentionCheckIntervalMs = durationKey("offsets.retention.check.interval.ms", 600000,
+		"Interval between checks for expired offsets.", atLeast(1))
 
-	OffsetsTopicNumPartitions = number("offsets.topic.num.partitions", 50,
-		"Partitions of __consumer_offsets; not to be changed once it is there.", atLeast(1))
-	OffsetsTopicReplicationFactor = short("offsets.topic.replication.factor", 3,
-		"Replicas of __consumer_offsets.", atLeast(1))
-	OffsetsTopicSegmentBytes = size("offsets.topic.segment.bytes", 104857600, "Segment size of __consumer_offsets.", atLeast(1))
+	OffsetsTopicNumPartitions = intKey("offsets.topic.num.partitions", 50,
+		"Number of partitions of __consumer_offsets. Do not change it after the topic is created.", atLeast(1))
+	OffsetsTopicReplicationFactor = shortKey("offsets.topic.replication.factor", 3,
+		"Replication factor of __consumer_offsets.", atLeast(1))
+	OffsetsTopicSegmentBytes = bytesKey("offsets.topic.segment.bytes", 104857600, "Segment size of __consumer_offsets.", atLeast(1))
 )

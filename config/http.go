@@ -2,21 +2,22 @@ package config
 
 import "strings"
 
-// ownPrefix begins the names that Apache Kafka does not have.
-const ownPrefix = "minikafka."
+// extensionPrefix is the name prefix of configs that do not exist in Apache Kafka.
+const extensionPrefix = "minikafka."
 
-// The HTTP port. DescribeConfigs shows these only where they are set: its list is Kafka's.
+// HTTP server configs. DescribeConfigs includes them only if they are set, so that its default
+// output matches Kafka's.
 var (
-	HTTPListeners = list(ownPrefix+"http.listeners", "",
-		"Where health, metrics and profiles are served by HTTP, host:port each; empty: nowhere. "+
-			"Not set: 127.0.0.1:8080 for `minikafka` without a configuration file, :8080 in the image, where that is free.", unlisted)
-	HTTPHosts = list(ownPrefix+"http.hosts", "",
-		"Host names by which the HTTP port may be called, beside the broker's own: that of a proxy before it.", unlisted)
-	HTTPLogin = boolean(ownPrefix+"http.login", true,
-		"Whether people may log in to the console with the passwords of Kafka clients (docs/guides/console.md), where a listener has them.", unlisted)
-	HTTPFaults = boolean(ownPrefix+"http.faults", false,
-		"Whether whoever reaches the HTTP port may have requests of clients fail, move the broker's clock and delete all topics (docs/guides/fault-injection.md): for tests alone.", unlisted)
+	HTTPListeners = listKey(extensionPrefix+"http.listeners", "",
+		"HTTP addresses (host:port) for the console, health checks, metrics and profiling; empty disables HTTP. "+
+			"If not set, `minikafka` without a configuration file uses 127.0.0.1:8080 and the container image uses :8080, if the port is free.", unlisted)
+	HTTPHosts = listKey(extensionPrefix+"http.hosts", "",
+		"Additional hostnames that the HTTP server accepts in the Host header, such as a reverse proxy's.", unlisted)
+	HTTPLogin = boolKey(extensionPrefix+"http.login", true,
+		"Whether users can log in to the console with their SASL passwords, if a listener uses password authentication (docs/guides/console.md).", unlisted)
+	HTTPFaults = boolKey(extensionPrefix+"http.faults", false,
+		"Enables the test API, which lets any HTTP client inject faults, move the broker's clock and delete all topics (docs/guides/fault-injection.md). For tests only.", unlisted)
 )
 
-// isOwn says that a row is none of Kafka's.
-func (r *Row) isOwn() bool { return strings.HasPrefix(r.Name, ownPrefix) }
+// isExtension reports whether the config is specific to Mini Kafka.
+func (r *Definition) isExtension() bool { return strings.HasPrefix(r.Name, extensionPrefix) }

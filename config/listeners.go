@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// Protocol is a listener's security protocol, with the number that the wire and the metadata log have.
+// SecurityProtocol is a listener's security protocol. Its values match the IDs on the wire and in
+// the metadata log.
 type Protocol int16
 
 // Security protocols.
@@ -23,32 +24,33 @@ const (
 
 var protocolNames = [...]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
-// String is Kafka's name of the protocol.
+// String returns Kafka's name for the security protocol.
 func (p Protocol) String() string { return protocolNames[p] }
 
-// Listener is one entry of listeners, with what is advertised for it.
+// Listener is an entry of the listeners config, combined with its advertised address.
 type Listener struct {
-	Name     string // upper case
-	Host     string // "": all interfaces
-	Port     int32  // 0: any free one
+	Name     string // Normalized to uppercase.
+	Host     string // Empty binds all interfaces.
+	Port     int32  // 0 binds an ephemeral port.
 	Protocol Protocol
-	// Advertised is false for a listener that advertised.listeners leaves out: it serves, unannounced.
+	// Advertised is false if advertised.listeners omits the listener. It still accepts connections.
 	Advertised     bool
 	AdvertisedHost string
-	AdvertisedPort int32 // 0: the port that was bound
-	// AnyAddress: advertised.listeners is not set, and the listener has all of the host's addresses. Each client can be told the
-	// one that it uses; not with TLS, where a certificate names the host.
+	AdvertisedPort int32 // 0 advertises the bound port.
+	// AutoAdvertise is true if advertised.listeners is unset and the listener binds all interfaces.
+	// The broker can then advertise the address that each client connected to. TLS listeners are
+	// excluded, because the host must match the certificate.
 	AnyAddress bool
 }
 
-// endpoint is a parsed entry of listeners or advertised.listeners; host "" is none.
+// endpoint is a parsed entry of listeners or advertised.listeners. host may be empty.
 type endpoint struct {
 	name, host string
 	port       int32
 	protocol   Protocol
 }
 
-// Listeners are the listeners that clients and brokers use: those of the controllers are left out.
+// Listeners returns the client and inter-broker listeners, excluding controller listeners.
 func Listeners(v *Values) ([]Listener, error) {
 	all, err := boundListeners(v)
 	if err != nil {
@@ -58,7 +60,7 @@ func Listeners(v *Values) ([]Listener, error) {
 	return slices.DeleteFunc(all, func(l Listener) bool { return slices.Contains(controllers, l.Name) }), nil
 }
 
-// ControllerListeners are the listeners of the controller role; empty when this node has none.
+// ControllerListeners returns the controller listeners that this node binds, if any.
 func ControllerListeners(v *Values) ([]Listener, error) {
 	all, err := boundListeners(v)
 	if err != nil {
@@ -68,9 +70,9 @@ func ControllerListeners(v *Values) ([]Listener, error) {
 	return slices.DeleteFunc(all, func(l Listener) bool { return !slices.Contains(controllers, l.Name) }), nil
 }
 
-// InterBrokerListener is the name of the listener that brokers use among themselves.
+// InterBrokerListener returns the name of the listener used for inter-broker communication.
 func InterBrokerListener(v *Values) (string, error) {
-	protocols, err := protocolMap(v)
+	protocols, err := securityProtocolMap(v)
 	if err != nil {
 		return "", err
 	}
@@ -88,9 +90,10 @@ func InterBrokerListener(v *Values) (string, error) {
 	return name, nil
 }
 
-// ProtocolOf is the security protocol of a listener's name, whether this node has that listener or not.
+// ListenerSecurityProtocol returns the security protocol for a listener name, even if this node
+// does not bind that listener.
 func ProtocolOf(v *Values, listener string) (Protocol, error) {
-	protocols, err := protocolMap(v)
+	protocols, err := securityProtocolMap(v)
 	if err != nil {
 		return 0, err
 	}
@@ -101,7 +104,8 @@ func ProtocolOf(v *Values, listener string) (Protocol, error) {
 	return protocol, nil
 }
 
-// ControllerListener is the name of the listener on which brokers find the controllers; "" where none is named.
+// ControllerListener returns the name of the listener used to connect to controllers, or "" if none
+// is configured.
 func ControllerListener(v *Values) string {
 	if names := Get(v, controllerListeners); len(names) > 0 {
 		return names[0]
@@ -110,7 +114,7 @@ func ControllerListener(v *Values) string {
 }
 
 func boundListeners(v *Values) ([]Listener, error) {
-	bound, err := endpoints(v, Get(v, listeners), true)
+	bound, err := parseListenerList(v, Get(v, listeners), true)
 	if err != nil {
 		return nil, err
 	}
@@ -133,12 +137,12 @@ func boundListeners(v *Values) ([]Listener, error) {
 	return all, nil
 }
 
-// advertisedEndpoints are those of advertised.listeners, or where it is not set those of listeners.
+// advertisedEndpoints parses advertised.listeners, which defaults to listeners.
 func advertisedEndpoints(v *Values) ([]endpoint, error) {
 	if entries := Get(v, advertisedListeners); entries != nil {
-		return endpoints(v, entries, false)
+		return parseListenerList(v, entries, false)
 	}
-	return endpoints(v, Get(v, listeners), true)
+	return parseListenerList(v, Get(v, listeners), true)
 }
 
 func hostName() string {
@@ -148,17 +152,18 @@ func hostName() string {
 	return "localhost"
 }
 
-var listenerEntry = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)
+var listenerEntryPattern = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)
 
-// endpoints parses entries; ports of listeners differ, those of advertised.listeners may be shared.
-func endpoints(v *Values, entries []string, portsDiffer bool) ([]endpoint, error) {
-	protocols, err := protocolMap(v)
+// parseListenerList parses and validates listener entries. Bound listeners need distinct ports;
+// advertised listeners may share a port.
+func parseListenerList(v *Values, entries []string, requireDistinctPorts bool) ([]endpoint, error) {
+	protocols, err := securityProtocolMap(v)
 	if err != nil {
 		return nil, err
 	}
 	parsed, err := parseEndpoints(entries, protocols)
 	if err == nil {
-		err = distinct(parsed, "["+strings.Join(entries, ", ")+"]", portsDiffer)
+		err = checkDistinctListeners(parsed, "["+strings.Join(entries, ", ")+"]", requireDistinctPorts)
 	}
 	if err != nil {
 		return nil, &Error{Text: fmt.Sprintf("Error creating broker listeners from '[%s]': %s", strings.Join(entries, ", "), err)}
@@ -169,7 +174,7 @@ func endpoints(v *Values, entries []string, portsDiffer bool) ([]endpoint, error
 func parseEndpoints(entries []string, protocols map[string]Protocol) ([]endpoint, error) {
 	parsed := make([]endpoint, 0, len(entries))
 	for _, entry := range entries {
-		m := listenerEntry.FindStringSubmatch(entry)
+		m := listenerEntryPattern.FindStringSubmatch(entry)
 		if m == nil {
 			return nil, &Error{Text: "Unable to parse " + entry + " to a broker endpoint"}
 		}
@@ -187,7 +192,7 @@ func parseEndpoints(entries []string, protocols map[string]Protocol) ([]endpoint
 	return parsed, nil
 }
 
-func distinct(parsed []endpoint, shown string, portsDiffer bool) error {
+func checkDistinctListeners(parsed []endpoint, formatted string, requireDistinctPorts bool) error {
 	byPort, names := map[int32][]endpoint{}, map[string]bool{}
 	for _, e := range parsed {
 		names[e.name] = true
@@ -196,42 +201,43 @@ func distinct(parsed []endpoint, shown string, portsDiffer bool) error {
 		}
 	}
 	if len(names) != len(parsed) {
-		return &Error{Text: "Each listener must have a different name, listeners: " + shown}
+		return &Error{Text: "Each listener must have a different name, listeners: " + formatted}
 	}
-	if !portsDiffer {
+	if !requireDistinctPorts {
 		return nil
 	}
 	for port, sharing := range byPort {
-		if len(sharing) > 1 && !oneOfEachFamily(sharing) {
-			if len(sharing) == 2 && bothAddresses(sharing) {
+		if len(sharing) > 1 && !isDualStackPair(sharing) {
+			if len(sharing) == 2 && allIPAddresses(sharing) {
 				return &Error{Text: fmt.Sprintf("If you have two listeners on the same port then one needs to be IPv4 and "+
-					"the other IPv6, listeners: %s, port: %d", shown, port)}
+					"the other IPv6, listeners: %s, port: %d", formatted, port)}
 			}
-			return &Error{Text: "Each listener must have a different port, listeners: " + shown}
+			return &Error{Text: "Each listener must have a different port, listeners: " + formatted}
 		}
 	}
 	return nil
 }
 
-// oneOfEachFamily: two listeners may share a port where one is IPv4 and the other IPv6.
-func oneOfEachFamily(sharing []endpoint) bool {
-	if len(sharing) != 2 || !bothAddresses(sharing) {
+// isDualStackPair reports whether the endpoints are one IPv4 and one IPv6 address, which may share
+// a port.
+func isDualStackPair(sharing []endpoint) bool {
+	if len(sharing) != 2 || !allIPAddresses(sharing) {
 		return false
 	}
 	a, b := netip.MustParseAddr(sharing[0].host), netip.MustParseAddr(sharing[1].host)
 	return a.Is4() != b.Is4()
 }
 
-func bothAddresses(sharing []endpoint) bool {
+func allIPAddresses(sharing []endpoint) bool {
 	return !slices.ContainsFunc(sharing, func(e endpoint) bool {
 		_, err := netip.ParseAddr(e.host)
 		return err != nil
 	})
 }
 
-// protocolMap is listener.security.protocol.map. Where that is not set and nobody asks for TLS or
-// SASL, the controllers' listeners are plaintext.
-func protocolMap(v *Values) (map[string]Protocol, error) {
+// securityProtocolMap parses listener.security.protocol.map. If it is unset and no listener uses
+// TLS or SASL, controller listeners default to PLAINTEXT.
+func securityProtocolMap(v *Values) (map[string]Protocol, error) {
 	protocols := map[string]Protocol{}
 	for entry := range strings.SplitSeq(Get(v, listenerProtocols), ",") {
 		entry = strings.TrimSpace(entry)
@@ -252,7 +258,7 @@ func protocolMap(v *Values) (map[string]Protocol, error) {
 		}
 		protocols[name] = Protocol(p)
 	}
-	if v.IsSet(listenerProtocols.Name()) || namesSecurity(v) {
+	if v.IsSet(listenerProtocols.Name()) || hasSecureListenerName(v) {
 		return protocols, nil
 	}
 	for _, name := range Get(v, controllerListeners) {
@@ -263,8 +269,8 @@ func protocolMap(v *Values) (map[string]Protocol, error) {
 	return protocols, nil
 }
 
-// namesSecurity: some listener is named like a protocol other than PLAINTEXT.
-func namesSecurity(v *Values) bool {
+// hasSecureListenerName reports whether any listener is named SSL, SASL_PLAINTEXT or SASL_SSL.
+func hasSecureListenerName(v *Values) bool {
 	isSecure := func(name string) bool { return slices.Index(protocolNames[:], strings.ToUpper(name)) > 0 }
 	return slices.ContainsFunc(Get(v, controllerListeners), isSecure) ||
 		slices.ContainsFunc(Get(v, listeners), func(entry string) bool {

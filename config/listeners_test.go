@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestOnlyWhatIsNotAdvertisedFollowsTheClientsAddress(t *testing.T) {
+func TestAutoAdvertiseOnlyForUnadvertisedWildcardListenersWithoutTLS(t *testing.T) {
 	for properties, want := range map[string]bool{
 		"listeners=PLAINTEXT://:9092":                                                               true,
 		"listeners=PLAINTEXT://:9092\nadvertised.listeners=PLAINTEXT://:9092":                       false,

@@ -2,29 +2,29 @@ package config
 
 import "time"
 
-// OAUTHBEARER. Each of these may stand behind listener.name.{listener}.oauthbearer.
+// SASL/OAUTHBEARER configs. Each accepts the prefix "listener.name.{listener}.oauthbearer.".
 var (
-	SaslServerCallbackHandlerClass = text("sasl.server.callback.handler.class", null,
-		"How OAUTHBEARER's tokens are checked: by their signatures (OAuthBearerValidatorCallbackHandler), or not at all, for development "+
-			"(OAuthBearerUnsecuredValidatorCallbackHandler). Only behind listener.name.{listener}.oauthbearer. it has an effect.", asClass)
-	OAuthJwksEndpointURL = text("sasl.oauthbearer.jwks.endpoint.url", null,
-		"Where the keys are by which tokens are signed, as a JSON Web Key Set: https:, http: or file:.")
-	OAuthJwksRefreshMs = millis("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000,
-		"How long the keys are used before they are read anew.")
-	OAuthJwksRetryBackoffMs = millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100,
-		"How long nobody asks for the keys after they could not be read; the double each time.")
-	OAuthJwksRetryBackoffMaxMs = millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000,
-		"The longest such pause, and the least time between two looks for a key that is not known.")
-	OAuthExpectedAudience = list("sasl.oauthbearer.expected.audience", "", "For whom tokens must be: one of these.")
-	OAuthExpectedIssuer   = text("sasl.oauthbearer.expected.issuer", null, "Who must have made the tokens.")
-	OAuthAnyAudience      = boolean("sasl.oauthbearer.allow.unverified.audience", false,
-		"Whether tokens for anybody are taken where sasl.oauthbearer.expected.audience is not set.")
-	OAuthAnyIssuer = boolean("sasl.oauthbearer.allow.unverified.issuer", false,
-		"Whether tokens of anybody are taken where sasl.oauthbearer.expected.issuer is not set.")
-	OAuthClockSkew = millis("sasl.oauthbearer.clock.skew.seconds", 30,
-		"How much the clocks of this broker and of the tokens' maker may differ.", asInt, in(time.Second))
-	OAuthScopeClaimName = text("sasl.oauthbearer.scope.claim.name", "scope", "The claim with the scopes.")
-	OAuthSubClaimName   = text("sasl.oauthbearer.sub.claim.name", "sub", "The claim with the user's name.")
+	SaslServerCallbackHandlerClass = stringKey("sasl.server.callback.handler.class", null,
+		"OAUTHBEARER token validator: OAuthBearerValidatorCallbackHandler verifies signatures, and "+
+			"OAuthBearerUnsecuredValidatorCallbackHandler accepts unsigned tokens for development. Requires the listener.name.{listener}.oauthbearer prefix.", asClass)
+	OAuthJwksEndpointURL = stringKey("sasl.oauthbearer.jwks.endpoint.url", null,
+		"URL (https, http or file) of the JSON Web Key Set (JWKS) that verifies token signatures.")
+	OAuthJwksRefreshMs = durationKey("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000,
+		"Time after which the cached JWKS is refreshed.")
+	OAuthJwksRetryBackoffMs = durationKey("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100,
+		"Initial backoff after a failed JWKS fetch. It doubles with each failure.")
+	OAuthJwksRetryBackoffMaxMs = durationKey("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000,
+		"Maximum backoff after a failed JWKS fetch, and the minimum interval between refreshes triggered by unknown key IDs.")
+	OAuthExpectedAudience = listKey("sasl.oauthbearer.expected.audience", "", "Accepted values of the token's aud claim.")
+	OAuthExpectedIssuer   = stringKey("sasl.oauthbearer.expected.issuer", null, "Required value of the token's iss claim.")
+	OAuthAnyAudience      = boolKey("sasl.oauthbearer.allow.unverified.audience", false,
+		"Whether any audience is accepted if sasl.oauthbearer.expected.audience is not set.")
+	OAuthAnyIssuer = boolKey("sasl.oauthbearer.allow.unverified.issuer", false,
+		"Whether any issuer is accepted if sasl.oauthbearer.expected.issuer is not set.")
+	OAuthClockSkew = durationKey("sasl.oauthbearer.clock.skew.seconds", 30,
+		"Allowed clock skew between the broker and the identity provider.", asInt, withUnit(time.Second))
+	OAuthScopeClaimName = stringKey("sasl.oauthbearer.scope.claim.name", "scope", "Name of the claim that holds the scopes.")
+	OAuthSubClaimName   = stringKey("sasl.oauthbearer.sub.claim.name", "sub", "Name of the claim that holds the principal name.")
 )
 
-func asClass(r *Row) { r.Type = Class }
+func asClass(r *Definition) { r.Type = Class }

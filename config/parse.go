@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// listSeparator is Java's \s*,\s*: its \s is ASCII white space.
+// listSeparator is the equivalent of Java's \s*,\s*, in which \s matches ASCII whitespace.
 var listSeparator = regexp.MustCompile(`[ \t\n\v\f\r]*,[ \t\n\v\f\r]*`)
 
-// parse reads text as the row's type in Kafka's way: bool, int64 (all three integer types), float64,
-// string or []string. The validator is not asked.
-func (r *Row) parse(raw string) (any, error) {
+// parseType converts raw to bool, int64 (for all integer types), float64, string or []string,
+// following Kafka's rules. It does not run the validator.
+func (r *Definition) parseType(raw string) (any, error) {
 	trimmed := javaTrim(raw)
 	switch r.Type {
 	case Boolean:
@@ -24,18 +24,18 @@ func (r *Row) parse(raw string) (any, error) {
 		case strings.EqualFold(trimmed, "false"):
 			return false, nil
 		}
-		return nil, invalid(r.Name, trimmed, "Expected value to be either true or false")
+		return nil, invalidValueError(r.Name, trimmed, "Expected value to be either true or false")
 	case Short, Int, Long:
 		bits := map[Type]int{Short: 16, Int: 32, Long: 64}[r.Type]
 		n, err := strconv.ParseInt(trimmed, 10, bits)
 		if err != nil {
-			return nil, invalid(r.Name, trimmed, "Not a number of type "+r.Type.String())
+			return nil, invalidValueError(r.Name, trimmed, "Not a number of type "+r.Type.String())
 		}
 		return n, nil
 	case Double:
 		f, ok := parseJavaDouble(trimmed)
 		if !ok {
-			return nil, invalid(r.Name, trimmed, "Not a number of type "+r.Type.String())
+			return nil, invalidValueError(r.Name, trimmed, "Not a number of type "+r.Type.String())
 		}
 		return f, nil
 	case List:
@@ -48,9 +48,9 @@ func (r *Row) parse(raw string) (any, error) {
 	return trimmed, nil
 }
 
-// Parse reads and checks text as Kafka does; the error is an *Error with Kafka's text.
-func (r *Row) Parse(raw string) (any, error) {
-	v, err := r.parse(raw)
+// Parse parses and validates a config value. The error is an *Error with Kafka's message.
+func (r *Definition) Parse(raw string) (any, error) {
+	v, err := r.parseType(raw)
 	if err != nil {
 		return nil, err
 	}
@@ -66,20 +66,20 @@ func (r *Row) Parse(raw string) (any, error) {
 	return v, nil
 }
 
-// Canonical is the value as DescribeConfigs shows it; text that does not parse comes back as it is.
-func (r *Row) Canonical(raw string) string {
-	v, err := r.parse(raw)
+// Canonical normalizes a value for DescribeConfigs. An unparsable value is returned unchanged.
+func (r *Definition) Canonical(raw string) string {
+	v, err := r.parseType(raw)
 	if err != nil {
 		return raw
 	}
 	if l, ok := v.([]string); ok {
-		return render(withoutDuplicates(l))
+		return formatValue(withoutDuplicates(l))
 	}
-	return render(v)
+	return formatValue(v)
 }
 
-// typed is a parsed value as the key's Go type.
-func (r *Row) typed(v any) any {
+// toKeyType converts a parsed value to the Go type of the config's Key.
+func (r *Definition) toKeyType(v any) any {
 	n, isInt := v.(int64)
 	switch {
 	case isInt && r.unit != 0:
@@ -95,24 +95,25 @@ func (r *Row) typed(v any) any {
 	return v
 }
 
-// zero is what a null reads as.
-func (r *Row) zero() any {
+// zeroValue returns the value that Get returns for a null config.
+func (r *Definition) zeroValue() any {
 	switch {
 	case r.unit != 0:
 		return time.Duration(0)
 	case r.Type == Boolean:
 		return false
 	case r.Type == Int, r.Type == Short, r.Type == Long:
-		return r.typed(int64(0))
+		return r.toKeyType(int64(0))
 	case r.Type == Double:
 		return float64(0)
 	case r.Type == List:
 		return []string(nil)
 	}
-	return r.typed("")
+	return r.toKeyType("")
 }
 
-// toDuration saturates: Kafka's "for ever" is the largest int64 of milliseconds.
+// toDuration returns n × unit, saturating on overflow. Kafka uses math.MaxInt64 milliseconds to
+// mean "never".
 func toDuration(n int64, unit time.Duration) time.Duration {
 	limit := int64(math.MaxInt64 / unit)
 	switch {
@@ -124,15 +125,15 @@ func toDuration(n int64, unit time.Duration) time.Duration {
 	return time.Duration(n) * unit
 }
 
-// render is Kafka's convertToString.
-func render(v any) string {
+// formatValue formats a parsed value like Kafka's ConfigDef.convertToString.
+func formatValue(v any) string {
 	switch x := v.(type) {
 	case bool:
 		return strconv.FormatBool(x)
 	case int64:
 		return strconv.FormatInt(x, 10)
 	case float64:
-		return javaDouble(x)
+		return formatJavaDouble(x)
 	case []string:
 		return strings.Join(x, ",")
 	case string:
@@ -141,18 +142,19 @@ func render(v any) string {
 	return ""
 }
 
-// javaTrim is String.trim: everything up to the space goes.
+// javaTrim trims characters up to U+0020 from both ends, like Java's String.trim.
 func javaTrim(s string) string {
 	return strings.TrimFunc(s, func(c rune) bool { return c <= ' ' })
 }
 
-// parseJavaDouble is Double.parseDouble: decimal with exponent, an f or d behind it, NaN, Infinity.
+// parseJavaDouble parses the decimal syntax of Java's Double.parseDouble, including exponents, an f
+// or d suffix, NaN and Infinity.
 func parseJavaDouble(s string) (float64, bool) {
 	if s == "" {
 		return 0, false
 	}
 	if strings.ContainsAny(s, "_xXpP") || strings.EqualFold(strings.TrimLeft(s, "+-"), "inf") {
-		return 0, false // Go's forms
+		return 0, false // Reject underscores, hex floats and "inf", which strconv can accept.
 	}
 	if last := s[len(s)-1]; strings.IndexByte("fFdD", last) >= 0 {
 		s = s[:len(s)-1]
@@ -164,8 +166,9 @@ func parseJavaDouble(s string) (float64, bool) {
 	return f, true
 }
 
-// javaDouble is Double.toString: plain between 0.001 and 10^7, else one digit, a point, and E.
-func javaDouble(f float64) string {
+// formatJavaDouble formats f like Java's Double.toString: decimal from 0.001 to 10^7, otherwise
+// scientific notation.
+func formatJavaDouble(f float64) string {
 	switch {
 	case math.IsNaN(f):
 		return "NaN"
@@ -190,7 +193,7 @@ func javaDouble(f float64) string {
 	return mantissa + "E" + strconv.Itoa(n)
 }
 
-// withoutDuplicates: a repeated element counts once (KIP-1161).
+// withoutDuplicates returns l with repeated elements removed (KIP-1161).
 func withoutDuplicates(l []string) []string {
 	seen, unique := make(map[string]bool, len(l)), make([]string, 0, len(l))
 	for _, e := range l {
@@ -202,21 +205,21 @@ func withoutDuplicates(l []string) []string {
 	return unique
 }
 
-// AppendToList is a list's text with more elements, each once.
+// AppendToList adds comma-separated elements to a comma-separated list and removes duplicates.
 func AppendToList(list, elements string) string {
-	return strings.Join(withoutDuplicates(append(splitText(list), splitText(elements)...)), ",")
+	return strings.Join(withoutDuplicates(append(splitList(list), splitList(elements)...)), ",")
 }
 
-// SubtractFromList is a list's text without some elements.
+// SubtractFromList removes comma-separated elements from a comma-separated list.
 func SubtractFromList(list, elements string) string {
-	gone := map[string]bool{}
-	for _, e := range splitText(elements) {
-		gone[e] = true
+	removed := map[string]bool{}
+	for _, e := range splitList(elements) {
+		removed[e] = true
 	}
-	return strings.Join(slices.DeleteFunc(splitText(list), func(e string) bool { return gone[e] }), ",")
+	return strings.Join(slices.DeleteFunc(splitList(list), func(e string) bool { return removed[e] }), ",")
 }
 
-func splitText(list string) []string {
+func splitList(list string) []string {
 	if list == "" {
 		return nil
 	}

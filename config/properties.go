@@ -7,9 +7,10 @@ import (
 	"unicode/utf8"
 )
 
-// ParseProperties reads Java's properties syntax: key and value are parted by '=', ':' or white space,
-// '#' and '!' start comments, a backslash at the end of a line continues it, and \t \n \f \r \uXXXX
-// are escapes. Unlike Java, bytes are UTF-8 and not ISO-8859-1. A later line wins over an earlier one.
+// ParseProperties parses a Java properties file. Keys and values are separated by '=', ':' or
+// whitespace, '#' and '!' start comments, and a trailing backslash continues a line. Java's
+// backslash escapes, including \uXXXX, are supported. Unlike in Java, the encoding is UTF-8 rather
+// than ISO-8859-1. The last duplicate key wins.
 func ParseProperties(data []byte) (map[string]string, error) {
 	props := map[string]string{}
 	for _, line := range logicalLines(string(data)) {
@@ -27,19 +28,19 @@ func ParseProperties(data []byte) (map[string]string, error) {
 	return props, nil
 }
 
-const propertySpace = " \t\f"
+const propertyWhitespace = " \t\f"
 
-// logicalLines joins continued lines and drops blank ones and comments.
+// logicalLines joins continuation lines and drops blank lines and comments.
 func logicalLines(text string) (lines []string) {
 	text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
 	joined, continued := "", false
 	for natural := range strings.SplitSeq(text, "\n") {
-		natural = strings.TrimLeft(natural, propertySpace)
+		natural = strings.TrimLeft(natural, propertyWhitespace)
 		if !continued && (natural == "" || natural[0] == '#' || natural[0] == '!') {
 			continue
 		}
-		kept := strings.TrimRight(natural, `\`)
-		slashes := len(natural) - len(kept)
+		trimmed := strings.TrimRight(natural, `\`)
+		slashes := len(natural) - len(trimmed)
 		continued = slashes%2 == 1
 		if continued {
 			joined += natural[:len(natural)-1]
@@ -54,7 +55,7 @@ func logicalLines(text string) (lines []string) {
 	return lines
 }
 
-// splitProperty finds the first separator that no backslash escapes.
+// splitProperty splits a line at its first unescaped separator.
 func splitProperty(line string) (key, value string) {
 	end := 0
 	for end < len(line) && !strings.ContainsRune("=: \t\f", rune(line[end])) {
@@ -64,9 +65,9 @@ func splitProperty(line string) (key, value string) {
 		end++
 	}
 	end = min(end, len(line))
-	rest := strings.TrimLeft(line[end:], propertySpace)
+	rest := strings.TrimLeft(line[end:], propertyWhitespace)
 	if rest != "" && (rest[0] == '=' || rest[0] == ':') {
-		rest = strings.TrimLeft(rest[1:], propertySpace)
+		rest = strings.TrimLeft(rest[1:], propertyWhitespace)
 	}
 	return line[:end], rest
 }
@@ -82,7 +83,7 @@ func unescape(s string) (string, error) {
 		switch {
 		case s[i] != '\\':
 			b.WriteByte(s[i])
-		case i+1 == len(s): // a lone backslash at the end of the file
+		case i+1 == len(s): // Drop a dangling backslash at the end of the input.
 		case s[i+1] == 'u':
 			r, n, err := unescapeUnicode(s[i:])
 			if err != nil {
@@ -102,7 +103,8 @@ func unescape(s string) (string, error) {
 	return b.String(), nil
 }
 
-// unescapeUnicode reads one \uXXXX, or two that are a surrogate pair; n is the bytes that were read.
+// unescapeUnicode decodes a \uXXXX escape or a surrogate pair and returns the number of bytes
+// consumed.
 func unescapeUnicode(s string) (r rune, n int, err error) {
 	unit := func(s string) (rune, bool) {
 		if len(s) < 6 || s[:2] != `\u` {

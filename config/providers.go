@@ -11,7 +11,7 @@ import (
 	"minikafka/config/provider"
 )
 
-var configProviders = list("config.providers", "",
+var configProviders = listKey("config.providers", "",
 	"Aliases of the config providers that resolve `${ALIAS:[PATH:]KEY}` references at startup (docs/guides/config-providers.md). "+
 		"Unlike in Apache Kafka, dynamic updates are rejected.", clusterWide)
 
@@ -30,7 +30,8 @@ func HasPlaceholder(value string) bool { return strings.Contains(value, "${") }
 
 // ResolveReferences returns a copy of a client's properties with all config provider references
 // substituted, using the providers that props declares and the process environment. It fails if a
-// provider is invalid, a reference cannot be resolved, or a sensitive value has another placeholder.
+// provider is invalid, a reference cannot be resolved, or a sensitive value has another
+// placeholder.
 func ResolveReferences(props map[string]string) (map[string]string, error) {
 	r, err := newReferenceResolver(props, nil)
 	if err != nil {
@@ -75,7 +76,8 @@ func isProviderConfig(name string) bool {
 	return strings.HasPrefix(name+".", configProviders.Name()+".")
 }
 
-// configuresDeclaredProvider reports whether name is the class or a parameter of a provider in props.
+// configuresDeclaredProvider reports whether name is the class or a parameter of a provider in
+// props.
 func configuresDeclaredProvider(name string, props map[string]string) bool {
 	return slices.ContainsFunc(providerAliases(props), func(alias string) bool {
 		prefix := configProviders.Name() + "." + alias
@@ -135,7 +137,7 @@ func rejectSensitivePlaceholder(name, value string) error {
 
 // isSensitiveName reports whether name is a password config, with or without a prefix.
 func isSensitiveName(name string) bool {
-	return slices.ContainsFunc(declared, func(r *Row) bool { return r.Sensitive() && strings.HasSuffix(name, r.Name) })
+	return slices.ContainsFunc(declaredConfigs, func(r *Definition) bool { return r.Sensitive() && strings.HasSuffix(name, r.Name) })
 }
 
 // loadStatic resolves and validates static broker properties.
@@ -150,7 +152,7 @@ func (r referenceResolver) loadStatic(props map[string]string) (*Values, error) 
 			continue
 		}
 		fromProvider[name] = true
-		if def := Lookup(BrokerScope, baseName(name)); def != nil {
+		if def := Lookup(BrokerScope, stripListenerPrefix(name)); def != nil {
 			// The parse error is discarded because it quotes the resolved value.
 			if _, err := def.Parse(resolved[name]); err != nil {
 				return nil, fmt.Errorf("%s: %s does not resolve to a valid %s; see docs/reference/configs.md for the allowed values",
@@ -158,7 +160,7 @@ func (r referenceResolver) loadStatic(props map[string]string) (*Values, error) 
 			}
 		}
 	}
-	return newValidated(resolved, fromProvider)
+	return newValidatedValues(resolved, fromProvider)
 }
 
 // FromProvider reports whether a config provider supplied any part of the static value of name.
@@ -175,9 +177,10 @@ func (v *Values) CheckResolved() error {
 	return nil
 }
 
-// dynamicProviderUses returns the sorted names of the dynamic configs that declare a provider, refer
-// to a declared provider, or are sensitive and contain a placeholder. These are never resolved: that
-// would let a client read the broker's files and environment (compare CVE-2024-31141).
+// dynamicProviderUses returns the sorted names of the dynamic configs that declare a provider,
+// refer to a declared provider, or are sensitive and contain a placeholder. These are never
+// resolved: that would let a client read the broker's files and environment (compare
+// CVE-2024-31141).
 func dynamicProviderUses(props map[string]string, declaredAliases []string) (names []string) {
 	aliases := map[string]bool{}
 	for _, alias := range declaredAliases {

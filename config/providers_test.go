@@ -19,7 +19,8 @@ func loadWithEnvProvider(file string, environ ...string) (*Values, Warnings, err
 
 func TestLoadResolvesReferencesFromEverySource(t *testing.T) {
 	defaults := Dev("data")
-	defaults[plainJAASName] = `M required user_admin="${env:PW}";` // JAAS files are loaded as defaults.
+	// JAAS files are loaded as defaults.
+	defaults[plainJAASName] = `M required user_admin="${env:PW}";`
 	v, warnings, err := Load(Sources{
 		Defaults:  defaults,
 		File:      []byte("config.providers=env\nnum.partitions=${env:NP}\nbroker.rack=${undeclared:x}"),

@@ -6,67 +6,69 @@ import (
 	"strings"
 )
 
-// Certificates. Each of these may stand behind listener.name.{listener}. (see Values.Listener).
+// TLS configs. Each accepts the prefix "listener.name.{listener}."; see Values.Listener.
 var (
-	SSLKeystoreType = text("ssl.keystore.type", "JKS",
-		"PEM, or anything else for a JKS or PKCS12 file: which of the two it is shows in the file.", perBroker)
-	SSLKeystoreLocation = text("ssl.keystore.location", null, "The file with the broker's own certificate and its key.", perBroker)
-	SSLKeystorePassword = secret("ssl.keystore.password", "The password of a JKS or PKCS12 key store.", perBroker)
-	SSLKeyPassword      = secret("ssl.key.password", "The password of the key inside of its store; default: that of the store.", perBroker)
-	SSLKeystoreKey      = secret("ssl.keystore.key", "The broker's private key itself, as PEM text (PKCS#8).", perBroker)
-	SSLCertificateChain = secret("ssl.keystore.certificate.chain", "The broker's certificate and those that signed it, as PEM text.", perBroker)
-	SSLTruststoreType   = text("ssl.truststore.type", "JKS",
-		"PEM, or anything else for a JKS or PKCS12 file: which of the two it is shows in the file.", perBroker)
-	SSLTruststoreLocation = text("ssl.truststore.location", null,
-		"The file with the certificates that are trusted; none: those that the system trusts.", perBroker)
-	SSLTruststorePassword     = secret("ssl.truststore.password", "The password of a JKS or PKCS12 trust store.", perBroker)
-	SSLTruststoreCertificates = secret("ssl.truststore.certificates", "The certificates that are trusted themselves, as PEM text.", perBroker)
+	SSLKeystoreType = stringKey("ssl.keystore.type", "JKS",
+		"Keystore format. For any value other than PEM, JKS or PKCS12 is detected from the file.", perBroker)
+	SSLKeystoreLocation = stringKey("ssl.keystore.location", null, "Path of the keystore that holds the broker's certificate and private key.", perBroker)
+	SSLKeystorePassword = passwordKey("ssl.keystore.password", "Password of a JKS or PKCS12 keystore.", perBroker)
+	SSLKeyPassword      = passwordKey("ssl.key.password", "Password of the private key. Defaults to the keystore password.", perBroker)
+	SSLKeystoreKey      = passwordKey("ssl.keystore.key", "Inline private key in PEM format (PKCS#8).", perBroker)
+	SSLCertificateChain = passwordKey("ssl.keystore.certificate.chain", "Inline certificate chain in PEM format.", perBroker)
+	SSLTruststoreType   = stringKey("ssl.truststore.type", "JKS",
+		"Truststore format. For any value other than PEM, JKS or PKCS12 is detected from the file.", perBroker)
+	SSLTruststoreLocation = stringKey("ssl.truststore.location", null,
+		"Path of the truststore. Defaults to the system's root certificates.", perBroker)
+	SSLTruststorePassword     = passwordKey("ssl.truststore.password", "Password of a JKS or PKCS12 truststore.", perBroker)
+	SSLTruststoreCertificates = passwordKey("ssl.truststore.certificates", "Inline trusted certificates in PEM format.", perBroker)
 
-	sslClientAuth = text("ssl.client.auth", "none",
-		"Whether clients need a certificate. Of a SASL_SSL listener only the value with the listener's prefix counts.",
+	sslClientAuth = stringKey("ssl.client.auth", "none",
+		"Whether clients must present a certificate. SASL_SSL listeners use only the listener-prefixed config.",
 		perBroker, oneOf("required", "requested", "none"))
-	SSLEnabledProtocols = list("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", "The versions of TLS that are spoken.", perBroker)
-	SSLCipherSuites     = list("ssl.cipher.suites", "", "The cipher suites that may be used, by their names in TLS; empty: all good ones.", perBroker)
+	SSLEnabledProtocols = listKey("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", "Enabled TLS versions.", perBroker)
+	SSLCipherSuites     = listKey("ssl.cipher.suites", "", "Enabled cipher suites, by IANA name. Empty uses Go's defaults.", perBroker)
 
-	SSLEndpointIdentificationAlgorithm = text("ssl.endpoint.identification.algorithm", "https",
-		"https: another node's certificate must name its host. Empty: any trusted certificate will do.", perBroker)
-	SSLPrincipalMappingRules = text("ssl.principal.mapping.rules", "DEFAULT", "How a user's name is made of its certificate's.")
-	SSLAllowDNChanges        = boolean("ssl.allow.dn.changes", false, "Whether a new certificate may have another name, without a restart.")
-	SSLAllowSANChanges       = boolean("ssl.allow.san.changes", false,
-		"Whether a new certificate may lack host names of the old one, without a restart.")
+	SSLEndpointIdentificationAlgorithm = stringKey("ssl.endpoint.identification.algorithm", "https",
+		"https verifies the hostname in other nodes' certificates; empty disables hostname verification.", perBroker)
+	SSLPrincipalMappingRules = stringKey("ssl.principal.mapping.rules", "DEFAULT", "Rules that map a certificate's distinguished name to a principal name.")
+	SSLAllowDNChanges        = boolKey("ssl.allow.dn.changes", false, "Whether a certificate reload may change the distinguished name.")
+	SSLAllowSANChanges       = boolKey("ssl.allow.san.changes", false,
+		"Whether a certificate reload may remove subject alternative names.")
 )
 
-// SASL. The JAAS configuration is read by its prefixed name (package security).
+// SASL configs. sasl.jaas.config has no exported Key, because package security reads it by its
+// prefixed name.
 var (
-	SaslEnabledMechanisms = list("sasl.enabled.mechanisms", "GSSAPI",
-		"The SASL mechanisms of a listener: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER.", perBroker)
-	_ = secret(saslJaasConfig, "A mechanism's JAAS configuration. Only behind listener.name.{listener}.{mechanism}. it has an effect.", perBroker)
+	SaslEnabledMechanisms = listKey("sasl.enabled.mechanisms", "GSSAPI",
+		"Enabled SASL mechanisms. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported.", perBroker)
+	_ = passwordKey(saslJaasConfig, "JAAS configuration of a SASL mechanism. Requires the listener.name.{listener}.{mechanism} prefix.", perBroker)
 
-	SaslMechanismInterBrokerProtocol = text("sasl.mechanism.inter.broker.protocol", "GSSAPI",
-		"The mechanism by which this broker logs in to others.", perBroker)
-	SaslMechanismControllerProtocol = text("sasl.mechanism.controller.protocol", "GSSAPI",
-		"The mechanism by which this broker logs in to the controllers.")
-	ConnectionsMaxReauthMs = millis("connections.max.reauth.ms", 0,
-		"How long a login lasts: then the client logs in anew, or is cut off. 0: as long as the connection.")
-	ConnectionFailedAuthenticationDelayMs = millis("connection.failed.authentication.delay.ms", 100,
-		"How long a client waits for the answer that its login has failed.", asInt, atLeast(0))
+	SaslMechanismInterBrokerProtocol = stringKey("sasl.mechanism.inter.broker.protocol", "GSSAPI",
+		"SASL mechanism used to authenticate to other brokers.", perBroker)
+	SaslMechanismControllerProtocol = stringKey("sasl.mechanism.controller.protocol", "GSSAPI",
+		"SASL mechanism used to authenticate to controllers.")
+	ConnectionsMaxReauthMs = durationKey("connections.max.reauth.ms", 0,
+		"Maximum SASL session lifetime, after which a client must reauthenticate or be disconnected; 0 means no limit.")
+	ConnectionFailedAuthenticationDelayMs = durationKey("connection.failed.authentication.delay.ms", 100,
+		"Delay before responding to a failed authentication.", asInt, atLeast(0))
 )
 
-// Delegation tokens (KIP-48).
+// Delegation token configs (KIP-48).
 var (
-	DelegationTokenSecretKey = secret("delegation.token.secret.key",
-		"What the secrets of delegation tokens are made of, the same on all nodes. Without it there are no tokens.")
-	DelegationTokenMaxLifetimeMs = millis("delegation.token.max.lifetime.ms", 7*24*60*60*1000,
-		"How old a delegation token can become, however often it is renewed.", atLeast(1))
-	DelegationTokenExpiryTimeMs = millis("delegation.token.expiry.time.ms", 24*60*60*1000,
-		"How long a delegation token is good before it has to be renewed.", atLeast(1))
-	DelegationTokenExpiryCheckIntervalMs = millis("delegation.token.expiry.check.interval.ms", 60*60*1000,
-		"How often the controller deletes the delegation tokens that have expired.", atLeast(1))
+	DelegationTokenSecretKey = passwordKey("delegation.token.secret.key",
+		"Secret key for delegation token HMACs, which must be the same on all nodes. Delegation tokens are disabled if it is not set.")
+	DelegationTokenMaxLifetimeMs = durationKey("delegation.token.max.lifetime.ms", 7*24*60*60*1000,
+		"Maximum lifetime of a delegation token, including renewals.", atLeast(1))
+	DelegationTokenExpiryTimeMs = durationKey("delegation.token.expiry.time.ms", 24*60*60*1000,
+		"Time after which a delegation token expires unless it is renewed.", atLeast(1))
+	DelegationTokenExpiryCheckIntervalMs = durationKey("delegation.token.expiry.check.interval.ms", 60*60*1000,
+		"Interval at which the controller deletes expired delegation tokens.", atLeast(1))
 )
 
 const saslJaasConfig = "sasl.jaas.config"
 
-// Raw is the text of a broker config, known or not, at its strongest level; false: it is not set.
+// Raw returns the unparsed, highest-precedence value of a broker config and whether it is set. The
+// name does not need a Definition.
 func (v *Values) Raw(name string) (string, bool) {
 	for _, level := range v.brokerLevels() {
 		if text, ok := level[name]; ok {
@@ -76,43 +78,43 @@ func (v *Values) Raw(name string) (string, bool) {
 	return "", false
 }
 
-// secret is a password: it is never shown.
-func secret(name string, doc string, opts ...option) Key[Password] {
-	return Key[Password]{declare(&Row{Name: name, Type: PasswordText, def: null, Doc: doc}, opts)}
+// passwordKey declares a sensitive config.
+func passwordKey(name string, doc string, opts ...definitionOption) Key[Password] {
+	return Key[Password]{declareConfig(&Definition{Name: name, Type: PasswordText, defaultValue: null, Doc: doc}, opts)}
 }
 
-// Listener is the view of a listener, or of a SASL mechanism on it ("": of all). As in Kafka, a name with the prefix
-// listener.name.{listener}.{mechanism}. is stronger than one with listener.name.{listener}., and that than the plain name,
-// whatever level of the configuration it stands in.
+// Listener returns the effective configs for a listener and, if mechanism is not empty, a SASL
+// mechanism. As in Kafka, the prefix "listener.name.{listener}.{mechanism}." overrides
+// "listener.name.{listener}.", which overrides the unprefixed name, regardless of config source.
 func (v *Values) Listener(name, mechanism string) *Values {
 	merged := map[string]string{}
 	levels := v.brokerLevels()
 	for i := len(levels) - 1; i >= 0; i-- {
 		maps.Copy(merged, levels[i])
 	}
-	prefixes := []string{listenerPrefixOf(name)}
+	prefixes := []string{listenerConfigPrefix(name)}
 	if mechanism != "" {
 		prefixes = append(prefixes, prefixes[0]+strings.ToLower(mechanism)+".")
 	}
-	own := map[string]string{}
+	overrides := map[string]string{}
 	for _, prefix := range prefixes {
 		for key, value := range merged {
 			if rest, ok := strings.CutPrefix(key, prefix); ok && Lookup(BrokerScope, rest) != nil {
-				own[rest] = value
+				overrides[rest] = value
 			}
 		}
 	}
-	maps.Copy(merged, own)
+	maps.Copy(merged, overrides)
 	return New(merged)
 }
 
-func listenerPrefixOf(name string) string { return "listener.name." + strings.ToLower(name) + "." }
+func listenerConfigPrefix(name string) string { return "listener.name." + strings.ToLower(name) + "." }
 
-// ClientAuth is what a listener wants of its clients' certificates.
+// ClientAuth returns a listener's effective ssl.client.auth: "none", "requested" or "required".
 func ClientAuth(v *Values, l Listener) string {
 	if l.Protocol != SASLSSL {
 		return Get(v.Listener(l.Name, ""), sslClientAuth)
 	}
-	text, _ := v.Raw(listenerPrefixOf(l.Name) + sslClientAuth.Name())
+	text, _ := v.Raw(listenerConfigPrefix(l.Name) + sslClientAuth.Name())
 	return cmp.Or(javaTrim(text), "none")
 }

@@ -6,11 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAListenersOwnSettingIsStrongerThanThePlainOne(t *testing.T) {
+func TestListenerPrefixedConfigOverridesUnprefixed(t *testing.T) {
 	v := New(map[string]string{
 		"ssl.keystore.location": "plain", "listener.name.ext.ssl.keystore.location": "ext",
 		"listener.name.ext.scram-sha-256.ssl.keystore.location": "mechanism", "listener.name.OTHER.ssl.keystore.location": "upper case",
-		"ssl.key.password": "geheim",
+		"ssl.key.password": "s3cret",
 	}).WithDynamic(map[string]string{"ssl.keystore.location": "dynamic"}, nil)
 	location := func(listener, mechanism string) string {
 		return Get(v.Listener(listener, mechanism), SSLKeystoreLocation)
@@ -19,17 +19,17 @@ func TestAListenersOwnSettingIsStrongerThanThePlainOne(t *testing.T) {
 	require.Equal(t, "ext", location("EXT", "PLAIN"))
 	require.Equal(t, "mechanism", location("EXT", "SCRAM-SHA-256"))
 	require.Equal(t, "dynamic", location("OTHER", ""))
-	require.Equal(t, Password("geheim"), Get(v.Listener("EXT", ""), SSLKeyPassword))
+	require.Equal(t, Password("s3cret"), Get(v.Listener("EXT", ""), SSLKeyPassword))
 }
 
-func TestOnlyThePrefixedClientAuthCountsWithSASL(t *testing.T) {
+func TestSASLListenerIgnoresUnprefixedClientAuth(t *testing.T) {
 	v := New(map[string]string{"ssl.client.auth": "required", "listener.name.b.ssl.client.auth": "requested"})
 	require.Equal(t, "required", ClientAuth(v, Listener{Name: "A", Protocol: SSL}))
 	require.Equal(t, "none", ClientAuth(v, Listener{Name: "A", Protocol: SASLSSL}))
 	require.Equal(t, "requested", ClientAuth(v, Listener{Name: "B", Protocol: SASLSSL}))
 }
 
-func TestAPrefixInUpperCaseIsWarnedAbout(t *testing.T) {
-	w := warnings(map[string]string{"listener.name.EXT.ssl.key.password": "x", "listener.name.ext.ssl.key.password": "x"})
+func TestUppercaseListenerPrefixCausesWarning(t *testing.T) {
+	w := collectWarnings(map[string]string{"listener.name.EXT.ssl.key.password": "x", "listener.name.ext.ssl.key.password": "x"})
 	require.Equal(t, Warnings{NoEffect: []string{"listener.name.EXT.ssl.key.password"}}, w)
 }

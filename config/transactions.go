@@ -1,27 +1,27 @@
 package config
 
-// Transactions.
+// Transaction coordinator configs.
 var (
-	TransactionMaxTimeoutMs = millis("transaction.max.timeout.ms", 900000,
-		"Longest time-out that a transactional producer may ask for.", asInt, atLeast(1))
-	TransactionalIDExpirationMs = millis("transactional.id.expiration.ms", 604800000,
-		"How long an idle transactional id is remembered.", asInt, atLeast(1))
-	TransactionRemoveExpiredIntervalMs = millis("transaction.remove.expired.transaction.cleanup.interval.ms", 3600000,
-		"How often transactional ids are checked for expiry.", asInt, atLeast(1))
-	TransactionPartitionVerificationEnable = boolean("transaction.partition.verification.enable", true,
-		"Whether a producer of the old transaction protocol is held against its transaction before every append.", clusterWide)
-	AddPartitionsRetryBackoffMs = millis("add.partitions.to.txn.retry.backoff.ms", 20,
-		"Longest pause before a transaction's coordinator is asked again that still ends the transaction before.", asInt, atLeast(1))
-	AddPartitionsRetryBackoffMaxMs = millis("add.partitions.to.txn.retry.backoff.max.ms", 100,
-		"How long a transaction's coordinator is asked again before the producer is told to.", asInt, atLeast(0))
-	TransactionStateLogLoadBufferSize = size("transaction.state.log.load.buffer.size", 5242880,
-		"Bytes that are read at once when a partition's transactions are loaded.", atLeast(1))
-	TransactionStateLogMinISR = number("transaction.state.log.min.isr", 2,
-		"Replicas of __transaction_state that must be in sync for a write.", atLeast(1))
-	TransactionStateLogNumPartitions = number("transaction.state.log.num.partitions", 50,
-		"Partitions of __transaction_state; not to be changed once it is there.", atLeast(1))
-	TransactionStateLogReplicationFactor = short("transaction.state.log.replication.factor", 3,
-		"Replicas of __transaction_state.", atLeast(1))
-	TransactionStateLogSegmentBytes = size("transaction.state.log.segment.bytes", 104857600,
+	TransactionMaxTimeoutMs = durationKey("transaction.max.timeout.ms", 900000,
+		"Maximum transaction timeout that a producer may request.", asInt, atLeast(1))
+	TransactionalIDExpirationMs = durationKey("transactional.id.expiration.ms", 604800000,
+		"Idle time after which a transactional ID expires.", asInt, atLeast(1))
+	TransactionRemoveExpiredIntervalMs = durationKey("transaction.remove.expired.transaction.cleanup.interval.ms", 3600000,
+		"Interval between checks for expired transactional IDs.", asInt, atLeast(1))
+	TransactionPartitionVerificationEnable = boolKey("transaction.partition.verification.enable", true,
+		"Whether to verify that a partition was added to the transaction before appending, for producers that use the older transaction protocol.", clusterWide)
+	AddPartitionsRetryBackoffMs = durationKey("add.partitions.to.txn.retry.backoff.ms", 20,
+		"Maximum backoff between AddPartitionsToTxn retries while the previous transaction is completing.", asInt, atLeast(1))
+	AddPartitionsRetryBackoffMaxMs = durationKey("add.partitions.to.txn.retry.backoff.max.ms", 100,
+		"Total time the broker retries AddPartitionsToTxn before it returns a retriable error to the producer.", asInt, atLeast(0))
+	TransactionStateLogLoadBufferSize = bytesKey("transaction.state.log.load.buffer.size", 5242880,
+		"Read size in bytes for loading a __transaction_state partition.", atLeast(1))
+	TransactionStateLogMinISR = intKey("transaction.state.log.min.isr", 2,
+		"Minimum number of in-sync replicas for writes to __transaction_state.", atLeast(1))
+	TransactionStateLogNumPartitions = intKey("transaction.state.log.num.partitions", 50,
+		"Number of partitions of __transaction_state. Do not change it after the topic is created.", atLeast(1))
+	TransactionStateLogReplicationFactor = shortKey("transaction.state.log.replication.factor", 3,
+		"Replication factor of __transaction_state.", atLeast(1))
+	TransactionStateLogSegmentBytes = bytesKey("transaction.state.log.segment.bytes", 104857600,
 		"Segment size of __transaction_state.", atLeast(1))
 )

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// Roles of a node.
+// Valid values of process.roles.
 const (
 	RoleBroker     = "broker"
 	RoleController = "controller"
 )
 
-// requirement is Kafka's check of an argument, with the words that its texts start with.
-func requirement(ok bool, text string) error {
+// checkRequirement returns Kafka's "requirement failed" error unless ok is true.
+func checkRequirement(ok bool, text string) error {
 	if ok {
 		return nil
 	}
 	return &Error{Text: "requirement failed: " + text}
 }
 
-// firstError runs checks in order and stops at the first that fails.
+// firstError runs checks in order and returns the first error.
 func firstError(checks ...func() error) error {
 	for _, c := range checks {
 		if err := c(); err != nil {
@@ -33,14 +33,14 @@ func firstError(checks ...func() error) error {
 	return nil
 }
 
-// validateStatic is what Kafka checks across rows when it starts.
+// validateStatic runs the cross-config checks that Kafka performs at startup.
 func (v *Values) validateStatic() error {
 	return firstError(v.validateRequired, v.validateLogs, v.validateReplication, v.validateQuorum, v.validateListeners, v.validateNetwork, v.validateGroups)
 }
 
 func (v *Values) validateRequired() error {
 	required := []string{NodeID.Name(), processRoles.Name()}
-	if !v.standsAlone() {
+	if !v.isStandalone() {
 		required = append(required, controllerListeners.Name())
 	}
 	for _, name := range required {
@@ -51,8 +51,9 @@ func (v *Values) validateRequired() error {
 	return nil
 }
 
-// standsAlone: a node that is its own quorum needs no controller listener. Kafka always wants one.
-func (v *Values) standsAlone() bool {
+// isStandalone reports whether the node has both roles and no quorum configuration. Unlike in
+// Kafka, such a node needs no controller listener.
+func (v *Values) isStandalone() bool {
 	roles := Get(v, processRoles)
 	return slices.Contains(roles, RoleBroker) && slices.Contains(roles, RoleController) &&
 		len(Get(v, quorumVoters)) == 0 && len(Get(v, quorumBootstrapServers)) == 0
@@ -61,17 +62,17 @@ func (v *Values) standsAlone() bool {
 func (v *Values) validateLogs() error {
 	return firstError(
 		func() error {
-			return requirement(Get(v, SegmentMs) >= time.Millisecond, "log.roll.ms must be greater than or equal to 1")
+			return checkRequirement(Get(v, SegmentMs) >= time.Millisecond, "log.roll.ms must be greater than or equal to 1")
 		},
 		func() error {
-			return requirement(Get(v, SegmentJitterMs) >= 0, "log.roll.jitter.ms must be greater than or equal to 0")
+			return checkRequirement(Get(v, SegmentJitterMs) >= 0, "log.roll.jitter.ms must be greater than or equal to 0")
 		},
 		func() error {
-			return requirement(Get(v, RetentionMs) != 0, "log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
+			return checkRequirement(Get(v, RetentionMs) != 0, "log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
 		},
 		func() error {
-			threads := v.number("log.cleaner.threads")
-			return requirement(threads == 0 || v.number("log.cleaner.dedupe.buffer.size")/threads > 1<<20,
+			threads := v.int64Value("log.cleaner.threads")
+			return checkRequirement(threads == 0 || v.int64Value("log.cleaner.dedupe.buffer.size")/threads > 1<<20,
 				"log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.")
 		},
 	)
@@ -80,16 +81,16 @@ func (v *Values) validateLogs() error {
 func (v *Values) validateReplication() error {
 	return firstError(
 		func() error {
-			class, serves := Get(v, ReplicaSelectorClass), slices.Contains(Get(v, processRoles), RoleBroker)
-			return requirement(!serves || class == "" || class == RackAwareReplicaSelector, fmt.Sprintf(
-				"replica.selector.class=%s: classes cannot be loaded here. Use %s, or remove the line to have consumers read from leaders", class, RackAwareReplicaSelector))
+			class, isBroker := Get(v, ReplicaSelectorClass), slices.Contains(Get(v, processRoles), RoleBroker)
+			return checkRequirement(!isBroker || class == "" || class == RackAwareReplicaSelector, fmt.Sprintf(
+				"replica.selector.class=%s: custom classes are not supported. Use %s, or remove the config so that consumers fetch from leaders", class, RackAwareReplicaSelector))
 		},
 		func() error {
-			return requirement(v.number("replica.fetch.wait.max.ms") <= v.number("replica.socket.timeout.ms"),
+			return checkRequirement(v.int64Value("replica.fetch.wait.max.ms") <= v.int64Value("replica.socket.timeout.ms"),
 				"replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary socket timeouts")
 		},
 		func() error {
-			return requirement(v.number("replica.fetch.wait.max.ms") <= v.number("replica.lag.time.max.ms"),
+			return checkRequirement(v.int64Value("replica.fetch.wait.max.ms") <= v.int64Value("replica.lag.time.max.ms"),
 				"replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms to prevent frequent changes in ISR")
 		},
 	)
@@ -97,27 +98,27 @@ func (v *Values) validateReplication() error {
 
 func (v *Values) validateNetwork() error {
 	queued := Get(v, QueuedMaxRequestBytes)
-	failedDelay := v.number("connection.failed.authentication.delay.ms")
+	failedDelay := v.int64Value("connection.failed.authentication.delay.ms")
 	return firstError(
 		func() error {
-			return requirement(queued <= 0 || queued >= int64(Get(v, SocketRequestMaxBytes)),
+			return checkRequirement(queued <= 0 || queued >= int64(Get(v, SocketRequestMaxBytes)),
 				"queued.max.request.bytes must be larger or equal to socket.request.max.bytes")
 		},
 		func() error {
-			return requirement(Get(v, MaxConnectionsPerIP) != 0 || Get(v, MaxConnectionsPerIPOverrides) != "",
+			return checkRequirement(Get(v, MaxConnectionsPerIP) != 0 || Get(v, MaxConnectionsPerIPOverrides) != "",
 				"max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.")
 		},
 		func() error {
-			idle := v.number("connections.max.idle.ms")
-			return requirement(idle <= 0 || failedDelay < idle, fmt.Sprintf(
+			idle := v.int64Value("connections.max.idle.ms")
+			return checkRequirement(idle <= 0 || failedDelay < idle, fmt.Sprintf(
 				"connection.failed.authentication.delay.ms=%d should always be less than connections.max.idle.ms=%d to prevent failed authentication responses from timing out",
 				failedDelay, idle))
 		},
 	)
 }
 
-// raw is the text of a broker row that is in force: the strongest level's, else the default; false: null.
-func (v *Values) raw(r *Row) (string, bool) {
+// rawOrDefault returns a broker config's unparsed effective value, or false if it is null.
+func (v *Values) rawOrDefault(r *Definition) (string, bool) {
 	for _, level := range v.brokerLevels() {
 		if text, ok := level[r.Name]; ok {
 			return text, true
@@ -126,10 +127,10 @@ func (v *Values) raw(r *Row) (string, bool) {
 	return r.Default()
 }
 
-// number is the value of an integer row that has no typed key; 0 where it is null or does not parse.
-func (v *Values) number(name string) int64 {
+// int64Value returns an integer broker config by name, or 0 if it is null or invalid.
+func (v *Values) int64Value(name string) int64 {
 	r := Lookup(BrokerScope, name)
-	text, _ := v.raw(r)
+	text, _ := v.rawOrDefault(r)
 	parsed, err := r.Parse(text)
 	if err != nil {
 		return 0
@@ -139,16 +140,16 @@ func (v *Values) number(name string) int64 {
 }
 
 func (v *Values) validateQuorum() error {
-	named, err := QuorumVoters(v)
+	configured, err := QuorumVoters(v)
 	if err != nil {
 		return err
 	}
-	voters := make([]int32, len(named))
-	for i, one := range named {
-		voters[i] = one.ID
+	voters := make([]int32, len(configured))
+	for i, voter := range configured {
+		voters[i] = voter.ID
 	}
 	if len(voters) == 0 && len(Get(v, quorumBootstrapServers)) == 0 {
-		if v.standsAlone() {
+		if v.isStandalone() {
 			return nil
 		}
 		return &Error{Text: "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of " +
@@ -156,31 +157,32 @@ func (v *Values) validateQuorum() error {
 	}
 	node, roles := Get(v, NodeID), Get(v, processRoles)
 	isVoter := slices.Contains(voters, node)
-	shown := strings.Trim(strings.Join(strings.Fields(fmt.Sprint(voters)), ", "), "[]")
+	formatted := strings.Trim(strings.Join(strings.Fields(fmt.Sprint(voters)), ", "), "[]")
 	if !slices.Contains(roles, RoleController) {
-		return requirement(!isVoter, fmt.Sprintf("If process.roles contains just the 'broker' role, the node id %d must not be "+
-			"included in the set of voters controller.quorum.voters=Set(%s)", node, shown))
+		return checkRequirement(!isVoter, fmt.Sprintf("If process.roles contains just the 'broker' role, the node id %d must not be "+
+			"included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))
 	}
-	return requirement(len(voters) == 0 || isVoter, fmt.Sprintf("If process.roles contains the 'controller' role, the node id %d "+
-		"must be included in the set of voters controller.quorum.voters=Set(%s)", node, shown))
+	return checkRequirement(len(voters) == 0 || isVoter, fmt.Sprintf("If process.roles contains the 'controller' role, the node id %d "+
+		"must be included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))
 }
 
-// IsController says whether the node has the controller's role.
+// IsController reports whether process.roles includes controller.
 func IsController(v *Values) bool { return slices.Contains(Get(v, processRoles), RoleController) }
 
-// IsBroker says whether the node has the broker's role.
+// IsBroker reports whether process.roles includes broker.
 func IsBroker(v *Values) bool { return slices.Contains(Get(v, processRoles), RoleBroker) }
 
-// HasStaticVoters says whether controller.quorum.voters names the controllers.
+// HasStaticVoters reports whether controller.quorum.voters is non-empty.
 func HasStaticVoters(v *Values) bool { return len(Get(v, quorumVoters)) > 0 }
 
-// QuorumChanges says whether this controller may get others beside it while it runs, or joins them.
+// ExpectsDynamicQuorum reports whether this controller is configured to gain or join other voters
+// at run time: it has no static voters, and has multiple bootstrap servers or auto-join enabled.
 func QuorumChanges(v *Values) bool {
 	return IsController(v) && !HasStaticVoters(v) && (len(QuorumServers(v)) > 1 || Get(v, QuorumAutoJoin))
 }
 
-// QuorumServers are the addresses, host:port, where controllers are found: those of controller.quorum.bootstrap.servers,
-// else of controller.quorum.voters.
+// QuorumServers returns the controllers' host:port addresses from
+// controller.quorum.bootstrap.servers or, if that is empty, controller.quorum.voters.
 func QuorumServers(v *Values) []string {
 	if servers := Get(v, quorumBootstrapServers); len(servers) > 0 {
 		return servers
@@ -201,7 +203,7 @@ type Voter struct {
 	Port uint16
 }
 
-// QuorumVoters are the controllers that controller.quorum.voters names.
+// QuorumVoters parses controller.quorum.voters.
 func QuorumVoters(v *Values) ([]Voter, error) {
 	const form = "Each entry should be in the form `{id}@{host}:{port}`."
 	var voters []Voter
@@ -234,20 +236,20 @@ func (v *Values) validateListeners() error {
 	if err != nil {
 		return err
 	}
-	bound, err := endpoints(v, Get(v, listeners), true)
+	bound, err := parseListenerList(v, Get(v, listeners), true)
 	if err != nil {
 		return err
 	}
 	controllers := Get(v, controllerListeners)
-	isControllers := func(e endpoint) bool { return slices.Contains(controllers, e.name) }
+	isControllerListener := func(e endpoint) bool { return slices.Contains(controllers, e.name) }
 	advertised, err := advertisedEndpoints(v)
 	if err != nil {
 		return err
 	}
-	advertised = slices.DeleteFunc(advertised, isControllers)
+	advertised = slices.DeleteFunc(advertised, isControllerListener)
 	roles := Get(v, processRoles)
 	return firstError(
-		func() error { return v.validateRoles(roles, bound, isControllers) },
+		func() error { return v.validateRoles(roles, bound, isControllerListener) },
 		func() error {
 			if !slices.Contains(roles, RoleBroker) {
 				return nil
@@ -255,43 +257,43 @@ func (v *Values) validateListeners() error {
 			return validateAdvertised(interBroker, bound, advertised)
 		},
 		func() error {
-			return requirement(!slices.ContainsFunc(advertised, func(e endpoint) bool { return e.host == "0.0.0.0" }),
+			return checkRequirement(!slices.ContainsFunc(advertised, func(e endpoint) bool { return e.host == "0.0.0.0" }),
 				"advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address.")
 		},
 	)
 }
 
-// validateRoles: which listeners the node's roles want, and which they forbid.
-func (v *Values) validateRoles(roles []string, bound []endpoint, isControllers func(endpoint) bool) error {
-	hasControllers := slices.ContainsFunc(bound, isControllers)
+// validateRoles checks that the bound listeners are consistent with process.roles.
+func (v *Values) validateRoles(roles []string, bound []endpoint, isControllerListener func(endpoint) bool) error {
+	hasControllerListener := slices.ContainsFunc(bound, isControllerListener)
 	switch {
-	case v.standsAlone():
+	case v.isStandalone():
 		return nil
 	case !slices.Contains(roles, RoleController):
-		return requirement(!hasControllers, "controller.listener.names must not contain a value appearing in the 'listeners' "+
+		return checkRequirement(!hasControllerListener, "controller.listener.names must not contain a value appearing in the 'listeners' "+
 			"configuration when running KRaft with just the broker role")
-	case !slices.Contains(roles, RoleBroker) && slices.ContainsFunc(bound, func(e endpoint) bool { return !isControllers(e) }):
-		return requirement(false, "The listeners config must only contain KRaft controller listeners from "+
+	case !slices.Contains(roles, RoleBroker) && slices.ContainsFunc(bound, func(e endpoint) bool { return !isControllerListener(e) }):
+		return checkRequirement(false, "The listeners config must only contain KRaft controller listeners from "+
 			"controller.listener.names when process.roles=controller")
 	}
-	return requirement(hasControllers, "controller.listener.names must contain at least one value appearing in the "+
+	return checkRequirement(hasControllerListener, "controller.listener.names must contain at least one value appearing in the "+
 		"'listeners' configuration when running the KRaft controller role")
 }
 
 func validateAdvertised(interBroker string, bound, advertised []endpoint) error {
-	boundNames, names := namesOf(bound), namesOf(advertised)
+	boundNames, names := endpointNames(bound), endpointNames(advertised)
 	return firstError(
 		func() error {
-			return requirement(len(advertised) > 0, "There must be at least one broker advertised listener. "+
+			return checkRequirement(len(advertised) > 0, "There must be at least one broker advertised listener. "+
 				"Perhaps all listeners appear in controller.listener.names?")
 		},
 		func() error {
-			return requirement(slices.Contains(names, interBroker), "inter.broker.listener.name must be a listener name "+
+			return checkRequirement(slices.Contains(names, interBroker), "inter.broker.listener.name must be a listener name "+
 				"defined in advertised.listeners. The valid options based on currently configured listeners are "+
 				strings.Join(names, ","))
 		},
 		func() error {
-			return requirement(!slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(boundNames, n) }),
+			return checkRequirement(!slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(boundNames, n) }),
 				"advertised.listeners listener names must be equal to or a subset of the ones defined in listeners. Found "+
 					strings.Join(names, ",")+". The valid options based on the current configuration are "+
 					strings.Join(boundNames, ","))
@@ -299,15 +301,15 @@ func validateAdvertised(interBroker string, bound, advertised []endpoint) error 
 	)
 }
 
-func namesOf(endpoints []endpoint) (names []string) {
+func endpointNames(endpoints []endpoint) (names []string) {
 	for _, e := range endpoints {
 		names = append(names, e.name)
 	}
 	return names
 }
 
-// ValidateTopic checks a topic's whole set of overrides against v, the node's values, which lend the
-// rows that are not overridden. The error is an *Error with Kafka's text: INVALID_CONFIG.
+// ValidateTopic validates a topic's complete set of config overrides, using v for the defaults. The
+// error is an *Error with Kafka's message and maps to INVALID_CONFIG.
 func (v *Values) ValidateTopic(overrides map[string]string) error {
 	names := slices.Sorted(maps.Keys(overrides))
 	for _, name := range names {

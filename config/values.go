@@ -2,34 +2,34 @@ package config
 
 import "maps"
 
-// Values is an immutable snapshot of configuration: the node's (static file and environment, dynamic
-// broker configs), or a topic's view of it.
+// Values is an immutable snapshot of a node's static and dynamic configs, optionally with a topic's
+// overrides applied.
 type Values struct {
-	// Raw text by name, a map per level; nil where nothing is set.
+	// Unparsed values by name, one map per config source. Each may be nil.
 	topic, broker, cluster, static map[string]string
-	effective                      []any // by slot, as the key's Go type
-	topics                         *inherited
+	effective                      []any // Typed values, indexed by Definition.slot.
+	topicDefaults                  *topicDefaultsCache
 
 	fromProvider   map[string]bool // Static configs that had a provider reference.
 	ignoredDynamic []string        // Dynamic configs dropped because they need a provider.
 }
 
-// New makes the node's values from its static properties alone. Nothing is validated (see Load):
-// text that does not parse counts as not set.
+// New returns Values for static properties without validating them or running config providers.
+// Unparsable values are treated as unset. Use Load for user input.
 func New(static map[string]string) *Values {
-	v := &Values{static: maps.Clone(static), topics: &inherited{}}
-	v.resolve()
+	v := &Values{static: maps.Clone(static), topicDefaults: &topicDefaultsCache{}}
+	v.computeEffective()
 	return v
 }
 
-// Get is the effective value: topic override, then dynamic broker, dynamic default, static, default.
-// A null reads as the zero value.
+// Get returns the effective value of k. The precedence is topic override, dynamic broker config,
+// dynamic cluster default, static config, built-in default. Null yields the zero value.
 func Get[T any](v *Values, k Key[T]) T {
-	t, _ := v.effective[k.row.slot].(T) // the slot always holds a T: Row.typed and Row.zero
+	t, _ := v.effective[k.def.slot].(T) // toKeyType and zeroValue guarantee type T.
 	return t
 }
 
-// Topic is the view of a topic with these overrides (the image's ConfigRecords).
+// Topic returns v with a topic's config overrides applied.
 func (v *Values) Topic(overrides map[string]string) *Values {
 	if len(overrides) == 0 {
 		return v
@@ -43,38 +43,41 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 			continue
 		}
 		if parsed, err := r.Parse(raw); err == nil {
-			t.effective[r.slot] = r.typed(parsed)
+			t.effective[r.slot] = r.toKeyType(parsed)
 		}
 	}
 	return &t
 }
 
-// WithDynamic is v with the dynamic broker configs replaced: of this broker, and the cluster-wide default.
+// WithDynamic returns a copy of v with its per-broker and cluster-wide dynamic configs replaced.
+// Configs that need a config provider are dropped; see IgnoredDynamic.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
-	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topics: &inherited{}}
+	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topicDefaults: &topicDefaultsCache{}}
 	n.fromProvider = v.fromProvider
 	n.dropDynamicProviderUses()
-	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 { // nothing dynamic is set, as is usual at a start
+	// Fast path for startup, when there are usually no dynamic configs.
+	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 {
 		n.effective = v.effective
 		return n
 	}
-	n.resolve()
+	n.computeEffective()
 	return n
 }
 
-// Names that Kafka's authorizer reads, and that are no rows; see Static.
+// Authorizer configs. They have no Definition; read them with Values.Static.
 const (
 	SuperUsers    = "super.users"
 	AllowEveryone = "allow.everyone.if.no.acl.found"
 )
 
-// Static is the raw static text of a broker config, known or not; false when it is not set.
+// Static returns the unparsed static value of a broker config and whether it is set. The name does
+// not need a Definition.
 func (v *Values) Static(name string) (string, bool) {
 	s, ok := v.static[name]
 	return s, ok
 }
 
-// IsSet says whether a broker config has a value at any level above the default.
+// IsSet reports whether a broker config is set statically or dynamically.
 func (v *Values) IsSet(name string) bool {
 	for _, level := range v.brokerLevels() {
 		if _, ok := level[name]; ok {
@@ -84,22 +87,22 @@ func (v *Values) IsSet(name string) bool {
 	return false
 }
 
-// brokerLevels are the levels of a broker config, the strongest first.
+// brokerLevels returns the broker config maps, highest precedence first.
 func (v *Values) brokerLevels() [3]map[string]string {
 	return [3]map[string]string{v.broker, v.cluster, v.static}
 }
 
-func (v *Values) resolve() {
-	v.effective = make([]any, len(declared))
-	for i, r := range declared {
-		v.effective[i] = v.lookup(r)
+func (v *Values) computeEffective() {
+	v.effective = make([]any, len(declaredConfigs))
+	for i, r := range declaredConfigs {
+		v.effective[i] = v.effectiveValue(r)
 	}
 }
 
-// lookup finds a broker row's effective value: level by level, and in each level the row before the
-// rows that stand in for it.
-func (v *Values) lookup(r *Row) any {
-	chain := append([]*Row{r}, r.later...)
+// effectiveValue returns a config's typed value. It searches the sources in precedence order,
+// trying r and then its fallbacks in each source.
+func (v *Values) effectiveValue(r *Definition) any {
+	chain := append([]*Definition{r}, r.fallbacks...)
 	if r.Scope == BrokerScope {
 		for _, level := range v.brokerLevels() {
 			for _, c := range chain {
@@ -108,7 +111,7 @@ func (v *Values) lookup(r *Row) any {
 					continue
 				}
 				if parsed, err := c.Parse(raw); err == nil {
-					return r.from(c, parsed)
+					return r.convertFallbackValue(c, parsed)
 				}
 			}
 		}
@@ -116,18 +119,18 @@ func (v *Values) lookup(r *Row) any {
 	for _, c := range chain {
 		if text, ok := c.Default(); ok {
 			if parsed, err := c.Parse(text); err == nil {
-				return r.from(c, parsed)
+				return r.convertFallbackValue(c, parsed)
 			}
 		}
 	}
-	return r.zero()
+	return r.zeroValue()
 }
 
-// from is the parsed value of row c, which stands in for r, as r's Go type. Negative hours are "no
-// limit" like negative milliseconds: their size does not matter.
-func (r *Row) from(c *Row, parsed any) any {
+// convertFallbackValue converts the parsed value of c, which is r or one of its fallbacks, to r's
+// Go type. Any negative duration means unlimited, regardless of its unit.
+func (r *Definition) convertFallbackValue(c *Definition, parsed any) any {
 	if n, ok := parsed.(int64); ok && c.unit != 0 {
 		return toDuration(n, c.unit)
 	}
-	return r.typed(parsed)
+	return r.toKeyType(parsed)
 }

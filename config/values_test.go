@@ -20,7 +20,7 @@ func TestTopicOverrideWinsOverDynamicAndStatic(t *testing.T) {
 	require.EqualValues(t, 1<<30, Get(New(nil), SegmentBytes))
 }
 
-func TestMillisecondsWinOverMinutesWinOverHours(t *testing.T) {
+func TestRetentionPrefersMillisThenMinutesThenHours(t *testing.T) {
 	require.Equal(t, 7*24*time.Hour, Get(New(nil), RetentionMs))
 	require.Equal(t, 3*time.Hour, Get(New(map[string]string{"log.retention.hours": "3"}), RetentionMs))
 	require.Equal(t, 2*time.Minute, Get(New(map[string]string{"log.retention.hours": "3", "log.retention.minutes": "2"}), RetentionMs))
@@ -29,16 +29,16 @@ func TestMillisecondsWinOverMinutesWinOverHours(t *testing.T) {
 	require.Negative(t, Get(v.Topic(map[string]string{"retention.ms": "-1"}), RetentionMs))
 }
 
-func TestLogDirFallsBackToLogDir(t *testing.T) {
+func TestLogDirsFallsBackToLogDir(t *testing.T) {
 	require.Equal(t, []string{"/tmp/kafka-logs"}, Get(New(nil), LogDirs))
 	require.Equal(t, []string{"/a"}, Get(New(map[string]string{"log.dir": "/a"}), LogDirs))
 	require.Equal(t, []string{"/b", "/c"}, Get(New(map[string]string{"log.dir": "/a", "log.dirs": "/b, /c"}), LogDirs))
 }
 
-func TestEveryDeclaredDefaultHasTheKeysGoType(t *testing.T) {
+func TestDefaultValuesMatchKeyTypes(t *testing.T) {
 	v := New(nil)
-	for i, r := range declared {
-		require.IsType(t, r.zero(), v.effective[i], r.Name)
+	for i, r := range declaredConfigs {
+		require.IsType(t, r.zeroValue(), v.effective[i], r.Name)
 	}
 }
 

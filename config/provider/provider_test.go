@@ -21,7 +21,8 @@ func TestFileAndDirectoryProvidersEnforceAllowedPaths(t *testing.T) {
 		require.NoError(t, os.MkdirAll(dir, 0o700))
 		require.NoError(t, os.WriteFile(dir+"/file", []byte("key=value"), 0o600))
 	}
-	require.NoError(t, os.Symlink("..data/file", allowed+"/file")) // Kubernetes Secret volume layout.
+	// Kubernetes Secret volume layout.
+	require.NoError(t, os.Symlink("..data/file", allowed+"/file"))
 	require.NoError(t, os.Symlink(outside+"/file", allowed+"/escape"))
 	for _, tc := range []struct{ class, path, key, want, wantErr string }{
 		{FileClass, allowed + "/file", "key", "value", ""},

@@ -19,12 +19,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write known_gen.go and docs/reference/configs.md anew")
+var update = flag.Bool("update", false, "regenerate noeffect_gen.go and docs/reference/configs.md")
 
-// kafkaRow is a line of configs-4.4.0.tsv.
-type kafkaRow struct{ kind, name, typ, def, valid, importance, mode string }
+// kafkaDefinition is one line of testdata/configs-4.4.0.tsv.
+type kafkaDefinition struct{ kind, name, typ, def, valid, importance, mode string }
 
-func kafkaRows(t *testing.T) (rows []kafkaRow, synonyms map[string]string) {
+func loadKafkaDefinitions(t *testing.T) (defs []kafkaDefinition, synonyms map[string]string) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/configs-4.4.0.tsv")
 	require.NoError(t, err)
@@ -32,33 +32,34 @@ func kafkaRows(t *testing.T) (rows []kafkaRow, synonyms map[string]string) {
 	for line := range strings.Lines(string(text)) {
 		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		switch {
-		case strings.HasPrefix(line, "#"), f[0] == "quota": // quotas are no configurations of a resource
+		case strings.HasPrefix(line, "#"), f[0] == "quota": // Quotas are not resource configs.
 		case f[0] == "synonym":
 			synonyms[f[1]] = f[2]
 		default:
 			f = append(f, "", "")
-			rows = append(rows, kafkaRow{f[0], f[1], f[2], f[3], f[4], f[5], f[6]})
+			defs = append(defs, kafkaDefinition{f[0], f[1], f[2], f[3], f[4], f[5], f[6]})
 		}
 	}
 	require.Len(t, synonyms, 31)
-	require.Greater(t, len(rows), 400)
-	return rows, synonyms
+	require.Greater(t, len(defs), 400)
+	return defs, synonyms
 }
 
 var scopes = map[string]Scope{
 	"broker": BrokerScope, "topic": TopicScope, "group": GroupScope, "client-metrics": ClientMetricsScope,
 }
 
-// TestRowsEqualKafkas compares every row's name, type, default, range and update mode with Kafka's own.
-func TestRowsEqualKafkas(t *testing.T) {
-	rows, synonyms := kafkaRows(t)
+// TestDefinitionsMatchKafka compares each config's name, type, default, validator and update mode
+// with Kafka's.
+func TestDefinitionsMatchKafka(t *testing.T) {
+	defs, synonyms := loadKafkaDefinitions(t)
 	seen := map[Scope]int{}
-	for _, k := range rows {
+	for _, k := range defs {
 		r := Lookup(scopes[k.kind], k.name)
-		require.NotNil(t, r, "%s %s: no row", k.kind, k.name)
+		require.NotNil(t, r, "%s %s: missing definition", k.kind, k.name)
 		seen[r.Scope]++
 		require.Equal(t, k.typ, r.Type.String(), k.name)
-		require.Equal(t, k.def, kafkaDefault(r), k.name)
+		require.Equal(t, k.def, formatKafkaDefault(r), k.name)
 		valid := ""
 		if r.Valid != nil {
 			valid = r.Valid.String()
@@ -75,12 +76,12 @@ func TestRowsEqualKafkas(t *testing.T) {
 		}
 	}
 	for s, n := range seen {
-		require.Len(t, Rows(s), n, "a row that Kafka has not")
+		require.Len(t, Rows(s), n, "found a definition that Kafka does not have")
 	}
 }
 
-// kafkaDefault writes a default as the list of Kafka's does.
-func kafkaDefault(r *Row) string {
+// formatKafkaDefault formats a default value in the notation of configs-4.4.0.tsv.
+func formatKafkaDefault(r *Definition) string {
 	text, ok := r.Default()
 	switch {
 	case r.Required():
@@ -109,15 +110,15 @@ func TestEveryDefaultParses(t *testing.T) {
 	}
 }
 
-func TestDeclaredRowsAndTopicConfigsAreDocumented(t *testing.T) {
-	for _, r := range slices.Concat(declared, Rows(TopicScope)) {
+func TestDeclaredAndTopicConfigsAreDocumented(t *testing.T) {
+	for _, r := range slices.Concat(declaredConfigs, Rows(TopicScope)) {
 		require.NotEmpty(t, r.Doc, r.Name)
 		require.True(t, strings.HasSuffix(r.Doc, "."), r.Name)
 	}
 }
 
-// TestEveryTypedKeyIsRead parses the sources: an exported key that no other package names is a row
-// that claims an effect and has none. Give it the option noEffect, or read it.
+// TestEveryTypedKeyIsRead fails if no other package references an exported key, because that config
+// would claim an effect that it does not have. Implement the config or mark it noEffect.
 func TestEveryTypedKeyIsRead(t *testing.T) {
 	read := map[string]bool{}
 	root, err := filepath.Abs("..")
@@ -130,7 +131,7 @@ func TestEveryTypedKeyIsRead(t *testing.T) {
 			return fs.SkipDir
 		}
 		if strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
-			namesOfConfig(t, path, read)
+			collectConfigReferences(t, path, read)
 		}
 		return nil
 	}))
@@ -140,11 +141,11 @@ func TestEveryTypedKeyIsRead(t *testing.T) {
 			unread = append(unread, name)
 		}
 	}
-	require.Empty(t, unread, "typed keys that nobody reads")
+	require.Empty(t, unread, "unused config keys")
 }
 
-// namesOfConfig notes every X of an expression config.X.
-func namesOfConfig(t *testing.T, path string, read map[string]bool) {
+// collectConfigReferences adds X to read for each config.X expression in a source file.
+func collectConfigReferences(t *testing.T, path string, read map[string]bool) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
 	require.NoError(t, err)
@@ -161,7 +162,7 @@ func namesOfConfig(t *testing.T, path string, read map[string]bool) {
 	})
 }
 
-// exportedKeys are the exported package variables that are initialised by a declaring function.
+// exportedKeys returns the names of the exported variables that a key constructor initializes.
 func exportedKeys(t *testing.T) (names []string) {
 	t.Helper()
 	files, err := filepath.Glob("*.go")
@@ -175,7 +176,7 @@ func exportedKeys(t *testing.T) (names []string) {
 				continue
 			}
 			for _, s := range g.Specs {
-				if v, ok := s.(*ast.ValueSpec); ok && v.Names[0].IsExported() && isDeclaration(v) {
+				if v, ok := s.(*ast.ValueSpec); ok && v.Names[0].IsExported() && isKeyDeclaration(v) {
 					names = append(names, v.Names[0].Name)
 				}
 			}
@@ -184,11 +185,11 @@ func exportedKeys(t *testing.T) (names []string) {
 	return names
 }
 
-var declaringFunctions = []string{
-	"boolean", "short", "number", "size", "long", "millis", "double", "text", "class", "list", "secret",
+var keyConstructors = []string{
+	"boolKey", "shortKey", "intKey", "bytesKey", "longKey", "durationKey", "doubleKey", "stringKey", "listKey", "passwordKey",
 }
 
-func isDeclaration(v *ast.ValueSpec) bool {
+func isKeyDeclaration(v *ast.ValueSpec) bool {
 	if len(v.Values) != 1 {
 		return false
 	}
@@ -197,37 +198,39 @@ func isDeclaration(v *ast.ValueSpec) bool {
 		return false
 	}
 	fn, ok := call.Fun.(*ast.Ident)
-	return ok && slices.Contains(declaringFunctions, fn.Name)
+	return ok && slices.Contains(keyConstructors, fn.Name)
 }
 
-// TestKnownRowsAreCurrent regenerates known_gen.go: every row of Kafka's that is not declared by hand.
-func TestKnownRowsAreCurrent(t *testing.T) {
-	rows, _ := kafkaRows(t)
+// TestNoEffectConfigsAreCurrent checks or regenerates noeffect_gen.go, which defines every Kafka
+// config that has no typed key.
+func TestNoEffectConfigsAreCurrent(t *testing.T) {
+	defs, _ := loadKafkaDefinitions(t)
 	isDeclared := map[Scope]map[string]bool{BrokerScope: {}, TopicScope: {}}
-	for _, r := range declared {
+	for _, r := range declaredConfigs {
 		isDeclared[r.Scope][r.Name] = true
 		if r.topic != nil {
 			isDeclared[TopicScope][r.topic.Name] = true
 		}
 	}
 	var b strings.Builder
-	b.WriteString("// Code generated by go test ./config -run TestKnownRowsAreCurrent -update; DO NOT EDIT.\n\n" +
+	b.WriteString("// Code generated by go test ./config -run TestNoEffectConfigsAreCurrent -update; DO NOT EDIT.\n\n" +
 		"package config\n\n" +
-		"// known are the rows of Kafka's (testdata/configs-4.4.0.tsv) that no typed key declares.\n" +
-		"var known = []Row{\n")
-	for _, k := range rows {
+		"// generatedConfigs defines the configs in testdata/configs-4.4.0.tsv that have no typed Key.\n" +
+		"var generatedConfigs = []Definition{\n")
+	for _, k := range defs {
 		if !isDeclared[scopes[k.kind]][k.name] {
-			b.WriteString("\t" + rowSource(t, k) + ",\n")
+			b.WriteString("\t" + definitionGoSource(t, k) + ",\n")
 		}
 	}
 	b.WriteString("}\n")
 	source, err := format.Source([]byte(b.String()))
 	require.NoError(t, err)
-	current(t, "known_gen.go", string(source))
+	checkGeneratedFile(t, "noeffect_gen.go", string(source))
 }
 
-// current compares a generated file with what it should be, or writes it.
-func current(t *testing.T, path, want string) {
+// checkGeneratedFile verifies that a file has the expected contents. With -update, it rewrites the
+// file first.
+func checkGeneratedFile(t *testing.T, path, want string) {
 	t.Helper()
 	if *update {
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
@@ -236,19 +239,19 @@ func current(t *testing.T, path, want string) {
 	have, err := os.ReadFile(path)
 	require.NoError(t, err)
 	if want != string(have) {
-		t.Errorf("%s is stale: go test ./config -update (twice: the second run sees the rows of the first)", path)
+		t.Errorf("%s is stale: run go test ./config -update twice (the second run uses the regenerated definitions)", path)
 	}
 }
 
-// TestDocsAreCurrent regenerates docs/reference/configs.md.
+// TestDocsAreCurrent checks docs/reference/configs.md, or regenerates it with -update.
 func TestDocsAreCurrent(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("<!-- Generated by go test ./config -run TestDocsAreCurrent -update; do not edit. -->\n" +
-		"# Configurations\n\n" +
-		"Every name of Apache Kafka 4.4.0, with its type, default, range and update mode. " +
-		"A value comes from, strongest first: the topic, this broker's dynamic configs, the dynamic default of all brokers, " +
-		"`--override`, `KAFKA_*` variables, server.properties, the default.\n\n" +
-		"`minikafka` without arguments starts as if server.properties held:\n\n```\n")
+		"# Configuration reference\n\n" +
+		"This page lists the broker and topic configs of Apache Kafka 4.4.0, with their types, defaults, valid values and update modes. " +
+		"In decreasing order of precedence, values come from topic configs, per-broker dynamic configs, cluster-wide dynamic defaults, " +
+		"`--override`, `KAFKA_*` environment variables, server.properties and the built-in defaults.\n\n" +
+		"Without arguments, `minikafka` starts with these properties:\n\n```\n")
 	dev := Dev("DATA_DIR")
 	for _, name := range slices.Sorted(maps.Keys(dev)) {
 		b.WriteString(name + "=" + dev[name] + "\n")
@@ -259,28 +262,28 @@ func TestDocsAreCurrent(t *testing.T) {
 		scope  Scope
 		effect bool
 	}{
-		{"Topic configurations", TopicScope, true},
-		{"Broker configurations", BrokerScope, true},
-		{"Topic configurations that are kept, and change nothing yet", TopicScope, false},
-		{"Broker configurations that are described, and change nothing yet (a start warns of each that is set)", BrokerScope, false},
+		{"Topic configs", TopicScope, true},
+		{"Broker configs", BrokerScope, true},
+		{"Topic configs with no effect", TopicScope, false},
+		{"Broker configs with no effect (logged as warnings at startup if set)", BrokerScope, false},
 	} {
 		b.WriteString("\n## " + part.title + "\n\n")
 		for _, r := range Rows(part.scope) {
 			if r.Effect == part.effect {
-				b.WriteString(rowDoc(r))
+				b.WriteString(definitionMarkdown(r))
 			}
 		}
 	}
-	b.WriteString("\n## Broker configurations that Apache Kafka does not have\n\n")
-	for _, r := range declared {
-		if r.isOwn() {
-			b.WriteString(rowDoc(r))
+	b.WriteString("\n## Broker configs specific to Mini Kafka\n\n")
+	for _, r := range declaredConfigs {
+		if r.isExtension() {
+			b.WriteString(definitionMarkdown(r))
 		}
 	}
-	current(t, "../docs/reference/configs.md", b.String())
+	checkGeneratedFile(t, "../docs/reference/configs.md", b.String())
 }
 
-func rowDoc(r *Row) string {
+func definitionMarkdown(r *Definition) string {
 	line := fmt.Sprintf("- `%s` (%s", r.Name, strings.ToLower(r.Type.String()))
 	if text, ok := r.Default(); ok && text != "" {
 		line += ", default " + text
@@ -296,7 +299,7 @@ func rowDoc(r *Row) string {
 	}
 	line += ")"
 	if len(r.Synonyms()) > 0 {
-		line += ", from `" + r.Synonyms()[0].Name + "`"
+		line += ", broker default `" + r.Synonyms()[0].Name + "`"
 	}
 	if r.Doc != "" {
 		line += ": " + r.Doc
@@ -304,7 +307,7 @@ func rowDoc(r *Row) string {
 	return line + "\n"
 }
 
-func rowSource(t *testing.T, k kafkaRow) string {
+func definitionGoSource(t *testing.T, k kafkaDefinition) string {
 	t.Helper()
 	types := map[string]string{
 		"BOOLEAN": "Boolean", "STRING": "String", "INT": "Int", "SHORT": "Short", "LONG": "Long",
@@ -324,24 +327,25 @@ func rowSource(t *testing.T, k kafkaRow) string {
 	switch k.kind {
 	case "broker":
 		modes := map[string]string{"read-only": "ReadOnly", "per-broker": "PerBroker", "cluster-wide": "ClusterWide"}
-		return fmt.Sprintf("knownBroker(%q, %s, %s, %s, %s)", k.name, types[k.typ], def, modes[k.mode], validSource(t, k))
+		return fmt.Sprintf("noEffectBrokerConfig(%q, %s, %s, %s, %s)", k.name, types[k.typ], def, modes[k.mode], validatorGoSource(t, k))
 	case "group":
-		return fmt.Sprintf("knownGroup(%q, %s, %s, %s)", k.name, types[k.typ], def, validSource(t, k))
+		return fmt.Sprintf("groupConfig(%q, %s, %s, %s)", k.name, types[k.typ], def, validatorGoSource(t, k))
 	case "client-metrics":
-		return fmt.Sprintf("knownMetrics(%q, %s, %s, %s)", k.name, types[k.typ], def, validSource(t, k))
+		return fmt.Sprintf("clientMetricsConfig(%q, %s, %s, %s)", k.name, types[k.typ], def, validatorGoSource(t, k))
 	}
-	t.Fatalf("topic config %s must be declared by hand: all of them are documented", k.name)
+	t.Fatalf("topic config %s must be declared manually so that it has a description", k.name)
 	return ""
 }
 
-// filledLists do not take an empty list, which the dumped texts do not show (observed on 4.4.0's ConfigDef).
-var filledLists = []string{
+// nonEmptyListConfigs reject an empty list in Kafka 4.4.0's ConfigDef, although their validator
+// descriptions do not show it.
+var nonEmptyListConfigs = []string{
 	"group.consumer.assignors", "group.share.assignors", "group.streams.assignors", "group.coordinator.rebalance.protocols",
 }
 
-var rangeText = regexp.MustCompile(`^\[(-?[0-9]+),\.\.\.(?:,(-?[0-9]+))?\]$`)
+var rangePattern = regexp.MustCompile(`^\[(-?[0-9]+),\.\.\.(?:,(-?[0-9]+))?\]$`)
 
-func validSource(t *testing.T, k kafkaRow) string {
+func validatorGoSource(t *testing.T, k kafkaDefinition) string {
 	t.Helper()
 	values := ""
 	if strings.HasSuffix(k.valid, "]") {
@@ -352,26 +356,26 @@ func validSource(t *testing.T, k kafkaRow) string {
 			values += fmt.Sprintf("%q", v)
 		}
 	}
-	isFilled := slices.Contains(filledLists, k.name)
-	switch r := rangeText.FindStringSubmatch(k.valid); {
+	requireNonEmpty := slices.Contains(nonEmptyListConfigs, k.name)
+	switch r := rangePattern.FindStringSubmatch(k.valid); {
 	case r != nil && r[2] == "":
-		return "Range{" + r[1] + ", open}"
+		return "Range{" + r[1] + ", unbounded}"
 	case r != nil:
 		return "Range{" + r[1] + ", " + r[2] + "}"
 	case k.typ == "LIST" && values != "":
-		return fmt.Sprintf("ListOf{Values: []string{%s}, NonEmpty: %v}", values, isFilled)
+		return fmt.Sprintf("ListOf{Values: []string{%s}, NonEmpty: %v}", values, requireNonEmpty)
 	case k.typ == "LIST":
-		return fmt.Sprintf("ListOf{NonEmpty: %v, Shown: %q}", isFilled, k.valid)
+		return fmt.Sprintf("ListOf{NonEmpty: %v, Description: %q}", requireNonEmpty, k.valid)
 	case k.name == "share.auto.offset.reset":
-		return "offsetReset{}"
+		return "offsetResetValidator{}"
 	case strings.HasPrefix(k.valid, "(case insensitive) "):
 		return fmt.Sprintf("OneOf{Values: []string{%s}, IgnoreCase: true}", values)
 	case values != "":
 		return fmt.Sprintf("OneOf{Values: []string{%s}}", values)
 	case k.valid == "non-empty string":
-		return "nonEmpty{}"
+		return "nonEmptyValidator{}"
 	case k.valid == "non-null string":
-		return "nonNull{}"
+		return "nonNullValidator{}"
 	case k.valid == "":
 		return "nil"
 	}

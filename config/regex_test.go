@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPatternsThatTakeLongToReadAreRefused(t *testing.T) {
+func TestParseRegexRejectsCostlyExpressions(t *testing.T) {
 	for _, costly := range []string{
 		"(?i)[" + strings.Repeat("B-\U0001E942", 5) + "]",
 		"(?si:" + strings.Repeat(`[B-\x{1E942}]`, 5) + ")",
@@ -22,16 +22,16 @@ func TestPatternsThatTakeLongToReadAreRefused(t *testing.T) {
 	} {
 		_, err := ReadPattern(costly)
 		require.ErrorIs(t, err, ErrCostlyPattern, costly)
-		require.Error(t, validateMatch("match", []string{"client_id=" + costly}))
+		require.Error(t, validateClientMatchPatterns("match", []string{"client_id=" + costly}))
 	}
-	require.Error(t, validateMatch("match", slices.Repeat([]string{"client_id=(?i)[B-\U0001E942]"}, 5)), "each alone is allowed")
-	for _, usual := range []string{
+	require.Error(t, validateClientMatchPatterns("match", slices.Repeat([]string{"client_id=(?i)[B-\U0001E942]"}, 5)), "the cost limit must apply to all patterns combined")
+	for _, typical := range []string{
 		`(?i)[\p{L}\p{N}]+-[а-я]*-[\x{4e00}-\x{9fa5}]+`,
 		"(?i)" + strings.Repeat("orders-[a-z]|", 500),
 		"^(" + strings.Repeat(`shop\.orders\.eu-.*|`, 1500) + ")$",
 		strings.Repeat("orders-订单|", 2000),
 	} {
-		_, err := ReadPattern(usual)
+		_, err := ReadPattern(typical)
 		require.NoError(t, err)
 	}
 }

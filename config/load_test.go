@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPropertiesAreReadAsJavaReadsThem(t *testing.T) {
+func TestParsePropertiesMatchesJava(t *testing.T) {
 	for text, want := range map[string]map[string]string{
 		"a=b":                               {"a": "b"},
 		"a = b ":                            {"a": "b "},
@@ -40,7 +40,7 @@ func FuzzPropertiesNeverPanic(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, data []byte) { _, _ = ParseProperties(data) })
 }
 
-func TestVariablesBecomeProperties(t *testing.T) {
+func TestEnvVarNamesMapToProperties(t *testing.T) {
 	for name, want := range map[string]string{
 		"KAFKA_VALID_PROPERTY":              "valid.property",
 		"KAFKA_VALID___PROPERTY__ALL_CASES": "valid-property_all.cases",
@@ -48,17 +48,17 @@ func TestVariablesBecomeProperties(t *testing.T) {
 		"KAFKA_JMX_PORT":                    "jmx.port",
 		"KAFKA_CFG_NUM_PARTITIONS":          "num.partitions",
 	} {
-		got, ok := propertyOfVariable(name)
+		got, ok := envVarToProperty(name)
 		require.True(t, ok, name)
 		require.Equal(t, want, got)
 	}
-	for _, name := range append([]string{"SOME_VARIABLE"}, notProperties...) {
-		_, ok := propertyOfVariable(name)
+	for _, name := range append([]string{"SOME_VARIABLE"}, nonConfigEnvVars...) {
+		_, ok := envVarToProperty(name)
 		require.False(t, ok, name)
 	}
 }
 
-func TestFileYieldsToEnvironmentYieldsToOverride(t *testing.T) {
+func TestLoadPrefersOverridesThenEnvThenFile(t *testing.T) {
 	s := Sources{
 		Defaults:  Dev("/data"),
 		File:      []byte("num.partitions=2\nlog.retention.hours=2\nmessage.max.bytes=2"),
@@ -78,31 +78,31 @@ func TestFileYieldsToEnvironmentYieldsToOverride(t *testing.T) {
 	require.ErrorContains(t, err, "name=value")
 }
 
-func TestUnknownNamesAreWarnedAboutAndKept(t *testing.T) {
+func TestLoadRetainsUnknownConfigsWithWarning(t *testing.T) {
 	v, w, err := Load(Sources{Defaults: Dev("/d"), File: []byte(
 		"jmx.port=1\nssl.provider=x\nlistener.name.a.ssl.provider=y\nlistener.name.a.scram-sha-256.sasl.jaas.config=z\nlistener.name.a.b=c")})
 	require.NoError(t, err)
 	require.Equal(t, []string{"jmx.port", "listener.name.a.b"}, w.Unknown)
 	require.Equal(t, []string{"listener.name.a.ssl.provider", "ssl.provider"}, w.NoEffect)
-	kept, ok := v.Static("jmx.port")
+	value, ok := v.Static("jmx.port")
 	require.True(t, ok)
-	require.Equal(t, "1", kept)
+	require.Equal(t, "1", value)
 }
 
-func TestInvalidValueIsRefusedWithKafkasText(t *testing.T) {
+func TestLoadRejectsInvalidValueWithKafkaMessage(t *testing.T) {
 	_, _, err := Load(Sources{Defaults: Dev("/d"), Environ: []string{"KAFKA_NUM_PARTITIONS=none"}})
 	require.EqualError(t, err, "Invalid value none for configuration num.partitions: Not a number of type INT")
 }
 
-// A misspelt "required" must not open a listener to clients without certificates.
-func TestInvalidValuesOfAListenerAreRefusedToo(t *testing.T) {
+// A misspelled "required" must not silently disable client certificate authentication.
+func TestLoadRejectsInvalidListenerPrefixedValues(t *testing.T) {
 	_, _, err := Load(Sources{Defaults: Dev("data"), Overrides: []string{"listener.name.x.ssl.client.auth=REQUIRED"}})
 	require.EqualError(t, err, "Invalid value REQUIRED for configuration listener.name.x.ssl.client.auth: String must be one of: required, requested, none")
 	_, _, err = Load(Sources{Defaults: Dev("data"), Overrides: []string{"listener.name.x.plain.connections.max.reauth.ms=1h"}})
 	require.ErrorContains(t, err, "listener.name.x.plain.connections.max.reauth.ms")
 }
 
-func TestDevServerIsOneNodeOnLoopback(t *testing.T) {
+func TestDevDefaultsAreSingleNodeOnLoopback(t *testing.T) {
 	v, w, err := Load(Sources{Defaults: Dev("/d")})
 	require.NoError(t, err)
 	require.Empty(t, w)
@@ -118,7 +118,7 @@ func TestDevServerIsOneNodeOnLoopback(t *testing.T) {
 	}
 }
 
-func TestDefaultsYieldToWhatReplacesThem(t *testing.T) {
+func TestLoadDropsSupersededDevDefaults(t *testing.T) {
 	v, _, err := Load(Sources{Defaults: Dev("/d"), Overrides: []string{
 		"listeners=PLAINTEXT://127.0.0.1:1234", "broker.id=7", "log.dir=/other"}})
 	require.NoError(t, err)
@@ -130,8 +130,8 @@ func TestDefaultsYieldToWhatReplacesThem(t *testing.T) {
 	require.Equal(t, []string{"/other"}, Get(v, LogDirs))
 }
 
-// A broker of a cluster that keeps one copy of its groups' offsets would lose them with a disk.
-func TestNodeOfAClusterHasKafkasReplicationFactors(t *testing.T) {
+// With a replication factor of 1, a single disk failure would lose committed offsets.
+func TestQuorumConfigRestoresKafkaDefaultReplicationFactors(t *testing.T) {
 	for _, quorum := range []string{"controller.quorum.voters=1@h:9093", "controller.quorum.bootstrap.servers=h:9093"} {
 		v, _, err := Load(Sources{Defaults: Dev("/d"), File: []byte("process.roles=broker\nnode.id=2\ncontroller.listener.names=CONTROLLER\n" + quorum)})
 		require.NoError(t, err)
@@ -141,13 +141,14 @@ func TestNodeOfAClusterHasKafkasReplicationFactors(t *testing.T) {
 	}
 }
 
-// Bitnami's compose file for one node says no more: a group coordinator that wants three replicas would never be there.
-func TestOnlyVoterKeepsTheDefaultsOfOneNode(t *testing.T) {
+// Bitnami's single-node Compose file sets no replication factors. With Kafka's default of 3, the
+// group coordinator would never become available.
+func TestBitnamiSingleVoterKeepsSingleNodeDefaults(t *testing.T) {
 	environ := []string{"KAFKA_CFG_NODE_ID=0", "KAFKA_CFG_PROCESS_ROLES=controller,broker", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093",
 		"KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
 		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"}
-	replicas := func(more ...string) int {
-		v, _, err := Load(Sources{Defaults: Dev("/d"), Environ: append(environ, more...)})
+	replicas := func(extraEnv ...string) int {
+		v, _, err := Load(Sources{Defaults: Dev("/d"), Environ: append(environ, extraEnv...)})
 		require.NoError(t, err)
 		return int(Get(v, OffsetsTopicReplicationFactor))
 	}
@@ -157,10 +158,10 @@ func TestOnlyVoterKeepsTheDefaultsOfOneNode(t *testing.T) {
 	for i, v := range environ {
 		environ[i] = strings.Replace(v, "KAFKA_CFG_", "KAFKA_", 1)
 	}
-	require.Equal(t, 3, replicas(), "as Apache Kafka: the controller may be one of several brokers")
+	require.Equal(t, 3, replicas(), "without Bitnami's variables, Kafka's default applies")
 }
 
-func TestAdvertisedVariableAloneDerivesListeners(t *testing.T) {
+func TestLoadDerivesListenersFromAdvertisedListenersEnv(t *testing.T) {
 	v, _, err := Load(Sources{Defaults: Dev("/d"), Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:9092"}})
 	require.NoError(t, err)
 	ls, err := Listeners(v)
@@ -179,8 +180,8 @@ func TestAdvertisedVariableAloneDerivesListeners(t *testing.T) {
 	require.Equal(t, "c1", ls[0].AdvertisedHost)
 }
 
-// TestComposeOfTheImageLoads is the environment of Kafka's own single-node example.
-func TestComposeOfTheImageLoads(t *testing.T) {
+// The environment is from Apache Kafka's single-node Docker Compose example.
+func TestLoadAcceptsKafkaComposeExample(t *testing.T) {
 	v, w, err := Load(Sources{Defaults: Dev("/d"), Environ: []string{
 		"KAFKA_NODE_ID=1",
 		"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
@@ -210,7 +211,7 @@ func TestComposeOfTheImageLoads(t *testing.T) {
 	require.Equal(t, "PLAINTEXT", name)
 }
 
-func TestListenersOfBothFamiliesMaySharePort(t *testing.T) {
+func TestIPv4AndIPv6ListenersMaySharePort(t *testing.T) {
 	v := New(map[string]string{"listeners": "PLAINTEXT://127.0.0.1:9092,SSL://[::1]:9092"})
 	ls, err := Listeners(v)
 	require.NoError(t, err)
@@ -226,8 +227,9 @@ func TestListenersOfBothFamiliesMaySharePort(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// FuzzStaticNeverPanics gives any text to every row and to the checks across rows.
-func FuzzStaticNeverPanics(f *testing.F) {
+// FuzzValidationNeverPanics passes arbitrary values to every config parser and to the cross-config
+// checks.
+func FuzzValidationNeverPanics(f *testing.F) {
 	f.Add("PLAINTEXT://[::1]:9092,SSL://127.0.0.1:9092", "A:SSL,B", "1@a:1,2@b", "-1")
 	f.Fuzz(func(_ *testing.T, listeners, protocols, voters, other string) {
 		props := Dev("/d")

@@ -1,0 +1,273 @@
+package config
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Type is the data type of a config. Its values match ConfigType in DescribeConfigs.
+type Type int8
+
+// Config types, with their wire values (DescribeConfigs v3+).
+const (
+	Boolean       Type = 1
+	String        Type = 2
+	Int           Type = 3
+	Short         Type = 4
+	Long          Type = 5
+	Double        Type = 6
+	List          Type = 7
+	Class         Type = 8
+	PasswordText  Type = 9
+	typeUndefined Type = 0
+)
+
+var typeNames = [...]string{"UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"}
+
+// String returns Kafka's name for the type.
+func (t Type) String() string { return typeNames[t] }
+
+// Scope is the resource type that a config applies to.
+type Scope int8
+
+// Config scopes.
+const (
+	BrokerScope Scope = iota
+	TopicScope
+	GroupScope
+	ClientMetricsScope
+)
+
+// UpdateMode specifies whether and how a broker config can be updated dynamically.
+type Mode int8
+
+// Dynamic update modes (KIP-226).
+const (
+	ReadOnly    Mode = iota // Static only; a change requires a restart.
+	PerBroker               // Can be updated for an individual broker.
+	ClusterWide             // Can be updated per broker or as a cluster-wide default.
+)
+
+var modeNames = [...]string{"read-only", "per-broker", "cluster-wide"}
+
+// String returns Kafka's name for the update mode.
+func (m Mode) String() string { return modeNames[m] }
+
+// Sentinel defaults for configs that default to null or must be set.
+const (
+	null     = "\x00null"
+	required = "\x00required"
+)
+
+// Password is a sensitive config value that prints as "[hidden]".
+type Password string
+
+// String returns "[hidden]", as Kafka does.
+func (Password) String() string { return "[hidden]" }
+
+// Definition describes one config, like Kafka's ConfigDef.ConfigKey. It must not be modified after
+// initialization.
+type Definition struct {
+	Name  string
+	Scope Scope
+	Type  Type
+	Mode  Mode
+	Valid Validator // Nil accepts any value of the right type.
+	Doc   string
+	// HasEffect is false for Kafka configs that are not implemented. Setting such a config causes a
+	// startup warning.
+	Effect bool
+
+	defaultValue string        // In properties syntax, or the null or required sentinel.
+	unit         time.Duration // Time unit of the value; 0 if it is not a duration.
+	slot         int           // Index into Values.effective; -1 if there is no typed Key.
+	// topic is the topic config that takes its default from this broker config.
+	topic *Definition
+	// synonyms lists the broker configs that supply a topic or group config's default, in
+	// precedence order.
+	synonyms []*Definition
+	// unlisted configs appear in DescribeConfigs only if they are set.
+	unlisted bool
+	// fallbacks are consulted in order if this config is unset, such as log.retention.minutes for
+	// log.retention.ms.
+	fallbacks []*Definition
+}
+
+// Default returns the default value. The result is false if the default is null or the config is
+// required.
+func (r *Definition) Default() (string, bool) {
+	return r.defaultValue, r.defaultValue != null && r.defaultValue != required
+}
+
+// Required reports whether the config has no default and must be set.
+func (r *Definition) Required() bool { return r.defaultValue == required }
+
+// Synonyms returns the broker configs that supply a topic or group config's default, in precedence
+// order.
+func (r *Definition) Synonyms() []*Definition { return r.synonyms }
+
+// Sensitive reports whether the config's value must be hidden.
+func (r *Definition) Sensitive() bool { return r.Type == PasswordText }
+
+// Key is a typed handle to a config. Pass it to Get to read the effective value.
+type Key[T any] struct{ def *Definition }
+
+// Definition returns the key's config definition.
+func (k Key[T]) Definition() *Definition { return k.def }
+
+// Name returns the broker config name, or the topic config name for a topic-only config.
+func (k Key[T]) Name() string { return k.def.Name }
+
+// declaredConfigs holds the definitions that have a typed Key, indexed by slot.
+var declaredConfigs []*Definition
+
+type definitionOption func(*Definition)
+
+func declareConfig(r *Definition, opts []definitionOption) *Definition {
+	r.slot, r.Effect = len(declaredConfigs), true
+	for _, o := range opts {
+		o(r)
+	}
+	if r.topic != nil {
+		r.topic.synonyms = append([]*Definition{r}, r.fallbacks...)
+		r.topic.slot, r.topic.unit, r.topic.Effect = r.slot, r.unit, r.Effect
+		if r.topic.Doc == "" {
+			r.topic.Doc = r.Doc
+		}
+	}
+	declaredConfigs = append(declaredConfigs, r)
+	return r
+}
+
+func boolKey(name string, def bool, doc string, opts ...definitionOption) Key[bool] {
+	return Key[bool]{declareConfig(&Definition{Name: name, Type: Boolean, defaultValue: strconv.FormatBool(def), Doc: doc}, opts)}
+}
+
+func intKey(name string, def int32, doc string, opts ...definitionOption) Key[int32] {
+	return Key[int32]{declareConfig(&Definition{Name: name, Type: Int, defaultValue: strconv.Itoa(int(def)), Doc: doc}, opts)}
+}
+
+// bytesKey declares an INT config that holds a size in bytes.
+func bytesKey(name string, def int32, doc string, opts ...definitionOption) Key[int32] {
+	return intKey(name, def, doc, opts...)
+}
+
+func longKey(name string, def int64, doc string, opts ...definitionOption) Key[int64] {
+	return Key[int64]{declareConfig(&Definition{Name: name, Type: Long, defaultValue: strconv.FormatInt(def, 10), Doc: doc}, opts)}
+}
+
+// durationKey declares a duration config. It is a LONG in milliseconds unless asInt or withUnit is
+// given.
+func durationKey(name string, def int64, doc string, opts ...definitionOption) Key[time.Duration] {
+	return Key[time.Duration]{declareConfig(&Definition{
+		Name: name, Type: Long, defaultValue: strconv.FormatInt(def, 10), unit: time.Millisecond, Doc: doc,
+	}, opts)}
+}
+
+func doubleKey(name string, def float64, doc string, opts ...definitionOption) Key[float64] {
+	return Key[float64]{declareConfig(&Definition{Name: name, Type: Double, defaultValue: formatJavaDouble(def), Doc: doc}, opts)}
+}
+
+func stringKey(name string, def string, doc string, opts ...definitionOption) Key[string] {
+	return Key[string]{declareConfig(&Definition{Name: name, Type: String, defaultValue: def, Doc: doc}, opts)}
+}
+
+// listKey declares a LIST config. def is comma-separated, "" for an empty list, or null.
+func listKey(name string, def string, doc string, opts ...definitionOption) Key[[]string] {
+	return Key[[]string]{declareConfig(&Definition{Name: name, Type: List, defaultValue: def, Doc: doc, Valid: ListOf{}}, opts)}
+}
+
+// Options for config declarations.
+
+func clusterWide(r *Definition) { r.Mode = ClusterWide }
+func perBroker(r *Definition)   { r.Mode = PerBroker }
+func nullDefault(r *Definition) { r.defaultValue = null }
+func mustBeSet(r *Definition)   { r.defaultValue = required }
+
+// noEffect marks a config that is validated and described but not implemented.
+func noEffect(r *Definition) { r.Effect = false }
+
+func unlisted(r *Definition) { r.unlisted = true }
+
+// topicOnly marks a topic config that has no broker-level default.
+func topicOnly(r *Definition) { r.Scope = TopicScope }
+
+func asInt(r *Definition) { r.Type = Int }
+
+func withUnit(unit time.Duration) definitionOption { return func(r *Definition) { r.unit = unit } }
+
+func withValidator(v Validator) definitionOption { return func(r *Definition) { r.Valid = v } }
+
+func atLeast(n float64) definitionOption       { return withValidator(Range{Min: n, Max: math.Inf(1)}) }
+func between(lo, hi float64) definitionOption  { return withValidator(Range{Min: lo, Max: hi}) }
+func oneOf(values ...string) definitionOption  { return withValidator(OneOf{Values: values}) }
+func listOf(values ...string) definitionOption { return withValidator(ListOf{Values: values}) }
+
+// nonEmptyList requires at least one list element.
+func nonEmptyList(r *Definition) { r.Valid = ListOf{NonEmpty: true} }
+
+// topicConfig declares the topic config that overrides this broker config. It inherits the type,
+// validator and default unless opts change them.
+func topicConfig(name string, opts ...definitionOption) definitionOption {
+	return func(r *Definition) {
+		t := &Definition{Name: name, Scope: TopicScope, Type: r.Type, Valid: r.Valid, defaultValue: r.defaultValue}
+		for _, o := range opts {
+			o(t)
+		}
+		r.topic = t
+	}
+}
+
+// withDefault sets a topic config's default when the broker config defaults to null.
+func withDefault(s string) definitionOption { return func(r *Definition) { r.defaultValue = s } }
+
+// withFallbacks sets the configs that are consulted, in order, if this config is unset.
+func withFallbacks(defs ...*Definition) definitionOption {
+	return func(r *Definition) { r.fallbacks = defs }
+}
+
+// definitionIndex maps scope and name to a definition. It is built lazily, after all package-level
+// declarations have run.
+var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
+	var byName [4]map[string]*Definition
+	for i := range byName {
+		byName[i] = map[string]*Definition{}
+	}
+	for i := range generatedConfigs {
+		r := &generatedConfigs[i]
+		r.slot = -1
+		byName[r.Scope][r.Name] = r
+	}
+	for _, r := range declaredConfigs {
+		byName[r.Scope][r.Name] = r
+		if r.topic != nil {
+			byName[TopicScope][r.topic.Name] = r.topic
+		}
+	}
+	for _, r := range byName[GroupScope] {
+		if b := byName[BrokerScope]["group."+r.Name]; b != nil {
+			r.synonyms = []*Definition{b}
+		}
+	}
+	byName[GroupScope]["streams.assignor.name"].synonyms = []*Definition{byName[BrokerScope]["group.streams.assignors"]}
+	return &byName
+})
+
+// Lookup returns the definition of a config, or nil if the name is unknown.
+func Lookup(s Scope, name string) *Definition { return definitionIndex()[s][name] }
+
+// Definitions returns the configs of a scope, except unlisted configs, sorted by name.
+func Rows(s Scope) []*Definition {
+	defs := make([]*Definition, 0, len(definitionIndex()[s]))
+	for _, r := range definitionIndex()[s] {
+		if !r.unlisted {
+			defs = append(defs, r)
+		}
+	}
+	slices.SortFunc(defs, func(a, b *Definition) int { return strings.Compare(a.Name, b.Name) })
+	return defs
+}

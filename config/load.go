@@ -1,0 +1,281 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Sources holds the inputs of a node's static configuration, in increasing order of precedence.
+type Sources struct {
+	// Defaults is typically DevDefaults or nil. Kafka has no such layer, so these values are
+	// reported as static configs.
+	Defaults map[string]string
+	File     []byte // Contents of server.properties; may be nil.
+	// Environ holds KEY=value pairs. KAFKA_* variables become configs. The environment config
+	// provider can read all of them, and uses os.Environ if Environ is nil.
+	Environ []string
+	// Overrides holds name=value pairs, as passed to --override.
+	Overrides []string
+}
+
+// Warnings lists the configs that were set but are ignored. Callers should log them and continue.
+type Warnings struct {
+	Unknown  []string // Unrecognized config names.
+	NoEffect []string // Kafka configs that have no effect in this broker.
+}
+
+// DevDefaults returns the properties of a development server: a combined broker and controller on
+// the loopback interface, with single-replica internal topics and no initial rebalance delay. Like
+// the server.properties in Kafka's image, they appear as STATIC_BROKER_CONFIG in DescribeConfigs.
+func Dev(dataDir string) map[string]string {
+	return map[string]string{
+		"node.id":                          "1",
+		"process.roles":                    "broker,controller",
+		"listeners":                        "PLAINTEXT://127.0.0.1:9092",
+		"advertised.listeners":             "PLAINTEXT://localhost:9092",
+		"log.dirs":                         dataDir,
+		"offsets.topic.replication.factor": "1",
+		"transaction.state.log.replication.factor":         "1",
+		"transaction.state.log.min.isr":                    "1",
+		"share.coordinator.state.topic.replication.factor": "1",
+		"share.coordinator.state.topic.min.isr":            "1",
+		"group.initial.rebalance.delay.ms":                 "0",
+	}
+}
+
+// supersededDefaults maps a config to the defaults that are dropped when the user sets it.
+var supersededDefaults = map[string][]string{
+	"listeners": {"advertised.listeners"},
+	"broker.id": {"node.id"},
+	"log.dir":   {"log.dirs"},
+	// A configured quorum may have multiple brokers, so internal topics use Kafka's replication
+	// factor of 3.
+	"controller.quorum.voters":            singleNodeDefaults,
+	"controller.quorum.bootstrap.servers": singleNodeDefaults,
+}
+
+// singleNodeDefaults lists the development defaults that are unsafe in a multi-broker cluster.
+var singleNodeDefaults = []string{
+	"offsets.topic.replication.factor",
+	"transaction.state.log.replication.factor", "transaction.state.log.min.isr",
+	"share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr",
+}
+
+// Load merges the sources, resolves config provider references and validates the result. It fails
+// on an unresolvable reference or on a configuration that Kafka would reject at startup.
+func Load(s Sources) (*Values, Warnings, error) {
+	explicit, err := ParseProperties(s.File)
+	if err != nil {
+		return nil, Warnings{}, err
+	}
+	env, overrides := propertiesFromEnv(s.Environ), map[string]string{}
+	for _, o := range s.Overrides {
+		name, value, ok := strings.Cut(o, "=")
+		if !ok {
+			return nil, Warnings{}, fmt.Errorf("override %q is not of the form name=value", o)
+		}
+		overrides[strings.TrimSpace(name)] = value
+	}
+	resolver, err := newReferenceResolver(mergeProperties(s.Defaults, explicit, env, overrides), s.Environ)
+	if err != nil {
+		return nil, Warnings{}, err
+	}
+	if err := deriveListeners(env, resolver); err != nil {
+		return nil, Warnings{}, err
+	}
+	explicit = mergeProperties(explicit, env, overrides)
+	resolved, err := resolver.resolveAll(explicit)
+	if err != nil {
+		return nil, Warnings{}, err
+	}
+	props := maps.Clone(s.Defaults)
+	for name, dropped := range supersededDefaults {
+		if _, ok := explicit[name]; ok && (name != quorumVoters.Name() || !s.isBitnamiSingleVoter(resolved)) {
+			for _, d := range dropped {
+				delete(props, d)
+			}
+		}
+	}
+	v, err := resolver.loadStatic(mergeProperties(props, explicit))
+	return v, collectWarnings(explicit), err
+}
+
+// mergeProperties returns the union of the layers. Later layers take precedence.
+func mergeProperties(layers ...map[string]string) map[string]string {
+	merged := map[string]string{}
+	for _, layer := range layers {
+		maps.Copy(merged, layer)
+	}
+	return merged
+}
+
+// isBitnamiSingleVoter reports whether Bitnami's KAFKA_CFG_* variables make this node a broker and
+// the only voter. That image defaults to single-replica internal topics and its users rely on that,
+// even though the cluster may have other brokers.
+func (s Sources) isBitnamiSingleVoter(explicit map[string]string) bool {
+	if !slices.ContainsFunc(s.Environ, func(v string) bool { return strings.HasPrefix(v, "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=") }) {
+		return false
+	}
+	voters, err := QuorumVoters(New(explicit))
+	id := cmp.Or(explicit[NodeID.Name()], explicit[brokerID.Name()], s.Defaults[NodeID.Name()])
+	roles := cmp.Or(explicit[processRoles.Name()], s.Defaults[processRoles.Name()])
+	return err == nil && len(voters) == 1 && strconv.Itoa(int(voters[0].ID)) == strings.TrimSpace(id) && strings.Contains(roles, RoleBroker)
+}
+
+// FromProperties resolves config provider references in static properties, validates them and
+// returns their Values.
+func Static(props map[string]string) (*Values, error) {
+	resolver, err := newReferenceResolver(props, nil)
+	if err != nil {
+		return nil, err
+	}
+	return resolver.loadStatic(props)
+}
+
+// newValidatedValues validates resolved static properties and returns their Values. It modifies
+// props.
+func newValidatedValues(props map[string]string, fromProvider map[string]bool) (*Values, error) {
+	if err := syncNodeIDAlias(props); err != nil {
+		return nil, err
+	}
+	for _, r := range Rows(BrokerScope) {
+		raw, ok := props[r.Name]
+		if !ok {
+			continue
+		}
+		if _, err := r.Parse(raw); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(props)) { // Validate listener-prefixed configs.
+		if r := Lookup(BrokerScope, stripListenerPrefix(name)); r != nil && r.Name != name {
+			named := *r
+			named.Name = name
+			if _, err := named.Parse(props[name]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	v := New(props)
+	v.fromProvider = fromProvider
+	return v, v.validateStatic()
+}
+
+// syncNodeIDAlias sets node.id and its deprecated alias broker.id to the same value, as Kafka does.
+func syncNodeIDAlias(props map[string]string) error {
+	node, hasNode := props[NodeID.Name()]
+	broker, hasBroker := props[brokerID.Name()]
+	switch {
+	case hasNode && hasBroker && node != broker:
+		return &Error{Text: "`node.id` and `broker.id` must be set to the same value. " +
+			"`broker.id` is deprecated, please use `node.id` instead."}
+	case hasNode:
+		props[brokerID.Name()] = node
+	case hasBroker:
+		props[NodeID.Name()] = broker
+	}
+	return nil
+}
+
+// nonConfigEnvVars lists the KAFKA_* variables that control image scripts and are not broker
+// configs.
+var nonConfigEnvVars = []string{
+	"KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS",
+	"KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS",
+	"KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME",
+	// Cluster bootstrap variables of third-party images.
+	"KAFKA_CREATE_TOPICS", "KAFKA_KRAFT_CLUSTER_ID",
+}
+
+var listenerHostPattern = regexp.MustCompile(`://[^:]*:`)
+
+// propertiesFromEnv converts KAFKA_* variables to properties, as Kafka's Docker image does.
+func propertiesFromEnv(environ []string) map[string]string {
+	props := map[string]string{}
+	for _, kv := range environ {
+		name, value, _ := strings.Cut(kv, "=")
+		if property, ok := envVarToProperty(name); ok {
+			props[property] = value
+		}
+	}
+	return props
+}
+
+// deriveListeners validates KAFKA_ADVERTISED_LISTENERS and, if KAFKA_LISTENERS is not set, derives
+// listeners from it, as Kafka's image does.
+func deriveListeners(props map[string]string, resolver referenceResolver) error {
+	advertised, err := resolver.resolveValue(advertisedListeners.Name(), props[advertisedListeners.Name()])
+	if err != nil || advertised == "" {
+		return err
+	}
+	names := strings.Split(strings.ToUpper(props[controllerListeners.Name()]), ",")
+	isBrokerListener := func(listener string) bool {
+		name, _, _ := strings.Cut(strings.TrimSpace(listener), "://")
+		return !slices.Contains(names, strings.ToUpper(name))
+	}
+	// Allow advertising the controller listener, as Kafka's dynamic quorum example does.
+	if props[processRoles.Name()] == "controller" && slices.ContainsFunc(strings.Split(advertised, ","), isBrokerListener) {
+		return &Error{Text: "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."}
+	}
+	if props[listeners.Name()] == "" {
+		props[listeners.Name()] = listenerHostPattern.ReplaceAllString(advertised, "://0.0.0.0:")
+	}
+	return nil
+}
+
+// envVarToProperty converts a KAFKA_* (Apache image) or KAFKA_CFG_* (Bitnami image) variable name
+// to a property name.
+func envVarToProperty(name string) (string, bool) {
+	rest, ok := strings.CutPrefix(name, "KAFKA_")
+	if !ok || slices.Contains(nonConfigEnvVars, name) {
+		return "", false
+	}
+	rest = strings.TrimPrefix(rest, "CFG_")
+	dotted := strings.ReplaceAll(strings.ToLower(rest), "_", ".")
+	return strings.ReplaceAll(strings.ReplaceAll(dotted, "...", "-"), "..", "_"), true
+}
+
+func collectWarnings(explicit map[string]string) (w Warnings) {
+	for _, name := range slices.Sorted(maps.Keys(explicit)) {
+		switch r := Lookup(BrokerScope, stripListenerPrefix(name)); {
+		case r == nil && (name == SuperUsers || name == AllowEveryone): // Read by the authorizer.
+		case configuresDeclaredProvider(name, explicit):
+		case r == nil:
+			w.Unknown = append(w.Unknown, name)
+		case !r.Effect, !hasLowercasePrefix(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():
+			w.NoEffect = append(w.NoEffect, name)
+		}
+	}
+	return w
+}
+
+// hasLowercasePrefix reports whether name's listener prefix, if any, is lowercase. Other prefixes
+// never match a listener.
+func hasLowercasePrefix(name string) bool {
+	base := stripListenerPrefix(name)
+	prefix := strings.TrimSuffix(name, base)
+	return prefix == strings.ToLower(prefix)
+}
+
+var listenerPrefixPattern = regexp.MustCompile(`^listener\.name\.[^.]*\.(.*)$`)
+
+// stripListenerPrefix removes "listener.name.{listener}." and an optional SASL mechanism from a
+// config name.
+func stripListenerPrefix(name string) string {
+	m := listenerPrefixPattern.FindStringSubmatch(name)
+	if m == nil {
+		return name
+	}
+	if Lookup(BrokerScope, m[1]) != nil {
+		return m[1]
+	}
+	if _, after, ok := strings.Cut(m[1], "."); ok {
+		return after
+	}
+	return m[1]
+}

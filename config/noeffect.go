@@ -1,0 +1,21 @@
+package config
+
+import "math"
+
+// This file holds the constructors for noeffect_gen.go, which defines the Kafka configs that are
+// validated but not implemented.
+
+// unbounded is the Max of a Range without an upper limit.
+var unbounded = math.Inf(1)
+
+func noEffectBrokerConfig(name string, t Type, def string, m Mode, v Validator) Definition {
+	return Definition{Name: name, Scope: BrokerScope, Type: t, defaultValue: def, Mode: m, Valid: v}
+}
+
+func groupConfig(name string, t Type, def string, v Validator) Definition {
+	return Definition{Name: name, Scope: GroupScope, Type: t, defaultValue: def, Valid: v}
+}
+
+func clientMetricsConfig(name string, t Type, def string, v Validator) Definition {
+	return Definition{Name: name, Scope: ClientMetricsScope, Type: t, defaultValue: def, Valid: v}
+}
