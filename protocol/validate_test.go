@@ -12,6 +12,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
 )
 
 func defaultValidateOptions() ValidateOptions {
@@ -261,6 +263,7 @@ func zstdBatch(t testing.TB, record []byte, options ...zstd.EOption) Batch {
 }
 
 func TestZstdBombUsesBoundedMemory(t *testing.T) {
+	testtier.Slow(t)
 	legal := zstdBomb(t, 100<<20, zstd.WithWindowSize(1<<20), zstd.WithSingleSegment(false))
 	oversized := zstdBomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
 	require.Less(t, len(oversized), 1<<20, "the compressed batch must be small")
@@ -277,6 +280,7 @@ func TestZstdBombUsesBoundedMemory(t *testing.T) {
 
 // Without a per-request budget, 100 batches of 7 KB take seconds to decompress.
 func TestDecompressionBudgetIsSharedAcrossBatches(t *testing.T) {
+	testtier.Slow(t)
 	b := zstdBomb(t, 200<<20, zstd.WithWindowSize(1<<20))
 	o := defaultValidateOptions()
 	o.Decompression = NewDecompression(len(b))
@@ -392,6 +396,7 @@ func TestLargeWindowZstdOutputIsLimited(t *testing.T) {
 }
 
 func TestSnappyLengthIsCheckedBeforeAllocation(t *testing.T) {
+	testtier.Slow(t)
 	plain := buildBatch(t, NoProducer(), "a")
 	b := append(Batch(nil), plain[:BatchHeaderSize]...)
 	b = append(b, 0xff, 0xff, 0xff, 0x7f, 1, 2, 3) // Declares a decompressed size of 256 MiB.
