@@ -12,22 +12,23 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// The .txnindex of a segment lists the transactions whose abort marker lies in it, in the order of the
-// markers, big-endian:
+// A segment's .txnindex file lists the transactions whose abort marker is in that segment, in
+// marker order (Kafka's TransactionIndex). Entries are big-endian:
 //
-//	0 version i16 = 0 · 2 producerId i64 · 10 firstOffset i64 · 18 lastOffset i64 · 26 lastStableOffset i64
+//	0 version i16 = 0 · 2 producerId i64 · 10 firstOffset i64 · 18 lastOffset i64
+//	26 lastStableOffset i64
 //
-// lastOffset is the marker's; lastStableOffset is what the LSO was once the marker was written: the first
-// offset of the earliest other open transaction, else the offset after the marker. The file exists only
-// once the first entry was written.
+// lastOffset is the offset of the marker. lastStableOffset is the LSO after the marker was written:
+// the first offset of the earliest open transaction, or else the offset after the marker. The file
+// is created with its first entry.
 const abortedEntrySize = 34
 
-// abortedEntry is one row of the transaction index.
+// txnIndexEntry describes one aborted transaction in the transaction index.
 type abortedEntry struct {
 	ProducerID, FirstOffset, LastOffset, LastStableOffset int64
 }
 
-// appendTo encodes the entry.
+// appendTo appends the encoded entry to b.
 func (e abortedEntry) appendTo(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, 0)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.ProducerID))
@@ -36,17 +37,17 @@ func (e abortedEntry) appendTo(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(e.LastStableOffset))
 }
 
-// parseAborted decodes a file. errCorruptIndex for a version above 0 (newer than ours), half an entry,
-// entries out of order, or one whose marker is before base.
+// parseTxnIndex decodes a .txnindex file. It returns errCorruptIndex for an unsupported version, a
+// partial entry, unordered entries, or a marker offset below base.
 func parseAborted(base int64, data []byte) ([]abortedEntry, error) {
 	if len(data)%abortedEntrySize != 0 {
-		return nil, fmt.Errorf("%w: transaction index of %d bytes", errCorruptIndex, len(data))
+		return nil, fmt.Errorf("%w: invalid transaction index size %d", errCorruptIndex, len(data))
 	}
 	entries := make([]abortedEntry, 0, len(data)/abortedEntrySize)
 	last := base - 1
 	for ; len(data) > 0; data = data[abortedEntrySize:] {
 		if version := int16(binary.BigEndian.Uint16(data)); version != 0 {
-			return nil, fmt.Errorf("%w: transaction index version %d", errCorruptIndex, version)
+			return nil, fmt.Errorf("%w: unsupported transaction index version %d", errCorruptIndex, version)
 		}
 		u64 := func(at int) int64 { return int64(binary.BigEndian.Uint64(data[at:])) }
 		e := abortedEntry{u64(2), u64(10), u64(18), u64(26)}
@@ -59,17 +60,17 @@ func parseAborted(base int64, data []byte) ([]abortedEntry, error) {
 	return entries, nil
 }
 
-// abortedIndex is a segment's transaction index: the rows in memory, the file appended to at once. It
-// holds no descriptor. Not safe for concurrent use.
+// txnIndex is a segment's aborted transaction index. Entries are cached in memory and written
+// through to the file, which is not kept open. It is not safe for concurrent use.
 type abortedIndex struct {
 	fs      vfs.FS
 	path    string
 	entries []abortedEntry
-	draft   bool // the file is as it was until rewrite
+	draft   bool // If set, the file is not updated until rewrite is called.
 }
 
-// loadAborted reads a segment's index; a missing file is an empty index. errCorruptIndex: recover the
-// segment.
+// loadTxnIndex reads a segment's transaction index. A missing file is an empty index. On
+// errCorruptIndex the caller must recover the segment.
 func loadAborted(fsys vfs.FS, path string, base int64) (*abortedIndex, error) {
 	x := &abortedIndex{fs: fsys, path: path}
 	data, err := fsys.ReadFile(path)
@@ -86,7 +87,8 @@ func loadAborted(fsys vfs.FS, path string, base int64) (*abortedIndex, error) {
 	return x, nil
 }
 
-// append adds a row, to the file too (not synced: sync does that before a recovery point passes it).
+// append adds an entry and writes it to the file without syncing. The file is synced before the
+// recovery point passes the segment.
 func (x *abortedIndex) append(e abortedEntry) error {
 	if n := len(x.entries); n > 0 && e.LastOffset <= x.entries[n-1].LastOffset {
 		return fmt.Errorf("%w: %s: marker offset %d is not after the last one, %d", errInvalidIndexEntry, x.path, e.LastOffset, x.entries[n-1].LastOffset)
@@ -107,7 +109,8 @@ func (x *abortedIndex) append(e abortedEntry) error {
 	return nil
 }
 
-// collectAborted appends the rows of transactions that begin below upTo. complete says that no later row can have more.
+// collectAborted appends to list the aborted transactions that start below upTo. complete reports
+// that no later entry can match.
 func collectAborted(list, rows []abortedEntry, upTo int64) (out []abortedEntry, complete bool) {
 	for _, e := range rows {
 		if e.FirstOffset < upTo {
@@ -120,22 +123,22 @@ func collectAborted(list, rows []abortedEntry, upTo int64) (out []abortedEntry, 
 	return list, false
 }
 
-// truncateTo drops rows whose marker is at or after offset.
+// truncateTo removes the entries whose abort marker is at or after offset.
 func (x *abortedIndex) truncateTo(offset int64) error {
 	rows := rowsBelow(x.entries, offset)
 	if len(rows) == len(x.entries) {
 		return nil
 	}
-	x.entries = slices.Clone(rows) // readers have the old ones
+	x.entries = slices.Clone(rows) // Readers may still hold the old slice.
 	return x.rewrite()
 }
 
-// rowsBelow are the rows whose marker lies below offset.
+// txnEntriesBelow returns the entries whose abort marker is below offset.
 func rowsBelow(rows []abortedEntry, offset int64) []abortedEntry {
 	return rows[:sort.Search(len(rows), func(i int) bool { return rows[i].LastOffset >= offset })]
 }
 
-// rewrite stores the rows anew; without any, the file goes.
+// rewrite replaces the index file with the in-memory entries, or removes it if there are none.
 func (x *abortedIndex) rewrite() error {
 	x.draft = false
 	if len(x.entries) == 0 {
@@ -151,7 +154,7 @@ func (x *abortedIndex) rewrite() error {
 	return writeInPlace(x.fs, x.path, data, true)
 }
 
-// sync makes the file durable; nothing to do without rows.
+// sync fsyncs the index file. It does nothing if the index is empty.
 func (x *abortedIndex) sync() error {
 	if len(x.entries) == 0 {
 		return nil

@@ -8,13 +8,13 @@ import (
 	"minikafka/protocol"
 )
 
-// This file joins the transaction indexes of the segments to the log: who reads them, and how one that is damaged is
-// made anew.
+// This file implements read_committed reads on top of the segments' transaction indexes, and
+// rebuilds corrupt transaction indexes.
 
-// AbortedTxn is one row of the aborted list of a read_committed fetch.
+// AbortedTxn is an entry in the aborted transactions list of a read_committed fetch response.
 type AbortedTxn struct{ ProducerID, FirstOffset int64 }
 
-// ReadCommitted is Read for a caller that must know which of the transactions were aborted.
+// ReadCommitted is like Read but also returns the aborted transactions that overlap the records.
 func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
 	for {
 		r, err := l.Read(offset, upTo, maxBytes, minOne)
@@ -31,9 +31,9 @@ func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (Re
 	}
 }
 
-// abortedIn lists what a reader of r, which was read from offset from on, must drop. As in Kafka it is
-// that and what else begins before the next index entry, or the next segment: the end of the records is
-// known as a position only. errRemoved: the segment has gone since, and what it knew of them.
+// abortedTxnsForRead returns the aborted transactions that overlap r, which was read starting at
+// offset from. Only the end position of r is known, so as in Kafka the range extends to the next
+// index entry or segment. It returns errSegmentRemoved if the segment was removed after the read.
 func (l *Log) abortedIn(from int64, r ReadResult) ([]AbortedTxn, error) {
 	list, err := l.aborted(from, func() (int64, error) {
 		upTo, found, err := r.segment.upperBound(r.Records.position + int64(r.Records.size))
@@ -41,7 +41,8 @@ func (l *Log) abortedIn(from int64, r ReadResult) ([]AbortedTxn, error) {
 			return upTo, err
 		}
 		segments := l.segments()
-		if i := slices.Index(segments, r.segment); i >= 0 && i+1 < len(segments) { // it is gone when the log has moved meanwhile
+		// The segment is absent if the log moved to another directory.
+		if i := slices.Index(segments, r.segment); i >= 0 && i+1 < len(segments) {
 			return segments[i+1].base, nil
 		}
 		return l.leo.Load(), nil
@@ -52,7 +53,7 @@ func (l *Log) abortedIn(from int64, r ReadResult) ([]AbortedTxn, error) {
 	return list, err
 }
 
-// aborted lists the aborted transactions of which a reader of [from, upTo) must know.
+// abortedTxns returns the aborted transactions that overlap [from, upTo).
 func (l *Log) aborted(from int64, upTo func() (int64, error)) ([]AbortedTxn, error) {
 	if err := l.usable(); err != nil {
 		return nil, err
@@ -68,8 +69,9 @@ func (l *Log) aborted(from int64, upTo func() (int64, error)) ([]AbortedTxn, err
 	return list, nil
 }
 
-// abortedEntries are the rows of the transaction indexes that touch [from, upTo). upTo is only asked for when there may be some. Rows with
-// a marker below from are passed over: the last stable offset that they name is from at most, and so completes nothing.
+// collectTxnIndexEntries returns the transaction index entries that overlap [from, upTo). It calls
+// upTo only if there are candidates. Entries with a marker below from are skipped: their last
+// stable offset is at most from, so they cannot end the search.
 func (l *Log) abortedEntries(segments segmentList, from int64, upTo func() (int64, error)) (list []abortedEntry, err error) {
 	end := int64(-1)
 	for _, s := range segments[segments.floor(from):] {
@@ -93,7 +95,8 @@ func (l *Log) abortedEntries(segments segmentList, from int64, upTo func() (int6
 	return list, nil
 }
 
-// txnsOf are the rows of a segment's transaction index. They do not change; an append adds others behind them.
+// segmentTxnEntries returns the entries of a segment's transaction index. The slice is safe to read
+// without a lock because existing entries are never modified.
 func (l *Log) txnsOf(s *segment) ([]abortedEntry, error) {
 	if err := l.loadAborted(s); err != nil {
 		return nil, err
@@ -103,7 +106,8 @@ func (l *Log) txnsOf(s *segment) ([]abortedEntry, error) {
 	return s.aborted.entries, nil
 }
 
-// loadAborted brings a segment's transaction index into memory. One that is damaged is made anew from the batches.
+// ensureTxnIndex loads a segment's transaction index if necessary, and rebuilds it if it is
+// corrupt.
 func (l *Log) loadAborted(s *segment) error {
 	s.indexMu.RLock()
 	loaded := s.aborted != nil
@@ -114,7 +118,7 @@ func (l *Log) loadAborted(s *segment) error {
 	x, err := loadAborted(l.fs, s.filePath(txnIndexSuffix), s.base)
 	damaged := errors.Is(err, errCorruptIndex)
 	if damaged {
-		l.logger.Warn("rebuilding a transaction index", "err", err)
+		l.logger.Warn("rebuilding corrupt transaction index", "err", err)
 		x, err = l.abortedFromBatches(s)
 	}
 	if err != nil {
@@ -123,9 +127,9 @@ func (l *Log) loadAborted(s *segment) error {
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
 	switch {
-	case s.aborted != nil: // somebody else was faster, and may have added rows
+	case s.aborted != nil: // Another goroutine loaded the index and may have appended to it.
 		return nil
-	case s.log.isRemoved(): // the file was no longer there, or is another segment's
+	case s.log.isRemoved(): // The file was missing or belongs to the replacement segment.
 		return errRemoved
 	}
 	s.aborted = x
@@ -135,7 +139,7 @@ func (l *Log) loadAborted(s *segment) error {
 	return nil
 }
 
-// abortedFromBatches is the transaction index that the batches of a segment make.
+// rebuildTxnIndex builds a segment's transaction index by replaying its batches.
 func (l *Log) abortedFromBatches(s *segment) (*abortedIndex, error) {
 	snapshots, err := l.snapshots()
 	if err != nil {

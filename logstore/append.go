@@ -8,11 +8,12 @@ import (
 	"minikafka/protocol"
 )
 
-// Origin says who appends.
+// Origin identifies the source of an append (Kafka's AppendOrigin).
 type Origin int8
 
-// Origins. Client appends are checked for duplicates and sequences; Coordinator ones only for epochs;
-// Replication keeps offsets and epochs as they came; Raft is the metadata log's leader.
+// Append origins. Client appends are checked for duplicates and sequence numbers, and coordinator
+// appends only for epochs. Replication appends keep their offsets and leader epochs. OriginRaft is
+// used by the leader of the metadata log.
 const (
 	OriginClient Origin = iota
 	OriginCoordinator
@@ -20,16 +21,19 @@ const (
 	OriginRaft
 )
 
-// AppendInfo is what an append did.
+// AppendInfo describes the result of an append.
 type AppendInfo struct {
-	FirstOffset, LastOffset int64 // inclusive last
-	LogAppendTime           int64 // ms; -1 for CreateTime topics; of a duplicate its timestamp, as in Kafka
-	LogStartOffset          int64
-	Duplicate               bool // nothing was written: the offsets are the first write's
+	FirstOffset, LastOffset int64 // Both offsets are inclusive.
+	// Unix ms, or -1 for CreateTime topics. For a duplicate, the timestamp of the original batch,
+	// as in Kafka.
+	LogAppendTime  int64
+	LogStartOffset int64
+	// If set, nothing was written and the offsets are those of the original batch.
+	Duplicate bool
 }
 
-// preparedAppend is one append between its checks and its write. It lives in the Log, so that an append
-// allocates nothing.
+// preparedAppend holds a validated append until it is written. It is stored in the Log so that
+// appends do not allocate.
 type preparedAppend struct {
 	bytes        []byte
 	firstOffset  int64
@@ -37,14 +41,14 @@ type preparedAppend struct {
 	maxTimestamp int64
 }
 
-// Append writes batches that protocol.Validate passed. Offsets and leader epoch are set in place: the
-// caller's bytes change. logAppendTime is -1 for CreateTime. With flush.messages reached it returns when
-// the records are on disk.
+// Append writes batches that have passed protocol.Validate. It modifies batches in place to assign
+// offsets and the leader epoch. logAppendTime is -1 for CreateTime topics. If flush.messages is
+// reached, Append returns after the records are flushed.
 func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppendTime int64) (AppendInfo, error) {
 	return l.AppendBy(AppendRules{Origin: origin}, batches, leaderEpoch, logAppendTime)
 }
 
-// AppendBy is Append with all of the rules.
+// AppendWithOptions is like Append but also takes options for transaction validation.
 func (l *Log) AppendBy(rules AppendRules, batches []byte, leaderEpoch int32, logAppendTime int64) (AppendInfo, error) {
 	info, flush, err := l.append(batches, leaderEpoch, rules)
 	if errors.Is(err, errStartsWithin) {
@@ -101,7 +105,7 @@ func (l *Log) append(batches []byte, leaderEpoch int32, rules AppendRules) (info
 	return info, p.nextOffset-l.recoveryPoint.Load() >= config.FlushMessages, nil
 }
 
-// stamp gives the batches their offsets and leader epoch. Both lie outside the checksum.
+// assignOffsets sets the base offset and leader epoch of each batch. The CRC covers neither field.
 func (l *Log) stamp(batches []byte, leaderEpoch int32) error {
 	next := l.leo.Load()
 	p := &l.prepared
@@ -129,8 +133,8 @@ func frameError(err error) error {
 	return err
 }
 
-// prepareReplicated checks what a follower fetched and returns what of it to append: batches of an epoch
-// newer than the one fetched in are left out with all after them, as is a partial batch at the end.
+// prepareReplicated validates batches fetched by a follower and returns the prefix to append. It
+// stops at a partial batch or at the first batch with an epoch newer than leaderEpoch.
 func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, error) {
 	p := &l.prepared
 	next := l.leo.Load()
@@ -149,7 +153,7 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 		}
 		b := batches[at:h.end()]
 		if h.magic == 2 && !protocol.Batch(b).CheckCRC() {
-			return nil, fmt.Errorf("%w: wrong checksum at offset %d", protocol.ErrCorrupt, h.baseOffset)
+			return nil, fmt.Errorf("%w: checksum mismatch at offset %d", protocol.ErrCorrupt, h.baseOffset)
 		}
 		if at == 0 {
 			if err := l.acceptFirst(&h); err != nil {
@@ -158,7 +162,7 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 			p.firstOffset, next = h.baseOffset, h.baseOffset
 		}
 		if h.baseOffset < next {
-			return nil, fmt.Errorf("%w: offset %d after %d", protocol.ErrCorrupt, h.baseOffset, next-1)
+			return nil, fmt.Errorf("%w: out-of-order offset %d after %d", protocol.ErrCorrupt, h.baseOffset, next-1)
 		}
 		next = h.lastOffset + 1
 		p.maxTimestamp = max(p.maxTimestamp, h.maxTimestamp)
@@ -168,10 +172,11 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 	return batches[:at], nil
 }
 
-// errStartsWithin: an empty log is to begin in the middle of a batch, as the leader's log start was moved there.
-var errStartsWithin = errors.New("the log starts within the batch")
+// errLogStartInsideBatch means that an empty follower log starts in the middle of the fetched
+// batch, because the leader's log start offset points there.
+var errStartsWithin = errors.New("log start offset is inside the batch")
 
-// acceptFirst holds the first replicated batch against the log end.
+// checkFirstReplicatedBatch validates the first fetched batch against the log end offset.
 func (l *Log) acceptFirst(h *batchHeader) error {
 	end := l.leo.Load()
 	if h.baseOffset >= end {
@@ -183,8 +188,9 @@ func (l *Log) acceptFirst(h *batchHeader) error {
 	return fmt.Errorf("%w: first offset %d is below the log end %d", protocol.ErrCorrupt, h.baseOffset, end)
 }
 
-// startWithin makes an empty log begin at the base offset of the first batch; its log start stays. That replaces all
-// segments, so it waits for flushes and compaction, which an append must not.
+// resetToBatchBase recreates an empty log at the base offset of the first batch and keeps the log
+// start offset. Replacing segments requires flushMu, which the normal append path must not wait
+// for.
 func (l *Log) startWithin(batches []byte) error {
 	h, err := parseHeader(batches, 0)
 	if err != nil {
@@ -195,20 +201,21 @@ func (l *Log) startWithin(batches []byte) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.usable(); err != nil || !errors.Is(l.acceptFirst(&h), errStartsWithin) {
-		return err // if somebody else was faster, the append finds out
+		return err // The retried append detects any concurrent change.
 	}
 	defer l.cutting()()
 	return l.startAt(h.baseOffset, l.leo.Load())
 }
 
-// write puts the prepared batches into the active segment and makes them visible. After an error nothing
-// of them is: the directory is offline, and recovery cuts what reached the file.
+// write appends the prepared batches to the active segment and publishes them. After a write error
+// the batches stay invisible, the log is offline, and recovery truncates any partial write.
 func (l *Log) write(p *preparedAppend, config *Config) error {
 	if err := l.rollIfDue(p, config); err != nil {
 		return err
 	}
 	s := l.segments().active()
-	if end := l.leo.Load(); p.firstOffset < end { // in an if, as the arguments would be allocated each time
+	// Checked here to avoid allocating the arguments on every append.
+	if end := l.leo.Load(); p.firstOffset < end {
 		invariant.Check(false, "append at %d below the log end %d", p.firstOffset, end)
 	}
 	if err := l.assignEpochs(p.bytes); err != nil {
@@ -231,14 +238,16 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	return nil
 }
 
-// publish makes an append visible: first the log end, then the size. A reader loads them the other way
-// round (visible), so that no byte within a size it saw is beyond the log end it compares with.
+// publish makes an append visible by storing the log end offset and then the segment size. Readers
+// load them in the opposite order (see visibleBounds), so the bytes they see never extend past the
+// log end offset they see.
 func (l *Log) publish(s *segment, end, size int64) {
 	l.leo.Store(end)
 	s.size.Add(size)
 }
 
-// visible is how many bytes of a segment a reader may see, and the log end after that.
+// visibleBounds returns the readable size of a segment and the log end offset, loaded in that
+// order.
 func (l *Log) visible(s *segment) (size, end int64) {
 	size = s.size.Load()
 	return size, l.leo.Load()

@@ -8,20 +8,20 @@ import (
 	"minikafka/internal/clock"
 )
 
-// Never is the interval of a task that runs once after the start and not again, as Kafka's scheduler has it
-// for an interval of 0.
+// RunOnce is the interval of a task that runs only once after startup, like an interval of 0 in
+// Kafka's scheduler.
 const Never time.Duration = -1
 
-// flushCheck is how often logs are looked at whose flush.ms may be over.
+// flushCheckInterval is how often logs are checked against flush.ms.
 const flushCheck = 5 * time.Second
 
-// background is a store's one goroutine: checkpoints, retention, flushes of rolled segments and by time,
-// removal of files whose delay is over. Others only leave work here.
+// scheduler runs a store's background work on one goroutine: checkpoints, retention, flushes and
+// delayed file deletion (compare KafkaScheduler). Other goroutines only enqueue work.
 type background struct {
 	store  *Store
 	clock  clock.Clock
 	logger *slog.Logger
-	kick   chan struct{} // one slot: there is new work
+	kick   chan struct{} // Signals new work. Capacity 1.
 	quit   chan struct{}
 	done   chan struct{}
 
@@ -30,10 +30,10 @@ type background struct {
 	removal []removal
 	started bool
 
-	tasks []task // run by the store's goroutine, or by calls of Tend
+	tasks []task // Run by the scheduler goroutine or by RunDueTasks.
 }
 
-// removal is files to remove once their time has come.
+// delayedDeletion is a file deletion scheduled for a later time.
 type removal struct {
 	at   time.Time
 	what string
@@ -54,7 +54,7 @@ func (b *background) wake() {
 	}
 }
 
-// flushInactive asks for a flush of a log's rolled segments.
+// scheduleFlush queues a flush of the log's inactive segments.
 func (b *background) flushInactive(l *Log) {
 	b.mu.Lock()
 	b.flush = append(b.flush, l)
@@ -62,8 +62,8 @@ func (b *background) flushInactive(l *Log) {
 	b.wake()
 }
 
-// after removes files when the delay is over; the names say that they are deleted, so a stop that comes
-// first leaves it to the next start.
+// scheduleDeletion deletes files after delay. The files are already renamed as deleted, so if the
+// broker stops first, the next startup removes them.
 func (b *background) after(delay time.Duration, what string, do func() error) {
 	b.mu.Lock()
 	b.removal = append(b.removal, removal{b.clock.Now().Add(delay), what, do})
@@ -71,7 +71,7 @@ func (b *background) after(delay time.Duration, what string, do func() error) {
 	b.wake()
 }
 
-// task is something that is done again and again.
+// periodicTask is a background task that runs at a fixed interval.
 type task struct {
 	every time.Duration
 	due   time.Time
@@ -80,7 +80,8 @@ type task struct {
 
 const defaultInitialTaskDelay = 30 * time.Second
 
-// periodic are the tasks of that kind. A checkpoint whose write fails took its directory offline and was logged.
+// periodicTasks returns the store's recurring tasks. Checkpoint errors are ignored here because
+// they are already logged and take the directory offline.
 func (b *background) periodic(now time.Time) []task {
 	o := &b.store.o
 	checkpoint := func(name string) func(time.Time) {
@@ -103,7 +104,8 @@ func (b *background) periodic(now time.Time) []task {
 	}
 	retention := &list[len(list)-1]
 	retention.due = now.Add(min(o.InitialTaskDelay, retention.every))
-	if o.InitialTaskDelay > defaultInitialTaskDelay { // somebody wants time, perhaps to rescue old records
+	// Honor a longer delay: the operator may need time to rescue old records.
+	if o.InitialTaskDelay > defaultInitialTaskDelay {
 		retention.due = now.Add(o.InitialTaskDelay)
 	}
 	return list
@@ -126,7 +128,7 @@ func (b *background) run() {
 	}
 }
 
-// Tend does what is due, and says when something will be next.
+// RunDueTasks runs the background tasks that are due and returns the next due time.
 func (s *Store) Tend() (next time.Time) { return s.bg.tend() }
 
 func (b *background) tend() (next time.Time) {
@@ -144,7 +146,7 @@ func (b *background) tend() (next time.Time) {
 	return next
 }
 
-// run does the task if it is due and returns when it is due next; zero is never.
+// runIfDue runs the task if it is due. It returns the next due time, or zero if there is none.
 func (t *task) run(now time.Time) time.Time {
 	if t.due.IsZero() || now.Before(t.due) {
 		return t.due
@@ -157,7 +159,7 @@ func (t *task) run(now time.Time) time.Time {
 	return t.due
 }
 
-// earlier is the earlier time; zero is never.
+// earlierDeadline returns the earlier of a and b. The zero time means no deadline.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -172,12 +174,13 @@ func (b *background) flushRolled() {
 	b.mu.Unlock()
 	for _, l := range logs {
 		if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
-			l.logger.Error("flushing rolled segments", "err", err)
+			l.logger.Error("failed to flush rolled segments", "err", err)
 		}
 	}
 }
 
-// removeDue removes what is due and returns when the next removal is, zero for never.
+// runDueDeletions runs the file deletions that are due. It returns the next due time, or zero if
+// none is pending.
 func (b *background) removeDue() (next time.Time) {
 	now := b.clock.Now()
 	var due []removal
@@ -197,13 +200,13 @@ func (b *background) removeDue() (next time.Time) {
 	b.mu.Unlock()
 	for _, r := range due {
 		if err := r.do(); err != nil {
-			b.logger.Warn("removing deleted files", "what", r.what, "err", err)
+			b.logger.Warn("failed to remove deleted log files", "files", r.what, "err", err)
 		}
 	}
 	return next
 }
 
-// stop ends the goroutine; removals that were not due are left to the next start.
+// stop stops the scheduler goroutine. Pending deletions are completed at the next startup.
 func (b *background) stop() {
 	close(b.quit)
 	if b.started {

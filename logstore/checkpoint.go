@@ -15,12 +15,12 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// Checkpoint files are text (Kafka's CheckpointFile): a line "0" (the version), a line with the number of
-// entries, and one entry a line, its fields separated by a space. All text files are written to
-// <name>.tmp, synced, renamed, and the directory synced.
+// Checkpoint files use Kafka's CheckpointFile text format: a version line ("0"), a line with the
+// entry count, and one line of space-separated fields per entry. They are replaced with
+// WriteAtomic.
 //
-//	recovery-point-offset-checkpoint     topic partition offset    first offset that is not synced
-//	log-start-offset-checkpoint          topic partition offset    where it is not the first segment's base
+//	recovery-point-offset-checkpoint     topic partition offset    first unflushed offset
+//	log-start-offset-checkpoint          topic partition offset    if above the first base offset
 //	replication-offset-checkpoint        topic partition offset    high watermark
 //	cleaner-offset-checkpoint            topic partition offset    first dirty offset
 //	<partition>/leader-epoch-checkpoint  epoch startOffset
@@ -32,11 +32,11 @@ const (
 	epochsFile        = "leader-epoch-checkpoint"
 )
 
-// errMalformedCheckpoint says that a checkpoint file is not what Kafka or we would write.
+// errMalformedCheckpoint means that a checkpoint file cannot be parsed.
 var errMalformedCheckpoint = errors.New("malformed checkpoint file")
 
-// readOffsets reads an offset checkpoint; a missing or empty file has no entries. errMalformedCheckpoint:
-// the caller warns and goes on as if it was empty.
+// readOffsets reads an offset checkpoint file. A missing or empty file has no entries. On
+// errMalformedCheckpoint the caller logs a warning and treats the file as empty.
 func readOffsets(fsys vfs.FS, path string) (map[TopicPartition]int64, error) {
 	data, err := fsys.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -63,7 +63,7 @@ func parseOffsets(data []byte) (map[TopicPartition]int64, error) {
 		offset, err2 := strconv.ParseInt(row[2], 10, 64)
 		tp := TopicPartition{row[0], int32(partition)}
 		if _, twice := offsets[tp]; err1 != nil || err2 != nil || twice {
-			return nil, fmt.Errorf("%w: entry %q", errMalformedCheckpoint, strings.Join(row, " "))
+			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(row, " "))
 		}
 		offsets[tp] = offset
 	}
@@ -100,9 +100,9 @@ func formatCheckpoint(lines []string) []byte {
 	return b.Bytes()
 }
 
-// parseCheckpoint splits the entries into exactly fields columns. Blank is no entries; all else that
-// Kafka's reader refuses is errMalformedCheckpoint: another version, a count that is not the number of
-// lines (a blank line at the end is one too many).
+// parseCheckpoint splits a checkpoint file into entries with the given number of fields. A blank
+// file has no entries. Like Kafka, it rejects an unknown version or a wrong entry count (a trailing
+// blank line counts), and returns errMalformedCheckpoint.
 func parseCheckpoint(data []byte, fields int) ([][]string, error) {
 	text := string(data)
 	if strings.TrimSpace(text) == "" {
@@ -110,28 +110,28 @@ func parseCheckpoint(data []byte, fields int) ([][]string, error) {
 	}
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 	if version := strings.TrimSpace(lines[0]); version != "0" {
-		return nil, fmt.Errorf("%w: version %q", errMalformedCheckpoint, version)
+		return nil, fmt.Errorf("%w: unsupported version %q", errMalformedCheckpoint, version)
 	}
 	if len(lines) < 2 {
-		return nil, fmt.Errorf("%w: no number of entries", errMalformedCheckpoint)
+		return nil, fmt.Errorf("%w: missing entry count", errMalformedCheckpoint)
 	}
 	count, err := strconv.Atoi(strings.TrimSpace(lines[1]))
 	if err != nil || count != len(lines)-2 {
-		return nil, fmt.Errorf("%w: %q entries announced, %d lines follow", errMalformedCheckpoint, lines[1], len(lines)-2)
+		return nil, fmt.Errorf("%w: expected %q entries, found %d", errMalformedCheckpoint, lines[1], len(lines)-2)
 	}
 	rows := make([][]string, 0, count)
 	for _, line := range lines[2:] {
 		row := strings.Fields(line)
 		if len(row) != fields {
-			return nil, fmt.Errorf("%w: entry %q", errMalformedCheckpoint, line)
+			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, line)
 		}
 		rows = append(rows, row)
 	}
 	return rows, nil
 }
 
-// WriteAtomic replaces a file so that a crash leaves the old content or the new, never a mixture; when it
-// returns nil the new one is durable.
+// WriteAtomic replaces a file atomically: it writes and syncs <path>.tmp, renames it, and syncs the
+// directory. The new content is durable on success.
 func WriteAtomic(fsys vfs.FS, path string, data []byte) error {
 	tmp := path + ".tmp"
 	if err := writeInPlace(fsys, tmp, data, true); err != nil {
@@ -143,7 +143,7 @@ func WriteAtomic(fsys vfs.FS, path string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// writeAt overwrites a part of a file that is there.
+// writeAt writes data at position in an existing file.
 func writeAt(fsys vfs.FS, path string, data []byte, position int64) error {
 	if len(data) == 0 {
 		return nil
@@ -156,8 +156,8 @@ func writeAt(fsys vfs.FS, path string, data []byte, position int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// overwrite replaces a file's content without ever taking away what old and new have in common: an index that grows is
-// whole up to where it was, whenever the process is killed.
+// overwrite replaces a file's content without truncating it first. If the process is killed while
+// writing a grown index, the existing entries stay intact.
 func overwrite(fsys vfs.FS, path string, data []byte, sync bool) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
@@ -176,8 +176,8 @@ func overwrite(fsys vfs.FS, path string, data []byte, sync bool) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeInPlace overwrites a file. One that is new or empty is not truncated: ext4 writes a file that was at once when
-// it is closed, and thousands of them make a stop slow.
+// writeInPlace truncates and rewrites a file. It skips truncation for a new or empty file, because
+// ext4 flushes truncated files on close, which slows shutdown with thousands of logs.
 func writeInPlace(fsys vfs.FS, path string, data []byte, sync bool) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {

@@ -13,14 +13,16 @@ import (
 	"minikafka/protocol"
 )
 
-// bootstrapFile is in a directory that the storage tool of Kafka before 4.4 formatted.
+// bootstrapFile is created by the storage tool of Kafka versions before 4.4 when it formats a
+// directory.
 const bootstrapFile = "bootstrap.checkpoint"
 
 const lockFile = ".lock"
 
-// claim finds out whose directories these are, and makes them ours. Everything is read before anything is written:
-// a start with the wrong directories is refused and leaves no trace. So an empty directory is not even locked before
-// the others were looked at. It may be the place where a disk is not mounted.
+// verifyAndFormatDirs verifies that the directories belong to this node, locks them, and formats
+// new ones (compare Kafka's MetaPropertiesEnsemble). All checks precede all writes, so a
+// misconfigured startup changes nothing. Empty directories are locked last because they may be
+// mount points of unmounted disks.
 func (s *Store) claim() error {
 	paths := slices.Clone(s.o.Dirs)
 	if s.o.MetadataDir != "" && !slices.Contains(paths, s.o.MetadataDir) {
@@ -70,8 +72,9 @@ func (s *Store) claim() error {
 	return nil
 }
 
-// halfFormatted says how to take back a format that failed in some directories: the others would be refused as formatted.
-// Only what held nothing before may be emptied.
+// partialFormatError explains how to undo a format that failed in some directories. Otherwise a
+// retry would reject the others as already formatted. It advises emptying only directories that
+// were empty before.
 func (s *Store) halfFormatted() (err error) {
 	var empty []string
 	for _, d := range s.dirs {
@@ -80,20 +83,21 @@ func (s *Store) halfFormatted() (err error) {
 			continue
 		}
 		if !d.found.formatted && d.usable() == nil {
-			err = errors.Join(err, fmt.Errorf("before the next try, remove %s", filepath.Join(d.path, metaPropertiesFile)))
+			err = errors.Join(err, fmt.Errorf("before retrying, remove %s", filepath.Join(d.path, metaPropertiesFile)))
 		}
 		hadLog := slices.ContainsFunc(d.found.entries, func(e fs.DirEntry) bool { return e.Name() == metadataLogDir })
-		if s.o.Metadata != nil && d == s.metadataDir() && !hadLog { // its voter has a directory id that the next try does not draw
-			err = errors.Join(err, fmt.Errorf("before the next try, remove %s, which this one made", filepath.Join(d.path, metadataLogDir)))
+		// The metadata log's voter has a random directory ID that a retry would not reuse.
+		if s.o.Metadata != nil && d == s.metadataDir() && !hadLog {
+			err = errors.Join(err, fmt.Errorf("before retrying, remove %s, which this attempt created", filepath.Join(d.path, metadataLogDir)))
 		}
 	}
 	if len(empty) > 0 {
-		err = errors.Join(fmt.Errorf("before the next try, empty %s, which held nothing", strings.Join(empty, ", ")), err)
+		err = errors.Join(fmt.Errorf("before retrying, empty %s (empty before this attempt)", strings.Join(empty, ", ")), err)
 	}
 	return err
 }
 
-// unusable says why directories cannot be used, where all are wanted.
+// checkRequiredDirs returns the errors of all offline directories if Options.RequireAllDirs is set.
 func (s *Store) unusable() (err error) {
 	if !s.o.AllDirs {
 		return nil
@@ -104,20 +108,20 @@ func (s *Store) unusable() (err error) {
 	return err
 }
 
-// found is what a directory held before the start changed anything.
+// dirScan describes a directory's contents before startup modified anything.
 type found struct {
-	vacant  bool // nothing at all
+	vacant  bool // The directory is empty or does not exist.
 	entries []fs.DirEntry
 	metaProperties
-	formatted bool   // it has metaProperties
-	partition string // one of the partitions' directories, "" for none
-	// metadata says that it has the metadata log, or the checkpoint that the log is to begin with; started that
-	// somebody wrote to it.
+	formatted bool   // The directory contains meta.properties.
+	partition string // Name of any partition directory, or "" if there is none.
+	// hasMetadataLog is set if the metadata log or its bootstrap snapshot exists.
+	// hasMetadataSegments is set if that log has a segment.
 	metadata, started bool
-	bootstrap         bool // bootstrapFile
+	bootstrap         bool // The directory contains bootstrapFile.
 }
 
-// look locks a directory that is not vacant, and reads what it holds.
+// scanDir locks a non-empty directory and records its contents in d.scan.
 func (s *Store) look(d *logDir) error {
 	if _, err := s.o.FS.Stat(filepath.Join(d.path, lockFile)); err != nil {
 		entries, err := s.o.FS.ReadDir(d.path)
@@ -177,7 +181,7 @@ func (s *Store) lookForMetadata(d *logDir) error {
 	return err
 }
 
-// lockDir takes the directory for this process before anything else in it is touched.
+// lockDir acquires the directory's lock file. It must precede any other change to the directory.
 func (s *Store) lockDir(d *logDir) error {
 	lock, err := s.o.FS.Lock(filepath.Join(d.path, lockFile))
 	switch {
@@ -193,7 +197,8 @@ func (s *Store) lockDir(d *logDir) error {
 	return nil
 }
 
-// compareOwners holds the directories against each other and the configuration.
+// verifyMetaProperties checks cluster, node and directory IDs for consistency across the
+// directories and with the configuration.
 func (s *Store) compareOwners() error {
 	s.clusterID = s.o.ClusterID
 	ids := map[UUID]string{}
@@ -221,7 +226,8 @@ func (s *Store) compareOwners() error {
 			continue
 		}
 		log := d.found.partition
-		if log == "" && d.found.started && len(ids) == 0 { // with others beside it, it was moved here
+		// If other directories are formatted, the metadata log was moved here.
+		if log == "" && d.found.started && len(ids) == 0 {
 			log = metadataLogDir
 		}
 		if log != "" {
@@ -231,8 +237,9 @@ func (s *Store) compareOwners() error {
 	return nil
 }
 
-// findMetadataLog decides where the metadata log is, or is to be. Without metadata.log.dir it is in any of log.dirs:
-// their order says nothing. A new one is begun only where there is no trace of a cluster.
+// findMetadataLog selects the metadata log's directory. Without metadata.log.dir it can be any of
+// log.dirs, regardless of order. A new metadata log is allowed only if no directory has data from
+// an existing cluster.
 func (s *Store) findMetadataLog() error {
 	var holders []string
 	for _, d := range s.dirs {
@@ -243,8 +250,8 @@ func (s *Store) findMetadataLog() error {
 	wanted := s.o.MetadataDir
 	switch {
 	case len(holders) > 1:
-		return fmt.Errorf("there are two metadata logs, %s and %s, and only one of them knows the topics of this broker; nothing was changed. "+
-			"Look into them with `minikafka dump-log --cluster-metadata-decoder`, and move the wrong one away",
+		return fmt.Errorf("found two metadata logs, %s and %s; nothing was changed. "+
+			"Inspect them with `minikafka dump-log --cluster-metadata-decoder` and move away the one that lacks this broker's topics",
 			filepath.Join(holders[0], metadataLogDir), filepath.Join(holders[1], metadataLogDir))
 	case len(holders) == 1 && wanted != "" && wanted != holders[0]:
 		return fmt.Errorf("metadata.log.dir is %s, but the metadata log is %s; nothing was changed. "+
@@ -275,7 +282,7 @@ func (s *Store) mayBeginCluster() error {
 			continue
 		}
 		return fmt.Errorf("the metadata log (%s) is in none of %s, but %s; nothing was changed. Mount or restore the directory that held it, "+
-			"and name that in metadata.log.dir or log.dirs. Only for a new cluster, empty the directories",
+			"and list it in metadata.log.dir or log.dirs. To create a new cluster instead, empty the directories",
 			metadataLogDir, strings.Join(s.paths(), ", "), trace)
 	}
 	return nil
@@ -293,8 +300,9 @@ func (s *Store) metadataDir() *logDir {
 	return s.dirs[slices.Index(s.paths(), s.o.MetadataDir)]
 }
 
-// missNone refuses to take a new log directory as long as one is missing that the metadata log knows: the new one may
-// be its path without its disk. One that cannot be read is not missing.
+// checkMissingDirs rejects a new log directory while a directory registered in the metadata log is
+// missing, because the new one may be the mount point of an unmounted disk. Unreadable directories
+// do not count as missing.
 func (s *Store) missNone(known []UUID) error {
 	var fresh *logDir
 	unread := 0
@@ -312,14 +320,15 @@ func (s *Store) missNone(known []UUID) error {
 	if fresh == nil || len(missing) <= unread {
 		return nil
 	}
-	return fmt.Errorf("log directory %s is new, but one that this broker had is missing, with directory.id=%s in its %s; nothing was changed. "+
-		"Mount it, or correct log.dirs. To go on without its records, copy %s to %s and take the line directory.id out of the copy",
+	return fmt.Errorf("log directory %s is new, but a registered directory is missing (directory.id=%s in its %s); nothing was changed. "+
+		"Mount it or correct log.dirs. To continue without its records, copy %s to %s and remove the directory.id line from the copy",
 		fresh.path, formatUUID(missing[0]), metaPropertiesFile, filepath.Join(s.o.MetadataDir, metaPropertiesFile), fresh.path)
 }
 
-// Stale is an error when a directory has come back with logs that may be older than they look: this broker did not have it in
-// its last life, and one of those that it had then (known) is missing. While a disk is not mounted, its logs may be fetched
-// again, and written to, in a directory on its mount point. An operator accepts it by taking directory.id out of meta.properties.
+// CheckStaleDirs returns an error if a directory that contains logs is not in known, the
+// directories of the broker's previous registration, while one of those is missing. Such logs may
+// be stale: while their disk was unmounted, newer records may have been written to a directory at
+// its mount point. An operator overrides the check by removing directory.id from meta.properties.
 func (s *Store) Stale(known []UUID) error {
 	back, unread := (*logDir)(nil), 0
 	missing := slices.Clone(known)
@@ -336,13 +345,13 @@ func (s *Store) Stale(known []UUID) error {
 	if back == nil || len(missing) <= unread {
 		return nil
 	}
-	return fmt.Errorf("log directory %s has logs, but this broker did not have it when it ran last, and one that it had then is missing, "+
-		"with directory.id=%s in its %s: newer records may be there. Mount it, or correct log.dirs. To go on without it, empty %s, if other brokers "+
-		"have its records; or take the line directory.id out of %s", back.path, formatUUID(missing[0]), metaPropertiesFile, back.path,
+	return fmt.Errorf("log directory %s has logs but was not used in this broker's previous run, and a directory from that run is missing "+
+		"(directory.id=%s in its %s) and may have newer records. Mount it or correct log.dirs. To continue without it, empty %s if other brokers "+
+		"have its records, or remove the directory.id line from %s", back.path, formatUUID(missing[0]), metaPropertiesFile, back.path,
 		filepath.Join(back.path, metaPropertiesFile))
 }
 
-// occupy makes and locks a directory that was vacant.
+// createAndLockDir creates and locks a directory that was empty or missing during the scan.
 func (s *Store) occupy(d *logDir) error {
 	if err := s.o.FS.MkdirAll(d.path, 0o755); err != nil {
 		d.fail(err)
@@ -357,17 +366,17 @@ func (s *Store) occupy(d *logDir) error {
 	}
 	for _, e := range entries {
 		if foreign(e) {
-			return fmt.Errorf("log directory %s was empty a moment ago: another process uses it", d.path)
+			return fmt.Errorf("log directory %s was modified during startup: another process is using it", d.path)
 		}
 	}
 	return nil
 }
 
-// foreign is what a vacant directory does not have.
+// isDataEntry reports whether e makes a log directory count as non-empty.
 func foreign(e fs.DirEntry) bool { return e.Name() != lockFile && e.Name() != "lost+found" }
 
-// format writes meta.properties where it, or the directory id in it, is missing. The metadata log comes first: from
-// the first meta.properties on, a start without that log is refused.
+// format writes meta.properties in each directory that lacks the file or a directory ID. The
+// metadata log is created first, because startup fails if meta.properties exists without it.
 func (s *Store) format() error {
 	if s.clusterID == "" && s.o.NewClusterID != nil {
 		id, err := s.o.NewClusterID()
@@ -407,12 +416,12 @@ func (s *Store) format() error {
 	return nil
 }
 
-// syncAncestors makes the names on the way to a new log directory durable. Those that we may not open are
-// not ours to have made.
+// syncAncestors fsyncs the parent directories of a new log directory. Errors are only logged,
+// because the broker cannot have created a parent that it may not open.
 func (s *Store) syncAncestors(path string) {
 	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
 		if err := s.o.FS.SyncDir(parent); err != nil {
-			s.o.Logger.Debug("not synced", "dir", parent, "err", err)
+			s.o.Logger.Debug("failed to sync parent directory", "dir", parent, "err", err)
 		}
 	}
 }

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// cleanable is what compaction could do for a log now. All bounds are segment bases or offsets of whole
-// segments: the unit of cleaning is the segment.
+// logToClean describes the range of a log that is eligible for compaction (Kafka's LogToClean).
+// Compaction always processes entire segments.
 type cleanable struct {
 	log             *Log
-	cuts            int64 // Log.cuts before anything was looked at
-	firstDirty      int64 // what is below was cleaned before
-	firstUncleable  int64 // base of the first segment that must stay as it is
+	cuts            int64 // Log.truncationSeq before the range was computed.
+	firstDirty      int64 // Lower offsets are already compacted.
+	firstUncleable  int64 // Base offset of the first segment that must not be compacted.
 	cleanBytes      int64
 	cleanableBytes  int64
-	overdue         bool // max.compaction.lag.ms has passed for something dirty
+	overdue         bool // A dirty segment is older than max.compaction.lag.ms.
 	minimumRatio    float64
-	lastCleanBroken bool // the checkpoint lay outside the log
+	lastCleanBroken bool // The cleaner checkpoint was beyond the log end offset.
 }
 
 func (c *cleanable) ratio() float64 {
@@ -28,7 +28,8 @@ func (c *cleanable) ratio() float64 {
 	return 0
 }
 
-// due says whether the log is dirty enough (or for long enough) to be cleaned.
+// needsCompaction reports whether the log exceeds min.cleanable.dirty.ratio or
+// max.compaction.lag.ms.
 func (c *cleanable) due() bool {
 	if c.cleanBytes+c.cleanableBytes == 0 {
 		return false
@@ -36,7 +37,7 @@ func (c *cleanable) due() bool {
 	return c.overdue && c.cleanableBytes > 0 || c.ratio() > c.minimumRatio
 }
 
-// cleanableNow measures the log as Kafka's LogCleanerManager does.
+// cleanableRange computes the log's cleanable offsets and bytes, like Kafka's LogCleanerManager.
 func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
 	cuts := l.cuts.Load()
 	config := l.config.Load()
@@ -45,7 +46,8 @@ func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
 	c := cleanable{log: l, cuts: cuts, firstDirty: l.cleanedTo.Load(), minimumRatio: config.MinCleanableDirtyRatio}
 	start, end := l.logStart.Load(), l.leo.Load()
 	if c.firstDirty < start || c.firstDirty > end {
-		// Never cleaned, or records went at either end: then all counts as dirty.
+		// The log was never compacted, or the checkpoint is out of range. Treat the entire log as
+		// dirty.
 		c.lastCleanBroken = c.firstDirty > end
 		c.firstDirty = start
 	}
@@ -73,7 +75,8 @@ func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
 			c.cleanBytes += s.size.Load()
 		}
 		if s.base >= from {
-			c.cleanableBytes += s.size.Load() // the one that the dirty part begins in counts twice, as Kafka has it
+			// As in Kafka, a partly dirty segment counts as both clean and cleanable.
+			c.cleanableBytes += s.size.Load()
 		}
 	}
 	if lag := config.MaxCompactionLagMs; lag > 0 && lag < math.MaxInt64 && c.cleanableBytes > 0 {
@@ -86,10 +89,10 @@ func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
 	return c, nil
 }
 
-// from are the segments that hold offset and what follows.
+// startingAt returns the segment that contains offset and all later segments.
 func (s segmentList) from(offset int64) segmentList { return s[s.floor(offset):] }
 
-// below are the segments that hold offsets below end.
+// below returns the segments whose base offset is below end.
 func (s segmentList) below(end int64) segmentList {
 	n := 0
 	for n < len(s) && s[n].base < end {
@@ -98,7 +101,7 @@ func (s segmentList) below(end int64) segmentList {
 	return s[:n]
 }
 
-// earliestBatch is the least timestamp of the first batches of the segments before the active one.
+// earliestBatchTimestamp returns the minimum first-batch timestamp of the inactive segments.
 func earliestBatch(segments segmentList, active *segment) (int64, error) {
 	earliest := int64(math.MaxInt64)
 	for _, s := range segments {
@@ -119,8 +122,8 @@ func earliestBatch(segments segmentList, active *segment) (int64, error) {
 	return earliest, nil
 }
 
-// readFirstTimestamp is the max timestamp of the first batch; io.EOF in an empty segment. Unlike
-// firstBatchTimestamp it changes nothing, so that it needs no lock.
+// readFirstTimestamp returns the max timestamp of the first batch, or io.EOF for an empty segment.
+// Unlike firstBatchTimestamp it does not cache the result, so it needs no lock.
 func (s *segment) readFirstTimestamp() (int64, error) {
 	f, err := s.log.acquire(false)
 	if err != nil {

@@ -14,13 +14,14 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// CleanerConfig says how compaction runs: the broker's log.cleaner.* keys. It can change while it runs.
+// CleanerConfig holds the broker's log.cleaner.* configs. They can be updated at runtime.
 type CleanerConfig struct {
-	Disabled          bool // log.cleaner.enable=false
-	Threads           int
-	DedupeBufferSize  int64   // bytes, over all threads
-	LoadFactor        float64 // share of the buffer that is filled (log.cleaner.io.buffer.load.factor)
-	MaxBytesPerSecond float64 // of reading and writing; 0: no limit
+	Disabled         bool // log.cleaner.enable=false
+	Threads          int
+	DedupeBufferSize int64 // Total bytes across all cleaner threads.
+	// Maximum fill ratio of the dedupe buffer (log.cleaner.io.buffer.load.factor).
+	LoadFactor        float64
+	MaxBytesPerSecond float64 // Limit on combined read and write I/O. Zero means unlimited.
 	Backoff           time.Duration
 }
 
@@ -40,8 +41,8 @@ func (c CleanerConfig) withDefaults() CleanerConfig {
 	return c
 }
 
-// cleaner compacts a store's logs, the dirtiest first, one clean a thread. It has goroutines of its own,
-// so that a long clean holds nothing else up.
+// cleaner compacts a store's logs in order of dirty ratio, one log per thread (Kafka's LogCleaner).
+// It has its own goroutines so that a long compaction does not block the scheduler.
 type cleaner struct {
 	s      *Store
 	config atomic.Pointer[CleanerConfig]
@@ -51,11 +52,12 @@ type cleaner struct {
 	maxSegmentBytes int64
 
 	mu         sync.Mutex
-	running    int           // threads
-	inProgress map[*Log]bool // being cleaned
-	aborted    map[*Log]bool // until the next round: there may be no room
-	spent      float64       // bytes of I/O since throttleFrom
-	spentFrom  time.Time
+	running    int           // Number of running cleaner threads.
+	inProgress map[*Log]bool // Logs being compacted.
+	// Logs skipped until the next round, for example because the disk is full.
+	aborted   map[*Log]bool
+	spent     float64 // Bytes of I/O since windowStart, for throttling.
+	spentFrom time.Time
 }
 
 func newCleaner(s *Store, c CleanerConfig) *cleaner {
@@ -65,7 +67,7 @@ func newCleaner(s *Store, c CleanerConfig) *cleaner {
 	return k
 }
 
-// SetCleanerConfig puts changed log.cleaner.* keys in force.
+// SetCleanerConfig applies updated log.cleaner.* configs.
 func (s *Store) SetCleanerConfig(c CleanerConfig) { s.cleaner.set(c) }
 
 // UncleanablePartitions returns, by log directory path, the number of partitions that the cleaner
@@ -95,7 +97,7 @@ func (k *cleaner) set(c CleanerConfig) {
 	}
 }
 
-// stop ends the threads; a clean under way is aborted.
+// stop aborts running compactions and waits for the cleaner threads to exit.
 func (k *cleaner) stop() {
 	if k == nil {
 		return
@@ -113,7 +115,7 @@ func (k *cleaner) stopping() bool {
 	}
 }
 
-// run is one thread. It ends when there are to be fewer.
+// run is the loop of one cleaner thread. It exits on shutdown or when the thread count is reduced.
 func (k *cleaner) run(number int) {
 	defer k.wg.Done()
 	timer := k.s.o.Clock.NewTimer(k.config.Load().Backoff)
@@ -137,7 +139,7 @@ func (k *cleaner) run(number int) {
 	}
 }
 
-// cleanAll is one round: it cleans what is due.
+// cleanAll runs one round, which compacts every log that needs compaction.
 func (k *cleaner) cleanAll() {
 	k.mu.Lock()
 	clear(k.aborted)
@@ -146,8 +148,8 @@ func (k *cleaner) cleanAll() {
 	}
 }
 
-// cleanDirtiest cleans one log, and then deletes old segments of the compacted ones; false when there was
-// nothing to clean.
+// cleanDirtiest compacts the dirtiest log and then applies retention to all compacted logs. It
+// returns false if no log needed compaction.
 func (k *cleaner) cleanDirtiest() bool {
 	c, ok := k.take()
 	if ok {
@@ -159,13 +161,14 @@ func (k *cleaner) cleanDirtiest() bool {
 			continue
 		}
 		if err := l.DeleteOldSegments(); err != nil && l.usable() == nil {
-			l.logger.Error("deleting old segments", "err", err)
+			l.logger.Error("failed to delete old segments", "err", err)
 		}
 	}
 	return ok
 }
 
-// take chooses the dirtiest log that is due and keeps it from the other threads.
+// acquireDirtiestLog selects the eligible log with the highest dirty ratio and marks it as in
+// progress.
 func (k *cleaner) take() (cleanable, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -192,8 +195,7 @@ func (k *cleaner) take() (cleanable, bool) {
 	return dirtiest, true
 }
 
-// release gives a log back. A log that cannot be cleaned stays as it is: it is not tried again before the
-// next start.
+// releaseLog clears the log's in-progress mark and records the compaction error, if any.
 func (k *cleaner) release(l *Log, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -201,7 +203,8 @@ func (k *cleaner) release(l *Log, err error) {
 	k.failed(l, err)
 }
 
-// failed remembers a log that cannot be cleaned. Caller holds mu.
+// recordFailure skips the log for this round if compaction was aborted, and marks it uncleanable
+// until restart after any other error. The caller must hold mu.
 func (k *cleaner) failed(l *Log, err error) {
 	switch {
 	case err == nil, l.usable() != nil:
@@ -214,8 +217,8 @@ func (k *cleaner) failed(l *Log, err error) {
 	}
 }
 
-// cleanFailed sorts an error of a clean: what the bytes of the log are to blame for leaves the log as it
-// is, anything else is the disk's and takes the directory offline.
+// handleCompactionError classifies a compaction error. Content errors and resource exhaustion leave
+// the log online. Any other error takes the log directory offline.
 func (l *Log) cleanFailed(err error) error {
 	switch {
 	case errors.Is(err, errCleanAborted), errors.Is(err, errRemoved), errors.Is(err, ErrStorage), isContentError(err):
@@ -227,7 +230,7 @@ func (l *Log) cleanFailed(err error) error {
 	return l.ioFailed("compacting", err)
 }
 
-// clean runs one clean.
+// clean runs one compaction pass over a log.
 func (k *cleaner) clean(c *cleanable) (CleanResult, error) {
 	l, config := c.log, k.config.Load()
 	run := cleaning{
@@ -239,7 +242,7 @@ func (k *cleaner) clean(c *cleanable) (CleanResult, error) {
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
 	if c.lastCleanBroken {
-		l.logger.Warn("the cleaner's checkpoint is beyond the log end: all of the log counts as dirty", "logEndOffset", l.leo.Load())
+		l.logger.Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty", "logEndOffset", l.leo.Load())
 	}
 	if err := run.clean(); err != nil {
 		if isContentError(err) && l.cuts.Load() != c.cuts {
@@ -253,7 +256,7 @@ func (k *cleaner) clean(c *cleanable) (CleanResult, error) {
 	return r, nil
 }
 
-// pause waits as log.cleaner.io.max.bytes.per.second demands after n more bytes of I/O.
+// throttle accounts for n bytes of I/O and sleeps to enforce log.cleaner.io.max.bytes.per.second.
 func (k *cleaner) pause(n int) error {
 	if k.stopping() {
 		return errCleanAborted

@@ -12,49 +12,50 @@ import (
 	"minikafka/protocol"
 )
 
-// Suffixes of the two steps that put a cleaned segment in place: .cleaned while it is written (a start
-// removes it), .swap once it is whole and durable (a start finishes it), none when it is in place.
+// A cleaned segment has the suffix .cleaned while it is written and .swap once it is complete and
+// durable. Startup deletes .cleaned files and installs .swap files.
 
-// errCleanAborted: the log changed below the clean (truncation, retention, deletion, stop). Nothing was
-// changed; a later clean starts anew.
-var errCleanAborted = errors.New("the clean was aborted")
+// errCompactionAborted means that compaction was interrupted by truncation, retention, deletion,
+// shutdown or lack of resources. The current group of segments is unchanged and is retried later.
+var errCleanAborted = errors.New("compaction aborted")
 
-// CleanResult is what one clean did.
+// CleanResult holds the statistics of one compaction pass.
 type CleanResult struct {
-	From, To                int64 // the dirty part that was looked at
+	From, To                int64 // The dirty offset range that was processed. To is exclusive.
 	BytesBefore, BytesAfter int64
 	Keys                    int
 	Took                    time.Duration
 }
 
-// cleaning is one run over one log.
+// compaction holds the state of one compaction pass over one log.
 type cleaning struct {
 	l          *Log
 	c          cleanable
 	nowMs      int64
 	keys       *offsetMap
-	latest     int64           // the offset that keys is complete up to (inclusive)
-	checkpoint func() error    // makes the cleaner's checkpoint durable
-	pause      func(int) error // after so many bytes of I/O; an error ends the clean
+	latest     int64           // Last offset covered by the offset map.
+	checkpoint func() error    // Persists the cleaner checkpoint.
+	pause      func(int) error // Called with the bytes of I/O done. An error aborts compaction.
 	buf, out   []byte
-	converted  []byte // a message set as a batch
+	converted  []byte // Buffer for a legacy message set converted to a v2 batch.
 	result     CleanResult
 
 	maxSegmentBytes int64 // Size limit of a cleaned segment.
 }
 
-// clean compacts what c says and returns the offset up to which the log is clean.
+// run compacts the target range and advances the cleaner checkpoint.
 func (k *cleaning) clean() error {
 	begin := k.l.clock.Now()
 	k.result.From = k.c.firstDirty
 	if k.c.cuts%2 == 1 {
 		return errCleanAborted
 	}
-	// On disk first, with the leader epochs: those of records that go could not be found again.
+	// Flush segments and leader epochs first: the epochs of removed records cannot be rebuilt.
 	if err := k.l.flushInactive(); err != nil {
 		return err
 	}
-	if err := syncFile(k.l.fs, filepath.Join(k.l.path().get(), epochsFile)); err != nil { // a first one was not synced
+	// The first version of the epoch file is written without a sync.
+	if err := syncFile(k.l.fs, filepath.Join(k.l.path().get(), epochsFile)); err != nil {
 		return err
 	}
 	if err := k.buildMap(); err != nil {
@@ -65,7 +66,7 @@ func (k *cleaning) clean() error {
 	if end <= k.c.firstDirty {
 		return nil
 	}
-	// A start must know that offsets may be missing between segments before any are.
+	// Write the cleaner checkpoint before creating offset gaps, so that recovery accepts them.
 	if k.l.cleanedTo.Load() < 0 {
 		if err := k.l.cleanedUpTo(k.c.firstDirty, k.c.cuts); err != nil {
 			return err
@@ -88,8 +89,8 @@ func (k *cleaning) clean() error {
 	return k.checkpoint()
 }
 
-// cleanedUpTo notes how far the log is clean, unless records were cut off since cuts was read: those that came in
-// their place were not looked at.
+// setCleanedTo records the first dirty offset. It fails if the log was truncated since
+// truncationSeq was read, because records appended after the truncation were not compacted.
 func (l *Log) cleanedUpTo(offset, cuts int64) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -100,7 +101,8 @@ func (l *Log) cleanedUpTo(offset, cuts int64) error {
 	return nil
 }
 
-// buildMap reads the keys of the dirty part. It ends early when the map is full.
+// buildOffsetMap maps each key in the dirty range to its latest offset. It stops when the map is
+// full.
 func (k *cleaning) buildMap() error {
 	all := k.l.segments()
 	dirty := all.from(k.c.firstDirty).below(k.c.firstUncleable)
@@ -125,12 +127,12 @@ func (k *cleaning) buildMap() error {
 		if i+1 < len(dirty) {
 			next = dirty[i+1].base
 		}
-		k.latest = max(k.latest, next-1) // offsets may be missing at the end
+		k.latest = max(k.latest, next-1) // The segment may end with an offset gap.
 	}
 	return nil
 }
 
-// mapBatch notes the keys of a batch; more is false when the map is full.
+// addBatchToOffsetMap adds the keys of a batch to the offset map. more is false if the map is full.
 func (k *cleaning) mapBatch(b protocol.Batch, txns *cleanedTxns) (more bool, err error) {
 	if b.IsControl() {
 		if _, err := txns.control(b); err != nil {
@@ -158,8 +160,8 @@ func (k *cleaning) mapBatch(b protocol.Batch, txns *cleanedTxns) (more bool, err
 	return true, nil
 }
 
-// eachBatch calls fn with the segment's batches, their checksums verified, from the one that holds from,
-// until fn says that it wants no more.
+// eachBatch calls fn for each checksum-verified batch of s, starting with the batch that contains
+// offset from, until fn returns false.
 func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (more bool, err error)) error {
 	size := s.size.Load()
 	if size == 0 {
@@ -194,7 +196,7 @@ func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (
 		case h.lastOffset < minOffset || h.lastOffset >= endOffset: // The CRC does not cover offsets.
 			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
 			return positioned(err, f.Name(), h.position)
-		case h.magic != 2: // what stays of it is written as a batch
+		case h.magic != 2: // Retained legacy messages are rewritten as a v2 batch.
 			if k.converted, err = protocol.AppendConverted(k.converted[:0], b, k.l.config.Load().MaxDecompressedMessageBytes); err != nil {
 				return positioned(err, f.Name(), h.position)
 			}
@@ -245,7 +247,7 @@ func positioned(err error, file string, position int64) error {
 	return fmt.Errorf("%s at %d: %w", file, position, err)
 }
 
-// group puts neighbours together that fit into one segment.
+// groupSegments groups adjacent segments that fit into one cleaned segment.
 func (k *cleaning) group(segments segmentList) []segmentList {
 	config := k.l.config.Load()
 	var groups []segmentList
@@ -274,7 +276,7 @@ func (k *cleaning) group(segments segmentList) []segmentList {
 	return groups
 }
 
-// fileSize is that of a derived file, 0 when there is none.
+// fileSize returns the size of a segment's index file, or 0 if it is missing.
 func (k *cleaning) fileSize(s *segment, suffix string) int64 {
 	info, err := k.l.fs.Stat(s.filePath(suffix))
 	if err != nil {
@@ -283,7 +285,7 @@ func (k *cleaning) fileSize(s *segment, suffix string) int64 {
 	return info.Size()
 }
 
-// cleanGroup writes what is left of a group into one new segment and puts it in place.
+// cleanGroup writes the retained records of a group of segments to a new segment and swaps it in.
 func (k *cleaning) cleanGroup(group segmentList, txns *cleanedTxns) (err error) {
 	var before int64
 	for _, s := range group {
@@ -333,7 +335,7 @@ func (k *cleaning) cleanGroup(group segmentList, txns *cleanedTxns) (err error) 
 	return k.l.replaceSegments(to, group, k.c.cuts)
 }
 
-// cleanSegment appends what is left of s.
+// cleanSegment appends the retained records of s to the cleaned segment.
 func (k *cleaning) cleanSegment(s *segment, to *cleanedSegment, txns *cleanedTxns, w *batchRewriter) error {
 	end := k.segmentEndOffset(s)
 	aborted, err := k.l.abortedEntries(k.l.segments(), s.base, func() (int64, error) { return end, nil })
@@ -373,7 +375,7 @@ func (k *cleaning) cleanSegment(s *segment, to *cleanedSegment, txns *cleanedTxn
 	return flush()
 }
 
-// newCleaned makes the files of a segment that nobody sees yet.
+// newCleanedSegment creates a .cleaned segment, which is not yet visible to readers.
 func (k *cleaning) newCleaned(first *segment) (*cleanedSegment, error) {
 	l := k.l
 	s := newSegment(l.files, l.path(), first.base, first.created, l.config.Load())

@@ -7,37 +7,40 @@ import (
 	"minikafka/protocol"
 )
 
-// retention says what of a batch stays.
+// batchRetention specifies how compaction treats a batch (Kafka's BatchRetention).
 type retention int8
 
 const (
-	dropBatch   retention = iota // all of it goes, unread
-	dropIfEmpty                  // record by record; nothing is left when no record is
-	keepEmpty                    // as dropIfEmpty, but the header stays: it has what nothing else says
+	dropBatch   retention = iota // Drop the batch without reading its records.
+	dropIfEmpty                  // Filter the records and drop the batch if none remain.
+	keepEmpty                    // Filter the records but always keep the batch header.
 )
 
-// filter decides record by record what a clean keeps (Kafka's Cleaner.cleanInto with its RecordFilter).
-// It holds what is constant during a clean.
+// compactionFilter decides which batches and records compaction retains (the RecordFilter in
+// Kafka's Cleaner.cleanInto).
 type filter struct {
 	keys            *offsetMap
-	latest          int64 // the last offset that keys knows of; what lies above stays
+	latest          int64 // Last offset covered by the offset map. Later records are retained.
 	nowMs           int64
 	deleteRetention time.Duration
-	upperBound      int64 // offset after the last batch of the round, which is never lost
-	txns            *cleanedTxns
-	producers       map[int64]producerEnd
+	// End offset of the cleanable range. The batch that ends there is never dropped.
+	upperBound int64
+	txns       *cleanedTxns
+	producers  map[int64]producerEnd
 }
 
-// verdict is what the filter says of a batch.
+// batchFilterResult is the compaction filter's decision for one batch.
 type verdict struct {
 	retention retention
-	// dropRecords: the records go, whatever they are; the batch is looked at for its header alone.
+	// dropRecords discards all records. At most the batch header is retained.
 	dropRecords bool
-	// emptyTxn: a marker of a transaction without data: its delete horizon is due to be set.
+	// emptyTxn is set for the marker of a transaction with no remaining data, which needs a delete
+	// horizon.
 	emptyTxn bool
 }
 
-// batch judges a whole batch. Every batch of the range is to be asked about, in order.
+// checkBatchRetention decides how to treat a batch. It must be called for every batch, in offset
+// order.
 func (f *filter) batch(b protocol.Batch) (verdict, error) {
 	var v verdict
 	if b.IsControl() {
@@ -62,8 +65,8 @@ func (f *filter) batch(b protocol.Batch) (verdict, error) {
 	return v, nil
 }
 
-// lastOfProducer: the batch has the last sequence number of a producer that is still known, or, of one
-// that left only a marker, the marker with its epoch, which fences.
+// isProducerLastBatch reports whether b holds the last sequence number of an active producer or,
+// for a producer without data, the marker whose epoch is needed for fencing.
 func (f *filter) lastOfProducer(b protocol.Batch) bool {
 	end, known := f.producers[b.ProducerID()]
 	switch {
@@ -75,7 +78,7 @@ func (f *filter) lastOfProducer(b protocol.Batch) bool {
 	return b.IsControl() && b.ProducerEpoch() == end.Epoch
 }
 
-// record judges one record of a data batch that is not dropped.
+// shouldRetainRecord reports whether compaction keeps a record of a data batch.
 func (f *filter) record(b protocol.Batch, r *protocol.Record) bool {
 	offset := b.BaseOffset() + int64(r.OffsetDelta)
 	if offset > f.latest {
@@ -89,7 +92,7 @@ func (f *filter) record(b protocol.Batch, r *protocol.Record) bool {
 	return offset >= f.keys.get(r.Key) && (r.Value != nil || deletesStay)
 }
 
-// batchRewriter applies the filter to batches. It keeps its buffers.
+// batchRewriter applies the compaction filter to batches and reuses its buffers across calls.
 type batchRewriter struct {
 	filter  *filter
 	most    int32 // max.decompressed.message.bytes
@@ -110,7 +113,8 @@ const (
 	maxHorizonGrowth = 1 << 20
 )
 
-// rewrite appends to dst what is left of b: b itself, b with fewer records, its header, or nothing.
+// rewrite appends the compacted form of b to dst: b unchanged, b with fewer records, only its
+// header, or nothing.
 func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	v, err := w.filter.batch(b)
 	if err != nil || v.retention == dropBatch {
@@ -151,7 +155,8 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	return dst, nil
 }
 
-// judge fills keep, and says how many records stay and whether a tombstone is among them.
+// filterRecords fills w.keep. It returns the number of retained records and whether they include a
+// tombstone.
 func (w *batchRewriter) judge(b protocol.Batch, v verdict) (kept int, tombstones bool, err error) {
 	w.keep = w.keep[:0]
 	if v.dropRecords {

@@ -11,17 +11,17 @@ import (
 	"strings"
 )
 
-// segmentSuffixes are a segment's own files.
+// segmentSuffixes lists the suffixes of a segment's log and index files.
 var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} //nolint:gochecknoglobals // a constant list
 
-// cleanedSegment is a segment that a clean writes. Until it is in place its files carry a suffix, and its
-// indexes are in memory only.
+// cleanedSegment is the output segment of a compaction. Until it is swapped in, its files have a
+// temporary suffix and its indexes stay in memory.
 type cleanedSegment struct {
 	segment    *segment
 	inputBytes int64 // Total size of the segments that it replaces.
 }
 
-// append writes batches behind what is there.
+// append writes and indexes batches at the end of the cleaned segment.
 func (c *cleanedSegment) append(b []byte, indexInterval int32) error {
 	s := c.segment
 	if err := s.write(b, true); err != nil {
@@ -36,7 +36,7 @@ func (c *cleanedSegment) append(b []byte, indexInterval int32) error {
 
 func (c *cleanedSegment) txns() *abortedIndex { return c.segment.aborted }
 
-// finishCleaned makes the segment's files whole and durable, still under .cleaned.
+// finalize writes the indexes and syncs all .cleaned files.
 func (c *cleanedSegment) finishCleaned() error {
 	s := c.segment
 	if err := s.trim(false); err != nil {
@@ -56,7 +56,8 @@ func (c *cleanedSegment) finishCleaned() error {
 	return s.sync(false)
 }
 
-// toSwap renames the files to .swap. A start that finds a .cleaned file among them undoes all.
+// renameToSwap renames the .cleaned files to .swap. If startup finds a remaining .cleaned file, it
+// rolls back the swap.
 func (c *cleanedSegment) toSwap() error {
 	if err := c.renameDerived(cleanedSuffix, swapSuffix); err != nil {
 		return err
@@ -64,8 +65,8 @@ func (c *cleanedSegment) toSwap() error {
 	return c.segment.log.rename(logSuffix + swapSuffix)
 }
 
-// toFinal renames the .swap files to their names, the .log first: a start that finds its .swap removes
-// the files that it replaces.
+// removeSwapSuffix gives the .swap files their final names. The .log is renamed first, because
+// startup deletes the log and index files that a .log.swap replaces.
 func (c *cleanedSegment) toFinal() error {
 	if err := c.segment.log.rename(logSuffix); err != nil {
 		return err
@@ -84,7 +85,8 @@ func (c *cleanedSegment) renameDerived(from, to string) error {
 	return nil
 }
 
-// discardCleaned removes what an aborted clean wrote; a start would do so, too.
+// discardCleaned removes the .cleaned files of a failed compaction. Startup removes any that
+// remain.
 func (l *Log) discardCleaned(c *cleanedSegment) {
 	if l.disk().usable() != nil {
 		return
@@ -94,22 +96,22 @@ func (l *Log) discardCleaned(c *cleanedSegment) {
 	suffix := s.log.suffix
 	s.log.openMu.Unlock()
 	if suffix != logSuffix+cleanedSuffix {
-		return // it is on its way in: the next start finishes it
+		return // The swap has started. The next startup completes it.
 	}
 	s.log.close()
 	for _, suffix := range segmentSuffixes {
 		if err := l.fs.Remove(s.filePath(suffix + cleanedSuffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			l.logger.Warn("removing an unfinished cleaned segment", "err", err)
+			l.logger.Warn("failed to remove incomplete cleaned segment", "err", err)
 		}
 	}
 }
 
-// replaceSegments puts a cleaned segment in the place of the group that it was made of. On disk every
-// step leaves either the group or, once its .swap names are durable, the new segment
-// (docs/internals/storage-format.md); in memory the list changes at once, and readers of the group keep its files.
+// replaceSegments replaces a group of segments with their cleaned segment. A crash at any step
+// leaves either the old segments or, once the .swap names are durable, the new one
+// (docs/internals/storage-format.md). The in-memory list changes atomically, and active readers
+// keep the old files open.
 //
-// Holding flushMu keeps truncation, deletion and flushes away for the few renames that this takes;
-// appends go on.
+// Holding flushMu blocks truncation, deletion and flushes during the renames, but not appends.
 func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, cuts int64) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -133,7 +135,8 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, cuts int64) 
 	if err := l.dropGroupSnapshots(group); err != nil {
 		return failed(err)
 	}
-	if err := l.fs.SyncDir(l.path().get()); err != nil { // the group is gone for good before the .swap names are
+	// Removal of the old segments must be durable before the .swap suffix is removed.
+	if err := l.fs.SyncDir(l.path().get()); err != nil {
 		return failed(err)
 	}
 	if err := c.toFinal(); err != nil {
@@ -145,12 +148,12 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, cuts int64) 
 	s := c.segment
 	s.indexMu.Lock()
 	s.aborted.path = s.filePath(txnIndexSuffix)
-	s.offsets, s.times = nil, nil // from here on the files have them
+	s.offsets, s.times = nil, nil // Lookups now use the index files.
 	s.indexMu.Unlock()
 	return nil
 }
 
-// swapIn publishes the list with s for the group.
+// swapIn publishes a segment list in which s replaces group.
 func (l *Log) swapIn(s *segment, group segmentList) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -161,7 +164,7 @@ func (l *Log) swapIn(s *segment, group segmentList) {
 	l.list.Store(&next)
 }
 
-// dropGroupSnapshots removes the producer snapshots of bases that are no segment's any more.
+// deleteGroupSnapshots deletes the producer snapshots at the base offsets of the merged segments.
 func (l *Log) dropGroupSnapshots(group segmentList) error {
 	bases := make([]int64, 0, len(group))
 	for _, g := range group[1:] {
@@ -170,11 +173,11 @@ func (l *Log) dropGroupSnapshots(group segmentList) error {
 	return l.dropSnapshots(bases, func(int64) bool { return false })
 }
 
-// finishSwaps undoes a compaction that did not reach its swap, and finishes one that did; changed says that
-// it did anything.
+// recoverSwapFiles rolls back an interrupted compaction that left .cleaned files and completes one
+// that left only .swap files. It reports whether it changed the directory.
 func (l *Log) finishSwaps(entries []fs.DirEntry) (changed bool, err error) {
 	dir := l.path().get()
-	least := int64(-1) // base of the first .cleaned file: swaps from there on are incomplete
+	least := int64(-1) // Swaps at or above the lowest .cleaned base offset are incomplete.
 	var cleaned, swaps []string
 	for _, e := range entries {
 		base, suffix, ok := parseSegmentFileName(e.Name())
@@ -185,7 +188,8 @@ func (l *Log) finishSwaps(entries []fs.DirEntry) (changed bool, err error) {
 				least = base
 			}
 			cleaned = append(cleaned, e.Name())
-		case suffix == logSuffix+swapSuffix: // first: it takes away what the others replace
+		case suffix == logSuffix+swapSuffix:
+			// Process the .log first, because doing so deletes the old index files.
 			swaps = slices.Insert(swaps, 0, e.Name())
 		case strings.HasSuffix(suffix, swapSuffix):
 			swaps = append(swaps, e.Name())
@@ -208,7 +212,8 @@ func (l *Log) finishSwaps(entries []fs.DirEntry) (changed bool, err error) {
 	return len(swaps)+len(cleaned) > 0, nil
 }
 
-// finishSwap puts one .swap file in place; a .log first takes away the segments that it replaces.
+// completeSwap removes the .swap suffix from a file. For a .log file it first deletes the replaced
+// segments.
 func (l *Log) finishSwap(dir, name string, entries []fs.DirEntry) error {
 	base, suffix, _ := parseSegmentFileName(name)
 	if suffix == logSuffix+swapSuffix {
@@ -226,20 +231,21 @@ func (l *Log) finishSwap(dir, name string, entries []fs.DirEntry) error {
 				return err
 			}
 		}
-		if err := l.fs.SyncDir(dir); err != nil { // they must not come back once the .swap name is gone
+		// The old segments must not reappear after the .swap suffix is removed.
+		if err := l.fs.SyncDir(dir); err != nil {
 			return err
 		}
 	}
 	return l.fs.Rename(filepath.Join(dir, name), filepath.Join(dir, strings.TrimSuffix(name, swapSuffix)))
 }
 
-// endOfFile is the offset after the last batch of a segment file.
+// readFileEndOffset returns the offset after the last batch of a segment file.
 func (l *Log) endOfFile(path string, base int64) (int64, error) {
 	f, err := l.fs.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file is read-only.
 	size, err := f.Size()
 	if err != nil {
 		return 0, err

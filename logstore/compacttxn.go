@@ -6,27 +6,28 @@ import (
 	"minikafka/protocol"
 )
 
-// cleanedTxns follows the transactions of the batches that compaction reads, in order: which data is
-// aborted, and which markers end a transaction of which nothing is left (Kafka's
-// CleanedTransactionMetadata).
+// cleanedTxnMetadata tracks transactions during compaction to identify aborted data and markers
+// whose transaction has no data left (Kafka's CleanedTransactionMetadata).
 type cleanedTxns struct {
-	waiting   []abortedEntry // by first offset: not reached yet
+	waiting   []abortedEntry // Aborted transactions not reached yet, sorted by first offset.
 	aborted   map[int64]*abortedSeen
-	committed map[int64]bool // producers with data of a transaction that was not aborted
-	// kept gets the row of each aborted transaction that still had data; nil: nobody wants to know.
+	committed map[int64]bool // Producers with data in an ongoing transaction that is not aborted.
+	// onAbortRetained, if not nil, receives the index entry of each aborted transaction that still
+	// had data.
 	kept func(abortedEntry) error
 }
 
 type abortedSeen struct {
 	entry abortedEntry
-	data  bool // a batch of it was read
+	data  bool // A data batch of the transaction was read.
 }
 
 func newCleanedTxns() *cleanedTxns {
 	return &cleanedTxns{aborted: map[int64]*abortedSeen{}, committed: map[int64]bool{}}
 }
 
-// add tells of aborted transactions before the first batch of any of them is read.
+// addAbortedTxns registers aborted transactions. It must be called before their first batch is
+// read.
 func (t *cleanedTxns) add(entries []abortedEntry) {
 	for _, e := range entries {
 		i, _ := slices.BinarySearchFunc(t.waiting, e, func(a, b abortedEntry) int {
@@ -51,7 +52,7 @@ func (t *cleanedTxns) reach(offset int64) {
 	t.waiting = t.waiting[n:]
 }
 
-// data notes a data batch and says whether it is of an aborted transaction.
+// onDataBatch records a data batch and reports whether it belongs to an aborted transaction.
 func (t *cleanedTxns) data(b protocol.Batch) (aborted bool) {
 	t.reach(b.LastOffset())
 	if !b.IsTransactional() {
@@ -65,11 +66,12 @@ func (t *cleanedTxns) data(b protocol.Batch) (aborted bool) {
 	return false
 }
 
-// control notes a control batch and says whether it ends a transaction without data, so that it may go.
+// onControlBatch records a control batch and reports whether its transaction has no data left,
+// which makes the marker removable.
 func (t *cleanedTxns) control(b protocol.Batch) (empty bool, err error) {
 	t.reach(b.LastOffset())
 	if b.Count() == 0 {
-		return true, nil // cleaned before
+		return true, nil // An earlier compaction emptied this batch.
 	}
 	m, ok, err := protocol.MarkerOf(b)
 	if err != nil || !ok {

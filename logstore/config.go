@@ -2,22 +2,22 @@ package logstore
 
 import "time"
 
-// TopicPartition names a partition's directory.
+// TopicPartition identifies a partition by topic name and partition index.
 type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
 
-// UUID is a topic or directory id.
+// UUID is a topic ID or directory ID.
 type UUID = [16]byte
 
-// Config is what a log reads of its topic's configuration; the fields have the configs' names.
+// Config holds the topic configs that affect a log. Fields are named after the config keys.
 type Config struct {
 	SegmentBytes, SegmentIndexBytes, IndexIntervalBytes int32
 
 	SegmentMs, SegmentJitterMs time.Duration //nolint:staticcheck // segment.ms
-	RetentionBytes             int64         // < 0: no limit
-	RetentionMs                time.Duration //nolint:staticcheck // retention.ms; < 0: no limit
+	RetentionBytes             int64         // Negative means unlimited.
+	RetentionMs                time.Duration //nolint:staticcheck // retention.ms; negative means unlimited
 	FileDeleteDelay            time.Duration
 	FlushMessages              int64
 	FlushMs                    time.Duration //nolint:staticcheck // flush.ms
@@ -26,13 +26,13 @@ type Config struct {
 	Preallocate                   bool
 
 	DeleteRetentionMs                      time.Duration //nolint:staticcheck // delete.retention.ms
-	MinCompactionLagMs, MaxCompactionLagMs time.Duration //nolint:staticcheck // min.compaction.lag.ms and max
+	MinCompactionLagMs, MaxCompactionLagMs time.Duration //nolint:staticcheck // {min,max}.compaction.lag.ms
 	MinCleanableDirtyRatio                 float64
-	MaxDecompressedMessageBytes            int32 // of one record; 0 is no limit
+	MaxDecompressedMessageBytes            int32 // Limit per record. Zero means unlimited.
 	ProducerIDExpiration                   time.Duration
 }
 
-// withDefaults fills what was left zero with Kafka's defaults, where zero has no meaning of its own.
+// withDefaults applies Kafka's defaults to unset fields for which zero is not a valid value.
 func (c Config) withDefaults() Config {
 	def := func(v *int32, d int32) {
 		if *v <= 0 {
@@ -59,7 +59,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// segmentMs is segment.ms as it is in force: a compacted topic also rolls by max.compaction.lag.ms.
+// effectiveSegmentMs returns segment.ms, capped by max.compaction.lag.ms for compacted topics.
 func (c *Config) segmentMs() time.Duration {
 	if c.CleanupCompact && c.MaxCompactionLagMs > 0 {
 		return min(c.SegmentMs, c.MaxCompactionLagMs)

@@ -6,17 +6,18 @@ import (
 	"minikafka/protocol"
 )
 
-// Copy is what a log held at one moment, for a new log that begins with it.
+// Copy is an in-memory copy of a log's batches, used to populate a new log.
 type Copy struct {
 	Start int64
-	// Batches are appended one slice after the other. They are of leader epoch 0, with which a new partition begins.
+	// Batches holds chunks of batches in append order. Their leader epoch is 0, the initial epoch
+	// of a new partition.
 	Batches [][]byte
 }
 
-// copiedBytes is how much of a copy is appended at once, as by a follower.
+// copyChunkBytes is the maximum size of a chunk in a Copy, similar to a follower fetch.
 const copiedBytes = 1 << 20
 
-// Copy copies what lies below an offset. Transactions must have ended there.
+// Copy returns a copy of the batches below offset end. No transaction may be open at that offset.
 func (l *Log) Copy(end int64) (*Copy, error) {
 	most := min(copiedBytes, int(l.config.Load().SegmentBytes))
 	for {
@@ -34,14 +35,15 @@ func (l *Log) Copy(end int64) (*Copy, error) {
 			}
 			return nil
 		})
-		if !errors.Is(err, ErrOffsetOutOfRange) || l.LogStartOffset() == c.Start { // else retention was faster
+		// Retry only if retention deleted segments during the copy.
+		if !errors.Is(err, ErrOffsetOutOfRange) || l.LogStartOffset() == c.Start {
 			return c, err
 		}
 	}
 }
 
-// Fill has a log that was made just now begin with a copy: offsets and times are those of the copied log. Producers are not
-// known: to those that wrote the records the log is a new one, in which any sequence number may be the first.
+// RestoreCopy populates a newly created log from c, preserving offsets and timestamps. It clears
+// the producer state, so the original producers can continue with any sequence number.
 func (l *Log) Fill(c *Copy) error {
 	if c.Start > 0 {
 		if err := l.TruncateFullyAndStartAt(c.Start); err != nil {

@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// Create makes the log of a new partition, in the directory with the fewest logs. Its name becomes
-// durable with the first flush. Any number of logs may be made at once.
+// Create creates a partition's log in its preferred directory or else the directory with the fewest
+// logs. The partition directory becomes durable with the first flush. Create is safe for concurrent
+// use.
 func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) {
 	d, err := s.reserve(tp)
 	if err != nil {
@@ -34,7 +35,7 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 	return l, nil
 }
 
-// create makes the log's directory, or loads what is there.
+// create creates the partition directory, or loads the log if the directory already exists.
 func (l *Log) create() error {
 	dir := l.path().get()
 	err := l.fs.Mkdir(dir, 0o755)
@@ -55,7 +56,7 @@ func (l *Log) create() error {
 	return l.load(checkpointed{clean: true})
 }
 
-// begin is load for a directory that was made just now: there is nothing to look for.
+// initEmpty initializes the log in a newly created directory, skipping the scan that load performs.
 func (l *Log) begin() error {
 	s, err := l.newSegmentFiles(0)
 	if err != nil {
@@ -67,7 +68,8 @@ func (l *Log) begin() error {
 	return nil
 }
 
-// reserve chooses the directory of a log, which nobody else makes until unreserve.
+// reserveCreation selects the directory for a new log and blocks other attempts to create it until
+// releaseCreation.
 func (s *Store) reserve(tp TopicPartition) (*logDir, error) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
@@ -97,21 +99,23 @@ func (s *Store) unreserve(tp TopicPartition) {
 	s.createMu.Unlock()
 }
 
-// mostWanted is how many logs may have a directory before they are here: anybody may ask, for any name.
+// maxPreferredDirs bounds the stored directory preferences, because clients can request them for
+// arbitrary partitions.
 const mostWanted = 100_000
 
-// Want has the log of a partition that is not here yet made in a directory of Dirs.
+// SetPreferredDir selects the log directory for a partition whose log does not exist yet. dir is a
+// path from Dirs.
 func (s *Store) Want(tp TopicPartition, dir string) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
 	if len(s.wanted) < mostWanted {
-		tp.Topic = strings.Clone(tp.Topic) // it may alias a request's buffer
+		tp.Topic = strings.Clone(tp.Topic) // The name may alias a request buffer.
 		s.wanted[tp] = s.dirAt(dir)
 	}
 }
 
-// Cordon keeps new logs out of directories, by their paths, and lets them into all others; "*" is every directory. It returns
-// the ids of those that it keeps them out of.
+// Cordon excludes the given directories from placement of new logs and uncordons all others. "*"
+// matches every directory. It returns the IDs of the cordoned directories.
 func (s *Store) Cordon(paths []string) (ids []UUID) {
 	for _, d := range s.dirs[:len(s.o.Dirs)] {
 		cordoned := slices.Contains(paths, d.path) || slices.Contains(paths, "*")
@@ -122,7 +126,8 @@ func (s *Store) Cordon(paths []string) (ids []UUID) {
 	return ids
 }
 
-// emptiest is the usable directory with the fewest logs, a cordoned one only where there is no other. Caller holds createMu.
+// leastLoadedDir returns the online directory with the fewest logs. It picks a cordoned directory
+// only as a last resort. The caller must hold createMu.
 func (s *Store) emptiest() (*logDir, error) {
 	if len(s.o.Dirs) == 1 {
 		return s.dirs[0], s.dirs[0].usable()

@@ -9,29 +9,30 @@ import (
 	"strings"
 )
 
-// Suffixes of partition directories that are on their way out or in.
+// Directory name suffixes of deleted, future and stray logs.
 const (
 	deleteDirSuffix = "-delete"
 	futureDirSuffix = "-future"
 	strayDirSuffix  = "-stray"
 )
 
-// metadataLogDir is the metadata quorum's log: OpenLog's business, never a partition of a store.
+// metadataLogDir is the directory of the KRaft metadata log. It is opened with OpenLog and is not
+// one of the store's partitions.
 const metadataLogDir = "__cluster_metadata-0"
 
 const maxFileName = 255
 
 var errDirName = errors.New("not a partition directory")
 
-// dirName is the partition's directory name.
+// dirName returns the partition's directory name.
 func (tp TopicPartition) dirName() string {
 	return tp.Topic + "-" + strconv.Itoa(int(tp.Partition))
 }
 
-// String is the directory name, as in Kafka's logs.
+// String returns "<topic>-<partition>", as in Kafka's log messages.
 func (tp TopicPartition) String() string { return tp.dirName() }
 
-// parseDirName reads a partition directory's name; suffix is -delete, -future, -stray or empty.
+// parseDirName parses a partition directory name. suffix is -delete, -future, -stray or empty.
 func parseDirName(name string) (tp TopicPartition, suffix string, err error) {
 	bad := fmt.Errorf("%q: %w", name, errDirName)
 	for _, s := range []string{deleteDirSuffix, futureDirSuffix, strayDirSuffix} {
@@ -41,7 +42,7 @@ func parseDirName(name string) (tp TopicPartition, suffix string, err error) {
 		}
 		dot := strings.LastIndexByte(rest, '.')
 		if dot < 0 || len(rest)-dot-1 != 32 {
-			break // a topic may well be called x-delete
+			break // The suffix may be part of a topic name, such as x-delete.
 		}
 		if _, err := hex.DecodeString(rest[dot+1:]); err != nil {
 			return tp, "", bad
@@ -60,10 +61,11 @@ func parseDirName(name string) (tp TopicPartition, suffix string, err error) {
 	return TopicPartition{Topic: name[:dash], Partition: int32(p)}, suffix, nil
 }
 
-// suffixedDirName is <topic>-<p>.<32 hex><suffix>, unique; the topic is cut so that the name fits.
+// suffixedDirName returns a unique name <topic>-<partition>.<32 hex><suffix>. It truncates the
+// topic to fit the file name limit.
 func (tp TopicPartition) suffixedDirName(suffix string) string {
 	var id [16]byte
-	_, _ = rand.Read(id[:]) // never fails
+	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails.
 	tail := "-" + strconv.Itoa(int(tp.Partition)) + "." + hex.EncodeToString(id[:]) + suffix
 	topic := tp.Topic
 	if len(topic)+len(tail) > maxFileName {

@@ -1,35 +1,44 @@
-// Package logstore is Kafka's log on disk: segments, indexes, the leader-epoch cache, producer state,
-// checkpoints, recovery and retention, in Kafka's own formats (docs/internals/storage-format.md).
+// Package logstore implements the on-disk partition log in Apache Kafka's format: segments,
+// indexes, the leader epoch cache, producer state, checkpoints, recovery, retention and compaction.
+// See docs/internals/storage-format.md.
 //
-// A Store owns the log directories and every partition's Log; OpenLog opens one log without a store (the
-// metadata log). An append is append.go: stamp, check producers, roll, one write, index, publish. A read
-// is read.go: a file range of an immutable list of segments.
+// A [Store] manages the log directories and the [Log] of each partition. [OpenLog] opens a
+// standalone log, which is used for the metadata log. An append assigns offsets, validates producer
+// state, rolls the segment if needed, writes, indexes and publishes (append.go). A read returns a
+// file range from an immutable segment list (read.go). Concurrent flushes share one fsync
+// (groupcommit.go).
 //
-// load.go opens what the last process left. After a power failure recover.go verifies it; after a kill recoverkilled.go has less
-// to do, as long as the kernel still has all writes (lifetime.go). recovertail.go tells a torn tail, which is cut, from a corrupt
-// log, which is left alone.
+// # Loading and recovery
 //
-// Flushes that come while one runs share the next: flushround.go.
+// load.go opens a log. After a power failure, recover.go verifies all unflushed segments. After a
+// process kill the page cache is intact (runningmarker.go), so fastrecovery.go verifies only the
+// newest batches. recovertail.go distinguishes a torn tail, which is truncated, from corruption,
+// which is left untouched.
 //
-// Locks, in this order: Log.flushMu (held across fdatasync) → Log.appendMu → segment.indexMu, fileCache;
-// Store.createMu → Store.cpMu → Store.mu. Readers take none but the last two of the first row, for memory
-// work. One that meets a truncation waits for its end.
+// With Options.Lazy each log is loaded on first use (storelazy.go). A leader epoch is persisted
+// with the first flush of its records, and a clean shutdown skips unmodified logs, so idle logs
+// cost no fsync at startup or shutdown.
 //
-// A Store opened with Options.Lazy only lists its logs: storelazy.go loads each on its first use. An epoch
-// reaches its file with the first flush of its records, and a clean stop leaves untouched logs alone: a start
-// and a stop cost no sync for logs that nobody wrote to.
+// # Lock order
 //
-// Non-obvious, each found by a crash test:
-//   - An append publishes the log end before the segment's size, and a reader loads them the other way
-//     round: what it sees within the size is below the log end that it compares with.
-//   - Recovery trusts the indexes of segments that end at or below the recovery point, so a segment that is
-//     rolled when everything is flushed syncs its indexes there and then.
-//   - A truncation lowers the recovery point on disk before it cuts, makes the removal of later segments
-//     durable before it cuts, and syncs what lies before the cut: else a power failure leaves a hole with
-//     valid batches behind it, which recovery rightly refuses.
-//   - A name that is created again must not inherit the checkpoints of the deleted log: Store.forget.
-//   - Base offset and leader epoch are outside a batch's checksum: a valid batch whose offsets go back is
-//     corruption, not a torn tail.
+//	Log.flushMu (held across fdatasync) → Log.appendMu → segment.indexMu, fileCache.mu
+//	Store.createMu → Store.checkpointMu → Store.mu
 //
-// Next: [minikafka/internal/vfs], the disk as the log sees it.
+// Readers take only indexMu and fileCache.mu, for in-memory work. A reader that races with a
+// truncation waits for it to finish.
+//
+// # Invariants
+//
+// Each of these was found by a crash test:
+//   - An append publishes the log end offset before the segment size, and readers load them in the
+//     opposite order, so visible bytes never extend past the log end offset.
+//   - Recovery trusts the indexes of segments that end at or below the recovery point, so rolling a
+//     fully flushed segment syncs its indexes immediately.
+//   - Before truncating a segment, the log checkpoints a lower recovery point, durably removes
+//     later segments, and syncs earlier ones. Otherwise a power failure could leave a gap followed
+//     by valid batches, which recovery rejects.
+//   - A recreated partition must not inherit the checkpoints of the deleted log
+//     (Store.clearStaleCheckpoints).
+//   - The batch CRC does not cover the base offset or leader epoch, so a valid batch with a
+//     decreasing offset indicates corruption, not a torn tail.
 package logstore

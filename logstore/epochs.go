@@ -14,18 +14,19 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// epochEntry says that a leader epoch's first offset is StartOffset.
+// epochEntry maps a leader epoch to its start offset.
 type epochEntry struct {
 	Epoch       int32
 	StartOffset int64
 }
 
-// epochEntries is the leader-epoch cache as a value: epochs and start offsets strictly increase. The
-// methods that change it return a new value; the receiver is never written.
+// epochEntries is an immutable list of leader epochs with strictly increasing epochs and start
+// offsets. Methods return a new value and never modify the receiver.
 type epochEntries []epochEntry
 
-// assign notes that epoch starts at offset. It is a no-op when epoch is the latest one and offset not
-// before its start; otherwise later or equal entries (epoch >= epoch, or start >= offset) are replaced.
+// assign records that epoch starts at offset. It does nothing if epoch is already the latest and
+// offset is not below its start. Otherwise it replaces entries with an equal or higher epoch or
+// start offset.
 func (e epochEntries) assign(epoch int32, offset int64) epochEntries {
 	if n := len(e); n > 0 && e[n-1].Epoch == epoch && offset >= e[n-1].StartOffset {
 		return e
@@ -37,7 +38,7 @@ func (e epochEntries) assign(epoch int32, offset int64) epochEntries {
 	return append(slices.Clone(e[:keep]), epochEntry{epoch, offset})
 }
 
-// latest is the last epoch, -1 when there is none.
+// latest returns the latest leader epoch, or -1 if there is none.
 func (e epochEntries) latest() int32 {
 	if len(e) == 0 {
 		return -1
@@ -45,8 +46,8 @@ func (e epochEntries) latest() int32 {
 	return e[len(e)-1].Epoch
 }
 
-// endOffsetFor is what OffsetsForLeaderEpoch answers: the largest epoch <= requested and the offset after
-// its last record; (-1, -1) is undefined.
+// endOffsetFor returns the OffsetsForLeaderEpoch result: the largest epoch <= requested and its
+// exclusive end offset, or (-1, -1) if undefined.
 func (e epochEntries) endOffsetFor(requested int32, logEndOffset int64) (epoch int32, endOffset int64) {
 	if requested == -1 || len(e) == 0 || requested > e.latest() {
 		return -1, -1
@@ -61,7 +62,7 @@ func (e epochEntries) endOffsetFor(requested int32, logEndOffset int64) (epoch i
 	return e[higher-1].Epoch, e[higher].StartOffset
 }
 
-// at is the epoch of an offset, -1 when the offset is before the first entry.
+// epochForOffset returns the leader epoch of offset, or -1 if offset precedes the first entry.
 func (e epochEntries) at(offset int64) int32 {
 	i := sort.Search(len(e), func(i int) bool { return e[i].StartOffset > offset })
 	if i == 0 {
@@ -75,8 +76,8 @@ func (e epochEntries) truncateFromEnd(end int64) epochEntries {
 	return e[:sort.Search(len(e), func(i int) bool { return e[i].StartOffset >= end })]
 }
 
-// truncateFromStart drops entries that start at or before start, and keeps the last of them as starting
-// there: it still has records from start on.
+// truncateFromStart removes the epochs that end at or before start, and advances the start offset
+// of the epoch that contains it.
 func (e epochEntries) truncateFromStart(start int64) epochEntries {
 	i := sort.Search(len(e), func(i int) bool { return e[i].StartOffset > start })
 	if i == 0 {
@@ -89,7 +90,7 @@ func (e epochEntries) truncateFromStart(start int64) epochEntries {
 	return e
 }
 
-// format is the leader-epoch-checkpoint file: version, count, and "epoch startOffset" lines.
+// format encodes the entries as a leader-epoch-checkpoint file.
 func (e epochEntries) format() []byte {
 	lines := make([]string, len(e))
 	for i, x := range e {
@@ -98,11 +99,12 @@ func (e epochEntries) format() []byte {
 	return formatCheckpoint(lines)
 }
 
-// parseEpochs reads the file. errMalformedCheckpoint for anything that format does not write, entries
-// that do not increase included (Kafka: assign them one by one; a file like that was never written).
+// parseEpochs decodes a leader-epoch-checkpoint file. It returns errMalformedCheckpoint for invalid
+// input, including unordered entries, which Kafka tolerates but never writes.
 func parseEpochs(data []byte) (epochEntries, error) {
-	if n := len(data); n > 0 && data[n-1] != '\n' { // cut within the last number it would deceive
-		return nil, fmt.Errorf("%w: it ends within a line", errMalformedCheckpoint)
+	// A truncated last line could parse as a wrong offset.
+	if n := len(data); n > 0 && data[n-1] != '\n' {
+		return nil, fmt.Errorf("%w: incomplete last line", errMalformedCheckpoint)
 	}
 	rows, err := parseCheckpoint(data, 2)
 	if err != nil {
@@ -113,35 +115,37 @@ func parseEpochs(data []byte) (epochEntries, error) {
 		epoch, err1 := strconv.ParseInt(row[0], 10, 32)
 		start, err2 := strconv.ParseInt(row[1], 10, 64)
 		if err1 != nil || err2 != nil || epoch < 0 || start < 0 {
-			return nil, fmt.Errorf("%w: entry %q", errMalformedCheckpoint, strings.Join(row, " "))
+			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(row, " "))
 		}
 		if n := len(e); n > 0 && (int32(epoch) <= e[n-1].Epoch || start < e[n-1].StartOffset) {
-			return nil, fmt.Errorf("%w: entry %q after %v", errMalformedCheckpoint, strings.Join(row, " "), e[n-1])
+			return nil, fmt.Errorf("%w: out-of-order entry %q after %v", errMalformedCheckpoint, strings.Join(row, " "), e[n-1])
 		}
 		e = append(e, epochEntry{int32(epoch), start})
 	}
 	return e, nil
 }
 
-// epochCache is the cache of one log and its file, leader-epoch-checkpoint. A change is on disk when the
-// method returns, but for what is said to be in memory. Readers never wait: they load the present value.
+// epochCache is a log's leader epoch cache, backed by the leader-epoch-checkpoint file (Kafka's
+// LeaderEpochFileCache). Updates are durable on return unless documented otherwise. Reads are
+// lock-free.
 type epochCache struct {
 	fs     vfs.FS
 	path   string
-	mu     sync.Mutex   // one change at a time
-	saved  epochEntries // what the file holds; guarded by mu
-	exists bool         // there is a file; guarded by mu
+	mu     sync.Mutex   // Serializes updates.
+	saved  epochEntries // Entries in the checkpoint file. Guarded by mu.
+	exists bool         // The checkpoint file exists. Guarded by mu.
 	value  atomic.Pointer[epochEntries]
 }
 
-// newEpochCache is one without a file.
+// newEpochCache returns an empty cache whose file does not exist yet.
 func newEpochCache(fsys vfs.FS, path string) *epochCache {
 	c := &epochCache{fs: fsys, path: path}
 	c.value.Store(&epochEntries{})
 	return c
 }
 
-// loadEpochs reads path; a missing or empty file is an empty cache. errMalformedCheckpoint otherwise.
+// loadEpochs reads the cache from path. A missing or empty file gives an empty cache, and an
+// invalid file gives errMalformedCheckpoint.
 func loadEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	c := newEpochCache(fsys, path)
 	data, err := fsys.ReadFile(path)
@@ -161,21 +165,21 @@ func loadEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	return c, nil
 }
 
-// moved goes on with the file of another cache, which is at path now.
+// adoptFile switches the cache to the checkpoint file of other, which is now at path.
 func (c *epochCache) moved(path string, other *epochCache) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.path, c.saved, c.exists = path, other.saved, other.exists
 }
 
-// entries is the present value; do not write to it.
+// entries returns the current epoch entries. The caller must not modify them.
 func (c *epochCache) entries() epochEntries { return *c.value.Load() }
 
 func (c *epochCache) assign(epoch int32, offset int64) error {
 	return c.change(func(e epochEntries) epochEntries { return e.assign(epoch, offset) })
 }
 
-// assignInMemory is assign without the file. The next change or persist writes it.
+// assignInMemory is like assign but defers the file write to the next update or persist.
 func (c *epochCache) assignInMemory(epoch int32, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,14 +187,13 @@ func (c *epochCache) assignInMemory(epoch int32, offset int64) {
 	c.value.Store(&e)
 }
 
-// persist writes what assignInMemory left, as far as it concerns records below end: an epoch without any is
-// none that a reader could miss, and a start of thousands of partitions would write a file for each. A first
-// file is not synced: one that a crash empties or tears is made again from the batches, and only an old one
-// could deceive.
+// persist writes the pending epochs that start below end. Epochs without records are skipped, so
+// that startup does not write a file for every partition. The first version of the file is not
+// synced: recovery rebuilds an empty or torn file, and only a stale one would go undetected.
 func (c *epochCache) persist(end int64) error { return c.persistBy(end, WriteAtomic) }
 
-// persistUnsynced leaves the syncs to the caller. What a crash before them tears is made again from the batches, so
-// the log must not be a compacted one, whose batches do not tell all.
+// persistUnsynced is like persist but leaves syncing to the caller. After a crash the file may have
+// to be rebuilt from the batches, so this must not be used for compacted logs.
 func (c *epochCache) persistUnsynced(end int64) error {
 	return c.persistBy(end, func(fsys vfs.FS, path string, data []byte) error {
 		if err := writeInPlace(fsys, path+".tmp", data, false); err != nil {
@@ -222,7 +225,8 @@ func (c *epochCache) truncateFromEnd(end int64) error {
 	return c.change(func(e epochEntries) epochEntries { return e.truncateFromEnd(end) })
 }
 
-// truncateFromStart changes no file: a start does the same with what it reads.
+// truncateFromStart updates only the in-memory cache, because loading the log repeats the
+// truncation.
 func (c *epochCache) truncateFromStart(start int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -230,7 +234,7 @@ func (c *epochCache) truncateFromStart(start int64) {
 	c.value.Store(&e)
 }
 
-// savedFor is what the file holds, cut at its start as e is.
+// savedEntriesFrom returns the entries of the checkpoint file, truncated to the start offset of e.
 func (c *epochCache) savedFor(e epochEntries) epochEntries {
 	if len(e) == 0 {
 		return c.saved
@@ -238,12 +242,13 @@ func (c *epochCache) savedFor(e epochEntries) epochEntries {
 	return c.saved.truncateFromStart(e[0].StartOffset)
 }
 
-// clear forgets everything (a log that starts anew).
+// clear removes all epochs after a full truncation of the log.
 func (c *epochCache) clear() error {
 	return c.change(func(epochEntries) epochEntries { return nil })
 }
 
-// change writes the file if f changes the value. A failed write leaves the value as it was.
+// update applies f and writes the checkpoint file if it is out of date. If the write fails, the
+// cache is unchanged.
 func (c *epochCache) change(f func(epochEntries) epochEntries) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,17 +8,17 @@ import (
 	"minikafka/protocol"
 )
 
-// Errors that callers map to Kafka's codes (handlers/errors.go).
+// Errors that callers map to Kafka error codes (see handlers/errors.go).
 var (
 	ErrOffsetOutOfRange = errors.New("offset out of range")
-	ErrStorage          = errors.New("log directory is offline") // wraps the cause
-	ErrNoRoom           = errors.New("the disk is full")         // for clients; the rest is kept for metadata
+	ErrStorage          = errors.New("log directory is offline") // Wrapped together with its cause.
+	ErrNoRoom           = errors.New("the disk is full")         // Only the reserved space is left.
 	ErrRecordListTooBig = errors.New("batch is larger than segment.bytes")
 	ErrOutOfOrderSeq    = errors.New("out of order sequence number")
-	ErrProducerEpoch    = errors.New("producer epoch is older than the known one")
+	ErrProducerEpoch    = errors.New("stale producer epoch")
 	ErrTxnState         = errors.New("invalid transaction state")
-	ErrLookupLimit      = errors.New("the request had enough batches decompressed") // it may ask again
-	ErrCoordinatorEpoch = errors.New("transaction coordinator epoch is older than the known one")
+	ErrLookupLimit      = errors.New("decompression limit of the request exceeded") // Retriable.
+	ErrCoordinatorEpoch = errors.New("stale transaction coordinator epoch")
 )
 
 var (

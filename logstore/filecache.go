@@ -11,23 +11,24 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// errRemoved: the segment's files are gone; a reader takes the newest segment list and tries again.
+// errSegmentRemoved means that the segment was deleted or replaced. Readers retry with the current
+// segment list.
 var errRemoved = errors.New("segment was removed")
 
-// fileCache bounds how many segment files are open. A file opens on use and stays open until the cache
-// is full and it is the least recently used one that nobody holds: thousands of idle partitions need no
-// descriptor. Holders are counted, so a descriptor is never closed (and its number never reused) under
-// a sendfile.
+// fileCache is an LRU cache of open segment files, so that idle partitions do not hold file
+// descriptors. Files are reference counted, so a descriptor is never closed or reused during a
+// sendfile call.
 type fileCache struct {
 	fs    vfs.FS
 	limit int
 
 	mu   sync.Mutex
 	open int
-	lru  *cachedFile // newest of a ring through prev and next; nil when nothing is open
+	lru  *cachedFile // Most recently used file in a circular list, or nil if no file is open.
 }
 
-// newFileCache makes a cache for limit files; 0 takes half of what the process may open.
+// newFileCache returns a cache of up to limit open files. Zero selects half of the process limit,
+// clamped to [32, 8192].
 func newFileCache(fs vfs.FS, limit int) *fileCache {
 	if limit <= 0 {
 		limit = defaultOpenFiles()
@@ -40,22 +41,23 @@ func defaultOpenFiles() int {
 	return min(max(vfs.MostDescriptors()/2, least), most)
 }
 
-// dirPath is a partition's directory; all its files share it, so that a rename moves them together.
+// dirPath is the path of a partition directory. All of its files share one dirPath, so a rename
+// updates them together.
 type dirPath struct{ p atomic.Pointer[string] }
 
 func (d *dirPath) get() string  { return *d.p.Load() }
 func (d *dirPath) set(s string) { d.p.Store(&s) }
 
-// cachedFile is one file that may be open.
+// cachedFile is a segment file that is opened on demand through the fileCache.
 type cachedFile struct {
 	cache *fileCache
 	dir   *dirPath
 	base  int64
 
-	openMu sync.Mutex // held while opening; before cache.mu
+	openMu sync.Mutex // Held while opening the file. Acquire before cache.mu.
 	suffix string     // guarded by openMu
 
-	// guarded by cache.mu
+	// The following fields are guarded by cache.mu.
 	f          vfs.File
 	refs       int
 	removed    bool
@@ -64,13 +66,14 @@ type cachedFile struct {
 
 func segmentFileName(base int64, suffix string) string { return fmt.Sprintf("%020d%s", base, suffix) }
 
-// path is where the file is now. Caller holds openMu, or nobody else knows the file yet.
+// path returns the file's current path. The caller must hold openMu unless the file is not shared
+// yet.
 func (c *cachedFile) path() string {
 	return filepath.Join(c.dir.get(), segmentFileName(c.base, c.suffix))
 }
 
-// acquire returns the open file, which stays open until release. It creates a file that is not there
-// when create is set.
+// acquire opens the file if necessary and keeps it open until release. If create is set, a missing
+// file is created.
 func (c *cachedFile) acquire(create bool) (vfs.File, error) {
 	if f, err := c.hold(); f != nil || err != nil {
 		return f, err
@@ -88,19 +91,19 @@ func (c *cachedFile) acquire(create bool) (vfs.File, error) {
 	if vfs.NoDescriptors(err) && c.cache.closeIdle() {
 		f, err = c.cache.fs.OpenFile(c.path(), flag, 0o644)
 	}
-	if err != nil && c.isRemoved() { // its directory has another name by now
+	if err != nil && c.isRemoved() { // The partition directory was renamed concurrently.
 		return nil, errRemoved
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, old := range c.cache.add(c, f) {
-		_ = old.Close() // read-only use, or synced by whoever needed it
+		_ = old.Close() // Writers that need durability sync explicitly.
 	}
 	return f, nil
 }
 
-// hold takes the file if it is open.
+// acquireIfOpen takes a reference to the file if it is open, and returns nil otherwise.
 func (c *cachedFile) hold() (vfs.File, error) {
 	c.cache.mu.Lock()
 	defer c.cache.mu.Unlock()
@@ -118,7 +121,7 @@ func (c *cachedFile) hold() (vfs.File, error) {
 	return c.f, nil
 }
 
-// release ends one acquire.
+// release drops a reference taken by acquire.
 func (c *cachedFile) release() {
 	c.cache.mu.Lock()
 	c.refs--
@@ -132,7 +135,7 @@ func (c *cachedFile) release() {
 	}
 }
 
-// close closes the file when the last holder lets go. It never opens again.
+// close permanently closes the file once its last reference is released.
 func (c *cachedFile) close() {
 	c.cache.mu.Lock()
 	c.removed = true
@@ -146,14 +149,14 @@ func (c *cachedFile) close() {
 	}
 }
 
-// isRemoved says that the file never opens again.
+// isRemoved reports whether close has been called.
 func (c *cachedFile) isRemoved() bool {
 	c.cache.mu.Lock()
 	defer c.cache.mu.Unlock()
 	return c.removed
 }
 
-// rename gives the file another suffix on disk. A file that does not exist is not an error.
+// rename changes the file's suffix on disk. A missing file is not an error.
 func (c *cachedFile) rename(suffix string) error {
 	c.openMu.Lock()
 	defer c.openMu.Unlock()
@@ -170,7 +173,8 @@ func (c *cachedFile) rename(suffix string) error {
 	return nil
 }
 
-// add makes f the newest open file, held once, and returns the files to close for it.
+// add inserts f as the most recently used file with one reference. It returns the evicted files,
+// which the caller must close.
 func (c *fileCache) add(n *cachedFile, f vfs.File) []vfs.File {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,14 +192,15 @@ func (c *fileCache) add(n *cachedFile, f vfs.File) []vfs.File {
 	return old
 }
 
-// crowded says that readers hold as many files as may be open, and more should hold none.
+// overLimit reports whether referenced files exceed the cache limit, in which case new readers
+// should not keep a file open.
 func (c *fileCache) crowded() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.open > c.limit
 }
 
-// closeIdle closes a few files that nobody holds; false when there are none.
+// closeIdle closes up to 16 unreferenced files and reports whether it closed any.
 func (c *fileCache) closeIdle() bool {
 	const few = 16
 	var old []vfs.File

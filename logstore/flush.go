@@ -5,8 +5,9 @@ import (
 	"path/filepath"
 )
 
-// Flush makes everything up to the log end durable; concurrent calls share one fdatasync. One that failed
-// takes the directory offline and is never tried again: the kernel may have dropped the pages.
+// Flush makes all records up to the log end offset durable. Concurrent calls share one fdatasync. A
+// failed sync takes the log directory offline and is never retried, because the kernel may have
+// dropped the dirty pages.
 func (l *Log) Flush() error {
 	if target := l.leo.Load(); l.recoveryPoint.Load() >= target {
 		return l.usable()
@@ -14,7 +15,7 @@ func (l *Log) Flush() error {
 	return l.rounds.flush(l.flushAll)
 }
 
-// flushAll syncs up to the log end of its moment.
+// flushAll syncs the log up to the current log end offset.
 func (l *Log) flushAll() error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -24,15 +25,15 @@ func (l *Log) flushAll() error {
 	if l.recoveryPoint.Load() >= l.leo.Load() {
 		return nil
 	}
-	// Under appendMu: an append publishes the log end before the segment's size, and a sync that saw the one
-	// without the other would find nothing to do and call the records durable (found by a power failure).
+	// Hold appendMu because an append publishes the log end offset before the segment size. A flush
+	// that saw only the new offset would skip the sync and still advance the recovery point.
 	l.appendMu.Lock()
 	end, segments := l.leo.Load(), l.segments()
 	l.appendMu.Unlock()
 	return l.flushSegments(segments[segments.floor(l.recoveryPoint.Load()):], end)
 }
 
-// flushInactive makes all but the active segment durable, indexes included.
+// flushInactive syncs all inactive segments and their indexes.
 func (l *Log) flushInactive() error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -47,9 +48,9 @@ func (l *Log) flushInactive() error {
 	return l.flushSegments(segments[segments.floor(l.recoveryPoint.Load()):len(segments)-1], end)
 }
 
-// flushSegments syncs the segments and moves the recovery point to end. Caller holds flushMu. Recovery
-// trusts the indexes of segments that end at or below the recovery point, so those are synced too; the
-// segment that holds the recovery point is scanned, and its indexes are made anew.
+// flushSegments syncs the segments and advances the recovery point to end. It also syncs the
+// indexes of inactive segments, because recovery rebuilds indexes only from the segment that
+// contains the recovery point. The caller must hold flushMu.
 func (l *Log) flushSegments(segments segmentList, end int64) error {
 	if err := l.makeDirDurable(); err != nil {
 		return err
@@ -68,12 +69,12 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 			return l.ioFailed("flushing the directory of", err)
 		}
 	}
-	// Recovery takes the epochs of records below the recovery point from the file alone.
+	// Below the recovery point, recovery reads leader epochs only from the checkpoint file.
 	if err := l.epochs.persist(end); err != nil {
 		return l.ioFailed("writing the leader epochs of", err)
 	}
-	// A segment that was rolled meanwhile was not synced with its indexes: the recovery point stays below
-	// its end, so that roll and recovery know.
+	// If the segment was rolled during the flush, its indexes were not synced. Keep the recovery
+	// point below its end so that they are not trusted.
 	l.appendMu.Lock()
 	if l.segments().active() != active {
 		end = min(end, active.base)
@@ -84,16 +85,16 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	return nil
 }
 
-// makeDirDurable puts partition.metadata and the directory's own name on disk before the first records are there for
-// good: a log whose topic id is lost would be a stray. Records that were only written need no more than the kernel does
-// for them: of thousands of new logs each first append would wait for three syncs. Caller holds flushMu.
+// makeDirDurable syncs partition.metadata and the partition's directory entry before the first
+// flush, because a log without a topic ID would be treated as stray. Doing this on the first append
+// would cost three syncs per new log. The caller must hold flushMu.
 func (l *Log) makeDirDurable() error {
 	if l.dirDurable {
 		return nil
 	}
 	dir := l.path().get()
 	if l.topicID != (UUID{}) {
-		l.newFiles.Store(false) // its directory is synced for the one as for the others
+		l.newFiles.Store(false) // writePartitionMetadata syncs the partition directory.
 		if err := writePartitionMetadata(l.fs, dir, l.topicID); err != nil {
 			return l.ioFailed("writing partition.metadata of", err)
 		}

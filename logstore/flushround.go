@@ -5,21 +5,22 @@ import (
 	"sync"
 )
 
-// flushRounds lets concurrent flushes share one fdatasync. Whoever comes while none runs does it; those who
-// come meanwhile wait for the round that begins when it ends, and are released together: were they to take a
-// mutex one after the other, the disk would idle for as many context switches.
+// groupCommitter lets concurrent flushes share one fdatasync. A caller syncs directly if no sync is
+// running. Otherwise it waits for the next round, whose waiters are released together. Queuing on a
+// mutex instead would leave the disk idle for one context switch per waiter.
 type flushRounds struct {
 	mu      sync.Mutex
 	running bool
-	next    *flushRound // nil: nobody waits
+	next    *flushRound // Next sync round, or nil if there are no waiters.
 }
 
 type flushRound struct {
-	done chan struct{} // closed when err is there
+	done chan struct{} // Closed after err is set.
 	err  error
 }
 
-// flush returns when a call of sync that began after it has ended. sync is never called twice at a time.
+// flush returns after a sync that started after this call has completed. Calls to sync never
+// overlap.
 func (r *flushRounds) flush(sync func() error) error {
 	r.mu.Lock()
 	if r.running {
@@ -37,7 +38,8 @@ func (r *flushRounds) flush(sync func() error) error {
 	return sync()
 }
 
-// end has the waiters' round done off the caller's goroutine, which has an answer to give.
+// finishRound starts a goroutine to sync for any waiters, so that the current caller can send its
+// response.
 func (r *flushRounds) end(sync func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,10 +50,10 @@ func (r *flushRounds) end(sync func() error) {
 	r.running = false
 }
 
-// serve does rounds while there are any.
+// runPendingRounds runs sync rounds until no waiters remain.
 func (r *flushRounds) serve(sync func() error) {
 	for {
-		runtime.Gosched() // those who were released append first, and are in this round
+		runtime.Gosched() // Let the released waiters append again and join this round.
 		r.mu.Lock()
 		round := r.next
 		r.next = nil

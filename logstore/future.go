@@ -10,28 +10,31 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// futureLog is the copy of a partition's log on its way into another log directory (AlterReplicaLogDirs):
-// <topic>-<partition>.<32 hex>-future. It is never served. Its log is nil until Future loads it.
+// futureLog is the destination replica of a move between log directories (AlterReplicaLogDirs),
+// stored in <topic>-<partition>.<32 hex>-future. It never serves clients. log is nil until
+// FutureLog loads it.
 type futureLog struct {
 	disk *logDir
 	path string
 	checkpointed
-	load sync.Once // done, or never to be
+	load sync.Once // Also consumed to prevent a later load.
 	log  *Log
 }
 
-// copyMarker is a file in a copy that is about to take the log's name. For a moment the partition is in two directories
-// then; a start that finds it so knows by the marker which of them is the copy. Whoever loads a log removes the marker: from
-// then on it may have records that no other has.
+// futureMarkerFile marks a future log that is about to be renamed to the partition's directory
+// name. The partition then briefly exists in two log directories, and after a crash the marker
+// identifies the future log. Loading a log removes the marker, because the log may then receive new
+// records.
 const copyMarker = ".copy"
 
 func newFuture(d *logDir, path string, c checkpointed) *futureLog {
-	c.clean, c.intact = false, false // nobody cared for it at the last stop
+	c.clean, c.intact = false, false // Future logs always get a full recovery.
 	return &futureLog{disk: d, path: path, checkpointed: c}
 }
 
-// copied finds the copy among two logs of a partition, where a crash came in the middle of MakeCurrent. It is a copy
-// again, and the move goes on.
+// recoverInterruptedMove handles duplicate logs left by a crash in ReplaceCurrentWithFuture. If
+// exactly one has the marker file, it renames that log back to a future log so that the move
+// resumes, and returns it.
 func (s *Store) copied(tp TopicPartition, logs ...*unloadedLog) (copied *unloadedLog) {
 	for _, u := range logs {
 		if _, err := s.o.FS.Stat(filepath.Join(u.disk.path, tp.dirName(), copyMarker)); err != nil {
@@ -45,7 +48,8 @@ func (s *Store) copied(tp TopicPartition, logs ...*unloadedLog) (copied *unloade
 	if copied != nil {
 		path := filepath.Join(copied.disk.path, tp.suffixedDirName(futureDirSuffix))
 		err := s.o.FS.Rename(filepath.Join(copied.disk.path, tp.dirName()), path)
-		if err == nil { // else a power failure could give it the log's name again, and by then it has no marker
+		// Otherwise a power failure could undo the rename after the marker is removed.
+		if err == nil {
 			err = s.o.FS.SyncDir(copied.disk.path)
 		}
 		if err != nil {
@@ -56,7 +60,7 @@ func (s *Store) copied(tp TopicPartition, logs ...*unloadedLog) (copied *unloade
 	return copied
 }
 
-// Copies are the copies that are loaded.
+// FutureLogs returns the future logs that are loaded.
 func (s *Store) Copies() (list []*Log) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -68,7 +72,7 @@ func (s *Store) Copies() (list []*Log) {
 	return list
 }
 
-// Futures are the copies that there are, with the ids of their directories.
+// FutureDirIDs returns the directory ID of each future log.
 func (s *Store) Futures() map[TopicPartition]UUID {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -85,8 +89,8 @@ func (s *Store) future(tp TopicPartition) *futureLog {
 	return s.futures[tp]
 }
 
-// Future is the copy of a partition's log, nil when there is none, or its directory is offline. It is loaded on the first
-// call, and may be corrupt.
+// FutureLog returns the partition's future log, or nil if there is none or its directory is
+// offline. The first call loads the log, which may be corrupt.
 func (s *Store) Future(tp TopicPartition) *Log {
 	f := s.future(tp)
 	if f == nil {
@@ -101,7 +105,7 @@ func (s *Store) Future(tp TopicPartition) *Log {
 	return f.log
 }
 
-// FutureDir is the directory that the copy is in, "" when there is none.
+// FutureDir returns the log directory of the partition's future log, or "" if there is none.
 func (s *Store) FutureDir(tp TopicPartition) string {
 	if f := s.future(tp); f != nil {
 		return f.disk.path
@@ -109,8 +113,8 @@ func (s *Store) FutureDir(tp TopicPartition) string {
 	return ""
 }
 
-// CreateFuture makes an empty copy in another directory. Compaction leaves the log alone until the copy is gone, or is the
-// log: else a record might be copied whose tombstone is not.
+// CreateFuture creates an empty future log for l in dir. Compaction of l is paused until the move
+// ends, because otherwise a record could be copied without its tombstone.
 func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	d := s.dirAt(dir)
 	if err := s.forget(d, l.tp); err != nil {
@@ -119,7 +123,7 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	next := s.newLog(l.tp, filepath.Join(d.path, l.tp.suffixedDirName(futureDirSuffix)), d, *l.config.Load())
 	next.topicID = l.topicID
 	if err := next.create(); err != nil {
-		return nil, next.ioFailed("creating a copy of", err)
+		return nil, next.ioFailed("creating the future log of", err)
 	}
 	f := &futureLog{disk: d, path: next.path().get(), log: next}
 	f.load.Do(func() {})
@@ -130,11 +134,11 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	l.cutting()() // ends a clean that began before
+	l.cutting()() // Abort any compaction in progress.
 	return next, nil
 }
 
-// dirAt is the directory of a path from Dirs.
+// dirByPath returns the log directory with the given path, or nil.
 func (s *Store) dirAt(path string) *logDir {
 	for _, d := range s.dirs[:len(s.o.Dirs)] {
 		if d.path == path {
@@ -144,7 +148,7 @@ func (s *Store) dirAt(path string) *logDir {
 	return nil
 }
 
-// PromoteFuture makes the copy the log of its partition, which has none.
+// PromoteFuture makes the future log the current log of a partition that has no current log.
 func (s *Store) PromoteFuture(tp TopicPartition) error {
 	f := s.takeFuture(tp)
 	if f == nil {
@@ -159,7 +163,7 @@ func (s *Store) PromoteFuture(tp TopicPartition) error {
 	return nil
 }
 
-// PutFutureAside renames the copy as a stray: its partition goes on without it.
+// MarkFutureStray renames the partition's future log, if any, with the -stray suffix.
 func (s *Store) PutFutureAside(tp TopicPartition) error {
 	f := s.takeFuture(tp)
 	if f == nil {
@@ -168,8 +172,8 @@ func (s *Store) PutFutureAside(tp TopicPartition) error {
 	return s.moveFuture(f, tp.suffixedDirName(strayDirSuffix))
 }
 
-// DeleteFuture removes the copy, if there is one: its partition is deleted, or is to stay where it is. A copy in a directory
-// that is offline is only forgotten.
+// DeleteFuture deletes the partition's future log, if any, after the partition is deleted or the
+// move is canceled. A future log in an offline directory is only unregistered.
 func (s *Store) DeleteFuture(tp TopicPartition) error {
 	f := s.takeFuture(tp)
 	if f == nil {
@@ -204,7 +208,7 @@ func (s *Store) moveFuture(f *futureLog, name string) error {
 	} else if err := f.log.retire(path); err != nil {
 		return err
 	}
-	if err == nil { // else a power failure brings the copy back
+	if err == nil { // Otherwise a power failure could restore the future log.
 		err = s.o.FS.SyncDir(f.disk.path)
 	}
 	if err != nil {
@@ -214,10 +218,11 @@ func (s *Store) moveFuture(f *futureLog, name string) error {
 	return nil
 }
 
-// errNotCopied is a mistake of the caller's.
-var errNotCopied = errors.New("the copy does not end where the log does")
+// errFutureNotCaughtUp means that the caller tried to complete a move too early.
+var errNotCopied = errors.New("future log and current log have different end offsets")
 
-// PrepareMove does ahead what MakeCurrent would have to do while nobody may append: it makes the copy durable.
+// PrepareMove makes the future log durable. Calling it in advance shortens the time for which
+// ReplaceCurrentWithFuture blocks appends.
 func (s *Store) PrepareMove(tp TopicPartition) error {
 	l, f := s.Log(tp), s.future(tp)
 	if l == nil || f == nil || f.log == nil {
@@ -226,7 +231,8 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 	next := f.log
 	next.cleanedTo.Store(max(l.cleanedTo.Load(), next.cleanedTo.Load()))
 	next.SetHighWatermark(l.HighWatermark())
-	if err := next.moveLogStart(min(l.LogStartOffset(), next.HighWatermark())); err != nil { // records may have been deleted since the last were copied
+	// The log start offset may have advanced since the last copy.
+	if err := next.moveLogStart(min(l.LogStartOffset(), next.HighWatermark())); err != nil {
 		return err
 	}
 	if err := next.Flush(); err != nil {
@@ -238,7 +244,8 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 		}
 	}
 	err := mark(next)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a copy that is gone was cancelled meanwhile
+	// A missing future log means that the move was canceled.
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return next.ioFailed("moving", err)
 	}
 	return err
@@ -261,11 +268,12 @@ func unmark(l *Log) error {
 	return errors.Join(err, l.fs.SyncDir(dir))
 }
 
-// MakeCurrent has the log go on in the directory of its copy, which has all of its records. The caller lets nobody append.
-// What was the log is deleted; its readers keep it. After an error the log is where it was.
+// ReplaceCurrentWithFuture completes a move by switching the log to the files of its caught-up
+// future log. The caller must block appends. The old directory is deleted, but active readers keep
+// their files. An error before the switch leaves the log in its old directory.
 //
-// After a crash at any moment one of the two is the log, and has every record: first the copy takes the log's name,
-// marked as a copy, then the old directory loses it, and only then the marker goes and somebody appends.
+// A crash at any step leaves a current log with every record. The marked future log is renamed
+// first, then the old directory, and only then is the marker removed and appending resumed.
 func (s *Store) MakeCurrent(tp TopicPartition) error {
 	if err := s.PrepareMove(tp); err != nil {
 		return err
@@ -303,11 +311,11 @@ func (s *Store) MakeCurrent(tp TopicPartition) error {
 	if err := unmark(l); err != nil {
 		return l.ioFailed("moving", err)
 	}
-	l.logger.Info("moved to another log directory", "from", source.path, "to", l.Dir())
+	l.logger.Info("moved log to another log directory", "from", source.path, "to", l.Dir())
 	return nil
 }
 
-// rename gives a log that nobody reads another name in its log directory.
+// rename renames the partition directory within its log directory. The log must have no readers.
 func (l *Log) rename(name string) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -324,8 +332,8 @@ func renameDir(fsys vfs.FS, at *place, to string) error {
 	return fsys.SyncDir(at.disk.path)
 }
 
-// become goes on with the files of next, which is closed to everybody else. Producers, transactions and the high watermark
-// stay: next knows no more of them than its records say. Caller holds both mutexes.
+// adoptFutureLog takes over the files of next and closes next. It keeps the producer state and high
+// watermark of l, which are at least as complete. The caller must hold flushMu and appendMu.
 func (l *Log) become(next *Log) {
 	defer l.cutting()()
 	next.flushMu.Lock()
@@ -336,7 +344,7 @@ func (l *Log) become(next *Log) {
 	old, segments := l.segments(), next.segments()
 	for _, s := range segments {
 		s.indexMu.Lock()
-		s.aborted = nil // its path was the old one
+		s.aborted = nil // The cached index refers to the old path.
 		s.indexMu.Unlock()
 	}
 	l.place.Store(next.place.Load())

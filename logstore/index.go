@@ -12,50 +12,49 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// The two sparse indexes of a segment, big-endian, entries strictly increasing:
+// Each segment has two sparse indexes with big-endian, strictly increasing entries:
 //
-//	.index      8 bytes   0 lastOffset-base i32 · 4 position i32     position is where the batch whose
-//	                                                                  last offset it is begins
-//	.timeindex 12 bytes   0 timestamp i64 · 8 offset-base i32         the largest timestamp so far, and
-//	                                                                  the last offset of the batch that has it
+//	.index      8 bytes   relative last offset of a batch i32 · position of the batch i32
+//	.timeindex 12 bytes   max timestamp so far i64 · relative last offset of its batch i32
 //
-// A live index is memory: appending costs no system call. The file is written when the segment is rolled
-// or closed; after a kill, recovery rebuilds the indexes of every segment at or after the recovery point,
-// and those are the only ones whose files may be old. Closed segments hold neither memory nor descriptor:
-// a reader loads an index, or searches the file.
+// The active segment's indexes are in memory, so appending needs no system call. They are written
+// when the segment is rolled or closed. Only index files at or after the recovery point can be
+// stale, and recovery rebuilds those. Indexes of inactive segments use no memory or file
+// descriptor: readers load or search the file on demand.
 const (
 	offsetEntrySize = 8
 	timeEntrySize   = 12
 )
 
-// errCorruptIndex says that an index file is not one that Kafka or we would write: rebuild it.
+// errCorruptIndex means that an index file is invalid and must be rebuilt.
 var errCorruptIndex = errors.New("corrupt index file")
 
 type offsetEntry struct {
-	relative int32 // last offset of the batch, less the segment's base
-	position int32 // of the batch's first byte in the .log
+	relative int32 // Last offset of the batch, relative to the segment's base offset.
+	position int32 // Byte position of the batch in the .log file.
 }
 
-// offsetIndex maps offsets to positions. Not safe for concurrent use: a reader of the active segment
-// copies what it needs under the log's lock.
+// offsetIndex maps offsets to file positions. It is not safe for concurrent use. segment.indexMu
+// guards it.
 type offsetIndex struct {
 	base       int64
 	entries    []offsetEntry
 	maxEntries int
-	written    int // entries that the file has
+	written    int // Number of entries already written to the file.
 }
 
-// newOffsetIndex makes an empty index; maxBytes is segment.index.bytes.
+// newOffsetIndex returns an empty offset index. maxBytes is segment.index.bytes.
 func newOffsetIndex(base int64, maxBytes int32) *offsetIndex {
 	return &offsetIndex{base: base, maxEntries: int(maxBytes) / offsetEntrySize}
 }
 
-// parseOffsetIndex decodes a file. Zero entries at the end (Kafka preallocates, and trims only on a clean
-// stop) are dropped. errCorruptIndex when entries do not increase or half an entry is left.
+// parseOffsetIndex decodes an .index file. It ignores trailing zero entries, because Kafka
+// preallocates indexes and trims them only on clean shutdown. It returns errCorruptIndex for
+// unordered or partial entries.
 func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, error) {
 	x := newOffsetIndex(base, maxBytes)
 	if len(data)%offsetEntrySize != 0 {
-		return nil, fmt.Errorf("%w: %d bytes", errCorruptIndex, len(data))
+		return nil, fmt.Errorf("%w: invalid size %d", errCorruptIndex, len(data))
 	}
 	last := offsetEntry{-1, -1}
 	for ; len(data) > 0; data = data[offsetEntrySize:] {
@@ -64,7 +63,7 @@ func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, er
 			break
 		}
 		if e.relative <= last.relative || e.position <= last.position {
-			return nil, fmt.Errorf("%w: entry %d after %d", errCorruptIndex, e, last)
+			return nil, fmt.Errorf("%w: out-of-order entry %d after %d", errCorruptIndex, e, last)
 		}
 		x.entries = append(x.entries, e)
 		last = e
@@ -86,7 +85,8 @@ func allZero(b []byte) bool {
 	return true
 }
 
-// loadOffsetIndex reads a file. Errors: the file system's (fs.ErrNotExist when missing), errCorruptIndex.
+// loadOffsetIndex reads an .index file. It returns errCorruptIndex or a file system error, such as
+// fs.ErrNotExist.
 func loadOffsetIndex(fsys vfs.FS, path string, base int64, maxBytes int32) (*offsetIndex, error) {
 	data, err := fsys.ReadFile(path)
 	if err != nil {
@@ -95,8 +95,8 @@ func loadOffsetIndex(fsys vfs.FS, path string, base int64, maxBytes int32) (*off
 	return parseOffsetIndex(base, maxBytes, data)
 }
 
-// append adds an entry for the batch that starts at position. It must be larger than the last one, fit
-// into 31 bits, and the index not full: anything else is a bug of the caller and an error here.
+// append adds an entry for the batch at position. It returns errInvalidIndexEntry if the index is
+// full or the entry is out of order or overflows int32.
 func (x *offsetIndex) append(lastOffset, position int64) error {
 	relative := lastOffset - x.base
 	switch {
@@ -111,10 +111,10 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 	return nil
 }
 
-// isFull makes the log roll.
+// isFull reports whether the index has reached its maximum size, which triggers a segment roll.
 func (x *offsetIndex) isFull() bool { return len(x.entries) >= x.maxEntries }
 
-// lastOffset is that of the last entry, the segment's base when there is none.
+// lastOffset returns the offset of the last entry, or the base offset if the index is empty.
 func (x *offsetIndex) lastOffset() int64 {
 	if len(x.entries) == 0 {
 		return x.base
@@ -122,8 +122,8 @@ func (x *offsetIndex) lastOffset() int64 {
 	return x.base + int64(x.entries[len(x.entries)-1].relative)
 }
 
-// lookup returns the largest entry with offset <= target: scan the .log from position. (base, 0) when
-// there is none.
+// lookup returns the last entry with offset <= target, or (base, 0) if there is none. The caller
+// scans the .log file from position.
 func (x *offsetIndex) lookup(target int64) (offset, position int64) {
 	i := sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relative) > target })
 	if i == 0 {
@@ -133,9 +133,9 @@ func (x *offsetIndex) lookup(target int64) (offset, position int64) {
 	return x.base + int64(e.relative), int64(e.position)
 }
 
-// upperBound is the offset of the first entry whose position is at least position: an offset that is not
-// before the data that ends there. False when there is none: take the next segment's base. Kafka's search
-// does not see that the very first entry is equal, and takes the one after it; so do we.
+// upperBound returns the offset of the first entry at or after position, which bounds the offsets
+// of the data before position. If ok is false, the caller uses the next segment's base offset. To
+// match Kafka, an exact match on the first entry selects the second.
 func (x *offsetIndex) upperBound(position int64) (offset int64, ok bool) {
 	i := sort.Search(len(x.entries), func(i int) bool { return int64(x.entries[i].position) >= position })
 	if i == 0 && len(x.entries) > 0 && int64(x.entries[0].position) == position {
@@ -152,14 +152,15 @@ func (x *offsetIndex) truncateTo(offset int64) {
 	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relative) >= offset })]
 }
 
-// write stores the index, trimmed to its entries; sync makes it durable. An index is derived, so it is
-// written in place: a torn one does not parse or is rebuilt.
+// write writes the index file and optionally syncs it. The write need not be atomic, because a torn
+// index is rebuilt from the log.
 func (x *offsetIndex) write(fsys vfs.FS, path string, sync bool) error {
 	x.written = len(x.entries)
 	return overwrite(fsys, path, encodeOffsetEntries(x.entries), sync)
 }
 
-// unwritten is what the file lacks, and where it goes. The caller writes it.
+// takeUnwritten returns the encoded entries that are not in the file yet and their file position.
+// The caller must write them.
 func (x *offsetIndex) unwritten() (b []byte, position int64) {
 	from := min(x.written, len(x.entries))
 	x.written = len(x.entries)
@@ -185,19 +186,19 @@ type timeIndex struct {
 	base       int64
 	entries    []timeEntry
 	maxEntries int
-	written    int // entries that the file has
+	written    int // Number of entries already written to the file.
 }
 
-// newTimeIndex makes an empty index; maxBytes is segment.index.bytes.
+// newTimeIndex returns an empty time index. maxBytes is segment.index.bytes.
 func newTimeIndex(base int64, maxBytes int32) *timeIndex {
 	return &timeIndex{base: base, maxEntries: int(maxBytes) / timeEntrySize}
 }
 
-// parseTimeIndex decodes a file, as parseOffsetIndex does.
+// parseTimeIndex decodes a .timeindex file, with the same rules as parseOffsetIndex.
 func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error) {
 	x := newTimeIndex(base, maxBytes)
 	if len(data)%timeEntrySize != 0 {
-		return nil, fmt.Errorf("%w: %d bytes", errCorruptIndex, len(data))
+		return nil, fmt.Errorf("%w: invalid size %d", errCorruptIndex, len(data))
 	}
 	last := timeEntry{math.MinInt64, -1}
 	for ; len(data) > 0; data = data[timeEntrySize:] {
@@ -206,7 +207,7 @@ func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error)
 			break
 		}
 		if e.timestamp <= last.timestamp || e.relative < last.relative || e.relative < 0 {
-			return nil, fmt.Errorf("%w: entry %d after %d", errCorruptIndex, e, last)
+			return nil, fmt.Errorf("%w: out-of-order entry %d after %d", errCorruptIndex, e, last)
 		}
 		x.entries = append(x.entries, e)
 		last = e
@@ -219,7 +220,8 @@ func timeEntryAt(b []byte) timeEntry {
 	return timeEntry{int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))}
 }
 
-// loadTimeIndex reads a file. Errors: the file system's (fs.ErrNotExist when missing), errCorruptIndex.
+// loadTimeIndex reads a .timeindex file. It returns errCorruptIndex or a file system error, such as
+// fs.ErrNotExist.
 func loadTimeIndex(fsys vfs.FS, path string, base int64, maxBytes int32) (*timeIndex, error) {
 	data, err := fsys.ReadFile(path)
 	if err != nil {
@@ -228,9 +230,9 @@ func loadTimeIndex(fsys vfs.FS, path string, base int64, maxBytes int32) (*timeI
 	return parseTimeIndex(base, maxBytes, data)
 }
 
-// maybeAppend adds (timestamp, offset) if the timestamp is larger than the last one; equal and smaller
-// ones are skipped. The closing entry of a roll always has room: it says how old the segment is, and there may be more
-// entries than a smaller segment.index.bytes lets in by now.
+// maybeAppend adds an entry if timestamp exceeds the last indexed timestamp. The closing entry of a
+// rolled segment is accepted even if the index is full, because retention depends on it and
+// segment.index.bytes may have been lowered.
 func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 	last, lastOffset := x.lastEntry()
 	if timestamp <= last || timestamp < 0 {
@@ -249,10 +251,11 @@ func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 	return nil
 }
 
-// isFull makes the log roll; one slot is left.
+// isFull reports whether only the slot for the closing entry remains, which triggers a segment
+// roll.
 func (x *timeIndex) isFull() bool { return len(x.entries) >= x.maxEntries-1 }
 
-// lastEntry is (-1, base) when there is none.
+// lastEntry returns the last entry, or (-1, base) if the index is empty.
 func (x *timeIndex) lastEntry() (timestamp, offset int64) {
 	if len(x.entries) == 0 {
 		return -1, x.base
@@ -261,8 +264,8 @@ func (x *timeIndex) lastEntry() (timestamp, offset int64) {
 	return e.timestamp, x.base + int64(e.relative)
 }
 
-// lookup returns the largest entry with timestamp <= target; (-1, base) when there is none. Every record
-// with a larger timestamp than the entry's lies after its offset.
+// lookup returns the last entry with timestamp <= target, or (-1, base) if there is none. All
+// records with a higher timestamp than the entry come after its offset.
 func (x *timeIndex) lookup(target int64) (timestamp, offset int64) {
 	i := sort.Search(len(x.entries), func(i int) bool { return x.entries[i].timestamp > target })
 	if i == 0 {
@@ -276,13 +279,14 @@ func (x *timeIndex) truncateTo(offset int64) {
 	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relative) >= offset })]
 }
 
-// write stores the index, trimmed to its entries; sync makes it durable.
+// write writes the index file and optionally syncs it.
 func (x *timeIndex) write(fsys vfs.FS, path string, sync bool) error {
 	x.written = len(x.entries)
 	return overwrite(fsys, path, encodeTimeEntries(x.entries), sync)
 }
 
-// unwritten is what the file lacks, and where it goes. The caller writes it.
+// takeUnwritten returns the encoded entries that are not in the file yet and their file position.
+// The caller must write them.
 func (x *timeIndex) unwritten() (b []byte, position int64) {
 	from := min(x.written, len(x.entries))
 	x.written = len(x.entries)
@@ -298,10 +302,10 @@ func encodeTimeEntries(entries []timeEntry) []byte {
 	return data
 }
 
-// noEntry is what searchOffsetFile has where there is none.
-var noEntry = offsetEntry{-1, -1} //nolint:gochecknoglobals // a value
+// noEntry is returned by searchOffsetFile if no entry matches.
+var noEntry = offsetEntry{-1, -1} //nolint:gochecknoglobals // never modified
 
-// searchOffsetFile is searchFile for an .index.
+// searchOffsetFile calls searchIndexFile on an .index file and decodes the results.
 func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (last, first offsetEntry, err error) {
 	before, after, err := searchFile(fsys, path, offsetEntrySize, func(e []byte) bool { return above(offsetEntryAt(e)) })
 	last, first = noEntry, noEntry
@@ -314,9 +318,9 @@ func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (l
 	return last, first, err
 }
 
-// searchFile finds the last entry that is not above and the first one that is, nil for none, in an index file of a closed
-// segment without loading it: a binary search by pread, which ends with one block read. A missing file has
-// no entries.
+// searchIndexFile binary-searches an index file with pread, without loading it. It returns the last
+// entry for which above is false and the first for which it is true. Either is nil if there is
+// none. A missing file is treated as empty.
 func searchFile(fsys vfs.FS, path string, entrySize int64, above func(entry []byte) bool) (last, first []byte, err error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -325,24 +329,24 @@ func searchFile(fsys vfs.FS, path string, entrySize int64, above func(entry []by
 	if err != nil {
 		return nil, nil, err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file is read-only.
 	size, err := f.Size()
 	if err != nil {
 		return nil, nil, err
 	}
-	const block = 512 // entries: 4 or 6 KiB
+	const block = 512 // Entries in the final read (4 or 6 KiB).
 	buf := make([]byte, (block+1)*entrySize)
-	low, high := int64(0), size/entrySize // last is in entries [low, high), or there is none
+	low, high := int64(0), size/entrySize // The last matching entry, if any, is in [low, high).
 	for high-low > block {
 		mid := low + (high-low)/2
 		e := buf[:entrySize]
 		if _, err := f.ReadAt(e, mid*entrySize); errors.Is(err, io.EOF) {
-			high = mid // it was made shorter meanwhile
+			high = mid // The file was truncated concurrently.
 			continue
 		} else if err != nil {
 			return nil, nil, err
 		}
-		// An all-zero entry after the first is the tail of an untrimmed file: as good as infinity.
+		// Zero entries are preallocated padding and sort after all real entries.
 		if above(e) || allZero(e) {
 			high = mid
 		} else {

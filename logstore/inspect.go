@@ -9,12 +9,13 @@ import (
 	"minikafka/protocol"
 )
 
-// This file reads a log's files for tools: nothing is opened for writing, locked or repaired.
+// This file gives tools such as dump-log read-only access to log files. It never locks or repairs
+// them.
 
-// ErrCorruptFile says that a file is not one that Kafka or we would write.
+// ErrCorruptFile means that an inspected file has an invalid format.
 var ErrCorruptFile = errors.New("corrupt file")
 
-// corruptFile makes the package's own errors one that others can ask for.
+// wrapCorruptFile adds ErrCorruptFile to the package's unexported format errors.
 func corruptFile(err error) error {
 	for _, ours := range []error{errCorruptIndex, errCorruptSnapshot, errMalformedCheckpoint, errMalformedFile} {
 		if errors.Is(err, ours) {
@@ -24,7 +25,7 @@ func corruptFile(err error) error {
 	return err
 }
 
-// SegmentFile splits the name of a segment's file, "<20 digits><suffix>".
+// SegmentFile parses a segment file name of the form "<20-digit base offset><suffix>".
 func SegmentFile(path string) (base int64, suffix string, ok bool) {
 	return parseSegmentFileName(filepath.Base(path))
 }
@@ -32,7 +33,7 @@ func SegmentFile(path string) (base int64, suffix string, ok bool) {
 // InspectedIndexEntry is an entry of an .index: the last offset of the batch that starts at Position.
 type InspectedIndexEntry struct{ Offset, Position int64 }
 
-// InspectIndex reads an .index file. The zero tail of a preallocated one is left out.
+// InspectIndex reads an .index file, ignoring preallocated zero padding.
 func InspectIndex(fsys vfs.FS, path string) ([]InspectedIndexEntry, error) {
 	base, _, _ := SegmentFile(path)
 	x, err := loadOffsetIndex(fsys, path, base, 1<<30)
@@ -46,11 +47,11 @@ func InspectIndex(fsys vfs.FS, path string) ([]InspectedIndexEntry, error) {
 	return entries, nil
 }
 
-// InspectedTimeEntry is an entry of a .timeindex: the largest timestamp so far, and the last offset of the
-// batch that has it.
+// InspectedTimeEntry is a .timeindex entry: the maximum timestamp so far and the last offset of the
+// batch that contains it.
 type InspectedTimeEntry struct{ Timestamp, Offset int64 }
 
-// InspectTimeIndex reads a .timeindex file. The zero tail of a preallocated one is left out.
+// InspectTimeIndex reads a .timeindex file, ignoring preallocated zero padding.
 func InspectTimeIndex(fsys vfs.FS, path string) ([]InspectedTimeEntry, error) {
 	base, _, _ := SegmentFile(path)
 	x, err := loadTimeIndex(fsys, path, base, 1<<30)
@@ -81,8 +82,8 @@ func InspectTxnIndex(fsys vfs.FS, path string) ([]InspectedAbortedTxn, error) {
 	return entries, nil
 }
 
-// InspectedProducer is an entry of a producer snapshot. HasBatch is false for a producer without a batch:
-// then the sequences are -1.
+// InspectedProducer is an entry of a producer snapshot. If HasBatch is false, the sequence numbers
+// are -1.
 type InspectedProducer struct {
 	ActiveProducer
 	HasBatch                 bool
@@ -118,17 +119,16 @@ func InspectSnapshot(fsys vfs.FS, path string) ([]InspectedProducer, error) {
 	return producers, nil
 }
 
-// CheckpointFiles are the names of the offset checkpoints, and LeaderEpochFile that of a partition's leader
-// epochs.
+// CheckpointFiles returns the file names of the offset checkpoints.
 func CheckpointFiles() []string {
 	return []string{recoveryPointFile, logStartFile, highWatermarkFile, cleanerFile}
 }
 
-// LeaderEpochFile is the name of a partition's leader epochs.
+// LeaderEpochFile is the file name of a partition's leader epoch checkpoint.
 const LeaderEpochFile = epochsFile
 
-// InspectCheckpoint reads a checkpoint file whose entries have so many fields: 3 in an offset checkpoint
-// (topic, partition, offset), 2 in the leader epochs (epoch, start offset).
+// InspectCheckpoint reads a checkpoint file. fields is 3 for an offset checkpoint (topic,
+// partition, offset) and 2 for a leader epoch checkpoint (epoch, start offset).
 func InspectCheckpoint(fsys vfs.FS, path string, fields int) ([][]string, error) {
 	data, err := fsys.ReadFile(path)
 	if err != nil {
@@ -141,7 +141,7 @@ func InspectCheckpoint(fsys vfs.FS, path string, fields int) ([][]string, error)
 // PartitionMetadataFile is the name of the file with a partition's topic id.
 const PartitionMetadataFile = partitionMetadataFile
 
-// InspectTopicID reads the partition.metadata of a partition's directory, as text.
+// InspectTopicID returns the base64 topic ID from the partition.metadata file in dir.
 func InspectTopicID(fsys vfs.FS, dir string) (string, error) {
 	id, err := readPartitionMetadata(fsys, dir)
 	if err != nil {
@@ -155,14 +155,14 @@ type InspectedBatch struct {
 	Position, Size         int64
 	BaseOffset, LastOffset int64
 	Magic                  int8
-	Valid                  bool // the checksum is right
+	Valid                  bool // The checksum matches.
 	Batch                  protocol.Batch
-	Bytes                  []byte // the whole of it; valid during the call only
+	Bytes                  []byte // The raw batch. Valid only during the callback.
 }
 
-// InspectBatches calls fn with the whole batches of the file's first maxBytes bytes, whatever their
-// checksums are, and returns where they end. The error is fn's or the disk's: bytes that are no batch, or
-// not a whole one, only end the walk before the end of the file.
+// InspectBatches calls fn for each complete batch between positions from and maxBytes, including
+// batches with a bad checksum, and returns the end position. A partial or invalid batch ends the
+// scan without an error. Errors come from fn or the file system.
 func InspectBatches(f vfs.File, from, maxBytes int64, fn func(b InspectedBatch) error) (end int64, err error) {
 	size, err := f.Size()
 	if err != nil {
@@ -197,8 +197,8 @@ func InspectBatches(f vfs.File, from, maxBytes int64, fn func(b InspectedBatch) 
 	}
 }
 
-// ValidBatchAfter says whether a whole, valid batch with an offset from expected on lies behind the broken one at position: then
-// that is no torn tail. Position -1 is for a file that has none of it.
+// ValidBatchAfter reports whether a valid batch with a base offset >= expected follows the corrupt
+// batch at position, which rules out a torn tail. Position -1 searches the entire file.
 func ValidBatchAfter(f vfs.File, position, expected int64) (bool, error) {
 	size, err := f.Size()
 	if err != nil {

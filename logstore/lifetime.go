@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// runningFile says in which run of the kernel a log directory is written to, by vfs.FS.Lifetime of the file itself. It
-// is made when every log of the directory is known to be whole. A start that finds it, and finds the lifetime as it
-// was, has after a kill all that the killed process wrote. After a power failure, and in a copy of the directory, the
-// lifetime is another one.
+// runningMarkerFile lets startup distinguish a process kill from a power failure. It is written
+// once every log in the directory is known to be intact. Its first line is the file's own
+// vfs.FS.BootMountID. If that ID is unchanged at startup, all writes of the killed process have
+// survived. The ID differs after a reboot or remount and in a copy of the directory.
 //
-// Its second line is the broker epoch. After a kill the broker registers with that one, as after a clean stop: it has all that it
-// had, and is still eligible to lead.
+// The second line is the broker epoch. After a kill the broker registers with it, as after a clean
+// shutdown, and stays eligible for leadership.
 //
-// It is never synced: a file that is lost or torn only makes a start slower, and the broker one that may lack records.
+// The file is never synced. Losing it only causes a full recovery and an unclean registration.
 const runningFile = ".running"
 
-// readLifetime says whether the directory's logs are as the last process left them, and in which broker epoch; -1: unknown. A marker
-// that says otherwise goes.
+// readRunningMarker reports whether all writes of the previous process survived, and returns its
+// broker epoch or -1. It removes a stale marker.
 func (s *Store) readLifetime(d *logDir) (intact bool, epoch int64, err error) {
 	path := filepath.Join(d.path, runningFile)
 	data, err := s.o.FS.ReadFile(path)
@@ -43,15 +43,15 @@ func (s *Store) readLifetime(d *logDir) (intact bool, epoch int64, err error) {
 	return true, epoch, nil
 }
 
-// Registered is told the broker epoch of each registration. The store's own goroutine writes it down: a disk that stands still must hold
-// up no heartbeat.
+// SetBrokerEpoch records the broker epoch after each registration. The marker files are updated in
+// the background so that a stalled disk cannot block heartbeats.
 func (s *Store) Registered(brokerEpoch int64) {
 	s.brokerEpoch.Store(brokerEpoch)
 	s.epochMoved.Store(true)
 	s.bg.wake()
 }
 
-// markAnew has the markers name the present broker epoch.
+// refreshRunningMarkers rewrites the existing markers with the current broker epoch.
 func (s *Store) markAnew() {
 	for _, d := range s.dirs[:len(s.o.Dirs)] {
 		if d.marked.Load() && d.usable() == nil {
@@ -60,7 +60,8 @@ func (s *Store) markAnew() {
 	}
 }
 
-// mark writes the marker, unless it has gone for good. Where it cannot be written, on a full disk for example, the directory does without.
+// writeRunningMarker writes the marker unless it has been invalidated. A write error, such as a
+// full disk, disables the marker but leaves the directory online.
 func (s *Store) mark(d *logDir) {
 	d.markMu.Lock()
 	defer d.markMu.Unlock()
@@ -74,12 +75,12 @@ func (s *Store) mark(d *logDir) {
 	}
 	if err != nil {
 		d.unmarked = true
-		d.logger.Warn("the next start after a kill will read all logs", "dir", d.path, "err", errors.Join(err, s.o.FS.Remove(path)))
+		d.logger.Warn("failed to write running marker; an unclean shutdown will require full log recovery", "dir", d.path, "err", errors.Join(err, s.o.FS.Remove(path)))
 	}
 }
 
-// markWhole marks the directories whose logs are all whole: at the start after a clean stop, else when all were
-// recovered. One with a corrupt log is read again by each start.
+// createRunningMarkers writes the marker in each directory that was shut down cleanly or is fully
+// recovered. A directory with a corrupt log gets no marker, so every startup recovers it.
 func (s *Store) markWhole() {
 	for _, d := range s.dirs[:len(s.o.Dirs)] {
 		if d.marked.Load() || d.usable() != nil || !d.hadCleanStop && s.anyUnloaded(d) || s.withOfflineLogs()[d] {
@@ -90,41 +91,43 @@ func (s *Store) markWhole() {
 	}
 }
 
-// forgetLifetime makes the next start read everything.
+// invalidateRunningMarker removes the marker to force a full recovery at the next startup.
 func (d *logDir) forgetLifetime() {
 	d.markMu.Lock()
 	defer d.markMu.Unlock()
 	d.unmarked = true
 	if d.fs != nil && d.marked.Load() {
-		_ = d.fs.Remove(filepath.Join(d.path, runningFile)) // that of a broken disk may stay
+		_ = d.fs.Remove(filepath.Join(d.path, runningFile)) // Removal may fail on a failed disk.
 	}
 }
 
-// progressEvery is how much a segment grows until what is derived from it is written again: a start after a kill reads
-// no more than that of a log, and what came within flushCheck.
+// recoveryStateIntervalBytes is the segment growth after which the indexes and producer state are
+// saved. Recovery after a kill reads at most this much per log, plus the data from one
+// flushCheckInterval.
 const progressEvery = 16 << 20
 
-// easeNextStart is done every now and then, in case that this process is killed.
+// prepareFastRecovery is a periodic task that saves the state needed to recover quickly from a
+// process kill.
 func (s *Store) easeNextStart(time.Time) {
 	s.markWhole()
 	for _, l := range s.Logs() {
 		if err := l.saveProgress(progressEvery); err != nil && l.usable() == nil {
-			l.logger.Error("writing what a start after a kill needs", "err", err)
+			l.logger.Error("failed to save indexes and producer snapshot for fast recovery", "err", err)
 		}
 	}
 }
 
-// saveProgress writes the indexes of the active segment and then a producer snapshot, if the segment has grown by so
-// many bytes since (recoverkilled.go reads them).
+// saveRecoveryState writes the active segment's indexes and then a producer snapshot if the segment
+// has grown by minGrowth bytes since the last save. See fastrecovery.go.
 func (l *Log) saveProgress(every int64) error {
 	segments := l.segments()
-	if len(segments) == 0 { // a corrupt log
+	if len(segments) == 0 { // A corrupt log has no segments.
 		return nil
 	}
 	if s := segments.active(); s.size.Load()-s.saved.Load() < every {
 		return nil
 	}
-	l.flushMu.Lock() // nothing is cut off, deleted or replaced meanwhile; appends go on
+	l.flushMu.Lock() // Blocks truncation, deletion and segment swaps, but not appends.
 	defer l.flushMu.Unlock()
 	w, err := l.progress()
 	if err != nil || w.s == nil {
@@ -148,18 +151,20 @@ func (l *Log) saveProgress(every int64) error {
 	return nil
 }
 
-// beginsSegment says that a snapshot at offset is not only one of saveProgress.
+// isSegmentBaseOffset reports whether a segment starts at offset. Producer snapshots at such
+// offsets must be kept.
 func (l *Log) beginsSegment(offset int64) bool {
 	segments := l.segments()
 	return segments[segments.floor(offset)].base == offset
 }
 
-// progress is what saveProgress writes, as it was at one moment.
+// recoveryState is a consistent capture of the active segment's new index entries and the producer
+// state.
 type progress struct {
 	s                  *segment
 	size, end          int64
 	offsets, times     []byte
-	offsetsAt, timesAt int64 // positions in the index files
+	offsetsAt, timesAt int64 // Write positions in the index files.
 	producers          []byte
 }
 

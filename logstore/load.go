@@ -9,28 +9,32 @@ import (
 	"strings"
 )
 
-// checkpointed is what the checkpoint files say of a log; zero when they say nothing.
+// checkpointState holds a log's checkpointed offsets and shutdown status. Offsets without a
+// checkpoint entry are zero.
 type checkpointed struct {
 	recoveryPoint, logStart, highWatermark int64
-	clean                                  bool  // the last stop was clean
-	intact                                 bool  // it was a kill, and every write of before is still there
-	compacted                              bool  // offsets may be missing between batches
-	cleanedTo                              int64 // -1: never compacted
+	clean                                  bool // The last shutdown was clean.
+	// All writes of the previous process survived (see runningMarkerFile).
+	intact    bool
+	compacted bool // The log may contain offset gaps.
+	// First dirty offset, or -1 if the log was never compacted.
+	cleanedTo int64
 }
 
-// loading is a log that is being opened, with what only that needs to know. recover.go verifies what a power failure may have
-// left, recoverkilled.go what a kill may have; recovertail.go tells a torn tail from a corrupt log.
+// logLoader holds the temporary state for loading and recovering a log (Kafka's LogLoader). See
+// also recover.go, fastrecovery.go and recovertail.go.
 type loading struct {
 	*Log
 	was    checkpointed
 	onDisk segmentFiles
 	found  segmentList
-	// producersAt is the offset that the producer state was brought to; 0 and below: none.
+	// producerStateOffset is the offset up to which producer state has been rebuilt, or <= 0 if
+	// none has.
 	producersAt int64
 }
 
-// load opens a partition's directory: what is whole and trusted is only looked at, what a kill may have
-// torn is read and verified (docs/internals/storage-format.md). A *CorruptError leaves everything as it was.
+// load opens the partition directory and recovers the segments that may be torn
+// (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
 func (l *Log) load(was checkpointed) error {
 	files, err := l.sweep()
 	if err != nil {
@@ -52,14 +56,15 @@ func (l *loading) load() error {
 	if err != nil {
 		return err
 	}
-	noted := !l.was.clean && l.found.floor(l.was.recoveryPoint) == 0 // recovery notes the epochs that it meets: here all
+	// Recovery from the first segment sees every leader epoch.
+	noted := !l.was.clean && l.found.floor(l.was.recoveryPoint) == 0
 	l.logStart.Store(max(l.was.logStart, l.found[0].base))
 	end, err := l.recoverSegments()
 	if err != nil {
 		return err
 	}
 	if end < l.was.logStart {
-		l.logger.Warn("the log ends below its checkpointed start: starting anew there", "logEndOffset", end, "logStartOffset", l.was.logStart)
+		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log", "logEndOffset", end, "logStartOffset", l.was.logStart)
 		if l.found, err = l.replaceAll(l.found, l.was.logStart); err != nil {
 			return err
 		}
@@ -77,7 +82,7 @@ func (l *loading) load() error {
 	return l.loadProducers()
 }
 
-// show makes the recovered segments the log.
+// publishSegments installs the recovered segments and initializes the log's offsets.
 func (l *loading) show(end int64) {
 	l.list.Store(&l.found)
 	l.leo.Store(end)
@@ -88,11 +93,11 @@ func (l *loading) show(end int64) {
 	}
 	l.highWatermark.Store(min(max(l.was.highWatermark, l.logStart.Load()), end))
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
-	l.newFiles.Store(!l.was.clean) // nobody knows which names the last process left unsynced
+	l.newFiles.Store(!l.was.clean) // A crashed process may have left unsynced directory entries.
 	l.dirDurable = l.recoveryPoint.Load() > l.logStart.Load()
 }
 
-// replaceAll removes the segments and starts empty at base.
+// replaceWithEmptySegment deletes the segments and creates an empty one at base.
 func (l *Log) replaceAll(segments segmentList, base int64) (segmentList, error) {
 	if err := l.removeSegments(segments, 0); err != nil {
 		return nil, err
@@ -104,15 +109,15 @@ func (l *Log) replaceAll(segments segmentList, base int64) (segmentList, error) 
 	return segmentList{s}, nil
 }
 
-// segmentFiles are the sizes of a directory's segment files by base offset.
+// segmentFiles lists the files in a partition directory. logs maps base offsets to .log file sizes.
 type segmentFiles struct {
 	logs      map[int64]int64
-	indexed   map[int64]bool // segments that have an .index, and no corrupt .txnindex
-	snapshots []int64        // offsets, ascending
+	indexed   map[int64]bool // Segments with an .index file and no corrupt .txnindex file.
+	snapshots []int64        // Producer snapshot offsets in ascending order.
 }
 
-// sweep lists the directory, finishes or undoes what compaction left, and removes what was deleted
-// before the stop, and indexes without a log.
+// scanSegmentFiles lists the partition directory. It also recovers interrupted compactions and
+// removes .deleted files and orphaned indexes.
 func (l *Log) sweep() (segmentFiles, error) {
 	dir := l.path().get()
 	files := segmentFiles{logs: map[int64]int64{}, indexed: map[int64]bool{}}
@@ -156,8 +161,9 @@ func (l *Log) sweep() (segmentFiles, error) {
 		case suffix == txnIndexSuffix:
 			_, err := loadAborted(l.fs, filepath.Join(dir, e.Name()), base)
 			if errors.Is(err, errCorruptIndex) {
-				l.logger.Warn("rebuilding a transaction index", "err", err)
-				files.indexed[base] = false // its .index was listed before
+				l.logger.Warn("rebuilding corrupt transaction index", "err", err)
+				// Overrides the entry of the .index file, which sorts earlier.
+				files.indexed[base] = false
 			} else if err != nil {
 				return files, err
 			}
@@ -169,7 +175,7 @@ func (l *Log) sweep() (segmentFiles, error) {
 	return files, l.removeOrphans(derived, files)
 }
 
-// removeOrphans removes indexes without a log.
+// removeOrphanedIndexes removes index files that have no .log file.
 func (l *Log) removeOrphans(derived []string, files segmentFiles) error {
 	for _, name := range derived {
 		base, _, _ := parseSegmentFileName(name)
@@ -183,7 +189,8 @@ func (l *Log) removeOrphans(derived []string, files segmentFiles) error {
 	return nil
 }
 
-// parseSegmentFileName splits "00000000000000000042.log" and the like; what follows the digits is the suffix.
+// parseSegmentFileName splits a name such as "00000000000000000042.log" into base offset and
+// suffix.
 func parseSegmentFileName(name string) (base int64, suffix string, ok bool) {
 	const digits = 20
 	if len(name) <= digits || name[digits] != '.' {
@@ -193,7 +200,7 @@ func parseSegmentFileName(name string) (base int64, suffix string, ok bool) {
 	return base, name[digits:], err == nil && base >= 0
 }
 
-// openSegments makes the segments of the files, sorted, with the sizes of the files.
+// openSegments returns a segment for each .log file, sorted by base offset.
 func (l *Log) openSegments(files segmentFiles) segmentList {
 	segments := make(segmentList, 0, len(files.logs))
 	for base, size := range files.logs {
@@ -207,12 +214,13 @@ func (l *Log) openSegments(files segmentFiles) segmentList {
 	return segments
 }
 
-// loadEpochCache reads leader-epoch-checkpoint; rebuild says that it has to be made from the batches.
+// loadEpochCache reads leader-epoch-checkpoint and reports whether the cache must be rebuilt from
+// the batches.
 func (l *Log) loadEpochCache() (rebuild bool, err error) {
 	path := filepath.Join(l.path().get(), epochsFile)
 	l.epochs, err = loadEpochs(l.fs, path)
 	if errors.Is(err, errMalformedCheckpoint) {
-		l.logger.Warn("rebuilding the leader epochs", "err", err)
+		l.logger.Warn("rebuilding malformed leader epoch checkpoint", "err", err)
 		l.epochs = newEpochCache(l.fs, path)
 		l.epochs.exists = true
 		return true, nil
@@ -220,7 +228,8 @@ func (l *Log) loadEpochCache() (rebuild bool, err error) {
 	return err == nil && len(l.epochs.entries()) == 0, err
 }
 
-// rebuildEpochs makes the leader-epoch cache from the batches' headers. What recovery noted begins where it began to read.
+// rebuildEpochs rebuilds the leader epoch cache from all batch headers. It discards the epochs
+// found during recovery, which cover only the recovered segments.
 func (l *Log) rebuildEpochs() error {
 	var e epochEntries
 	err := l.eachHeader(l.logStart.Load(), func(h *batchHeader) error {
@@ -233,32 +242,34 @@ func (l *Log) rebuildEpochs() error {
 	return err
 }
 
-// trimEpochs holds the cache against what the log holds: recovery may have cut, and records of an epoch
-// may have been written without the cache's file.
+// trimEpochs truncates the leader epoch cache to the log's offset range and persists the epochs
+// found during recovery.
 func (l *Log) trimEpochs() error {
 	if err := l.epochs.truncateFromEnd(l.leo.Load()); err != nil {
 		return err
 	}
 	l.epochs.truncateFromStart(l.logStart.Load())
-	if l.logStart.Load() >= l.leo.Load() { // the file may not know the epochs of the last records, which are gone
+	// The log is empty, and the file may lack the epochs of the last deleted records.
+	if l.logStart.Load() >= l.leo.Load() {
 		l.epochs.value.Store(&epochEntries{})
 	}
 	return nil
 }
 
-// noteEpoch is for recovery. trimEpochs writes the file.
+// recoverEpoch adds the leader epoch of a recovered batch to the cache. trimEpochs persists it.
 func (l *Log) noteEpoch(h *batchHeader) {
 	if h.epoch > l.epochs.entries().latest() {
 		l.epochs.assignInMemory(h.epoch, h.baseOffset)
 	}
 }
 
-// loadProducers brings the producer state to the log end, if recovery did not. Snapshots that no segment begins at are
-// removed, except the newest. After an unclean stop those that a crash tore are removed, too, from the segment on where recovery began:
-// there are thousands further back, and producerStateAt drops a damaged one when it is needed.
+// loadProducerState rebuilds producer state up to the log end offset unless recovery already did.
+// It deletes snapshots that are neither the newest nor at a segment base offset. After an unclean
+// shutdown it also deletes torn snapshots in the recovered range. Older snapshots, possibly
+// thousands, are validated on use.
 func (l *loading) loadProducers() error {
 	snapshots, end, newest := l.onDisk.snapshots, l.leo.Load(), int64(-1)
-	if !l.was.clean { // recovery wrote some
+	if !l.was.clean { // Recovery may have written new snapshots.
 		var err error
 		if snapshots, err = l.snapshots(); err != nil {
 			return err

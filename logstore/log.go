@@ -13,7 +13,8 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// Log is one partition's log. One writer at a time (the log's own mutex); readers never wait for it.
+// Log is the log of one partition (Kafka's UnifiedLog). It is safe for concurrent use. Appends are
+// serialized and do not block readers.
 type Log struct {
 	tp      TopicPartition
 	topicID UUID
@@ -24,42 +25,47 @@ type Log struct {
 	clock   clock.Clock
 	logger  *slog.Logger
 	config  atomic.Pointer[Config]
-	bg      *background // nil outside a store
+	bg      *background // Nil for a standalone log.
 
-	// What readers see; stored only under appendMu. leo is the log end offset (exclusive).
+	// State that readers load without locking. leo is the log end offset (exclusive). The segment
+	// list and offset range change only under appendMu.
 	list          atomic.Pointer[segmentList]
 	leo, logStart atomic.Int64
 	highWatermark atomic.Int64
 	unstable      atomic.Pointer[unstableTxns]
 	offline       atomic.Pointer[offlineError]
-	recoveryPoint atomic.Int64 // everything below is on disk
-	cleanedTo     atomic.Int64 // everything below was compacted; -1: never
-	lastFlush     atomic.Int64 // ms
+	recoveryPoint atomic.Int64 // All lower offsets are flushed.
+	cleanedTo     atomic.Int64 // First dirty offset, or -1 if the log was never compacted.
+	lastFlush     atomic.Int64 // Time of the last flush in Unix ms.
 	uncleanable   atomic.Bool  // Compaction failed and is not retried until restart.
 
-	// cuts is odd while records are cut off, and grows by two each time. What a reader that met a cut makes of the
-	// bytes says nothing of the disk, and a clean that spans one is void.
+	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
+	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and
+	// an overlapping compaction is aborted.
 	cuts atomic.Int64
 
-	found atomic.Pointer[foundRecord] // by the last lookup by time
+	found atomic.Pointer[foundRecord] // Result of the last timestamp lookup.
 
-	newFiles atomic.Bool // names in the directory that are not durable yet
+	newFiles atomic.Bool // The partition directory has unsynced entries.
 
 	epochs *epochCache
 
 	appendMu  sync.Mutex
 	prepared  preparedAppend
 	producers *producerState
-	// lastSnapshot is the offset of the newest producer snapshot, -1 for none known.
+	// lastSnapshot is the offset of the newest producer snapshot, or -1 if unknown.
 	lastSnapshot int64
 
-	rounds     flushRounds
-	flushMu    sync.Mutex // held across fdatasync; before appendMu
-	progressAt int64      // offset of the snapshot that saveProgress wrote last; guarded by flushMu
-	dirDurable bool       // partition.metadata and the directory's name are on disk; guarded by flushMu
+	rounds  flushRounds
+	flushMu sync.Mutex // Held across fdatasync. Acquire before appendMu.
+	// Offset of the last snapshot written by saveRecoveryState. Guarded by flushMu.
+	progressAt int64
+	// partition.metadata and the partition's directory entry are synced. Guarded by flushMu.
+	dirDurable bool
 }
 
-// place is where a log is. A move puts another in its stead; files that are open keep theirs.
+// logLocation is a log's log directory and path. A move replaces it, while files that are already
+// open keep the old path.
 type place struct {
 	disk *logDir
 	dirPath
@@ -67,13 +73,13 @@ type place struct {
 
 func (l *Log) disk() *logDir { return l.place.Load().disk }
 
-// path is the partition's directory.
+// path returns the path of the partition directory.
 func (l *Log) path() *dirPath { return &l.place.Load().dirPath }
 
-// segmentList is sorted by base offset and never empty. It is replaced, never changed.
+// segmentList is an immutable, non-empty list of segments sorted by base offset.
 type segmentList []*segment
 
-// floor is the index of the segment that would hold offset (0 if all are above).
+// floor returns the index of the last segment with base offset <= offset, or 0 if there is none.
 func (s segmentList) floor(offset int64) int {
 	i := sort.Search(len(s), func(i int) bool { return s[i].base > offset })
 	return max(i-1, 0)
@@ -83,10 +89,10 @@ func (s segmentList) active() *segment { return s[len(s)-1] }
 
 func (l *Log) segments() segmentList { return *l.list.Load() }
 
-// offlineError is why a log does not serve.
+// offlineError records why a log or log directory is offline.
 type offlineError struct{ cause error }
 
-// usable is nil while the log serves.
+// checkOnline returns an ErrStorage if the log or its directory is offline.
 func (l *Log) usable() error {
 	if o := l.offline.Load(); o != nil {
 		return fmt.Errorf("%w: %s: %w", ErrStorage, l.tp, o.cause)
@@ -94,11 +100,11 @@ func (l *Log) usable() error {
 	return l.disk().usable()
 }
 
-// Usable is nil while the log serves.
+// CheckOnline returns an ErrStorage if the log is closed or corrupt or its directory is offline.
 func (l *Log) Usable() error { return l.usable() }
 
-// ioFailed takes the log's directory offline and returns what callers answer. Whoever misses a file of a log that was
-// deleted meanwhile has found nothing wrong with the disk.
+// handleIOError takes the log directory offline, or only this log for a content error, and returns
+// an ErrStorage. A missing file in a concurrently deleted log does not count as a failure.
 func (l *Log) ioFailed(doing string, cause error) error {
 	err := fmt.Errorf("%s %s: %w", doing, l.tp, cause)
 	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {
@@ -120,40 +126,40 @@ func (l *Log) markCorrupt(cause error) {
 	l.disk().forgetLifetime()
 }
 
-// TopicPartition is whose log it is.
+// TopicPartition returns the partition that the log belongs to.
 func (l *Log) TopicPartition() TopicPartition { return l.tp }
 
-// TopicID is zero when the directory had no partition.metadata.
+// TopicID returns the topic ID, or zero if partition.metadata was missing.
 func (l *Log) TopicID() UUID { return l.topicID }
 
-// DirID is the id of the log directory that holds the log.
+// DirID returns the ID of the log directory that contains the log.
 func (l *Log) DirID() UUID { return l.disk().id }
 
-// Dir is the log directory (log.dirs) that holds the log.
+// Dir returns the path of the log directory (one of log.dirs) that contains the log.
 func (l *Log) Dir() string { return l.disk().path }
 
-// SetConfig puts a topic's new configuration in force.
+// SetConfig applies an updated topic configuration.
 func (l *Log) SetConfig(c Config) {
 	c = c.withDefaults()
 	l.config.Store(&c)
 }
 
-// Config is the configuration in force.
+// Config returns the current configuration.
 func (l *Log) Config() Config { return *l.config.Load() }
 
-// ShareConfig puts the configuration in force that another log has now.
+// CopyConfigFrom applies the current configuration of another log.
 func (l *Log) ShareConfig(of *Log) { l.config.Store(of.config.Load()) }
 
-// LogStartOffset is the first offset that can be read.
+// LogStartOffset returns the first readable offset.
 func (l *Log) LogStartOffset() int64 { return l.logStart.Load() }
 
-// LogEndOffset is the next offset.
+// LogEndOffset returns the offset of the next record to be appended.
 func (l *Log) LogEndOffset() int64 { return l.leo.Load() }
 
-// HighWatermark is the last one set; after Open, the checkpointed one.
+// HighWatermark returns the high watermark, which is initialized from its checkpoint.
 func (l *Log) HighWatermark() int64 { return l.highWatermark.Load() }
 
-// SizeBytes is the sum of the segments.
+// SizeBytes returns the total size of the segments, excluding indexes.
 func (l *Log) SizeBytes() int64 {
 	total := int64(0)
 	for _, s := range l.segments() {
@@ -162,32 +168,33 @@ func (l *Log) SizeBytes() int64 {
 	return total
 }
 
-// AssignEpoch records that a leader epoch starts at an offset (a new leader, even without data).
+// AssignEpoch records the start offset of a leader epoch. A new leader calls it before appending
+// any data.
 func (l *Log) AssignEpoch(epoch int32, start int64) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.usable(); err != nil {
 		return err
 	}
-	// The file comes with the first record of the epoch that is flushed; until then recovery reads the
-	// epoch from the batches.
+	// The epoch is persisted when its first record is flushed. Until then, recovery reads it from
+	// the batches.
 	l.epochs.assignInMemory(epoch, start)
 	return nil
 }
 
-// LatestEpoch is -1 when there is none.
+// LatestEpoch returns the latest leader epoch, or -1 if there is none.
 func (l *Log) LatestEpoch() int32 { return l.epochs.entries().latest() }
 
-// EndOffsetForEpoch is the end of the largest epoch at or below the given one (KIP-101, KIP-279): (-1, -1) when undefined.
+// EndOffsetForEpoch returns the largest leader epoch <= epoch and its end offset, or (-1, -1) if
+// undefined (KIP-101, KIP-279).
 func (l *Log) EndOffsetForEpoch(epoch int32) (foundEpoch int32, endOffset int64) {
 	return l.epochs.entries().endOffsetFor(epoch, l.leo.Load())
 }
 
-// EpochAt is the leader epoch of an offset, -1 when unknown.
+// EpochAt returns the leader epoch of offset, or -1 if unknown.
 func (l *Log) EpochAt(offset int64) int32 { return l.epochs.entries().at(offset) }
 
-// assignEpochs notes the epochs that batches about to be written begin. As with AssignEpoch, the file comes with the
-// flush.
+// assignEpochs adds new leader epochs in the batches to the cache. The next flush persists them.
 func (l *Log) assignEpochs(b []byte) error {
 	for len(b) > 0 {
 		h, err := parseHeader(b, 0)

@@ -9,9 +9,10 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// logDir is one of log.dirs. Its first I/O error takes it offline for good, with every log in it.
+// logDir is one directory in log.dirs. The first I/O error takes it and all its logs offline until
+// restart.
 type logDir struct {
-	fs        vfs.FS // nil for the directory of a log outside of a store: it is not bounded
+	fs        vfs.FS // Nil for a standalone log, which skips disk space checks.
 	path      string
 	id        UUID
 	lock      vfs.Lock
@@ -20,23 +21,24 @@ type logDir struct {
 	failed    atomic.Pointer[offlineError]
 
 	room         room
-	found        found // at start
-	hadCleanStop bool  // what the marker said at start
-	lastEpoch    int64 // at start: the broker epoch in which all records were written that it has; -1: some may be missing
-	intact       bool  // at start: it was a kill, and every write of before is still there (lifetime.go)
+	found        found // Directory contents at startup.
+	hadCleanStop bool  // The clean shutdown marker was present at startup.
+	lastEpoch    int64 // Broker epoch of the previous run, or -1 if records may have been lost.
+	intact       bool  // The running marker was valid at startup, so no writes were lost.
 	marked       atomic.Bool
-	markMu       sync.Mutex  // around the writes of that marker
-	unmarked     bool        // it has gone, and does not come back in this life
-	cordoned     atomic.Bool // new logs go elsewhere
+	markMu       sync.Mutex  // Serializes writes of the running marker.
+	unmarked     bool        // The running marker must not be written again until restart.
+	cordoned     atomic.Bool // New logs are placed in other directories.
 
 	renamed unsyncedRenames
 
-	retired map[TopicPartition]bool // at start: logs that were deleted or put aside
-	// onDisk is what each checkpoint file says on disk, by file name; guarded by Store.cpMu.
+	retired map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
+	// checkpoints caches the contents of each checkpoint file by file name. Guarded by
+	// Store.checkpointMu.
 	onDisk map[string]map[TopicPartition]int64
 }
 
-// usable is nil while the directory serves.
+// checkOnline returns an ErrStorage if the directory is offline.
 func (d *logDir) usable() error {
 	if f := d.failed.Load(); f != nil {
 		return fmt.Errorf("%w: %s: %w", ErrStorage, d.path, f.cause)
@@ -44,8 +46,8 @@ func (d *logDir) usable() error {
 	return nil
 }
 
-// fail takes the directory offline. The callback has its own goroutine: the failure came up under locks
-// that the callback may want.
+// markOffline takes the directory offline. onFailure runs on its own goroutine because the caller
+// may hold locks that the callback needs.
 func (d *logDir) fail(cause error) {
 	if !d.failed.CompareAndSwap(nil, &offlineError{cause}) {
 		return

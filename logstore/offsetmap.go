@@ -6,13 +6,12 @@ import (
 	"math/bits"
 )
 
-// offsetMap remembers the last offset of each key of a log's dirty part, in bounded memory: 24 bytes a
-// slot (16 of the key's SHA-256, which stands for the key, and the offset). It grows with the keys there
-// are, shard by shard, so that what is held twice while growing is one shard. It never forgets: put says
-// when there is no room.
+// offsetMap maps each key in a log's dirty range to its latest offset, in bounded memory. A slot
+// has 24 bytes: 16 bytes of the key's SHA-256 and the offset. Shards grow independently, so
+// resizing duplicates only one shard. Entries are never evicted.
 type offsetMap struct {
 	shards    [mapShards]mapShard
-	shardMost int // slots that a shard may have
+	shardMost int // Maximum number of slots per shard.
 	load      float64
 	count     int
 }
@@ -20,14 +19,14 @@ type offsetMap struct {
 const (
 	mapShards   = 256
 	mapSlotSize = 24
-	// leastShard bounds the map from below, so that a clean always gets on.
+	// minShardSlots is the minimum shard size, which guarantees that compaction makes progress.
 	leastShard = 16
 )
 
-// mapSlot is free when next is 0.
+// mapSlot is a hash table slot. It is empty if next is 0.
 type mapSlot struct {
-	high, low uint64 // of the key's hash
-	next      int64  // the key's last offset, plus one
+	high, low uint64 // First 128 bits of the key's hash.
+	next      int64  // Latest offset of the key, plus one.
 }
 
 type mapShard struct {
@@ -35,12 +34,12 @@ type mapShard struct {
 	used  int
 }
 
-// newOffsetMap makes an empty map for at most size bytes, of which the share load is filled.
+// newOffsetMap returns an empty map that uses at most size bytes and fills up to loadFactor.
 func newOffsetMap(size int64, load float64) *offsetMap {
 	return &offsetMap{shardMost: int(max(size/mapSlotSize/mapShards, leastShard)), load: min(max(load, 0.1), 0.95)}
 }
 
-// put notes the key's offset; false when the key is new and there is no room for it.
+// put records the latest offset of key. It returns false if the key is new and the map is full.
 func (m *offsetMap) put(key []byte, offset int64) bool {
 	shard, high, low := m.hash(key)
 	if slot := shard.find(high, low); slot != nil && slot.next != 0 {
@@ -56,7 +55,7 @@ func (m *offsetMap) put(key []byte, offset int64) bool {
 	return true
 }
 
-// get is the key's last offset, -1 for a key that is not in the map.
+// get returns the latest offset of key, or -1 if it is absent.
 func (m *offsetMap) get(key []byte) int64 {
 	shard, high, low := m.hash(key)
 	if slot := shard.find(high, low); slot != nil {
@@ -70,7 +69,8 @@ func (m *offsetMap) hash(key []byte) (shard *mapShard, high, low uint64) {
 	return &m.shards[sum[16]], binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])
 }
 
-// find is the key's slot, or the free one where it would go; nil in a shard without slots.
+// find returns the slot with the given hash or the empty slot to insert it in. It returns nil if
+// the shard has no slots.
 func (s *mapShard) find(high, low uint64) *mapSlot {
 	if len(s.slots) == 0 {
 		return nil
@@ -86,7 +86,7 @@ func (s *mapShard) find(high, low uint64) *mapSlot {
 	}
 }
 
-// grow doubles the shard, up to most slots; false when that makes no room.
+// grow doubles the shard, up to maxSlots. It returns false if another entry still would not fit.
 func (s *mapShard) grow(most int, load float64) bool {
 	n := min(max(2*len(s.slots), leastShard), most)
 	if float64(s.used+1) > load*float64(n) {

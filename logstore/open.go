@@ -11,21 +11,21 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// LogOptions open a single log outside a store: the metadata log.
+// LogOptions configures a standalone log, such as the metadata log.
 type LogOptions struct {
 	FS             vfs.FS
 	Clock          clock.Clock
 	Logger         *slog.Logger
-	Dir            string // the partition directory itself
+	Dir            string // Path of the partition directory.
 	TopicPartition TopicPartition
 	TopicID        UUID
 	Config         Config
-	// Recover scans everything (an unclean stop).
+	// Recover verifies all segments. Set it after an unclean shutdown.
 	Recover bool
 }
 
-// OpenLog opens or creates one log. Nothing runs in the background for it: old segments go when
-// IncrementLogStartOffset says so, and Flush is the caller's business.
+// OpenLog opens or creates a standalone log. No background tasks run for it: the caller must call
+// Flush, and old segments are deleted by IncrementLogStartOffset.
 func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -66,16 +66,16 @@ func newLog(tp TopicPartition, dir string, disk *logDir, fs vfs.FS, files *fileC
 	return l
 }
 
-// shown is when a record was made by the log's own clock.
+// toClockTime converts a record timestamp to the log's clock, which tests may have advanced.
 func (l *Log) shown(ms int64) int64 { return clock.Shown(l.clock, ms) }
 
 var errClosed = errors.New("the log is closed")
 
-// Close is the clean stop of the log: flush, producer snapshot, index trim, files closed.
+// Close flushes the log, writes its indexes and a producer snapshot, and closes its files.
 func (l *Log) Close() error {
 	if l.usable() != nil {
 		l.closeFiles()
-		return nil // offline, or closed already
+		return nil // The log is offline or already closed.
 	}
 	err := l.Flush()
 	l.flushMu.Lock()
@@ -90,8 +90,8 @@ func (l *Log) Close() error {
 	return err
 }
 
-// leave is Close without syncs: the caller makes the whole directory durable afterwards. False: the log was closed already, or
-// is offline.
+// closeWithoutSync is like Close, but the caller must sync the file system afterwards. It returns
+// false if the log is offline or already closed.
 func (l *Log) leave() (bool, error) {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -107,7 +107,8 @@ func (l *Log) leave() (bool, error) {
 	return err == nil, err
 }
 
-// finish writes what a clean start relies on. Caller holds both mutexes.
+// writeShutdownState writes the indexes, leader epochs and producer snapshot that a clean startup
+// relies on. The caller must hold flushMu and appendMu.
 func (l *Log) finish(sync bool) error {
 	s := l.segments().active()
 	if s.preallocated || s.unsaved && s.size.Load() > 0 {
@@ -135,15 +136,15 @@ func (l *Log) finish(sync bool) error {
 	return nil
 }
 
-// closeFiles closes every file as soon as its last reader lets go.
+// closeFiles closes each segment file once its last reader releases it.
 func (l *Log) closeFiles() {
 	for _, s := range l.segments() {
 		s.log.close()
 	}
 }
 
-// retire takes the log out of service and moves its directory to another name: deletion, or a stray. Readers that hold
-// files keep them.
+// closeAndRename closes a deleted or stray log and renames its directory. Active readers keep their
+// open files.
 func (l *Log) retire(dir string) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()

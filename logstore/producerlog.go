@@ -10,11 +10,11 @@ import (
 	"minikafka/protocol"
 )
 
-// This file joins the producer state, a machine without I/O, to the log: checks before an append, the
-// transaction index after it, snapshots, and the rebuild at load.
+// This file connects the producer state machine to the log: validation before an append,
+// transaction indexing after it, snapshots, and rebuilding at load time.
 
-// CheckProducers says whether AppendBy would take the batches now. The answer holds until the next append: the caller is the
-// only writer of this log.
+// CheckProducers validates batches against the producer state without appending them. The result is
+// valid until the next append, so the caller must be the log's only writer.
 func (l *Log) CheckProducers(rules AppendRules, batches []byte) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -22,8 +22,9 @@ func (l *Log) CheckProducers(rules AppendRules, batches []byte) error {
 	return err
 }
 
-// VerificationPoint is where a Verification begins. The error is ErrProducerEpoch for an epoch that is
-// behind; ongoing says that the partition has a transaction of the producer and epoch open, so that nobody needs be asked.
+// VerificationPoint returns the Since value for a transaction Verification. ongoing reports that
+// the producer already has an open transaction with this epoch, so no verification is needed. It
+// returns ErrProducerEpoch for a stale epoch.
 func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ongoing bool, err error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -39,7 +40,8 @@ func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ong
 	return since, p.TxnFirstOffset >= 0 && p.Epoch == epoch, nil
 }
 
-// checkProducers holds an append against what is known of its producers. A duplicate ends it well.
+// checkProducers validates batches against the producer state. A duplicate is reported without an
+// error.
 func (l *Log) checkProducers(batches []byte, rules AppendRules) (dup batchSpan, duplicate bool, err error) {
 	if rules.Origin == OriginReplication || rules.Origin == OriginRaft {
 		return dup, false, nil
@@ -65,7 +67,7 @@ func (l *Log) checkProducers(batches []byte, rules AppendRules) (dup batchSpan, 
 	return dup, false, nil
 }
 
-// updateProducers records batches that were written to the segment.
+// updateProducers applies newly written batches to the producer state.
 func (l *Log) updateProducers(s *segment, rest []byte) error {
 	for len(rest) > 0 {
 		h, err := parseHeader(rest, 0)
@@ -84,7 +86,7 @@ func (l *Log) updateProducers(s *segment, rest []byte) error {
 	return nil
 }
 
-// applyBatch updates the producer state by one batch of the segment, and its transaction index.
+// applyBatch applies a batch to the producer state and the segment's transaction index.
 func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
 	if e, aborted := l.producers.applyIndexed(b); aborted {
 		if err := l.loadAborted(s); err != nil {
@@ -97,29 +99,30 @@ func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
 		if err != nil {
 			return err
 		}
-		if first { // its file is new
+		if first { // The first entry creates the index file.
 			l.newFiles.Store(true)
 		}
 	}
-	if b.IsTransactional() { // markers are, too
+	if b.IsTransactional() { // This includes transaction markers.
 		l.updateUnstable()
 	}
 	return nil
 }
 
-// updateUnstable shows readers the transactions that are not stable. Caller holds appendMu.
+// publishUnstableTxns publishes the transactions that determine the last stable offset. The caller
+// must hold appendMu.
 func (l *Log) updateUnstable() {
 	l.producers.onHighWatermark(l.highWatermark.Load())
 	old, p := l.unstable.Load(), l.producers
 	if old != nil && len(old.ended)+len(p.ended) == 0 && len(p.open) > 0 && old.open == p.open[0].FirstOffset {
-		return // most batches of a transaction change nothing
+		return // Common case: the first unstable offset is unchanged.
 	}
 	l.unstable.Store(p.unstable())
 }
 
-// SetHighWatermark is told by the partition; retention, LSO, compaction and the checkpoint read it. What lies above the
-// log end counts as the log end: a follower hears of records before it has them. It waits for the writer, and so perhaps
-// for the disk, only when records are being cut off.
+// SetHighWatermark sets the high watermark, which is used by retention, compaction, checkpoints and
+// the last stable offset. It is capped at the log end offset, because a follower may lag the
+// leader's high watermark. The call blocks only during a truncation.
 func (l *Log) SetHighWatermark(hw int64) {
 	cuts := l.cuts.Load()
 	l.highWatermark.Store(min(hw, l.leo.Load()))
@@ -132,9 +135,10 @@ func (l *Log) SetHighWatermark(hw int64) {
 	l.highWatermark.Store(min(l.highWatermark.Load(), l.leo.Load()))
 }
 
-// LastStableOffset is min(high watermark, first unstable offset).
+// LastStableOffset returns the minimum of the high watermark and the first unstable offset.
 func (l *Log) LastStableOffset() int64 {
-	hw := l.highWatermark.Load() // before the transactions: those that it has passed may be forgotten a moment later
+	// Load the high watermark first: transactions below it can be pruned concurrently.
+	hw := l.highWatermark.Load()
 	return min(hw, max(l.unstable.Load().first(hw), l.logStart.Load()))
 }
 
@@ -148,7 +152,7 @@ type ActiveProducer struct {
 	CurrentTxnStartOffset int64
 }
 
-// ActiveProducers lists what the log knows of its producers, by id.
+// ActiveProducers returns the state of all active producers, sorted by producer ID.
 func (l *Log) ActiveProducers() []ActiveProducer {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -159,8 +163,8 @@ func (l *Log) snapshotPath(offset int64) string {
 	return filepath.Join(l.path().get(), segmentFileName(offset, snapshotSuffix))
 }
 
-// snapshotProducers writes a snapshot of the state at offset, the log end. It is not synced: a snapshot
-// that a crash tears has a wrong checksum, and the one before it is used.
+// snapshotProducers writes a producer snapshot for offset, the log end offset. It does not sync: a
+// torn snapshot fails its checksum, and recovery uses the previous one.
 func (l *Log) snapshotProducers(offset int64) error {
 	if offset == l.lastSnapshot {
 		return nil
@@ -172,7 +176,7 @@ func (l *Log) snapshotProducers(offset int64) error {
 	return nil
 }
 
-// snapshots lists the offsets of the snapshots in the directory, ascending.
+// listSnapshots returns the offsets of the producer snapshot files in ascending order.
 func (l *Log) snapshots() ([]int64, error) {
 	entries, err := l.fs.ReadDir(l.path().get())
 	if err != nil {
@@ -184,10 +188,10 @@ func (l *Log) snapshots() ([]int64, error) {
 			offsets = append(offsets, offset)
 		}
 	}
-	return offsets, nil // ReadDir sorts by name, and the names have 20 digits
+	return offsets, nil // ReadDir sorts by name, and names are zero-padded.
 }
 
-// dropSnapshots removes those that keep refuses.
+// deleteSnapshots deletes the producer snapshots for which keep returns false.
 func (l *Log) dropSnapshots(offsets []int64, keep func(offset int64) bool) error {
 	for _, offset := range offsets {
 		if keep(offset) {
@@ -200,7 +204,8 @@ func (l *Log) dropSnapshots(offsets []int64, keep func(offset int64) bool) error
 	return nil
 }
 
-// restoreProducers makes the state as it was at offset. offsets are the snapshots there are.
+// restoreProducers rebuilds the log's producer state as of offset. offsets lists the available
+// snapshots.
 func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int64) error {
 	at, err := l.producerStateAt(l.producers, segments, offsets, offset)
 	if at >= 0 {
@@ -209,8 +214,8 @@ func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int
 	return err
 }
 
-// producerStateAt makes state what it was at offset, from the newest whole snapshot at or below it and the batches after
-// that. It returns the snapshot's offset, -1 for none.
+// rebuildProducerState rebuilds state as of offset by loading the newest valid snapshot at or below
+// it and replaying later batches. It returns the snapshot's offset, or -1 if none was used.
 func (l *Log) producerStateAt(state *producerState, segments segmentList, offsets []int64, offset int64) (snapshot int64, err error) {
 	start := l.logStart.Load()
 	state.reset()
@@ -231,10 +236,10 @@ func (l *Log) producerStateAt(state *producerState, segments segmentList, offset
 		if !errors.Is(err, errCorruptSnapshot) {
 			return -1, err
 		}
-		if len(data) == 0 { // a kill came between the making of the file and its bytes
-			l.logger.Info("an unfinished producer snapshot is dropped; the state is made anew from the log", "snapshot", at)
+		if len(data) == 0 { // The process was killed between creating and writing the file.
+			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log", "snapshot", at)
 		} else {
-			l.logger.Warn("dropping a corrupt producer snapshot", "snapshot", at, "err", err)
+			l.logger.Warn("deleting corrupt producer snapshot", "snapshot", at, "err", err)
 		}
 		if err := l.fs.Remove(l.snapshotPath(at)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return -1, err
@@ -251,14 +256,16 @@ func (l *Log) producerStateAt(state *producerState, segments segmentList, offset
 	return snapshot, nil
 }
 
-// reloadProducers follows a truncation: snapshots beyond the log end are of records that are gone.
+// reloadProducers rebuilds producer state after a truncation and deletes snapshots beyond the log
+// end offset.
 func (l *Log) reloadProducers() error {
 	offsets, err := l.snapshots()
 	if err == nil {
 		err = l.dropSnapshots(offsets, func(at int64) bool { return at <= l.leo.Load() })
 	}
 	if n := len(offsets); err == nil && n > 0 && offsets[n-1] > l.leo.Load() {
-		err = l.fs.SyncDir(l.path().get()) // they must not come back beside other records of the same offsets
+		// Deleted snapshots must not reappear after their offsets are reused.
+		err = l.fs.SyncDir(l.path().get())
 	}
 	if err == nil {
 		l.lastSnapshot = -1
@@ -268,7 +275,7 @@ func (l *Log) reloadProducers() error {
 	return err
 }
 
-// clearProducers follows the replacement of all segments.
+// clearProducers deletes all producer state and snapshots after a full truncation.
 func (l *Log) clearProducers() error {
 	offsets, err := l.snapshots()
 	if err == nil {

@@ -11,21 +11,22 @@ import (
 	"minikafka/protocol"
 )
 
-// recentBatches is how many batches a producer may have in flight and still be recognised on a retry.
+// maxRetainedBatches is the number of recent batches per producer kept for duplicate detection.
 const recentBatches = 5
 
-// batchSpan is what is remembered of one batch.
+// batchMetadata holds the sequence numbers and offsets of an appended batch (Kafka's
+// BatchMetadata).
 type batchSpan struct {
 	LastSequence int32
 	LastOffset   int64
-	OffsetDelta  int32 // last offset less first
-	Timestamp    int64 // the batch's max timestamp, ms
+	OffsetDelta  int32 // Last offset minus first offset.
+	Timestamp    int64 // Max timestamp of the batch in Unix ms.
 }
 
-// FirstOffset is the batch's base offset.
+// FirstOffset returns the base offset of the batch.
 func (b batchSpan) FirstOffset() int64 { return b.LastOffset - int64(b.OffsetDelta) }
 
-// firstSequence undoes IncrementSequence.
+// firstSequence returns the first sequence number of the batch, accounting for wraparound.
 func (b batchSpan) firstSequence() int32 {
 	if b.LastSequence < 0 {
 		return protocol.NoSequence
@@ -39,14 +40,16 @@ func (b batchSpan) firstSequence() int32 {
 // producerEntry is the state of one producer id on the partition.
 type producerEntry struct {
 	ProducerID       int64
-	Epoch            int16 // -1: none known
-	CoordinatorEpoch int32 // of the last marker; -1: none seen
-	LastTimestamp    int64 // ms
-	TxnFirstOffset   int64 // of the open transaction; -1: none
-	marker           int64 // which of producerState.markers was its last one; -1: none, or it was before the state was restored
+	Epoch            int16 // Producer epoch, or -1 if unknown.
+	CoordinatorEpoch int32 // Coordinator epoch of the last marker, or -1.
+	LastTimestamp    int64 // Unix milliseconds.
+	TxnFirstOffset   int64 // First offset of the open transaction, or -1.
+	// Value of producerState.markerCount at this producer's last marker, or -1 if it has had none
+	// since the state was restored.
+	marker int64
 
 	batches [recentBatches]batchSpan
-	count   int // of batches; the last one is the newest. All are of Epoch
+	count   int // Number of valid entries in batches, oldest first. All belong to Epoch.
 }
 
 func (p *producerEntry) last() batchSpan {
@@ -71,27 +74,28 @@ func (p *producerEntry) add(b batchSpan) {
 	p.count++
 }
 
-// txnSpan is a transaction on the partition; MarkerOffset is -1 while it is open.
+// txnMetadata describes a transaction on the partition. MarkerOffset is -1 while it is open.
 type txnSpan struct {
 	ProducerID, FirstOffset, MarkerOffset int64
 	Aborted                               bool
 }
 
-// producerState is what idempotence and transactions need to know of a partition: a machine without I/O
-// or clock. check says whether an append is allowed and changes nothing; apply records an append that was
-// written or read back. Owner: the log, under its append mutex.
+// producerState tracks a partition's idempotent and transactional producers (Kafka's
+// ProducerStateManager). It is a state machine without I/O or clock: validateBatch checks an
+// append, and apply records a written or replayed batch. It is guarded by Log.appendMu.
 //
-// Invariant: open has one row for each entry with TxnFirstOffset >= 0, ordered by FirstOffset.
+// Invariant: open has one element per producer with TxnFirstOffset >= 0, sorted by FirstOffset.
 type producerState struct {
 	expiration time.Duration // producer.id.expiration.ms
-	// shown is clock.Shown of the log's clock; nil: its clock is the producers'.
+	// toClockTime converts a record timestamp to the log's clock. Nil means no conversion.
 	shown func(ms int64) int64
 	byID  map[int64]*producerEntry
 	open  []txnSpan
-	// ended has the markers that the high watermark has not passed, in their order. Readers have parts of it: so it only grows at its end,
-	// and is cut at its beginning.
+	// unreplicated lists completed transactions whose marker is not below the high watermark, in
+	// marker order. Readers share the backing array, so elements are never modified.
 	ended []endedTxn
-	// markers counts those that came. Offsets would not say which came first: they fall when records are cut off.
+	// markerCount counts applied transaction markers. Offsets cannot order markers, because
+	// truncation reuses offsets.
 	markers int64
 }
 
@@ -99,29 +103,29 @@ func newProducerState(expiration time.Duration) *producerState {
 	return &producerState{expiration: expiration, byID: map[int64]*producerEntry{}}
 }
 
-// AppendRules say who appends and how strictly the producer state looks.
+// AppendOptions specifies the origin of an append and how its producer state is validated.
 type AppendRules struct {
 	Origin Origin
-	// TransactionV2 is a producer that adds partitions by producing (Produce v12+): without state here,
-	// its first sequence must be 0.
+	// TransactionV2 is set if the producer adds partitions implicitly (Produce v12+). Without
+	// existing state, its first sequence number must be 0.
 	TransactionV2 bool
 	// MarkerVersion is the transaction version of a marker (WriteTxnMarkers v2): from 2 on, the marker's
 	// epoch must be larger than the data's.
 	MarkerVersion int8
-	// Verification is what the transaction coordinator has said of transactional records.
+	// Verification is the transaction coordinator's verification of transactional records.
 	Verification Verification
 }
 
-// Verification is the proof that a producer's transaction has the partition, got before the append from
-// the transaction coordinator. Since is Log.VerificationPoint from before the coordinator was asked: a marker of
-// the producer that came later has ended that transaction, and records that came after it would open one
-// that nobody ends. The zero Verification asks for none.
+// Verification records that the transaction coordinator confirmed the partition as part of the
+// producer's transaction. Since is the Log.VerificationPoint taken before contacting the
+// coordinator. A later marker ends that transaction, and appending after it would create a hanging
+// transaction. The zero value disables the check.
 type Verification struct {
 	Needed bool
 	Since  int64
 }
 
-// duplicate finds the batch among the producer's recent ones: same epoch, same first and last sequence.
+// findDuplicate returns the producer's recent batch with the same epoch and sequence range as b.
 func (s *producerState) duplicate(b protocol.Batch) (batchSpan, bool) {
 	p := s.byID[b.ProducerID()]
 	if p == nil || p.Epoch != b.ProducerEpoch() || b.BaseSequence() < 0 {
@@ -136,9 +140,10 @@ func (s *producerState) duplicate(b protocol.Batch) (batchSpan, bool) {
 	return batchSpan{}, false
 }
 
-// check says whether a batch may be appended (ask duplicate first). The base offset is only for the
-// message. Errors: ErrProducerEpoch, ErrOutOfOrderSeq, ErrTxnState, ErrCoordinatorEpoch, each with a text;
-// protocol.ErrInvalidRecord for a marker that does not parse. Replication and raft are never refused.
+// validateBatch checks whether b may be appended. Call findDuplicate first. It returns a wrapped
+// ErrProducerEpoch, ErrOutOfOrderSeq, ErrTxnState or ErrCoordinatorEpoch, or
+// protocol.ErrInvalidRecord for a malformed marker. The base offset is used only in error messages.
+// Replication and raft appends always pass.
 func (s *producerState) check(b protocol.Batch, r AppendRules) error {
 	if !b.HasProducerID() || r.Origin == OriginReplication || r.Origin == OriginRaft {
 		return nil
@@ -168,7 +173,8 @@ func (s *producerState) check(b protocol.Batch, r AppendRules) error {
 	return nil
 }
 
-// checkVerified: records join the open transaction of their epoch, or one that the coordinator knows of.
+// checkVerified requires transactional records to belong to an open transaction of the same epoch
+// or to a verified transaction that has not ended.
 func checkVerified(b protocol.Batch, p *producerEntry, v Verification) error {
 	switch {
 	case !v.Needed || p == nil || p.marker < v.Since:
@@ -191,7 +197,7 @@ func checkSequence(b protocol.Batch, p *producerEntry, r AppendRules) error {
 		if r.TransactionV2 && first != 0 && p == nil {
 			return fmt.Errorf("%w: expected sequence 0 for transactions v2 idempotent producer with no existing state", ErrOutOfOrderSeq)
 		}
-		return nil // retention or DeleteRecords may have removed what came before
+		return nil // Retention or DeleteRecords may have removed the producer's earlier batches.
 	case b.ProducerEpoch() != p.Epoch:
 		if first != 0 {
 			return fmt.Errorf("%w: invalid sequence number for new epoch of producer %d at offset %d: %d (request epoch), %d (seq. number), %d (current producer epoch)",
@@ -213,7 +219,8 @@ func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r Append
 		return err
 	}
 	epoch := b.ProducerEpoch()
-	retry := p.TxnFirstOffset < 0 || epoch == math.MaxInt16 // of a marker that is already here; or no epoch is left
+	// The marker is a retry, or the producer epoch is exhausted.
+	retry := p.TxnFirstOffset < 0 || epoch == math.MaxInt16
 	if epoch < p.Epoch {
 		return epochError(b, p.Epoch)
 	}
@@ -228,8 +235,8 @@ func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r Append
 	return nil
 }
 
-// apply records a batch with its final offsets. For the marker of an open transaction it returns that
-// transaction, MarkerOffset set: an aborted one goes into the transaction index with lastStableOffset.
+// apply records a batch whose offsets are assigned. If the batch is a marker that completes a
+// transaction, apply returns that transaction.
 func (s *producerState) apply(b protocol.Batch) *txnSpan {
 	if !b.HasProducerID() {
 		return nil
@@ -249,7 +256,8 @@ func (s *producerState) apply(b protocol.Batch) *txnSpan {
 	return nil
 }
 
-// applyIndexed is apply, and returns the row that the transaction index gets when the batch aborts a transaction.
+// applyForTxnIndex calls apply and returns a transaction index entry if the batch aborts a
+// transaction.
 func (s *producerState) applyIndexed(b protocol.Batch) (row abortedEntry, aborted bool) {
 	done := s.apply(b)
 	if done == nil || !done.Aborted {
@@ -267,7 +275,8 @@ func (s *producerState) entry(id int64) *producerEntry {
 	return p
 }
 
-// applyMarker ignores markers that compaction emptied and control records that do not end a transaction.
+// applyMarker applies a transaction marker. It ignores markers emptied by compaction and other
+// control records.
 func (s *producerState) applyMarker(b protocol.Batch) *txnSpan {
 	m, ok, err := protocol.MarkerOf(b)
 	if err != nil || !ok {
@@ -278,7 +287,8 @@ func (s *producerState) applyMarker(b protocol.Batch) *txnSpan {
 	if p.TxnFirstOffset >= 0 {
 		done = &txnSpan{p.ProducerID, p.TxnFirstOffset, b.BaseOffset(), !m.Commit}
 		s.ended = append(s.ended, endedTxn{done.MarkerOffset, s.open[0].FirstOffset})
-		if at := s.openAt(p.TxnFirstOffset); at < len(s.open)/2 { // most end in the order in which they began
+		// Shift the shorter side. Transactions usually complete in start order.
+		if at := s.openAt(p.TxnFirstOffset); at < len(s.open)/2 {
 			copy(s.open[1:], s.open[:at])
 			s.open = s.open[1:]
 		} else {
@@ -293,13 +303,14 @@ func (s *producerState) applyMarker(b protocol.Batch) *txnSpan {
 	return done
 }
 
-// openAt is the place of the open transaction that begins at an offset. No two begin at the same.
+// searchOpenTxn returns the index in s.open for the transaction with the given first offset, which
+// is unique.
 func (s *producerState) openAt(offset int64) int {
 	return sort.Search(len(s.open), func(i int) bool { return s.open[i].FirstOffset >= offset })
 }
 
-// lastStableOffset is the transaction index's column for a transaction that apply returned: the first
-// offset of the earliest transaction that is still open, else the offset after the marker.
+// lastStableOffset returns the LSO to store in the transaction index for completed transaction t:
+// the first offset of the earliest open transaction, or else the offset after the marker.
 func (s *producerState) lastStableOffset(t txnSpan) int64 {
 	if len(s.open) > 0 {
 		return s.open[0].FirstOffset
@@ -307,31 +318,31 @@ func (s *producerState) lastStableOffset(t txnSpan) int64 {
 	return t.MarkerOffset + 1
 }
 
-// endedTxn is the marker of a transaction that has ended.
+// completedTxn records the marker offset of a committed or aborted transaction.
 type endedTxn struct {
 	marker int64
-	// unstable is the first offset of the earliest transaction that was open just before this marker. It is the last stable offset while
-	// this is the first marker at the high watermark or above it.
+	// firstUnstableOffset is the first offset of the earliest transaction that was open just before
+	// this marker. It bounds the LSO while this is the first marker at or above the high watermark.
 	unstable int64
 }
 
-// firstMarkerAt is the place of the first marker at an offset or above it.
+// searchMarker returns the index of the first transaction whose marker is at or above offset.
 func firstMarkerAt(ended []endedTxn, offset int64) int {
 	at, _ := slices.BinarySearchFunc(ended, offset, func(e endedTxn, offset int64) int { return cmp.Compare(e.marker, offset) })
 	return at
 }
 
-// unstableTxns are the transactions that may keep records from being stable. It is replaced, never changed: readers
-// ask it without waiting for the writer, who may wait for the disk.
+// unstableTxns is an immutable view of the transactions that hold back the last stable offset.
+// Readers use it without waiting for the writer, which may be blocked on disk I/O.
 type unstableTxns struct {
-	open  int64      // where the earliest open transaction begins; noUnstableOffset: there is none
-	ended []endedTxn // the high watermark may have passed some by now
+	open  int64      // First offset of the earliest open transaction, or noUnstableOffset.
+	ended []endedTxn // May include transactions that are now below the high watermark.
 }
 
 // noUnstableOffset is the first unstable offset of a log without open transactions.
 const noUnstableOffset = math.MaxInt64
 
-// unstable is nil when there are no such transactions.
+// unstableTxns returns a view of the open and unreplicated transactions, or nil if there are none.
 func (s *producerState) unstable() *unstableTxns {
 	if len(s.open)+len(s.ended) == 0 {
 		return nil
@@ -343,8 +354,8 @@ func (s *producerState) unstable() *unstableTxns {
 	return u
 }
 
-// first is where the earliest transaction begins that is open, or was ended by a marker at or above the high watermark.
-// The log bounds it below by its start.
+// firstUnstableOffset returns the first offset of the earliest transaction that is open or whose
+// marker is not below the high watermark. The caller clamps it to the log start offset.
 func (u *unstableTxns) first(highWatermark int64) int64 {
 	if u == nil {
 		return noUnstableOffset
@@ -355,12 +366,13 @@ func (u *unstableTxns) first(highWatermark int64) int64 {
 	return u.open
 }
 
-// onHighWatermark forgets ended transactions whose marker is below it (also: below the log start).
+// onHighWatermark prunes completed transactions whose marker is below offset.
 func (s *producerState) onHighWatermark(offset int64) {
 	s.ended = s.ended[firstMarkerAt(s.ended, offset):]
 }
 
-// expire forgets producers that were silent for the expiration time; an open transaction keeps its own.
+// removeExpired removes producers that have been idle for producer.id.expiration.ms and have no
+// open transaction.
 func (s *producerState) expire(nowMs int64) {
 	for id, p := range s.byID {
 		if s.expired(p, nowMs) {
@@ -377,13 +389,13 @@ func (s *producerState) expired(p *producerEntry, nowMs int64) bool {
 	return p.TxnFirstOffset < 0 && nowMs-last >= s.expiration.Milliseconds()
 }
 
-// reset forgets everything.
+// reset removes all producers and transactions.
 func (s *producerState) reset() {
 	clear(s.byID)
 	s.open, s.ended = nil, nil
 }
 
-// active lists all producers by id.
+// activeProducers returns all producers, sorted by ID.
 func (s *producerState) active() []ActiveProducer {
 	list := make([]ActiveProducer, 0, len(s.byID))
 	for _, p := range s.byID {
@@ -396,8 +408,8 @@ func (s *producerState) active() []ActiveProducer {
 	return list
 }
 
-// lastDataOffsets is what compaction must keep, even emptied: the last data offset of each producer, -1
-// for one that is only known by a marker of its epoch.
+// lastDataOffsets returns each producer's epoch and last data offset, which is -1 if it has only a
+// marker. Compaction must retain the headers of those batches.
 func (s *producerState) lastDataOffsets() map[int64]producerEnd {
 	ends := make(map[int64]producerEnd, len(s.byID))
 	for id, p := range s.byID {

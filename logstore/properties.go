@@ -22,19 +22,21 @@ const (
 	cleanShutdownFile     = ".kafka_cleanshutdown"
 )
 
-// errMalformedFile says that meta.properties, partition.metadata or the clean-shutdown file does not parse.
+// errMalformedFile means that meta.properties, partition.metadata or the clean shutdown file cannot
+// be parsed.
 var errMalformedFile = errors.New("malformed file")
 
-// metaProperties is meta.properties v1: whose directory this is. A zero DirectoryID is a missing one (to
-// be generated and written at start).
+// metaProperties is the content of meta.properties (version 1). If DirectoryID is zero, startup
+// generates one.
 type metaProperties struct {
 	ClusterID   string
 	NodeID      int32
 	DirectoryID UUID
 }
 
-// readMetaProperties reads dir's file. fs.ErrNotExist when there is none; errMalformedFile for version 0
-// (ZooKeeper: migrate with Kafka 3.9 first), missing or unreadable fields.
+// readMetaProperties reads meta.properties in dir. It returns fs.ErrNotExist if the file is
+// missing, and errMalformedFile for invalid fields or version 0 (ZooKeeper mode, which must first
+// be migrated with Kafka 3.9).
 func readMetaProperties(fsys vfs.FS, dir string) (metaProperties, error) {
 	path := filepath.Join(dir, metaPropertiesFile)
 	data, err := fsys.ReadFile(path)
@@ -66,13 +68,15 @@ func parseMetaProperties(text string) (metaProperties, error) {
 	return m, nil
 }
 
-// Owner reads whose a log directory is: cluster.id, node.id and directory.id. fs.ErrNotExist: it was not formatted.
+// ReadDirIdentity returns the cluster.id, node.id and directory.id of a log directory, or
+// fs.ErrNotExist if it is not formatted.
 func Owner(fsys vfs.FS, dir string) (clusterID string, nodeID int32, directoryID UUID, err error) {
 	m, err := readMetaProperties(fsys, dir)
 	return m.ClusterID, m.NodeID, m.DirectoryID, err
 }
 
-// write replaces dir's file; now is for the comment line that java.util.Properties writes.
+// write replaces meta.properties in dir. now is used for the date comment that java.util.Properties
+// writes.
 func (m metaProperties) write(fsys vfs.FS, dir string, now time.Time) error {
 	var b strings.Builder
 	b.WriteString("#\n#" + now.UTC().Format("Mon Jan 02 15:04:05 MST 2006") + "\n")
@@ -80,8 +84,8 @@ func (m metaProperties) write(fsys vfs.FS, dir string, now time.Time) error {
 	return WriteAtomic(fsys, filepath.Join(dir, metaPropertiesFile), []byte(b.String()))
 }
 
-// parseProperties reads java.util.Properties text: comments, the three separators, escapes, and lines
-// continued by a backslash. It accepts anything, as Java does.
+// parseProperties parses the java.util.Properties format, including comments, all three separators,
+// escapes and line continuations. It never fails.
 func parseProperties(text string) map[string]string {
 	properties := map[string]string{}
 	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
@@ -112,7 +116,7 @@ func parseProperties(text string) map[string]string {
 	return properties
 }
 
-// continued reports an odd number of backslashes at the end.
+// hasLineContinuation reports whether line ends with an odd number of backslashes.
 func continued(line string) bool {
 	return (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1
 }
@@ -155,22 +159,23 @@ func escapeProperty(s string) string {
 	return strings.NewReplacer(`\`, `\\`, "=", `\=`, ":", `\:`, "#", `\#`, "!", `\!`, "\n", `\n`, "\r", `\r`, "\t", `\t`).Replace(s)
 }
 
-// formatUUID is Kafka's text of an id: base64url of the 16 bytes without padding, 22 characters.
+// formatUUID returns Kafka's string form of a UUID: 22 characters of unpadded base64url.
 func formatUUID(id UUID) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// parseUUID reads formatUUID's text; errMalformedFile for any other. Java's decoder takes padding too.
+// parseUUID parses the output of formatUUID or returns errMalformedFile. Like Java, it accepts
+// padding.
 func parseUUID(s string) (UUID, error) {
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(s, "="))
 	if err != nil || len(b) != len(UUID{}) {
-		return UUID{}, fmt.Errorf("%w: %q is not an id", errMalformedFile, s)
+		return UUID{}, fmt.Errorf("%w: invalid UUID %q", errMalformedFile, s)
 	}
 	return UUID(b), nil
 }
 
 var metadataSeparator = regexp.MustCompile(`:\s+`)
 
-// readPartitionMetadata is the topic id in a partition's directory. fs.ErrNotExist when there is no file,
-// errMalformedFile when it does not parse or the id is zero.
+// readPartitionMetadata returns the topic ID from partition.metadata in dir. It returns
+// fs.ErrNotExist if the file is missing, and errMalformedFile if it is invalid or the ID is zero.
 func readPartitionMetadata(fsys vfs.FS, dir string) (UUID, error) {
 	path := filepath.Join(dir, partitionMetadataFile)
 	data, err := fsys.ReadFile(path)
@@ -187,7 +192,7 @@ func readPartitionMetadata(fsys vfs.FS, dir string) (UUID, error) {
 func parsePartitionMetadata(text string) (UUID, error) {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	if len(lines) < 2 {
-		return UUID{}, fmt.Errorf("%w: %d lines", errMalformedFile, len(lines))
+		return UUID{}, fmt.Errorf("%w: expected 2 lines, found %d", errMalformedFile, len(lines))
 	}
 	version := metadataSeparator.Split(lines[0], -1)
 	topic := metadataSeparator.Split(lines[1], -1)
@@ -195,7 +200,7 @@ func parsePartitionMetadata(text string) (UUID, error) {
 		return UUID{}, fmt.Errorf("%w: %q", errMalformedFile, text)
 	}
 	if v, err := strconv.Atoi(version[1]); err != nil || v < 0 {
-		return UUID{}, fmt.Errorf("%w: version %q", errMalformedFile, version[1])
+		return UUID{}, fmt.Errorf("%w: invalid version %q", errMalformedFile, version[1])
 	}
 	id, err := parseUUID(topic[1])
 	if err == nil && id == (UUID{}) {
@@ -204,13 +209,13 @@ func parsePartitionMetadata(text string) (UUID, error) {
 	return id, err
 }
 
-// writePartitionMetadata names the topic before the first records are on disk for good.
+// writePartitionMetadata durably writes the topic ID. It must precede the log's first flush.
 func writePartitionMetadata(fsys vfs.FS, dir string, topicID UUID) error {
 	return WriteAtomic(fsys, filepath.Join(dir, partitionMetadataFile), []byte("version: 0\ntopic_id: "+formatUUID(topicID)))
 }
 
-// readCleanShutdown reads the marker of a clean stop: present says whether there is one (its content
-// does not matter for that), brokerEpoch is -1 when it cannot be read.
+// readCleanShutdown reports whether the clean shutdown marker exists, regardless of its content.
+// brokerEpoch is -1 if it cannot be parsed.
 func readCleanShutdown(fsys vfs.FS, dir string) (present bool, brokerEpoch int64, err error) {
 	data, err := fsys.ReadFile(filepath.Join(dir, cleanShutdownFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -230,12 +235,13 @@ func markerBrokerEpoch(data []byte) int64 {
 	return *marker.BrokerEpoch
 }
 
-// writeCleanShutdown marks dir as cleanly stopped.
+// writeCleanShutdown writes the clean shutdown marker in dir.
 func writeCleanShutdown(fsys vfs.FS, dir string, brokerEpoch int64) error {
 	return WriteAtomic(fsys, filepath.Join(dir, cleanShutdownFile), fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch))
 }
 
-// removeCleanShutdown is the first act of a start, durable before anything else happens.
+// removeCleanShutdown durably removes the clean shutdown marker. Startup calls it before modifying
+// any log.
 func removeCleanShutdown(fsys vfs.FS, dir string) error {
 	if err := fsys.Remove(filepath.Join(dir, cleanShutdownFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -10,13 +10,13 @@ import (
 	"minikafka/protocol"
 )
 
-// Slice is records of one segment: a file range. It implements protocol.RecordSource. The file stays
-// open until Release, even when its segment is deleted meanwhile. When readers hold as many files as may be
-// open (a fetch of thousands of partitions), it is a copy in memory and holds none.
+// Slice is a byte range of a segment file and implements protocol.RecordSource. The file stays open
+// until Release, even if the segment is deleted. If the open file limit is reached, as in a fetch
+// of thousands of partitions, the Slice holds an in-memory copy instead.
 type Slice struct {
 	log      *Log
 	file     *cachedFile
-	f        vfs.File // nil: the bytes are in data
+	f        vfs.File // Nil if the records were copied to data.
 	position int64
 	size     int
 	data     []byte
@@ -28,18 +28,18 @@ var (
 	_ protocol.PieceReader  = (*Slice)(nil)
 )
 
-// ReadFailed takes the log's directory offline when err is the disk's. A file that ends early may have been
-// truncated meanwhile. A log that has moved is on another disk than the one that failed.
+// ReadFailed takes the log directory offline if err is a disk failure. It ignores a short read,
+// which a concurrent truncation can cause, and errors from a directory that the log has since left.
 func (s *Slice) ReadFailed(err error) {
 	if vfs.DiskFailed(err) && s.file.dir == s.log.path() {
 		_ = s.log.ioFailed("reading", err)
 	}
 }
 
-// Size is the length in bytes.
+// Size returns the length of the slice in bytes.
 func (s *Slice) Size() int { return s.size }
 
-// AppendTo copies the bytes.
+// AppendTo appends the slice's bytes to dst.
 func (s *Slice) AppendTo(dst []byte) ([]byte, error) {
 	if s.f == nil {
 		return append(dst, s.data...), nil
@@ -53,7 +53,7 @@ func (s *Slice) AppendTo(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// ReadPiece fills b with the bytes from at on, counted from the slice's first.
+// ReadPiece fills b with the bytes at pos, relative to the start of the slice.
 func (s *Slice) ReadPiece(b []byte, at int) error {
 	if s.f == nil {
 		copy(b, s.data[at:at+len(b)])
@@ -66,7 +66,8 @@ func (s *Slice) ReadPiece(b []byte, at int) error {
 	return err
 }
 
-// FileRange is the descriptor and the position of the first byte, for sendfile.
+// FileRange returns the file descriptor and start position for sendfile. ok is false if there is no
+// descriptor.
 func (s *Slice) FileRange() (fd uintptr, position int64, ok bool) {
 	if s.f == nil {
 		return 0, 0, false
@@ -75,7 +76,7 @@ func (s *Slice) FileRange() (fd uintptr, position int64, ok bool) {
 	return fd, s.position, ok
 }
 
-// Release lets the file close. It is called exactly once.
+// Release releases the reference to the segment file. It must be called exactly once.
 func (s *Slice) Release() {
 	if s.f != nil {
 		s.file.release()
@@ -83,21 +84,22 @@ func (s *Slice) Release() {
 	*s = Slice{}
 }
 
-// ReadResult is what a read found; Records is nil when nothing is there yet.
+// ReadResult is the result of a log read. Records is nil if no records are available.
 type ReadResult struct {
 	Records *Slice
 	// FirstOffset is the base offset of the first batch.
 	FirstOffset int64
-	// Aborted are the transactions that the reader must drop; of ReadCommitted only.
+	// Aborted lists the aborted transactions that the consumer must skip. Only ReadCommitted sets
+	// it.
 	Aborted []AbortedTxn
 
-	segment *segment // of Records
+	segment *segment // The segment that Records refers to.
 }
 
-// Read returns whole-file bytes from the batch that contains offset, at most maxBytes (the tail may be
-// a partial batch), of batches whose base offset is below upTo (exclusive). With minOne the first batch
-// comes whole even if it is larger; without it, nothing comes if the first batch does not fit.
-// ErrOffsetOutOfRange below the log start or beyond the log end.
+// Read returns up to maxBytes of raw batches, starting with the batch that contains offset and
+// limited to base offsets below upTo. The last batch may be partial. A first batch larger than
+// maxBytes is returned in full if minOne is set, and not at all otherwise. Read returns
+// ErrOffsetOutOfRange if offset is outside the log.
 func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
 	w := readWindow{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne}
 	for {
@@ -108,14 +110,14 @@ func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult,
 		if err := l.usable(); err != nil {
 			return ReadResult{}, err
 		}
-		if l.cuts.Load()%2 == 1 { // there is no other list of segments before that is over
+		if l.cuts.Load()%2 == 1 { // Wait for the truncation to publish its segment list.
 			l.appendMu.Lock()
-			l.appendMu.Unlock() //nolint:staticcheck // nothing is to be done, only to be waited for
+			l.appendMu.Unlock() //nolint:staticcheck // the lock is only a barrier
 		}
 	}
 }
 
-// readWindow is what a reader asks for.
+// readParams holds the arguments of Read.
 type readWindow struct {
 	offset, upTo, maxBytes int64
 	minOne                 bool
@@ -143,8 +145,8 @@ func (l *Log) tryRead(w readWindow) (ReadResult, error) {
 	return ReadResult{}, nil
 }
 
-// readSegment reads of one segment; found is false when it holds nothing at or after the offset. whole
-// says that all of it lies below upTo.
+// readSegment reads from one segment. found is false if it has no batch at or after the offset.
+// belowLimit means that the entire segment is below upTo.
 func (l *Log) readSegment(s *segment, w readWindow, whole bool) (r ReadResult, found bool, err error) {
 	cuts := l.cuts.Load()
 	size, end := l.visible(s)
@@ -190,8 +192,8 @@ func (l *Log) readSegment(s *segment, w readWindow, whole bool) (r ReadResult, f
 	return r, true, nil
 }
 
-// readRaced turns a read that failed because the log was truncated meanwhile into "try again"; cuts is what
-// Log.cuts was before the read.
+// handleRacingReadError returns errSegmentRemoved, which causes a retry, if a concurrent truncation
+// explains err. Otherwise it calls handleReadError. truncationSeq must be loaded before the read.
 func (l *Log) readRaced(cuts int64, err error) error {
 	if err == nil {
 		return nil
@@ -203,8 +205,8 @@ func (l *Log) readRaced(cuts int64, err error) error {
 	return l.readFailed(err)
 }
 
-// readFailed sorts an error of reading: bytes that are no batch are the reader's, an I/O error takes
-// the directory offline. To have no descriptor left says nothing of the disk.
+// handleReadError classifies a read error. Corrupt data and file descriptor exhaustion fail only
+// the read. An I/O error takes the log directory offline.
 func (l *Log) readFailed(err error) error {
 	switch {
 	case errors.Is(err, errRemoved), errors.Is(err, protocol.ErrRecordSize), errors.Is(err, ErrLookupLimit):
@@ -212,14 +214,14 @@ func (l *Log) readFailed(err error) error {
 	case isContentError(err):
 		return fmt.Errorf("%w: %s: %w", protocol.ErrCorrupt, l.tp, err)
 	case vfs.NoDescriptors(err):
-		l.logger.Error("no file descriptor is left to read with: raise the limit (ulimit -n)", "err", err)
+		l.logger.Error("failed to read log: too many open files; raise the limit (ulimit -n)", "err", err)
 		return fmt.Errorf("%w: reading %s: %w", ErrStorage, l.tp, err)
 	}
 	return l.ioFailed("reading", err)
 }
 
-// locate finds the first batch whose last offset is at or after offset, within the first size bytes. An
-// index file that does not point at the batch that it names is made anew.
+// findBatch returns the first batch with last offset >= offset within the first size bytes. It
+// rebuilds the indexes if the index entry does not match the log.
 func (s *segment) locate(f vfs.File, offset, size int64) (h batchHeader, found bool, err error) {
 	entry, at, fromFile, err := s.floorEntry(offset)
 	if err != nil {
@@ -251,7 +253,8 @@ func (s *segment) locate(f vfs.File, offset, size int64) (h batchHeader, found b
 	}
 }
 
-// positionAt is where the first batch with a base offset at or above offset starts, else size.
+// positionAt returns the position of the first batch with base offset >= offset, or size if there
+// is none.
 func (s *segment) positionAt(f vfs.File, offset, size int64) (int64, error) {
 	h, found, err := s.locate(f, offset, size)
 	switch {
@@ -265,8 +268,8 @@ func (s *segment) positionAt(f vfs.File, offset, size int64) (int64, error) {
 	return h.position, nil
 }
 
-// Batches calls fn with each whole batch from the one that contains from up to upTo (exclusive), in
-// order, and ends with fn's first error. The bytes are fn's only during the call.
+// Batches calls fn for each batch that overlaps [from, upTo), in order, and stops at the first
+// error. The batch is valid only during the call.
 func (l *Log) Batches(from, upTo int64, fn func(b protocol.Batch) error) error {
 	const chunk = 1 << 20
 	var buf []byte
@@ -291,7 +294,7 @@ func (l *Log) Batches(from, upTo int64, fn func(b protocol.Batch) error) error {
 		for at := int64(0); at < int64(len(buf)); {
 			h, err := parseHeader(buf[at:], at)
 			if errors.Is(err, errShort) || err == nil && h.end() > int64(len(buf)) {
-				break // the tail of the chunk: comes whole with the next one
+				break // The next chunk starts with this partial batch.
 			}
 			if err != nil {
 				return l.readFailed(err)
@@ -302,7 +305,7 @@ func (l *Log) Batches(from, upTo int64, fn func(b protocol.Batch) error) error {
 			at, next = h.end(), h.lastOffset+1
 		}
 		if next <= from {
-			return fmt.Errorf("%w: %s has no whole batch at offset %d", protocol.ErrCorrupt, l.tp, from)
+			return fmt.Errorf("%w: %s has no complete batch at offset %d", protocol.ErrCorrupt, l.tp, from)
 		}
 		from = next
 	}

@@ -9,9 +9,9 @@ import (
 	"minikafka/protocol"
 )
 
-// recoverSegments leaves the segments that stand in found, and returns the log end offset. After an unclean stop all from
-// the one that holds the recovery point on are read and verified; a segment whose index is missing or
-// corrupt always is.
+// recoverSegments recovers l.loaded, removes truncated segments from it, and returns the log end
+// offset. It verifies segments with a missing or corrupt index and, after an unclean shutdown, all
+// segments from the recovery point onward.
 func (l *loading) recoverSegments() (end int64, err error) {
 	from := len(l.found)
 	if !l.was.clean {
@@ -46,14 +46,14 @@ func (l *loading) recoverSegments() (end int64, err error) {
 		s := l.found.active()
 		return 0, &CorruptError{
 			File: s.filePath(logSuffix), Position: s.size.Load(), Offset: end, Cause: errShort,
-			Reason: fmt.Sprintf("the log was on disk up to offset %d", l.was.recoveryPoint),
+			Reason: fmt.Sprintf("the log was flushed up to offset %d", l.was.recoveryPoint),
 		}
 	}
 	return end, nil
 }
 
-// openWhole opens a segment that the last stop left whole; opened is false when its indexes must be
-// rebuilt after all. Of the active one it finds the end; what it returns for others is end as it was.
+// openFlushedSegment opens a segment that needs no recovery. opened is false if its indexes must be
+// rebuilt. newEnd is the log end offset for the active segment, and end for any other.
 func (l *Log) openWhole(s *segment, active bool, end int64) (newEnd int64, opened bool, err error) {
 	if !active {
 		s.synced.Store(s.size.Load())
@@ -66,12 +66,12 @@ func (l *Log) openWhole(s *segment, active bool, end int64) (newEnd int64, opene
 	if !rebuildable(err) {
 		return 0, false, err
 	}
-	l.logger.Warn("rebuilding the indexes of a segment", "file", s.filePath(logSuffix), "err", err)
+	l.logger.Warn("rebuilding segment indexes", "file", s.filePath(logSuffix), "err", err)
 	return end, false, nil
 }
 
-// recoverOne recovers found[i] and holds its end against the beginning of the next. cut: the later
-// ones must go, they hold nothing valid.
+// recoverAndCheckGap recovers segment i and checks for an offset gap before the next segment. If
+// truncated is set, the later segments have no valid batches and must be deleted.
 func (l *loading) recoverOne(i int) (end int64, cut bool, err error) {
 	s := l.found[i]
 	if err := l.recoverProducersTo(s.base); err != nil {
@@ -82,12 +82,12 @@ func (l *loading) recoverOne(i int) (end int64, cut bool, err error) {
 		return end, cut, err
 	}
 	if next := l.found[i+1].base; end < next && !l.was.compacted {
-		// A power failure kept a new segment and lost the unsynced end of the one before it.
+		// A power failure preserved a new segment but lost the unflushed tail of the previous one.
 		gap := tail{offset: end, position: s.size.Load(), size: s.size.Load(), epoch: l.epochs.entries().at(end - 1), cause: errGap}
 		if err := l.judgeTail(i, gap); err != nil {
 			return 0, false, err
 		}
-		l.logger.Warn("cutting segments behind a gap", "logEndOffset", end, "next", next)
+		l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)
 		return end, true, nil
 	}
 	if err := s.finish(false); err != nil {
@@ -97,15 +97,15 @@ func (l *loading) recoverOne(i int) (end int64, cut bool, err error) {
 	return end, false, nil
 }
 
-// rebuildable says that an error of opening a segment is one of its derived files or its tail.
+// needsIndexRebuild reports whether err indicates a corrupt index or segment tail.
 func rebuildable(err error) bool {
 	return errors.Is(err, errCorruptIndex) || errors.Is(err, errShort) || errors.Is(err, errFrame) || errors.Is(err, errIndexBeyond)
 }
 
-var errIndexBeyond = errors.New("index points beyond the log")
+var errIndexBeyond = errors.New("index does not match the log segment")
 
-// openTrusted loads the indexes of the active segment after a stop that left them whole, and reads the
-// headers after the last entry.
+// openWithTrustedIndexes loads the active segment's indexes after a clean shutdown and scans the
+// batch headers after the last entry.
 func (s *segment) openTrusted(indexBytes int32) (end int64, err error) {
 	if err := s.loadIndexes(indexBytes); err != nil {
 		return 0, err
@@ -118,13 +118,13 @@ func (s *segment) openTrusted(indexBytes int32) (end int64, err error) {
 	if end, err = s.rescanTail(f); err == nil {
 		s.synced.Store(s.size.Load())
 		last, _ := s.times.lastEntry()
-		s.unsaved = last != s.maxTimestamp.Load() // the closing entry is missing
+		s.unsaved = last != s.maxTimestamp.Load() // The closing time index entry is missing.
 	}
 	return end, err
 }
 
-// recoverSegment verifies every batch of found[i], rebuilds its indexes, and cuts a torn tail. cut
-// says that it did, and that later segments must go: they hold nothing valid.
+// recoverSegment verifies every batch of segment i, rebuilds its indexes, and truncates a torn
+// tail. If truncated is set, the later segments must be deleted.
 func (l *loading) recoverSegment(i int) (end int64, cut bool, err error) {
 	s := l.found[i]
 	f, err := s.log.acquire(false)
@@ -136,7 +136,8 @@ func (l *loading) recoverSegment(i int) (end int64, cut bool, err error) {
 	s.offsets, s.times = newOffsetIndex(s.base, config.SegmentIndexBytes), newTimeIndex(s.base, config.SegmentIndexBytes)
 	s.maxTimestamp.Store(-1)
 	s.sinceIndex = 0
-	s.aborted = &abortedIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), draft: true} // a corrupt log keeps what it has
+	// Leave the file unchanged in case the log is corrupt.
+	s.aborted = &abortedIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), draft: true}
 	end, cut, err = l.verifyFrom(tail{f: f, size: s.size.Load(), offset: s.base, epoch: -1}, i)
 	if err != nil {
 		return 0, false, err
@@ -144,7 +145,7 @@ func (l *loading) recoverSegment(i int) (end int64, cut bool, err error) {
 	return end, cut, errors.Join(s.aborted.rewrite(), s.writeIndexes(false))
 }
 
-// verifyFrom reads found[i] from a place up to which everything is known of it, and cuts a torn tail.
+// verifyFrom verifies and indexes segment i after a known-good prefix, and truncates a torn tail.
 func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) {
 	s, f, fileSize, config := l.found[i], from.f, from.size, l.config.Load()
 	r := batchReader{f: f, position: from.position, end: fileSize}
@@ -152,10 +153,11 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 	for {
 		h, b, err := r.next()
 		if err == nil && (h.baseOffset < end || h.lastOffset-s.base > math.MaxInt32) {
-			// Its checksum is right, so this is no torn tail. Offsets are outside the checksum.
+			// The checksum matches, so this is not a torn write. The checksum does not cover
+			// offsets.
 			return 0, false, &CorruptError{
 				File: f.Name(), Position: h.position, Offset: end, Cause: errFrame,
-				Reason: fmt.Sprintf("a valid batch has offsets %d to %d", h.baseOffset, h.lastOffset),
+				Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d", h.baseOffset, h.lastOffset),
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -178,10 +180,11 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 	l.producersAt = end
 	s.size.Store(r.position)
 	if cut {
-		l.logger.Warn("cutting a torn tail", "file", f.Name(), "position", r.position, "bytes", fileSize-r.position, "logEndOffset", end)
+		l.logger.Warn("truncating torn tail of segment", "file", f.Name(), "position", r.position, "bytes", fileSize-r.position, "logEndOffset", end)
 	}
-	// The file is also cut where it ends already. That gives back the room that a killed broker had reserved. And it wipes what a
-	// power failure left beyond the end: if the next one keeps a new size and not the new bytes, those old records would be back.
+	// Truncate even if the size is unchanged. This frees space reserved by a killed broker and
+	// erases stale data beyond the end of the file, which could reappear if a later power failure
+	// persists a new size without the new data.
 	if r.position < fileSize || r.position >= reserveFrom || !l.was.intact {
 		if err := f.Truncate(r.position); err != nil {
 			return 0, false, err
@@ -193,8 +196,8 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 	return end, cut, nil
 }
 
-// recoverProducersTo brings the producer state to the base of a segment that is recovered next, and
-// writes its snapshot anew: the one there may be torn.
+// recoverProducersTo rebuilds producer state up to the base offset of the next segment to recover,
+// and rewrites the snapshot there because it may be torn.
 func (l *loading) recoverProducersTo(base int64) error {
 	if l.producersAt != base || base == 0 {
 		offsets, err := l.snapshots()
@@ -212,7 +215,7 @@ func (l *loading) recoverProducersTo(base int64) error {
 	return l.snapshotProducers(base)
 }
 
-// recoverBatch takes what the derived state needs from a batch that is valid.
+// recoverBatch applies a valid batch to the leader epoch cache and the producer state.
 func (l *Log) recoverBatch(s *segment, h *batchHeader, b protocol.Batch) error {
 	if h.magic != 2 {
 		return nil

@@ -9,14 +9,13 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// This file opens a log after a kill when the kernel still has all that the killed process wrote (lifetime.go). Then
-// only what came last can be torn, and a start need not read gigabytes again. A producer snapshot is written after the
-// records that it covers and after their indexes: what lies before the newest one is taken as it is, and what comes
-// after it is verified.
+// This file implements fast recovery after a process kill, when the page cache still has all writes
+// (runningmarker.go) and only the last write can be torn. A producer snapshot is written after the
+// records and index entries it covers, so only batches after the newest snapshot need verification.
 //
-// Where anything does not fit, the segment is recovered as after a power failure.
+// Any inconsistency falls back to full recovery of the segment.
 
-// openIntact opens found[i]; opened is false when it must be recovered after all.
+// tryFastRecovery opens segment i. opened is false if the segment needs full recovery.
 func (l *loading) openIntact(i int) (end int64, cut, opened bool, err error) {
 	s := l.found[i]
 	f, err := s.log.acquire(false)
@@ -35,7 +34,7 @@ func (l *loading) openIntact(i int) (end int64, cut, opened bool, err error) {
 	return end, cut, opened, err
 }
 
-// openRolled looks at the end of a segment that was rolled and may not have been flushed.
+// fastRecoverRolledSegment checks only the tail of a rolled, possibly unflushed segment.
 func (l *loading) openRolled(f vfs.File, s *segment, next int64) (end int64, opened bool, err error) {
 	if err := s.loadIndexes(l.config.Load().SegmentIndexBytes); err != nil {
 		return 0, false, err
@@ -50,7 +49,7 @@ func (l *loading) openRolled(f vfs.File, s *segment, next int64) (end int64, ope
 	return end, true, l.noteEpochs(f, s, last.epoch)
 }
 
-// resume opens the last segment from the newest producer snapshot that lies in it.
+// fastRecoverActiveSegment recovers the active segment from its newest producer snapshot.
 func (l *loading) resume(f vfs.File) (end int64, cut, opened bool, err error) {
 	s, size := l.found.active(), l.found.active().size.Load()
 	at, err := l.newestSnapshot(max(s.base, l.logStart.Load()))
@@ -59,7 +58,7 @@ func (l *loading) resume(f vfs.File) (end int64, cut, opened bool, err error) {
 	}
 	from, err := l.resumeAt(f, s, at)
 	if err != nil {
-		l.producersAt = -1 // recoverOne makes them anew
+		l.producersAt = -1 // Force full recovery to rebuild the producer state.
 		s.size.Store(size)
 		return 0, false, false, err
 	}
@@ -77,7 +76,8 @@ func (l *loading) resume(f vfs.File) (end int64, cut, opened bool, err error) {
 	return end, cut, true, err
 }
 
-// newestSnapshot restores the producer state from the newest whole snapshot above offset; -1 when there is none.
+// loadNewestSnapshot restores producer state from the newest valid snapshot above offset. It
+// returns the snapshot's offset, or -1 if there is none.
 func (l *Log) newestSnapshot(offset int64) (at int64, err error) {
 	offsets, err := l.snapshots()
 	if err != nil {
@@ -102,8 +102,9 @@ func (l *Log) newestSnapshot(offset int64) (at int64, err error) {
 	return -1, nil
 }
 
-// resumeAt brings what a segment knows of itself to offset at, and says where that is. errIndexBeyond: the log does not
-// have what was there, or the index is of other records.
+// restoreSegmentState restores a segment's size and indexes as of snapshotOffset and returns the
+// point where verification starts. It returns errIndexMismatch if the log does not match the
+// snapshot or index.
 func (l *Log) resumeAt(f vfs.File, s *segment, at int64) (from tail, err error) {
 	if err := s.loadIndexes(l.config.Load().SegmentIndexBytes); err != nil {
 		return from, err
@@ -128,7 +129,8 @@ func (l *Log) resumeAt(f vfs.File, s *segment, at int64) (from tail, err error) 
 	return tail{f: f, position: last.end(), offset: at, epoch: last.epoch}, l.noteEpochs(f, s, last.epoch)
 }
 
-// lastBelow is the last whole batch that begins below offset, looked for from the last index entry on.
+// lastBatchBelow returns the last complete batch with a base offset below offset, scanning from the
+// nearest index entry.
 func (s *segment) lastBelow(f vfs.File, offset int64) (last batchHeader, err error) {
 	entry, position := s.offsets.lookup(offset - 1)
 	scan := scanHeaders(f, position, s.size.Load())
@@ -149,8 +151,9 @@ func (s *segment) lastBelow(f vfs.File, offset int64) (last batchHeader, err err
 	}
 }
 
-// noteEpochs finds the leader epochs that begin in a segment and did not reach their file; last is that of its last batch. Epochs only grow,
-// so the index leads to each.
+// recoverEpochs adds the segment's leader epochs that are missing from the checkpoint file. last is
+// the epoch of its last batch. Epochs are monotonic, so each is found by binary search on the
+// offset index.
 func (l *Log) noteEpochs(f vfs.File, s *segment, last int32) error {
 	for known := l.epochs.entries().latest(); known < last; known = l.epochs.entries().latest() {
 		position, err := s.lastOfEpoch(f, known)
@@ -172,14 +175,15 @@ func (l *Log) noteEpochs(f vfs.File, s *segment, last int32) error {
 	return nil
 }
 
-// lastOfEpoch is the position of the last batch in the index that is not of a later epoch, 0 for none.
+// searchEpochPosition returns the position of the last indexed batch with a leader epoch <= epoch,
+// or 0 if there is none.
 func (s *segment) lastOfEpoch(f vfs.File, epoch int32) (position int64, err error) {
 	entries := s.offsets.entries
 	later := sort.Search(len(entries), func(i int) bool {
 		at := int64(entries[i].position)
 		scan := scanHeaders(f, at, min(at+headerSize, s.size.Load()))
 		defer scan.done()
-		h, _ := scan.next() // errShort: no more than the header is read
+		h, _ := scan.next() // errPartialBatch is expected because only the header is read.
 		if h.lastOffset != s.base+int64(entries[i].relative) {
 			err = errIndexBeyond
 		}

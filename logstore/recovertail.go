@@ -9,44 +9,47 @@ import (
 	"minikafka/protocol"
 )
 
-// CorruptError says where a log is broken in a way that recovery must not cut: valid batches follow, or
-// the place was already on disk for good. Nothing on disk was changed.
+// CorruptError describes corruption that recovery must not truncate, because valid batches follow
+// it or it is below the recovery point. The records on disk are left unchanged.
 type CorruptError struct {
 	File     string
-	Position int64 // bytes into the file
-	Offset   int64 // the offset expected there
+	Position int64 // Byte position in File.
+	Offset   int64 // The offset expected at Position.
 	Reason   string
 	Cause    error
 }
 
+// Error describes the location and cause of the corruption.
 func (e *CorruptError) Error() string {
 	return fmt.Sprintf("%s is corrupt at position %d (offset %d): %v; %s", e.File, e.Position, e.Offset, e.Cause, e.Reason)
 }
 
+// Unwrap returns the underlying cause.
 func (e *CorruptError) Unwrap() error { return e.Cause }
 
-// Remedy says what an operator without another copy can do. Only a human may decide that records are given up.
+// Remedy returns manual repair steps for an operator who has no other replica. They discard
+// records, so the broker never applies them automatically.
 func (e *CorruptError) Remedy() string {
-	return fmt.Sprintf("to keep what lies before and give up the records from offset %d on: stop the broker, delete the files of later segments in %s, "+
+	return fmt.Sprintf("to discard all records from offset %d onward: stop the broker, delete the files of later segments in %s, "+
 		"run truncate -s %d %s, delete %s in the log directory, and start", e.Offset, filepath.Dir(e.File), e.Position, e.File, recoveryPointFile)
 }
 
-// tail is where the valid part of a segment ends.
+// segmentTail describes the end of a segment's valid prefix.
 type tail struct {
 	f              vfs.File
 	position, size int64
-	offset         int64 // expected there
-	epoch          int32 // of the last valid batch
+	offset         int64 // The offset expected at position.
+	epoch          int32 // Leader epoch of the last valid batch.
 	cause          error
 }
 
-// mustCut says what to do with what lies behind the last valid batch of found[i]: true, it is a torn tail;
-// false, it was preallocated and never written. A *CorruptError when it is neither.
+// isTornTail classifies the bytes after the last valid batch of segment i. It returns true for a
+// torn write, false for unused preallocated space, and a *CorruptError otherwise.
 func (l *loading) mustCut(i int, t tail) (bool, error) {
 	if !errors.Is(t.cause, errShort) && !errors.Is(t.cause, errFrame) && !errors.Is(t.cause, errChecksum) {
 		return false, t.cause
 	}
-	// Of a segment with another one behind it, nothing may be missing in between.
+	// Zero padding is acceptable only if there is no offset gap before the next segment.
 	if t.offset >= l.was.recoveryPoint && (i == len(l.found)-1 || t.offset == l.found[i+1].base) {
 		if unwritten, err := onlyZeroes(t.f, t.position, t.size); err != nil || unwritten {
 			return false, err
@@ -55,12 +58,12 @@ func (l *loading) mustCut(i int, t tail) (bool, error) {
 	return true, l.judgeTail(i, t)
 }
 
-// judgeTail decides whether what lies at the end of the valid part may be cut: only if nothing valid
-// comes after it, and it was not on disk already (a torn tail). Else it is a *CorruptError.
+// checkSafeToTruncate returns a *CorruptError if the invalid tail is below the recovery point or is
+// followed by a valid batch.
 func (l *loading) judgeTail(i int, t tail) error {
 	corrupt := &CorruptError{File: l.found[i].filePath(logSuffix), Position: t.position, Offset: t.offset, Cause: t.cause}
 	if t.offset < l.was.recoveryPoint {
-		corrupt.Reason = fmt.Sprintf("the log was on disk up to offset %d", l.was.recoveryPoint)
+		corrupt.Reason = fmt.Sprintf("the log was flushed up to offset %d", l.was.recoveryPoint)
 		return corrupt
 	}
 	var found bool
@@ -94,13 +97,12 @@ func (l *Log) holdsValidBatch(s *segment, t tail) (bool, error) {
 	return validBatchAfter(f, -1, s.size.Load(), t.offset, t.epoch)
 }
 
-var errGap = errors.New("the segment ends before the next one begins")
+var errGap = errors.New("offset gap before the next segment")
 
-// validBatchAfter looks for a whole, valid batch with an offset above expected anywhere after the broken
-// one at position: then what lies there is no torn tail. The broken batch's own length cannot be trusted,
-// so every byte is a candidate; the checks before the checksum make that cheap, and work bounds the bytes
-// that are ever summed, so that no file can make this slow. When the bound is met the answer is the
-// careful one.
+// validBatchAfter reports whether a valid batch with a base offset >= expected follows the corrupt
+// batch at position, which rules out a torn tail. The corrupt batch's length is unreliable, so
+// every byte position is tried, with cheap header checks first. The number of checksummed bytes is
+// bounded, and the result is conservatively true if the bound is reached.
 func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {
 	work := 4*(end-position) + 64<<20
 	r, sum := batchReader{f: f, end: end}, batchReader{f: f, end: end}
@@ -109,7 +111,8 @@ func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bo
 		if err != nil {
 			return false, err
 		}
-		if at = max(at, data-headerSize); at+headerSize > end { // a preallocated file ends in a hole
+		// A preallocated file ends in a sparse hole.
+		if at = max(at, data-headerSize); at+headerSize > end {
 			break
 		}
 		r.position = at
@@ -142,7 +145,8 @@ func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bo
 	return false, nil
 }
 
-// onlyZeroes says that a file holds nothing from position to end: it was preallocated, and not written there.
+// isZeroFilled reports whether the file contains only zeros in [position, end), as unused
+// preallocated space does.
 func onlyZeroes(f vfs.File, position, end int64) (bool, error) {
 	r := batchReader{f: f, position: position, end: end}
 	for {

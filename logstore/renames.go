@@ -6,17 +6,19 @@ import (
 	"sync"
 )
 
-// To delete a log is to rename its directory, and nobody waits until that is durable. But if a log of the same name is made in another log
-// directory, a power failure must not bring back the old one beside it: without their topic ids nobody could say which is which.
+// Deleting a log renames its directory without syncing. The rename must be synced before the
+// partition is recreated in another log directory. Otherwise a power failure could leave two logs
+// that are indistinguishable if their topic IDs are lost.
 
-// mostUnsyncedRenames bounds the memory of a broker that only deletes.
+// maxUnsyncedRenames is the number of tracked renames that forces a sync, to bound memory.
 const mostUnsyncedRenames = 10_000
 
-// unsyncedRenames are the logs of a log directory that were deleted or marked stray since syncRenames.
+// unsyncedRenames tracks the logs in a log directory that were deleted or marked stray since the
+// last syncRenames.
 type unsyncedRenames struct {
 	mu    sync.Mutex
 	count int64
-	logs  map[TopicPartition]int64 // with the count at their rename
+	logs  map[TopicPartition]int64 // Value of count when each log was renamed.
 }
 
 func (r *unsyncedRenames) has(tp TopicPartition) bool {
@@ -40,7 +42,8 @@ func (d *logDir) noteRenamed(tp TopicPartition) {
 	}
 }
 
-// syncRenames holds no lock while it waits for the disk: logs of other names are made meanwhile. An error takes the directory offline.
+// syncRenames fsyncs the log directory without holding a lock, so other logs can be created
+// concurrently. An error takes the directory offline.
 func (d *logDir) syncRenames() {
 	r := &d.renamed
 	r.mu.Lock()
@@ -48,7 +51,7 @@ func (d *logDir) syncRenames() {
 	r.mu.Unlock()
 	if d.usable() == nil {
 		if err := d.fs.SyncDir(d.path); err != nil {
-			d.fail(fmt.Errorf("syncing the names of deleted logs: %w", err))
+			d.fail(fmt.Errorf("syncing renames of deleted logs: %w", err))
 		}
 	}
 	r.mu.Lock()

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// IncrementLogStartOffset deletes records below offset (DeleteRecords). A segment whose records are all
-// below it goes at the next retention check; the metadata log's goes at once. ErrOffsetOutOfRange above
-// the high watermark.
+// IncrementLogStartOffset advances the log start offset (DeleteRecords). Segments entirely below it
+// are deleted at the next retention check, or immediately for a standalone log. It returns
+// ErrOffsetOutOfRange if offset is above the high watermark.
 func (l *Log) IncrementLogStartOffset(offset int64) error {
 	if err := l.moveLogStart(offset); err != nil {
 		return err
@@ -33,7 +33,7 @@ func (l *Log) moveLogStart(offset int64) error {
 	return nil
 }
 
-// logStartTo raises the log start. Caller holds appendMu.
+// advanceLogStartLocked raises the log start offset. The caller must hold appendMu.
 func (l *Log) logStartTo(offset int64) {
 	if offset <= l.logStart.Load() {
 		return
@@ -43,10 +43,11 @@ func (l *Log) logStartTo(offset int64) {
 	l.updateUnstable()
 }
 
-// DeleteOldSegments applies retention: by log start, and with cleanup.policy delete by size and time;
-// oldest first, up to the first segment that stays. Only what lies below the high watermark goes.
+// DeleteOldSegments deletes the oldest segments that are below the log start offset or, with
+// cleanup.policy=delete, exceed retention.bytes or retention.ms. It stops at the first retained
+// segment and never deletes past the high watermark.
 func (l *Log) DeleteOldSegments() error {
-	l.flushMu.Lock() // a cleaned segment is put in place under it
+	l.flushMu.Lock() // Excludes a concurrent compaction swap.
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -72,15 +73,16 @@ func (l *Log) DeleteOldSegments() error {
 		return err
 	}
 	if deleted || l.recoveryPoint.Load() < keep[0].base {
-		// Records that were deleted must not come back once the checkpoint of the log start is silent. Nor, cut short, those
-		// that are not on disk, before what is flushed next.
+		// Make the deletion durable. Otherwise deleted records could reappear after the log start
+		// checkpoint drops its entry, or a partly written segment could reappear before flushed
+		// data.
 		if err := l.fs.SyncDir(l.path().get()); err != nil {
 			return l.ioFailed("deleting a segment of", err)
 		}
 	}
 	for _, s := range gone {
 		if s.base == 0 {
-			continue // its snapshot would be the empty one
+			continue // There is no producer snapshot at offset 0.
 		}
 		if err := l.dropSnapshots([]int64{s.base}, func(int64) bool { return false }); err != nil {
 			return l.ioFailed("deleting a producer snapshot of", err)
@@ -89,7 +91,7 @@ func (l *Log) DeleteOldSegments() error {
 	return nil
 }
 
-// countDeletable is how many segments at the start can go.
+// countDeletableSegments returns the number of leading segments that retention can delete.
 func (l *Log) countDeletable() (int, error) {
 	c := l.config.Load()
 	segments, hw, now := l.segments(), l.highWatermark.Load(), l.clock.Now()
@@ -122,7 +124,8 @@ func (l *Log) countDeletable() (int, error) {
 	return len(segments), nil
 }
 
-// olderThan compares the largest record timestamp; without any, when the file was written last.
+// isSegmentOlderThan compares the segment's largest timestamp, or its modification time if it has
+// none, with limit.
 func (l *Log) olderThan(s *segment, limit time.Time) (bool, error) {
 	ts, err := s.largestTimestamp()
 	if err != nil {

@@ -8,16 +8,18 @@ import (
 	"time"
 )
 
-// rollIfDue starts a new segment before an append when Kafka's rules ask for it. Caller holds appendMu.
+// maybeRoll rolls a new segment before an append if a size, time, index or offset limit is reached.
+// The caller must hold appendMu.
 func (l *Log) rollIfDue(p *preparedAppend, c *Config) error {
 	due, err := l.rollDue(l.segments().active(), p, c)
 	if err != nil || !due {
 		return err
 	}
-	// Not at the first offset of the append: of a log that was compacted elsewhere a follower gets batches with
-	// offsets missing between them, and between segments a recovery would take that for lost records.
+	// Roll at the log end offset, not the first appended offset. A follower of a compacted log
+	// receives offset gaps, and recovery would treat a gap between segments as data loss.
 	base := l.leo.Load()
-	if p.nextOffset-1-base > math.MaxInt32 { // more is missing than one segment spans
+	// The gap would overflow the segment's relative offsets.
+	if p.nextOffset-1-base > math.MaxInt32 {
 		base = p.firstOffset
 		if err := l.noteMissingOffsets(); err != nil {
 			return err
@@ -26,7 +28,8 @@ func (l *Log) rollIfDue(p *preparedAppend, c *Config) error {
 	return l.roll(base)
 }
 
-// noteMissingOffsets tells the next start, as compaction does, that offsets may be missing between segments.
+// allowOffsetGaps writes a cleaner checkpoint entry so that recovery accepts offset gaps between
+// segments.
 func (l *Log) noteMissingOffsets() error {
 	if l.bg == nil || l.cleanedTo.Load() >= 0 {
 		return nil
@@ -57,7 +60,7 @@ func (l *Log) rollDue(s *segment, p *preparedAppend, c *Config) (bool, error) {
 	return l.clock.Now().Sub(s.created) > limit, nil
 }
 
-// firstBatchTimestamp is the max timestamp of the segment's first batch.
+// firstBatchTimestamp returns and caches the max timestamp of the segment's first batch.
 func (s *segment) firstBatchTimestamp() (int64, error) {
 	if s.firstTimestamp != timestampUnknown {
 		return s.firstTimestamp, nil
@@ -77,7 +80,7 @@ func (s *segment) firstBatchTimestamp() (int64, error) {
 	return h.maxTimestamp, nil
 }
 
-// roll makes a new active segment at base. Caller holds appendMu.
+// roll creates a new active segment at base. The caller must hold appendMu.
 func (l *Log) roll(base int64) error {
 	old := l.segments().active()
 	if old.base == base && old.size.Load() == 0 {
@@ -105,8 +108,8 @@ func (l *Log) roll(base int64) error {
 	return nil
 }
 
-// createSegment makes the files of an empty segment; files of that name that are there are left from a
-// crash or a truncation.
+// createSegment creates an empty segment, first removing any files left at that base offset by a
+// crash or truncation.
 func (l *Log) createSegment(base int64) (*segment, error) {
 	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
 		err := l.fs.Remove(filepath.Join(l.path().get(), segmentFileName(base, suffix)))
@@ -117,7 +120,7 @@ func (l *Log) createSegment(base int64) (*segment, error) {
 	return l.newSegmentFiles(base)
 }
 
-// newSegmentFiles is createSegment where no files of that name can be.
+// newSegmentFiles creates an empty segment whose files are known not to exist.
 func (l *Log) newSegmentFiles(base int64) (*segment, error) {
 	s := newSegment(l.files, l.path(), base, l.clock.Now(), l.config.Load())
 	s.maxTimestamp.Store(-1)
@@ -128,8 +131,9 @@ func (l *Log) newSegmentFiles(base int64) (*segment, error) {
 	return s, nil
 }
 
-// removeSegments renames the files away, the given ones in order, and removes them after the delay. Their
-// readers keep them open. Caller holds appendMu and has published a list without them.
+// removeSegments renames the segments to .deleted, in order, and deletes them after delay. Active
+// readers keep their open files. The caller must exclude concurrent changes to the segments and
+// remove them from the segment list.
 func (l *Log) removeSegments(segments segmentList, delay time.Duration) error {
 	for _, s := range segments {
 		if err := s.renameDeleted(); err != nil {

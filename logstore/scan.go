@@ -12,37 +12,37 @@ import (
 	"minikafka/protocol"
 )
 
-// Framing of what lies in a .log file. Magic 2 is a batch; magic 0 and 1 (message sets that an old Apache
-// Kafka wrote) have the same first 17 bytes and are served as they are.
+// Framing of a .log file. Legacy message sets (magic 0 and 1) have the offset, length and magic at
+// the same positions as v2 batches, and are served unconverted.
 const (
-	framePrefix   = protocol.LogOverhead // base offset and length; the length counts what follows it
+	framePrefix   = protocol.LogOverhead // Base offset and length. The length excludes this prefix.
 	headerSize    = protocol.BatchHeaderSize
-	legacyBody    = framePrefix + 4 // of a message set: behind the checksum, which is for it
-	legacyMinimum = 14              // smallest length field of a message set
+	legacyBody    = framePrefix + 4 // Start of the checksummed bytes of a legacy message.
+	legacyMinimum = 14              // Minimum length field of a legacy message.
 	batchMinimum  = headerSize - framePrefix
 )
 
-// errShort says that the file ends inside a batch; errFrame that the bytes are no batch at all.
+// Framing errors returned when scanning a segment.
 var (
 	errShort = errors.New("file ends inside a record batch")
-	errFrame = errors.New("not a record batch")
+	errFrame = errors.New("invalid record batch header")
 )
 
-// batchHeader is what the log wants of a batch on disk.
+// batchHeader holds the position and header fields of a stored batch.
 type batchHeader struct {
 	position     int64
-	size         int64 // whole batch, bytes
+	size         int64 // Total size of the batch in bytes.
 	baseOffset   int64
 	lastOffset   int64
 	maxTimestamp int64
-	epoch        int32 // -1 in message sets
+	epoch        int32 // Leader epoch, or -1 for legacy message sets.
 	magic        int8
 }
 
 func (h *batchHeader) end() int64 { return h.position + h.size }
 
-// parseHeader reads a header from b, which holds the file's bytes at position: at least headerSize of
-// them, or all up to the file's end.
+// parseHeader parses the batch header in b, which was read at position. b must contain at least
+// headerSize bytes or extend to the end of the file.
 func parseHeader(b []byte, position int64) (batchHeader, error) {
 	h := batchHeader{position: position, epoch: -1, maxTimestamp: -1}
 	if len(b) < framePrefix+legacyMinimum {
@@ -56,7 +56,8 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 	case length < legacyMinimum, h.magic < 0, h.magic > 2, h.baseOffset < 0:
 		return h, fmt.Errorf("%w: length %d, magic %d, offset %d", errFrame, length, h.magic, h.baseOffset)
 	case h.magic < 2:
-		h.lastOffset = h.baseOffset // of a compressed set: that of its last message
+		// A compressed message set carries the offset of its last message.
+		h.lastOffset = h.baseOffset
 		if h.magic == 1 {
 			h.maxTimestamp = int64(binary.BigEndian.Uint64(b[18:]))
 		}
@@ -69,7 +70,8 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 	delta := batch.LastOffsetDelta()
 	h.epoch, h.lastOffset, h.maxTimestamp = batch.LeaderEpoch(), h.baseOffset+int64(delta), batch.MaxTimestamp()
 	if batch.Count() == 0 {
-		h.maxTimestamp = -1 // compaction left the header alone, and kept the timestamp of what is gone
+		// A batch emptied by compaction keeps the timestamp of its removed records.
+		h.maxTimestamp = -1
 	}
 	if delta < 0 || h.lastOffset < 0 {
 		return h, fmt.Errorf("%w: last offset delta %d", errFrame, delta)
@@ -77,24 +79,25 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 	return h, nil
 }
 
-// headerScanner walks the batch headers of a file without reading the records of large batches.
+// headerScanner iterates over the batch headers of a file without reading the records of large
+// batches.
 type headerScanner struct {
 	f        vfs.File
-	position int64 // of the next batch
-	end      int64 // where the walk stops
+	position int64 // File position of the next batch.
+	end      int64 // File position where the scan stops.
 	buf      []byte
 	pooled   *[]byte
 	bufAt    int64 // file position of buf[0]
 	filled   int
-	headerAt int  // of the last batch, in buf
-	large    bool // the last batch was larger than buf: read headers only
+	headerAt int  // Index in buf of the last returned header.
+	large    bool // The last batch was large, so skip read-ahead.
 }
 
 const scanBuffer = 8 << 10
 
-var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBuffer); return &b }} //nolint:gochecknoglobals // a pool
+var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBuffer); return &b }} //nolint:gochecknoglobals // buffer pool
 
-// scanHeaders starts a walk of [position, end). The caller ends it with done.
+// scanHeaders returns a scanner over [position, end). The caller must call release.
 func scanHeaders(f vfs.File, position, end int64) *headerScanner {
 	pooled := scanBuffers.Get().(*[]byte)
 	return &headerScanner{f: f, position: position, end: end, buf: *pooled, pooled: pooled}
@@ -105,7 +108,8 @@ func (s *headerScanner) done() {
 	s.buf, s.pooled = nil, nil
 }
 
-// next returns the next header; io.EOF at the end. A batch that does not end before the end is errShort.
+// next returns the next header, io.EOF at the end, or errPartialBatch if the batch extends past the
+// end.
 func (s *headerScanner) next() (batchHeader, error) {
 	if s.position >= s.end {
 		return batchHeader{}, io.EOF
@@ -127,10 +131,10 @@ func (s *headerScanner) next() (batchHeader, error) {
 	return h, nil
 }
 
-// header is the bytes of the batch that next returned last, at least its header.
+// header returns the buffered bytes of the last returned batch, which include at least its header.
 func (s *headerScanner) header() []byte { return s.buf[s.headerAt:s.filled] }
 
-// peek returns at least a header's bytes at position, or all that are left.
+// peek returns at least headerSize bytes at the current position, or all remaining bytes.
 func (s *headerScanner) peek() ([]byte, error) {
 	want := int(min(s.end-s.position, headerSize))
 	from := s.position - s.bufAt
@@ -161,21 +165,21 @@ func readFull(f vfs.File, b []byte, position int64) error {
 	return fmt.Errorf("reading %d bytes at %d of %s: %w", len(b), position, f.Name(), err)
 }
 
-var errChecksum = errors.New("wrong checksum")
+var errChecksum = errors.New("checksum mismatch")
 
-// batchReader reads whole batches in file order into one buffer that it reuses.
+// batchReader reads complete batches sequentially into a reusable buffer.
 type batchReader struct {
 	f        vfs.File
 	position int64
 	end      int64
-	buf      []byte // holds the file's bytes from bufAt
+	buf      []byte // File contents starting at bufPos.
 	bufAt    int64
 }
 
 const recoverChunk = 1 << 20
 
-// next returns the next whole batch, its checksum verified; io.EOF at the end. The position of an error
-// is r.position.
+// next returns the next batch after verifying its checksum, or io.EOF at the end. After an error,
+// r.position is the start of the invalid batch.
 func (r *batchReader) next() (batchHeader, []byte, error) {
 	if r.position >= r.end {
 		return batchHeader{}, nil, io.EOF
@@ -201,7 +205,7 @@ func (r *batchReader) next() (batchHeader, []byte, error) {
 	return h, b, nil
 }
 
-// bytes returns n bytes at position, which lie within the end.
+// peek returns n bytes at the current position. The range must not extend past r.end.
 func (r *batchReader) bytes(n int64) ([]byte, error) {
 	from := r.position - r.bufAt
 	if from >= 0 && from+n <= int64(len(r.buf)) {
@@ -220,7 +224,7 @@ func (r *batchReader) bytes(n int64) ([]byte, error) {
 	return r.buf[:n], nil
 }
 
-// checksumOK verifies a whole batch of any magic.
+// checksumOK verifies the checksum of a v2 batch or legacy message.
 func checksumOK(b []byte) bool {
 	if protocol.Batch(b).Magic() == 2 {
 		return protocol.Batch(b).CheckCRC()
@@ -228,7 +232,7 @@ func checksumOK(b []byte) bool {
 	return crc32.ChecksumIEEE(b[legacyBody:]) == binary.BigEndian.Uint32(b[framePrefix:])
 }
 
-// eachHeader calls fn with every batch header from the segment that holds offset on.
+// eachHeader calls fn for every batch header, starting with the segment that contains offset.
 func (l *Log) eachHeader(offset int64, fn func(h *batchHeader) error) error {
 	segments := l.segments()
 	for _, s := range segments[segments.floor(offset):] {
@@ -264,8 +268,8 @@ func (s *segment) eachHeader(fn func(h *batchHeader) error) error {
 	}
 }
 
-// eachProducerBatch calls fn with the batches of producers whose last offset is in [from, to): only their
-// headers, but control batches whole.
+// eachProducerBatch calls fn for each batch with a producer ID that overlaps [from, to). Control
+// batches are read in full. For data batches only the header is valid.
 func (s *segment) eachProducerBatch(from, to int64, fn func(b protocol.Batch)) error {
 	if s.size.Load() == 0 {
 		return nil

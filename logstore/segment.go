@@ -13,58 +13,60 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// Suffixes of a segment's files. Each name is the base offset in 20 digits; a snapshot's is the offset
-// after the last one that it covers.
+// Segment file suffixes. Files are named by their 20-digit base offset. A producer snapshot is
+// named by the exclusive end offset of the batches it covers.
 const (
 	logSuffix       = ".log"
 	indexSuffix     = ".index"
 	timeIndexSuffix = ".timeindex"
 	txnIndexSuffix  = ".txnindex"
 	snapshotSuffix  = ".snapshot"
-	deletedSuffix   = ".deleted" // after the whole name: renamed away, removed later
-	cleanedSuffix   = ".cleaned" // compaction wrote it and did not finish
-	swapSuffix      = ".swap"    // compaction finished it and did not put it in place
+	deletedSuffix   = ".deleted" // Appended to files that await deletion.
+	cleanedSuffix   = ".cleaned" // Incomplete compaction output.
+	swapSuffix      = ".swap"    // Complete compaction output that is not installed yet.
 )
 
 const (
-	// writePiece is the most that one write call gets: larger pieces touch more fresh page-cache memory at
-	// once than the processor's cache holds.
+	// writeChunkSize is the maximum size of one write call. Larger writes touch more new page cache
+	// memory than fits in the CPU cache.
 	writePiece = 256 << 10
-	// reserveFrom is how large a segment is when room is reserved ahead of it, and reserveMost how much at a time.
+	// Disk space is reserved ahead of segments of at least reserveThreshold bytes, up to
+	// maxReserveBytes at a time.
 	reserveFrom, reserveMost = 1 << 20, 16 << 20
 )
 
-// segment is one .log file with its indexes. Fields without a remark are the writer's, under
-// Log.appendMu, until the segment is no longer the active one; from then on they do not change.
+// segment is one .log file and its indexes (Kafka's LogSegment). Unless noted otherwise, fields are
+// guarded by Log.appendMu while the segment is active and are immutable afterwards.
 type segment struct {
 	base int64
 	log  cachedFile
 
-	size   atomic.Int64 // bytes of whole batches; readers see no more
-	synced atomic.Int64 // bytes that are on disk for good
-	cut    atomic.Bool  // the file was made shorter since it was synced
-	saved  atomic.Int64 // the size at the last saveProgress
-	// maxTimestamp is the largest timestamp so far (-1: none, timestampUnknown: not read yet), atomic for
-	// time lookups; maxTimestampOffset is the last offset of the batch that holds it.
+	size   atomic.Int64 // Bytes of complete batches visible to readers.
+	synced atomic.Int64 // Bytes known to be durable.
+	cut    atomic.Bool  // The file was truncated since the last sync.
+	saved  atomic.Int64 // Size at the last saveRecoveryState.
+	// maxTimestamp is the largest record timestamp, -1 if there is none, or timestampUnknown if not
+	// loaded. It is atomic for timestamp lookups. maxTimestampOffset is the last offset of its
+	// batch.
 	maxTimestamp       atomic.Int64
 	maxTimestampOffset int64
 	// firstTimestamp is the max timestamp of the first batch, for rolling by time.
 	firstTimestamp int64
-	sinceIndex     int64 // bytes since the last index entry
+	sinceIndex     int64 // Bytes appended since the last index entry.
 	created        time.Time
 	jitter         time.Duration
-	preallocated   bool  // the file is longer than what was written
-	reserved       int64 // room on disk was asked for up to this position
-	unsaved        bool  // the index files, if they are right, may not be durable
+	preallocated   bool  // The file is longer than its data.
+	reserved       int64 // Disk space is reserved up to this position.
+	unsaved        bool  // The index files may be stale or unsynced.
 
-	// indexMu guards the three indexes for memory work only, so that readers may look into those of the
-	// active segment. offsets and times are nil while only their files hold them: always but for the
-	// active segment. aborted is nil until it was read.
+	// indexMu guards the in-memory indexes so that readers can search the active segment.
+	// offsetIndex and timeIndex are nil for inactive segments, and txnIndex is nil until loaded.
 	indexMu sync.RWMutex
 	offsets *offsetIndex
 	times   *timeIndex
 	aborted *abortedIndex
-	// timesWhole: the file of times was read once, and is whole. From then on it is searched, and not read: it may be megabytes.
+	// timeIndexVerified is set once the time index file has been validated. Later lookups
+	// binary-search the file, which may be megabytes, instead of loading it.
 	timesWhole atomic.Bool
 }
 
@@ -78,13 +80,13 @@ func newSegment(files *fileCache, dir *dirPath, base int64, now time.Time, c *Co
 		created:        now,
 	}
 	if limit := min(c.SegmentJitterMs, c.segmentMs()); limit > 0 {
-		s.jitter = time.Duration(rand.Int64N(int64(limit))) //nolint:gosec // spreads load, guards nothing
+		s.jitter = time.Duration(rand.Int64N(int64(limit))) //nolint:gosec // jitter is not security-sensitive
 	}
 	return s
 }
 
-// write puts b behind the visible bytes, in pieces. What an error leaves there is not visible. ahead: there is room
-// enough to reserve some.
+// write writes b in chunks after the visible bytes, so a partial write is never visible.
+// reserveAhead allows reserving disk space for later writes.
 func (s *segment) write(b []byte, ahead bool) error {
 	f, err := s.log.acquire(false)
 	if err != nil {
@@ -96,7 +98,7 @@ func (s *segment) write(b []byte, ahead bool) error {
 		s.reserve(f, at+int64(len(b)))
 	}
 	for len(b) > 0 {
-		// Pieces end at multiples of their size, so that the page cache takes each in one run of pages.
+		// Align chunks so that each maps to one contiguous range of page cache pages.
 		piece := b[:min(int64(len(b)), writePiece-at%writePiece)]
 		n, err := f.WriteAt(piece, at)
 		if err != nil {
@@ -107,8 +109,8 @@ func (s *segment) write(b []byte, ahead bool) error {
 	return nil
 }
 
-// reserve asks for room up to end and as much again as the segment has: no log takes more than twice its size. Where
-// there is none, the write will say so.
+// reserveSpace reserves disk space beyond end, at most doubling the segment's footprint. A lack of
+// space is reported by the later write.
 func (s *segment) reserve(f vfs.File, end int64) {
 	from := max(s.reserved, s.size.Load())
 	s.reserved = end + min(end, reserveMost)
@@ -119,7 +121,7 @@ func (s *segment) filePath(suffix string) string {
 	return filepath.Join(s.log.dir.get(), segmentFileName(s.base, suffix))
 }
 
-// create makes the files of a new segment. The .txnindex comes with its first entry.
+// create creates the files of a new segment, except for the .txnindex, which is created on demand.
 func (s *segment) create(c *Config) error {
 	f, err := s.log.acquire(true)
 	if err != nil {
@@ -136,9 +138,9 @@ func (s *segment) create(c *Config) error {
 	return s.writeIndexes(false)
 }
 
-// trim cuts what was preallocated off a segment that gets no more records, and gives reserved room back. Others take
-// the file's length for its end, so the cut is durable before the recovery point passes the segment: at once with sync
-// set, else with the next sync.
+// trim releases the preallocated and reserved space of a finished segment. Loading trusts the file
+// length, so the truncation must be durable before the recovery point passes the segment. It is
+// synced now if sync is set, and otherwise by the next sync.
 func (s *segment) trim(sync bool) error {
 	if !s.preallocated && s.reserved == 0 {
 		return nil
@@ -162,8 +164,8 @@ func (s *segment) trim(sync bool) error {
 	return nil
 }
 
-// finish ends a segment that is rolled or closed: the closing time index entry, and both indexes go to
-// their files, trimmed as the records are.
+// finalize trims a rolled or closed segment, appends the closing time index entry, and writes both
+// index files.
 func (s *segment) finish(sync bool) error {
 	if err := s.trim(sync); err != nil {
 		return err
@@ -176,10 +178,11 @@ func (s *segment) finish(sync bool) error {
 	if err := s.writeIndexes(sync); err != nil || !sync {
 		return err
 	}
-	return syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix)) // its rows were written as they came
+	// Transaction index entries are already written.
+	return syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix))
 }
 
-// sync makes the records durable, and with indexes set (a closed segment) what is derived from them too.
+// sync fsyncs the .log file and, if indexes is set, the index files and producer snapshot.
 func (s *segment) sync(indexes bool) error {
 	if size := s.size.Load(); s.cut.Swap(false) || s.synced.Load() < size {
 		f, err := s.log.acquire(false)
@@ -204,7 +207,7 @@ func (s *segment) sync(indexes bool) error {
 	return nil
 }
 
-// syncFile makes a file durable; one that is not there is fine.
+// syncFile fsyncs a file. A missing file is not an error.
 func syncFile(fsys vfs.FS, path string) error {
 	f, err := fsys.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -216,7 +219,8 @@ func syncFile(fsys vfs.FS, path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// boundary is the base offset of the batch that holds offset, or offset if none does.
+// batchBaseOffset returns the base offset of the batch that contains offset, or offset if there is
+// none.
 func (s *segment) boundary(offset int64) (int64, error) {
 	f, err := s.log.acquire(false)
 	if err != nil {
@@ -230,8 +234,8 @@ func (s *segment) boundary(offset int64) (int64, error) {
 	return min(h.baseOffset, offset), nil
 }
 
-// truncate cuts the segment, which is or becomes the active one, before the batch that holds offset, and
-// returns the offset after what is left. Its transaction index is loaded.
+// truncate removes the batch that contains offset and all later batches, and returns the new end
+// offset. The segment becomes the active segment. Its transaction index must be loaded.
 func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error) {
 	f, err := s.log.acquire(false)
 	if err != nil {
@@ -262,8 +266,8 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 	return s.truncateIndexes(f, offset, indexBytes)
 }
 
-// renameDeleted takes the files out of the directory's present names. Before, the segment is marked removed: a reader that looked
-// into an index of the same name sees it.
+// renameDeleted adds the .deleted suffix to the segment's files. It first marks the segment as
+// removed, so a reader can detect that it may have read a replacement segment's index.
 func (s *segment) renameDeleted() error {
 	s.indexMu.Lock()
 	s.log.close()
@@ -278,7 +282,7 @@ func (s *segment) renameDeleted() error {
 	return s.log.rename(logSuffix + deletedSuffix)
 }
 
-// remove deletes the renamed files; readers that hold the .log keep it.
+// remove deletes the .deleted files. Readers that have the .log open can still read it.
 func (s *segment) remove(fsys vfs.FS) error {
 	var all error
 	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {

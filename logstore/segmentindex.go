@@ -11,14 +11,14 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// writeIndexes stores what the memory holds of the two indexes.
+// writeIndexes writes the in-memory offset and time indexes to their files.
 func (s *segment) writeIndexes(sync bool) error {
 	s.unsaved = true
 	fsys := s.log.cache.fs
 	return errors.Join(s.offsets.write(fsys, s.filePath(indexSuffix), sync), s.times.write(fsys, s.filePath(timeIndexSuffix), sync))
 }
 
-// loadIndexes brings the indexes of a segment that becomes the active one into memory.
+// loadIndexes loads the offset and time indexes of a segment that is becoming active.
 func (s *segment) loadIndexes(indexBytes int32) error {
 	fsys := s.log.cache.fs
 	offsets, err := loadOffsetIndex(fsys, s.filePath(indexSuffix), s.base, indexBytes)
@@ -41,8 +41,8 @@ func (s *segment) loadIndexes(indexBytes int32) error {
 	return nil
 }
 
-// indexAppended adds the index entries of batches that were just written behind the visible size, as
-// Kafka does it: per batch, and before the batch counts.
+// indexAppended indexes batches that are written but not yet published. As in Kafka, the index
+// interval is checked per batch, before counting the batch's size.
 func (s *segment) indexAppended(b []byte, interval int32) error {
 	position := s.size.Load()
 	for len(b) > 0 {
@@ -77,8 +77,8 @@ func (s *segment) indexBatch(h *batchHeader, interval int32) error {
 	return nil
 }
 
-// addEntries leaves out what there is no room for: an append of many batches fills an index past the mark
-// that makes the next one roll, and a sparser index is right too.
+// addIndexEntries indexes a batch unless an index is full. A multi-batch append can fill an index
+// before the next roll, and a sparser index is still correct.
 func (s *segment) addEntries(h *batchHeader) error {
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
@@ -91,20 +91,21 @@ func (s *segment) addEntries(h *batchHeader) error {
 	return s.times.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, false)
 }
 
-// indexesFull asks for a roll. An index without room for a single entry, as tests configure, is not full
-// while the segment is empty.
+// indexesFull reports whether a full index requires a roll. It is false for an empty segment, even
+// if the index has no capacity, as in some tests.
 func (s *segment) indexesFull() bool {
 	return s.size.Load() > 0 && (s.offsets.isFull() || s.times.isFull())
 }
 
-// forgetIndexes leaves the indexes to their files.
+// unloadIndexes frees the in-memory offset and time indexes. Later lookups use the files.
 func (s *segment) forgetIndexes() {
 	s.indexMu.Lock()
 	s.offsets, s.times = nil, nil
 	s.indexMu.Unlock()
 }
 
-// floorEntry is the index entry from which to look for offset; fromFile says that nobody has verified it.
+// floorEntry returns the index entry from which to scan for offset. If fromFile is set, the entry
+// is unverified.
 func (s *segment) floorEntry(offset int64) (entry, position int64, fromFile bool, err error) {
 	s.indexMu.RLock()
 	if s.offsets != nil {
@@ -117,12 +118,12 @@ func (s *segment) floorEntry(offset int64) (entry, position int64, fromFile bool
 		return s.base+int64(e.relative) > offset
 	})
 	if last == noEntry {
-		last = offsetEntry{} // scan from the start
+		last = offsetEntry{} // Scan from the start of the segment.
 	}
 	return s.base + int64(last.relative), int64(last.position), true, err
 }
 
-// upperBound is offsetIndex.upperBound, in memory or on the file.
+// upperBound is like offsetIndex.upperBound but searches the file if the index is not loaded.
 func (s *segment) upperBound(position int64) (offset int64, found bool, err error) {
 	s.indexMu.RLock()
 	if s.offsets != nil {
@@ -142,8 +143,8 @@ func upperBoundInFile(fsys vfs.FS, path string, base, position int64) (offset in
 	return base + int64(first.relative), first != noEntry, err
 }
 
-// repairIndexes makes the indexes of a closed segment from its batches. One that is the active segment by
-// now has them in memory and needs no repair.
+// rebuildIndexes rebuilds an inactive segment's index files from its batches. It writes nothing if
+// the segment has become active and has in-memory indexes.
 func (s *segment) repairIndexes(f vfs.File, size int64) error {
 	offsets, times := newOffsetIndex(s.base, math.MaxInt32), newTimeIndex(s.base, math.MaxInt32)
 	most, mostOffset, since := int64(-1), int64(0), int64(0)
@@ -176,17 +177,18 @@ func (s *segment) repairIndexes(f vfs.File, size int64) error {
 	if s.offsets != nil {
 		return nil
 	}
-	if s.log.isRemoved() { // the names may be those of the segment that replaced this one
+	if s.log.isRemoved() { // The file names may now belong to the replacement segment.
 		return errRemoved
 	}
 	fsys := s.log.cache.fs
 	return errors.Join(offsets.write(fsys, s.filePath(indexSuffix), true), times.write(fsys, s.filePath(timeIndexSuffix), true))
 }
 
-// repairInterval is Kafka's default of index.interval.bytes.
+// rebuildIndexInterval is the entry spacing in rebuilt indexes, Kafka's default
+// index.interval.bytes.
 const repairInterval = 4096
 
-// timeFloor is the last offset that is sure to lie before the first record with a timestamp >= ts.
+// lookupTimeIndex returns the offset from which to scan for the first record with timestamp >= ts.
 func (s *segment) timeFloor(ts int64, indexBytes int32) (int64, error) {
 	s.indexMu.RLock()
 	if s.times != nil {
@@ -204,7 +206,7 @@ func (s *segment) timeFloor(ts int64, indexBytes int32) (int64, error) {
 	}
 	times, err := loadTimeIndex(s.log.cache.fs, s.filePath(timeIndexSuffix), s.base, indexBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errCorruptIndex) {
-		return s.base, nil // slower, and right
+		return s.base, nil // Fall back to scanning the entire segment.
 	}
 	if err != nil {
 		return 0, err
@@ -214,7 +216,7 @@ func (s *segment) timeFloor(ts int64, indexBytes int32) (int64, error) {
 	return offset, nil
 }
 
-// largestTimestamp is the largest record timestamp of the segment, -1 for none.
+// largestTimestamp returns the largest record timestamp in the segment, or -1 if there is none.
 func (s *segment) largestTimestamp() (int64, error) {
 	if ts := s.maxTimestamp.Load(); ts != timestampUnknown {
 		return ts, nil
@@ -227,31 +229,34 @@ func (s *segment) largestTimestamp() (int64, error) {
 	return ts, nil
 }
 
-// timesTail is how much of a time index is read for its last entry. The entry alone would do, but a segment that looks old for a damaged one
-// would be deleted. Two pages of the disk show whether the last one follows on the one before it.
+// timeIndexTailBytes is how much of a time index is read to get its last entry. Two pages are
+// checked for ordering, because a corrupt last entry could make retention delete the segment early.
 const timesTail = 8 << 10 / timeEntrySize * timeEntrySize
 
-// closingTimestamp is that of the last entry in the file; false when the file has to be looked at as a whole.
+// readLastIndexedTimestamp returns the timestamp of the last time index entry. ok is false if the
+// entire file must be parsed instead.
 func (s *segment) closingTimestamp() (ts int64, ok bool) {
 	f, err := s.log.cache.fs.OpenFile(s.filePath(timeIndexSuffix), os.O_RDONLY, 0)
 	if err != nil {
 		return 0, false
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file is read-only.
 	size, err := f.Size()
 	b := make([]byte, min(size, timesTail))
 	if err != nil || size%timeEntrySize != 0 || readFull(f, b, size-int64(len(b))) != nil {
 		return 0, false
 	}
 	times, err := parseTimeIndex(s.base, 1<<30, b)
-	if err != nil || len(b) == 0 || len(times.entries) < len(b)/timeEntrySize { // there is room behind the last one
+	// The tail is corrupt, empty or zero-padded.
+	if err != nil || len(b) == 0 || len(times.entries) < len(b)/timeEntrySize {
 		return 0, false
 	}
 	ts, _ = times.lastEntry()
 	return ts, true
 }
 
-// lastTimeEntry reads the closing entry of a closed segment, or scans the headers where there is none.
+// loadLargestTimestamp reads an inactive segment's largest timestamp from its time index, or else
+// from its batch headers.
 func (s *segment) lastTimeEntry() (int64, error) {
 	if ts, ok := s.closingTimestamp(); ok {
 		return ts, nil
@@ -286,7 +291,7 @@ func (s *segment) lastTimeEntry() (int64, error) {
 	}
 }
 
-// truncateIndexes makes the indexes end where the records do.
+// truncateIndexes truncates all indexes to offset and returns the segment's new end offset.
 func (s *segment) truncateIndexes(f vfs.File, offset int64, indexBytes int32) (end int64, err error) {
 	if s.offsets == nil {
 		if err := s.loadIndexes(indexBytes); err != nil {
@@ -304,8 +309,8 @@ func (s *segment) truncateIndexes(f vfs.File, offset int64, indexBytes int32) (e
 	return s.rescanTail(f)
 }
 
-// rescanTail brings what the segment knows of itself up to its size, from the last index entries on, and
-// returns the offset after its last batch. errIndexBeyond: the index does not belong to this file.
+// rescanTail scans the batches after the last index entry to restore the segment's max timestamp,
+// and returns its end offset. It returns errIndexMismatch if the index does not match the log.
 func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 	size := s.size.Load()
 	s.sinceIndex = 0

@@ -12,18 +12,21 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// A producer snapshot (<offset>.snapshot, the state of all batches below offset), big-endian:
+// A producer snapshot, <offset>.snapshot, stores the producer state for all batches below offset.
+// It is big-endian:
 //
-//	0 version i16 = 1 · 2 crc u32 (CRC-32C of everything from byte 6) · 6 count i32 · count entries of
-//	46 bytes: 0 producerId i64 · 8 epoch i16 · 10 lastSequence i32 · 14 lastOffset i64 · 22 offsetDelta i32
-//	· 26 timestamp i64 · 34 coordinatorEpoch i32 · 38 currentTxnFirstOffset i64
+//	header: 0 version i16 = 1 · 2 crc u32 (CRC-32C from byte 6) · 6 count i32
+//	entry:  0 producerId i64 · 8 epoch i16 · 10 lastSequence i32 · 14 lastOffset i64
+//	        22 offsetDelta i32 · 26 timestamp i64 · 34 coordinatorEpoch i32
+//	        38 currentTxnFirstOffset i64
 //
-// Of a producer's recent batches Kafka stores the last one (lastOffset -1: none), and so takes a retry of those
-// before it for a gap after a restart: the client goes on under a new epoch and writes them twice. We append those
-// before it, where there are any. Kafka ignores what follows the entries, but for the checksum:
+// Kafka stores only each producer's last batch (lastOffset is -1 if there is none). After a restart
+// it rejects retries of earlier batches as out of order, so the client bumps its epoch and writes
+// duplicates. To avoid this, the older batches, if any, follow the entries. Kafka checksums these
+// bytes but otherwise ignores them:
 //
-//	for each entry: count i8, 0 to 4 · count batches, the oldest first, of 24 bytes: 0 lastSequence i32 ·
-//	4 lastOffset i64 · 12 offsetDelta i32 · 16 timestamp i64
+//	per entry: count i8 (0 to 4), then count batches, oldest first
+//	batch:     0 lastSequence i32 · 4 lastOffset i64 · 12 offsetDelta i32 · 16 timestamp i64
 const (
 	snapshotHeaderSize = 10
 	snapshotEntrySize  = 46
@@ -31,12 +34,13 @@ const (
 	snapshotVersion    = 1
 )
 
-// errCorruptSnapshot: delete the file and use the one before it.
+// errCorruptSnapshot means that a producer snapshot is invalid. Callers delete it and use the
+// previous one.
 var errCorruptSnapshot = errors.New("corrupt producer snapshot")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli) //nolint:gochecknoglobals // a constant table
 
-// snapshot encodes the state, ordered by producer id.
+// encodeSnapshot encodes the producer state, sorted by producer ID.
 func (s *producerState) snapshot() []byte {
 	b := make([]byte, snapshotHeaderSize, snapshotHeaderSize+len(s.byID)*snapshotEntrySize)
 	binary.BigEndian.PutUint16(b, snapshotVersion)
@@ -65,7 +69,7 @@ func (s *producerState) snapshot() []byte {
 	return b
 }
 
-// appendOlder encodes the recent batches but the last.
+// appendOlderBatches encodes the producer's retained batches except the last.
 func (p *producerEntry) appendOlder(b []byte) []byte {
 	older := p.batches[:max(p.count-1, 0)]
 	b = append(b, byte(len(older)))
@@ -78,11 +82,11 @@ func (p *producerEntry) appendOlder(b []byte) []byte {
 	return b
 }
 
-// parseSnapshot decodes a file. errCorruptSnapshot for any other version, length, checksum, or a producer
-// that is listed twice.
+// parseSnapshot decodes a producer snapshot. It returns errCorruptSnapshot for an invalid version,
+// length or checksum, or a duplicate producer ID.
 func parseSnapshot(data []byte) ([]producerEntry, error) {
 	if len(data) < snapshotHeaderSize {
-		return nil, fmt.Errorf("%w: %d bytes", errCorruptSnapshot, len(data))
+		return nil, fmt.Errorf("%w: invalid size %d", errCorruptSnapshot, len(data))
 	}
 	if v := binary.BigEndian.Uint16(data); v != snapshotVersion {
 		return nil, fmt.Errorf("%w: unknown file version %d", errCorruptSnapshot, v)
@@ -106,7 +110,7 @@ func parseSnapshot(data []byte) ([]producerEntry, error) {
 	sorted := slices.SortedFunc(slices.Values(entries), func(a, b producerEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	for i := 1; i < len(sorted); i++ {
 		if sorted[i].ProducerID == sorted[i-1].ProducerID {
-			return nil, fmt.Errorf("%w: producer %d twice", errCorruptSnapshot, sorted[i].ProducerID)
+			return nil, fmt.Errorf("%w: duplicate producer ID %d", errCorruptSnapshot, sorted[i].ProducerID)
 		}
 	}
 	return entries, nil
@@ -125,13 +129,14 @@ func parseSnapshotEntry(b []byte) producerEntry {
 	return p
 }
 
-// parseOlder gives the entries the batches before their last.
+// parseOlderBatches decodes the snapshot's trailing section and adds the older batches to each
+// entry.
 func parseOlder(entries []producerEntry, data []byte) error {
 	some := false
 	for i := range entries {
 		p := &entries[i]
 		if len(data) == 0 || data[0] >= recentBatches || p.count == 0 && data[0] > 0 || len(data) < 1+int(data[0])*snapshotBatchSize {
-			return fmt.Errorf("%w: the older batches of producer %d", errCorruptSnapshot, p.ProducerID)
+			return fmt.Errorf("%w: invalid older batches for producer %d", errCorruptSnapshot, p.ProducerID)
 		}
 		last, n := p.last(), int(data[0])
 		some = some || n > 0
@@ -147,12 +152,13 @@ func parseOlder(entries []producerEntry, data []byte) error {
 		}
 	}
 	if len(data) > 0 || !some {
-		return fmt.Errorf("%w: %d bytes behind the entries", errCorruptSnapshot, len(data))
+		return fmt.Errorf("%w: invalid trailing section (%d unparsed bytes)", errCorruptSnapshot, len(data))
 	}
 	return nil
 }
 
-// restore replaces the state by a snapshot's; expired producers are left out. On error nothing changes.
+// restore replaces the state with a snapshot, skipping expired producers. On error the state is
+// unchanged.
 func (s *producerState) restore(data []byte, nowMs int64) error {
 	entries, err := parseSnapshot(data)
 	if err != nil {
@@ -173,7 +179,7 @@ func (s *producerState) restore(data []byte, nowMs int64) error {
 	return nil
 }
 
-// writeSnapshot stores the state at path; sync makes it durable.
+// writeSnapshot writes a producer snapshot to path and optionally syncs it.
 func (s *producerState) writeSnapshot(fsys vfs.FS, path string, sync bool) error {
 	return writeInPlace(fsys, path, s.snapshot(), sync)
 }

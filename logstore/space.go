@@ -5,34 +5,37 @@ import (
 	"sync/atomic"
 )
 
-// A disk that is full ends the process, because the metadata log cannot be written. So clients do not get the last of
-// it: their records are refused (KAFKA_STORAGE_ERROR, which they try again) until there is room. Metadata, committed
-// offsets, the ends of transactions and checkpoints go on into what is kept, and so topics can be deleted.
+// A full disk is fatal because the metadata log cannot be written, so some space is reserved. When
+// only the reserve is left, produced records are rejected with the retriable KAFKA_STORAGE_ERROR.
+// Metadata, offset commits, transaction markers and checkpoints may use the reserve, so topics can
+// still be deleted.
 const (
-	// keptFree is what clients leave free on a file system, but at most a keptShare-th of it.
+	// The reserve is diskReserveBytes, but at most 1/diskReserveDivisor of the file system.
 	keptFree, keptShare = 64 << 20, 16
-	// lookEvery is how many bytes are written between two looks at what is free.
+	// spaceCheckIntervalBytes is the number of bytes written between free space checks.
 	lookEvery = 16 << 20
-	// plentyFree is from where on logs may reserve room ahead.
+	// lowSpaceThreshold is the free space below which segments stop reserving space ahead of
+	// writes.
 	plentyFree = 1 << 30
 )
 
-// room is what a log directory knows of its file system.
+// diskSpace tracks the free space of a log directory's file system.
 type room struct {
-	left atomic.Int64 // bytes to write until somebody looks again
-	low  atomic.Bool  // less than plentyFree
-	full atomic.Bool  // clients are refused
-	kept atomic.Int64 // bytes that they leave free
+	left atomic.Int64 // Bytes that can be written before the next free space check.
+	low  atomic.Bool  // Free space is below lowSpaceThreshold.
+	full atomic.Bool  // Client appends are being rejected.
+	kept atomic.Int64 // Size of the reserve in bytes.
 }
 
-// takeRoom counts n bytes that are about to be written, and refuses them where a client has to leave the rest free.
+// accountWrite accounts for a write of n bytes. It returns ErrDiskFull if a client write would use
+// the reserve.
 func (d *logDir) takeRoom(n int64, client bool) error {
 	if d.fs == nil || d.room.left.Add(-n) >= 0 {
 		return nil
 	}
 	free, err := d.free()
 	if err != nil {
-		return nil //nolint:nilerr // the write will say what is wrong
+		return nil //nolint:nilerr // the write itself will report the error
 	}
 	full := free < n
 	d.room.left.Store(max(min(free, lookEvery)-n, 0))
@@ -45,7 +48,7 @@ func (d *logDir) takeRoom(n int64, client bool) error {
 	return nil
 }
 
-// free is how many bytes clients may still write.
+// availableBytes returns the free space minus the reserve. The result may be negative.
 func (d *logDir) free() (int64, error) {
 	total, usable, err := d.fs.Space(d.path)
 	if err != nil {
@@ -57,7 +60,8 @@ func (d *logDir) free() (int64, error) {
 	return free, nil
 }
 
-// HasRoom says whether a coordinator may write: it stops when half of what is kept is used up.
+// HasDiskSpace reports whether a coordinator may write, which it may until half of the reserve is
+// used.
 func (l *Log) HasRoom() bool {
 	if !l.disk().room.full.Load() {
 		return true
@@ -66,13 +70,13 @@ func (l *Log) HasRoom() bool {
 	return err != nil || free > -l.disk().room.kept.Load()/2
 }
 
-// roomToClean says whether compaction may write so many bytes more.
+// checkCompactionSpace returns errCompactionAborted if fewer than size bytes are available.
 func (d *logDir) roomToClean(size int64) error {
 	if d.fs == nil {
 		return nil
 	}
 	if free, err := d.free(); err == nil && free < size {
-		return fmt.Errorf("%w: %s has no room for %d bytes more", errCleanAborted, d.path, size)
+		return fmt.Errorf("%w: not enough disk space in %s for %d bytes", errCleanAborted, d.path, size)
 	}
 	return nil
 }

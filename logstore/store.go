@@ -17,48 +17,54 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// Options say what a store stands on.
+// Options holds the dependencies and configuration of a Store.
 type Options struct {
 	FS          vfs.FS
 	Clock       clock.Clock
 	Logger      *slog.Logger
 	Dirs        []string // log.dirs
-	MetadataDir string   // metadata.log.dir; "": in one of Dirs
+	MetadataDir string   // metadata.log.dir. If empty, one of Dirs is used.
 	NodeID      int32
-	ClusterID   string // wanted; "" takes what the dirs say, or makes one
-	// NewClusterID makes the id where the dirs say nothing; nil: it is random.
+	// Expected cluster ID. If empty, it is read from the directories or generated.
+	ClusterID string
+	// NewClusterID supplies the cluster ID if no directory is formatted. If nil, a random ID is
+	// used.
 	NewClusterID           func() (string, error)
-	DefaultConfig          Config // for logs found on disk, until SetConfig
+	DefaultConfig          Config // Applies to existing logs until SetConfig is called.
 	RecoveryThreads        int
 	RetentionCheckInterval time.Duration
-	// InitialTaskDelay is when retention runs first; 0 is Kafka's 30 s. Up to those, a shorter interval counts instead.
+	// InitialTaskDelay is the delay before the first retention check. Zero means Kafka's default of
+	// 30 s. Unless it exceeds the default, it is capped at RetentionCheckInterval.
 	InitialTaskDelay time.Duration
-	// How often the checkpoint files are written; 0 is Kafka's default, Never is once.
+	// Checkpoint intervals. Zero means Kafka's default, and RunOnce writes the checkpoint once.
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
-	// OpenFiles bounds the segment files that are open at once; 0 is half of what the process may open.
+	// OpenFiles limits the number of open segment files. Zero derives the limit from the process
+	// limit.
 	OpenFiles int
-	// Cleaner says how compaction runs; the zero value is Kafka's defaults.
+	// Cleaner configures compaction. The zero value uses Kafka's defaults.
 	Cleaner CleanerConfig
-	// Lazy leaves the logs on disk unloaded until Log or LoadAll asks for them.
+	// Lazy defers loading each log until Log or LoadAll is called.
 	Lazy bool
-	// AllDirs: Open fails where one directory cannot be used, before it formats another.
+	// RequireAllDirs makes Open fail, before formatting anything, if any directory is unusable.
 	AllDirs bool
-	// Untended: the store has no goroutine for what is due now and then. Its owner calls Tend.
+	// ManualScheduling disables the scheduler goroutine. The caller must call RunDueTasks.
 	Untended bool
 	// OnDirFailure is called once for each directory that went offline.
 	OnDirFailure func(dir string, cause error)
-	// Metadata keeps the metadata log in one of the directories; nil: there is none.
+	// Metadata verifies and formats the metadata log. It is nil if the node stores none.
 	Metadata MetadataLog
-	// MetadataDirID is the directory.id that its directory gets, if it has none yet; zero: a random one.
+	// MetadataDirID is the directory.id for an unformatted metadata directory. Zero means a random
+	// ID.
 	MetadataDirID UUID
 }
 
-// MetadataLog is what a start asks of the owner of the metadata log.
+// MetadataLog lets Open verify and format the metadata log, which another package manages.
 type MetadataLog interface {
-	// Admit looks at the directory before anything was changed, and says which log directories the metadata log knows
-	// of this node. Its error ends Open.
+	// Verify checks the metadata directory before anything is modified, and returns the IDs of the
+	// log directories registered for this node. An error makes Open fail.
 	Admit(dir string) ([]UUID, error)
-	// Format writes what the log of a new cluster begins with; it may be there already. id is that of the directory.
+	// Format writes the bootstrap metadata of a new cluster unless it already exists. id is the
+	// directory ID.
 	Format(dir string, id UUID) error
 }
 
@@ -89,7 +95,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// DirInfo is one log directory.
+// DirInfo describes a log directory. The byte counts are -1 if unavailable.
 type DirInfo struct {
 	Path                    string
 	ID                      UUID
@@ -97,37 +103,43 @@ type DirInfo struct {
 	TotalBytes, UsableBytes int64
 }
 
-// Store owns the log directories: lock, meta.properties, checkpoints, and every partition's log.
+// Store manages the log directories, including their locks, meta.properties, checkpoints and
+// partition logs (Kafka's LogManager).
 type Store struct {
-	o             Options
-	dirs          []*logDir // in the order of Options.Dirs; the metadata directory may come last
+	o Options
+	// In Options.Dirs order, followed by the metadata directory if it is separate.
+	dirs          []*logDir
 	files         *fileCache
 	clusterID     string
 	bg            *background
 	cleaner       *cleaner
-	logStartMoved atomic.Bool  // a log start is newer than its checkpoint
-	brokerEpoch   atomic.Int64 // of this life; before its registration, when nothing is written, that of the last one
-	epochMoved    atomic.Bool  // it is newer than what the markers say (lifetime.go)
+	logStartMoved atomic.Bool // The log start offset checkpoint is out of date.
+	// Current broker epoch, or the previous one until the broker registers.
+	brokerEpoch atomic.Int64
+	epochMoved  atomic.Bool // The broker epoch in the running markers is out of date.
 
-	syncEach  int // as the constant; tests have another
+	syncEach  int // Defaults to the constant syncFSThreshold. Tests override it.
 	closeOnce sync.Once
 	closeErr  error
 
-	createMu sync.Mutex // guards creating; before cpMu
+	createMu sync.Mutex // Guards creating. Acquire before checkpointMu.
 	creating map[TopicPartition]*logDir
-	wanted   map[TopicPartition]*logDir // where logs are to be made that are not here yet; guarded by createMu
-	cpMu     sync.Mutex                 // held while checkpoint files are written; guards logDir.onDisk; before mu
-	mu       sync.RWMutex
-	logs     map[TopicPartition]*Log
-	futures  map[TopicPartition]*futureLog
-	unloaded map[TopicPartition]*unloadedLog // in none of them twice, and never in logs as well
+	// Requested directories for logs that do not exist yet. Guarded by createMu.
+	wanted map[TopicPartition]*logDir
+	// Serializes checkpoint writes and guards logDir.checkpoints. Acquire before mu.
+	cpMu    sync.Mutex
+	mu      sync.RWMutex
+	logs    map[TopicPartition]*Log
+	futures map[TopicPartition]*futureLog
+	// Logs not loaded yet. A partition is never in both logs and unloaded.
+	unloaded map[TopicPartition]*unloadedLog
 	strays   map[TopicPartition][]strayLog
-	missing  map[TopicPartition]*logDir // logs that are gone, and where from
+	missing  map[TopicPartition]*logDir // Last known directory of each missing log.
 }
 
-// Open locks the directories, formats empty ones, and loads every log (recovering after a kill). A
-// directory with an I/O error is offline from the start; only when all are, Open fails. With Options.Lazy
-// the logs are only listed.
+// Open locks the directories, formats empty ones, and loads and recovers every log, unless
+// Options.Lazy is set. A directory with an I/O error is taken offline, and Open fails if all
+// directories are offline.
 func Open(ctx context.Context, o Options) (*Store, error) {
 	o = o.withDefaults()
 	if len(o.Dirs) == 0 {
@@ -190,13 +202,13 @@ func (s *Store) unlock() {
 	}
 }
 
-// ClusterID is the cluster that the directories belong to.
+// ClusterID returns the ID of the cluster that the directories belong to.
 func (s *Store) ClusterID() string { return s.clusterID }
 
-// MetadataDir is where the metadata log lives, in one of log.dirs or beside them.
+// MetadataDir returns the directory that contains the metadata log. It need not be in log.dirs.
 func (s *Store) MetadataDir() string { return s.o.MetadataDir }
 
-// MetadataDirID is the directory.id of MetadataDir.
+// MetadataDirID returns the directory.id of MetadataDir.
 func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
 
 // Dirs lists the log directories.
@@ -214,8 +226,8 @@ func (s *Store) Dirs() []DirInfo {
 	return infos
 }
 
-// PreviousBrokerEpoch is the broker epoch of the last life, if every directory still has all that was written in it: after a clean
-// stop, or a kill that the machine outlived. -1: records may be missing.
+// PreviousBrokerEpoch returns the broker epoch of the previous run if no writes were lost, that is,
+// after a clean shutdown or a process kill without a reboot. Otherwise it returns -1.
 func (s *Store) PreviousBrokerEpoch() int64 {
 	epoch := s.dirs[0].lastEpoch
 	for _, d := range s.dirs[:len(s.o.Dirs)] {
@@ -226,10 +238,11 @@ func (s *Store) PreviousBrokerEpoch() int64 {
 	return epoch
 }
 
-// Log finds a log, and loads it if need be; nil when there is none, or its directory failed meanwhile.
+// Log returns the partition's log, loading it if necessary. It returns nil if the log does not
+// exist or cannot be loaded because its directory is offline.
 func (s *Store) Log(tp TopicPartition) *Log { return s.LogOf(tp, s.o.DefaultConfig) }
 
-// LogOf is Log for a caller that knows the topic's configuration: a log that is not loaded yet is read by it.
+// LogWithConfig is like Log but uses the topic configuration c if the log has to be loaded.
 func (s *Store) LogOf(tp TopicPartition, c Config) *Log {
 	s.mu.RLock()
 	l, u := s.logs[tp], s.unloaded[tp]

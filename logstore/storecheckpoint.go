@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// checkpointRecoveryPoints writes one directory's recovery points now.
+// checkpointRecoveryPoints synchronously writes a directory's recovery point checkpoint.
 func (b *background) checkpointRecoveryPoints(d *logDir) error {
 	return b.store.checkpoint(d, recoveryPointFile)
 }
 
-// checkpoint writes one checkpoint file of a directory, unless it says the same already. An error takes
-// the directory offline.
+// checkpoint writes the named checkpoint file of a directory if its content has changed. An error
+// takes the directory offline.
 func (s *Store) checkpoint(d *logDir, name string) error {
 	s.cpMu.Lock()
 	defer s.cpMu.Unlock()
@@ -48,7 +48,8 @@ func (s *Store) checkpoint(d *logDir, name string) error {
 	return nil
 }
 
-// checkpointInto adds the log's row. A corrupt log keeps the rows that it was opened with.
+// addCheckpointEntry adds the log's offset for the named checkpoint to offsets. A corrupt log keeps
+// the values it was loaded with.
 func (l *Log) checkpointInto(name string, offsets map[TopicPartition]int64) {
 	switch name {
 	case recoveryPointFile:
@@ -70,8 +71,8 @@ func (l *Log) checkpointInto(name string, offsets map[TopicPartition]int64) {
 	}
 }
 
-// forget makes sure that no checkpoint file on disk says anything of a log that is about to be created or taken back: a
-// deleted one of the same name may have left its offsets there.
+// clearStaleCheckpoints removes tp from the checkpoint files before its log is created or restored,
+// so that it does not inherit the offsets of a deleted log.
 func (s *Store) forget(d *logDir, tp TopicPartition) error {
 	for _, name := range []string{recoveryPointFile, logStartFile, highWatermarkFile, cleanerFile} {
 		s.cpMu.Lock()
@@ -98,20 +99,21 @@ func (s *Store) checkpointAll(names ...string) error {
 	return all
 }
 
-// flushByTime flushes the logs whose flush.ms is over.
+// flushByTime flushes the logs whose flush.ms has elapsed.
 func (s *Store) flushByTime(now time.Time) {
 	for _, l := range s.Logs() {
 		limit, since := l.config.Load().FlushMs, now.Sub(time.UnixMilli(l.lastFlush.Load()))
-		if l.recoveryPoint.Load() >= l.leo.Load() || since.Abs() < limit { // below 0 the clock was put back
+		// The elapsed time is negative if the clock moved backward.
+		if l.recoveryPoint.Load() >= l.leo.Load() || since.Abs() < limit {
 			continue
 		}
 		if err := l.Flush(); err != nil && l.offline.Load() == nil {
-			l.logger.Error("flushing by time", "err", err)
+			l.logger.Error("failed to flush log after flush.ms", "err", err)
 		}
 	}
 }
 
-// deleteOldSegments applies retention to every log, and forgets silent producers.
+// deleteOldSegments applies retention to every log and removes expired producers.
 func (s *Store) deleteOldSegments() {
 	now := s.o.Clock.Now().UnixMilli()
 	for _, l := range s.Logs() {
@@ -119,7 +121,7 @@ func (s *Store) deleteOldSegments() {
 			continue
 		}
 		if err := l.DeleteOldSegments(); err != nil && l.usable() == nil {
-			l.logger.Error("deleting old segments", "err", err)
+			l.logger.Error("failed to delete old segments", "err", err)
 		}
 		l.appendMu.Lock()
 		l.producers.expiration = l.config.Load().ProducerIDExpiration

@@ -6,9 +6,10 @@ import (
 	"sync"
 )
 
-// Close is the clean stop: flush, snapshots, index trim, checkpoints, marker with the broker epoch.
-// A directory that is offline, or has a log that is, or that was not closed well, gets no marker: its next start
-// recovers. Epoch -1: the broker did not register, so the directories have what they had before. Calls after the first return the same.
+// Close shuts down cleanly: it closes all logs and writes the checkpoints and the clean shutdown
+// markers. A directory gets no marker, and is recovered at the next startup, if it or one of its
+// logs is offline or fails to close. Pass brokerEpoch -1 if the broker never registered, to keep
+// the previous epoch. Later calls return the first result.
 func (s *Store) Close(brokerEpoch int64) error {
 	s.closeOnce.Do(func() { s.closeErr = s.close(brokerEpoch) })
 	return s.closeErr
@@ -28,7 +29,7 @@ func (s *Store) close(brokerEpoch int64) error {
 		if err == nil {
 			err = d.usable()
 		}
-		// What was not loaded is as the last stop left it: clean if that was.
+		// Logs that were never loaded are clean only if the previous shutdown was clean.
 		if err == nil && !broken[d] && (d.hadCleanStop || !s.anyUnloaded(d)) {
 			err = writeCleanShutdown(s.o.FS, d.path, brokerEpoch)
 		}
@@ -38,7 +39,7 @@ func (s *Store) close(brokerEpoch int64) error {
 	return all
 }
 
-// withOfflineLogs are the directories that have a log which is offline, like a corrupt one.
+// dirsWithOfflineLogs returns the directories that contain an offline log, such as a corrupt one.
 func (s *Store) withOfflineLogs() map[*logDir]bool {
 	found := map[*logDir]bool{}
 	for _, l := range s.Logs() {
@@ -49,14 +50,14 @@ func (s *Store) withOfflineLogs() map[*logDir]bool {
 	return found
 }
 
-// closers is how many logs are closed at once.
+// closeConcurrency is the number of logs closed concurrently.
 const closers = 32
 
-// syncEach is up to how many logs of a directory are synced file by file at a stop. Of more, each file would wait
-// for the disk a few times; then the whole file system is synced, once, with whatever else is to be written there.
+// syncFSThreshold is the number of unflushed logs in a directory above which shutdown syncs the
+// entire file system once instead of each file.
 const syncEach = 64
 
-// closeLogs closes all logs and returns the first error of each directory.
+// closeLogs closes all logs and returns an error for each directory where closing failed.
 func (s *Store) closeLogs() map[*logDir]error {
 	byDir := map[*logDir][]*Log{}
 	for _, l := range append(s.Logs(), s.Copies()...) {
@@ -99,7 +100,7 @@ func (d *logDir) closeLogs(logs []*Log, syncEach int) error {
 	return nil
 }
 
-// unsaved counts the logs that a stop has to sync something of.
+// countUnflushed returns the number of logs with unflushed records.
 func unsaved(logs []*Log) (n int) {
 	for _, l := range logs {
 		if l.recoveryPoint.Load() < l.leo.Load() {
@@ -109,7 +110,7 @@ func unsaved(logs []*Log) (n int) {
 	return n
 }
 
-// eachLog calls do with the logs, several at once, and returns an error if there was one.
+// closeConcurrently calls closeLog concurrently for each log and returns the last error, if any.
 func eachLog(logs []*Log, do func(l *Log) error) (first error) {
 	work := make(chan *Log)
 	var mu sync.Mutex

@@ -10,22 +10,22 @@ import (
 	"sync"
 )
 
-// unloadedLog is a log that was found on disk and not looked into yet. Loading thousands takes seconds when the
-// last stop was a kill. So the broker serves first, and loads each log on its first use.
+// unloadedLog is a log that exists on disk but is not loaded yet. Recovering thousands of logs
+// takes seconds, so the broker starts serving first and loads each log on first use.
 type unloadedLog struct {
 	disk *logDir
 	checkpointed
 	once sync.Once
 }
 
-// Unloaded says that the log is on disk and was not loaded yet.
+// Unloaded reports whether the partition's log exists on disk but is not loaded yet.
 func (s *Store) Unloaded(tp TopicPartition) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.unloaded[tp] != nil
 }
 
-// failedToLoad is why a log that is on disk cannot be used.
+// checkLoadable returns an error if the partition has an unloaded log in an offline directory.
 func (s *Store) failedToLoad(tp TopicPartition) error {
 	s.mu.RLock()
 	u := s.unloaded[tp]
@@ -36,7 +36,7 @@ func (s *Store) failedToLoad(tp TopicPartition) error {
 	return u.disk.usable()
 }
 
-// Partitions names every log, loaded or not.
+// Partitions returns all partitions that have a log, loaded or not.
 func (s *Store) Partitions() []TopicPartition {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -56,8 +56,9 @@ func (s *Store) notLoaded() []TopicPartition {
 	return slices.Collect(maps.Keys(s.unloaded))
 }
 
-// LoadAll loads what is not loaded yet, RecoveryThreads at once, and returns early only when ctx ends. A log
-// that is corrupt is offline alone; an I/O error takes the directory offline.
+// LoadAll loads all remaining logs with RecoveryThreads goroutines and returns early only if ctx is
+// canceled. Corruption takes only the affected log offline. An I/O error takes its directory
+// offline.
 func (s *Store) LoadAll(ctx context.Context) error {
 	work := make(chan TopicPartition)
 	var wg sync.WaitGroup
@@ -79,12 +80,13 @@ func (s *Store) LoadAll(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// loadUnloaded loads the log once, whoever asks; nil when its directory is offline.
+// loadOnce loads the log exactly once across concurrent callers. It returns nil if the directory is
+// offline.
 func (s *Store) loadUnloaded(tp TopicPartition, u *unloadedLog, c Config) *Log {
 	u.once.Do(func() {
 		l := s.loadLog(u.disk, tp, tp.dirName(), u.checkpointed, c)
 		if l == nil {
-			return // the directory is offline, and what it held stays as it is
+			return // The directory is offline, so the log stays unloaded.
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -100,7 +102,8 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 	if d.usable() != nil {
 		return nil
 	}
-	// The checkpoint files say nothing of a log that was put aside, or came from elsewhere, nor when somebody removed them.
+	// A compacted log has no checkpoint entries if it was stray or copied, or if the files were
+	// deleted.
 	c.compacted = c.compacted || config.CleanupCompact && c.recoveryPoint == 0
 	l := s.newLog(tp, filepath.Join(d.path, name), d, config)
 	l.cleanedTo.Store(c.cleanedTo)
@@ -133,8 +136,9 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 	return l
 }
 
-// carryOver copies the checkpoint rows of a directory's unloaded logs, which are as they were, and of those that are
-// missing: the next start is to miss them, too. Caller holds cpMu.
+// preserveCheckpointEntries copies the existing checkpoint entries of unloaded and missing logs to
+// offsets. Missing logs are included so that the next startup still detects them. The caller must
+// hold checkpointMu.
 func (s *Store) carryOver(d *logDir, name string, offsets map[TopicPartition]int64) {
 	for tp, f := range s.futures {
 		if offset, ok := d.onDisk[name][tp]; ok && f.disk == d && f.log == nil {
@@ -156,7 +160,7 @@ func (s *Store) carryOver(d *logDir, name string, offsets map[TopicPartition]int
 	}
 }
 
-// anyUnloaded says whether a directory has logs that nobody loaded.
+// hasUnloadedLogs reports whether the directory contains logs that are not loaded yet.
 func (s *Store) anyUnloaded(d *logDir) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// dirCheckpoints are a directory's checkpoint files.
+// dirCheckpoints holds the contents of a log directory's checkpoint files.
 type dirCheckpoints struct {
 	recoveryPoints, logStarts, highWatermarks, cleaned map[TopicPartition]int64
 }
 
-// listDir finds the logs of a directory and what the checkpoints say of each. An I/O error takes the directory
-// offline. The error is one that must end the start.
+// discoverLogs registers the logs in a directory with their checkpointed state. An I/O error takes
+// the directory offline. A returned error must abort startup.
 func (s *Store) listDir(d *logDir) error {
 	clean, epoch, err := readCleanShutdown(s.o.FS, d.path)
 	if err == nil {
@@ -49,7 +49,7 @@ func (s *Store) listDir(d *logDir) error {
 		tp, suffix, err := parseDirName(e.Name())
 		switch {
 		case err != nil:
-			s.o.Logger.Warn("ignoring a directory that is not a partition's", "dir", path)
+			s.o.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
 		case suffix == deleteDirSuffix:
 			d.retired[tp] = true
 			s.bg.after(0, path, s.removeLater(d, tp, path))
@@ -66,7 +66,7 @@ func (s *Store) listDir(d *logDir) error {
 			s.unloaded[tp] = found
 		case suffix == futureDirSuffix:
 			if other := s.futures[tp]; other != nil {
-				s.o.Logger.Warn("a partition is on its way to two directories: ignoring one", "dir", path, "other", other.path)
+				s.o.Logger.Warn("ignoring duplicate future log", "dir", path, "other", other.path)
 				continue
 			}
 			s.futures[tp] = newFuture(d, path, points.of(tp, d))
@@ -75,7 +75,7 @@ func (s *Store) listDir(d *logDir) error {
 	return nil
 }
 
-// restoreCleanMarkers follows a start that was refused before any log was opened: the logs are as their clean stop left them.
+// restoreCleanShutdownMarkers rewrites the markers if startup fails before any log is opened.
 func (s *Store) restoreCleanMarkers() (err error) {
 	for _, d := range s.dirs {
 		if d.hadCleanStop && d.usable() == nil {
@@ -85,7 +85,7 @@ func (s *Store) restoreCleanMarkers() (err error) {
 	return err
 }
 
-// of is what the checkpoints say of one log.
+// forPartition returns the checkpointed state of one log.
 func (c *dirCheckpoints) of(tp TopicPartition, d *logDir) checkpointed {
 	cleanedTo, compacted := c.cleaned[tp]
 	if !compacted {
@@ -97,7 +97,7 @@ func (c *dirCheckpoints) of(tp TopicPartition, d *logDir) checkpointed {
 	}
 }
 
-// readCheckpoints reads the files; a malformed one is as good as none.
+// readCheckpoints reads a directory's checkpoint files. A malformed file is treated as empty.
 func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 	var c dirCheckpoints
 	for name, into := range map[string]*map[TopicPartition]int64{
@@ -107,7 +107,7 @@ func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 		path := filepath.Join(d.path, name)
 		offsets, err := readOffsets(s.o.FS, path)
 		if errors.Is(err, errMalformedCheckpoint) {
-			s.o.Logger.Warn("ignoring a checkpoint file", "file", path, "err", err)
+			s.o.Logger.Warn("ignoring malformed checkpoint file", "file", path, "err", err)
 			offsets, err = map[TopicPartition]int64{}, nil
 		}
 		if err != nil {
@@ -119,8 +119,8 @@ func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 	return c, nil
 }
 
-// loadTopicID reads partition.metadata; one that is missing or torn leaves the topic id zero. It is made durable
-// with the first flush, so a power failure before that may tear it, or take it.
+// loadTopicID reads partition.metadata and leaves the topic ID zero if the file is missing or torn.
+// A power failure before the first flush can cause either.
 func (l *Log) loadTopicID() error {
 	id, err := readPartitionMetadata(l.fs, l.path().get())
 	switch {
@@ -128,7 +128,7 @@ func (l *Log) loadTopicID() error {
 		l.idLost = true
 		return nil
 	case errors.Is(err, errMalformedFile):
-		l.logger.Warn("the topic id is not readable", "err", err)
+		l.logger.Warn("failed to parse topic ID in partition.metadata", "err", err)
 		l.idLost = true
 		return nil
 	}
@@ -136,8 +136,8 @@ func (l *Log) loadTopicID() error {
 	return err
 }
 
-// AdoptTopicID gives a log whose partition.metadata was lost or torn the id that the metadata log has for its
-// partition, and says whether it did.
+// AdoptTopicID sets the topic ID from cluster metadata if partition.metadata was missing or torn,
+// and reports whether it did.
 func (l *Log) AdoptTopicID(id UUID) (bool, error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -148,21 +148,22 @@ func (l *Log) AdoptTopicID(id UUID) (bool, error) {
 		return false, l.ioFailed("writing partition.metadata of", err)
 	}
 	l.topicID, l.idLost = id, false
-	l.logger.Info("the topic id was lost and is the metadata log's again", "topicID", formatUUID(id))
+	l.logger.Info("restored missing topic ID from cluster metadata", "topicID", formatUUID(id))
 	return true, nil
 }
 
 func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log {
-	tp.Topic = strings.Clone(tp.Topic) // it may alias a request's buffer
+	tp.Topic = strings.Clone(tp.Topic) // The name may alias a request buffer.
 	l := newLog(tp, path, d, s.o.FS, s.files, s.o.Clock, s.o.Logger, c)
 	l.bg = s.bg
 	return l
 }
 
-// Delete renames the log away at once (its name can be used again) and removes the files later.
+// Delete renames the log's directory immediately, so that the partition can be recreated, and
+// deletes the files in the background.
 func (s *Store) Delete(tp TopicPartition) error {
 	s.Forget(tp)
-	copyErr := s.DeleteFuture(tp) // its directory may be offline: the log goes all the same
+	copyErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
 	gone, err := s.retire(tp, deleteDirSuffix)
 	if err == nil && gone.disk != nil {
 		s.bg.after(gone.delay, gone.path, s.removeLater(gone.disk, tp, gone.path))
@@ -170,20 +171,21 @@ func (s *Store) Delete(tp TopicPartition) error {
 	return errors.Join(err, copyErr)
 }
 
-// MarkStray renames a log that the metadata does not know.
+// MarkStray adds the -stray suffix to a log that does not match the cluster metadata.
 func (s *Store) MarkStray(tp TopicPartition) error {
 	_, err := s.retire(tp, strayDirSuffix)
 	return err
 }
 
-// retired is where a log is that was taken out; disk is nil when there was none.
+// removedLog is the location of a log that was removed from the store. logDir is nil if there was
+// no log.
 type retired struct {
 	disk  *logDir
 	path  string
-	delay time.Duration // file.delete.delay.ms, for its readers
+	delay time.Duration // file.delete.delay.ms, which lets active reads finish.
 }
 
-// retire takes a log out and renames its directory.
+// removeAndRename removes a log from the store and adds suffix to its directory name.
 func (s *Store) retire(tp TopicPartition, suffix string) (retired, error) {
 	l, gone := s.takeOut(tp)
 	if gone.disk == nil {
@@ -206,7 +208,8 @@ func (s *Store) retire(tp TopicPartition, suffix string) (retired, error) {
 	return gone, nil
 }
 
-// takeOut is nil for a log that nobody has loaded. It need not be: that may take long, and it goes.
+// unregisterLog removes a log from the store without loading it, which could be slow. The returned
+// Log is nil if it was not loaded.
 func (s *Store) takeOut(tp TopicPartition) (*Log, retired) {
 	s.mu.RLock()
 	u := s.unloaded[tp]
@@ -218,7 +221,7 @@ func (s *Store) takeOut(tp TopicPartition) (*Log, retired) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l := s.logs[tp]; l != nil {
-		delete(s.logs, tp) // appends and checkpoints that have it see a closed log
+		delete(s.logs, tp) // Callers that still hold the log will find it closed.
 		return l, retired{disk: l.disk(), delay: l.config.Load().FileDeleteDelay}
 	}
 	if !unread {

@@ -9,17 +9,18 @@ import (
 	"slices"
 )
 
-// strayLog is a log that was put aside, <topic>-<p>.<32 hex>-stray: whoever started with another metadata log, or
-// with other log directories, did not know its topic.
+// strayLog is a log renamed to <topic>-<partition>.<32 hex>-stray, for example because the broker
+// started with a different metadata log or different log directories.
 type strayLog struct {
 	disk *logDir
 	path string
-	// earlier: not this start has put it aside. What checkpoint files say under its name is of another log.
+	// fromPreviousRun is set if the log was already stray at startup. Checkpoint entries for its
+	// partition then belong to another log.
 	earlier bool
 	checkpointed
 }
 
-// choose decides between two logs of the same partition, one in each of two log directories.
+// resolveDuplicateLogs selects the current log of a partition that exists in two log directories.
 func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog, error) {
 	if copied := s.copied(tp, one, other); copied == one {
 		return other, nil
@@ -29,8 +30,10 @@ func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog
 	return s.putAside(tp, one, other)
 }
 
-// putAside keeps one of two logs of the same partition. They are of two topics of the same name, or one of them is empty: it
-// was made while the directory of the other was away. Two of the same topic that have records are an error, and so are records of no known topic.
+// markDuplicateStray keeps one of two logs of a partition and marks the other as stray. Either they
+// have different topic IDs, or one is empty because it was created while the other's directory was
+// unavailable. It fails if both have records of the same topic, or if a log with records has no
+// topic ID.
 func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
@@ -44,22 +47,24 @@ func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unlo
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, one.disk.path, other.disk.path)
 	}
 	kept, aside, keptLost := one, other, idLost[0]
-	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] { // of two empty ones that with an id stays
+	// If both are empty, keep the log that has a topic ID.
+	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] {
 		kept, aside, keptLost = other, one, idLost[1]
 	}
-	if keptLost && max(sizes[0], sizes[1]) > 0 { // they may be a deleted topic's, and would get the id of the new one
+	// The records may belong to a deleted topic and would inherit the new topic's ID.
+	if keptLost && max(sizes[0], sizes[1]) > 0 {
 		return nil, fmt.Errorf("%s is in two log directories: with records but without a topic id in %s, and empty in %s. "+
-			"Remove the empty one, unless the records are of a topic that was deleted", tp, kept.disk.path, aside.disk.path)
+			"Remove the empty log unless the records belong to a deleted topic", tp, kept.disk.path, aside.disk.path)
 	}
 	stray := filepath.Join(aside.disk.path, tp.suffixedDirName(strayDirSuffix))
-	s.o.Logger.Warn("a partition is in two log directories: one is put aside as stray", "partition", tp.String(), "kept", kept.disk.path, "stray", stray)
+	s.o.Logger.Warn("partition exists in two log directories; marking one log as stray", "partition", tp.String(), "kept", kept.disk.path, "stray", stray)
 	s.strays[tp] = append(s.strays[tp], strayLog{aside.disk, stray, false, aside.checkpointed})
 	defer aside.disk.noteRenamed(tp)
 	return kept, s.o.FS.Rename(filepath.Join(aside.disk.path, tp.dirName()), stray)
 }
 
-// identify reads the topic id of a log that is not open, and the bytes of its records. The id is zero if it is lost: a power failure
-// before a log's first flush may take it.
+// readTopicIDAndSize returns the topic ID and size of an unloaded log. The ID is zero if it was
+// lost in a power failure before the first flush.
 func (s *Store) identify(dir string) (id UUID, size int64, err error) {
 	id, err = readPartitionMetadata(s.o.FS, dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
@@ -71,7 +76,7 @@ func (s *Store) identify(dir string) (id UUID, size int64, err error) {
 	return id, size, err
 }
 
-// recordBytes is the size of a log's segments.
+// logSizeOnDisk returns the total size of the .log files in dir.
 func (s *Store) recordBytes(dir string) (size int64, err error) {
 	entries, err := s.o.FS.ReadDir(dir)
 	for _, e := range entries {
@@ -87,8 +92,8 @@ func (s *Store) recordBytes(dir string) (size int64, err error) {
 	return size, err
 }
 
-// TakeBack makes a stray the log of its partition again, if there is one of this topic and the partition has no log,
-// or an empty one.
+// RestoreStray restores a stray log with the given topic ID if the partition's current log is
+// missing or empty.
 func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 	s.mu.RLock()
 	strays := s.strays[tp]
@@ -97,7 +102,7 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 		return nil
 	}
 	if err := s.takeBack(tp, topicID, strays); err != nil {
-		return err // and so will the next call
+		return err // Keep the strays so that the next call checks them again.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +113,7 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 func (s *Store) takeBack(tp TopicPartition, topicID UUID, strays []strayLog) error {
 	l := s.Log(tp)
 	if l == nil && s.Unloaded(tp) {
-		return nil // its directory is offline
+		return nil // The log's directory is offline.
 	}
 	if l != nil && (l.usable() != nil || l.LogEndOffset() > 0) {
 		return nil
@@ -130,17 +135,17 @@ func (s *Store) takeBack(tp TopicPartition, topicID UUID, strays []strayLog) err
 			return err
 		}
 	}
-	best.disk.forgetLifetime() // it may have met a power failure, and nobody has read it since
+	best.disk.forgetLifetime() // The stray log may not have been recovered since a power failure.
 	path := filepath.Join(best.disk.path, tp.dirName())
 	err = s.o.FS.Rename(best.path, path)
 	if err == nil {
 		err = s.o.FS.SyncDir(best.disk.path)
 	}
 	if err != nil {
-		best.disk.fail(fmt.Errorf("taking back %s: %w", best.path, err))
+		best.disk.fail(fmt.Errorf("restoring stray log %s: %w", best.path, err))
 		return best.disk.usable()
 	}
-	s.o.Logger.Warn("a stray log is its partition's again", "stray", best.path, "log", path)
+	s.o.Logger.Warn("restored stray log", "stray", best.path, "log", path)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.missing, tp)
@@ -148,17 +153,19 @@ func (s *Store) takeBack(tp TopicPartition, topicID UUID, strays []strayLog) err
 	return nil
 }
 
-// largestOf is the topic's stray with the most records, or nil. One that cannot be read is an error: it may be that one.
+// largestStray returns the largest stray log with the given topic ID, or nil. An unreadable stray
+// log is an error because it could be the largest.
 func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err error) {
 	var most int64
 	for i := range strays {
 		id, size, err := s.identify(strays[i].path)
-		removed := errors.Is(err, fs.ErrNotExist) && strays[i].disk.usable() == nil // an operator may do that at any time
+		// Operators can delete stray logs at any time.
+		removed := errors.Is(err, fs.ErrNotExist) && strays[i].disk.usable() == nil
 		if err != nil && !removed {
-			return nil, fmt.Errorf("%w: %s may have the partition's records, and cannot be read; mend or remove it: %w", ErrStorage, strays[i].path, err)
+			return nil, fmt.Errorf("%w: %s may have the partition's records but cannot be read; repair or remove it: %w", ErrStorage, strays[i].path, err)
 		}
 		if id == (UUID{}) && size > 0 {
-			s.o.Logger.Warn("a stray log has lost its topic id, and is not taken back", "stray", strays[i].path)
+			s.o.Logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)
 		}
 		if id == topicID && size > most {
 			best, most = &strays[i], size
@@ -167,9 +174,9 @@ func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err 
 	return best, nil
 }
 
-// noteMissing finds the logs that were here and are gone. The names of logs are durable before a checkpoint file
-// speaks of them, so that no crash explains it; and a log that was deleted leaves its directory until no checkpoint
-// file speaks of it.
+// detectMissingLogs finds logs that are in the high watermark checkpoint but not on disk. A crash
+// cannot cause this: a log's directory is durable before it is checkpointed, and a deleted log's
+// directory remains until its checkpoint entry is removed.
 func (s *Store) noteMissing() {
 	for _, d := range s.dirs[:len(s.o.Dirs)] {
 		for tp := range d.onDisk[highWatermarkFile] {
@@ -180,14 +187,14 @@ func (s *Store) noteMissing() {
 	}
 }
 
-// Missing are the logs that were here at the last checkpoint and are gone.
+// MissingLogs returns the partitions that are checkpointed but have no log on disk.
 func (s *Store) Missing() []TopicPartition {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.Collect(maps.Keys(s.missing))
 }
 
-// MissingFrom is the path of a log that is missing, "" for any other.
+// MissingLogPath returns the expected path of a missing log, or "" if the log is not missing.
 func (s *Store) MissingFrom(tp TopicPartition) string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -197,14 +204,14 @@ func (s *Store) MissingFrom(tp TopicPartition) string {
 	return ""
 }
 
-// Forget gives up a log that is missing: its partition is deleted.
+// ClearMissing stops tracking a missing log, for example because its partition was deleted.
 func (s *Store) Forget(tp TopicPartition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.missing, tp)
 }
 
-// DirOf is the directory of a partition's log, without loading it.
+// PartitionDirID returns the directory ID of a partition's log without loading it.
 func (s *Store) DirOf(tp TopicPartition) (id UUID, found bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -217,8 +224,8 @@ func (s *Store) DirOf(tp TopicPartition) (id UUID, found bool) {
 	return id, false
 }
 
-// removeLater removes the directory of a deleted log. Before, no checkpoint file speaks of the log any more: else the
-// next start would miss it.
+// dirDeletionTask returns a function that removes a deleted log's directory. It updates the high
+// watermark checkpoint first, so that the next startup does not report the log as missing.
 func (s *Store) removeLater(d *logDir, tp TopicPartition, path string) func() error {
 	return func() error {
 		s.cpMu.Lock()

@@ -10,7 +10,8 @@ import (
 	"minikafka/protocol"
 )
 
-// TimestampedOffset is a record's offset, timestamp and leader epoch; Offset -1: none.
+// TimestampedOffset holds a record's offset, timestamp (Unix ms) and leader epoch. Offset is -1 if
+// no record matched.
 type TimestampedOffset struct {
 	Offset, Timestamp int64
 	LeaderEpoch       int32
@@ -20,27 +21,28 @@ func noOffset() TimestampedOffset {
 	return TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 }
 
-// lookup is how a lookup by time may look into batches.
+// lookupLimits bounds the decompression done by a timestamp lookup.
 type lookup struct {
 	most int32                   // max.decompressed.message.bytes
-	all  *protocol.Decompression // of the request; may be nil
-	over bool                    // the request had enough decompressed before: here it gets nothing more
+	all  *protocol.Decompression // Decompression budget of the request. May be nil.
+	over bool                    // The budget was exhausted before this lookup started.
 }
 
 func (l *Log) lookupWithin(all *protocol.Decompression) lookup {
 	return lookup{l.config.Load().MaxDecompressedMessageBytes, all, all.Over()}
 }
 
-// foundRecord is what firstRecord found. A client that is told ErrLookupLimit may ask for everything again: what it had found
-// costs nothing then, so it comes further each time.
+// cachedLookup caches a result of findRecordInBatch. When a client retries after ErrLookupLimit,
+// completed lookups use no budget, so each retry makes progress.
 type foundRecord struct {
 	in              batchHeader
 	ts, start, cuts int64
 	TimestampedOffset
 }
 
-// OffsetForTimestamp finds the first record with timestamp >= ts and offset >= log start, below upTo. all is what the request may
-// have decompressed, and may be nil; beyond that it is ErrLookupLimit.
+// OffsetForTimestamp returns the first record with timestamp >= ts between the log start offset and
+// upTo. It returns ErrLookupLimit if the request's decompression budget, which may be nil, is
+// exhausted.
 func (l *Log) OffsetForTimestamp(ts, upTo int64, all *protocol.Decompression) (TimestampedOffset, error) {
 	by := l.lookupWithin(all)
 	for {
@@ -74,7 +76,7 @@ func (l *Log) lookupTimestamp(ts, upTo int64, by lookup) (TimestampedOffset, err
 			return noOffset(), l.readRaced(cuts, err)
 		}
 		switch {
-		case found.Offset < 0: // its largest timestamps lie below the log start
+		case found.Offset < 0: // The matching records are below the log start offset.
 			continue
 		case found.Offset >= upTo:
 			return noOffset(), nil
@@ -84,7 +86,7 @@ func (l *Log) lookupTimestamp(ts, upTo int64, by lookup) (TimestampedOffset, err
 	return noOffset(), nil
 }
 
-// lookupInSegment goes from the time index to the offset index to the batches.
+// lookupInSegment finds a timestamp using the time index, the offset index, and then a batch scan.
 func (l *Log) lookupInSegment(s *segment, ts, start int64, by lookup) (TimestampedOffset, error) {
 	floor, err := s.timeFloor(ts, l.config.Load().SegmentIndexBytes)
 	if err != nil {
@@ -120,9 +122,9 @@ func (l *Log) lookupInSegment(s *segment, ts, start int64, by lookup) (Timestamp
 	}
 }
 
-// firstRecord is the first record of a batch with a timestamp >= ts and an offset >= start.
+// findRecordInBatch returns the first record in a batch with timestamp >= ts and offset >= start.
 func (l *Log) firstRecord(f vfs.File, h *batchHeader, ts, start int64, by lookup) (TimestampedOffset, error) {
-	if h.magic != 2 { // a message set is one record, or compressed: then its last offset stands for it
+	if h.magic != 2 { // A legacy message set is represented by its last offset.
 		return TimestampedOffset{h.lastOffset, h.maxTimestamp, -1}, nil
 	}
 	found := &foundRecord{*h, ts, start, l.cuts.Load(), noOffset()}
@@ -171,7 +173,8 @@ func eachRecord(f vfs.File, h *batchHeader, by lookup, fn func(r TimestampedOffs
 	return nil
 }
 
-// MaxTimestamp finds the first record that has the largest timestamp. all is as for OffsetForTimestamp.
+// MaxTimestamp returns the first record with the largest timestamp. See OffsetForTimestamp for
+// budget.
 func (l *Log) MaxTimestamp(all *protocol.Decompression) (TimestampedOffset, error) {
 	by := l.lookupWithin(all)
 	for {
@@ -210,14 +213,14 @@ func (l *Log) lookupMaxTimestamp(by lookup) (TimestampedOffset, error) {
 	return found, nil
 }
 
-// largestTimestampFrom is the largest timestamp of the records at or after start, -1 for none. What the
-// segment knows of itself counts those below the log start too.
+// largestTimestampFrom returns the largest timestamp at or after offset start, or -1 if there is
+// none. Unlike largestTimestamp, it excludes records below the log start offset.
 func (s *segment) largestTimestampFrom(start int64, by lookup) (int64, error) {
 	largest, err := s.largestTimestamp()
 	if err != nil || start <= s.base {
 		return largest, err
 	}
-	// Mostly the newest record has it. Else each header is looked at: the segment may have millions.
+	// The largest timestamp is usually near the end, which avoids scanning every batch header.
 	if before, err := s.timeFloor(largest, math.MaxInt32); err != nil || before >= start {
 		return largest, err
 	}

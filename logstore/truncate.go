@@ -2,7 +2,8 @@ package logstore
 
 import "slices"
 
-// TruncateTo removes offsets >= offset. The log may end below it then, and begins anew where compaction has been above it.
+// TruncateTo removes all records at or above offset. The new log end offset may be lower than
+// offset. Truncating into the compacted range empties the log.
 func (l *Log) TruncateTo(offset int64) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -14,11 +15,12 @@ func (l *Log) TruncateTo(offset int64) error {
 	if end := l.leo.Load(); offset >= end {
 		return l.truncateEpochs(end)
 	}
-	l.logger.Info("truncating", "to", offset, "logEndOffset", l.leo.Load())
+	l.logger.Info("truncating log", "to", offset, "logEndOffset", l.leo.Load())
 	segments := l.segments()
 	defer l.cutting()()
 	if offset < segments[0].base || offset < l.cleanedTo.Load() {
-		// Of a key whose last record goes, compaction has removed those before it: the new leader has them.
+		// Compaction may have removed records superseded by those being truncated, so refetch the
+		// entire log from the leader.
 		start := min(offset, l.logStart.Load())
 		return l.startAt(start, start)
 	}
@@ -30,25 +32,27 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err != nil {
 		return l.readFailed(err)
 	}
-	// Offsets may be missing before the cut, and the log then ends below it. Recovery reads the whole segment in any case.
+	// With offset gaps the log may end below the truncation point, so lower the recovery point to
+	// the segment's base offset. Recovery reads the entire segment anyway.
 	onDisk := l.recoveryPoint.Load()
 	if err := l.lowerPoints(keep.active().base, cut, offset); err != nil {
 		return err
 	}
 	gone := slices.Clone(segments[len(keep):])
-	slices.Reverse(gone) // newest first, so that a crash leaves a log without a hole
+	slices.Reverse(gone) // Delete the newest first so that a crash leaves no gap.
 	l.list.Store(&keep)
 	l.leo.Store(offset)
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
 	if err := l.removeSegments(gone, l.config.Load().FileDeleteDelay); err != nil {
 		return err
 	}
-	if len(gone) > 0 { // else a crash could bring them back behind the cut
+	if len(gone) > 0 { // Otherwise a crash could restore segments after the truncation point.
 		if err := l.fs.SyncDir(l.path().get()); err != nil {
 			return l.ioFailed("truncating", err)
 		}
 	}
-	// The cut is synced; what lies before it must not be behind that, or a power failure leaves a hole.
+	// The truncated segment is synced, so sync earlier segments first or a power failure could
+	// leave a gap.
 	for _, s := range keep[keep.floor(l.recoveryPoint.Load()) : len(keep)-1] {
 		if err := s.sync(true); err != nil {
 			return l.ioFailed("flushing", err)
@@ -58,8 +62,8 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err != nil {
 		return l.truncateFailed(keep.active(), err)
 	}
-	// A batch that only reaches over offset is gone whole: the log ends where what is left ends, so that
-	// a restart finds the same end.
+	// A batch that spans offset is removed entirely. Use the end of the remaining data as the log
+	// end offset, as a restart would.
 	offset = max(end, l.logStart.Load())
 	l.leo.Store(offset)
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
@@ -73,8 +77,9 @@ func (l *Log) TruncateTo(offset int64) error {
 	return nil
 }
 
-// truncateFailed sorts what went wrong when records were half gone. Indexes were made anew by then: if it is not the
-// disk, the batches themselves are damaged, and this log alone is offline.
+// handleTruncateError handles an error partway through a truncation. The indexes have already been
+// rebuilt, so a format error means that the batches are corrupt, and only this log is taken
+// offline.
 func (l *Log) truncateFailed(s *segment, err error) error {
 	if !rebuildable(err) {
 		return l.ioFailed("truncating", err)
@@ -91,14 +96,14 @@ func (l *Log) truncateEpochs(end int64) error {
 	return nil
 }
 
-// cutting tells readers and the cleaner that records are being cut off, until done is called. Caller holds both
-// mutexes.
+// beginTruncation signals to readers and the cleaner that a truncation is in progress until done is
+// called. The caller must hold flushMu and appendMu.
 func (l *Log) cutting() (done func()) {
 	l.cuts.Add(1)
 	return func() { l.cuts.Add(1) }
 }
 
-// TruncateFullyAndStartAt empties the log.
+// TruncateFullyAndStartAt deletes all records and restarts the log at offset.
 func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
@@ -108,14 +113,15 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 		return err
 	}
 	defer l.cutting()()
-	l.logger.Info("truncating fully", "startingAt", offset, "logEndOffset", l.leo.Load())
+	l.logger.Info("truncating entire log", "startingAt", offset, "logEndOffset", l.leo.Load())
 	return l.startAt(offset, offset)
 }
 
-// startAt replaces all segments by an empty one at base. logStart may be above base: then the first batch
-// is still to come and begins below the log start. Caller holds both mutexes.
+// resetTo replaces all segments with an empty one at base. logStart may exceed base if the next
+// batch spans the log start offset. The caller must hold flushMu and appendMu.
 func (l *Log) startAt(base, logStart int64) error {
-	if err := l.lowerPoints(0, 0, logStart); err != nil { // half way there are no segments at all
+	// A crash partway through can leave no segments.
+	if err := l.lowerPoints(0, 0, logStart); err != nil {
 		return err
 	}
 	gone := slices.Clone(l.segments())
@@ -134,12 +140,13 @@ func (l *Log) startAt(base, logStart int64) error {
 	l.leo.Store(base)
 	l.logStart.Store(logStart)
 	l.highWatermark.Store(logStart)
-	return l.clearProducers() // the recovery point stays below: the new segment's name is on disk with the next flush
+	// The recovery point stays low until the next flush makes the new segment durable.
+	return l.clearProducers()
 }
 
-// lowerPoints puts lower points on disk before what they covered goes away: else recovery would miss
-// records that the old recovery point calls safe, and compaction miss keys that the old one calls clean. Below the old
-// log start a restart would take new records for deleted ones. Caller holds both mutexes.
+// lowerCheckpoints durably lowers the recovery point, cleaner checkpoint and log start offset
+// before a truncation. With stale values, recovery would report lost records, compaction would skip
+// dirty keys, and new records would appear deleted. The caller must hold flushMu and appendMu.
 func (l *Log) lowerPoints(recovery, cleaned, logStart int64) error {
 	if l.logStart.Load() > logStart {
 		l.logStart.Store(logStart)
