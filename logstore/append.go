@@ -49,11 +49,11 @@ func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppend
 }
 
 // AppendWithOptions is like Append but also takes options for transaction validation.
-func (l *Log) AppendBy(rules AppendRules, batches []byte, leaderEpoch int32, logAppendTime int64) (AppendInfo, error) {
-	info, flush, err := l.append(batches, leaderEpoch, rules)
-	if errors.Is(err, errStartsWithin) {
-		if err = l.startWithin(batches); err == nil {
-			info, flush, err = l.append(batches, leaderEpoch, rules)
+func (l *Log) AppendBy(opts AppendRules, batches []byte, leaderEpoch int32, logAppendTime int64) (AppendInfo, error) {
+	info, flush, err := l.append(batches, leaderEpoch, opts)
+	if errors.Is(err, errLogStartInsideBatch) {
+		if err = l.resetToBatchBase(batches); err == nil {
+			info, flush, err = l.append(batches, leaderEpoch, opts)
 		}
 	}
 	if !info.Duplicate {
@@ -66,16 +66,16 @@ func (l *Log) AppendBy(rules AppendRules, batches []byte, leaderEpoch int32, log
 	return info, err
 }
 
-func (l *Log) append(batches []byte, leaderEpoch int32, rules AppendRules) (info AppendInfo, flush bool, err error) {
+func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendRules) (info AppendInfo, flush bool, err error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return info, false, err
 	}
-	if rules.Origin == OriginReplication {
+	if opts.Origin == OriginReplication {
 		batches, err = l.prepareReplicated(batches, leaderEpoch)
 	} else {
-		err = l.stamp(batches, leaderEpoch)
+		err = l.assignOffsets(batches, leaderEpoch)
 	}
 	if err != nil || len(batches) == 0 {
 		info.FirstOffset, info.LastOffset = l.leo.Load(), l.leo.Load()-1
@@ -83,10 +83,10 @@ func (l *Log) append(batches []byte, leaderEpoch int32, rules AppendRules) (info
 	}
 	p := &l.prepared
 	config := l.config.Load()
-	if rules.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
+	if opts.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
 		return info, false, fmt.Errorf("%w: %d bytes", ErrRecordListTooBig, len(batches))
 	}
-	dup, duplicate, err := l.checkProducers(p.bytes, rules)
+	dup, duplicate, err := l.checkProducers(p.bytes, opts)
 	if err != nil {
 		return info, false, err
 	}
@@ -94,7 +94,7 @@ func (l *Log) append(batches []byte, leaderEpoch int32, rules AppendRules) (info
 		info = AppendInfo{FirstOffset: dup.FirstOffset(), LastOffset: dup.LastOffset, LogAppendTime: dup.Timestamp, Duplicate: true}
 		return info, dup.LastOffset >= l.recoveryPoint.Load() && config.FlushMessages == 1, nil
 	}
-	if err := l.disk().takeRoom(int64(len(p.bytes)), rules.Origin == OriginClient || rules.Origin == OriginReplication); err != nil {
+	if err := l.logDir().accountWrite(int64(len(p.bytes)), opts.Origin == OriginClient || opts.Origin == OriginReplication); err != nil {
 		return info, false, err
 	}
 	if err := l.write(p, config); err != nil {
@@ -106,21 +106,21 @@ func (l *Log) append(batches []byte, leaderEpoch int32, rules AppendRules) (info
 }
 
 // assignOffsets sets the base offset and leader epoch of each batch. The CRC covers neither field.
-func (l *Log) stamp(batches []byte, leaderEpoch int32) error {
+func (l *Log) assignOffsets(batches []byte, leaderEpoch int32) error {
 	next := l.leo.Load()
 	p := &l.prepared
 	*p = preparedAppend{bytes: batches, firstOffset: next, maxTimestamp: -1}
-	for at := 0; at < len(batches); {
-		h, err := parseHeader(batches[at:], int64(at))
-		if err != nil || h.magic != 2 || h.end() > int64(len(batches)) {
-			return fmt.Errorf("%w: at byte %d of %d: %w", protocol.ErrCorrupt, at, len(batches), frameError(err))
+	for pos := 0; pos < len(batches); {
+		h, err := parseHeader(batches[pos:], int64(pos))
+		if err != nil || h.magic != 2 || h.endPosition() > int64(len(batches)) {
+			return fmt.Errorf("%w: at byte %d of %d: %w", protocol.ErrCorrupt, pos, len(batches), frameError(err))
 		}
-		b := protocol.Batch(batches[at:])
+		b := protocol.Batch(batches[pos:])
 		b.SetBaseOffset(next)
 		b.SetLeaderEpoch(leaderEpoch)
 		next += h.lastOffset - h.baseOffset + 1
 		p.maxTimestamp = max(p.maxTimestamp, h.maxTimestamp)
-		at = int(h.end())
+		pos = int(h.endPosition())
 	}
 	p.nextOffset = next
 	return nil
@@ -128,7 +128,7 @@ func (l *Log) stamp(batches []byte, leaderEpoch int32) error {
 
 func frameError(err error) error {
 	if err == nil {
-		return errShort
+		return errPartialBatch
 	}
 	return err
 }
@@ -139,24 +139,24 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 	p := &l.prepared
 	next := l.leo.Load()
 	*p = preparedAppend{firstOffset: next, maxTimestamp: -1}
-	at := 0
-	for at < len(batches) {
-		h, err := parseHeader(batches[at:], int64(at))
-		if err == nil && h.end() > int64(len(batches)) || errors.Is(err, errShort) {
+	pos := 0
+	for pos < len(batches) {
+		h, err := parseHeader(batches[pos:], int64(pos))
+		if err == nil && h.endPosition() > int64(len(batches)) || errors.Is(err, errPartialBatch) {
 			break
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: at byte %d: %w", protocol.ErrCorrupt, at, err)
+			return nil, fmt.Errorf("%w: at byte %d: %w", protocol.ErrCorrupt, pos, err)
 		}
 		if h.epoch > leaderEpoch {
 			break
 		}
-		b := batches[at:h.end()]
+		b := batches[pos:h.endPosition()]
 		if h.magic == 2 && !protocol.Batch(b).CheckCRC() {
 			return nil, fmt.Errorf("%w: checksum mismatch at offset %d", protocol.ErrCorrupt, h.baseOffset)
 		}
-		if at == 0 {
-			if err := l.acceptFirst(&h); err != nil {
+		if pos == 0 {
+			if err := l.checkFirstReplicatedBatch(&h); err != nil {
 				return nil, err
 			}
 			p.firstOffset, next = h.baseOffset, h.baseOffset
@@ -166,24 +166,24 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 		}
 		next = h.lastOffset + 1
 		p.maxTimestamp = max(p.maxTimestamp, h.maxTimestamp)
-		at = int(h.end())
+		pos = int(h.endPosition())
 	}
-	p.bytes, p.nextOffset = batches[:at], next
-	return batches[:at], nil
+	p.bytes, p.nextOffset = batches[:pos], next
+	return batches[:pos], nil
 }
 
 // errLogStartInsideBatch means that an empty follower log starts in the middle of the fetched
 // batch, because the leader's log start offset points there.
-var errStartsWithin = errors.New("log start offset is inside the batch")
+var errLogStartInsideBatch = errors.New("log start offset is inside the batch")
 
 // checkFirstReplicatedBatch validates the first fetched batch against the log end offset.
-func (l *Log) acceptFirst(h *batchHeader) error {
+func (l *Log) checkFirstReplicatedBatch(h *batchHeader) error {
 	end := l.leo.Load()
 	if h.baseOffset >= end {
 		return nil
 	}
 	if end == l.logStart.Load() && h.lastOffset >= end {
-		return errStartsWithin
+		return errLogStartInsideBatch
 	}
 	return fmt.Errorf("%w: first offset %d is below the log end %d", protocol.ErrCorrupt, h.baseOffset, end)
 }
@@ -191,7 +191,7 @@ func (l *Log) acceptFirst(h *batchHeader) error {
 // resetToBatchBase recreates an empty log at the base offset of the first batch and keeps the log
 // start offset. Replacing segments requires flushMu, which the normal append path must not wait
 // for.
-func (l *Log) startWithin(batches []byte) error {
+func (l *Log) resetToBatchBase(batches []byte) error {
 	h, err := parseHeader(batches, 0)
 	if err != nil {
 		return err
@@ -200,17 +200,17 @@ func (l *Log) startWithin(batches []byte) error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil || !errors.Is(l.acceptFirst(&h), errStartsWithin) {
+	if err := l.checkOnline(); err != nil || !errors.Is(l.checkFirstReplicatedBatch(&h), errLogStartInsideBatch) {
 		return err // The retried append detects any concurrent change.
 	}
-	defer l.cutting()()
-	return l.startAt(h.baseOffset, l.leo.Load())
+	defer l.beginTruncation()()
+	return l.resetTo(h.baseOffset, l.leo.Load())
 }
 
 // write appends the prepared batches to the active segment and publishes them. After a write error
 // the batches stay invisible, the log is offline, and recovery truncates any partial write.
 func (l *Log) write(p *preparedAppend, config *Config) error {
-	if err := l.rollIfDue(p, config); err != nil {
+	if err := l.maybeRoll(p, config); err != nil {
 		return err
 	}
 	s := l.segments().active()
@@ -219,20 +219,20 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 		invariant.Check(false, "append at %d below the log end %d", p.firstOffset, end)
 	}
 	if err := l.assignEpochs(p.bytes); err != nil {
-		return l.ioFailed("writing the leader epochs of", err)
+		return l.handleIOError("writing the leader epochs of", err)
 	}
 	reserved := s.reserved
-	if err := s.write(p.bytes, !l.disk().room.low.Load()); err != nil {
-		return l.ioFailed("appending to", err)
+	if err := s.write(p.bytes, !l.logDir().space.low.Load()); err != nil {
+		return l.handleIOError("appending to", err)
 	}
 	if s.reserved != reserved {
-		l.disk().room.left.Add(reserved - s.reserved)
+		l.logDir().space.untilCheck.Add(reserved - s.reserved)
 	}
 	if err := s.indexAppended(p.bytes, config.IndexIntervalBytes); err != nil {
-		return l.ioFailed("indexing", err)
+		return l.handleIOError("indexing", err)
 	}
 	if err := l.updateProducers(s, p.bytes); err != nil {
-		return l.ioFailed("indexing transactions of", err)
+		return l.handleIOError("indexing transactions of", err)
 	}
 	l.publish(s, p.nextOffset, int64(len(p.bytes)))
 	return nil
@@ -248,7 +248,7 @@ func (l *Log) publish(s *segment, end, size int64) {
 
 // visibleBounds returns the readable size of a segment and the log end offset, loaded in that
 // order.
-func (l *Log) visible(s *segment) (size, end int64) {
+func (l *Log) visibleBounds(s *segment) (size, end int64) {
 	size = s.size.Load()
 	return size, l.leo.Load()
 }

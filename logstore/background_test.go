@@ -90,8 +90,8 @@ func TestRetentionWaitsForALongInitialDelay(t *testing.T) {
 		{time.Second, time.Minute, time.Second},
 		{defaultInitialTaskDelay, time.Second, time.Second},
 	} {
-		b := background{store: &Store{o: Options{InitialTaskDelay: c.delay, RetentionCheckInterval: c.every}}}
-		tasks := b.periodic(now)
+		b := scheduler{store: &Store{opts: Options{InitialTaskDelay: c.delay, RetentionCheckInterval: c.every}}}
+		tasks := b.periodicTasks(now)
 		require.Equal(t, c.first, tasks[len(tasks)-1].due.Sub(now), "%+v", c)
 	}
 }

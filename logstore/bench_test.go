@@ -132,8 +132,8 @@ func BenchmarkRestart(b *testing.B) {
 				if clean {
 					require.NoError(b, s.Close(1))
 				} else {
-					s.bg.stop()
-					s.unlock()
+					s.scheduler.stop()
+					s.unlockDirs()
 				}
 				closed := time.Since(began)
 				b.StartTimer()
@@ -165,16 +165,16 @@ func BenchmarkStartAfterKill(b *testing.B) {
 			_, err = s.Log(tp).Append(batch, 0, OriginClient, -1)
 			require.NoError(b, err)
 		}
-		s.easeNextStart(time.Now()) // as every five seconds
+		s.prepareFastRecovery(time.Now()) // as every five seconds
 		for _, power := range []bool{false, true} {
 			b.Run(fmt.Sprintf("GB=%d/power-failure=%t", gigabytes, power), func(b *testing.B) {
 				for b.Loop() {
 					b.StopTimer()
 					s.cleaner.stop()
-					s.bg.stop()
-					s.unlock()
+					s.scheduler.stop()
+					s.unlockDirs()
 					if power {
-						require.NoError(b, o.FS.Remove(filepath.Join(o.Dirs[0], runningFile)))
+						require.NoError(b, o.FS.Remove(filepath.Join(o.Dirs[0], runningMarkerFile)))
 					}
 					before := cpuTime(b)
 					b.StartTimer()
@@ -187,8 +187,8 @@ func BenchmarkStartAfterKill(b *testing.B) {
 			})
 		}
 		s.cleaner.stop()
-		s.bg.stop()
-		s.unlock()
+		s.scheduler.stop()
+		s.unlockDirs()
 		require.NoError(b, o.FS.RemoveAll(o.Dirs[0]))
 	}
 }
@@ -219,7 +219,7 @@ func BenchmarkCleanStop(b *testing.B) {
 		b.StopTimer()
 		s, err := Open(b.Context(), Options{FS: vfs.OS(), Dirs: []string{b.TempDir()}, NodeID: 1})
 		require.NoError(b, err)
-		s.bg.stop()
+		s.scheduler.stop()
 		for p := range int32(logs) {
 			l, err := s.Create(TopicPartition{"fresh", p}, UUID{1}, Config{RetentionMs: -1, RetentionBytes: -1})
 			require.NoError(b, err)
@@ -232,7 +232,7 @@ func BenchmarkCleanStop(b *testing.B) {
 			b.Fatal(failed)
 		}
 		b.StopTimer()
-		s.unlock()
+		s.unlockDirs()
 		b.StartTimer()
 	}
 }

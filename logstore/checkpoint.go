@@ -53,17 +53,17 @@ func readOffsets(fsys vfs.FS, path string) (map[TopicPartition]int64, error) {
 }
 
 func parseOffsets(data []byte) (map[TopicPartition]int64, error) {
-	rows, err := parseCheckpoint(data, 3)
+	entries, err := parseCheckpoint(data, 3)
 	if err != nil {
 		return nil, err
 	}
-	offsets := make(map[TopicPartition]int64, len(rows))
-	for _, row := range rows {
-		partition, err1 := strconv.ParseInt(row[1], 10, 32)
-		offset, err2 := strconv.ParseInt(row[2], 10, 64)
-		tp := TopicPartition{row[0], int32(partition)}
-		if _, twice := offsets[tp]; err1 != nil || err2 != nil || twice {
-			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(row, " "))
+	offsets := make(map[TopicPartition]int64, len(entries))
+	for _, entry := range entries {
+		partition, err1 := strconv.ParseInt(entry[1], 10, 32)
+		offset, err2 := strconv.ParseInt(entry[2], 10, 64)
+		tp := TopicPartition{entry[0], int32(partition)}
+		if _, duplicate := offsets[tp]; err1 != nil || err2 != nil || duplicate {
+			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(entry, " "))
 		}
 		offsets[tp] = offset
 	}
@@ -119,15 +119,15 @@ func parseCheckpoint(data []byte, fields int) ([][]string, error) {
 	if err != nil || count != len(lines)-2 {
 		return nil, fmt.Errorf("%w: expected %q entries, found %d", errMalformedCheckpoint, lines[1], len(lines)-2)
 	}
-	rows := make([][]string, 0, count)
+	entries := make([][]string, 0, count)
 	for _, line := range lines[2:] {
-		row := strings.Fields(line)
-		if len(row) != fields {
+		entry := strings.Fields(line)
+		if len(entry) != fields {
 			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, line)
 		}
-		rows = append(rows, row)
+		entries = append(entries, entry)
 	}
-	return rows, nil
+	return entries, nil
 }
 
 // WriteAtomic replaces a file atomically: it writes and syncs <path>.tmp, renames it, and syncs the

@@ -44,7 +44,7 @@ func (c CleanerConfig) withDefaults() CleanerConfig {
 // cleaner compacts a store's logs in order of dirty ratio, one log per thread (Kafka's LogCleaner).
 // It has its own goroutines so that a long compaction does not block the scheduler.
 type cleaner struct {
-	s      *Store
+	store  *Store
 	config atomic.Pointer[CleanerConfig]
 	quit   chan struct{}
 	wg     sync.WaitGroup
@@ -55,37 +55,37 @@ type cleaner struct {
 	running    int           // Number of running cleaner threads.
 	inProgress map[*Log]bool // Logs being compacted.
 	// Logs skipped until the next round, for example because the disk is full.
-	aborted   map[*Log]bool
-	spent     float64 // Bytes of I/O since windowStart, for throttling.
-	spentFrom time.Time
+	aborted     map[*Log]bool
+	windowBytes float64 // Bytes of I/O since windowStart, for throttling.
+	windowStart time.Time
 }
 
 func newCleaner(s *Store, c CleanerConfig) *cleaner {
-	k := &cleaner{s: s, quit: make(chan struct{}), inProgress: map[*Log]bool{}, aborted: map[*Log]bool{}}
+	k := &cleaner{store: s, quit: make(chan struct{}), inProgress: map[*Log]bool{}, aborted: map[*Log]bool{}}
 	k.maxSegmentBytes = math.MaxInt32
-	k.set(c)
+	k.setConfig(c)
 	return k
 }
 
 // SetCleanerConfig applies updated log.cleaner.* configs.
-func (s *Store) SetCleanerConfig(c CleanerConfig) { s.cleaner.set(c) }
+func (s *Store) SetCleanerConfig(c CleanerConfig) { s.cleaner.setConfig(c) }
 
 // UncleanablePartitions returns, by log directory path, the number of partitions that the cleaner
 // skips until restart because compaction failed (Kafka's uncleanable-partitions-count).
 func (s *Store) UncleanablePartitions() map[string]int {
 	counts := map[string]int{}
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		counts[d.path] = 0
 	}
 	for _, l := range s.Logs() {
-		if l.uncleanable.Load() && l.usable() == nil {
+		if l.uncleanable.Load() && l.checkOnline() == nil {
 			counts[l.Dir()]++
 		}
 	}
 	return counts
 }
 
-func (k *cleaner) set(c CleanerConfig) {
+func (k *cleaner) setConfig(c CleanerConfig) {
 	c = c.withDefaults()
 	k.config.Store(&c)
 	k.mu.Lock()
@@ -116,9 +116,9 @@ func (k *cleaner) stopping() bool {
 }
 
 // run is the loop of one cleaner thread. It exits on shutdown or when the thread count is reduced.
-func (k *cleaner) run(number int) {
+func (k *cleaner) run(threadID int) {
 	defer k.wg.Done()
-	timer := k.s.o.Clock.NewTimer(k.config.Load().Backoff)
+	timer := k.store.opts.Clock.NewTimer(k.config.Load().Backoff)
 	defer timer.Stop()
 	for {
 		select {
@@ -129,7 +129,7 @@ func (k *cleaner) run(number int) {
 		k.cleanAll()
 		k.mu.Lock()
 		c := k.config.Load()
-		if number == k.running && (c.Disabled || number > c.Threads) {
+		if threadID == k.running && (c.Disabled || threadID > c.Threads) {
 			k.running--
 			k.mu.Unlock()
 			return
@@ -151,17 +151,17 @@ func (k *cleaner) cleanAll() {
 // cleanDirtiest compacts the dirtiest log and then applies retention to all compacted logs. It
 // returns false if no log needed compaction.
 func (k *cleaner) cleanDirtiest() bool {
-	c, ok := k.take()
+	c, ok := k.acquireDirtiestLog()
 	if ok {
 		_, err := k.clean(&c)
-		k.release(c.log, err)
+		k.releaseLog(c.log, err)
 	}
-	for _, l := range k.s.Logs() {
-		if config := l.config.Load(); !config.CleanupCompact || l.usable() != nil || k.stopping() {
+	for _, l := range k.store.Logs() {
+		if config := l.config.Load(); !config.CleanupCompact || l.checkOnline() != nil || k.stopping() {
 			continue
 		}
-		if err := l.DeleteOldSegments(); err != nil && l.usable() == nil {
-			l.logger.Error("failed to delete old segments", "err", err)
+		if err := l.DeleteOldSegments(); err != nil && l.checkOnline() == nil {
+			l.logger.Error("failed to delete old segments", "error", err)
 		}
 	}
 	return ok
@@ -169,48 +169,48 @@ func (k *cleaner) cleanDirtiest() bool {
 
 // acquireDirtiestLog selects the eligible log with the highest dirty ratio and marks it as in
 // progress.
-func (k *cleaner) take() (cleanable, bool) {
+func (k *cleaner) acquireDirtiestLog() (logToClean, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	now := k.s.o.Clock.Now()
-	var due []cleanable
-	for _, l := range k.s.Logs() {
-		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] || k.s.future(l.tp) != nil || l.usable() != nil {
+	now := k.store.opts.Clock.Now()
+	var due []logToClean
+	for _, l := range k.store.Logs() {
+		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] || k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil {
 			continue
 		}
-		c, err := l.cleanableNow(now)
+		c, err := l.cleanableRange(now)
 		if err != nil {
-			k.failed(l, l.cleanFailed(err))
+			k.recordFailure(l, l.handleCompactionError(err))
 			continue
 		}
-		if c.due() {
+		if c.needsCompaction() {
 			due = append(due, c)
 		}
 	}
 	if len(due) == 0 {
-		return cleanable{}, false
+		return logToClean{}, false
 	}
-	dirtiest := slices.MaxFunc(due, func(a, b cleanable) int { return cmp.Compare(a.ratio(), b.ratio()) })
+	dirtiest := slices.MaxFunc(due, func(a, b logToClean) int { return cmp.Compare(a.dirtyRatio(), b.dirtyRatio()) })
 	k.inProgress[dirtiest.log] = true
 	return dirtiest, true
 }
 
 // releaseLog clears the log's in-progress mark and records the compaction error, if any.
-func (k *cleaner) release(l *Log, err error) {
+func (k *cleaner) releaseLog(l *Log, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.inProgress, l)
-	k.failed(l, err)
+	k.recordFailure(l, err)
 }
 
 // recordFailure skips the log for this round if compaction was aborted, and marks it uncleanable
 // until restart after any other error. The caller must hold mu.
-func (k *cleaner) failed(l *Log, err error) {
+func (k *cleaner) recordFailure(l *Log, err error) {
 	switch {
-	case err == nil, l.usable() != nil:
-	case errors.Is(err, errCleanAborted), errors.Is(err, errRemoved):
+	case err == nil, l.checkOnline() != nil:
+	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved):
 		k.aborted[l] = true
-		l.logger.Info("compaction was aborted", "err", err)
+		l.logger.Info("compaction was aborted", "error", err)
 	default:
 		l.uncleanable.Store(true)
 		l.logger.Error("compaction failed; partition is uncleanable until restart", "error", err)
@@ -219,36 +219,36 @@ func (k *cleaner) failed(l *Log, err error) {
 
 // handleCompactionError classifies a compaction error. Content errors and resource exhaustion leave
 // the log online. Any other error takes the log directory offline.
-func (l *Log) cleanFailed(err error) error {
+func (l *Log) handleCompactionError(err error) error {
 	switch {
-	case errors.Is(err, errCleanAborted), errors.Is(err, errRemoved), errors.Is(err, ErrStorage), isContentError(err):
+	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved), errors.Is(err, ErrStorage), isContentError(err):
 		return err
 	case vfs.NoDescriptors(err), errors.Is(err, syscall.ENOSPC):
 		// Only temporary files were being written, so compaction can be retried.
-		return fmt.Errorf("%w: %w", errCleanAborted, err)
+		return fmt.Errorf("%w: %w", errCompactionAborted, err)
 	}
-	return l.ioFailed("compacting", err)
+	return l.handleIOError("compacting", err)
 }
 
 // clean runs one compaction pass over a log.
-func (k *cleaner) clean(c *cleanable) (CleanResult, error) {
+func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 	l, config := c.log, k.config.Load()
-	run := cleaning{
-		l: l, c: *c, nowMs: k.s.o.Clock.Now().UnixMilli(),
+	run := compaction{
+		log: l, target: *c, nowMs: k.store.opts.Clock.Now().UnixMilli(),
 		keys:       newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
-		checkpoint: func() error { return k.s.checkpoint(l.disk(), cleanerFile) },
-		pause:      k.pause,
+		checkpoint: func() error { return k.store.checkpoint(l.logDir(), cleanerFile) },
+		throttle:   k.throttle,
 
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
-	if c.lastCleanBroken {
+	if c.checkpointInvalid {
 		l.logger.Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty", "logEndOffset", l.leo.Load())
 	}
-	if err := run.clean(); err != nil {
-		if isContentError(err) && l.cuts.Load() != c.cuts {
-			err = errCleanAborted // The read raced with a truncation.
+	if err := run.run(); err != nil {
+		if isContentError(err) && l.truncationSeq.Load() != c.truncationSeq {
+			err = errCompactionAborted // The read raced with a truncation.
 		}
-		return run.result, l.cleanFailed(err)
+		return run.result, l.handleCompactionError(err)
 	}
 	r := run.result
 	l.logger.Info("compacted", "from", r.From, "to", r.To, "keys", r.Keys, "bytesBefore", r.BytesBefore,
@@ -257,31 +257,31 @@ func (k *cleaner) clean(c *cleanable) (CleanResult, error) {
 }
 
 // throttle accounts for n bytes of I/O and sleeps to enforce log.cleaner.io.max.bytes.per.second.
-func (k *cleaner) pause(n int) error {
+func (k *cleaner) throttle(n int) error {
 	if k.stopping() {
-		return errCleanAborted
+		return errCompactionAborted
 	}
 	limit := k.config.Load().MaxBytesPerSecond
 	if limit <= 0 {
 		return nil
 	}
 	k.mu.Lock()
-	now := k.s.o.Clock.Now()
-	if now.Sub(k.spentFrom) > time.Second {
-		k.spent, k.spentFrom = 0, now
+	now := k.store.opts.Clock.Now()
+	if now.Sub(k.windowStart) > time.Second {
+		k.windowBytes, k.windowStart = 0, now
 	}
-	k.spent += float64(n)
-	wait := time.Duration(k.spent/limit*float64(time.Second)) - now.Sub(k.spentFrom)
+	k.windowBytes += float64(n)
+	wait := time.Duration(k.windowBytes/limit*float64(time.Second)) - now.Sub(k.windowStart)
 	k.mu.Unlock()
 	if wait <= 0 {
 		return nil
 	}
-	timer := k.s.o.Clock.NewTimer(wait)
+	timer := k.store.opts.Clock.NewTimer(wait)
 	defer timer.Stop()
 	select {
 	case <-timer.C():
 		return nil
 	case <-k.quit:
-		return errCleanAborted
+		return errCompactionAborted
 	}
 }

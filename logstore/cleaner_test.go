@@ -65,7 +65,7 @@ func TestCleanerNeverDisturbsReadersOrWriters(t *testing.T) {
 	require.Eventually(t, func() bool { return l.cleanedTo.Load() == l.segments().active().base }, 20*time.Second, time.Millisecond)
 	close(stop)
 	wg.Wait()
-	require.NoError(t, l.usable())
+	require.NoError(t, l.checkOnline())
 	found := map[string]string{}
 	count := 0
 	for _, b := range readAll(t, l) {
@@ -143,31 +143,31 @@ func TestCleanerTakesTheDirtiestLogFirst(t *testing.T) {
 	much := create("much", 100, nil)
 	create("plain", 100, func(c *Config) { c.CleanupCompact = false })
 	young := create("young", 100, func(c *Config) { c.MinCompactionLagMs = time.Hour })
-	c, ok := s.cleaner.take()
+	c, ok := s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
 	require.Same(t, much, c.log)
-	_, ok = s.cleaner.take()
+	_, ok = s.cleaner.acquireDirtiestLog()
 	require.False(t, ok, "one is in progress, the others are not due")
 	_, err = s.cleaner.clean(&c)
-	s.cleaner.release(c.log, err)
+	s.cleaner.releaseLog(c.log, err)
 	require.NoError(t, err)
 
 	at.Advance(2 * time.Hour)
-	c, ok = s.cleaner.take()
+	c, ok = s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
 	require.Same(t, young, c.log, "min.compaction.lag.ms is over")
-	s.cleaner.release(c.log, nil)
+	s.cleaner.releaseLog(c.log, nil)
 	clean(young)
-	_, ok = s.cleaner.take()
+	_, ok = s.cleaner.acquireDirtiestLog()
 	require.False(t, ok)
 
 	config := *little.config.Load()
 	config.MaxCompactionLagMs = time.Hour
 	little.SetConfig(config)
-	c, ok = s.cleaner.take()
+	c, ok = s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
 	require.Same(t, little, c.log, "max.compaction.lag.ms is over")
-	s.cleaner.release(c.log, nil)
+	s.cleaner.releaseLog(c.log, nil)
 	require.NoError(t, s.Close(1))
 }
 
@@ -238,16 +238,16 @@ func TestCorruptBatchMakesALogUncleanableAndStays(t *testing.T) {
 	require.NoError(t, err)
 	data[protocol.BatchHeaderSize+5] ^= 1
 	put(t, mem, path, data)
-	c, ok := s.cleaner.take()
+	c, ok := s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
 	_, err = s.cleaner.clean(&c)
 	require.ErrorIs(t, err, errChecksum)
-	s.cleaner.release(l, err)
-	require.NoError(t, l.usable(), "the log goes on serving")
+	s.cleaner.releaseLog(l, err)
+	require.NoError(t, l.checkOnline(), "the log goes on serving")
 	after, err := mem.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, data, after)
-	_, ok = s.cleaner.take()
+	_, ok = s.cleaner.acquireDirtiestLog()
 	require.False(t, ok, "it is not tried again")
 	require.NoError(t, s.Close(1))
 }
@@ -278,16 +278,16 @@ func TestATopicThatIsDeletedWhileItIsCompactedHarmsNobodyElse(t *testing.T) {
 			}
 			deleted = true
 			require.NoError(t, w.s.Delete(compactTP))
-			w.s.bg.removeDue()
+			w.s.scheduler.runDueDeletions()
 		}})
-		w.s.bg.stop()
+		w.s.scheduler.stop()
 		w.l.SetHighWatermark(w.l.LogEndOffset())
-		c, err := w.l.cleanableNow(w.clock.Now())
+		c, err := w.l.cleanableRange(w.clock.Now())
 		require.NoError(t, err)
 		_, err = w.s.cleaner.clean(&c)
 		require.ErrorIs(t, err, ErrStorage)
 		require.True(t, deleted)
-		require.NoError(t, w.l.disk().usable())
+		require.NoError(t, w.l.logDir().checkOnline())
 	}
 }
 
@@ -298,7 +298,7 @@ func TestRetentionBesideCompactionHarmsNobody(t *testing.T) {
 	hook := &openHook{vfs.NewMem(), func(string) {}}
 	s, err := testStore(t, hook, Options{Clock: at, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	c := compactConfig()
 	c.FileDeleteDelay, c.CleanupDelete = time.Minute, true
 	l, err := s.Create(compactTP, UUID{1}, c)
@@ -311,7 +311,7 @@ func TestRetentionBesideCompactionHarmsNobody(t *testing.T) {
 	for i := range 100 {
 		fill(t, l, at, i)
 	}
-	dirty, err := l.cleanableNow(at.Now())
+	dirty, err := l.cleanableRange(at.Now())
 	require.NoError(t, err)
 	hook.do = func(name string) {
 		if !strings.HasSuffix(name, logSuffix+cleanedSuffix) {
@@ -322,11 +322,11 @@ func TestRetentionBesideCompactionHarmsNobody(t *testing.T) {
 		l.SetConfig(c)
 		require.NoError(t, l.DeleteOldSegments())
 		at.Advance(time.Second)
-		s.bg.removeDue()
+		s.scheduler.runDueDeletions()
 		for s.files.closeIdle() { // as where there are many logs
 		}
 	}
 	_, err = s.cleaner.clean(&dirty)
-	require.ErrorIs(t, err, errCleanAborted)
-	require.NoError(t, l.disk().usable())
+	require.ErrorIs(t, err, errCompactionAborted)
+	require.NoError(t, l.logDir().checkOnline())
 }

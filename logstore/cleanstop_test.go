@@ -44,7 +44,7 @@ func TestADirectoryWithACorruptLogIsNotMarkedClean(t *testing.T) {
 	for range 2 {
 		s, err := testStore(t, fs, Options{})
 		require.NoError(t, err)
-		require.ErrorIs(t, s.Log(crashTP).usable(), ErrStorage)
+		require.ErrorIs(t, s.Log(crashTP).checkOnline(), ErrStorage)
 		require.NoError(t, s.Close(7))
 		_, err = fs.Stat("/d/" + cleanShutdownFile)
 		require.Error(t, err)

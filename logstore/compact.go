@@ -17,7 +17,7 @@ import (
 
 // errCompactionAborted means that compaction was interrupted by truncation, retention, deletion,
 // shutdown or lack of resources. The current group of segments is unchanged and is retried later.
-var errCleanAborted = errors.New("compaction aborted")
+var errCompactionAborted = errors.New("compaction aborted")
 
 // CleanResult holds the statistics of one compaction pass.
 type CleanResult struct {
@@ -28,74 +28,74 @@ type CleanResult struct {
 }
 
 // compaction holds the state of one compaction pass over one log.
-type cleaning struct {
-	l          *Log
-	c          cleanable
-	nowMs      int64
-	keys       *offsetMap
-	latest     int64           // Last offset covered by the offset map.
-	checkpoint func() error    // Persists the cleaner checkpoint.
-	pause      func(int) error // Called with the bytes of I/O done. An error aborts compaction.
-	buf, out   []byte
-	converted  []byte // Buffer for a legacy message set converted to a v2 batch.
-	result     CleanResult
+type compaction struct {
+	log              *Log
+	target           logToClean
+	nowMs            int64
+	keys             *offsetMap
+	lastMappedOffset int64           // Last offset covered by the offset map.
+	checkpoint       func() error    // Persists the cleaner checkpoint.
+	throttle         func(int) error // Called with the bytes of I/O done. An error aborts compaction.
+	buf, out         []byte
+	converted        []byte // Buffer for a legacy message set converted to a v2 batch.
+	result           CleanResult
 
 	maxSegmentBytes int64 // Size limit of a cleaned segment.
 }
 
 // run compacts the target range and advances the cleaner checkpoint.
-func (k *cleaning) clean() error {
-	begin := k.l.clock.Now()
-	k.result.From = k.c.firstDirty
-	if k.c.cuts%2 == 1 {
-		return errCleanAborted
+func (c *compaction) run() error {
+	start := c.log.clock.Now()
+	c.result.From = c.target.firstDirty
+	if c.target.truncationSeq%2 == 1 {
+		return errCompactionAborted
 	}
 	// Flush segments and leader epochs first: the epochs of removed records cannot be rebuilt.
-	if err := k.l.flushInactive(); err != nil {
+	if err := c.log.flushInactive(); err != nil {
 		return err
 	}
 	// The first version of the epoch file is written without a sync.
-	if err := syncFile(k.l.fs, filepath.Join(k.l.path().get(), epochsFile)); err != nil {
+	if err := syncFile(c.log.fs, filepath.Join(c.log.path().get(), epochsFile)); err != nil {
 		return err
 	}
-	if err := k.buildMap(); err != nil {
+	if err := c.buildOffsetMap(); err != nil {
 		return err
 	}
-	k.result.Keys = k.keys.count
-	end := k.latest + 1
-	if end <= k.c.firstDirty {
+	c.result.Keys = c.keys.count
+	end := c.lastMappedOffset + 1
+	if end <= c.target.firstDirty {
 		return nil
 	}
 	// Write the cleaner checkpoint before creating offset gaps, so that recovery accepts them.
-	if k.l.cleanedTo.Load() < 0 {
-		if err := k.l.cleanedUpTo(k.c.firstDirty, k.c.cuts); err != nil {
+	if c.log.cleanedTo.Load() < 0 {
+		if err := c.log.setCleanedTo(c.target.firstDirty, c.target.truncationSeq); err != nil {
 			return err
 		}
 	}
-	if err := k.checkpoint(); err != nil {
+	if err := c.checkpoint(); err != nil {
 		return err
 	}
-	txns := newCleanedTxns()
-	segments := k.l.segments().below(end)
-	for _, group := range k.group(segments) {
-		if err := k.cleanGroup(group, txns); err != nil {
+	txns := newCleanedTxnMetadata()
+	segments := c.log.segments().below(end)
+	for _, group := range c.groupSegments(segments) {
+		if err := c.cleanGroup(group, txns); err != nil {
 			return err
 		}
 	}
-	if err := k.l.cleanedUpTo(end, k.c.cuts); err != nil {
+	if err := c.log.setCleanedTo(end, c.target.truncationSeq); err != nil {
 		return err
 	}
-	k.result.To, k.result.Took = end, k.l.clock.Now().Sub(begin)
-	return k.checkpoint()
+	c.result.To, c.result.Took = end, c.log.clock.Now().Sub(start)
+	return c.checkpoint()
 }
 
 // setCleanedTo records the first dirty offset. It fails if the log was truncated since
 // truncationSeq was read, because records appended after the truncation were not compacted.
-func (l *Log) cleanedUpTo(offset, cuts int64) error {
+func (l *Log) setCleanedTo(offset, truncationSeq int64) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.cuts.Load() != cuts {
-		return errCleanAborted
+	if l.truncationSeq.Load() != truncationSeq {
+		return errCompactionAborted
 	}
 	l.cleanedTo.Store(offset)
 	return nil
@@ -103,112 +103,112 @@ func (l *Log) cleanedUpTo(offset, cuts int64) error {
 
 // buildOffsetMap maps each key in the dirty range to its latest offset. It stops when the map is
 // full.
-func (k *cleaning) buildMap() error {
-	all := k.l.segments()
-	dirty := all.from(k.c.firstDirty).below(k.c.firstUncleable)
-	aborted, err := k.l.abortedEntries(all, k.c.firstDirty, func() (int64, error) { return k.c.firstUncleable, nil })
+func (c *compaction) buildOffsetMap() error {
+	all := c.log.segments()
+	dirty := all.startingAt(c.target.firstDirty).below(c.target.firstUncleanable)
+	aborted, err := c.log.collectTxnIndexEntries(all, c.target.firstDirty, func() (int64, error) { return c.target.firstUncleanable, nil })
 	if err != nil {
 		return err
 	}
-	txns := newCleanedTxns()
-	txns.add(aborted)
-	k.latest = -1
+	txns := newCleanedTxnMetadata()
+	txns.addAbortedTxns(aborted)
+	c.lastMappedOffset = -1
 	for i, s := range dirty {
 		full := false
-		err := k.eachBatch(s, k.c.firstDirty, func(b protocol.Batch) (more bool, err error) {
-			more, err = k.mapBatch(b, txns)
+		err := c.eachBatch(s, c.target.firstDirty, func(b protocol.Batch) (more bool, err error) {
+			more, err = c.addBatchToOffsetMap(b, txns)
 			full = !more
 			return more, err
 		})
 		if err != nil || full {
 			return err
 		}
-		next := k.c.firstUncleable
+		next := c.target.firstUncleanable
 		if i+1 < len(dirty) {
 			next = dirty[i+1].base
 		}
-		k.latest = max(k.latest, next-1) // The segment may end with an offset gap.
+		c.lastMappedOffset = max(c.lastMappedOffset, next-1) // The segment may end with an offset gap.
 	}
 	return nil
 }
 
 // addBatchToOffsetMap adds the keys of a batch to the offset map. more is false if the map is full.
-func (k *cleaning) mapBatch(b protocol.Batch, txns *cleanedTxns) (more bool, err error) {
+func (c *compaction) addBatchToOffsetMap(b protocol.Batch, txns *cleanedTxnMetadata) (more bool, err error) {
 	if b.IsControl() {
-		if _, err := txns.control(b); err != nil {
+		if _, err := txns.onControlBatch(b); err != nil {
 			return false, err
 		}
-	} else if !txns.data(b) {
-		it := b.IterateWithin(k.l.config.Load().MaxDecompressedMessageBytes)
+	} else if !txns.onDataBatch(b) {
+		it := b.IterateWithin(c.log.config.Load().MaxDecompressedMessageBytes)
 		defer it.Close()
 		var r protocol.Record
 		for it.Next(&r) {
 			offset := b.BaseOffset() + int64(r.OffsetDelta)
-			if r.Key == nil || offset < k.c.firstDirty {
+			if r.Key == nil || offset < c.target.firstDirty {
 				continue
 			}
-			if !k.keys.put(r.Key, offset) {
+			if !c.keys.put(r.Key, offset) {
 				return false, nil
 			}
-			k.latest = max(k.latest, offset)
+			c.lastMappedOffset = max(c.lastMappedOffset, offset)
 		}
 		if err := it.Err(); err != nil {
 			return false, err
 		}
 	}
-	k.latest = max(k.latest, b.LastOffset())
+	c.lastMappedOffset = max(c.lastMappedOffset, b.LastOffset())
 	return true, nil
 }
 
 // eachBatch calls fn for each checksum-verified batch of s, starting with the batch that contains
 // offset from, until fn returns false.
-func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (more bool, err error)) error {
+func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (more bool, err error)) error {
 	size := s.size.Load()
 	if size == 0 {
 		return nil
 	}
 	f, err := s.log.acquire(false)
-	if errors.Is(err, errRemoved) {
-		return errCleanAborted
+	if errors.Is(err, errSegmentRemoved) {
+		return errCompactionAborted
 	}
 	if err != nil {
 		return err
 	}
 	defer s.log.release()
-	first, found, err := s.locate(f, from, size)
+	first, found, err := s.findBatch(f, from, size)
 	if err != nil || !found {
 		return err
 	}
-	r := batchReader{f: f, position: first.position, end: size, buf: k.buf[:0]}
-	defer func() { k.buf = r.buf }()
-	unread := r.position
-	minOffset, endOffset := s.base, k.segmentEndOffset(s)
+	r := batchReader{f: f, position: first.position, end: size, buf: c.buf[:0]}
+	defer func() { c.buf = r.buf }()
+	throttledPos := r.position
+	minOffset, endOffset := s.base, c.segmentEndOffset(s)
 	for {
 		h, b, err := r.next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		switch {
-		case s.size.Load() < size, k.l.cuts.Load() != k.c.cuts:
-			return errCleanAborted
+		case s.size.Load() < size, c.log.truncationSeq.Load() != c.target.truncationSeq:
+			return errCompactionAborted
 		case err != nil:
 			return fmt.Errorf("%s at %d: %w", f.Name(), r.position, err)
 		case h.lastOffset < minOffset || h.lastOffset >= endOffset: // The CRC does not cover offsets.
 			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
-			return positioned(err, f.Name(), h.position)
+			return wrapWithPosition(err, f.Name(), h.position)
 		case h.magic != 2: // Retained legacy messages are rewritten as a v2 batch.
-			if k.converted, err = protocol.AppendConverted(k.converted[:0], b, k.l.config.Load().MaxDecompressedMessageBytes); err != nil {
-				return positioned(err, f.Name(), h.position)
+			if c.converted, err = protocol.AppendConverted(c.converted[:0], b, c.log.config.Load().MaxDecompressedMessageBytes); err != nil {
+				return wrapWithPosition(err, f.Name(), h.position)
 			}
-			b = k.converted
+			b = c.converted
 		}
 		minOffset = h.lastOffset + 1
 		if more, err := fn(b); err != nil || !more {
-			return positioned(err, f.Name(), h.position)
+			return wrapWithPosition(err, f.Name(), h.position)
 		}
-		if n := r.position - unread; n >= recoverChunk {
-			unread = r.position
-			if err := k.pause(int(n)); err != nil {
+		if n := r.position - throttledPos; n >= ioChunkSize {
+			throttledPos = r.position
+			if err := c.throttle(int(n)); err != nil {
 				return err
 			}
 		}
@@ -216,31 +216,31 @@ func (k *cleaning) eachBatch(s *segment, from int64, fn func(b protocol.Batch) (
 }
 
 // segmentEndOffset returns the exclusive upper bound of the offsets in the inactive segment s.
-func (k *cleaning) segmentEndOffset(s *segment) int64 {
-	all := k.l.segments()
+func (c *compaction) segmentEndOffset(s *segment) int64 {
+	all := c.log.segments()
 	if i := all.floor(s.base); i+1 < len(all) {
 		return all[i+1].base
 	}
-	return k.c.firstUncleable
+	return c.target.firstUncleanable
 }
 
 // checkOutputSize returns an error if n more bytes must not be appended to the cleaned segment.
 // The output can exceed the input because batches are recompressed and gain a delete horizon.
-func (k *cleaning) checkOutputSize(to *cleanedSegment, n int64) error {
-	size := to.segment.size.Load() + n
-	if size > k.maxSegmentBytes {
-		return fmt.Errorf("%w: segment of %d bytes would grow beyond %d", errCompactionOverflow, to.inputBytes, k.maxSegmentBytes)
+func (c *compaction) checkOutputSize(dest *cleanedSegment, n int64) error {
+	size := dest.segment.size.Load() + n
+	if size > c.maxSegmentBytes {
+		return fmt.Errorf("%w: segment of %d bytes would grow beyond %d", errCompactionOverflow, dest.inputBytes, c.maxSegmentBytes)
 	}
 	// Free space is checked again because other logs write to the same disk.
-	err := k.l.disk().roomToClean(n)
-	if err != nil && size > 2*to.inputBytes {
+	err := c.log.logDir().checkCompactionSpace(n)
+	if err != nil && size > 2*dest.inputBytes {
 		// Every retry would fill the disk again and block producers of other partitions.
-		return fmt.Errorf("%w: segment of %d bytes grew to %d and filled the disk", errCompactionOverflow, to.inputBytes, size)
+		return fmt.Errorf("%w: segment of %d bytes grew to %d and filled the disk", errCompactionOverflow, dest.inputBytes, size)
 	}
 	return err
 }
 
-func positioned(err error, file string, position int64) error {
+func wrapWithPosition(err error, file string, position int64) error {
 	if err == nil {
 		return nil
 	}
@@ -248,22 +248,22 @@ func positioned(err error, file string, position int64) error {
 }
 
 // groupSegments groups adjacent segments that fit into one cleaned segment.
-func (k *cleaning) group(segments segmentList) []segmentList {
-	config := k.l.config.Load()
+func (c *compaction) groupSegments(segments segmentList) []segmentList {
+	config := c.log.config.Load()
 	var groups []segmentList
 	for i := 0; i < len(segments); {
 		first := segments[i]
-		size, index, times := first.size.Load(), k.fileSize(first, indexSuffix), k.fileSize(first, timeIndexSuffix)
+		size, index, times := first.size.Load(), c.fileSize(first, indexSuffix), c.fileSize(first, timeIndexSuffix)
 		n := i + 1
 		for ; n < len(segments); n++ {
 			s := segments[n]
-			end := k.c.firstUncleable
+			end := c.target.firstUncleanable
 			if n+1 < len(segments) {
 				end = segments[n+1].base
 			}
 			size += s.size.Load()
-			index += k.fileSize(s, indexSuffix)
-			times += k.fileSize(s, timeIndexSuffix)
+			index += c.fileSize(s, indexSuffix)
+			times += c.fileSize(s, timeIndexSuffix)
 			limit := int64(config.SegmentIndexBytes)
 			if size > int64(config.SegmentBytes) || index > limit || times > limit ||
 				s.size.Load() > 0 && end-1-first.base > math.MaxInt32 {
@@ -277,8 +277,8 @@ func (k *cleaning) group(segments segmentList) []segmentList {
 }
 
 // fileSize returns the size of a segment's index file, or 0 if it is missing.
-func (k *cleaning) fileSize(s *segment, suffix string) int64 {
-	info, err := k.l.fs.Stat(s.filePath(suffix))
+func (c *compaction) fileSize(s *segment, suffix string) int64 {
+	info, err := c.log.fs.Stat(s.filePath(suffix))
 	if err != nil {
 		return 0
 	}
@@ -286,85 +286,85 @@ func (k *cleaning) fileSize(s *segment, suffix string) int64 {
 }
 
 // cleanGroup writes the retained records of a group of segments to a new segment and swaps it in.
-func (k *cleaning) cleanGroup(group segmentList, txns *cleanedTxns) (err error) {
+func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (err error) {
 	var before int64
 	for _, s := range group {
 		before += s.size.Load()
 	}
-	if err := k.l.disk().roomToClean(before); err != nil {
+	if err := c.log.logDir().checkCompactionSpace(before); err != nil {
 		return err
 	}
-	to, err := k.newCleaned(group[0])
+	dest, err := c.newCleanedSegment(group[0])
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			k.l.discardCleaned(to)
+			c.log.discardCleaned(dest)
 		}
 	}()
-	to.inputBytes = before
-	txns.kept = to.txns().append
-	k.l.appendMu.Lock()
-	producers := k.l.producers.lastDataOffsets()
-	k.l.appendMu.Unlock()
-	config := k.l.config.Load()
-	w := batchRewriter{most: config.MaxDecompressedMessageBytes, filter: &filter{
-		keys: k.keys, latest: k.latest, nowMs: k.nowMs, deleteRetention: config.DeleteRetentionMs,
-		upperBound: k.c.firstUncleable, txns: txns, producers: producers,
+	dest.inputBytes = before
+	txns.onAbortRetained = dest.txnIndex().append
+	c.log.appendMu.Lock()
+	producers := c.log.producers.lastDataOffsets()
+	c.log.appendMu.Unlock()
+	config := c.log.config.Load()
+	w := batchRewriter{maxRecordBytes: config.MaxDecompressedMessageBytes, filter: &compactionFilter{
+		keys: c.keys, lastMappedOffset: c.lastMappedOffset, nowMs: c.nowMs, deleteRetention: config.DeleteRetentionMs,
+		upperBound: c.target.firstUncleanable, txns: txns, producers: producers,
 	}}
 	for _, s := range group {
-		if err := k.cleanSegment(s, to, txns, &w); err != nil {
+		if err := c.cleanSegment(s, dest, txns, &w); err != nil {
 			return err
 		}
 	}
-	if err := to.finishCleaned(); err != nil {
+	if err := dest.finalize(); err != nil {
 		return fmt.Errorf("writing cleaned segment: %w", err)
 	}
 	if w.skippedHorizons > 0 {
-		k.l.logger.Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
+		c.log.logger.Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
 	}
 	last := group[len(group)-1]
-	if info, err := k.l.fs.Stat(last.filePath(logSuffix)); err == nil {
-		if err := k.l.fs.SetModTime(to.segment.filePath(logSuffix+cleanedSuffix), info.ModTime()); err != nil {
+	if info, err := c.log.fs.Stat(last.filePath(logSuffix)); err == nil {
+		if err := c.log.fs.SetModTime(dest.segment.filePath(logSuffix+cleanedSuffix), info.ModTime()); err != nil {
 			return fmt.Errorf("setting modification time of cleaned segment: %w", err)
 		}
 	}
-	k.result.BytesBefore += before
-	k.result.BytesAfter += to.segment.size.Load()
-	return k.l.replaceSegments(to, group, k.c.cuts)
+	c.result.BytesBefore += before
+	c.result.BytesAfter += dest.segment.size.Load()
+	return c.log.replaceSegments(dest, group, c.target.truncationSeq)
 }
 
 // cleanSegment appends the retained records of s to the cleaned segment.
-func (k *cleaning) cleanSegment(s *segment, to *cleanedSegment, txns *cleanedTxns, w *batchRewriter) error {
-	end := k.segmentEndOffset(s)
-	aborted, err := k.l.abortedEntries(k.l.segments(), s.base, func() (int64, error) { return end, nil })
+func (c *compaction) cleanSegment(s *segment, dest *cleanedSegment, txns *cleanedTxnMetadata, w *batchRewriter) error {
+	end := c.segmentEndOffset(s)
+	aborted, err := c.log.collectTxnIndexEntries(c.log.segments(), s.base, func() (int64, error) { return end, nil })
 	if err != nil {
 		return err
 	}
-	txns.add(aborted)
-	interval := k.l.config.Load().IndexIntervalBytes
-	k.out = k.out[:0]
+	txns.addAbortedTxns(aborted)
+	interval := c.log.config.Load().IndexIntervalBytes
+	c.out = c.out[:0]
 	flush := func() error {
-		if len(k.out) == 0 {
+		if len(c.out) == 0 {
 			return nil
 		}
-		if err := k.checkOutputSize(to, int64(len(k.out))); err != nil {
+		if err := c.checkOutputSize(dest, int64(len(c.out))); err != nil {
 			return err
 		}
-		if err := to.append(k.out, interval); err != nil {
+		if err := dest.append(c.out, interval); err != nil {
 			return fmt.Errorf("writing cleaned segment: %w", err)
 		}
-		n := len(k.out)
-		k.out = k.out[:0]
-		return k.pause(n)
+		n := len(c.out)
+		c.out = c.out[:0]
+		return c.throttle(n)
 	}
-	err = k.eachBatch(s, 0, func(b protocol.Batch) (bool, error) {
+	err = c.eachBatch(s, 0, func(b protocol.Batch) (bool, error) {
 		var err error
-		if k.out, err = w.rewrite(k.out, b); err != nil {
+		if c.out, err = w.rewrite(c.out, b); err != nil {
 			return false, err
 		}
-		if len(k.out) >= recoverChunk {
+		if len(c.out) >= ioChunkSize {
 			err = flush()
 		}
 		return true, err
@@ -376,8 +376,8 @@ func (k *cleaning) cleanSegment(s *segment, to *cleanedSegment, txns *cleanedTxn
 }
 
 // newCleanedSegment creates a .cleaned segment, which is not yet visible to readers.
-func (k *cleaning) newCleaned(first *segment) (*cleanedSegment, error) {
-	l := k.l
+func (c *compaction) newCleanedSegment(first *segment) (*cleanedSegment, error) {
+	l := c.log
 	s := newSegment(l.files, l.path(), first.base, first.created, l.config.Load())
 	s.log.suffix = logSuffix + cleanedSuffix
 	s.maxTimestamp.Store(-1)
@@ -391,7 +391,7 @@ func (k *cleaning) newCleaned(first *segment) (*cleanedSegment, error) {
 	}
 	s.log.release()
 	size := l.config.Load().SegmentIndexBytes
-	s.offsets, s.times = newOffsetIndex(s.base, size), newTimeIndex(s.base, size)
-	s.aborted = &abortedIndex{fs: l.fs, path: s.filePath(txnIndexSuffix + cleanedSuffix)}
+	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, size), newTimeIndex(s.base, size)
+	s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix + cleanedSuffix)}
 	return &cleanedSegment{segment: s}, nil
 }

@@ -158,9 +158,9 @@ func (w *compactWorld) endTxn(producer int64, commit bool) {
 }
 
 // cleanNow runs one clean with room for the given bytes of keys, whatever the dirty ratio is.
-func cleanNow(t testing.TB, s *Store, l *Log, buffer int64) (cleanable, CleanResult) {
+func cleanNow(t testing.TB, s *Store, l *Log, buffer int64) (logToClean, CleanResult) {
 	t.Helper()
-	c, err := l.cleanableNow(s.o.Clock.Now())
+	c, err := l.cleanableRange(s.opts.Clock.Now())
 	require.NoError(t, err)
 	s.cleaner.config.Store(&CleanerConfig{Threads: 1, DedupeBufferSize: buffer, LoadFactor: 0.9, Disabled: true})
 	result, err := s.cleaner.clean(&c)
@@ -168,7 +168,7 @@ func cleanNow(t testing.TB, s *Store, l *Log, buffer int64) (cleanable, CleanRes
 	return c, result
 }
 
-func (w *compactWorld) clean() cleanable {
+func (w *compactWorld) clean() logToClean {
 	w.t.Helper()
 	c, _ := cleanNow(w.t, w.s, w.l, 1<<20)
 	w.noteCleaned()
@@ -185,7 +185,7 @@ func (w *compactWorld) noteCleaned() {
 
 // committed reads the log as a read_committed consumer does, below upTo.
 func (w *compactWorld) committed(l *Log, upTo int64) (found []compactRecord) {
-	aborted, err := l.aborted(0, func() (int64, error) { return upTo, nil })
+	aborted, err := l.abortedTxns(0, func() (int64, error) { return upTo, nil })
 	require.NoError(w.t, err)
 	slices.SortFunc(aborted, func(a, b AbortedTxn) int { return int(a.FirstOffset - b.FirstOffset) })
 	dropping := map[int64]bool{}
@@ -280,8 +280,8 @@ func (w *compactWorld) checkCleaned(l *Log) {
 			if r.offset >= to {
 				continue
 			}
-			other, twice := keys[r.key]
-			require.False(w.t, twice, "%s is at %d and %d, both below %d", r.key, other, r.offset, to)
+			other, duplicate := keys[r.key]
+			require.False(w.t, duplicate, "%s is at %d and %d, both below %d", r.key, other, r.offset, to)
 			require.False(w.t, w.records[r.offset].aborted, "aborted record at %d", r.offset)
 			keys[r.key] = r.offset
 		}
@@ -302,7 +302,7 @@ func TestCompactionKeepsTheLastValueOfEachKey(t *testing.T) {
 			size := w.l.SizeBytes()
 			c := w.clean()
 			before, after = before+size, after+w.l.SizeBytes()
-			require.Equal(t, c.firstUncleable, max(w.l.cleanedTo.Load(), 0))
+			require.Equal(t, c.firstUncleanable, max(w.l.cleanedTo.Load(), 0))
 			require.Equal(t, end, w.l.LogEndOffset())
 			w.check(w.l)
 			w.checkCleaned(w.l)
@@ -434,7 +434,7 @@ func TestSmallMapCleansInSeveralPasses(t *testing.T) {
 	for at := int64(-2); at != w.l.cleanedTo.Load(); passes++ {
 		at = w.l.cleanedTo.Load()
 		_, result := cleanNow(t, w.s, w.l, 1)
-		require.LessOrEqual(t, result.Keys, mapShards*leastShard)
+		require.LessOrEqual(t, result.Keys, mapShards*minShardSlots)
 	}
 	require.Greater(t, passes, 2)
 	last := map[string]string{}
@@ -486,7 +486,7 @@ func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
 		}
 		require.NoError(t, w.s.Close(1))
 		w.start(vfs.Faulty(w.fs, rule))
-		w.s.bg.stop()
+		w.s.scheduler.stop()
 		for range 3 {
 			for range 25 {
 				w.step()
@@ -507,7 +507,7 @@ func (w *compactWorld) reopenClone(clone *vfs.Mem, when string) {
 	require.NoError(w.t, err, when)
 	l := s.Log(compactTP)
 	require.NotNil(w.t, l, when)
-	require.NoError(w.t, l.usable(), when)
+	require.NoError(w.t, l.checkOnline(), when)
 	require.Equal(w.t, w.l.LogEndOffset(), l.LogEndOffset(), when)
 	l.SetHighWatermark(l.LogEndOffset())
 	if t, ok := w.t.(*testing.T); ok {
@@ -541,12 +541,12 @@ func TestFailedWriteOfACleanTakesTheDirectoryOfflineAndLosesNothing(t *testing.T
 			return nil
 		}))
 		w.l.SetHighWatermark(w.l.LogEndOffset())
-		c, err := w.l.cleanableNow(w.clock.Now())
+		c, err := w.l.cleanableRange(w.clock.Now())
 		require.NoError(t, err)
 		armed = true
 		_, err = w.s.cleaner.clean(&c)
 		require.ErrorIs(t, err, ErrStorage, op)
-		require.ErrorIs(t, w.l.usable(), ErrStorage)
+		require.ErrorIs(t, w.l.checkOnline(), ErrStorage)
 		armed = false
 		_ = w.s.Close(1)
 		w.start(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
@@ -584,7 +584,7 @@ func FuzzCompaction(f *testing.F) {
 				fs := w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.Unsynced(i % 3), Seed: seed})
 				end := w.l.LogEndOffset()
 				w.s.cleaner.stop()
-				w.s.bg.stop()
+				w.s.scheduler.stop()
 				w.fs = fs
 				w.start(fs)
 				require.Equal(t, end, w.l.LogEndOffset())

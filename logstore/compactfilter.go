@@ -8,30 +8,30 @@ import (
 )
 
 // batchRetention specifies how compaction treats a batch (Kafka's BatchRetention).
-type retention int8
+type batchRetention int8
 
 const (
-	dropBatch   retention = iota // Drop the batch without reading its records.
-	dropIfEmpty                  // Filter the records and drop the batch if none remain.
-	keepEmpty                    // Filter the records but always keep the batch header.
+	dropBatch   batchRetention = iota // Drop the batch without reading its records.
+	dropIfEmpty                       // Filter the records and drop the batch if none remain.
+	keepEmpty                         // Filter the records but always keep the batch header.
 )
 
 // compactionFilter decides which batches and records compaction retains (the RecordFilter in
 // Kafka's Cleaner.cleanInto).
-type filter struct {
-	keys            *offsetMap
-	latest          int64 // Last offset covered by the offset map. Later records are retained.
-	nowMs           int64
-	deleteRetention time.Duration
+type compactionFilter struct {
+	keys             *offsetMap
+	lastMappedOffset int64 // Last offset covered by the offset map. Later records are retained.
+	nowMs            int64
+	deleteRetention  time.Duration
 	// End offset of the cleanable range. The batch that ends there is never dropped.
 	upperBound int64
-	txns       *cleanedTxns
-	producers  map[int64]producerEnd
+	txns       *cleanedTxnMetadata
+	producers  map[int64]producerLastRecord
 }
 
 // batchFilterResult is the compaction filter's decision for one batch.
-type verdict struct {
-	retention retention
+type batchFilterResult struct {
+	retention batchRetention
 	// dropRecords discards all records. At most the batch header is retained.
 	dropRecords bool
 	// emptyTxn is set for the marker of a transaction with no remaining data, which needs a delete
@@ -41,21 +41,21 @@ type verdict struct {
 
 // checkBatchRetention decides how to treat a batch. It must be called for every batch, in offset
 // order.
-func (f *filter) batch(b protocol.Batch) (verdict, error) {
-	var v verdict
+func (f *compactionFilter) checkBatchRetention(b protocol.Batch) (batchFilterResult, error) {
+	var v batchFilterResult
 	if b.IsControl() {
-		empty, err := f.txns.control(b)
+		empty, err := f.txns.onControlBatch(b)
 		if err != nil {
 			return v, err
 		}
-		horizon, set := b.DeleteHorizonMs()
+		horizon, hasHorizon := b.DeleteHorizonMs()
 		v.emptyTxn = empty
-		v.dropRecords = empty && set && horizon <= f.nowMs
+		v.dropRecords = empty && hasHorizon && horizon <= f.nowMs
 	} else {
-		v.dropRecords = f.txns.data(b)
+		v.dropRecords = f.txns.onDataBatch(b)
 	}
 	switch {
-	case b.HasProducerID() && f.lastOfProducer(b), b.NextOffset() == f.upperBound:
+	case b.HasProducerID() && f.isProducerLastBatch(b), b.NextOffset() == f.upperBound:
 		v.retention = keepEmpty
 	case v.dropRecords:
 		v.retention = dropBatch
@@ -67,7 +67,7 @@ func (f *filter) batch(b protocol.Batch) (verdict, error) {
 
 // isProducerLastBatch reports whether b holds the last sequence number of an active producer or,
 // for a producer without data, the marker whose epoch is needed for fencing.
-func (f *filter) lastOfProducer(b protocol.Batch) bool {
+func (f *compactionFilter) isProducerLastBatch(b protocol.Batch) bool {
 	end, known := f.producers[b.ProducerID()]
 	switch {
 	case !known:
@@ -79,25 +79,25 @@ func (f *filter) lastOfProducer(b protocol.Batch) bool {
 }
 
 // shouldRetainRecord reports whether compaction keeps a record of a data batch.
-func (f *filter) record(b protocol.Batch, r *protocol.Record) bool {
+func (f *compactionFilter) shouldRetainRecord(b protocol.Batch, r *protocol.Record) bool {
 	offset := b.BaseOffset() + int64(r.OffsetDelta)
-	if offset > f.latest {
+	if offset > f.lastMappedOffset {
 		return true
 	}
 	if r.Key == nil {
 		return false
 	}
-	horizon, set := b.DeleteHorizonMs()
-	deletesStay := !set || f.nowMs < horizon
-	return offset >= f.keys.get(r.Key) && (r.Value != nil || deletesStay)
+	horizon, hasHorizon := b.DeleteHorizonMs()
+	retainTombstones := !hasHorizon || f.nowMs < horizon
+	return offset >= f.keys.get(r.Key) && (r.Value != nil || retainTombstones)
 }
 
 // batchRewriter applies the compaction filter to batches and reuses its buffers across calls.
 type batchRewriter struct {
-	filter  *filter
-	most    int32 // max.decompressed.message.bytes
-	keep    []bool
-	scratch []byte
+	filter         *compactionFilter
+	maxRecordBytes int32 // max.decompressed.message.bytes
+	keep           []bool
+	scratch        []byte
 
 	skippedHorizons int // Batches left without a delete horizon to avoid inflating them.
 }
@@ -116,36 +116,36 @@ const (
 // rewrite appends the compacted form of b to dst: b unchanged, b with fewer records, only its
 // header, or nothing.
 func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
-	v, err := w.filter.batch(b)
+	v, err := w.filter.checkBatchRetention(b)
 	if err != nil || v.retention == dropBatch {
 		return dst, err
 	}
-	kept, tombstones, err := w.judge(b, v)
+	retained, tombstones, err := w.filterRecords(b, v)
 	if err != nil {
 		return dst, err
 	}
-	if kept == 0 {
+	if retained == 0 {
 		if v.retention == keepEmpty {
 			dst = protocol.AppendEmptied(dst, b)
 		}
 		return dst, nil
 	}
-	horizon, set := b.DeleteHorizonMs()
-	if !set {
+	horizon, hasHorizon := b.DeleteHorizonMs()
+	if !hasHorizon {
 		horizon = protocol.NoDeleteHorizon
 	}
-	if mark := (tombstones || v.emptyTxn) && !set; mark {
+	if needsHorizon := (tombstones || v.emptyTxn) && !hasHorizon; needsHorizon {
 		horizon = w.filter.nowMs + w.filter.deleteRetention.Milliseconds()
-	} else if kept == len(w.keep) {
+	} else if retained == len(w.keep) {
 		return append(dst, b...), nil
 	}
 	start := len(dst)
-	dst, w.scratch, err = protocol.AppendRetained(dst, b, func(i int) bool { return w.keep[i] }, horizon, w.most, w.scratch)
+	dst, w.scratch, err = protocol.AppendRetained(dst, b, func(i int) bool { return w.keep[i] }, horizon, w.maxRecordBytes, w.scratch)
 	if err != nil {
 		return dst, err
 	}
 	switch growth := len(dst) - start - len(b); {
-	case kept == len(w.keep) && growth > min(2*len(b)+maxHorizonGrowth, maxBatchGrowth):
+	case retained == len(w.keep) && growth > min(2*len(b)+maxHorizonGrowth, maxBatchGrowth):
 		w.skippedHorizons++ // Retaining a tombstone for longer is safe.
 		return append(dst[:start], b...), nil
 	case growth > maxBatchGrowth:
@@ -157,21 +157,21 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 
 // filterRecords fills w.keep. It returns the number of retained records and whether they include a
 // tombstone.
-func (w *batchRewriter) judge(b protocol.Batch, v verdict) (kept int, tombstones bool, err error) {
+func (w *batchRewriter) filterRecords(b protocol.Batch, v batchFilterResult) (retained int, tombstones bool, err error) {
 	w.keep = w.keep[:0]
 	if v.dropRecords {
 		return 0, false, nil
 	}
-	it := b.IterateWithin(w.most)
+	it := b.IterateWithin(w.maxRecordBytes)
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
-		stays := b.IsControl() || w.filter.record(b, &r)
-		w.keep = append(w.keep, stays)
-		if stays {
-			kept++
+		retain := b.IsControl() || w.filter.shouldRetainRecord(b, &r)
+		w.keep = append(w.keep, retain)
+		if retain {
+			retained++
 			tombstones = tombstones || r.Value == nil
 		}
 	}
-	return kept, tombstones, it.Err()
+	return retained, tombstones, it.Err()
 }

@@ -34,22 +34,22 @@ func (c *cleanedSegment) append(b []byte, indexInterval int32) error {
 	return nil
 }
 
-func (c *cleanedSegment) txns() *abortedIndex { return c.segment.aborted }
+func (c *cleanedSegment) txnIndex() *txnIndex { return c.segment.txnIndex }
 
 // finalize writes the indexes and syncs all .cleaned files.
-func (c *cleanedSegment) finishCleaned() error {
+func (c *cleanedSegment) finalize() error {
 	s := c.segment
 	if err := s.trim(false); err != nil {
 		return err
 	}
-	if err := s.times.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {
+	if err := s.timeIndex.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {
 		return err
 	}
 	fsys := s.log.cache.fs
 	if err := errors.Join(
-		s.offsets.write(fsys, s.filePath(indexSuffix+cleanedSuffix), true),
-		s.times.write(fsys, s.filePath(timeIndexSuffix+cleanedSuffix), true),
-		s.aborted.sync(),
+		s.offsetIndex.write(fsys, s.filePath(indexSuffix+cleanedSuffix), true),
+		s.timeIndex.write(fsys, s.filePath(timeIndexSuffix+cleanedSuffix), true),
+		s.txnIndex.sync(),
 	); err != nil {
 		return err
 	}
@@ -58,8 +58,8 @@ func (c *cleanedSegment) finishCleaned() error {
 
 // renameToSwap renames the .cleaned files to .swap. If startup finds a remaining .cleaned file, it
 // rolls back the swap.
-func (c *cleanedSegment) toSwap() error {
-	if err := c.renameDerived(cleanedSuffix, swapSuffix); err != nil {
+func (c *cleanedSegment) renameToSwap() error {
+	if err := c.renameIndexes(cleanedSuffix, swapSuffix); err != nil {
 		return err
 	}
 	return c.segment.log.rename(logSuffix + swapSuffix)
@@ -67,14 +67,14 @@ func (c *cleanedSegment) toSwap() error {
 
 // removeSwapSuffix gives the .swap files their final names. The .log is renamed first, because
 // startup deletes the log and index files that a .log.swap replaces.
-func (c *cleanedSegment) toFinal() error {
+func (c *cleanedSegment) removeSwapSuffix() error {
 	if err := c.segment.log.rename(logSuffix); err != nil {
 		return err
 	}
-	return c.renameDerived(swapSuffix, "")
+	return c.renameIndexes(swapSuffix, "")
 }
 
-func (c *cleanedSegment) renameDerived(from, to string) error {
+func (c *cleanedSegment) renameIndexes(from, to string) error {
 	s := c.segment
 	for _, suffix := range segmentSuffixes[1:] {
 		err := s.log.cache.fs.Rename(s.filePath(suffix+from), s.filePath(suffix+to))
@@ -88,7 +88,7 @@ func (c *cleanedSegment) renameDerived(from, to string) error {
 // discardCleaned removes the .cleaned files of a failed compaction. Startup removes any that
 // remain.
 func (l *Log) discardCleaned(c *cleanedSegment) {
-	if l.disk().usable() != nil {
+	if l.logDir().checkOnline() != nil {
 		return
 	}
 	s := c.segment
@@ -101,7 +101,7 @@ func (l *Log) discardCleaned(c *cleanedSegment) {
 	s.log.close()
 	for _, suffix := range segmentSuffixes {
 		if err := l.fs.Remove(s.filePath(suffix + cleanedSuffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			l.logger.Warn("failed to remove incomplete cleaned segment", "err", err)
+			l.logger.Warn("failed to remove incomplete cleaned segment", "error", err)
 		}
 	}
 }
@@ -112,17 +112,17 @@ func (l *Log) discardCleaned(c *cleanedSegment) {
 // keep the old files open.
 //
 // Holding flushMu blocks truncation, deletion and flushes during the renames, but not appends.
-func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, cuts int64) error {
+func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSeq int64) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	if l.cuts.Load() != cuts || !slices.Contains(l.segments(), group[0]) {
-		return errCleanAborted
+	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) {
+		return errCompactionAborted
 	}
-	failed := func(err error) error { return l.ioFailed("replacing a cleaned segment of", err) }
-	if err := c.toSwap(); err != nil {
+	failed := func(err error) error { return l.handleIOError("replacing a cleaned segment of", err) }
+	if err := c.renameToSwap(); err != nil {
 		return failed(err)
 	}
 	if err := l.fs.SyncDir(l.path().get()); err != nil {
@@ -132,14 +132,14 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, cuts int64) 
 	if err := l.removeSegments(slices.Clone(group), l.config.Load().FileDeleteDelay); err != nil {
 		return err
 	}
-	if err := l.dropGroupSnapshots(group); err != nil {
+	if err := l.deleteGroupSnapshots(group); err != nil {
 		return failed(err)
 	}
 	// Removal of the old segments must be durable before the .swap suffix is removed.
 	if err := l.fs.SyncDir(l.path().get()); err != nil {
 		return failed(err)
 	}
-	if err := c.toFinal(); err != nil {
+	if err := c.removeSwapSuffix(); err != nil {
 		return failed(err)
 	}
 	if err := l.fs.SyncDir(l.path().get()); err != nil {
@@ -147,8 +147,8 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, cuts int64) 
 	}
 	s := c.segment
 	s.indexMu.Lock()
-	s.aborted.path = s.filePath(txnIndexSuffix)
-	s.offsets, s.times = nil, nil // Lookups now use the index files.
+	s.txnIndex.path = s.filePath(txnIndexSuffix)
+	s.offsetIndex, s.timeIndex = nil, nil // Lookups now use the index files.
 	s.indexMu.Unlock()
 	return nil
 }
@@ -158,34 +158,34 @@ func (l *Log) swapIn(s *segment, group segmentList) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	old := l.segments()
-	at := slices.Index(old, group[0])
+	i := slices.Index(old, group[0])
 	next := make(segmentList, 0, len(old)-len(group)+1)
-	next = append(append(append(next, old[:at]...), s), old[at+len(group):]...)
-	l.list.Store(&next)
+	next = append(append(append(next, old[:i]...), s), old[i+len(group):]...)
+	l.segmentList.Store(&next)
 }
 
 // deleteGroupSnapshots deletes the producer snapshots at the base offsets of the merged segments.
-func (l *Log) dropGroupSnapshots(group segmentList) error {
+func (l *Log) deleteGroupSnapshots(group segmentList) error {
 	bases := make([]int64, 0, len(group))
 	for _, g := range group[1:] {
 		bases = append(bases, g.base)
 	}
-	return l.dropSnapshots(bases, func(int64) bool { return false })
+	return l.deleteSnapshots(bases, func(int64) bool { return false })
 }
 
 // recoverSwapFiles rolls back an interrupted compaction that left .cleaned files and completes one
 // that left only .swap files. It reports whether it changed the directory.
-func (l *Log) finishSwaps(entries []fs.DirEntry) (changed bool, err error) {
+func (l *Log) recoverSwapFiles(entries []fs.DirEntry) (changed bool, err error) {
 	dir := l.path().get()
-	least := int64(-1) // Swaps at or above the lowest .cleaned base offset are incomplete.
+	minCleanedBase := int64(-1) // Swaps at or above the lowest .cleaned base offset are incomplete.
 	var cleaned, swaps []string
 	for _, e := range entries {
 		base, suffix, ok := parseSegmentFileName(e.Name())
 		switch {
 		case !ok:
 		case strings.HasSuffix(suffix, cleanedSuffix):
-			if least < 0 || base < least {
-				least = base
+			if minCleanedBase < 0 || base < minCleanedBase {
+				minCleanedBase = base
 			}
 			cleaned = append(cleaned, e.Name())
 		case suffix == logSuffix+swapSuffix:
@@ -196,11 +196,11 @@ func (l *Log) finishSwaps(entries []fs.DirEntry) (changed bool, err error) {
 		}
 	}
 	for _, name := range swaps {
-		if base, _, _ := parseSegmentFileName(name); least >= 0 && base >= least {
+		if base, _, _ := parseSegmentFileName(name); minCleanedBase >= 0 && base >= minCleanedBase {
 			cleaned = append(cleaned, name)
 			continue
 		}
-		if err := l.finishSwap(dir, name, entries); err != nil {
+		if err := l.completeSwap(dir, name, entries); err != nil {
 			return true, err
 		}
 	}
@@ -214,10 +214,10 @@ func (l *Log) finishSwaps(entries []fs.DirEntry) (changed bool, err error) {
 
 // completeSwap removes the .swap suffix from a file. For a .log file it first deletes the replaced
 // segments.
-func (l *Log) finishSwap(dir, name string, entries []fs.DirEntry) error {
+func (l *Log) completeSwap(dir, name string, entries []fs.DirEntry) error {
 	base, suffix, _ := parseSegmentFileName(name)
 	if suffix == logSuffix+swapSuffix {
-		end, err := l.endOfFile(filepath.Join(dir, name), base)
+		end, err := l.readFileEndOffset(filepath.Join(dir, name), base)
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (l *Log) finishSwap(dir, name string, entries []fs.DirEntry) error {
 }
 
 // readFileEndOffset returns the offset after the last batch of a segment file.
-func (l *Log) endOfFile(path string, base int64) (int64, error) {
+func (l *Log) readFileEndOffset(path string, base int64) (int64, error) {
 	f, err := l.fs.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return 0, err
@@ -251,7 +251,7 @@ func (l *Log) endOfFile(path string, base int64) (int64, error) {
 		return 0, err
 	}
 	scan := scanHeaders(f, 0, size)
-	defer scan.done()
+	defer scan.release()
 	end := base
 	for {
 		h, err := scan.next()

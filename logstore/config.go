@@ -60,7 +60,7 @@ func (c Config) withDefaults() Config {
 }
 
 // effectiveSegmentMs returns segment.ms, capped by max.compaction.lag.ms for compacted topics.
-func (c *Config) segmentMs() time.Duration {
+func (c *Config) effectiveSegmentMs() time.Duration {
 	if c.CleanupCompact && c.MaxCompactionLagMs > 0 {
 		return min(c.SegmentMs, c.MaxCompactionLagMs)
 	}

@@ -43,7 +43,7 @@ func expandingBatch(t *testing.T, size int) []byte {
 	}
 	appendLiteral(len(body))
 	const lengthPosition, codecPosition = 8, 22
-	binary.BigEndian.PutUint32(out[lengthPosition:], uint32(len(out)-framePrefix))
+	binary.BigEndian.PutUint32(out[lengthPosition:], uint32(len(out)-logOverhead))
 	out[codecPosition] = byte(protocol.CodecSnappy)
 	protocol.Batch(out).SetCRC()
 	return out
@@ -159,6 +159,6 @@ func TestCorruptSwapFileTakesOnlyItsPartitionOffline(t *testing.T) {
 	path := w.l.segments()[0].filePath(logSuffix + swapSuffix)
 	require.NoError(t, overwrite(w.fs, path, []byte(strings.Repeat("x", 100)), true))
 	w.start(w.fs)
-	require.NoError(t, w.s.dirs[0].usable())
+	require.NoError(t, w.s.dirs[0].checkOnline())
 	require.ErrorIs(t, w.l.Usable(), ErrStorage)
 }

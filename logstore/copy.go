@@ -15,23 +15,23 @@ type Copy struct {
 }
 
 // copyChunkBytes is the maximum size of a chunk in a Copy, similar to a follower fetch.
-const copiedBytes = 1 << 20
+const copyChunkBytes = 1 << 20
 
 // Copy returns a copy of the batches below offset end. No transaction may be open at that offset.
 func (l *Log) Copy(end int64) (*Copy, error) {
-	most := min(copiedBytes, int(l.config.Load().SegmentBytes))
+	maxChunk := min(copyChunkBytes, int(l.config.Load().SegmentBytes))
 	for {
 		c := &Copy{Start: l.LogStartOffset()}
 		err := l.Batches(c.Start, end, func(b protocol.Batch) error {
 			last := len(c.Batches) - 1
-			if last < 0 || len(c.Batches[last])+len(b) > most {
+			if last < 0 || len(c.Batches[last])+len(b) > maxChunk {
 				c.Batches = append(c.Batches, nil)
 				last++
 			}
-			at := len(c.Batches[last])
+			pos := len(c.Batches[last])
 			c.Batches[last] = append(c.Batches[last], b...)
 			if b.Magic() == 2 {
-				protocol.Batch(c.Batches[last][at:]).SetLeaderEpoch(0)
+				protocol.Batch(c.Batches[last][pos:]).SetLeaderEpoch(0)
 			}
 			return nil
 		})

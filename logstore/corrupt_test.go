@@ -33,7 +33,7 @@ func fourBatches(t testing.TB, flushed int) (fs *vfs.Mem, data []byte, ends []in
 			require.NoError(t, s.checkpointAll(recoveryPointFile))
 		}
 	}
-	s.bg.stop()
+	s.scheduler.stop()
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 	data, err = mem.ReadFile(firstLog)
 	require.NoError(t, err)
@@ -60,7 +60,7 @@ func outcome(t testing.TB, fs vfs.FS, original, damaged []byte) (what string, en
 	require.NotNil(t, l)
 	now, err := fs.ReadFile(firstLog)
 	require.NoError(t, err)
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		require.ErrorIs(t, err, ErrStorage)
 		var corrupt *CorruptError
 		require.ErrorAs(t, err, &corrupt)
@@ -81,10 +81,10 @@ func TestFlippedByteIsNeverCutSilently(t *testing.T) {
 		mem, data, ends := fourBatches(t, flushed)
 		for at := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-			damaged := bytes.Clone(data)
-			damaged[at] ^= 0x41
-			put(t, fs, firstLog, damaged)
-			what, end := outcome(t, fs, data, damaged)
+			corrupt := bytes.Clone(data)
+			corrupt[at] ^= 0x41
+			put(t, fs, firstLog, corrupt)
+			what, end := outcome(t, fs, data, corrupt)
 			inLast := at >= ends[2]
 			switch field := at - lastStart(ends, at); {
 			case field >= 12 && field < 16:
@@ -177,7 +177,7 @@ func TestDerivedFilesAreRebuilt(t *testing.T) {
 				s, err := testStore(t, fs, Options{DefaultConfig: c})
 				require.NoError(t, err)
 				l := s.Log(crashTP)
-				require.NoError(t, l.usable(), path)
+				require.NoError(t, l.checkOnline(), path)
 				require.EqualValues(t, 80, l.LogEndOffset(), path)
 				require.Len(t, readAll(t, l), 40)
 				require.EqualValues(t, 3, l.LatestEpoch(), path)
@@ -234,7 +234,7 @@ func TestRemedyOfACorruptLogKeepsWhatLiesBefore(t *testing.T) {
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
 	var corrupt *CorruptError
-	require.ErrorAs(t, s.Log(crashTP).usable(), &corrupt)
+	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
 	require.NoError(t, s.Close(1))
 	require.EqualValues(t, ends[1], corrupt.Position)
 	require.Contains(t, corrupt.Remedy(), "truncate -s ")
@@ -244,7 +244,7 @@ func TestRemedyOfACorruptLogKeepsWhatLiesBefore(t *testing.T) {
 	s, err = testStore(t, mem, Options{})
 	require.NoError(t, err)
 	l := s.Log(crashTP)
-	require.NoError(t, l.usable())
+	require.NoError(t, l.checkOnline())
 	require.Equal(t, corrupt.Offset, l.LogEndOffset())
 	require.NoError(t, s.Close(2))
 }
@@ -257,8 +257,8 @@ func TestACorruptLogHarmsNobodyElse(t *testing.T) {
 	s, err := testStore(t, fs, Options{DefaultConfig: Config{IndexIntervalBytes: 100}})
 	require.NoError(t, err)
 	require.Error(t, s.Log(crashTP).Usable())
-	s.bg.stop()
-	for i := range s.bg.tasks {
-		s.bg.tasks[i].do(s.o.Clock.Now())
+	s.scheduler.stop()
+	for i := range s.scheduler.tasks {
+		s.scheduler.tasks[i].fn(s.opts.Clock.Now())
 	}
 }

@@ -92,7 +92,7 @@ func (d *driver) step() error {
 		d.l.SetHighWatermark(d.m.end)
 		return d.s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile)
 	case k == 19:
-		return d.l.saveProgress(1)
+		return d.l.saveRecoveryState(1)
 	case k == 18 && d.r.IntN(10) == 0:
 		return d.startAnew(d.m.end + 5)
 	}
@@ -232,7 +232,7 @@ func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 			return nil
 		}
 		dr := newDriver(t, vfs.Faulty(mem, rule), seed)
-		dr.s.bg.stop() // its writes would come from another goroutine
+		dr.s.scheduler.stop() // its writes would come from another goroutine
 		d = dr
 		for range 60 {
 			require.NoError(t, d.step())
@@ -254,7 +254,7 @@ func (d *driver) reopen(t *testing.T, clone *vfs.Mem, kept vfs.Unsynced, when st
 		require.NoError(t, s.Close(1))
 		return
 	}
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		var corrupt *CorruptError
 		require.ErrorAs(t, err, &corrupt, when)
 		// R15: unsynced segments that a power failure tore in the middle stay for a human to judge.
@@ -285,7 +285,7 @@ func (d *driver) failAgain(t *testing.T, fs *vfs.Mem, s *Store, l *Log, when str
 	require.NoError(t, err, when)
 	after := again.Log(crashTP)
 	require.NotNil(t, after, when)
-	require.NoError(t, after.usable(), when)
+	require.NoError(t, after.checkOnline(), when)
 	require.Equal(t, readAll(t, l), readAll(t, after), when)
 	require.NoError(t, again.Close(1))
 }

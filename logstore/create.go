@@ -14,20 +14,20 @@ import (
 // logs. The partition directory becomes durable with the first flush. Create is safe for concurrent
 // use.
 func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) {
-	d, err := s.reserve(tp)
+	d, err := s.reserveCreation(tp)
 	if err != nil {
 		return nil, err
 	}
 	l := s.newLog(tp, filepath.Join(d.path, tp.dirName()), d, c)
-	defer s.unreserve(l.tp)
+	defer s.releaseCreation(l.tp)
 	l.topicID = topicID
 	for _, other := range s.dirs {
-		if other != d && other.renamed.has(tp) {
+		if other != d && other.renamed.contains(tp) {
 			other.syncRenames()
 		}
 	}
 	if err := l.create(); err != nil {
-		return nil, l.ioFailed("creating", err)
+		return nil, l.handleIOError("creating", err)
 	}
 	s.mu.Lock()
 	s.logs[l.tp] = l
@@ -39,7 +39,7 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 func (l *Log) create() error {
 	dir := l.path().get()
 	err := l.fs.Mkdir(dir, 0o755)
-	fresh := err == nil
+	created := err == nil
 	if errors.Is(err, fs.ErrExist) {
 		err = nil
 	}
@@ -50,19 +50,19 @@ func (l *Log) create() error {
 	switch {
 	case err != nil:
 		return err
-	case fresh:
-		return l.begin()
+	case created:
+		return l.initEmpty()
 	}
-	return l.load(checkpointed{clean: true})
+	return l.load(checkpointState{cleanShutdown: true})
 }
 
 // initEmpty initializes the log in a newly created directory, skipping the scan that load performs.
-func (l *Log) begin() error {
+func (l *Log) initEmpty() error {
 	s, err := l.newSegmentFiles(0)
 	if err != nil {
 		return err
 	}
-	l.list.Store(&segmentList{s})
+	l.segmentList.Store(&segmentList{s})
 	l.epochs = newEpochCache(l.fs, filepath.Join(l.path().get(), epochsFile))
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
 	return nil
@@ -70,30 +70,30 @@ func (l *Log) begin() error {
 
 // reserveCreation selects the directory for a new log and blocks other attempts to create it until
 // releaseCreation.
-func (s *Store) reserve(tp TopicPartition) (*logDir, error) {
+func (s *Store) reserveCreation(tp TopicPartition) (*logDir, error) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
-	if err := s.failedToLoad(tp); err != nil {
+	if err := s.checkLoadable(tp); err != nil {
 		return nil, err
 	}
 	if s.creating[tp] != nil || s.Log(tp) != nil {
 		return nil, fmt.Errorf("creating %s: %w", tp, fs.ErrExist)
 	}
-	d := s.wanted[tp]
-	if delete(s.wanted, tp); d == nil || d.usable() != nil {
+	d := s.preferredDirs[tp]
+	if delete(s.preferredDirs, tp); d == nil || d.checkOnline() != nil {
 		var err error
-		if d, err = s.emptiest(); err != nil {
+		if d, err = s.leastLoadedDir(); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.forget(d, tp); err != nil {
+	if err := s.clearStaleCheckpoints(d, tp); err != nil {
 		return nil, err
 	}
 	s.creating[tp] = d
 	return d, nil
 }
 
-func (s *Store) unreserve(tp TopicPartition) {
+func (s *Store) releaseCreation(tp TopicPartition) {
 	s.createMu.Lock()
 	delete(s.creating, tp)
 	s.createMu.Unlock()
@@ -101,23 +101,23 @@ func (s *Store) unreserve(tp TopicPartition) {
 
 // maxPreferredDirs bounds the stored directory preferences, because clients can request them for
 // arbitrary partitions.
-const mostWanted = 100_000
+const maxPreferredDirs = 100_000
 
 // SetPreferredDir selects the log directory for a partition whose log does not exist yet. dir is a
 // path from Dirs.
 func (s *Store) Want(tp TopicPartition, dir string) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
-	if len(s.wanted) < mostWanted {
+	if len(s.preferredDirs) < maxPreferredDirs {
 		tp.Topic = strings.Clone(tp.Topic) // The name may alias a request buffer.
-		s.wanted[tp] = s.dirAt(dir)
+		s.preferredDirs[tp] = s.dirByPath(dir)
 	}
 }
 
 // Cordon excludes the given directories from placement of new logs and uncordons all others. "*"
 // matches every directory. It returns the IDs of the cordoned directories.
 func (s *Store) Cordon(paths []string) (ids []UUID) {
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		cordoned := slices.Contains(paths, d.path) || slices.Contains(paths, "*")
 		if d.cordoned.Store(cordoned); cordoned {
 			ids = append(ids, d.id)
@@ -128,17 +128,17 @@ func (s *Store) Cordon(paths []string) (ids []UUID) {
 
 // leastLoadedDir returns the online directory with the fewest logs. It picks a cordoned directory
 // only as a last resort. The caller must hold createMu.
-func (s *Store) emptiest() (*logDir, error) {
-	if len(s.o.Dirs) == 1 {
-		return s.dirs[0], s.dirs[0].usable()
+func (s *Store) leastLoadedDir() (*logDir, error) {
+	if len(s.opts.Dirs) == 1 {
+		return s.dirs[0], s.dirs[0].checkOnline()
 	}
 	count := map[*logDir]int{}
 	s.mu.RLock()
 	for _, l := range s.logs {
-		count[l.disk()]++
+		count[l.logDir()]++
 	}
 	for _, u := range s.unloaded {
-		count[u.disk]++
+		count[u.logDir]++
 	}
 	for tp, d := range s.creating {
 		if s.logs[tp] == nil {
@@ -148,11 +148,11 @@ func (s *Store) emptiest() (*logDir, error) {
 	s.mu.RUnlock()
 	var best *logDir
 	var err error
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		if d.cordoned.Load() {
 			count[d] += math.MaxInt32
 		}
-		if e := d.usable(); e != nil {
+		if e := d.checkOnline(); e != nil {
 			err = e
 		} else if best == nil || count[d] < count[best] {
 			best = d

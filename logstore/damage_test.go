@@ -53,7 +53,7 @@ func TestTruncationRebuildsDamagedIndexes(t *testing.T) {
 				s, l := indexed(t, mem, 3)
 				second := l.segments()[1]
 				second.indexMu.Lock()
-				second.aborted = nil // as after a restart: the file has it
+				second.txnIndex = nil // as after a restart: the file has it
 				second.indexMu.Unlock()
 				path := second.filePath(suffix)
 				data, err := mem.ReadFile(path)
@@ -65,7 +65,7 @@ func TestTruncationRebuildsDamagedIndexes(t *testing.T) {
 				to := l.segments()[2].base - 2
 				require.NoError(t, l.TruncateTo(to))
 				require.Equal(t, to, l.LogEndOffset())
-				list, err := l.aborted(second.base, upTo(to))
+				list, err := l.abortedTxns(second.base, upTo(to))
 				require.NoError(t, err)
 				require.Len(t, list, int(to/2-second.base/2), "markers have odd offsets")
 				_, err = l.Append(testBatch(t, 1, 9000, "behind the cut"), 0, OriginCoordinator, -1)
@@ -86,11 +86,11 @@ func TestReaderRebuildsADamagedTransactionIndex(t *testing.T) {
 	s, err := testStore(t, mem, Options{DefaultConfig: *l.config.Load()})
 	require.NoError(t, err)
 	l = s.Log(crashTP)
-	list, err := l.aborted(0, upTo(l.LogEndOffset()))
+	list, err := l.abortedTxns(0, upTo(l.LogEndOffset()))
 	require.NoError(t, err)
 	require.Len(t, list, int(l.LogEndOffset())/2)
 	require.NoError(t, s.Close(2))
-	_, err = loadAborted(mem, second.filePath(txnIndexSuffix), second.base)
+	_, err = loadTxnIndex(mem, second.filePath(txnIndexSuffix), second.base)
 	require.NoError(t, err, "the file is right again")
 }
 
@@ -103,11 +103,11 @@ func TestDiskErrorDuringATruncationTakesTheDirectoryOffline(t *testing.T) {
 		}
 		return nil
 	}), 2)
-	s.bg.stop()
+	s.scheduler.stop()
 	require.NoError(t, l.AssignEpoch(5, l.LogEndOffset())) // an epoch without records goes at a truncation
 	broken = epochsFile
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()), ErrStorage)
-	require.ErrorIs(t, l.disk().usable(), ErrStorage)
+	require.ErrorIs(t, l.logDir().checkOnline(), ErrStorage)
 	broken = ""
 }
 
@@ -115,7 +115,7 @@ func TestDiskErrorDuringATruncationTakesTheDirectoryOffline(t *testing.T) {
 func TestCorruptLogKeepsEveryFile(t *testing.T) {
 	mem := vfs.NewMem()
 	s, l := indexed(t, mem, 1)
-	s.bg.stop()
+	s.scheduler.stop()
 	clone := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}) // after a kill alone this segment would not be read
 	path := l.segments()[0].filePath(logSuffix)
 	data, err := clone.ReadFile(path)
@@ -127,7 +127,7 @@ func TestCorruptLogKeepsEveryFile(t *testing.T) {
 	s, err = testStore(t, clone, Options{})
 	require.NoError(t, err)
 	var corrupt *CorruptError
-	require.ErrorAs(t, s.Log(crashTP).usable(), &corrupt)
+	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
 	require.NoError(t, s.Close(1))
 	require.Equal(t, before, contents(t, clone, "/d/crash-0"))
 }
@@ -162,7 +162,7 @@ func TestTruncationThatMeetsADamagedBatchHarmsNoOtherLog(t *testing.T) {
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()-1), ErrStorage)
 	var corrupt *CorruptError
 	require.ErrorAs(t, l.Usable(), &corrupt)
-	require.NoError(t, l.disk().usable())
+	require.NoError(t, l.logDir().checkOnline())
 	require.NoError(t, s.Close(1))
 }
 

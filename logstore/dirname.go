@@ -20,9 +20,9 @@ const (
 // one of the store's partitions.
 const metadataLogDir = "__cluster_metadata-0"
 
-const maxFileName = 255
+const maxFileNameLength = 255
 
-var errDirName = errors.New("not a partition directory")
+var errInvalidDirName = errors.New("not a partition directory")
 
 // dirName returns the partition's directory name.
 func (tp TopicPartition) dirName() string {
@@ -34,7 +34,7 @@ func (tp TopicPartition) String() string { return tp.dirName() }
 
 // parseDirName parses a partition directory name. suffix is -delete, -future, -stray or empty.
 func parseDirName(name string) (tp TopicPartition, suffix string, err error) {
-	bad := fmt.Errorf("%q: %w", name, errDirName)
+	bad := fmt.Errorf("%q: %w", name, errInvalidDirName)
 	for _, s := range []string{deleteDirSuffix, futureDirSuffix, strayDirSuffix} {
 		rest, found := strings.CutSuffix(name, s)
 		if !found {
@@ -68,8 +68,8 @@ func (tp TopicPartition) suffixedDirName(suffix string) string {
 	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails.
 	tail := "-" + strconv.Itoa(int(tp.Partition)) + "." + hex.EncodeToString(id[:]) + suffix
 	topic := tp.Topic
-	if len(topic)+len(tail) > maxFileName {
-		topic = topic[:maxFileName-len(tail)]
+	if len(topic)+len(tail) > maxFileNameLength {
+		topic = topic[:maxFileNameLength-len(tail)]
 	}
 	return topic + tail
 }

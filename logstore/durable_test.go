@@ -70,7 +70,7 @@ func TestRecoveryPointDoesNotPassASegmentThatIsRolledDuringAFlush(t *testing.T) 
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	appendIt := func(b []byte) {
 		t.Helper()
 		_, err := l.Append(b, 0, OriginCoordinator, -1)
@@ -90,8 +90,8 @@ func TestRecoveryPointDoesNotPassASegmentThatIsRolledDuringAFlush(t *testing.T) 
 	s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
 	require.NoError(t, err)
 	l = s.Log(crashTP)
-	require.NoError(t, l.usable())
-	list, err := l.aborted(0, upTo(2))
+	require.NoError(t, l.checkOnline())
+	list, err := l.abortedTxns(0, upTo(2))
 	require.NoError(t, err)
 	require.Equal(t, []AbortedTxn{{7, 0}}, list)
 	require.NoError(t, s.Close(1))
@@ -115,7 +115,7 @@ func TestNoByteWithinAVisibleSizeIsBeyondTheLogEnd(t *testing.T) {
 	}()
 	for size := int64(0); size < appends; {
 		var end int64
-		size, end = l.visible(active)
+		size, end = l.visibleBounds(active)
 		if size > end {
 			t.Fatalf("%d bytes are visible while the log ends at %d", size, end)
 		}
@@ -126,12 +126,12 @@ func TestNoByteWithinAVisibleSizeIsBeyondTheLogEnd(t *testing.T) {
 func TestAClockThatIsPutBackDoesNotHoldUpFlushes(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	l, err := s.Create(crashTP, UUID{1}, Config{FlushMs: time.Minute})
 	require.NoError(t, err)
 	_, err = l.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
 	require.NoError(t, err)
-	now := s.o.Clock.Now()
+	now := s.opts.Clock.Now()
 	s.flushByTime(now.Add(30 * time.Second))
 	require.Zero(t, l.recoveryPoint.Load())
 	l.SetConfig(Config{})

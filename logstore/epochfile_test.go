@@ -100,7 +100,7 @@ func TestEpochsThatAPowerFailureTookBeginWhereTheyBegan(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 300})
 	require.NoError(t, err)
 	for range 10 {
@@ -118,7 +118,7 @@ func TestEpochsThatAPowerFailureTookBeginWhereTheyBegan(t *testing.T) {
 
 func TestEpochsOfCompactedRecordsSurviveAPowerFailure(t *testing.T) {
 	w := newCompactWorld(t, 1)
-	w.s.bg.stop()
+	w.s.scheduler.stop()
 	for i := range 100 {
 		w.one(fmt.Sprint("key ", i%10))
 	}

@@ -33,7 +33,7 @@ var (
 // and possibly on every replica.
 func isContentError(err error) bool {
 	return slices.ContainsFunc([]error{
-		errShort, errFrame, errChecksum, errCorruptIndex, errIndexBeyond, errInvalidIndexEntry,
+		errPartialBatch, errInvalidBatch, errChecksum, errCorruptIndex, errIndexMismatch, errInvalidIndexEntry,
 		errCompactionOverflow, io.ErrUnexpectedEOF,
 		protocol.ErrCorrupt, protocol.ErrInvalidRecord, protocol.ErrTooLarge,
 		protocol.ErrUndecodable, protocol.ErrUnknownCodec,

@@ -13,7 +13,7 @@ import (
 
 // errSegmentRemoved means that the segment was deleted or replaced. Readers retry with the current
 // segment list.
-var errRemoved = errors.New("segment was removed")
+var errSegmentRemoved = errors.New("segment was removed")
 
 // fileCache is an LRU cache of open segment files, so that idle partitions do not hold file
 // descriptors. Files are reference counted, so a descriptor is never closed or reused during a
@@ -37,8 +37,8 @@ func newFileCache(fs vfs.FS, limit int) *fileCache {
 }
 
 func defaultOpenFiles() int {
-	const least, most = 32, 8192
-	return min(max(vfs.MostDescriptors()/2, least), most)
+	const minFiles, maxFiles = 32, 8192
+	return min(max(vfs.MostDescriptors()/2, minFiles), maxFiles)
 }
 
 // dirPath is the path of a partition directory. All of its files share one dirPath, so a rename
@@ -75,12 +75,12 @@ func (c *cachedFile) path() string {
 // acquire opens the file if necessary and keeps it open until release. If create is set, a missing
 // file is created.
 func (c *cachedFile) acquire(create bool) (vfs.File, error) {
-	if f, err := c.hold(); f != nil || err != nil {
+	if f, err := c.acquireIfOpen(); f != nil || err != nil {
 		return f, err
 	}
 	c.openMu.Lock()
 	defer c.openMu.Unlock()
-	if f, err := c.hold(); f != nil || err != nil {
+	if f, err := c.acquireIfOpen(); f != nil || err != nil {
 		return f, err
 	}
 	flag := os.O_RDWR
@@ -92,7 +92,7 @@ func (c *cachedFile) acquire(create bool) (vfs.File, error) {
 		f, err = c.cache.fs.OpenFile(c.path(), flag, 0o644)
 	}
 	if err != nil && c.isRemoved() { // The partition directory was renamed concurrently.
-		return nil, errRemoved
+		return nil, errSegmentRemoved
 	}
 	if err != nil {
 		return nil, err
@@ -104,11 +104,11 @@ func (c *cachedFile) acquire(create bool) (vfs.File, error) {
 }
 
 // acquireIfOpen takes a reference to the file if it is open, and returns nil otherwise.
-func (c *cachedFile) hold() (vfs.File, error) {
+func (c *cachedFile) acquireIfOpen() (vfs.File, error) {
 	c.cache.mu.Lock()
 	defer c.cache.mu.Unlock()
 	if c.removed {
-		return nil, errRemoved
+		return nil, errSegmentRemoved
 	}
 	if c.f == nil {
 		return nil, nil
@@ -116,7 +116,7 @@ func (c *cachedFile) hold() (vfs.File, error) {
 	c.refs++
 	if c.cache.lru != c {
 		c.cache.unlink(c)
-		c.cache.link(c)
+		c.cache.pushFront(c)
 	}
 	return c.f, nil
 }
@@ -127,7 +127,7 @@ func (c *cachedFile) release() {
 	c.refs--
 	var old vfs.File
 	if c.refs == 0 && c.f != nil && (c.removed || c.cache.open > c.cache.limit) {
-		old = c.cache.drop(c)
+		old = c.cache.evict(c)
 	}
 	c.cache.mu.Unlock()
 	if old != nil {
@@ -141,7 +141,7 @@ func (c *cachedFile) close() {
 	c.removed = true
 	var old vfs.File
 	if c.refs == 0 && c.f != nil {
-		old = c.cache.drop(c)
+		old = c.cache.evict(c)
 	}
 	c.cache.mu.Unlock()
 	if old != nil {
@@ -179,22 +179,22 @@ func (c *fileCache) add(n *cachedFile, f vfs.File) []vfs.File {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n.f, n.refs = f, n.refs+1
-	c.link(n)
+	c.pushFront(n)
 	c.open++
 	var old []vfs.File
-	for at := c.lru.prev; c.open > c.limit && at != c.lru; {
-		before := at.prev
-		if at.refs == 0 {
-			old = append(old, c.drop(at))
+	for file := c.lru.prev; c.open > c.limit && file != c.lru; {
+		prev := file.prev
+		if file.refs == 0 {
+			old = append(old, c.evict(file))
 		}
-		at = before
+		file = prev
 	}
 	return old
 }
 
 // overLimit reports whether referenced files exceed the cache limit, in which case new readers
 // should not keep a file open.
-func (c *fileCache) crowded() bool {
+func (c *fileCache) overLimit() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.open > c.limit
@@ -202,16 +202,16 @@ func (c *fileCache) crowded() bool {
 
 // closeIdle closes up to 16 unreferenced files and reports whether it closed any.
 func (c *fileCache) closeIdle() bool {
-	const few = 16
+	const maxEvictions = 16
 	var old []vfs.File
 	c.mu.Lock()
 	if c.lru != nil {
-		for at := c.lru.prev; len(old) < few && at != c.lru; {
-			before := at.prev
-			if at.refs == 0 {
-				old = append(old, c.drop(at))
+		for file := c.lru.prev; len(old) < maxEvictions && file != c.lru; {
+			prev := file.prev
+			if file.refs == 0 {
+				old = append(old, c.evict(file))
 			}
-			at = before
+			file = prev
 		}
 	}
 	c.mu.Unlock()
@@ -221,7 +221,7 @@ func (c *fileCache) closeIdle() bool {
 	return len(old) > 0
 }
 
-func (c *fileCache) drop(n *cachedFile) vfs.File {
+func (c *fileCache) evict(n *cachedFile) vfs.File {
 	c.unlink(n)
 	f := n.f
 	n.f = nil
@@ -229,7 +229,7 @@ func (c *fileCache) drop(n *cachedFile) vfs.File {
 	return f
 }
 
-func (c *fileCache) link(n *cachedFile) {
+func (c *fileCache) pushFront(n *cachedFile) {
 	if c.lru == nil {
 		n.prev, n.next = n, n
 	} else {

@@ -10,16 +10,16 @@ import (
 // dropped the dirty pages.
 func (l *Log) Flush() error {
 	if target := l.leo.Load(); l.recoveryPoint.Load() >= target {
-		return l.usable()
+		return l.checkOnline()
 	}
-	return l.rounds.flush(l.flushAll)
+	return l.committer.flush(l.flushAll)
 }
 
 // flushAll syncs the log up to the current log end offset.
 func (l *Log) flushAll() error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
 	if l.recoveryPoint.Load() >= l.leo.Load() {
@@ -37,7 +37,7 @@ func (l *Log) flushAll() error {
 func (l *Log) flushInactive() error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
 	segments := l.segments()
@@ -58,20 +58,20 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	active := l.segments().active()
 	for _, s := range segments {
 		if err := s.sync(s != active); err != nil {
-			if errors.Is(err, errRemoved) {
+			if errors.Is(err, errSegmentRemoved) {
 				continue
 			}
-			return l.ioFailed("flushing", err)
+			return l.handleIOError("flushing", err)
 		}
 	}
-	if l.newFiles.Swap(false) {
+	if l.dirDirty.Swap(false) {
 		if err := l.fs.SyncDir(l.path().get()); err != nil {
-			return l.ioFailed("flushing the directory of", err)
+			return l.handleIOError("flushing the directory of", err)
 		}
 	}
 	// Below the recovery point, recovery reads leader epochs only from the checkpoint file.
 	if err := l.epochs.persist(end); err != nil {
-		return l.ioFailed("writing the leader epochs of", err)
+		return l.handleIOError("writing the leader epochs of", err)
 	}
 	// If the segment was rolled during the flush, its indexes were not synced. Keep the recovery
 	// point below its end so that they are not trusted.
@@ -94,13 +94,13 @@ func (l *Log) makeDirDurable() error {
 	}
 	dir := l.path().get()
 	if l.topicID != (UUID{}) {
-		l.newFiles.Store(false) // writePartitionMetadata syncs the partition directory.
+		l.dirDirty.Store(false) // writePartitionMetadata syncs the partition directory.
 		if err := writePartitionMetadata(l.fs, dir, l.topicID); err != nil {
-			return l.ioFailed("writing partition.metadata of", err)
+			return l.handleIOError("writing partition.metadata of", err)
 		}
 	}
 	if err := l.fs.SyncDir(filepath.Dir(dir)); err != nil {
-		return l.ioFailed("flushing the directory of", err)
+		return l.handleIOError("flushing the directory of", err)
 	}
 	l.dirDurable = true
 	return nil

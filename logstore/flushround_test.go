@@ -13,7 +13,7 @@ import (
 
 func TestFlushReturnsAfterASyncThatBeganAfterIt(t *testing.T) {
 	var (
-		r              flushRounds
+		r              groupCommitter
 		written, syncs atomic.Int64
 		durable        atomic.Int64
 		running        atomic.Bool
@@ -47,7 +47,7 @@ func TestFlushReturnsAfterASyncThatBeganAfterIt(t *testing.T) {
 
 func TestAllWaitersOfARoundGetItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r flushRounds
+		var r groupCommitter
 		broken, syncs := errors.New("broken disk"), 0
 		disk := func() error { // the first sync is good, the second is not
 			time.Sleep(time.Second)

@@ -33,7 +33,7 @@ func TestFollowerOfACompactedLogOpensAfterAKill(t *testing.T) {
 				require.NoError(t, err)
 				l, err := s.Create(crashTP, UUID{1}, c)
 				require.NoError(t, err)
-				s.bg.stop()
+				s.scheduler.stop()
 				for i := range int64(12) {
 					_, err := l.Append(batchAt(t, (i+1)*gap, 1, 2), 1, OriginReplication, -1)
 					require.NoError(t, err)
@@ -45,7 +45,7 @@ func TestFollowerOfACompactedLogOpensAfterAKill(t *testing.T) {
 				s, err = testStore(t, clone, Options{DefaultConfig: c})
 				require.NoError(t, err)
 				l = s.Log(crashTP)
-				require.NoError(t, l.usable())
+				require.NoError(t, l.checkOnline())
 				require.Equal(t, 12*gap+2, l.LogEndOffset())
 				require.Len(t, readAll(t, l), 12)
 				require.NoError(t, s.Close(1))
@@ -64,7 +64,7 @@ func TestLostEndOfAFollowersSegmentIsNoticed(t *testing.T) {
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, c)
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	for i := range int64(6) {
 		_, err := l.Append(batchAt(t, i*100, 1, 2), 1, OriginReplication, -1)
 		require.NoError(t, err)
@@ -81,7 +81,7 @@ func TestLostEndOfAFollowersSegmentIsNoticed(t *testing.T) {
 	s, err = testStore(t, clone, Options{DefaultConfig: c})
 	require.NoError(t, err)
 	var corrupt *CorruptError
-	require.ErrorAs(t, s.Log(crashTP).usable(), &corrupt)
+	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
 	require.NoError(t, s.Close(1))
 }
 
@@ -104,7 +104,7 @@ func TestKillAfterATruncationWithinAGap(t *testing.T) {
 
 		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: kept}), Options{})
 		require.NoError(t, err)
-		require.NoError(t, s.Log(crashTP).usable())
+		require.NoError(t, s.Log(crashTP).checkOnline())
 		require.EqualValues(t, 2, s.Log(crashTP).LogEndOffset())
 		require.NoError(t, s.Close(1))
 	}
@@ -165,7 +165,7 @@ func TestHighWatermarkNeverPassesTheLogEnd(t *testing.T) {
 
 	// A truncation comes between what the caller saw and what it says.
 	l.appendMu.Lock()
-	end := l.cutting()
+	end := l.beginTruncation()
 	done, early := beside(func() { l.SetHighWatermark(10) })
 	require.False(t, early)
 	l.leo.Store(4)
@@ -182,17 +182,17 @@ func TestTruncationVoidsACleanUpToItsLastStep(t *testing.T) {
 	for range 60 {
 		w.step()
 	}
-	cuts := w.l.cuts.Load()
+	truncationSeq := w.l.truncationSeq.Load()
 	w.l.appendMu.Lock()
 	var err error
-	done, early := beside(func() { err = w.l.cleanedUpTo(40, cuts) })
+	done, early := beside(func() { err = w.l.setCleanedTo(40, truncationSeq) })
 	require.False(t, early)
-	end := w.l.cutting()
+	end := w.l.beginTruncation()
 	w.l.cleanedTo.Store(20)
 	end()
 	w.l.appendMu.Unlock()
 	<-done
-	require.ErrorIs(t, err, errCleanAborted)
+	require.ErrorIs(t, err, errCompactionAborted)
 	require.EqualValues(t, 20, w.l.cleanedTo.Load())
 	require.NoError(t, w.s.Close(1))
 }
@@ -206,7 +206,7 @@ func TestKillAfterATruncationBelowTheLogStart(t *testing.T) {
 			require.NoError(t, err)
 			l, err := s.Create(crashTP, UUID{1}, Config{})
 			require.NoError(t, err)
-			s.bg.stop()
+			s.scheduler.stop()
 			replicate := func(from, to int64, epoch int32) {
 				for ; from < to; from++ {
 					_, err := l.Append(batchAt(t, from, epoch, 1), epoch, OriginReplication, -1)
@@ -237,7 +237,7 @@ func TestPowerFailureAfterALogBeganAnew(t *testing.T) {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
-		s.bg.stop()
+		s.scheduler.stop()
 		l, err := s.Create(crashTP, UUID{1}, Config{})
 		require.NoError(t, err)
 		if records > 0 {
@@ -250,7 +250,7 @@ func TestPowerFailureAfterALogBeganAnew(t *testing.T) {
 
 		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
 		require.NoError(t, err)
-		require.NoError(t, s.Log(crashTP).usable(), "%d records", records)
+		require.NoError(t, s.Log(crashTP).checkOnline(), "%d records", records)
 		require.NoError(t, s.Close(1))
 	}
 }

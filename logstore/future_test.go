@@ -184,7 +184,7 @@ func TestNoCrashInTheMiddleOfAMoveLosesRecords(t *testing.T) {
 	}
 	s, err := twoDirs(t, vfs.Faulty(mem, rule))
 	require.NoError(t, err)
-	s.bg.stop() // its writes would come from another goroutine
+	s.scheduler.stop() // its writes would come from another goroutine
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
 	first := &mover{t: t, s: s, l: l}
@@ -278,7 +278,7 @@ func TestProducersGoOnAfterAMove(t *testing.T) {
 // copied is a log of nine records whose copy in the other directory has them all.
 func copied(t *testing.T, s *Store) (m *mover, next *Log) {
 	t.Helper()
-	s.bg.stop()
+	s.scheduler.stop()
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
 	m = &mover{t: t, s: s, l: l}

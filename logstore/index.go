@@ -30,8 +30,8 @@ const (
 var errCorruptIndex = errors.New("corrupt index file")
 
 type offsetEntry struct {
-	relative int32 // Last offset of the batch, relative to the segment's base offset.
-	position int32 // Byte position of the batch in the .log file.
+	relativeOffset int32 // Last offset of the batch, relative to the segment's base offset.
+	position       int32 // Byte position of the batch in the .log file.
 }
 
 // offsetIndex maps offsets to file positions. It is not safe for concurrent use. segment.indexMu
@@ -58,11 +58,11 @@ func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, er
 	}
 	last := offsetEntry{-1, -1}
 	for ; len(data) > 0; data = data[offsetEntrySize:] {
-		e := offsetEntryAt(data)
+		e := decodeOffsetEntry(data)
 		if e == (offsetEntry{}) && allZero(data) {
 			break
 		}
-		if e.relative <= last.relative || e.position <= last.position {
+		if e.relativeOffset <= last.relativeOffset || e.position <= last.position {
 			return nil, fmt.Errorf("%w: out-of-order entry %d after %d", errCorruptIndex, e, last)
 		}
 		x.entries = append(x.entries, e)
@@ -72,7 +72,7 @@ func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, er
 	return x, nil
 }
 
-func offsetEntryAt(b []byte) offsetEntry {
+func decodeOffsetEntry(b []byte) offsetEntry {
 	return offsetEntry{int32(binary.BigEndian.Uint32(b)), int32(binary.BigEndian.Uint32(b[4:]))}
 }
 
@@ -104,7 +104,7 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 		return fmt.Errorf("%w: offset index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32 || position < 0 || position > math.MaxInt32:
 		return fmt.Errorf("%w: offset index of segment %d: entry (%d, %d) does not fit", errInvalidIndexEntry, x.base, lastOffset, position)
-	case len(x.entries) > 0 && int32(relative) <= x.entries[len(x.entries)-1].relative:
+	case len(x.entries) > 0 && int32(relative) <= x.entries[len(x.entries)-1].relativeOffset:
 		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last one, %d", errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
 	}
 	x.entries = append(x.entries, offsetEntry{int32(relative), int32(position)})
@@ -119,18 +119,18 @@ func (x *offsetIndex) lastOffset() int64 {
 	if len(x.entries) == 0 {
 		return x.base
 	}
-	return x.base + int64(x.entries[len(x.entries)-1].relative)
+	return x.base + int64(x.entries[len(x.entries)-1].relativeOffset)
 }
 
 // lookup returns the last entry with offset <= target, or (base, 0) if there is none. The caller
 // scans the .log file from position.
 func (x *offsetIndex) lookup(target int64) (offset, position int64) {
-	i := sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relative) > target })
+	i := sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) > target })
 	if i == 0 {
 		return x.base, 0
 	}
 	e := x.entries[i-1]
-	return x.base + int64(e.relative), int64(e.position)
+	return x.base + int64(e.relativeOffset), int64(e.position)
 }
 
 // upperBound returns the offset of the first entry at or after position, which bounds the offsets
@@ -144,12 +144,12 @@ func (x *offsetIndex) upperBound(position int64) (offset int64, ok bool) {
 	if i == len(x.entries) {
 		return 0, false
 	}
-	return x.base + int64(x.entries[i].relative), true
+	return x.base + int64(x.entries[i].relativeOffset), true
 }
 
 // truncateTo drops entries with offset >= offset.
 func (x *offsetIndex) truncateTo(offset int64) {
-	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relative) >= offset })]
+	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset })]
 }
 
 // write writes the index file and optionally syncs it. The write need not be atomic, because a torn
@@ -161,7 +161,7 @@ func (x *offsetIndex) write(fsys vfs.FS, path string, sync bool) error {
 
 // takeUnwritten returns the encoded entries that are not in the file yet and their file position.
 // The caller must write them.
-func (x *offsetIndex) unwritten() (b []byte, position int64) {
+func (x *offsetIndex) takeUnwritten() (b []byte, position int64) {
 	from := min(x.written, len(x.entries))
 	x.written = len(x.entries)
 	return encodeOffsetEntries(x.entries[from:]), int64(from) * offsetEntrySize
@@ -170,15 +170,15 @@ func (x *offsetIndex) unwritten() (b []byte, position int64) {
 func encodeOffsetEntries(entries []offsetEntry) []byte {
 	data := make([]byte, 0, len(entries)*offsetEntrySize)
 	for _, e := range entries {
-		data = binary.BigEndian.AppendUint32(data, uint32(e.relative))
+		data = binary.BigEndian.AppendUint32(data, uint32(e.relativeOffset))
 		data = binary.BigEndian.AppendUint32(data, uint32(e.position))
 	}
 	return data
 }
 
 type timeEntry struct {
-	timestamp int64
-	relative  int32
+	timestamp      int64
+	relativeOffset int32
 }
 
 // timeIndex maps timestamps to offsets. Not safe for concurrent use.
@@ -202,11 +202,11 @@ func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error)
 	}
 	last := timeEntry{math.MinInt64, -1}
 	for ; len(data) > 0; data = data[timeEntrySize:] {
-		e := timeEntryAt(data)
+		e := decodeTimeEntry(data)
 		if e == (timeEntry{}) && allZero(data) {
 			break
 		}
-		if e.timestamp <= last.timestamp || e.relative < last.relative || e.relative < 0 {
+		if e.timestamp <= last.timestamp || e.relativeOffset < last.relativeOffset || e.relativeOffset < 0 {
 			return nil, fmt.Errorf("%w: out-of-order entry %d after %d", errCorruptIndex, e, last)
 		}
 		x.entries = append(x.entries, e)
@@ -216,7 +216,7 @@ func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error)
 	return x, nil
 }
 
-func timeEntryAt(b []byte) timeEntry {
+func decodeTimeEntry(b []byte) timeEntry {
 	return timeEntry{int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))}
 }
 
@@ -261,7 +261,7 @@ func (x *timeIndex) lastEntry() (timestamp, offset int64) {
 		return -1, x.base
 	}
 	e := x.entries[len(x.entries)-1]
-	return e.timestamp, x.base + int64(e.relative)
+	return e.timestamp, x.base + int64(e.relativeOffset)
 }
 
 // lookup returns the last entry with timestamp <= target, or (-1, base) if there is none. All
@@ -271,12 +271,12 @@ func (x *timeIndex) lookup(target int64) (timestamp, offset int64) {
 	if i == 0 {
 		return -1, x.base
 	}
-	return x.entries[i-1].timestamp, x.base + int64(x.entries[i-1].relative)
+	return x.entries[i-1].timestamp, x.base + int64(x.entries[i-1].relativeOffset)
 }
 
 // truncateTo drops entries with offset >= offset.
 func (x *timeIndex) truncateTo(offset int64) {
-	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relative) >= offset })]
+	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset })]
 }
 
 // write writes the index file and optionally syncs it.
@@ -287,7 +287,7 @@ func (x *timeIndex) write(fsys vfs.FS, path string, sync bool) error {
 
 // takeUnwritten returns the encoded entries that are not in the file yet and their file position.
 // The caller must write them.
-func (x *timeIndex) unwritten() (b []byte, position int64) {
+func (x *timeIndex) takeUnwritten() (b []byte, position int64) {
 	from := min(x.written, len(x.entries))
 	x.written = len(x.entries)
 	return encodeTimeEntries(x.entries[from:]), int64(from) * timeEntrySize
@@ -297,7 +297,7 @@ func encodeTimeEntries(entries []timeEntry) []byte {
 	data := make([]byte, 0, len(entries)*timeEntrySize)
 	for _, e := range entries {
 		data = binary.BigEndian.AppendUint64(data, uint64(e.timestamp))
-		data = binary.BigEndian.AppendUint32(data, uint32(e.relative))
+		data = binary.BigEndian.AppendUint32(data, uint32(e.relativeOffset))
 	}
 	return data
 }
@@ -307,13 +307,13 @@ var noEntry = offsetEntry{-1, -1} //nolint:gochecknoglobals // never modified
 
 // searchOffsetFile calls searchIndexFile on an .index file and decodes the results.
 func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (last, first offsetEntry, err error) {
-	before, after, err := searchFile(fsys, path, offsetEntrySize, func(e []byte) bool { return above(offsetEntryAt(e)) })
+	before, after, err := searchIndexFile(fsys, path, offsetEntrySize, func(e []byte) bool { return above(decodeOffsetEntry(e)) })
 	last, first = noEntry, noEntry
 	if before != nil {
-		last = offsetEntryAt(before)
+		last = decodeOffsetEntry(before)
 	}
 	if after != nil {
-		first = offsetEntryAt(after)
+		first = decodeOffsetEntry(after)
 	}
 	return last, first, err
 }
@@ -321,7 +321,7 @@ func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (l
 // searchIndexFile binary-searches an index file with pread, without loading it. It returns the last
 // entry for which above is false and the first for which it is true. Either is nil if there is
 // none. A missing file is treated as empty.
-func searchFile(fsys vfs.FS, path string, entrySize int64, above func(entry []byte) bool) (last, first []byte, err error) {
+func searchIndexFile(fsys vfs.FS, path string, entrySize int64, above func(entry []byte) bool) (last, first []byte, err error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil, nil

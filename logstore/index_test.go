@@ -151,67 +151,67 @@ func TestSearchInAFileAgreesWithTheLoadedIndex(t *testing.T) {
 
 func TestAbortedIndexRoundTripsAndCollects(t *testing.T) {
 	m := vfs.NewMem()
-	x, err := loadAborted(m, "/s.txnindex", 0)
+	x, err := loadTxnIndex(m, "/s.txnindex", 0)
 	require.NoError(t, err)
 	require.NoError(t, x.sync())
 	_, err = m.Stat("/s.txnindex")
 	require.ErrorIs(t, err, fs.ErrNotExist, "no entry, no file")
-	rows := []abortedEntry{{1, 0, 10, 5}, {2, 5, 20, 21}, {3, 25, 30, 31}}
-	for _, e := range rows {
+	entries := []txnIndexEntry{{1, 0, 10, 5}, {2, 5, 20, 21}, {3, 25, 30, 31}}
+	for _, e := range entries {
 		require.NoError(t, x.append(e))
 	}
 	require.NoError(t, x.sync())
-	require.Error(t, x.append(abortedEntry{4, 0, 30, 31}))
+	require.Error(t, x.append(txnIndexEntry{4, 0, 30, 31}))
 	data, err := m.ReadFile("/s.txnindex")
 	require.NoError(t, err)
 	require.Len(t, data, 3*34)
 	require.Equal(t, []byte{0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0, 0, 0, 0, 0, 21}, data[34:68])
-	x, err = loadAborted(m, "/s.txnindex", 0)
+	x, err = loadTxnIndex(m, "/s.txnindex", 0)
 	require.NoError(t, err)
-	require.Equal(t, rows, x.entries)
+	require.Equal(t, entries, x.entries)
 
 	list, complete := collectAborted(nil, x.entries, 100)
-	require.Equal(t, rows, list)
+	require.Equal(t, entries, list)
 	require.False(t, complete)
 	list, complete = collectAborted(nil, x.entries[1:], 20)
-	require.Equal(t, rows[1:2], list)
+	require.Equal(t, entries[1:2], list)
 	require.True(t, complete, "nothing below 20 can be aborted later")
 
 	require.NoError(t, x.truncateTo(20))
-	x, err = loadAborted(m, "/s.txnindex", 0)
+	x, err = loadTxnIndex(m, "/s.txnindex", 0)
 	require.NoError(t, err)
-	require.Equal(t, rows[:1], x.entries)
+	require.Equal(t, entries[:1], x.entries)
 	require.NoError(t, x.truncateTo(0))
 	_, err = m.Stat("/s.txnindex")
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
 func TestBrokenAbortedIndexIsAnError(t *testing.T) {
-	good := abortedEntry{1, 5, 10, 11}.appendTo(nil)
+	good := txnIndexEntry{1, 5, 10, 11}.appendTo(nil)
 	newer := slices.Clone(good)
 	newer[1] = 1
-	for _, data := range [][]byte{good[:33], newer, append(slices.Clone(good), good...), abortedEntry{1, 11, 10, 11}.appendTo(nil)} {
-		_, err := parseAborted(0, data)
+	for _, data := range [][]byte{good[:33], newer, append(slices.Clone(good), good...), txnIndexEntry{1, 11, 10, 11}.appendTo(nil)} {
+		_, err := parseTxnIndex(0, data)
 		require.ErrorIs(t, err, errCorruptIndex)
 	}
-	_, err := parseAborted(11, good)
+	_, err := parseTxnIndex(11, good)
 	require.ErrorIs(t, err, errCorruptIndex, "marker before the segment")
 }
 
 // FuzzParsers: no file content panics, and what parses is written back as it was.
 func FuzzParsers(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 4, 0, 0, 0x10, 0})
-	f.Add(abortedEntry{1, 5, 10, 11}.appendTo(nil))
+	f.Add(txnIndexEntry{1, 5, 10, 11}.appendTo(nil))
 	f.Add([]byte("0\n1\nfoo 0 12\n"))
 	f.Add([]byte("0\n2\n1 0\n3 12\n"))
 	f.Add([]byte("version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"))
 	f.Add([]byte("a\\u0041=b\\\n c\nversion=1\ncluster.id=x\nnode.id=1\n"))
-	f.Add(newProducerState(0).snapshot())
+	f.Add(newProducerState(0).encodeSnapshot())
 	full := newProducerState(math.MaxInt64)
 	for seq := range int32(7) {
 		full.apply(batchOf(f, 1+int64(seq%2), 0, seq/2, false))
 	}
-	f.Add(full.snapshot())
+	f.Add(full.encodeSnapshot())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if x, err := parseOffsetIndex(0, math.MaxInt32, data); err == nil {
 			x.lookup(100)
@@ -219,9 +219,9 @@ func FuzzParsers(f *testing.F) {
 		if x, err := parseTimeIndex(0, math.MaxInt32, data); err == nil {
 			x.lookup(100)
 		}
-		if rows, err := parseAborted(0, data); err == nil {
+		if entries, err := parseTxnIndex(0, data); err == nil {
 			var out []byte
-			for _, e := range rows {
+			for _, e := range entries {
 				out = e.appendTo(out)
 			}
 			require.Equal(t, len(data), len(out))
@@ -238,7 +238,7 @@ func FuzzParsers(f *testing.F) {
 		}
 		s := newProducerState(math.MaxInt64)
 		if err := s.restore(data, 0); err == nil {
-			require.Equal(t, len(data), len(s.snapshot()))
+			require.Equal(t, len(data), len(s.encodeSnapshot()))
 		}
 		_, _ = parseMetaProperties(string(data))
 		_, _ = parsePartitionMetadata(string(data))
@@ -247,9 +247,9 @@ func FuzzParsers(f *testing.F) {
 
 // lookupInFile is offsetIndex.lookup on a file.
 func lookupInFile(fsys vfs.FS, path string, base, target int64) (offset, position int64, err error) {
-	last, _, err := searchOffsetFile(fsys, path, func(e offsetEntry) bool { return base+int64(e.relative) > target })
+	last, _, err := searchOffsetFile(fsys, path, func(e offsetEntry) bool { return base+int64(e.relativeOffset) > target })
 	if last == noEntry {
 		return base, 0, err
 	}
-	return base + int64(last.relative), int64(last.position), err
+	return base + int64(last.relativeOffset), int64(last.position), err
 }

@@ -16,9 +16,9 @@ import (
 var ErrCorruptFile = errors.New("corrupt file")
 
 // wrapCorruptFile adds ErrCorruptFile to the package's unexported format errors.
-func corruptFile(err error) error {
-	for _, ours := range []error{errCorruptIndex, errCorruptSnapshot, errMalformedCheckpoint, errMalformedFile} {
-		if errors.Is(err, ours) {
+func wrapCorruptFile(err error) error {
+	for _, target := range []error{errCorruptIndex, errCorruptSnapshot, errMalformedCheckpoint, errMalformedFile} {
+		if errors.Is(err, target) {
 			return errors.Join(ErrCorruptFile, err)
 		}
 	}
@@ -38,11 +38,11 @@ func InspectIndex(fsys vfs.FS, path string) ([]InspectedIndexEntry, error) {
 	base, _, _ := SegmentFile(path)
 	x, err := loadOffsetIndex(fsys, path, base, 1<<30)
 	if err != nil {
-		return nil, corruptFile(err)
+		return nil, wrapCorruptFile(err)
 	}
 	entries := make([]InspectedIndexEntry, 0, len(x.entries))
 	for _, e := range x.entries {
-		entries = append(entries, InspectedIndexEntry{base + int64(e.relative), int64(e.position)})
+		entries = append(entries, InspectedIndexEntry{base + int64(e.relativeOffset), int64(e.position)})
 	}
 	return entries, nil
 }
@@ -56,11 +56,11 @@ func InspectTimeIndex(fsys vfs.FS, path string) ([]InspectedTimeEntry, error) {
 	base, _, _ := SegmentFile(path)
 	x, err := loadTimeIndex(fsys, path, base, 1<<30)
 	if err != nil {
-		return nil, corruptFile(err)
+		return nil, wrapCorruptFile(err)
 	}
 	entries := make([]InspectedTimeEntry, 0, len(x.entries))
 	for _, e := range x.entries {
-		entries = append(entries, InspectedTimeEntry{e.timestamp, base + int64(e.relative)})
+		entries = append(entries, InspectedTimeEntry{e.timestamp, base + int64(e.relativeOffset)})
 	}
 	return entries, nil
 }
@@ -71,9 +71,9 @@ type InspectedAbortedTxn struct{ ProducerID, FirstOffset, LastOffset, LastStable
 // InspectTxnIndex reads a .txnindex file.
 func InspectTxnIndex(fsys vfs.FS, path string) ([]InspectedAbortedTxn, error) {
 	base, _, _ := SegmentFile(path)
-	x, err := loadAborted(fsys, path, base)
+	x, err := loadTxnIndex(fsys, path, base)
 	if err != nil {
-		return nil, corruptFile(err)
+		return nil, wrapCorruptFile(err)
 	}
 	entries := make([]InspectedAbortedTxn, 0, len(x.entries))
 	for _, e := range x.entries {
@@ -101,12 +101,12 @@ func InspectSnapshot(fsys vfs.FS, path string) ([]InspectedProducer, error) {
 	}
 	entries, err := parseSnapshot(data)
 	if err != nil {
-		return nil, corruptFile(err)
+		return nil, wrapCorruptFile(err)
 	}
 	producers := make([]InspectedProducer, 0, len(entries))
 	for i := range entries {
 		p := &entries[i]
-		last := p.last()
+		last := p.lastBatch()
 		producers = append(producers, InspectedProducer{
 			ActiveProducer: ActiveProducer{
 				ProducerID: p.ProducerID, Epoch: p.Epoch, LastSequence: last.LastSequence,
@@ -134,8 +134,8 @@ func InspectCheckpoint(fsys vfs.FS, path string, fields int) ([][]string, error)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := parseCheckpoint(data, fields)
-	return rows, corruptFile(err)
+	entries, err := parseCheckpoint(data, fields)
+	return entries, wrapCorruptFile(err)
 }
 
 // PartitionMetadataFile is the name of the file with a partition's topic id.
@@ -145,7 +145,7 @@ const PartitionMetadataFile = partitionMetadataFile
 func InspectTopicID(fsys vfs.FS, dir string) (string, error) {
 	id, err := readPartitionMetadata(fsys, dir)
 	if err != nil {
-		return "", corruptFile(err)
+		return "", wrapCorruptFile(err)
 	}
 	return formatUUID(id), nil
 }
@@ -170,23 +170,23 @@ func InspectBatches(f vfs.File, from, maxBytes int64, fn func(b InspectedBatch) 
 	}
 	r := batchReader{f: f, position: from, end: min(size, maxBytes)}
 	for {
-		at := r.position
+		pos := r.position
 		h, b, err := r.next()
 		valid := err == nil
 		if errors.Is(err, errChecksum) {
-			if b, err = r.bytes(h.size); err != nil {
-				return at, err
+			if b, err = r.peek(h.size); err != nil {
+				return pos, err
 			}
-			r.position = h.end()
+			r.position = h.endPosition()
 		}
 		switch {
-		case errors.Is(err, io.EOF), errors.Is(err, errShort), errors.Is(err, errFrame):
-			return at, nil
+		case errors.Is(err, io.EOF), errors.Is(err, errPartialBatch), errors.Is(err, errInvalidBatch):
+			return pos, nil
 		case err != nil:
-			return at, err
+			return pos, err
 		}
 		ib := InspectedBatch{
-			Position: at, Size: h.size, BaseOffset: h.baseOffset, LastOffset: h.lastOffset, Magic: h.magic, Valid: valid, Bytes: b,
+			Position: pos, Size: h.size, BaseOffset: h.baseOffset, LastOffset: h.lastOffset, Magic: h.magic, Valid: valid, Bytes: b,
 		}
 		if h.magic == 2 {
 			ib.Batch = protocol.Batch(b)

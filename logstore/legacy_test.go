@@ -23,8 +23,8 @@ func legacySet(offset int64, codec protocol.Codec, key, value []byte) []byte {
 		}
 		b = append(binary.BigEndian.AppendUint32(b, uint32(n)), f...)
 	}
-	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-framePrefix))
-	binary.BigEndian.PutUint32(b[framePrefix:], crc32.ChecksumIEEE(b[legacyBody:]))
+	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-logOverhead))
+	binary.BigEndian.PutUint32(b[logOverhead:], crc32.ChecksumIEEE(b[legacyBodyOffset:]))
 	return b
 }
 
@@ -55,22 +55,22 @@ func TestMessageSetsAreCompactedAsBatches(t *testing.T) {
 	w.l.SetHighWatermark(w.l.LogEndOffset())
 	cleanNow(t, w.s, w.l, 1<<20)
 
-	type row struct {
+	type entry struct {
 		offset, timestamp int64
 		key, value        string
 	}
-	var got []row
+	var got []entry
 	for _, b := range readAll(t, w.l) {
 		require.EqualValues(t, 2, b.Magic())
 		it := b.Iterate()
 		var r protocol.Record
 		for it.Next(&r) {
-			got = append(got, row{b.BaseOffset() + int64(r.OffsetDelta), b.BaseTimestamp() + r.TimestampDelta, string(r.Key), string(r.Value)})
+			got = append(got, entry{b.BaseOffset() + int64(r.OffsetDelta), b.BaseTimestamp() + r.TimestampDelta, string(r.Key), string(r.Value)})
 		}
 		require.NoError(t, it.Err())
 		it.Close()
 	}
-	require.Equal(t, []row{
+	require.Equal(t, []entry{
 		{1, 1_000_001, "d", "first d"}, {2, 1_000_000, "a", "set a"}, {4, 1_000_002, "c", "set c"}, {5, 2_000_000, "b", "new b"},
 	}, got)
 	require.NoError(t, w.s.Close(1))

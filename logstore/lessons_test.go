@@ -77,8 +77,8 @@ func TestRetentionLessons(t *testing.T) {
 		}
 		require.Len(t, l.segments(), len(c.hours))
 		l.SetHighWatermark(c.highWatermark)
-		require.NoError(t, l.moveLogStart(c.start))
-		got, err := l.countDeletable()
+		require.NoError(t, l.advanceLogStart(c.start))
+		got, err := l.countDeletableSegments()
 		require.NoError(t, err)
 		if got != c.want {
 			cost := c.fewer
@@ -95,7 +95,7 @@ func TestRetentionLessons(t *testing.T) {
 func TestSequenceLessons(t *testing.T) {
 	after := func(last int32) *producerEntry {
 		p := &producerEntry{ProducerID: 1, Epoch: 7}
-		p.add(batchSpan{LastSequence: last})
+		p.addBatch(batchMetadata{LastSequence: last})
 		return p
 	}
 	const stopped = "A producer that has done nothing wrong could not go on."

@@ -16,10 +16,10 @@ func TestAKilledBrokerKnowsItsEpoch(t *testing.T) {
 	s, err := twoDirs(t, fs)
 	require.NoError(t, err)
 	require.EqualValues(t, -1, s.PreviousBrokerEpoch())
-	s.bg.stop()
-	s.markWhole()
+	s.scheduler.stop()
+	s.createRunningMarkers()
 	s.Registered(7)
-	s.markAnew()
+	s.refreshRunningMarkers()
 	epochAfter := func(unsynced vfs.Unsynced, change func(*vfs.Mem)) int64 {
 		clone := fs.CrashClone(vfs.CrashOptions{Unsynced: unsynced})
 		change(clone)
@@ -31,13 +31,13 @@ func TestAKilledBrokerKnowsItsEpoch(t *testing.T) {
 	same := func(*vfs.Mem) {}
 	require.EqualValues(t, 7, epochAfter(vfs.KeepAll, same), "a kill")
 	require.EqualValues(t, -1, epochAfter(vfs.KeepNone, same), "a power failure")
-	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningFile)) }), "one directory does not say")
+	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningMarkerFile)) }), "one directory does not say")
 	s.Registered(9) // anew, in the same life
-	s.markAnew()
+	s.refreshRunningMarkers()
 	require.EqualValues(t, 9, epochAfter(vfs.KeepAll, same))
-	s.dirs[0].forgetLifetime()
+	s.dirs[0].invalidateRunningMarker()
 	s.Registered(11)
-	s.markAnew()
+	s.refreshRunningMarkers()
 	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, same), "a damaged directory's marker does not come back")
 }
 
@@ -45,19 +45,19 @@ func TestAKilledBrokerKnowsItsEpoch(t *testing.T) {
 func TestAFullDiskWithoutAMarkerServes(t *testing.T) {
 	full := false
 	s, err := twoDirs(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, path string, _ int) error {
-		if full && op == vfs.OpWrite && strings.HasSuffix(path, runningFile) {
+		if full && op == vfs.OpWrite && strings.HasSuffix(path, runningMarkerFile) {
 			return syscall.ENOSPC
 		}
 		return nil
 	}))
 	require.NoError(t, err)
-	s.bg.stop()
-	s.markWhole()
+	s.scheduler.stop()
+	s.createRunningMarkers()
 	full = true
 	s.Registered(7)
-	s.markAnew()
+	s.refreshRunningMarkers()
 	for _, d := range s.dirs {
-		require.NoError(t, d.usable())
+		require.NoError(t, d.checkOnline())
 	}
 }
 
@@ -73,7 +73,7 @@ func TestAStartThatComesToNothingKeepsTheEpoch(t *testing.T) {
 	s.Registered(7)
 	require.NoError(t, s.Close(7))
 	for _, dir := range []string{"/a/", "/b/"} { // the machine was started anew
-		require.NoError(t, fs.Remove(dir+runningFile))
+		require.NoError(t, fs.Remove(dir+runningMarkerFile))
 	}
 	s = open(fs)
 	killed := open(fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))

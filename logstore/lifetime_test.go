@@ -25,8 +25,8 @@ type state struct {
 func stateOf(t *testing.T, l *Log) (s state) {
 	t.Helper()
 	var err error
-	s.end, s.unstable, s.epochs, s.producers = l.LogEndOffset(), l.unstable.Load().first(l.HighWatermark()), l.epochs.entries(), l.ActiveProducers()
-	s.aborted, err = l.aborted(0, upTo(math.MaxInt64))
+	s.end, s.unstable, s.epochs, s.producers = l.LogEndOffset(), l.unstable.Load().firstUnstableOffset(l.HighWatermark()), l.epochs.entries(), l.ActiveProducers()
+	s.aborted, err = l.abortedTxns(0, upTo(math.MaxInt64))
 	require.NoError(t, err)
 	s.newest, err = l.MaxTimestamp(nil)
 	require.NoError(t, err)
@@ -38,12 +38,12 @@ func stateOf(t *testing.T, l *Log) (s state) {
 func TestStartAfterAKillFindsWhatAFullRecoveryFinds(t *testing.T) {
 	for seed := range uint64(15) {
 		w := newCompactWorld(t, seed)
-		w.s.bg.stop()
+		w.s.scheduler.stop()
 		for range 60 {
 			w.step()
 			switch w.r.IntN(12) {
 			case 0:
-				require.NoError(t, w.l.saveProgress(1))
+				require.NoError(t, w.l.saveRecoveryState(1))
 			case 1:
 				require.NoError(t, w.l.AssignEpoch(w.l.LatestEpoch()+1, w.l.LogEndOffset()))
 			case 2:
@@ -54,11 +54,11 @@ func TestStartAfterAKillFindsWhatAFullRecoveryFinds(t *testing.T) {
 		for _, full := range []bool{false, true} {
 			clone := w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 			if full {
-				require.NoError(t, clone.Remove("/d/"+runningFile))
+				require.NoError(t, clone.Remove("/d/"+runningMarkerFile))
 			}
 			x := *w
 			x.start(clone)
-			require.Equal(t, !full, x.s.dirs[0].intact)
+			require.Equal(t, !full, x.s.dirs[0].writesIntact)
 			x.l.SetHighWatermark(w.l.HighWatermark())
 			got := stateOf(t, x.l)
 			require.Equal(t, want.epochs.truncateFromEnd(want.end), got.epochs, "seed %d, full %t", seed, full)
@@ -105,12 +105,12 @@ func TestStartAfterAKillDoesNotReadTheLogAgain(t *testing.T) {
 	c := Config{SegmentBytes: 3 << 20}
 	l, err := s.Create(crashTP, UUID{1}, c)
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	batch := testBatch(t, 1, 1000, strings.Repeat("v", 100_000))
 	for i := range 80 {
 		_, err := l.Append(batch, int32(i/30), OriginClient, -1)
 		require.NoError(t, err)
-		require.NoError(t, l.saveProgress(1<<20))
+		require.NoError(t, l.saveRecoveryState(1<<20))
 	}
 	size := l.SizeBytes()
 	read := func(disk *vfs.Mem) int64 {
@@ -119,7 +119,7 @@ func TestStartAfterAKillDoesNotReadTheLogAgain(t *testing.T) {
 		s, err := testStore(t, counter, Options{DefaultConfig: c})
 		require.NoError(t, err)
 		l := s.Log(crashTP)
-		require.NoError(t, l.usable())
+		require.NoError(t, l.checkOnline())
 		require.EqualValues(t, 80, l.LogEndOffset())
 		require.EqualValues(t, 2, l.LatestEpoch())
 		require.EqualValues(t, 1, l.EpochAt(35))
@@ -131,10 +131,10 @@ func TestStartAfterAKillDoesNotReadTheLogAgain(t *testing.T) {
 	require.Less(t, read(mem.CrashClone(killed)), int64(3<<20), "the tail, and headers where an epoch began")
 
 	foreign := mem.CrashClone(killed)
-	marker, err := foreign.ReadFile("/d/" + runningFile)
+	marker, err := foreign.ReadFile("/d/" + runningMarkerFile)
 	require.NoError(t, err)
-	require.NoError(t, foreign.Remove("/d/"+runningFile))
-	put(t, foreign, "/d/"+runningFile, marker) // as a backup that is put back
+	require.NoError(t, foreign.Remove("/d/"+runningMarkerFile))
+	put(t, foreign, "/d/"+runningMarkerFile, marker) // as a backup that is put back
 	require.GreaterOrEqual(t, read(foreign), size)
 
 	require.NoError(t, l.Flush())
@@ -147,7 +147,7 @@ func TestLeaderEpochsAreFoundWithoutReadingTheSegment(t *testing.T) {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
-		s.bg.stop()
+		s.scheduler.stop()
 		l, err := s.Create(crashTP, UUID{1}, Config{})
 		require.NoError(t, err)
 		batch := testBatch(t, 1, 1000, strings.Repeat("v", 4000))
@@ -163,7 +163,7 @@ func TestLeaderEpochsAreFoundWithoutReadingTheSegment(t *testing.T) {
 				require.NoError(t, s.checkpointAll(recoveryPointFile))
 			}
 		}
-		require.NoError(t, l.saveProgress(1))
+		require.NoError(t, l.saveRecoveryState(1))
 		counter := &readCounter{FS: mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})}
 		s, err = testStore(t, counter, Options{})
 		require.NoError(t, err)
@@ -197,10 +197,10 @@ func TestDirectoryWithACorruptLogIsReadAgainByTheNextStart(t *testing.T) {
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
 		var corrupt *CorruptError
-		require.ErrorAs(t, s.Log(crashTP).usable(), &corrupt)
-		_, err = mem.Stat("/d/" + runningFile)
+		require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
+		_, err = mem.Stat("/d/" + runningMarkerFile)
 		require.ErrorIs(t, err, fs.ErrNotExist)
-		s.bg.stop()
+		s.scheduler.stop()
 		mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 	}
 }
@@ -212,7 +212,7 @@ func TestNamesThatAKilledProcessLeftUnsyncedAreOnDiskWithTheNextFlush(t *testing
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	_, err = l.Append(testBatch(t, 2, 1, "v"), 0, OriginClient, -1)
 	require.NoError(t, err)
 	require.NoError(t, l.Flush())

@@ -35,7 +35,7 @@ func (w *lives) act() {
 	var err error
 	switch what {
 	case 0:
-		err = w.l.saveProgress(1)
+		err = w.l.saveRecoveryState(1)
 	case 1:
 		err = w.l.AssignEpoch(w.l.LatestEpoch()+1, end)
 	case 2:
@@ -68,23 +68,23 @@ func (w *lives) next() {
 	w.done += fmt.Sprint(" end ", how)
 	require.NoError(w.t, w.s.checkpointAll(logStartFile))
 	if how == 0 {
-		w.s.bg.quit, w.s.bg.started = make(chan struct{}), false // it was stopped already
+		w.s.scheduler.quit, w.s.scheduler.started = make(chan struct{}), false // it was stopped already
 		require.NoError(w.t, w.s.Close(1))
 	}
 	w.fs = w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 	if how == 1 {
-		_ = w.fs.Remove("/d/" + runningFile)
+		_ = w.fs.Remove("/d/" + runningMarkerFile)
 	}
 	w.start(w.fs)
-	w.s.bg.stop()
-	require.NoError(w.t, w.l.usable(), w.done)
+	w.s.scheduler.stop()
+	require.NoError(w.t, w.l.checkOnline(), w.done)
 }
 
 // TestALogIsTheSameInItsNextLife: what a process finds is what the last one had, with everything that derives from the batches.
 func TestALogIsTheSameInItsNextLife(t *testing.T) {
 	for seed := range uint64(40) {
 		w := &lives{newCompactWorld(t, seed), fmt.Sprintf("seed %d:", seed)}
-		w.s.bg.stop()
+		w.s.scheduler.stop()
 		for range 6 {
 			for range 30 {
 				w.act()

@@ -11,67 +11,67 @@ import (
 
 // checkpointState holds a log's checkpointed offsets and shutdown status. Offsets without a
 // checkpoint entry are zero.
-type checkpointed struct {
+type checkpointState struct {
 	recoveryPoint, logStart, highWatermark int64
-	clean                                  bool // The last shutdown was clean.
+	cleanShutdown                          bool // The last shutdown was clean.
 	// All writes of the previous process survived (see runningMarkerFile).
-	intact    bool
-	compacted bool // The log may contain offset gaps.
+	writesIntact bool
+	compacted    bool // The log may contain offset gaps.
 	// First dirty offset, or -1 if the log was never compacted.
 	cleanedTo int64
 }
 
 // logLoader holds the temporary state for loading and recovering a log (Kafka's LogLoader). See
 // also recover.go, fastrecovery.go and recovertail.go.
-type loading struct {
+type logLoader struct {
 	*Log
-	was    checkpointed
-	onDisk segmentFiles
-	found  segmentList
+	checkpoint checkpointState
+	onDisk     segmentFiles
+	loaded     segmentList
 	// producerStateOffset is the offset up to which producer state has been rebuilt, or <= 0 if
 	// none has.
-	producersAt int64
+	producerStateOffset int64
 }
 
 // load opens the partition directory and recovers the segments that may be torn
 // (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
-func (l *Log) load(was checkpointed) error {
-	files, err := l.sweep()
+func (l *Log) load(was checkpointState) error {
+	files, err := l.scanSegmentFiles()
 	if err != nil {
 		return err
 	}
-	w := &loading{Log: l, was: was, onDisk: files, found: l.openSegments(files)}
-	return w.load()
+	loader := &logLoader{Log: l, checkpoint: was, onDisk: files, loaded: l.openSegments(files)}
+	return loader.load()
 }
 
-func (l *loading) load() error {
-	if len(l.found) == 0 {
-		s, err := l.createSegment(l.was.logStart)
+func (l *logLoader) load() error {
+	if len(l.loaded) == 0 {
+		s, err := l.createSegment(l.checkpoint.logStart)
 		if err != nil {
 			return err
 		}
-		l.found = segmentList{s}
+		l.loaded = segmentList{s}
 	}
 	rebuildEpochs, err := l.loadEpochCache()
 	if err != nil {
 		return err
 	}
 	// Recovery from the first segment sees every leader epoch.
-	noted := !l.was.clean && l.found.floor(l.was.recoveryPoint) == 0
-	l.logStart.Store(max(l.was.logStart, l.found[0].base))
+	epochsRecovered := !l.checkpoint.cleanShutdown && l.loaded.floor(l.checkpoint.recoveryPoint) == 0
+	l.logStart.Store(max(l.checkpoint.logStart, l.loaded[0].base))
 	end, err := l.recoverSegments()
 	if err != nil {
 		return err
 	}
-	if end < l.was.logStart {
-		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log", "logEndOffset", end, "logStartOffset", l.was.logStart)
-		if l.found, err = l.replaceAll(l.found, l.was.logStart); err != nil {
+	if end < l.checkpoint.logStart {
+		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log", "logEndOffset", end, "logStartOffset", l.checkpoint.logStart)
+		if l.loaded, err = l.replaceWithEmptySegment(l.loaded, l.checkpoint.logStart); err != nil {
 			return err
 		}
-		end, noted = l.was.logStart, false
+		end, epochsRecovered = l.checkpoint.logStart, false
 	}
-	l.show(end)
-	if rebuildEpochs && !noted {
+	l.publishSegments(end)
+	if rebuildEpochs && !epochsRecovered {
 		if err := l.rebuildEpochs(); err != nil {
 			return err
 		}
@@ -79,26 +79,26 @@ func (l *loading) load() error {
 	if err := l.trimEpochs(); err != nil {
 		return err
 	}
-	return l.loadProducers()
+	return l.loadProducerState()
 }
 
 // publishSegments installs the recovered segments and initializes the log's offsets.
-func (l *loading) show(end int64) {
-	l.list.Store(&l.found)
+func (l *logLoader) publishSegments(end int64) {
+	l.segmentList.Store(&l.loaded)
 	l.leo.Store(end)
-	l.logStart.Store(max(l.was.logStart, l.found[0].base))
-	l.recoveryPoint.Store(min(l.was.recoveryPoint, end))
-	if l.was.clean {
+	l.logStart.Store(max(l.checkpoint.logStart, l.loaded[0].base))
+	l.recoveryPoint.Store(min(l.checkpoint.recoveryPoint, end))
+	if l.checkpoint.cleanShutdown {
 		l.recoveryPoint.Store(end)
 	}
-	l.highWatermark.Store(min(max(l.was.highWatermark, l.logStart.Load()), end))
+	l.highWatermark.Store(min(max(l.checkpoint.highWatermark, l.logStart.Load()), end))
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
-	l.newFiles.Store(!l.was.clean) // A crashed process may have left unsynced directory entries.
+	l.dirDirty.Store(!l.checkpoint.cleanShutdown) // A crashed process may have left unsynced directory entries.
 	l.dirDurable = l.recoveryPoint.Load() > l.logStart.Load()
 }
 
 // replaceWithEmptySegment deletes the segments and creates an empty one at base.
-func (l *Log) replaceAll(segments segmentList, base int64) (segmentList, error) {
+func (l *Log) replaceWithEmptySegment(segments segmentList, base int64) (segmentList, error) {
 	if err := l.removeSegments(segments, 0); err != nil {
 		return nil, err
 	}
@@ -118,14 +118,14 @@ type segmentFiles struct {
 
 // scanSegmentFiles lists the partition directory. It also recovers interrupted compactions and
 // removes .deleted files and orphaned indexes.
-func (l *Log) sweep() (segmentFiles, error) {
+func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 	dir := l.path().get()
 	files := segmentFiles{logs: map[int64]int64{}, indexed: map[int64]bool{}}
 	entries, err := l.fs.ReadDir(dir)
 	if err != nil {
 		return files, err
 	}
-	swapped, err := l.finishSwaps(entries)
+	swapped, err := l.recoverSwapFiles(entries)
 	if err != nil {
 		return files, err
 	}
@@ -134,12 +134,12 @@ func (l *Log) sweep() (segmentFiles, error) {
 			return files, err
 		}
 	}
-	var derived []string
+	var indexFiles []string
 	for _, e := range entries {
 		base, suffix, ok := parseSegmentFileName(e.Name())
 		switch {
-		case e.Name() == copyMarker:
-			if err := unmark(l); err != nil {
+		case e.Name() == futureMarkerFile:
+			if err := removeFutureMarker(l); err != nil {
 				return files, err
 			}
 		case !ok || e.IsDir():
@@ -155,29 +155,29 @@ func (l *Log) sweep() (segmentFiles, error) {
 			files.logs[base] = info.Size()
 		case suffix == indexSuffix:
 			files.indexed[base] = true
-			derived = append(derived, e.Name())
+			indexFiles = append(indexFiles, e.Name())
 		case suffix == snapshotSuffix:
 			files.snapshots = append(files.snapshots, base)
 		case suffix == txnIndexSuffix:
-			_, err := loadAborted(l.fs, filepath.Join(dir, e.Name()), base)
+			_, err := loadTxnIndex(l.fs, filepath.Join(dir, e.Name()), base)
 			if errors.Is(err, errCorruptIndex) {
-				l.logger.Warn("rebuilding corrupt transaction index", "err", err)
+				l.logger.Warn("rebuilding corrupt transaction index", "error", err)
 				// Overrides the entry of the .index file, which sorts earlier.
 				files.indexed[base] = false
 			} else if err != nil {
 				return files, err
 			}
-			derived = append(derived, e.Name())
+			indexFiles = append(indexFiles, e.Name())
 		case suffix == timeIndexSuffix:
-			derived = append(derived, e.Name())
+			indexFiles = append(indexFiles, e.Name())
 		}
 	}
-	return files, l.removeOrphans(derived, files)
+	return files, l.removeOrphanedIndexes(indexFiles, files)
 }
 
 // removeOrphanedIndexes removes index files that have no .log file.
-func (l *Log) removeOrphans(derived []string, files segmentFiles) error {
-	for _, name := range derived {
+func (l *Log) removeOrphanedIndexes(indexFiles []string, files segmentFiles) error {
+	for _, name := range indexFiles {
 		base, _, _ := parseSegmentFileName(name)
 		if _, ok := files.logs[base]; ok {
 			continue
@@ -220,7 +220,7 @@ func (l *Log) loadEpochCache() (rebuild bool, err error) {
 	path := filepath.Join(l.path().get(), epochsFile)
 	l.epochs, err = loadEpochs(l.fs, path)
 	if errors.Is(err, errMalformedCheckpoint) {
-		l.logger.Warn("rebuilding malformed leader epoch checkpoint", "err", err)
+		l.logger.Warn("rebuilding malformed leader epoch checkpoint", "error", err)
 		l.epochs = newEpochCache(l.fs, path)
 		l.epochs.exists = true
 		return true, nil
@@ -257,7 +257,7 @@ func (l *Log) trimEpochs() error {
 }
 
 // recoverEpoch adds the leader epoch of a recovered batch to the cache. trimEpochs persists it.
-func (l *Log) noteEpoch(h *batchHeader) {
+func (l *Log) recoverEpoch(h *batchHeader) {
 	if h.epoch > l.epochs.entries().latest() {
 		l.epochs.assignInMemory(h.epoch, h.baseOffset)
 	}
@@ -267,39 +267,39 @@ func (l *Log) noteEpoch(h *batchHeader) {
 // It deletes snapshots that are neither the newest nor at a segment base offset. After an unclean
 // shutdown it also deletes torn snapshots in the recovered range. Older snapshots, possibly
 // thousands, are validated on use.
-func (l *loading) loadProducers() error {
+func (l *logLoader) loadProducerState() error {
 	snapshots, end, newest := l.onDisk.snapshots, l.leo.Load(), int64(-1)
-	if !l.was.clean { // Recovery may have written new snapshots.
+	if !l.checkpoint.cleanShutdown { // Recovery may have written new snapshots.
 		var err error
-		if snapshots, err = l.snapshots(); err != nil {
+		if snapshots, err = l.listSnapshots(); err != nil {
 			return err
 		}
 	}
-	for _, at := range snapshots {
-		if at <= end {
-			newest = at
+	for _, offset := range snapshots {
+		if offset <= end {
+			newest = offset
 		}
 	}
-	kept, whole := snapshots[:0:0], l.found[l.found.floor(l.was.recoveryPoint)].base
-	err := l.dropSnapshots(snapshots, func(at int64) bool {
-		keep := at <= end && (at == newest && at > l.found.active().base || l.found[l.found.floor(at)].base == at)
-		if keep && !l.was.clean && at >= whole {
-			data, err := l.fs.ReadFile(l.snapshotPath(at))
+	retained, recoveredFrom := snapshots[:0:0], l.loaded[l.loaded.floor(l.checkpoint.recoveryPoint)].base
+	err := l.deleteSnapshots(snapshots, func(offset int64) bool {
+		keep := offset <= end && (offset == newest && offset > l.loaded.active().base || l.loaded[l.loaded.floor(offset)].base == offset)
+		if keep && !l.checkpoint.cleanShutdown && offset >= recoveredFrom {
+			data, err := l.fs.ReadFile(l.snapshotPath(offset))
 			if err == nil {
 				_, err = parseSnapshot(data)
 			}
 			keep = !errors.Is(err, errCorruptSnapshot)
 		}
 		if keep {
-			kept = append(kept, at)
+			retained = append(retained, offset)
 		}
 		return keep
 	})
-	if err == nil && (l.producersAt != end || end == 0) {
-		err = l.restoreProducers(l.found, kept, end)
+	if err == nil && (l.producerStateOffset != end || end == 0) {
+		err = l.restoreProducers(l.loaded, retained, end)
 	}
 	if err == nil {
-		l.updateUnstable()
+		l.publishUnstableTxns()
 	}
 	return err
 }

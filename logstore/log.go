@@ -16,20 +16,20 @@ import (
 // Log is the log of one partition (Kafka's UnifiedLog). It is safe for concurrent use. Appends are
 // serialized and do not block readers.
 type Log struct {
-	tp      TopicPartition
-	topicID UUID
-	idLost  bool // partition.metadata was missing or torn
-	place   atomic.Pointer[place]
-	fs      vfs.FS
-	files   *fileCache
-	clock   clock.Clock
-	logger  *slog.Logger
-	config  atomic.Pointer[Config]
-	bg      *background // Nil for a standalone log.
+	tp             TopicPartition
+	topicID        UUID
+	topicIDMissing bool // partition.metadata was missing or torn
+	location       atomic.Pointer[logLocation]
+	fs             vfs.FS
+	files          *fileCache
+	clock          clock.Clock
+	logger         *slog.Logger
+	config         atomic.Pointer[Config]
+	scheduler      *scheduler // Nil for a standalone log.
 
 	// State that readers load without locking. leo is the log end offset (exclusive). The segment
 	// list and offset range change only under appendMu.
-	list          atomic.Pointer[segmentList]
+	segmentList   atomic.Pointer[segmentList]
 	leo, logStart atomic.Int64
 	highWatermark atomic.Int64
 	unstable      atomic.Pointer[unstableTxns]
@@ -42,11 +42,11 @@ type Log struct {
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and
 	// an overlapping compaction is aborted.
-	cuts atomic.Int64
+	truncationSeq atomic.Int64
 
-	found atomic.Pointer[foundRecord] // Result of the last timestamp lookup.
+	lastLookup atomic.Pointer[cachedLookup] // Result of the last timestamp lookup.
 
-	newFiles atomic.Bool // The partition directory has unsynced entries.
+	dirDirty atomic.Bool // The partition directory has unsynced entries.
 
 	epochs *epochCache
 
@@ -56,25 +56,25 @@ type Log struct {
 	// lastSnapshot is the offset of the newest producer snapshot, or -1 if unknown.
 	lastSnapshot int64
 
-	rounds  flushRounds
-	flushMu sync.Mutex // Held across fdatasync. Acquire before appendMu.
+	committer groupCommitter
+	flushMu   sync.Mutex // Held across fdatasync. Acquire before appendMu.
 	// Offset of the last snapshot written by saveRecoveryState. Guarded by flushMu.
-	progressAt int64
+	recoverySnapshot int64
 	// partition.metadata and the partition's directory entry are synced. Guarded by flushMu.
 	dirDurable bool
 }
 
 // logLocation is a log's log directory and path. A move replaces it, while files that are already
 // open keep the old path.
-type place struct {
-	disk *logDir
+type logLocation struct {
+	logDir *logDir
 	dirPath
 }
 
-func (l *Log) disk() *logDir { return l.place.Load().disk }
+func (l *Log) logDir() *logDir { return l.location.Load().logDir }
 
 // path returns the path of the partition directory.
-func (l *Log) path() *dirPath { return &l.place.Load().dirPath }
+func (l *Log) path() *dirPath { return &l.location.Load().dirPath }
 
 // segmentList is an immutable, non-empty list of segments sorted by base offset.
 type segmentList []*segment
@@ -87,33 +87,33 @@ func (s segmentList) floor(offset int64) int {
 
 func (s segmentList) active() *segment { return s[len(s)-1] }
 
-func (l *Log) segments() segmentList { return *l.list.Load() }
+func (l *Log) segments() segmentList { return *l.segmentList.Load() }
 
 // offlineError records why a log or log directory is offline.
 type offlineError struct{ cause error }
 
 // checkOnline returns an ErrStorage if the log or its directory is offline.
-func (l *Log) usable() error {
+func (l *Log) checkOnline() error {
 	if o := l.offline.Load(); o != nil {
 		return fmt.Errorf("%w: %s: %w", ErrStorage, l.tp, o.cause)
 	}
-	return l.disk().usable()
+	return l.logDir().checkOnline()
 }
 
 // CheckOnline returns an ErrStorage if the log is closed or corrupt or its directory is offline.
-func (l *Log) Usable() error { return l.usable() }
+func (l *Log) Usable() error { return l.checkOnline() }
 
 // handleIOError takes the log directory offline, or only this log for a content error, and returns
 // an ErrStorage. A missing file in a concurrently deleted log does not count as a failure.
-func (l *Log) ioFailed(doing string, cause error) error {
-	err := fmt.Errorf("%s %s: %w", doing, l.tp, cause)
+func (l *Log) handleIOError(op string, cause error) error {
+	err := fmt.Errorf("%s %s: %w", op, l.tp, cause)
 	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	if isContentError(cause) {
 		l.markCorrupt(err)
 	} else {
-		l.disk().fail(err)
+		l.logDir().markOffline(err)
 	}
 	return fmt.Errorf("%w: %w", ErrStorage, err)
 }
@@ -123,7 +123,7 @@ func (l *Log) ioFailed(doing string, cause error) error {
 func (l *Log) markCorrupt(cause error) {
 	l.logger.Error("log is corrupt; taking the partition offline", "error", cause)
 	l.offline.CompareAndSwap(nil, &offlineError{cause})
-	l.disk().forgetLifetime()
+	l.logDir().invalidateRunningMarker()
 }
 
 // TopicPartition returns the partition that the log belongs to.
@@ -133,10 +133,10 @@ func (l *Log) TopicPartition() TopicPartition { return l.tp }
 func (l *Log) TopicID() UUID { return l.topicID }
 
 // DirID returns the ID of the log directory that contains the log.
-func (l *Log) DirID() UUID { return l.disk().id }
+func (l *Log) DirID() UUID { return l.logDir().id }
 
 // Dir returns the path of the log directory (one of log.dirs) that contains the log.
-func (l *Log) Dir() string { return l.disk().path }
+func (l *Log) Dir() string { return l.logDir().path }
 
 // SetConfig applies an updated topic configuration.
 func (l *Log) SetConfig(c Config) {
@@ -148,7 +148,7 @@ func (l *Log) SetConfig(c Config) {
 func (l *Log) Config() Config { return *l.config.Load() }
 
 // CopyConfigFrom applies the current configuration of another log.
-func (l *Log) ShareConfig(of *Log) { l.config.Store(of.config.Load()) }
+func (l *Log) ShareConfig(other *Log) { l.config.Store(other.config.Load()) }
 
 // LogStartOffset returns the first readable offset.
 func (l *Log) LogStartOffset() int64 { return l.logStart.Load() }
@@ -173,7 +173,7 @@ func (l *Log) SizeBytes() int64 {
 func (l *Log) AssignEpoch(epoch int32, start int64) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
 	// The epoch is persisted when its first record is flushed. Until then, recovery reads it from
@@ -192,7 +192,7 @@ func (l *Log) EndOffsetForEpoch(epoch int32) (foundEpoch int32, endOffset int64)
 }
 
 // EpochAt returns the leader epoch of offset, or -1 if unknown.
-func (l *Log) EpochAt(offset int64) int32 { return l.epochs.entries().at(offset) }
+func (l *Log) EpochAt(offset int64) int32 { return l.epochs.entries().epochForOffset(offset) }
 
 // assignEpochs adds new leader epochs in the batches to the cache. The next flush persists them.
 func (l *Log) assignEpochs(b []byte) error {

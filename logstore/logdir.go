@@ -20,26 +20,26 @@ type logDir struct {
 	onFailure func(dir string, cause error)
 	failed    atomic.Pointer[offlineError]
 
-	room         room
-	found        found // Directory contents at startup.
-	hadCleanStop bool  // The clean shutdown marker was present at startup.
-	lastEpoch    int64 // Broker epoch of the previous run, or -1 if records may have been lost.
-	intact       bool  // The running marker was valid at startup, so no writes were lost.
-	marked       atomic.Bool
-	markMu       sync.Mutex  // Serializes writes of the running marker.
-	unmarked     bool        // The running marker must not be written again until restart.
-	cordoned     atomic.Bool // New logs are placed in other directories.
+	space            diskSpace
+	scan             dirScan // Directory contents at startup.
+	hadCleanShutdown bool    // The clean shutdown marker was present at startup.
+	prevBrokerEpoch  int64   // Broker epoch of the previous run, or -1 if records may have been lost.
+	writesIntact     bool    // The running marker was valid at startup, so no writes were lost.
+	hasMarker        atomic.Bool
+	markerMu         sync.Mutex  // Serializes writes of the running marker.
+	markerDisabled   bool        // The running marker must not be written again until restart.
+	cordoned         atomic.Bool // New logs are placed in other directories.
 
 	renamed unsyncedRenames
 
-	retired map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
+	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
 	// checkpoints caches the contents of each checkpoint file by file name. Guarded by
 	// Store.checkpointMu.
-	onDisk map[string]map[TopicPartition]int64
+	checkpoints map[string]map[TopicPartition]int64
 }
 
 // checkOnline returns an ErrStorage if the directory is offline.
-func (d *logDir) usable() error {
+func (d *logDir) checkOnline() error {
 	if f := d.failed.Load(); f != nil {
 		return fmt.Errorf("%w: %s: %w", ErrStorage, d.path, f.cause)
 	}
@@ -48,12 +48,12 @@ func (d *logDir) usable() error {
 
 // markOffline takes the directory offline. onFailure runs on its own goroutine because the caller
 // may hold locks that the callback needs.
-func (d *logDir) fail(cause error) {
+func (d *logDir) markOffline(cause error) {
 	if !d.failed.CompareAndSwap(nil, &offlineError{cause}) {
 		return
 	}
-	d.logger.Error("log directory is offline", "dir", d.path, "err", cause)
-	d.forgetLifetime()
+	d.logger.Error("log directory is offline", "dir", d.path, "error", cause)
+	d.invalidateRunningMarker()
 	if d.onFailure != nil {
 		go d.onFailure(d.path, cause)
 	}

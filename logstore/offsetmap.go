@@ -10,17 +10,17 @@ import (
 // has 24 bytes: 16 bytes of the key's SHA-256 and the offset. Shards grow independently, so
 // resizing duplicates only one shard. Entries are never evicted.
 type offsetMap struct {
-	shards    [mapShards]mapShard
-	shardMost int // Maximum number of slots per shard.
-	load      float64
-	count     int
+	shards        [mapShards]mapShard
+	maxShardSlots int // Maximum number of slots per shard.
+	loadFactor    float64
+	count         int
 }
 
 const (
 	mapShards   = 256
 	mapSlotSize = 24
 	// minShardSlots is the minimum shard size, which guarantees that compaction makes progress.
-	leastShard = 16
+	minShardSlots = 16
 )
 
 // mapSlot is a hash table slot. It is empty if next is 0.
@@ -35,8 +35,8 @@ type mapShard struct {
 }
 
 // newOffsetMap returns an empty map that uses at most size bytes and fills up to loadFactor.
-func newOffsetMap(size int64, load float64) *offsetMap {
-	return &offsetMap{shardMost: int(max(size/mapSlotSize/mapShards, leastShard)), load: min(max(load, 0.1), 0.95)}
+func newOffsetMap(size int64, loadFactor float64) *offsetMap {
+	return &offsetMap{maxShardSlots: int(max(size/mapSlotSize/mapShards, minShardSlots)), loadFactor: min(max(loadFactor, 0.1), 0.95)}
 }
 
 // put records the latest offset of key. It returns false if the key is new and the map is full.
@@ -46,7 +46,7 @@ func (m *offsetMap) put(key []byte, offset int64) bool {
 		slot.next = offset + 1
 		return true
 	}
-	if float64(shard.used+1) > m.load*float64(len(shard.slots)) && !shard.grow(m.shardMost, m.load) {
+	if float64(shard.used+1) > m.loadFactor*float64(len(shard.slots)) && !shard.grow(m.maxShardSlots, m.loadFactor) {
 		return false
 	}
 	*shard.find(high, low) = mapSlot{high, low, offset + 1}
@@ -87,9 +87,9 @@ func (s *mapShard) find(high, low uint64) *mapSlot {
 }
 
 // grow doubles the shard, up to maxSlots. It returns false if another entry still would not fit.
-func (s *mapShard) grow(most int, load float64) bool {
-	n := min(max(2*len(s.slots), leastShard), most)
-	if float64(s.used+1) > load*float64(n) {
+func (s *mapShard) grow(maxSlots int, loadFactor float64) bool {
+	n := min(max(2*len(s.slots), minShardSlots), maxSlots)
+	if float64(s.used+1) > loadFactor*float64(n) {
 		return false
 	}
 	old := s.slots

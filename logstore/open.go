@@ -42,7 +42,7 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger}
 	l := newLog(o.TopicPartition, o.Dir, disk, o.FS, newFileCache(o.FS, 0), o.Clock, o.Logger, o.Config)
 	l.topicID = o.TopicID
-	if err := l.load(checkpointed{clean: !o.Recover}); err != nil {
+	if err := l.load(checkpointState{cleanShutdown: !o.Recover}); err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
 	}
@@ -54,26 +54,26 @@ func newLog(tp TopicPartition, dir string, disk *logDir, fs vfs.FS, files *fileC
 		tp: tp, fs: fs, files: files, clock: c,
 		logger: logger.With("topic", tp.Topic, "partition", tp.Partition),
 	}
-	at := &place{disk: disk}
-	at.set(dir)
-	l.place.Store(at)
+	location := &logLocation{logDir: disk}
+	location.set(dir)
+	l.location.Store(location)
 	l.SetConfig(config)
-	l.list.Store(&segmentList{})
+	l.segmentList.Store(&segmentList{})
 	l.cleanedTo.Store(-1)
 	l.lastSnapshot = -1
 	l.producers = newProducerState(l.config.Load().ProducerIDExpiration)
-	l.producers.shown = l.shown
+	l.producers.toClockTime = l.toClockTime
 	return l
 }
 
 // toClockTime converts a record timestamp to the log's clock, which tests may have advanced.
-func (l *Log) shown(ms int64) int64 { return clock.Shown(l.clock, ms) }
+func (l *Log) toClockTime(ms int64) int64 { return clock.Shown(l.clock, ms) }
 
 var errClosed = errors.New("the log is closed")
 
 // Close flushes the log, writes its indexes and a producer snapshot, and closes its files.
 func (l *Log) Close() error {
-	if l.usable() != nil {
+	if l.checkOnline() != nil {
 		l.closeFiles()
 		return nil // The log is offline or already closed.
 	}
@@ -83,7 +83,7 @@ func (l *Log) Close() error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err == nil {
-		err = l.finish(true)
+		err = l.writeShutdownState(true)
 	}
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	l.closeFiles()
@@ -92,16 +92,16 @@ func (l *Log) Close() error {
 
 // closeWithoutSync is like Close, but the caller must sync the file system afterwards. It returns
 // false if the log is offline or already closed.
-func (l *Log) leave() (bool, error) {
+func (l *Log) closeWithoutSync() (bool, error) {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.usable() != nil {
+	if l.checkOnline() != nil {
 		l.closeFiles()
 		return false, nil
 	}
-	err := l.finish(false)
+	err := l.writeShutdownState(false)
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	l.closeFiles()
 	return err == nil, err
@@ -109,15 +109,15 @@ func (l *Log) leave() (bool, error) {
 
 // writeShutdownState writes the indexes, leader epochs and producer snapshot that a clean startup
 // relies on. The caller must hold flushMu and appendMu.
-func (l *Log) finish(sync bool) error {
+func (l *Log) writeShutdownState(sync bool) error {
 	s := l.segments().active()
-	if s.preallocated || s.unsaved && s.size.Load() > 0 {
-		if err := s.finish(false); err != nil {
-			return l.ioFailed("finishing a segment of", err)
+	if s.preallocated || s.indexesDirty && s.size.Load() > 0 {
+		if err := s.finalize(false); err != nil {
+			return l.handleIOError("finishing a segment of", err)
 		}
 		if sync {
 			if err := s.sync(true); err != nil {
-				return l.ioFailed("flushing", err)
+				return l.handleIOError("flushing", err)
 			}
 		}
 	}
@@ -126,11 +126,11 @@ func (l *Log) finish(sync bool) error {
 		persist = l.epochs.persistUnsynced
 	}
 	if err := persist(l.leo.Load()); err != nil {
-		return l.ioFailed("writing the leader epochs of", err)
+		return l.handleIOError("writing the leader epochs of", err)
 	}
 	if end := l.leo.Load(); end > l.logStart.Load() {
 		if err := l.snapshotProducers(end); err != nil {
-			return l.ioFailed("writing a producer snapshot of", err)
+			return l.handleIOError("writing a producer snapshot of", err)
 		}
 	}
 	return nil
@@ -145,7 +145,7 @@ func (l *Log) closeFiles() {
 
 // closeAndRename closes a deleted or stray log and renames its directory. Active readers keep their
 // open files.
-func (l *Log) retire(dir string) error {
+func (l *Log) closeAndRename(dir string) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
@@ -153,7 +153,7 @@ func (l *Log) retire(dir string) error {
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	l.closeFiles()
 	if err := l.fs.Rename(l.path().get(), dir); err != nil {
-		return l.ioFailed("renaming", err)
+		return l.handleIOError("renaming", err)
 	}
 	l.path().set(dir)
 	return nil

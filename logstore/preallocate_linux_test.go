@@ -30,8 +30,8 @@ func TestRecoveryDoesNotReadWhatWasPreallocated(t *testing.T) {
 	path := filepath.Join(dir, "crash-0", filepath.Base(firstLog))
 	require.EqualValues(t, 1<<30, fileSize(t, vfs.OS(), path))
 	s.cleaner.stop() // a kill
-	s.bg.stop()
-	s.unlock()
+	s.scheduler.stop()
+	s.unlockDirs()
 
 	before := bytesRead(t)
 	s = open()

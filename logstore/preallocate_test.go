@@ -50,7 +50,7 @@ func TestRolledSegmentIsTrimmedOnDiskBeforeTheRecoveryPointPassesIt(t *testing.T
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
-		s.bg.stop()
+		s.scheduler.stop()
 		l, err := s.Create(crashTP, UUID{1}, preallocated(1000))
 		require.NoError(t, err)
 		for len(l.segments()) == 1 {
@@ -71,7 +71,7 @@ func TestRolledSegmentIsTrimmedOnDiskBeforeTheRecoveryPointPassesIt(t *testing.T
 		s, err = testStore(t, mem, Options{})
 		require.NoError(t, err)
 		l = s.Log(crashTP)
-		require.NoError(t, l.usable())
+		require.NoError(t, l.checkOnline())
 		require.Equal(t, end, l.LogEndOffset())
 		require.NoError(t, s.Close(1))
 		verify(t, mem, "/d/crash-0")
@@ -85,7 +85,7 @@ func TestUnwrittenRestOfARolledSegmentIsNoHole(t *testing.T) {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
-		s.bg.stop()
+		s.scheduler.stop()
 		l, err := s.Create(crashTP, UUID{1}, preallocated(1000))
 		require.NoError(t, err)
 		var ends []int64
@@ -106,10 +106,10 @@ func TestUnwrittenRestOfARolledSegmentIsNoHole(t *testing.T) {
 		require.NoError(t, err)
 		l = s.Log(crashTP)
 		if lost {
-			require.ErrorIs(t, l.usable(), ErrStorage)
+			require.ErrorIs(t, l.checkOnline(), ErrStorage)
 			require.EqualValues(t, 1000, fileSize(t, mem, firstLog), "nothing was changed")
 		} else {
-			require.NoError(t, l.usable())
+			require.NoError(t, l.checkOnline())
 			require.Equal(t, end, l.LogEndOffset())
 			require.Equal(t, ends[len(ends)-1], fileSize(t, mem, firstLog))
 		}

@@ -15,10 +15,10 @@ import (
 
 // CheckProducers validates batches against the producer state without appending them. The result is
 // valid until the next append, so the caller must be the log's only writer.
-func (l *Log) CheckProducers(rules AppendRules, batches []byte) error {
+func (l *Log) CheckProducers(opts AppendRules, batches []byte) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	_, _, err := l.checkProducers(batches, rules)
+	_, _, err := l.checkProducers(batches, opts)
 	return err
 }
 
@@ -28,7 +28,7 @@ func (l *Log) CheckProducers(rules AppendRules, batches []byte) error {
 func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ongoing bool, err error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	since = l.producers.markers
+	since = l.producers.markerCount
 	p := l.producers.byID[producerID]
 	switch {
 	case p == nil:
@@ -42,8 +42,8 @@ func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ong
 
 // checkProducers validates batches against the producer state. A duplicate is reported without an
 // error.
-func (l *Log) checkProducers(batches []byte, rules AppendRules) (dup batchSpan, duplicate bool, err error) {
-	if rules.Origin == OriginReplication || rules.Origin == OriginRaft {
+func (l *Log) checkProducers(batches []byte, opts AppendRules) (dup batchMetadata, duplicate bool, err error) {
+	if opts.Origin == OriginReplication || opts.Origin == OriginRaft {
 		return dup, false, nil
 	}
 	for rest := batches; len(rest) > 0; {
@@ -55,12 +55,12 @@ func (l *Log) checkProducers(batches []byte, rules AppendRules) (dup batchSpan, 
 		if !b.HasProducerID() {
 			continue
 		}
-		if rules.Origin == OriginClient {
-			if dup, ok := l.producers.duplicate(b); ok {
+		if opts.Origin == OriginClient {
+			if dup, ok := l.producers.findDuplicate(b); ok {
 				return dup, true, nil
 			}
 		}
-		if err := l.producers.check(b, rules); err != nil {
+		if err := l.producers.validateBatch(b, opts); err != nil {
 			return dup, false, err
 		}
 	}
@@ -88,46 +88,46 @@ func (l *Log) updateProducers(s *segment, rest []byte) error {
 
 // applyBatch applies a batch to the producer state and the segment's transaction index.
 func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
-	if e, aborted := l.producers.applyIndexed(b); aborted {
-		if err := l.loadAborted(s); err != nil {
+	if e, aborted := l.producers.applyForTxnIndex(b); aborted {
+		if err := l.ensureTxnIndex(s); err != nil {
 			return err
 		}
 		s.indexMu.Lock()
-		first := len(s.aborted.entries) == 0
-		err := s.aborted.append(e)
+		first := len(s.txnIndex.entries) == 0
+		err := s.txnIndex.append(e)
 		s.indexMu.Unlock()
 		if err != nil {
 			return err
 		}
 		if first { // The first entry creates the index file.
-			l.newFiles.Store(true)
+			l.dirDirty.Store(true)
 		}
 	}
 	if b.IsTransactional() { // This includes transaction markers.
-		l.updateUnstable()
+		l.publishUnstableTxns()
 	}
 	return nil
 }
 
 // publishUnstableTxns publishes the transactions that determine the last stable offset. The caller
 // must hold appendMu.
-func (l *Log) updateUnstable() {
+func (l *Log) publishUnstableTxns() {
 	l.producers.onHighWatermark(l.highWatermark.Load())
 	old, p := l.unstable.Load(), l.producers
-	if old != nil && len(old.ended)+len(p.ended) == 0 && len(p.open) > 0 && old.open == p.open[0].FirstOffset {
+	if old != nil && len(old.unreplicated)+len(p.unreplicated) == 0 && len(p.open) > 0 && old.firstOpenOffset == p.open[0].FirstOffset {
 		return // Common case: the first unstable offset is unchanged.
 	}
-	l.unstable.Store(p.unstable())
+	l.unstable.Store(p.unstableTxns())
 }
 
 // SetHighWatermark sets the high watermark, which is used by retention, compaction, checkpoints and
 // the last stable offset. It is capped at the log end offset, because a follower may lag the
 // leader's high watermark. The call blocks only during a truncation.
 func (l *Log) SetHighWatermark(hw int64) {
-	cuts := l.cuts.Load()
+	truncationSeq := l.truncationSeq.Load()
 	l.highWatermark.Store(min(hw, l.leo.Load()))
-	cut := cuts%2 == 1 || l.cuts.Load() != cuts
-	if !cut {
+	truncated := truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq
+	if !truncated {
 		return
 	}
 	l.appendMu.Lock()
@@ -139,7 +139,7 @@ func (l *Log) SetHighWatermark(hw int64) {
 func (l *Log) LastStableOffset() int64 {
 	// Load the high watermark first: transactions below it can be pruned concurrently.
 	hw := l.highWatermark.Load()
-	return min(hw, max(l.unstable.Load().first(hw), l.logStart.Load()))
+	return min(hw, max(l.unstable.Load().firstUnstableOffset(hw), l.logStart.Load()))
 }
 
 // ActiveProducer is one producer's state (DescribeProducers).
@@ -156,7 +156,7 @@ type ActiveProducer struct {
 func (l *Log) ActiveProducers() []ActiveProducer {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.producers.active()
+	return l.producers.activeProducers()
 }
 
 func (l *Log) snapshotPath(offset int64) string {
@@ -177,7 +177,7 @@ func (l *Log) snapshotProducers(offset int64) error {
 }
 
 // listSnapshots returns the offsets of the producer snapshot files in ascending order.
-func (l *Log) snapshots() ([]int64, error) {
+func (l *Log) listSnapshots() ([]int64, error) {
 	entries, err := l.fs.ReadDir(l.path().get())
 	if err != nil {
 		return nil, err
@@ -192,7 +192,7 @@ func (l *Log) snapshots() ([]int64, error) {
 }
 
 // deleteSnapshots deletes the producer snapshots for which keep returns false.
-func (l *Log) dropSnapshots(offsets []int64, keep func(offset int64) bool) error {
+func (l *Log) deleteSnapshots(offsets []int64, keep func(offset int64) bool) error {
 	for _, offset := range offsets {
 		if keep(offset) {
 			continue
@@ -207,41 +207,41 @@ func (l *Log) dropSnapshots(offsets []int64, keep func(offset int64) bool) error
 // restoreProducers rebuilds the log's producer state as of offset. offsets lists the available
 // snapshots.
 func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int64) error {
-	at, err := l.producerStateAt(l.producers, segments, offsets, offset)
-	if at >= 0 {
-		l.lastSnapshot = at
+	snapshotOffset, err := l.rebuildProducerState(l.producers, segments, offsets, offset)
+	if snapshotOffset >= 0 {
+		l.lastSnapshot = snapshotOffset
 	}
 	return err
 }
 
 // rebuildProducerState rebuilds state as of offset by loading the newest valid snapshot at or below
 // it and replaying later batches. It returns the snapshot's offset, or -1 if none was used.
-func (l *Log) producerStateAt(state *producerState, segments segmentList, offsets []int64, offset int64) (snapshot int64, err error) {
+func (l *Log) rebuildProducerState(state *producerState, segments segmentList, offsets []int64, offset int64) (snapshot int64, err error) {
 	start := l.logStart.Load()
 	state.reset()
 	from := start
 	snapshot = -1
-	for _, at := range slices.Backward(offsets) {
-		if at > offset || at <= start {
+	for _, snapshotOffset := range slices.Backward(offsets) {
+		if snapshotOffset > offset || snapshotOffset <= start {
 			continue
 		}
-		data, err := l.fs.ReadFile(l.snapshotPath(at))
+		data, err := l.fs.ReadFile(l.snapshotPath(snapshotOffset))
 		if err == nil {
 			err = state.restore(data, l.clock.Now().UnixMilli())
 		}
 		if err == nil {
-			from, snapshot = at, at
+			from, snapshot = snapshotOffset, snapshotOffset
 			break
 		}
 		if !errors.Is(err, errCorruptSnapshot) {
 			return -1, err
 		}
 		if len(data) == 0 { // The process was killed between creating and writing the file.
-			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log", "snapshot", at)
+			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log", "snapshot", snapshotOffset)
 		} else {
-			l.logger.Warn("deleting corrupt producer snapshot", "snapshot", at, "err", err)
+			l.logger.Warn("deleting corrupt producer snapshot", "snapshot", snapshotOffset, "error", err)
 		}
-		if err := l.fs.Remove(l.snapshotPath(at)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.snapshotPath(snapshotOffset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return -1, err
 		}
 	}
@@ -259,9 +259,9 @@ func (l *Log) producerStateAt(state *producerState, segments segmentList, offset
 // reloadProducers rebuilds producer state after a truncation and deletes snapshots beyond the log
 // end offset.
 func (l *Log) reloadProducers() error {
-	offsets, err := l.snapshots()
+	offsets, err := l.listSnapshots()
 	if err == nil {
-		err = l.dropSnapshots(offsets, func(at int64) bool { return at <= l.leo.Load() })
+		err = l.deleteSnapshots(offsets, func(snapshotOffset int64) bool { return snapshotOffset <= l.leo.Load() })
 	}
 	if n := len(offsets); err == nil && n > 0 && offsets[n-1] > l.leo.Load() {
 		// Deleted snapshots must not reappear after their offsets are reused.
@@ -271,21 +271,21 @@ func (l *Log) reloadProducers() error {
 		l.lastSnapshot = -1
 		err = l.restoreProducers(l.segments(), offsets, l.leo.Load())
 	}
-	l.updateUnstable()
+	l.publishUnstableTxns()
 	return err
 }
 
 // clearProducers deletes all producer state and snapshots after a full truncation.
 func (l *Log) clearProducers() error {
-	offsets, err := l.snapshots()
+	offsets, err := l.listSnapshots()
 	if err == nil {
-		err = l.dropSnapshots(offsets, func(int64) bool { return false })
+		err = l.deleteSnapshots(offsets, func(int64) bool { return false })
 	}
 	if err != nil {
-		return l.ioFailed("clearing the producer state of", err)
+		return l.handleIOError("clearing the producer state of", err)
 	}
 	l.lastSnapshot = -1
 	l.producers.reset()
-	l.updateUnstable()
+	l.publishUnstableTxns()
 	return nil
 }

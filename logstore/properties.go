@@ -95,7 +95,7 @@ func parseProperties(text string) map[string]string {
 		if line == "" || line[0] == '#' || line[0] == '!' {
 			continue
 		}
-		for continued(line) && i+1 < len(lines) {
+		for hasLineContinuation(line) && i+1 < len(lines) {
 			i++
 			line = line[:len(line)-1] + strings.TrimLeft(lines[i], " \t\f")
 		}
@@ -117,7 +117,7 @@ func parseProperties(text string) map[string]string {
 }
 
 // hasLineContinuation reports whether line ends with an odd number of backslashes.
-func continued(line string) bool {
+func hasLineContinuation(line string) bool {
 	return (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1
 }
 
@@ -224,10 +224,10 @@ func readCleanShutdown(fsys vfs.FS, dir string) (present bool, brokerEpoch int64
 	if err != nil {
 		return false, -1, err
 	}
-	return true, markerBrokerEpoch(data), nil
+	return true, parseCleanShutdownEpoch(data), nil
 }
 
-func markerBrokerEpoch(data []byte) int64 {
+func parseCleanShutdownEpoch(data []byte) int64 {
 	var marker struct{ Version, BrokerEpoch *int64 }
 	if json.Unmarshal(data, &marker) != nil || marker.BrokerEpoch == nil || marker.Version == nil || *marker.Version != 0 {
 		return -1

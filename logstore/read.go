@@ -32,7 +32,7 @@ var (
 // which a concurrent truncation can cause, and errors from a directory that the log has since left.
 func (s *Slice) ReadFailed(err error) {
 	if vfs.DiskFailed(err) && s.file.dir == s.log.path() {
-		_ = s.log.ioFailed("reading", err)
+		_ = s.log.handleIOError("reading", err)
 	}
 }
 
@@ -54,12 +54,12 @@ func (s *Slice) AppendTo(dst []byte) ([]byte, error) {
 }
 
 // ReadPiece fills b with the bytes at pos, relative to the start of the slice.
-func (s *Slice) ReadPiece(b []byte, at int) error {
+func (s *Slice) ReadPiece(b []byte, pos int) error {
 	if s.f == nil {
-		copy(b, s.data[at:at+len(b)])
+		copy(b, s.data[pos:pos+len(b)])
 		return nil
 	}
-	err := readFull(s.f, b, s.position+int64(at))
+	err := readFull(s.f, b, s.position+int64(pos))
 	if err != nil {
 		s.ReadFailed(err)
 	}
@@ -101,16 +101,16 @@ type ReadResult struct {
 // maxBytes is returned in full if minOne is set, and not at all otherwise. Read returns
 // ErrOffsetOutOfRange if offset is outside the log.
 func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	w := readWindow{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne}
+	w := readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne}
 	for {
 		r, err := l.tryRead(w)
-		if !errors.Is(err, errRemoved) {
+		if !errors.Is(err, errSegmentRemoved) {
 			return r, err
 		}
-		if err := l.usable(); err != nil {
+		if err := l.checkOnline(); err != nil {
 			return ReadResult{}, err
 		}
-		if l.cuts.Load()%2 == 1 { // Wait for the truncation to publish its segment list.
+		if l.truncationSeq.Load()%2 == 1 { // Wait for the truncation to publish its segment list.
 			l.appendMu.Lock()
 			l.appendMu.Unlock() //nolint:staticcheck // the lock is only a barrier
 		}
@@ -118,13 +118,13 @@ func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult,
 }
 
 // readParams holds the arguments of Read.
-type readWindow struct {
+type readParams struct {
 	offset, upTo, maxBytes int64
 	minOne                 bool
 }
 
-func (l *Log) tryRead(w readWindow) (ReadResult, error) {
-	if err := l.usable(); err != nil {
+func (l *Log) tryRead(w readParams) (ReadResult, error) {
+	if err := l.checkOnline(); err != nil {
 		return ReadResult{}, err
 	}
 	end := l.leo.Load()
@@ -136,8 +136,8 @@ func (l *Log) tryRead(w readWindow) (ReadResult, error) {
 	}
 	segments := l.segments()
 	for i := segments.floor(w.offset); i < len(segments); i++ {
-		whole := i+1 < len(segments) && segments[i+1].base <= w.upTo
-		r, found, err := l.readSegment(segments[i], w, whole)
+		belowLimit := i+1 < len(segments) && segments[i+1].base <= w.upTo
+		r, found, err := l.readSegment(segments[i], w, belowLimit)
 		if err != nil || found {
 			return r, err
 		}
@@ -147,30 +147,30 @@ func (l *Log) tryRead(w readWindow) (ReadResult, error) {
 
 // readSegment reads from one segment. found is false if it has no batch at or after the offset.
 // belowLimit means that the entire segment is below upTo.
-func (l *Log) readSegment(s *segment, w readWindow, whole bool) (r ReadResult, found bool, err error) {
-	cuts := l.cuts.Load()
-	size, end := l.visible(s)
-	whole = whole || w.upTo >= end
+func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResult, found bool, err error) {
+	truncationSeq := l.truncationSeq.Load()
+	size, end := l.visibleBounds(s)
+	belowLimit = belowLimit || w.upTo >= end
 	f, err := s.log.acquire(false)
 	if err != nil {
-		return r, false, l.readFailed(err)
+		return r, false, l.handleReadError(err)
 	}
 	defer func() {
 		if r.Records == nil || r.Records.f == nil {
 			s.log.release()
 		}
 	}()
-	first, found, err := s.locate(f, w.offset, size)
+	first, found, err := s.findBatch(f, w.offset, size)
 	if err != nil || !found {
-		return r, false, l.readRaced(cuts, err)
+		return r, false, l.handleRacingReadError(truncationSeq, err)
 	}
 	if first.baseOffset >= w.upTo {
 		return r, true, nil
 	}
 	limit := size
-	if !whole {
+	if !belowLimit {
 		if limit, err = s.positionAt(f, w.upTo, size); err != nil {
-			return r, false, l.readRaced(cuts, err)
+			return r, false, l.handleRacingReadError(truncationSeq, err)
 		}
 	}
 	n := min(limit-first.position, w.maxBytes)
@@ -182,9 +182,9 @@ func (l *Log) readSegment(s *segment, w readWindow, whole bool) (r ReadResult, f
 	}
 	r.FirstOffset = first.baseOffset
 	records := &Slice{log: l, file: &s.log, f: f, position: first.position, size: int(n)}
-	if l.files.crowded() {
+	if l.files.overLimit() {
 		if records.data, err = records.AppendTo(nil); err != nil {
-			return r, false, l.readRaced(cuts, err)
+			return r, false, l.handleRacingReadError(truncationSeq, err)
 		}
 		records.f = nil
 	}
@@ -194,49 +194,49 @@ func (l *Log) readSegment(s *segment, w readWindow, whole bool) (r ReadResult, f
 
 // handleRacingReadError returns errSegmentRemoved, which causes a retry, if a concurrent truncation
 // explains err. Otherwise it calls handleReadError. truncationSeq must be loaded before the read.
-func (l *Log) readRaced(cuts int64, err error) error {
+func (l *Log) handleRacingReadError(truncationSeq int64, err error) error {
 	if err == nil {
 		return nil
 	}
-	raced := cuts%2 == 1 || l.cuts.Load() != cuts
-	if raced && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errShort) || errors.Is(err, errFrame)) {
-		return errRemoved
+	raced := truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq
+	if raced && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errPartialBatch) || errors.Is(err, errInvalidBatch)) {
+		return errSegmentRemoved
 	}
-	return l.readFailed(err)
+	return l.handleReadError(err)
 }
 
 // handleReadError classifies a read error. Corrupt data and file descriptor exhaustion fail only
 // the read. An I/O error takes the log directory offline.
-func (l *Log) readFailed(err error) error {
+func (l *Log) handleReadError(err error) error {
 	switch {
-	case errors.Is(err, errRemoved), errors.Is(err, protocol.ErrRecordSize), errors.Is(err, ErrLookupLimit):
+	case errors.Is(err, errSegmentRemoved), errors.Is(err, protocol.ErrRecordSize), errors.Is(err, ErrLookupLimit):
 		return err
 	case isContentError(err):
 		return fmt.Errorf("%w: %s: %w", protocol.ErrCorrupt, l.tp, err)
 	case vfs.NoDescriptors(err):
-		l.logger.Error("failed to read log: too many open files; raise the limit (ulimit -n)", "err", err)
+		l.logger.Error("failed to read log: too many open files; raise the limit (ulimit -n)", "error", err)
 		return fmt.Errorf("%w: reading %s: %w", ErrStorage, l.tp, err)
 	}
-	return l.ioFailed("reading", err)
+	return l.handleIOError("reading", err)
 }
 
 // findBatch returns the first batch with last offset >= offset within the first size bytes. It
 // rebuilds the indexes if the index entry does not match the log.
-func (s *segment) locate(f vfs.File, offset, size int64) (h batchHeader, found bool, err error) {
-	entry, at, fromFile, err := s.floorEntry(offset)
+func (s *segment) findBatch(f vfs.File, offset, size int64) (h batchHeader, found bool, err error) {
+	entry, pos, fromFile, err := s.floorEntry(offset)
 	if err != nil {
 		return h, false, err
 	}
-	check := fromFile && at != 0
-	scan := scanHeaders(f, at, size)
-	defer func() { scan.done() }()
+	check := fromFile && pos != 0
+	scan := scanHeaders(f, pos, size)
+	defer func() { scan.release() }()
 	for {
 		h, err = scan.next()
 		if check && (err != nil || h.lastOffset != entry) {
-			if err := s.repairIndexes(f, size); err != nil {
+			if err := s.rebuildIndexes(f, size); err != nil {
 				return h, false, err
 			}
-			scan.done()
+			scan.release()
 			scan, check = scanHeaders(f, 0, size), false
 			continue
 		}
@@ -256,14 +256,14 @@ func (s *segment) locate(f vfs.File, offset, size int64) (h batchHeader, found b
 // positionAt returns the position of the first batch with base offset >= offset, or size if there
 // is none.
 func (s *segment) positionAt(f vfs.File, offset, size int64) (int64, error) {
-	h, found, err := s.locate(f, offset, size)
+	h, found, err := s.findBatch(f, offset, size)
 	switch {
 	case err != nil:
 		return 0, err
 	case !found:
 		return size, nil
 	case h.baseOffset < offset:
-		return h.end(), nil
+		return h.endPosition(), nil
 	}
 	return h.position, nil
 }
@@ -274,7 +274,7 @@ func (l *Log) Batches(from, upTo int64, fn func(b protocol.Batch) error) error {
 	const chunk = 1 << 20
 	var buf []byte
 	for from < upTo {
-		cuts := l.cuts.Load()
+		truncationSeq := l.truncationSeq.Load()
 		r, err := l.Read(from, upTo, chunk, true)
 		if err != nil {
 			return err
@@ -284,25 +284,25 @@ func (l *Log) Batches(from, upTo int64, fn func(b protocol.Batch) error) error {
 		}
 		buf, err = r.Records.AppendTo(buf[:0])
 		r.Records.Release()
-		if err = l.readRaced(cuts, err); errors.Is(err, errRemoved) {
+		if err = l.handleRacingReadError(truncationSeq, err); errors.Is(err, errSegmentRemoved) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		next := from
-		for at := int64(0); at < int64(len(buf)); {
-			h, err := parseHeader(buf[at:], at)
-			if errors.Is(err, errShort) || err == nil && h.end() > int64(len(buf)) {
+		for pos := int64(0); pos < int64(len(buf)); {
+			h, err := parseHeader(buf[pos:], pos)
+			if errors.Is(err, errPartialBatch) || err == nil && h.endPosition() > int64(len(buf)) {
 				break // The next chunk starts with this partial batch.
 			}
 			if err != nil {
-				return l.readFailed(err)
+				return l.handleReadError(err)
 			}
-			if err := fn(protocol.Batch(buf[at:h.end()])); err != nil {
+			if err := fn(protocol.Batch(buf[pos:h.endPosition()])); err != nil {
 				return err
 			}
-			at, next = h.end(), h.lastOffset+1
+			pos, next = h.endPosition(), h.lastOffset+1
 		}
 		if next <= from {
 			return fmt.Errorf("%w: %s has no complete batch at offset %d", protocol.ErrCorrupt, l.tp, from)

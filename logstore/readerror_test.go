@@ -30,7 +30,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 			_, err = r.Records.AppendTo(nil)
 			r.Records.Release()
 			require.ErrorIs(t, err, syscall.EIO)
-			return l.usable()
+			return l.checkOnline()
 		},
 		"sendfile": func(l *Log) error {
 			broken(l).Store(false)
@@ -38,21 +38,21 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 			require.NoError(t, err)
 			defer r.Records.Release()
 			r.Records.ReadFailed(syscall.EPIPE)
-			require.NoError(t, l.usable(), "the socket's error")
+			require.NoError(t, l.checkOnline(), "the socket's error")
 			r.Records.ReadFailed(syscall.EIO)
-			return l.usable()
+			return l.checkOnline()
 		},
 		"Batches":            func(l *Log) error { return l.Batches(0, 20, func(protocol.Batch) error { return nil }) },
 		"OffsetForTimestamp": func(l *Log) error { _, err := l.OffsetForTimestamp(1005, 20, nil); return err },
 		"MaxTimestamp":       func(l *Log) error { _, err := l.MaxTimestamp(nil); return err },
 		"TruncateTo":         func(l *Log) error { return l.TruncateTo(5) },
 		"compaction": func(l *Log) error {
-			c, err := l.cleanableNow(time.Now())
+			c, err := l.cleanableRange(time.Now())
 			if err == nil {
-				_, err = l.bg.store.cleaner.clean(&c)
+				_, err = l.scheduler.store.cleaner.clean(&c)
 			}
 			if err != nil {
-				err = l.cleanFailed(err)
+				err = l.handleCompactionError(err)
 			}
 			return err
 		},

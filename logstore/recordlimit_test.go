@@ -38,11 +38,11 @@ func TestRecordsAboveTheDecompressedLimitFailWhereTheyAreDecompressed(t *testing
 	require.ErrorIs(t, err, protocol.ErrRecordSize)
 	_, err = w.l.OffsetForTimestamp(w.clock.Now().UnixMilli(), w.l.LogEndOffset(), nil)
 	require.ErrorIs(t, err, protocol.ErrRecordSize)
-	c, err := w.l.cleanableNow(w.clock.Now())
+	c, err := w.l.cleanableRange(w.clock.Now())
 	require.NoError(t, err)
 	_, err = w.s.cleaner.clean(&c)
 	require.ErrorIs(t, err, protocol.ErrRecordSize)
-	require.NoError(t, w.l.usable(), "the disk is not to blame")
+	require.NoError(t, w.l.checkOnline(), "the disk is not to blame")
 
 	config.MaxDecompressedMessageBytes = 2000
 	w.l.SetConfig(config)

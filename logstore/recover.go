@@ -12,41 +12,41 @@ import (
 // recoverSegments recovers l.loaded, removes truncated segments from it, and returns the log end
 // offset. It verifies segments with a missing or corrupt index and, after an unclean shutdown, all
 // segments from the recovery point onward.
-func (l *loading) recoverSegments() (end int64, err error) {
-	from := len(l.found)
-	if !l.was.clean {
-		from = l.found.floor(l.was.recoveryPoint)
+func (l *logLoader) recoverSegments() (end int64, err error) {
+	from := len(l.loaded)
+	if !l.checkpoint.cleanShutdown {
+		from = l.loaded.floor(l.checkpoint.recoveryPoint)
 	}
-	end = l.found[0].base
-	for i, s := range l.found {
-		last := i == len(l.found)-1
-		var opened, cut bool
+	end = l.loaded[0].base
+	for i, s := range l.loaded {
+		last := i == len(l.loaded)-1
+		var opened, truncated bool
 		switch {
 		case !l.onDisk.indexed[s.base]:
 		case i < from:
-			end, opened, err = l.openWhole(s, last, end)
-		case l.was.intact:
-			end, cut, opened, err = l.openIntact(i)
+			end, opened, err = l.openFlushedSegment(s, last, end)
+		case l.checkpoint.writesIntact:
+			end, truncated, opened, err = l.tryFastRecovery(i)
 		}
 		if err == nil && !opened {
-			end, cut, err = l.recoverOne(i)
+			end, truncated, err = l.recoverAndCheckGap(i)
 		}
 		if err != nil {
 			return 0, err
 		}
-		if cut {
-			if err := l.removeSegments(l.found[i+1:], 0); err != nil {
+		if truncated {
+			if err := l.removeSegments(l.loaded[i+1:], 0); err != nil {
 				return 0, err
 			}
-			l.found = l.found[:i+1]
+			l.loaded = l.loaded[:i+1]
 			break
 		}
 	}
-	if end < l.was.recoveryPoint && l.was.recoveryPoint > l.was.logStart {
-		s := l.found.active()
+	if end < l.checkpoint.recoveryPoint && l.checkpoint.recoveryPoint > l.checkpoint.logStart {
+		s := l.loaded.active()
 		return 0, &CorruptError{
-			File: s.filePath(logSuffix), Position: s.size.Load(), Offset: end, Cause: errShort,
-			Reason: fmt.Sprintf("the log was flushed up to offset %d", l.was.recoveryPoint),
+			File: s.filePath(logSuffix), Position: s.size.Load(), Offset: end, Cause: errPartialBatch,
+			Reason: fmt.Sprintf("the log was flushed up to offset %d", l.checkpoint.recoveryPoint),
 		}
 	}
 	return end, nil
@@ -54,59 +54,59 @@ func (l *loading) recoverSegments() (end int64, err error) {
 
 // openFlushedSegment opens a segment that needs no recovery. opened is false if its indexes must be
 // rebuilt. newEnd is the log end offset for the active segment, and end for any other.
-func (l *Log) openWhole(s *segment, active bool, end int64) (newEnd int64, opened bool, err error) {
+func (l *Log) openFlushedSegment(s *segment, active bool, end int64) (newEnd int64, opened bool, err error) {
 	if !active {
 		s.synced.Store(s.size.Load())
 		return end, true, nil
 	}
-	newEnd, err = s.openTrusted(l.config.Load().SegmentIndexBytes)
+	newEnd, err = s.openWithTrustedIndexes(l.config.Load().SegmentIndexBytes)
 	if err == nil {
 		return newEnd, true, nil
 	}
-	if !rebuildable(err) {
+	if !needsIndexRebuild(err) {
 		return 0, false, err
 	}
-	l.logger.Warn("rebuilding segment indexes", "file", s.filePath(logSuffix), "err", err)
+	l.logger.Warn("rebuilding segment indexes", "file", s.filePath(logSuffix), "error", err)
 	return end, false, nil
 }
 
 // recoverAndCheckGap recovers segment i and checks for an offset gap before the next segment. If
 // truncated is set, the later segments have no valid batches and must be deleted.
-func (l *loading) recoverOne(i int) (end int64, cut bool, err error) {
-	s := l.found[i]
+func (l *logLoader) recoverAndCheckGap(i int) (end int64, truncated bool, err error) {
+	s := l.loaded[i]
 	if err := l.recoverProducersTo(s.base); err != nil {
 		return 0, false, err
 	}
-	end, cut, err = l.recoverSegment(i)
-	if err != nil || cut || i == len(l.found)-1 {
-		return end, cut, err
+	end, truncated, err = l.recoverSegment(i)
+	if err != nil || truncated || i == len(l.loaded)-1 {
+		return end, truncated, err
 	}
-	if next := l.found[i+1].base; end < next && !l.was.compacted {
+	if next := l.loaded[i+1].base; end < next && !l.checkpoint.compacted {
 		// A power failure preserved a new segment but lost the unflushed tail of the previous one.
-		gap := tail{offset: end, position: s.size.Load(), size: s.size.Load(), epoch: l.epochs.entries().at(end - 1), cause: errGap}
-		if err := l.judgeTail(i, gap); err != nil {
+		gap := segmentTail{offset: end, position: s.size.Load(), size: s.size.Load(), epoch: l.epochs.entries().epochForOffset(end - 1), cause: errOffsetGap}
+		if err := l.checkSafeToTruncate(i, gap); err != nil {
 			return 0, false, err
 		}
 		l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)
 		return end, true, nil
 	}
-	if err := s.finish(false); err != nil {
+	if err := s.finalize(false); err != nil {
 		return 0, false, err
 	}
-	s.forgetIndexes()
+	s.unloadIndexes()
 	return end, false, nil
 }
 
 // needsIndexRebuild reports whether err indicates a corrupt index or segment tail.
-func rebuildable(err error) bool {
-	return errors.Is(err, errCorruptIndex) || errors.Is(err, errShort) || errors.Is(err, errFrame) || errors.Is(err, errIndexBeyond)
+func needsIndexRebuild(err error) bool {
+	return errors.Is(err, errCorruptIndex) || errors.Is(err, errPartialBatch) || errors.Is(err, errInvalidBatch) || errors.Is(err, errIndexMismatch)
 }
 
-var errIndexBeyond = errors.New("index does not match the log segment")
+var errIndexMismatch = errors.New("index does not match the log segment")
 
 // openWithTrustedIndexes loads the active segment's indexes after a clean shutdown and scans the
 // batch headers after the last entry.
-func (s *segment) openTrusted(indexBytes int32) (end int64, err error) {
+func (s *segment) openWithTrustedIndexes(indexBytes int32) (end int64, err error) {
 	if err := s.loadIndexes(indexBytes); err != nil {
 		return 0, err
 	}
@@ -117,37 +117,37 @@ func (s *segment) openTrusted(indexBytes int32) (end int64, err error) {
 	defer s.log.release()
 	if end, err = s.rescanTail(f); err == nil {
 		s.synced.Store(s.size.Load())
-		last, _ := s.times.lastEntry()
-		s.unsaved = last != s.maxTimestamp.Load() // The closing time index entry is missing.
+		last, _ := s.timeIndex.lastEntry()
+		s.indexesDirty = last != s.maxTimestamp.Load() // The closing time index entry is missing.
 	}
 	return end, err
 }
 
 // recoverSegment verifies every batch of segment i, rebuilds its indexes, and truncates a torn
 // tail. If truncated is set, the later segments must be deleted.
-func (l *loading) recoverSegment(i int) (end int64, cut bool, err error) {
-	s := l.found[i]
+func (l *logLoader) recoverSegment(i int) (end int64, truncated bool, err error) {
+	s := l.loaded[i]
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return 0, false, err
 	}
 	defer s.log.release()
 	config := l.config.Load()
-	s.offsets, s.times = newOffsetIndex(s.base, config.SegmentIndexBytes), newTimeIndex(s.base, config.SegmentIndexBytes)
+	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, config.SegmentIndexBytes), newTimeIndex(s.base, config.SegmentIndexBytes)
 	s.maxTimestamp.Store(-1)
-	s.sinceIndex = 0
+	s.bytesSinceIndex = 0
 	// Leave the file unchanged in case the log is corrupt.
-	s.aborted = &abortedIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), draft: true}
-	end, cut, err = l.verifyFrom(tail{f: f, size: s.size.Load(), offset: s.base, epoch: -1}, i)
+	s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), deferWrites: true}
+	end, truncated, err = l.verifyFrom(segmentTail{f: f, size: s.size.Load(), offset: s.base, epoch: -1}, i)
 	if err != nil {
 		return 0, false, err
 	}
-	return end, cut, errors.Join(s.aborted.rewrite(), s.writeIndexes(false))
+	return end, truncated, errors.Join(s.txnIndex.rewrite(), s.writeIndexes(false))
 }
 
 // verifyFrom verifies and indexes segment i after a known-good prefix, and truncates a torn tail.
-func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) {
-	s, f, fileSize, config := l.found[i], from.f, from.size, l.config.Load()
+func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bool, err error) {
+	s, f, fileSize, config := l.loaded[i], from.f, from.size, l.config.Load()
 	r := batchReader{f: f, position: from.position, end: fileSize}
 	end, epoch := from.offset, from.epoch
 	for {
@@ -156,7 +156,7 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 			// The checksum matches, so this is not a torn write. The checksum does not cover
 			// offsets.
 			return 0, false, &CorruptError{
-				File: f.Name(), Position: h.position, Offset: end, Cause: errFrame,
+				File: f.Name(), Position: h.position, Offset: end, Cause: errInvalidBatch,
 				Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d", h.baseOffset, h.lastOffset),
 			}
 		}
@@ -164,7 +164,7 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 			break
 		}
 		if err != nil {
-			if cut, err = l.mustCut(i, tail{f, r.position, fileSize, end, epoch, err}); err != nil {
+			if truncated, err = l.isTornTail(i, segmentTail{f, r.position, fileSize, end, epoch, err}); err != nil {
 				return 0, false, err
 			}
 			break
@@ -177,34 +177,34 @@ func (l *loading) verifyFrom(from tail, i int) (end int64, cut bool, err error) 
 		}
 		end, epoch = h.lastOffset+1, h.epoch
 	}
-	l.producersAt = end
+	l.producerStateOffset = end
 	s.size.Store(r.position)
-	if cut {
+	if truncated {
 		l.logger.Warn("truncating torn tail of segment", "file", f.Name(), "position", r.position, "bytes", fileSize-r.position, "logEndOffset", end)
 	}
 	// Truncate even if the size is unchanged. This frees space reserved by a killed broker and
 	// erases stale data beyond the end of the file, which could reappear if a later power failure
 	// persists a new size without the new data.
-	if r.position < fileSize || r.position >= reserveFrom || !l.was.intact {
+	if r.position < fileSize || r.position >= reserveThreshold || !l.checkpoint.writesIntact {
 		if err := f.Truncate(r.position); err != nil {
 			return 0, false, err
 		}
 	}
 	if r.position < fileSize {
-		s.cut.Store(true)
+		s.truncated.Store(true)
 	}
-	return end, cut, nil
+	return end, truncated, nil
 }
 
 // recoverProducersTo rebuilds producer state up to the base offset of the next segment to recover,
 // and rewrites the snapshot there because it may be torn.
-func (l *loading) recoverProducersTo(base int64) error {
-	if l.producersAt != base || base == 0 {
-		offsets, err := l.snapshots()
+func (l *logLoader) recoverProducersTo(base int64) error {
+	if l.producerStateOffset != base || base == 0 {
+		offsets, err := l.listSnapshots()
 		if err != nil {
 			return err
 		}
-		if err := l.restoreProducers(l.found, offsets, base); err != nil {
+		if err := l.restoreProducers(l.loaded, offsets, base); err != nil {
 			return err
 		}
 	}
@@ -220,7 +220,7 @@ func (l *Log) recoverBatch(s *segment, h *batchHeader, b protocol.Batch) error {
 	if h.magic != 2 {
 		return nil
 	}
-	l.noteEpoch(h)
+	l.recoverEpoch(h)
 	if !b.HasProducerID() {
 		return nil
 	}

@@ -35,7 +35,7 @@ func (e *CorruptError) Remedy() string {
 }
 
 // segmentTail describes the end of a segment's valid prefix.
-type tail struct {
+type segmentTail struct {
 	f              vfs.File
 	position, size int64
 	offset         int64 // The offset expected at position.
@@ -45,25 +45,25 @@ type tail struct {
 
 // isTornTail classifies the bytes after the last valid batch of segment i. It returns true for a
 // torn write, false for unused preallocated space, and a *CorruptError otherwise.
-func (l *loading) mustCut(i int, t tail) (bool, error) {
-	if !errors.Is(t.cause, errShort) && !errors.Is(t.cause, errFrame) && !errors.Is(t.cause, errChecksum) {
+func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
+	if !errors.Is(t.cause, errPartialBatch) && !errors.Is(t.cause, errInvalidBatch) && !errors.Is(t.cause, errChecksum) {
 		return false, t.cause
 	}
 	// Zero padding is acceptable only if there is no offset gap before the next segment.
-	if t.offset >= l.was.recoveryPoint && (i == len(l.found)-1 || t.offset == l.found[i+1].base) {
-		if unwritten, err := onlyZeroes(t.f, t.position, t.size); err != nil || unwritten {
+	if t.offset >= l.checkpoint.recoveryPoint && (i == len(l.loaded)-1 || t.offset == l.loaded[i+1].base) {
+		if unwritten, err := isZeroFilled(t.f, t.position, t.size); err != nil || unwritten {
 			return false, err
 		}
 	}
-	return true, l.judgeTail(i, t)
+	return true, l.checkSafeToTruncate(i, t)
 }
 
 // checkSafeToTruncate returns a *CorruptError if the invalid tail is below the recovery point or is
 // followed by a valid batch.
-func (l *loading) judgeTail(i int, t tail) error {
-	corrupt := &CorruptError{File: l.found[i].filePath(logSuffix), Position: t.position, Offset: t.offset, Cause: t.cause}
-	if t.offset < l.was.recoveryPoint {
-		corrupt.Reason = fmt.Sprintf("the log was flushed up to offset %d", l.was.recoveryPoint)
+func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
+	corrupt := &CorruptError{File: l.loaded[i].filePath(logSuffix), Position: t.position, Offset: t.offset, Cause: t.cause}
+	if t.offset < l.checkpoint.recoveryPoint {
+		corrupt.Reason = fmt.Sprintf("the log was flushed up to offset %d", l.checkpoint.recoveryPoint)
 		return corrupt
 	}
 	var found bool
@@ -73,11 +73,11 @@ func (l *loading) judgeTail(i int, t tail) error {
 			return err
 		}
 	}
-	for _, later := range l.found[i+1:] {
+	for _, later := range l.loaded[i+1:] {
 		if found {
 			break
 		}
-		if found, err = l.holdsValidBatch(later, t); err != nil {
+		if found, err = l.containsValidBatch(later, t); err != nil {
 			return err
 		}
 	}
@@ -88,7 +88,7 @@ func (l *loading) judgeTail(i int, t tail) error {
 	return nil
 }
 
-func (l *Log) holdsValidBatch(s *segment, t tail) (bool, error) {
+func (l *Log) containsValidBatch(s *segment, t segmentTail) (bool, error) {
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return false, err
@@ -97,57 +97,57 @@ func (l *Log) holdsValidBatch(s *segment, t tail) (bool, error) {
 	return validBatchAfter(f, -1, s.size.Load(), t.offset, t.epoch)
 }
 
-var errGap = errors.New("offset gap before the next segment")
+var errOffsetGap = errors.New("offset gap before the next segment")
 
 // validBatchAfter reports whether a valid batch with a base offset >= expected follows the corrupt
 // batch at position, which rules out a torn tail. The corrupt batch's length is unreliable, so
 // every byte position is tried, with cheap header checks first. The number of checksummed bytes is
 // bounded, and the result is conservatively true if the bound is reached.
 func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {
-	work := 4*(end-position) + 64<<20
-	r, sum := batchReader{f: f, end: end}, batchReader{f: f, end: end}
-	for at := position + 1; at+headerSize <= end; {
-		data, err := f.NextData(at)
+	checksumBudget := 4*(end-position) + 64<<20
+	r, verifier := batchReader{f: f, end: end}, batchReader{f: f, end: end}
+	for pos := position + 1; pos+headerSize <= end; {
+		data, err := f.NextData(pos)
 		if err != nil {
 			return false, err
 		}
 		// A preallocated file ends in a sparse hole.
-		if at = max(at, data-headerSize); at+headerSize > end {
+		if pos = max(pos, data-headerSize); pos+headerSize > end {
 			break
 		}
-		r.position = at
-		n := min(recoverChunk, end-at)
-		window, err := r.bytes(n)
+		r.position = pos
+		n := min(ioChunkSize, end-pos)
+		window, err := r.peek(n)
 		if err != nil {
 			return false, err
 		}
-		next := at + n - headerSize + 1
+		next := pos + n - headerSize + 1
 		for i := 0; i+headerSize <= len(window); i++ {
 			if protocol.Batch(window[i:]).Magic() != 2 {
 				continue
 			}
-			h, err := parseHeader(window[i:i+headerSize], at+int64(i))
-			if err != nil || h.end() > end || h.baseOffset < expected || h.epoch < epoch || h.baseOffset-expected > 1<<31 {
+			h, err := parseHeader(window[i:i+headerSize], pos+int64(i))
+			if err != nil || h.endPosition() > end || h.baseOffset < expected || h.epoch < epoch || h.baseOffset-expected > 1<<31 {
 				continue
 			}
-			if work -= h.size; work < 0 {
+			if checksumBudget -= h.size; checksumBudget < 0 {
 				return true, nil
 			}
-			sum.position = h.position
-			if _, _, err := sum.next(); err == nil {
+			verifier.position = h.position
+			if _, _, err := verifier.next(); err == nil {
 				return true, nil
 			} else if !errors.Is(err, errChecksum) {
 				return false, err
 			}
 		}
-		at = next
+		pos = next
 	}
 	return false, nil
 }
 
 // isZeroFilled reports whether the file contains only zeros in [position, end), as unused
 // preallocated space does.
-func onlyZeroes(f vfs.File, position, end int64) (bool, error) {
+func isZeroFilled(f vfs.File, position, end int64) (bool, error) {
 	r := batchReader{f: f, position: position, end: end}
 	for {
 		data, err := f.NextData(r.position)
@@ -157,7 +157,7 @@ func onlyZeroes(f vfs.File, position, end int64) (bool, error) {
 		if r.position = data; data >= end {
 			return true, nil
 		}
-		b, err := r.bytes(min(zeroChunk, end-data))
+		b, err := r.peek(min(zeroScanChunkSize, end-data))
 		if err != nil {
 			return false, err
 		}
@@ -170,4 +170,4 @@ func onlyZeroes(f vfs.File, position, end int64) (bool, error) {
 	}
 }
 
-const zeroChunk = 64 << 10
+const zeroScanChunkSize = 64 << 10

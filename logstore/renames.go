@@ -11,7 +11,7 @@ import (
 // that are indistinguishable if their topic IDs are lost.
 
 // maxUnsyncedRenames is the number of tracked renames that forces a sync, to bound memory.
-const mostUnsyncedRenames = 10_000
+const maxUnsyncedRenames = 10_000
 
 // unsyncedRenames tracks the logs in a log directory that were deleted or marked stray since the
 // last syncRenames.
@@ -21,13 +21,13 @@ type unsyncedRenames struct {
 	logs  map[TopicPartition]int64 // Value of count when each log was renamed.
 }
 
-func (r *unsyncedRenames) has(tp TopicPartition) bool {
+func (r *unsyncedRenames) contains(tp TopicPartition) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.logs[tp] > 0
 }
 
-func (d *logDir) noteRenamed(tp TopicPartition) {
+func (d *logDir) trackRename(tp TopicPartition) {
 	r := &d.renamed
 	r.mu.Lock()
 	if r.logs == nil {
@@ -35,7 +35,7 @@ func (d *logDir) noteRenamed(tp TopicPartition) {
 	}
 	r.count++
 	r.logs[tp] = r.count
-	full := len(r.logs) >= mostUnsyncedRenames
+	full := len(r.logs) >= maxUnsyncedRenames
 	r.mu.Unlock()
 	if full {
 		d.syncRenames()
@@ -49,9 +49,9 @@ func (d *logDir) syncRenames() {
 	r.mu.Lock()
 	synced := r.count
 	r.mu.Unlock()
-	if d.usable() == nil {
+	if d.checkOnline() == nil {
 		if err := d.fs.SyncDir(d.path); err != nil {
-			d.fail(fmt.Errorf("syncing renames of deleted logs: %w", err))
+			d.markOffline(fmt.Errorf("syncing renames of deleted logs: %w", err))
 		}
 	}
 	r.mu.Lock()

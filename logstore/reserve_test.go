@@ -52,12 +52,12 @@ func TestRoomIsReservedAheadOfALargeSegmentAndGivenBack(t *testing.T) {
 		_, err := l.Append(testBatch(t, 1, 1000, value), 0, OriginClient, -1)
 		require.NoError(t, err)
 	}
-	for l.SizeBytes() < reserveFrom {
+	for l.SizeBytes() < reserveThreshold {
 		require.Zero(t, disk.room.Load(), "a small log takes no more than it has")
 		appendOne()
 	}
 	for len(l.segments()) == 1 {
-		if size := l.SizeBytes(); size > reserveFrom+int64(len(value))*2 {
+		if size := l.SizeBytes(); size > reserveThreshold+int64(len(value))*2 {
 			require.GreaterOrEqual(t, disk.room.Load(), size)
 			require.LessOrEqual(t, disk.room.Load(), 2*size)
 		}

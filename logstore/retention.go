@@ -9,38 +9,38 @@ import (
 // are deleted at the next retention check, or immediately for a standalone log. It returns
 // ErrOffsetOutOfRange if offset is above the high watermark.
 func (l *Log) IncrementLogStartOffset(offset int64) error {
-	if err := l.moveLogStart(offset); err != nil {
+	if err := l.advanceLogStart(offset); err != nil {
 		return err
 	}
-	if l.bg == nil {
+	if l.scheduler == nil {
 		return l.DeleteOldSegments()
 	}
-	l.bg.store.logStartMoved.Store(true)
-	l.bg.wake()
+	l.scheduler.store.logStartDirty.Store(true)
+	l.scheduler.wake()
 	return nil
 }
 
-func (l *Log) moveLogStart(offset int64) error {
+func (l *Log) advanceLogStart(offset int64) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
 	if hw := l.highWatermark.Load(); offset > hw {
 		return fmt.Errorf("%w: %d is above the high watermark %d", ErrOffsetOutOfRange, offset, hw)
 	}
-	l.logStartTo(offset)
+	l.advanceLogStartLocked(offset)
 	return nil
 }
 
 // advanceLogStartLocked raises the log start offset. The caller must hold appendMu.
-func (l *Log) logStartTo(offset int64) {
+func (l *Log) advanceLogStartLocked(offset int64) {
 	if offset <= l.logStart.Load() {
 		return
 	}
 	l.logStart.Store(offset)
 	l.epochs.truncateFromStart(offset)
-	l.updateUnstable()
+	l.publishUnstableTxns()
 }
 
 // DeleteOldSegments deletes the oldest segments that are below the log start offset or, with
@@ -51,10 +51,10 @@ func (l *Log) DeleteOldSegments() error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	n, err := l.countDeletable()
+	n, err := l.countDeletableSegments()
 	if err != nil || n == 0 {
 		return err
 	}
@@ -64,12 +64,12 @@ func (l *Log) DeleteOldSegments() error {
 		}
 	}
 	segments := l.segments()
-	gone, keep := segments[:n], segments[n:]
-	l.logger.Info("deleting old segments", "segments", n, "from", gone[0].base, "logStartOffset", keep[0].base)
-	deleted := l.logStart.Load() > gone[0].base
-	l.logStartTo(keep[0].base)
-	l.list.Store(&keep)
-	if err := l.removeSegments(gone, l.config.Load().FileDeleteDelay); err != nil {
+	removed, keep := segments[:n], segments[n:]
+	l.logger.Info("deleting old segments", "segments", n, "from", removed[0].base, "logStartOffset", keep[0].base)
+	deleted := l.logStart.Load() > removed[0].base
+	l.advanceLogStartLocked(keep[0].base)
+	l.segmentList.Store(&keep)
+	if err := l.removeSegments(removed, l.config.Load().FileDeleteDelay); err != nil {
 		return err
 	}
 	if deleted || l.recoveryPoint.Load() < keep[0].base {
@@ -77,22 +77,22 @@ func (l *Log) DeleteOldSegments() error {
 		// checkpoint drops its entry, or a partly written segment could reappear before flushed
 		// data.
 		if err := l.fs.SyncDir(l.path().get()); err != nil {
-			return l.ioFailed("deleting a segment of", err)
+			return l.handleIOError("deleting a segment of", err)
 		}
 	}
-	for _, s := range gone {
+	for _, s := range removed {
 		if s.base == 0 {
 			continue // There is no producer snapshot at offset 0.
 		}
-		if err := l.dropSnapshots([]int64{s.base}, func(int64) bool { return false }); err != nil {
-			return l.ioFailed("deleting a producer snapshot of", err)
+		if err := l.deleteSnapshots([]int64{s.base}, func(int64) bool { return false }); err != nil {
+			return l.handleIOError("deleting a producer snapshot of", err)
 		}
 	}
 	return nil
 }
 
 // countDeletableSegments returns the number of leading segments that retention can delete.
-func (l *Log) countDeletable() (int, error) {
+func (l *Log) countDeletableSegments() (int, error) {
 	c := l.config.Load()
 	segments, hw, now := l.segments(), l.highWatermark.Load(), l.clock.Now()
 	excess := int64(-1)
@@ -107,16 +107,16 @@ func (l *Log) countDeletable() (int, error) {
 		if hw < end || active && s.size.Load() == 0 {
 			return i, nil
 		}
-		breach := !active && end <= l.logStart.Load()
+		belowLogStart := !active && end <= l.logStart.Load()
 		tooBig := excess >= 0 && excess >= s.size.Load()
 		tooOld := false
-		if !breach && !tooBig && c.CleanupDelete && c.RetentionMs >= 0 {
+		if !belowLogStart && !tooBig && c.CleanupDelete && c.RetentionMs >= 0 {
 			var err error
-			if tooOld, err = l.olderThan(s, now.Add(-c.RetentionMs)); err != nil {
+			if tooOld, err = l.isSegmentOlderThan(s, now.Add(-c.RetentionMs)); err != nil {
 				return 0, err
 			}
 		}
-		if !breach && !tooBig && !tooOld {
+		if !belowLogStart && !tooBig && !tooOld {
 			return i, nil
 		}
 		excess -= s.size.Load()
@@ -126,17 +126,17 @@ func (l *Log) countDeletable() (int, error) {
 
 // isSegmentOlderThan compares the segment's largest timestamp, or its modification time if it has
 // none, with limit.
-func (l *Log) olderThan(s *segment, limit time.Time) (bool, error) {
+func (l *Log) isSegmentOlderThan(s *segment, limit time.Time) (bool, error) {
 	ts, err := s.largestTimestamp()
 	if err != nil {
-		return false, l.readFailed(err)
+		return false, l.handleReadError(err)
 	}
 	if ts < 0 {
 		info, err := l.fs.Stat(s.filePath(logSuffix))
 		if err != nil {
-			return false, l.ioFailed("reading", err)
+			return false, l.handleIOError("reading", err)
 		}
 		ts = info.ModTime().UnixMilli()
 	}
-	return l.shown(ts) < limit.UnixMilli(), nil
+	return l.toClockTime(ts) < limit.UnixMilli(), nil
 }

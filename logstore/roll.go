@@ -10,8 +10,8 @@ import (
 
 // maybeRoll rolls a new segment before an append if a size, time, index or offset limit is reached.
 // The caller must hold appendMu.
-func (l *Log) rollIfDue(p *preparedAppend, c *Config) error {
-	due, err := l.rollDue(l.segments().active(), p, c)
+func (l *Log) maybeRoll(p *preparedAppend, c *Config) error {
+	due, err := l.shouldRoll(l.segments().active(), p, c)
 	if err != nil || !due {
 		return err
 	}
@@ -21,7 +21,7 @@ func (l *Log) rollIfDue(p *preparedAppend, c *Config) error {
 	// The gap would overflow the segment's relative offsets.
 	if p.nextOffset-1-base > math.MaxInt32 {
 		base = p.firstOffset
-		if err := l.noteMissingOffsets(); err != nil {
+		if err := l.allowOffsetGaps(); err != nil {
 			return err
 		}
 	}
@@ -30,15 +30,15 @@ func (l *Log) rollIfDue(p *preparedAppend, c *Config) error {
 
 // allowOffsetGaps writes a cleaner checkpoint entry so that recovery accepts offset gaps between
 // segments.
-func (l *Log) noteMissingOffsets() error {
-	if l.bg == nil || l.cleanedTo.Load() >= 0 {
+func (l *Log) allowOffsetGaps() error {
+	if l.scheduler == nil || l.cleanedTo.Load() >= 0 {
 		return nil
 	}
 	l.cleanedTo.Store(l.logStart.Load())
-	return l.bg.store.checkpoint(l.disk(), cleanerFile)
+	return l.scheduler.store.checkpoint(l.logDir(), cleanerFile)
 }
 
-func (l *Log) rollDue(s *segment, p *preparedAppend, c *Config) (bool, error) {
+func (l *Log) shouldRoll(s *segment, p *preparedAppend, c *Config) (bool, error) {
 	size := s.size.Load()
 	if size > int64(c.SegmentBytes)-int64(len(p.bytes)) && size > 0 {
 		return true, nil
@@ -51,9 +51,9 @@ func (l *Log) rollDue(s *segment, p *preparedAppend, c *Config) (bool, error) {
 	}
 	first, err := s.firstBatchTimestamp()
 	if err != nil {
-		return false, l.readFailed(err)
+		return false, l.handleReadError(err)
 	}
-	limit := c.segmentMs() - s.jitter
+	limit := c.effectiveSegmentMs() - s.jitter
 	if first >= 0 {
 		return p.maxTimestamp-first > limit.Milliseconds(), nil
 	}
@@ -71,7 +71,7 @@ func (s *segment) firstBatchTimestamp() (int64, error) {
 	}
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size.Load())
-	defer scan.done()
+	defer scan.release()
 	h, err := scan.next()
 	if err != nil {
 		return 0, err
@@ -87,23 +87,23 @@ func (l *Log) roll(base int64) error {
 		return nil
 	}
 	// Recovery trusts the indexes of a segment that ends at or below the recovery point.
-	if err := old.finish(l.recoveryPoint.Load() >= l.leo.Load()); err != nil {
-		return l.ioFailed("finishing a segment of", err)
+	if err := old.finalize(l.recoveryPoint.Load() >= l.leo.Load()); err != nil {
+		return l.handleIOError("finishing a segment of", err)
 	}
 	if err := l.snapshotProducers(base); err != nil {
-		return l.ioFailed("writing a producer snapshot of", err)
+		return l.handleIOError("writing a producer snapshot of", err)
 	}
 	s, err := l.createSegment(base)
 	if err != nil {
-		return l.ioFailed("creating a segment of", err)
+		return l.handleIOError("creating a segment of", err)
 	}
 	segments := l.segments()
-	old.forgetIndexes()
+	old.unloadIndexes()
 	next := append(segments[:len(segments):len(segments)], s)
-	l.list.Store(&next)
+	l.segmentList.Store(&next)
 	l.logger.Debug("rolled a new segment", "baseOffset", base)
-	if l.bg != nil {
-		l.bg.flushInactive(l)
+	if l.scheduler != nil {
+		l.scheduler.scheduleFlush(l)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (l *Log) newSegmentFiles(base int64) (*segment, error) {
 	if err := s.create(l.config.Load()); err != nil {
 		return nil, err
 	}
-	l.newFiles.Store(true)
+	l.dirDirty.Store(true)
 	return s, nil
 }
 
@@ -137,19 +137,19 @@ func (l *Log) newSegmentFiles(base int64) (*segment, error) {
 func (l *Log) removeSegments(segments segmentList, delay time.Duration) error {
 	for _, s := range segments {
 		if err := s.renameDeleted(); err != nil {
-			return l.ioFailed("deleting a segment of", err)
+			return l.handleIOError("deleting a segment of", err)
 		}
 	}
 	remove := func() error {
-		var all error
+		var errs error
 		for _, s := range segments {
-			all = errors.Join(all, s.remove(l.fs))
+			errs = errors.Join(errs, s.remove(l.fs))
 		}
-		return all
+		return errs
 	}
-	if l.bg == nil {
+	if l.scheduler == nil {
 		return remove()
 	}
-	l.bg.after(delay, "segments of "+l.tp.String(), remove)
+	l.scheduler.scheduleDeletion(delay, "segments of "+l.tp.String(), remove)
 	return nil
 }

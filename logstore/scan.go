@@ -15,17 +15,17 @@ import (
 // Framing of a .log file. Legacy message sets (magic 0 and 1) have the offset, length and magic at
 // the same positions as v2 batches, and are served unconverted.
 const (
-	framePrefix   = protocol.LogOverhead // Base offset and length. The length excludes this prefix.
-	headerSize    = protocol.BatchHeaderSize
-	legacyBody    = framePrefix + 4 // Start of the checksummed bytes of a legacy message.
-	legacyMinimum = 14              // Minimum length field of a legacy message.
-	batchMinimum  = headerSize - framePrefix
+	logOverhead      = protocol.LogOverhead // Base offset and length. The length excludes this prefix.
+	headerSize       = protocol.BatchHeaderSize
+	legacyBodyOffset = logOverhead + 4 // Start of the checksummed bytes of a legacy message.
+	minLegacyLength  = 14              // Minimum length field of a legacy message.
+	minBatchLength   = headerSize - logOverhead
 )
 
 // Framing errors returned when scanning a segment.
 var (
-	errShort = errors.New("file ends inside a record batch")
-	errFrame = errors.New("invalid record batch header")
+	errPartialBatch = errors.New("file ends inside a record batch")
+	errInvalidBatch = errors.New("invalid record batch header")
 )
 
 // batchHeader holds the position and header fields of a stored batch.
@@ -39,22 +39,22 @@ type batchHeader struct {
 	magic        int8
 }
 
-func (h *batchHeader) end() int64 { return h.position + h.size }
+func (h *batchHeader) endPosition() int64 { return h.position + h.size }
 
 // parseHeader parses the batch header in b, which was read at position. b must contain at least
 // headerSize bytes or extend to the end of the file.
 func parseHeader(b []byte, position int64) (batchHeader, error) {
 	h := batchHeader{position: position, epoch: -1, maxTimestamp: -1}
-	if len(b) < framePrefix+legacyMinimum {
-		return h, errShort
+	if len(b) < logOverhead+minLegacyLength {
+		return h, errPartialBatch
 	}
 	batch := protocol.Batch(b)
 	h.baseOffset, h.magic = batch.BaseOffset(), batch.Magic()
 	length := batch.Length()
-	h.size = int64(length) + framePrefix
+	h.size = int64(length) + logOverhead
 	switch {
-	case length < legacyMinimum, h.magic < 0, h.magic > 2, h.baseOffset < 0:
-		return h, fmt.Errorf("%w: length %d, magic %d, offset %d", errFrame, length, h.magic, h.baseOffset)
+	case length < minLegacyLength, h.magic < 0, h.magic > 2, h.baseOffset < 0:
+		return h, fmt.Errorf("%w: length %d, magic %d, offset %d", errInvalidBatch, length, h.magic, h.baseOffset)
 	case h.magic < 2:
 		// A compressed message set carries the offset of its last message.
 		h.lastOffset = h.baseOffset
@@ -62,10 +62,10 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 			h.maxTimestamp = int64(binary.BigEndian.Uint64(b[18:]))
 		}
 		return h, nil
-	case length < batchMinimum:
-		return h, fmt.Errorf("%w: length %d", errFrame, length)
+	case length < minBatchLength:
+		return h, fmt.Errorf("%w: length %d", errInvalidBatch, length)
 	case len(b) < headerSize:
-		return h, errShort
+		return h, errPartialBatch
 	}
 	delta := batch.LastOffsetDelta()
 	h.epoch, h.lastOffset, h.maxTimestamp = batch.LeaderEpoch(), h.baseOffset+int64(delta), batch.MaxTimestamp()
@@ -74,7 +74,7 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 		h.maxTimestamp = -1
 	}
 	if delta < 0 || h.lastOffset < 0 {
-		return h, fmt.Errorf("%w: last offset delta %d", errFrame, delta)
+		return h, fmt.Errorf("%w: last offset delta %d", errInvalidBatch, delta)
 	}
 	return h, nil
 }
@@ -82,20 +82,20 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 // headerScanner iterates over the batch headers of a file without reading the records of large
 // batches.
 type headerScanner struct {
-	f        vfs.File
-	position int64 // File position of the next batch.
-	end      int64 // File position where the scan stops.
-	buf      []byte
-	pooled   *[]byte
-	bufAt    int64 // file position of buf[0]
-	filled   int
-	headerAt int  // Index in buf of the last returned header.
-	large    bool // The last batch was large, so skip read-ahead.
+	f           vfs.File
+	position    int64 // File position of the next batch.
+	end         int64 // File position where the scan stops.
+	buf         []byte
+	pooled      *[]byte
+	bufPos      int64 // file position of buf[0]
+	filled      int
+	headerStart int  // Index in buf of the last returned header.
+	headersOnly bool // The last batch was large, so skip read-ahead.
 }
 
-const scanBuffer = 8 << 10
+const scanBufferSize = 8 << 10
 
-var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBuffer); return &b }} //nolint:gochecknoglobals // buffer pool
+var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBufferSize); return &b }} //nolint:gochecknoglobals // buffer pool
 
 // scanHeaders returns a scanner over [position, end). The caller must call release.
 func scanHeaders(f vfs.File, position, end int64) *headerScanner {
@@ -103,7 +103,7 @@ func scanHeaders(f vfs.File, position, end int64) *headerScanner {
 	return &headerScanner{f: f, position: position, end: end, buf: *pooled, pooled: pooled}
 }
 
-func (s *headerScanner) done() {
+func (s *headerScanner) release() {
 	scanBuffers.Put(s.pooled)
 	s.buf, s.pooled = nil, nil
 }
@@ -122,34 +122,34 @@ func (s *headerScanner) next() (batchHeader, error) {
 	if err != nil {
 		return h, err
 	}
-	if h.end() > s.end {
-		return h, errShort
+	if h.endPosition() > s.end {
+		return h, errPartialBatch
 	}
-	s.large = h.size > scanBuffer/2
-	s.headerAt = int(h.position - s.bufAt)
-	s.position = h.end()
+	s.headersOnly = h.size > scanBufferSize/2
+	s.headerStart = int(h.position - s.bufPos)
+	s.position = h.endPosition()
 	return h, nil
 }
 
 // header returns the buffered bytes of the last returned batch, which include at least its header.
-func (s *headerScanner) header() []byte { return s.buf[s.headerAt:s.filled] }
+func (s *headerScanner) header() []byte { return s.buf[s.headerStart:s.filled] }
 
 // peek returns at least headerSize bytes at the current position, or all remaining bytes.
 func (s *headerScanner) peek() ([]byte, error) {
 	want := int(min(s.end-s.position, headerSize))
-	from := s.position - s.bufAt
+	from := s.position - s.bufPos
 	if s.filled > 0 && from >= 0 && from+int64(want) <= int64(s.filled) {
 		return s.buf[from:s.filled], nil
 	}
 	n := int(min(s.end-s.position, int64(len(s.buf))))
-	if s.large {
+	if s.headersOnly {
 		n = want
 	}
 	if err := readFull(s.f, s.buf[:n], s.position); err != nil {
 		s.filled = 0
 		return nil, err
 	}
-	s.bufAt, s.filled = s.position, n
+	s.bufPos, s.filled = s.position, n
 	return s.buf[:n], nil
 }
 
@@ -173,10 +173,10 @@ type batchReader struct {
 	position int64
 	end      int64
 	buf      []byte // File contents starting at bufPos.
-	bufAt    int64
+	bufPos   int64
 }
 
-const recoverChunk = 1 << 20
+const ioChunkSize = 1 << 20
 
 // next returns the next batch after verifying its checksum, or io.EOF at the end. After an error,
 // r.position is the start of the invalid batch.
@@ -184,7 +184,7 @@ func (r *batchReader) next() (batchHeader, []byte, error) {
 	if r.position >= r.end {
 		return batchHeader{}, nil, io.EOF
 	}
-	b, err := r.bytes(min(headerSize, r.end-r.position))
+	b, err := r.peek(min(headerSize, r.end-r.position))
 	if err != nil {
 		return batchHeader{}, nil, err
 	}
@@ -192,26 +192,26 @@ func (r *batchReader) next() (batchHeader, []byte, error) {
 	if err != nil {
 		return h, nil, err
 	}
-	if h.end() > r.end {
-		return h, nil, errShort
+	if h.endPosition() > r.end {
+		return h, nil, errPartialBatch
 	}
-	if b, err = r.bytes(h.size); err != nil {
+	if b, err = r.peek(h.size); err != nil {
 		return h, nil, err
 	}
 	if !checksumOK(b) {
 		return h, nil, errChecksum
 	}
-	r.position = h.end()
+	r.position = h.endPosition()
 	return h, b, nil
 }
 
 // peek returns n bytes at the current position. The range must not extend past r.end.
-func (r *batchReader) bytes(n int64) ([]byte, error) {
-	from := r.position - r.bufAt
+func (r *batchReader) peek(n int64) ([]byte, error) {
+	from := r.position - r.bufPos
 	if from >= 0 && from+n <= int64(len(r.buf)) {
 		return r.buf[from : from+n], nil
 	}
-	want := min(max(n, recoverChunk), r.end-r.position)
+	want := min(max(n, ioChunkSize), r.end-r.position)
 	if int64(cap(r.buf)) < want {
 		r.buf = make([]byte, want)
 	}
@@ -220,7 +220,7 @@ func (r *batchReader) bytes(n int64) ([]byte, error) {
 		r.buf = r.buf[:0]
 		return nil, err
 	}
-	r.bufAt = r.position
+	r.bufPos = r.position
 	return r.buf[:n], nil
 }
 
@@ -229,7 +229,7 @@ func checksumOK(b []byte) bool {
 	if protocol.Batch(b).Magic() == 2 {
 		return protocol.Batch(b).CheckCRC()
 	}
-	return crc32.ChecksumIEEE(b[legacyBody:]) == binary.BigEndian.Uint32(b[framePrefix:])
+	return crc32.ChecksumIEEE(b[legacyBodyOffset:]) == binary.BigEndian.Uint32(b[logOverhead:])
 }
 
 // eachHeader calls fn for every batch header, starting with the segment that contains offset.
@@ -253,7 +253,7 @@ func (s *segment) eachHeader(fn func(h *batchHeader) error) error {
 	}
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size.Load())
-	defer scan.done()
+	defer scan.release()
 	for {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -280,12 +280,12 @@ func (s *segment) eachProducerBatch(from, to int64, fn func(b protocol.Batch)) e
 	}
 	defer s.log.release()
 	size := s.size.Load()
-	first, found, err := s.locate(f, from, size)
+	first, found, err := s.findBatch(f, from, size)
 	if err != nil || !found {
 		return err
 	}
 	scan := scanHeaders(f, first.position, size)
-	defer scan.done()
+	defer scan.release()
 	for {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) || err == nil && h.baseOffset >= to {

@@ -29,10 +29,10 @@ const (
 const (
 	// writeChunkSize is the maximum size of one write call. Larger writes touch more new page cache
 	// memory than fits in the CPU cache.
-	writePiece = 256 << 10
+	writeChunkSize = 256 << 10
 	// Disk space is reserved ahead of segments of at least reserveThreshold bytes, up to
 	// maxReserveBytes at a time.
-	reserveFrom, reserveMost = 1 << 20, 16 << 20
+	reserveThreshold, maxReserveBytes = 1 << 20, 16 << 20
 )
 
 // segment is one .log file and its indexes (Kafka's LogSegment). Unless noted otherwise, fields are
@@ -41,33 +41,33 @@ type segment struct {
 	base int64
 	log  cachedFile
 
-	size   atomic.Int64 // Bytes of complete batches visible to readers.
-	synced atomic.Int64 // Bytes known to be durable.
-	cut    atomic.Bool  // The file was truncated since the last sync.
-	saved  atomic.Int64 // Size at the last saveRecoveryState.
+	size      atomic.Int64 // Bytes of complete batches visible to readers.
+	synced    atomic.Int64 // Bytes known to be durable.
+	truncated atomic.Bool  // The file was truncated since the last sync.
+	savedSize atomic.Int64 // Size at the last saveRecoveryState.
 	// maxTimestamp is the largest record timestamp, -1 if there is none, or timestampUnknown if not
 	// loaded. It is atomic for timestamp lookups. maxTimestampOffset is the last offset of its
 	// batch.
 	maxTimestamp       atomic.Int64
 	maxTimestampOffset int64
 	// firstTimestamp is the max timestamp of the first batch, for rolling by time.
-	firstTimestamp int64
-	sinceIndex     int64 // Bytes appended since the last index entry.
-	created        time.Time
-	jitter         time.Duration
-	preallocated   bool  // The file is longer than its data.
-	reserved       int64 // Disk space is reserved up to this position.
-	unsaved        bool  // The index files may be stale or unsynced.
+	firstTimestamp  int64
+	bytesSinceIndex int64 // Bytes appended since the last index entry.
+	created         time.Time
+	jitter          time.Duration
+	preallocated    bool  // The file is longer than its data.
+	reserved        int64 // Disk space is reserved up to this position.
+	indexesDirty    bool  // The index files may be stale or unsynced.
 
 	// indexMu guards the in-memory indexes so that readers can search the active segment.
 	// offsetIndex and timeIndex are nil for inactive segments, and txnIndex is nil until loaded.
-	indexMu sync.RWMutex
-	offsets *offsetIndex
-	times   *timeIndex
-	aborted *abortedIndex
+	indexMu     sync.RWMutex
+	offsetIndex *offsetIndex
+	timeIndex   *timeIndex
+	txnIndex    *txnIndex
 	// timeIndexVerified is set once the time index file has been validated. Later lookups
 	// binary-search the file, which may be megabytes, instead of loading it.
-	timesWhole atomic.Bool
+	timeIndexVerified atomic.Bool
 }
 
 const timestampUnknown = -2
@@ -79,7 +79,7 @@ func newSegment(files *fileCache, dir *dirPath, base int64, now time.Time, c *Co
 		firstTimestamp: timestampUnknown,
 		created:        now,
 	}
-	if limit := min(c.SegmentJitterMs, c.segmentMs()); limit > 0 {
+	if limit := min(c.SegmentJitterMs, c.effectiveSegmentMs()); limit > 0 {
 		s.jitter = time.Duration(rand.Int64N(int64(limit))) //nolint:gosec // jitter is not security-sensitive
 	}
 	return s
@@ -87,33 +87,33 @@ func newSegment(files *fileCache, dir *dirPath, base int64, now time.Time, c *Co
 
 // write writes b in chunks after the visible bytes, so a partial write is never visible.
 // reserveAhead allows reserving disk space for later writes.
-func (s *segment) write(b []byte, ahead bool) error {
+func (s *segment) write(b []byte, reserveAhead bool) error {
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return err
 	}
 	defer s.log.release()
-	at := s.size.Load()
-	if ahead && at+int64(len(b)) > s.reserved && at >= reserveFrom {
-		s.reserve(f, at+int64(len(b)))
+	pos := s.size.Load()
+	if reserveAhead && pos+int64(len(b)) > s.reserved && pos >= reserveThreshold {
+		s.reserveSpace(f, pos+int64(len(b)))
 	}
 	for len(b) > 0 {
 		// Align chunks so that each maps to one contiguous range of page cache pages.
-		piece := b[:min(int64(len(b)), writePiece-at%writePiece)]
-		n, err := f.WriteAt(piece, at)
+		chunk := b[:min(int64(len(b)), writeChunkSize-pos%writeChunkSize)]
+		n, err := f.WriteAt(chunk, pos)
 		if err != nil {
 			return err
 		}
-		b, at = b[n:], at+int64(n)
+		b, pos = b[n:], pos+int64(n)
 	}
 	return nil
 }
 
 // reserveSpace reserves disk space beyond end, at most doubling the segment's footprint. A lack of
 // space is reported by the later write.
-func (s *segment) reserve(f vfs.File, end int64) {
+func (s *segment) reserveSpace(f vfs.File, end int64) {
 	from := max(s.reserved, s.size.Load())
-	s.reserved = end + min(end, reserveMost)
+	s.reserved = end + min(end, maxReserveBytes)
 	f.Reserve(from, s.reserved-from)
 }
 
@@ -134,7 +134,7 @@ func (s *segment) create(c *Config) error {
 		}
 		s.preallocated = true
 	}
-	s.offsets, s.times = newOffsetIndex(s.base, c.SegmentIndexBytes), newTimeIndex(s.base, c.SegmentIndexBytes)
+	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, c.SegmentIndexBytes), newTimeIndex(s.base, c.SegmentIndexBytes)
 	return s.writeIndexes(false)
 }
 
@@ -159,20 +159,20 @@ func (s *segment) trim(sync bool) error {
 		return f.Sync()
 	}
 	if shorter {
-		s.cut.Store(true)
+		s.truncated.Store(true)
 	}
 	return nil
 }
 
 // finalize trims a rolled or closed segment, appends the closing time index entry, and writes both
 // index files.
-func (s *segment) finish(sync bool) error {
+func (s *segment) finalize(sync bool) error {
 	if err := s.trim(sync); err != nil {
 		return err
 	}
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
-	if err := s.times.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {
+	if err := s.timeIndex.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {
 		return err
 	}
 	if err := s.writeIndexes(sync); err != nil || !sync {
@@ -184,7 +184,7 @@ func (s *segment) finish(sync bool) error {
 
 // sync fsyncs the .log file and, if indexes is set, the index files and producer snapshot.
 func (s *segment) sync(indexes bool) error {
-	if size := s.size.Load(); s.cut.Swap(false) || s.synced.Load() < size {
+	if size := s.size.Load(); s.truncated.Swap(false) || s.synced.Load() < size {
 		f, err := s.log.acquire(false)
 		if err != nil {
 			return err
@@ -221,13 +221,13 @@ func syncFile(fsys vfs.FS, path string) error {
 
 // batchBaseOffset returns the base offset of the batch that contains offset, or offset if there is
 // none.
-func (s *segment) boundary(offset int64) (int64, error) {
+func (s *segment) batchBaseOffset(offset int64) (int64, error) {
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return 0, err
 	}
 	defer s.log.release()
-	h, found, err := s.locate(f, offset, s.size.Load())
+	h, found, err := s.findBatch(f, offset, s.size.Load())
 	if err != nil || !found {
 		return offset, err
 	}
@@ -242,7 +242,7 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 		return 0, err
 	}
 	defer s.log.release()
-	h, found, err := s.locate(f, offset, s.size.Load())
+	h, found, err := s.findBatch(f, offset, s.size.Load())
 	if err != nil {
 		return 0, err
 	}
@@ -256,11 +256,11 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 	}
 	s.firstTimestamp = timestampUnknown
 	end, err = s.truncateIndexes(f, offset, indexBytes)
-	if !rebuildable(err) {
+	if !needsIndexRebuild(err) {
 		return end, err
 	}
-	s.forgetIndexes()
-	if err := s.repairIndexes(f, s.size.Load()); err != nil {
+	s.unloadIndexes()
+	if err := s.rebuildIndexes(f, s.size.Load()); err != nil {
 		return 0, err
 	}
 	return s.truncateIndexes(f, offset, indexBytes)
@@ -284,11 +284,11 @@ func (s *segment) renameDeleted() error {
 
 // remove deletes the .deleted files. Readers that have the .log open can still read it.
 func (s *segment) remove(fsys vfs.FS) error {
-	var all error
+	var errs error
 	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
 		if err := fsys.Remove(s.filePath(suffix) + deletedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			all = errors.Join(all, err)
+			errs = errors.Join(errs, err)
 		}
 	}
-	return all
+	return errs
 }

@@ -13,9 +13,9 @@ import (
 
 // writeIndexes writes the in-memory offset and time indexes to their files.
 func (s *segment) writeIndexes(sync bool) error {
-	s.unsaved = true
+	s.indexesDirty = true
 	fsys := s.log.cache.fs
-	return errors.Join(s.offsets.write(fsys, s.filePath(indexSuffix), sync), s.times.write(fsys, s.filePath(timeIndexSuffix), sync))
+	return errors.Join(s.offsetIndex.write(fsys, s.filePath(indexSuffix), sync), s.timeIndex.write(fsys, s.filePath(timeIndexSuffix), sync))
 }
 
 // loadIndexes loads the offset and time indexes of a segment that is becoming active.
@@ -33,7 +33,7 @@ func (s *segment) loadIndexes(indexBytes int32) error {
 		return err
 	}
 	s.indexMu.Lock()
-	s.offsets, s.times = offsets, times
+	s.offsetIndex, s.timeIndex = offsets, times
 	s.indexMu.Unlock()
 	ts, offset := times.lastEntry()
 	s.maxTimestamp.Store(ts)
@@ -53,13 +53,13 @@ func (s *segment) indexAppended(b []byte, interval int32) error {
 		if err := s.indexBatch(&h, interval); err != nil {
 			return err
 		}
-		b, position = b[h.size:], h.end()
+		b, position = b[h.size:], h.endPosition()
 	}
 	return nil
 }
 
 func (s *segment) indexBatch(h *batchHeader, interval int32) error {
-	s.unsaved = true
+	s.indexesDirty = true
 	if h.position == 0 {
 		s.firstTimestamp = h.maxTimestamp
 	}
@@ -67,40 +67,40 @@ func (s *segment) indexBatch(h *batchHeader, interval int32) error {
 		s.maxTimestampOffset = h.lastOffset
 		s.maxTimestamp.Store(h.maxTimestamp)
 	}
-	if s.sinceIndex > int64(interval) {
-		if err := s.addEntries(h); err != nil {
+	if s.bytesSinceIndex > int64(interval) {
+		if err := s.addIndexEntries(h); err != nil {
 			return err
 		}
-		s.sinceIndex = 0
+		s.bytesSinceIndex = 0
 	}
-	s.sinceIndex += h.size
+	s.bytesSinceIndex += h.size
 	return nil
 }
 
 // addIndexEntries indexes a batch unless an index is full. A multi-batch append can fill an index
 // before the next roll, and a sparser index is still correct.
-func (s *segment) addEntries(h *batchHeader) error {
+func (s *segment) addIndexEntries(h *batchHeader) error {
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
-	if s.offsets.isFull() || s.times.isFull() {
+	if s.offsetIndex.isFull() || s.timeIndex.isFull() {
 		return nil
 	}
-	if err := s.offsets.append(h.lastOffset, h.position); err != nil {
+	if err := s.offsetIndex.append(h.lastOffset, h.position); err != nil {
 		return err
 	}
-	return s.times.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, false)
+	return s.timeIndex.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, false)
 }
 
 // indexesFull reports whether a full index requires a roll. It is false for an empty segment, even
 // if the index has no capacity, as in some tests.
 func (s *segment) indexesFull() bool {
-	return s.size.Load() > 0 && (s.offsets.isFull() || s.times.isFull())
+	return s.size.Load() > 0 && (s.offsetIndex.isFull() || s.timeIndex.isFull())
 }
 
 // unloadIndexes frees the in-memory offset and time indexes. Later lookups use the files.
-func (s *segment) forgetIndexes() {
+func (s *segment) unloadIndexes() {
 	s.indexMu.Lock()
-	s.offsets, s.times = nil, nil
+	s.offsetIndex, s.timeIndex = nil, nil
 	s.indexMu.Unlock()
 }
 
@@ -108,26 +108,26 @@ func (s *segment) forgetIndexes() {
 // is unverified.
 func (s *segment) floorEntry(offset int64) (entry, position int64, fromFile bool, err error) {
 	s.indexMu.RLock()
-	if s.offsets != nil {
-		entry, position = s.offsets.lookup(offset)
+	if s.offsetIndex != nil {
+		entry, position = s.offsetIndex.lookup(offset)
 		s.indexMu.RUnlock()
 		return entry, position, false, nil
 	}
 	s.indexMu.RUnlock()
 	last, _, err := searchOffsetFile(s.log.cache.fs, s.filePath(indexSuffix), func(e offsetEntry) bool {
-		return s.base+int64(e.relative) > offset
+		return s.base+int64(e.relativeOffset) > offset
 	})
 	if last == noEntry {
 		last = offsetEntry{} // Scan from the start of the segment.
 	}
-	return s.base + int64(last.relative), int64(last.position), true, err
+	return s.base + int64(last.relativeOffset), int64(last.position), true, err
 }
 
 // upperBound is like offsetIndex.upperBound but searches the file if the index is not loaded.
 func (s *segment) upperBound(position int64) (offset int64, found bool, err error) {
 	s.indexMu.RLock()
-	if s.offsets != nil {
-		offset, found = s.offsets.upperBound(position)
+	if s.offsetIndex != nil {
+		offset, found = s.offsetIndex.upperBound(position)
 		s.indexMu.RUnlock()
 		return offset, found, nil
 	}
@@ -140,16 +140,16 @@ func upperBoundInFile(fsys vfs.FS, path string, base, position int64) (offset in
 	if err == nil && last == noEntry && int64(first.position) == position {
 		_, first, err = searchOffsetFile(fsys, path, func(e offsetEntry) bool { return int64(e.position) > position })
 	}
-	return base + int64(first.relative), first != noEntry, err
+	return base + int64(first.relativeOffset), first != noEntry, err
 }
 
 // rebuildIndexes rebuilds an inactive segment's index files from its batches. It writes nothing if
 // the segment has become active and has in-memory indexes.
-func (s *segment) repairIndexes(f vfs.File, size int64) error {
+func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 	offsets, times := newOffsetIndex(s.base, math.MaxInt32), newTimeIndex(s.base, math.MaxInt32)
-	most, mostOffset, since := int64(-1), int64(0), int64(0)
+	maxTimestamp, maxTimestampOffset, bytesSinceIndex := int64(-1), int64(0), int64(0)
 	scan := scanHeaders(f, 0, size)
-	defer scan.done()
+	defer scan.release()
 	for {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -158,27 +158,27 @@ func (s *segment) repairIndexes(f vfs.File, size int64) error {
 		if err != nil {
 			return err
 		}
-		if h.maxTimestamp > most {
-			most, mostOffset = h.maxTimestamp, h.lastOffset
+		if h.maxTimestamp > maxTimestamp {
+			maxTimestamp, maxTimestampOffset = h.maxTimestamp, h.lastOffset
 		}
-		if since > repairInterval {
-			if err := errors.Join(offsets.append(h.lastOffset, h.position), times.maybeAppend(most, mostOffset, false)); err != nil {
+		if bytesSinceIndex > rebuildIndexInterval {
+			if err := errors.Join(offsets.append(h.lastOffset, h.position), times.maybeAppend(maxTimestamp, maxTimestampOffset, false)); err != nil {
 				return err
 			}
-			since = 0
+			bytesSinceIndex = 0
 		}
-		since += h.size
+		bytesSinceIndex += h.size
 	}
-	if err := times.maybeAppend(most, mostOffset, true); err != nil {
+	if err := times.maybeAppend(maxTimestamp, maxTimestampOffset, true); err != nil {
 		return err
 	}
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
-	if s.offsets != nil {
+	if s.offsetIndex != nil {
 		return nil
 	}
 	if s.log.isRemoved() { // The file names may now belong to the replacement segment.
-		return errRemoved
+		return errSegmentRemoved
 	}
 	fsys := s.log.cache.fs
 	return errors.Join(offsets.write(fsys, s.filePath(indexSuffix), true), times.write(fsys, s.filePath(timeIndexSuffix), true))
@@ -186,23 +186,23 @@ func (s *segment) repairIndexes(f vfs.File, size int64) error {
 
 // rebuildIndexInterval is the entry spacing in rebuilt indexes, Kafka's default
 // index.interval.bytes.
-const repairInterval = 4096
+const rebuildIndexInterval = 4096
 
 // lookupTimeIndex returns the offset from which to scan for the first record with timestamp >= ts.
-func (s *segment) timeFloor(ts int64, indexBytes int32) (int64, error) {
+func (s *segment) lookupTimeIndex(ts int64, indexBytes int32) (int64, error) {
 	s.indexMu.RLock()
-	if s.times != nil {
-		_, offset := s.times.lookup(ts - 1)
+	if s.timeIndex != nil {
+		_, offset := s.timeIndex.lookup(ts - 1)
 		s.indexMu.RUnlock()
 		return offset, nil
 	}
 	s.indexMu.RUnlock()
-	if s.timesWhole.Load() {
-		last, _, err := searchFile(s.log.cache.fs, s.filePath(timeIndexSuffix), timeEntrySize, func(e []byte) bool { return timeEntryAt(e).timestamp >= ts })
+	if s.timeIndexVerified.Load() {
+		last, _, err := searchIndexFile(s.log.cache.fs, s.filePath(timeIndexSuffix), timeEntrySize, func(e []byte) bool { return decodeTimeEntry(e).timestamp >= ts })
 		if last == nil {
 			return s.base, err
 		}
-		return s.base + int64(timeEntryAt(last).relative), nil
+		return s.base + int64(decodeTimeEntry(last).relativeOffset), nil
 	}
 	times, err := loadTimeIndex(s.log.cache.fs, s.filePath(timeIndexSuffix), s.base, indexBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errCorruptIndex) {
@@ -211,7 +211,7 @@ func (s *segment) timeFloor(ts int64, indexBytes int32) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.timesWhole.Store(true)
+	s.timeIndexVerified.Store(true)
 	_, offset := times.lookup(ts - 1)
 	return offset, nil
 }
@@ -221,7 +221,7 @@ func (s *segment) largestTimestamp() (int64, error) {
 	if ts := s.maxTimestamp.Load(); ts != timestampUnknown {
 		return ts, nil
 	}
-	ts, err := s.lastTimeEntry()
+	ts, err := s.loadLargestTimestamp()
 	if err != nil {
 		return 0, err
 	}
@@ -231,18 +231,18 @@ func (s *segment) largestTimestamp() (int64, error) {
 
 // timeIndexTailBytes is how much of a time index is read to get its last entry. Two pages are
 // checked for ordering, because a corrupt last entry could make retention delete the segment early.
-const timesTail = 8 << 10 / timeEntrySize * timeEntrySize
+const timeIndexTailBytes = 8 << 10 / timeEntrySize * timeEntrySize
 
 // readLastIndexedTimestamp returns the timestamp of the last time index entry. ok is false if the
 // entire file must be parsed instead.
-func (s *segment) closingTimestamp() (ts int64, ok bool) {
+func (s *segment) readLastIndexedTimestamp() (ts int64, ok bool) {
 	f, err := s.log.cache.fs.OpenFile(s.filePath(timeIndexSuffix), os.O_RDONLY, 0)
 	if err != nil {
 		return 0, false
 	}
 	defer func() { _ = f.Close() }() // The file is read-only.
 	size, err := f.Size()
-	b := make([]byte, min(size, timesTail))
+	b := make([]byte, min(size, timeIndexTailBytes))
 	if err != nil || size%timeEntrySize != 0 || readFull(f, b, size-int64(len(b))) != nil {
 		return 0, false
 	}
@@ -257,14 +257,14 @@ func (s *segment) closingTimestamp() (ts int64, ok bool) {
 
 // loadLargestTimestamp reads an inactive segment's largest timestamp from its time index, or else
 // from its batch headers.
-func (s *segment) lastTimeEntry() (int64, error) {
-	if ts, ok := s.closingTimestamp(); ok {
+func (s *segment) loadLargestTimestamp() (int64, error) {
+	if ts, ok := s.readLastIndexedTimestamp(); ok {
 		return ts, nil
 	}
 	fsys := s.log.cache.fs
 	times, err := loadTimeIndex(fsys, s.filePath(timeIndexSuffix), s.base, 1<<30)
 	if err == nil && len(times.entries) > 0 {
-		s.timesWhole.Store(true)
+		s.timeIndexVerified.Store(true)
 		ts, _ := times.lastEntry()
 		return ts, nil
 	}
@@ -277,7 +277,7 @@ func (s *segment) lastTimeEntry() (int64, error) {
 	}
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size.Load())
-	defer scan.done()
+	defer scan.release()
 	largest := int64(-1)
 	for {
 		h, err := scan.next()
@@ -293,15 +293,15 @@ func (s *segment) lastTimeEntry() (int64, error) {
 
 // truncateIndexes truncates all indexes to offset and returns the segment's new end offset.
 func (s *segment) truncateIndexes(f vfs.File, offset int64, indexBytes int32) (end int64, err error) {
-	if s.offsets == nil {
+	if s.offsetIndex == nil {
 		if err := s.loadIndexes(indexBytes); err != nil {
 			return 0, err
 		}
 	}
 	s.indexMu.Lock()
-	s.offsets.truncateTo(offset)
-	s.times.truncateTo(offset)
-	err = errors.Join(s.aborted.truncateTo(offset), s.writeIndexes(false))
+	s.offsetIndex.truncateTo(offset)
+	s.timeIndex.truncateTo(offset)
+	err = errors.Join(s.txnIndex.truncateTo(offset), s.writeIndexes(false))
 	s.indexMu.Unlock()
 	if err != nil {
 		return 0, err
@@ -313,15 +313,15 @@ func (s *segment) truncateIndexes(f vfs.File, offset int64, indexBytes int32) (e
 // and returns its end offset. It returns errIndexMismatch if the index does not match the log.
 func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 	size := s.size.Load()
-	s.sinceIndex = 0
-	ts, tsOffset := s.times.lastEntry()
-	offset, position := s.offsets.lookup(s.offsets.lastOffset())
+	s.bytesSinceIndex = 0
+	ts, tsOffset := s.timeIndex.lastEntry()
+	offset, position := s.offsetIndex.lookup(s.offsetIndex.lastOffset())
 	if position > 0 && position >= size {
-		return 0, errIndexBeyond
+		return 0, errIndexMismatch
 	}
 	end = s.base
 	scan := scanHeaders(f, position, size)
-	defer scan.done()
+	defer scan.release()
 	for {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -331,9 +331,9 @@ func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 			return 0, err
 		}
 		if position > 0 && h.position == position && h.lastOffset != offset || h.baseOffset < end {
-			return 0, errIndexBeyond
+			return 0, errIndexMismatch
 		}
-		s.sinceIndex += h.size
+		s.bytesSinceIndex += h.size
 		if h.maxTimestamp > ts {
 			ts, tsOffset = h.maxTimestamp, h.lastOffset
 		}

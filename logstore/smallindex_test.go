@@ -15,7 +15,7 @@ func TestASmallIndexDoesNotTakeTheDirectoryOffline(t *testing.T) {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
-		s.bg.stop()
+		s.scheduler.stop()
 		l, err := s.Create(crashTP, UUID{1}, Config{SegmentIndexBytes: large, IndexIntervalBytes: 1})
 		require.NoError(t, err)
 		appendOne := func(ts int64) {
@@ -25,7 +25,7 @@ func TestASmallIndexDoesNotTakeTheDirectoryOffline(t *testing.T) {
 		for i := range int64(20) {
 			appendOne(1000 + i)
 		}
-		require.NoError(t, l.saveProgress(1))
+		require.NoError(t, l.saveRecoveryState(1))
 		appendOne(2000)
 
 		mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})

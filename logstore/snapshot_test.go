@@ -80,7 +80,7 @@ func TestUnusableSnapshot(t *testing.T) {
 				_, err := l.Append(idempotentBatch(t, 7, seq), 0, OriginClient, -1)
 				require.NoError(t, err)
 			}
-			offsets, err := l.snapshots()
+			offsets, err := l.listSnapshots()
 			require.NoError(t, err)
 			newest := l.snapshotPath(offsets[len(offsets)-1])
 			put(t, mem, newest, c.left)
@@ -90,7 +90,7 @@ func TestUnusableSnapshot(t *testing.T) {
 			require.Contains(t, logged.String(), c.line)
 			_, err = mem.ReadFile(newest)
 			require.ErrorIs(t, err, fs.ErrNotExist)
-			require.EqualValues(t, 6, l.producers.byID[7].last().LastSequence)
+			require.EqualValues(t, 6, l.producers.byID[7].lastBatch().LastSequence)
 		})
 	}
 }
@@ -101,7 +101,7 @@ func TestStartAfterAKillReadsOnlySnapshotsThatMayBeTorn(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
-	s.bg.stop()
+	s.scheduler.stop()
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 150}) // two batches each
 	require.NoError(t, err)
 	for seq := range int32(50) {
@@ -110,8 +110,8 @@ func TestStartAfterAKillReadsOnlySnapshotsThatMayBeTorn(t *testing.T) {
 	}
 	require.NoError(t, l.Flush())
 	require.NoError(t, s.checkpointAll(recoveryPointFile))
-	damaged := l.snapshotPath(20)
-	put(t, mem, damaged, []byte{0, 1, 2})
+	corrupt := l.snapshotPath(20)
+	put(t, mem, corrupt, []byte{0, 1, 2})
 
 	read := 0
 	s, err = testStore(t, vfs.Faulty(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), func(op vfs.Op, path string, _ int) error {
@@ -126,8 +126,8 @@ func TestStartAfterAKillReadsOnlySnapshotsThatMayBeTorn(t *testing.T) {
 	require.LessOrEqual(t, read, 3)
 
 	require.NoError(t, l.TruncateTo(20))
-	require.EqualValues(t, 19, l.producers.byID[7].last().LastSequence)
-	_, err = l.fs.ReadFile(damaged)
+	require.EqualValues(t, 19, l.producers.byID[7].lastBatch().LastSequence)
+	_, err = l.fs.ReadFile(corrupt)
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.NoError(t, s.Close(1))
 }

@@ -25,7 +25,7 @@ func (d *smallDisk) Space(string) (total, usable int64, err error) {
 // TestAFullDiskRefusesClientsUntilThereIsRoom: the directory stays online, and coordinators go on for a while.
 func TestAFullDiskRefusesClientsUntilThereIsRoom(t *testing.T) {
 	disk := &smallDisk{FS: vfs.NewMem()}
-	disk.free.Store(keptFree + 100)
+	disk.free.Store(diskReserveBytes + 100)
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
@@ -35,14 +35,14 @@ func TestAFullDiskRefusesClientsUntilThereIsRoom(t *testing.T) {
 		return err
 	}
 	require.NoError(t, send(OriginClient))
-	disk.free.Store(keptFree)
+	disk.free.Store(diskReserveBytes)
 	require.ErrorIs(t, send(OriginClient), ErrNoRoom)
 	require.NoError(t, send(OriginCoordinator))
 	require.True(t, l.HasRoom())
-	disk.free.Store(keptFree / 3)
+	disk.free.Store(diskReserveBytes / 3)
 	require.False(t, l.HasRoom())
 
-	disk.free.Store(keptFree + 2*lookEvery)
+	disk.free.Store(diskReserveBytes + 2*spaceCheckIntervalBytes)
 	require.NoError(t, send(OriginClient))
 	require.True(t, l.HasRoom())
 	require.EqualValues(t, 3, l.LogEndOffset())
@@ -50,7 +50,7 @@ func TestAFullDiskRefusesClientsUntilThereIsRoom(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestAFullDiskIsSeenWhileItFills: what others write counts too, within lookEvery bytes of ours.
+// TestAFullDiskIsSeenWhileItFills: what others write counts too, within spaceCheckIntervalBytes bytes of ours.
 func TestAFullDiskIsSeenWhileItFills(t *testing.T) {
 	disk := &smallDisk{FS: vfs.NewMem()}
 	disk.free.Store(1 << 30)
@@ -60,11 +60,11 @@ func TestAFullDiskIsSeenWhileItFills(t *testing.T) {
 	require.NoError(t, err)
 	batch, sent := testBatch(t, 1, 1000, string(make([]byte, 1<<20))), 0
 	for ; err == nil; sent++ {
-		disk.free.Store(keptFree)
+		disk.free.Store(diskReserveBytes)
 		_, err = l.Append(batch, 0, OriginClient, -1)
 	}
 	require.ErrorIs(t, err, ErrNoRoom)
-	require.LessOrEqual(t, sent, lookEvery>>20+1)
+	require.LessOrEqual(t, sent, spaceCheckIntervalBytes>>20+1)
 	require.NoError(t, s.Close(1))
 }
 
@@ -87,7 +87,7 @@ func TestCompactionWaitsWhileADiskIsFull(t *testing.T) {
 	disk := &smallDisk{FS: vfs.NewMem()}
 	disk.free.Store(2 << 30)
 	s, l := dirtyLog(t, disk)
-	disk.free.Store(keptFree)
+	disk.free.Store(diskReserveBytes)
 	require.True(t, s.cleaner.cleanDirtiest())
 	require.EqualValues(t, 0, l.cleanedTo.Load())
 	require.False(t, s.cleaner.cleanDirtiest())
@@ -104,7 +104,7 @@ func TestCompactionStopsWhenADiskFills(t *testing.T) {
 	disk.free.Store(2 << 30)
 	disk.FS = vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
 		if strings.HasSuffix(name, logSuffix+cleanedSuffix) {
-			disk.free.Store(keptFree)
+			disk.free.Store(diskReserveBytes)
 			if op == vfs.OpWrite {
 				written++
 			}

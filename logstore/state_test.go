@@ -41,7 +41,7 @@ func TestEpochScenarios(t *testing.T) {
 				found, end := c.entries().endOffsetFor(int32(epoch), offset)
 				return fmt.Sprintf("epoch %d ends at %d\n", found, end)
 			case "epoch-at":
-				return fmt.Sprintf("%d\n", c.entries().at(offset))
+				return fmt.Sprintf("%d\n", c.entries().epochForOffset(offset))
 			case "file":
 				data, err := m.CrashClone(vfs.CrashOptions{}).ReadFile("/leader-epoch-checkpoint")
 				require.NoError(t, err)
@@ -90,8 +90,8 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 	} {
 		d.MaybeScanArgs(t, name, dest)
 	}
-	rules := AppendRules{TransactionV2: d.HasArg("tv2"), MarkerVersion: int8(version)}
-	rules.Origin = map[string]Origin{"client": OriginClient, "coordinator": OriginCoordinator, "replication": OriginReplication}[origin]
+	opts := AppendRules{TransactionV2: d.HasArg("tv2"), MarkerVersion: int8(version)}
+	opts.Origin = map[string]Origin{"client": OriginClient, "coordinator": OriginCoordinator, "replication": OriginReplication}[origin]
 	switch d.Cmd {
 	case "produce":
 		var b protocol.Builder
@@ -101,21 +101,21 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		batch, err := b.AppendTo(nil)
 		require.NoError(t, err)
-		return p.append(batch, rules)
+		return p.append(batch, opts)
 	case "commit", "abort":
-		rules.Origin = OriginCoordinator
-		return p.append(protocol.AppendMarker(nil, pid, int16(epoch), protocol.Marker{Commit: d.Cmd == "commit", CoordinatorEpoch: int32(coordinator)}, ts), rules)
+		opts.Origin = OriginCoordinator
+		return p.append(protocol.AppendMarker(nil, pid, int16(epoch), protocol.Marker{Commit: d.Cmd == "commit", CoordinatorEpoch: int32(coordinator)}, ts), opts)
 	case "high-watermark":
 		p.s.onHighWatermark(hw)
 		p.highWatermark = hw
 	case "expire":
-		p.s.expire(now)
+		p.s.removeExpired(now)
 	case "restart":
-		snapshot := p.s.snapshot()
+		snapshot := p.s.encodeSnapshot()
 		p.s = newProducerState(p.s.expiration)
 		require.NoError(t, p.s.restore(snapshot, now))
 	case "snapshot":
-		return hex.EncodeToString(p.s.snapshot()) + "\n"
+		return hex.EncodeToString(p.s.encodeSnapshot()) + "\n"
 	case "show":
 	default:
 		t.Fatalf("unknown command %s", d.Cmd)
@@ -123,12 +123,12 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 	return p.show()
 }
 
-func (p *producerScript) append(b protocol.Batch, rules AppendRules) string {
-	if old, ok := p.s.duplicate(b); ok && rules.Origin == OriginClient {
+func (p *producerScript) append(b protocol.Batch, opts AppendRules) string {
+	if old, ok := p.s.findDuplicate(b); ok && opts.Origin == OriginClient {
 		return fmt.Sprintf("duplicate of %d-%d\n", old.FirstOffset(), old.LastOffset)
 	}
 	b.SetBaseOffset(p.next)
-	if err := p.s.check(b, rules); err != nil {
+	if err := p.s.validateBatch(b, opts); err != nil {
 		return err.Error() + "\n"
 	}
 	p.next = b.NextOffset()
@@ -141,10 +141,10 @@ func (p *producerScript) append(b protocol.Batch, rules AppendRules) string {
 
 func (p *producerScript) show() string {
 	var b strings.Builder
-	for _, a := range p.s.active() {
+	for _, a := range p.s.activeProducers() {
 		fmt.Fprintf(&b, "%+v\n", a)
 	}
-	if offset := p.s.unstable().first(p.highWatermark); offset != noUnstableOffset {
+	if offset := p.s.unstableTxns().firstUnstableOffset(p.highWatermark); offset != noUnstableOffset {
 		fmt.Fprintf(&b, "first unstable %d\n", offset)
 	} else {
 		b.WriteString("all stable\n")
@@ -187,7 +187,7 @@ func TestReplicatedBatchesAreNeverRefused(t *testing.T) {
 	for _, b := range []protocol.Batch{
 		batchOf(t, 1, 5, 10, true), batchOf(t, 1, 4, 3, false), protocol.AppendMarker(nil, 1, 0, protocol.Marker{CoordinatorEpoch: -5}, 0),
 	} {
-		require.NoError(t, s.check(b, AppendRules{Origin: OriginReplication}))
+		require.NoError(t, s.validateBatch(b, AppendRules{Origin: OriginReplication}))
 		s.apply(b)
 	}
 	require.Empty(t, s.open)
@@ -205,7 +205,7 @@ func batchOf(t testing.TB, pid int64, epoch int16, seq int32, txn bool) protocol
 
 func TestFirstSequenceUndoesTheWrap(t *testing.T) {
 	for _, c := range []struct{ first, delta int32 }{{0, 0}, {5, 3}, {math.MaxInt32 - 1, 4}, {math.MaxInt32, 0}, {math.MaxInt32, 1}} {
-		span := batchSpan{LastSequence: protocol.IncrementSequence(c.first, c.delta), OffsetDelta: c.delta}
+		span := batchMetadata{LastSequence: protocol.IncrementSequence(c.first, c.delta), OffsetDelta: c.delta}
 		require.Equal(t, c.first, span.firstSequence())
 	}
 }
@@ -213,7 +213,7 @@ func TestFirstSequenceUndoesTheWrap(t *testing.T) {
 func TestBrokenSnapshotsAreErrorsAndChangeNothing(t *testing.T) {
 	s := newProducerState(time.Hour)
 	s.apply(batchOf(t, 7, 0, 0, true))
-	good := s.snapshot()
+	good := s.encodeSnapshot()
 	require.Len(t, good, 56)
 	for i := range good {
 		bad := append([]byte(nil), good...)
@@ -225,5 +225,5 @@ func TestBrokenSnapshotsAreErrorsAndChangeNothing(t *testing.T) {
 	}
 	require.Len(t, s.byID, 1)
 	require.NoError(t, s.restore(good, 0))
-	require.Equal(t, good, s.snapshot())
+	require.Equal(t, good, s.encodeSnapshot())
 }

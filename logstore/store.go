@@ -106,31 +106,31 @@ type DirInfo struct {
 // Store manages the log directories, including their locks, meta.properties, checkpoints and
 // partition logs (Kafka's LogManager).
 type Store struct {
-	o Options
+	opts Options
 	// In Options.Dirs order, followed by the metadata directory if it is separate.
 	dirs          []*logDir
 	files         *fileCache
 	clusterID     string
-	bg            *background
+	scheduler     *scheduler
 	cleaner       *cleaner
-	logStartMoved atomic.Bool // The log start offset checkpoint is out of date.
+	logStartDirty atomic.Bool // The log start offset checkpoint is out of date.
 	// Current broker epoch, or the previous one until the broker registers.
-	brokerEpoch atomic.Int64
-	epochMoved  atomic.Bool // The broker epoch in the running markers is out of date.
+	brokerEpoch      atomic.Int64
+	brokerEpochDirty atomic.Bool // The broker epoch in the running markers is out of date.
 
-	syncEach  int // Defaults to the constant syncFSThreshold. Tests override it.
-	closeOnce sync.Once
-	closeErr  error
+	syncFSThreshold int // Defaults to the constant syncFSThreshold. Tests override it.
+	closeOnce       sync.Once
+	closeErr        error
 
 	createMu sync.Mutex // Guards creating. Acquire before checkpointMu.
 	creating map[TopicPartition]*logDir
 	// Requested directories for logs that do not exist yet. Guarded by createMu.
-	wanted map[TopicPartition]*logDir
+	preferredDirs map[TopicPartition]*logDir
 	// Serializes checkpoint writes and guards logDir.checkpoints. Acquire before mu.
-	cpMu    sync.Mutex
-	mu      sync.RWMutex
-	logs    map[TopicPartition]*Log
-	futures map[TopicPartition]*futureLog
+	checkpointMu sync.Mutex
+	mu           sync.RWMutex
+	logs         map[TopicPartition]*Log
+	futures      map[TopicPartition]*futureLog
 	// Logs not loaded yet. A partition is never in both logs and unloaded.
 	unloaded map[TopicPartition]*unloadedLog
 	strays   map[TopicPartition][]strayLog
@@ -146,54 +146,54 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		return nil, errors.New("no log directory is configured")
 	}
 	s := &Store{
-		o: o, files: newFileCache(o.FS, o.OpenFiles),
-		syncEach: syncEach,
-		logs:     map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, wanted: map[TopicPartition]*logDir{},
+		opts: o, files: newFileCache(o.FS, o.OpenFiles),
+		syncFSThreshold: syncFSThreshold,
+		logs:            map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, preferredDirs: map[TopicPartition]*logDir{},
 		strays: map[TopicPartition][]strayLog{}, missing: map[TopicPartition]*logDir{},
 	}
-	s.bg = newBackground(s)
+	s.scheduler = newScheduler(s)
 	if err := s.open(ctx); err != nil {
-		s.unlock()
+		s.unlockDirs()
 		return nil, err
 	}
-	s.bg.tasks = s.bg.periodic(o.Clock.Now())
+	s.scheduler.tasks = s.scheduler.periodicTasks(o.Clock.Now())
 	if !o.Untended {
-		s.bg.started = true
-		go s.bg.run()
+		s.scheduler.started = true
+		go s.scheduler.run()
 	}
 	s.cleaner = newCleaner(s, o.Cleaner)
 	return s, nil
 }
 
 func (s *Store) open(ctx context.Context) error {
-	if err := s.claim(); err != nil {
+	if err := s.verifyAndFormatDirs(); err != nil {
 		return err
 	}
 	for i, d := range s.dirs {
-		if d.usable() != nil || i >= len(s.o.Dirs) {
+		if d.checkOnline() != nil || i >= len(s.opts.Dirs) {
 			continue
 		}
-		if err := s.listDir(d); err != nil {
-			return errors.Join(err, s.restoreCleanMarkers())
+		if err := s.discoverLogs(d); err != nil {
+			return errors.Join(err, s.restoreCleanShutdownMarkers())
 		}
 	}
 	s.brokerEpoch.Store(s.PreviousBrokerEpoch())
-	s.noteMissing()
-	if !s.o.Lazy {
+	s.detectMissingLogs()
+	if !s.opts.Lazy {
 		if err := s.LoadAll(ctx); err != nil {
 			return err
 		}
 	}
-	s.markWhole()
+	s.createRunningMarkers()
 	for _, d := range s.dirs {
-		if d.usable() == nil {
+		if d.checkOnline() == nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("every log directory is offline: %w", s.dirs[0].usable())
+	return fmt.Errorf("every log directory is offline: %w", s.dirs[0].checkOnline())
 }
 
-func (s *Store) unlock() {
+func (s *Store) unlockDirs() {
 	for _, d := range s.dirs {
 		if d.lock != nil {
 			_ = d.lock.Close()
@@ -206,18 +206,18 @@ func (s *Store) unlock() {
 func (s *Store) ClusterID() string { return s.clusterID }
 
 // MetadataDir returns the directory that contains the metadata log. It need not be in log.dirs.
-func (s *Store) MetadataDir() string { return s.o.MetadataDir }
+func (s *Store) MetadataDir() string { return s.opts.MetadataDir }
 
 // MetadataDirID returns the directory.id of MetadataDir.
 func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
 
 // Dirs lists the log directories.
 func (s *Store) Dirs() []DirInfo {
-	infos := make([]DirInfo, 0, len(s.o.Dirs))
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
-		info := DirInfo{Path: d.path, ID: d.id, Offline: d.usable() != nil, TotalBytes: -1, UsableBytes: -1}
+	infos := make([]DirInfo, 0, len(s.opts.Dirs))
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		info := DirInfo{Path: d.path, ID: d.id, Offline: d.checkOnline() != nil, TotalBytes: -1, UsableBytes: -1}
 		if !info.Offline {
-			if total, usable, err := s.o.FS.Space(d.path); err == nil {
+			if total, usable, err := s.opts.FS.Space(d.path); err == nil {
 				info.TotalBytes, info.UsableBytes = total, usable
 			}
 		}
@@ -229,9 +229,9 @@ func (s *Store) Dirs() []DirInfo {
 // PreviousBrokerEpoch returns the broker epoch of the previous run if no writes were lost, that is,
 // after a clean shutdown or a process kill without a reboot. Otherwise it returns -1.
 func (s *Store) PreviousBrokerEpoch() int64 {
-	epoch := s.dirs[0].lastEpoch
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
-		if d.lastEpoch != epoch {
+	epoch := s.dirs[0].prevBrokerEpoch
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		if d.prevBrokerEpoch != epoch {
 			return -1
 		}
 	}
@@ -240,7 +240,7 @@ func (s *Store) PreviousBrokerEpoch() int64 {
 
 // Log returns the partition's log, loading it if necessary. It returns nil if the log does not
 // exist or cannot be loaded because its directory is offline.
-func (s *Store) Log(tp TopicPartition) *Log { return s.LogOf(tp, s.o.DefaultConfig) }
+func (s *Store) Log(tp TopicPartition) *Log { return s.LogOf(tp, s.opts.DefaultConfig) }
 
 // LogWithConfig is like Log but uses the topic configuration c if the log has to be loaded.
 func (s *Store) LogOf(tp TopicPartition, c Config) *Log {
@@ -250,7 +250,7 @@ func (s *Store) LogOf(tp TopicPartition, c Config) *Log {
 	if l != nil || u == nil {
 		return l
 	}
-	return s.loadUnloaded(tp, u, c)
+	return s.loadOnce(tp, u, c)
 }
 
 // Logs lists the logs that are loaded.

@@ -9,48 +9,48 @@ import (
 )
 
 // checkpointRecoveryPoints synchronously writes a directory's recovery point checkpoint.
-func (b *background) checkpointRecoveryPoints(d *logDir) error {
+func (b *scheduler) checkpointRecoveryPoints(d *logDir) error {
 	return b.store.checkpoint(d, recoveryPointFile)
 }
 
 // checkpoint writes the named checkpoint file of a directory if its content has changed. An error
 // takes the directory offline.
 func (s *Store) checkpoint(d *logDir, name string) error {
-	s.cpMu.Lock()
-	defer s.cpMu.Unlock()
-	if err := d.usable(); err != nil {
+	s.checkpointMu.Lock()
+	defer s.checkpointMu.Unlock()
+	if err := d.checkOnline(); err != nil {
 		return err
 	}
 	offsets := map[TopicPartition]int64{}
 	s.mu.RLock()
 	for _, l := range s.logs {
-		if l.disk() == d {
-			l.checkpointInto(name, offsets)
+		if l.logDir() == d {
+			l.addCheckpointEntry(name, offsets)
 		}
 	}
 	for _, f := range s.futures {
-		if f.log != nil && f.disk == d {
-			f.log.checkpointInto(name, offsets)
+		if f.log != nil && f.logDir == d {
+			f.log.addCheckpointEntry(name, offsets)
 		}
 	}
-	s.carryOver(d, name, offsets)
+	s.preserveCheckpointEntries(d, name, offsets)
 	s.mu.RUnlock()
-	if maps.Equal(offsets, d.onDisk[name]) {
+	if maps.Equal(offsets, d.checkpoints[name]) {
 		return nil
 	}
 	path := filepath.Join(d.path, name)
-	if err := writeOffsets(s.o.FS, path, offsets); err != nil {
+	if err := writeOffsets(s.opts.FS, path, offsets); err != nil {
 		err = fmt.Errorf("writing %s: %w", path, err)
-		d.fail(err)
+		d.markOffline(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	d.onDisk[name] = offsets
+	d.checkpoints[name] = offsets
 	return nil
 }
 
 // addCheckpointEntry adds the log's offset for the named checkpoint to offsets. A corrupt log keeps
 // the values it was loaded with.
-func (l *Log) checkpointInto(name string, offsets map[TopicPartition]int64) {
+func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) {
 	switch name {
 	case recoveryPointFile:
 		offsets[l.tp] = l.recoveryPoint.Load()
@@ -73,11 +73,11 @@ func (l *Log) checkpointInto(name string, offsets map[TopicPartition]int64) {
 
 // clearStaleCheckpoints removes tp from the checkpoint files before its log is created or restored,
 // so that it does not inherit the offsets of a deleted log.
-func (s *Store) forget(d *logDir, tp TopicPartition) error {
+func (s *Store) clearStaleCheckpoints(d *logDir, tp TopicPartition) error {
 	for _, name := range []string{recoveryPointFile, logStartFile, highWatermarkFile, cleanerFile} {
-		s.cpMu.Lock()
-		_, known := d.onDisk[name][tp]
-		s.cpMu.Unlock()
+		s.checkpointMu.Lock()
+		_, known := d.checkpoints[name][tp]
+		s.checkpointMu.Unlock()
 		if known {
 			if err := s.checkpoint(d, name); err != nil {
 				return err
@@ -88,15 +88,15 @@ func (s *Store) forget(d *logDir, tp TopicPartition) error {
 }
 
 func (s *Store) checkpointAll(names ...string) error {
-	var all error
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+	var errs error
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		for _, name := range names {
-			if d.usable() == nil {
-				all = errors.Join(all, s.checkpoint(d, name))
+			if d.checkOnline() == nil {
+				errs = errors.Join(errs, s.checkpoint(d, name))
 			}
 		}
 	}
-	return all
+	return errs
 }
 
 // flushByTime flushes the logs whose flush.ms has elapsed.
@@ -108,24 +108,24 @@ func (s *Store) flushByTime(now time.Time) {
 			continue
 		}
 		if err := l.Flush(); err != nil && l.offline.Load() == nil {
-			l.logger.Error("failed to flush log after flush.ms", "err", err)
+			l.logger.Error("failed to flush log after flush.ms", "error", err)
 		}
 	}
 }
 
 // deleteOldSegments applies retention to every log and removes expired producers.
 func (s *Store) deleteOldSegments() {
-	now := s.o.Clock.Now().UnixMilli()
+	now := s.opts.Clock.Now().UnixMilli()
 	for _, l := range s.Logs() {
-		if l.usable() != nil {
+		if l.checkOnline() != nil {
 			continue
 		}
-		if err := l.DeleteOldSegments(); err != nil && l.usable() == nil {
-			l.logger.Error("failed to delete old segments", "err", err)
+		if err := l.DeleteOldSegments(); err != nil && l.checkOnline() == nil {
+			l.logger.Error("failed to delete old segments", "error", err)
 		}
 		l.appendMu.Lock()
 		l.producers.expiration = l.config.Load().ProducerIDExpiration
-		l.producers.expire(now)
+		l.producers.removeExpired(now)
 		l.appendMu.Unlock()
 	}
 }

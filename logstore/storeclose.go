@@ -20,69 +20,69 @@ func (s *Store) close(brokerEpoch int64) error {
 		brokerEpoch = s.brokerEpoch.Load()
 	}
 	s.cleaner.stop()
-	s.bg.stop()
-	broken := s.withOfflineLogs()
+	s.scheduler.stop()
+	hasOfflineLogs := s.dirsWithOfflineLogs()
 	failed := s.closeLogs()
-	all := s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile)
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+	errs := s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile)
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		err := failed[d]
 		if err == nil {
-			err = d.usable()
+			err = d.checkOnline()
 		}
 		// Logs that were never loaded are clean only if the previous shutdown was clean.
-		if err == nil && !broken[d] && (d.hadCleanStop || !s.anyUnloaded(d)) {
-			err = writeCleanShutdown(s.o.FS, d.path, brokerEpoch)
+		if err == nil && !hasOfflineLogs[d] && (d.hadCleanShutdown || !s.hasUnloadedLogs(d)) {
+			err = writeCleanShutdown(s.opts.FS, d.path, brokerEpoch)
 		}
-		all = errors.Join(all, err)
+		errs = errors.Join(errs, err)
 	}
-	s.unlock()
-	return all
+	s.unlockDirs()
+	return errs
 }
 
 // dirsWithOfflineLogs returns the directories that contain an offline log, such as a corrupt one.
-func (s *Store) withOfflineLogs() map[*logDir]bool {
+func (s *Store) dirsWithOfflineLogs() map[*logDir]bool {
 	found := map[*logDir]bool{}
 	for _, l := range s.Logs() {
-		if l.usable() != nil {
-			found[l.disk()] = true
+		if l.checkOnline() != nil {
+			found[l.logDir()] = true
 		}
 	}
 	return found
 }
 
 // closeConcurrency is the number of logs closed concurrently.
-const closers = 32
+const closeConcurrency = 32
 
 // syncFSThreshold is the number of unflushed logs in a directory above which shutdown syncs the
 // entire file system once instead of each file.
-const syncEach = 64
+const syncFSThreshold = 64
 
 // closeLogs closes all logs and returns an error for each directory where closing failed.
 func (s *Store) closeLogs() map[*logDir]error {
 	byDir := map[*logDir][]*Log{}
 	for _, l := range append(s.Logs(), s.Copies()...) {
-		byDir[l.disk()] = append(byDir[l.disk()], l)
+		byDir[l.logDir()] = append(byDir[l.logDir()], l)
 	}
 	failed := map[*logDir]error{}
 	for d, logs := range byDir {
-		if err := d.closeLogs(logs, s.syncEach); err != nil {
+		if err := d.closeLogs(logs, s.syncFSThreshold); err != nil {
 			failed[d] = err
 		}
 	}
 	return failed
 }
 
-func (d *logDir) closeLogs(logs []*Log, syncEach int) error {
-	if unsaved(logs) <= syncEach || d.lock == nil {
-		return eachLog(logs, (*Log).Close)
+func (d *logDir) closeLogs(logs []*Log, threshold int) error {
+	if countUnflushed(logs) <= threshold || d.lock == nil {
+		return closeConcurrently(logs, (*Log).Close)
 	}
 	var mu sync.Mutex
-	var left []*Log
-	err := eachLog(logs, func(l *Log) error {
-		ok, err := l.leave()
+	var closed []*Log
+	err := closeConcurrently(logs, func(l *Log) error {
+		ok, err := l.closeWithoutSync()
 		if ok {
 			mu.Lock()
-			left = append(left, l)
+			closed = append(closed, l)
 			mu.Unlock()
 		}
 		return err
@@ -91,17 +91,17 @@ func (d *logDir) closeLogs(logs []*Log, syncEach int) error {
 		return err
 	}
 	if err := d.lock.SyncFS(); err != nil {
-		d.fail(fmt.Errorf("flushing the logs: %w", err))
+		d.markOffline(fmt.Errorf("flushing the logs: %w", err))
 		return err
 	}
-	for _, l := range left {
+	for _, l := range closed {
 		l.recoveryPoint.Store(l.leo.Load())
 	}
 	return nil
 }
 
 // countUnflushed returns the number of logs with unflushed records.
-func unsaved(logs []*Log) (n int) {
+func countUnflushed(logs []*Log) (n int) {
 	for _, l := range logs {
 		if l.recoveryPoint.Load() < l.leo.Load() {
 			n++
@@ -111,16 +111,16 @@ func unsaved(logs []*Log) (n int) {
 }
 
 // closeConcurrently calls closeLog concurrently for each log and returns the last error, if any.
-func eachLog(logs []*Log, do func(l *Log) error) (first error) {
+func closeConcurrently(logs []*Log, closeLog func(l *Log) error) (lastErr error) {
 	work := make(chan *Log)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for range min(closers, len(logs)) {
+	for range min(closeConcurrency, len(logs)) {
 		wg.Go(func() {
 			for l := range work {
-				if err := do(l); err != nil {
+				if err := closeLog(l); err != nil {
 					mu.Lock()
-					first = fmt.Errorf("closing %s: %w", l.tp, err)
+					lastErr = fmt.Errorf("closing %s: %w", l.tp, err)
 					mu.Unlock()
 				}
 			}
@@ -131,5 +131,5 @@ func eachLog(logs []*Log, do func(l *Log) error) (first error) {
 	}
 	close(work)
 	wg.Wait()
-	return first
+	return lastErr
 }

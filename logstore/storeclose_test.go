@@ -13,11 +13,11 @@ import (
 )
 
 // stopping is a store with a few logs, rolled and preallocated ones among them, none of them flushed whole.
-func stopping(t *testing.T, fs vfs.FS, syncEach int) (*Store, []*Log) {
+func stopping(t *testing.T, fs vfs.FS, threshold int) (*Store, []*Log) {
 	t.Helper()
 	s, err := testStore(t, fs, Options{DefaultConfig: crashConfig()})
 	require.NoError(t, err)
-	s.syncEach = syncEach
+	s.syncFSThreshold = threshold
 	var logs []*Log
 	for p := range int32(4) {
 		config := crashConfig()
@@ -47,7 +47,7 @@ func stopping(t *testing.T, fs vfs.FS, syncEach int) (*Store, []*Log) {
 func TestCrashDuringACleanStop(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
-	for _, syncEach := range []int{0, 100} {
+	for _, threshold := range []int{0, 100} {
 		mem := vfs.NewMem()
 		watching, busy, crashes, marked := false, false, 0, 0
 		check := func(when string, kept vfs.Unsynced) {
@@ -66,10 +66,10 @@ func TestCrashDuringACleanStop(t *testing.T) {
 					continue // nothing of it was flushed, its name neither
 				}
 				require.NotNil(t, l, when)
-				if kept == vfs.KeepRandom && l.usable() != nil {
+				if kept == vfs.KeepRandom && l.checkOnline() != nil {
 					continue // R15
 				}
-				require.NoError(t, l.usable(), when)
+				require.NoError(t, l.checkOnline(), when)
 				if whole {
 					require.EqualValues(t, 20, l.LogEndOffset(), when)
 					require.Equal(t, epochEntries{{0, 0}, {1, 10}}, l.epochs.entries(), when)
@@ -95,12 +95,12 @@ func TestCrashDuringACleanStop(t *testing.T) {
 			busy = true
 			defer func() { busy = false }()
 			for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
-				check(fmt.Sprintf("before %s %s, %v, syncEach %d", op, name, kept, syncEach), kept)
+				check(fmt.Sprintf("before %s %s, %v, syncEach %d", op, name, kept, threshold), kept)
 			}
 			return nil
-		}), syncEach)
-		s.bg.stop()
-		s.bg = newBackground(s)
+		}), threshold)
+		s.scheduler.stop()
+		s.scheduler = newScheduler(s)
 		watching = true
 		require.NoError(t, s.Close(1))
 		watching = false
@@ -122,7 +122,7 @@ func TestStopOfManyLogsSyncsOnce(t *testing.T) {
 		}
 		return nil
 	}), 3)
-	s.bg.stop()
+	s.scheduler.stop()
 	counting = true
 	require.Empty(t, s.closeLogs())
 	require.Equal(t, 1, counts[vfs.OpSyncFS])

@@ -13,8 +13,8 @@ import (
 // unloadedLog is a log that exists on disk but is not loaded yet. Recovering thousands of logs
 // takes seconds, so the broker starts serving first and loads each log on first use.
 type unloadedLog struct {
-	disk *logDir
-	checkpointed
+	logDir *logDir
+	checkpointState
 	once sync.Once
 }
 
@@ -26,14 +26,14 @@ func (s *Store) Unloaded(tp TopicPartition) bool {
 }
 
 // checkLoadable returns an error if the partition has an unloaded log in an offline directory.
-func (s *Store) failedToLoad(tp TopicPartition) error {
+func (s *Store) checkLoadable(tp TopicPartition) error {
 	s.mu.RLock()
 	u := s.unloaded[tp]
 	s.mu.RUnlock()
 	if u == nil {
 		return nil
 	}
-	return u.disk.usable()
+	return u.logDir.checkOnline()
 }
 
 // Partitions returns all partitions that have a log, loaded or not.
@@ -50,7 +50,7 @@ func (s *Store) Partitions() []TopicPartition {
 	return list
 }
 
-func (s *Store) notLoaded() []TopicPartition {
+func (s *Store) unloadedPartitions() []TopicPartition {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.Collect(maps.Keys(s.unloaded))
@@ -62,14 +62,14 @@ func (s *Store) notLoaded() []TopicPartition {
 func (s *Store) LoadAll(ctx context.Context) error {
 	work := make(chan TopicPartition)
 	var wg sync.WaitGroup
-	for range s.o.RecoveryThreads {
+	for range s.opts.RecoveryThreads {
 		wg.Go(func() {
 			for tp := range work {
 				s.Log(tp)
 			}
 		})
 	}
-	for _, tp := range s.notLoaded() {
+	for _, tp := range s.unloadedPartitions() {
 		if ctx.Err() != nil {
 			break
 		}
@@ -82,9 +82,9 @@ func (s *Store) LoadAll(ctx context.Context) error {
 
 // loadOnce loads the log exactly once across concurrent callers. It returns nil if the directory is
 // offline.
-func (s *Store) loadUnloaded(tp TopicPartition, u *unloadedLog, c Config) *Log {
+func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config) *Log {
 	u.once.Do(func() {
-		l := s.loadLog(u.disk, tp, tp.dirName(), u.checkpointed, c)
+		l := s.loadLog(u.logDir, tp, tp.dirName(), u.checkpointState, c)
 		if l == nil {
 			return // The directory is offline, so the log stays unloaded.
 		}
@@ -98,8 +98,8 @@ func (s *Store) loadUnloaded(tp TopicPartition, u *unloadedLog, c Config) *Log {
 	return s.logs[tp]
 }
 
-func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointed, config Config) *Log {
-	if d.usable() != nil {
+func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointState, config Config) *Log {
+	if d.checkOnline() != nil {
 		return nil
 	}
 	// A compacted log has no checkpoint entries if it was stray or copied, or if the files were
@@ -115,7 +115,7 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 	switch {
 	case errors.As(err, &corrupt), isContentError(err):
 		l.offline.Store(&offlineError{err})
-		d.forgetLifetime()
+		d.invalidateRunningMarker()
 		l.closeFiles()
 		l.epochs = &epochCache{}
 		l.epochs.value.Store(&epochEntries{})
@@ -127,10 +127,10 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 			break
 		}
 		l.logger.Error("the log is corrupt and stays offline; nothing was changed", "file", corrupt.File, "position", corrupt.Position,
-			"err", corrupt, "remedy", corrupt.Remedy())
+			"error", corrupt, "remedy", corrupt.Remedy())
 	case err != nil:
 		l.closeFiles()
-		d.fail(fmt.Errorf("loading %s: %w", tp, err))
+		d.markOffline(fmt.Errorf("loading %s: %w", tp, err))
 		return nil
 	}
 	return l
@@ -139,33 +139,33 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointe
 // preserveCheckpointEntries copies the existing checkpoint entries of unloaded and missing logs to
 // offsets. Missing logs are included so that the next startup still detects them. The caller must
 // hold checkpointMu.
-func (s *Store) carryOver(d *logDir, name string, offsets map[TopicPartition]int64) {
+func (s *Store) preserveCheckpointEntries(d *logDir, name string, offsets map[TopicPartition]int64) {
 	for tp, f := range s.futures {
-		if offset, ok := d.onDisk[name][tp]; ok && f.disk == d && f.log == nil {
+		if offset, ok := d.checkpoints[name][tp]; ok && f.logDir == d && f.log == nil {
 			offsets[tp] = offset
 		}
 	}
 	for tp, u := range s.unloaded {
-		if u.disk != d {
+		if u.logDir != d {
 			continue
 		}
-		if offset, ok := d.onDisk[name][tp]; ok {
+		if offset, ok := d.checkpoints[name][tp]; ok {
 			offsets[tp] = offset
 		}
 	}
 	for tp, disk := range s.missing {
-		if offset, ok := d.onDisk[name][tp]; ok && disk == d {
+		if offset, ok := d.checkpoints[name][tp]; ok && disk == d {
 			offsets[tp] = offset
 		}
 	}
 }
 
 // hasUnloadedLogs reports whether the directory contains logs that are not loaded yet.
-func (s *Store) anyUnloaded(d *logDir) bool {
+func (s *Store) hasUnloadedLogs(d *logDir) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, u := range s.unloaded {
-		if u.disk == d {
+		if u.logDir == d {
 			return true
 		}
 	}

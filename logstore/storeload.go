@@ -16,31 +16,31 @@ type dirCheckpoints struct {
 
 // discoverLogs registers the logs in a directory with their checkpointed state. An I/O error takes
 // the directory offline. A returned error must abort startup.
-func (s *Store) listDir(d *logDir) error {
-	clean, epoch, err := readCleanShutdown(s.o.FS, d.path)
+func (s *Store) discoverLogs(d *logDir) error {
+	clean, epoch, err := readCleanShutdown(s.opts.FS, d.path)
 	if err == nil {
-		err = removeCleanShutdown(s.o.FS, d.path)
+		err = removeCleanShutdown(s.opts.FS, d.path)
 	}
 	if err != nil {
-		d.fail(err)
+		d.markOffline(err)
 		return nil
 	}
-	d.hadCleanStop, d.lastEpoch = clean, epoch
-	intact, killedIn, err := s.readLifetime(d)
+	d.hadCleanShutdown, d.prevBrokerEpoch = clean, epoch
+	intact, markerEpoch, err := s.readRunningMarker(d)
 	if err != nil {
-		d.fail(err)
+		d.markOffline(err)
 		return nil
 	}
-	if d.intact = intact; intact && !clean {
-		d.lastEpoch = killedIn
+	if d.writesIntact = intact; intact && !clean {
+		d.prevBrokerEpoch = markerEpoch
 	}
-	points, err := s.readCheckpoints(d)
+	checkpoints, err := s.readCheckpoints(d)
 	if err != nil {
-		d.fail(err)
+		d.markOffline(err)
 		return nil
 	}
-	entries := d.found.entries
-	d.found.entries = nil
+	entries := d.scan.entries
+	d.scan.entries = nil
 	for _, e := range entries {
 		if !e.IsDir() || e.Name() == metadataLogDir {
 			continue
@@ -49,51 +49,51 @@ func (s *Store) listDir(d *logDir) error {
 		tp, suffix, err := parseDirName(e.Name())
 		switch {
 		case err != nil:
-			s.o.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
+			s.opts.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
 		case suffix == deleteDirSuffix:
-			d.retired[tp] = true
-			s.bg.after(0, path, s.removeLater(d, tp, path))
+			d.deletedOrStray[tp] = true
+			s.scheduler.scheduleDeletion(0, path, s.dirDeletionTask(d, tp, path))
 		case suffix == strayDirSuffix:
-			d.retired[tp] = true
-			s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointed{cleanedTo: -1}})
+			d.deletedOrStray[tp] = true
+			s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
 		case suffix == "":
-			found := &unloadedLog{disk: d, checkpointed: points.of(tp, d)}
+			found := &unloadedLog{logDir: d, checkpointState: checkpoints.forPartition(tp, d)}
 			if other := s.unloaded[tp]; other != nil {
-				if found, err = s.choose(tp, found, other); err != nil {
+				if found, err = s.resolveDuplicateLogs(tp, found, other); err != nil {
 					return err
 				}
 			}
 			s.unloaded[tp] = found
 		case suffix == futureDirSuffix:
 			if other := s.futures[tp]; other != nil {
-				s.o.Logger.Warn("ignoring duplicate future log", "dir", path, "other", other.path)
+				s.opts.Logger.Warn("ignoring duplicate future log", "dir", path, "other", other.path)
 				continue
 			}
-			s.futures[tp] = newFuture(d, path, points.of(tp, d))
+			s.futures[tp] = newFutureLog(d, path, checkpoints.forPartition(tp, d))
 		}
 	}
 	return nil
 }
 
 // restoreCleanShutdownMarkers rewrites the markers if startup fails before any log is opened.
-func (s *Store) restoreCleanMarkers() (err error) {
+func (s *Store) restoreCleanShutdownMarkers() (err error) {
 	for _, d := range s.dirs {
-		if d.hadCleanStop && d.usable() == nil {
-			err = errors.Join(err, writeCleanShutdown(s.o.FS, d.path, d.lastEpoch))
+		if d.hadCleanShutdown && d.checkOnline() == nil {
+			err = errors.Join(err, writeCleanShutdown(s.opts.FS, d.path, d.prevBrokerEpoch))
 		}
 	}
 	return err
 }
 
 // forPartition returns the checkpointed state of one log.
-func (c *dirCheckpoints) of(tp TopicPartition, d *logDir) checkpointed {
+func (c *dirCheckpoints) forPartition(tp TopicPartition, d *logDir) checkpointState {
 	cleanedTo, compacted := c.cleaned[tp]
 	if !compacted {
 		cleanedTo = -1
 	}
-	return checkpointed{
+	return checkpointState{
 		recoveryPoint: c.recoveryPoints[tp], logStart: c.logStarts[tp], highWatermark: c.highWatermarks[tp],
-		clean: d.hadCleanStop, intact: d.intact, compacted: compacted, cleanedTo: cleanedTo,
+		cleanShutdown: d.hadCleanShutdown, writesIntact: d.writesIntact, compacted: compacted, cleanedTo: cleanedTo,
 	}
 }
 
@@ -105,16 +105,16 @@ func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 		cleanerFile: &c.cleaned,
 	} {
 		path := filepath.Join(d.path, name)
-		offsets, err := readOffsets(s.o.FS, path)
+		offsets, err := readOffsets(s.opts.FS, path)
 		if errors.Is(err, errMalformedCheckpoint) {
-			s.o.Logger.Warn("ignoring malformed checkpoint file", "file", path, "err", err)
+			s.opts.Logger.Warn("ignoring malformed checkpoint file", "file", path, "error", err)
 			offsets, err = map[TopicPartition]int64{}, nil
 		}
 		if err != nil {
 			return c, err
 		}
 		*into = offsets
-		d.onDisk[name] = offsets
+		d.checkpoints[name] = offsets
 	}
 	return c, nil
 }
@@ -125,11 +125,11 @@ func (l *Log) loadTopicID() error {
 	id, err := readPartitionMetadata(l.fs, l.path().get())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		l.idLost = true
+		l.topicIDMissing = true
 		return nil
 	case errors.Is(err, errMalformedFile):
-		l.logger.Warn("failed to parse topic ID in partition.metadata", "err", err)
-		l.idLost = true
+		l.logger.Warn("failed to parse topic ID in partition.metadata", "error", err)
+		l.topicIDMissing = true
 		return nil
 	}
 	l.topicID = id
@@ -141,21 +141,21 @@ func (l *Log) loadTopicID() error {
 func (l *Log) AdoptTopicID(id UUID) (bool, error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.usable() != nil || !l.idLost {
+	if l.checkOnline() != nil || !l.topicIDMissing {
 		return false, nil
 	}
 	if err := writePartitionMetadata(l.fs, l.path().get(), id); err != nil {
-		return false, l.ioFailed("writing partition.metadata of", err)
+		return false, l.handleIOError("writing partition.metadata of", err)
 	}
-	l.topicID, l.idLost = id, false
+	l.topicID, l.topicIDMissing = id, false
 	l.logger.Info("restored missing topic ID from cluster metadata", "topicID", formatUUID(id))
 	return true, nil
 }
 
 func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log {
 	tp.Topic = strings.Clone(tp.Topic) // The name may alias a request buffer.
-	l := newLog(tp, path, d, s.o.FS, s.files, s.o.Clock, s.o.Logger, c)
-	l.bg = s.bg
+	l := newLog(tp, path, d, s.opts.FS, s.files, s.opts.Clock, s.opts.Logger, c)
+	l.scheduler = s.scheduler
 	return l
 }
 
@@ -163,70 +163,70 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 // deletes the files in the background.
 func (s *Store) Delete(tp TopicPartition) error {
 	s.Forget(tp)
-	copyErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
-	gone, err := s.retire(tp, deleteDirSuffix)
-	if err == nil && gone.disk != nil {
-		s.bg.after(gone.delay, gone.path, s.removeLater(gone.disk, tp, gone.path))
+	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
+	removed, err := s.removeAndRename(tp, deleteDirSuffix)
+	if err == nil && removed.logDir != nil {
+		s.scheduler.scheduleDeletion(removed.delay, removed.path, s.dirDeletionTask(removed.logDir, tp, removed.path))
 	}
-	return errors.Join(err, copyErr)
+	return errors.Join(err, futureErr)
 }
 
 // MarkStray adds the -stray suffix to a log that does not match the cluster metadata.
 func (s *Store) MarkStray(tp TopicPartition) error {
-	_, err := s.retire(tp, strayDirSuffix)
+	_, err := s.removeAndRename(tp, strayDirSuffix)
 	return err
 }
 
 // removedLog is the location of a log that was removed from the store. logDir is nil if there was
 // no log.
-type retired struct {
-	disk  *logDir
-	path  string
-	delay time.Duration // file.delete.delay.ms, which lets active reads finish.
+type removedLog struct {
+	logDir *logDir
+	path   string
+	delay  time.Duration // file.delete.delay.ms, which lets active reads finish.
 }
 
 // removeAndRename removes a log from the store and adds suffix to its directory name.
-func (s *Store) retire(tp TopicPartition, suffix string) (retired, error) {
-	l, gone := s.takeOut(tp)
-	if gone.disk == nil {
-		return gone, nil
+func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, error) {
+	l, removed := s.unregisterLog(tp)
+	if removed.logDir == nil {
+		return removed, nil
 	}
-	if err := gone.disk.usable(); err != nil {
-		return retired{}, err
+	if err := removed.logDir.checkOnline(); err != nil {
+		return removedLog{}, err
 	}
-	gone.path = filepath.Join(gone.disk.path, tp.suffixedDirName(suffix))
+	removed.path = filepath.Join(removed.logDir.path, tp.suffixedDirName(suffix))
 	if len(s.dirs) > 1 {
-		defer gone.disk.noteRenamed(tp)
+		defer removed.logDir.trackRename(tp)
 	}
 	if l != nil {
-		return gone, l.retire(gone.path)
+		return removed, l.closeAndRename(removed.path)
 	}
-	if err := s.o.FS.Rename(filepath.Join(gone.disk.path, tp.dirName()), gone.path); err != nil {
-		gone.disk.fail(fmt.Errorf("renaming %s: %w", tp, err))
-		return gone, gone.disk.usable()
+	if err := s.opts.FS.Rename(filepath.Join(removed.logDir.path, tp.dirName()), removed.path); err != nil {
+		removed.logDir.markOffline(fmt.Errorf("renaming %s: %w", tp, err))
+		return removed, removed.logDir.checkOnline()
 	}
-	return gone, nil
+	return removed, nil
 }
 
 // unregisterLog removes a log from the store without loading it, which could be slow. The returned
 // Log is nil if it was not loaded.
-func (s *Store) takeOut(tp TopicPartition) (*Log, retired) {
+func (s *Store) unregisterLog(tp TopicPartition) (*Log, removedLog) {
 	s.mu.RLock()
 	u := s.unloaded[tp]
 	s.mu.RUnlock()
-	unread := false
+	neverLoaded := false
 	if u != nil {
-		u.once.Do(func() { unread = true })
+		u.once.Do(func() { neverLoaded = true })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l := s.logs[tp]; l != nil {
 		delete(s.logs, tp) // Callers that still hold the log will find it closed.
-		return l, retired{disk: l.disk(), delay: l.config.Load().FileDeleteDelay}
+		return l, removedLog{logDir: l.logDir(), delay: l.config.Load().FileDeleteDelay}
 	}
-	if !unread {
-		return nil, retired{}
+	if !neverLoaded {
+		return nil, removedLog{}
 	}
 	delete(s.unloaded, tp)
-	return nil, retired{disk: u.disk}
+	return nil, removedLog{logDir: u.logDir}
 }

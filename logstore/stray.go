@@ -12,73 +12,73 @@ import (
 // strayLog is a log renamed to <topic>-<partition>.<32 hex>-stray, for example because the broker
 // started with a different metadata log or different log directories.
 type strayLog struct {
-	disk *logDir
-	path string
+	logDir *logDir
+	path   string
 	// fromPreviousRun is set if the log was already stray at startup. Checkpoint entries for its
 	// partition then belong to another log.
-	earlier bool
-	checkpointed
+	fromPreviousRun bool
+	checkpointState
 }
 
 // resolveDuplicateLogs selects the current log of a partition that exists in two log directories.
-func (s *Store) choose(tp TopicPartition, one, other *unloadedLog) (*unloadedLog, error) {
-	if copied := s.copied(tp, one, other); copied == one {
-		return other, nil
-	} else if copied == other {
-		return one, nil
+func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedLog) (*unloadedLog, error) {
+	if future := s.recoverInterruptedMove(tp, first, second); future == first {
+		return second, nil
+	} else if future == second {
+		return first, nil
 	}
-	return s.putAside(tp, one, other)
+	return s.markDuplicateStray(tp, first, second)
 }
 
 // markDuplicateStray keeps one of two logs of a partition and marks the other as stray. Either they
 // have different topic IDs, or one is empty because it was created while the other's directory was
 // unavailable. It fails if both have records of the same topic, or if a log with records has no
 // topic ID.
-func (s *Store) putAside(tp TopicPartition, one, other *unloadedLog) (kept *unloadedLog, err error) {
+func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog) (current *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
-	for i, u := range []*unloadedLog{one, other} {
-		if ids[i], sizes[i], err = s.identify(filepath.Join(u.disk.path, tp.dirName())); err != nil {
-			return nil, fmt.Errorf("%s is in two log directories, %s and %s, and one cannot be read: %w", tp, one.disk.path, other.disk.path, err)
+	for i, u := range []*unloadedLog{first, second} {
+		if ids[i], sizes[i], err = s.readTopicIDAndSize(filepath.Join(u.logDir.path, tp.dirName())); err != nil {
+			return nil, fmt.Errorf("%s is in two log directories, %s and %s, and one cannot be read: %w", tp, first.logDir.path, second.logDir.path, err)
 		}
 	}
 	idLost := [2]bool{ids[0] == UUID{}, ids[1] == UUID{}}
 	if sizes[0] > 0 && sizes[1] > 0 && (ids[0] == ids[1] || idLost[0] || idLost[1]) {
-		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, one.disk.path, other.disk.path)
+		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, first.logDir.path, second.logDir.path)
 	}
-	kept, aside, keptLost := one, other, idLost[0]
+	current, duplicate, currentIDLost := first, second, idLost[0]
 	// If both are empty, keep the log that has a topic ID.
 	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] {
-		kept, aside, keptLost = other, one, idLost[1]
+		current, duplicate, currentIDLost = second, first, idLost[1]
 	}
 	// The records may belong to a deleted topic and would inherit the new topic's ID.
-	if keptLost && max(sizes[0], sizes[1]) > 0 {
+	if currentIDLost && max(sizes[0], sizes[1]) > 0 {
 		return nil, fmt.Errorf("%s is in two log directories: with records but without a topic id in %s, and empty in %s. "+
-			"Remove the empty log unless the records belong to a deleted topic", tp, kept.disk.path, aside.disk.path)
+			"Remove the empty log unless the records belong to a deleted topic", tp, current.logDir.path, duplicate.logDir.path)
 	}
-	stray := filepath.Join(aside.disk.path, tp.suffixedDirName(strayDirSuffix))
-	s.o.Logger.Warn("partition exists in two log directories; marking one log as stray", "partition", tp.String(), "kept", kept.disk.path, "stray", stray)
-	s.strays[tp] = append(s.strays[tp], strayLog{aside.disk, stray, false, aside.checkpointed})
-	defer aside.disk.noteRenamed(tp)
-	return kept, s.o.FS.Rename(filepath.Join(aside.disk.path, tp.dirName()), stray)
+	stray := filepath.Join(duplicate.logDir.path, tp.suffixedDirName(strayDirSuffix))
+	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray", "partition", tp.String(), "kept", current.logDir.path, "stray", stray)
+	s.strays[tp] = append(s.strays[tp], strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
+	defer duplicate.logDir.trackRename(tp)
+	return current, s.opts.FS.Rename(filepath.Join(duplicate.logDir.path, tp.dirName()), stray)
 }
 
 // readTopicIDAndSize returns the topic ID and size of an unloaded log. The ID is zero if it was
 // lost in a power failure before the first flush.
-func (s *Store) identify(dir string) (id UUID, size int64, err error) {
-	id, err = readPartitionMetadata(s.o.FS, dir)
+func (s *Store) readTopicIDAndSize(dir string) (id UUID, size int64, err error) {
+	id, err = readPartitionMetadata(s.opts.FS, dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
 		id, err = UUID{}, nil
 	}
 	if err == nil {
-		size, err = s.recordBytes(dir)
+		size, err = s.logSizeOnDisk(dir)
 	}
 	return id, size, err
 }
 
 // logSizeOnDisk returns the total size of the .log files in dir.
-func (s *Store) recordBytes(dir string) (size int64, err error) {
-	entries, err := s.o.FS.ReadDir(dir)
+func (s *Store) logSizeOnDisk(dir string) (size int64, err error) {
+	entries, err := s.opts.FS.ReadDir(dir)
 	for _, e := range entries {
 		if _, suffix, ok := parseSegmentFileName(e.Name()); !ok || suffix != logSuffix {
 			continue
@@ -101,7 +101,7 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 	if len(strays) == 0 {
 		return nil
 	}
-	if err := s.takeBack(tp, topicID, strays); err != nil {
+	if err := s.restoreStray(tp, topicID, strays); err != nil {
 		return err // Keep the strays so that the next call checks them again.
 	}
 	s.mu.Lock()
@@ -110,19 +110,19 @@ func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
 	return nil
 }
 
-func (s *Store) takeBack(tp TopicPartition, topicID UUID, strays []strayLog) error {
+func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog) error {
 	l := s.Log(tp)
 	if l == nil && s.Unloaded(tp) {
 		return nil // The log's directory is offline.
 	}
-	if l != nil && (l.usable() != nil || l.LogEndOffset() > 0) {
+	if l != nil && (l.checkOnline() != nil || l.LogEndOffset() > 0) {
 		return nil
 	}
-	best, err := s.largestOf(strays, topicID)
+	best, err := s.largestStray(strays, topicID)
 	if best == nil {
 		return err
 	}
-	if err := best.disk.usable(); err != nil {
+	if err := best.logDir.checkOnline(); err != nil {
 		return err
 	}
 	if l != nil {
@@ -130,45 +130,45 @@ func (s *Store) takeBack(tp TopicPartition, topicID UUID, strays []strayLog) err
 			return err
 		}
 	}
-	if best.earlier {
-		if err := s.forget(best.disk, tp); err != nil {
+	if best.fromPreviousRun {
+		if err := s.clearStaleCheckpoints(best.logDir, tp); err != nil {
 			return err
 		}
 	}
-	best.disk.forgetLifetime() // The stray log may not have been recovered since a power failure.
-	path := filepath.Join(best.disk.path, tp.dirName())
-	err = s.o.FS.Rename(best.path, path)
+	best.logDir.invalidateRunningMarker() // The stray log may not have been recovered since a power failure.
+	path := filepath.Join(best.logDir.path, tp.dirName())
+	err = s.opts.FS.Rename(best.path, path)
 	if err == nil {
-		err = s.o.FS.SyncDir(best.disk.path)
+		err = s.opts.FS.SyncDir(best.logDir.path)
 	}
 	if err != nil {
-		best.disk.fail(fmt.Errorf("restoring stray log %s: %w", best.path, err))
-		return best.disk.usable()
+		best.logDir.markOffline(fmt.Errorf("restoring stray log %s: %w", best.path, err))
+		return best.logDir.checkOnline()
 	}
-	s.o.Logger.Warn("restored stray log", "stray", best.path, "log", path)
+	s.opts.Logger.Warn("restored stray log", "stray", best.path, "log", path)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.missing, tp)
-	s.unloaded[tp] = &unloadedLog{disk: best.disk, checkpointed: best.checkpointed}
+	s.unloaded[tp] = &unloadedLog{logDir: best.logDir, checkpointState: best.checkpointState}
 	return nil
 }
 
 // largestStray returns the largest stray log with the given topic ID, or nil. An unreadable stray
 // log is an error because it could be the largest.
-func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err error) {
-	var most int64
+func (s *Store) largestStray(strays []strayLog, topicID UUID) (best *strayLog, err error) {
+	var maxSize int64
 	for i := range strays {
-		id, size, err := s.identify(strays[i].path)
+		id, size, err := s.readTopicIDAndSize(strays[i].path)
 		// Operators can delete stray logs at any time.
-		removed := errors.Is(err, fs.ErrNotExist) && strays[i].disk.usable() == nil
+		removed := errors.Is(err, fs.ErrNotExist) && strays[i].logDir.checkOnline() == nil
 		if err != nil && !removed {
 			return nil, fmt.Errorf("%w: %s may have the partition's records but cannot be read; repair or remove it: %w", ErrStorage, strays[i].path, err)
 		}
 		if id == (UUID{}) && size > 0 {
-			s.o.Logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)
+			s.opts.Logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)
 		}
-		if id == topicID && size > most {
-			best, most = &strays[i], size
+		if id == topicID && size > maxSize {
+			best, maxSize = &strays[i], size
 		}
 	}
 	return best, nil
@@ -177,10 +177,10 @@ func (s *Store) largestOf(strays []strayLog, topicID UUID) (best *strayLog, err 
 // detectMissingLogs finds logs that are in the high watermark checkpoint but not on disk. A crash
 // cannot cause this: a log's directory is durable before it is checkpointed, and a deleted log's
 // directory remains until its checkpoint entry is removed.
-func (s *Store) noteMissing() {
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
-		for tp := range d.onDisk[highWatermarkFile] {
-			if d.usable() == nil && s.unloaded[tp] == nil && s.futures[tp] == nil && !d.retired[tp] {
+func (s *Store) detectMissingLogs() {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		for tp := range d.checkpoints[highWatermarkFile] {
+			if d.checkOnline() == nil && s.unloaded[tp] == nil && s.futures[tp] == nil && !d.deletedOrStray[tp] {
 				s.missing[tp] = d
 			}
 		}
@@ -216,26 +216,26 @@ func (s *Store) DirOf(tp TopicPartition) (id UUID, found bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if l := s.logs[tp]; l != nil {
-		return l.disk().id, true
+		return l.logDir().id, true
 	}
 	if u := s.unloaded[tp]; u != nil {
-		return u.disk.id, true
+		return u.logDir.id, true
 	}
 	return id, false
 }
 
 // dirDeletionTask returns a function that removes a deleted log's directory. It updates the high
 // watermark checkpoint first, so that the next startup does not report the log as missing.
-func (s *Store) removeLater(d *logDir, tp TopicPartition, path string) func() error {
+func (s *Store) dirDeletionTask(d *logDir, tp TopicPartition, path string) func() error {
 	return func() error {
-		s.cpMu.Lock()
-		_, known := d.onDisk[highWatermarkFile][tp]
-		s.cpMu.Unlock()
+		s.checkpointMu.Lock()
+		_, known := d.checkpoints[highWatermarkFile][tp]
+		s.checkpointMu.Unlock()
 		if known {
 			if err := s.checkpoint(d, highWatermarkFile); err != nil {
 				return err
 			}
 		}
-		return s.o.FS.RemoveAll(path)
+		return s.opts.FS.RemoveAll(path)
 	}
 }

@@ -41,7 +41,7 @@ func TestCompactedLogOpensWithoutTheCleanersCheckpoint(t *testing.T) {
 			lose(w)
 			for range 2 {
 				w.l = w.s.Log(compactTP)
-				require.NoError(t, w.l.usable())
+				require.NoError(t, w.l.checkOnline())
 				require.Equal(t, end, w.l.LogEndOffset())
 				w.l.SetHighWatermark(end)
 				w.check(w.l)
@@ -192,7 +192,7 @@ func TestALogThatIsTakenBackDoesNotGetTheCheckpointsOfItsSuccessor(t *testing.T)
 	s, err = testStore(t, after, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	l := s.Log(crashTP)
-	require.NoError(t, l.usable())
+	require.NoError(t, l.checkOnline())
 	require.Equal(t, UUID{1}, l.TopicID())
 	require.Zero(t, l.LogStartOffset())
 	require.EqualValues(t, 5, l.LogEndOffset())
@@ -225,7 +225,7 @@ func TestAPartitionDoesNotBeginAnewWhileTheDirectoryOfItsStrayIsOffline(t *testi
 	s, err := testStore(t, strayBesideSuccessor(t), Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
-	s.dirAt("/d").fail(syscall.EIO)
+	s.dirByPath("/d").markOffline(syscall.EIO)
 	require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
 	require.NoError(t, s.TakeBack(crashTP, UUID{3}), "a topic of which it has nothing")
 	_ = s.Close(1)
@@ -240,7 +240,7 @@ func TestAPartitionDoesNotBeginAnewWhileTheDiskOfItsStrayIsGone(t *testing.T) {
 		require.NoError(t, s.MarkStray(crashTP))
 		require.NoError(t, mem.RemoveAll(s.strays[crashTP][0].path))
 		if failed {
-			s.dirAt("/d").fail(fs.ErrNotExist)
+			s.dirByPath("/d").markOffline(fs.ErrNotExist)
 			require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
 		} else {
 			require.NoError(t, s.TakeBack(crashTP, UUID{1}))
@@ -254,8 +254,8 @@ func TestAStartAfterAKillDoesNotTrustALogThatWasTakenBack(t *testing.T) {
 	s, err := testStore(t, strayBesideSuccessor(t), Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	trusted := func() bool {
-		s.markWhole()
-		_, err := s.o.FS.Stat("/d/" + runningFile)
+		s.createRunningMarkers()
+		_, err := s.opts.FS.Stat("/d/" + runningMarkerFile)
 		return err == nil
 	}
 	require.NoError(t, s.MarkStray(crashTP))

@@ -22,42 +22,42 @@ func noOffset() TimestampedOffset {
 }
 
 // lookupLimits bounds the decompression done by a timestamp lookup.
-type lookup struct {
-	most int32                   // max.decompressed.message.bytes
-	all  *protocol.Decompression // Decompression budget of the request. May be nil.
-	over bool                    // The budget was exhausted before this lookup started.
+type lookupLimits struct {
+	maxRecordBytes int32                   // max.decompressed.message.bytes
+	budget         *protocol.Decompression // Decompression budget of the request. May be nil.
+	exhausted      bool                    // The budget was exhausted before this lookup started.
 }
 
-func (l *Log) lookupWithin(all *protocol.Decompression) lookup {
-	return lookup{l.config.Load().MaxDecompressedMessageBytes, all, all.Over()}
+func (l *Log) newLookupLimits(budget *protocol.Decompression) lookupLimits {
+	return lookupLimits{l.config.Load().MaxDecompressedMessageBytes, budget, budget.Over()}
 }
 
 // cachedLookup caches a result of findRecordInBatch. When a client retries after ErrLookupLimit,
 // completed lookups use no budget, so each retry makes progress.
-type foundRecord struct {
-	in              batchHeader
-	ts, start, cuts int64
+type cachedLookup struct {
+	batch                    batchHeader
+	ts, start, truncationSeq int64
 	TimestampedOffset
 }
 
 // OffsetForTimestamp returns the first record with timestamp >= ts between the log start offset and
 // upTo. It returns ErrLookupLimit if the request's decompression budget, which may be nil, is
 // exhausted.
-func (l *Log) OffsetForTimestamp(ts, upTo int64, all *protocol.Decompression) (TimestampedOffset, error) {
-	by := l.lookupWithin(all)
+func (l *Log) OffsetForTimestamp(ts, upTo int64, budget *protocol.Decompression) (TimestampedOffset, error) {
+	limits := l.newLookupLimits(budget)
 	for {
-		found, err := l.lookupTimestamp(ts, upTo, by)
-		if !errors.Is(err, errRemoved) {
+		found, err := l.lookupTimestamp(ts, upTo, limits)
+		if !errors.Is(err, errSegmentRemoved) {
 			return found, err
 		}
 	}
 }
 
-func (l *Log) lookupTimestamp(ts, upTo int64, by lookup) (TimestampedOffset, error) {
-	if err := l.usable(); err != nil {
+func (l *Log) lookupTimestamp(ts, upTo int64, limits lookupLimits) (TimestampedOffset, error) {
+	if err := l.checkOnline(); err != nil {
 		return noOffset(), err
 	}
-	cuts := l.cuts.Load()
+	truncationSeq := l.truncationSeq.Load()
 	start := l.logStart.Load()
 	segments := l.segments()
 	for _, s := range segments[segments.floor(start):] {
@@ -66,14 +66,14 @@ func (l *Log) lookupTimestamp(ts, upTo int64, by lookup) (TimestampedOffset, err
 		}
 		largest, err := s.largestTimestamp()
 		if err != nil {
-			return noOffset(), l.readRaced(cuts, err)
+			return noOffset(), l.handleRacingReadError(truncationSeq, err)
 		}
 		if largest < ts {
 			continue
 		}
-		found, err := l.lookupInSegment(s, ts, start, by)
+		found, err := l.lookupInSegment(s, ts, start, limits)
 		if err != nil {
-			return noOffset(), l.readRaced(cuts, err)
+			return noOffset(), l.handleRacingReadError(truncationSeq, err)
 		}
 		switch {
 		case found.Offset < 0: // The matching records are below the log start offset.
@@ -87,8 +87,8 @@ func (l *Log) lookupTimestamp(ts, upTo int64, by lookup) (TimestampedOffset, err
 }
 
 // lookupInSegment finds a timestamp using the time index, the offset index, and then a batch scan.
-func (l *Log) lookupInSegment(s *segment, ts, start int64, by lookup) (TimestampedOffset, error) {
-	floor, err := s.timeFloor(ts, l.config.Load().SegmentIndexBytes)
+func (l *Log) lookupInSegment(s *segment, ts, start int64, limits lookupLimits) (TimestampedOffset, error) {
+	floor, err := s.lookupTimeIndex(ts, l.config.Load().SegmentIndexBytes)
 	if err != nil {
 		return noOffset(), err
 	}
@@ -98,12 +98,12 @@ func (l *Log) lookupInSegment(s *segment, ts, start int64, by lookup) (Timestamp
 	}
 	defer s.log.release()
 	size := s.size.Load()
-	first, found, err := s.locate(f, max(floor, start), size)
+	first, found, err := s.findBatch(f, max(floor, start), size)
 	if err != nil || !found {
 		return noOffset(), err
 	}
 	scan := scanHeaders(f, first.position, size)
-	defer scan.done()
+	defer scan.release()
 	for {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -115,7 +115,7 @@ func (l *Log) lookupInSegment(s *segment, ts, start int64, by lookup) (Timestamp
 		if h.maxTimestamp < ts || h.lastOffset < start {
 			continue
 		}
-		found, err := l.firstRecord(f, &h, ts, start, by)
+		found, err := l.findRecordInBatch(f, &h, ts, start, limits)
 		if err != nil || found.Offset >= 0 {
 			return found, err
 		}
@@ -123,15 +123,15 @@ func (l *Log) lookupInSegment(s *segment, ts, start int64, by lookup) (Timestamp
 }
 
 // findRecordInBatch returns the first record in a batch with timestamp >= ts and offset >= start.
-func (l *Log) firstRecord(f vfs.File, h *batchHeader, ts, start int64, by lookup) (TimestampedOffset, error) {
+func (l *Log) findRecordInBatch(f vfs.File, h *batchHeader, ts, start int64, limits lookupLimits) (TimestampedOffset, error) {
 	if h.magic != 2 { // A legacy message set is represented by its last offset.
 		return TimestampedOffset{h.lastOffset, h.maxTimestamp, -1}, nil
 	}
-	found := &foundRecord{*h, ts, start, l.cuts.Load(), noOffset()}
-	if last := l.found.Load(); last != nil && last.in == found.in && last.ts == ts && last.start == start && last.cuts == found.cuts {
+	found := &cachedLookup{*h, ts, start, l.truncationSeq.Load(), noOffset()}
+	if last := l.lastLookup.Load(); last != nil && last.batch == found.batch && last.ts == ts && last.start == start && last.truncationSeq == found.truncationSeq {
 		return last.TimestampedOffset, nil
 	}
-	err := eachRecord(f, h, by, func(r TimestampedOffset) bool {
+	err := eachRecord(f, h, limits, func(r TimestampedOffset) bool {
 		if r.Timestamp >= ts && r.Offset >= start {
 			found.TimestampedOffset = r
 			return false
@@ -139,21 +139,21 @@ func (l *Log) firstRecord(f vfs.File, h *batchHeader, ts, start int64, by lookup
 		return true
 	})
 	if err == nil {
-		l.found.Store(found)
+		l.lastLookup.Store(found)
 	}
 	return found.TimestampedOffset, err
 }
 
 // eachRecord calls fn with the records of a batch until it returns false.
-func eachRecord(f vfs.File, h *batchHeader, by lookup, fn func(r TimestampedOffset) bool) error {
+func eachRecord(f vfs.File, h *batchHeader, limits lookupLimits, fn func(r TimestampedOffset) bool) error {
 	b := protocol.Batch(make([]byte, h.size))
 	if err := readFull(f, b, h.position); err != nil {
 		return err
 	}
-	if by.over && b.Codec() != protocol.CodecNone {
+	if limits.exhausted && b.Codec() != protocol.CodecNone {
 		return ErrLookupLimit
 	}
-	it := b.SkimWithin(by.most, by.all)
+	it := b.SkimWithin(limits.maxRecordBytes, limits.budget)
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
@@ -168,60 +168,60 @@ func eachRecord(f vfs.File, h *batchHeader, by lookup, fn func(r TimestampedOffs
 	if err := it.Err(); errors.Is(err, protocol.ErrRecordSize) {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("%s at %d: %w: %w", f.Name(), h.position, errFrame, err)
+		return fmt.Errorf("%s at %d: %w: %w", f.Name(), h.position, errInvalidBatch, err)
 	}
 	return nil
 }
 
 // MaxTimestamp returns the first record with the largest timestamp. See OffsetForTimestamp for
 // budget.
-func (l *Log) MaxTimestamp(all *protocol.Decompression) (TimestampedOffset, error) {
-	by := l.lookupWithin(all)
+func (l *Log) MaxTimestamp(budget *protocol.Decompression) (TimestampedOffset, error) {
+	limits := l.newLookupLimits(budget)
 	for {
-		found, err := l.lookupMaxTimestamp(by)
-		if !errors.Is(err, errRemoved) {
+		found, err := l.lookupMaxTimestamp(limits)
+		if !errors.Is(err, errSegmentRemoved) {
 			return found, err
 		}
 	}
 }
 
-func (l *Log) lookupMaxTimestamp(by lookup) (TimestampedOffset, error) {
-	cuts := l.cuts.Load()
-	if err := l.usable(); err != nil {
+func (l *Log) lookupMaxTimestamp(limits lookupLimits) (TimestampedOffset, error) {
+	truncationSeq := l.truncationSeq.Load()
+	if err := l.checkOnline(); err != nil {
 		return noOffset(), err
 	}
 	start := l.logStart.Load()
 	segments := l.segments()
-	var in *segment
-	most := int64(-1)
+	var maxSegment *segment
+	maxTimestamp := int64(-1)
 	for _, s := range segments[segments.floor(start):] {
-		largest, err := s.largestTimestampFrom(start, by)
+		largest, err := s.largestTimestampFrom(start, limits)
 		if err != nil {
-			return noOffset(), l.readRaced(cuts, err)
+			return noOffset(), l.handleRacingReadError(truncationSeq, err)
 		}
-		if largest > most {
-			in, most = s, largest
+		if largest > maxTimestamp {
+			maxSegment, maxTimestamp = s, largest
 		}
 	}
-	if in == nil {
+	if maxSegment == nil {
 		return noOffset(), nil
 	}
-	found, err := l.lookupInSegment(in, most, start, by)
+	found, err := l.lookupInSegment(maxSegment, maxTimestamp, start, limits)
 	if err != nil {
-		return noOffset(), l.readRaced(cuts, err)
+		return noOffset(), l.handleRacingReadError(truncationSeq, err)
 	}
 	return found, nil
 }
 
 // largestTimestampFrom returns the largest timestamp at or after offset start, or -1 if there is
 // none. Unlike largestTimestamp, it excludes records below the log start offset.
-func (s *segment) largestTimestampFrom(start int64, by lookup) (int64, error) {
+func (s *segment) largestTimestampFrom(start int64, limits lookupLimits) (int64, error) {
 	largest, err := s.largestTimestamp()
 	if err != nil || start <= s.base {
 		return largest, err
 	}
 	// The largest timestamp is usually near the end, which avoids scanning every batch header.
-	if before, err := s.timeFloor(largest, math.MaxInt32); err != nil || before >= start {
+	if before, err := s.lookupTimeIndex(largest, math.MaxInt32); err != nil || before >= start {
 		return largest, err
 	}
 	f, err := s.log.acquire(false)
@@ -236,7 +236,7 @@ func (s *segment) largestTimestampFrom(start int64, by lookup) (int64, error) {
 		case h.baseOffset >= start || h.magic != 2:
 			newest = h.maxTimestamp
 		default:
-			return eachRecord(f, h, by, func(r TimestampedOffset) bool {
+			return eachRecord(f, h, limits, func(r TimestampedOffset) bool {
 				if r.Offset >= start {
 					newest = max(newest, r.Timestamp)
 				}

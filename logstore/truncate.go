@@ -9,7 +9,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
 	if end := l.leo.Load(); offset >= end {
@@ -17,62 +17,62 @@ func (l *Log) TruncateTo(offset int64) error {
 	}
 	l.logger.Info("truncating log", "to", offset, "logEndOffset", l.leo.Load())
 	segments := l.segments()
-	defer l.cutting()()
+	defer l.beginTruncation()()
 	if offset < segments[0].base || offset < l.cleanedTo.Load() {
 		// Compaction may have removed records superseded by those being truncated, so refetch the
 		// entire log from the leader.
 		start := min(offset, l.logStart.Load())
-		return l.startAt(start, start)
+		return l.resetTo(start, start)
 	}
 	keep := segments[:segments.floor(offset)+1]
-	cut, err := keep.active().boundary(offset)
+	batchBase, err := keep.active().batchBaseOffset(offset)
 	if err == nil {
-		err = l.loadAborted(keep.active())
+		err = l.ensureTxnIndex(keep.active())
 	}
 	if err != nil {
-		return l.readFailed(err)
+		return l.handleReadError(err)
 	}
 	// With offset gaps the log may end below the truncation point, so lower the recovery point to
 	// the segment's base offset. Recovery reads the entire segment anyway.
-	onDisk := l.recoveryPoint.Load()
-	if err := l.lowerPoints(keep.active().base, cut, offset); err != nil {
+	recoveryPoint := l.recoveryPoint.Load()
+	if err := l.lowerCheckpoints(keep.active().base, batchBase, offset); err != nil {
 		return err
 	}
-	gone := slices.Clone(segments[len(keep):])
-	slices.Reverse(gone) // Delete the newest first so that a crash leaves no gap.
-	l.list.Store(&keep)
+	removed := slices.Clone(segments[len(keep):])
+	slices.Reverse(removed) // Delete the newest first so that a crash leaves no gap.
+	l.segmentList.Store(&keep)
 	l.leo.Store(offset)
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
-	if err := l.removeSegments(gone, l.config.Load().FileDeleteDelay); err != nil {
+	if err := l.removeSegments(removed, l.config.Load().FileDeleteDelay); err != nil {
 		return err
 	}
-	if len(gone) > 0 { // Otherwise a crash could restore segments after the truncation point.
+	if len(removed) > 0 { // Otherwise a crash could restore segments after the truncation point.
 		if err := l.fs.SyncDir(l.path().get()); err != nil {
-			return l.ioFailed("truncating", err)
+			return l.handleIOError("truncating", err)
 		}
 	}
 	// The truncated segment is synced, so sync earlier segments first or a power failure could
 	// leave a gap.
 	for _, s := range keep[keep.floor(l.recoveryPoint.Load()) : len(keep)-1] {
 		if err := s.sync(true); err != nil {
-			return l.ioFailed("flushing", err)
+			return l.handleIOError("flushing", err)
 		}
 	}
 	end, err := keep.active().truncate(offset, l.config.Load().SegmentIndexBytes)
 	if err != nil {
-		return l.truncateFailed(keep.active(), err)
+		return l.handleTruncateError(keep.active(), err)
 	}
 	// A batch that spans offset is removed entirely. Use the end of the remaining data as the log
 	// end offset, as a restart would.
 	offset = max(end, l.logStart.Load())
 	l.leo.Store(offset)
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
-	l.recoveryPoint.Store(min(onDisk, offset))
+	l.recoveryPoint.Store(min(recoveryPoint, offset))
 	if err := l.truncateEpochs(offset); err != nil {
 		return err
 	}
 	if err := l.reloadProducers(); err != nil {
-		return l.truncateFailed(keep.active(), err)
+		return l.handleTruncateError(keep.active(), err)
 	}
 	return nil
 }
@@ -80,27 +80,27 @@ func (l *Log) TruncateTo(offset int64) error {
 // handleTruncateError handles an error partway through a truncation. The indexes have already been
 // rebuilt, so a format error means that the batches are corrupt, and only this log is taken
 // offline.
-func (l *Log) truncateFailed(s *segment, err error) error {
-	if !rebuildable(err) {
-		return l.ioFailed("truncating", err)
+func (l *Log) handleTruncateError(s *segment, err error) error {
+	if !needsIndexRebuild(err) {
+		return l.handleIOError("truncating", err)
 	}
 	corrupt := &CorruptError{File: s.filePath(logSuffix), Offset: s.base, Cause: err, Reason: "found while truncating"}
 	l.markCorrupt(corrupt)
-	return l.usable()
+	return l.checkOnline()
 }
 
 func (l *Log) truncateEpochs(end int64) error {
 	if err := l.epochs.truncateFromEnd(end); err != nil {
-		return l.ioFailed("truncating the leader epochs of", err)
+		return l.handleIOError("truncating the leader epochs of", err)
 	}
 	return nil
 }
 
 // beginTruncation signals to readers and the cleaner that a truncation is in progress until done is
 // called. The caller must hold flushMu and appendMu.
-func (l *Log) cutting() (done func()) {
-	l.cuts.Add(1)
-	return func() { l.cuts.Add(1) }
+func (l *Log) beginTruncation() (done func()) {
+	l.truncationSeq.Add(1)
+	return func() { l.truncationSeq.Add(1) }
 }
 
 // TruncateFullyAndStartAt deletes all records and restarts the log at offset.
@@ -109,34 +109,34 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	defer l.cutting()()
+	defer l.beginTruncation()()
 	l.logger.Info("truncating entire log", "startingAt", offset, "logEndOffset", l.leo.Load())
-	return l.startAt(offset, offset)
+	return l.resetTo(offset, offset)
 }
 
 // resetTo replaces all segments with an empty one at base. logStart may exceed base if the next
 // batch spans the log start offset. The caller must hold flushMu and appendMu.
-func (l *Log) startAt(base, logStart int64) error {
+func (l *Log) resetTo(base, logStart int64) error {
 	// A crash partway through can leave no segments.
-	if err := l.lowerPoints(0, 0, logStart); err != nil {
+	if err := l.lowerCheckpoints(0, 0, logStart); err != nil {
 		return err
 	}
-	gone := slices.Clone(l.segments())
-	slices.Reverse(gone)
-	if err := l.removeSegments(gone, 0); err != nil {
+	removed := slices.Clone(l.segments())
+	slices.Reverse(removed)
+	if err := l.removeSegments(removed, 0); err != nil {
 		return err
 	}
 	s, err := l.createSegment(base)
 	if err != nil {
-		return l.ioFailed("creating a segment of", err)
+		return l.handleIOError("creating a segment of", err)
 	}
 	if err := l.epochs.clear(); err != nil {
-		return l.ioFailed("clearing the leader epochs of", err)
+		return l.handleIOError("clearing the leader epochs of", err)
 	}
-	l.list.Store(&segmentList{s})
+	l.segmentList.Store(&segmentList{s})
 	l.leo.Store(base)
 	l.logStart.Store(logStart)
 	l.highWatermark.Store(logStart)
@@ -147,19 +147,19 @@ func (l *Log) startAt(base, logStart int64) error {
 // lowerCheckpoints durably lowers the recovery point, cleaner checkpoint and log start offset
 // before a truncation. With stale values, recovery would report lost records, compaction would skip
 // dirty keys, and new records would appear deleted. The caller must hold flushMu and appendMu.
-func (l *Log) lowerPoints(recovery, cleaned, logStart int64) error {
+func (l *Log) lowerCheckpoints(recovery, cleaned, logStart int64) error {
 	if l.logStart.Load() > logStart {
 		l.logStart.Store(logStart)
-		if l.bg != nil {
-			if err := l.bg.store.checkpoint(l.disk(), logStartFile); err != nil {
+		if l.scheduler != nil {
+			if err := l.scheduler.store.checkpoint(l.logDir(), logStartFile); err != nil {
 				return err
 			}
 		}
 	}
 	if l.cleanedTo.Load() > cleaned {
 		l.cleanedTo.Store(cleaned)
-		if l.bg != nil {
-			if err := l.bg.store.checkpoint(l.disk(), cleanerFile); err != nil {
+		if l.scheduler != nil {
+			if err := l.scheduler.store.checkpoint(l.logDir(), cleanerFile); err != nil {
 				return err
 			}
 		}
@@ -168,8 +168,8 @@ func (l *Log) lowerPoints(recovery, cleaned, logStart int64) error {
 		return nil
 	}
 	l.recoveryPoint.Store(recovery)
-	if l.bg == nil {
+	if l.scheduler == nil {
 		return nil
 	}
-	return l.bg.checkpointRecoveryPoints(l.disk())
+	return l.scheduler.checkpointRecoveryPoints(l.logDir())
 }

@@ -46,10 +46,10 @@ func TestAbortedTransactionsSurviveKillAndBoundTheLastStableOffset(t *testing.T)
 	want := []AbortedTxn{{7, 0}}
 	check := func() {
 		t.Helper()
-		list, err := l.aborted(0, upTo(5))
+		list, err := l.abortedTxns(0, upTo(5))
 		require.NoError(t, err)
 		require.Equal(t, want, list)
-		list, err = l.aborted(4, upTo(5))
+		list, err = l.abortedTxns(4, upTo(5))
 		require.NoError(t, err)
 		require.Empty(t, list)
 		require.EqualValues(t, 5, l.LastStableOffset())
@@ -108,12 +108,12 @@ func TestAbortedTransactionsSurviveAPowerFailure(t *testing.T) {
 		} else {
 			appendOne(testBatch(t, 1, 1000, strings.Repeat("v", 150)))
 			require.Len(t, l.segments(), 2)
-			s.bg.stop()
+			s.scheduler.stop()
 		}
 
 		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
 		require.NoError(t, err)
-		list, err := s.Log(crashTP).aborted(0, upTo(2))
+		list, err := s.Log(crashTP).abortedTxns(0, upTo(2))
 		require.NoError(t, err)
 		require.Equal(t, []AbortedTxn{{7, 0}}, list, "stopped: %v", stopped)
 		require.NoError(t, s.Close(1))
@@ -238,10 +238,10 @@ func TestProducerOfVersionTwoWithoutStateBeginsAtSequenceZero(t *testing.T) {
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
 	require.NoError(t, err)
-	rules := AppendRules{Origin: OriginClient, TransactionV2: true}
-	_, err = l.AppendBy(rules, txnBatch(t, 7, 1), 0, -1)
+	opts := AppendRules{Origin: OriginClient, TransactionV2: true}
+	_, err = l.AppendBy(opts, txnBatch(t, 7, 1), 0, -1)
 	require.ErrorIs(t, err, ErrOutOfOrderSeq)
-	_, err = l.AppendBy(rules, txnBatch(t, 7, 0), 0, -1)
+	_, err = l.AppendBy(opts, txnBatch(t, 7, 0), 0, -1)
 	require.NoError(t, err)
 	marker := protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: true}, 1000)
 	_, err = l.AppendBy(AppendRules{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
@@ -249,7 +249,7 @@ func TestProducerOfVersionTwoWithoutStateBeginsAtSequenceZero(t *testing.T) {
 	marker = protocol.AppendMarker(nil, 7, 1, protocol.Marker{Commit: true}, 1000)
 	_, err = l.AppendBy(AppendRules{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
 	require.NoError(t, err)
-	_, err = l.AppendBy(rules, txnBatch(t, 7, 1), 0, -1)
+	_, err = l.AppendBy(opts, txnBatch(t, 7, 1), 0, -1)
 	require.ErrorIs(t, err, ErrProducerEpoch)
 }
 
@@ -267,11 +267,11 @@ func TestAReaderPassesOverTransactionsThatEndedBeforeIt(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
-	l.segments().active().aborted.entries[0].LastStableOffset = 100 // who looks at it ends there
-	list, err := l.aborted(4, upTo(6))
+	l.segments().active().txnIndex.entries[0].LastStableOffset = 100 // who looks at it ends there
+	list, err := l.abortedTxns(4, upTo(6))
 	require.NoError(t, err)
 	require.Equal(t, []AbortedTxn{{2, 4}}, list)
-	_, err = l.aborted(6, func() (int64, error) {
+	_, err = l.abortedTxns(6, func() (int64, error) {
 		require.Fail(t, "an index was searched for nothing")
 		return 7, nil
 	})
@@ -289,7 +289,7 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 	l, err := s.Create(crashTP, UUID{1}, c)
 	require.NoError(t, err)
 	r := rand.New(rand.NewPCG(2, 2))
-	var aborted []abortedEntry
+	var aborted []txnIndexEntry
 	open := map[int64]int64{} // first offset by producer
 	next := map[int64]int32{}
 	for range 400 {
@@ -311,7 +311,7 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 		default:
 			delete(open, producer)
 			if !marker.Commit {
-				aborted = append(aborted, abortedEntry{ProducerID: producer, FirstOffset: first, LastOffset: info.LastOffset})
+				aborted = append(aborted, txnIndexEntry{ProducerID: producer, FirstOffset: first, LastOffset: info.LastOffset})
 			}
 		}
 	}
@@ -335,7 +335,7 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 			end := read.Records.position + int64(read.Records.size)
 			for i, e := range index.entries {
 				if int64(e.position) > end || int64(e.position) == end && i > 0 {
-					bound = min(bound, index.base+int64(e.relative))
+					bound = min(bound, index.base+int64(e.relativeOffset))
 				}
 			}
 			var want []AbortedTxn
@@ -344,7 +344,7 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 					want = append(want, AbortedTxn{e.ProducerID, e.FirstOffset})
 				}
 			}
-			list, err := l.abortedIn(from, read)
+			list, err := l.abortedTxnsForRead(from, read)
 			require.NoError(t, err)
 			require.ElementsMatch(t, want, list, "from %d", from)
 			told += len(list)
@@ -361,7 +361,7 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 }
 
 func (s *segment) writeIndexesIfLive() error {
-	if s.offsets == nil {
+	if s.offsetIndex == nil {
 		return nil
 	}
 	return s.writeIndexes(false)

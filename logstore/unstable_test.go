@@ -16,10 +16,10 @@ type transactions struct {
 	t     *testing.T
 	state *producerState
 	next  int64
-	all   []txnSpan
+	all   []txnMetadata
 }
 
-func (x *transactions) apply(b protocol.Batch) *txnSpan {
+func (x *transactions) apply(b protocol.Batch) *txnMetadata {
 	b.SetBaseOffset(x.next)
 	x.next = b.NextOffset()
 	return x.state.apply(b)
@@ -31,7 +31,7 @@ func (x *transactions) begin(producer int64) {
 	b.Append(1, nil, nil, nil)
 	batch, err := b.AppendTo(nil)
 	require.NoError(x.t, err)
-	x.all = append(x.all, txnSpan{producer, x.next, -1, false})
+	x.all = append(x.all, txnMetadata{producer, x.next, -1, false})
 	x.apply(batch)
 }
 
@@ -65,15 +65,15 @@ func TestFirstUnstableOffsetIsThatOfAllTransactions(t *testing.T) {
 			x.begin(producer)
 		}
 		open[producer] = !open[producer]
-		before := x.state.unstable() // a reader may have it for longer
+		before := x.state.unstableTxns() // a reader may have it for longer
 		if rng.IntN(20) == 0 {
 			passed += rng.Int64N(x.next - passed + 1)
 			x.state.onHighWatermark(passed)
 		}
 		for range 5 {
 			hw := passed + rng.Int64N(x.next-passed+1)
-			require.Equal(t, x.firstUnstable(hw), x.state.unstable().first(hw), "high watermark %d", hw)
-			require.Equal(t, x.firstUnstable(hw), before.first(hw), "high watermark %d", hw)
+			require.Equal(t, x.firstUnstable(hw), x.state.unstableTxns().firstUnstableOffset(hw), "high watermark %d", hw)
+			require.Equal(t, x.firstUnstable(hw), before.firstUnstableOffset(hw), "high watermark %d", hw)
 		}
 	}
 }
@@ -86,9 +86,9 @@ func TestManyTransactionsAboveTheHighWatermark(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		for range n {
 			x.begin(1)
-			x.state.unstable()
+			x.state.unstableTxns()
 			x.end(1)
-			x.state.unstable()
+			x.state.unstableTxns()
 			x.all = x.all[:0]
 		}
 		runtime.ReadMemStats(&after)

@@ -74,12 +74,12 @@ func verifyIndexes(t testing.TB, fs vfs.FS, dir string, base int64, segment []pr
 	for _, e := range offsets.entries {
 		b := byPosition[int64(e.position)]
 		require.NotNil(t, b, "segment %d: index entry %v points at no batch", base, e)
-		require.Equal(t, base+int64(e.relative), b.LastOffset())
+		require.Equal(t, base+int64(e.relativeOffset), b.LastOffset())
 	}
 	times, err := loadTimeIndex(fs, filepath.Join(dir, segmentFileName(base, timeIndexSuffix)), base, 10<<20)
 	require.NoError(t, err)
 	for _, e := range times.entries {
-		b := byLast[base+int64(e.relative)]
+		b := byLast[base+int64(e.relativeOffset)]
 		require.NotNil(t, b, "segment %d: time index entry %v names no batch", base, e)
 		require.Equal(t, e.timestamp, b.MaxTimestamp())
 		for _, before := range segment {

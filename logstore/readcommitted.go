@@ -21,11 +21,11 @@ func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (Re
 		if err != nil || r.Records == nil {
 			return r, err
 		}
-		if r.Aborted, err = l.abortedIn(offset, r); err == nil {
+		if r.Aborted, err = l.abortedTxnsForRead(offset, r); err == nil {
 			return r, nil
 		}
 		r.Records.Release()
-		if !errors.Is(err, errRemoved) {
+		if !errors.Is(err, errSegmentRemoved) {
 			return ReadResult{}, err
 		}
 	}
@@ -34,8 +34,8 @@ func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (Re
 // abortedTxnsForRead returns the aborted transactions that overlap r, which was read starting at
 // offset from. Only the end position of r is known, so as in Kafka the range extends to the next
 // index entry or segment. It returns errSegmentRemoved if the segment was removed after the read.
-func (l *Log) abortedIn(from int64, r ReadResult) ([]AbortedTxn, error) {
-	list, err := l.aborted(from, func() (int64, error) {
+func (l *Log) abortedTxnsForRead(from int64, r ReadResult) ([]AbortedTxn, error) {
+	list, err := l.abortedTxns(from, func() (int64, error) {
 		upTo, found, err := r.segment.upperBound(r.Records.position + int64(r.Records.size))
 		if err != nil || found {
 			return upTo, err
@@ -48,22 +48,22 @@ func (l *Log) abortedIn(from int64, r ReadResult) ([]AbortedTxn, error) {
 		return l.leo.Load(), nil
 	})
 	if segments := l.segments(); err == nil && segments[segments.floor(r.segment.base)] != r.segment {
-		return nil, errRemoved
+		return nil, errSegmentRemoved
 	}
 	return list, err
 }
 
 // abortedTxns returns the aborted transactions that overlap [from, upTo).
-func (l *Log) aborted(from int64, upTo func() (int64, error)) ([]AbortedTxn, error) {
-	if err := l.usable(); err != nil {
+func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn, error) {
+	if err := l.checkOnline(); err != nil {
 		return nil, err
 	}
-	rows, err := l.abortedEntries(l.segments(), from, upTo)
+	entries, err := l.collectTxnIndexEntries(l.segments(), from, upTo)
 	if err != nil {
-		return nil, l.readFailed(err)
+		return nil, l.handleReadError(err)
 	}
-	list := make([]AbortedTxn, len(rows))
-	for i, e := range rows {
+	list := make([]AbortedTxn, len(entries))
+	for i, e := range entries {
 		list[i] = AbortedTxn{e.ProducerID, e.FirstOffset}
 	}
 	return list, nil
@@ -72,14 +72,14 @@ func (l *Log) aborted(from int64, upTo func() (int64, error)) ([]AbortedTxn, err
 // collectTxnIndexEntries returns the transaction index entries that overlap [from, upTo). It calls
 // upTo only if there are candidates. Entries with a marker below from are skipped: their last
 // stable offset is at most from, so they cannot end the search.
-func (l *Log) abortedEntries(segments segmentList, from int64, upTo func() (int64, error)) (list []abortedEntry, err error) {
+func (l *Log) collectTxnIndexEntries(segments segmentList, from int64, upTo func() (int64, error)) (list []txnIndexEntry, err error) {
 	end := int64(-1)
 	for _, s := range segments[segments.floor(from):] {
-		txns, err := l.txnsOf(s)
+		txns, err := l.segmentTxnEntries(s)
 		if err != nil {
 			return nil, err
 		}
-		if txns = txns[len(rowsBelow(txns, from)):]; len(txns) == 0 {
+		if txns = txns[len(txnEntriesBelow(txns, from)):]; len(txns) == 0 {
 			continue
 		}
 		if end < 0 {
@@ -97,29 +97,29 @@ func (l *Log) abortedEntries(segments segmentList, from int64, upTo func() (int6
 
 // segmentTxnEntries returns the entries of a segment's transaction index. The slice is safe to read
 // without a lock because existing entries are never modified.
-func (l *Log) txnsOf(s *segment) ([]abortedEntry, error) {
-	if err := l.loadAborted(s); err != nil {
+func (l *Log) segmentTxnEntries(s *segment) ([]txnIndexEntry, error) {
+	if err := l.ensureTxnIndex(s); err != nil {
 		return nil, err
 	}
 	s.indexMu.RLock()
 	defer s.indexMu.RUnlock()
-	return s.aborted.entries, nil
+	return s.txnIndex.entries, nil
 }
 
 // ensureTxnIndex loads a segment's transaction index if necessary, and rebuilds it if it is
 // corrupt.
-func (l *Log) loadAborted(s *segment) error {
+func (l *Log) ensureTxnIndex(s *segment) error {
 	s.indexMu.RLock()
-	loaded := s.aborted != nil
+	loaded := s.txnIndex != nil
 	s.indexMu.RUnlock()
 	if loaded {
 		return nil
 	}
-	x, err := loadAborted(l.fs, s.filePath(txnIndexSuffix), s.base)
-	damaged := errors.Is(err, errCorruptIndex)
-	if damaged {
-		l.logger.Warn("rebuilding corrupt transaction index", "err", err)
-		x, err = l.abortedFromBatches(s)
+	x, err := loadTxnIndex(l.fs, s.filePath(txnIndexSuffix), s.base)
+	corrupt := errors.Is(err, errCorruptIndex)
+	if corrupt {
+		l.logger.Warn("rebuilding corrupt transaction index", "error", err)
+		x, err = l.rebuildTxnIndex(s)
 	}
 	if err != nil {
 		return err
@@ -127,31 +127,31 @@ func (l *Log) loadAborted(s *segment) error {
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
 	switch {
-	case s.aborted != nil: // Another goroutine loaded the index and may have appended to it.
+	case s.txnIndex != nil: // Another goroutine loaded the index and may have appended to it.
 		return nil
 	case s.log.isRemoved(): // The file was missing or belongs to the replacement segment.
-		return errRemoved
+		return errSegmentRemoved
 	}
-	s.aborted = x
-	if damaged {
+	s.txnIndex = x
+	if corrupt {
 		return x.rewrite()
 	}
 	return nil
 }
 
 // rebuildTxnIndex builds a segment's transaction index by replaying its batches.
-func (l *Log) abortedFromBatches(s *segment) (*abortedIndex, error) {
-	snapshots, err := l.snapshots()
+func (l *Log) rebuildTxnIndex(s *segment) (*txnIndex, error) {
+	snapshots, err := l.listSnapshots()
 	if err != nil {
 		return nil, err
 	}
 	state := newProducerState(l.config.Load().ProducerIDExpiration)
-	if _, err := l.producerStateAt(state, l.segments(), snapshots, s.base); err != nil {
+	if _, err := l.rebuildProducerState(state, l.segments(), snapshots, s.base); err != nil {
 		return nil, err
 	}
-	x := &abortedIndex{fs: l.fs, path: s.filePath(txnIndexSuffix)}
+	x := &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix)}
 	err = s.eachProducerBatch(s.base, math.MaxInt64, func(b protocol.Batch) {
-		if e, ok := state.applyIndexed(b); ok {
+		if e, ok := state.applyForTxnIndex(b); ok {
 			x.entries = append(x.entries, e)
 		}
 	})

@@ -12,11 +12,11 @@ import (
 )
 
 // maxRetainedBatches is the number of recent batches per producer kept for duplicate detection.
-const recentBatches = 5
+const maxRetainedBatches = 5
 
 // batchMetadata holds the sequence numbers and offsets of an appended batch (Kafka's
 // BatchMetadata).
-type batchSpan struct {
+type batchMetadata struct {
 	LastSequence int32
 	LastOffset   int64
 	OffsetDelta  int32 // Last offset minus first offset.
@@ -24,10 +24,10 @@ type batchSpan struct {
 }
 
 // FirstOffset returns the base offset of the batch.
-func (b batchSpan) FirstOffset() int64 { return b.LastOffset - int64(b.OffsetDelta) }
+func (b batchMetadata) FirstOffset() int64 { return b.LastOffset - int64(b.OffsetDelta) }
 
 // firstSequence returns the first sequence number of the batch, accounting for wraparound.
-func (b batchSpan) firstSequence() int32 {
+func (b batchMetadata) firstSequence() int32 {
 	if b.LastSequence < 0 {
 		return protocol.NoSequence
 	}
@@ -46,15 +46,15 @@ type producerEntry struct {
 	TxnFirstOffset   int64 // First offset of the open transaction, or -1.
 	// Value of producerState.markerCount at this producer's last marker, or -1 if it has had none
 	// since the state was restored.
-	marker int64
+	lastMarkerSeq int64
 
-	batches [recentBatches]batchSpan
+	batches [maxRetainedBatches]batchMetadata
 	count   int // Number of valid entries in batches, oldest first. All belong to Epoch.
 }
 
-func (p *producerEntry) last() batchSpan {
+func (p *producerEntry) lastBatch() batchMetadata {
 	if p.count == 0 {
-		return batchSpan{LastSequence: protocol.NoSequence, LastOffset: -1}
+		return batchMetadata{LastSequence: protocol.NoSequence, LastOffset: -1}
 	}
 	return p.batches[p.count-1]
 }
@@ -65,8 +65,8 @@ func (p *producerEntry) setEpoch(epoch int16) {
 	}
 }
 
-func (p *producerEntry) add(b batchSpan) {
-	if p.count == recentBatches {
+func (p *producerEntry) addBatch(b batchMetadata) {
+	if p.count == maxRetainedBatches {
 		copy(p.batches[:], p.batches[1:])
 		p.count--
 	}
@@ -75,7 +75,7 @@ func (p *producerEntry) add(b batchSpan) {
 }
 
 // txnMetadata describes a transaction on the partition. MarkerOffset is -1 while it is open.
-type txnSpan struct {
+type txnMetadata struct {
 	ProducerID, FirstOffset, MarkerOffset int64
 	Aborted                               bool
 }
@@ -88,15 +88,15 @@ type txnSpan struct {
 type producerState struct {
 	expiration time.Duration // producer.id.expiration.ms
 	// toClockTime converts a record timestamp to the log's clock. Nil means no conversion.
-	shown func(ms int64) int64
-	byID  map[int64]*producerEntry
-	open  []txnSpan
+	toClockTime func(ms int64) int64
+	byID        map[int64]*producerEntry
+	open        []txnMetadata
 	// unreplicated lists completed transactions whose marker is not below the high watermark, in
 	// marker order. Readers share the backing array, so elements are never modified.
-	ended []endedTxn
+	unreplicated []completedTxn
 	// markerCount counts applied transaction markers. Offsets cannot order markers, because
 	// truncation reuses offsets.
-	markers int64
+	markerCount int64
 }
 
 func newProducerState(expiration time.Duration) *producerState {
@@ -126,10 +126,10 @@ type Verification struct {
 }
 
 // findDuplicate returns the producer's recent batch with the same epoch and sequence range as b.
-func (s *producerState) duplicate(b protocol.Batch) (batchSpan, bool) {
+func (s *producerState) findDuplicate(b protocol.Batch) (batchMetadata, bool) {
 	p := s.byID[b.ProducerID()]
 	if p == nil || p.Epoch != b.ProducerEpoch() || b.BaseSequence() < 0 {
-		return batchSpan{}, false
+		return batchMetadata{}, false
 	}
 	first, last := b.BaseSequence(), b.LastSequence()
 	for _, old := range p.batches[:p.count] {
@@ -137,14 +137,14 @@ func (s *producerState) duplicate(b protocol.Batch) (batchSpan, bool) {
 			return old, true
 		}
 	}
-	return batchSpan{}, false
+	return batchMetadata{}, false
 }
 
 // validateBatch checks whether b may be appended. Call findDuplicate first. It returns a wrapped
 // ErrProducerEpoch, ErrOutOfOrderSeq, ErrTxnState or ErrCoordinatorEpoch, or
 // protocol.ErrInvalidRecord for a malformed marker. The base offset is used only in error messages.
 // Replication and raft appends always pass.
-func (s *producerState) check(b protocol.Batch, r AppendRules) error {
+func (s *producerState) validateBatch(b protocol.Batch, r AppendRules) error {
 	if !b.HasProducerID() || r.Origin == OriginReplication || r.Origin == OriginRaft {
 		return nil
 	}
@@ -152,12 +152,12 @@ func (s *producerState) check(b protocol.Batch, r AppendRules) error {
 	if b.IsControl() {
 		return s.checkMarker(b, p, r)
 	}
-	known := protocol.NoProducerEpoch
+	currentEpoch := protocol.NoProducerEpoch
 	if p != nil {
-		known = p.Epoch
+		currentEpoch = p.Epoch
 	}
-	if b.ProducerEpoch() < known {
-		return epochError(b, known)
+	if b.ProducerEpoch() < currentEpoch {
+		return epochError(b, currentEpoch)
 	}
 	if r.Origin == OriginClient {
 		if err := checkSequence(b, p, r); err != nil {
@@ -177,7 +177,7 @@ func (s *producerState) check(b protocol.Batch, r AppendRules) error {
 // or to a verified transaction that has not ended.
 func checkVerified(b protocol.Batch, p *producerEntry, v Verification) error {
 	switch {
-	case !v.Needed || p == nil || p.marker < v.Since:
+	case !v.Needed || p == nil || p.lastMarkerSeq < v.Since:
 		return nil
 	case p.TxnFirstOffset >= 0 && p.Epoch == b.ProducerEpoch():
 		return nil
@@ -185,9 +185,9 @@ func checkVerified(b protocol.Batch, p *producerEntry, v Verification) error {
 	return fmt.Errorf("%w: the transaction of producer %d has ended after it was verified", ErrTxnState, b.ProducerID())
 }
 
-func epochError(b protocol.Batch, known int16) error {
+func epochError(b protocol.Batch, currentEpoch int16) error {
 	return fmt.Errorf("%w: epoch of producer %d at offset %d is %d, which is smaller than the last seen epoch %d",
-		ErrProducerEpoch, b.ProducerID(), b.BaseOffset(), b.ProducerEpoch(), known)
+		ErrProducerEpoch, b.ProducerID(), b.BaseOffset(), b.ProducerEpoch(), currentEpoch)
 }
 
 func checkSequence(b protocol.Batch, p *producerEntry, r AppendRules) error {
@@ -205,7 +205,7 @@ func checkSequence(b protocol.Batch, p *producerEntry, r AppendRules) error {
 		}
 		return nil
 	}
-	last := p.last().LastSequence
+	last := p.lastBatch().LastSequence
 	if int64(first) == int64(last)+1 || (first == 0 && last == math.MaxInt32) {
 		return nil
 	}
@@ -237,39 +237,39 @@ func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r Append
 
 // apply records a batch whose offsets are assigned. If the batch is a marker that completes a
 // transaction, apply returns that transaction.
-func (s *producerState) apply(b protocol.Batch) *txnSpan {
+func (s *producerState) apply(b protocol.Batch) *txnMetadata {
 	if !b.HasProducerID() {
 		return nil
 	}
 	if b.IsControl() {
 		return s.applyMarker(b)
 	}
-	p := s.entry(b.ProducerID())
+	p := s.getOrCreateEntry(b.ProducerID())
 	p.setEpoch(b.ProducerEpoch())
-	p.add(batchSpan{b.LastSequence(), b.LastOffset(), b.LastOffsetDelta(), b.MaxTimestamp()})
+	p.addBatch(batchMetadata{b.LastSequence(), b.LastOffset(), b.LastOffsetDelta(), b.MaxTimestamp()})
 	p.LastTimestamp = b.MaxTimestamp()
 	if b.IsTransactional() && p.TxnFirstOffset < 0 {
 		p.TxnFirstOffset = b.BaseOffset()
-		t := txnSpan{b.ProducerID(), b.BaseOffset(), -1, false}
-		s.open = slices.Insert(s.open, s.openAt(t.FirstOffset), t)
+		t := txnMetadata{b.ProducerID(), b.BaseOffset(), -1, false}
+		s.open = slices.Insert(s.open, s.searchOpenTxn(t.FirstOffset), t)
 	}
 	return nil
 }
 
 // applyForTxnIndex calls apply and returns a transaction index entry if the batch aborts a
 // transaction.
-func (s *producerState) applyIndexed(b protocol.Batch) (row abortedEntry, aborted bool) {
-	done := s.apply(b)
-	if done == nil || !done.Aborted {
-		return row, false
+func (s *producerState) applyForTxnIndex(b protocol.Batch) (entry txnIndexEntry, aborted bool) {
+	completed := s.apply(b)
+	if completed == nil || !completed.Aborted {
+		return entry, false
 	}
-	return abortedEntry{done.ProducerID, done.FirstOffset, done.MarkerOffset, s.lastStableOffset(*done)}, true
+	return txnIndexEntry{completed.ProducerID, completed.FirstOffset, completed.MarkerOffset, s.lastStableOffset(*completed)}, true
 }
 
-func (s *producerState) entry(id int64) *producerEntry {
+func (s *producerState) getOrCreateEntry(id int64) *producerEntry {
 	p := s.byID[id]
 	if p == nil {
-		p = &producerEntry{ProducerID: id, Epoch: protocol.NoProducerEpoch, CoordinatorEpoch: -1, LastTimestamp: protocol.NoTimestamp, TxnFirstOffset: -1, marker: -1}
+		p = &producerEntry{ProducerID: id, Epoch: protocol.NoProducerEpoch, CoordinatorEpoch: -1, LastTimestamp: protocol.NoTimestamp, TxnFirstOffset: -1, lastMarkerSeq: -1}
 		s.byID[id] = p
 	}
 	return p
@@ -277,41 +277,41 @@ func (s *producerState) entry(id int64) *producerEntry {
 
 // applyMarker applies a transaction marker. It ignores markers emptied by compaction and other
 // control records.
-func (s *producerState) applyMarker(b protocol.Batch) *txnSpan {
+func (s *producerState) applyMarker(b protocol.Batch) *txnMetadata {
 	m, ok, err := protocol.MarkerOf(b)
 	if err != nil || !ok {
 		return nil
 	}
-	p := s.entry(b.ProducerID())
-	var done *txnSpan
+	p := s.getOrCreateEntry(b.ProducerID())
+	var completed *txnMetadata
 	if p.TxnFirstOffset >= 0 {
-		done = &txnSpan{p.ProducerID, p.TxnFirstOffset, b.BaseOffset(), !m.Commit}
-		s.ended = append(s.ended, endedTxn{done.MarkerOffset, s.open[0].FirstOffset})
+		completed = &txnMetadata{p.ProducerID, p.TxnFirstOffset, b.BaseOffset(), !m.Commit}
+		s.unreplicated = append(s.unreplicated, completedTxn{completed.MarkerOffset, s.open[0].FirstOffset})
 		// Shift the shorter side. Transactions usually complete in start order.
-		if at := s.openAt(p.TxnFirstOffset); at < len(s.open)/2 {
-			copy(s.open[1:], s.open[:at])
+		if i := s.searchOpenTxn(p.TxnFirstOffset); i < len(s.open)/2 {
+			copy(s.open[1:], s.open[:i])
 			s.open = s.open[1:]
 		} else {
-			s.open = slices.Delete(s.open, at, at+1)
+			s.open = slices.Delete(s.open, i, i+1)
 		}
 	}
 	p.setEpoch(b.ProducerEpoch())
 	p.CoordinatorEpoch = m.CoordinatorEpoch
 	p.LastTimestamp = b.MaxTimestamp()
-	p.TxnFirstOffset, p.marker = -1, s.markers
-	s.markers++
-	return done
+	p.TxnFirstOffset, p.lastMarkerSeq = -1, s.markerCount
+	s.markerCount++
+	return completed
 }
 
 // searchOpenTxn returns the index in s.open for the transaction with the given first offset, which
 // is unique.
-func (s *producerState) openAt(offset int64) int {
+func (s *producerState) searchOpenTxn(offset int64) int {
 	return sort.Search(len(s.open), func(i int) bool { return s.open[i].FirstOffset >= offset })
 }
 
 // lastStableOffset returns the LSO to store in the transaction index for completed transaction t:
 // the first offset of the earliest open transaction, or else the offset after the marker.
-func (s *producerState) lastStableOffset(t txnSpan) int64 {
+func (s *producerState) lastStableOffset(t txnMetadata) int64 {
 	if len(s.open) > 0 {
 		return s.open[0].FirstOffset
 	}
@@ -319,72 +319,72 @@ func (s *producerState) lastStableOffset(t txnSpan) int64 {
 }
 
 // completedTxn records the marker offset of a committed or aborted transaction.
-type endedTxn struct {
-	marker int64
+type completedTxn struct {
+	markerOffset int64
 	// firstUnstableOffset is the first offset of the earliest transaction that was open just before
 	// this marker. It bounds the LSO while this is the first marker at or above the high watermark.
-	unstable int64
+	firstUnstableOffset int64
 }
 
 // searchMarker returns the index of the first transaction whose marker is at or above offset.
-func firstMarkerAt(ended []endedTxn, offset int64) int {
-	at, _ := slices.BinarySearchFunc(ended, offset, func(e endedTxn, offset int64) int { return cmp.Compare(e.marker, offset) })
-	return at
+func searchMarker(ended []completedTxn, offset int64) int {
+	i, _ := slices.BinarySearchFunc(ended, offset, func(e completedTxn, offset int64) int { return cmp.Compare(e.markerOffset, offset) })
+	return i
 }
 
 // unstableTxns is an immutable view of the transactions that hold back the last stable offset.
 // Readers use it without waiting for the writer, which may be blocked on disk I/O.
 type unstableTxns struct {
-	open  int64      // First offset of the earliest open transaction, or noUnstableOffset.
-	ended []endedTxn // May include transactions that are now below the high watermark.
+	firstOpenOffset int64          // First offset of the earliest open transaction, or noUnstableOffset.
+	unreplicated    []completedTxn // May include transactions that are now below the high watermark.
 }
 
 // noUnstableOffset is the first unstable offset of a log without open transactions.
 const noUnstableOffset = math.MaxInt64
 
 // unstableTxns returns a view of the open and unreplicated transactions, or nil if there are none.
-func (s *producerState) unstable() *unstableTxns {
-	if len(s.open)+len(s.ended) == 0 {
+func (s *producerState) unstableTxns() *unstableTxns {
+	if len(s.open)+len(s.unreplicated) == 0 {
 		return nil
 	}
-	u := &unstableTxns{open: noUnstableOffset, ended: s.ended}
+	u := &unstableTxns{firstOpenOffset: noUnstableOffset, unreplicated: s.unreplicated}
 	if len(s.open) > 0 {
-		u.open = s.open[0].FirstOffset
+		u.firstOpenOffset = s.open[0].FirstOffset
 	}
 	return u
 }
 
 // firstUnstableOffset returns the first offset of the earliest transaction that is open or whose
 // marker is not below the high watermark. The caller clamps it to the log start offset.
-func (u *unstableTxns) first(highWatermark int64) int64 {
+func (u *unstableTxns) firstUnstableOffset(highWatermark int64) int64 {
 	if u == nil {
 		return noUnstableOffset
 	}
-	if at := firstMarkerAt(u.ended, highWatermark); at < len(u.ended) {
-		return u.ended[at].unstable
+	if i := searchMarker(u.unreplicated, highWatermark); i < len(u.unreplicated) {
+		return u.unreplicated[i].firstUnstableOffset
 	}
-	return u.open
+	return u.firstOpenOffset
 }
 
 // onHighWatermark prunes completed transactions whose marker is below offset.
 func (s *producerState) onHighWatermark(offset int64) {
-	s.ended = s.ended[firstMarkerAt(s.ended, offset):]
+	s.unreplicated = s.unreplicated[searchMarker(s.unreplicated, offset):]
 }
 
 // removeExpired removes producers that have been idle for producer.id.expiration.ms and have no
 // open transaction.
-func (s *producerState) expire(nowMs int64) {
+func (s *producerState) removeExpired(nowMs int64) {
 	for id, p := range s.byID {
-		if s.expired(p, nowMs) {
+		if s.isExpired(p, nowMs) {
 			delete(s.byID, id)
 		}
 	}
 }
 
-func (s *producerState) expired(p *producerEntry, nowMs int64) bool {
+func (s *producerState) isExpired(p *producerEntry, nowMs int64) bool {
 	last := p.LastTimestamp
-	if s.shown != nil {
-		last = s.shown(last)
+	if s.toClockTime != nil {
+		last = s.toClockTime(last)
 	}
 	return p.TxnFirstOffset < 0 && nowMs-last >= s.expiration.Milliseconds()
 }
@@ -392,15 +392,15 @@ func (s *producerState) expired(p *producerEntry, nowMs int64) bool {
 // reset removes all producers and transactions.
 func (s *producerState) reset() {
 	clear(s.byID)
-	s.open, s.ended = nil, nil
+	s.open, s.unreplicated = nil, nil
 }
 
 // activeProducers returns all producers, sorted by ID.
-func (s *producerState) active() []ActiveProducer {
+func (s *producerState) activeProducers() []ActiveProducer {
 	list := make([]ActiveProducer, 0, len(s.byID))
 	for _, p := range s.byID {
 		list = append(list, ActiveProducer{
-			ProducerID: p.ProducerID, Epoch: p.Epoch, LastSequence: p.last().LastSequence,
+			ProducerID: p.ProducerID, Epoch: p.Epoch, LastSequence: p.lastBatch().LastSequence,
 			LastTimestamp: p.LastTimestamp, CoordinatorEpoch: p.CoordinatorEpoch, CurrentTxnStartOffset: p.TxnFirstOffset,
 		})
 	}
@@ -410,15 +410,15 @@ func (s *producerState) active() []ActiveProducer {
 
 // lastDataOffsets returns each producer's epoch and last data offset, which is -1 if it has only a
 // marker. Compaction must retain the headers of those batches.
-func (s *producerState) lastDataOffsets() map[int64]producerEnd {
-	ends := make(map[int64]producerEnd, len(s.byID))
+func (s *producerState) lastDataOffsets() map[int64]producerLastRecord {
+	ends := make(map[int64]producerLastRecord, len(s.byID))
 	for id, p := range s.byID {
-		ends[id] = producerEnd{p.last().LastOffset, p.Epoch}
+		ends[id] = producerLastRecord{p.lastBatch().LastOffset, p.Epoch}
 	}
 	return ends
 }
 
-type producerEnd struct {
+type producerLastRecord struct {
 	LastDataOffset int64
 	Epoch          int16
 }

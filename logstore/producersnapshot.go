@@ -41,7 +41,7 @@ var errCorruptSnapshot = errors.New("corrupt producer snapshot")
 var castagnoli = crc32.MakeTable(crc32.Castagnoli) //nolint:gochecknoglobals // a constant table
 
 // encodeSnapshot encodes the producer state, sorted by producer ID.
-func (s *producerState) snapshot() []byte {
+func (s *producerState) encodeSnapshot() []byte {
 	b := make([]byte, snapshotHeaderSize, snapshotHeaderSize+len(s.byID)*snapshotEntrySize)
 	binary.BigEndian.PutUint16(b, snapshotVersion)
 	binary.BigEndian.PutUint32(b[6:], uint32(len(s.byID)))
@@ -49,7 +49,7 @@ func (s *producerState) snapshot() []byte {
 	older := false
 	for _, id := range ids {
 		p := s.byID[id]
-		last := p.last()
+		last := p.lastBatch()
 		b = binary.BigEndian.AppendUint64(b, uint64(p.ProducerID))
 		b = binary.BigEndian.AppendUint16(b, uint16(p.Epoch))
 		b = binary.BigEndian.AppendUint32(b, uint32(last.LastSequence))
@@ -62,7 +62,7 @@ func (s *producerState) snapshot() []byte {
 	}
 	if older {
 		for _, id := range ids {
-			b = s.byID[id].appendOlder(b)
+			b = s.byID[id].appendOlderBatches(b)
 		}
 	}
 	binary.BigEndian.PutUint32(b[2:], crc32.Checksum(b[6:], castagnoli))
@@ -70,7 +70,7 @@ func (s *producerState) snapshot() []byte {
 }
 
 // appendOlderBatches encodes the producer's retained batches except the last.
-func (p *producerEntry) appendOlder(b []byte) []byte {
+func (p *producerEntry) appendOlderBatches(b []byte) []byte {
 	older := p.batches[:max(p.count-1, 0)]
 	b = append(b, byte(len(older)))
 	for _, o := range older {
@@ -103,7 +103,7 @@ func parseSnapshot(data []byte) ([]producerEntry, error) {
 		entries = append(entries, parseSnapshotEntry(rest))
 	}
 	if len(older) > 0 {
-		if err := parseOlder(entries, older); err != nil {
+		if err := parseOlderBatches(entries, older); err != nil {
 			return nil, err
 		}
 	}
@@ -117,41 +117,41 @@ func parseSnapshot(data []byte) ([]producerEntry, error) {
 }
 
 func parseSnapshotEntry(b []byte) producerEntry {
-	u64 := func(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
-	u32 := func(at int) int32 { return int32(binary.BigEndian.Uint32(b[at:])) }
+	u64 := func(pos int) int64 { return int64(binary.BigEndian.Uint64(b[pos:])) }
+	u32 := func(pos int) int32 { return int32(binary.BigEndian.Uint32(b[pos:])) }
 	p := producerEntry{
 		ProducerID: u64(0), Epoch: int16(binary.BigEndian.Uint16(b[8:])),
-		LastTimestamp: u64(26), CoordinatorEpoch: u32(34), TxnFirstOffset: max(u64(38), -1), marker: -1,
+		LastTimestamp: u64(26), CoordinatorEpoch: u32(34), TxnFirstOffset: max(u64(38), -1), lastMarkerSeq: -1,
 	}
-	if last := (batchSpan{u32(10), u64(14), u32(22), u64(26)}); last.LastOffset >= 0 {
-		p.add(last)
+	if last := (batchMetadata{u32(10), u64(14), u32(22), u64(26)}); last.LastOffset >= 0 {
+		p.addBatch(last)
 	}
 	return p
 }
 
 // parseOlderBatches decodes the snapshot's trailing section and adds the older batches to each
 // entry.
-func parseOlder(entries []producerEntry, data []byte) error {
-	some := false
+func parseOlderBatches(entries []producerEntry, data []byte) error {
+	hasOlder := false
 	for i := range entries {
 		p := &entries[i]
-		if len(data) == 0 || data[0] >= recentBatches || p.count == 0 && data[0] > 0 || len(data) < 1+int(data[0])*snapshotBatchSize {
+		if len(data) == 0 || data[0] >= maxRetainedBatches || p.count == 0 && data[0] > 0 || len(data) < 1+int(data[0])*snapshotBatchSize {
 			return fmt.Errorf("%w: invalid older batches for producer %d", errCorruptSnapshot, p.ProducerID)
 		}
-		last, n := p.last(), int(data[0])
-		some = some || n > 0
+		last, n := p.lastBatch(), int(data[0])
+		hasOlder = hasOlder || n > 0
 		p.count = 0
 		for data = data[1:]; n > 0; n, data = n-1, data[snapshotBatchSize:] {
-			p.add(batchSpan{
+			p.addBatch(batchMetadata{
 				LastSequence: int32(binary.BigEndian.Uint32(data)), LastOffset: int64(binary.BigEndian.Uint64(data[4:])),
 				OffsetDelta: int32(binary.BigEndian.Uint32(data[12:])), Timestamp: int64(binary.BigEndian.Uint64(data[16:])),
 			})
 		}
 		if last.LastOffset >= 0 {
-			p.add(last)
+			p.addBatch(last)
 		}
 	}
-	if len(data) > 0 || !some {
+	if len(data) > 0 || !hasOlder {
 		return fmt.Errorf("%w: invalid trailing section (%d unparsed bytes)", errCorruptSnapshot, len(data))
 	}
 	return nil
@@ -167,19 +167,19 @@ func (s *producerState) restore(data []byte, nowMs int64) error {
 	s.reset()
 	for i := range entries {
 		p := &entries[i]
-		if s.expired(p, nowMs) {
+		if s.isExpired(p, nowMs) {
 			continue
 		}
 		s.byID[p.ProducerID] = p
 		if p.TxnFirstOffset >= 0 {
-			s.open = append(s.open, txnSpan{p.ProducerID, p.TxnFirstOffset, -1, false})
+			s.open = append(s.open, txnMetadata{p.ProducerID, p.TxnFirstOffset, -1, false})
 		}
 	}
-	slices.SortFunc(s.open, func(a, b txnSpan) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	slices.SortFunc(s.open, func(a, b txnMetadata) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	return nil
 }
 
 // writeSnapshot writes a producer snapshot to path and optionally syncs it.
 func (s *producerState) writeSnapshot(fsys vfs.FS, path string, sync bool) error {
-	return writeInPlace(fsys, path, s.snapshot(), sync)
+	return writeInPlace(fsys, path, s.encodeSnapshot(), sync)
 }

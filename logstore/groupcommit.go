@@ -8,7 +8,7 @@ import (
 // groupCommitter lets concurrent flushes share one fdatasync. A caller syncs directly if no sync is
 // running. Otherwise it waits for the next round, whose waiters are released together. Queuing on a
 // mutex instead would leave the disk idle for one context switch per waiter.
-type flushRounds struct {
+type groupCommitter struct {
 	mu      sync.Mutex
 	running bool
 	next    *flushRound // Next sync round, or nil if there are no waiters.
@@ -21,7 +21,7 @@ type flushRound struct {
 
 // flush returns after a sync that started after this call has completed. Calls to sync never
 // overlap.
-func (r *flushRounds) flush(sync func() error) error {
+func (r *groupCommitter) flush(sync func() error) error {
 	r.mu.Lock()
 	if r.running {
 		if r.next == nil {
@@ -34,24 +34,24 @@ func (r *flushRounds) flush(sync func() error) error {
 	}
 	r.running = true
 	r.mu.Unlock()
-	defer r.end(sync)
+	defer r.finishRound(sync)
 	return sync()
 }
 
 // finishRound starts a goroutine to sync for any waiters, so that the current caller can send its
 // response.
-func (r *flushRounds) end(sync func() error) {
+func (r *groupCommitter) finishRound(sync func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.next != nil {
-		go r.serve(sync)
+		go r.runPendingRounds(sync)
 		return
 	}
 	r.running = false
 }
 
 // runPendingRounds runs sync rounds until no waiters remain.
-func (r *flushRounds) serve(sync func() error) {
+func (r *groupCommitter) runPendingRounds(sync func() error) {
 	for {
 		runtime.Gosched() // Let the released waiters append again and join this round.
 		r.mu.Lock()

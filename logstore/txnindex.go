@@ -21,15 +21,15 @@ import (
 // lastOffset is the offset of the marker. lastStableOffset is the LSO after the marker was written:
 // the first offset of the earliest open transaction, or else the offset after the marker. The file
 // is created with its first entry.
-const abortedEntrySize = 34
+const txnIndexEntrySize = 34
 
 // txnIndexEntry describes one aborted transaction in the transaction index.
-type abortedEntry struct {
+type txnIndexEntry struct {
 	ProducerID, FirstOffset, LastOffset, LastStableOffset int64
 }
 
 // appendTo appends the encoded entry to b.
-func (e abortedEntry) appendTo(b []byte) []byte {
+func (e txnIndexEntry) appendTo(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, 0)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.ProducerID))
 	b = binary.BigEndian.AppendUint64(b, uint64(e.FirstOffset))
@@ -39,18 +39,18 @@ func (e abortedEntry) appendTo(b []byte) []byte {
 
 // parseTxnIndex decodes a .txnindex file. It returns errCorruptIndex for an unsupported version, a
 // partial entry, unordered entries, or a marker offset below base.
-func parseAborted(base int64, data []byte) ([]abortedEntry, error) {
-	if len(data)%abortedEntrySize != 0 {
+func parseTxnIndex(base int64, data []byte) ([]txnIndexEntry, error) {
+	if len(data)%txnIndexEntrySize != 0 {
 		return nil, fmt.Errorf("%w: invalid transaction index size %d", errCorruptIndex, len(data))
 	}
-	entries := make([]abortedEntry, 0, len(data)/abortedEntrySize)
+	entries := make([]txnIndexEntry, 0, len(data)/txnIndexEntrySize)
 	last := base - 1
-	for ; len(data) > 0; data = data[abortedEntrySize:] {
+	for ; len(data) > 0; data = data[txnIndexEntrySize:] {
 		if version := int16(binary.BigEndian.Uint16(data)); version != 0 {
 			return nil, fmt.Errorf("%w: unsupported transaction index version %d", errCorruptIndex, version)
 		}
-		u64 := func(at int) int64 { return int64(binary.BigEndian.Uint64(data[at:])) }
-		e := abortedEntry{u64(2), u64(10), u64(18), u64(26)}
+		u64 := func(pos int) int64 { return int64(binary.BigEndian.Uint64(data[pos:])) }
+		e := txnIndexEntry{u64(2), u64(10), u64(18), u64(26)}
 		if e.LastOffset <= last || e.FirstOffset > e.LastOffset {
 			return nil, fmt.Errorf("%w: aborted transaction %+v after offset %d", errCorruptIndex, e, last)
 		}
@@ -62,17 +62,17 @@ func parseAborted(base int64, data []byte) ([]abortedEntry, error) {
 
 // txnIndex is a segment's aborted transaction index. Entries are cached in memory and written
 // through to the file, which is not kept open. It is not safe for concurrent use.
-type abortedIndex struct {
-	fs      vfs.FS
-	path    string
-	entries []abortedEntry
-	draft   bool // If set, the file is not updated until rewrite is called.
+type txnIndex struct {
+	fs          vfs.FS
+	path        string
+	entries     []txnIndexEntry
+	deferWrites bool // If set, the file is not updated until rewrite is called.
 }
 
 // loadTxnIndex reads a segment's transaction index. A missing file is an empty index. On
 // errCorruptIndex the caller must recover the segment.
-func loadAborted(fsys vfs.FS, path string, base int64) (*abortedIndex, error) {
-	x := &abortedIndex{fs: fsys, path: path}
+func loadTxnIndex(fsys vfs.FS, path string, base int64) (*txnIndex, error) {
+	x := &txnIndex{fs: fsys, path: path}
 	data, err := fsys.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return x, nil
@@ -80,7 +80,7 @@ func loadAborted(fsys vfs.FS, path string, base int64) (*abortedIndex, error) {
 	if err != nil {
 		return nil, err
 	}
-	x.entries, err = parseAborted(base, data)
+	x.entries, err = parseTxnIndex(base, data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -89,11 +89,11 @@ func loadAborted(fsys vfs.FS, path string, base int64) (*abortedIndex, error) {
 
 // append adds an entry and writes it to the file without syncing. The file is synced before the
 // recovery point passes the segment.
-func (x *abortedIndex) append(e abortedEntry) error {
+func (x *txnIndex) append(e txnIndexEntry) error {
 	if n := len(x.entries); n > 0 && e.LastOffset <= x.entries[n-1].LastOffset {
 		return fmt.Errorf("%w: %s: marker offset %d is not after the last one, %d", errInvalidIndexEntry, x.path, e.LastOffset, x.entries[n-1].LastOffset)
 	}
-	if x.draft {
+	if x.deferWrites {
 		x.entries = append(x.entries, e)
 		return nil
 	}
@@ -101,7 +101,7 @@ func (x *abortedIndex) append(e abortedEntry) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(e.appendTo(nil), int64(len(x.entries))*abortedEntrySize)
+	_, err = f.WriteAt(e.appendTo(nil), int64(len(x.entries))*txnIndexEntrySize)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func (x *abortedIndex) append(e abortedEntry) error {
 
 // collectAborted appends to list the aborted transactions that start below upTo. complete reports
 // that no later entry can match.
-func collectAborted(list, rows []abortedEntry, upTo int64) (out []abortedEntry, complete bool) {
-	for _, e := range rows {
+func collectAborted(list, entries []txnIndexEntry, upTo int64) (out []txnIndexEntry, complete bool) {
+	for _, e := range entries {
 		if e.FirstOffset < upTo {
 			list = append(list, e)
 		}
@@ -124,23 +124,23 @@ func collectAborted(list, rows []abortedEntry, upTo int64) (out []abortedEntry, 
 }
 
 // truncateTo removes the entries whose abort marker is at or after offset.
-func (x *abortedIndex) truncateTo(offset int64) error {
-	rows := rowsBelow(x.entries, offset)
-	if len(rows) == len(x.entries) {
+func (x *txnIndex) truncateTo(offset int64) error {
+	entries := txnEntriesBelow(x.entries, offset)
+	if len(entries) == len(x.entries) {
 		return nil
 	}
-	x.entries = slices.Clone(rows) // Readers may still hold the old slice.
+	x.entries = slices.Clone(entries) // Readers may still hold the old slice.
 	return x.rewrite()
 }
 
 // txnEntriesBelow returns the entries whose abort marker is below offset.
-func rowsBelow(rows []abortedEntry, offset int64) []abortedEntry {
-	return rows[:sort.Search(len(rows), func(i int) bool { return rows[i].LastOffset >= offset })]
+func txnEntriesBelow(entries []txnIndexEntry, offset int64) []txnIndexEntry {
+	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].LastOffset >= offset })]
 }
 
 // rewrite replaces the index file with the in-memory entries, or removes it if there are none.
-func (x *abortedIndex) rewrite() error {
-	x.draft = false
+func (x *txnIndex) rewrite() error {
+	x.deferWrites = false
 	if len(x.entries) == 0 {
 		if err := x.fs.Remove(x.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -155,7 +155,7 @@ func (x *abortedIndex) rewrite() error {
 }
 
 // sync fsyncs the index file. It does nothing if the index is empty.
-func (x *abortedIndex) sync() error {
+func (x *txnIndex) sync() error {
 	if len(x.entries) == 0 {
 		return nil
 	}

@@ -23,51 +23,51 @@ const lockFile = ".lock"
 // new ones (compare Kafka's MetaPropertiesEnsemble). All checks precede all writes, so a
 // misconfigured startup changes nothing. Empty directories are locked last because they may be
 // mount points of unmounted disks.
-func (s *Store) claim() error {
-	paths := slices.Clone(s.o.Dirs)
-	if s.o.MetadataDir != "" && !slices.Contains(paths, s.o.MetadataDir) {
-		paths = append(paths, s.o.MetadataDir)
+func (s *Store) verifyAndFormatDirs() error {
+	paths := slices.Clone(s.opts.Dirs)
+	if s.opts.MetadataDir != "" && !slices.Contains(paths, s.opts.MetadataDir) {
+		paths = append(paths, s.opts.MetadataDir)
 	}
 	for _, path := range paths {
 		d := &logDir{
-			fs: s.o.FS, path: path, logger: s.o.Logger, onFailure: s.o.OnDirFailure, lastEpoch: -1,
-			onDisk: map[string]map[TopicPartition]int64{}, retired: map[TopicPartition]bool{},
+			fs: s.opts.FS, path: path, logger: s.opts.Logger, onFailure: s.opts.OnDirFailure, prevBrokerEpoch: -1,
+			checkpoints: map[string]map[TopicPartition]int64{}, deletedOrStray: map[TopicPartition]bool{},
 		}
 		s.dirs = append(s.dirs, d)
-		if err := s.look(d); err != nil {
+		if err := s.scanDir(d); err != nil {
 			return err
 		}
 	}
-	if err := s.compareOwners(); err != nil {
+	if err := s.verifyMetaProperties(); err != nil {
 		return err
 	}
 	if err := s.findMetadataLog(); err != nil {
 		return err
 	}
-	if s.o.Metadata != nil {
-		known, err := s.o.Metadata.Admit(s.o.MetadataDir)
+	if s.opts.Metadata != nil {
+		known, err := s.opts.Metadata.Admit(s.opts.MetadataDir)
 		if err != nil {
 			return err
 		}
-		if err := s.missNone(known); err != nil {
+		if err := s.checkMissingDirs(known); err != nil {
 			return err
 		}
 	}
 	for _, d := range s.dirs {
-		if d.found.vacant {
-			if err := s.occupy(d); err != nil {
+		if d.scan.empty {
+			if err := s.createAndLockDir(d); err != nil {
 				return err
 			}
 		}
 	}
-	if err := s.unusable(); err != nil {
+	if err := s.checkRequiredDirs(); err != nil {
 		return err
 	}
 	if err := s.format(); err != nil {
 		return err
 	}
-	if err := s.unusable(); err != nil {
-		return errors.Join(err, s.halfFormatted())
+	if err := s.checkRequiredDirs(); err != nil {
+		return errors.Join(err, s.partialFormatError())
 	}
 	return nil
 }
@@ -75,19 +75,19 @@ func (s *Store) claim() error {
 // partialFormatError explains how to undo a format that failed in some directories. Otherwise a
 // retry would reject the others as already formatted. It advises emptying only directories that
 // were empty before.
-func (s *Store) halfFormatted() (err error) {
+func (s *Store) partialFormatError() (err error) {
 	var empty []string
 	for _, d := range s.dirs {
-		if !slices.ContainsFunc(d.found.entries, foreign) {
+		if !slices.ContainsFunc(d.scan.entries, isDataEntry) {
 			empty = append(empty, d.path)
 			continue
 		}
-		if !d.found.formatted && d.usable() == nil {
+		if !d.scan.formatted && d.checkOnline() == nil {
 			err = errors.Join(err, fmt.Errorf("before retrying, remove %s", filepath.Join(d.path, metaPropertiesFile)))
 		}
-		hadLog := slices.ContainsFunc(d.found.entries, func(e fs.DirEntry) bool { return e.Name() == metadataLogDir })
+		hadLog := slices.ContainsFunc(d.scan.entries, func(e fs.DirEntry) bool { return e.Name() == metadataLogDir })
 		// The metadata log's voter has a random directory ID that a retry would not reuse.
-		if s.o.Metadata != nil && d == s.metadataDir() && !hadLog {
+		if s.opts.Metadata != nil && d == s.metadataDir() && !hadLog {
 			err = errors.Join(err, fmt.Errorf("before retrying, remove %s, which this attempt created", filepath.Join(d.path, metadataLogDir)))
 		}
 	}
@@ -98,84 +98,84 @@ func (s *Store) halfFormatted() (err error) {
 }
 
 // checkRequiredDirs returns the errors of all offline directories if Options.RequireAllDirs is set.
-func (s *Store) unusable() (err error) {
-	if !s.o.AllDirs {
+func (s *Store) checkRequiredDirs() (err error) {
+	if !s.opts.AllDirs {
 		return nil
 	}
 	for _, d := range s.dirs {
-		err = errors.Join(err, d.usable())
+		err = errors.Join(err, d.checkOnline())
 	}
 	return err
 }
 
 // dirScan describes a directory's contents before startup modified anything.
-type found struct {
-	vacant  bool // The directory is empty or does not exist.
+type dirScan struct {
+	empty   bool // The directory is empty or does not exist.
 	entries []fs.DirEntry
 	metaProperties
 	formatted bool   // The directory contains meta.properties.
 	partition string // Name of any partition directory, or "" if there is none.
 	// hasMetadataLog is set if the metadata log or its bootstrap snapshot exists.
 	// hasMetadataSegments is set if that log has a segment.
-	metadata, started bool
-	bootstrap         bool // The directory contains bootstrapFile.
+	hasMetadataLog, hasMetadataSegments bool
+	hasBootstrapFile                    bool // The directory contains bootstrapFile.
 }
 
 // scanDir locks a non-empty directory and records its contents in d.scan.
-func (s *Store) look(d *logDir) error {
-	if _, err := s.o.FS.Stat(filepath.Join(d.path, lockFile)); err != nil {
-		entries, err := s.o.FS.ReadDir(d.path)
+func (s *Store) scanDir(d *logDir) error {
+	if _, err := s.opts.FS.Stat(filepath.Join(d.path, lockFile)); err != nil {
+		entries, err := s.opts.FS.ReadDir(d.path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			d.fail(err)
+			d.markOffline(err)
 			return nil
 		}
-		if d.found.vacant = !slices.ContainsFunc(entries, foreign); d.found.vacant {
+		if d.scan.empty = !slices.ContainsFunc(entries, isDataEntry); d.scan.empty {
 			return nil
 		}
 	}
-	if err := s.lockDir(d); err != nil || d.usable() != nil {
+	if err := s.lockDir(d); err != nil || d.checkOnline() != nil {
 		return err
 	}
-	entries, err := s.o.FS.ReadDir(d.path)
+	entries, err := s.opts.FS.ReadDir(d.path)
 	if err != nil {
-		d.fail(err)
+		d.markOffline(err)
 		return nil
 	}
-	d.found.entries = entries
+	d.scan.entries = entries
 	for _, e := range entries {
 		_, _, notPartition := parseDirName(e.Name())
 		switch {
 		case e.Name() == metadataLogDir:
-			err = s.lookForMetadata(d)
+			err = s.scanMetadataLogDir(d)
 		case e.Name() == bootstrapFile:
-			d.found.bootstrap = true
+			d.scan.hasBootstrapFile = true
 		case e.IsDir() && notPartition == nil:
-			d.found.partition = e.Name()
+			d.scan.partition = e.Name()
 		}
 		if err != nil {
-			d.fail(err)
+			d.markOffline(err)
 			return nil
 		}
 	}
-	d.found.metaProperties, err = readMetaProperties(s.o.FS, d.path)
+	d.scan.metaProperties, err = readMetaProperties(s.opts.FS, d.path)
 	switch {
 	case errors.Is(err, errMalformedFile):
 		return err
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		d.fail(err)
+		d.markOffline(err)
 	}
-	d.found.formatted = err == nil
+	d.scan.formatted = err == nil
 	return nil
 }
 
-func (s *Store) lookForMetadata(d *logDir) error {
-	entries, err := s.o.FS.ReadDir(filepath.Join(d.path, metadataLogDir))
+func (s *Store) scanMetadataLogDir(d *logDir) error {
+	entries, err := s.opts.FS.ReadDir(filepath.Join(d.path, metadataLogDir))
 	for _, e := range entries {
 		switch filepath.Ext(e.Name()) {
 		case logSuffix:
-			d.found.metadata, d.found.started = true, true
+			d.scan.hasMetadataLog, d.scan.hasMetadataSegments = true, true
 		case ".checkpoint":
-			d.found.metadata = true
+			d.scan.hasMetadataLog = true
 		}
 	}
 	return err
@@ -183,14 +183,14 @@ func (s *Store) lookForMetadata(d *logDir) error {
 
 // lockDir acquires the directory's lock file. It must precede any other change to the directory.
 func (s *Store) lockDir(d *logDir) error {
-	lock, err := s.o.FS.Lock(filepath.Join(d.path, lockFile))
+	lock, err := s.opts.FS.Lock(filepath.Join(d.path, lockFile))
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return fmt.Errorf("log directory %s is in use: %w", d.path, err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("log directory %s cannot be used: %w", d.path, err)
 	case err != nil:
-		d.fail(err)
+		d.markOffline(err)
 		return nil
 	}
 	d.lock = lock
@@ -199,35 +199,35 @@ func (s *Store) lockDir(d *logDir) error {
 
 // verifyMetaProperties checks cluster, node and directory IDs for consistency across the
 // directories and with the configuration.
-func (s *Store) compareOwners() error {
-	s.clusterID = s.o.ClusterID
+func (s *Store) verifyMetaProperties() error {
+	s.clusterID = s.opts.ClusterID
 	ids := map[UUID]string{}
 	for _, d := range s.dirs {
-		if !d.found.formatted {
+		if !d.scan.formatted {
 			continue
 		}
-		m := d.found.metaProperties
+		m := d.scan.metaProperties
 		if s.clusterID == "" {
 			s.clusterID = m.ClusterID
 		}
 		if m.ClusterID != s.clusterID {
 			return fmt.Errorf("log directory %s belongs to cluster %s, not %s", d.path, m.ClusterID, s.clusterID)
 		}
-		if m.NodeID != s.o.NodeID {
-			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d", d.path, m.NodeID, s.o.NodeID)
+		if m.NodeID != s.opts.NodeID {
+			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d", d.path, m.NodeID, s.opts.NodeID)
 		}
-		if other, twice := ids[m.DirectoryID]; twice && m.DirectoryID != (UUID{}) {
+		if other, duplicate := ids[m.DirectoryID]; duplicate && m.DirectoryID != (UUID{}) {
 			return fmt.Errorf("log directories %s and %s have the same directory.id: one is a copy", other, d.path)
 		}
 		ids[m.DirectoryID] = d.path
 	}
 	for _, d := range s.dirs {
-		if d.found.formatted || d.usable() != nil {
+		if d.scan.formatted || d.checkOnline() != nil {
 			continue
 		}
-		log := d.found.partition
+		log := d.scan.partition
 		// If other directories are formatted, the metadata log was moved here.
-		if log == "" && d.found.started && len(ids) == 0 {
+		if log == "" && d.scan.hasMetadataSegments && len(ids) == 0 {
 			log = metadataLogDir
 		}
 		if log != "" {
@@ -241,54 +241,54 @@ func (s *Store) compareOwners() error {
 // log.dirs, regardless of order. A new metadata log is allowed only if no directory has data from
 // an existing cluster.
 func (s *Store) findMetadataLog() error {
-	var holders []string
+	var metadataDirs []string
 	for _, d := range s.dirs {
-		if d.found.metadata {
-			holders = append(holders, d.path)
+		if d.scan.hasMetadataLog {
+			metadataDirs = append(metadataDirs, d.path)
 		}
 	}
-	wanted := s.o.MetadataDir
+	configured := s.opts.MetadataDir
 	switch {
-	case len(holders) > 1:
+	case len(metadataDirs) > 1:
 		return fmt.Errorf("found two metadata logs, %s and %s; nothing was changed. "+
 			"Inspect them with `minikafka dump-log --cluster-metadata-decoder` and move away the one that lacks this broker's topics",
-			filepath.Join(holders[0], metadataLogDir), filepath.Join(holders[1], metadataLogDir))
-	case len(holders) == 1 && wanted != "" && wanted != holders[0]:
+			filepath.Join(metadataDirs[0], metadataLogDir), filepath.Join(metadataDirs[1], metadataLogDir))
+	case len(metadataDirs) == 1 && configured != "" && configured != metadataDirs[0]:
 		return fmt.Errorf("metadata.log.dir is %s, but the metadata log is %s; nothing was changed. "+
-			"Set metadata.log.dir to %s, or move the log to %s", wanted, filepath.Join(holders[0], metadataLogDir), holders[0], wanted)
-	case len(holders) == 1:
-		s.o.MetadataDir = holders[0]
+			"Set metadata.log.dir to %s, or move the log to %s", configured, filepath.Join(metadataDirs[0], metadataLogDir), metadataDirs[0], configured)
+	case len(metadataDirs) == 1:
+		s.opts.MetadataDir = metadataDirs[0]
 		return nil
-	case wanted == "":
-		s.o.MetadataDir = s.o.Dirs[0]
+	case configured == "":
+		s.opts.MetadataDir = s.opts.Dirs[0]
 	}
-	return s.mayBeginCluster()
+	return s.checkNoExistingCluster()
 }
 
-func (s *Store) mayBeginCluster() error {
-	if s.o.Metadata == nil {
+func (s *Store) checkNoExistingCluster() error {
+	if s.opts.Metadata == nil {
 		return nil
 	}
 	for _, d := range s.dirs {
-		var trace string
+		var evidence string
 		switch {
-		case d.usable() != nil:
-			trace = fmt.Sprintf("%s cannot be read (%s)", d.path, d.failed.Load().cause)
-		case d.found.partition != "":
-			trace = fmt.Sprintf("%s holds the log %s", d.path, d.found.partition)
-		case d.found.formatted && !s.metadataDir().found.bootstrap:
-			trace = fmt.Sprintf("%s belongs to cluster %s", d.path, d.found.ClusterID)
+		case d.checkOnline() != nil:
+			evidence = fmt.Sprintf("%s cannot be read (%s)", d.path, d.failed.Load().cause)
+		case d.scan.partition != "":
+			evidence = fmt.Sprintf("%s holds the log %s", d.path, d.scan.partition)
+		case d.scan.formatted && !s.metadataDir().scan.hasBootstrapFile:
+			evidence = fmt.Sprintf("%s belongs to cluster %s", d.path, d.scan.ClusterID)
 		default:
 			continue
 		}
 		return fmt.Errorf("the metadata log (%s) is in none of %s, but %s; nothing was changed. Mount or restore the directory that held it, "+
 			"and list it in metadata.log.dir or log.dirs. To create a new cluster instead, empty the directories",
-			metadataLogDir, strings.Join(s.paths(), ", "), trace)
+			metadataLogDir, strings.Join(s.dirPaths(), ", "), evidence)
 	}
 	return nil
 }
 
-func (s *Store) paths() []string {
+func (s *Store) dirPaths() []string {
 	paths := make([]string, len(s.dirs))
 	for i, d := range s.dirs {
 		paths[i] = d.path
@@ -297,32 +297,32 @@ func (s *Store) paths() []string {
 }
 
 func (s *Store) metadataDir() *logDir {
-	return s.dirs[slices.Index(s.paths(), s.o.MetadataDir)]
+	return s.dirs[slices.Index(s.dirPaths(), s.opts.MetadataDir)]
 }
 
 // checkMissingDirs rejects a new log directory while a directory registered in the metadata log is
 // missing, because the new one may be the mount point of an unmounted disk. Unreadable directories
 // do not count as missing.
-func (s *Store) missNone(known []UUID) error {
-	var fresh *logDir
-	unread := 0
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+func (s *Store) checkMissingDirs(known []UUID) error {
+	var newDir *logDir
+	unreadable := 0
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		switch {
-		case d.usable() != nil:
-			unread++
-		case !d.found.formatted:
-			fresh = d
+		case d.checkOnline() != nil:
+			unreadable++
+		case !d.scan.formatted:
+			newDir = d
 		}
 	}
 	missing := slices.DeleteFunc(slices.Clone(known), func(id UUID) bool {
-		return slices.ContainsFunc(s.dirs, func(d *logDir) bool { return d.found.formatted && d.found.DirectoryID == id })
+		return slices.ContainsFunc(s.dirs, func(d *logDir) bool { return d.scan.formatted && d.scan.DirectoryID == id })
 	})
-	if fresh == nil || len(missing) <= unread {
+	if newDir == nil || len(missing) <= unreadable {
 		return nil
 	}
 	return fmt.Errorf("log directory %s is new, but a registered directory is missing (directory.id=%s in its %s); nothing was changed. "+
 		"Mount it or correct log.dirs. To continue without its records, copy %s to %s and remove the directory.id line from the copy",
-		fresh.path, formatUUID(missing[0]), metaPropertiesFile, filepath.Join(s.o.MetadataDir, metaPropertiesFile), fresh.path)
+		newDir.path, formatUUID(missing[0]), metaPropertiesFile, filepath.Join(s.opts.MetadataDir, metaPropertiesFile), newDir.path)
 }
 
 // CheckStaleDirs returns an error if a directory that contains logs is not in known, the
@@ -330,42 +330,42 @@ func (s *Store) missNone(known []UUID) error {
 // be stale: while their disk was unmounted, newer records may have been written to a directory at
 // its mount point. An operator overrides the check by removing directory.id from meta.properties.
 func (s *Store) Stale(known []UUID) error {
-	back, unread := (*logDir)(nil), 0
+	stale, unreadable := (*logDir)(nil), 0
 	missing := slices.Clone(known)
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
-		was := d.found.DirectoryID
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		dirID := d.scan.DirectoryID
 		switch {
-		case d.usable() != nil:
-			unread++
-		case d.found.partition != "" && was != UUID{} && !slices.Contains(known, was):
-			back = d
+		case d.checkOnline() != nil:
+			unreadable++
+		case d.scan.partition != "" && dirID != UUID{} && !slices.Contains(known, dirID):
+			stale = d
 		}
 		missing = slices.DeleteFunc(missing, func(id UUID) bool { return id == d.id })
 	}
-	if back == nil || len(missing) <= unread {
+	if stale == nil || len(missing) <= unreadable {
 		return nil
 	}
 	return fmt.Errorf("log directory %s has logs but was not used in this broker's previous run, and a directory from that run is missing "+
 		"(directory.id=%s in its %s) and may have newer records. Mount it or correct log.dirs. To continue without it, empty %s if other brokers "+
-		"have its records, or remove the directory.id line from %s", back.path, formatUUID(missing[0]), metaPropertiesFile, back.path,
-		filepath.Join(back.path, metaPropertiesFile))
+		"have its records, or remove the directory.id line from %s", stale.path, formatUUID(missing[0]), metaPropertiesFile, stale.path,
+		filepath.Join(stale.path, metaPropertiesFile))
 }
 
 // createAndLockDir creates and locks a directory that was empty or missing during the scan.
-func (s *Store) occupy(d *logDir) error {
-	if err := s.o.FS.MkdirAll(d.path, 0o755); err != nil {
-		d.fail(err)
+func (s *Store) createAndLockDir(d *logDir) error {
+	if err := s.opts.FS.MkdirAll(d.path, 0o755); err != nil {
+		d.markOffline(err)
 		return nil
 	}
-	if err := s.lockDir(d); err != nil || d.usable() != nil {
+	if err := s.lockDir(d); err != nil || d.checkOnline() != nil {
 		return err
 	}
-	entries, err := s.o.FS.ReadDir(d.path)
+	entries, err := s.opts.FS.ReadDir(d.path)
 	if err != nil {
-		d.fail(err)
+		d.markOffline(err)
 	}
 	for _, e := range entries {
-		if foreign(e) {
+		if isDataEntry(e) {
 			return fmt.Errorf("log directory %s was modified during startup: another process is using it", d.path)
 		}
 	}
@@ -373,13 +373,13 @@ func (s *Store) occupy(d *logDir) error {
 }
 
 // isDataEntry reports whether e makes a log directory count as non-empty.
-func foreign(e fs.DirEntry) bool { return e.Name() != lockFile && e.Name() != "lost+found" }
+func isDataEntry(e fs.DirEntry) bool { return e.Name() != lockFile && e.Name() != "lost+found" }
 
 // format writes meta.properties in each directory that lacks the file or a directory ID. The
 // metadata log is created first, because startup fails if meta.properties exists without it.
 func (s *Store) format() error {
-	if s.clusterID == "" && s.o.NewClusterID != nil {
-		id, err := s.o.NewClusterID()
+	if s.clusterID == "" && s.opts.NewClusterID != nil {
+		id, err := s.opts.NewClusterID()
 		if err != nil {
 			return err
 		}
@@ -388,25 +388,25 @@ func (s *Store) format() error {
 	if s.clusterID == "" {
 		s.clusterID = formatUUID(protocol.NewUUID())
 	}
-	if s.o.Metadata != nil && s.metadataDir().usable() == nil {
+	if s.opts.Metadata != nil && s.metadataDir().checkOnline() == nil {
 		d := s.metadataDir()
-		d.id = cmp.Or(d.found.DirectoryID, s.o.MetadataDirID, protocol.NewUUID())
-		if err := s.o.Metadata.Format(s.o.MetadataDir, d.id); err != nil {
+		d.id = cmp.Or(d.scan.DirectoryID, s.opts.MetadataDirID, protocol.NewUUID())
+		if err := s.opts.Metadata.Format(s.opts.MetadataDir, d.id); err != nil {
 			return err
 		}
 	}
 	for _, d := range s.dirs {
-		if d.usable() != nil {
+		if d.checkOnline() != nil {
 			continue
 		}
-		m := d.found.metaProperties
+		m := d.scan.metaProperties
 		if m.DirectoryID == (UUID{}) {
 			if d.id == (UUID{}) {
 				d.id = protocol.NewUUID()
 			}
-			m = metaProperties{ClusterID: s.clusterID, NodeID: s.o.NodeID, DirectoryID: d.id}
-			if err := m.write(s.o.FS, d.path, s.o.Clock.Now()); err != nil {
-				d.fail(fmt.Errorf("writing %s: %w", metaPropertiesFile, err))
+			m = metaProperties{ClusterID: s.clusterID, NodeID: s.opts.NodeID, DirectoryID: d.id}
+			if err := m.write(s.opts.FS, d.path, s.opts.Clock.Now()); err != nil {
+				d.markOffline(fmt.Errorf("writing %s: %w", metaPropertiesFile, err))
 				continue
 			}
 			s.syncAncestors(d.path)
@@ -420,8 +420,8 @@ func (s *Store) format() error {
 // because the broker cannot have created a parent that it may not open.
 func (s *Store) syncAncestors(path string) {
 	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
-		if err := s.o.FS.SyncDir(parent); err != nil {
-			s.o.Logger.Debug("failed to sync parent directory", "dir", parent, "err", err)
+		if err := s.opts.FS.SyncDir(parent); err != nil {
+			s.opts.Logger.Debug("failed to sync parent directory", "dir", parent, "error", err)
 		}
 	}
 }

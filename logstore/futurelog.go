@@ -14,9 +14,9 @@ import (
 // stored in <topic>-<partition>.<32 hex>-future. It never serves clients. log is nil until
 // FutureLog loads it.
 type futureLog struct {
-	disk *logDir
-	path string
-	checkpointed
+	logDir *logDir
+	path   string
+	checkpointState
 	load sync.Once // Also consumed to prevent a later load.
 	log  *Log
 }
@@ -25,39 +25,39 @@ type futureLog struct {
 // name. The partition then briefly exists in two log directories, and after a crash the marker
 // identifies the future log. Loading a log removes the marker, because the log may then receive new
 // records.
-const copyMarker = ".copy"
+const futureMarkerFile = ".copy"
 
-func newFuture(d *logDir, path string, c checkpointed) *futureLog {
-	c.clean, c.intact = false, false // Future logs always get a full recovery.
-	return &futureLog{disk: d, path: path, checkpointed: c}
+func newFutureLog(d *logDir, path string, c checkpointState) *futureLog {
+	c.cleanShutdown, c.writesIntact = false, false // Future logs always get a full recovery.
+	return &futureLog{logDir: d, path: path, checkpointState: c}
 }
 
 // recoverInterruptedMove handles duplicate logs left by a crash in ReplaceCurrentWithFuture. If
 // exactly one has the marker file, it renames that log back to a future log so that the move
 // resumes, and returns it.
-func (s *Store) copied(tp TopicPartition, logs ...*unloadedLog) (copied *unloadedLog) {
+func (s *Store) recoverInterruptedMove(tp TopicPartition, logs ...*unloadedLog) (future *unloadedLog) {
 	for _, u := range logs {
-		if _, err := s.o.FS.Stat(filepath.Join(u.disk.path, tp.dirName(), copyMarker)); err != nil {
+		if _, err := s.opts.FS.Stat(filepath.Join(u.logDir.path, tp.dirName(), futureMarkerFile)); err != nil {
 			continue
 		}
-		if copied != nil {
+		if future != nil {
 			return nil
 		}
-		copied = u
+		future = u
 	}
-	if copied != nil {
-		path := filepath.Join(copied.disk.path, tp.suffixedDirName(futureDirSuffix))
-		err := s.o.FS.Rename(filepath.Join(copied.disk.path, tp.dirName()), path)
+	if future != nil {
+		path := filepath.Join(future.logDir.path, tp.suffixedDirName(futureDirSuffix))
+		err := s.opts.FS.Rename(filepath.Join(future.logDir.path, tp.dirName()), path)
 		// Otherwise a power failure could undo the rename after the marker is removed.
 		if err == nil {
-			err = s.o.FS.SyncDir(copied.disk.path)
+			err = s.opts.FS.SyncDir(future.logDir.path)
 		}
 		if err != nil {
-			copied.disk.fail(err)
+			future.logDir.markOffline(err)
 		}
-		s.futures[tp] = newFuture(copied.disk, path, copied.checkpointed)
+		s.futures[tp] = newFutureLog(future.logDir, path, future.checkpointState)
 	}
-	return copied
+	return future
 }
 
 // FutureLogs returns the future logs that are loaded.
@@ -78,12 +78,12 @@ func (s *Store) Futures() map[TopicPartition]UUID {
 	defer s.mu.RUnlock()
 	ids := make(map[TopicPartition]UUID, len(s.futures))
 	for tp, f := range s.futures {
-		ids[tp] = f.disk.id
+		ids[tp] = f.logDir.id
 	}
 	return ids
 }
 
-func (s *Store) future(tp TopicPartition) *futureLog {
+func (s *Store) lookupFuture(tp TopicPartition) *futureLog {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.futures[tp]
@@ -92,12 +92,12 @@ func (s *Store) future(tp TopicPartition) *futureLog {
 // FutureLog returns the partition's future log, or nil if there is none or its directory is
 // offline. The first call loads the log, which may be corrupt.
 func (s *Store) Future(tp TopicPartition) *Log {
-	f := s.future(tp)
+	f := s.lookupFuture(tp)
 	if f == nil {
 		return nil
 	}
 	f.load.Do(func() {
-		l := s.loadLog(f.disk, tp, filepath.Base(f.path), f.checkpointed, s.o.DefaultConfig)
+		l := s.loadLog(f.logDir, tp, filepath.Base(f.path), f.checkpointState, s.opts.DefaultConfig)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		f.log = l
@@ -107,8 +107,8 @@ func (s *Store) Future(tp TopicPartition) *Log {
 
 // FutureDir returns the log directory of the partition's future log, or "" if there is none.
 func (s *Store) FutureDir(tp TopicPartition) string {
-	if f := s.future(tp); f != nil {
-		return f.disk.path
+	if f := s.lookupFuture(tp); f != nil {
+		return f.logDir.path
 	}
 	return ""
 }
@@ -116,16 +116,16 @@ func (s *Store) FutureDir(tp TopicPartition) string {
 // CreateFuture creates an empty future log for l in dir. Compaction of l is paused until the move
 // ends, because otherwise a record could be copied without its tombstone.
 func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
-	d := s.dirAt(dir)
-	if err := s.forget(d, l.tp); err != nil {
+	d := s.dirByPath(dir)
+	if err := s.clearStaleCheckpoints(d, l.tp); err != nil {
 		return nil, err
 	}
 	next := s.newLog(l.tp, filepath.Join(d.path, l.tp.suffixedDirName(futureDirSuffix)), d, *l.config.Load())
 	next.topicID = l.topicID
 	if err := next.create(); err != nil {
-		return nil, next.ioFailed("creating the future log of", err)
+		return nil, next.handleIOError("creating the future log of", err)
 	}
-	f := &futureLog{disk: d, path: next.path().get(), log: next}
+	f := &futureLog{logDir: d, path: next.path().get(), log: next}
 	f.load.Do(func() {})
 	s.mu.Lock()
 	s.futures[l.tp] = f
@@ -134,13 +134,13 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	l.cutting()() // Abort any compaction in progress.
+	l.beginTruncation()() // Abort any compaction in progress.
 	return next, nil
 }
 
 // dirByPath returns the log directory with the given path, or nil.
-func (s *Store) dirAt(path string) *logDir {
-	for _, d := range s.dirs[:len(s.o.Dirs)] {
+func (s *Store) dirByPath(path string) *logDir {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		if d.path == path {
 			return d
 		}
@@ -150,45 +150,45 @@ func (s *Store) dirAt(path string) *logDir {
 
 // PromoteFuture makes the future log the current log of a partition that has no current log.
 func (s *Store) PromoteFuture(tp TopicPartition) error {
-	f := s.takeFuture(tp)
+	f := s.unregisterFuture(tp)
 	if f == nil {
 		return nil
 	}
-	if err := s.moveFuture(f, tp.dirName()); err != nil {
+	if err := s.renameFuture(f, tp.dirName()); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unloaded[tp] = &unloadedLog{disk: f.disk, checkpointed: f.checkpointed}
+	s.unloaded[tp] = &unloadedLog{logDir: f.logDir, checkpointState: f.checkpointState}
 	return nil
 }
 
 // MarkFutureStray renames the partition's future log, if any, with the -stray suffix.
 func (s *Store) PutFutureAside(tp TopicPartition) error {
-	f := s.takeFuture(tp)
+	f := s.unregisterFuture(tp)
 	if f == nil {
 		return nil
 	}
-	return s.moveFuture(f, tp.suffixedDirName(strayDirSuffix))
+	return s.renameFuture(f, tp.suffixedDirName(strayDirSuffix))
 }
 
 // DeleteFuture deletes the partition's future log, if any, after the partition is deleted or the
 // move is canceled. A future log in an offline directory is only unregistered.
 func (s *Store) DeleteFuture(tp TopicPartition) error {
-	f := s.takeFuture(tp)
+	f := s.unregisterFuture(tp)
 	if f == nil {
 		return nil
 	}
 	name := tp.suffixedDirName(deleteDirSuffix)
-	if err := s.moveFuture(f, name); err != nil {
+	if err := s.renameFuture(f, name); err != nil {
 		return err
 	}
-	path := filepath.Join(f.disk.path, name)
-	s.bg.after(0, path, s.removeLater(f.disk, tp, path))
+	path := filepath.Join(f.logDir.path, name)
+	s.scheduler.scheduleDeletion(0, path, s.dirDeletionTask(f.logDir, tp, path))
 	return nil
 }
 
-func (s *Store) takeFuture(tp TopicPartition) *futureLog {
+func (s *Store) unregisterFuture(tp TopicPartition) *futureLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.futures[tp]
@@ -196,35 +196,35 @@ func (s *Store) takeFuture(tp TopicPartition) *futureLog {
 	return f
 }
 
-func (s *Store) moveFuture(f *futureLog, name string) error {
+func (s *Store) renameFuture(f *futureLog, name string) error {
 	f.load.Do(func() {})
-	path := filepath.Join(f.disk.path, name)
-	if err := f.disk.usable(); err != nil {
+	path := filepath.Join(f.logDir.path, name)
+	if err := f.logDir.checkOnline(); err != nil {
 		return err
 	}
 	var err error
 	if f.log == nil {
-		err = s.o.FS.Rename(f.path, path)
-	} else if err := f.log.retire(path); err != nil {
+		err = s.opts.FS.Rename(f.path, path)
+	} else if err := f.log.closeAndRename(path); err != nil {
 		return err
 	}
 	if err == nil { // Otherwise a power failure could restore the future log.
-		err = s.o.FS.SyncDir(f.disk.path)
+		err = s.opts.FS.SyncDir(f.logDir.path)
 	}
 	if err != nil {
-		f.disk.fail(err)
-		return f.disk.usable()
+		f.logDir.markOffline(err)
+		return f.logDir.checkOnline()
 	}
 	return nil
 }
 
 // errFutureNotCaughtUp means that the caller tried to complete a move too early.
-var errNotCopied = errors.New("future log and current log have different end offsets")
+var errFutureNotCaughtUp = errors.New("future log and current log have different end offsets")
 
 // PrepareMove makes the future log durable. Calling it in advance shortens the time for which
 // ReplaceCurrentWithFuture blocks appends.
 func (s *Store) PrepareMove(tp TopicPartition) error {
-	l, f := s.Log(tp), s.future(tp)
+	l, f := s.Log(tp), s.lookupFuture(tp)
 	if l == nil || f == nil || f.log == nil {
 		return fmt.Errorf("moving %s: %w", tp, fs.ErrNotExist)
 	}
@@ -232,36 +232,36 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 	next.cleanedTo.Store(max(l.cleanedTo.Load(), next.cleanedTo.Load()))
 	next.SetHighWatermark(l.HighWatermark())
 	// The log start offset may have advanced since the last copy.
-	if err := next.moveLogStart(min(l.LogStartOffset(), next.HighWatermark())); err != nil {
+	if err := next.advanceLogStart(min(l.LogStartOffset(), next.HighWatermark())); err != nil {
 		return err
 	}
 	if err := next.Flush(); err != nil {
 		return err
 	}
 	for _, name := range []string{logStartFile, cleanerFile} {
-		if err := s.checkpoint(f.disk, name); err != nil {
+		if err := s.checkpoint(f.logDir, name); err != nil {
 			return err
 		}
 	}
-	err := mark(next)
+	err := writeFutureMarker(next)
 	// A missing future log means that the move was canceled.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return next.ioFailed("moving", err)
+		return next.handleIOError("moving", err)
 	}
 	return err
 }
 
-func mark(next *Log) error {
-	path := filepath.Join(next.path().get(), copyMarker)
+func writeFutureMarker(next *Log) error {
+	path := filepath.Join(next.path().get(), futureMarkerFile)
 	if _, err := next.fs.Stat(path); err == nil {
 		return nil
 	}
 	return errors.Join(writeInPlace(next.fs, path, nil, false), next.fs.SyncDir(next.path().get()))
 }
 
-func unmark(l *Log) error {
+func removeFutureMarker(l *Log) error {
 	dir := l.path().get()
-	err := l.fs.Remove(filepath.Join(dir, copyMarker))
+	err := l.fs.Remove(filepath.Join(dir, futureMarkerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -278,38 +278,38 @@ func (s *Store) MakeCurrent(tp TopicPartition) error {
 	if err := s.PrepareMove(tp); err != nil {
 		return err
 	}
-	l, next := s.Log(tp), s.future(tp).log
-	source := l.disk()
+	l, next := s.Log(tp), s.lookupFuture(tp).log
+	source := l.logDir()
 	deleted := filepath.Join(source.path, tp.suffixedDirName(deleteDirSuffix))
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkOnline(); err != nil {
 		return err
 	}
 	if l.leo.Load() != next.leo.Load() {
-		return fmt.Errorf("moving %s: %w: %d and %d", tp, errNotCopied, next.leo.Load(), l.leo.Load())
+		return fmt.Errorf("moving %s: %w: %d and %d", tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
 	}
 	if err := next.rename(tp.dirName()); err != nil {
-		return next.ioFailed("moving", err)
+		return next.handleIOError("moving", err)
 	}
-	from := l.place.Load()
-	l.become(next)
-	s.takeFuture(tp)
+	from := l.location.Load()
+	l.adoptFutureLog(next)
+	s.unregisterFuture(tp)
 	if end := l.leo.Load(); end > l.logStart.Load() {
 		if err := l.snapshotProducers(end); err != nil {
-			return l.ioFailed("writing a producer snapshot of", err)
+			return l.handleIOError("writing a producer snapshot of", err)
 		}
-		l.progressAt = end
+		l.recoverySnapshot = end
 	}
 	if err := renameDir(l.fs, from, deleted); err != nil {
-		source.fail(fmt.Errorf("renaming %s, which was moved to %s: %w", tp, l.Dir(), err))
+		source.markOffline(fmt.Errorf("renaming %s, which was moved to %s: %w", tp, l.Dir(), err))
 	} else {
-		s.bg.after(l.config.Load().FileDeleteDelay, deleted, s.removeLater(source, tp, deleted))
+		s.scheduler.scheduleDeletion(l.config.Load().FileDeleteDelay, deleted, s.dirDeletionTask(source, tp, deleted))
 	}
-	if err := unmark(l); err != nil {
-		return l.ioFailed("moving", err)
+	if err := removeFutureMarker(l); err != nil {
+		return l.handleIOError("moving", err)
 	}
 	l.logger.Info("moved log to another log directory", "from", source.path, "to", l.Dir())
 	return nil
@@ -321,21 +321,21 @@ func (l *Log) rename(name string) error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return renameDir(l.fs, l.place.Load(), filepath.Join(l.disk().path, name))
+	return renameDir(l.fs, l.location.Load(), filepath.Join(l.logDir().path, name))
 }
 
-func renameDir(fsys vfs.FS, at *place, to string) error {
-	if err := fsys.Rename(at.get(), to); err != nil {
+func renameDir(fsys vfs.FS, location *logLocation, to string) error {
+	if err := fsys.Rename(location.get(), to); err != nil {
 		return err
 	}
-	at.set(to)
-	return fsys.SyncDir(at.disk.path)
+	location.set(to)
+	return fsys.SyncDir(location.logDir.path)
 }
 
 // adoptFutureLog takes over the files of next and closes next. It keeps the producer state and high
 // watermark of l, which are at least as complete. The caller must hold flushMu and appendMu.
-func (l *Log) become(next *Log) {
-	defer l.cutting()()
+func (l *Log) adoptFutureLog(next *Log) {
+	defer l.beginTruncation()()
 	next.flushMu.Lock()
 	defer next.flushMu.Unlock()
 	next.appendMu.Lock()
@@ -344,17 +344,17 @@ func (l *Log) become(next *Log) {
 	old, segments := l.segments(), next.segments()
 	for _, s := range segments {
 		s.indexMu.Lock()
-		s.aborted = nil // The cached index refers to the old path.
+		s.txnIndex = nil // The cached index refers to the old path.
 		s.indexMu.Unlock()
 	}
-	l.place.Store(next.place.Load())
-	l.epochs.moved(filepath.Join(l.path().get(), epochsFile), next.epochs)
+	l.location.Store(next.location.Load())
+	l.epochs.adoptFile(filepath.Join(l.path().get(), epochsFile), next.epochs)
 	l.logStart.Store(max(l.logStart.Load(), next.logStart.Load()))
 	l.recoveryPoint.Store(next.recoveryPoint.Load())
-	l.newFiles.Store(next.newFiles.Load())
+	l.dirDirty.Store(next.dirDirty.Load())
 	l.cleanedTo.Store(next.cleanedTo.Load())
 	l.dirDurable, l.lastSnapshot = next.dirDurable, -1
-	l.list.Store(&segments)
+	l.segmentList.Store(&segments)
 	for _, s := range old {
 		s.log.close()
 	}

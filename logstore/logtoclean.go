@@ -9,19 +9,19 @@ import (
 
 // logToClean describes the range of a log that is eligible for compaction (Kafka's LogToClean).
 // Compaction always processes entire segments.
-type cleanable struct {
-	log             *Log
-	cuts            int64 // Log.truncationSeq before the range was computed.
-	firstDirty      int64 // Lower offsets are already compacted.
-	firstUncleable  int64 // Base offset of the first segment that must not be compacted.
-	cleanBytes      int64
-	cleanableBytes  int64
-	overdue         bool // A dirty segment is older than max.compaction.lag.ms.
-	minimumRatio    float64
-	lastCleanBroken bool // The cleaner checkpoint was beyond the log end offset.
+type logToClean struct {
+	log               *Log
+	truncationSeq     int64 // Log.truncationSeq before the range was computed.
+	firstDirty        int64 // Lower offsets are already compacted.
+	firstUncleanable  int64 // Base offset of the first segment that must not be compacted.
+	cleanBytes        int64
+	cleanableBytes    int64
+	overdue           bool // A dirty segment is older than max.compaction.lag.ms.
+	minDirtyRatio     float64
+	checkpointInvalid bool // The cleaner checkpoint was beyond the log end offset.
 }
 
-func (c *cleanable) ratio() float64 {
+func (c *logToClean) dirtyRatio() float64 {
 	if total := c.cleanBytes + c.cleanableBytes; total > 0 {
 		return float64(c.cleanableBytes) / float64(total)
 	}
@@ -30,29 +30,29 @@ func (c *cleanable) ratio() float64 {
 
 // needsCompaction reports whether the log exceeds min.cleanable.dirty.ratio or
 // max.compaction.lag.ms.
-func (c *cleanable) due() bool {
+func (c *logToClean) needsCompaction() bool {
 	if c.cleanBytes+c.cleanableBytes == 0 {
 		return false
 	}
-	return c.overdue && c.cleanableBytes > 0 || c.ratio() > c.minimumRatio
+	return c.overdue && c.cleanableBytes > 0 || c.dirtyRatio() > c.minDirtyRatio
 }
 
 // cleanableRange computes the log's cleanable offsets and bytes, like Kafka's LogCleanerManager.
-func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
-	cuts := l.cuts.Load()
+func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
+	truncationSeq := l.truncationSeq.Load()
 	config := l.config.Load()
 	segments := l.segments()
 	active := segments.active()
-	c := cleanable{log: l, cuts: cuts, firstDirty: l.cleanedTo.Load(), minimumRatio: config.MinCleanableDirtyRatio}
+	c := logToClean{log: l, truncationSeq: truncationSeq, firstDirty: l.cleanedTo.Load(), minDirtyRatio: config.MinCleanableDirtyRatio}
 	start, end := l.logStart.Load(), l.leo.Load()
 	if c.firstDirty < start || c.firstDirty > end {
 		// The log was never compacted, or the checkpoint is out of range. Treat the entire log as
 		// dirty.
-		c.lastCleanBroken = c.firstDirty > end
+		c.checkpointInvalid = c.firstDirty > end
 		c.firstDirty = start
 	}
 	limit := min(l.LastStableOffset(), active.base)
-	dirty := segments.from(c.firstDirty)
+	dirty := segments.startingAt(c.firstDirty)
 	if lag := config.MinCompactionLagMs; lag > 0 {
 		for _, s := range dirty {
 			if s == active {
@@ -62,15 +62,15 @@ func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
 			if err != nil {
 				return c, err
 			}
-			if l.shown(largest) > now.Add(-lag).UnixMilli() {
+			if l.toClockTime(largest) > now.Add(-lag).UnixMilli() {
 				limit = min(limit, s.base)
 				break
 			}
 		}
 	}
-	c.firstUncleable = segments[segments.floor(limit)].base
-	from := segments[segments.floor(min(c.firstDirty, c.firstUncleable))].base
-	for _, s := range segments.below(c.firstUncleable) {
+	c.firstUncleanable = segments[segments.floor(limit)].base
+	from := segments[segments.floor(min(c.firstDirty, c.firstUncleanable))].base
+	for _, s := range segments.below(c.firstUncleanable) {
 		if s.base < c.firstDirty {
 			c.cleanBytes += s.size.Load()
 		}
@@ -80,17 +80,17 @@ func (l *Log) cleanableNow(now time.Time) (cleanable, error) {
 		}
 	}
 	if lag := config.MaxCompactionLagMs; lag > 0 && lag < math.MaxInt64 && c.cleanableBytes > 0 {
-		earliest, err := earliestBatch(dirty, active)
+		earliest, err := earliestBatchTimestamp(dirty, active)
 		if err != nil {
 			return c, err
 		}
-		c.overdue = l.shown(earliest) < now.Add(-lag).UnixMilli()
+		c.overdue = l.toClockTime(earliest) < now.Add(-lag).UnixMilli()
 	}
 	return c, nil
 }
 
 // startingAt returns the segment that contains offset and all later segments.
-func (s segmentList) from(offset int64) segmentList { return s[s.floor(offset):] }
+func (s segmentList) startingAt(offset int64) segmentList { return s[s.floor(offset):] }
 
 // below returns the segments whose base offset is below end.
 func (s segmentList) below(end int64) segmentList {
@@ -102,7 +102,7 @@ func (s segmentList) below(end int64) segmentList {
 }
 
 // earliestBatchTimestamp returns the minimum first-batch timestamp of the inactive segments.
-func earliestBatch(segments segmentList, active *segment) (int64, error) {
+func earliestBatchTimestamp(segments segmentList, active *segment) (int64, error) {
 	earliest := int64(math.MaxInt64)
 	for _, s := range segments {
 		if s == active {
@@ -131,7 +131,7 @@ func (s *segment) readFirstTimestamp() (int64, error) {
 	}
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size.Load())
-	defer scan.done()
+	defer scan.release()
 	h, err := scan.next()
 	return h.maxTimestamp, err
 }

@@ -63,7 +63,7 @@ func (e epochEntries) endOffsetFor(requested int32, logEndOffset int64) (epoch i
 }
 
 // epochForOffset returns the leader epoch of offset, or -1 if offset precedes the first entry.
-func (e epochEntries) at(offset int64) int32 {
+func (e epochEntries) epochForOffset(offset int64) int32 {
 	i := sort.Search(len(e), func(i int) bool { return e[i].StartOffset > offset })
 	if i == 0 {
 		return -1
@@ -106,19 +106,19 @@ func parseEpochs(data []byte) (epochEntries, error) {
 	if n := len(data); n > 0 && data[n-1] != '\n' {
 		return nil, fmt.Errorf("%w: incomplete last line", errMalformedCheckpoint)
 	}
-	rows, err := parseCheckpoint(data, 2)
+	entries, err := parseCheckpoint(data, 2)
 	if err != nil {
 		return nil, err
 	}
 	var e epochEntries
-	for _, row := range rows {
-		epoch, err1 := strconv.ParseInt(row[0], 10, 32)
-		start, err2 := strconv.ParseInt(row[1], 10, 64)
+	for _, entry := range entries {
+		epoch, err1 := strconv.ParseInt(entry[0], 10, 32)
+		start, err2 := strconv.ParseInt(entry[1], 10, 64)
 		if err1 != nil || err2 != nil || epoch < 0 || start < 0 {
-			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(row, " "))
+			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(entry, " "))
 		}
 		if n := len(e); n > 0 && (int32(epoch) <= e[n-1].Epoch || start < e[n-1].StartOffset) {
-			return nil, fmt.Errorf("%w: out-of-order entry %q after %v", errMalformedCheckpoint, strings.Join(row, " "), e[n-1])
+			return nil, fmt.Errorf("%w: out-of-order entry %q after %v", errMalformedCheckpoint, strings.Join(entry, " "), e[n-1])
 		}
 		e = append(e, epochEntry{int32(epoch), start})
 	}
@@ -166,7 +166,7 @@ func loadEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 }
 
 // adoptFile switches the cache to the checkpoint file of other, which is now at path.
-func (c *epochCache) moved(path string, other *epochCache) {
+func (c *epochCache) adoptFile(path string, other *epochCache) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.path, c.saved, c.exists = path, other.saved, other.exists
@@ -176,7 +176,7 @@ func (c *epochCache) moved(path string, other *epochCache) {
 func (c *epochCache) entries() epochEntries { return *c.value.Load() }
 
 func (c *epochCache) assign(epoch int32, offset int64) error {
-	return c.change(func(e epochEntries) epochEntries { return e.assign(epoch, offset) })
+	return c.update(func(e epochEntries) epochEntries { return e.assign(epoch, offset) })
 }
 
 // assignInMemory is like assign but defers the file write to the next update or persist.
@@ -190,12 +190,12 @@ func (c *epochCache) assignInMemory(epoch int32, offset int64) {
 // persist writes the pending epochs that start below end. Epochs without records are skipped, so
 // that startup does not write a file for every partition. The first version of the file is not
 // synced: recovery rebuilds an empty or torn file, and only a stale one would go undetected.
-func (c *epochCache) persist(end int64) error { return c.persistBy(end, WriteAtomic) }
+func (c *epochCache) persist(end int64) error { return c.persistWith(end, WriteAtomic) }
 
 // persistUnsynced is like persist but leaves syncing to the caller. After a crash the file may have
 // to be rebuilt from the batches, so this must not be used for compacted logs.
 func (c *epochCache) persistUnsynced(end int64) error {
-	return c.persistBy(end, func(fsys vfs.FS, path string, data []byte) error {
+	return c.persistWith(end, func(fsys vfs.FS, path string, data []byte) error {
 		if err := writeInPlace(fsys, path+".tmp", data, false); err != nil {
 			return err
 		}
@@ -203,11 +203,11 @@ func (c *epochCache) persistUnsynced(end int64) error {
 	})
 }
 
-func (c *epochCache) persistBy(end int64, replace func(fsys vfs.FS, path string, data []byte) error) error {
+func (c *epochCache) persistWith(end int64, replace func(fsys vfs.FS, path string, data []byte) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.entries().truncateFromEnd(end)
-	if saved := c.savedFor(e); len(saved) >= len(e) && slices.Equal(e, saved[:len(e)]) {
+	if saved := c.savedEntriesFrom(e); len(saved) >= len(e) && slices.Equal(e, saved[:len(e)]) {
 		return nil
 	}
 	write := func() error { return writeInPlace(c.fs, c.path, e.format(), false) }
@@ -222,7 +222,7 @@ func (c *epochCache) persistBy(end int64, replace func(fsys vfs.FS, path string,
 }
 
 func (c *epochCache) truncateFromEnd(end int64) error {
-	return c.change(func(e epochEntries) epochEntries { return e.truncateFromEnd(end) })
+	return c.update(func(e epochEntries) epochEntries { return e.truncateFromEnd(end) })
 }
 
 // truncateFromStart updates only the in-memory cache, because loading the log repeats the
@@ -235,7 +235,7 @@ func (c *epochCache) truncateFromStart(start int64) {
 }
 
 // savedEntriesFrom returns the entries of the checkpoint file, truncated to the start offset of e.
-func (c *epochCache) savedFor(e epochEntries) epochEntries {
+func (c *epochCache) savedEntriesFrom(e epochEntries) epochEntries {
 	if len(e) == 0 {
 		return c.saved
 	}
@@ -244,17 +244,17 @@ func (c *epochCache) savedFor(e epochEntries) epochEntries {
 
 // clear removes all epochs after a full truncation of the log.
 func (c *epochCache) clear() error {
-	return c.change(func(epochEntries) epochEntries { return nil })
+	return c.update(func(epochEntries) epochEntries { return nil })
 }
 
 // update applies f and writes the checkpoint file if it is out of date. If the write fails, the
 // cache is unchanged.
-func (c *epochCache) change(f func(epochEntries) epochEntries) error {
+func (c *epochCache) update(f func(epochEntries) epochEntries) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.entries()
 	e := f(old)
-	if slices.Equal(old, e) && slices.Equal(e, c.savedFor(e)) {
+	if slices.Equal(old, e) && slices.Equal(e, c.savedEntriesFrom(e)) {
 		return nil
 	}
 	if err := WriteAtomic(c.fs, c.path, e.format()); err != nil {

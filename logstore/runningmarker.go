@@ -1,0 +1,184 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// runningMarkerFile lets startup distinguish a process kill from a power failure. It is written
+// once every log in the directory is known to be intact. Its first line is the file's own
+// vfs.FS.BootMountID. If that ID is unchanged at startup, all writes of the killed process have
+// survived. The ID differs after a reboot or remount and in a copy of the directory.
+//
+// The second line is the broker epoch. After a kill the broker registers with it, as after a clean
+// shutdown, and stays eligible for leadership.
+//
+// The file is never synced. Losing it only causes a full recovery and an unclean registration.
+const runningMarkerFile = ".running"
+
+// readRunningMarker reports whether all writes of the previous process survived, and returns its
+// broker epoch or -1. It removes a stale marker.
+func (s *Store) readRunningMarker(d *logDir) (intact bool, epoch int64, err error) {
+	path := filepath.Join(d.path, runningMarkerFile)
+	data, err := s.opts.FS.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, -1, nil
+	}
+	if err != nil {
+		return false, -1, err
+	}
+	bootMountID, epochLine, _ := strings.Cut(string(data), "\n")
+	if bootMountID == "" || bootMountID != s.opts.FS.Lifetime(path) {
+		return false, -1, s.opts.FS.Remove(path)
+	}
+	if epoch, err = strconv.ParseInt(epochLine, 10, 64); err != nil {
+		epoch = -1
+	}
+	d.hasMarker.Store(true)
+	return true, epoch, nil
+}
+
+// SetBrokerEpoch records the broker epoch after each registration. The marker files are updated in
+// the background so that a stalled disk cannot block heartbeats.
+func (s *Store) Registered(brokerEpoch int64) {
+	s.brokerEpoch.Store(brokerEpoch)
+	s.brokerEpochDirty.Store(true)
+	s.scheduler.wake()
+}
+
+// refreshRunningMarkers rewrites the existing markers with the current broker epoch.
+func (s *Store) refreshRunningMarkers() {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		if d.hasMarker.Load() && d.checkOnline() == nil {
+			s.writeRunningMarker(d)
+		}
+	}
+}
+
+// writeRunningMarker writes the marker unless it has been invalidated. A write error, such as a
+// full disk, disables the marker but leaves the directory online.
+func (s *Store) writeRunningMarker(d *logDir) {
+	d.markerMu.Lock()
+	defer d.markerMu.Unlock()
+	if d.markerDisabled {
+		return
+	}
+	path := filepath.Join(d.path, runningMarkerFile)
+	err := writeInPlace(s.opts.FS, path, nil, false)
+	if bootMountID := s.opts.FS.Lifetime(path); err == nil && bootMountID != "" {
+		err = writeInPlace(s.opts.FS, path, fmt.Appendf(nil, "%s\n%d", bootMountID, s.brokerEpoch.Load()), false)
+	}
+	if err != nil {
+		d.markerDisabled = true
+		d.logger.Warn("failed to write running marker; an unclean shutdown will require full log recovery", "dir", d.path, "error", errors.Join(err, s.opts.FS.Remove(path)))
+	}
+}
+
+// createRunningMarkers writes the marker in each directory that was shut down cleanly or is fully
+// recovered. A directory with a corrupt log gets no marker, so every startup recovers it.
+func (s *Store) createRunningMarkers() {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		if d.hasMarker.Load() || d.checkOnline() != nil || !d.hadCleanShutdown && s.hasUnloadedLogs(d) || s.dirsWithOfflineLogs()[d] {
+			continue
+		}
+		d.hasMarker.Store(true)
+		s.writeRunningMarker(d)
+	}
+}
+
+// invalidateRunningMarker removes the marker to force a full recovery at the next startup.
+func (d *logDir) invalidateRunningMarker() {
+	d.markerMu.Lock()
+	defer d.markerMu.Unlock()
+	d.markerDisabled = true
+	if d.fs != nil && d.hasMarker.Load() {
+		_ = d.fs.Remove(filepath.Join(d.path, runningMarkerFile)) // Removal may fail on a failed disk.
+	}
+}
+
+// recoveryStateIntervalBytes is the segment growth after which the indexes and producer state are
+// saved. Recovery after a kill reads at most this much per log, plus the data from one
+// flushCheckInterval.
+const recoveryStateIntervalBytes = 16 << 20
+
+// prepareFastRecovery is a periodic task that saves the state needed to recover quickly from a
+// process kill.
+func (s *Store) prepareFastRecovery(time.Time) {
+	s.createRunningMarkers()
+	for _, l := range s.Logs() {
+		if err := l.saveRecoveryState(recoveryStateIntervalBytes); err != nil && l.checkOnline() == nil {
+			l.logger.Error("failed to save indexes and producer snapshot for fast recovery", "error", err)
+		}
+	}
+}
+
+// saveRecoveryState writes the active segment's indexes and then a producer snapshot if the segment
+// has grown by minGrowth bytes since the last save. See fastrecovery.go.
+func (l *Log) saveRecoveryState(minGrowth int64) error {
+	segments := l.segments()
+	if len(segments) == 0 { // A corrupt log has no segments.
+		return nil
+	}
+	if s := segments.active(); s.size.Load()-s.savedSize.Load() < minGrowth {
+		return nil
+	}
+	l.flushMu.Lock() // Blocks truncation, deletion and segment swaps, but not appends.
+	defer l.flushMu.Unlock()
+	state, err := l.captureRecoveryState()
+	if err != nil || state.segment == nil {
+		return err
+	}
+	err = errors.Join(
+		writeAt(l.fs, state.segment.filePath(indexSuffix), state.offsets, state.offsetsPos),
+		writeAt(l.fs, state.segment.filePath(timeIndexSuffix), state.times, state.timesPos),
+	)
+	if err == nil {
+		err = writeInPlace(l.fs, l.snapshotPath(state.end), state.producers, false)
+	}
+	if err == nil && l.recoverySnapshot != state.end {
+		err = l.deleteSnapshots([]int64{l.recoverySnapshot}, l.isSegmentBaseOffset)
+	}
+	if err != nil {
+		return l.handleIOError("writing the indexes of", err)
+	}
+	l.recoverySnapshot = state.end
+	state.segment.savedSize.Store(state.size)
+	return nil
+}
+
+// isSegmentBaseOffset reports whether a segment starts at offset. Producer snapshots at such
+// offsets must be kept.
+func (l *Log) isSegmentBaseOffset(offset int64) bool {
+	segments := l.segments()
+	return segments[segments.floor(offset)].base == offset
+}
+
+// recoveryState is a consistent capture of the active segment's new index entries and the producer
+// state.
+type recoveryState struct {
+	segment              *segment
+	size, end            int64
+	offsets, times       []byte
+	offsetsPos, timesPos int64 // Write positions in the index files.
+	producers            []byte
+}
+
+func (l *Log) captureRecoveryState() (state recoveryState, err error) {
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	if err := l.checkOnline(); err != nil {
+		return state, err
+	}
+	state = recoveryState{segment: l.segments().active(), end: l.leo.Load(), producers: l.producers.encodeSnapshot()}
+	state.size = state.segment.size.Load()
+	state.segment.indexMu.Lock()
+	defer state.segment.indexMu.Unlock()
+	state.offsets, state.offsetsPos = state.segment.offsetIndex.takeUnwritten()
+	state.times, state.timesPos = state.segment.timeIndex.takeUnwritten()
+	return state, nil
+}

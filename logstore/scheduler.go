@@ -1,0 +1,215 @@
+package logstore
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"minikafka/internal/clock"
+)
+
+// RunOnce is the interval of a task that runs only once after startup, like an interval of 0 in
+// Kafka's scheduler.
+const Never time.Duration = -1
+
+// flushCheckInterval is how often logs are checked against flush.ms.
+const flushCheckInterval = 5 * time.Second
+
+// scheduler runs a store's background work on one goroutine: checkpoints, retention, flushes and
+// delayed file deletion (compare KafkaScheduler). Other goroutines only enqueue work.
+type scheduler struct {
+	store  *Store
+	clock  clock.Clock
+	logger *slog.Logger
+	wakeCh chan struct{} // Signals new work. Capacity 1.
+	quit   chan struct{}
+	done   chan struct{}
+
+	mu               sync.Mutex
+	pendingFlushes   []*Log
+	pendingDeletions []delayedDeletion
+	started          bool
+
+	tasks []periodicTask // Run by the scheduler goroutine or by RunDueTasks.
+}
+
+// delayedDeletion is a file deletion scheduled for a later time.
+type delayedDeletion struct {
+	due         time.Time
+	description string
+	run         func() error
+}
+
+func newScheduler(s *Store) *scheduler {
+	return &scheduler{
+		store: s, clock: s.opts.Clock, logger: s.opts.Logger,
+		wakeCh: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{}),
+	}
+}
+
+func (b *scheduler) wake() {
+	select {
+	case b.wakeCh <- struct{}{}:
+	default:
+	}
+}
+
+// scheduleFlush queues a flush of the log's inactive segments.
+func (b *scheduler) scheduleFlush(l *Log) {
+	b.mu.Lock()
+	b.pendingFlushes = append(b.pendingFlushes, l)
+	b.mu.Unlock()
+	b.wake()
+}
+
+// scheduleDeletion deletes files after delay. The files are already renamed as deleted, so if the
+// broker stops first, the next startup removes them.
+func (b *scheduler) scheduleDeletion(delay time.Duration, description string, do func() error) {
+	b.mu.Lock()
+	b.pendingDeletions = append(b.pendingDeletions, delayedDeletion{b.clock.Now().Add(delay), description, do})
+	b.mu.Unlock()
+	b.wake()
+}
+
+// periodicTask is a background task that runs at a fixed interval.
+type periodicTask struct {
+	interval time.Duration
+	due      time.Time
+	fn       func(now time.Time)
+}
+
+const defaultInitialTaskDelay = 30 * time.Second
+
+// periodicTasks returns the store's recurring tasks. Checkpoint errors are ignored here because
+// they are already logged and take the directory offline.
+func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
+	o := &b.store.opts
+	checkpoint := func(name string) func(time.Time) {
+		return func(time.Time) { _ = b.store.checkpointAll(name) }
+	}
+	list := []periodicTask{
+		{interval: flushCheckInterval, fn: b.store.flushByTime},
+		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
+		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
+		{interval: o.RecoveryPointInterval, fn: checkpoint(recoveryPointFile)},
+		{interval: o.LogStartInterval, fn: checkpoint(logStartFile)},
+		{interval: o.RetentionCheckInterval, fn: func(time.Time) { b.store.deleteOldSegments() }},
+	}
+	for i := range list {
+		t := &list[i]
+		t.due = now.Add(t.interval)
+		if t.interval == Never {
+			t.due = now.Add(o.InitialTaskDelay)
+		}
+	}
+	retention := &list[len(list)-1]
+	retention.due = now.Add(min(o.InitialTaskDelay, retention.interval))
+	// Honor a longer delay: the operator may need time to rescue old records.
+	if o.InitialTaskDelay > defaultInitialTaskDelay {
+		retention.due = now.Add(o.InitialTaskDelay)
+	}
+	return list
+}
+
+func (b *scheduler) run() {
+	defer close(b.done)
+	timer := b.clock.NewTimer(flushCheckInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-b.quit:
+			return
+		case <-b.wakeCh:
+		case <-timer.C():
+		}
+		next := b.runDueTasks()
+		timer.Stop()
+		timer.Reset(max(next.Sub(b.clock.Now()), 0))
+	}
+}
+
+// RunDueTasks runs the background tasks that are due and returns the next due time.
+func (s *Store) Tend() (next time.Time) { return s.scheduler.runDueTasks() }
+
+func (b *scheduler) runDueTasks() (next time.Time) {
+	if b.store.brokerEpochDirty.Swap(false) {
+		b.store.refreshRunningMarkers()
+	}
+	b.flushRolledSegments()
+	next = b.runDueDeletions()
+	if b.store.logStartDirty.Swap(false) {
+		_ = b.store.checkpointAll(logStartFile)
+	}
+	for i := range b.tasks {
+		next = earlierDeadline(next, b.tasks[i].runIfDue(b.clock.Now()))
+	}
+	return next
+}
+
+// runIfDue runs the task if it is due. It returns the next due time, or zero if there is none.
+func (t *periodicTask) runIfDue(now time.Time) time.Time {
+	if t.due.IsZero() || now.Before(t.due) {
+		return t.due
+	}
+	t.fn(now)
+	t.due = now.Add(t.interval)
+	if t.interval == Never {
+		t.due = time.Time{}
+	}
+	return t.due
+}
+
+// earlierDeadline returns the earlier of a and b. The zero time means no deadline.
+func earlierDeadline(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func (b *scheduler) flushRolledSegments() {
+	b.mu.Lock()
+	logs := b.pendingFlushes
+	b.pendingFlushes = nil
+	b.mu.Unlock()
+	for _, l := range logs {
+		if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
+			l.logger.Error("failed to flush rolled segments", "error", err)
+		}
+	}
+}
+
+// runDueDeletions runs the file deletions that are due. It returns the next due time, or zero if
+// none is pending.
+func (b *scheduler) runDueDeletions() (next time.Time) {
+	now := b.clock.Now()
+	var due []delayedDeletion
+	b.mu.Lock()
+	pending := b.pendingDeletions[:0]
+	for _, r := range b.pendingDeletions {
+		if r.due.After(now) {
+			pending = append(pending, r)
+			if next.IsZero() || r.due.Before(next) {
+				next = r.due
+			}
+		} else {
+			due = append(due, r)
+		}
+	}
+	b.pendingDeletions = pending
+	b.mu.Unlock()
+	for _, r := range due {
+		if err := r.run(); err != nil {
+			b.logger.Warn("failed to remove deleted log files", "files", r.description, "error", err)
+		}
+	}
+	return next
+}
+
+// stop stops the scheduler goroutine. Pending deletions are completed at the next startup.
+func (b *scheduler) stop() {
+	close(b.quit)
+	if b.started {
+		<-b.done
+	}
+}
