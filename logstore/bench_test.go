@@ -12,7 +12,7 @@ import (
 	"minikafka/protocol"
 )
 
-// benchLog is a log on the real disk, with retention so small that a long run fits.
+// benchLog creates a log on the real file system, with a retention limit that bounds disk usage.
 func benchLog(b *testing.B) (*Store, *Log) {
 	b.Helper()
 	s, err := Open(b.Context(), Options{FS: vfs.OS(), Dirs: []string{b.TempDir()}, NodeID: 1})
@@ -67,7 +67,7 @@ func BenchmarkAppend1MB(b *testing.B)     { benchAppend(b, benchBatch(b, 1000, 1
 func BenchmarkAppend16KB(b *testing.B)    { benchAppend(b, benchBatch(b, 16, 1000, -1)) }
 func BenchmarkAppend1record(b *testing.B) { benchAppend(b, benchBatch(b, 1, 100, -1)) }
 
-// BenchmarkAppendFlushed is flush.messages=1, with and without preallocate.
+// BenchmarkAppendFlushed measures appends with flush.messages=1, with and without preallocation.
 func BenchmarkAppendFlushed(b *testing.B) {
 	for _, preallocate := range []bool{false, true} {
 		b.Run(fmt.Sprintf("preallocate=%t", preallocate), func(b *testing.B) {
@@ -97,20 +97,20 @@ func BenchmarkRead(b *testing.B) {
 	for _, size := range []int32{4 << 20, 64 << 10, 1} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			b.ReportAllocs()
-			at := int64(0)
+			offset := int64(0)
 			for b.Loop() {
-				r, err := l.Read(at%end, end, size, true)
+				r, err := l.Read(offset%end, end, size, true)
 				if err != nil {
 					b.Fatal(err)
 				}
 				r.Records.Release()
-				at += 16 * 37
+				offset += 16 * 37
 			}
 		})
 	}
 }
 
-// BenchmarkRestart opens a store of 2,000 partitions with one batch each, after a clean stop and a kill.
+// BenchmarkRestart opens 2,000 single-batch partitions after a clean shutdown and after a kill.
 func BenchmarkRestart(b *testing.B) {
 	for _, clean := range []bool{true, false} {
 		b.Run(fmt.Sprintf("clean=%v", clean), func(b *testing.B) {
@@ -118,24 +118,24 @@ func BenchmarkRestart(b *testing.B) {
 			s, err := Open(b.Context(), o)
 			require.NoError(b, err)
 			batch := benchBatch(b, 100, 100, -1)
-			began := time.Now()
+			start := time.Now()
 			for i := range 2000 {
 				l, err := s.Create(TopicPartition{"restart", int32(i)}, UUID{1}, Config{})
 				require.NoError(b, err)
 				_, err = l.Append(batch, 0, OriginClient, -1)
 				require.NoError(b, err)
 			}
-			b.Logf("create and append: %v", time.Since(began))
+			b.Logf("create and append: %v", time.Since(start))
 			for b.Loop() {
 				b.StopTimer()
-				began := time.Now()
+				start := time.Now()
 				if clean {
 					require.NoError(b, s.Close(1))
 				} else {
 					s.scheduler.stop()
 					s.unlockDirs()
 				}
-				closed := time.Since(began)
+				closed := time.Since(start)
 				b.StartTimer()
 				s, err = Open(b.Context(), o)
 				b.StopTimer()
@@ -149,7 +149,8 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-// BenchmarkStartAfterKill opens ten logs that have 1 or 10 GB in all: after a kill, and as after a power failure.
+// BenchmarkStartAfterKill opens ten logs totaling 1 or 10 GB, with fast recovery and with full
+// recovery.
 func BenchmarkStartAfterKill(b *testing.B) {
 	batch := benchBatch(b, 1000, 1024, -1)
 	for _, gigabytes := range []int{1, 10} {
@@ -165,7 +166,7 @@ func BenchmarkStartAfterKill(b *testing.B) {
 			_, err = s.Log(tp).Append(batch, 0, OriginClient, -1)
 			require.NoError(b, err)
 		}
-		s.prepareFastRecovery(time.Now()) // as every five seconds
+		s.prepareFastRecovery(time.Now()) // The scheduler does this every five seconds.
 		for _, power := range []bool{false, true} {
 			b.Run(fmt.Sprintf("GB=%d/power-failure=%t", gigabytes, power), func(b *testing.B) {
 				for b.Loop() {
@@ -193,7 +194,8 @@ func BenchmarkStartAfterKill(b *testing.B) {
 	}
 }
 
-// BenchmarkDurableAppend is flush.messages=1 with 64 producers on one partition: they share fdatasyncs.
+// BenchmarkDurableAppend measures group commit with flush.messages=1 and 32 producers per CPU on
+// one partition.
 func BenchmarkDurableAppend(b *testing.B) {
 	_, l := benchLog(b)
 	c := *l.config.Load()
@@ -211,8 +213,8 @@ func BenchmarkDurableAppend(b *testing.B) {
 	})
 }
 
-// BenchmarkCleanStop closes a store whose 2,000 logs have each records that are not on disk.
-func BenchmarkCleanStop(b *testing.B) {
+// BenchmarkCleanShutdown closes a store with 2,000 unflushed logs.
+func BenchmarkCleanShutdown(b *testing.B) {
 	const logs = 2000
 	batch := benchBatch(b, 4, 100, -1)
 	for b.Loop() {
@@ -237,7 +239,7 @@ func BenchmarkCleanStop(b *testing.B) {
 	}
 }
 
-// BenchmarkIndexLookup is the offset index of a segment of 1 GiB: an entry for every 4 KiB.
+// BenchmarkIndexLookup searches the offset index of a 1 GiB segment with one entry per 4 KiB.
 func BenchmarkIndexLookup(b *testing.B) {
 	const entries = 1 << 18
 	x := newOffsetIndex(0, 10<<20)
@@ -245,10 +247,10 @@ func BenchmarkIndexLookup(b *testing.B) {
 		require.NoError(b, x.append(i*10+9, i*4096))
 	}
 	b.ReportAllocs()
-	at := int64(0)
+	offset := int64(0)
 	for b.Loop() {
-		at = (at + 1_234_567) % (entries * 10)
-		if _, position := x.lookup(at); position > entries*4096 {
+		offset = (offset + 1_234_567) % (entries * 10)
+		if _, position := x.lookup(offset); position > entries*4096 {
 			b.Fatal(position)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"minikafka/protocol"
 )
 
-func TestOffsetCheckpointIsKafkasText(t *testing.T) {
+func TestOffsetCheckpointMatchesKafkaFormat(t *testing.T) {
 	m := vfs.NewMem()
 	want := map[TopicPartition]int64{{"foo", 10}: 1234, {"foo", 2}: 0, {"a-b", 0}: 9}
 	require.NoError(t, writeOffsets(m, "/c", want))
@@ -29,7 +29,7 @@ func TestOffsetCheckpointIsKafkasText(t *testing.T) {
 	require.Empty(t, none)
 }
 
-func TestMalformedCheckpointsAreErrors(t *testing.T) {
+func TestParseRejectsMalformedCheckpoints(t *testing.T) {
 	for _, text := range []string{
 		"1\n0\n", "x\n0\n", "0\n", "0\nx\n", "0\n2\nfoo 0 1\n", "0\n0\nfoo 0 1\n", "0\n1\nfoo 0 1\n\n",
 		"0\n1\nfoo 0\n", "0\n1\nfoo x 1\n", "0\n1\nfoo 0 x\n", "0\n2\nfoo 0 1\nfoo 0 2\n", "0\n-1\n",
@@ -48,9 +48,8 @@ func TestMalformedCheckpointsAreErrors(t *testing.T) {
 	}
 }
 
-// TestCrashDuringACheckpointLeavesTheOldOrTheNewOne crashes before each file system operation, in every
-// way that a crash can end.
-func TestCrashDuringACheckpointLeavesTheOldOrTheNewOne(t *testing.T) {
+// The test simulates every crash mode before each file system operation.
+func TestWriteAtomicIsCrashSafe(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	m := vfs.NewMem()
@@ -75,21 +74,21 @@ func TestCrashDuringACheckpointLeavesTheOldOrTheNewOne(t *testing.T) {
 	require.Greater(t, len(crashes), 100)
 	data, err := m.CrashClone(vfs.CrashOptions{}).ReadFile("/d/f")
 	require.NoError(t, err)
-	require.Equal(t, updated, data, "durable once written")
+	require.Equal(t, updated, data, "the content must be durable after WriteAtomic returns")
 }
 
-func TestFailedCheckpointIsAnErrorAndKeepsTheOldOne(t *testing.T) {
-	broken := errors.New("broken disk")
+func TestWriteAtomicFailureKeepsOldContent(t *testing.T) {
+	errInjected := errors.New("injected I/O error")
 	for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpWrite, vfs.OpSync, vfs.OpRename} {
 		m := vfs.NewMem()
 		require.NoError(t, WriteAtomic(m, "/f", []byte("old")))
-		require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(op, "", 1, false, broken)), "/f", []byte("new")), broken, op)
+		require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(op, "", 1, false, errInjected)), "/f", []byte("new")), errInjected, op)
 		data, err := m.ReadFile("/f")
 		require.NoError(t, err)
 		require.Equal(t, "old", string(data))
 	}
 	m := vfs.NewMem()
-	require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(vfs.OpSyncDir, "", 1, false, broken)), "/f", []byte("new")), broken)
+	require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(vfs.OpSyncDir, "", 1, false, errInjected)), "/f", []byte("new")), errInjected)
 }
 
 func TestMetaPropertiesRoundTrip(t *testing.T) {
@@ -115,7 +114,7 @@ func TestMetaPropertiesRoundTrip(t *testing.T) {
 	}
 }
 
-func TestPartitionMetadataIsKafkasText(t *testing.T) {
+func TestPartitionMetadataMatchesKafkaFormat(t *testing.T) {
 	m := vfs.NewMem()
 	require.NoError(t, writePartitionMetadata(m, "/", UUID{15: 1}))
 	data, err := m.ReadFile("/partition.metadata")
@@ -130,7 +129,7 @@ func TestPartitionMetadataIsKafkasText(t *testing.T) {
 	}
 }
 
-func TestCleanShutdownMarkerCountsEvenWhenItCannotBeRead(t *testing.T) {
+func TestCleanShutdownMarkerDetectedEvenIfUnparsable(t *testing.T) {
 	m := vfs.NewMem()
 	present, epoch, err := readCleanShutdown(m, "/")
 	require.NoError(t, err)
@@ -152,5 +151,5 @@ func TestCleanShutdownMarkerCountsEvenWhenItCannotBeRead(t *testing.T) {
 	require.NoError(t, removeCleanShutdown(m, "/"))
 	require.NoError(t, removeCleanShutdown(m, "/"))
 	_, err = m.CrashClone(vfs.CrashOptions{}).Stat("/.kafka_cleanshutdown")
-	require.ErrorIs(t, err, fs.ErrNotExist, "gone for good")
+	require.ErrorIs(t, err, fs.ErrNotExist, "removal of the marker must be durable")
 }

@@ -17,9 +17,9 @@ import (
 	"minikafka/protocol"
 )
 
-// TestCleanerNeverDisturbsReadersOrWriters compacts all the time while records are appended, read from
-// random offsets, looked up by time, flushed, and truncated.
-func TestCleanerNeverDisturbsReadersOrWriters(t *testing.T) {
+// The cleaner runs continuously during appends, random reads, timestamp lookups, flushes and
+// truncations.
+func TestCompactionWithConcurrentReadsAndWrites(t *testing.T) {
 	c := compactConfig()
 	c.SegmentBytes, c.FileDeleteDelay = 3000, time.Millisecond
 	s, err := testStore(t, vfs.NewMem(), Options{DefaultConfig: c, OpenFiles: 4, Cleaner: CleanerConfig{Backoff: time.Millisecond, Threads: 2}})
@@ -37,7 +37,7 @@ func TestCleanerNeverDisturbsReadersOrWriters(t *testing.T) {
 					return
 				default:
 				}
-				readKeyed(t, l, r)
+				checkRandomKeyedRead(t, l, r)
 			}
 		})
 	}
@@ -45,7 +45,7 @@ func TestCleanerNeverDisturbsReadersOrWriters(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for i := range 3000 {
 		key, value := fmt.Sprintf("k%d", r.IntN(50)), fmt.Sprintf("v%d", i)
-		_, err := l.Append(testBatchOfKey(t, key, key+" "+value), 0, OriginClient, -1)
+		_, err := l.Append(keyedBatch(t, key, key+" "+value), 0, OriginClient, -1)
 		require.NoError(t, err)
 		last[key] = key + " " + value
 		switch r.IntN(200) {
@@ -53,10 +53,10 @@ func TestCleanerNeverDisturbsReadersOrWriters(t *testing.T) {
 			require.NoError(t, l.Flush())
 		case 1, 2, 3:
 			l.SetHighWatermark(l.LogEndOffset())
-		case 4: // a follower that was ahead: truncation above the high watermark, and the records again
+		case 4: // Simulate a diverged follower that truncates to the high watermark.
 			l.SetHighWatermark(l.LogEndOffset())
 			end := l.LogEndOffset()
-			_, err := l.Append(testBatchOfKey(t, "k0", "k0 lost"), 0, OriginClient, -1)
+			_, err := l.Append(keyedBatch(t, "k0", "k0 lost"), 0, OriginClient, -1)
 			require.NoError(t, err)
 			require.NoError(t, l.TruncateTo(end))
 		}
@@ -82,9 +82,9 @@ func TestCleanerNeverDisturbsReadersOrWriters(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// readKeyed reads somewhere: what comes is whole, in order, at or after the offset that was asked for, and
-// each value is its key's.
-func readKeyed(t *testing.T, l *Log, r *rand.Rand) {
+// checkRandomKeyedRead reads from a random offset and checks batch CRCs, offset order, and that
+// each value matches its key.
+func checkRandomKeyedRead(t *testing.T, l *Log, r *rand.Rand) {
 	end := l.LogEndOffset()
 	from := r.Int64N(end + 1)
 	next := from
@@ -104,20 +104,20 @@ func readKeyed(t *testing.T, l *Log, r *rand.Rand) {
 		return it.Err()
 	})
 	if err != nil && l.LogEndOffset() < end {
-		return // truncated meanwhile
+		return // The log was truncated concurrently.
 	}
 	if err != nil {
 		t.Errorf("reading from %d: %v", from, err)
 	}
 	if _, err := l.OffsetForTimestamp(1000, end, nil); err != nil {
-		t.Errorf("looking up a time: %v", err)
+		t.Errorf("timestamp lookup failed: %v", err)
 	}
 }
 
-// TestCleanerTakesTheDirtiestLogFirst also shows that a log below its ratio waits for max.compaction.lag.ms.
-func TestCleanerTakesTheDirtiestLogFirst(t *testing.T) {
-	at := clock.NewManual(time.UnixMilli(1_700_000_000_000))
-	s, err := testStore(t, vfs.NewMem(), Options{Clock: at, Cleaner: CleanerConfig{Disabled: true}})
+// The test also checks that a log below the dirty ratio is compacted after max.compaction.lag.ms.
+func TestCleanerSelectsDirtiestLogFirst(t *testing.T) {
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+	s, err := testStore(t, vfs.NewMem(), Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
 	create := func(name string, batches int, change func(c *Config)) *Log {
 		c := compactConfig()
@@ -128,54 +128,55 @@ func TestCleanerTakesTheDirtiestLogFirst(t *testing.T) {
 		l, err := s.Create(TopicPartition{name, 0}, UUID{1}, c)
 		require.NoError(t, err)
 		for i := range batches {
-			fill(t, l, at, i)
+			appendKeyedRecord(t, l, clk, i)
 		}
 		return l
 	}
 	clean := func(l *Log) {
 		cleanNow(t, s, l, 1<<20)
 	}
-	little := create("little", 100, nil) // cleaned, and then a third of it dirty again
-	clean(little)
+	// This log is compacted and then stays below the dirty ratio.
+	mostlyClean := create("little", 100, nil)
+	clean(mostlyClean)
 	for i := range 30 {
-		fill(t, little, at, 1000+i)
+		appendKeyedRecord(t, mostlyClean, clk, 1000+i)
 	}
-	much := create("much", 100, nil)
+	allDirty := create("much", 100, nil)
 	create("plain", 100, func(c *Config) { c.CleanupCompact = false })
 	young := create("young", 100, func(c *Config) { c.MinCompactionLagMs = time.Hour })
 	c, ok := s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
-	require.Same(t, much, c.log)
+	require.Same(t, allDirty, c.log)
 	_, ok = s.cleaner.acquireDirtiestLog()
-	require.False(t, ok, "one is in progress, the others are not due")
+	require.False(t, ok, "the only eligible log is already being compacted")
 	_, err = s.cleaner.clean(&c)
 	s.cleaner.releaseLog(c.log, err)
 	require.NoError(t, err)
 
-	at.Advance(2 * time.Hour)
+	clk.Advance(2 * time.Hour)
 	c, ok = s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
-	require.Same(t, young, c.log, "min.compaction.lag.ms is over")
+	require.Same(t, young, c.log, "min.compaction.lag.ms has elapsed")
 	s.cleaner.releaseLog(c.log, nil)
 	clean(young)
 	_, ok = s.cleaner.acquireDirtiestLog()
 	require.False(t, ok)
 
-	config := *little.config.Load()
+	config := *mostlyClean.config.Load()
 	config.MaxCompactionLagMs = time.Hour
-	little.SetConfig(config)
+	mostlyClean.SetConfig(config)
 	c, ok = s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
-	require.Same(t, little, c.log, "max.compaction.lag.ms is over")
+	require.Same(t, mostlyClean, c.log, "max.compaction.lag.ms has elapsed")
 	s.cleaner.releaseLog(c.log, nil)
 	require.NoError(t, s.Close(1))
 }
 
-func fill(t *testing.T, l *Log, at *clock.Manual, i int) {
+func appendKeyedRecord(t *testing.T, l *Log, clk *clock.Manual, i int) {
 	t.Helper()
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
-	b.Append(at.Now().UnixMilli(), fmt.Appendf(nil, "key %d", i), []byte("value"), nil)
+	b.Append(clk.Now().UnixMilli(), fmt.Appendf(nil, "key %d", i), []byte("value"), nil)
 	out, err := b.AppendTo(nil)
 	require.NoError(t, err)
 	_, err = l.Append(out, 0, OriginClient, -1)
@@ -183,19 +184,19 @@ func fill(t *testing.T, l *Log, at *clock.Manual, i int) {
 	l.SetHighWatermark(l.LogEndOffset())
 }
 
-// TestCleanerRunsByItselfAndChangesItsThreads drives the loop by the clock.
-func TestCleanerRunsByItselfAndChangesItsThreads(t *testing.T) {
-	at := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+// A manual clock drives the cleaner's background loop.
+func TestCleanerRunsInBackgroundAndResizesThreads(t *testing.T) {
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
 	mem := vfs.NewMem()
-	s, err := testStore(t, mem, Options{Clock: at, Cleaner: CleanerConfig{Disabled: true}})
+	s, err := testStore(t, mem, Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
 	l, err := s.Create(compactTP, UUID{1}, compactConfig())
 	require.NoError(t, err)
 	for i := range 100 {
-		fill(t, l, at, i%10)
+		appendKeyedRecord(t, l, clk, i%10)
 	}
-	at.Advance(time.Minute)
-	require.EqualValues(t, -1, l.cleanedTo.Load(), "the cleaner is off")
+	clk.Advance(time.Minute)
+	require.EqualValues(t, -1, l.cleanedTo.Load(), "the cleaner is disabled")
 	threads := func() int {
 		s.cleaner.mu.Lock()
 		defer s.cleaner.mu.Unlock()
@@ -205,74 +206,75 @@ func TestCleanerRunsByItselfAndChangesItsThreads(t *testing.T) {
 	require.Equal(t, 3, threads())
 	before := l.SizeBytes()
 	require.Eventually(t, func() bool {
-		at.Advance(time.Second)
+		clk.Advance(time.Second)
 		return l.cleanedTo.Load() == l.segments().active().base
 	}, 10*time.Second, time.Millisecond)
 	require.Less(t, l.SizeBytes(), before/2)
-	require.EventuallyWithT(t, func(t *assert.CollectT) { // the file is written a moment later
+	// The checkpoint is written after cleanedTo is updated.
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		offsets, err := readOffsets(mem, "/d/"+cleanerFile)
 		assert.NoError(t, err)
 		assert.Equal(t, map[TopicPartition]int64{compactTP: l.cleanedTo.Load()}, offsets)
 	}, 10*time.Second, time.Millisecond)
 	s.SetCleanerConfig(CleanerConfig{Threads: 1, Backoff: time.Second})
 	require.Eventually(t, func() bool {
-		at.Advance(time.Second)
+		clk.Advance(time.Second)
 		return threads() == 1
 	}, 10*time.Second, time.Millisecond)
 	require.NoError(t, s.Close(1))
 }
 
-// TestCorruptBatchMakesALogUncleanableAndStays: compaction reads everything, so it is the one who finds it.
-func TestCorruptBatchMakesALogUncleanableAndStays(t *testing.T) {
-	at := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+// Compaction verifies every batch, so it detects corruption that reads do not.
+func TestChecksumMismatchMakesLogUncleanable(t *testing.T) {
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
 	mem := vfs.NewMem()
-	s, err := testStore(t, mem, Options{Clock: at, Cleaner: CleanerConfig{Disabled: true}})
+	s, err := testStore(t, mem, Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
 	l, err := s.Create(compactTP, UUID{1}, compactConfig())
 	require.NoError(t, err)
 	for i := range 100 {
-		fill(t, l, at, i%10)
+		appendKeyedRecord(t, l, clk, i%10)
 	}
 	path := "/d/compacted-0/00000000000000000000.log"
 	data, err := mem.ReadFile(path)
 	require.NoError(t, err)
 	data[protocol.BatchHeaderSize+5] ^= 1
-	put(t, mem, path, data)
+	writeTestFile(t, mem, path, data)
 	c, ok := s.cleaner.acquireDirtiestLog()
 	require.True(t, ok)
 	_, err = s.cleaner.clean(&c)
 	require.ErrorIs(t, err, errChecksum)
 	s.cleaner.releaseLog(l, err)
-	require.NoError(t, l.checkOnline(), "the log goes on serving")
+	require.NoError(t, l.checkOnline(), "the log must stay online")
 	after, err := mem.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, data, after)
 	_, ok = s.cleaner.acquireDirtiestLog()
-	require.False(t, ok, "it is not tried again")
+	require.False(t, ok, "an uncleanable log must not be retried")
 	require.NoError(t, s.Close(1))
 }
 
-// openHook calls do before a file is opened.
-type openHook struct {
+// openHookFS calls beforeOpen before each file is opened.
+type openHookFS struct {
 	vfs.FS
-	do func(name string)
+	beforeOpen func(name string)
 }
 
-func (h *openHook) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	h.do(name)
+func (h *openHookFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	h.beforeOpen(name)
 	return h.FS.OpenFile(name, flag, perm)
 }
 
-// TestATopicThatIsDeletedWhileItIsCompactedHarmsNobodyElse: its directory is gone before the clean hears of it.
-func TestATopicThatIsDeletedWhileItIsCompactedHarmsNobodyElse(t *testing.T) {
+// The partition directory is removed before the cleaner notices the deletion.
+func TestTopicDeletionDuringCompactionKeepsDirOnline(t *testing.T) {
 	for _, file := range []string{logSuffix + cleanedSuffix, timeIndexSuffix + cleanedSuffix} {
-		w := newCompactWorld(t, 1)
+		w := newCompactionHarness(t, 1)
 		for range 100 {
 			w.step()
 		}
 		require.NoError(t, w.s.Close(1))
 		deleted := false
-		w.start(&openHook{w.fs, func(name string) {
+		w.openStore(&openHookFS{w.fs, func(name string) {
 			if deleted || !strings.HasSuffix(name, file) {
 				return
 			}
@@ -291,12 +293,12 @@ func TestATopicThatIsDeletedWhileItIsCompactedHarmsNobodyElse(t *testing.T) {
 	}
 }
 
-// TestRetentionBesideCompactionHarmsNobody: a long clean comes to a segment that retention has taken meanwhile. Its file has the
-// name that the one which it was made of had, and went with that.
-func TestRetentionBesideCompactionHarmsNobody(t *testing.T) {
-	at := clock.NewManual(time.UnixMilli(1_700_000_000_000))
-	hook := &openHook{vfs.NewMem(), func(string) {}}
-	s, err := testStore(t, hook, Options{Clock: at, Cleaner: CleanerConfig{Disabled: true}})
+// Compaction reaches a segment that retention has deleted. Its file is already gone, because the
+// delayed deletion of its predecessor used the same name.
+func TestRetentionDuringCompactionKeepsDirOnline(t *testing.T) {
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+	hook := &openHookFS{vfs.NewMem(), func(string) {}}
+	s, err := testStore(t, hook, Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
 	s.scheduler.stop()
 	c := compactConfig()
@@ -304,26 +306,26 @@ func TestRetentionBesideCompactionHarmsNobody(t *testing.T) {
 	l, err := s.Create(compactTP, UUID{1}, c)
 	require.NoError(t, err)
 	for i := range 100 {
-		fill(t, l, at, i)
+		appendKeyedRecord(t, l, clk, i)
 	}
 	cleanNow(t, s, l, 1<<20)
-	at.Advance(time.Minute - time.Second)
+	clk.Advance(time.Minute - time.Second)
 	for i := range 100 {
-		fill(t, l, at, i)
+		appendKeyedRecord(t, l, clk, i)
 	}
-	dirty, err := l.cleanableRange(at.Now())
+	dirty, err := l.cleanableRange(clk.Now())
 	require.NoError(t, err)
-	hook.do = func(name string) {
+	hook.beforeOpen = func(name string) {
 		if !strings.HasSuffix(name, logSuffix+cleanedSuffix) {
 			return
 		}
-		hook.do = func(string) {}
+		hook.beforeOpen = func(string) {}
 		c.RetentionBytes = 0
 		l.SetConfig(c)
 		require.NoError(t, l.DeleteOldSegments())
-		at.Advance(time.Second)
+		clk.Advance(time.Second)
 		s.scheduler.runDueDeletions()
-		for s.files.closeIdle() { // as where there are many logs
+		for s.files.closeIdle() { // Simulate file cache eviction on a broker with many logs.
 		}
 	}
 	_, err = s.cleaner.clean(&dirty)

@@ -33,12 +33,13 @@ type compaction struct {
 	target           logToClean
 	nowMs            int64
 	keys             *offsetMap
-	lastMappedOffset int64           // Last offset covered by the offset map.
-	checkpoint       func() error    // Persists the cleaner checkpoint.
-	throttle         func(int) error // Called with the bytes of I/O done. An error aborts compaction.
-	buf, out         []byte
-	converted        []byte // Buffer for a legacy message set converted to a v2 batch.
-	result           CleanResult
+	lastMappedOffset int64        // Last offset covered by the offset map.
+	checkpoint       func() error // Persists the cleaner checkpoint.
+	// Called with the bytes of I/O done. An error aborts compaction.
+	throttle  func(int) error
+	buf, out  []byte
+	converted []byte // Buffer for a legacy message set converted to a v2 batch.
+	result    CleanResult
 
 	maxSegmentBytes int64 // Size limit of a cleaned segment.
 }
@@ -127,7 +128,8 @@ func (c *compaction) buildOffsetMap() error {
 		if i+1 < len(dirty) {
 			next = dirty[i+1].base
 		}
-		c.lastMappedOffset = max(c.lastMappedOffset, next-1) // The segment may end with an offset gap.
+		// The segment may end with an offset gap.
+		c.lastMappedOffset = max(c.lastMappedOffset, next-1)
 	}
 	return nil
 }
@@ -193,7 +195,8 @@ func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch)
 			return errCompactionAborted
 		case err != nil:
 			return fmt.Errorf("%s at %d: %w", f.Name(), r.position, err)
-		case h.lastOffset < minOffset || h.lastOffset >= endOffset: // The CRC does not cover offsets.
+		case h.lastOffset < minOffset || h.lastOffset >= endOffset:
+			// The CRC does not cover offsets.
 			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
 			return wrapWithPosition(err, f.Name(), h.position)
 		case h.magic != 2: // Retained legacy messages are rewritten as a v2 batch.

@@ -16,16 +16,17 @@ import (
 	"minikafka/protocol"
 )
 
-// compactRecord is one record as it was written.
+// compactRecord is the model's copy of an appended record.
 type compactRecord struct {
 	offset, timestamp int64
-	key, value        string // "" key: null; "" value: null
+	key, value        string // An empty string represents null.
 	producer          int64
 	aborted           bool
 }
 
-// compactWorld is a compacted log under random load, with a model of what a reader must find.
-type compactWorld struct {
+// compactionHarness applies random operations to a compacted log and maintains a model of its
+// expected contents.
+type compactionHarness struct {
 	t       testing.TB
 	r       *rand.Rand
 	clock   *clock.Manual
@@ -33,9 +34,9 @@ type compactWorld struct {
 	s       *Store
 	l       *Log
 	records map[int64]compactRecord
-	open    map[int64][]int64 // producer -> offsets of its open transaction
+	open    map[int64][]int64 // Offsets in each producer's open transaction.
 	seq     map[int64]int32
-	cleaned map[int64]time.Time // offset -> end of the first clean that saw it
+	cleaned map[int64]time.Time // Time at which each offset was first compacted.
 	n       int
 }
 
@@ -49,27 +50,27 @@ func compactConfig() Config {
 	}
 }
 
-func newCompactWorld(t testing.TB, seed uint64) *compactWorld {
+func newCompactionHarness(t testing.TB, seed uint64) *compactionHarness {
 	t.Helper()
-	w := &compactWorld{
+	w := &compactionHarness{
 		t: t, r: rand.New(rand.NewPCG(seed, 1)), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000)), fs: vfs.NewMem(),
 		records: map[int64]compactRecord{}, open: map[int64][]int64{}, seq: map[int64]int32{}, cleaned: map[int64]time.Time{},
 	}
-	w.start(w.fs)
+	w.openStore(w.fs)
 	l, err := w.s.Create(compactTP, UUID{1}, compactConfig())
 	require.NoError(t, err)
 	w.l = l
 	return w
 }
 
-func (w *compactWorld) start(fs vfs.FS) {
+func (w *compactionHarness) openStore(fs vfs.FS) {
 	w.t.Helper()
 	s, err := testStore(w.t, fs, Options{DefaultConfig: compactConfig(), Clock: w.clock, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(w.t, err)
 	w.s, w.l = s, s.Log(compactTP)
 }
 
-func (w *compactWorld) step() {
+func (w *compactionHarness) step() {
 	w.n++
 	w.clock.Advance(time.Duration(w.r.IntN(1000)) * time.Millisecond)
 	producer := int64(-1)
@@ -80,12 +81,14 @@ func (w *compactWorld) step() {
 		w.endTxn(producer, w.r.IntN(2) == 0)
 		return
 	}
-	w.data(producer)
+	w.appendRandomBatch(producer)
 }
 
-// data appends a batch: of nobody, of an idempotent producer (odd ids), or of a transactional one.
-func (w *compactWorld) data(producer int64) {
-	codec := protocol.CodecNone // mostly: under the race detector compressors are not pooled, and cost milliseconds
+// appendRandomBatch appends a batch that is non-idempotent (producer -1), idempotent (odd ID) or
+// transactional (even ID).
+func (w *compactionHarness) appendRandomBatch(producer int64) {
+	// Compress rarely: under the race detector compressors are not pooled and cost milliseconds.
+	codec := protocol.CodecNone
 	if w.r.IntN(12) == 0 {
 		codec = protocol.Codec(w.r.IntN(5))
 	}
@@ -131,8 +134,8 @@ func (w *compactWorld) data(producer int64) {
 	w.l.SetHighWatermark(w.l.LogEndOffset())
 }
 
-// one appends one record of a key that no tombstone was written for.
-func (w *compactWorld) one(key string) {
+// appendKey appends a single non-tombstone record with the given key.
+func (w *compactionHarness) appendKey(key string) {
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
 	ts := w.clock.Now().UnixMilli()
@@ -145,7 +148,7 @@ func (w *compactWorld) one(key string) {
 	w.l.SetHighWatermark(w.l.LogEndOffset())
 }
 
-func (w *compactWorld) endTxn(producer int64, commit bool) {
+func (w *compactionHarness) endTxn(producer int64, commit bool) {
 	_, err := w.l.Append(protocol.AppendMarker(nil, producer, 0, protocol.Marker{Commit: commit}, w.clock.Now().UnixMilli()), max(w.l.LatestEpoch(), 0), OriginCoordinator, -1)
 	require.NoError(w.t, err)
 	for _, offset := range w.open[producer] {
@@ -157,7 +160,8 @@ func (w *compactWorld) endTxn(producer int64, commit bool) {
 	w.l.SetHighWatermark(w.l.LogEndOffset())
 }
 
-// cleanNow runs one clean with room for the given bytes of keys, whatever the dirty ratio is.
+// cleanNow runs one compaction pass with the given dedupe buffer size, regardless of the dirty
+// ratio.
 func cleanNow(t testing.TB, s *Store, l *Log, buffer int64) (logToClean, CleanResult) {
 	t.Helper()
 	c, err := l.cleanableRange(s.opts.Clock.Now())
@@ -168,14 +172,14 @@ func cleanNow(t testing.TB, s *Store, l *Log, buffer int64) (logToClean, CleanRe
 	return c, result
 }
 
-func (w *compactWorld) clean() logToClean {
+func (w *compactionHarness) clean() logToClean {
 	w.t.Helper()
 	c, _ := cleanNow(w.t, w.s, w.l, 1<<20)
-	w.noteCleaned()
+	w.recordCompactionTime()
 	return c
 }
 
-func (w *compactWorld) noteCleaned() {
+func (w *compactionHarness) recordCompactionTime() {
 	for offset := range w.l.cleanedTo.Load() {
 		if _, seen := w.cleaned[offset]; !seen {
 			w.cleaned[offset] = w.clock.Now()
@@ -183,8 +187,8 @@ func (w *compactWorld) noteCleaned() {
 	}
 }
 
-// committed reads the log as a read_committed consumer does, below upTo.
-func (w *compactWorld) committed(l *Log, upTo int64) (found []compactRecord) {
+// readCommitted returns the records below upTo that a read_committed consumer would see.
+func (w *compactionHarness) readCommitted(l *Log, upTo int64) (found []compactRecord) {
 	aborted, err := l.abortedTxns(0, func() (int64, error) { return upTo, nil })
 	require.NoError(w.t, err)
 	slices.SortFunc(aborted, func(a, b AbortedTxn) int { return int(a.FirstOffset - b.FirstOffset) })
@@ -206,12 +210,12 @@ func (w *compactWorld) committed(l *Log, upTo int64) (found []compactRecord) {
 		if b.IsTransactional() && dropping[b.ProducerID()] {
 			continue
 		}
-		found = append(found, recordsOf(w.t, b)...)
+		found = append(found, decodeRecords(w.t, b)...)
 	}
 	return found
 }
 
-func recordsOf(t testing.TB, b protocol.Batch) (found []compactRecord) {
+func decodeRecords(t testing.TB, b protocol.Batch) (found []compactRecord) {
 	t.Helper()
 	it := b.Iterate()
 	defer it.Close()
@@ -233,9 +237,9 @@ func recordsOf(t testing.TB, b protocol.Batch) (found []compactRecord) {
 	return found
 }
 
-// check holds the log against the model: what is there is what was written; each key has its last value
-// (or tombstone, until its horizon); no aborted record is below the first offset that was cleaned to.
-func (w *compactWorld) check(l *Log) {
+// checkModel verifies that committed reads return only written, non-aborted records, and that each
+// key has its latest value, or its tombstone until the delete horizon.
+func (w *compactionHarness) checkModel(l *Log) {
 	t := w.t
 	t.Helper()
 	upTo := l.LastStableOffset()
@@ -246,7 +250,7 @@ func (w *compactWorld) check(l *Log) {
 		}
 	}
 	seen := map[string]compactRecord{}
-	for _, r := range w.committed(l, upTo) {
+	for _, r := range w.readCommitted(l, upTo) {
 		if r.offset >= upTo {
 			break
 		}
@@ -259,7 +263,7 @@ func (w *compactWorld) check(l *Log) {
 		got, ok := seen[key]
 		if want.value == "" && !ok {
 			at, cleaned := w.cleaned[want.offset]
-			require.True(t, cleaned && !w.clock.Now().Before(at.Add(time.Hour)), "tombstone of %s at %d went before its horizon", key, want.offset)
+			require.True(t, cleaned && !w.clock.Now().Before(at.Add(time.Hour)), "tombstone for %s at %d was removed before its delete horizon", key, want.offset)
 			continue
 		}
 		require.True(t, ok, "%s is lost: %+v", key, want)
@@ -268,15 +272,15 @@ func (w *compactWorld) check(l *Log) {
 	require.LessOrEqual(t, len(seen), len(last))
 }
 
-// checkCleaned: below the cleaned offset no key is there twice and nothing aborted is left.
-func (w *compactWorld) checkCleaned(l *Log) {
+// checkCleaned verifies that the compacted range has no duplicate keys or aborted records.
+func (w *compactionHarness) checkCleaned(l *Log) {
 	to := l.cleanedTo.Load()
 	keys := map[string]int64{}
 	for _, b := range readAll(w.t, l) {
 		if b.IsControl() {
 			continue
 		}
-		for _, r := range recordsOf(w.t, b) {
+		for _, r := range decodeRecords(w.t, b) {
 			if r.offset >= to {
 				continue
 			}
@@ -288,11 +292,11 @@ func (w *compactWorld) checkCleaned(l *Log) {
 	}
 }
 
-func TestCompactionKeepsTheLastValueOfEachKey(t *testing.T) {
+func TestCompactionKeepsLatestValuePerKey(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for seed := range uint64(12) {
-		w := newCompactWorld(t, seed)
+		w := newCompactionHarness(t, seed)
 		var before, after int64
 		for range 6 {
 			for range 60 {
@@ -304,26 +308,26 @@ func TestCompactionKeepsTheLastValueOfEachKey(t *testing.T) {
 			before, after = before+size, after+w.l.SizeBytes()
 			require.Equal(t, c.firstUncleanable, max(w.l.cleanedTo.Load(), 0))
 			require.Equal(t, end, w.l.LogEndOffset())
-			w.check(w.l)
+			w.checkModel(w.l)
 			w.checkCleaned(w.l)
 			w.clock.Advance(time.Duration(w.r.IntN(40)) * time.Minute)
 		}
 		require.Less(t, after, before*3/4, "seed %d", seed)
 		require.NoError(t, w.s.Close(1))
-		verify(t, w.fs, "/d/compacted-0")
-		w.start(w.fs)
-		w.check(w.l)
+		verifyPartitionDir(t, w.fs, "/d/compacted-0")
+		w.openStore(w.fs)
+		w.checkModel(w.l)
 		w.checkCleaned(w.l)
 		require.NoError(t, w.s.Close(1))
 	}
 }
 
-// TestCompactionKeepsWhatProducersNeed rebuilds the producer state from the batches alone.
-func TestCompactionKeepsWhatProducersNeed(t *testing.T) {
+// The test deletes the snapshots so that producer state is rebuilt from the compacted batches.
+func TestCompactionPreservesProducerState(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for seed := range uint64(10) {
-		w := newCompactWorld(t, seed)
+		w := newCompactionHarness(t, seed)
 		for range 4 {
 			for range 50 {
 				w.step()
@@ -334,7 +338,7 @@ func TestCompactionKeepsWhatProducersNeed(t *testing.T) {
 		for producer := range w.open {
 			w.endTxn(producer, false)
 		}
-		want := timeless(w.l.ActiveProducers())
+		want := withoutTimestamps(w.l.ActiveProducers())
 		require.NoError(t, w.s.Close(1))
 		entries, err := w.fs.ReadDir("/d/compacted-0")
 		require.NoError(t, err)
@@ -343,22 +347,23 @@ func TestCompactionKeepsWhatProducersNeed(t *testing.T) {
 				require.NoError(t, w.fs.Remove("/d/compacted-0/"+e.Name()))
 			}
 		}
-		w.start(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
-		require.Equal(t, want, timeless(w.l.ActiveProducers()), "seed %d", seed)
+		w.openStore(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+		require.Equal(t, want, withoutTimestamps(w.l.ActiveProducers()), "seed %d", seed)
 		require.NoError(t, w.s.Close(1))
 	}
 }
 
-// timeless leaves the timestamps out: a batch that lost its latest record has an earlier one, in Kafka too.
-func timeless(producers []ActiveProducer) []ActiveProducer {
+// withoutTimestamps clears LastTimestamp. As in Kafka, compaction can lower a batch's max
+// timestamp.
+func withoutTimestamps(producers []ActiveProducer) []ActiveProducer {
 	for i := range producers {
 		producers[i].LastTimestamp = 0
 	}
 	return producers
 }
 
-func TestTombstonesAndMarkersVanishAfterTheHorizon(t *testing.T) {
-	w := newCompactWorld(t, 1)
+func TestTombstonesAndMarkersRemovedAfterDeleteHorizon(t *testing.T) {
+	w := newCompactionHarness(t, 1)
 	for range 200 {
 		w.step()
 	}
@@ -367,9 +372,9 @@ func TestTombstonesAndMarkersVanishAfterTheHorizon(t *testing.T) {
 	}
 	upTo := w.l.LogEndOffset()
 	dirty := 0
-	more := func() { // a new segment of other keys: without something dirty nothing is cleaned
+	addDirtySegment := func() { // Compaction runs only if there is a dirty segment.
 		for base := w.l.segments().active().base; w.l.segments().active().base == base; dirty++ {
-			w.one(fmt.Sprintf("dirt %d", dirty))
+			w.appendKey(fmt.Sprintf("filler %d", dirty))
 		}
 	}
 	count := func() (tombstones, markers int) {
@@ -381,7 +386,7 @@ func TestTombstonesAndMarkersVanishAfterTheHorizon(t *testing.T) {
 				markers += int(b.Count())
 				continue
 			}
-			for _, r := range recordsOf(t, b) {
+			for _, r := range decodeRecords(t, b) {
 				if r.value == "" {
 					tombstones++
 				}
@@ -389,36 +394,38 @@ func TestTombstonesAndMarkersVanishAfterTheHorizon(t *testing.T) {
 		}
 		return tombstones, markers
 	}
-	// Two passes: the first removes the data of transactions, the second finds them empty and dates them.
-	more()
+	// The first pass removes transaction data. The second sets the delete horizon on the markers of
+	// empty transactions.
+	addDirtySegment()
 	w.clean()
-	w.check(w.l)
+	w.checkModel(w.l)
 	tombstones, markers := count()
 	require.NotZero(t, tombstones)
 	require.NotZero(t, markers)
-	more()
+	addDirtySegment()
 	w.clean()
 	w.clock.Advance(59 * time.Minute)
-	more()
+	addDirtySegment()
 	w.clean()
-	w.check(w.l)
+	w.checkModel(w.l)
 	stillTombstones, stillMarkers := count()
 	require.Equal(t, tombstones, stillTombstones)
 	require.Equal(t, markers, stillMarkers)
 	w.clock.Advance(2 * time.Minute)
-	more()
+	addDirtySegment()
 	w.clean()
-	w.check(w.l)
-	tombstones, left := count()
+	w.checkModel(w.l)
+	tombstones, remaining := count()
 	require.Zero(t, tombstones)
-	require.Less(t, left, markers) // those stay that end a transaction with a record that is still the last of its key
+	// Markers remain for transactions that still have a live record.
+	require.Less(t, remaining, markers)
 }
 
-// TestSmallMapCleansInSeveralPasses gives each pass room for few keys.
-func TestSmallMapCleansInSeveralPasses(t *testing.T) {
-	w := newCompactWorld(t, 3)
+// The offset map holds only a fraction of the keys in each pass.
+func TestSmallOffsetMapCompactsInMultiplePasses(t *testing.T) {
+	w := newCompactionHarness(t, 3)
 	for i := 0; i < 6000; {
-		var b protocol.Builder // a batch of ten: the map fills in the middle of one
+		var b protocol.Builder // With ten records per batch, the map fills up mid-batch.
 		b.Reset(protocol.NoProducer())
 		for range 10 {
 			b.Append(1000, fmt.Appendf(nil, "unique %d", i%5500), fmt.Appendf(nil, "v%d", i), nil)
@@ -452,7 +459,7 @@ func TestSmallMapCleansInSeveralPasses(t *testing.T) {
 	require.NoError(t, w.s.Close(1))
 }
 
-func testBatchOfKey(t testing.TB, key, value string) []byte {
+func keyedBatch(t testing.TB, key, value string) []byte {
 	t.Helper()
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
@@ -462,14 +469,14 @@ func testBatchOfKey(t testing.TB, key, value string) []byte {
 	return out
 }
 
-// TestCrashDuringCompactionLeavesAValidLog clones the disk at every write, sync, rename and removal of a
-// clean, reopens each clone, and finds each key's last value.
+// The test simulates a crash at every write, sync, rename and removal during compaction, and checks
+// that recovery preserves each key's latest value.
 func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	crashes := 0
 	for seed := range uint64(2) {
-		w := newCompactWorld(t, seed)
+		w := newCompactionHarness(t, seed)
 		busy, armed := false, false
 		rule := func(op vfs.Op, name string, _ int) error {
 			if busy || !armed || op == vfs.OpRead {
@@ -478,14 +485,14 @@ func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
 			busy = true
 			defer func() { busy = false }()
 			crashes++
-			for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
-				clone := w.fs.CrashClone(vfs.CrashOptions{Unsynced: kept, Seed: seed*1000 + uint64(crashes)})
-				w.reopenClone(clone, fmt.Sprintf("seed %d before %s %s, %v", seed, op, name, kept))
+			for _, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
+				clone := w.fs.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: seed*1000 + uint64(crashes)})
+				w.reopenClone(clone, fmt.Sprintf("seed %d before %s %s, %v", seed, op, name, unsynced))
 			}
 			return nil
 		}
 		require.NoError(t, w.s.Close(1))
-		w.start(vfs.Faulty(w.fs, rule))
+		w.openStore(vfs.Faulty(w.fs, rule))
 		w.s.scheduler.stop()
 		for range 3 {
 			for range 25 {
@@ -497,46 +504,46 @@ func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
 			armed = false
 			w.clock.Advance(61 * time.Minute)
 		}
-		w.check(w.l)
+		w.checkModel(w.l)
 	}
 	require.Greater(t, crashes, 100)
 }
 
-func (w *compactWorld) reopenClone(clone *vfs.Mem, when string) {
+func (w *compactionHarness) reopenClone(clone *vfs.Mem, crashPoint string) {
 	s, err := testStore(w.t, clone, Options{DefaultConfig: compactConfig(), Clock: w.clock, Cleaner: CleanerConfig{Disabled: true}})
-	require.NoError(w.t, err, when)
+	require.NoError(w.t, err, crashPoint)
 	l := s.Log(compactTP)
-	require.NotNil(w.t, l, when)
-	require.NoError(w.t, l.checkOnline(), when)
-	require.Equal(w.t, w.l.LogEndOffset(), l.LogEndOffset(), when)
+	require.NotNil(w.t, l, crashPoint)
+	require.NoError(w.t, l.checkOnline(), crashPoint)
+	require.Equal(w.t, w.l.LogEndOffset(), l.LogEndOffset(), crashPoint)
 	l.SetHighWatermark(l.LogEndOffset())
 	if t, ok := w.t.(*testing.T); ok {
-		if !t.Run("", func(t *testing.T) { x := *w; x.t = t; x.check(l) }) {
-			t.Fatal(when)
+		if !t.Run("", func(t *testing.T) { x := *w; x.t = t; x.checkModel(l) }) {
+			t.Fatal(crashPoint)
 		}
 	}
-	require.NoError(w.t, s.Close(1), when)
-	verify(w.t, clone, "/d/compacted-0")
+	require.NoError(w.t, s.Close(1), crashPoint)
+	verifyPartitionDir(w.t, clone, "/d/compacted-0")
 	entries, err := clone.ReadDir("/d/compacted-0")
 	require.NoError(w.t, err)
 	for _, e := range entries {
 		_, suffix, _ := parseSegmentFileName(e.Name())
-		require.NotContains(w.t, suffix, swapSuffix, when)
-		require.NotContains(w.t, suffix, cleanedSuffix, when)
+		require.NotContains(w.t, suffix, swapSuffix, crashPoint)
+		require.NotContains(w.t, suffix, cleanedSuffix, crashPoint)
 	}
 }
 
-func TestFailedWriteOfACleanTakesTheDirectoryOfflineAndLosesNothing(t *testing.T) {
+func TestCompactionIOErrorTakesDirOfflineWithoutDataLoss(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpSync, vfs.OpRename, vfs.OpSyncDir} {
-		w := newCompactWorld(t, 5)
+		w := newCompactionHarness(t, 5)
 		for range 100 {
 			w.step()
 		}
 		require.NoError(t, w.s.Close(1))
 		armed := false
-		w.start(vfs.Faulty(w.fs, func(o vfs.Op, _ string, _ int) error {
+		w.openStore(vfs.Faulty(w.fs, func(o vfs.Op, _ string, _ int) error {
 			if armed && o == op {
-				return errors.New("disk is broken")
+				return errors.New("injected I/O error")
 			}
 			return nil
 		}))
@@ -549,36 +556,36 @@ func TestFailedWriteOfACleanTakesTheDirectoryOfflineAndLosesNothing(t *testing.T
 		require.ErrorIs(t, w.l.checkOnline(), ErrStorage)
 		armed = false
 		_ = w.s.Close(1)
-		w.start(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+		w.openStore(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 		w.l.SetHighWatermark(w.l.LogEndOffset())
-		w.check(w.l)
+		w.checkModel(w.l)
 		require.NoError(t, w.s.Close(1))
 	}
 }
 
-// FuzzCompaction cleans, moves the clock, and reopens at random.
+// FuzzCompaction interleaves appends, compactions, clock advances and crashes.
 func FuzzCompaction(f *testing.F) {
 	f.Add(uint64(1), []byte("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaacaaaaaaaaaaaaaaaaaacthactr"))
 	f.Add(uint64(2), []byte("aaaabaaaabaaaabaaaabaaaabccccmcaaaabaaaabaaaabaaaabaaaabccccr"))
 	f.Fuzz(func(t *testing.T, seed uint64, steps []byte) {
-		w := newCompactWorld(t, seed)
+		w := newCompactionHarness(t, seed)
 		for i, step := range steps[:min(len(steps), 300)] {
 			switch step % 8 {
 			case 0, 1, 2, 3:
 				w.step()
 			case 4:
 				w.clean()
-				w.check(w.l)
+				w.checkModel(w.l)
 				w.checkCleaned(w.l)
 			case 5:
 				w.clock.Advance(time.Duration(i) * time.Minute)
-			case 6: // a small map: several passes
+			case 6: // Compact with the smallest offset map.
 				cleanNow(t, w.s, w.l, 1)
-				w.noteCleaned()
-				w.check(w.l)
+				w.recordCompactionTime()
+				w.checkModel(w.l)
 			case 7:
 				if w.l.LogEndOffset() == 0 {
-					continue // a log without records has no name on disk yet
+					continue // An empty log's directory is not durable yet.
 				}
 				require.NoError(t, w.l.Flush())
 				fs := w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.Unsynced(i % 3), Seed: seed})
@@ -586,13 +593,13 @@ func FuzzCompaction(f *testing.F) {
 				w.s.cleaner.stop()
 				w.s.scheduler.stop()
 				w.fs = fs
-				w.start(fs)
+				w.openStore(fs)
 				require.Equal(t, end, w.l.LogEndOffset())
 				w.l.SetHighWatermark(end)
-				w.check(w.l)
+				w.checkModel(w.l)
 			}
 		}
 		require.NoError(t, w.s.Close(1))
-		verify(t, w.fs, "/d/compacted-0")
+		verifyPartitionDir(t, w.fs, "/d/compacted-0")
 	})
 }

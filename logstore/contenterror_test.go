@@ -51,9 +51,9 @@ func expandingBatch(t *testing.T, size int) []byte {
 
 // newDirtyLog returns a compacted log whose inactive segment holds the optional batch, followed by
 // one batch per key.
-func newDirtyLog(t *testing.T, batch []byte, keys ...string) *compactWorld {
+func newDirtyLog(t *testing.T, batch []byte, keys ...string) *compactionHarness {
 	t.Helper()
-	w := newCompactWorld(t, 1)
+	w := newCompactionHarness(t, 1)
 	t.Cleanup(func() { _ = w.s.Close(1) })
 	config := compactConfig()
 	config.SegmentBytes, config.IndexIntervalBytes = 1<<30, 0
@@ -61,14 +61,14 @@ func newDirtyLog(t *testing.T, batch []byte, keys ...string) *compactWorld {
 	_, err := w.l.Append(batch, 0, OriginClient, -1)
 	require.NoError(t, err)
 	for _, key := range keys {
-		w.one(key)
+		w.appendKey(key)
 	}
 	require.NoError(t, w.l.roll(w.l.LogEndOffset()))
 	return w
 }
 
 // requireCompactionFails runs the cleaner and checks that the log stays online and unchanged.
-func requireCompactionFails(t *testing.T, w *compactWorld, wantUncleanable int) {
+func requireCompactionFails(t *testing.T, w *compactionHarness, wantUncleanable int) {
 	t.Helper()
 	before := w.l.segments()
 	w.s.cleaner.cleanDirtiest()
@@ -80,7 +80,7 @@ func requireCompactionFails(t *testing.T, w *compactWorld, wantUncleanable int) 
 	for _, e := range entries {
 		require.NotContains(t, e.Name(), cleanedSuffix)
 	}
-	w.one("still writable")
+	w.appendKey("still writable")
 }
 
 func TestCompactionDoesNotInflateBatchToSetDeleteHorizon(t *testing.T) {
@@ -145,7 +145,7 @@ func TestCompactionIsRetriedAfterResourceExhaustion(t *testing.T) {
 			}
 			w := newDirtyLog(t, nil, "a", "a")
 			require.NoError(t, w.s.Close(1))
-			w.start(vfs.Faulty(w.fs, vfs.FailNth(failingOp, timeIndexSuffix+cleanedSuffix, 1, false, cause)))
+			w.openStore(vfs.Faulty(w.fs, vfs.FailNth(failingOp, timeIndexSuffix+cleanedSuffix, 1, false, cause)))
 			requireCompactionFails(t, w, 0)
 			w.s.cleaner.cleanAll()
 			require.EqualValues(t, 2, w.l.cleanedTo.Load())
@@ -158,7 +158,7 @@ func TestCorruptSwapFileTakesOnlyItsPartitionOffline(t *testing.T) {
 	require.NoError(t, w.s.Close(1))
 	path := w.l.segments()[0].filePath(logSuffix + swapSuffix)
 	require.NoError(t, overwrite(w.fs, path, []byte(strings.Repeat("x", 100)), true))
-	w.start(w.fs)
+	w.openStore(w.fs)
 	require.NoError(t, w.s.dirs[0].checkOnline())
 	require.ErrorIs(t, w.l.Usable(), ErrStorage)
 }

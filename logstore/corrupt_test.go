@@ -13,11 +13,11 @@ import (
 	"minikafka/protocol"
 )
 
-const firstLog = "/d/crash-0/00000000000000000000.log"
+const firstSegmentPath = "/d/crash-0/00000000000000000000.log"
 
-// fourBatches is a store that was killed with a log of four batches; the first flushed ones are synced and
-// checkpointed.
-func fourBatches(t testing.TB, flushed int) (fs *vfs.Mem, data []byte, ends []int) {
+// crashWithFourBatches returns the file system of a killed broker whose log has four batches. The
+// first flushed batches are synced and checkpointed.
+func crashWithFourBatches(t testing.TB, flushed int) (fs *vfs.Mem, data []byte, ends []int) {
 	t.Helper()
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
@@ -35,12 +35,12 @@ func fourBatches(t testing.TB, flushed int) (fs *vfs.Mem, data []byte, ends []in
 	}
 	s.scheduler.stop()
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-	data, err = mem.ReadFile(firstLog)
+	data, err = mem.ReadFile(firstSegmentPath)
 	require.NoError(t, err)
 	return mem, data, ends
 }
 
-func put(t testing.TB, fs vfs.FS, path string, data []byte) {
+func writeTestFile(t testing.TB, fs vfs.FS, path string, data []byte) {
 	t.Helper()
 	f, err := fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	require.NoError(t, err)
@@ -49,66 +49,67 @@ func put(t testing.TB, fs vfs.FS, path string, data []byte) {
 	require.NoError(t, f.Close())
 }
 
-// outcome reopens and says what became of the log: "identical", "cut" (with the batches that are left) or
-// "offline", in which case the file must be as it was.
-func outcome(t testing.TB, fs vfs.FS, original, damaged []byte) (what string, end int64) {
+// recoveryOutcome reopens the log and returns "identical", "truncated" (online but different from
+// the original) or "offline". An offline log's file must be unchanged.
+func recoveryOutcome(t testing.TB, fs vfs.FS, original, corrupted []byte) (result string, end int64) {
 	t.Helper()
 	s, err := testStore(t, fs, Options{DefaultConfig: Config{IndexIntervalBytes: 100}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close(1)) }()
 	l := s.Log(crashTP)
 	require.NotNil(t, l)
-	now, err := fs.ReadFile(firstLog)
+	now, err := fs.ReadFile(firstSegmentPath)
 	require.NoError(t, err)
 	if err := l.checkOnline(); err != nil {
 		require.ErrorIs(t, err, ErrStorage)
 		var corrupt *CorruptError
 		require.ErrorAs(t, err, &corrupt)
-		require.Equal(t, filepath.FromSlash(firstLog), corrupt.File)
-		require.True(t, bytes.Equal(damaged, now), "an offline log was changed")
+		require.Equal(t, filepath.FromSlash(firstSegmentPath), corrupt.File)
+		require.True(t, bytes.Equal(corrupted, now), "an offline log was changed")
 		return "offline", 0
 	}
 	require.NotPanics(t, func() { readAll(t, l) })
 	if bytes.Equal(now, original) {
 		return "identical", l.LogEndOffset()
 	}
-	return "cut", l.LogEndOffset()
+	return "truncated", l.LogEndOffset()
 }
 
-// TestFlippedByteIsNeverCutSilently is reliability rule R15 for every byte of a log.
-func TestFlippedByteIsNeverCutSilently(t *testing.T) {
+// The test corrupts each byte of a log in turn. Recovery may truncate only the unflushed last
+// batch.
+func TestRecoveryNeverSilentlyTruncatesCorruption(t *testing.T) {
 	for _, flushed := range []int{0, 2, 4} {
-		mem, data, ends := fourBatches(t, flushed)
-		for at := range data {
+		mem, data, ends := crashWithFourBatches(t, flushed)
+		for pos := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 			corrupt := bytes.Clone(data)
-			corrupt[at] ^= 0x41
-			put(t, fs, firstLog, corrupt)
-			what, end := outcome(t, fs, data, corrupt)
-			inLast := at >= ends[2]
-			switch field := at - lastStart(ends, at); {
+			corrupt[pos] ^= 0x41
+			writeTestFile(t, fs, firstSegmentPath, corrupt)
+			result, end := recoveryOutcome(t, fs, data, corrupt)
+			inLast := pos >= ends[2]
+			switch field := pos - batchStartPosition(ends, pos); {
 			case field >= 12 && field < 16:
 				// The leader epoch is outside the checksum: the batch is valid with another epoch.
-				require.Equal(t, "cut", what)
+				require.Equal(t, "truncated", result)
 				require.EqualValues(t, 8, end)
-			case field < 8 && inLast && what == "cut":
-				require.Greater(t, end, int64(8), "byte %d: a base offset, also outside the checksum, that is larger is valid", at)
+			case field < 8 && inLast && result == "truncated":
+				require.Greater(t, end, int64(8), "byte %d: a higher base offset is valid because the CRC does not cover it", pos)
 			case field < 8:
-				require.Equal(t, "offline", what, "byte %d: offsets that go back", at)
+				require.Equal(t, "offline", result, "byte %d: decreasing offsets are corruption", pos)
 			case inLast && flushed < 4:
-				require.Equal(t, "cut", what, "byte %d of the unsynced tail", at)
+				require.Equal(t, "truncated", result, "byte %d of the unsynced tail", pos)
 				require.EqualValues(t, 6, end)
 			default:
-				require.Equal(t, "offline", what, "byte %d, %d batches flushed", at, flushed)
+				require.Equal(t, "offline", result, "byte %d, %d batches flushed", pos, flushed)
 			}
 		}
 	}
 }
 
-func lastStart(ends []int, at int) int {
+func batchStartPosition(ends []int, pos int) int {
 	start := 0
 	for _, end := range ends {
-		if end <= at {
+		if end <= pos {
 			start = end
 		}
 	}
@@ -117,28 +118,28 @@ func lastStart(ends []int, at int) int {
 
 func TestTruncatedFileLosesOnlyItsUnsyncedTail(t *testing.T) {
 	for _, flushed := range []int{0, 2, 4} {
-		mem, data, ends := fourBatches(t, flushed)
+		mem, data, ends := crashWithFourBatches(t, flushed)
 		for size := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-			put(t, fs, firstLog, data[:size])
-			what, end := outcome(t, fs, data, data[:size])
-			whole := 0
+			writeTestFile(t, fs, firstSegmentPath, data[:size])
+			result, end := recoveryOutcome(t, fs, data, data[:size])
+			completeBatches := 0
 			for _, e := range ends {
 				if e <= size {
-					whole++
+					completeBatches++
 				}
 			}
-			if whole < flushed {
-				require.Equal(t, "offline", what, "cut at %d", size)
+			if completeBatches < flushed {
+				require.Equal(t, "offline", result, "truncated at %d", size)
 				continue
 			}
-			require.Equal(t, "cut", what, "cut at %d", size)
-			require.EqualValues(t, 2*whole, end)
+			require.Equal(t, "truncated", result, "truncated at %d", size)
+			require.EqualValues(t, 2*completeBatches, end)
 		}
 	}
 }
 
-func TestDerivedFilesAreRebuilt(t *testing.T) {
+func TestIndexesSnapshotsAndEpochFileAreRebuilt(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -150,7 +151,7 @@ func TestDerivedFilesAreRebuilt(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, s.Close(1))
-	original := verify(t, mem, "/d/crash-0")
+	original := verifyPartitionDir(t, mem, "/d/crash-0")
 	entries, err := mem.ReadDir("/d/crash-0")
 	require.NoError(t, err)
 	for _, clean := range []bool{true, false} {
@@ -161,14 +162,14 @@ func TestDerivedFilesAreRebuilt(t *testing.T) {
 			}
 			for _, garbage := range [][]byte{nil, []byte("garbage that is no index at all!!"), {}} {
 				if clean && len(garbage) == 0 && garbage != nil && suffix != snapshotSuffix {
-					continue // an empty index is a legal, sparse one
+					continue // An empty index is a valid sparse index.
 				}
 				fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 				path := "/d/crash-0/" + e.Name()
 				if garbage == nil {
 					require.NoError(t, fs.Remove(path))
 				} else {
-					put(t, fs, path, garbage)
+					writeTestFile(t, fs, path, garbage)
 				}
 				if !clean {
 					require.NoError(t, removeCleanShutdown(fs, "/d"))
@@ -187,7 +188,7 @@ func TestDerivedFilesAreRebuilt(t *testing.T) {
 				require.EqualValues(t, 29, found.Offset, path)
 				require.NoError(t, s.Close(1))
 				if !clean {
-					require.Len(t, verify(t, fs, "/d/crash-0"), len(original))
+					require.Len(t, verifyPartitionDir(t, fs, "/d/crash-0"), len(original))
 				}
 			}
 		}
@@ -195,7 +196,7 @@ func TestDerivedFilesAreRebuilt(t *testing.T) {
 }
 
 func FuzzRecoverSegment(f *testing.F) {
-	_, data, ends := fourBatches(f, 0)
+	_, data, ends := crashWithFourBatches(f, 0)
 	f.Add(data)
 	f.Add(data[:ends[2]+30])
 	f.Add(append(bytes.Clone(data[:ends[1]]), data...))
@@ -204,7 +205,7 @@ func FuzzRecoverSegment(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fs := vfs.NewMem()
 		require.NoError(t, fs.MkdirAll("/d/t-0", 0o755))
-		put(t, fs, "/d/t-0/00000000000000000000.log", b)
+		writeTestFile(t, fs, "/d/t-0/00000000000000000000.log", b)
 		l, err := OpenLog(t.Context(), LogOptions{FS: fs, Dir: "/d/t-0", TopicPartition: TopicPartition{"t", 0}, Recover: true})
 		now, rerr := fs.ReadFile("/d/t-0/00000000000000000000.log")
 		require.NoError(t, rerr)
@@ -226,11 +227,11 @@ func FuzzRecoverSegment(f *testing.F) {
 	})
 }
 
-// TestRemedyOfACorruptLogKeepsWhatLiesBefore does what the message says.
-func TestRemedyOfACorruptLogKeepsWhatLiesBefore(t *testing.T) {
-	mem, data, ends := fourBatches(t, 4)
+// The test follows the repair steps in CorruptError.Remedy.
+func TestCorruptLogRemedyPreservesValidPrefix(t *testing.T) {
+	mem, data, ends := crashWithFourBatches(t, 4)
 	data[ends[1]+70] ^= 1
-	put(t, mem, firstLog, data)
+	writeTestFile(t, mem, firstSegmentPath, data)
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
 	var corrupt *CorruptError
@@ -239,7 +240,7 @@ func TestRemedyOfACorruptLogKeepsWhatLiesBefore(t *testing.T) {
 	require.EqualValues(t, ends[1], corrupt.Position)
 	require.Contains(t, corrupt.Remedy(), "truncate -s ")
 
-	put(t, mem, corrupt.File, data[:corrupt.Position])
+	writeTestFile(t, mem, corrupt.File, data[:corrupt.Position])
 	require.NoError(t, mem.Remove("/d/"+recoveryPointFile))
 	s, err = testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -249,11 +250,11 @@ func TestRemedyOfACorruptLogKeepsWhatLiesBefore(t *testing.T) {
 	require.NoError(t, s.Close(2))
 }
 
-// TestACorruptLogHarmsNobodyElse: what is done every now and then is done with a log that has no segments, too.
-func TestACorruptLogHarmsNobodyElse(t *testing.T) {
-	fs, data, ends := fourBatches(t, 0)
+// Periodic tasks must tolerate a corrupt log, which has no segments.
+func TestPeriodicTasksTolerateCorruptLog(t *testing.T) {
+	fs, data, ends := crashWithFourBatches(t, 0)
 	data[ends[1]+70]++
-	put(t, fs, firstLog, data)
+	writeTestFile(t, fs, firstSegmentPath, data)
 	s, err := testStore(t, fs, Options{DefaultConfig: Config{IndexIntervalBytes: 100}})
 	require.NoError(t, err)
 	require.Error(t, s.Log(crashTP).Usable())

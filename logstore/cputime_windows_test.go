@@ -5,5 +5,5 @@ import (
 	"time"
 )
 
-// cpuTime is not known here.
+// cpuTime is not implemented on Windows and returns 0.
 func cpuTime(*testing.B) time.Duration { return 0 }

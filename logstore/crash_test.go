@@ -15,23 +15,27 @@ import (
 	"minikafka/protocol"
 )
 
-// model is what a log must hold: the batches by value, and how much of it is on disk for good.
-type model struct {
-	ends    []int64          // offset after each batch
-	content map[int64]string // base offset -> bytes
-	start   int64            // log start
-	end     int64            // log end
-	flushed int64            // below it nothing may be lost, whatever crashes
-	history map[string]bool  // every batch ever written, "offset:bytes"
+// logModel holds the expected batches and flushed offset of a log.
+type logModel struct {
+	ends    []int64          // End offset of each batch.
+	content map[int64]string // Batch bytes by base offset.
+	start   int64            // Log start offset.
+	end     int64            // Log end offset.
+	flushed int64            // Lower offsets must survive any crash.
+	history map[string]bool  // Every batch ever written, as "offset:bytes".
 }
 
-func newModel() *model { return &model{content: map[int64]string{}, history: map[string]bool{}} }
+func newLogModel() *logModel {
+	return &logModel{content: map[int64]string{}, history: map[string]bool{}}
+}
 
-func (m *model) note(offset int64, b string) { m.history[fmt.Sprintf("%d:%s", offset, b)] = true }
+func (m *logModel) recordBatch(offset int64, b string) {
+	m.history[fmt.Sprintf("%d:%s", offset, b)] = true
+}
 
-// check holds a reopened log against the model: it is a prefix of what was written, without a hole, and
-// has everything that was flushed.
-func (m *model) check(t *testing.T, l *Log, kept vfs.Unsynced) {
+// check verifies that a recovered log is a gapless prefix of the written batches and includes all
+// flushed records.
+func (m *logModel) check(t *testing.T, l *Log, unsynced vfs.Unsynced) {
 	t.Helper()
 	require.LessOrEqual(t, l.LogStartOffset(), max(m.start, 0))
 	require.GreaterOrEqual(t, l.LogEndOffset(), m.flushed, "flushed records are lost")
@@ -39,22 +43,22 @@ func (m *model) check(t *testing.T, l *Log, kept vfs.Unsynced) {
 	for _, b := range readAll(t, l) {
 		require.LessOrEqual(t, b.BaseOffset(), next)
 		next = b.NextOffset()
-		require.True(t, m.history[fmt.Sprintf("%d:%s", b.BaseOffset(), b[12:])], "a batch at %d that nobody wrote", b.BaseOffset())
+		require.True(t, m.history[fmt.Sprintf("%d:%s", b.BaseOffset(), b[12:])], "the batch at %d was never written", b.BaseOffset())
 		if b.BaseOffset() < m.flushed {
 			require.Equal(t, m.content[b.BaseOffset()], string(b[12:]), "a flushed batch is not the one that was written")
 		}
 	}
 	require.Equal(t, l.LogEndOffset(), next)
-	if kept == vfs.KeepAll {
+	if unsynced == vfs.KeepAll {
 		require.GreaterOrEqual(t, l.LogEndOffset(), m.end, "a killed process lost records")
 	}
 }
 
-// driver runs random operations on a log and its model.
-type driver struct {
+// opDriver applies random operations to a log and its model.
+type opDriver struct {
 	t     *testing.T
 	r     *rand.Rand
-	m     *model
+	m     *logModel
 	s     *Store
 	l     *Log
 	epoch int32
@@ -67,7 +71,7 @@ func crashConfig() Config {
 	return Config{SegmentBytes: 900, IndexIntervalBytes: 150, SegmentMs: time.Hour, RetentionMs: -1, RetentionBytes: -1, CleanupDelete: true}
 }
 
-func (d *driver) step() error {
+func (d *opDriver) step() error {
 	d.n++
 	switch k := d.r.IntN(20); {
 	case k < 12:
@@ -94,17 +98,17 @@ func (d *driver) step() error {
 	case k == 19:
 		return d.l.saveRecoveryState(1)
 	case k == 18 && d.r.IntN(10) == 0:
-		return d.startAnew(d.m.end + 5)
+		return d.truncateFully(d.m.end + 5)
 	}
 	return nil
 }
 
-func (d *driver) append() error {
+func (d *opDriver) append() error {
 	b := testBatch(d.t, 1+d.r.IntN(4), int64(1000+d.n), fmt.Sprintf("n%d", d.n))
 	count := int64(protocol.Batch(b).Count())
 	protocol.Batch(b).SetLeaderEpoch(d.epoch)
 	content := string(b[12:])
-	d.m.note(d.m.end, content) // may be there even if the append fails
+	d.m.recordBatch(d.m.end, content) // The batch may reach the disk even if the append fails.
 	info, err := d.l.Append(b, d.epoch, OriginClient, -1)
 	if err != nil {
 		return err
@@ -116,26 +120,27 @@ func (d *driver) append() error {
 	return nil
 }
 
-func (d *driver) truncate(to int64) error {
-	cut := int64(-1) // down to a batch boundary
+func (d *opDriver) truncate(to int64) error {
+	boundary := int64(-1) // Round down to a batch boundary.
 	for _, end := range d.m.ends {
 		if end <= to && end >= d.m.start {
-			cut = end
+			boundary = end
 		}
 	}
-	if cut < 0 {
+	if boundary < 0 {
 		return nil
 	}
-	d.m.flushed = min(d.m.flushed, cut)
-	d.m.end = cut // a crash on the way may leave the old end: history says so
-	for len(d.m.ends) > 0 && d.m.ends[len(d.m.ends)-1] > cut {
+	d.m.flushed = min(d.m.flushed, boundary)
+	d.m.end = boundary // A crash during truncation may leave old batches, which history allows.
+	for len(d.m.ends) > 0 && d.m.ends[len(d.m.ends)-1] > boundary {
 		d.m.ends = d.m.ends[:len(d.m.ends)-1]
 	}
-	return d.l.TruncateTo(cut)
+	return d.l.TruncateTo(boundary)
 }
 
-// truncateBelowStart is what a follower does whose leader was elected without all records, and never heard of what was deleted.
-func (d *driver) truncateBelowStart() error {
+// truncateBelowStart simulates a follower after an unclean election, whose new leader ends below
+// the follower's log start offset.
+func (d *opDriver) truncateBelowStart() error {
 	below := slices.DeleteFunc(slices.Clone(d.m.ends), func(end int64) bool { return end > d.m.start })
 	if len(below) == 0 {
 		return nil
@@ -147,7 +152,7 @@ func (d *driver) truncateBelowStart() error {
 	return err
 }
 
-func (d *driver) deleteRecords() error {
+func (d *opDriver) deleteRecords() error {
 	d.l.SetHighWatermark(d.m.end)
 	d.m.start += d.r.Int64N(d.m.end - d.m.start + 1)
 	if err := d.l.IncrementLogStartOffset(d.m.start); err != nil {
@@ -156,15 +161,15 @@ func (d *driver) deleteRecords() error {
 	return d.l.DeleteOldSegments()
 }
 
-func (d *driver) startAnew(at int64) error {
-	d.m.start, d.m.end, d.m.flushed, d.m.ends = at, 0, 0, nil
-	err := d.l.TruncateFullyAndStartAt(at)
-	d.m.end = at
+func (d *opDriver) truncateFully(offset int64) error {
+	d.m.start, d.m.end, d.m.flushed, d.m.ends = offset, 0, 0, nil
+	err := d.l.TruncateFullyAndStartAt(offset)
+	d.m.end = offset
 	return err
 }
 
-// newDriver makes a log; every second seed's preallocates its segments.
-func newDriver(t *testing.T, fs vfs.FS, seed uint64) *driver {
+// newOpDriver creates a log. Odd seeds enable preallocation.
+func newOpDriver(t *testing.T, fs vfs.FS, seed uint64) *opDriver {
 	t.Helper()
 	s, err := testStore(t, fs, Options{DefaultConfig: crashConfig()})
 	require.NoError(t, err)
@@ -172,14 +177,14 @@ func newDriver(t *testing.T, fs vfs.FS, seed uint64) *driver {
 	config.Preallocate = seed%2 == 1
 	l, err := s.Create(crashTP, UUID{1}, config)
 	require.NoError(t, err)
-	return &driver{t: t, r: rand.New(rand.NewPCG(seed, 0)), m: newModel(), s: s, l: l}
+	return &opDriver{t: t, r: rand.New(rand.NewPCG(seed, 0)), m: newLogModel(), s: s, l: l}
 }
 
-// TestRandomOperationsMatchModel also reopens after each run and verifies all files.
+// After each run the test also verifies all files and reopens the log.
 func TestRandomOperationsMatchModel(t *testing.T) {
 	for seed := range uint64(40) {
 		mem := vfs.NewMem()
-		d := newDriver(t, mem, seed)
+		d := newOpDriver(t, mem, seed)
 		for range 200 {
 			require.NoError(t, d.step(), "seed %d", seed)
 			require.Equal(t, d.m.end, d.l.LogEndOffset(), "seed %d step %d", seed, d.n)
@@ -193,7 +198,7 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 		}
 		require.Equal(t, d.m.end, next)
 		require.NoError(t, d.s.Close(1))
-		verify(t, mem, "/d/crash-0")
+		verifyPartitionDir(t, mem, "/d/crash-0")
 		s, err := testStore(t, mem, Options{DefaultConfig: crashConfig()})
 		require.NoError(t, err)
 		l := s.Log(crashTP)
@@ -204,14 +209,13 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 	}
 }
 
-// TestCrashAtEveryWriteLeavesValidPrefix clones the disk before each write, sync, rename and removal, as a
-// kill (everything stays), a power failure (nothing unsynced stays) and a torn one (some of it does), and
-// reopens each clone.
+// Before each write, sync, rename and removal, the test simulates crashes that keep all, none or
+// some of the unsynced data, and recovers from each.
 func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for seed := range uint64(6) {
-		var d *driver
+		var d *opDriver
 		mem := vfs.NewMem()
 		busy := false
 		crashes := 0
@@ -222,17 +226,17 @@ func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 			busy = true
 			defer func() { busy = false }()
 			crashes++
-			for i, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
+			for i, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
 				if (crashes+i)%3 != 0 && testing.Short() {
 					continue
 				}
-				clone := mem.CrashClone(vfs.CrashOptions{Unsynced: kept, Seed: seed*1000 + uint64(crashes)})
-				d.reopen(t, clone, kept, fmt.Sprintf("seed %d step %d before %s %s, %v", seed, d.n, op, name, kept))
+				clone := mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: seed*1000 + uint64(crashes)})
+				d.reopen(t, clone, unsynced, fmt.Sprintf("seed %d step %d before %s %s, %v", seed, d.n, op, name, unsynced))
 			}
 			return nil
 		}
-		dr := newDriver(t, vfs.Faulty(mem, rule), seed)
-		dr.s.scheduler.stop() // its writes would come from another goroutine
+		dr := newOpDriver(t, vfs.Faulty(mem, rule), seed)
+		dr.s.scheduler.stop() // Prevent writes from the background goroutine.
 		d = dr
 		for range 60 {
 			require.NoError(t, d.step())
@@ -244,54 +248,54 @@ func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 	}
 }
 
-func (d *driver) reopen(t *testing.T, clone *vfs.Mem, kept vfs.Unsynced, when string) {
+func (d *opDriver) reopen(t *testing.T, clone *vfs.Mem, unsynced vfs.Unsynced, crashPoint string) {
 	t.Helper()
 	s, err := testStore(t, clone, Options{DefaultConfig: crashConfig()})
-	require.NoError(t, err, when)
+	require.NoError(t, err, crashPoint)
 	l := s.Log(crashTP)
 	if l == nil {
-		require.Zero(t, d.m.flushed, when)
+		require.Zero(t, d.m.flushed, crashPoint)
 		require.NoError(t, s.Close(1))
 		return
 	}
 	if err := l.checkOnline(); err != nil {
 		var corrupt *CorruptError
-		require.ErrorAs(t, err, &corrupt, when)
-		// R15: unsynced segments that a power failure tore in the middle stay for a human to judge.
-		require.Equal(t, vfs.KeepRandom, kept, "%s: %v", when, err)
-		require.GreaterOrEqual(t, corrupt.Offset, d.m.flushed, when)
+		require.ErrorAs(t, err, &corrupt, crashPoint)
+		// A power failure can tear the middle of an unsynced segment. That requires manual repair.
+		require.Equal(t, vfs.KeepRandom, unsynced, "%s: %v", crashPoint, err)
+		require.GreaterOrEqual(t, corrupt.Offset, d.m.flushed, crashPoint)
 		require.NoError(t, s.Close(1))
 		return
 	}
-	if !t.Run("", func(t *testing.T) { d.m.check(t, l, kept) }) {
-		t.Fatal(when)
+	if !t.Run("", func(t *testing.T) { d.m.check(t, l, unsynced) }) {
+		t.Fatal(crashPoint)
 	}
-	if kept == vfs.KeepAll {
-		d.failAgain(t, clone, s, l, when)
+	if unsynced == vfs.KeepAll {
+		d.checkPowerFailureAfterKill(t, clone, s, l, crashPoint)
 	}
-	require.NoError(t, s.Close(1), when)
-	verify(t, clone, "/d/crash-0")
+	require.NoError(t, s.Close(1), crashPoint)
+	verifyPartitionDir(t, clone, "/d/crash-0")
 }
 
-// failAgain flushes a log that was opened after a kill, and takes the power away: what the killed process had not
-// synced must be there, too.
-func (d *driver) failAgain(t *testing.T, fs *vfs.Mem, s *Store, l *Log, when string) {
+// checkPowerFailureAfterKill flushes a log recovered from a kill and then simulates a power
+// failure. The killed process's unsynced writes must survive.
+func (d *opDriver) checkPowerFailureAfterKill(t *testing.T, fs *vfs.Mem, s *Store, l *Log, crashPoint string) {
 	t.Helper()
 	_, err := l.Append(testBatch(t, 1, 1, "after the kill"), 0, OriginClient, -1)
-	require.NoError(t, err, when)
-	require.NoError(t, l.Flush(), when)
+	require.NoError(t, err, crashPoint)
+	require.NoError(t, l.Flush(), crashPoint)
 	require.NoError(t, s.checkpointAll(recoveryPointFile))
 	again, err := testStore(t, fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{DefaultConfig: crashConfig()})
-	require.NoError(t, err, when)
+	require.NoError(t, err, crashPoint)
 	after := again.Log(crashTP)
-	require.NotNil(t, after, when)
-	require.NoError(t, after.checkOnline(), when)
-	require.Equal(t, readAll(t, l), readAll(t, after), when)
+	require.NotNil(t, after, crashPoint)
+	require.NoError(t, after.checkOnline(), crashPoint)
+	require.Equal(t, readAll(t, l), readAll(t, after), crashPoint)
 	require.NoError(t, again.Close(1))
 }
 
-// TestFlushNeverCoversAnAppendThatIsBeingPublished holds an append between publishing the log end and the size.
-func TestFlushNeverCoversAnAppendThatIsBeingPublished(t *testing.T) {
+// The test pauses an append between publishing the log end offset and the segment size.
+func TestFlushWaitsForPartiallyPublishedAppend(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})

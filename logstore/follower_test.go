@@ -13,8 +13,9 @@ import (
 	"minikafka/protocol"
 )
 
-// batchAt is a batch as a leader sends it to a follower.
-func batchAt(t testing.TB, offset int64, epoch int32, records int) protocol.Batch {
+// replicatedBatch returns a batch with its offset and leader epoch assigned, as a follower receives
+// it.
+func replicatedBatch(t testing.TB, offset int64, epoch int32, records int) protocol.Batch {
 	t.Helper()
 	b := protocol.Batch(testBatch(t, records, 1000, "v"))
 	b.SetBaseOffset(offset)
@@ -22,10 +23,10 @@ func batchAt(t testing.TB, offset int64, epoch int32, records int) protocol.Batc
 	return b
 }
 
-// TestFollowerOfACompactedLogOpensAfterAKill copies a log of which compaction left a batch here and there.
-func TestFollowerOfACompactedLogOpensAfterAKill(t *testing.T) {
-	for name, gap := range map[string]int64{"small": 100, "more than a segment can span": math.MaxInt32 + 10} {
-		for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone} {
+// The follower replicates a compacted log with offset gaps between batches.
+func TestFollowerLogWithOffsetGapsRecovers(t *testing.T) {
+	for name, gap := range map[string]int64{"small": 100, "gap overflows relative offset": math.MaxInt32 + 10} {
+		for _, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone} {
 			t.Run(name, func(t *testing.T) {
 				mem := vfs.NewMem()
 				c := Config{SegmentBytes: 300, IndexIntervalBytes: 100}
@@ -35,13 +36,13 @@ func TestFollowerOfACompactedLogOpensAfterAKill(t *testing.T) {
 				require.NoError(t, err)
 				s.scheduler.stop()
 				for i := range int64(12) {
-					_, err := l.Append(batchAt(t, (i+1)*gap, 1, 2), 1, OriginReplication, -1)
+					_, err := l.Append(replicatedBatch(t, (i+1)*gap, 1, 2), 1, OriginReplication, -1)
 					require.NoError(t, err)
 				}
 				require.Greater(t, len(l.segments()), 3)
 				require.NoError(t, l.Flush())
 
-				clone := mem.CrashClone(vfs.CrashOptions{Unsynced: kept})
+				clone := mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced})
 				s, err = testStore(t, clone, Options{DefaultConfig: c})
 				require.NoError(t, err)
 				l = s.Log(crashTP)
@@ -49,15 +50,15 @@ func TestFollowerOfACompactedLogOpensAfterAKill(t *testing.T) {
 				require.Equal(t, 12*gap+2, l.LogEndOffset())
 				require.Len(t, readAll(t, l), 12)
 				require.NoError(t, s.Close(1))
-				verify(t, clone, "/d/crash-0")
+				verifyPartitionDir(t, clone, "/d/crash-0")
 			})
 		}
 	}
 }
 
-// TestLostEndOfAFollowersSegmentIsNoticed: where offsets may be missing between segments, a power failure that kept
-// the newer segment and lost the end of the older one would go unseen. So it is for a compacted topic, once compaction began.
-func TestLostEndOfAFollowersSegmentIsNoticed(t *testing.T) {
+// Until a log is first compacted, recovery must treat a gap between segments as data loss: a power
+// failure can keep a newer segment and lose the tail of an older one.
+func TestRecoveryDetectsLostSegmentTailOnFollower(t *testing.T) {
 	mem := vfs.NewMem()
 	c := Config{SegmentBytes: 300, CleanupCompact: true}
 	s, err := testStore(t, mem, Options{})
@@ -66,7 +67,7 @@ func TestLostEndOfAFollowersSegmentIsNoticed(t *testing.T) {
 	require.NoError(t, err)
 	s.scheduler.stop()
 	for i := range int64(6) {
-		_, err := l.Append(batchAt(t, i*100, 1, 2), 1, OriginReplication, -1)
+		_, err := l.Append(replicatedBatch(t, i*100, 1, 2), 1, OriginReplication, -1)
 		require.NoError(t, err)
 		if i == 0 {
 			require.NoError(t, l.Flush())
@@ -77,7 +78,7 @@ func TestLostEndOfAFollowersSegmentIsNoticed(t *testing.T) {
 	clone := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 	data, err := clone.ReadFile(first.filePath(logSuffix))
 	require.NoError(t, err)
-	put(t, clone, first.filePath(logSuffix), data[:len(batchAt(t, 0, 1, 2))])
+	writeTestFile(t, clone, first.filePath(logSuffix), data[:len(replicatedBatch(t, 0, 1, 2))])
 	s, err = testStore(t, clone, Options{DefaultConfig: c})
 	require.NoError(t, err)
 	var corrupt *CorruptError
@@ -85,24 +86,24 @@ func TestLostEndOfAFollowersSegmentIsNoticed(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestKillAfterATruncationWithinAGap: the log then ends below the offset that it was cut at.
-func TestKillAfterATruncationWithinAGap(t *testing.T) {
-	for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone} {
+// Truncating inside an offset gap leaves the log end offset below the truncation offset.
+func TestRecoveryAfterTruncationInsideOffsetGap(t *testing.T) {
+	for _, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone} {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{})
 		require.NoError(t, err)
-		for _, at := range []int64{0, 100} {
-			_, err := l.Append(batchAt(t, at, 1, 2), 1, OriginReplication, -1)
+		for _, offset := range []int64{0, 100} {
+			_, err := l.Append(replicatedBatch(t, offset, 1, 2), 1, OriginReplication, -1)
 			require.NoError(t, err)
 		}
 		require.NoError(t, l.Flush())
 		require.NoError(t, l.TruncateTo(50))
 		require.EqualValues(t, 2, l.LogEndOffset())
-		require.EqualValues(t, 2, l.recoveryPoint.Load(), "what is left is on disk")
+		require.EqualValues(t, 2, l.recoveryPoint.Load(), "the remaining records are flushed")
 
-		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: kept}), Options{})
+		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced}), Options{})
 		require.NoError(t, err)
 		require.NoError(t, s.Log(crashTP).checkOnline())
 		require.EqualValues(t, 2, s.Log(crashTP).LogEndOffset())
@@ -110,8 +111,9 @@ func TestKillAfterATruncationWithinAGap(t *testing.T) {
 	}
 }
 
-// beside runs f in another goroutine and says whether it ended although a lock is held that it should wait for.
-func beside(f func()) (done chan struct{}, early bool) {
+// runExpectingBlock runs f on another goroutine and reports whether it returned instead of
+// blocking.
+func runExpectingBlock(f func()) (done chan struct{}, early bool) {
 	done = make(chan struct{})
 	go func() {
 		defer close(done)
@@ -120,14 +122,15 @@ func beside(f func()) (done chan struct{}, early bool) {
 	select {
 	case <-done:
 		return done, true
-	case <-time.After(30 * time.Millisecond): // too short a time only hides an error
+	case <-time.After(30 * time.Millisecond):
+		// A short wait can miss a bug but cannot cause a false failure.
 		return done, false
 	}
 }
 
-// TestFollowerWhoseLeaderStartsWithinABatchStartsAnewBehindFlushes: all segments are replaced, so that no flush and
-// no compaction may be under way.
-func TestFollowerWhoseLeaderStartsWithinABatchStartsAnewBehindFlushes(t *testing.T) {
+// If the leader's log starts inside a batch, the follower replaces all segments, which must exclude
+// flushes and compaction.
+func TestFollowerLogResetWaitsForFlush(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -138,7 +141,7 @@ func TestFollowerWhoseLeaderStartsWithinABatchStartsAnewBehindFlushes(t *testing
 	l.flushMu.Lock()
 	before := l.segments()[0]
 	var info AppendInfo
-	done, early := beside(func() { info, err = l.Append(batchAt(t, 5, 1, 10), 1, OriginReplication, -1) })
+	done, early := runExpectingBlock(func() { info, err = l.Append(replicatedBatch(t, 5, 1, 10), 1, OriginReplication, -1) })
 	require.False(t, early)
 	require.Same(t, before, l.segments()[0])
 	l.flushMu.Unlock()
@@ -150,23 +153,23 @@ func TestFollowerWhoseLeaderStartsWithinABatchStartsAnewBehindFlushes(t *testing
 	require.EqualValues(t, 15, l.LogEndOffset())
 	require.EqualValues(t, 5, l.segments()[0].base)
 	require.NoError(t, s.Close(1))
-	verify(t, mem, "/d/crash-0")
+	verifyPartitionDir(t, mem, "/d/crash-0")
 }
 
-func TestHighWatermarkNeverPassesTheLogEnd(t *testing.T) {
+func TestHighWatermarkNeverExceedsLogEndOffset(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
 	_, err = l.Append(testBatch(t, 10, 1, "v"), 0, OriginClient, -1)
 	require.NoError(t, err)
-	l.SetHighWatermark(12) // a leader's, of records that this follower has not fetched yet
+	l.SetHighWatermark(12) // The leader's high watermark is ahead of this follower.
 	require.EqualValues(t, 10, l.HighWatermark())
 
-	// A truncation comes between what the caller saw and what it says.
+	// A truncation runs after the caller computed the high watermark but before it is set.
 	l.appendMu.Lock()
 	end := l.beginTruncation()
-	done, early := beside(func() { l.SetHighWatermark(10) })
+	done, early := runExpectingBlock(func() { l.SetHighWatermark(10) })
 	require.False(t, early)
 	l.leo.Store(4)
 	l.highWatermark.Store(4)
@@ -176,16 +179,17 @@ func TestHighWatermarkNeverPassesTheLogEnd(t *testing.T) {
 	require.EqualValues(t, 4, l.HighWatermark())
 }
 
-// TestTruncationVoidsACleanUpToItsLastStep: records that come after the truncation were not looked at.
-func TestTruncationVoidsACleanUpToItsLastStep(t *testing.T) {
-	w := newCompactWorld(t, 1)
+// Records appended after a truncation were not compacted, so the cleaner checkpoint must not
+// advance.
+func TestTruncationAbortsCleanerCheckpointUpdate(t *testing.T) {
+	w := newCompactionHarness(t, 1)
 	for range 60 {
 		w.step()
 	}
 	truncationSeq := w.l.truncationSeq.Load()
 	w.l.appendMu.Lock()
 	var err error
-	done, early := beside(func() { err = w.l.setCleanedTo(40, truncationSeq) })
+	done, early := runExpectingBlock(func() { err = w.l.setCleanedTo(40, truncationSeq) })
 	require.False(t, early)
 	end := w.l.beginTruncation()
 	w.l.cleanedTo.Store(20)
@@ -197,9 +201,9 @@ func TestTruncationVoidsACleanUpToItsLastStep(t *testing.T) {
 	require.NoError(t, w.s.Close(1))
 }
 
-// TestKillAfterATruncationBelowTheLogStart: the log start on disk was above the new records, and took them away.
-func TestKillAfterATruncationBelowTheLogStart(t *testing.T) {
-	for name, more := range map[string]int64{"fewer records than before": 4, "more": 9} {
+// A stale log start offset checkpoint would hide records appended after the truncation.
+func TestRecoveryAfterTruncationBelowLogStart(t *testing.T) {
+	for name, appended := range map[string]int64{"fewer records than before": 4, "more records than before": 9} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
 			s, err := testStore(t, mem, Options{})
@@ -209,7 +213,7 @@ func TestKillAfterATruncationBelowTheLogStart(t *testing.T) {
 			s.scheduler.stop()
 			replicate := func(from, to int64, epoch int32) {
 				for ; from < to; from++ {
-					_, err := l.Append(batchAt(t, from, epoch, 1), epoch, OriginReplication, -1)
+					_, err := l.Append(replicatedBatch(t, from, epoch, 1), epoch, OriginReplication, -1)
 					require.NoError(t, err)
 				}
 			}
@@ -217,22 +221,22 @@ func TestKillAfterATruncationBelowTheLogStart(t *testing.T) {
 			l.SetHighWatermark(10)
 			require.NoError(t, l.IncrementLogStartOffset(8))
 			require.NoError(t, s.checkpointAll(logStartFile))
-			require.NoError(t, l.TruncateTo(2)) // the new leader has no more
-			replicate(2, 2+more, 2)
+			require.NoError(t, l.TruncateTo(2)) // The new leader's log ends at offset 2.
+			replicate(2, 2+appended, 2)
 			require.NoError(t, l.Flush())
 
 			s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), Options{})
 			require.NoError(t, err)
 			after := s.Log(crashTP)
-			require.Equal(t, []int64{2, 2 + more}, []int64{after.LogStartOffset(), after.LogEndOffset()})
-			require.Len(t, readAll(t, after), int(more))
+			require.Equal(t, []int64{2, 2 + appended}, []int64{after.LogStartOffset(), after.LogEndOffset()})
+			require.Len(t, readAll(t, after), int(appended))
 			require.NoError(t, s.Close(1))
 		})
 	}
 }
 
-// TestPowerFailureAfterALogBeganAnew: the old segments may come back, as the new one's name is not on disk before the next flush.
-func TestPowerFailureAfterALogBeganAnew(t *testing.T) {
+// The old segments can reappear, because the new segment is not durable until the next flush.
+func TestPowerFailureAfterFullTruncation(t *testing.T) {
 	for _, records := range []int{0, 10} {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
@@ -241,7 +245,7 @@ func TestPowerFailureAfterALogBeganAnew(t *testing.T) {
 		l, err := s.Create(crashTP, UUID{1}, Config{})
 		require.NoError(t, err)
 		if records > 0 {
-			_, err = l.Append(batchAt(t, 0, 1, records), 1, OriginReplication, -1)
+			_, err = l.Append(replicatedBatch(t, 0, 1, records), 1, OriginReplication, -1)
 			require.NoError(t, err)
 			require.NoError(t, l.Flush())
 		}
@@ -255,15 +259,15 @@ func TestPowerFailureAfterALogBeganAnew(t *testing.T) {
 	}
 }
 
-// TestCompactedLogThatIsCutBelowWhatWasCleanedBeginsAnew: an unclean election takes the last value of a key back, and compaction has
-// removed the one before, which the new leader has.
-func TestCompactedLogThatIsCutBelowWhatWasCleanedBeginsAnew(t *testing.T) {
-	w := newCompactWorld(t, 1)
+// An unclean election truncates a key's latest value after compaction removed the previous value,
+// which the new leader still has.
+func TestTruncationIntoCompactedRangeResetsLog(t *testing.T) {
+	w := newCompactionHarness(t, 1)
 	for i := range 100 {
 		if i == 49 {
-			w.one("the last one that the new leader has")
+			w.appendKey("last key on the new leader")
 		}
-		w.one(fmt.Sprint("key ", i%10))
+		w.appendKey(fmt.Sprint("key ", i%10))
 	}
 	var leader []protocol.Batch
 	for _, b := range readAll(t, w.l)[:50] {
@@ -279,7 +283,7 @@ func TestCompactedLogThatIsCutBelowWhatWasCleanedBeginsAnew(t *testing.T) {
 	}
 	keys := map[string]bool{}
 	for _, b := range readAll(t, w.l) {
-		for _, r := range recordsOf(t, b) {
+		for _, r := range decodeRecords(t, b) {
 			keys[r.key] = true
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFormatDocumentNamesFilesThatExist(t *testing.T) {
+func TestStorageFormatDocReferencesExistingFiles(t *testing.T) {
 	text, err := os.ReadFile("../docs/internals/storage-format.md")
 	require.NoError(t, err)
 	names := regexp.MustCompile("`((?:logstore|protocol|internal)/[a-z/]+\\.go)`").FindAllSubmatch(text, -1)

@@ -11,10 +11,10 @@ import (
 	"minikafka/internal/vfs"
 )
 
-func TestOffsetIndexFindsTheLargestEntryNotAbove(t *testing.T) {
+func TestOffsetIndexLookupReturnsFloorEntry(t *testing.T) {
 	x := newOffsetIndex(100, 80)
 	offset, position := x.lookup(150)
-	require.Equal(t, []int64{100, 0}, []int64{offset, position}, "empty: scan from the start")
+	require.Equal(t, []int64{100, 0}, []int64{offset, position}, "an empty index must return the segment start")
 	for _, e := range [][2]int64{{104, 4096}, {110, 9000}, {120, 15000}} {
 		require.NoError(t, x.append(e[0], e[1]))
 	}
@@ -28,25 +28,25 @@ func TestOffsetIndexFindsTheLargestEntryNotAbove(t *testing.T) {
 	_, ok = x.upperBound(15001)
 	require.False(t, ok)
 	bound, _ = x.upperBound(4096)
-	require.Equal(t, int64(110), bound, "as in Kafka, the first entry is passed over when it is equal")
+	require.Equal(t, int64(110), bound, "as in Kafka, an exact match on the first entry is skipped")
 	x.truncateTo(110)
 	require.Equal(t, int64(104), x.lastOffset())
 	x.truncateTo(0)
 	require.Equal(t, int64(100), x.lastOffset())
 }
 
-func TestOffsetIndexRefusesWhatDoesNotFit(t *testing.T) {
-	x := newOffsetIndex(100, 23) // two entries
+func TestOffsetIndexRejectsInvalidEntries(t *testing.T) {
+	x := newOffsetIndex(100, 23) // Capacity for two entries.
 	require.NoError(t, x.append(101, 1))
-	require.Error(t, x.append(101, 2), "not increasing")
-	require.Error(t, x.append(99, 2), "below the base")
-	require.Error(t, x.append(101+math.MaxInt32, 2), "more than 31 bits")
+	require.Error(t, x.append(101, 2), "the offset does not increase")
+	require.Error(t, x.append(99, 2), "the offset is below the base offset")
+	require.Error(t, x.append(101+math.MaxInt32, 2), "the relative offset overflows int32")
 	require.False(t, x.isFull())
 	require.NoError(t, x.append(100+math.MaxInt32, 2))
 	require.True(t, x.isFull())
 }
 
-func TestIndexFilesAreKafkasBytes(t *testing.T) {
+func TestIndexFilesMatchKafkaFormat(t *testing.T) {
 	m := vfs.NewMem()
 	x := newOffsetIndex(100, 80)
 	require.NoError(t, x.append(104, 4096))
@@ -70,7 +70,7 @@ func TestIndexFilesAreKafkasBytes(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
-func TestPreallocatedTailOfKafkaIsNotEntries(t *testing.T) {
+func TestParseIndexIgnoresPreallocatedPadding(t *testing.T) {
 	x, err := parseOffsetIndex(0, 80, append([]byte{0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 4, 0, 0, 1, 0}, make([]byte, 32)...))
 	require.NoError(t, err)
 	require.Equal(t, []offsetEntry{{0, 9}, {4, 256}}, x.entries)
@@ -79,7 +79,7 @@ func TestPreallocatedTailOfKafkaIsNotEntries(t *testing.T) {
 	require.Empty(t, tx.entries)
 }
 
-func TestBrokenIndexFilesAreErrors(t *testing.T) {
+func TestParseIndexRejectsCorruptFiles(t *testing.T) {
 	for _, data := range [][]byte{
 		{1}, {0, 0, 0, 4, 0, 0, 0, 9, 0, 0, 0, 4, 0, 0, 0, 10}, {0, 0, 0, 4, 0, 0, 0, 9, 0, 0, 0, 5, 0, 0, 0, 9},
 		{0xff, 0, 0, 4, 0, 0, 0, 9}, append(make([]byte, 8), 0, 0, 0, 1, 0, 0, 0, 0),
@@ -94,11 +94,11 @@ func TestBrokenIndexFilesAreErrors(t *testing.T) {
 	}
 }
 
-func TestTimeIndexSkipsWhatIsNotLaterAndKeepsASlotForTheRoll(t *testing.T) {
-	x := newTimeIndex(100, 36) // three entries
+func TestTimeIndexSkipsOlderTimestampsAndReservesLastSlot(t *testing.T) {
+	x := newTimeIndex(100, 36) // Capacity for three entries.
 	ts, offset := x.lastEntry()
 	require.Equal(t, []int64{-1, 100}, []int64{ts, offset})
-	require.NoError(t, x.maybeAppend(-1, 100, false), "no timestamp: no entry")
+	require.NoError(t, x.maybeAppend(-1, 100, false), "a missing timestamp is skipped")
 	require.NoError(t, x.maybeAppend(50, 101, false))
 	require.NoError(t, x.maybeAppend(50, 102, false))
 	require.NoError(t, x.maybeAppend(40, 103, false))
@@ -107,7 +107,7 @@ func TestTimeIndexSkipsWhatIsNotLaterAndKeepsASlotForTheRoll(t *testing.T) {
 	require.True(t, x.isFull())
 	require.Error(t, x.maybeAppend(70, 105, false))
 	require.NoError(t, x.maybeAppend(70, 105, true))
-	require.NoError(t, x.maybeAppend(80, 106, true), "its segment has been the active one again")
+	require.NoError(t, x.maybeAppend(80, 106, true), "a segment that becomes active again needs another closing entry")
 	for target, want := range map[int64][2]int64{49: {-1, 100}, 50: {50, 101}, 69: {60, 104}, 79: {70, 105}, 99: {80, 106}} {
 		ts, offset = x.lookup(target)
 		require.Equal(t, want, [2]int64{ts, offset}, target)
@@ -117,14 +117,14 @@ func TestTimeIndexSkipsWhatIsNotLaterAndKeepsASlotForTheRoll(t *testing.T) {
 	require.Equal(t, []int64{50, 101}, []int64{ts, offset})
 }
 
-func TestSearchInAFileAgreesWithTheLoadedIndex(t *testing.T) {
+func TestIndexFileSearchMatchesInMemoryLookup(t *testing.T) {
 	m := vfs.NewMem()
 	for _, n := range []int{0, 1, 511, 512, 513, 5000} {
 		x := newOffsetIndex(7, 1<<20)
 		for i := range n {
 			require.NoError(t, x.append(7+int64(3*i), int64(i+1)*4097))
 		}
-		for _, tail := range []int{0, 8000} { // a file that was not trimmed
+		for _, tail := range []int{0, 8000} { // Also test a file with preallocated padding.
 			require.NoError(t, x.write(m, "/i", false))
 			f, err := m.OpenFile("/i", 2, 0)
 			require.NoError(t, err)
@@ -149,13 +149,13 @@ func TestSearchInAFileAgreesWithTheLoadedIndex(t *testing.T) {
 	require.Equal(t, []int64{7, 0}, []int64{offset, position})
 }
 
-func TestAbortedIndexRoundTripsAndCollects(t *testing.T) {
+func TestTxnIndexRoundTripAndCollectAborted(t *testing.T) {
 	m := vfs.NewMem()
 	x, err := loadTxnIndex(m, "/s.txnindex", 0)
 	require.NoError(t, err)
 	require.NoError(t, x.sync())
 	_, err = m.Stat("/s.txnindex")
-	require.ErrorIs(t, err, fs.ErrNotExist, "no entry, no file")
+	require.ErrorIs(t, err, fs.ErrNotExist, "an empty index must not create a file")
 	entries := []txnIndexEntry{{1, 0, 10, 5}, {2, 5, 20, 21}, {3, 25, 30, 31}}
 	for _, e := range entries {
 		require.NoError(t, x.append(e))
@@ -186,7 +186,7 @@ func TestAbortedIndexRoundTripsAndCollects(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
-func TestBrokenAbortedIndexIsAnError(t *testing.T) {
+func TestParseTxnIndexRejectsCorruptFiles(t *testing.T) {
 	good := txnIndexEntry{1, 5, 10, 11}.appendTo(nil)
 	newer := slices.Clone(good)
 	newer[1] = 1
@@ -198,7 +198,7 @@ func TestBrokenAbortedIndexIsAnError(t *testing.T) {
 	require.ErrorIs(t, err, errCorruptIndex, "marker before the segment")
 }
 
-// FuzzParsers: no file content panics, and what parses is written back as it was.
+// FuzzParsers checks that the file parsers never panic and that valid input round-trips.
 func FuzzParsers(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 4, 0, 0, 0x10, 0})
 	f.Add(txnIndexEntry{1, 5, 10, 11}.appendTo(nil))
@@ -209,7 +209,7 @@ func FuzzParsers(f *testing.F) {
 	f.Add(newProducerState(0).encodeSnapshot())
 	full := newProducerState(math.MaxInt64)
 	for seq := range int32(7) {
-		full.apply(batchOf(f, 1+int64(seq%2), 0, seq/2, false))
+		full.apply(producerBatch(f, 1+int64(seq%2), 0, seq/2, false))
 	}
 	f.Add(full.encodeSnapshot())
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -245,7 +245,7 @@ func FuzzParsers(f *testing.F) {
 	})
 }
 
-// lookupInFile is offsetIndex.lookup on a file.
+// lookupInFile is like offsetIndex.lookup but searches an index file.
 func lookupInFile(fsys vfs.FS, path string, base, target int64) (offset, position int64, err error) {
 	last, _, err := searchOffsetFile(fsys, path, func(e offsetEntry) bool { return base+int64(e.relativeOffset) > target })
 	if last == noEntry {

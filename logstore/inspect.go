@@ -30,7 +30,8 @@ func SegmentFile(path string) (base int64, suffix string, ok bool) {
 	return parseSegmentFileName(filepath.Base(path))
 }
 
-// InspectedIndexEntry is an entry of an .index: the last offset of the batch that starts at Position.
+// InspectedIndexEntry is an entry of an .index: the last offset of the batch that starts at
+// Position.
 type InspectedIndexEntry struct{ Offset, Position int64 }
 
 // InspectIndex reads an .index file, ignoring preallocated zero padding.
@@ -150,7 +151,8 @@ func InspectTopicID(fsys vfs.FS, dir string) (string, error) {
 	return formatUUID(id), nil
 }
 
-// InspectedBatch is a batch of a .log or .checkpoint file. Batch is nil for a message set (magic 0 or 1).
+// InspectedBatch is a batch of a .log or .checkpoint file. Batch is nil for a message set (magic 0
+// or 1).
 type InspectedBatch struct {
 	Position, Size         int64
 	BaseOffset, LastOffset int64

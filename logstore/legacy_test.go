@@ -10,7 +10,8 @@ import (
 	"minikafka/protocol"
 )
 
-// legacySet is a message of magic 1, or with a codec a wrapper around its value.
+// legacySet encodes a magic 1 message. With a codec it is a wrapper whose value is the compressed
+// message set.
 func legacySet(offset int64, codec protocol.Codec, key, value []byte) []byte {
 	b := binary.BigEndian.AppendUint64(nil, uint64(offset))
 	b = append(b, make([]byte, 8)...)
@@ -28,10 +29,9 @@ func legacySet(offset int64, codec protocol.Codec, key, value []byte) []byte {
 	return b
 }
 
-// TestMessageSetsAreCompactedAsBatches: an old Kafka's log, single messages and a compressed set, and our records
-// after them.
-func TestMessageSetsAreCompactedAsBatches(t *testing.T) {
-	w := newCompactWorld(t, 1)
+// The log has uncompressed and compressed legacy messages, followed by a v2 batch.
+func TestCompactionConvertsLegacyMessageSets(t *testing.T) {
+	w := newCompactionHarness(t, 1)
 	var inner []byte
 	for i, key := range []string{"a", "b", "c"} {
 		inner = append(inner, legacySet(int64(i), 0, []byte(key), []byte("set "+key))...)
@@ -40,7 +40,8 @@ func TestMessageSetsAreCompactedAsBatches(t *testing.T) {
 	require.NoError(t, err)
 	old := legacySet(0, 0, []byte("a"), []byte("first a"))
 	old = append(old, legacySet(1, 0, []byte("d"), []byte("first d"))...)
-	old = append(old, legacySet(4, protocol.CodecGzip, nil, value)...) // offsets 2 to 4
+	// The wrapper contains offsets 2 to 4.
+	old = append(old, legacySet(4, protocol.CodecGzip, nil, value)...)
 	_, err = w.l.Append(old, 5, OriginReplication, -1)
 	require.NoError(t, err)
 	require.EqualValues(t, 5, w.l.LogEndOffset())
@@ -74,5 +75,5 @@ func TestMessageSetsAreCompactedAsBatches(t *testing.T) {
 		{1, 1_000_001, "d", "first d"}, {2, 1_000_000, "a", "set a"}, {4, 1_000_002, "c", "set c"}, {5, 2_000_000, "b", "new b"},
 	}, got)
 	require.NoError(t, w.s.Close(1))
-	verify(t, w.fs, "/d/compacted-0")
+	verifyPartitionDir(t, w.fs, "/d/compacted-0")
 }

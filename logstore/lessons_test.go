@@ -13,55 +13,55 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// Readers of the guide write rules anew (devtools/exercise). What they see of a wrong answer is the first thing that
-// fails here: what their rule did, and what that would have cost.
+// These tests check the learning guide's exercises (devtools/exercise). Each failure message
+// explains what the learner's implementation did and its consequence.
 
 func TestRetentionLessons(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	size := int64(len(testBatch(t, 1, 0, "x")))
 	const never = -1
-	const fills = "The disk would fill with what nobody wants any more."
+	const fills = "Expired segments would fill the disk."
 	for _, c := range []struct {
-		what          string
+		scenario      string
 		bytes         int64
 		age           time.Duration // retention.ms
 		compact       bool
-		hours         []int // how old each segment's record is
+		hours         []int // Age in hours of each segment's record.
 		highWatermark int64
-		start         int64 // the log start
+		start         int64 // Log start offset.
 		want          int
-		more, fewer   string // what it costs to delete more, or fewer
+		more, fewer   string // Consequence of deleting too many or too few segments.
 	}{
 		{
-			what: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 2, 0, 0}, highWatermark: 4, want: 2,
-			more: "Records would be gone that a consumer may still want to read.", fewer: fills,
+			scenario: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 2, 0, 0}, highWatermark: 4, want: 2,
+			more: "Records within the retention period would be deleted.", fewer: fills,
 		},
 		{
-			what: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 0, 3, 0}, highWatermark: 4, want: 1,
-			more: "The log would have a hole: a log ends or begins somewhere, but between its ends nothing is missing.", fewer: fills,
+			scenario: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 0, 3, 0}, highWatermark: 4, want: 1,
+			more: "The log would have a gap. Retention may only delete a prefix of the log.", fewer: fills,
 		},
 		{
-			what: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 3, 3, 3}, highWatermark: 1, want: 1,
-			more: "What is not below the high watermark, no consumer could read yet. It would be lost unread.", fewer: fills,
+			scenario: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 3, 3, 3}, highWatermark: 1, want: 1,
+			more: "Records at or above the high watermark would be deleted before any consumer could read them.", fewer: fills,
 		},
 		{
-			what: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 3, 3, 3}, highWatermark: 4, want: 4,
-			fewer: "The last records of a topic to which nobody writes any more would never go.",
+			scenario: "retention.ms is an hour", bytes: never, age: time.Hour, hours: []int{3, 3, 3, 3}, highWatermark: 4, want: 4,
+			fewer: "The last records of an idle topic would never be deleted.",
 		},
 		{
-			what: fmt.Sprintf("retention.bytes is %d, each segment has %d", 2*size+1, size), bytes: 2*size + 1, age: never,
+			scenario: fmt.Sprintf("retention.bytes is %d, each segment has %d", 2*size+1, size), bytes: 2*size + 1, age: never,
 			hours: []int{0, 0, 0, 0}, highWatermark: 4, want: 1,
-			more: "Less than retention.bytes would be left: somebody has counted on having so much.", fewer: fills,
+			more: "The log would retain less than retention.bytes.", fewer: fills,
 		},
 		{
-			what: "the policy is compact, not delete, retention.ms is an hour", bytes: never, age: time.Hour, compact: true,
+			scenario: "the policy is compact, not delete, retention.ms is an hour", bytes: never, age: time.Hour, compact: true,
 			hours: []int{3, 3, 3, 3}, highWatermark: 4,
-			more: "Such a topic keeps the last value of each key, however old: a customer who never moves would lose his address.",
+			more: "A compacted topic must keep the latest value of each key, regardless of age.",
 		},
 		{
-			what: "somebody has deleted the records below offset 2", bytes: never, age: never, hours: []int{0, 0, 0, 0}, highWatermark: 4, start: 2, want: 2,
-			more:  "Records would be gone that nobody has deleted.",
-			fewer: "They would stay on the disk, although somebody has been told that they are gone.",
+			scenario: "DeleteRecords advanced the log start offset to 2", bytes: never, age: never, hours: []int{0, 0, 0, 0}, highWatermark: 4, start: 2, want: 2,
+			more:  "Records at or above the log start offset would be deleted.",
+			fewer: "Records would stay on disk after their deletion was acknowledged.",
 		},
 	} {
 		s, err := testStore(t, vfs.NewMem(), Options{Clock: clock.NewManual(now), Cleaner: CleanerConfig{Disabled: true}})
@@ -86,7 +86,7 @@ func TestRetentionLessons(t *testing.T) {
 				cost = c.more
 			}
 			t.Fatalf("%s. There are %d segments with a record each, %v hours old, and the high watermark is %d.\n"+
-				"%d of them may go, and not %d. %s", c.what, len(c.hours), c.hours, c.highWatermark, c.want, got, cost)
+				"Expected %d deletable segments, got %d. %s", c.scenario, len(c.hours), c.hours, c.highWatermark, c.want, got, cost)
 		}
 		require.NoError(t, s.Close(1))
 	}
@@ -98,33 +98,33 @@ func TestSequenceLessons(t *testing.T) {
 		p.addBatch(batchMetadata{LastSequence: last})
 		return p
 	}
-	const stopped = "A producer that has done nothing wrong could not go on."
+	const stopped = "A correct producer would be unable to continue."
 	for _, c := range []struct {
 		known    *producerEntry
 		epoch    int16
 		sequence int32
 		v2       bool
 		good     bool
-		what     string
+		scenario string
 		cost     string
 	}{
 		{after(4), 7, 5, false, true, "The last record had sequence 4, this batch begins with 5", stopped},
-		{after(4), 7, 6, false, false, "The last record had sequence 4, this batch begins with 6", "The record with 5 is still on its way, or lost. It would be missing, and nobody would know."},
-		{after(4), 7, 3, false, false, "The last record had sequence 4, this batch begins with 3", "That record is in the log already. It would be there twice: an order is sent twice."},
-		{after(math.MaxInt32), 7, 0, false, true, "The last record had the largest sequence that there is, this batch begins with 0", "After 2,147,483,648 records, the producer could never write again."},
+		{after(4), 7, 6, false, false, "The last record had sequence 4, this batch begins with 6", "Sequence 5 is in flight or lost, and the gap would go undetected."},
+		{after(4), 7, 3, false, false, "The last record had sequence 4, this batch begins with 3", "That record is already in the log and would be duplicated."},
+		{after(math.MaxInt32), 7, 0, false, true, "The last record had the maximum sequence number, this batch begins with 0", "After 2,147,483,648 records, the producer could never write again."},
 		{after(4), 8, 0, false, true, "The producer has a new epoch, and begins with 0", stopped},
-		{after(4), 8, 5, false, false, "The producer has a new epoch, and this batch begins with 5", "With the epoch it began anew with 0. Its first five records would be missing, and nobody would know."},
-		{nil, 7, 5, false, true, "Nothing is known of the producer, and this batch begins with 5", "Retention has deleted its older records, and with them what was known of it. " + stopped},
-		{nil, 7, 5, true, false, "Nothing is known of the producer, this batch begins with 5, and r.TransactionV2 is set", "Its first five records are still on their way. They would be missing, and nobody would know."},
+		{after(4), 8, 5, false, false, "The producer has a new epoch, and this batch begins with 5", "A new epoch starts at sequence 0, so the loss of five records would go undetected."},
+		{nil, 7, 5, false, true, "The producer has no state, and this batch begins with 5", "Retention may have deleted the producer's earlier records and state. " + stopped},
+		{nil, 7, 5, true, false, "The producer has no state, this batch begins with 5, and r.TransactionV2 is set", "The first five records are still in flight, and the gap would go undetected."},
 	} {
-		err := checkSequence(batchOf(t, 1, c.epoch, c.sequence, false), c.known, AppendRules{TransactionV2: c.v2})
+		err := checkSequence(producerBatch(t, 1, c.epoch, c.sequence, false), c.known, AppendRules{TransactionV2: c.v2})
 		switch {
 		case c.good && err != nil:
-			t.Fatalf("%s. That is right, but the answer was: %v.\n%s", c.what, err, c.cost)
+			t.Fatalf("%s. The batch is valid but was rejected: %v.\n%s", c.scenario, err, c.cost)
 		case !c.good && err == nil:
-			t.Fatalf("%s. That is wrong, but it was accepted.\n%s", c.what, c.cost)
+			t.Fatalf("%s. The batch is invalid but was accepted.\n%s", c.scenario, c.cost)
 		case !c.good && !errors.Is(err, ErrOutOfOrderSeq):
-			t.Fatalf("%s. The error has to be, or wrap, ErrOutOfOrderSeq, not: %v.\nBy it, the producer knows what to do.", c.what, err)
+			t.Fatalf("%s. The error must wrap ErrOutOfOrderSeq, got: %v.\nThe producer relies on that error code to recover.", c.scenario, err)
 		}
 	}
 }

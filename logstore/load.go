@@ -93,7 +93,8 @@ func (l *logLoader) publishSegments(end int64) {
 	}
 	l.highWatermark.Store(min(max(l.checkpoint.highWatermark, l.logStart.Load()), end))
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
-	l.dirDirty.Store(!l.checkpoint.cleanShutdown) // A crashed process may have left unsynced directory entries.
+	// A crashed process may have left unsynced directory entries.
+	l.dirDirty.Store(!l.checkpoint.cleanShutdown)
 	l.dirDurable = l.recoveryPoint.Load() > l.logStart.Load()
 }
 

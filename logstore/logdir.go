@@ -23,12 +23,13 @@ type logDir struct {
 	space            diskSpace
 	scan             dirScan // Directory contents at startup.
 	hadCleanShutdown bool    // The clean shutdown marker was present at startup.
-	prevBrokerEpoch  int64   // Broker epoch of the previous run, or -1 if records may have been lost.
-	writesIntact     bool    // The running marker was valid at startup, so no writes were lost.
-	hasMarker        atomic.Bool
-	markerMu         sync.Mutex  // Serializes writes of the running marker.
-	markerDisabled   bool        // The running marker must not be written again until restart.
-	cordoned         atomic.Bool // New logs are placed in other directories.
+	// Broker epoch of the previous run, or -1 if records may have been lost.
+	prevBrokerEpoch int64
+	writesIntact    bool // The running marker was valid at startup, so no writes were lost.
+	hasMarker       atomic.Bool
+	markerMu        sync.Mutex  // Serializes writes of the running marker.
+	markerDisabled  bool        // The running marker must not be written again until restart.
+	cordoned        atomic.Bool // New logs are placed in other directories.
 
 	renamed unsyncedRenames
 

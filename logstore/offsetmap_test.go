@@ -28,7 +28,7 @@ func TestOffsetMapIsExactAndBounded(t *testing.T) {
 	require.LessOrEqual(t, slots*mapSlotSize, size)
 	for key, offset := range want {
 		require.Equal(t, offset, m.get([]byte(key)))
-		require.True(t, m.put([]byte(key), offset+1), "a key that is there always has room")
+		require.True(t, m.put([]byte(key), offset+1), "updating an existing key must succeed in a full map")
 	}
 	require.EqualValues(t, -1, m.get([]byte("another")))
 	require.EqualValues(t, -1, newOffsetMap(size, 0.9).get([]byte("nothing")))

@@ -11,8 +11,8 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestRecoveryDoesNotReadWhatWasPreallocated is on the real file system: a gigabyte of nothing behind a torn batch.
-func TestRecoveryDoesNotReadWhatWasPreallocated(t *testing.T) {
+// The test uses the real file system, with a 1 GiB sparse hole after a torn batch.
+func TestRecoverySkipsPreallocatedSpace(t *testing.T) {
 	dir := t.TempDir()
 	open := func() *Store {
 		s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{dir}, NodeID: 1})
@@ -20,16 +20,16 @@ func TestRecoveryDoesNotReadWhatWasPreallocated(t *testing.T) {
 		return s
 	}
 	s := open()
-	l, err := s.Create(crashTP, UUID{1}, preallocated(1<<30))
+	l, err := s.Create(crashTP, UUID{1}, preallocateConfig(1<<30))
 	require.NoError(t, err)
 	_, err = l.Append(testBatch(t, 2, 1000, "v"), 0, OriginClient, -1)
 	require.NoError(t, err)
 	size := l.SizeBytes()
 	torn := testBatch(t, 2, 1000, "v")
 	require.NoError(t, l.segments().active().write(torn[:len(torn)-5], true))
-	path := filepath.Join(dir, "crash-0", filepath.Base(firstLog))
+	path := filepath.Join(dir, "crash-0", filepath.Base(firstSegmentPath))
 	require.EqualValues(t, 1<<30, fileSize(t, vfs.OS(), path))
-	s.cleaner.stop() // a kill
+	s.cleaner.stop() // Simulate a process kill.
 	s.scheduler.stop()
 	s.unlockDirs()
 
@@ -41,7 +41,7 @@ func TestRecoveryDoesNotReadWhatWasPreallocated(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// bytesRead is how many bytes this process has read since it began, from files in the page cache, too.
+// bytesRead returns the total bytes read by this process, including page cache hits.
 func bytesRead(t *testing.T) (n int) {
 	t.Helper()
 	text, err := os.ReadFile("/proc/self/io")

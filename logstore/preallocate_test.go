@@ -16,17 +16,17 @@ func fileSize(t testing.TB, fs vfs.FS, path string) int64 {
 	return info.Size()
 }
 
-func preallocated(segmentBytes int32) Config {
+func preallocateConfig(segmentBytes int32) Config {
 	return Config{SegmentBytes: segmentBytes, IndexIntervalBytes: 100, RetentionMs: -1, RetentionBytes: -1, Preallocate: true}
 }
 
-func TestPreallocatedSegmentHasItsFullSizeUntilItIsRolledOrClosed(t *testing.T) {
+func TestPreallocatedSegmentTrimmedOnRollAndClose(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
-	l, err := s.Create(crashTP, UUID{1}, preallocated(1000))
+	l, err := s.Create(crashTP, UUID{1}, preallocateConfig(1000))
 	require.NoError(t, err)
-	require.EqualValues(t, 1000, fileSize(t, mem, firstLog))
+	require.EqualValues(t, 1000, fileSize(t, mem, firstSegmentPath))
 	var size int64
 	for len(l.segments()) == 1 {
 		size = l.SizeBytes()
@@ -34,30 +34,31 @@ func TestPreallocatedSegmentHasItsFullSizeUntilItIsRolledOrClosed(t *testing.T) 
 		require.NoError(t, err)
 	}
 	require.Positive(t, size)
-	require.Equal(t, size, fileSize(t, mem, firstLog), "a rolled segment is trimmed")
+	require.Equal(t, size, fileSize(t, mem, firstSegmentPath), "a rolled segment is trimmed")
 	second := l.segments().active().filePath(logSuffix)
 	require.EqualValues(t, 1000, fileSize(t, mem, second))
 	size = l.SizeBytes() - size
 	require.NoError(t, s.Close(1))
-	require.Equal(t, size, fileSize(t, mem, second), "a clean stop trims")
-	verify(t, mem, "/d/crash-0")
+	require.Equal(t, size, fileSize(t, mem, second), "a clean shutdown must trim the segment")
+	verifyPartitionDir(t, mem, "/d/crash-0")
 }
 
-// TestRolledSegmentIsTrimmedOnDiskBeforeTheRecoveryPointPassesIt: recovery trusts the length of a file below it.
-func TestRolledSegmentIsTrimmedOnDiskBeforeTheRecoveryPointPassesIt(t *testing.T) {
+// Recovery trusts the file length of segments below the recovery point.
+func TestSegmentTrimIsDurableBeforeRecoveryPointAdvances(t *testing.T) {
 	const unflushed, flushed, flushing = 0, 1, 2
-	for how := unflushed; how <= flushing; how++ {
+	for mode := unflushed; mode <= flushing; mode++ {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
 		s.scheduler.stop()
-		l, err := s.Create(crashTP, UUID{1}, preallocated(1000))
+		l, err := s.Create(crashTP, UUID{1}, preallocateConfig(1000))
 		require.NoError(t, err)
 		for len(l.segments()) == 1 {
-			if how != unflushed {
+			if mode != unflushed {
 				require.NoError(t, l.Flush())
 			}
-			if how == flushing { // has synced, and has not moved the recovery point yet
+			// Simulate a flush that has synced but not yet advanced the recovery point.
+			if mode == flushing {
 				l.recoveryPoint.Store(0)
 			}
 			_, err := l.Append(testBatch(t, 2, 1000, "v"), 0, OriginClient, -1)
@@ -74,19 +75,19 @@ func TestRolledSegmentIsTrimmedOnDiskBeforeTheRecoveryPointPassesIt(t *testing.T
 		require.NoError(t, l.checkOnline())
 		require.Equal(t, end, l.LogEndOffset())
 		require.NoError(t, s.Close(1))
-		verify(t, mem, "/d/crash-0")
+		verifyPartitionDir(t, mem, "/d/crash-0")
 	}
 }
 
-// TestUnwrittenRestOfARolledSegmentIsNoHole: the trim of a rolled segment was lost, its records and the next
-// segment were not. A preallocated segment that lacks records still is one.
-func TestUnwrittenRestOfARolledSegmentIsNoHole(t *testing.T) {
+// A crash loses the trim of a rolled segment but keeps the next segment. The zero padding is valid
+// unless records are missing too.
+func TestRecoveryDistinguishesPaddingFromLostRecords(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
 		s.scheduler.stop()
-		l, err := s.Create(crashTP, UUID{1}, preallocated(1000))
+		l, err := s.Create(crashTP, UUID{1}, preallocateConfig(1000))
 		require.NoError(t, err)
 		var ends []int64
 		for len(l.segments()) == 1 {
@@ -96,7 +97,7 @@ func TestUnwrittenRestOfARolledSegmentIsNoHole(t *testing.T) {
 		}
 		end := l.LogEndOffset()
 		mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-		f, err := mem.OpenFile(firstLog, os.O_RDWR, 0)
+		f, err := mem.OpenFile(firstSegmentPath, os.O_RDWR, 0)
 		require.NoError(t, err)
 		if lost {
 			require.NoError(t, f.Truncate(ends[len(ends)-2]))
@@ -107,11 +108,11 @@ func TestUnwrittenRestOfARolledSegmentIsNoHole(t *testing.T) {
 		l = s.Log(crashTP)
 		if lost {
 			require.ErrorIs(t, l.checkOnline(), ErrStorage)
-			require.EqualValues(t, 1000, fileSize(t, mem, firstLog), "nothing was changed")
+			require.EqualValues(t, 1000, fileSize(t, mem, firstSegmentPath), "the corrupt segment must be unchanged")
 		} else {
 			require.NoError(t, l.checkOnline())
 			require.Equal(t, end, l.LogEndOffset())
-			require.Equal(t, ends[len(ends)-1], fileSize(t, mem, firstLog))
+			require.Equal(t, ends[len(ends)-1], fileSize(t, mem, firstSegmentPath))
 		}
 		require.NoError(t, s.Close(1))
 	}

@@ -109,8 +109,8 @@ type AppendRules struct {
 	// TransactionV2 is set if the producer adds partitions implicitly (Produce v12+). Without
 	// existing state, its first sequence number must be 0.
 	TransactionV2 bool
-	// MarkerVersion is the transaction version of a marker (WriteTxnMarkers v2): from 2 on, the marker's
-	// epoch must be larger than the data's.
+	// MarkerVersion is the transaction version of a marker (WriteTxnMarkers v2): from 2 on, the
+	// marker's epoch must be larger than the data's.
 	MarkerVersion int8
 	// Verification is the transaction coordinator's verification of transactional records.
 	Verification Verification
@@ -335,8 +335,10 @@ func searchMarker(ended []completedTxn, offset int64) int {
 // unstableTxns is an immutable view of the transactions that hold back the last stable offset.
 // Readers use it without waiting for the writer, which may be blocked on disk I/O.
 type unstableTxns struct {
-	firstOpenOffset int64          // First offset of the earliest open transaction, or noUnstableOffset.
-	unreplicated    []completedTxn // May include transactions that are now below the high watermark.
+	// First offset of the earliest open transaction, or noUnstableOffset.
+	firstOpenOffset int64
+	// May include transactions that are now below the high watermark.
+	unreplicated []completedTxn
 }
 
 // noUnstableOffset is the first unstable offset of a log without open transactions.

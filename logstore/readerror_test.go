@@ -16,29 +16,29 @@ import (
 	"minikafka/protocol"
 )
 
-// TestReadErrorTakesTheDirectoryOffline: whoever reads a segment and meets EIO, the directory goes offline, and all
-// that its logs are asked for is ErrStorage; the other directory serves.
+// EIO on any read path takes the directory offline, and its logs then return ErrStorage. The other
+// directory stays online.
 func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 	for name, read := range map[string]func(l *Log) error{
 		"Read": func(l *Log) error { _, err := l.Read(3, 20, 1000, true); return err },
-		"records on their way": func(l *Log) error {
+		"Slice.AppendTo": func(l *Log) error {
 			r, err := l.Read(3, 20, 1000, true)
 			if err != nil {
 				return err
 			}
-			broken(l).Store(true)
+			readFaultSwitch(l).Store(true)
 			_, err = r.Records.AppendTo(nil)
 			r.Records.Release()
 			require.ErrorIs(t, err, syscall.EIO)
 			return l.checkOnline()
 		},
 		"sendfile": func(l *Log) error {
-			broken(l).Store(false)
+			readFaultSwitch(l).Store(false)
 			r, err := l.Read(3, 20, 1000, true)
 			require.NoError(t, err)
 			defer r.Records.Release()
 			r.Records.ReadFailed(syscall.EPIPE)
-			require.NoError(t, l.checkOnline(), "the socket's error")
+			require.NoError(t, l.checkOnline(), "a socket error must not take the directory offline")
 			r.Records.ReadFailed(syscall.EIO)
 			return l.checkOnline()
 		},
@@ -58,9 +58,9 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
-			fs := &readBreaker{}
+			fs := &readFaultFS{}
 			fs.FS = vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
-				if op == vfs.OpRead && fs.broken.Load() && strings.HasPrefix(filepath.ToSlash(name), "/d/") && strings.HasSuffix(name, logSuffix) {
+				if op == vfs.OpRead && fs.failReads.Load() && strings.HasPrefix(filepath.ToSlash(name), "/d/") && strings.HasSuffix(name, logSuffix) {
 					return syscall.EIO
 				}
 				return nil
@@ -82,12 +82,12 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 				l.SetHighWatermark(30)
 				logs[l.Dir()] = l
 			}
-			fs.broken.Store(name != "records on their way")
+			fs.failReads.Store(name != "Slice.AppendTo")
 			require.ErrorIs(t, read(logs["/d"]), ErrStorage)
 			require.Equal(t, "/d", <-failed)
-			fs.broken.Store(false)
+			fs.failReads.Store(false)
 			_, err = logs["/d"].Read(0, 20, 1000, true)
-			require.ErrorIs(t, err, ErrStorage, "for good")
+			require.ErrorIs(t, err, ErrStorage, "the directory must stay offline")
 			_, err = logs["/d"].Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
 			require.ErrorIs(t, err, ErrStorage)
 			require.Len(t, readAll(t, logs["/other"]), 15)
@@ -96,16 +96,16 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 	}
 }
 
-// readBreaker is a file system whose reads of segments in /d fail while broken.
-type readBreaker struct {
+// readFaultFS fails segment reads in /d while failReads is set.
+type readFaultFS struct {
 	vfs.FS
-	broken atomic.Bool
+	failReads atomic.Bool
 }
 
-func broken(l *Log) *atomic.Bool { return &l.fs.(*readBreaker).broken }
+func readFaultSwitch(l *Log) *atomic.Bool { return &l.fs.(*readFaultFS).failReads }
 
-// TestIndexThatGetsShorterWhileItIsSearchedIsNoBrokenDisk: a truncation makes the segment the active one, or somebody mends its index.
-func TestIndexThatGetsShorterWhileItIsSearchedIsNoBrokenDisk(t *testing.T) {
+// A truncation or index rebuild can shrink an index file during a search.
+func TestIndexSearchToleratesConcurrentTruncation(t *testing.T) {
 	mem := vfs.NewMem()
 	short := segmentFileName(0, indexSuffix)
 	s, err := testStore(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {

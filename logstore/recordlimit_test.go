@@ -11,10 +11,10 @@ import (
 	"minikafka/protocol"
 )
 
-// TestRecordsAboveTheDecompressedLimitFailWhereTheyAreDecompressed: max.decompressed.message.bytes was lowered below
-// what is stored. Compaction and lookups by time fail until it is raised again; the log goes on.
-func TestRecordsAboveTheDecompressedLimitFailWhereTheyAreDecompressed(t *testing.T) {
-	w := newCompactWorld(t, 1)
+// If max.decompressed.message.bytes is lowered below a stored record's size, compaction and
+// timestamp lookups fail until it is raised. The log stays online.
+func TestOversizedRecordFailsCompactionAndTimestampLookup(t *testing.T) {
+	w := newCompactionHarness(t, 1)
 	var b protocol.Builder
 	o := protocol.NoProducer()
 	o.Codec = protocol.CodecZstd
@@ -42,7 +42,7 @@ func TestRecordsAboveTheDecompressedLimitFailWhereTheyAreDecompressed(t *testing
 	require.NoError(t, err)
 	_, err = w.s.cleaner.clean(&c)
 	require.ErrorIs(t, err, protocol.ErrRecordSize)
-	require.NoError(t, w.l.checkOnline(), "the disk is not to blame")
+	require.NoError(t, w.l.checkOnline(), "the log must stay online")
 
 	config.MaxDecompressedMessageBytes = 2000
 	w.l.SetConfig(config)
@@ -54,8 +54,8 @@ func TestRecordsAboveTheDecompressedLimitFailWhereTheyAreDecompressed(t *testing
 	require.NoError(t, w.s.Close(1))
 }
 
-// TestALookupByTimeHoldsNoLargeRecord: a few kilobytes in the log can decompress to 256 MiB.
-func TestALookupByTimeHoldsNoLargeRecord(t *testing.T) {
+// A few kilobytes in the log can decompress to 256 MiB.
+func TestTimestampLookupDoesNotBufferLargeRecords(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	const size = 64 << 20

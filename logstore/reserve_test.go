@@ -12,10 +12,10 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// reservingFS keeps account of the room that segment files have asked for.
+// reservingFS tracks the disk space reserved by segment files.
 type reservingFS struct {
 	vfs.FS
-	room atomic.Int64 // the end of what is reserved of the last segment file that asked
+	reservedEnd atomic.Int64 // End position of the most recent reservation.
 }
 
 func (r *reservingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
@@ -32,16 +32,16 @@ type reservingFile struct {
 }
 
 func (f *reservingFile) Reserve(off, size int64) int64 {
-	f.fs.room.Store(off + size)
+	f.fs.reservedEnd.Store(off + size)
 	return size
 }
 
 func (f *reservingFile) Truncate(size int64) error {
-	f.fs.room.Store(size)
+	f.fs.reservedEnd.Store(size)
 	return f.File.Truncate(size)
 }
 
-func TestRoomIsReservedAheadOfALargeSegmentAndGivenBack(t *testing.T) {
+func TestLargeSegmentReservesAndReleasesDiskSpace(t *testing.T) {
 	disk := &reservingFS{FS: vfs.NewMem()}
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
@@ -53,28 +53,28 @@ func TestRoomIsReservedAheadOfALargeSegmentAndGivenBack(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for l.SizeBytes() < reserveThreshold {
-		require.Zero(t, disk.room.Load(), "a small log takes no more than it has")
+		require.Zero(t, disk.reservedEnd.Load(), "a small log must not reserve space")
 		appendOne()
 	}
 	for len(l.segments()) == 1 {
 		if size := l.SizeBytes(); size > reserveThreshold+int64(len(value))*2 {
-			require.GreaterOrEqual(t, disk.room.Load(), size)
-			require.LessOrEqual(t, disk.room.Load(), 2*size)
+			require.GreaterOrEqual(t, disk.reservedEnd.Load(), size)
+			require.LessOrEqual(t, disk.reservedEnd.Load(), 2*size)
 		}
 		appendOne()
 	}
 	first := l.segments()[0].size.Load()
-	require.Equal(t, first, disk.room.Load(), "a rolled segment gives back what it did not use")
+	require.Equal(t, first, disk.reservedEnd.Load(), "rolling must release unused space")
 	for range 20 {
 		appendOne()
 	}
 	size := l.segments().active().size.Load()
-	require.Greater(t, disk.room.Load(), size)
+	require.Greater(t, disk.reservedEnd.Load(), size)
 	require.NoError(t, s.Close(1))
-	require.Equal(t, size, disk.room.Load(), "a clean stop does, too")
+	require.Equal(t, size, disk.reservedEnd.Load(), "a clean shutdown must release unused space")
 }
 
-func TestCompactionGivesRoomBack(t *testing.T) {
+func TestCompactionReleasesReservedSpace(t *testing.T) {
 	disk := &reservingFS{FS: vfs.NewMem()}
 	s, err := testStore(t, disk, Options{Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
@@ -83,11 +83,11 @@ func TestCompactionGivesRoomBack(t *testing.T) {
 	l, err := s.Create(compactTP, UUID{1}, c)
 	require.NoError(t, err)
 	for i := 0; len(l.segments()) == 1; i++ {
-		_, err := l.Append(testBatchOfKey(t, strconv.Itoa(i), strings.Repeat("v", 100_000)), 0, OriginClient, -1)
+		_, err := l.Append(keyedBatch(t, strconv.Itoa(i), strings.Repeat("v", 100_000)), 0, OriginClient, -1)
 		require.NoError(t, err)
 	}
 	l.SetHighWatermark(l.LogEndOffset())
 	cleanNow(t, s, l, 1<<20)
-	require.Equal(t, l.segments()[0].size.Load(), disk.room.Load())
+	require.Equal(t, l.segments()[0].size.Load(), disk.reservedEnd.Load())
 	require.NoError(t, s.Close(1))
 }

@@ -10,7 +10,7 @@ import (
 	"minikafka/protocol"
 )
 
-func TestStoreKeepsRecordsOverRestart(t *testing.T) {
+func TestRecordsSurviveRestart(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		fs := vfs.NewMem()
 		open := func() *Store {
@@ -40,14 +40,14 @@ func TestStoreKeepsRecordsOverRestart(t *testing.T) {
 		require.EqualValues(t, 300, l.LogEndOffset())
 		require.Equal(t, UUID{1}, l.TopicID())
 		require.EqualValues(t, 5, l.LatestEpoch())
-		at := int64(0)
+		offset := int64(0)
 		require.NoError(t, l.Batches(0, 300, func(b protocol.Batch) error {
-			require.Equal(t, at, b.BaseOffset())
+			require.Equal(t, offset, b.BaseOffset())
 			require.True(t, b.CheckCRC())
-			at = b.NextOffset()
+			offset = b.NextOffset()
 			return nil
 		}))
-		require.EqualValues(t, 300, at)
+		require.EqualValues(t, 300, offset)
 		found, err := l.OffsetForTimestamp(1050, 300, nil)
 		require.NoError(t, err)
 		require.EqualValues(t, 3*48+2, found.Offset)
@@ -58,7 +58,7 @@ func TestStoreKeepsRecordsOverRestart(t *testing.T) {
 	}
 }
 
-func TestLazyStoreLoadsOnUseAndKeepsTheRestAsItWas(t *testing.T) {
+func TestLazyStoreLoadsOnDemandAndPreservesCheckpoints(t *testing.T) {
 	fs := vfs.NewMem()
 	open := func(lazy bool) *Store {
 		s, err := Open(context.Background(), Options{FS: fs, Dirs: []string{"/d"}, NodeID: 1, Lazy: lazy})
@@ -84,12 +84,12 @@ func TestLazyStoreLoadsOnUseAndKeepsTheRestAsItWas(t *testing.T) {
 	require.Same(t, l, s.Log(TopicPartition{"t", 1}))
 	require.Len(t, s.Logs(), 1)
 	require.Len(t, s.Partitions(), 3)
-	require.NoError(t, s.Close(2)) // with two logs that nobody loaded
+	require.NoError(t, s.Close(2)) // Two logs were never loaded.
 
 	s = open(true)
-	require.EqualValues(t, 2, s.PreviousBrokerEpoch(), "what was not loaded is as clean as it was")
+	require.EqualValues(t, 2, s.PreviousBrokerEpoch(), "unloaded logs keep their clean shutdown status")
 	_, err := s.Create(TopicPartition{"t", 0}, UUID{1}, Config{})
-	require.Error(t, err, "an unloaded log is not made again")
+	require.Error(t, err, "creating an existing unloaded log must fail")
 	require.NoError(t, s.checkpointAll(highWatermarkFile, recoveryPointFile))
 	fs = fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 
@@ -98,16 +98,16 @@ func TestLazyStoreLoadsOnUseAndKeepsTheRestAsItWas(t *testing.T) {
 	require.NotNil(t, s.Log(TopicPartition{"t", 2}))
 	require.NoError(t, s.Close(3))
 	s = open(false)
-	require.EqualValues(t, -1, s.PreviousBrokerEpoch(), "logs that a kill left were not recovered: no clean stop")
+	require.EqualValues(t, -1, s.PreviousBrokerEpoch(), "a shutdown with unrecovered logs is not clean")
 	for p := range int32(3) {
 		l := s.Log(TopicPartition{"t", p})
 		require.EqualValues(t, 5, l.LogEndOffset())
-		require.EqualValues(t, 5, l.HighWatermark(), "the checkpoint kept the rows of unloaded logs")
+		require.EqualValues(t, 5, l.HighWatermark(), "the checkpoint must keep the entries of unloaded logs")
 	}
 	require.NoError(t, s.Close(4))
 }
 
-func TestReadersThatHoldEveryDescriptorGetCopies(t *testing.T) {
+func TestReadCopiesRecordsAtOpenFileLimit(t *testing.T) {
 	s, err := Open(context.Background(), Options{FS: vfs.NewMem(), Dirs: []string{"/d"}, NodeID: 1, OpenFiles: 2})
 	require.NoError(t, err)
 	var held []*Slice
@@ -132,10 +132,11 @@ func TestReadersThatHoldEveryDescriptorGetCopies(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestALookupByTimeReadsLittle: a large segment has megabytes of indexes and millions of headers, and one request asks for many partitions.
-func TestALookupByTimeReadsLittle(t *testing.T) {
+// A large segment has megabytes of indexes and millions of batches, and one ListOffsets request can
+// cover many partitions.
+func TestTimestampLookupReadsBoundedBytes(t *testing.T) {
 	const batches = 10_000
-	disk := &readCounter{FS: vfs.NewMem()}
+	disk := &readCountingFS{FS: vfs.NewMem()}
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{IndexIntervalBytes: 1})
@@ -157,7 +158,7 @@ func TestALookupByTimeReadsLittle(t *testing.T) {
 	}
 	for i, want := range []int64{500, 10, 11, batches / 2, batches - 1} {
 		bytes := read(func() (TimestampedOffset, error) { return l.OffsetForTimestamp(1000+want, batches, nil) }, want)
-		if i > 0 { // the first one looks whether the index is whole
+		if i > 0 { // The first lookup validates the entire time index.
 			require.Less(t, bytes, int64(32<<10))
 		}
 	}

@@ -97,7 +97,8 @@ func (d *logDir) invalidateRunningMarker() {
 	defer d.markerMu.Unlock()
 	d.markerDisabled = true
 	if d.fs != nil && d.hasMarker.Load() {
-		_ = d.fs.Remove(filepath.Join(d.path, runningMarkerFile)) // Removal may fail on a failed disk.
+		// Removal may fail on a failed disk.
+		_ = d.fs.Remove(filepath.Join(d.path, runningMarkerFile))
 	}
 }
 

@@ -15,7 +15,8 @@ import (
 // Framing of a .log file. Legacy message sets (magic 0 and 1) have the offset, length and magic at
 // the same positions as v2 batches, and are served unconverted.
 const (
-	logOverhead      = protocol.LogOverhead // Base offset and length. The length excludes this prefix.
+	// Base offset and length. The length excludes this prefix.
+	logOverhead      = protocol.LogOverhead
 	headerSize       = protocol.BatchHeaderSize
 	legacyBodyOffset = logOverhead + 4 // Start of the checksummed bytes of a legacy message.
 	minLegacyLength  = 14              // Minimum length field of a legacy message.

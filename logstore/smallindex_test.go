@@ -8,19 +8,18 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestASmallIndexDoesNotTakeTheDirectoryOffline: 4 is the least that segment.index.bytes can be, and it may become smaller while
-// an index is large.
-func TestASmallIndexDoesNotTakeTheDirectoryOffline(t *testing.T) {
-	for _, large := range []int32{4, 12, 1 << 20} {
+// segment.index.bytes can be as low as 4 and can be lowered below the size of an existing index.
+func TestSmallSegmentIndexBytesKeepsDirOnline(t *testing.T) {
+	for _, indexBytes := range []int32{4, 12, 1 << 20} {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
 		s.scheduler.stop()
-		l, err := s.Create(crashTP, UUID{1}, Config{SegmentIndexBytes: large, IndexIntervalBytes: 1})
+		l, err := s.Create(crashTP, UUID{1}, Config{SegmentIndexBytes: indexBytes, IndexIntervalBytes: 1})
 		require.NoError(t, err)
 		appendOne := func(ts int64) {
 			_, err := l.Append(testBatch(t, 1, ts, "v"), 0, OriginClient, -1)
-			require.NoError(t, err, "%d bytes", large)
+			require.NoError(t, err, "%d bytes", indexBytes)
 		}
 		for i := range int64(20) {
 			appendOne(1000 + i)
@@ -40,6 +39,6 @@ func TestASmallIndexDoesNotTakeTheDirectoryOffline(t *testing.T) {
 			require.Equal(t, offset, found.Offset)
 		}
 		require.NoError(t, s.Close(1))
-		verify(t, mem, "/d/crash-0")
+		verifyPartitionDir(t, mem, "/d/crash-0")
 	}
 }

@@ -13,9 +13,8 @@ import (
 	"minikafka/protocol"
 )
 
-// TestReadersSeeOnlyWholeBatchesWhileAppending also runs under -race: one appender, retention, and readers
-// with few open files.
-func TestReadersSeeOnlyWholeBatchesWhileAppending(t *testing.T) {
+// One appender, retention and several readers run concurrently with a small file cache.
+func TestReadersSeeOnlyCompleteBatchesDuringAppends(t *testing.T) {
 	s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, NodeID: 1, OpenFiles: 2})
 	require.NoError(t, err)
 	l, err := s.Create(TopicPartition{"t", 0}, UUID{1}, Config{
@@ -33,7 +32,7 @@ func TestReadersSeeOnlyWholeBatchesWhileAppending(t *testing.T) {
 					return
 				default:
 				}
-				readSomewhere(t, l, r)
+				checkRandomRead(t, l, r)
 			}
 		})
 	}
@@ -52,31 +51,31 @@ func TestReadersSeeOnlyWholeBatchesWhileAppending(t *testing.T) {
 	require.LessOrEqual(t, s.files.open, 2)
 }
 
-func readSomewhere(t *testing.T, l *Log, r *rand.Rand) {
+func checkRandomRead(t *testing.T, l *Log, r *rand.Rand) {
 	start, end := l.LogStartOffset(), l.HighWatermark()
 	if end <= start {
 		return
 	}
-	at := start + r.Int64N(end-start)
-	upTo := at + 1 + r.Int64N(end-at)
-	res, err := l.Read(at, upTo, int32(r.IntN(3000)), true)
-	if errors.Is(err, ErrOffsetOutOfRange) && at < l.LogStartOffset() {
-		return // retention was faster
+	offset := start + r.Int64N(end-start)
+	upTo := offset + 1 + r.Int64N(end-offset)
+	res, err := l.Read(offset, upTo, int32(r.IntN(3000)), true)
+	if errors.Is(err, ErrOffsetOutOfRange) && offset < l.LogStartOffset() {
+		return // Retention deleted the offset concurrently.
 	}
 	if err != nil {
-		t.Errorf("reading %d: %v", at, err)
+		t.Errorf("reading %d: %v", offset, err)
 		return
 	}
 	if res.Records == nil {
-		if at >= l.LogStartOffset() {
-			t.Errorf("nothing at %d, below the high watermark %d", at, end)
+		if offset >= l.LogStartOffset() {
+			t.Errorf("no records at offset %d, below the high watermark %d", offset, end)
 		}
 		return
 	}
 	defer res.Records.Release()
 	b, err := res.Records.AppendTo(nil)
 	if err != nil {
-		t.Errorf("reading %d: %v", at, err)
+		t.Errorf("reading %d: %v", offset, err)
 		return
 	}
 	for first := true; ; first = false {
@@ -86,26 +85,26 @@ func readSomewhere(t *testing.T, l *Log, r *rand.Rand) {
 		}
 		switch {
 		case err != nil:
-			t.Errorf("at %d: %v", at, err)
+			t.Errorf("at %d: %v", offset, err)
 			return
-		case !batch.CheckCRC(), batch.BaseOffset() >= upTo, first && (at < batch.BaseOffset() || at > batch.LastOffset()):
-			t.Errorf("reading %d up to %d: batch %d to %d", at, upTo, batch.BaseOffset(), batch.LastOffset())
+		case !batch.CheckCRC(), batch.BaseOffset() >= upTo, first && (offset < batch.BaseOffset() || offset > batch.LastOffset()):
+			t.Errorf("reading %d up to %d: batch %d to %d", offset, upTo, batch.BaseOffset(), batch.LastOffset())
 			return
 		}
 		b = rest
 	}
 }
 
-func TestFailedWriteTakesDirectoryOfflineAndShowsNothing(t *testing.T) {
+func TestFailedWriteTakesDirOfflineAndIsNotVisible(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpSync} {
 		mem := vfs.NewMem()
-		var broken error
+		var errInjected error
 		var mu sync.Mutex
 		fs := vfs.Faulty(mem, func(o vfs.Op, name string, _ int) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if o == op {
-				return broken
+				return errInjected
 			}
 			return nil
 		})
@@ -117,13 +116,13 @@ func TestFailedWriteTakesDirectoryOfflineAndShowsNothing(t *testing.T) {
 		_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
 		require.NoError(t, err)
 		mu.Lock()
-		broken = vfs.ErrTorn
+		errInjected = vfs.ErrTorn
 		mu.Unlock()
 		_, err = l.Append(testBatch(t, 2, 1, "b"), 0, OriginClient, -1)
 		require.ErrorIs(t, err, ErrStorage)
 		require.Equal(t, "/d", <-failed)
 		mu.Lock()
-		broken = nil // the disk recovers; we do not believe it
+		errInjected = nil // The directory must stay offline even if the disk recovers.
 		mu.Unlock()
 		_, err = l.Append(testBatch(t, 2, 1, "c"), 0, OriginClient, -1)
 		require.ErrorIs(t, err, ErrStorage)
@@ -139,16 +138,16 @@ func TestFailedWriteTakesDirectoryOfflineAndShowsNothing(t *testing.T) {
 
 		s, err = testStore(t, mem, Options{})
 		require.NoError(t, err)
-		require.EqualValues(t, -1, s.PreviousBrokerEpoch(), "an offline directory is not cleanly stopped")
+		require.EqualValues(t, -1, s.PreviousBrokerEpoch(), "an offline directory must not get a clean shutdown marker")
 		l = s.Log(crashTP)
 		require.NoError(t, l.checkOnline())
 		require.Contains(t, []int64{2, 4}, l.LogEndOffset())
 		require.NoError(t, s.Close(1))
-		verify(t, mem, "/d/crash-0")
+		verifyPartitionDir(t, mem, "/d/crash-0")
 	}
 }
 
-func TestDeletedNameCanBeUsedAgainAtOnce(t *testing.T) {
+func TestDeletedPartitionCanBeRecreatedImmediately(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -179,7 +178,7 @@ func TestDeletedNameCanBeUsedAgainAtOnce(t *testing.T) {
 	s, err = testStore(t, mem, Options{})
 	require.NoError(t, err)
 	l = s.Log(crashTP)
-	require.NoError(t, l.checkOnline(), "the checkpoints of the deleted log are not the new one's")
+	require.NoError(t, l.checkOnline(), "the new log must not inherit the deleted log's checkpoints")
 	require.Equal(t, UUID{2}, l.TopicID())
 	require.EqualValues(t, 0, l.LogStartOffset())
 	require.EqualValues(t, 1, l.LogEndOffset())
@@ -192,11 +191,11 @@ func TestDeletedNameCanBeUsedAgainAtOnce(t *testing.T) {
 			}
 		}
 		return true
-	}, 5*time.Second, time.Millisecond, "what the last process deleted is removed at start")
+	}, 5*time.Second, time.Millisecond, "startup must remove directories deleted in the previous run")
 	require.NoError(t, s.Close(1))
 }
 
-func TestSecondProcessIsLockedOut(t *testing.T) {
+func TestOpenRejectsLockedDirAndWrongNodeID(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{FS: vfs.OS(), Dirs: []string{dir}, NodeID: 1}
 	s, err := Open(t.Context(), o)
@@ -209,7 +208,7 @@ func TestSecondProcessIsLockedOut(t *testing.T) {
 	require.ErrorContains(t, err, "node 1")
 }
 
-func TestIdempotentProducerOverRestart(t *testing.T) {
+func TestIdempotentProducerStateSurvivesRestart(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -247,49 +246,49 @@ func TestIdempotentProducerOverRestart(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-func TestFollowerAppendRules(t *testing.T) {
+func TestFollowerAppendValidation(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
-	at := func(offset int64, epoch int32) protocol.Batch {
+	batchAt := func(offset int64, epoch int32) protocol.Batch {
 		b := protocol.Batch(testBatch(t, 2, 1, "v"))
 		b.SetBaseOffset(offset)
 		b.SetLeaderEpoch(epoch)
 		return b
 	}
-	info, err := l.Append(append(append(at(0, 1), at(2, 2)...), at(4, 3)...), 2, OriginReplication, -1)
+	info, err := l.Append(append(append(batchAt(0, 1), batchAt(2, 2)...), batchAt(4, 3)...), 2, OriginReplication, -1)
 	require.NoError(t, err)
-	require.EqualValues(t, 4, l.LogEndOffset(), "a batch of a newer epoch than the fetch's is left out")
+	require.EqualValues(t, 4, l.LogEndOffset(), "a batch with an epoch newer than the fetch epoch must be skipped")
 	require.EqualValues(t, 0, info.FirstOffset)
 	require.EqualValues(t, 2, l.EpochAt(3))
-	_, err = l.Append(at(2, 2), 2, OriginReplication, -1)
-	require.ErrorIs(t, err, protocol.ErrCorrupt, "below the log end")
-	bad := at(4, 2)
+	_, err = l.Append(batchAt(2, 2), 2, OriginReplication, -1)
+	require.ErrorIs(t, err, protocol.ErrCorrupt, "the batch is below the log end offset")
+	bad := batchAt(4, 2)
 	bad[70] ^= 1
 	_, err = l.Append(bad, 2, OriginReplication, -1)
 	require.ErrorIs(t, err, protocol.ErrCorrupt)
 	require.NoError(t, l.TruncateTo(2))
-	_, err = l.Append(at(2, 3), 3, OriginReplication, -1)
+	_, err = l.Append(batchAt(2, 3), 3, OriginReplication, -1)
 	require.NoError(t, err)
 	require.EqualValues(t, 3, l.LatestEpoch())
 	epoch, end := l.EndOffsetForEpoch(2)
 	require.EqualValues(t, 1, epoch)
 	require.EqualValues(t, 2, end)
 	require.NoError(t, s.Close(1))
-	verify(t, mem, "/d/crash-0")
+	verifyPartitionDir(t, mem, "/d/crash-0")
 }
 
-// TestMetadataLogLivesWithoutStore is what the controller asks of OpenLog.
-func TestMetadataLogLivesWithoutStore(t *testing.T) {
+// The test exercises the operations that the controller performs on the metadata log.
+func TestStandaloneLogAppendTruncateAndRecover(t *testing.T) {
 	mem := vfs.NewMem()
 	o := LogOptions{
 		FS: mem, Dir: "/m/__cluster_metadata-0", TopicPartition: TopicPartition{"__cluster_metadata", 0}, Recover: true,
 		Config: Config{SegmentBytes: 500, RetentionBytes: -1, RetentionMs: -1},
 	}
 	require.NoError(t, mem.MkdirAll("/m", 0o755))
-	require.NoError(t, mem.SyncDir("/")) // the caller's
+	require.NoError(t, mem.SyncDir("/")) // The caller of OpenLog must sync the parent directories.
 	l, err := OpenLog(t.Context(), o)
 	require.NoError(t, err)
 	for i := range 30 {
@@ -303,7 +302,7 @@ func TestMetadataLogLivesWithoutStore(t *testing.T) {
 	require.NoError(t, l.IncrementLogStartOffset(40))
 	require.EqualValues(t, 40, l.LogStartOffset())
 	first := l.segments()[0].base
-	require.Greater(t, first, int64(30), "segments below the snapshot go at once")
+	require.Greater(t, first, int64(30), "segments below the log start offset must be deleted immediately")
 	require.LessOrEqual(t, first, int64(40))
 	require.NoError(t, l.TruncateTo(56))
 	require.Len(t, readAll(t, l), 8)
@@ -325,10 +324,10 @@ func TestMetadataLogLivesWithoutStore(t *testing.T) {
 	require.EqualValues(t, 101, l.LogEndOffset())
 	require.EqualValues(t, 9, l.LatestEpoch())
 	require.NoError(t, l.Close())
-	verify(t, mem, o.Dir)
+	verifyPartitionDir(t, mem, o.Dir)
 }
 
-func TestManyPartitionsNeedFewDescriptors(t *testing.T) {
+func TestManyPartitionsStayWithinOpenFileLimit(t *testing.T) {
 	s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, NodeID: 1, OpenFiles: 16})
 	require.NoError(t, err)
 	for i := range 200 {
@@ -352,8 +351,8 @@ func TestRetentionBySizeAndTime(t *testing.T) {
 	require.NoError(t, err)
 	now := time.Now().UnixMilli()
 	for _, c := range []struct {
-		config Config
-		left   bool // something of the old records
+		config  Config
+		retains bool // Some old records are expected to remain.
 	}{
 		{Config{RetentionBytes: 1200, RetentionMs: -1, CleanupDelete: true}, true},
 		{Config{RetentionBytes: -1, RetentionMs: time.Hour, CleanupDelete: true}, false},
@@ -368,14 +367,14 @@ func TestRetentionBySizeAndTime(t *testing.T) {
 		}
 		before := l.SizeBytes()
 		require.NoError(t, l.DeleteOldSegments())
-		require.Equal(t, before, l.SizeBytes(), "nothing above the high watermark goes")
+		require.Equal(t, before, l.SizeBytes(), "retention must not delete above the high watermark")
 		l.SetHighWatermark(40)
 		require.NoError(t, l.DeleteOldSegments())
 		require.EqualValues(t, 40, l.LogEndOffset())
 		switch {
 		case !c.config.CleanupDelete:
 			require.Equal(t, before, l.SizeBytes())
-		case c.left:
+		case c.retains:
 			require.GreaterOrEqual(t, l.SizeBytes(), c.config.RetentionBytes)
 			require.Less(t, l.SizeBytes(), c.config.RetentionBytes+500)
 		default:
@@ -387,22 +386,22 @@ func TestRetentionBySizeAndTime(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-func TestSecondCloseDoesNothing(t *testing.T) {
+func TestStoreCloseIsIdempotent(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
 	require.NoError(t, s.Close(7))
 	again, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
-	require.NoError(t, s.Close(8), "the directory is another's by now")
+	require.NoError(t, s.Close(8), "a second Close must succeed after another store opened the directory")
 	_, err = mem.Stat("/d/" + cleanShutdownFile)
-	require.Error(t, err, "which has not stopped")
+	require.Error(t, err, "a second Close must not write a clean shutdown marker")
 	require.EqualValues(t, 7, again.PreviousBrokerEpoch())
 	require.NoError(t, again.Close(9))
 }
 
-// TestMetadataDirectoryBesideTheOthersHasAnID, the same in each life: voters of the quorum are known by it.
-func TestMetadataDirectoryBesideTheOthersHasAnID(t *testing.T) {
+// The ID must be stable across restarts because it identifies a quorum voter.
+func TestSeparateMetadataDirHasStableID(t *testing.T) {
 	mem, before := vfs.NewMem(), UUID{}
 	for range 2 {
 		s, err := testStore(t, mem, Options{MetadataDir: "/m"})
@@ -420,7 +419,7 @@ func TestMetadataDirectoryBesideTheOthersHasAnID(t *testing.T) {
 	}
 }
 
-// TestDeletedRecordsStayDeletedAfterAPowerFailure: once their segments are gone, the checkpoint of the log start does not speak of them.
+// After the segments are deleted, the log start offset checkpoint has no entry for the partition.
 func TestDeletedRecordsStayDeletedAfterAPowerFailure(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})

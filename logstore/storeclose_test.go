@@ -12,8 +12,9 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// stopping is a store with a few logs, rolled and preallocated ones among them, none of them flushed whole.
-func stopping(t *testing.T, fs vfs.FS, threshold int) (*Store, []*Log) {
+// openStoreWithUnflushedLogs creates four logs with unflushed records, including rolled and
+// preallocated segments.
+func openStoreWithUnflushedLogs(t *testing.T, fs vfs.FS, threshold int) (*Store, []*Log) {
 	t.Helper()
 	s, err := testStore(t, fs, Options{DefaultConfig: crashConfig()})
 	require.NoError(t, err)
@@ -26,7 +27,7 @@ func stopping(t *testing.T, fs vfs.FS, threshold int) (*Store, []*Log) {
 		l, err := s.Create(TopicPartition{"stop", p}, UUID{1}, config)
 		require.NoError(t, err)
 		for i := range 10 {
-			if i == 5 { // the file of the first epoch is there, and this one waits for the stop
+			if i == 5 { // The second leader epoch is not persisted until shutdown.
 				epoch = 1
 				require.NoError(t, l.AssignEpoch(epoch, l.LogEndOffset()))
 			}
@@ -42,60 +43,60 @@ func stopping(t *testing.T, fs vfs.FS, threshold int) (*Store, []*Log) {
 	return s, logs
 }
 
-// TestCrashDuringACleanStop crashes before every operation of a stop, whose logs are synced each by itself or all
-// at once: what was flushed is there, and with the mark of a clean stop on disk everything is.
-func TestCrashDuringACleanStop(t *testing.T) {
+// The test crashes before every operation of a shutdown, with per-file syncs and with syncfs.
+// Flushed records must survive, and all records must survive if the clean shutdown marker exists.
+func TestCrashDuringCleanShutdown(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for _, threshold := range []int{0, 100} {
 		mem := vfs.NewMem()
 		watching, busy, crashes, marked := false, false, 0, 0
-		check := func(when string, kept vfs.Unsynced) {
+		check := func(crashPoint string, unsynced vfs.Unsynced) {
 			crashes++
-			clone := mem.CrashClone(vfs.CrashOptions{Unsynced: kept, Seed: uint64(crashes)})
+			clone := mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: uint64(crashes)})
 			_, err := clone.Stat("/d/" + cleanShutdownFile)
-			whole := err == nil || kept == vfs.KeepAll
+			complete := err == nil || unsynced == vfs.KeepAll
 			if err == nil {
 				marked++
 			}
 			s, err := testStore(t, clone, Options{DefaultConfig: crashConfig()})
-			require.NoError(t, err, when)
+			require.NoError(t, err, crashPoint)
 			for p := range int32(4) {
 				l := s.Log(TopicPartition{"stop", p})
-				if l == nil && !whole && p >= 2 {
-					continue // nothing of it was flushed, its name neither
+				if l == nil && !complete && p >= 2 {
+					continue // The log was never flushed, so its directory may be lost.
 				}
-				require.NotNil(t, l, when)
-				if kept == vfs.KeepRandom && l.checkOnline() != nil {
-					continue // R15
+				require.NotNil(t, l, crashPoint)
+				if unsynced == vfs.KeepRandom && l.checkOnline() != nil {
+					continue // A segment torn in the middle stays offline for manual repair.
 				}
-				require.NoError(t, l.checkOnline(), when)
-				if whole {
-					require.EqualValues(t, 20, l.LogEndOffset(), when)
-					require.Equal(t, epochEntries{{0, 0}, {1, 10}}, l.epochs.entries(), when)
+				require.NoError(t, l.checkOnline(), crashPoint)
+				if complete {
+					require.EqualValues(t, 20, l.LogEndOffset(), crashPoint)
+					require.Equal(t, epochEntries{{0, 0}, {1, 10}}, l.epochs.entries(), crashPoint)
 				} else if p < 2 {
-					require.GreaterOrEqual(t, l.LogEndOffset(), int64(4), when)
+					require.GreaterOrEqual(t, l.LogEndOffset(), int64(4), crashPoint)
 				}
 				readAll(t, l)
 			}
-			require.NoError(t, s.Close(1), when)
-			if kept != vfs.KeepRandom {
+			require.NoError(t, s.Close(1), crashPoint)
+			if unsynced != vfs.KeepRandom {
 				for p := range 4 {
 					if _, err := clone.Stat(fmt.Sprintf("/d/stop-%d", p)); err != nil {
 						continue
 					}
-					verify(t, clone, fmt.Sprintf("/d/stop-%d", p))
+					verifyPartitionDir(t, clone, fmt.Sprintf("/d/stop-%d", p))
 				}
 			}
 		}
-		s, _ := stopping(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
+		s, _ := openStoreWithUnflushedLogs(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
 			if !watching || busy || op == vfs.OpRead {
 				return nil
 			}
 			busy = true
 			defer func() { busy = false }()
-			for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
-				check(fmt.Sprintf("before %s %s, %v, syncEach %d", op, name, kept, threshold), kept)
+			for _, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
+				check(fmt.Sprintf("before %s %s, %v, syncFSThreshold %d", op, name, unsynced, threshold), unsynced)
 			}
 			return nil
 		}), threshold)
@@ -104,19 +105,19 @@ func TestCrashDuringACleanStop(t *testing.T) {
 		watching = true
 		require.NoError(t, s.Close(1))
 		watching = false
-		for _, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone} {
-			check("after the stop", kept)
+		for _, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone} {
+			check("after shutdown", unsynced)
 		}
 		require.Greater(t, crashes, 100)
 		require.GreaterOrEqual(t, marked, 2)
 	}
 }
 
-// TestStopOfManyLogsSyncsOnce: the count of syncs does not grow with the logs.
-func TestStopOfManyLogsSyncsOnce(t *testing.T) {
+// The number of syncs must not grow with the number of logs.
+func TestShutdownWithManyLogsUsesSingleSyncFS(t *testing.T) {
 	counts := map[vfs.Op]int{}
 	counting := false
-	s, _ := stopping(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, _ string, _ int) error {
+	s, _ := openStoreWithUnflushedLogs(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, _ string, _ int) error {
 		if counting {
 			counts[op]++
 		}
@@ -129,12 +130,12 @@ func TestStopOfManyLogsSyncsOnce(t *testing.T) {
 	require.Zero(t, counts[vfs.OpSync]+counts[vfs.OpSyncDir])
 }
 
-// TestFailedSyncOfTheFileSystemLeavesNoMarkOfACleanStop: nor do the recovery points move.
-func TestFailedSyncOfTheFileSystemLeavesNoMarkOfACleanStop(t *testing.T) {
+// A failed syncfs must not advance the recovery points either.
+func TestSyncFSFailurePreventsCleanShutdownMarker(t *testing.T) {
 	mem := vfs.NewMem()
-	broken := errors.New("no")
-	s, logs := stopping(t, vfs.Faulty(mem, vfs.FailNth(vfs.OpSyncFS, "", 1, false, broken)), 0)
-	require.ErrorIs(t, s.Close(1), broken)
+	errInjected := errors.New("injected I/O error")
+	s, logs := openStoreWithUnflushedLogs(t, vfs.Faulty(mem, vfs.FailNth(vfs.OpSyncFS, "", 1, false, errInjected)), 0)
+	require.ErrorIs(t, s.Close(1), errInjected)
 	_, err := mem.Stat("/d/" + cleanShutdownFile)
 	require.Error(t, err)
 	for _, l := range logs {
@@ -144,14 +145,14 @@ func TestFailedSyncOfTheFileSystemLeavesNoMarkOfACleanStop(t *testing.T) {
 	require.True(t, err != nil || !strings.Contains(string(points), " 20\n"))
 }
 
-// TestEpochFileCutWithinANumberIsMalformed: "1 12" of "1 120" must not pass for an entry.
-func TestEpochFileCutWithinANumberIsMalformed(t *testing.T) {
-	whole := epochEntries{{0, 0}, {1, 120}}.format()
-	for n := 1; n < len(whole); n++ {
-		_, err := parseEpochs(whole[:n])
-		require.ErrorIs(t, err, errMalformedCheckpoint, "%q", whole[:n])
+// The entry "1 120" truncated to "1 12" must not parse.
+func TestTruncatedEpochCheckpointIsMalformed(t *testing.T) {
+	complete := epochEntries{{0, 0}, {1, 120}}.format()
+	for n := 1; n < len(complete); n++ {
+		_, err := parseEpochs(complete[:n])
+		require.ErrorIs(t, err, errMalformedCheckpoint, "%q", complete[:n])
 	}
-	e, err := parseEpochs(whole)
+	e, err := parseEpochs(complete)
 	require.NoError(t, err)
 	require.Equal(t, epochEntries{{0, 0}, {1, 120}}, e)
 }

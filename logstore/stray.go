@@ -135,7 +135,8 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 			return err
 		}
 	}
-	best.logDir.invalidateRunningMarker() // The stray log may not have been recovered since a power failure.
+	// The stray log may not have been recovered since a power failure.
+	best.logDir.invalidateRunningMarker()
 	path := filepath.Join(best.logDir.path, tp.dirName())
 	err = s.opts.FS.Rename(best.path, path)
 	if err == nil {

@@ -13,27 +13,27 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestCompactedLogOpensWithoutTheCleanersCheckpoint: compaction leaves offsets out between segments, and the checkpoint file that
-// says so knows nothing of a log that was put aside. Others remove the file, or bring logs from elsewhere.
-func TestCompactedLogOpensWithoutTheCleanersCheckpoint(t *testing.T) {
-	for name, lose := range map[string]func(w *compactWorld){
-		"stray": func(w *compactWorld) {
+// Recovery must accept offset gaps in a compacted log even without a cleaner checkpoint entry.
+// Stray and copied logs have none, and operators may delete the file.
+func TestCompactedLogOpensWithoutCleanerCheckpoint(t *testing.T) {
+	for name, lose := range map[string]func(w *compactionHarness){
+		"stray": func(w *compactionHarness) {
 			require.NoError(t, w.s.MarkStray(compactTP))
 			require.NoError(t, w.s.Close(1))
-			w.start(w.fs)
+			w.openStore(w.fs)
 			require.Nil(t, w.l)
 			require.NoError(t, w.s.TakeBack(compactTP, UUID{1}))
 		},
-		"file removed": func(w *compactWorld) {
+		"file removed": func(w *compactionHarness) {
 			w.fs = w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
 			require.NoError(t, w.fs.Remove("/d/"+cleanerFile))
-			w.start(w.fs)
+			w.openStore(w.fs)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newCompactWorld(t, 1)
+			w := newCompactionHarness(t, 1)
 			for i := range 200 {
-				w.one(fmt.Sprint("key ", i%40))
+				w.appendKey(fmt.Sprint("key ", i%40))
 			}
 			w.clean()
 			require.NoError(t, w.l.Flush())
@@ -44,31 +44,33 @@ func TestCompactedLogOpensWithoutTheCleanersCheckpoint(t *testing.T) {
 				require.NoError(t, w.l.checkOnline())
 				require.Equal(t, end, w.l.LogEndOffset())
 				w.l.SetHighWatermark(end)
-				w.check(w.l)
+				w.checkModel(w.l)
 				require.NoError(t, w.l.Flush())
-				w.start(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})) // the next start knows as little
+				// The entry is still missing at the next startup.
+				w.openStore(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}))
 			}
 		})
 	}
 }
 
-// TestDeletedRecordsOfALogThatIsTakenBackStayDeleted: its directory was away while a topic of the same name had a larger log in another.
-func TestDeletedRecordsOfALogThatIsTakenBackStayDeleted(t *testing.T) {
+// The log's directory was unavailable while a topic with the same name had a larger log in another
+// directory.
+func TestRestoreStrayPreservesLogStartOffset(t *testing.T) {
 	mem := vfs.NewMem()
 	open := func(dirs ...string) *Store {
 		s, err := testStore(t, mem, Options{Dirs: dirs, ClusterID: "c"})
 		require.NoError(t, err)
 		return s
 	}
-	for _, made := range []struct {
+	for _, spec := range []struct {
 		dir     string
 		topic   byte
 		records int
 	}{{"/old", 1, 50}, {"/new", 2, 10}} {
-		s := open(made.dir)
-		l, err := s.Create(crashTP, UUID{made.topic}, Config{})
+		s := open(spec.dir)
+		l, err := s.Create(crashTP, UUID{spec.topic}, Config{})
 		require.NoError(t, err)
-		_, err = l.Append(testBatch(t, made.records, 1, "v"), 0, OriginClient, -1)
+		_, err = l.Append(testBatch(t, spec.records, 1, "v"), 0, OriginClient, -1)
 		require.NoError(t, err)
 		l.SetHighWatermark(10)
 		require.NoError(t, l.IncrementLogStartOffset(7))
@@ -83,8 +85,9 @@ func TestDeletedRecordsOfALogThatIsTakenBackStayDeleted(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop: without them the next start would read all logs, and the broker would not be eligible.
-func TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop(t *testing.T) {
+// Without the markers, the next startup would recover all logs and the broker would lose leader
+// eligibility.
+func TestDuplicateLogErrorKeepsCleanShutdownMarkers(t *testing.T) {
 	mem, dirs := vfs.NewMem(), []string{"/a", "/b"}
 	for _, dir := range dirs {
 		s, err := testStore(t, mem, Options{Dirs: []string{dir}, ClusterID: "c"})
@@ -104,11 +107,12 @@ func TestAStartThatFindsALogTwiceLeavesTheMarkersOfACleanStop(t *testing.T) {
 	}
 }
 
-// TestOfTwoLogsOneWithoutItsIDGoesIfItIsEmpty: a power failure may take the id of a new log. Of its records nobody knows the topic.
-func TestOfTwoLogsOneWithoutItsIDGoesIfItIsEmpty(t *testing.T) {
+// A power failure can lose a new log's topic ID. If that log has records, their topic is unknown
+// and startup must fail.
+func TestDuplicateLogWithoutTopicIDMarkedStrayOnlyIfEmpty(t *testing.T) {
 	for name, lose := range map[string]func(mem *vfs.Mem, path string) error{
-		"gone": func(mem *vfs.Mem, path string) error { return mem.Remove(path) },
-		"torn": func(mem *vfs.Mem, path string) error { return WriteAtomic(mem, path, []byte("vers")) },
+		"missing": func(mem *vfs.Mem, path string) error { return mem.Remove(path) },
+		"torn":    func(mem *vfs.Mem, path string) error { return WriteAtomic(mem, path, []byte("vers")) },
 	} {
 		for variant := range 8 {
 			written := map[string]bool{"/known": variant&1 != 0, "/lost": variant&2 != 0}
@@ -138,7 +142,7 @@ func TestOfTwoLogsOneWithoutItsIDGoesIfItIsEmpty(t *testing.T) {
 	}
 }
 
-func TestADeletedLogDoesNotComeBackBesideItsSuccessor(t *testing.T) {
+func TestLogDeletionIsDurableBeforeRecreationInOtherDir(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{Dirs: []string{"/old", "/new"}, ClusterID: "c"})
 	require.NoError(t, err)
@@ -159,8 +163,9 @@ func TestADeletedLogDoesNotComeBackBesideItsSuccessor(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
-// strayBesideSuccessor has a stray of topic 1 with 5 records, and the log of topic 2, which begins at offset 7, under the same name.
-func strayBesideSuccessor(t *testing.T) *vfs.Mem {
+// newFSWithStrayLog creates a stray log with topic ID 1 and five records, and a current log of the
+// same name with topic ID 2 and log start offset 7.
+func newFSWithStrayLog(t *testing.T) *vfs.Mem {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
@@ -179,9 +184,9 @@ func strayBesideSuccessor(t *testing.T) *vfs.Mem {
 	return mem
 }
 
-// Checkpoint files know a log by its name alone.
-func TestALogThatIsTakenBackDoesNotGetTheCheckpointsOfItsSuccessor(t *testing.T) {
-	mem := strayBesideSuccessor(t)
+// Checkpoint files identify a log by topic name and partition, not by topic ID.
+func TestRestoreStrayClearsStaleCheckpoints(t *testing.T) {
+	mem := newFSWithStrayLog(t)
 	s, err := testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
@@ -199,20 +204,21 @@ func TestALogThatIsTakenBackDoesNotGetTheCheckpointsOfItsSuccessor(t *testing.T)
 	require.NoError(t, s.Close(1))
 }
 
-// Else the partition would begin anew at offset 0, and never take its records back.
-func TestAStrayThatCannotBeReadIsNotTakenForAnotherTopics(t *testing.T) {
-	broken := vfs.Faulty(strayBesideSuccessor(t), func(_ vfs.Op, name string, _ int) error {
+// Ignoring the unreadable stray log would restart the partition at offset 0 and abandon its
+// records.
+func TestRestoreStrayFailsIfLogIsUnreadable(t *testing.T) {
+	faultyFS := vfs.Faulty(newFSWithStrayLog(t), func(_ vfs.Op, name string, _ int) error {
 		if strings.HasSuffix(name, strayDirSuffix+"/"+partitionMetadataFile) {
 			return syscall.EIO
 		}
 		return nil
 	})
-	s, err := testStore(t, broken, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	s, err := testStore(t, faultyFS, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
-	require.NoError(t, s.TakeBack(crashTP, UUID{2}), "a log with records needs no stray")
+	require.NoError(t, s.TakeBack(crashTP, UUID{2}), "stray logs are ignored if the current log has records")
 	require.NoError(t, s.Close(1))
 
-	s, err = testStore(t, broken, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	s, err = testStore(t, faultyFS, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
 	for range 2 {
@@ -221,20 +227,21 @@ func TestAStrayThatCannotBeReadIsNotTakenForAnotherTopics(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-func TestAPartitionDoesNotBeginAnewWhileTheDirectoryOfItsStrayIsOffline(t *testing.T) {
-	s, err := testStore(t, strayBesideSuccessor(t), Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
+func TestRestoreStrayFailsIfDirIsOffline(t *testing.T) {
+	s, err := testStore(t, newFSWithStrayLog(t), Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
 	s.dirByPath("/d").markOffline(syscall.EIO)
 	require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
-	require.NoError(t, s.TakeBack(crashTP, UUID{3}), "a topic of which it has nothing")
+	require.NoError(t, s.TakeBack(crashTP, UUID{3}), "no stray log has this topic ID")
 	_ = s.Close(1)
 }
 
-// On a disk that was unmounted all names are gone. That is not an operator who has removed the stray.
-func TestAPartitionDoesNotBeginAnewWhileTheDiskOfItsStrayIsGone(t *testing.T) {
+// Files on an unmounted disk appear missing. That must not be mistaken for an operator deleting the
+// stray log.
+func TestRestoreStrayFailsIfDiskIsUnmounted(t *testing.T) {
 	for _, failed := range []bool{false, true} {
-		mem := strayBesideSuccessor(t)
+		mem := newFSWithStrayLog(t)
 		s, err := testStore(t, mem, Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
 		require.NoError(t, err)
 		require.NoError(t, s.MarkStray(crashTP))
@@ -249,9 +256,9 @@ func TestAPartitionDoesNotBeginAnewWhileTheDiskOfItsStrayIsGone(t *testing.T) {
 	}
 }
 
-// A stray may have met a power failure, and no start has read it since.
-func TestAStartAfterAKillDoesNotTrustALogThatWasTakenBack(t *testing.T) {
-	s, err := testStore(t, strayBesideSuccessor(t), Options{Dirs: []string{"/d"}, ClusterID: "c"})
+// A stray log may not have been recovered since a power failure.
+func TestRestoreStrayDisablesFastRecovery(t *testing.T) {
+	s, err := testStore(t, newFSWithStrayLog(t), Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	trusted := func() bool {
 		s.createRunningMarkers()

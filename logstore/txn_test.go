@@ -21,73 +21,73 @@ func txnBatch(t *testing.T, producer int64, seq int32) []byte {
 	return out
 }
 
-func TestAbortedTransactionsSurviveKillAndBoundTheLastStableOffset(t *testing.T) {
+func TestAbortedTxnsAndLastStableOffsetSurviveKill(t *testing.T) {
 	mem := vfs.NewMem()
 	c := Config{SegmentBytes: 300}
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, c)
 	require.NoError(t, err)
-	appendIt := func(b []byte) {
+	appendBatch := func(b []byte) {
 		t.Helper()
 		info, err := l.Append(b, 0, OriginCoordinator, -1)
 		require.NoError(t, err)
 		l.SetHighWatermark(info.LastOffset + 1)
 	}
-	appendIt(txnBatch(t, 7, 0)) // 0
-	appendIt(txnBatch(t, 8, 0)) // 1
-	appendIt(txnBatch(t, 7, 1)) // 2
+	appendBatch(txnBatch(t, 7, 0)) // offset 0
+	appendBatch(txnBatch(t, 8, 0)) // offset 1
+	appendBatch(txnBatch(t, 7, 1)) // offset 2
 	require.EqualValues(t, 0, l.LastStableOffset())
-	appendIt(protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: false}, 1000)) // 3: abort
+	appendBatch(protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: false}, 1000)) // offset 3
 	require.EqualValues(t, 1, l.LastStableOffset())
-	appendIt(protocol.AppendMarker(nil, 8, 0, protocol.Marker{Commit: true}, 1000)) // 4
+	appendBatch(protocol.AppendMarker(nil, 8, 0, protocol.Marker{Commit: true}, 1000)) // offset 4
 	require.EqualValues(t, 5, l.LastStableOffset())
-	appendIt(txnBatch(t, 9, 0)) // 5
+	appendBatch(txnBatch(t, 9, 0)) // offset 5
 	want := []AbortedTxn{{7, 0}}
 	check := func() {
 		t.Helper()
-		list, err := l.abortedTxns(0, upTo(5))
+		list, err := l.abortedTxns(0, fixedUpperBound(5))
 		require.NoError(t, err)
 		require.Equal(t, want, list)
-		list, err = l.abortedTxns(4, upTo(5))
+		list, err = l.abortedTxns(4, fixedUpperBound(5))
 		require.NoError(t, err)
 		require.Empty(t, list)
 		require.EqualValues(t, 5, l.LastStableOffset())
 	}
 	check()
 	require.Greater(t, len(l.segments()), 1)
-	for _, damage := range []func(fs *vfs.Mem){
+	for _, corruptFn := range []func(fs *vfs.Mem){
 		func(*vfs.Mem) {},
-		func(fs *vfs.Mem) { // every index of transactions is garbage
+		func(fs *vfs.Mem) { // Corrupt every transaction index.
 			entries, err := fs.ReadDir("/d/crash-0")
 			require.NoError(t, err)
 			for _, e := range entries {
 				if _, suffix, ok := parseSegmentFileName(e.Name()); ok && suffix == txnIndexSuffix {
-					put(t, fs, "/d/crash-0/"+e.Name(), []byte("garbage"))
+					writeTestFile(t, fs, "/d/crash-0/"+e.Name(), []byte("garbage"))
 				}
 			}
 		},
 	} {
 		fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-		damage(fs)
+		corruptFn(fs)
 		s, err = testStore(t, fs, Options{DefaultConfig: c})
 		require.NoError(t, err)
 		l = s.Log(crashTP)
 		l.SetHighWatermark(6)
 		check()
 		require.NoError(t, s.Close(1))
-		damage(fs)
+		corruptFn(fs)
 		s, err = testStore(t, fs, Options{DefaultConfig: c})
 		require.NoError(t, err)
 		l = s.Log(crashTP)
 		check()
 		require.NoError(t, s.Close(1))
-		verify(t, fs, "/d/crash-0")
+		verifyPartitionDir(t, fs, "/d/crash-0")
 	}
 }
 
-// TestAbortedTransactionsSurviveAPowerFailure: what is on disk already when its segment is rolled, or the broker stopped, nobody
-// syncs again.
+// A fully flushed segment is not flushed again after a roll or shutdown, so its transaction index
+// must be synced at that point.
 func TestAbortedTransactionsSurviveAPowerFailure(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
 		mem := vfs.NewMem()
@@ -113,7 +113,7 @@ func TestAbortedTransactionsSurviveAPowerFailure(t *testing.T) {
 
 		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
 		require.NoError(t, err)
-		list, err := s.Log(crashTP).abortedTxns(0, upTo(2))
+		list, err := s.Log(crashTP).abortedTxns(0, fixedUpperBound(2))
 		require.NoError(t, err)
 		require.Equal(t, []AbortedTxn{{7, 0}}, list, "stopped: %v", stopped)
 		require.NoError(t, s.Close(1))
@@ -151,21 +151,21 @@ func TestTimestampLookupFindsFirstRecord(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, got, "target %d, start %d", target, start)
 		}
-		most := noOffset()
+		wantMax := noOffset()
 		for offset := start; offset < int64(len(timestamps)); offset++ {
-			if timestamps[offset] > most.Timestamp {
-				most = TimestampedOffset{offset, timestamps[offset], 0}
+			if timestamps[offset] > wantMax.Timestamp {
+				wantMax = TimestampedOffset{offset, timestamps[offset], 0}
 			}
 		}
 		got, err := l.MaxTimestamp(nil)
 		require.NoError(t, err)
-		require.Equal(t, most.Timestamp, got.Timestamp)
-		require.Equal(t, most.Offset, got.Offset)
+		require.Equal(t, wantMax.Timestamp, got.Timestamp)
+		require.Equal(t, wantMax.Offset, got.Offset)
 	}
 	require.NoError(t, s.Close(1))
 }
 
-func TestRecordsWhoseTransactionEndedAfterItWasVerifiedAreRefused(t *testing.T) {
+func TestAppendRejectedIfTxnEndsAfterVerification(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
@@ -196,8 +196,9 @@ func TestRecordsWhoseTransactionEndedAfterItWasVerifiedAreRefused(t *testing.T) 
 	require.ErrorIs(t, err, ErrProducerEpoch)
 }
 
-// Another leader's marker comes below what was the end of the log when the transaction was verified.
-func TestTransactionThatEndedWhileAnotherLedIsOver(t *testing.T) {
+// After a leader change and truncation, a marker can have a lower offset than the log end offset at
+// verification time.
+func TestReplicatedMarkerInvalidatesTxnVerification(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
@@ -217,7 +218,7 @@ func TestTransactionThatEndedWhileAnotherLedIsOver(t *testing.T) {
 	require.ErrorIs(t, l.CheckProducers(late, txnBatch(t, 7, 1)), ErrTxnState)
 }
 
-func TestMarkerExactlyAtTheVerificationPointEndsTheTransaction(t *testing.T) {
+func TestMarkerAtVerificationPointInvalidatesVerification(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
@@ -230,10 +231,10 @@ func TestMarkerExactlyAtTheVerificationPointEndsTheTransaction(t *testing.T) {
 	require.NoError(t, err)
 	late := AppendRules{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
 	_, err = l.AppendBy(late, txnBatch(t, 7, 1), 0, -1)
-	require.ErrorIs(t, err, ErrTxnState, "its transaction was verified before the marker came")
+	require.ErrorIs(t, err, ErrTxnState, "the marker must invalidate the earlier verification")
 }
 
-func TestProducerOfVersionTwoWithoutStateBeginsAtSequenceZero(t *testing.T) {
+func TestTransactionV2RequiresInitialSequenceZero(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
@@ -245,7 +246,7 @@ func TestProducerOfVersionTwoWithoutStateBeginsAtSequenceZero(t *testing.T) {
 	require.NoError(t, err)
 	marker := protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: true}, 1000)
 	_, err = l.AppendBy(AppendRules{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
-	require.ErrorIs(t, err, ErrProducerEpoch, "a marker of version 2 has a newer epoch than the data")
+	require.ErrorIs(t, err, ErrProducerEpoch, "a version 2 marker must have a higher epoch than the data")
 	marker = protocol.AppendMarker(nil, 7, 1, protocol.Marker{Commit: true}, 1000)
 	_, err = l.AppendBy(AppendRules{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
 	require.NoError(t, err)
@@ -253,35 +254,38 @@ func TestProducerOfVersionTwoWithoutStateBeginsAtSequenceZero(t *testing.T) {
 	require.ErrorIs(t, err, ErrProducerEpoch)
 }
 
-func upTo(offset int64) func() (int64, error) { return func() (int64, error) { return offset, nil } }
+func fixedUpperBound(offset int64) func() (int64, error) {
+	return func() (int64, error) { return offset, nil }
+}
 
-// TestAReaderPassesOverTransactionsThatEndedBeforeIt: a segment may have a hundred thousand of them.
-func TestAReaderPassesOverTransactionsThatEndedBeforeIt(t *testing.T) {
+// A segment can contain a hundred thousand aborted transactions.
+func TestAbortedTxnLookupSkipsEarlierTransactions(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
-	for producer := range int64(3) { // 0 and 1, 2 and 3, 4 and 5
+	for producer := range int64(3) { // Each transaction uses two offsets.
 		for _, b := range [][]byte{txnBatch(t, producer, 0), protocol.AppendMarker(nil, producer, 0, protocol.Marker{}, 1000)} {
 			_, err := l.Append(b, 0, OriginCoordinator, -1)
 			require.NoError(t, err)
 		}
 	}
-	l.segments().active().txnIndex.entries[0].LastStableOffset = 100 // who looks at it ends there
-	list, err := l.abortedTxns(4, upTo(6))
+	// Reading this entry would end the search early.
+	l.segments().active().txnIndex.entries[0].LastStableOffset = 100
+	list, err := l.abortedTxns(4, fixedUpperBound(6))
 	require.NoError(t, err)
 	require.Equal(t, []AbortedTxn{{2, 4}}, list)
 	_, err = l.abortedTxns(6, func() (int64, error) {
-		require.Fail(t, "an index was searched for nothing")
+		require.Fail(t, "unnecessary offset index lookup")
 		return 7, nil
 	})
 	require.NoError(t, err)
 	require.NoError(t, s.Close(1))
 }
 
-// As Kafka does it: what is aborted before the first index entry behind what was read, or before the next
-// segment, and not more; whether the index is in memory or in a file.
-func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
+// As in Kafka, the aborted transactions list extends exactly to the next index entry or segment
+// after the read, for both in-memory and on-disk indexes.
+func TestReadCommittedListsAbortedTxnsUpToNextIndexEntry(t *testing.T) {
 	mem := vfs.NewMem()
 	c := Config{SegmentBytes: 3000, IndexIntervalBytes: 300}
 	s, err := testStore(t, mem, Options{})
@@ -290,7 +294,7 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 	require.NoError(t, err)
 	r := rand.New(rand.NewPCG(2, 2))
 	var aborted []txnIndexEntry
-	open := map[int64]int64{} // first offset by producer
+	open := map[int64]int64{} // First offset of each producer's open transaction.
 	next := map[int64]int32{}
 	for range 400 {
 		producer := int64(r.IntN(5))
@@ -319,17 +323,17 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 	require.Greater(t, len(l.segments()), 5)
 	check := func(l *Log) {
 		t.Helper()
-		segments, told := l.segments(), 0
+		segments, reported := l.segments(), 0
 		for from := range l.LogEndOffset() {
 			read, err := l.Read(from, l.LogEndOffset(), 200+int32(from%7)*200, true)
 			require.NoError(t, err)
-			// The bound by hand: from the index file, the segments and the log end.
+			// Compute the expected bound from the index file, segment bases and log end offset.
 			i := segments.floor(from)
 			bound := l.LogEndOffset()
 			if i+1 < len(segments) {
 				bound = segments[i+1].base
 			}
-			require.NoError(t, segments[i].writeIndexesIfLive())
+			require.NoError(t, segments[i].writeIndexesIfLoaded())
 			index, err := loadOffsetIndex(mem, segments[i].filePath(indexSuffix), segments[i].base, 1<<20)
 			require.NoError(t, err)
 			end := read.Records.position + int64(read.Records.size)
@@ -347,10 +351,10 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 			list, err := l.abortedTxnsForRead(from, read)
 			require.NoError(t, err)
 			require.ElementsMatch(t, want, list, "from %d", from)
-			told += len(list)
+			reported += len(list)
 			read.Records.Release()
 		}
-		require.Greater(t, told, len(aborted))
+		require.Greater(t, reported, len(aborted))
 	}
 	check(l)
 	require.NoError(t, s.Close(1))
@@ -360,17 +364,16 @@ func TestReaderIsToldOfAbortedTransactionsUpToTheNextIndexEntry(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-func (s *segment) writeIndexesIfLive() error {
+func (s *segment) writeIndexesIfLoaded() error {
 	if s.offsetIndex == nil {
 		return nil
 	}
 	return s.writeIndexes(false)
 }
 
-// TestASlowReaderIsToldOfAbortedTransactionsWhoseSegmentGoes: it looks for the records of a segment, and while it does, retention
-// takes that away, or compaction puts another in its place.
-func TestASlowReaderIsToldOfAbortedTransactionsWhoseSegmentGoes(t *testing.T) {
-	for name, take := range map[string]func(l *Log) error{
+// Retention or truncation removes a segment while a read_committed read is searching it.
+func TestReadCommittedDuringSegmentDeletion(t *testing.T) {
+	for name, removeSegment := range map[string]func(l *Log) error{
 		"retention": func(l *Log) error {
 			l.SetConfig(Config{CleanupDelete: true, RetentionMs: -1, RetentionBytes: l.SizeBytes() - l.segments()[0].size.Load()})
 			return l.DeleteOldSegments()
@@ -379,16 +382,16 @@ func TestASlowReaderIsToldOfAbortedTransactionsWhoseSegmentGoes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l *Log
-			taken := false
-			s, l := indexed(t, &openHook{vfs.NewMem(), func(name string) {
-				if l != nil && !taken && strings.HasSuffix(name, segmentFileName(0, indexSuffix)) {
-					taken = true
-					require.NoError(t, take(l))
+			removed := false
+			s, l := newIndexedLog(t, &openHookFS{vfs.NewMem(), func(name string) {
+				if l != nil && !removed && strings.HasSuffix(name, segmentFileName(0, indexSuffix)) {
+					removed = true
+					require.NoError(t, removeSegment(l))
 				}
 			}}, 3)
 			l.SetHighWatermark(l.LogEndOffset())
 			r, err := l.ReadCommitted(0, l.LastStableOffset(), 1000, true)
-			require.True(t, taken)
+			require.True(t, removed)
 			if err == nil {
 				r.Records.Release()
 				require.Contains(t, r.Aborted, AbortedTxn{7, 0})
@@ -400,8 +403,9 @@ func TestASlowReaderIsToldOfAbortedTransactionsWhoseSegmentGoes(t *testing.T) {
 	}
 }
 
-// TestHighWatermarkDoesNotWaitForAnAppend: an append may wait for its disk, and whoever moves the high watermark for the metadata.
-func TestHighWatermarkDoesNotWaitForAnAppend(t *testing.T) {
+// An append can block on the disk, and that must not block metadata updates that set the high
+// watermark.
+func TestSetHighWatermarkDoesNotBlockOnAppend(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})

@@ -14,11 +14,10 @@ import (
 	"minikafka/protocol"
 )
 
-// verify holds a partition directory that was closed cleanly against every rule that DumpLogSegments knows:
-// batches whole, valid and ordered over all segments; index entries that point at the batch whose last
-// offset they name; time index entries that are the largest timestamp so far; snapshots that parse. It
-// returns the batches' bytes.
-func verify(t testing.TB, fs vfs.FS, dir string) (batches []protocol.Batch) {
+// verifyPartitionDir applies the checks of Kafka's DumpLogSegments to a cleanly closed log: batches
+// are valid and ordered, offset and time index entries match their batches, and snapshots parse. It
+// returns the batches.
+func verifyPartitionDir(t testing.TB, fs vfs.FS, dir string) (batches []protocol.Batch) {
 	t.Helper()
 	entries, err := fs.ReadDir(dir)
 	require.NoError(t, err)
@@ -33,7 +32,7 @@ func verify(t testing.TB, fs vfs.FS, dir string) (batches []protocol.Batch) {
 		case logSuffix:
 			data, err := fs.ReadFile(path)
 			require.NoError(t, err)
-			require.GreaterOrEqual(t, base, next, "%s begins inside the segment before it", path)
+			require.GreaterOrEqual(t, base, next, "%s overlaps the previous segment", path)
 			next = base
 			segment := verifySegment(t, path, data, &next)
 			verifyIndexes(t, fs, dir, base, segment)
@@ -64,10 +63,10 @@ func verifySegment(t testing.TB, path string, data []byte, next *int64) (batches
 
 func verifyIndexes(t testing.TB, fs vfs.FS, dir string, base int64, segment []protocol.Batch) {
 	t.Helper()
-	byLast, byPosition, at := map[int64]protocol.Batch{}, map[int64]protocol.Batch{}, int64(0)
+	byLast, byPosition, pos := map[int64]protocol.Batch{}, map[int64]protocol.Batch{}, int64(0)
 	for _, b := range segment {
-		byLast[b.LastOffset()], byPosition[at] = b, b
-		at += int64(b.Size())
+		byLast[b.LastOffset()], byPosition[pos] = b, b
+		pos += int64(b.Size())
 	}
 	offsets, err := loadOffsetIndex(fs, filepath.Join(dir, segmentFileName(base, indexSuffix)), base, 10<<20)
 	require.NoError(t, err)
@@ -80,7 +79,7 @@ func verifyIndexes(t testing.TB, fs vfs.FS, dir string, base int64, segment []pr
 	require.NoError(t, err)
 	for _, e := range times.entries {
 		b := byLast[base+int64(e.relativeOffset)]
-		require.NotNil(t, b, "segment %d: time index entry %v names no batch", base, e)
+		require.NotNil(t, b, "segment %d: time index entry %v matches no batch", base, e)
 		require.Equal(t, e.timestamp, b.MaxTimestamp())
 		for _, before := range segment {
 			if before.BaseOffset() < b.BaseOffset() {
@@ -90,7 +89,7 @@ func verifyIndexes(t testing.TB, fs vfs.FS, dir string, base int64, segment []pr
 	}
 }
 
-// testStore opens a store over fs, with one directory /d unless o names others.
+// testStore opens a store on fs. The log directory defaults to /d.
 func testStore(t testing.TB, fs vfs.FS, o Options) (*Store, error) {
 	t.Helper()
 	o.FS, o.NodeID = fs, 1
@@ -106,7 +105,8 @@ func testStore(t testing.TB, fs vfs.FS, o Options) (*Store, error) {
 	return Open(context.Background(), o)
 }
 
-// testBatch is n records with timestamps from ts on, marked with a value that tells batches apart.
+// testBatch returns a batch of n records with timestamps starting at ts and values prefixed with
+// value.
 func testBatch(t testing.TB, n int, ts int64, value string) []byte {
 	t.Helper()
 	var b protocol.Builder
@@ -119,7 +119,7 @@ func testBatch(t testing.TB, n int, ts int64, value string) []byte {
 	return out
 }
 
-// readAll reads a log from its start through Read and returns the batches, each in its own memory.
+// readAll returns a copy of every batch in the log.
 func readAll(t testing.TB, l *Log) (batches []protocol.Batch) {
 	t.Helper()
 	require.NoError(t, l.Batches(l.LogStartOffset(), l.LogEndOffset(), func(b protocol.Batch) error {

@@ -11,21 +11,21 @@ import (
 	"minikafka/protocol"
 )
 
-// transactions are those of a producer state, also as a plain list.
-type transactions struct {
+// txnModel mirrors the transactions of a producerState in a plain list.
+type txnModel struct {
 	t     *testing.T
 	state *producerState
 	next  int64
 	all   []txnMetadata
 }
 
-func (x *transactions) apply(b protocol.Batch) *txnMetadata {
+func (x *txnModel) apply(b protocol.Batch) *txnMetadata {
 	b.SetBaseOffset(x.next)
 	x.next = b.NextOffset()
 	return x.state.apply(b)
 }
 
-func (x *transactions) begin(producer int64) {
+func (x *txnModel) begin(producer int64) {
 	var b protocol.Builder
 	b.Reset(protocol.BuilderOptions{ProducerID: producer, Transactional: true})
 	b.Append(1, nil, nil, nil)
@@ -35,7 +35,7 @@ func (x *transactions) begin(producer int64) {
 	x.apply(batch)
 }
 
-func (x *transactions) end(producer int64) {
+func (x *txnModel) commit(producer int64) {
 	done := x.apply(protocol.AppendMarker(nil, producer, 0, protocol.Marker{Commit: true}, 1))
 	for i := range x.all {
 		if x.all[i].FirstOffset == done.FirstOffset {
@@ -44,28 +44,28 @@ func (x *transactions) end(producer int64) {
 	}
 }
 
-// firstUnstable looks at all of them.
-func (x *transactions) firstUnstable(highWatermark int64) int64 {
-	for _, one := range x.all {
-		if one.MarkerOffset < 0 || one.MarkerOffset >= highWatermark {
-			return one.FirstOffset
+// firstUnstable computes the first unstable offset by scanning all transactions.
+func (x *txnModel) firstUnstable(highWatermark int64) int64 {
+	for _, txn := range x.all {
+		if txn.MarkerOffset < 0 || txn.MarkerOffset >= highWatermark {
+			return txn.FirstOffset
 		}
 	}
 	return noUnstableOffset
 }
 
-func TestFirstUnstableOffsetIsThatOfAllTransactions(t *testing.T) {
+func TestFirstUnstableOffsetMatchesModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	x, open, passed := &transactions{t: t, state: newProducerState(time.Hour)}, map[int64]bool{}, int64(0)
+	x, open, passed := &txnModel{t: t, state: newProducerState(time.Hour)}, map[int64]bool{}, int64(0)
 	for range 3000 {
 		producer := rng.Int64N(6)
 		if open[producer] {
-			x.end(producer)
+			x.commit(producer)
 		} else {
 			x.begin(producer)
 		}
 		open[producer] = !open[producer]
-		before := x.state.unstableTxns() // a reader may have it for longer
+		before := x.state.unstableTxns() // A reader may keep using an older view.
 		if rng.IntN(20) == 0 {
 			passed += rng.Int64N(x.next - passed + 1)
 			x.state.onHighWatermark(passed)
@@ -78,21 +78,21 @@ func TestFirstUnstableOffsetIsThatOfAllTransactions(t *testing.T) {
 	}
 }
 
-// A log that is opened after a power failure has all its transactions above the high watermark, and so has a leader whose follower hangs.
-func TestManyTransactionsAboveTheHighWatermark(t *testing.T) {
+// Transactions accumulate above the high watermark during recovery and while a follower is stalled.
+func TestUnreplicatedTransactionsAllocateLinearly(t *testing.T) {
 	allocated := func(n int) uint64 {
-		x := &transactions{t: t, state: newProducerState(time.Hour)}
+		x := &txnModel{t: t, state: newProducerState(time.Hour)}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for range n {
 			x.begin(1)
 			x.state.unstableTxns()
-			x.end(1)
+			x.commit(1)
 			x.state.unstableTxns()
 			x.all = x.all[:0]
 		}
 		runtime.ReadMemStats(&after)
 		return after.TotalAlloc - before.TotalAlloc
 	}
-	require.Less(t, allocated(10_000), 20*allocated(1000), "ten times as many transactions")
+	require.Less(t, allocated(10_000), 20*allocated(1000), "allocations must grow linearly with the transaction count")
 }

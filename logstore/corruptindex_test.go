@@ -13,8 +13,9 @@ import (
 	"minikafka/protocol"
 )
 
-// indexed is a log of several segments, each with all of its indexes: transaction i of producer 7 is aborted at offset 2i+1.
-func indexed(t *testing.T, fs vfs.FS, segments int) (*Store, *Log) {
+// newIndexedLog creates a multi-segment log with all index types. Transaction i of producer 7 is
+// aborted at offset 2i+1.
+func newIndexedLog(t *testing.T, fs vfs.FS, segments int) (*Store, *Log) {
 	t.Helper()
 	s, err := testStore(t, fs, Options{})
 	require.NoError(t, err)
@@ -30,109 +31,112 @@ func indexed(t *testing.T, fs vfs.FS, segments int) (*Store, *Log) {
 	return s, l
 }
 
-// TestTruncationRebuildsDamagedIndexes truncates into a closed segment whose files were damaged while the log was open.
-func TestTruncationRebuildsDamagedIndexes(t *testing.T) {
-	shifted := func(data []byte) []byte { // entries increase, and point into the middle of batches
+// The test truncates into an inactive segment whose indexes were corrupted while the log was open.
+func TestTruncationRebuildsCorruptIndexes(t *testing.T) {
+	// The entries stay ordered but point into the middle of batches.
+	shifted := func(data []byte) []byte {
 		data = bytes.Clone(data)
-		for at := 4; at < len(data); at += offsetEntrySize {
-			binary.BigEndian.PutUint32(data[at:], binary.BigEndian.Uint32(data[at:])+1)
+		for pos := 4; pos < len(data); pos += offsetEntrySize {
+			binary.BigEndian.PutUint32(data[pos:], binary.BigEndian.Uint32(data[pos:])+1)
 		}
 		return data
 	}
-	for name, damage := range map[string]func(data []byte) []byte{
+	for name, corruptFn := range map[string]func(data []byte) []byte{
 		"garbage": func([]byte) []byte { return []byte("garbage") },
-		"gone":    func([]byte) []byte { return nil },
+		"missing": func([]byte) []byte { return nil },
 		"shifted": shifted,
 	} {
 		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix} {
-			if name == "shifted" && suffix != indexSuffix || name == "gone" && suffix == txnIndexSuffix {
-				continue // a missing one has no rows
+			if name == "shifted" && suffix != indexSuffix || name == "missing" && suffix == txnIndexSuffix {
+				continue // A missing transaction index is a valid empty index.
 			}
 			t.Run(name+suffix, func(t *testing.T) {
 				mem := vfs.NewMem()
-				s, l := indexed(t, mem, 3)
+				s, l := newIndexedLog(t, mem, 3)
 				second := l.segments()[1]
 				second.indexMu.Lock()
-				second.txnIndex = nil // as after a restart: the file has it
+				second.txnIndex = nil // Force a reload from the file, as after a restart.
 				second.indexMu.Unlock()
 				path := second.filePath(suffix)
 				data, err := mem.ReadFile(path)
 				require.NoError(t, err)
 				require.NoError(t, mem.Remove(path))
-				if data = damage(data); data != nil {
-					put(t, mem, path, data)
+				if data = corruptFn(data); data != nil {
+					writeTestFile(t, mem, path, data)
 				}
 				to := l.segments()[2].base - 2
 				require.NoError(t, l.TruncateTo(to))
 				require.Equal(t, to, l.LogEndOffset())
-				list, err := l.abortedTxns(second.base, upTo(to))
+				list, err := l.abortedTxns(second.base, fixedUpperBound(to))
 				require.NoError(t, err)
 				require.Len(t, list, int(to/2-second.base/2), "markers have odd offsets")
-				_, err = l.Append(testBatch(t, 1, 9000, "behind the cut"), 0, OriginCoordinator, -1)
+				_, err = l.Append(testBatch(t, 1, 9000, "after truncation"), 0, OriginCoordinator, -1)
 				require.NoError(t, err)
 				require.NoError(t, s.Close(1))
-				verify(t, mem, "/d/crash-0")
+				verifyPartitionDir(t, mem, "/d/crash-0")
 			})
 		}
 	}
 }
 
-func TestReaderRebuildsADamagedTransactionIndex(t *testing.T) {
+func TestReadRebuildsCorruptTxnIndex(t *testing.T) {
 	mem := vfs.NewMem()
-	s, l := indexed(t, mem, 3)
+	s, l := newIndexedLog(t, mem, 3)
 	require.NoError(t, s.Close(1))
 	second := l.segments()[1]
-	put(t, mem, second.filePath(txnIndexSuffix), []byte("garbage"))
+	writeTestFile(t, mem, second.filePath(txnIndexSuffix), []byte("garbage"))
 	s, err := testStore(t, mem, Options{DefaultConfig: *l.config.Load()})
 	require.NoError(t, err)
 	l = s.Log(crashTP)
-	list, err := l.abortedTxns(0, upTo(l.LogEndOffset()))
+	list, err := l.abortedTxns(0, fixedUpperBound(l.LogEndOffset()))
 	require.NoError(t, err)
 	require.Len(t, list, int(l.LogEndOffset())/2)
 	require.NoError(t, s.Close(2))
 	_, err = loadTxnIndex(mem, second.filePath(txnIndexSuffix), second.base)
-	require.NoError(t, err, "the file is right again")
+	require.NoError(t, err, "the index file must be repaired")
 }
 
-func TestDiskErrorDuringATruncationTakesTheDirectoryOffline(t *testing.T) {
+func TestTruncationIOErrorTakesDirOffline(t *testing.T) {
 	mem := vfs.NewMem()
-	broken := ""
-	s, l := indexed(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
-		if broken != "" && op != vfs.OpRead && strings.Contains(name, broken) {
-			return errors.New("disk is broken")
+	failingPath := ""
+	s, l := newIndexedLog(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
+		if failingPath != "" && op != vfs.OpRead && strings.Contains(name, failingPath) {
+			return errors.New("injected I/O error")
 		}
 		return nil
 	}), 2)
 	s.scheduler.stop()
-	require.NoError(t, l.AssignEpoch(5, l.LogEndOffset())) // an epoch without records goes at a truncation
-	broken = epochsFile
+	// Truncation removes an epoch that has no records.
+	require.NoError(t, l.AssignEpoch(5, l.LogEndOffset()))
+	failingPath = epochsFile
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()), ErrStorage)
 	require.ErrorIs(t, l.logDir().checkOnline(), ErrStorage)
-	broken = ""
+	failingPath = ""
 }
 
-// TestCorruptLogKeepsEveryFile: who mends the records must find the rest as it was.
-func TestCorruptLogKeepsEveryFile(t *testing.T) {
+// Manual repair requires all files of a corrupt log to be unchanged.
+func TestRecoveryLeavesCorruptLogFilesUnchanged(t *testing.T) {
 	mem := vfs.NewMem()
-	s, l := indexed(t, mem, 1)
+	s, l := newIndexedLog(t, mem, 1)
 	s.scheduler.stop()
-	clone := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}) // after a kill alone this segment would not be read
+	// Fast recovery after a kill would skip this segment.
+	clone := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
 	path := l.segments()[0].filePath(logSuffix)
 	data, err := clone.ReadFile(path)
 	require.NoError(t, err)
 	data[len(data)/2] ^= 1
-	put(t, clone, path, data)
-	before := contents(t, clone, "/d/crash-0")
+	writeTestFile(t, clone, path, data)
+	before := readDirContents(t, clone, "/d/crash-0")
 
 	s, err = testStore(t, clone, Options{})
 	require.NoError(t, err)
 	var corrupt *CorruptError
 	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
 	require.NoError(t, s.Close(1))
-	require.Equal(t, before, contents(t, clone, "/d/crash-0"))
+	require.Equal(t, before, readDirContents(t, clone, "/d/crash-0"))
 }
 
-func contents(t *testing.T, fs vfs.FS, dir string) map[string]string {
+func readDirContents(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
 	entries, err := fs.ReadDir(dir)
 	require.NoError(t, err)
@@ -145,10 +149,10 @@ func contents(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	return files
 }
 
-// TestTruncationThatMeetsADamagedBatchHarmsNoOtherLog: the producers' state is made anew from the batches that stay.
-func TestTruncationThatMeetsADamagedBatchHarmsNoOtherLog(t *testing.T) {
+// Truncation reads the remaining batches to rebuild producer state.
+func TestCorruptBatchDuringTruncationKeepsDirOnline(t *testing.T) {
 	mem := vfs.NewMem()
-	s, l := indexed(t, mem, 1)
+	s, l := newIndexedLog(t, mem, 1)
 	l.SetConfig(Config{IndexIntervalBytes: 100})
 	for i := range int32(20) {
 		_, err := l.Append(txnBatch(t, 8, i), 0, OriginCoordinator, -1)
@@ -157,8 +161,8 @@ func TestTruncationThatMeetsADamagedBatchHarmsNoOtherLog(t *testing.T) {
 	path := l.segments().active().filePath(logSuffix)
 	data, err := mem.ReadFile(path)
 	require.NoError(t, err)
-	data[16] = 99 // the first batch's magic
-	put(t, mem, path, data)
+	data[16] = 99 // Corrupt the magic byte of the first batch.
+	writeTestFile(t, mem, path, data)
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()-1), ErrStorage)
 	var corrupt *CorruptError
 	require.ErrorAs(t, l.Usable(), &corrupt)
@@ -166,9 +170,9 @@ func TestTruncationThatMeetsADamagedBatchHarmsNoOtherLog(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestLargestTimestampComesFromTheEndOfTheTimeIndex, as retention asks for it of each log after a start. A page of the disk that went bad
-// must not make a segment look old.
-func TestLargestTimestampComesFromTheEndOfTheTimeIndex(t *testing.T) {
+// Retention reads each log's largest timestamp after startup, so the read must be small. A corrupt
+// index page must not make a segment appear older.
+func TestLargestTimestampReadsTimeIndexTail(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -184,26 +188,26 @@ func TestLargestTimestampComesFromTheEndOfTheTimeIndex(t *testing.T) {
 	require.Len(t, l.segments(), 2)
 	require.NoError(t, s.Close(1))
 	path := l.segments()[0].filePath(timeIndexSuffix)
-	whole, err := mem.ReadFile(path)
+	original, err := mem.ReadFile(path)
 	require.NoError(t, err)
-	last := len(whole) &^ 4095 // where the last page begins
-	for name, damage := range map[string]func(data []byte) []byte{
-		"whole":           func(data []byte) []byte { return data },
-		"a bit":           func(data []byte) []byte { data[len(data)-timeEntrySize+6] ^= 8; return data },
-		"an older page":   func(data []byte) []byte { copy(data[last:], whole[last-6*4096:]); return data },
-		"half an entry":   func(data []byte) []byte { return data[:len(data)-6] },
-		"room at its end": func(data []byte) []byte { return append(data, make([]byte, 100*timeEntrySize)...) },
-		"gone":            func([]byte) []byte { return nil },
+	last := len(original) &^ 4095 // Start of the last page.
+	for name, corruptFn := range map[string]func(data []byte) []byte{
+		"intact":        func(data []byte) []byte { return data },
+		"flipped bit":   func(data []byte) []byte { data[len(data)-timeEntrySize+6] ^= 8; return data },
+		"stale page":    func(data []byte) []byte { copy(data[last:], original[last-6*4096:]); return data },
+		"partial entry": func(data []byte) []byte { return data[:len(data)-6] },
+		"zero padding":  func(data []byte) []byte { return append(data, make([]byte, 100*timeEntrySize)...) },
+		"missing":       func([]byte) []byte { return nil },
 	} {
-		put(t, mem, path, damage(bytes.Clone(whole)))
-		counter := &readCounter{FS: mem}
+		writeTestFile(t, mem, path, corruptFn(bytes.Clone(original)))
+		counter := &readCountingFS{FS: mem}
 		s, err := testStore(t, counter, Options{})
 		require.NoError(t, err)
 		before := counter.bytes.Load()
 		ts, err := s.Log(crashTP).segments()[0].largestTimestamp()
 		require.NoError(t, err)
 		require.EqualValues(t, 3999, ts, name)
-		if name == "whole" {
+		if name == "intact" {
 			require.LessOrEqual(t, counter.bytes.Load()-before, int64(8<<10))
 		}
 		require.NoError(t, s.Close(1))

@@ -24,9 +24,8 @@ func idempotentBatch(t *testing.T, producer int64, seq int32) []byte {
 	return out
 }
 
-// TestRetryIsRecognisedAfterRestart: a client with several batches in flight may have lost the answers to all of them
-// before a stop, and repeats them all.
-func TestRetryIsRecognisedAfterRestart(t *testing.T) {
+// A producer may lose the responses to all its in-flight batches in a restart and retry them all.
+func TestDuplicateBatchesDetectedAfterRestart(t *testing.T) {
 	for name, stop := range map[string]func(t *testing.T, s *Store, mem *vfs.Mem) *vfs.Mem{
 		"stop": func(t *testing.T, s *Store, mem *vfs.Mem) *vfs.Mem {
 			require.NoError(t, s.Close(1))
@@ -40,7 +39,8 @@ func TestRetryIsRecognisedAfterRestart(t *testing.T) {
 			mem := vfs.NewMem()
 			s, err := testStore(t, mem, Options{})
 			require.NoError(t, err)
-			l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 300}) // rolls before the last batches
+			// The log rolls before the last batches.
+			l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 300})
 			require.NoError(t, err)
 			for seq := range int32(7) {
 				_, err := l.Append(idempotentBatch(t, 7, seq), 0, OriginClient, -1)
@@ -60,21 +60,22 @@ func TestRetryIsRecognisedAfterRestart(t *testing.T) {
 	}
 }
 
-// TestUnusableSnapshot: what a kill leaves of a snapshot is no reason to worry, bytes that are wrong are. Either way
-// the state comes from the log.
-func TestUnusableSnapshot(t *testing.T) {
+// An empty snapshot is normal after a kill and is logged at INFO. A corrupt one is logged at WARN.
+// In both cases the state is rebuilt from the log.
+func TestInvalidProducerSnapshotFallsBackToLogReplay(t *testing.T) {
 	for name, c := range map[string]struct {
-		left []byte
+		data []byte
 		line string
 	}{
-		"unfinished": {nil, `level=INFO msg="an unfinished producer snapshot is dropped; the state is made anew from the log"`},
-		"torn":       {[]byte{0, 1, 2}, `level=WARN msg="dropping a corrupt producer snapshot"`},
+		"unfinished": {nil, `level=INFO msg="deleting empty producer snapshot; rebuilding producer state from the log"`},
+		"torn":       {[]byte{0, 1, 2}, `level=WARN msg="deleting corrupt producer snapshot"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem, logged := vfs.NewMem(), &bytes.Buffer{}
 			s, err := testStore(t, mem, Options{Logger: slog.New(slog.NewTextHandler(logged, nil))})
 			require.NoError(t, err)
-			l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 300}) // rolls, and so has snapshots
+			// Each roll writes a producer snapshot.
+			l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 300})
 			require.NoError(t, err)
 			for seq := range int32(7) {
 				_, err := l.Append(idempotentBatch(t, 7, seq), 0, OriginClient, -1)
@@ -83,7 +84,7 @@ func TestUnusableSnapshot(t *testing.T) {
 			offsets, err := l.listSnapshots()
 			require.NoError(t, err)
 			newest := l.snapshotPath(offsets[len(offsets)-1])
-			put(t, mem, newest, c.left)
+			writeTestFile(t, mem, newest, c.data)
 			logged.Reset()
 
 			require.NoError(t, l.restoreProducers(l.segments(), offsets, l.leo.Load()))
@@ -95,14 +96,14 @@ func TestUnusableSnapshot(t *testing.T) {
 	}
 }
 
-// TestStartAfterAKillReadsOnlySnapshotsThatMayBeTorn: a log keeps one for each segment, and each may have thousands of producers. One
-// that is damaged further back is dropped when somebody needs it.
-func TestStartAfterAKillReadsOnlySnapshotsThatMayBeTorn(t *testing.T) {
+// A log has one snapshot per segment, each with possibly thousands of producers. An older corrupt
+// snapshot is deleted only when it is needed.
+func TestRecoveryReadsOnlyRecentProducerSnapshots(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
 	s.scheduler.stop()
-	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 150}) // two batches each
+	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 150}) // Two batches per segment.
 	require.NoError(t, err)
 	for seq := range int32(50) {
 		_, err := l.Append(idempotentBatch(t, 7, seq), 0, OriginClient, -1)
@@ -111,7 +112,7 @@ func TestStartAfterAKillReadsOnlySnapshotsThatMayBeTorn(t *testing.T) {
 	require.NoError(t, l.Flush())
 	require.NoError(t, s.checkpointAll(recoveryPointFile))
 	corrupt := l.snapshotPath(20)
-	put(t, mem, corrupt, []byte{0, 1, 2})
+	writeTestFile(t, mem, corrupt, []byte{0, 1, 2})
 
 	read := 0
 	s, err = testStore(t, vfs.Faulty(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), func(op vfs.Op, path string, _ int) error {

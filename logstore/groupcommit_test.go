@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFlushReturnsAfterASyncThatBeganAfterIt(t *testing.T) {
+func TestGroupCommitSyncsAllPriorWrites(t *testing.T) {
 	var (
 		r              groupCommitter
 		written, syncs atomic.Int64
@@ -19,13 +19,13 @@ func TestFlushReturnsAfterASyncThatBeganAfterIt(t *testing.T) {
 		running        atomic.Bool
 		wg             sync.WaitGroup
 	)
-	disk := func() error {
+	syncFn := func() error {
 		if !running.CompareAndSwap(false, true) {
-			t.Error("two syncs at a time")
+			t.Error("syncs overlapped")
 		}
-		at := written.Load()
+		target := written.Load()
 		time.Sleep(50 * time.Microsecond)
-		durable.Store(at)
+		durable.Store(target)
 		syncs.Add(1)
 		running.Store(false)
 		return nil
@@ -33,26 +33,26 @@ func TestFlushReturnsAfterASyncThatBeganAfterIt(t *testing.T) {
 	for range 16 {
 		wg.Go(func() {
 			for range 200 {
-				mine := written.Add(1)
-				if err := r.flush(disk); err != nil || durable.Load() < mine {
-					t.Errorf("durable up to %d, written %d: %v", durable.Load(), mine, err)
+				writeSeq := written.Add(1)
+				if err := r.flush(syncFn); err != nil || durable.Load() < writeSeq {
+					t.Errorf("durable up to %d, written %d: %v", durable.Load(), writeSeq, err)
 					return
 				}
 			}
 		})
 	}
 	wg.Wait()
-	require.Less(t, syncs.Load(), int64(16*200), "nobody shared a sync")
+	require.Less(t, syncs.Load(), int64(16*200), "concurrent flushes must share syncs")
 }
 
-func TestAllWaitersOfARoundGetItsError(t *testing.T) {
+func TestGroupCommitReturnsSyncErrorToAllWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r groupCommitter
-		broken, syncs := errors.New("broken disk"), 0
-		disk := func() error { // the first sync is good, the second is not
+		errInjected, syncs := errors.New("injected I/O error"), 0
+		syncFn := func() error { // Only the second sync fails.
 			time.Sleep(time.Second)
 			if syncs++; syncs == 2 {
-				return broken
+				return errInjected
 			}
 			return nil
 		}
@@ -61,12 +61,12 @@ func TestAllWaitersOfARoundGetItsError(t *testing.T) {
 		for i := range results {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 100 * time.Millisecond)
-				results[i] = r.flush(disk)
+				results[i] = r.flush(syncFn)
 			})
 		}
 		wg.Wait()
-		require.Equal(t, []error{nil, broken, broken, broken}, results)
-		require.NoError(t, r.flush(disk), "the error is that round's alone")
+		require.Equal(t, []error{nil, errInjected, errInjected, errInjected}, results)
+		require.NoError(t, r.flush(syncFn), "the error must not affect later rounds")
 		require.Equal(t, 3, syncs)
 	})
 }

@@ -51,14 +51,14 @@ func TestEpochScenarios(t *testing.T) {
 			}
 			reloaded, err := loadEpochs(m.CrashClone(vfs.CrashOptions{}), "/leader-epoch-checkpoint")
 			require.NoError(t, err)
-			reloaded.truncateFromStart(logStart) // as each start does
+			reloaded.truncateFromStart(logStart) // Loading a log does the same.
 			require.Equal(t, len(c.entries()), len(reloaded.entries()), "each change is durable")
 			return fmt.Sprintf("%v latest %d\n", []epochEntry(c.entries()), c.entries().latest())
 		})
 	})
 }
 
-func TestFailedEpochWriteLeavesTheCache(t *testing.T) {
+func TestFailedEpochWriteLeavesCacheUnchanged(t *testing.T) {
 	m := vfs.NewMem()
 	c, err := loadEpochs(vfs.Faulty(m, vfs.FailNth(vfs.OpSync, "", 2, false, errors.New("broken"))), "/e")
 	require.NoError(t, err)
@@ -67,7 +67,7 @@ func TestFailedEpochWriteLeavesTheCache(t *testing.T) {
 	require.Equal(t, int32(1), c.entries().latest())
 }
 
-// producerScript drives producerState as the log does: duplicate, check, apply.
+// producerScript drives producerState like the log does: findDuplicate, validateBatch, apply.
 type producerScript struct {
 	s    *producerState
 	next int64 // log end offset
@@ -120,7 +120,7 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 	default:
 		t.Fatalf("unknown command %s", d.Cmd)
 	}
-	return p.show()
+	return p.formatState()
 }
 
 func (p *producerScript) append(b protocol.Batch, opts AppendRules) string {
@@ -139,7 +139,7 @@ func (p *producerScript) append(b protocol.Batch, opts AppendRules) string {
 	return out
 }
 
-func (p *producerScript) show() string {
+func (p *producerScript) formatState() string {
 	var b strings.Builder
 	for _, a := range p.s.activeProducers() {
 		fmt.Fprintf(&b, "%+v\n", a)
@@ -159,33 +159,34 @@ func TestProducerScenarios(t *testing.T) {
 	})
 }
 
-// TestAMarkerLooksAtNoTransactionButItsOwn: thousands may be open. Those around it have its producer's id here: who looks for that ends them.
-func TestAMarkerLooksAtNoTransactionButItsOwn(t *testing.T) {
-	for ends := range int64(5) {
+// Thousands of transactions can be open, so a marker must find its own by offset. All get the same
+// producer ID here, so a scan by ID would complete the wrong one.
+func TestMarkerFindsOpenTransactionByOffset(t *testing.T) {
+	for target := range int64(5) {
 		s := newProducerState(time.Hour)
 		for producer := range int64(5) {
-			b := batchOf(t, producer, 0, 0, true)
+			b := producerBatch(t, producer, 0, 0, true)
 			b.SetBaseOffset(10 * producer)
 			s.apply(b)
 		}
 		want := []int64{0, 10, 20, 30, 40}
 		for i := range s.open {
-			s.open[i].ProducerID = ends
+			s.open[i].ProducerID = target
 		}
-		done := s.apply(protocol.AppendMarker(nil, ends, 0, protocol.Marker{}, 1000))
-		require.Equal(t, 10*ends, done.FirstOffset)
-		var left []int64
+		done := s.apply(protocol.AppendMarker(nil, target, 0, protocol.Marker{}, 1000))
+		require.Equal(t, 10*target, done.FirstOffset)
+		var remaining []int64
 		for _, open := range s.open {
-			left = append(left, open.FirstOffset)
+			remaining = append(remaining, open.FirstOffset)
 		}
-		require.Equal(t, slices.Delete(want, int(ends), int(ends)+1), left)
+		require.Equal(t, slices.Delete(want, int(target), int(target)+1), remaining)
 	}
 }
 
-func TestReplicatedBatchesAreNeverRefused(t *testing.T) {
+func TestReplicatedBatchesSkipProducerValidation(t *testing.T) {
 	s := newProducerState(time.Hour)
 	for _, b := range []protocol.Batch{
-		batchOf(t, 1, 5, 10, true), batchOf(t, 1, 4, 3, false), protocol.AppendMarker(nil, 1, 0, protocol.Marker{CoordinatorEpoch: -5}, 0),
+		producerBatch(t, 1, 5, 10, true), producerBatch(t, 1, 4, 3, false), protocol.AppendMarker(nil, 1, 0, protocol.Marker{CoordinatorEpoch: -5}, 0),
 	} {
 		require.NoError(t, s.validateBatch(b, AppendRules{Origin: OriginReplication}))
 		s.apply(b)
@@ -193,7 +194,7 @@ func TestReplicatedBatchesAreNeverRefused(t *testing.T) {
 	require.Empty(t, s.open)
 }
 
-func batchOf(t testing.TB, pid int64, epoch int16, seq int32, txn bool) protocol.Batch {
+func producerBatch(t testing.TB, pid int64, epoch int16, seq int32, txn bool) protocol.Batch {
 	t.Helper()
 	var b protocol.Builder
 	b.Reset(protocol.BuilderOptions{ProducerID: pid, ProducerEpoch: epoch, BaseSequence: seq, Transactional: txn})
@@ -203,16 +204,16 @@ func batchOf(t testing.TB, pid int64, epoch int16, seq int32, txn bool) protocol
 	return out
 }
 
-func TestFirstSequenceUndoesTheWrap(t *testing.T) {
+func TestFirstSequenceHandlesWraparound(t *testing.T) {
 	for _, c := range []struct{ first, delta int32 }{{0, 0}, {5, 3}, {math.MaxInt32 - 1, 4}, {math.MaxInt32, 0}, {math.MaxInt32, 1}} {
 		span := batchMetadata{LastSequence: protocol.IncrementSequence(c.first, c.delta), OffsetDelta: c.delta}
 		require.Equal(t, c.first, span.firstSequence())
 	}
 }
 
-func TestBrokenSnapshotsAreErrorsAndChangeNothing(t *testing.T) {
+func TestCorruptSnapshotLeavesProducerStateUnchanged(t *testing.T) {
 	s := newProducerState(time.Hour)
-	s.apply(batchOf(t, 7, 0, 0, true))
+	s.apply(producerBatch(t, 7, 0, 0, true))
 	good := s.encodeSnapshot()
 	require.Len(t, good, 56)
 	for i := range good {
@@ -220,8 +221,8 @@ func TestBrokenSnapshotsAreErrorsAndChangeNothing(t *testing.T) {
 		bad[i] ^= 0x40
 		require.ErrorIs(t, s.restore(bad, 0), errCorruptSnapshot, "byte %d", i)
 	}
-	for cut := range len(good) {
-		require.ErrorIs(t, s.restore(good[:cut], 0), errCorruptSnapshot)
+	for size := range len(good) {
+		require.ErrorIs(t, s.restore(good[:size], 0), errCorruptSnapshot)
 	}
 	require.Len(t, s.byID, 1)
 	require.NoError(t, s.restore(good, 0))

@@ -8,8 +8,8 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestEpochOfACleanStopIsThatOfEveryDirectory: eligible leader replicas rest on it.
-func TestEpochOfACleanStopIsThatOfEveryDirectory(t *testing.T) {
+// Eligible leader replicas (KIP-966) depend on the previous broker epoch being reliable.
+func TestPreviousBrokerEpochMustMatchInAllDirs(t *testing.T) {
 	open := func(fs vfs.FS) *Store {
 		s, err := Open(t.Context(), Options{FS: fs, Dirs: []string{"/a", "/b"}, NodeID: 1})
 		require.NoError(t, err)
@@ -19,11 +19,11 @@ func TestEpochOfACleanStopIsThatOfEveryDirectory(t *testing.T) {
 		change func(fs vfs.FS) error
 		want   int64
 	}{
-		"the same":    {func(vfs.FS) error { return nil }, 7},
-		"another":     {func(fs vfs.FS) error { return writeCleanShutdown(fs, "/b", 5) }, -1},
-		"none":        {func(fs vfs.FS) error { return fs.Remove("/b/" + cleanShutdownFile) }, -1},
-		"unreadable":  {func(fs vfs.FS) error { return WriteAtomic(fs, "/a/"+cleanShutdownFile, []byte("?")) }, -1},
-		"a directory": {func(fs vfs.FS) error { return fs.RemoveAll("/a") }, -1},
+		"same epoch":        {func(vfs.FS) error { return nil }, 7},
+		"different epoch":   {func(fs vfs.FS) error { return writeCleanShutdown(fs, "/b", 5) }, -1},
+		"missing marker":    {func(fs vfs.FS) error { return fs.Remove("/b/" + cleanShutdownFile) }, -1},
+		"unreadable":        {func(fs vfs.FS) error { return WriteAtomic(fs, "/a/"+cleanShutdownFile, []byte("?")) }, -1},
+		"missing directory": {func(fs vfs.FS) error { return fs.RemoveAll("/a") }, -1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -36,11 +36,11 @@ func TestEpochOfACleanStopIsThatOfEveryDirectory(t *testing.T) {
 	}
 }
 
-// TestADirectoryWithACorruptLogIsNotMarkedClean: the next start would trust what nobody could read.
-func TestADirectoryWithACorruptLogIsNotMarkedClean(t *testing.T) {
-	fs, data, ends := fourBatches(t, 4)
+// With a clean shutdown marker, the next startup would skip recovery of the corrupt log.
+func TestCorruptLogPreventsCleanShutdownMarker(t *testing.T) {
+	fs, data, ends := crashWithFourBatches(t, 4)
 	data[ends[0]-1] ^= 1
-	put(t, fs, firstLog, data)
+	writeTestFile(t, fs, firstSegmentPath, data)
 	for range 2 {
 		s, err := testStore(t, fs, Options{})
 		require.NoError(t, err)

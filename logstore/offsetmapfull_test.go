@@ -9,14 +9,14 @@ import (
 	"minikafka/protocol"
 )
 
-// TestMapThatFillsInTheMiddleOfABatch: what comes after the last key that found room is dirty still. Were the rest
-// of the batch taken for clean, its keys would never be seen, and older records of them stay.
-func TestMapThatFillsInTheMiddleOfABatch(t *testing.T) {
-	w := newCompactWorld(t, 1)
+// Records after the last mapped key must stay dirty. Otherwise older records with their keys would
+// never be removed.
+func TestCompactionResumesWhenOffsetMapFillsMidBatch(t *testing.T) {
+	w := newCompactionHarness(t, 1)
 	config := compactConfig()
 	config.SegmentBytes = 1 << 20
 	w.l.SetConfig(config)
-	const keys, batches = 3000, 3 // more keys than the smallest map has room for
+	const keys, batches = 3000, 3 // More keys than the smallest offset map can hold.
 	for range batches {
 		var b protocol.Builder
 		b.Reset(protocol.NoProducer())
@@ -30,16 +30,16 @@ func TestMapThatFillsInTheMiddleOfABatch(t *testing.T) {
 		require.NoError(t, w.l.roll(w.l.LogEndOffset()))
 	}
 	w.l.SetHighWatermark(w.l.LogEndOffset())
-	within := 0
+	midBatchStops := 0
 	for cleaned := int64(0); cleaned < keys*batches; {
 		_, result := cleanNow(t, w.s, w.l, 0)
 		require.Less(t, result.Keys, keys)
-		require.Equal(t, cleaned+int64(result.Keys), result.To, "nothing is skipped: all keys of a batch are different ones")
+		require.Equal(t, cleaned+int64(result.Keys), result.To, "no offset may be skipped, since keys in a batch are distinct")
 		if cleaned = w.l.cleanedTo.Load(); cleaned%keys != 0 {
-			within++
+			midBatchStops++
 		}
 	}
-	require.GreaterOrEqual(t, within, batches)
+	require.GreaterOrEqual(t, midBatchStops, batches)
 	var offsets []int64
 	for _, b := range readAll(t, w.l) {
 		it := b.Iterate()
@@ -50,6 +50,6 @@ func TestMapThatFillsInTheMiddleOfABatch(t *testing.T) {
 		it.Close()
 	}
 	require.Len(t, offsets, keys)
-	require.EqualValues(t, keys*(batches-1), offsets[0], "the last record of each key, and no other")
+	require.EqualValues(t, keys*(batches-1), offsets[0], "only the latest record of each key must remain")
 	require.NoError(t, w.s.Close(1))
 }

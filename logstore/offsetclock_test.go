@@ -12,13 +12,13 @@ import (
 	"minikafka/protocol"
 )
 
-// TestTimeThatIsMovedMakesNewRecordsNoOlder: producers date their records by the machine's time, also when a test has moved the
-// broker's far ahead. Retention, compaction and what is known of producers count from when a record was made.
-func TestTimeThatIsMovedMakesNewRecordsNoOlder(t *testing.T) {
+// Producers use wall-clock timestamps even after a test advances the broker's clock. Retention,
+// compaction and producer expiration must measure age from when each record was produced.
+func TestAdvancingClockDoesNotAgeLaterRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
-		moved := clock.NewMovable()
-		s, err := testStore(t, vfs.NewMem(), Options{Clock: moved, Cleaner: CleanerConfig{Disabled: true}})
+		clk := clock.NewMovable()
+		s, err := testStore(t, vfs.NewMem(), Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{
 			CleanupDelete: true, CleanupCompact: true, RetentionBytes: -1, RetentionMs: 7 * day, ProducerIDExpiration: day, MinCompactionLagMs: day,
@@ -35,27 +35,27 @@ func TestTimeThatIsMovedMakesNewRecordsNoOlder(t *testing.T) {
 			l.SetHighWatermark(l.LogEndOffset())
 		}
 		produce(0)
-		moved.Advance(8 * day)
+		clk.Advance(8 * day)
 		s.deleteOldSegments()
-		require.EqualValues(t, 1, l.LogStartOffset(), "it is older than a week")
-		require.Empty(t, l.producers.activeProducers(), "it was silent for a day")
+		require.EqualValues(t, 1, l.LogStartOffset(), "the record is older than retention.ms")
+		require.Empty(t, l.producers.activeProducers(), "the producer must have expired")
 
 		produce(1)
 		l.appendMu.Lock()
 		require.NoError(t, l.roll(l.LogEndOffset()))
 		l.appendMu.Unlock()
-		moved.Advance(time.Hour)
+		clk.Advance(time.Hour)
 		s.deleteOldSegments()
-		require.EqualValues(t, 1, l.LogStartOffset(), "it is an hour old")
+		require.EqualValues(t, 1, l.LogStartOffset(), "the new record is only an hour old")
 		require.Len(t, l.producers.activeProducers(), 1)
-		c, err := l.cleanableRange(moved.Now())
+		c, err := l.cleanableRange(clk.Now())
 		require.NoError(t, err)
 		require.Zero(t, c.cleanableBytes, "min.compaction.lag.ms is a day")
-		moved.Advance(day)
-		c, err = l.cleanableRange(moved.Now())
+		clk.Advance(day)
+		c, err = l.cleanableRange(clk.Now())
 		require.NoError(t, err)
 		require.NotZero(t, c.cleanableBytes)
-		moved.Advance(7 * day)
+		clk.Advance(7 * day)
 		s.deleteOldSegments()
 		require.EqualValues(t, 2, l.LogStartOffset())
 		require.NoError(t, s.Close(1))

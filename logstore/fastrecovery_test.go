@@ -12,8 +12,8 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// state is all that a log knows beside its batches.
-type state struct {
+// logState holds the state that a log derives from its batches.
+type logState struct {
 	end, unstable int64
 	epochs        epochEntries
 	producers     []ActiveProducer
@@ -22,11 +22,11 @@ type state struct {
 	batches       int
 }
 
-func stateOf(t *testing.T, l *Log) (s state) {
+func captureLogState(t *testing.T, l *Log) (s logState) {
 	t.Helper()
 	var err error
 	s.end, s.unstable, s.epochs, s.producers = l.LogEndOffset(), l.unstable.Load().firstUnstableOffset(l.HighWatermark()), l.epochs.entries(), l.ActiveProducers()
-	s.aborted, err = l.abortedTxns(0, upTo(math.MaxInt64))
+	s.aborted, err = l.abortedTxns(0, fixedUpperBound(math.MaxInt64))
 	require.NoError(t, err)
 	s.newest, err = l.MaxTimestamp(nil)
 	require.NoError(t, err)
@@ -34,10 +34,10 @@ func stateOf(t *testing.T, l *Log) (s state) {
 	return s
 }
 
-// TestStartAfterAKillFindsWhatAFullRecoveryFinds opens the same random logs in both ways.
-func TestStartAfterAKillFindsWhatAFullRecoveryFinds(t *testing.T) {
+// The test opens the same random logs with fast recovery and with full recovery.
+func TestFastRecoveryMatchesFullRecovery(t *testing.T) {
 	for seed := range uint64(15) {
-		w := newCompactWorld(t, seed)
+		w := newCompactionHarness(t, seed)
 		w.s.scheduler.stop()
 		for range 60 {
 			w.step()
@@ -50,55 +50,55 @@ func TestStartAfterAKillFindsWhatAFullRecoveryFinds(t *testing.T) {
 				require.NoError(t, w.l.Flush())
 			}
 		}
-		want := stateOf(t, w.l)
+		want := captureLogState(t, w.l)
 		for _, full := range []bool{false, true} {
 			clone := w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 			if full {
 				require.NoError(t, clone.Remove("/d/"+runningMarkerFile))
 			}
 			x := *w
-			x.start(clone)
+			x.openStore(clone)
 			require.Equal(t, !full, x.s.dirs[0].writesIntact)
 			x.l.SetHighWatermark(w.l.HighWatermark())
-			got := stateOf(t, x.l)
+			got := captureLogState(t, x.l)
 			require.Equal(t, want.epochs.truncateFromEnd(want.end), got.epochs, "seed %d, full %t", seed, full)
 			got.epochs = want.epochs
 			require.Equal(t, want, got, "seed %d, full %t", seed, full)
 			require.NoError(t, x.s.Close(1))
-			verify(t, clone, "/d/compacted-0")
+			verifyPartitionDir(t, clone, "/d/compacted-0")
 		}
 	}
 }
 
-// readCounter counts what is read.
-type readCounter struct {
+// readCountingFS counts the bytes read from its files.
+type readCountingFS struct {
 	vfs.FS
 	bytes atomic.Int64
 }
 
-type countedFile struct {
+type readCountingFile struct {
 	vfs.File
-	fs *readCounter
+	fs *readCountingFS
 }
 
-func (r *readCounter) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+func (r *readCountingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	f, err := r.FS.OpenFile(name, flag, perm)
-	return countedFile{f, r}, err
+	return readCountingFile{f, r}, err
 }
 
-func (r *readCounter) ReadFile(name string) ([]byte, error) {
+func (r *readCountingFS) ReadFile(name string) ([]byte, error) {
 	b, err := r.FS.ReadFile(name)
 	r.bytes.Add(int64(len(b)))
 	return b, err
 }
 
-func (f countedFile) ReadAt(b []byte, off int64) (int, error) {
+func (f readCountingFile) ReadAt(b []byte, off int64) (int, error) {
 	f.fs.bytes.Add(int64(len(b)))
 	return f.File.ReadAt(b, off)
 }
 
-// TestStartAfterAKillDoesNotReadTheLogAgain, but after a power failure, and in a copy, it does.
-func TestStartAfterAKillDoesNotReadTheLogAgain(t *testing.T) {
+// After a power failure, or in a copied directory, recovery must still read the entire log.
+func TestFastRecoveryReadsOnlyLogTail(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -115,7 +115,7 @@ func TestStartAfterAKillDoesNotReadTheLogAgain(t *testing.T) {
 	size := l.SizeBytes()
 	read := func(disk *vfs.Mem) int64 {
 		t.Helper()
-		counter := &readCounter{FS: disk}
+		counter := &readCountingFS{FS: disk}
 		s, err := testStore(t, counter, Options{DefaultConfig: c})
 		require.NoError(t, err)
 		l := s.Log(crashTP)
@@ -128,21 +128,21 @@ func TestStartAfterAKillDoesNotReadTheLogAgain(t *testing.T) {
 		return bytes
 	}
 	killed := vfs.CrashOptions{Unsynced: vfs.KeepAll}
-	require.Less(t, read(mem.CrashClone(killed)), int64(3<<20), "the tail, and headers where an epoch began")
+	require.Less(t, read(mem.CrashClone(killed)), int64(3<<20), "only the tail and the headers near epoch changes should be read")
 
-	foreign := mem.CrashClone(killed)
-	marker, err := foreign.ReadFile("/d/" + runningMarkerFile)
+	restored := mem.CrashClone(killed)
+	marker, err := restored.ReadFile("/d/" + runningMarkerFile)
 	require.NoError(t, err)
-	require.NoError(t, foreign.Remove("/d/"+runningMarkerFile))
-	put(t, foreign, "/d/"+runningMarkerFile, marker) // as a backup that is put back
-	require.GreaterOrEqual(t, read(foreign), size)
+	require.NoError(t, restored.Remove("/d/"+runningMarkerFile))
+	writeTestFile(t, restored, "/d/"+runningMarkerFile, marker) // Simulate a restore from backup.
+	require.GreaterOrEqual(t, read(restored), size)
 
 	require.NoError(t, l.Flush())
 	require.GreaterOrEqual(t, read(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})), size)
 }
 
-// TestLeaderEpochsAreFoundWithoutReadingTheSegment: they reach their file with a flush, which may have been long ago, or never.
-func TestLeaderEpochsAreFoundWithoutReadingTheSegment(t *testing.T) {
+// Leader epochs are checkpointed only on flush, so the file can be stale or missing.
+func TestFastRecoveryFindsLeaderEpochsWithoutFullScan(t *testing.T) {
 	for _, flushAt := range []int{-1, 200} {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{})
@@ -164,22 +164,22 @@ func TestLeaderEpochsAreFoundWithoutReadingTheSegment(t *testing.T) {
 			}
 		}
 		require.NoError(t, l.saveRecoveryState(1))
-		counter := &readCounter{FS: mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})}
+		counter := &readCountingFS{FS: mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})}
 		s, err = testStore(t, counter, Options{})
 		require.NoError(t, err)
-		require.Less(t, counter.bytes.Load(), int64(100_000), "of 4 MB")
+		require.Less(t, counter.bytes.Load(), int64(100_000), "recovery should read a small part of the 4 MB segment")
 		require.Equal(t, epochEntries{{3, 0}, {4, 300}, {5, 600}, {6, 900}, {9, 950}}, s.Log(crashTP).epochs.entries())
 		require.NoError(t, s.Close(1))
 	}
 }
 
-// TestALogThatStartsAnewHasNoLeaderEpochs: those that recovery met were of the records that are given up.
-func TestALogThatStartsAnewHasNoLeaderEpochs(t *testing.T) {
-	mem, _, ends := fourBatches(t, 0)
+// The epochs found during recovery belong to records that the log reset discards.
+func TestLogResetDuringRecoveryClearsLeaderEpochs(t *testing.T) {
+	mem, _, ends := crashWithFourBatches(t, 0)
 	clone := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-	data, err := clone.ReadFile(firstLog)
+	data, err := clone.ReadFile(firstSegmentPath)
 	require.NoError(t, err)
-	put(t, clone, firstLog, data[:ends[0]])
+	writeTestFile(t, clone, firstSegmentPath, data[:ends[0]])
 	require.NoError(t, writeOffsets(clone, "/d/"+logStartFile, map[TopicPartition]int64{crashTP: 5}))
 	s, err := testStore(t, clone, Options{})
 	require.NoError(t, err)
@@ -188,11 +188,11 @@ func TestALogThatStartsAnewHasNoLeaderEpochs(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestDirectoryWithACorruptLogIsReadAgainByTheNextStart although nothing but a kill came between.
-func TestDirectoryWithACorruptLogIsReadAgainByTheNextStart(t *testing.T) {
-	mem, data, ends := fourBatches(t, 4)
+// Full recovery must run again even if the broker was only killed in between.
+func TestCorruptLogForcesFullRecoveryOnRestart(t *testing.T) {
+	mem, data, ends := crashWithFourBatches(t, 4)
 	data[ends[1]+70] ^= 1
-	put(t, mem, firstLog, data)
+	writeTestFile(t, mem, firstSegmentPath, data)
 	for range 2 {
 		s, err := testStore(t, mem, Options{})
 		require.NoError(t, err)
@@ -205,8 +205,8 @@ func TestDirectoryWithACorruptLogIsReadAgainByTheNextStart(t *testing.T) {
 	}
 }
 
-// TestNamesThatAKilledProcessLeftUnsyncedAreOnDiskWithTheNextFlush: a segment that is synced and has no name is lost.
-func TestNamesThatAKilledProcessLeftUnsyncedAreOnDiskWithTheNextFlush(t *testing.T) {
+// A synced segment is still lost if its directory entry is not synced.
+func TestFlushAfterKillSyncsDirectoryEntries(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)

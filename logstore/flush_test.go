@@ -12,35 +12,35 @@ import (
 	"minikafka/protocol"
 )
 
-// syncingFS calls before ahead of every sync of a segment's records.
-type syncingFS struct {
+// syncHookFS calls beforeSync before each sync of a .log file.
+type syncHookFS struct {
 	vfs.FS
-	before func()
+	beforeSync func()
 }
 
-func (s *syncingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+func (s *syncHookFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	f, err := s.FS.OpenFile(name, flag, perm)
 	if err != nil || !strings.HasSuffix(name, logSuffix) {
 		return f, err
 	}
-	return syncingFile{f, s}, nil
+	return syncHookFile{f, s}, nil
 }
 
-type syncingFile struct {
+type syncHookFile struct {
 	vfs.File
-	fs *syncingFS
+	fs *syncHookFS
 }
 
-func (f syncingFile) Sync() error {
-	if f.fs.before != nil {
-		f.fs.before()
+func (f syncHookFile) Sync() error {
+	if f.fs.beforeSync != nil {
+		f.fs.beforeSync()
 	}
 	return f.File.Sync()
 }
 
-// TestRetryIsNotAcknowledgedBeforeTheRecordsAreOnDisk: the first write may still wait for its sync, or have lost its
-// connection before there was one.
-func TestRetryIsNotAcknowledgedBeforeTheRecordsAreOnDisk(t *testing.T) {
+// A retry can arrive while the original write is still waiting for its sync, or after its
+// connection was lost.
+func TestDuplicateAppendWaitsForFlush(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -56,32 +56,32 @@ func TestRetryIsNotAcknowledgedBeforeTheRecordsAreOnDisk(t *testing.T) {
 	s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
 	require.NoError(t, err)
 	l = s.Log(crashTP)
-	require.NotNil(t, l, "acknowledged, and all of it is lost")
+	require.NotNil(t, l, "the acknowledged log was lost")
 	require.Greater(t, l.LogEndOffset(), info.LastOffset)
 	require.NoError(t, s.Close(1))
 }
 
-// TestRecoveryPointDoesNotPassASegmentThatIsRolledDuringAFlush: its records are synced, but not what is derived from
-// them, which recovery trusts below the recovery point. After a power failure aborted records would be read.
-func TestRecoveryPointDoesNotPassASegmentThatIsRolledDuringAFlush(t *testing.T) {
+// A segment rolled during a flush has unsynced indexes, which recovery trusts below the recovery
+// point. After a power failure, consumers would see aborted records.
+func TestRecoveryPointStaysBelowSegmentRolledDuringFlush(t *testing.T) {
 	mem := vfs.NewMem()
-	disk := &syncingFS{FS: mem}
+	disk := &syncHookFS{FS: mem}
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
 	s.scheduler.stop()
-	appendIt := func(b []byte) {
+	appendBatch := func(b []byte) {
 		t.Helper()
 		_, err := l.Append(b, 0, OriginCoordinator, -1)
 		require.NoError(t, err)
 	}
-	appendIt(txnBatch(t, 7, 0))
-	appendIt(protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: false}, 1000))
-	disk.before = func() {
-		disk.before = nil
+	appendBatch(txnBatch(t, 7, 0))
+	appendBatch(protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: false}, 1000))
+	disk.beforeSync = func() {
+		disk.beforeSync = nil
 		l.SetConfig(Config{SegmentBytes: 150})
-		appendIt(txnBatch(t, 8, 0))
+		appendBatch(txnBatch(t, 8, 0))
 	}
 	require.NoError(t, l.Flush())
 	require.Len(t, l.segments(), 2)
@@ -91,15 +91,15 @@ func TestRecoveryPointDoesNotPassASegmentThatIsRolledDuringAFlush(t *testing.T) 
 	require.NoError(t, err)
 	l = s.Log(crashTP)
 	require.NoError(t, l.checkOnline())
-	list, err := l.abortedTxns(0, upTo(2))
+	list, err := l.abortedTxns(0, fixedUpperBound(2))
 	require.NoError(t, err)
 	require.Equal(t, []AbortedTxn{{7, 0}}, list)
 	require.NoError(t, s.Close(1))
 }
 
-// TestNoByteWithinAVisibleSizeIsBeyondTheLogEnd: else a consumer reads above the high watermark. Two stores lie a few
-// nanoseconds apart, so it takes many tries to look between them.
-func TestNoByteWithinAVisibleSizeIsBeyondTheLogEnd(t *testing.T) {
+// A violation would let a consumer read above the high watermark. The race window is a few
+// nanoseconds, so the test needs many iterations.
+func TestVisibleSizeNeverExceedsLogEndOffset(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
@@ -109,7 +109,7 @@ func TestNoByteWithinAVisibleSizeIsBeyondTheLogEnd(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for end := range int64(appends) { // batches of one record and one byte
+		for end := range int64(appends) { // Each simulated batch has one record and one byte.
 			l.publish(active, end+1, 1)
 		}
 	}()
@@ -123,7 +123,7 @@ func TestNoByteWithinAVisibleSizeIsBeyondTheLogEnd(t *testing.T) {
 	<-done
 }
 
-func TestAClockThatIsPutBackDoesNotHoldUpFlushes(t *testing.T) {
+func TestBackwardClockJumpDoesNotDelayFlush(t *testing.T) {
 	s, err := testStore(t, vfs.NewMem(), Options{})
 	require.NoError(t, err)
 	s.scheduler.stop()
@@ -136,7 +136,7 @@ func TestAClockThatIsPutBackDoesNotHoldUpFlushes(t *testing.T) {
 	require.Zero(t, l.recoveryPoint.Load())
 	l.SetConfig(Config{})
 	s.flushByTime(now.Add(-time.Hour))
-	require.Zero(t, l.recoveryPoint.Load(), "without flush.ms nobody waits for a flush")
+	require.Zero(t, l.recoveryPoint.Load(), "no flush is expected without flush.ms")
 	l.SetConfig(Config{FlushMs: time.Minute})
 	s.flushByTime(now.Add(-time.Hour))
 	require.EqualValues(t, 1, l.recoveryPoint.Load())

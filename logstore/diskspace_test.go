@@ -12,19 +12,19 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// smallDisk is a file system of 8 GiB with as much free as the test says.
-type smallDisk struct {
+// limitedSpaceFS is an 8 GiB file system whose free space is set by the test.
+type limitedSpaceFS struct {
 	vfs.FS
 	free atomic.Int64
 }
 
-func (d *smallDisk) Space(string) (total, usable int64, err error) {
+func (d *limitedSpaceFS) Space(string) (total, usable int64, err error) {
 	return 8 << 30, d.free.Load(), nil
 }
 
-// TestAFullDiskRefusesClientsUntilThereIsRoom: the directory stays online, and coordinators go on for a while.
-func TestAFullDiskRefusesClientsUntilThereIsRoom(t *testing.T) {
-	disk := &smallDisk{FS: vfs.NewMem()}
+// The directory stays online, and coordinators can write until half of the reserve is used.
+func TestFullDiskRejectsClientAppendsUntilSpaceIsFreed(t *testing.T) {
+	disk := &limitedSpaceFS{FS: vfs.NewMem()}
 	disk.free.Store(diskReserveBytes + 100)
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
@@ -50,9 +50,9 @@ func TestAFullDiskRefusesClientsUntilThereIsRoom(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestAFullDiskIsSeenWhileItFills: what others write counts too, within spaceCheckIntervalBytes bytes of ours.
-func TestAFullDiskIsSeenWhileItFills(t *testing.T) {
-	disk := &smallDisk{FS: vfs.NewMem()}
+// Space used by other processes is detected within spaceCheckIntervalBytes of appends.
+func TestFullDiskDetectedWithinCheckInterval(t *testing.T) {
+	disk := &limitedSpaceFS{FS: vfs.NewMem()}
 	disk.free.Store(1 << 30)
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
@@ -68,25 +68,26 @@ func TestAFullDiskIsSeenWhileItFills(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// dirtyLog has something to compact, as soon as somebody asks for it.
-func dirtyLog(t *testing.T, disk vfs.FS) (*Store, *Log) {
+// openStoreWithDirtyLog returns a log that needs compaction, with the background cleaner disabled.
+func openStoreWithDirtyLog(t *testing.T, disk vfs.FS) (*Store, *Log) {
 	t.Helper()
-	at := clock.NewManual(time.UnixMilli(1_700_000_000_000))
-	s, err := testStore(t, disk, Options{Clock: at, Cleaner: CleanerConfig{Disabled: true}})
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+	s, err := testStore(t, disk, Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 	require.NoError(t, err)
 	l, err := s.Create(compactTP, UUID{1}, compactConfig())
 	require.NoError(t, err)
 	for i := range 100 {
-		fill(t, l, at, i)
+		appendKeyedRecord(t, l, clk, i)
 	}
 	return s, l
 }
 
-// TestCompactionWaitsWhileADiskIsFull: what has no room now is not tried again at once, and nobody else waits for it.
-func TestCompactionWaitsWhileADiskIsFull(t *testing.T) {
-	disk := &smallDisk{FS: vfs.NewMem()}
+// A log that lacks space for compaction is skipped until the next round, so it does not block other
+// logs.
+func TestCompactionDeferredWhileDiskIsFull(t *testing.T) {
+	disk := &limitedSpaceFS{FS: vfs.NewMem()}
 	disk.free.Store(2 << 30)
-	s, l := dirtyLog(t, disk)
+	s, l := openStoreWithDirtyLog(t, disk)
 	disk.free.Store(diskReserveBytes)
 	require.True(t, s.cleaner.cleanDirtiest())
 	require.EqualValues(t, 0, l.cleanedTo.Load())
@@ -97,10 +98,10 @@ func TestCompactionWaitsWhileADiskIsFull(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// TestCompactionStopsWhenADiskFills: its copy takes nothing of what clients have to leave free. They write on beside it, into
-// the room that was there for both when it began.
-func TestCompactionStopsWhenADiskFills(t *testing.T) {
-	disk, written := &smallDisk{}, 0
+// Concurrent appends can fill the disk after compaction starts. Compaction must not use the
+// reserve.
+func TestCompactionAbortsWhenDiskFills(t *testing.T) {
+	disk, written := &limitedSpaceFS{}, 0
 	disk.free.Store(2 << 30)
 	disk.FS = vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
 		if strings.HasSuffix(name, logSuffix+cleanedSuffix) {
@@ -111,10 +112,10 @@ func TestCompactionStopsWhenADiskFills(t *testing.T) {
 		}
 		return nil
 	})
-	s, l := dirtyLog(t, disk)
+	s, l := openStoreWithDirtyLog(t, disk)
 	require.True(t, s.cleaner.cleanDirtiest())
 	require.Zero(t, written)
 	require.EqualValues(t, 0, l.cleanedTo.Load())
-	require.False(t, s.cleaner.cleanDirtiest(), "it waits")
+	require.False(t, s.cleaner.cleanDirtiest(), "the log must be skipped until the next round")
 	require.NoError(t, s.Close(1))
 }

@@ -12,8 +12,8 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// checkpointOf is what a checkpoint file says of crashTP, -1 for nothing.
-func checkpointOf(t *testing.T, fsys vfs.FS, name string) int64 {
+// checkpointedOffset returns the offset of crashTP in a checkpoint file, or -1 if it has no entry.
+func checkpointedOffset(t *testing.T, fsys vfs.FS, name string) int64 {
 	t.Helper()
 	offsets, err := readOffsets(fsys, "/d/"+name)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -25,7 +25,7 @@ func checkpointOf(t *testing.T, fsys vfs.FS, name string) int64 {
 	return -1
 }
 
-// TestEachCheckpointHasItsOwnInterval runs in fake time: three files, three intervals.
+// The three checkpoint files are written at independent intervals, measured in synthetic time.
 func TestEachCheckpointHasItsOwnInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
@@ -40,25 +40,25 @@ func TestEachCheckpointHasItsOwnInterval(t *testing.T) {
 		require.NoError(t, l.Flush())
 		l.SetHighWatermark(4)
 		l.logStart.Store(2)
-		says := func(after time.Duration, highWatermark, recoveryPoint, logStart int64) {
+		requireCheckpoints := func(after time.Duration, highWatermark, recoveryPoint, logStart int64) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
 			require.Equal(t, []int64{highWatermark, recoveryPoint, logStart}, []int64{
-				checkpointOf(t, mem, highWatermarkFile), checkpointOf(t, mem, recoveryPointFile), checkpointOf(t, mem, logStartFile),
+				checkpointedOffset(t, mem, highWatermarkFile), checkpointedOffset(t, mem, recoveryPointFile), checkpointedOffset(t, mem, logStartFile),
 			})
 		}
-		says(9*time.Second, -1, -1, -1)
-		says(2*time.Second, 4, -1, -1)
-		says(58*time.Second, 4, -1, -1) // 69 s
-		says(2*time.Second, 4, 4, -1)
-		says(28*time.Second, 4, 4, -1) // 99 s
-		says(2*time.Second, 4, 4, 2)
+		requireCheckpoints(9*time.Second, -1, -1, -1)
+		requireCheckpoints(2*time.Second, 4, -1, -1)
+		requireCheckpoints(58*time.Second, 4, -1, -1) // 69 s
+		requireCheckpoints(2*time.Second, 4, 4, -1)
+		requireCheckpoints(28*time.Second, 4, 4, -1) // 99 s
+		requireCheckpoints(2*time.Second, 4, 4, 2)
 		require.NoError(t, s.Close(1))
 	})
 }
 
-// TestCheckpointWithIntervalZeroIsWrittenOnce: that is what Kafka's scheduler makes of it.
+// Kafka's scheduler also runs a task with interval 0 only once.
 func TestCheckpointWithIntervalZeroIsWrittenOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
@@ -71,19 +71,19 @@ func TestCheckpointWithIntervalZeroIsWrittenOnce(t *testing.T) {
 		require.NoError(t, l.Flush())
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		require.EqualValues(t, 4, checkpointOf(t, mem, recoveryPointFile))
+		require.EqualValues(t, 4, checkpointedOffset(t, mem, recoveryPointFile))
 		_, err = l.Append(testBatch(t, 4, 1, "b"), 0, OriginClient, -1)
 		require.NoError(t, err)
 		require.NoError(t, l.Flush())
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		require.EqualValues(t, 4, checkpointOf(t, mem, recoveryPointFile))
+		require.EqualValues(t, 4, checkpointedOffset(t, mem, recoveryPointFile))
 		require.NoError(t, s.Close(1))
-		require.EqualValues(t, 8, checkpointOf(t, mem, recoveryPointFile), "a clean stop writes it whatever the interval")
+		require.EqualValues(t, 8, checkpointedOffset(t, mem, recoveryPointFile), "a clean shutdown must write the checkpoint regardless of the interval")
 	})
 }
 
-func TestRetentionWaitsForALongInitialDelay(t *testing.T) {
+func TestRetentionHonorsInitialTaskDelay(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct{ delay, every, first time.Duration }{
 		{time.Hour, time.Minute, time.Hour},

@@ -24,12 +24,12 @@ func movedConfig() Config {
 	return Config{SegmentBytes: 600, IndexIntervalBytes: 150, SegmentMs: time.Hour, RetentionMs: -1, RetentionBytes: -1, CleanupDelete: true, FileDeleteDelay: time.Minute}
 }
 
-func twoDirs(t testing.TB, fs vfs.FS) (*Store, error) {
+func openTwoDirStore(t testing.TB, fs vfs.FS) (*Store, error) {
 	return testStore(t, fs, Options{Dirs: []string{"/a", "/b"}, DefaultConfig: movedConfig()})
 }
 
-// copyRest does what the copier does for a log that is not truncated.
-func copyRest(t testing.TB, l, next *Log) {
+// catchUpFuture copies the remaining batches of l to its future log. It assumes no truncation.
+func catchUpFuture(t testing.TB, l, next *Log) {
 	t.Helper()
 	if next.LogEndOffset() < l.LogStartOffset() {
 		require.NoError(t, next.TruncateFullyAndStartAt(l.LogStartOffset()))
@@ -42,17 +42,18 @@ func copyRest(t testing.TB, l, next *Log) {
 	require.NoError(t, next.IncrementLogStartOffset(l.LogStartOffset()))
 }
 
-// mover moves a log between /a and /b, and knows what must be in it.
-type mover struct {
-	t              *testing.T
-	s              *Store
-	l              *Log
-	written        []string // values, by offset
-	acked, flushed int64    // below them nothing may be lost: by a kill, by a power failure
+// moveHarness moves a log between /a and /b and tracks its expected contents.
+type moveHarness struct {
+	t       *testing.T
+	s       *Store
+	l       *Log
+	written []string // Record values by offset.
+	// Offsets below acked must survive a kill, and offsets below flushed a power failure.
+	acked, flushed int64
 	start          int64
 }
 
-func (m *mover) append(n int) {
+func (m *moveHarness) append(n int) {
 	for range n {
 		value := fmt.Sprintf("value %d", len(m.written))
 		m.written = append(m.written, value)
@@ -63,38 +64,39 @@ func (m *mover) append(n int) {
 	m.l.SetHighWatermark(m.acked)
 }
 
-func (m *mover) flush() {
+func (m *moveHarness) flush() {
 	require.NoError(m.t, m.l.Flush())
 	m.flushed = m.acked
 }
 
-func (m *mover) move(to string) {
+func (m *moveHarness) move(to string) {
 	next, err := m.s.CreateFuture(m.l, to)
 	require.NoError(m.t, err)
-	copyRest(m.t, m.l, next)
+	catchUpFuture(m.t, m.l, next)
 	m.append(3)
 	require.NoError(m.t, m.s.PrepareMove(movedTP))
 	m.append(2)
-	copyRest(m.t, m.l, next)
+	catchUpFuture(m.t, m.l, next)
 	require.NoError(m.t, m.s.MakeCurrent(movedTP))
 	require.Equal(m.t, to, m.l.Dir())
 }
 
-// check opens what a crash left.
-func (m *mover) check(fs *vfs.Mem, least int64) {
-	s, err := twoDirs(m.t, fs)
+// checkRecovery recovers a crashed file system, completes any pending move, and verifies the log.
+func (m *moveHarness) checkRecovery(fs *vfs.Mem, minOffset int64) {
+	s, err := openTwoDirStore(m.t, fs)
 	require.NoError(m.t, err)
 	l := s.Log(movedTP)
 	require.NotNil(m.t, l)
 	if corrupt := (*CorruptError)(nil); errors.As(l.Usable(), &corrupt) {
-		require.Less(m.t, least, m.acked, "a kill tears nothing")
-		require.GreaterOrEqual(m.t, corrupt.Offset, least) // what was not synced may be torn in the middle
+		require.Less(m.t, minOffset, m.acked, "a process kill must not corrupt the log")
+		// Unsynced data may be torn in the middle.
+		require.GreaterOrEqual(m.t, corrupt.Offset, minOffset)
 		require.NoError(m.t, s.Close(1))
 		return
 	}
-	m.holds(l, least)
+	m.checkRecords(l, minOffset)
 	require.Len(m.t, partitionDirs(m.t, fs, movedTP.dirName()), 1, "the log is in one directory")
-	if next := s.Future(movedTP); next != nil { // the move goes on
+	if next := s.Future(movedTP); next != nil { // Resume the interrupted move.
 		if next.Usable() != nil {
 			require.NoError(m.t, s.DeleteFuture(movedTP))
 			next, err = s.CreateFuture(l, next.Dir())
@@ -104,21 +106,21 @@ func (m *mover) check(fs *vfs.Mem, least int64) {
 			require.NoError(m.t, next.TruncateTo(l.LogEndOffset()))
 		}
 		end, from := l.LogEndOffset(), l.Dir()
-		copyRest(m.t, l, next)
+		catchUpFuture(m.t, l, next)
 		require.NoError(m.t, s.MakeCurrent(movedTP))
 		require.NotEqual(m.t, from, l.Dir())
 		require.Equal(m.t, end, l.LogEndOffset())
 	}
-	m.holds(l, least)
+	m.checkRecords(l, minOffset)
 	_, err = l.Append(testBatch(m.t, 1, 5000, "after"), 3, OriginClient, -1)
 	require.NoError(m.t, err)
 	require.NoError(m.t, s.Close(1))
-	verify(m.t, fs, partitionDirs(m.t, fs, movedTP.dirName())[0])
+	verifyPartitionDir(m.t, fs, partitionDirs(m.t, fs, movedTP.dirName())[0])
 }
 
-func (m *mover) holds(l *Log, least int64) {
+func (m *moveHarness) checkRecords(l *Log, minOffset int64) {
 	require.NoError(m.t, l.Usable())
-	require.GreaterOrEqual(m.t, l.LogEndOffset(), least, "records are lost")
+	require.GreaterOrEqual(m.t, l.LogEndOffset(), minOffset, "records are lost")
 	require.LessOrEqual(m.t, l.LogStartOffset(), m.start)
 	next := l.LogStartOffset()
 	for _, b := range readAll(m.t, l) {
@@ -133,7 +135,8 @@ func (m *mover) holds(l *Log, least int64) {
 	require.Equal(m.t, l.LogEndOffset(), next)
 }
 
-// partitionDirs are the directories of that name, or whose names begin so where it ends with a dot.
+// partitionDirs returns the directories called name. A name that ends with a dot matches as a
+// prefix.
 func partitionDirs(t testing.TB, fs vfs.FS, name string) (found []string) {
 	t.Helper()
 	for _, dir := range []string{"/a", "/b"} {
@@ -148,13 +151,13 @@ func partitionDirs(t testing.TB, fs vfs.FS, name string) (found []string) {
 	return found
 }
 
-// TestNoCrashInTheMiddleOfAMoveLosesRecords takes the disk as it is before each write, sync, rename and removal of two
-// moves: after a kill, and after a power failure that leaves nothing or some of what was not synced.
-func TestNoCrashInTheMiddleOfAMoveLosesRecords(t *testing.T) {
+// The test simulates a kill and two kinds of power failure before each write, sync, rename and
+// removal of two moves.
+func TestCrashDuringLogDirMoveLosesNoRecords(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	mem := vfs.NewMem()
-	var m *mover
+	var m *moveHarness
 	busy, crashes := false, 0
 	rule := func(op vfs.Op, name string, _ int) error {
 		if busy || m == nil || op == vfs.OpRead {
@@ -163,31 +166,31 @@ func TestNoCrashInTheMiddleOfAMoveLosesRecords(t *testing.T) {
 		busy = true
 		defer func() { busy = false }()
 		crashes++
-		for i, kept := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
+		for i, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
 			if (crashes+i)%3 != 0 && testing.Short() {
 				continue
 			}
-			least := m.flushed
-			if kept == vfs.KeepAll {
-				least = m.acked
+			minOffset := m.flushed
+			if unsynced == vfs.KeepAll {
+				minOffset = m.acked
 			}
-			clone := mem.CrashClone(vfs.CrashOptions{Unsynced: kept, Seed: uint64(crashes)})
-			if !t.Run(fmt.Sprintf("before %s %s %v", op, filepath.Base(name), kept), func(t *testing.T) {
+			clone := mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: uint64(crashes)})
+			if !t.Run(fmt.Sprintf("before %s %s %v", op, filepath.Base(name), unsynced), func(t *testing.T) {
 				after := *m
 				after.t = t
-				after.check(clone, least)
+				after.checkRecovery(clone, minOffset)
 			}) {
 				t.FailNow()
 			}
 		}
 		return nil
 	}
-	s, err := twoDirs(t, vfs.Faulty(mem, rule))
+	s, err := openTwoDirStore(t, vfs.Faulty(mem, rule))
 	require.NoError(t, err)
-	s.scheduler.stop() // its writes would come from another goroutine
+	s.scheduler.stop() // Prevent writes from the background goroutine.
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
-	first := &mover{t: t, s: s, l: l}
+	first := &moveHarness{t: t, s: s, l: l}
 	first.append(12)
 	first.flush()
 	first.start = 7
@@ -197,7 +200,7 @@ func TestNoCrashInTheMiddleOfAMoveLosesRecords(t *testing.T) {
 	first.append(2)
 	from := l.Dir()
 	m = first
-	m.move(other(from))
+	m.move(otherDir(from))
 	m.append(2)
 	m.flush()
 	m.append(1)
@@ -206,19 +209,19 @@ func TestNoCrashInTheMiddleOfAMoveLosesRecords(t *testing.T) {
 	m.flush()
 	m = nil
 	require.Greater(t, crashes, 100)
-	first.holds(l, first.acked)
-	require.Len(t, partitionDirs(t, mem, "moved-0."), 2, "what was moved goes later")
+	first.checkRecords(l, first.acked)
+	require.Len(t, partitionDirs(t, mem, "moved-0."), 2, "the source directories must await delayed deletion")
 }
 
-func other(dir string) string {
+func otherDir(dir string) string {
 	if dir == "/a" {
 		return "/b"
 	}
 	return "/a"
 }
 
-// TestReadersDoNotNoticeAMove reads everywhere while a log moves to and fro, with few files open.
-func TestReadersDoNotNoticeAMove(t *testing.T) {
+// Readers fetch random offsets while the log moves back and forth, with a small file cache.
+func TestReadsSucceedDuringLogDirMove(t *testing.T) {
 	dirs := []string{filepath.Join(t.TempDir(), "a"), filepath.Join(t.TempDir(), "b")}
 	s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: dirs, NodeID: 1, OpenFiles: 2})
 	require.NoError(t, err)
@@ -236,12 +239,12 @@ func TestReadersDoNotNoticeAMove(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					readSomewhere(t, l, r)
+					checkRandomRead(t, l, r)
 				}
 			}
 		})
 	}
-	m := &mover{t: t, s: s, l: l}
+	m := &moveHarness{t: t, s: s, l: l}
 	for i := range 6 {
 		m.append(20)
 		m.move(dirs[(slices.Index(dirs, l.Dir())+1)%2])
@@ -251,123 +254,125 @@ func TestReadersDoNotNoticeAMove(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
-	m.holds(l, m.acked)
+	m.checkRecords(l, m.acked)
 	require.NoError(t, s.Close(1))
 }
 
-// TestProducersGoOnAfterAMove: the copy has only the records that were left, and the log knows more.
-func TestProducersGoOnAfterAMove(t *testing.T) {
-	s, err := twoDirs(t, vfs.NewMem())
+// The future log lacks the producer's deleted batches, so the current log's producer state must be
+// kept.
+func TestLogDirMovePreservesProducerState(t *testing.T) {
+	s, err := openTwoDirStore(t, vfs.NewMem())
 	require.NoError(t, err)
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
-	m := &mover{t: t, s: s, l: l}
+	m := &moveHarness{t: t, s: s, l: l}
 	_, err = l.Append(idempotentBatch(t, 5, 0), 0, OriginClient, -1)
 	require.NoError(t, err)
 	m.written, m.acked = append(m.written, "v"), 1
 	m.append(20)
 	require.NoError(t, l.IncrementLogStartOffset(15))
 	require.NoError(t, l.DeleteOldSegments())
-	m.move(other(l.Dir()))
+	m.move(otherDir(l.Dir()))
 	again, err := l.Append(idempotentBatch(t, 5, 0), 0, OriginClient, -1)
 	require.NoError(t, err)
 	require.True(t, again.Duplicate)
 	require.NoError(t, s.Close(1))
 }
 
-// copied is a log of nine records whose copy in the other directory has them all.
-func copied(t *testing.T, s *Store) (m *mover, next *Log) {
+// newCaughtUpFuture creates a log with nine records and a caught-up future log in the other
+// directory.
+func newCaughtUpFuture(t *testing.T, s *Store) (m *moveHarness, next *Log) {
 	t.Helper()
 	s.scheduler.stop()
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
-	m = &mover{t: t, s: s, l: l}
+	m = &moveHarness{t: t, s: s, l: l}
 	m.append(9)
-	next, err = s.CreateFuture(l, other(l.Dir()))
+	next, err = s.CreateFuture(l, otherDir(l.Dir()))
 	require.NoError(t, err)
-	copyRest(t, l, next)
+	catchUpFuture(t, l, next)
 	return m, next
 }
 
-// TestRecordsDeletedAtTheEndOfAMoveStayDeleted: a kill follows at once.
-func TestRecordsDeletedAtTheEndOfAMoveStayDeleted(t *testing.T) {
+// The broker is killed immediately after the move.
+func TestLogDirMovePreservesLogStartOffset(t *testing.T) {
 	mem := vfs.NewMem()
-	s, err := twoDirs(t, mem)
+	s, err := openTwoDirStore(t, mem)
 	require.NoError(t, err)
-	m, _ := copied(t, s)
+	m, _ := newCaughtUpFuture(t, s)
 	require.NoError(t, m.l.IncrementLogStartOffset(5))
 	require.NoError(t, s.checkpointAll(logStartFile))
 	require.NoError(t, s.MakeCurrent(movedTP))
 
-	s, err = twoDirs(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+	s, err = openTwoDirStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 	require.NoError(t, err)
 	require.EqualValues(t, 5, s.Log(movedTP).LogStartOffset())
 	require.NoError(t, s.Close(1))
 }
 
-// TestAFailingDirectoryEndsTheMoveAlone: the log goes on where it is, and the next start finds one log.
-func TestAFailingDirectoryEndsTheMoveAlone(t *testing.T) {
+// The log stays in its source directory, and the next startup finds one current log.
+func TestDestinationDirFailureKeepsSourceLogOnline(t *testing.T) {
 	mem := vfs.NewMem()
-	broken := ""
-	s, err := twoDirs(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
-		if broken != "" && op != vfs.OpRead && strings.HasPrefix(name, broken) {
-			return fmt.Errorf("%s is broken", broken)
+	failingDir := ""
+	s, err := openTwoDirStore(t, vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
+		if failingDir != "" && op != vfs.OpRead && strings.HasPrefix(name, failingDir) {
+			return fmt.Errorf("injected I/O error in %s", failingDir)
 		}
 		return nil
 	}))
 	require.NoError(t, err)
-	m, next := copied(t, s)
+	m, next := newCaughtUpFuture(t, s)
 	require.NoError(t, s.PrepareMove(movedTP))
-	broken = next.Dir()
+	failingDir = next.Dir()
 	require.ErrorIs(t, s.MakeCurrent(movedTP), ErrStorage)
 	require.ErrorIs(t, s.DeleteFuture(movedTP), ErrStorage)
 	m.append(3)
 	m.flush()
-	m.check(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), m.acked)
+	m.checkRecovery(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), m.acked)
 }
 
-func TestNewLogsAreMadeWhereTheyAreWanted(t *testing.T) {
-	s, err := twoDirs(t, vfs.NewMem())
+func TestCreateHonorsPreferredAndCordonedDirs(t *testing.T) {
+	s, err := openTwoDirStore(t, vfs.NewMem())
 	require.NoError(t, err)
-	made := func(partition int32) string {
+	createLog := func(partition int32) string {
 		l, err := s.Create(TopicPartition{"t", partition}, UUID{1}, Config{})
 		require.NoError(t, err)
 		return l.Dir()
 	}
 	require.Len(t, s.Cordon([]string{"/a"}), 1)
-	require.Equal(t, []string{"/b", "/b"}, []string{made(0), made(1)})
+	require.Equal(t, []string{"/b", "/b"}, []string{createLog(0), createLog(1)})
 	s.Want(TopicPartition{"t", 2}, "/a")
-	require.Equal(t, "/a", made(2))
+	require.Equal(t, "/a", createLog(2))
 	require.Len(t, s.Cordon([]string{"*"}), 2)
-	require.Equal(t, "/a", made(3), "there is no other")
+	require.Equal(t, "/a", createLog(3), "a cordoned directory is used if all are cordoned")
 	require.Empty(t, s.Cordon(nil))
-	require.Equal(t, "/a", made(4))
+	require.Equal(t, "/a", createLog(4))
 	require.NoError(t, s.Close(1))
 }
 
-// TestTwoCrashesLeaveNoTwoLogs: the first comes while a copy takes the log's name, the second soon after the start that follows.
-func TestTwoCrashesLeaveNoTwoLogs(t *testing.T) {
+// The first crash interrupts the rename of the future log. The second follows the next startup.
+func TestRepeatedCrashDuringMoveLeavesOneCurrentLog(t *testing.T) {
 	mem := vfs.NewMem()
-	s, err := twoDirs(t, mem)
+	s, err := openTwoDirStore(t, mem)
 	require.NoError(t, err)
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
-	m := &mover{t: t, s: s, l: l}
+	m := &moveHarness{t: t, s: s, l: l}
 	m.append(5)
 	m.flush()
-	next, err := s.CreateFuture(l, other(l.Dir()))
+	next, err := s.CreateFuture(l, otherDir(l.Dir()))
 	require.NoError(t, err)
-	copyRest(t, l, next)
+	catchUpFuture(t, l, next)
 	require.NoError(t, s.PrepareMove(movedTP))
 	require.NoError(t, next.rename(movedTP.dirName()))
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
 
-	s, err = twoDirs(t, mem)
+	s, err = openTwoDirStore(t, mem)
 	require.NoError(t, err)
 	require.NotNil(t, s.Future(movedTP))
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
 
-	s, err = twoDirs(t, mem)
+	s, err = openTwoDirStore(t, mem)
 	require.NoError(t, err)
 	require.NotNil(t, s.Future(movedTP))
 	require.Equal(t, l.Dir(), s.Log(movedTP).Dir())

@@ -13,9 +13,9 @@ import (
 	"minikafka/protocol"
 )
 
-// The file of leader epochs is written by flushes alone, so what a crash leaves of it may be older than the records;
-// the epochs of all that is left must be right all the same.
-func TestEpochsAreRightAfterACrashAtEveryOperation(t *testing.T) {
+// New leader epochs are checkpointed only on flush, so the file can be stale after a crash.
+// Recovery must still restore the epochs of all surviving records.
+func TestLeaderEpochsRecoveredAfterCrashAtEveryOperation(t *testing.T) {
 	tp := TopicPartition{"t", 0}
 	open := func(fs vfs.FS) (*Store, error) {
 		return Open(context.Background(), Options{FS: fs, Dirs: []string{"/d"}, NodeID: 1})
@@ -46,31 +46,31 @@ func TestEpochsAreRightAfterACrashAtEveryOperation(t *testing.T) {
 			}
 		}
 		require.NoError(t, s.Close(1))
-		crashes["the end"] = mem
-		for at, disk := range crashes {
+		crashes["after shutdown"] = mem
+		for crashPoint, disk := range crashes {
 			s, err := open(disk)
-			require.NoError(t, err, at)
+			require.NoError(t, err, crashPoint)
 			if l := s.Log(tp); l != nil {
-				requireEpochsOfBatches(t, l, at)
+				requireEpochCacheMatchesBatches(t, l, crashPoint)
 			}
 			require.NoError(t, s.Close(2))
 		}
 	}
 }
 
-func requireEpochsOfBatches(t *testing.T, l *Log, at string) {
+func requireEpochCacheMatchesBatches(t *testing.T, l *Log, crashPoint string) {
 	t.Helper()
 	last := int32(-1)
 	require.NoError(t, l.Batches(l.LogStartOffset(), l.LogEndOffset(), func(b protocol.Batch) error {
 		last = b.LeaderEpoch()
-		require.Equal(t, last, l.EpochAt(b.BaseOffset()), "%s: offset %d", at, b.BaseOffset())
+		require.Equal(t, last, l.EpochAt(b.BaseOffset()), "%s: offset %d", crashPoint, b.BaseOffset())
 		return nil
 	}))
-	require.Equal(t, last, l.LatestEpoch(), at)
+	require.Equal(t, last, l.LatestEpoch(), crashPoint)
 }
 
-// Of thousands of new topics, and of those that a start finds, the first records wait for no disk.
-func TestFirstRecordsSyncNothing(t *testing.T) {
+// The first append to each of thousands of partitions must not wait for an fsync.
+func TestFirstAppendDoesNotSync(t *testing.T) {
 	syncs := 0
 	s, err := Open(context.Background(), Options{
 		FS: vfs.Faulty(vfs.NewMem(), func(op vfs.Op, _ string, _ int) error {
@@ -91,12 +91,13 @@ func TestFirstRecordsSyncNothing(t *testing.T) {
 	require.Zero(t, syncs)
 	require.EqualValues(t, 2, l.LatestEpoch())
 	require.NoError(t, l.Flush())
-	require.Equal(t, 4, syncs, "partition.metadata and the names in the directory, the directory's own name, records")
+	require.Equal(t, 4, syncs, "expected syncs: partition.metadata, partition directory, log directory, segment")
 	require.NoError(t, s.Close(1))
 }
 
-// TestEpochsThatAPowerFailureTookBeginWhereTheyBegan: the first file is not synced, and recovery reads no more than what may be torn.
-func TestEpochsThatAPowerFailureTookBeginWhereTheyBegan(t *testing.T) {
+// The first epoch file is not synced, and recovery scans only from the recovery point, so the cache
+// needs a full rebuild.
+func TestLostEpochCheckpointRebuiltWithOriginalOffsets(t *testing.T) {
 	mem := vfs.NewMem()
 	s, err := testStore(t, mem, Options{})
 	require.NoError(t, err)
@@ -117,20 +118,21 @@ func TestEpochsThatAPowerFailureTookBeginWhereTheyBegan(t *testing.T) {
 }
 
 func TestEpochsOfCompactedRecordsSurviveAPowerFailure(t *testing.T) {
-	w := newCompactWorld(t, 1)
+	w := newCompactionHarness(t, 1)
 	w.s.scheduler.stop()
 	for i := range 100 {
-		w.one(fmt.Sprint("key ", i%10))
+		w.appendKey(fmt.Sprint("key ", i%10))
 	}
 	w.clean()
 	require.Positive(t, readAll(t, w.l)[0].BaseOffset())
-	w.start(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}))
+	w.openStore(w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}))
 	require.Equal(t, epochEntries{{0, 0}}, w.l.epochs.entries())
 	require.NoError(t, w.s.Close(1))
 }
 
-// TestAMovedLogStartWritesNoLeaderEpochs: retention moves thousands at once, and their followers do so while they fetch.
-func TestAMovedLogStartWritesNoLeaderEpochs(t *testing.T) {
+// Retention advances thousands of log start offsets together, and followers do so on the fetch
+// path.
+func TestAdvancingLogStartDoesNotWriteEpochCheckpoint(t *testing.T) {
 	mem, written := vfs.NewMem(), atomic.Int64{}
 	open := func(mem *vfs.Mem) (*Store, *Log) {
 		s, err := testStore(t, vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {
@@ -145,7 +147,7 @@ func TestAMovedLogStartWritesNoLeaderEpochs(t *testing.T) {
 	s, _ := open(mem)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
-	for epoch := range int32(4) { // two records each
+	for epoch := range int32(4) { // Two records per epoch.
 		_, err := l.Append(testBatch(t, 2, 1000, "v"), epoch, OriginClient, -1)
 		require.NoError(t, err)
 	}
@@ -156,7 +158,7 @@ func TestAMovedLogStartWritesNoLeaderEpochs(t *testing.T) {
 	require.NoError(t, l.IncrementLogStartOffset(5))
 	want := epochEntries{{2, 5}, {3, 6}}
 	require.Equal(t, want, l.epochs.entries())
-	require.NoError(t, l.TruncateTo(8)) // as each new follower
+	require.NoError(t, l.TruncateTo(8)) // Every new follower truncates to its log end offset.
 	require.NoError(t, s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile))
 	killed, l := open(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 	require.Equal(t, want, l.epochs.entries())
@@ -169,14 +171,15 @@ func TestAMovedLogStartWritesNoLeaderEpochs(t *testing.T) {
 	_, err = l.Append(testBatch(t, 2, 1000, "v"), 4, OriginClient, -1)
 	require.NoError(t, err)
 	require.NoError(t, l.Flush())
-	require.Positive(t, written.Load(), "a new one is written")
+	require.Positive(t, written.Load(), "a new epoch must be checkpointed")
 	_, l = open(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}))
 	require.Equal(t, append(want, epochEntry{4, 8}), l.epochs.entries())
 	require.NoError(t, s.Close(1))
 }
 
-// A follower that names too old an epoch for the end of its empty log would be sent back to records that have expired.
-func TestEmptyLogHasNoEpochsAfterAStart(t *testing.T) {
+// A follower that reports a stale epoch for its empty log would have to truncate to deleted
+// offsets.
+func TestEmptyLogHasNoEpochsAfterRestart(t *testing.T) {
 	tp, mem := TopicPartition{"t", 0}, vfs.NewMem()
 	open := func() *Store {
 		s, err := Open(context.Background(), Options{FS: mem, Dirs: []string{"/d"}, NodeID: 1})

@@ -10,10 +10,11 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestAKilledBrokerKnowsItsEpoch: it has all that it had, and a broker whose machine lost its power may not.
-func TestAKilledBrokerKnowsItsEpoch(t *testing.T) {
+// A killed broker keeps all its writes and reports its previous epoch. After a power failure it
+// must not.
+func TestBrokerEpochSurvivesKillButNotPowerFailure(t *testing.T) {
 	fs := vfs.NewMem()
-	s, err := twoDirs(t, fs)
+	s, err := openTwoDirStore(t, fs)
 	require.NoError(t, err)
 	require.EqualValues(t, -1, s.PreviousBrokerEpoch())
 	s.scheduler.stop()
@@ -23,28 +24,28 @@ func TestAKilledBrokerKnowsItsEpoch(t *testing.T) {
 	epochAfter := func(unsynced vfs.Unsynced, change func(*vfs.Mem)) int64 {
 		clone := fs.CrashClone(vfs.CrashOptions{Unsynced: unsynced})
 		change(clone)
-		next, err := twoDirs(t, clone)
+		next, err := openTwoDirStore(t, clone)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, next.Close(-1)) }()
 		return next.PreviousBrokerEpoch()
 	}
 	same := func(*vfs.Mem) {}
-	require.EqualValues(t, 7, epochAfter(vfs.KeepAll, same), "a kill")
-	require.EqualValues(t, -1, epochAfter(vfs.KeepNone, same), "a power failure")
-	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningMarkerFile)) }), "one directory does not say")
-	s.Registered(9) // anew, in the same life
+	require.EqualValues(t, 7, epochAfter(vfs.KeepAll, same), "after a process kill")
+	require.EqualValues(t, -1, epochAfter(vfs.KeepNone, same), "after a power failure")
+	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningMarkerFile)) }), "one directory has no running marker")
+	s.Registered(9) // Register again without a restart.
 	s.refreshRunningMarkers()
 	require.EqualValues(t, 9, epochAfter(vfs.KeepAll, same))
 	s.dirs[0].invalidateRunningMarker()
 	s.Registered(11)
 	s.refreshRunningMarkers()
-	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, same), "a damaged directory's marker does not come back")
+	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, same), "an invalidated marker must not be rewritten")
 }
 
-// TestAFullDiskWithoutAMarkerServes: a broker that registers while its disk is full goes on.
-func TestAFullDiskWithoutAMarkerServes(t *testing.T) {
+// A broker that registers while its disk is full must keep serving.
+func TestRunningMarkerWriteFailureKeepsDirOnline(t *testing.T) {
 	full := false
-	s, err := twoDirs(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, path string, _ int) error {
+	s, err := openTwoDirStore(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, path string, _ int) error {
 		if full && op == vfs.OpWrite && strings.HasSuffix(path, runningMarkerFile) {
 			return syscall.ENOSPC
 		}
@@ -61,26 +62,27 @@ func TestAFullDiskWithoutAMarkerServes(t *testing.T) {
 	}
 }
 
-// TestAStartThatComesToNothingKeepsTheEpoch: a broker that found no controller has written nothing, and is as eligible as before.
-func TestAStartThatComesToNothingKeepsTheEpoch(t *testing.T) {
+// A broker that never reached a controller has written nothing, so it stays eligible for
+// leadership.
+func TestStartupWithoutRegistrationKeepsBrokerEpoch(t *testing.T) {
 	fs := vfs.NewMem()
 	open := func(fs vfs.FS) *Store {
-		s, err := twoDirs(t, fs)
+		s, err := openTwoDirStore(t, fs)
 		require.NoError(t, err)
 		return s
 	}
 	s := open(fs)
 	s.Registered(7)
 	require.NoError(t, s.Close(7))
-	for _, dir := range []string{"/a/", "/b/"} { // the machine was started anew
+	for _, dir := range []string{"/a/", "/b/"} { // Simulate a host reboot.
 		require.NoError(t, fs.Remove(dir+runningMarkerFile))
 	}
 	s = open(fs)
 	killed := open(fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
-	require.EqualValues(t, 7, killed.PreviousBrokerEpoch(), "it was killed")
+	require.EqualValues(t, 7, killed.PreviousBrokerEpoch(), "after a process kill")
 	require.NoError(t, killed.Close(-1))
 	require.NoError(t, s.Close(-1))
 	s = open(fs)
-	require.EqualValues(t, 7, s.PreviousBrokerEpoch(), "it was stopped")
+	require.EqualValues(t, 7, s.PreviousBrokerEpoch(), "after a clean shutdown")
 	require.NoError(t, s.Close(-1))
 }

@@ -1,0 +1,45 @@
+package logstore
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
+)
+
+// A retry would reject the directories that the failed attempt formatted.
+func TestPartialFormatErrorListsDirsToClean(t *testing.T) {
+	mem, errInjected := vfs.NewMem(), errors.New("broken")
+	s, err := testStore(t, mem, Options{Dirs: []string{"/old"}})
+	require.NoError(t, err)
+	require.NoError(t, s.Close(-1))
+	require.NoError(t, mem.MkdirAll("/shared", 0o755))
+	require.NoError(t, WriteAtomic(mem, "/shared/notes", []byte("unrelated file")))
+
+	failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, "/b/"+metaPropertiesFile, 1, true, errInjected))
+	_, err = testStore(t, failing, Options{Dirs: []string{"/old", "/a", "/shared", "/b"}, AllDirs: true})
+	require.ErrorIs(t, err, errInjected)
+	require.ErrorContains(t, err, "before retrying, empty /a, /b (empty before this attempt)")
+	require.ErrorContains(t, err, "before retrying, remove /shared/meta.properties")
+	require.NotContains(t, err.Error(), "/old", "a previously formatted directory may contain records")
+}
+
+// noopMetadataLog is a MetadataLog that accepts every directory.
+type noopMetadataLog struct{}
+
+func (noopMetadataLog) Admit(string) ([]UUID, error) { return nil, nil }
+func (noopMetadataLog) Format(string, UUID) error    { return nil }
+
+// The new metadata log refers to a voter directory ID that a retry would not reuse.
+func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {
+	for _, fails := range []string{"/shared", "/b"} {
+		mem := vfs.NewMem()
+		require.NoError(t, mem.MkdirAll("/shared", 0o755))
+		require.NoError(t, WriteAtomic(mem, "/shared/notes", []byte("unrelated file")))
+		failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, fails+"/"+metaPropertiesFile, 1, true, errors.New("broken")))
+		_, err := testStore(t, failing, Options{Dirs: []string{"/shared", "/b"}, MetadataDir: "/shared", Metadata: noopMetadataLog{}, AllDirs: true})
+		require.ErrorContains(t, err, "before retrying, remove /shared/__cluster_metadata-0, which this attempt created", fails)
+	}
+}
