@@ -19,8 +19,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	segments := l.segments()
 	defer l.beginTruncation()()
 	if offset < segments[0].base || offset < l.cleanedTo.Load() {
-		// Compaction may have removed records superseded by those being truncated, so refetch the
-		// entire log from the leader.
+		// Compaction may have removed older values of the truncated keys, so refetch everything.
 		start := min(offset, l.logStart.Load())
 		return l.resetTo(start, start)
 	}
@@ -51,8 +50,7 @@ func (l *Log) TruncateTo(offset int64) error {
 			return l.handleIOError("truncating", err)
 		}
 	}
-	// The truncated segment is synced, so sync earlier segments first or a power failure could
-	// leave a gap.
+	// Sync earlier segments before the truncated one, or a power failure could leave a gap.
 	for _, s := range keep[keep.floor(l.recoveryPoint.Load()) : len(keep)-1] {
 		if err := s.sync(true); err != nil {
 			return l.handleIOError("flushing", err)

@@ -2,29 +2,29 @@ package metadata
 
 import "strings"
 
-// Pattern types of access control entries and of filters, as the wire and the records number them.
+// ACL resource pattern types, with their wire protocol values.
 const (
-	PatternAny      int8 = 1 // of filters: the name, in either form
-	PatternMatch    int8 = 2 // of filters: whatever is about the name
-	PatternLiteral  int8 = 3 // "*" is every name
-	PatternPrefixed int8 = 4 // every name that begins so
+	PatternAny      int8 = 1 // Filters only: the exact name with any pattern type.
+	PatternMatch    int8 = 2 // Filters only: every pattern that applies to the name.
+	PatternLiteral  int8 = 3 // An exact name, or the wildcard "*".
+	PatternPrefixed int8 = 4 // A resource name prefix.
 )
 
-// anyCode is "any" of resource types, operations and permissions in filters.
-const anyCode int8 = 1
+// filterAny is the ANY value for resource types, operations and permission types in ACL filters.
+const filterAny int8 = 1
 
-// ACLFilter says which access control entries are meant, as DescribeAcls and DeleteAcls name them. Null is any.
+// ACLFilter selects ACLs in DescribeAcls and DeleteAcls requests. A nil field matches any value.
 type ACLFilter struct {
 	ResourceType, PatternType, Operation, PermissionType int8
 	ResourceName, Principal, Host                        *string
 }
 
-// Matches compares principals and hosts as text.
+// Matches reports whether the filter selects e. Principals and hosts are compared as exact strings.
 func (f *ACLFilter) Matches(e *AccessControlEntryRecord) bool {
-	is := func(asked, have int8) bool { return asked == anyCode || asked == have }
-	named := func(asked *string, have string) bool { return asked == nil || *asked == have }
-	return is(f.ResourceType, e.ResourceType) && is(f.Operation, e.Operation) && is(f.PermissionType, e.PermissionType) &&
-		named(f.Principal, e.Principal) && named(f.Host, e.Host) && f.matchesPattern(e)
+	matchCode := func(want, have int8) bool { return want == filterAny || want == have }
+	matchString := func(want *string, have string) bool { return want == nil || *want == have }
+	return matchCode(f.ResourceType, e.ResourceType) && matchCode(f.Operation, e.Operation) && matchCode(f.PermissionType, e.PermissionType) &&
+		matchString(f.Principal, e.Principal) && matchString(f.Host, e.Host) && f.matchesPattern(e)
 }
 
 func (f *ACLFilter) matchesPattern(e *AccessControlEntryRecord) bool {

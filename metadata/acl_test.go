@@ -9,21 +9,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func aclOn(id byte, pattern int8, name string) *AccessControlEntryRecord {
+func newTestACL(id byte, pattern int8, name string) *AccessControlEntryRecord {
 	return &AccessControlEntryRecord{
 		ID: UUID{id}, ResourceType: 2, ResourceName: name, PatternType: pattern, Principal: "User:a", Host: "*", Operation: 3, PermissionType: 3,
 	}
 }
 
-func TestDeltaNamesEntriesThatComeAndGo(t *testing.T) {
-	a, b := aclOn(1, PatternLiteral, "a"), aclOn(2, PatternLiteral, "b")
+func TestDeltaTracksAddedAndDeletedACLs(t *testing.T) {
+	a, b := newTestACL(1, PatternLiteral, "a"), newTestACL(2, PatternLiteral, "b")
 	one, delta := mustApply(t, Empty("c"), 1, a, b)
 	require.Equal(t, map[UUID]*AccessControlEntryRecord{a.ID: a, b.ID: b}, delta.ACLs)
 	require.Equal(t, delta.ACLs, Everything(one).ACLs)
 
-	c := aclOn(3, PatternLiteral, "c")
+	c := newTestACL(3, PatternLiteral, "c")
 	two, delta := mustApply(t, one, 4, &RemoveAccessControlEntryRecord{ID: a.ID}, c, &RemoveAccessControlEntryRecord{ID: c.ID})
-	require.Empty(t, delta.ACLs, "made and removed in one batch")
+	require.Empty(t, delta.ACLs, "an ACL created and removed in one batch must not be in the delta")
 	require.Equal(t, map[UUID]*AccessControlEntryRecord{a.ID: a}, delta.DeletedACLs)
 	require.Equal(t, []*AccessControlEntryRecord{b}, slices.Collect(two.ACLs()))
 
@@ -32,9 +32,9 @@ func TestDeltaNamesEntriesThatComeAndGo(t *testing.T) {
 	require.Equal(t, []UUID{a.ID}, slices.Collect(maps.Keys(Between(one, two).DeletedACLs)))
 }
 
-func TestFiltersFindEntriesAsKafkas(t *testing.T) {
-	there := []*AccessControlEntryRecord{
-		aclOn(1, PatternLiteral, "foo"), aclOn(2, PatternPrefixed, "foo"), aclOn(3, PatternLiteral, "*"), aclOn(4, PatternPrefixed, "f"),
+func TestACLFilterMatchesLikeKafka(t *testing.T) {
+	acls := []*AccessControlEntryRecord{
+		newTestACL(1, PatternLiteral, "foo"), newTestACL(2, PatternPrefixed, "foo"), newTestACL(3, PatternLiteral, "*"), newTestACL(4, PatternPrefixed, "f"),
 	}
 	for _, c := range []struct {
 		pattern int8
@@ -47,7 +47,7 @@ func TestFiltersFindEntriesAsKafkas(t *testing.T) {
 	} {
 		f := ACLFilter{ResourceType: 1, PatternType: c.pattern, ResourceName: c.name, Operation: 1, PermissionType: 1}
 		var got strings.Builder
-		for _, e := range there {
+		for _, e := range acls {
 			if f.Matches(e) {
 				got.WriteByte('0' + e.ID[0])
 			}
@@ -55,5 +55,5 @@ func TestFiltersFindEntriesAsKafkas(t *testing.T) {
 		require.Equal(t, c.want, got.String(), "%+v", c)
 	}
 	f := ACLFilter{ResourceType: 2, PatternType: PatternAny, Operation: 3, PermissionType: 3, Principal: ptr("User:A")}
-	require.False(t, f.Matches(there[0]), "case counts")
+	require.False(t, f.Matches(acls[0]), "principals are case-sensitive")
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// NoLeader is the leader of a partition that has none. In a PartitionChangeRecord a nil Leader leaves the
-// leader as it is.
+// NoLeader is the leader ID of a leaderless partition. It differs from a nil Leader in a
+// PartitionChangeRecord, which means no change.
 const NoLeader int32 = -1
 
 // Values of BrokerRegistrationChangeRecord's Fenced and InControlledShutdown; 0 is no change.
@@ -16,8 +16,9 @@ const (
 	ChangeShutdown int8 = 1
 )
 
-// apply is the meaning of each record type. Types that have no part in the image are kept as they are.
-func (b *builder) apply(rec Record) error {
+// apply applies one metadata record to the image. Types without dedicated image fields are stored
+// as keyed records.
+func (b *imageBuilder) apply(rec Record) error {
 	switch r := rec.(type) {
 	case *NoOpRecord:
 		return nil
@@ -37,14 +38,14 @@ func (b *builder) apply(rec Record) error {
 		b.setFeature(r.Name, r.FeatureLevel)
 	case *ProducerIdsRecord:
 		if r.NextProducerID < b.next.NextProducerID {
-			return fmt.Errorf("next producer id %d is below %d", r.NextProducerID, b.next.NextProducerID)
+			return fmt.Errorf("next producer ID %d is below the current value %d", r.NextProducerID, b.next.NextProducerID)
 		}
 		b.next.NextProducerID = r.NextProducerID
 	default:
 		if isBrokerRecord(rec) {
 			return b.applyBroker(rec)
 		}
-		return b.keep(rec)
+		return b.applyKeyedRecord(rec)
 	}
 	return nil
 }
@@ -58,12 +59,12 @@ func isBrokerRecord(rec Record) bool {
 	return false
 }
 
-func (b *builder) applyBroker(rec Record) error {
+func (b *imageBuilder) applyBroker(rec Record) error {
 	switch r := rec.(type) {
 	case *RegisterBrokerRecord:
-		b.setBroker(r.BrokerID, brokerOf(r))
+		b.setBroker(r.BrokerID, brokerFromRecord(r))
 	case *UnregisterBrokerRecord:
-		if _, err := b.broker(r.BrokerID, r.BrokerEpoch); err != nil {
+		if _, err := b.lookupBroker(r.BrokerID, r.BrokerEpoch); err != nil {
 			return err
 		}
 		b.setBroker(r.BrokerID, nil)
@@ -72,12 +73,12 @@ func (b *builder) applyBroker(rec Record) error {
 	case *UnfenceBrokerRecord:
 		return b.changeBroker(r.ID, r.Epoch, func(br *Broker) { br.Fenced = false })
 	case *BrokerRegistrationChangeRecord:
-		return b.changeBroker(r.BrokerID, r.BrokerEpoch, func(br *Broker) { changeRegistration(br, r) })
+		return b.changeBroker(r.BrokerID, r.BrokerEpoch, func(br *Broker) { applyRegistrationChange(br, r) })
 	}
 	return nil
 }
 
-func brokerOf(r *RegisterBrokerRecord) *Broker {
+func brokerFromRecord(r *RegisterBrokerRecord) *Broker {
 	br := &Broker{
 		ID: r.BrokerID, Epoch: r.BrokerEpoch, IncarnationID: r.IncarnationID, Rack: r.Rack,
 		Fenced: r.Fenced, InControlledShutdown: r.InControlledShutdown,
@@ -92,7 +93,7 @@ func brokerOf(r *RegisterBrokerRecord) *Broker {
 	return br
 }
 
-func changeRegistration(br *Broker, r *BrokerRegistrationChangeRecord) {
+func applyRegistrationChange(br *Broker, r *BrokerRegistrationChangeRecord) {
 	switch r.Fenced {
 	case ChangeFence:
 		br.Fenced = true
@@ -110,7 +111,7 @@ func changeRegistration(br *Broker, r *BrokerRegistrationChangeRecord) {
 	}
 }
 
-func (b *builder) broker(id int32, epoch int64) (*Broker, error) {
+func (b *imageBuilder) lookupBroker(id int32, epoch int64) (*Broker, error) {
 	br := b.next.brokers[id]
 	if br == nil {
 		return nil, fmt.Errorf("broker %d is not registered", id)
@@ -121,8 +122,8 @@ func (b *builder) broker(id int32, epoch int64) (*Broker, error) {
 	return br, nil
 }
 
-func (b *builder) changeBroker(id int32, epoch int64, change func(*Broker)) error {
-	br, err := b.broker(id, epoch)
+func (b *imageBuilder) changeBroker(id int32, epoch int64, change func(*Broker)) error {
+	br, err := b.lookupBroker(id, epoch)
 	if err != nil {
 		return err
 	}
@@ -132,8 +133,8 @@ func (b *builder) changeBroker(id int32, epoch int64, change func(*Broker)) erro
 	return nil
 }
 
-func (b *builder) setPartition(r *PartitionRecord) error {
-	t, err := b.topic(r.TopicID)
+func (b *imageBuilder) setPartition(r *PartitionRecord) error {
+	t, err := b.mutableTopic(r.TopicID)
 	if err != nil {
 		return err
 	}
@@ -149,33 +150,34 @@ func (b *builder) setPartition(r *PartitionRecord) error {
 	case r.PartitionID == n:
 		t.Partitions = append(t.Partitions, p)
 	default:
-		return fmt.Errorf("partition %d of topic %s, which has %d", r.PartitionID, t.Name, n)
+		return fmt.Errorf("invalid partition %d of topic %s (partition count %d)", r.PartitionID, t.Name, n)
 	}
 	return nil
 }
 
-// directoriesFor gives every replica a directory; records older than version 1 have none.
+// directoriesFor returns one directory ID per replica. Records before version 1 have no
+// directories.
 func directoriesFor(replicas []int32, dirs []UUID) []UUID {
 	if len(dirs) == len(replicas) {
 		return dirs
 	}
-	return make([]UUID, len(replicas)) // Kafka's MIGRATING
+	return make([]UUID, len(replicas)) // The zero UUID is MigratingDirectory.
 }
 
-func (b *builder) changePartition(r *PartitionChangeRecord) error {
-	t, err := b.topic(r.TopicID)
+func (b *imageBuilder) changePartition(r *PartitionChangeRecord) error {
+	t, err := b.mutableTopic(r.TopicID)
 	if err != nil {
 		return err
 	}
 	if r.PartitionID < 0 || int(r.PartitionID) >= len(t.Partitions) {
-		return fmt.Errorf("partition %d of topic %s, which has %d", r.PartitionID, t.Name, len(t.Partitions))
+		return fmt.Errorf("invalid partition %d of topic %s (partition count %d)", r.PartitionID, t.Name, len(t.Partitions))
 	}
 	t.Partitions[r.PartitionID] = t.Partitions[r.PartitionID].Changed(r)
 	return nil
 }
 
-// Changed is the partition after a change: a record that names a leader, even the same one, starts a
-// new leader epoch; every record a new partition epoch.
+// WithChange returns the partition with r applied. Every change bumps the partition epoch. Setting
+// a leader, even the same one, also bumps the leader epoch.
 func (p Partition) Changed(r *PartitionChangeRecord) Partition {
 	p.PartitionEpoch++
 	if r.Leader != nil {
@@ -201,12 +203,13 @@ func (p Partition) Changed(r *PartitionChangeRecord) Partition {
 	return p
 }
 
-// clearELR empties the eligible leader replicas of a topic, or of all topics when the name is empty.
-func (b *builder) clearELR(r *ClearElrRecord) error {
+// clearELR empties the eligible leader replicas of a topic, or of all topics when the name is
+// empty.
+func (b *imageBuilder) clearELR(r *ClearElrRecord) error {
 	if r.TopicName != "" {
 		t, ok := b.byName.get(r.TopicName)
 		if !ok {
-			return fmt.Errorf("there is no topic %s", r.TopicName)
+			return fmt.Errorf("unknown topic %s", r.TopicName)
 		}
 		return b.clearTopicELR(t)
 	}
@@ -218,17 +221,17 @@ func (b *builder) clearELR(r *ClearElrRecord) error {
 	return nil
 }
 
-func (b *builder) clearTopicELR(t *Topic) error {
-	has := func(p Partition) bool { return len(p.ELR) > 0 || len(p.LastKnownELR) > 0 }
-	if !slices.ContainsFunc(t.Partitions, has) {
+func (b *imageBuilder) clearTopicELR(t *Topic) error {
+	hasELR := func(p Partition) bool { return len(p.ELR) > 0 || len(p.LastKnownELR) > 0 }
+	if !slices.ContainsFunc(t.Partitions, hasELR) {
 		return nil
 	}
-	t, err := b.topic(t.ID)
+	t, err := b.mutableTopic(t.ID)
 	if err != nil {
 		return err
 	}
 	for i := range t.Partitions {
-		if has(t.Partitions[i]) {
+		if hasELR(t.Partitions[i]) {
 			t.Partitions[i].ELR, t.Partitions[i].LastKnownELR = nil, nil
 			t.Partitions[i].PartitionEpoch++
 		}

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// UUID is a topic, directory or incarnation id; its text form is 22 characters of base64url.
+// UUID is a topic, directory or incarnation ID.
 type UUID [16]byte
 
-// String is Kafka's text form (base64url without padding).
+// String returns Kafka's string form of the UUID: 22 characters of unpadded base64url.
 func (u UUID) String() string { return base64.RawURLEncoding.EncodeToString(u[:]) }
 
-// ParseUUID reads the text form.
+// ParseUUID parses the output of UUID.String.
 func ParseUUID(s string) (UUID, error) {
 	var u UUID
 	b, err := base64.RawURLEncoding.DecodeString(s)
@@ -23,25 +23,25 @@ func ParseUUID(s string) (UUID, error) {
 	return u, nil
 }
 
-// Directory ids of replicas that are in no known directory, as Kafka's DirectoryId has them.
+// Reserved directory IDs for replicas without a known directory (Kafka's DirectoryId).
 //
 //nolint:gochecknoglobals // constants
 var (
-	MigratingDirectory  = UUID{}      // the record is older than directories
-	UnassignedDirectory = UUID{15: 1} // the broker has not chosen yet
-	LostDirectory       = UUID{15: 2} // it is in one that the broker does not have any more
+	MigratingDirectory  = UUID{}      // The record predates directory assignments.
+	UnassignedDirectory = UUID{15: 1} // The broker has not chosen a directory yet.
+	LostDirectory       = UUID{15: 2} // The replica's directory is no longer available.
 )
 
-// Partition is one partition's replicas and leadership, as PartitionRecord and PartitionChangeRecord say.
+// Partition holds a partition's replica assignment and leadership (Kafka's PartitionRegistration).
 type Partition struct {
 	Replicas, ISR, Removing, Adding     []int32
-	Leader, LeaderEpoch, PartitionEpoch int32 // Leader -1: none
+	Leader, LeaderEpoch, PartitionEpoch int32 // Leader is NoLeader if there is none.
 	LeaderRecoveryState                 int8
-	Directories                         []UUID // beside Replicas
+	Directories                         []UUID // Directory of each replica, in Replicas order.
 	ELR, LastKnownELR                   []int32
 }
 
-// DirectoryOf is the directory of a broker's replica.
+// ReplicaDirectory returns the directory ID of the broker's replica, or UnassignedDirectory.
 func (p *Partition) DirectoryOf(broker int32) UUID {
 	if i := slices.Index(p.Replicas, broker); i >= 0 && i < len(p.Directories) {
 		return p.Directories[i]
@@ -49,14 +49,14 @@ func (p *Partition) DirectoryOf(broker int32) UUID {
 	return UnassignedDirectory
 }
 
-// Topic is a topic and its partitions; the index is the partition id.
+// Topic holds a topic's ID, name and partitions, which are indexed by partition ID.
 type Topic struct {
 	ID         UUID
 	Name       string
 	Partitions []Partition
 }
 
-// LeaderEpochs are those of the partitions that a broker leads, and -1 for the others.
+// LeaderEpochs returns the leader epoch of each partition, or -1 where broker is not the leader.
 func (t *Topic) LeaderEpochs(broker int32) []int32 {
 	epochs := make([]int32, len(t.Partitions))
 	for i := range t.Partitions {
@@ -68,14 +68,14 @@ func (t *Topic) LeaderEpochs(broker int32) []int32 {
 	return epochs
 }
 
-// Endpoint is where a broker listens.
+// Endpoint is a listener's name, address and security protocol.
 type Endpoint struct {
 	Name, Host       string
 	Port             uint16
 	SecurityProtocol int16 // 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL
 }
 
-// FeatureRange is what a node supports of a feature.
+// FeatureRange is the inclusive range of feature levels that a node supports.
 type FeatureRange struct {
 	Name     string
 	Min, Max int16
@@ -84,7 +84,7 @@ type FeatureRange struct {
 // Broker is a registered broker.
 type Broker struct {
 	ID                           int32
-	Epoch                        int64 // offset of its registration record
+	Epoch                        int64 // Broker epoch: the offset of the registration record.
 	IncarnationID                UUID
 	Endpoints                    []Endpoint
 	Rack                         *string
@@ -94,10 +94,11 @@ type Broker struct {
 	Features                     []FeatureRange
 }
 
-// Active says whether the broker can lead partitions and be an in-sync replica.
+// Active reports whether the broker is neither fenced nor in controlled shutdown, so it can lead
+// and join ISRs.
 func (b *Broker) Active() bool { return !b.Fenced && !b.InControlledShutdown }
 
-// Endpoint finds the endpoint of a listener name.
+// Endpoint returns the broker's endpoint for a listener name.
 func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 	for _, e := range b.Endpoints {
 		if e.Name == listener {

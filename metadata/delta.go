@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// Delta is what changed between two images.
+// Delta describes the changes between two images (Kafka's MetadataDelta).
 type Delta struct {
-	Topics        map[UUID]*Topic // new or changed, by id
-	DeletedTopics map[UUID]*Topic // as they were
+	Topics        map[UUID]*Topic // Created or changed topics by ID.
+	DeletedTopics map[UUID]*Topic // Deleted topics, from the previous image.
 	Configs       map[Resource]struct{}
 	Brokers       map[int32]struct{}
 	Features      bool
-	ACLs          map[UUID]*AccessControlEntryRecord // new ones, by id
-	DeletedACLs   map[UUID]*AccessControlEntryRecord // as they were
-	Quotas        bool                               // of clients
+	ACLs          map[UUID]*AccessControlEntryRecord // Created ACLs by ID.
+	DeletedACLs   map[UUID]*AccessControlEntryRecord // Deleted ACLs by ID.
+	Quotas        bool                               // Client quotas changed.
 }
 
 func newDelta() *Delta {
@@ -27,7 +27,7 @@ func newDelta() *Delta {
 	}
 }
 
-// Everything is the delta from the empty image to i.
+// FullDelta returns the delta from the empty image to i.
 func Everything(i *Image) *Delta {
 	d := newDelta()
 	for t := range i.Topics() {
@@ -47,44 +47,45 @@ func Everything(i *Image) *Delta {
 	return d
 }
 
-// Position is where in the metadata log a batch ends.
+// Position identifies the end of a batch in the metadata log.
 type Position struct {
 	Offset    int64 // last offset of the batch
 	Epoch     int32
-	Timestamp int64 // ms
+	Timestamp int64 // Unix milliseconds.
 }
 
-// Replay makes images out of record batches, in the order of the log. Records between a
-// BeginTransactionRecord and its EndTransactionRecord take effect together at the end, also over many
-// batches; an AbortTransactionRecord drops them.
+// Replayer builds images from metadata batches in log order. Records between a
+// BeginTransactionRecord and an EndTransactionRecord are applied atomically, even across batches.
+// An AbortTransactionRecord discards them.
 type Replay struct {
-	image *Image
-	held  []Record // of batches whose transaction is open
-	begin int      // held[begin:] are the transaction's
-	open  bool
+	image    *Image
+	pending  []Record // Records buffered while a transaction is open.
+	txnStart int      // Index in pending of the transaction's first record.
+	inTxn    bool
 }
 
-// NewReplay goes on from an image.
+// NewReplayer returns a Replayer that starts from the given image.
 func NewReplay(from *Image) *Replay { return &Replay{image: from} }
 
-// Image is the image after the last batch, without those of an open transaction.
+// Image returns the latest image, which excludes any open transaction.
 func (r *Replay) Image() *Image { return r.image }
 
-// Open says that a transaction is open: the image stays behind the log.
-func (r *Replay) Open() bool { return r.open }
+// InTransaction reports whether a metadata transaction is open, in which case the image lags the
+// log.
+func (r *Replay) Open() bool { return r.inTxn }
 
-// Batch applies one batch. While a transaction is open the image stays as it was and the delta is nil.
-// An error leaves everything as it was before the batch; it names the record.
-func (r *Replay) Batch(records []Record, at Position) (*Image, *Delta, error) {
-	next, err := r.group(records)
+// ApplyBatch applies one batch. While a transaction is open it returns the previous image and a nil
+// delta. On error the Replayer is unchanged.
+func (r *Replay) Batch(records []Record, pos Position) (*Image, *Delta, error) {
+	next, err := r.bufferRecords(records)
 	if err != nil {
-		return nil, nil, fmt.Errorf("batch that ends at offset %d: %w", at.Offset, err)
+		return nil, nil, fmt.Errorf("batch that ends at offset %d: %w", pos.Offset, err)
 	}
-	if next.open {
+	if next.inTxn {
 		*r = next
 		return r.image, nil, nil
 	}
-	image, delta, err := Apply(r.image, next.held, at)
+	image, delta, err := Apply(r.image, next.pending, pos)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -92,26 +93,27 @@ func (r *Replay) Batch(records []Record, at Position) (*Image, *Delta, error) {
 	return image, delta, nil
 }
 
-// group adds records to what is held, resolving the transaction records.
-func (r *Replay) group(records []Record) (Replay, error) {
-	if !r.open && !slices.ContainsFunc(records, isTransactionRecord) {
-		return Replay{image: r.image, held: records}, nil
+// bufferRecords returns a copy of the Replayer with records buffered and transaction boundaries
+// processed.
+func (r *Replay) bufferRecords(records []Record) (Replay, error) {
+	if !r.inTxn && !slices.ContainsFunc(records, isTransactionRecord) {
+		return Replay{image: r.image, pending: records}, nil
 	}
 	next := *r
-	next.held = slices.Clone(r.held)
+	next.pending = slices.Clone(r.pending)
 	for _, rec := range records {
-		if isTransactionRecord(rec) && next.open == (rec.Key() == KeyBeginTransaction) {
-			return next, fmt.Errorf("%T with a transaction open: %v", rec, next.open)
+		if isTransactionRecord(rec) && next.inTxn == (rec.Key() == KeyBeginTransaction) {
+			return next, fmt.Errorf("unexpected %T (transaction open: %v)", rec, next.inTxn)
 		}
 		switch rec.(type) {
 		case *BeginTransactionRecord:
-			next.open, next.begin = true, len(next.held)
+			next.inTxn, next.txnStart = true, len(next.pending)
 		case *EndTransactionRecord:
-			next.open = false
+			next.inTxn = false
 		case *AbortTransactionRecord:
-			next.held, next.open = next.held[:next.begin], false
+			next.pending, next.inTxn = next.pending[:next.txnStart], false
 		default:
-			next.held = append(next.held, rec)
+			next.pending = append(next.pending, rec)
 		}
 	}
 	return next, nil
@@ -125,76 +127,77 @@ func isTransactionRecord(r Record) bool {
 	return false
 }
 
-// Apply makes the next image. It is pure: from is not changed.
-func Apply(from *Image, records []Record, at Position) (*Image, *Delta, error) {
+// Apply returns the image and delta that result from applying records to from, which is not
+// modified.
+func Apply(from *Image, records []Record, pos Position) (*Image, *Delta, error) {
 	next := *from
-	b := builder{
+	b := imageBuilder{
 		next: &next, delta: newDelta(),
-		byName: edit(from.byName), byID: edit(from.byID), byFolded: edit(from.byFolded),
-		configs: edit(from.configs), kept: edit(from.kept),
+		byName: newMapBuilder(from.byName), byID: newMapBuilder(from.byID), byNormalizedName: newMapBuilder(from.byNormalizedName),
+		configs: newMapBuilder(from.configs), keyed: newMapBuilder(from.keyed),
 	}
 	for i, rec := range records {
 		if err := b.apply(rec); err != nil {
-			return nil, nil, fmt.Errorf("record %d (%T) of the batch that ends at offset %d: %w", i, rec, at.Offset, err)
+			return nil, nil, fmt.Errorf("record %d (%T) of the batch that ends at offset %d: %w", i, rec, pos.Offset, err)
 		}
 	}
-	next.Offset, next.Epoch, next.Timestamp = at.Offset, at.Epoch, at.Timestamp
-	next.byName, next.byID, next.byFolded = b.byName.done(), b.byID.done(), b.byFolded.done()
-	next.configs, next.kept = b.configs.done(), b.kept.done()
+	next.Offset, next.Epoch, next.Timestamp = pos.Offset, pos.Epoch, pos.Timestamp
+	next.byName, next.byID, next.byNormalizedName = b.byName.build(), b.byID.build(), b.byNormalizedName.build()
+	next.configs, next.keyed = b.configs.build(), b.keyed.build()
 	return &next, b.delta, nil
 }
 
-// builder is one Apply under way. Whatever is in delta is a copy that only this builder has, so it is
-// changed in place; everything else is shared with published images.
-type builder struct {
-	next         *Image
-	delta        *Delta
-	byName       *pmapEdit[string, *Topic]
-	byID         *pmapEdit[UUID, *Topic]
-	byFolded     *pmapEdit[string, string]
-	configs      *pmapEdit[Resource, map[string]string]
-	kept         *pmapEdit[keptKey, Record]
-	ownsFeatures bool
-	ownsBrokers  bool
+// imageBuilder holds the state of one Apply call. Values listed in delta are private copies that
+// can be modified in place. All others are shared with published images.
+type imageBuilder struct {
+	next             *Image
+	delta            *Delta
+	byName           *mapBuilder[string, *Topic]
+	byID             *mapBuilder[UUID, *Topic]
+	byNormalizedName *mapBuilder[string, string]
+	configs          *mapBuilder[Resource, map[string]string]
+	keyed            *mapBuilder[recordKey, Record]
+	ownsFeatures     bool
+	ownsBrokers      bool
 }
 
-// topic is the topic, as a copy that may be changed.
-func (b *builder) topic(id UUID) (*Topic, error) {
+// mutableTopic returns the builder's private copy of a topic, creating it on first use.
+func (b *imageBuilder) mutableTopic(id UUID) (*Topic, error) {
 	if t := b.delta.Topics[id]; t != nil {
 		return t, nil
 	}
 	old, ok := b.byID.get(id)
 	if !ok {
-		return nil, fmt.Errorf("there is no topic with id %s", id)
+		return nil, fmt.Errorf("unknown topic ID %s", id)
 	}
 	t := &Topic{ID: old.ID, Name: old.Name, Partitions: slices.Clone(old.Partitions)}
 	b.putTopic(t)
 	return t, nil
 }
 
-func (b *builder) putTopic(t *Topic) {
+func (b *imageBuilder) putTopic(t *Topic) {
 	b.delta.Topics[t.ID] = t
 	b.byID.set(t.ID, t)
 	b.byName.set(t.Name, t)
 }
 
-func (b *builder) addTopic(r *TopicRecord) error {
+func (b *imageBuilder) addTopic(r *TopicRecord) error {
 	id := r.TopicID
 	if old, ok := b.byName.get(r.Name); ok && old.ID != id {
 		return fmt.Errorf("topic %s exists with id %s", r.Name, old.ID)
 	}
 	b.putTopic(&Topic{ID: id, Name: r.Name})
-	if folded := foldName(r.Name); strings.Contains(folded, "_") {
-		b.byFolded.set(folded, r.Name)
+	if normalized := normalizeTopicName(r.Name); strings.Contains(normalized, "_") {
+		b.byNormalizedName.set(normalized, r.Name)
 	}
 	return nil
 }
 
-func (b *builder) removeTopic(r *RemoveTopicRecord) error {
+func (b *imageBuilder) removeTopic(r *RemoveTopicRecord) error {
 	id := r.TopicID
 	t, ok := b.byID.get(id)
 	if !ok {
-		return fmt.Errorf("there is no topic with id %s", id)
+		return fmt.Errorf("unknown topic ID %s", id)
 	}
 	if old, ok := b.next.byID.get(id); ok {
 		b.delta.DeletedTopics[id] = old
@@ -202,8 +205,8 @@ func (b *builder) removeTopic(r *RemoveTopicRecord) error {
 	delete(b.delta.Topics, id)
 	b.byID.remove(id)
 	b.byName.remove(t.Name)
-	if holder, _ := b.byFolded.get(foldName(t.Name)); holder == t.Name {
-		b.byFolded.remove(foldName(t.Name))
+	if holder, _ := b.byNormalizedName.get(normalizeTopicName(t.Name)); holder == t.Name {
+		b.byNormalizedName.remove(normalizeTopicName(t.Name))
 	}
 	res := Resource{ResourceTopic, t.Name}
 	if _, ok := b.configs.get(res); ok {
@@ -213,10 +216,11 @@ func (b *builder) removeTopic(r *RemoveTopicRecord) error {
 	return nil
 }
 
-// foldName is the name as metrics see it: topics that differ in '.' and '_' only would collide.
-func foldName(name string) string { return strings.ReplaceAll(name, ".", "_") }
+// normalizeTopicName replaces '.' with '_'. Topics with the same normalized name would collide in
+// metric names.
+func normalizeTopicName(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
-func (b *builder) setConfig(r *ConfigRecord) {
+func (b *imageBuilder) setConfig(r *ConfigRecord) {
 	res := Resource{r.ResourceType, r.ResourceName}
 	old, _ := b.configs.get(res)
 	c := old
@@ -237,7 +241,7 @@ func (b *builder) setConfig(r *ConfigRecord) {
 	b.configs.set(res, c)
 }
 
-func (b *builder) setFeature(name string, level int16) {
+func (b *imageBuilder) setFeature(name string, level int16) {
 	if !b.ownsFeatures {
 		f := make(map[string]int16, len(b.next.features)+1)
 		maps.Copy(f, b.next.features)
@@ -251,8 +255,8 @@ func (b *builder) setFeature(name string, level int16) {
 	b.next.features[name] = level
 }
 
-// setBroker stores or, with nil, removes a broker.
-func (b *builder) setBroker(id int32, broker *Broker) {
+// setBroker stores a broker registration, or removes it if broker is nil.
+func (b *imageBuilder) setBroker(id int32, broker *Broker) {
 	if !b.ownsBrokers {
 		m := make(map[int32]*Broker, len(b.next.brokers)+1)
 		maps.Copy(m, b.next.brokers)

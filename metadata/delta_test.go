@@ -13,12 +13,14 @@ func ptr[T any](v T) *T { return &v }
 
 func topicID(n int) UUID { return UUID{15: byte(n), 14: byte(n >> 8), 13: byte(n >> 16), 0: 1} }
 
-// at is the position of a batch that ends at offset.
-func at(offset int64) Position { return Position{Offset: offset, Epoch: 1, Timestamp: 1000 + offset} }
+// positionAt returns the position of a batch that ends at offset.
+func positionAt(offset int64) Position {
+	return Position{Offset: offset, Epoch: 1, Timestamp: 1000 + offset}
+}
 
 func mustApply(t testing.TB, from *Image, offset int64, records ...Record) (*Image, *Delta) {
 	t.Helper()
-	image, delta, err := Apply(from, records, at(offset))
+	image, delta, err := Apply(from, records, positionAt(offset))
 	require.NoError(t, err)
 	return image, delta
 }
@@ -31,14 +33,14 @@ func newTopic(n int, name string) []Record {
 	}
 }
 
-func TestApplyLeavesTheOldImageAsItWas(t *testing.T) {
+func TestApplyDoesNotModifyPreviousImage(t *testing.T) {
 	one, _ := mustApply(t, Empty("c"), 2, newTopic(1, "a.b")...)
 	two, delta := mustApply(t, one, 5,
 		&PartitionChangeRecord{TopicID: topicID(1), Leader: ptr(NoLeader), ISR: []int32{}},
 		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "a.b", Name: "retention.ms", Value: ptr("2")},
 		&RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5, Fenced: true},
 		&FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33})
-	three, gone := mustApply(t, two, 6, &RemoveTopicRecord{TopicID: topicID(1)})
+	three, deletion := mustApply(t, two, 6, &RemoveTopicRecord{TopicID: topicID(1)})
 
 	require.Equal(t, int32(1), one.TopicByName("a.b").Partitions[0].Leader)
 	require.Equal(t, "1000", one.Configs(Resource{ResourceTopic, "a.b"})["retention.ms"])
@@ -59,14 +61,14 @@ func TestApplyLeavesTheOldImageAsItWas(t *testing.T) {
 
 	require.Nil(t, three.TopicByName("a.b"))
 	require.Nil(t, three.Configs(Resource{ResourceTopic, "a.b"}))
-	require.Same(t, two.TopicByID(topicID(1)), gone.DeletedTopics[topicID(1)])
-	require.Contains(t, gone.Configs, Resource{ResourceTopic, "a.b"})
+	require.Same(t, two.TopicByID(topicID(1)), deletion.DeletedTopics[topicID(1)])
+	require.Contains(t, deletion.Configs, Resource{ResourceTopic, "a.b"})
 	_, found = three.Collision("a_b")
 	require.False(t, found)
 	require.Equal(t, int64(6), three.Offset)
 }
 
-func TestTopicMadeAndRemovedInOneBatchLeavesNoTrace(t *testing.T) {
+func TestTopicCreatedAndDeletedInOneBatchIsNotInDelta(t *testing.T) {
 	records := append(newTopic(1, "a"), &RemoveTopicRecord{TopicID: topicID(1)})
 	image, delta := mustApply(t, Empty("c"), 4, records...)
 	require.Zero(t, image.TopicCount())
@@ -74,7 +76,7 @@ func TestTopicMadeAndRemovedInOneBatchLeavesNoTrace(t *testing.T) {
 	require.Empty(t, delta.DeletedTopics)
 }
 
-func TestEveryRecordThatNamesALeaderStartsALeaderEpoch(t *testing.T) {
+func TestSettingLeaderBumpsLeaderEpoch(t *testing.T) {
 	image, _ := mustApply(t, Empty("c"), 2, newTopic(1, "a")...)
 	image, _ = mustApply(t, image, 3, &PartitionChangeRecord{TopicID: topicID(1), Leader: ptr(int32(1))})
 	image, _ = mustApply(t, image, 4, &PartitionChangeRecord{TopicID: topicID(1), ISR: []int32{1}})
@@ -83,36 +85,36 @@ func TestEveryRecordThatNamesALeaderStartsALeaderEpoch(t *testing.T) {
 	require.Equal(t, int32(2), p.PartitionEpoch)
 }
 
-func TestRecordsThatContradictTheImageAreRefusedAndNamed(t *testing.T) {
+func TestApplyRejectsRecordsInconsistentWithImage(t *testing.T) {
 	image, _ := mustApply(t, Empty("c"), 2, newTopic(1, "a")...)
 	for name, rec := range map[string]Record{
-		"there is no topic":   &RemoveTopicRecord{TopicID: topicID(9)},
-		"exists with id":      &TopicRecord{Name: "a", TopicID: topicID(2)},
-		"which has 1":         &PartitionChangeRecord{TopicID: topicID(1), PartitionID: 1},
-		"of topic a":          &PartitionRecord{TopicID: topicID(1), PartitionID: 2},
-		"is not registered":   &BrokerRegistrationChangeRecord{BrokerID: 7},
-		"nothing to remove":   &RemoveAccessControlEntryRecord{ID: topicID(1)},
-		"cannot stand here":   &EndTransactionRecord{},
-		"there is no topic b": &ClearElrRecord{TopicName: "b"},
+		"unknown topic ID":             &RemoveTopicRecord{TopicID: topicID(9)},
+		"exists with id":               &TopicRecord{Name: "a", TopicID: topicID(2)},
+		"partition count 1":            &PartitionChangeRecord{TopicID: topicID(1), PartitionID: 1},
+		"of topic a":                   &PartitionRecord{TopicID: topicID(1), PartitionID: 2},
+		"is not registered":            &BrokerRegistrationChangeRecord{BrokerID: 7},
+		"cannot remove unknown record": &RemoveAccessControlEntryRecord{ID: topicID(1)},
+		"unexpected record type":       &EndTransactionRecord{},
+		"unknown topic b":              &ClearElrRecord{TopicName: "b"},
 	} {
-		_, _, err := Apply(image, []Record{&NoOpRecord{}, rec}, at(9))
+		_, _, err := Apply(image, []Record{&NoOpRecord{}, rec}, positionAt(9))
 		require.ErrorContains(t, err, name)
 		require.ErrorContains(t, err, fmt.Sprintf("record 1 (%T) of the batch that ends at offset 9", rec))
 	}
 }
 
-func TestTransactionTakesEffectAtItsEnd(t *testing.T) {
+func TestMetadataTransactionAppliesAtomically(t *testing.T) {
 	r := NewReplay(Empty("c"))
-	image, delta, err := r.Batch([]Record{&NoOpRecord{}, &BeginTransactionRecord{}, newTopic(1, "a")[0]}, at(2))
+	image, delta, err := r.Batch([]Record{&NoOpRecord{}, &BeginTransactionRecord{}, newTopic(1, "a")[0]}, positionAt(2))
 	require.NoError(t, err)
 	require.Nil(t, delta)
-	require.Equal(t, int64(-1), image.Offset, "the image stays before the transaction")
+	require.Equal(t, int64(-1), image.Offset, "the image must not advance during a transaction")
 	require.True(t, r.Open())
 
-	_, _, err = r.Batch([]Record{&BeginTransactionRecord{}}, at(3))
-	require.Error(t, err, "a transaction in a transaction")
+	_, _, err = r.Batch([]Record{&BeginTransactionRecord{}}, positionAt(3))
+	require.Error(t, err, "nested transactions must be rejected")
 
-	image, delta, err = r.Batch([]Record{newTopic(1, "a")[2], &EndTransactionRecord{}, newTopic(2, "b")[0]}, at(5))
+	image, delta, err = r.Batch([]Record{newTopic(1, "a")[2], &EndTransactionRecord{}, newTopic(2, "b")[0]}, positionAt(5))
 	require.NoError(t, err)
 	require.Len(t, delta.Topics, 2)
 	require.Equal(t, int64(5), image.Offset)
@@ -121,19 +123,19 @@ func TestTransactionTakesEffectAtItsEnd(t *testing.T) {
 
 func TestAbortedTransactionDropsOnlyItsRecords(t *testing.T) {
 	r := NewReplay(Empty("c"))
-	_, _, err := r.Batch([]Record{newTopic(1, "kept")[0], &BeginTransactionRecord{}, newTopic(2, "dropped")[0]}, at(2))
+	_, _, err := r.Batch([]Record{newTopic(1, "kept")[0], &BeginTransactionRecord{}, newTopic(2, "dropped")[0]}, positionAt(2))
 	require.NoError(t, err)
-	image, _, err := r.Batch([]Record{&AbortTransactionRecord{}, newTopic(3, "after")[0]}, at(4))
+	image, _, err := r.Batch([]Record{&AbortTransactionRecord{}, newTopic(3, "after")[0]}, positionAt(4))
 	require.NoError(t, err)
 	require.NotNil(t, image.TopicByName("kept"))
 	require.NotNil(t, image.TopicByName("after"))
 	require.Nil(t, image.TopicByName("dropped"))
-	_, _, err = r.Batch([]Record{&EndTransactionRecord{}}, at(5))
+	_, _, err = r.Batch([]Record{&EndTransactionRecord{}}, positionAt(5))
 	require.Error(t, err)
 }
 
-// everyKind is a record of each kind that a snapshot keeps.
-func everyKind() []Record {
+// allSnapshotRecordTypes returns records of every type that a snapshot preserves.
+func allSnapshotRecordTypes() []Record {
 	user := "u"
 	records := []Record{
 		&FeatureLevelRecord{Name: "group.version", FeatureLevel: 1},
@@ -161,8 +163,8 @@ func everyKind() []Record {
 	})
 }
 
-// encoded is a set of records as bytes, in no order.
-func encoded(records []Record) map[string]int {
+// encodedRecordCounts returns a multiset of the encoded records, for order-independent comparison.
+func encodedRecordCounts(records []Record) map[string]int {
 	out := map[string]int{}
 	for _, r := range records {
 		out[string(AppendRecord(nil, r, WriteVersion(r.Key())))]++
@@ -170,17 +172,17 @@ func encoded(records []Record) map[string]int {
 	return out
 }
 
-func collect(i *Image) (out []Record) {
+func snapshotRecords(i *Image) (out []Record) {
 	for r := range i.Records() {
 		out = append(out, r)
 	}
 	return out
 }
 
-func TestSnapshotOfAnImageMakesTheSameImage(t *testing.T) {
-	image, _ := mustApply(t, Empty("c"), 30, everyKind()...)
-	records := collect(image)
-	require.Equal(t, "metadata.version", records[0].(*FeatureLevelRecord).Name, "it decides how the rest is read")
+func TestImageSnapshotRoundTrip(t *testing.T) {
+	image, _ := mustApply(t, Empty("c"), 30, allSnapshotRecordTypes()...)
+	records := snapshotRecords(image)
+	require.Equal(t, "metadata.version", records[0].(*FeatureLevelRecord).Name, "metadata.version must be the first record")
 
 	decoded := make([]Record, len(records))
 	for i, r := range records {
@@ -189,15 +191,15 @@ func TestSnapshotOfAnImageMakesTheSameImage(t *testing.T) {
 		require.NoError(t, err)
 	}
 	again, _ := mustApply(t, Empty("c"), 30, decoded...)
-	require.Equal(t, encoded(records), encoded(collect(again)))
+	require.Equal(t, encodedRecordCounts(records), encodedRecordCounts(snapshotRecords(again)))
 	require.False(t, again.Broker(1).Fenced)
 	require.Equal(t, []int32{1}, again.TopicByName("t1").Partitions[0].ELR)
 	require.Equal(t, int64(2000), again.NextProducerID)
-	require.Len(t, records, 12-1+9, "one record of each kind but the registration change, and three topics")
+	require.Len(t, records, 12-1+9, "expected one record per type except the registration change, plus three topics")
 }
 
-func TestRemovingRecordsTakeKeptOnesAway(t *testing.T) {
-	image, _ := mustApply(t, Empty("c"), 30, everyKind()...)
+func TestRemovalRecordsDeleteImageEntries(t *testing.T) {
+	image, _ := mustApply(t, Empty("c"), 30, allSnapshotRecordTypes()...)
 	user := "u"
 	image, delta := mustApply(t, image, 31,
 		&RemoveAccessControlEntryRecord{ID: UUID{9}},
@@ -212,13 +214,13 @@ func TestRemovingRecordsTakeKeptOnesAway(t *testing.T) {
 		switch r.Key() {
 		case KeyFeatureLevel, KeyTopic, KeyPartition, KeyConfig, KeyProducerIds, KeyZkMigrationState:
 		default:
-			require.Failf(t, "still there", "%T", r)
+			require.Failf(t, "record was not removed", "%T", r)
 		}
 	}
 	require.Equal(t, map[string]int16{"metadata.version": 33}, image.Features())
 }
 
-func TestPublisherCallsSubscribersInOrderAfterTheImageIsThere(t *testing.T) {
+func TestPublisherStoresImageThenNotifiesSubscribersInOrder(t *testing.T) {
 	p := NewPublisher(Empty("c"))
 	var calls []string
 	subscribe := func(name string) {
@@ -236,17 +238,16 @@ func TestPublisherCallsSubscribersInOrderAfterTheImageIsThere(t *testing.T) {
 	require.Equal(t, []string{"first -1 0", "first 2 1", "second 2 1", "first 5 1", "second 5 1"}, calls)
 }
 
-// TestOneChangeAmongTenThousandTopicsIsCheap is a guard against copying the whole image: with that, one
-// change costs 10,000 times what it costs now.
-func TestOneChangeAmongTenThousandTopicsIsCheap(t *testing.T) {
+// The test guards against copying the entire image for a single change.
+func TestApplyDoesNotCopyEntireImage(t *testing.T) {
 	image := Empty("c")
-	before := memory()
+	before := heapAllocAfterGC()
 	start := time.Now()
 	const topics = 10_000
 	for n := range topics {
 		image, _ = mustApply(t, image, int64(n), newTopic(n, fmt.Sprintf("topic-%d", n))...)
 	}
-	t.Logf("%d topics one by one: %v, %d KiB", topics, time.Since(start), (memory()-before)/1024)
+	t.Logf("created %d topics sequentially: %v, %d KiB", topics, time.Since(start), (heapAllocAfterGC()-before)/1024)
 	require.Equal(t, topics, image.TopicCount())
 	allocated := testing.Benchmark(func(b *testing.B) {
 		b.ReportAllocs()
@@ -254,11 +255,11 @@ func TestOneChangeAmongTenThousandTopicsIsCheap(t *testing.T) {
 			mustApply(b, image, topics, newTopic(topics+i, "one-more")...)
 		}
 	})
-	t.Logf("one more: %s %s", allocated, allocated.MemString())
+	t.Logf("creating one more topic: %s %s", allocated, allocated.MemString())
 	require.Less(t, allocated.AllocedBytesPerOp(), int64(200<<10))
 }
 
-func memory() uint64 {
+func heapAllocAfterGC() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

@@ -1,5 +1,4 @@
-// Package metadata is the cluster's metadata: Kafka's metadata-log records, the immutable Image that they make, and the
-// Publisher that hands each new image to its subscribers, with a Delta that says what has changed.
-//
-// Next: [minikafka/controller], which decides what becomes a record.
+// Package metadata models KRaft cluster metadata: the records of the metadata log, the immutable
+// [Image] built from them, and the [Publisher] that delivers each new image and its [Delta] to
+// subscribers.
 package metadata

@@ -2,16 +2,17 @@ package metadata
 
 import "fmt"
 
-// KRaftVersion is the feature whose level stands in a control record of the metadata log, not in the image.
+// KRaftVersion is the name of the kraft.version feature. Its level is stored in a control record,
+// not a FeatureLevelRecord.
 const KRaftVersion = "kraft.version"
 
-// MetadataVersion is the feature whose level says in which versions records are written.
+// MetadataVersion is the name of the feature that determines the versions of metadata records.
 const MetadataVersion = "metadata.version"
 
-const latestMetadataVersion = 33 // 4.4-IV2
+const latestMetadataVersion = 33 // Kafka's 4.4-IV2.
 
-// SupportedFeatures are the feature levels that this server can run with, as brokers register them and as
-// ApiVersions shows them: those of Kafka 4.4, by name.
+// SupportedFeatures returns the feature ranges advertised in broker registrations and ApiVersions,
+// sorted by name. They match Kafka 4.4.
 func SupportedFeatures() []FeatureRange {
 	return []FeatureRange{
 		{Name: "eligible.leader.replicas.version", Max: 1},
@@ -24,31 +25,33 @@ func SupportedFeatures() []FeatureRange {
 	}
 }
 
-// UnsupportedFeatureError is a finalized feature level that this server does not have: what it makes of
-// records and requests is not known, so nothing may be served.
+// UnsupportedFeatureError reports a finalized feature level that this server does not support. The
+// server must not run, because the level may change the meaning of records and requests.
 type UnsupportedFeatureError struct {
 	Name     string
 	Level    int16
-	Min, Max int16 // both 0: the feature itself is not known
+	Min, Max int16 // Supported range. Both are 0 for an unknown feature.
 }
 
+// Error describes the feature level and the supported range.
 func (e *UnsupportedFeatureError) Error() string {
 	if e.Min == 0 && e.Max == 0 {
-		return fmt.Sprintf("feature %s has level %d, and this server does not know it", e.Name, e.Level)
+		return fmt.Sprintf("feature %s has level %d, but this server does not support the feature", e.Name, e.Level)
 	}
-	return fmt.Sprintf("feature %s has level %d, and this server knows %d to %d", e.Name, e.Level, e.Min, e.Max)
+	return fmt.Sprintf("feature %s has level %d, but this server supports %d to %d", e.Name, e.Level, e.Min, e.Max)
 }
 
-// CheckWritten is CheckFeature for a controller, which writes records, too.
+// CheckControllerFeature is like CheckFeature but also requires a metadata.version at which the
+// controller can write records.
 func CheckWritten(name string, level int16) error {
 	if err := CheckFeature(name, level); err != nil || name != MetadataVersion || level >= MinWriteLevel {
 		return err
 	}
-	return fmt.Errorf("metadata.version is %d: records are written from %d on; raise it with Kafka's kafka-features.sh first", level, MinWriteLevel)
+	return fmt.Errorf("metadata.version is %d, but the controller requires at least %d; raise it with Kafka's kafka-features.sh first", level, MinWriteLevel)
 }
 
-// CheckFeature is an *UnsupportedFeatureError unless the level is supported. Level 0 is that of a feature
-// that is not in use.
+// CheckFeature returns an *UnsupportedFeatureError if the level is not supported. Level 0 means
+// disabled and is always accepted.
 func CheckFeature(name string, level int16) error {
 	if level == 0 {
 		return nil

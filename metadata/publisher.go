@@ -2,12 +2,12 @@ package metadata
 
 import "sync/atomic"
 
-// Subscriber is called with each new image, in the order of subscription, on the publisher's goroutine;
-// the reply to the request that made the change waits until all have returned.
+// Subscriber is called on the publisher's goroutine with each new image. The response to the
+// request that caused the change is delayed until all subscribers return.
 type Subscriber func(image *Image, delta *Delta)
 
-// Publisher holds the current image and tells its subscribers of each new one. Subscribe and Publish
-// belong to one goroutine; Image may be called from any.
+// Publisher holds the current image and notifies subscribers of changes. Subscribe and Publish must
+// be called from a single goroutine. Image is safe for concurrent use.
 type Publisher struct {
 	current     atomic.Pointer[Image]
 	subscribers []namedSubscriber
@@ -18,25 +18,25 @@ type namedSubscriber struct {
 	call Subscriber
 }
 
-// NewPublisher starts with an image.
+// NewPublisher returns a Publisher with the given initial image.
 func NewPublisher(image *Image) *Publisher {
 	p := &Publisher{}
 	p.current.Store(image)
 	return p
 }
 
-// Image is the newest published image.
+// Image returns the latest published image.
 func (p *Publisher) Image() *Image { return p.current.Load() }
 
-// Subscribe adds a subscriber behind the others and calls it with everything that is there.
+// Subscribe appends a subscriber and immediately calls it with the current image and a full delta.
 func (p *Publisher) Subscribe(name string, s Subscriber) {
 	p.subscribers = append(p.subscribers, namedSubscriber{name, s})
 	image := p.Image()
 	s(image, Everything(image))
 }
 
-// Publish replaces the image, then calls every subscriber in order. A nil delta means that nothing but
-// the offset changed: nobody is called.
+// Publish stores the image and then calls the subscribers in order. A nil delta means that only the
+// offset changed, and no subscriber is called.
 func (p *Publisher) Publish(image *Image, delta *Delta) {
 	p.current.Store(image)
 	if delta == nil {

@@ -1,7 +1,7 @@
 package metadata
 
-// WithQuorum is the image with what control records of the metadata log say of its quorum: kraft.version and the voters.
-// They hold at once, also while a transaction of metadata records is open.
+// WithQuorum returns a copy of the image with kraft.version and the voter set updated from control
+// records. They apply immediately, even during a metadata transaction.
 func (i *Image) WithQuorum(records []ControlRecord) *Image {
 	next := *i
 	for _, r := range records {
@@ -15,7 +15,8 @@ func (i *Image) WithQuorum(records []ControlRecord) *Image {
 	return &next
 }
 
-// Quorum are the control records that stand for KRaftVersion and Voters in a snapshot. A quorum with static voters has none.
+// QuorumRecords returns the control records that store KRaftVersion and Voters in a snapshot, or
+// nil for a static quorum.
 func (i *Image) Quorum() []ControlRecord {
 	if i.KRaftVersion == 0 {
 		return nil
@@ -23,5 +24,6 @@ func (i *Image) Quorum() []ControlRecord {
 	return []ControlRecord{&KRaftVersionRecord{KRaftVersion: i.KRaftVersion}, &VotersRecord{Voters: i.Voters}}
 }
 
-// Control applies the control records of a batch. Batch, without records, moves the image behind it.
+// ApplyControl applies a batch's control records. Call ApplyBatch with no records to advance the
+// image's offset.
 func (r *Replay) Control(records []ControlRecord) { r.image = r.image.WithQuorum(records) }

@@ -9,47 +9,48 @@ import (
 
 // Record is one record of the metadata log (`__cluster_metadata`), of a type in record_gen.go.
 type Record interface {
-	// Key is the record type's number in Kafka.
+	// Key returns Kafka's API key for the record type.
 	Key() int16
 
 	encode(dst []byte, version int16) []byte
 	decode(r *protocol.FieldReader, version int16)
 }
 
-// frameVersion is the first varint of each metadata record; Kafka knows no other.
+// frameVersion is the first varint of every metadata record. Kafka supports only version 1.
 const frameVersion = 1
 
-// ErrMalformedRecord is protocol's, for those who decode metadata records.
+// ErrMalformedRecord is an alias of protocol.ErrMalformedRecord, returned for undecodable records.
 var ErrMalformedRecord = protocol.ErrMalformedRecord
 
-// UnknownRecordError is a record of a type or version that Kafka 4.4 does not have: a newer server wrote
-// it. Whoever replays a log must stop there, because an image without it would be wrong.
+// UnknownRecordError reports a record type or version newer than Kafka 4.4. Replay must stop,
+// because skipping the record would produce an incorrect image.
 type UnknownRecordError struct {
-	Frame   uint64 // frame version, if it is not 1; the others are then unset
+	Frame   uint64 // The unsupported frame version, if any. Key and Version are then unset.
 	Key     uint64
 	Version uint64
 }
 
+// Error describes the unknown frame version, record type or record version.
 func (e *UnknownRecordError) Error() string {
 	if e.Frame != 0 {
 		return fmt.Sprintf("metadata record of unknown frame version %d", e.Frame)
 	}
-	if rec, max := lookup(e.Key); rec != nil {
+	if rec, max := newRecordForWireKey(e.Key); rec != nil {
 		return fmt.Sprintf("metadata record %T (key %d) of unknown version %d, the highest known is %d", rec, e.Key, e.Version, max)
 	}
 	return fmt.Sprintf("metadata record of unknown key %d, version %d", e.Key, e.Version)
 }
 
-// lookup is newRecord for a key as the wire has it.
-func lookup(key uint64) (rec Record, maxVersion int16) {
+// newRecordForWireKey calls newRecord after checking that the decoded key fits in an int16.
+func newRecordForWireKey(key uint64) (rec Record, maxVersion int16) {
 	if key > 0x7fff {
 		return nil, 0
 	}
 	return newRecord(int16(key))
 }
 
-// AppendRecord appends a record's value as the metadata log has it: varints of frame version, key and
-// version, then the fields. Fields that the version lacks are left out. The record's key is null.
+// AppendRecord appends the metadata log encoding of rec: frame version, type and version as
+// varints, then the fields present in that version. It is stored as a record value with a null key.
 func AppendRecord(dst []byte, rec Record, version int16) []byte {
 	dst = append(dst, frameVersion)
 	dst = binary.AppendUvarint(dst, uint64(rec.Key()))
@@ -68,7 +69,7 @@ func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 	if frame != frameVersion {
 		return nil, 0, &UnknownRecordError{Frame: frame}
 	}
-	rec, maxVersion := lookup(key)
+	rec, maxVersion := newRecordForWireKey(key)
 	if rec == nil || v > uint64(maxVersion) {
 		return nil, 0, &UnknownRecordError{Key: key, Version: v}
 	}
@@ -79,8 +80,8 @@ func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 	return rec, int16(v), nil
 }
 
-// WriteVersion is the highest version of a record type, in which it is written at metadata.version 33
-// (4.4-IV2). It is -1 for an unknown key.
+// WriteVersion returns the highest version of a record type, as of metadata.version 33 (4.4-IV2),
+// or -1 for an unknown key.
 func WriteVersion(key int16) int16 {
 	rec, maxVersion := newRecord(key)
 	if rec == nil {
@@ -89,21 +90,21 @@ func WriteVersion(key int16) int16 {
 	return maxVersion
 }
 
-// Levels of metadata.version from which on record types have the versions that VersionFor names; dumped from
-// what Kafka 4.4.0 writes in clusters formatted as 3.7, 4.0, 4.2, 4.3 and 4.4.
+// The metadata.version levels at which record versions change, as observed from Kafka 4.4.0 in
+// clusters formatted as 3.7, 4.0, 4.2, 4.3 and 4.4.
 const (
-	levelDirectories = 17 // 3.7-IV2: partitions have directories
-	levelELR         = 23 // 4.0-IV1: and eligible leader replicas
-	levelCordoned    = 30 // 4.3-IV0: brokers have cordoned directories
+	levelDirectories = 17 // 3.7-IV2 adds replica directories.
+	levelELR         = 23 // 4.0-IV1 adds eligible leader replicas.
+	levelCordoned    = 30 // 4.3-IV0 adds cordoned directories.
 )
 
-// MinWriteLevel is the lowest metadata.version at which records can be written: below, partitions have no
-// directories.
+// MinWriteLevel is the lowest metadata.version for which this server can write records. Lower
+// levels lack replica directories.
 const MinWriteLevel = levelDirectories
 
-// VersionFor is the version in which Kafka writes this record at a metadata.version from MinWriteLevel on, so
-// that each Kafka that can serve the cluster reads it. A broker's registration change is written in the lowest
-// version that can say it.
+// VersionFor returns the record version that Kafka writes at a metadata.version >= MinWriteLevel,
+// so that every compatible Kafka release can read it. A BrokerRegistrationChangeRecord uses the
+// lowest version that supports its fields.
 func VersionFor(rec Record, level int16) int16 {
 	switch r := rec.(type) {
 	case *PartitionRecord, *PartitionChangeRecord:

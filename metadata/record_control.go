@@ -10,14 +10,15 @@ import (
 
 // ControlRecord is a record of a control batch of the metadata log or of a snapshot.
 type ControlRecord interface {
-	// ControlType is the second int16 of the record's key.
+	// ControlType returns the control record type, the second int16 of the record key.
 	ControlType() int16
 
 	encode(dst []byte, version int16) []byte
 	decode(r *protocol.FieldReader, version int16)
 }
 
-// ErrUnknownControl is a control record of a type or version that Kafka 4.4 does not have.
+// ErrUnknownControl means that a control record has a type or version that Kafka 4.4 does not
+// define.
 var ErrUnknownControl = errors.New("unknown control record")
 
 // AppendControlKey appends the key of a control record: int16 version 0, int16 type.
@@ -30,8 +31,8 @@ func AppendControl(dst []byte, rec ControlRecord, version int16) []byte {
 	return rec.encode(binary.BigEndian.AppendUint16(dst, uint16(version)), version)
 }
 
-// DecodeControl reads a control record. Bytes after the value's end are ignored, as in Kafka. The error
-// wraps ErrUnknownControl or ErrMalformedRecord.
+// DecodeControl reads a control record. Bytes after the value's end are ignored, as in Kafka. The
+// error wraps ErrUnknownControl or ErrMalformedRecord.
 func DecodeControl(key, value []byte) (rec ControlRecord, version int16, err error) {
 	r := protocol.NewFieldReader(key)
 	keyVersion, controlType := r.Int16(), r.Int16()

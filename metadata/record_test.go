@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fill sets every field to something random that is not zero, so that nothing is lost unseen.
-func fill(rng *rand.Rand, v reflect.Value) {
-	switch v.Kind() { //nolint:exhaustive // kmsg and ours have no others: the default panics
+// fillRandom sets every field to a random non-zero value, so that a dropped field is detected.
+func fillRandom(rng *rand.Rand, v reflect.Value) {
+	switch v.Kind() { //nolint:exhaustive // records use no other kinds; the default case panics
 	case reflect.Bool:
 		v.SetBool(true)
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
@@ -27,25 +27,25 @@ func fill(rng *rand.Rand, v reflect.Value) {
 		v.SetString(string(rune('a' + rng.IntN(26))))
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(rng, v.Elem())
+		fillRandom(rng, v.Elem())
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1+rng.IntN(3), 3))
 		fallthrough
 	case reflect.Array:
 		for i := range v.Len() {
-			fill(rng, v.Index(i))
+			fillRandom(rng, v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(rng, v.Field(i))
+			fillRandom(rng, v.Field(i))
 		}
 	default:
 		panic(v.Kind())
 	}
 }
 
-// everyRecord calls f for each type and version that Kafka has.
-func everyRecord(f func(rec Record, version int16)) (types int) {
+// forEachRecordVersion calls f for every metadata record type and version.
+func forEachRecordVersion(f func(rec Record, version int16)) (types int) {
 	for key := range int16(200) {
 		_, maxVersion := newRecord(key)
 		for v := int16(0); v <= maxVersion; v++ {
@@ -60,10 +60,10 @@ func everyRecord(f func(rec Record, version int16)) (types int) {
 	return types
 }
 
-func TestEveryRecordSurvivesEncodingAtItsHighestVersion(t *testing.T) {
+func TestRecordRoundTripAllVersions(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	n := everyRecord(func(rec Record, version int16) {
-		fill(rng, reflect.ValueOf(rec).Elem())
+	n := forEachRecordVersion(func(rec Record, version int16) {
+		fillRandom(rng, reflect.ValueOf(rec).Elem())
 		b := AppendRecord([]byte("before"), rec, version)[6:]
 		got, v, err := DecodeRecord(b)
 		require.NoError(t, err)
@@ -72,13 +72,13 @@ func TestEveryRecordSurvivesEncodingAtItsHighestVersion(t *testing.T) {
 		if version == WriteVersion(rec.Key()) {
 			require.Equal(t, rec, got)
 		}
-		require.Equal(t, b, AppendRecord(nil, got, version), "what a version keeps, it keeps twice")
+		require.Equal(t, b, AppendRecord(nil, got, version), "re-encoding a decoded record must give the same bytes")
 	})
 	require.Equal(t, 27, n, "Kafka 4.4 has 27 metadata record types")
 }
 
-func TestEveryRecordOfZeroesSurvivesEncoding(t *testing.T) {
-	everyRecord(func(rec Record, version int16) {
+func TestZeroValueRecordRoundTrip(t *testing.T) {
+	forEachRecordVersion(func(rec Record, version int16) {
 		b := AppendRecord(nil, rec, version)
 		got, _, err := DecodeRecord(b)
 		require.NoError(t, err)
@@ -86,27 +86,27 @@ func TestEveryRecordOfZeroesSurvivesEncoding(t *testing.T) {
 	})
 }
 
-func TestRecordCutShortOrWithBytesAfterItsEndIsMalformed(t *testing.T) {
+func TestDecodeRecordRejectsTruncatedOrTrailingBytes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	everyRecord(func(rec Record, version int16) {
-		fill(rng, reflect.ValueOf(rec).Elem())
+	forEachRecordVersion(func(rec Record, version int16) {
+		fillRandom(rng, reflect.ValueOf(rec).Elem())
 		b := AppendRecord(nil, rec, version)
 		for n := range b {
 			_, _, err := DecodeRecord(b[:n])
-			require.ErrorIs(t, err, ErrMalformedRecord, "%T v%d cut to %d of %d", rec, version, n, len(b))
+			require.ErrorIs(t, err, ErrMalformedRecord, "%T v%d truncated to %d of %d bytes", rec, version, n, len(b))
 		}
 		_, _, err := DecodeRecord(append(b, 0))
 		require.ErrorIs(t, err, ErrMalformedRecord)
 	})
 }
 
-func TestRecordBytesAreKafkas(t *testing.T) {
+func TestRecordEncodingMatchesKafka(t *testing.T) {
 	two := int32(2)
 	for want, rec := range map[string]Record{
-		// as Kafka's bootstrap.checkpoint has it: metadata.version 33
+		// metadata.version 33, from Kafka's bootstrap.checkpoint.
 		"010c00" + "11" + hex.EncodeToString([]byte("metadata.version")) + "0021" + "00": &FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
 		"011400" + "00": &NoOpRecord{},
-		// leader 2, ISR [2]: tags 0 and 1
+		// ISR [2] and leader 2 are tagged fields 0 and 1.
 		"010502" + "00000003" + "00000000000000000000000000000007" + "02" + "0005" + "0200000002" + "0104" + "00000002": &PartitionChangeRecord{
 			PartitionID: 3, TopicID: UUID{15: 7}, ISR: []int32{2}, Leader: &two},
 	} {
@@ -114,7 +114,7 @@ func TestRecordBytesAreKafkas(t *testing.T) {
 	}
 }
 
-func TestPartitionChangeTellsNoChangeFromNone(t *testing.T) {
+func TestPartitionChangeDistinguishesUnchangedFromEmpty(t *testing.T) {
 	leader := func(p *int32) *int32 {
 		rec, _, err := DecodeRecord(AppendRecord(nil, &PartitionChangeRecord{Leader: p}, 2))
 		require.NoError(t, err)
@@ -129,7 +129,7 @@ func TestPartitionChangeTellsNoChangeFromNone(t *testing.T) {
 	rec, _, err := DecodeRecord(AppendRecord(nil, &PartitionChangeRecord{ISR: []int32{}}, 2))
 	require.NoError(t, err)
 	require.Equal(t, []int32{}, rec.(*PartitionChangeRecord).ISR, "an empty ISR is a change")
-	require.Nil(t, rec.(*PartitionChangeRecord).Replicas, "null is not")
+	require.Nil(t, rec.(*PartitionChangeRecord).Replicas, "null replicas mean no change")
 }
 
 func TestUnknownTagsAreSkipped(t *testing.T) {
@@ -140,7 +140,7 @@ func TestUnknownTagsAreSkipped(t *testing.T) {
 	require.Equal(t, &TopicRecord{Name: "t"}, rec)
 }
 
-func TestNewerRecordsAreNamedInTheError(t *testing.T) {
+func TestUnknownRecordErrorIncludesTypeAndVersion(t *testing.T) {
 	for want, b := range map[string][]byte{
 		"metadata record of unknown frame version 2":                                                       {2, 0, 0},
 		"metadata record of unknown key 99, version 1":                                                     {1, 99, 1},
@@ -156,13 +156,13 @@ func TestNewerRecordsAreNamedInTheError(t *testing.T) {
 	require.Equal(t, int16(-1), WriteVersion(99))
 }
 
-func TestControlRecordsSurviveEncoding(t *testing.T) {
+func TestControlRecordRoundTrip(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for controlType := int16(2); controlType <= 6; controlType++ {
 		_, maxVersion := newControl(controlType)
 		for v := int16(0); v <= maxVersion; v++ {
 			rec, _ := newControl(controlType)
-			fill(rng, reflect.ValueOf(rec).Elem())
+			fillRandom(rng, reflect.ValueOf(rec).Elem())
 			key, value := AppendControlKey(nil, controlType), AppendControl(nil, rec, v)
 			got, version, err := DecodeControl(key, value)
 			require.NoError(t, err)
@@ -186,8 +186,8 @@ func TestControlRecordsSurviveEncoding(t *testing.T) {
 
 func FuzzDecodeRecord(f *testing.F) {
 	rng := rand.New(rand.NewPCG(7, 8))
-	everyRecord(func(rec Record, version int16) {
-		fill(rng, reflect.ValueOf(rec).Elem())
+	forEachRecordVersion(func(rec Record, version int16) {
+		fillRandom(rng, reflect.ValueOf(rec).Elem())
 		f.Add(AppendRecord(nil, rec, version))
 	})
 	f.Add([]byte{1, 0, 4, 0xff, 0xff, 0xff, 0xff, 0x0f})
@@ -203,9 +203,9 @@ func FuzzDecodeRecord(f *testing.F) {
 	})
 }
 
-// testdata holds every record type and version as Apache Kafka 4.4.0's MetadataRecordSerde wrote it, each
-// with all fields set and with none.
-func TestKafkasOwnRecordsAreReadAndWrittenToTheLetter(t *testing.T) {
+// testdata holds every record type and version as Apache Kafka 4.4.0's MetadataRecordSerde wrote
+// it, each with all fields set and with none.
+func TestKafkaGoldenRecordsRoundTrip(t *testing.T) {
 	text, err := os.ReadFile("testdata/kafka-4.4.0-records.txt")
 	require.NoError(t, err)
 	seen := map[[2]int16]int{}
@@ -217,12 +217,12 @@ func TestKafkasOwnRecordsAreReadAndWrittenToTheLetter(t *testing.T) {
 		require.Equal(t, b, AppendRecord(nil, rec, version))
 		seen[[2]int16{rec.Key(), version}]++
 	}
-	everyRecord(func(rec Record, version int16) {
+	forEachRecordVersion(func(rec Record, version int16) {
 		require.Equal(t, 2, seen[[2]int16{rec.Key(), version}], "%T v%d", rec, version)
 	})
 }
 
-func TestBrokerRegistrationChangeIsWrittenInTheLowestVersionThatCanSayIt(t *testing.T) {
+func TestVersionForSelectsCompatibleRecordVersion(t *testing.T) {
 	for want, rec := range []Record{
 		&BrokerRegistrationChangeRecord{Fenced: -1},
 		&BrokerRegistrationChangeRecord{InControlledShutdown: 1},
@@ -238,8 +238,8 @@ func TestBrokerRegistrationChangeIsWrittenInTheLowestVersionThatCanSayIt(t *test
 	}
 }
 
-// The same for control records: key and value, as Kafka's own classes read and wrote them.
-func TestKafkasOwnControlRecordsAreReadAndWrittenToTheLetter(t *testing.T) {
+// The test data has control record keys and values serialized by Kafka's own classes.
+func TestKafkaGoldenControlRecordsRoundTrip(t *testing.T) {
 	text, err := os.ReadFile("testdata/kafka-4.4.0-control.txt")
 	require.NoError(t, err)
 	seen := map[int16]int{}

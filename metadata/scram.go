@@ -8,13 +8,14 @@ import (
 	"iter"
 )
 
-// Mechanisms of SCRAM, as records and requests number them.
+// SCRAM mechanisms, with their wire protocol values.
 const (
 	ScramSHA256 int8 = 1
 	ScramSHA512 int8 = 2
 )
 
-// NewScramCredential is what is stored of a password that was salted (RFC 5802): the keys that prove it, and not the password.
+// NewScramCredential derives the StoredKey and ServerKey from a salted password (RFC 5802). The
+// password itself is not stored.
 func NewScramCredential(name string, mechanism int8, salt, saltedPassword []byte, iterations int32) *UserScramCredentialRecord {
 	newHash := sha256.New
 	if mechanism == ScramSHA512 {
@@ -37,17 +38,17 @@ func digest(newHash func() hash.Hash, b []byte) []byte {
 	return h.Sum(nil)
 }
 
-// ScramCredential is a user's credential for a mechanism; nil: there is none.
+// ScramCredential returns a user's credential for a mechanism, or nil.
 func (i *Image) ScramCredential(mechanism int8, name string) *UserScramCredentialRecord {
-	record, _ := i.kept.get(keptKey{KeyUserScramCredential, scramID(mechanism, name)})
+	record, _ := i.keyed.get(recordKey{KeyUserScramCredential, scramID(mechanism, name)})
 	credential, _ := record.(*UserScramCredentialRecord)
 	return credential
 }
 
-// ScramCredentials are all of them, in no order.
+// ScramCredentials iterates over all SCRAM credentials in unspecified order.
 func (i *Image) ScramCredentials() iter.Seq[*UserScramCredentialRecord] {
 	return func(yield func(*UserScramCredentialRecord) bool) {
-		for _, record := range i.kept.all() {
+		for _, record := range i.keyed.all() {
 			if credential, ok := record.(*UserScramCredentialRecord); ok && !yield(credential) {
 				return
 			}

@@ -7,19 +7,20 @@ import (
 	"slices"
 )
 
-// metadataVersionFeature comes first in every snapshot, because it decides how the rest is written.
+// metadataVersionFeature is written first in a snapshot because it determines the versions of later
+// records.
 const metadataVersionFeature = "metadata.version"
 
-// Records are the records that make this image out of an empty one, in the order in which Kafka writes a
-// snapshot: features, controllers and brokers, topics, configs, and the rest.
+// Records iterates over the records that rebuild this image, in Kafka's snapshot order: features,
+// controllers, brokers, topics, configs, and then all other types.
 func (i *Image) Records() iter.Seq[Record] {
 	return func(yield func(Record) bool) {
-		_ = i.yieldFeatures(yield) && i.yieldKept(yield, KeyRegisterController) && i.yieldBrokers(yield) &&
-			i.yieldTopics(yield) && i.yieldConfigs(yield) && i.yieldKept(yield, KeyClientQuota) &&
+		_ = i.yieldFeatures(yield) && i.yieldRecordsOfType(yield, KeyRegisterController) && i.yieldBrokers(yield) &&
+			i.yieldTopics(yield) && i.yieldConfigs(yield) && i.yieldRecordsOfType(yield, KeyClientQuota) &&
 			(i.NextProducerID == 0 ||
 				yield(&ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: i.NextProducerID})) &&
-			i.yieldKept(yield, KeyAccessControlEntry) && i.yieldKept(yield, KeyUserScramCredential) &&
-			i.yieldKept(yield, KeyDelegationToken) && i.yieldKept(yield, KeyZkMigrationState)
+			i.yieldRecordsOfType(yield, KeyAccessControlEntry) && i.yieldRecordsOfType(yield, KeyUserScramCredential) &&
+			i.yieldRecordsOfType(yield, KeyDelegationToken) && i.yieldRecordsOfType(yield, KeyZkMigrationState)
 	}
 }
 
@@ -50,7 +51,7 @@ func (i *Image) yieldBrokers(yield func(Record) bool) bool {
 	return true
 }
 
-// Registration is the record that registers b as it is now.
+// Registration returns a RegisterBrokerRecord with the broker's current state.
 func (b *Broker) Registration() *RegisterBrokerRecord {
 	r := &RegisterBrokerRecord{
 		BrokerID: b.ID, IncarnationID: b.IncarnationID, BrokerEpoch: b.Epoch, Rack: b.Rack,
@@ -80,7 +81,7 @@ func (i *Image) yieldTopics(yield func(Record) bool) bool {
 	return true
 }
 
-// Record is the record that makes partition id of a topic as it is now.
+// Record returns a PartitionRecord with the partition's current state.
 func (p *Partition) Record(topic UUID, id int32) *PartitionRecord {
 	r := &PartitionRecord{
 		PartitionID: id, TopicID: topic, Replicas: p.Replicas, ISR: p.ISR,
@@ -88,7 +89,7 @@ func (p *Partition) Record(topic UUID, id int32) *PartitionRecord {
 		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
 		LeaderRecoveryState: p.LeaderRecoveryState, Directories: p.Directories,
 	}
-	if len(p.ELR) > 0 { // like Kafka: an empty list is left out
+	if len(p.ELR) > 0 { // Like Kafka, omit empty lists.
 		r.EligibleLeaderReplicas = p.ELR
 	}
 	if len(p.LastKnownELR) > 0 {
@@ -109,9 +110,9 @@ func (i *Image) yieldConfigs(yield func(Record) bool) bool {
 	return true
 }
 
-func (i *Image) yieldKept(yield func(Record) bool, kind int16) bool {
-	for key, rec := range i.kept.all() {
-		if key.kind == kind && !yield(rec) {
+func (i *Image) yieldRecordsOfType(yield func(Record) bool, recordType int16) bool {
+	for key, rec := range i.keyed.all() {
+		if key.recordType == recordType && !yield(rec) {
 			return false
 		}
 	}

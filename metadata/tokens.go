@@ -6,29 +6,29 @@ import (
 	"iter"
 )
 
-// DelegationToken is the token of an id; nil: there is none.
+// DelegationToken returns the token with the given ID, or nil.
 func (i *Image) DelegationToken(id string) *DelegationTokenRecord {
-	record, _ := i.kept.get(keptKey{KeyDelegationToken, id})
+	record, _ := i.keyed.get(recordKey{KeyDelegationToken, id})
 	token, _ := record.(*DelegationTokenRecord)
 	return token
 }
 
-// DelegationTokens are all of them, in no order.
+// DelegationTokens iterates over all delegation tokens in unspecified order.
 func (i *Image) DelegationTokens() iter.Seq[*DelegationTokenRecord] {
 	return func(yield func(*DelegationTokenRecord) bool) {
-		i.yieldKept(func(rec Record) bool { return yield(rec.(*DelegationTokenRecord)) }, KeyDelegationToken)
+		i.yieldRecordsOfType(func(rec Record) bool { return yield(rec.(*DelegationTokenRecord)) }, KeyDelegationToken)
 	}
 }
 
-// TokenHMAC is a delegation token's secret (KIP-48). No record has it: every node makes it of the token's id and of
-// delegation.token.secret.key, which all nodes share.
+// TokenHMAC returns a delegation token's HMAC (KIP-48). It is never stored: each node derives it
+// from the token ID and the shared delegation.token.secret.key.
 func TokenHMAC(secret, id string) []byte {
 	h := hmac.New(sha512.New, []byte(secret))
 	h.Write([]byte(id))
 	return h.Sum(nil)
 }
 
-// TokenOf is the token that has this secret; nil: none has. It looks at every token.
+// TokenByHMAC returns the delegation token with the given HMAC, or nil. It scans all tokens.
 func (i *Image) TokenOf(secret string, mac []byte) *DelegationTokenRecord {
 	h := hmac.New(sha512.New, []byte(secret))
 	var sum [sha512.Size]byte

@@ -2,15 +2,17 @@ package metadata
 
 import "fmt"
 
-// MaxTopicNameLength is the longest topic name: a directory name holds it and a partition number.
+// MaxTopicNameLength is the maximum topic name length. It leaves space for the partition number in
+// a directory name.
 const MaxTopicNameLength = 249
 
-// TopicNameError says with Kafka's words why a name cannot be a topic's: INVALID_TOPIC_EXCEPTION.
+// TopicNameError describes an invalid topic name with Kafka's message for INVALID_TOPIC_EXCEPTION.
 type TopicNameError struct{ Reason string }
 
+// Error returns the same message as Apache Kafka.
 func (e *TopicNameError) Error() string { return "Topic name is invalid: " + e.Reason }
 
-// CheckTopicName says whether name can be a topic's; the error is a *TopicNameError.
+// CheckTopicName returns a *TopicNameError if name is not a valid topic name.
 func CheckTopicName(name string) error {
 	switch {
 	case name == "":

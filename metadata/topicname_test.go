@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Texts observed on Apache Kafka 4.4.0.
-func TestTopicNamesAreRefusedWithKafkasTexts(t *testing.T) {
+// The expected messages were captured from Apache Kafka 4.4.0.
+func TestInvalidTopicNameErrorsMatchKafka(t *testing.T) {
 	long := strings.Repeat("x", 250)
 	for name, want := range map[string]string{
 		"":    "Topic name is invalid: the empty string is not allowed",

@@ -27,7 +27,8 @@ func NewVoter(id int32, directory UUID, endpoints []Endpoint) KRaftVoter {
 func RaftID(node int32, directory UUID) uint64 {
 	h := fnv.New64a()
 	_, _ = fmt.Fprintf(h, "%d %s", node, directory) // writing to a hash never fails
-	return h.Sum64()>>2 + 1                         // nonzero, and below the IDs that raft reserves for local messages
+	// Nonzero, and below the IDs that raft reserves for local messages.
+	return h.Sum64()>>2 + 1
 }
 
 // ReplicaKey formats a voter as Apache Kafka does in error messages.

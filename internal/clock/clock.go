@@ -1,16 +1,15 @@
-// Package clock is the seam to time: the real clock, or one that a test moves.
-//
-// Next: [minikafka/internal/invariant], for what must never be.
+// Package clock abstracts time so that tests can control it.
 package clock
 
 import "time"
 
-// Clock tells the time and makes timers.
+// Clock provides the current time and timers.
 type Clock interface {
 	Now() time.Time
-	// NewTimer fires once after d. Stop it when it is no longer wanted.
+	// NewTimer returns a timer that fires once after d.
 	NewTimer(d time.Duration) Timer
-	// AfterFunc calls f on a goroutine of its own after d, unless it is stopped before. The timer has no channel.
+	// AfterFunc calls f in its own goroutine after d, unless the timer is stopped first. The
+	// timer's channel is nil.
 	AfterFunc(d time.Duration, f func()) Timer
 }
 
@@ -21,7 +20,7 @@ type Timer interface {
 	Reset(d time.Duration) bool
 }
 
-// Real is the machine's clock.
+// Real returns the system clock.
 func Real() Clock { return realClock{} }
 
 type realClock struct{}

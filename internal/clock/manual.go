@@ -6,15 +6,14 @@ import (
 	"time"
 )
 
-// Manual is a clock that stands still until a test (or the time-travel feature) moves it. It is safe for
-// concurrent use.
+// Manual is a Clock that moves only when Advance is called. It is safe for concurrent use.
 type Manual struct {
 	mu     sync.Mutex
 	now    time.Time
-	timers []*manualTimer // those that are running
+	timers []*manualTimer // Timers that have not fired or been stopped.
 }
 
-// NewManual makes a clock that shows now.
+// NewManual returns a manual clock set to now.
 func NewManual(now time.Time) *Manual { return &Manual{now: now} }
 
 // Now implements Clock.
@@ -24,13 +23,13 @@ func (c *Manual) Now() time.Time {
 	return c.now
 }
 
-// Advance moves the clock forward and fires the timers that come due, in the order of their deadlines;
-// each sends its own deadline.
+// Advance moves the clock forward by d and fires the expired timers in deadline order. Each timer
+// sends its deadline on its channel.
 func (c *Manual) Advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now = c.now.Add(d)
-	c.fire()
+	c.fireExpired()
 }
 
 // NewTimer implements Clock. A timer with d <= 0 has fired when it is returned.
@@ -47,22 +46,22 @@ func (c *Manual) AfterFunc(d time.Duration, f func()) Timer {
 	return t
 }
 
-// Pending is how many timers are running: a test waits for it before it advances.
+// Pending returns the number of active timers. Tests poll it before calling Advance.
 func (c *Manual) Pending() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.timers)
 }
 
-// fire is called with mu held.
-func (c *Manual) fire() {
+// fireExpired fires all timers whose deadline has passed. The caller must hold mu.
+func (c *Manual) fireExpired() {
 	slices.SortStableFunc(c.timers, func(a, b *manualTimer) int { return a.deadline.Compare(b.deadline) })
 	due := 0
 	for due < len(c.timers) && !c.timers[due].deadline.After(c.now) {
 		if t := c.timers[due]; t.f != nil {
 			go t.f()
 		} else {
-			t.c <- t.deadline // empty: Reset and Stop drained it
+			t.c <- t.deadline // Never blocks, because Reset and Stop drain the channel.
 		}
 		due++
 	}
@@ -71,16 +70,16 @@ func (c *Manual) fire() {
 
 type manualTimer struct {
 	clock    *Manual
-	c        chan time.Time // nil with f
+	c        chan time.Time // Nil for AfterFunc timers.
 	f        func()
 	deadline time.Time
 }
 
 func (t *manualTimer) C() <-chan time.Time { return t.c }
 
-// stop is called with the clock's mu held; it reports whether the timer was running. As with package
-// time, no stale value is left in the channel.
-func (t *manualTimer) stop() bool {
+// stopLocked stops the timer, drains its channel, and reports whether it was active. The caller
+// must hold the clock's mu.
+func (t *manualTimer) stopLocked() bool {
 	i := slices.Index(t.clock.timers, t)
 	if i >= 0 {
 		t.clock.timers = slices.Delete(t.clock.timers, i, i+1)
@@ -95,15 +94,15 @@ func (t *manualTimer) stop() bool {
 func (t *manualTimer) Stop() bool {
 	t.clock.mu.Lock()
 	defer t.clock.mu.Unlock()
-	return t.stop()
+	return t.stopLocked()
 }
 
 func (t *manualTimer) Reset(d time.Duration) bool {
 	t.clock.mu.Lock()
 	defer t.clock.mu.Unlock()
-	running := t.stop()
+	running := t.stopLocked()
 	t.deadline = t.clock.now.Add(d)
 	t.clock.timers = append(t.clock.timers, t)
-	t.clock.fire()
+	t.clock.fireExpired()
 	return running
 }

@@ -1,12 +1,10 @@
-// Package invariant asserts what must hold. A broken invariant is a bug in this program, never a
-// matter of input, and it stops the process rather than let it go on with wrong state.
-//
-// Next: [minikafka/metadata], from which a broker knows what partitions it has.
+// Package invariant provides runtime assertions. A violation indicates a bug, never bad input, and
+// panics so that the process does not continue with corrupt state.
 package invariant
 
 import "fmt"
 
-// Prefix begins the panic of a broken invariant.
+// Prefix starts the panic message of an invariant violation.
 const Prefix = "invariant: "
 
 // Check panics with the formatted message when cond is false. Keep the arguments cheap.

@@ -10,7 +10,7 @@ import (
 // Op is a kind of file system operation that can fail.
 type Op string
 
-// The operations. All but OpRead change something.
+// Operations into which Faulty can inject errors.
 const (
 	OpOpen     Op = "open" // OpenFile and ReadFile
 	OpRead     Op = "read"
@@ -25,21 +25,22 @@ const (
 	OpSyncFS   Op = "syncfs"
 )
 
-// ErrTorn is what a rule returns for a write to let the first half of the bytes through before it fails.
+// ErrTorn, when returned by a FaultRule for a write, makes the write fail after storing half of its
+// bytes.
 var ErrTorn = errors.New("torn write")
 
-// Rule is asked before every operation; n counts the operations of this kind from 1. An error makes the
-// operation fail with it, untried. A crash test clones the file system in its rule and returns nil: the
-// clone is the moment before the operation. Rules are called one at a time.
+// FaultRule is called before each operation, never concurrently. n counts operations of this kind,
+// starting at 1. If it returns an error, the operation fails without running. Crash tests clone the
+// file system in the rule to capture the state just before the operation.
 type Rule func(op Op, name string, n int) error
 
-// Faulty wraps a file system so that rule decides which operations fail.
+// Faulty wraps a file system to inject the errors that rule returns.
 func Faulty(inner FS, rule Rule) FS {
 	return &faultyFS{FS: inner, rule: rule, counts: map[Op]int{}}
 }
 
-// FailNth fails the nth operation of a kind whose name contains part ("" is any), and those after it too
-// when sticky: a disk that broke stays broken.
+// FailNth returns a rule that fails the nth op whose path contains part. If sticky is set, all
+// later matching operations fail too.
 func FailNth(op Op, part string, nth int, sticky bool, err error) Rule {
 	seen := 0
 	return func(o Op, name string, _ int) error {
@@ -61,7 +62,7 @@ type faultyFS struct {
 	counts map[Op]int
 }
 
-func (f *faultyFS) ask(op Op, name string) error {
+func (f *faultyFS) injectFault(op Op, name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[op]++
@@ -72,7 +73,7 @@ func (f *faultyFS) ask(op Op, name string) error {
 }
 
 func (f *faultyFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
-	if err := f.ask(OpOpen, name); err != nil {
+	if err := f.injectFault(OpOpen, name); err != nil {
 		return nil, err
 	}
 	file, err := f.FS.OpenFile(name, flag, perm)
@@ -83,56 +84,56 @@ func (f *faultyFS) OpenFile(name string, flag int, perm fs.FileMode) (File, erro
 }
 
 func (f *faultyFS) ReadFile(name string) ([]byte, error) {
-	if err := errors.Join(f.ask(OpOpen, name), f.ask(OpRead, name)); err != nil {
+	if err := errors.Join(f.injectFault(OpOpen, name), f.injectFault(OpRead, name)); err != nil {
 		return nil, err
 	}
 	return f.FS.ReadFile(name)
 }
 
 func (f *faultyFS) Rename(from, to string) error {
-	if err := f.ask(OpRename, to); err != nil {
+	if err := f.injectFault(OpRename, to); err != nil {
 		return err
 	}
 	return f.FS.Rename(from, to)
 }
 
 func (f *faultyFS) Remove(name string) error {
-	if err := f.ask(OpRemove, name); err != nil {
+	if err := f.injectFault(OpRemove, name); err != nil {
 		return err
 	}
 	return f.FS.Remove(name)
 }
 
 func (f *faultyFS) RemoveAll(name string) error {
-	if err := f.ask(OpRemove, name); err != nil {
+	if err := f.injectFault(OpRemove, name); err != nil {
 		return err
 	}
 	return f.FS.RemoveAll(name)
 }
 
 func (f *faultyFS) Mkdir(name string, perm fs.FileMode) error {
-	if err := f.ask(OpMkdir, name); err != nil {
+	if err := f.injectFault(OpMkdir, name); err != nil {
 		return err
 	}
 	return f.FS.Mkdir(name, perm)
 }
 
 func (f *faultyFS) MkdirAll(name string, perm fs.FileMode) error {
-	if err := f.ask(OpMkdir, name); err != nil {
+	if err := f.injectFault(OpMkdir, name); err != nil {
 		return err
 	}
 	return f.FS.MkdirAll(name, perm)
 }
 
 func (f *faultyFS) SyncDir(name string) error {
-	if err := f.ask(OpSyncDir, name); err != nil {
+	if err := f.injectFault(OpSyncDir, name); err != nil {
 		return err
 	}
 	return f.FS.SyncDir(name)
 }
 
 func (f *faultyFS) Lock(name string) (Lock, error) {
-	if err := f.ask(OpLock, name); err != nil {
+	if err := f.injectFault(OpLock, name); err != nil {
 		return nil, err
 	}
 	lock, err := f.FS.Lock(name)
@@ -149,7 +150,7 @@ type faultyLock struct {
 }
 
 func (l *faultyLock) SyncFS() error {
-	if err := l.fs.ask(OpSyncFS, l.name); err != nil {
+	if err := l.fs.injectFault(OpSyncFS, l.name); err != nil {
 		return err
 	}
 	return l.Lock.SyncFS()
@@ -161,14 +162,14 @@ type faultyFile struct {
 }
 
 func (f *faultyFile) ReadAt(p []byte, off int64) (int, error) {
-	if err := f.fs.ask(OpRead, f.Name()); err != nil {
+	if err := f.fs.injectFault(OpRead, f.Name()); err != nil {
 		return 0, err
 	}
 	return f.File.ReadAt(p, off)
 }
 
 func (f *faultyFile) WriteAt(p []byte, off int64) (int, error) {
-	if err := f.fs.ask(OpWrite, f.Name()); err != nil {
+	if err := f.fs.injectFault(OpWrite, f.Name()); err != nil {
 		if !errors.Is(err, ErrTorn) {
 			return 0, err
 		}
@@ -179,14 +180,14 @@ func (f *faultyFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (f *faultyFile) Truncate(size int64) error {
-	if err := f.fs.ask(OpTruncate, f.Name()); err != nil {
+	if err := f.fs.injectFault(OpTruncate, f.Name()); err != nil {
 		return err
 	}
 	return f.File.Truncate(size)
 }
 
 func (f *faultyFile) Sync() error {
-	if err := f.fs.ask(OpSync, f.Name()); err != nil {
+	if err := f.fs.injectFault(OpSync, f.Name()); err != nil {
 		return err
 	}
 	return f.File.Sync()

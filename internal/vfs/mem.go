@@ -14,33 +14,34 @@ import (
 	"time"
 )
 
-// Mem is a file system in memory that knows what a power failure would leave: a file's data since its
-// last Sync and a directory's changes since its last SyncDir are kept as pending operations on a
-// durable copy. CrashClone makes the file system that a reboot would find.
+// Mem is an in-memory file system that can simulate crashes. It tracks file writes since the last
+// Sync and directory changes since the last SyncDir, so that CrashClone can drop them.
 type Mem struct {
-	mu    sync.RWMutex
-	root  *memNode
-	locks map[string]bool
-	boot  int64 // another one after each power failure
+	mu     sync.RWMutex
+	root   *memNode
+	locks  map[string]bool
+	bootID int64 // Changes with each simulated power failure.
 }
 
-// serial tells files, and the times between power failures, apart.
-var serial atomic.Int64 //nolint:gochecknoglobals // a source of names
+// idCounter generates unique file IDs and boot IDs.
+var idCounter atomic.Int64 //nolint:gochecknoglobals // IDs must be unique across file systems
 
-// NewMem makes an empty file system with a durable root directory "/".
-func NewMem() *Mem { return &Mem{root: newMemDir(), locks: map[string]bool{}, boot: serial.Add(1)} }
+// NewMem returns an empty file system with a durable root directory "/".
+func NewMem() *Mem {
+	return &Mem{root: newMemDir(), locks: map[string]bool{}, bootID: idCounter.Add(1)}
+}
 
 // memNode is a file or a directory. All fields are guarded by Mem.mu.
 type memNode struct {
-	id      int64 // survives renames and crashes
+	id      int64 // Stable across renames and crashes, like an inode number.
 	mode    fs.FileMode
 	modTime time.Time
 
-	data, durable []byte   // file: what readers see; what survives a crash
-	writes        []fileOp // file: from durable to data
+	data, durable []byte   // Current and last synced file contents.
+	writes        []fileOp // Unsynced file operations.
 
-	entries, durableEntries map[string]*memNode // directory
-	changes                 []dirOp             // directory: from durableEntries to entries
+	entries, durableEntries map[string]*memNode // Current and last synced directory entries.
+	changes                 []dirOp             // Unsynced directory operations.
 }
 
 // fileOp is one unsynced write at pos, or a truncation to pos when data is nil.
@@ -51,8 +52,8 @@ type fileOp struct {
 
 // dirOp is one unsynced directory change; a rename within the directory is one operation.
 type dirOp struct {
-	unlink string // "" is none
-	link   string // "" is none
+	unlink string // Name to remove, or "".
+	link   string // Name to add, or "".
 	node   *memNode
 }
 
@@ -73,7 +74,7 @@ func (op fileOp) apply(data []byte) []byte {
 	return data
 }
 
-// resize zero-fills what it adds, also in memory that an earlier, longer content left behind.
+// resize truncates or zero-extends data. It clears any stale bytes in the spare capacity.
 func resize(data []byte, size int64) []byte {
 	if size <= int64(len(data)) {
 		return data[:size]
@@ -93,17 +94,17 @@ func (op dirOp) apply(entries map[string]*memNode) {
 	}
 }
 
-func (n *memNode) change(op dirOp) {
+func (n *memNode) applyDirOp(op dirOp) {
 	op.apply(n.entries)
 	n.changes = append(n.changes, op)
 	n.modTime = time.Now()
 }
 
-// clean is the one name of a path on every system.
-func clean(name string) string { return path.Clean("/" + filepath.ToSlash(name)) }
+// normalizePath returns the absolute, slash-separated form of name on every OS.
+func normalizePath(name string) string { return path.Clean("/" + filepath.ToSlash(name)) }
 
-func split(name string) []string {
-	name = strings.Trim(clean(name), "/")
+func splitPath(name string) []string {
+	name = strings.Trim(normalizePath(name), "/")
 	if name == "" {
 		return nil
 	}
@@ -114,10 +115,10 @@ func pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
-// find returns the node, or nil.
+// find returns the node at path name, or nil if it does not exist.
 func (m *Mem) find(name string) *memNode {
 	n := m.root
-	for _, part := range split(name) {
+	for _, part := range splitPath(name) {
 		if n == nil || !n.isDir() {
 			return nil
 		}
@@ -126,9 +127,9 @@ func (m *Mem) find(name string) *memNode {
 	return n
 }
 
-// parent returns the directory that holds name, and name's last part.
+// parent returns the parent directory and base name of a path.
 func (m *Mem) parent(op, name string) (*memNode, string, error) {
-	parts := split(name)
+	parts := splitPath(name)
 	if len(parts) == 0 {
 		return nil, "", pathError(op, name, fs.ErrInvalid)
 	}
@@ -152,8 +153,8 @@ func (m *Mem) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	case n == nil && flag&os.O_CREATE == 0:
 		return nil, pathError("open", name, fs.ErrNotExist)
 	case n == nil:
-		n = &memNode{id: serial.Add(1), mode: perm.Perm(), modTime: time.Now()}
-		dir.change(dirOp{link: base, node: n})
+		n = &memNode{id: idCounter.Add(1), mode: perm.Perm(), modTime: time.Now()}
+		dir.applyDirOp(dirOp{link: base, node: n})
 	case flag&os.O_EXCL != 0 && flag&os.O_CREATE != 0:
 		return nil, pathError("open", name, fs.ErrExist)
 	case n.isDir():
@@ -209,11 +210,11 @@ func (m *Mem) Rename(from, to string) error {
 		return pathError("rename", to, fs.ErrExist)
 	}
 	if fromDir == toDir {
-		fromDir.change(dirOp{unlink: fromBase, link: toBase, node: n})
+		fromDir.applyDirOp(dirOp{unlink: fromBase, link: toBase, node: n})
 		return nil
 	}
-	toDir.change(dirOp{link: toBase, node: n})
-	fromDir.change(dirOp{unlink: fromBase})
+	toDir.applyDirOp(dirOp{link: toBase, node: n})
+	fromDir.applyDirOp(dirOp{unlink: fromBase})
 	return nil
 }
 
@@ -232,7 +233,7 @@ func (m *Mem) Remove(name string) error {
 	if len(n.entries) > 0 {
 		return pathError("remove", name, fs.ErrExist)
 	}
-	dir.change(dirOp{unlink: base})
+	dir.applyDirOp(dirOp{unlink: base})
 	return nil
 }
 
@@ -242,9 +243,9 @@ func (m *Mem) RemoveAll(name string) error {
 	defer m.mu.Unlock()
 	dir, base, err := m.parent("remove", name)
 	if err != nil || dir.entries[base] == nil {
-		return nil // what is not there is removed, as in package os
+		return nil // As with os.RemoveAll, a missing path is not an error.
 	}
-	dir.change(dirOp{unlink: base})
+	dir.applyDirOp(dirOp{unlink: base})
 	return nil
 }
 
@@ -259,7 +260,7 @@ func (m *Mem) Mkdir(name string, _ fs.FileMode) error {
 	if dir.entries[base] != nil {
 		return pathError("mkdir", name, fs.ErrExist)
 	}
-	dir.change(dirOp{link: base, node: newMemDir()})
+	dir.applyDirOp(dirOp{link: base, node: newMemDir()})
 	return nil
 }
 
@@ -268,11 +269,11 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.root
-	for _, part := range split(name) {
+	for _, part := range splitPath(name) {
 		next := n.entries[part]
 		if next == nil {
 			next = newMemDir()
-			n.change(dirOp{link: part, node: next})
+			n.applyDirOp(dirOp{link: part, node: next})
 		}
 		if !next.isDir() {
 			return pathError("mkdir", name, fs.ErrExist)
@@ -321,7 +322,7 @@ func (m *Mem) SetModTime(name string, t time.Time) error {
 	return nil
 }
 
-// Space implements FS: a disk of 1 TiB that is never full (Faulty makes it so).
+// Space implements FS. It always reports 1 TiB free. Use Faulty to simulate a full disk.
 func (m *Mem) Space(name string) (total, usable int64, err error) {
 	if _, err := m.Stat(name); err != nil {
 		return 0, 0, err
@@ -344,7 +345,7 @@ func (m *Mem) SyncDir(name string) error {
 	return nil
 }
 
-// Lifetime implements FS: a killed process leaves it as it is, a power failure does not.
+// BootMountID implements FS. The ID survives a simulated kill but not a power failure.
 func (m *Mem) Lifetime(name string) string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -352,7 +353,8 @@ func (m *Mem) Lifetime(name string) string {
 	if n == nil {
 		return ""
 	}
-	return fmt.Sprintf("%016x %016x", m.boot, n.id) // always as long: a torn write of it is drawn by lot
+	// A fixed width keeps seeded torn writes reproducible.
+	return fmt.Sprintf("%016x %016x", m.bootID, n.id)
 }
 
 // Lock implements FS; a clone starts with all locks free, as after a reboot.
@@ -363,7 +365,7 @@ func (m *Mem) Lock(name string) (Lock, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	key := clean(name)
+	key := normalizePath(name)
 	if m.locks[key] {
 		return nil, fmt.Errorf("lock %s: %w", name, ErrLocked)
 	}
@@ -385,7 +387,7 @@ func (l *memLock) SyncFS() error {
 	return nil
 }
 
-// sync makes a file or a directory with all that is in it durable.
+// sync makes a file or directory durable, recursively.
 func (n *memNode) sync() {
 	for _, op := range n.writes {
 		n.durable = op.apply(n.durable)
@@ -407,44 +409,44 @@ func (l *memLock) Close() error {
 	return l.file.Close()
 }
 
-// Unsynced says what a crash leaves of operations that no Sync or SyncDir had covered.
+// Unsynced selects which unsynced operations survive a simulated crash.
 type Unsynced int8
 
-// KeepNone loses them all, KeepAll is a killed process (the machine lives on), KeepRandom keeps a random
-// prefix for each file and directory, the last write of it perhaps torn.
+// KeepNone drops all unsynced operations. KeepAll keeps them, as after a process kill. KeepRandom
+// keeps a random prefix for each file and directory and may tear the last write.
 const (
 	KeepNone Unsynced = iota
 	KeepAll
 	KeepRandom
 )
 
-// CrashOptions shape a crash; Seed is for KeepRandom.
+// CrashOptions configures a simulated crash. Seed applies only to KeepRandom.
 type CrashOptions struct {
 	Unsynced Unsynced
 	Seed     uint64
 }
 
-// CrashClone is an independent file system with what a crash at this moment would leave. The receiver
-// goes on unchanged.
+// CrashClone returns an independent copy of the file system as it would be after a crash. It does
+// not modify m.
 func (m *Mem) CrashClone(o CrashOptions) *Mem {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	c := cloner{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0)), seen: map[*memNode]*memNode{}} //nolint:gosec // reproducible on purpose
-	clone := &Mem{root: c.clone(m.root), locks: map[string]bool{}, boot: m.boot}
+	c := crashCloner{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0)), seen: map[*memNode]*memNode{}} //nolint:gosec // seeded for reproducibility
+	clone := &Mem{root: c.clone(m.root), locks: map[string]bool{}, bootID: m.bootID}
 	if o.Unsynced != KeepAll {
-		clone.boot = serial.Add(1)
+		clone.bootID = idCounter.Add(1)
 	}
 	return clone
 }
 
-type cloner struct {
+type crashCloner struct {
 	o    CrashOptions
 	rng  *rand.Rand
-	seen map[*memNode]*memNode // a node with two names stays one node
+	seen map[*memNode]*memNode // Ensures that a node with two names is cloned once.
 }
 
-// keep is how many of n pending operations survive.
-func (c *cloner) keep(n int) int {
+// survivingOps returns how many of n unsynced operations survive the crash.
+func (c *crashCloner) survivingOps(n int) int {
 	switch c.o.Unsynced {
 	case KeepAll:
 		return n
@@ -455,45 +457,45 @@ func (c *cloner) keep(n int) int {
 	return 0
 }
 
-func (c *cloner) clone(n *memNode) *memNode {
+func (c *crashCloner) clone(n *memNode) *memNode {
 	if done := c.seen[n]; done != nil {
 		return done
 	}
 	out := &memNode{id: n.id, mode: n.mode, modTime: n.modTime}
 	c.seen[n] = out
 	if !n.isDir() {
-		out.data = c.content(n)
+		out.data = c.survivingData(n)
 		out.durable = slices.Clone(out.data)
 		return out
 	}
-	kept := make(map[string]*memNode, len(n.entries))
+	surviving := make(map[string]*memNode, len(n.entries))
 	for base, child := range n.durableEntries {
-		kept[base] = child
+		surviving[base] = child
 	}
-	for _, op := range n.changes[:c.keep(len(n.changes))] {
-		op.apply(kept)
+	for _, op := range n.changes[:c.survivingOps(len(n.changes))] {
+		op.apply(surviving)
 	}
-	names := make([]string, 0, len(kept))
-	for base := range kept {
+	names := make([]string, 0, len(surviving))
+	for base := range surviving {
 		names = append(names, base)
 	}
-	slices.Sort(names) // the order in which randomness is drawn
+	slices.Sort(names) // Sort so that random numbers are drawn in a deterministic order.
 	out.entries, out.durableEntries = map[string]*memNode{}, map[string]*memNode{}
 	for _, base := range names {
-		child := c.clone(kept[base])
+		child := c.clone(surviving[base])
 		out.entries[base], out.durableEntries[base] = child, child
 	}
 	return out
 }
 
-func (c *cloner) content(n *memNode) []byte {
+func (c *crashCloner) survivingData(n *memNode) []byte {
 	data := slices.Clone(n.durable)
-	kept := c.keep(len(n.writes))
-	for _, op := range n.writes[:kept] {
+	surviving := c.survivingOps(len(n.writes))
+	for _, op := range n.writes[:surviving] {
 		data = op.apply(data)
 	}
-	if c.o.Unsynced == KeepRandom && kept < len(n.writes) {
-		if torn := n.writes[kept]; len(torn.data) > 1 {
+	if c.o.Unsynced == KeepRandom && surviving < len(n.writes) {
+		if torn := n.writes[surviving]; len(torn.data) > 1 {
 			data = fileOp{torn.pos, torn.data[:1+c.rng.IntN(len(torn.data)-1)]}.apply(data)
 		}
 	}

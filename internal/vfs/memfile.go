@@ -16,7 +16,7 @@ type memFile struct {
 	closed   bool // guarded by fs.mu
 }
 
-func (f *memFile) check(op string, allowed bool) error {
+func (f *memFile) checkAccess(op string, allowed bool) error {
 	if f.closed {
 		return pathError(op, f.name, fs.ErrClosed)
 	}
@@ -33,7 +33,7 @@ func (f *memFile) Fd() (uintptr, bool) { return 0, false }
 func (f *memFile) Size() (int64, error) {
 	f.fs.mu.RLock()
 	defer f.fs.mu.RUnlock()
-	if err := f.check("stat", true); err != nil {
+	if err := f.checkAccess("stat", true); err != nil {
 		return 0, err
 	}
 	return int64(len(f.node.data)), nil
@@ -42,7 +42,7 @@ func (f *memFile) Size() (int64, error) {
 func (f *memFile) NextData(off int64) (int64, error) {
 	f.fs.mu.RLock()
 	defer f.fs.mu.RUnlock()
-	if err := f.check("seek", off >= 0); err != nil {
+	if err := f.checkAccess("seek", off >= 0); err != nil {
 		return 0, err
 	}
 	for off < int64(len(f.node.data)) && f.node.data[off] == 0 {
@@ -54,7 +54,7 @@ func (f *memFile) NextData(off int64) (int64, error) {
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	f.fs.mu.RLock()
 	defer f.fs.mu.RUnlock()
-	if err := f.check("read", f.readable); err != nil {
+	if err := f.checkAccess("read", f.readable); err != nil {
 		return 0, err
 	}
 	if off < 0 {
@@ -76,7 +76,7 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.check("write", f.writable); err != nil {
+	if err := f.checkAccess("write", f.writable); err != nil {
 		return 0, err
 	}
 	if off < 0 {
@@ -88,13 +88,13 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// Reserve gains nothing in memory.
+// Reserve is a no-op for in-memory files.
 func (f *memFile) Reserve(int64, int64) int64 { return 0 }
 
 func (f *memFile) Truncate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.check("truncate", f.writable); err != nil {
+	if err := f.checkAccess("truncate", f.writable); err != nil {
 		return err
 	}
 	if size < 0 {
@@ -107,7 +107,7 @@ func (f *memFile) Truncate(size int64) error {
 func (f *memFile) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.check("sync", true); err != nil {
+	if err := f.checkAccess("sync", true); err != nil {
 		return err
 	}
 	for _, op := range f.node.writes {
@@ -120,14 +120,14 @@ func (f *memFile) Sync() error {
 func (f *memFile) Close() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.check("close", true); err != nil {
+	if err := f.checkAccess("close", true); err != nil {
 		return err
 	}
 	f.closed = true
 	return nil
 }
 
-// info is called with Mem.mu held; the result is a copy.
+// info returns a copy of the node's metadata. The caller must hold Mem.mu.
 func (n *memNode) info(base string) memInfo {
 	return memInfo{base, int64(len(n.data)), n.mode, n.modTime}
 }

@@ -8,14 +8,13 @@ import (
 	"time"
 )
 
-// OS is the operating system's file system. What systems do differently is in files of their own: os_linux.go,
-// os_bsd.go, os_windows.go.
+// OS returns the operating system's file system. Platform-specific code is in the os_*.go files.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
 
-// osFile is an open file. Its reads and writes are package os's, which tells Go's scheduler of each: any of them may
-// wait for the disk, also one that the page cache answers.
+// osFile implements File with package os. It avoids raw system calls, because any read or write can
+// block on the disk and the Go scheduler must know.
 type osFile struct{ *os.File }
 
 func (f osFile) Size() (int64, error) {
@@ -57,7 +56,7 @@ func (osFS) Space(name string) (total, usable int64, err error) {
 }
 
 func (osFS) Lock(name string) (Lock, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644) //nolint:gosec // the mode that Kafka gives it
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644) //nolint:gosec // same mode as Kafka's lock file
 	if err != nil {
 		return nil, err
 	}
@@ -70,10 +69,10 @@ func (osFS) Lock(name string) (Lock, error) {
 // osLock is a lock file that is held until it is closed.
 type osLock struct{ *os.File }
 
-// DiskFailed says that an operation failed for what is below the file system, or for the file system's own damage.
+// IsDiskFailure reports whether err indicates a device failure or file system corruption.
 func DiskFailed(err error) bool { return isOneOf(err, diskErrors) }
 
-// NoDescriptors says that a file could not be opened because too many are.
+// IsTooManyOpenFiles reports whether err indicates file descriptor exhaustion.
 func NoDescriptors(err error) bool { return isOneOf(err, descriptorErrors) }
 
 func isOneOf(err error, errnos []error) bool {

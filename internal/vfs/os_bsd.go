@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-//nolint:gochecknoglobals // tables
+//nolint:gochecknoglobals // constant tables
 var (
 	diskErrors       = []error{unix.EIO, unix.EBADMSG}
 	descriptorErrors = []error{unix.EMFILE, unix.ENFILE}
@@ -22,8 +22,8 @@ func space(name string) (total, usable int64, err error) {
 	return int64(s.Blocks) * int64(s.Bsize), int64(s.Bavail) * int64(s.Bsize), err
 }
 
-// lock is flock. In these kernels it excludes fcntl's locks, too, which a JVM takes: Apache Kafka and we never share a
-// directory.
+// lock uses flock. On these kernels it also conflicts with a JVM's fcntl lock, so Apache Kafka
+// cannot use the directory concurrently.
 func lock(f *os.File) error {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {

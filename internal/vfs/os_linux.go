@@ -10,17 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-//nolint:gochecknoglobals // tables
+//nolint:gochecknoglobals // constant tables
 var (
 	diskErrors       = []error{unix.EIO, unix.EUCLEAN, unix.EBADMSG}
 	descriptorErrors = []error{unix.EMFILE, unix.ENFILE}
 )
 
-// Sync is fdatasync: data and length become durable, times do not (they would cost a journal commit).
-func (f osFile) Sync() error { return f.wait("fdatasync", unix.Fdatasync) }
+// Sync calls fdatasync, which persists data and length but avoids a journal commit for timestamps.
+func (f osFile) Sync() error { return f.retryOnEINTR("fdatasync", unix.Fdatasync) }
 
-// wait repeats a call that a signal may interrupt.
-func (f osFile) wait(name string, call func(fd int) error) error {
+// retryOnEINTR repeats a system call until it is not interrupted by a signal.
+func (f osFile) retryOnEINTR(name string, call func(fd int) error) error {
 	for {
 		err := call(int(f.File.Fd()))
 		if errors.Is(err, unix.EINTR) {
@@ -33,18 +33,18 @@ func (f osFile) wait(name string, call func(fd int) error) error {
 	}
 }
 
-// minReserve is what is worth a call.
+// minReserve is the smallest reservation, in bytes, that justifies an fallocate call.
 const minReserve = 256 << 10
 
-// Reserve is for ext4, which looks for room block by block when a file is extended: a write of a megabyte into
-// reserved blocks takes a third less CPU. XFS reserves by itself, and tmpfs would fill memory.
+// Reserve calls fallocate on ext4, where a 1 MB write into reserved blocks uses a third less CPU.
+// It skips other file systems: XFS preallocates automatically, and tmpfs would consume memory.
 func (f osFile) Reserve(off, size int64) int64 {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return 0
 	}
 	err = raw.Control(func(fd uintptr) { size = reserve(int(fd), off, size) })
-	if err != nil { // closed
+	if err != nil { // The file is closed.
 		return 0
 	}
 	return size
@@ -55,20 +55,20 @@ func reserve(fd int, off, size int64) int64 {
 	if unix.Fstatfs(fd, &s) != nil || s.Type != unix.EXT4_SUPER_MAGIC {
 		return 0
 	}
-	const share = 1000 // of what is free, one file takes so small a part
-	size = min(size, int64(s.Bavail)*s.Bsize/share)
+	const freeSpaceDivisor = 1000 // One file reserves at most 0.1% of the free space.
+	size = min(size, int64(s.Bavail)*s.Bsize/freeSpaceDivisor)
 	if size < minReserve || unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, size) != nil {
 		return 0
 	}
 	return size
 }
 
-// NextData moves the descriptor's cursor, which nothing reads.
+// NextData uses lseek(SEEK_DATA). Moving the file offset is safe because all I/O is positional.
 func (f osFile) NextData(off int64) (int64, error) {
-	at, err := unix.Seek(int(f.File.Fd()), off, unix.SEEK_DATA)
+	pos, err := unix.Seek(int(f.File.Fd()), off, unix.SEEK_DATA)
 	switch {
 	case err == nil:
-		return at, nil
+		return pos, nil
 	case errors.Is(err, unix.ENXIO):
 		return f.Size()
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EOPNOTSUPP):
@@ -83,16 +83,16 @@ func space(name string) (total, usable int64, err error) {
 	return int64(s.Blocks) * s.Bsize, int64(s.Bavail) * s.Bsize, err
 }
 
-// SyncFS asks through the descriptor that is open since the lock was taken: the kernel tells it of every error of
-// writing since then (from Linux 5.8 on).
-func (l osLock) SyncFS() error { return osFile(l).wait("syncfs", unix.Syncfs) }
+// SyncFS calls syncfs on the lock file's descriptor. On Linux 5.8 and later it reports all
+// writeback errors since the lock was acquired.
+func (l osLock) SyncFS() error { return osFile(l).retryOnEINTR("syncfs", unix.Syncfs) }
 
-// lock takes an open-file-description lock. Unlike flock it also excludes a JVM (whose FileChannel.lock
-// is an fcntl lock), so that Apache Kafka and we never share a directory; unlike a plain fcntl lock it
-// excludes a second open in the same process and is not lost when some other descriptor closes.
+// lock acquires an open file description (OFD) lock. Unlike flock, it conflicts with the fcntl lock
+// of Java's FileChannel.lock, which excludes Apache Kafka. Unlike a classic fcntl lock, it also
+// conflicts within one process and survives the closing of other descriptors.
 func lock(f *os.File) error {
-	whole := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
-	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &whole)
+	entireFile := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
+	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &entireFile)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNextDataAsksTheKernel(t *testing.T) { nextData(t, OS(), t.TempDir()) }
+func TestOSNextDataSkipsHoles(t *testing.T) { checkNextData(t, OS(), t.TempDir()) }
 
-func TestReservedRoomIsNoPartOfTheFileAndIsGivenBack(t *testing.T) {
+func TestReserveKeepsFileSizeAndTruncateReleasesSpace(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "a")
-	f := put(t, OS(), name, "hello")
+	f := createFile(t, OS(), name, "hello")
 	onDisk := func() int64 {
 		info, err := os.Stat(name)
 		require.NoError(t, err)
@@ -23,9 +23,9 @@ func TestReservedRoomIsNoPartOfTheFileAndIsGivenBack(t *testing.T) {
 	const size = 1 << 20
 	got := f.Reserve(5, size)
 	require.LessOrEqual(t, got, int64(size))
-	require.GreaterOrEqual(t, onDisk(), got) // 0 where the file system has no use for it
+	require.GreaterOrEqual(t, onDisk(), got) // got is 0 on file systems other than ext4.
 	require.NoError(t, f.Truncate(5))
 	require.Less(t, onDisk(), int64(minReserve))
 	require.NoError(t, f.Close())
-	require.Zero(t, f.Reserve(5, size), "of a closed file")
+	require.Zero(t, f.Reserve(5, size), "a closed file must not reserve space")
 }

@@ -23,12 +23,12 @@ func syncDir(name string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// MostDescriptors is how many files and connections the process may have open.
+// MaxOpenFiles returns the process's limit on open files and sockets (RLIMIT_NOFILE).
 func MostDescriptors() int {
-	const unknown, most = 1024, 1 << 30
+	const fallback, maxLimit = 1024, 1 << 30
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
-		return unknown
+		return fallback
 	}
-	return int(min(r.Cur, most))
+	return int(min(r.Cur, maxLimit))
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-//nolint:gochecknoglobals // tables
+//nolint:gochecknoglobals // constant tables
 var (
 	diskErrors = []error{
 		windows.ERROR_CRC, windows.ERROR_IO_DEVICE, windows.ERROR_SECTOR_NOT_FOUND,
@@ -19,8 +19,8 @@ var (
 	descriptorErrors = []error{windows.ERROR_TOO_MANY_OPEN_FILES}
 )
 
-// openFile is os.OpenFile, but others may rename and delete the file while it is open (FILE_SHARE_DELETE): compaction and
-// retention do that to segments that are being read, as everywhere.
+// openFile is like os.OpenFile but sets FILE_SHARE_DELETE, so that compaction and retention can
+// rename and delete segments that are being read.
 func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	path, err := windows.UTF16PtrFromString(name)
 	if err != nil {
@@ -33,15 +33,15 @@ func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	case os.O_RDWR:
 		access |= windows.GENERIC_WRITE
 	}
-	how := uint32(windows.OPEN_EXISTING)
+	mode := uint32(windows.OPEN_EXISTING)
 	switch flag & (os.O_CREATE | os.O_EXCL) {
 	case os.O_CREATE | os.O_EXCL:
-		how = windows.CREATE_NEW
+		mode = windows.CREATE_NEW
 	case os.O_CREATE:
-		how = windows.OPEN_ALWAYS
+		mode = windows.OPEN_ALWAYS
 	}
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
-	handle, err := windows.CreateFile(path, access, share, nil, how, windows.FILE_ATTRIBUTE_NORMAL, 0)
+	handle, err := windows.CreateFile(path, access, share, nil, mode, windows.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
@@ -54,21 +54,21 @@ func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	return f, nil
 }
 
-// rename waits for others that have the file, or a file in the directory, open: a consumer that reads the last records of a
-// deleted topic, or a virus scanner.
+// rename retries while the file, or a file in the directory, is open elsewhere, for example in a
+// fetch from a deleted topic or a virus scanner.
 func rename(from, to string) error {
-	const attempts, pause = 100, 50 * time.Millisecond
+	const attempts, backoff = 100, 50 * time.Millisecond
 	for n := 1; ; n++ {
 		err := os.Rename(from, to)
 		inUse := errors.Is(err, windows.ERROR_ACCESS_DENIED) || errors.Is(err, windows.ERROR_SHARING_VIOLATION)
 		if !inUse || n == attempts {
 			return err
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff)
 	}
 }
 
-// syncDir has nothing to do: NTFS writes names to its journal, and a directory has no buffers to flush.
+// syncDir only checks that the directory exists, because NTFS journals directory changes.
 func syncDir(name string) error {
 	_, err := os.Stat(name)
 	return err
@@ -84,15 +84,16 @@ func space(name string) (total, usable int64, err error) {
 	return int64(all), int64(free), err
 }
 
-// lock is the one that a JVM takes, too: Apache Kafka and we never share a directory.
+// lock uses LockFileEx, as the JVM does, so Apache Kafka cannot use the directory concurrently.
 func lock(f *os.File) error {
-	const how = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
-	err := windows.LockFileEx(windows.Handle(f.Fd()), how, 0, 1, 0, new(windows.Overlapped))
+	const mode = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	err := windows.LockFileEx(windows.Handle(f.Fd()), mode, 0, 1, 0, new(windows.Overlapped))
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) || errors.Is(err, windows.ERROR_IO_PENDING) {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	}
 	return err
 }
 
-// MostDescriptors is how many files and connections the process may have open: Windows has no limit of its own.
+// MaxOpenFiles returns a fixed limit on open files and sockets, because Windows has no equivalent
+// of RLIMIT_NOFILE.
 func MostDescriptors() int { return 1 << 16 }

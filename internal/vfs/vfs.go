@@ -1,7 +1,6 @@
-// Package vfs is the file system that the log talks to: the operating system's, or one in memory
-// that can lose what was not synced and fail on demand. Storage code asks an FS, and never calls package os.
-//
-// Next: [minikafka/internal/clock], the same for time.
+// Package vfs abstracts the file system for storage code, which must not call package os directly.
+// It provides the OS file system, an in-memory file system that simulates crashes, and a
+// fault-injecting wrapper.
 package vfs
 
 import (
@@ -11,67 +10,71 @@ import (
 	"time"
 )
 
-// File is an open file. Reads and writes name their position; there is no shared cursor, so that
-// any number of readers can use one descriptor.
+// File is an open file. All I/O is positional, so concurrent readers can share one descriptor.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
-	// Name is the path that the file was opened with.
+	// Name returns the path that the file was opened with.
 	Name() string
-	// Size is the file's present length in bytes.
+	// Size returns the current file length in bytes.
 	Size() (int64, error)
 	// Truncate sets the length; growing fills with zeroes.
 	Truncate(size int64) error
-	// Reserve asks for room on disk for the size bytes from off on, ahead of writes that extend the file, and returns
-	// how many it got: 0 where writes would gain nothing. Length and contents stay; Truncate gives back what was
-	// not written.
+	// Reserve preallocates up to size bytes at off without changing the file's length or contents.
+	// It returns the number of bytes reserved, which is 0 if preallocation has no benefit. Truncate
+	// releases unused space.
 	Reserve(off, size int64) int64
 	// Sync makes data and length durable (fdatasync).
 	Sync() error
-	// NextData is the first position from off on that may hold anything but zeroes, the file's length when there is
-	// none: what lies before it was never written. A file system that does not know says off.
+	// NextData returns the first position at or after off that is not in a sparse hole, or the file
+	// length if there is none. It returns off if the file system cannot detect holes.
 	NextData(off int64) (int64, error)
-	// Fd is the descriptor for sendfile; false when there is none (memory).
+	// Fd returns the file descriptor for sendfile, or false for an in-memory file.
 	Fd() (uintptr, bool)
 }
 
-// ErrLocked says that another process holds a lock.
+// ErrLocked means that another process holds the lock.
 var ErrLocked = errors.New("held by another process")
 
-// FS is a file system. Errors satisfy errors.Is with fs.ErrNotExist and fs.ErrExist as package os does.
+// FS is a file system. Errors satisfy errors.Is with fs.ErrNotExist and fs.ErrExist as package os
+// does.
 type FS interface {
-	// OpenFile takes os.O_* flags.
+	// OpenFile opens a file with os.O_* flags.
 	OpenFile(name string, flag int, perm fs.FileMode) (File, error)
 	ReadFile(name string) ([]byte, error)
-	// Rename replaces a file of that name. Windows refuses that while the replaced one is open.
+	// Rename renames a file, replacing any existing target. On Windows it fails while the target is
+	// open.
 	Rename(from, to string) error
 	Remove(name string) error
 	RemoveAll(name string) error
-	// Mkdir makes a directory that is not there yet; the error is fs.ErrExist when it is.
+	// Mkdir creates a directory, or returns fs.ErrExist if it exists.
 	Mkdir(name string, perm fs.FileMode) error
 	MkdirAll(name string, perm fs.FileMode) error
 	// ReadDir lists a directory, sorted by name.
 	ReadDir(name string) ([]fs.DirEntry, error)
 	Stat(name string) (fs.FileInfo, error)
-	// SetModTime sets a file's modification time (retention of records without timestamps reads it).
+	// SetModTime sets a file's modification time, which retention uses for records without
+	// timestamps.
 	SetModTime(name string, t time.Time) error
-	// Space is the size of the file system that holds name and what is free for us, in bytes.
+	// Space returns the total and available bytes of the file system that contains name.
 	Space(name string) (total, usable int64, err error)
-	// Lifetime names the file and the mount that holds its unsynced writes. While it is what it was, every write of this
-	// file system that returned is still there, whoever was killed, unless the disk failed. After a power failure it is
-	// another one, as after an unmount, and in a copy of the file. Empty: not known.
+	// BootMountID identifies a file and the mount that caches its unsynced writes, or returns "" if
+	// unknown. While the ID is unchanged, all completed writes to the file system have survived,
+	// barring disk failure. It changes after a reboot or remount and differs for a copy of the
+	// file.
 	Lifetime(name string) string
 	// SyncDir makes creations, renames and removals in a directory durable.
 	SyncDir(name string) error
-	// Lock takes an exclusive lock on a file, creating it. ErrLocked: another process holds it.
+	// Lock creates and exclusively locks a file. It returns ErrLocked if another process holds the
+	// lock.
 	Lock(name string) (Lock, error)
 }
 
-// Lock is a lock that is held.
+// Lock is an acquired file lock.
 type Lock interface {
-	io.Closer // gives it back
-	// SyncFS makes everything on the lock's file system durable, data and names. It fails if any write of this
-	// file system failed since the lock was taken, also one whose file is closed.
+	io.Closer // Close releases the lock.
+	// SyncFS makes all data and directory entries on the lock's file system durable. On Linux it
+	// fails if any write failed since the lock was acquired, even to a closed file.
 	SyncFS() error
 }

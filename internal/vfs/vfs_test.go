@@ -14,8 +14,8 @@ import (
 	"minikafka/internal/testtier"
 )
 
-// each runs a test on the operating system's and on the memory file system: they must agree.
-func each(t *testing.T, f func(t *testing.T, fsys FS, dir string)) {
+// forEachFS runs a test against both the OS and the in-memory file system.
+func forEachFS(t *testing.T, f func(t *testing.T, fsys FS, dir string)) {
 	t.Run("os", func(t *testing.T) { f(t, OS(), t.TempDir()) })
 	t.Run("mem", func(t *testing.T) {
 		m := NewMem()
@@ -24,7 +24,7 @@ func each(t *testing.T, f func(t *testing.T, fsys FS, dir string)) {
 	})
 }
 
-func put(t *testing.T, fsys FS, name, content string) File {
+func createFile(t *testing.T, fsys FS, name, content string) File {
 	t.Helper()
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	require.NoError(t, err)
@@ -33,31 +33,31 @@ func put(t *testing.T, fsys FS, name, content string) File {
 	return f
 }
 
-func TestNextDataSkipsWhatWasNeverWritten(t *testing.T) { nextData(t, NewMem(), "/") }
+func TestMemNextDataSkipsHoles(t *testing.T) { checkNextData(t, NewMem(), "/") }
 
-// nextData is what a file system must answer that knows where its files have data.
-func nextData(t *testing.T, fsys FS, dir string) {
+// checkNextData tests NextData on a file system that supports hole detection.
+func checkNextData(t *testing.T, fsys FS, dir string) {
 	t.Helper()
-	f := put(t, fsys, filepath.Join(dir, "sparse"), "begin")
+	f := createFile(t, fsys, filepath.Join(dir, "sparse"), "begin")
 	require.NoError(t, f.Truncate(1<<20))
 	_, err := f.WriteAt([]byte("later"), 512<<10)
 	require.NoError(t, err)
 	for off, want := range map[int64]int64{0: 0, 64 << 10: 512 << 10, 600 << 10: 1 << 20} {
-		at, err := f.NextData(off)
+		pos, err := f.NextData(off)
 		require.NoError(t, err)
-		require.Equal(t, want, at, "from %d", off)
+		require.Equal(t, want, pos, "from %d", off)
 	}
 	require.NoError(t, f.Close())
 	_, err = f.NextData(0)
 	require.Error(t, err)
 }
 
-func TestFilesBehaveAlike(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+func TestMemAndOSFileOperationsMatch(t *testing.T) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		name := filepath.Join(dir, "a")
 		_, err := fsys.OpenFile(name, os.O_RDWR, 0)
 		require.ErrorIs(t, err, fs.ErrNotExist)
-		f := put(t, fsys, name, "hello")
+		f := createFile(t, fsys, name, "hello")
 		require.Equal(t, name, f.Name())
 		_, err = f.WriteAt([]byte("!"), 7)
 		require.NoError(t, err)
@@ -100,13 +100,13 @@ func TestFilesBehaveAlike(t *testing.T) {
 	})
 }
 
-func TestDirectoriesBehaveAlike(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+func TestMemAndOSDirectoryOperationsMatch(t *testing.T) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		sub := filepath.Join(dir, "x", "y")
 		require.NoError(t, fsys.MkdirAll(sub, 0o755))
 		require.NoError(t, fsys.MkdirAll(sub, 0o755))
-		require.NoError(t, put(t, fsys, filepath.Join(sub, "b"), "1").Close())
-		require.NoError(t, put(t, fsys, filepath.Join(sub, "a"), "2").Close())
+		require.NoError(t, createFile(t, fsys, filepath.Join(sub, "b"), "1").Close())
+		require.NoError(t, createFile(t, fsys, filepath.Join(sub, "a"), "2").Close())
 		list, err := fsys.ReadDir(sub)
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b"}, []string{list[0].Name(), list[1].Name()})
@@ -114,15 +114,15 @@ func TestDirectoriesBehaveAlike(t *testing.T) {
 		data, err := fsys.ReadFile(filepath.Join(sub, "b"))
 		require.NoError(t, err)
 		require.Equal(t, "2", string(data))
-		f := put(t, fsys, filepath.Join(sub, "c"), "3")
+		f := createFile(t, fsys, filepath.Join(sub, "c"), "3")
 		require.NoError(t, fsys.Rename(filepath.Join(sub, "c"), filepath.Join(sub, "d")))
 		require.NoError(t, fsys.Remove(filepath.Join(sub, "d")))
 		buf := make([]byte, 1)
 		_, err = f.ReadAt(buf, 0)
-		require.NoError(t, err, "an open file outlives its name")
+		require.NoError(t, err, "an open file must stay readable after removal")
 		require.Equal(t, "3", string(buf))
 		require.NoError(t, f.Close())
-		require.Error(t, fsys.Remove(filepath.Join(dir, "x")), "not empty")
+		require.Error(t, fsys.Remove(filepath.Join(dir, "x")), "removing a non-empty directory must fail")
 		require.NoError(t, fsys.Rename(filepath.Join(dir, "x"), filepath.Join(dir, "z")))
 		require.NoError(t, fsys.SyncDir(dir))
 		require.ErrorIs(t, fsys.Rename(filepath.Join(dir, "x"), filepath.Join(dir, "q")), fs.ErrNotExist)
@@ -136,8 +136,8 @@ func TestDirectoriesBehaveAlike(t *testing.T) {
 	})
 }
 
-func TestLockExcludesASecondHolder(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+func TestLockIsExclusive(t *testing.T) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		name := filepath.Join(dir, ".lock")
 		first, err := fsys.Lock(name)
 		require.NoError(t, err)
@@ -150,19 +150,19 @@ func TestLockExcludesASecondHolder(t *testing.T) {
 	})
 }
 
-func TestSyncFSCoversFilesThatAreClosed(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+func TestSyncFSPersistsClosedFiles(t *testing.T) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		lock, err := fsys.Lock(filepath.Join(dir, ".lock"))
 		require.NoError(t, err)
 		require.NoError(t, fsys.MkdirAll(filepath.Join(dir, "a", "b"), 0o755))
-		require.NoError(t, put(t, fsys, filepath.Join(dir, "a", "b", "c"), "data").Close())
+		require.NoError(t, createFile(t, fsys, filepath.Join(dir, "a", "b", "c"), "data").Close())
 		require.NoError(t, lock.SyncFS())
 		if m, ok := fsys.(*Mem); ok {
 			data, err := m.CrashClone(CrashOptions{}).ReadFile("/data/a/b/c")
 			require.NoError(t, err)
 			require.Equal(t, "data", string(data))
 		}
-		broken := Faulty(fsys, FailNth(OpSyncFS, "", 1, false, errors.New("no")))
+		broken := Faulty(fsys, FailNth(OpSyncFS, "", 1, false, errors.New("injected I/O error")))
 		other, err := broken.Lock(filepath.Join(dir, "other"))
 		require.NoError(t, err)
 		require.Error(t, other.SyncFS())
@@ -170,18 +170,18 @@ func TestSyncFSCoversFilesThatAreClosed(t *testing.T) {
 	})
 }
 
-func TestCrashKeepsOnlyWhatWasSynced(t *testing.T) {
+func TestCrashCloneDropsUnsyncedData(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	m := NewMem()
 	require.NoError(t, m.MkdirAll("/d", 0o755))
 	require.NoError(t, m.SyncDir("/"))
-	f := put(t, m, "/d/kept", "synced")
+	f := createFile(t, m, "/d/kept", "synced")
 	require.NoError(t, f.Sync())
 	require.NoError(t, m.SyncDir("/d"))
 	_, err := f.WriteAt([]byte("SYNCED and more"), 0)
 	require.NoError(t, err)
-	lost := put(t, m, "/d/lost", "data is synced, the name is not")
+	lost := createFile(t, m, "/d/lost", "data is synced, the name is not")
 	require.NoError(t, lost.Sync())
 
 	c := m.CrashClone(CrashOptions{})
@@ -208,9 +208,9 @@ func TestCrashBeforeSyncDirUndoesARename(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	m := NewMem()
-	require.NoError(t, put(t, m, "/a", "old").Sync())
+	require.NoError(t, createFile(t, m, "/a", "old").Sync())
 	require.NoError(t, m.SyncDir("/"))
-	require.NoError(t, put(t, m, "/a.tmp", "new").Sync())
+	require.NoError(t, createFile(t, m, "/a.tmp", "new").Sync())
 	require.NoError(t, m.Rename("/a.tmp", "/a"))
 	seen := map[string]bool{}
 	for seed := range uint64(64) {
@@ -218,7 +218,7 @@ func TestCrashBeforeSyncDirUndoesARename(t *testing.T) {
 		require.NoError(t, err)
 		seen[string(data)] = true
 	}
-	require.Equal(t, map[string]bool{"old": true, "new": true}, seen, "one or the other, never neither")
+	require.Equal(t, map[string]bool{"old": true, "new": true}, seen, "the file must have either its old or its new content")
 	require.NoError(t, m.SyncDir("/"))
 	data, err := m.CrashClone(CrashOptions{}).ReadFile("/a")
 	require.NoError(t, err)
@@ -227,7 +227,7 @@ func TestCrashBeforeSyncDirUndoesARename(t *testing.T) {
 
 func TestRandomCrashTearsTheLastWriteAndIsReproducible(t *testing.T) {
 	m := NewMem()
-	f := put(t, m, "/a", "0123456789")
+	f := createFile(t, m, "/a", "0123456789")
 	require.NoError(t, m.SyncDir("/"))
 	_, err := f.WriteAt([]byte("abcdefghij"), 10)
 	require.NoError(t, err)
@@ -239,15 +239,15 @@ func TestRandomCrashTearsTheLastWriteAndIsReproducible(t *testing.T) {
 		again, err := m.CrashClone(o).ReadFile("/a")
 		require.NoError(t, err)
 		require.Equal(t, data, again)
-		require.Equal(t, "0123456789abcdefghij"[:len(data)], string(data), "a prefix")
+		require.Equal(t, "0123456789abcdefghij"[:len(data)], string(data), "the surviving data must be a prefix of the writes")
 		lengths[len(data)] = true
 	}
 	require.Greater(t, len(lengths), 10)
 }
 
-func TestTruncatedBytesDoNotComeBack(t *testing.T) {
+func TestExtendAfterTruncateFillsWithZeros(t *testing.T) {
 	m := NewMem()
-	f := put(t, m, "/a", "secret")
+	f := createFile(t, m, "/a", "secret")
 	require.NoError(t, f.Sync())
 	require.NoError(t, m.SyncDir("/"))
 	require.NoError(t, f.Truncate(0))
@@ -259,11 +259,11 @@ func TestTruncatedBytesDoNotComeBack(t *testing.T) {
 }
 
 func TestFaultyFailsTheNthOperation(t *testing.T) {
-	broken := errors.New("broken disk")
+	broken := errors.New("injected I/O error")
 	m := NewMem()
 	fsys := Faulty(m, FailNth(OpWrite, "a", 2, false, broken))
-	f := put(t, fsys, "/a", "one")
-	require.NoError(t, put(t, fsys, "/b", "other file").Close())
+	f := createFile(t, fsys, "/a", "one")
+	require.NoError(t, createFile(t, fsys, "/b", "other file").Close())
 	_, err := f.WriteAt([]byte("two"), 0)
 	require.ErrorIs(t, err, broken)
 	_, err = f.WriteAt([]byte("six"), 0)
@@ -286,7 +286,7 @@ func TestFaultyFailsTheNthOperation(t *testing.T) {
 	require.Equal(t, "abc", string(data))
 }
 
-func TestRuleSeesEveryKindOfOperation(t *testing.T) {
+func TestFaultRuleCalledForEachOperationType(t *testing.T) {
 	m := NewMem()
 	var seen []Op
 	var clones []*Mem
@@ -297,7 +297,7 @@ func TestRuleSeesEveryKindOfOperation(t *testing.T) {
 		return nil
 	})
 	require.NoError(t, fsys.MkdirAll("/d", 0o755))
-	f := put(t, fsys, "/d/a", "x")
+	f := createFile(t, fsys, "/d/a", "x")
 	require.NoError(t, f.Truncate(0))
 	require.NoError(t, f.Sync())
 	require.NoError(t, fsys.Rename("/d/a", "/d/b"))
@@ -309,5 +309,5 @@ func TestRuleSeesEveryKindOfOperation(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []Op{OpMkdir, OpOpen, OpWrite, OpTruncate, OpSync, OpRename, OpSyncDir, OpRead, OpRemove, OpLock}, seen)
 	_, err = clones[5].Stat("/d/a")
-	require.NoError(t, err, "the clone is the moment before the rename")
+	require.NoError(t, err, "the clone must capture the state before the rename")
 }

@@ -2,4 +2,5 @@
 
 package vfs
 
+// BootMountID returns "" because the ID is available only on Linux.
 func (osFS) Lifetime(string) string { return "" }

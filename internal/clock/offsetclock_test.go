@@ -9,77 +9,77 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMovableClockRunsAndIsMovedAhead(t *testing.T) {
+func TestOffsetClockFollowsRealTimeAndAdvance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, began := NewMovable(), time.Now()
+		c, start := NewMovable(), time.Now()
 		soon, late, stopped := c.NewTimer(time.Second), c.NewTimer(time.Hour), c.NewTimer(time.Minute)
 		var called atomic.Int32
 		c.AfterFunc(time.Minute, func() { called.Add(1) })
 		time.Sleep(time.Second)
 		synctest.Wait()
-		require.True(t, fired(soon), "it runs by itself")
-		require.False(t, fired(late))
+		require.True(t, hasFired(soon), "timers must fire as real time passes")
+		require.False(t, hasFired(late))
 		require.True(t, stopped.Stop())
 
 		require.Zero(t, Ahead(c))
 		c.Advance(time.Hour - time.Second)
 		synctest.Wait()
-		require.True(t, fired(late))
-		require.False(t, fired(stopped))
+		require.True(t, hasFired(late))
+		require.False(t, hasFired(stopped))
 		require.Equal(t, time.Hour-time.Second, Ahead(c))
 		require.Equal(t, time.Now().Add(Ahead(c)), c.Now())
 		require.EqualValues(t, 1, called.Load())
 		c.Advance(time.Hour)
 		synctest.Wait()
-		require.EqualValues(t, 1, called.Load(), "once")
+		require.EqualValues(t, 1, called.Load(), "AfterFunc must run only once")
 
 		require.False(t, late.Reset(time.Minute))
 		c.Advance(58 * time.Second)
 		synctest.Wait()
-		require.False(t, fired(late))
+		require.False(t, hasFired(late))
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		require.True(t, fired(late))
-		require.Equal(t, Real(), Steady(c), "nobody was silent while it was moved")
-		still := NewManual(began)
-		require.Equal(t, Clock(still), Steady(still))
-		require.Zero(t, Ahead(still))
+		require.True(t, hasFired(late))
+		require.Equal(t, Real(), Steady(c), "timeouts must ignore the offset")
+		manual := NewManual(start)
+		require.Equal(t, Clock(manual), Steady(manual))
+		require.Zero(t, Ahead(manual))
 	})
 }
 
-func TestWhatClientsDateIsAsOldAsItIs(t *testing.T) {
+func TestFromSystemTimePreservesTimestampAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dated := NewMovable(), func() int64 { return time.Now().UnixMilli() }
+		c, systemNow := NewMovable(), func() int64 { return time.Now().UnixMilli() }
 		age := func(ms int64) time.Duration { return c.Now().Sub(time.UnixMilli(Shown(c, ms))).Truncate(time.Second) }
-		first := dated()
+		first := systemNow()
 		c.Advance(24 * time.Hour)
-		second := dated()
-		own := c.Now().UnixMilli()
+		second := systemNow()
+		fromClock := c.Now().UnixMilli()
 		c.Advance(time.Hour)
-		third := dated()
+		third := systemNow()
 		time.Sleep(time.Minute)
 		require.Equal(t, 25*time.Hour+time.Minute, age(first))
 		require.Equal(t, time.Hour+time.Minute, age(second))
-		require.Equal(t, time.Hour+time.Minute, age(own), "the clock's own date")
+		require.Equal(t, time.Hour+time.Minute, age(fromClock), "a timestamp taken from the clock must not be shifted again")
 		require.Equal(t, time.Minute, age(third))
 		require.Equal(t, first, Shown(Real(), first))
 	})
 }
 
-func TestWhatIsOfAnEraIsAsOldAsThen(t *testing.T) {
+func TestRestoreHistoryResetsTimestampAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewMovable()
 		age := func(ms int64) time.Duration { return c.Now().Sub(time.UnixMilli(Shown(c, ms))).Truncate(time.Second) }
 		first := time.Now().UnixMilli()
 		c.Advance(time.Hour)
 		second := time.Now().UnixMilli()
-		era := c.Era()
+		history := c.Era()
 		time.Sleep(time.Minute)
 		for range 2 {
 			c.Advance(24 * time.Hour)
 			now := c.Now()
-			c.Relive(era)
-			require.Equal(t, now, c.Now(), "time goes on")
+			c.Relive(history)
+			require.Equal(t, now, c.Now(), "restoring history must not change the current time")
 			require.Equal(t, time.Hour+time.Minute, age(first))
 			require.Equal(t, time.Minute, age(second))
 			require.Zero(t, age(time.Now().UnixMilli()))

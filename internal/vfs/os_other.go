@@ -9,20 +9,21 @@ import (
 	"path/filepath"
 )
 
-// What Linux does faster. Sync is package os's: fsync, on macOS F_FULLFSYNC (a plain fsync there leaves data in the
-// disk's cache), on Windows FlushFileBuffers.
+// This file has portable fallbacks for the Linux optimizations. Sync comes from package os: fsync,
+// F_FULLFSYNC on macOS (where fsync does not flush the drive cache), or FlushFileBuffers on
+// Windows.
 
-// Reserve gains nothing.
+// Reserve is a no-op on this platform.
 func (osFile) Reserve(int64, int64) int64 { return 0 }
 
-// NextData does not know.
+// NextData returns off because hole detection is not implemented on this platform.
 func (osFile) NextData(off int64) (int64, error) { return off, nil }
 
-// SyncFS syncs all that is in the lock's directory, one file after the other.
+// SyncFS syncs each file and directory under the lock's directory.
 func (l osLock) SyncFS() error {
 	return filepath.WalkDir(filepath.Dir(l.Name()), func(name string, entry fs.DirEntry, err error) error {
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // deleted meanwhile
+		case errors.Is(err, fs.ErrNotExist): // The entry was deleted concurrently.
 			return nil
 		case err != nil:
 			return err

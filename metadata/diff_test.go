@@ -6,14 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBetweenIsTheSumOfTheDeltas(t *testing.T) {
+func TestDiffMatchesDeltaFromApply(t *testing.T) {
 	value := func(s string) *string { return &s }
 	start := []Record{
-		&TopicRecord{Name: "stays", TopicID: UUID{1}}, &PartitionRecord{TopicID: UUID{1}, Replicas: []int32{1}},
+		&TopicRecord{Name: "unchanged", TopicID: UUID{1}}, &PartitionRecord{TopicID: UUID{1}, Replicas: []int32{1}},
 		&TopicRecord{Name: "changes", TopicID: UUID{2}}, &PartitionRecord{TopicID: UUID{2}, Replicas: []int32{1}},
-		&TopicRecord{Name: "goes", TopicID: UUID{3}}, &PartitionRecord{TopicID: UUID{3}, Replicas: []int32{1}},
-		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "stays", Name: "a", Value: value("1")},
-		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "goes", Name: "a", Value: value("1")},
+		&TopicRecord{Name: "recreated", TopicID: UUID{3}}, &PartitionRecord{TopicID: UUID{3}, Replicas: []int32{1}},
+		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "unchanged", Name: "a", Value: value("1")},
+		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "recreated", Name: "a", Value: value("1")},
 		&RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5, Fenced: true}, &RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 6},
 		&RegisterBrokerRecord{BrokerID: 3, BrokerEpoch: 7},
 		&ClientQuotaRecord{Entity: []QuotaEntity{{EntityType: QuotaUser}}, QuotaKey: "producer_byte_rate", Value: 1},
@@ -23,7 +23,7 @@ func TestBetweenIsTheSumOfTheDeltas(t *testing.T) {
 	to, want, err := Apply(from, []Record{
 		&PartitionChangeRecord{TopicID: UUID{2}, ISR: []int32{1}},
 		&RemoveTopicRecord{TopicID: UUID{3}},
-		&TopicRecord{Name: "goes", TopicID: UUID{4}}, &PartitionRecord{TopicID: UUID{4}, Replicas: []int32{1}},
+		&TopicRecord{Name: "recreated", TopicID: UUID{4}}, &PartitionRecord{TopicID: UUID{4}, Replicas: []int32{1}},
 		&ConfigRecord{ResourceType: ResourceBroker, Name: "b", Value: value("2")},
 		&BrokerRegistrationChangeRecord{BrokerID: 1, BrokerEpoch: 5, Fenced: ChangeUnfence},
 		&UnregisterBrokerRecord{BrokerID: 3, BrokerEpoch: 7},

@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// Between is what changed from one image to a later one, for a node that got the later one as a snapshot and not record by
-// record.
+// Diff returns the delta between two images. It is used when a node loads a snapshot instead of
+// replaying records.
 func Between(from, to *Image) *Delta {
 	d := newDelta()
 	for t := range to.Topics() {
-		if old, ok := from.byID.get(t.ID); !ok || old != t && !sameTopic(old, t) {
+		if old, ok := from.byID.get(t.ID); !ok || old != t && !samePartitionEpochs(old, t) {
 			d.Topics[t.ID] = t
 		}
 	}
@@ -41,26 +41,27 @@ func Between(from, to *Image) *Delta {
 		}
 	}
 	d.Features = !maps.Equal(from.features, to.features)
-	aclsBetween(from, to, d)
+	diffACLs(from, to, d)
 	d.Quotas = !maps.Equal(from.quotaValues(), to.quotaValues())
 	return d
 }
 
-// aclsBetween: an entry never changes.
-func aclsBetween(from, to *Image, d *Delta) {
+// diffACLs adds created and deleted ACLs to d. ACLs are immutable, so comparing IDs is sufficient.
+func diffACLs(from, to *Image, d *Delta) {
 	for acl := range to.ACLs() {
-		if _, ok := from.kept.get(aclKey(acl.ID)); !ok {
+		if _, ok := from.keyed.get(aclKey(acl.ID)); !ok {
 			d.ACLs[acl.ID] = acl
 		}
 	}
 	for acl := range from.ACLs() {
-		if _, ok := to.kept.get(aclKey(acl.ID)); !ok {
+		if _, ok := to.keyed.get(aclKey(acl.ID)); !ok {
 			d.DeletedACLs[acl.ID] = acl
 		}
 	}
 }
 
-// sameTopic: every change of a partition has a new partition epoch.
-func sameTopic(a, b *Topic) bool {
+// samePartitionEpochs reports whether a topic is unchanged. Every partition change bumps the
+// partition epoch.
+func samePartitionEpochs(a, b *Topic) bool {
 	return slices.EqualFunc(a.Partitions, b.Partitions, func(p, q Partition) bool { return p.PartitionEpoch == q.PartitionEpoch })
 }

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lifetime has the boot, the mount, and the file. Without the mount a disk that was lost, and mounted again before the next
-// boot, would pass for one that has all that was written.
+// BootMountID combines the boot ID, mount ID, device and inode. The mount ID detects a disk that
+// lost unsynced writes and was remounted without a reboot.
 func (osFS) Lifetime(name string) string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -20,10 +20,11 @@ func (osFS) Lifetime(name string) string {
 	if unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_INO|unix.STATX_MNT_ID_UNIQUE, &s) != nil {
 		return ""
 	}
-	mount := mountOf(s.Dev_major, s.Dev_minor)
+	mount := sysfsMountID(s.Dev_major, s.Dev_minor)
 	switch {
 	case mount != "":
-	case s.Mask&unix.STATX_MNT_ID_UNIQUE != 0: // Linux 6.8. It is another one in each container
+	case s.Mask&unix.STATX_MNT_ID_UNIQUE != 0:
+		// Requires Linux 6.8. This ID differs between containers.
 		mount = fmt.Sprint("mount-", s.Mnt_id)
 	default:
 		return ""
@@ -31,9 +32,10 @@ func (osFS) Lifetime(name string) string {
 	return fmt.Sprintf("%s %s %d:%d %d", strings.TrimSpace(string(boot)), mount, s.Dev_major, s.Dev_minor, s.Ino)
 }
 
-// mountOf names the present mount of a disk's file system, "" if the kernel does not tell. The kernel makes a directory for
-// each such mount, and never gives two of them the same inode. All containers that use the file system see the same one.
-func mountOf(major, minor uint32) string {
+// sysfsMountID identifies the current mount of a block device, or returns "" if unknown. It uses
+// the inode of the mount's /sys/fs directory, which is never reused and is the same in all
+// containers.
+func sysfsMountID(major, minor uint32) string {
 	device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", major, minor))
 	if err != nil {
 		return ""
