@@ -7,25 +7,25 @@ import (
 	"minikafka/protocol"
 )
 
-// maxReadBatchBytes bounds a batch that is read; Kafka writes at most 8 MiB.
+// maxReadBatchBytes limits the size of a batch on read. Kafka writes at most 8 MiB.
 const maxReadBatchBytes = 64 << 20
 
-// recordOverhead is at least what a record takes besides its value: lengths, deltas, attributes.
+// recordOverhead is an upper bound on a record's lengths, deltas and attributes, in bytes.
 const recordOverhead = 24
 
-// encodeRecords makes a data batch: values as package metadata encodes them at a metadata.version, null keys. Base offset and
-// leader epoch are the log's to set.
-func encodeRecords(records []metadata.Record, level int16, timestamp int64) ([]byte, error) {
+// encodeRecords encodes metadata records at the given metadata.version as a batch with null keys.
+// The base offset and leader epoch are left unset.
+func encodeRecords(records []metadata.Record, metadataVersion int16, timestamp int64) ([]byte, error) {
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
-	values, _ := encodeValues(records, level)
+	values, _ := encodeValues(records, metadataVersion)
 	for _, v := range values {
 		b.Append(timestamp, nil, v, nil)
 	}
 	return b.AppendTo(nil)
 }
 
-// controlBatch makes a batch of control records, each in version 0.
+// controlBatch encodes control records, each at version 0, as one batch.
 func controlBatch(timestamp int64, records ...metadata.ControlRecord) []byte {
 	encoded := make([]protocol.ControlRecord, len(records))
 	for i, r := range records {
@@ -34,27 +34,27 @@ func controlBatch(timestamp int64, records ...metadata.ControlRecord) []byte {
 	return protocol.AppendControl(nil, 0, 0, timestamp, encoded...)
 }
 
-// checkBatch checks size, CRC and offsets of the batch at the start of b, which may hold more.
+// checkBatch validates the size, CRC and offsets of the first batch in b and returns that batch.
 func checkBatch(b []byte) (protocol.Batch, error) {
 	batch, _, err := protocol.NextBatch(b)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(batch) > maxReadBatchBytes:
-		return nil, fmt.Errorf("%w: %d bytes", protocol.ErrCorrupt, len(batch))
+		return nil, fmt.Errorf("%w: batch of %d bytes is too large", protocol.ErrCorrupt, len(batch))
 	case !batch.CheckCRC():
-		return nil, fmt.Errorf("%w: wrong CRC", protocol.ErrCorrupt)
+		return nil, fmt.Errorf("%w: CRC mismatch", protocol.ErrCorrupt)
 	case batch.BaseOffset() < 0 || batch.LastOffset() < batch.BaseOffset() || batch.LeaderEpoch() < 0:
-		return nil, fmt.Errorf("%w: offsets %d to %d, epoch %d", protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), batch.LeaderEpoch())
+		return nil, fmt.Errorf("%w: invalid offsets %d to %d or epoch %d", protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), batch.LeaderEpoch())
 	}
 	return batch, nil
 }
 
-func positionOf(b protocol.Batch) metadata.Position {
+func batchPosition(b protocol.Batch) metadata.Position {
 	return metadata.Position{Offset: b.LastOffset(), Epoch: b.LeaderEpoch(), Timestamp: b.MaxTimestamp()}
 }
 
-// eachRecord calls fn with the records of a batch; an error is told with the record's offset.
+// eachRecord calls fn for each record of a batch. Errors include the record's offset.
 func eachRecord(b protocol.Batch, fn func(r *protocol.Record) error) error {
 	it := b.Iterate()
 	defer it.Close()
@@ -70,9 +70,9 @@ func eachRecord(b protocol.Batch, fn func(r *protocol.Record) error) error {
 	return nil
 }
 
-// recordsOf decodes a data batch; a control batch has none. An unknown type or version is an error that
-// names it.
-func recordsOf(b protocol.Batch) (out []metadata.Record, err error) {
+// decodeRecords decodes the metadata records of a batch, or returns nil for a control batch. An
+// unknown record type or version is an error.
+func decodeRecords(b protocol.Batch) (out []metadata.Record, err error) {
 	if b.IsControl() {
 		return nil, nil
 	}
@@ -84,8 +84,8 @@ func recordsOf(b protocol.Batch) (out []metadata.Record, err error) {
 	return out, err
 }
 
-// controlsOf decodes a control batch.
-func controlsOf(b protocol.Batch) (out []metadata.ControlRecord, err error) {
+// decodeControlRecords decodes the records of a control batch.
+func decodeControlRecords(b protocol.Batch) (out []metadata.ControlRecord, err error) {
 	err = eachRecord(b, func(r *protocol.Record) error {
 		rec, _, err := metadata.DecodeControl(r.Key, r.Value)
 		out = append(out, rec)
@@ -94,12 +94,13 @@ func controlsOf(b protocol.Batch) (out []metadata.ControlRecord, err error) {
 	return out, err
 }
 
-// encodeValues are the records' values at a metadata.version; size is at least what they take in a batch.
-func encodeValues(records []metadata.Record, level int16) (values [][]byte, size int) {
+// encodeValues encodes record values at the given metadata.version. size is an upper bound on their
+// size in a batch, in bytes.
+func encodeValues(records []metadata.Record, metadataVersion int16) (values [][]byte, size int) {
 	var all []byte
 	ends := make([]int, len(records))
 	for i, r := range records {
-		all = metadata.AppendRecord(all, r, metadata.VersionFor(r, level))
+		all = metadata.AppendRecord(all, r, metadata.VersionFor(r, metadataVersion))
 		ends[i] = len(all)
 	}
 	values = make([][]byte, len(records))

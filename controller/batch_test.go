@@ -8,13 +8,13 @@ import (
 	"minikafka/protocol"
 )
 
-func stamped(batch protocol.Batch, base int64, epoch int32) []byte {
+func withOffsetAndEpoch(batch protocol.Batch, base int64, epoch int32) []byte {
 	batch.SetBaseOffset(base)
 	batch.SetLeaderEpoch(epoch)
 	return batch
 }
 
-// rawBatch is a batch of one record with any content.
+// rawBatch returns a batch with one record that has an arbitrary key and value.
 func rawBatch(t testing.TB, base int64, key, value []byte, control bool) []byte {
 	t.Helper()
 	o := protocol.NoProducer()

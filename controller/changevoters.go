@@ -15,126 +15,134 @@ import (
 	"minikafka/protocol"
 )
 
-// OtherControllers are the addresses where an empty controller finds the quorum that it is to follow. None: it begins one, or its
-// peers are those of controller.quorum.voters. own are where it listens itself.
-func OtherControllers(v *config.Values, own []metadata.Endpoint) []string {
+// OtherControllers returns the bootstrap servers, excluding the local endpoints, at which a new
+// controller looks for an existing quorum. The result is empty if the node starts its own quorum or
+// uses controller.quorum.voters.
+func OtherControllers(v *config.Values, local []metadata.Endpoint) []string {
 	if !config.QuorumChanges(v) {
 		return nil
 	}
-	self := voterAt(0, metadata.UUID{}, own)
+	self := newVoter(0, metadata.UUID{}, local)
 	return slices.DeleteFunc(slices.Clone(config.QuorumServers(v)), func(server string) bool {
 		return slices.ContainsFunc(self.Endpoints, func(e metadata.KRaftVoterEndpoint) bool {
-			one := self
-			one.Endpoints = []metadata.KRaftVoterEndpoint{e}
-			return addressOf(&one) == server
+			voter := self
+			voter.Endpoints = []metadata.KRaftVoterEndpoint{e}
+			return voterAddress(&voter) == server
 		})
 	})
 }
 
-// follows says whether this node is empty, and to follow a quorum that there is.
-func (o Options) follows(found *Inspection) bool {
-	return found.fresh() && len(OtherControllers(o.Config, o.Endpoints)) > 0
+// joinsExistingQuorum reports whether this node has an empty log and is configured to join an
+// existing dynamic quorum.
+func (o Options) joinsExistingQuorum(inspection *Inspection) bool {
+	return inspection.needsBootstrap() && len(OtherControllers(o.Config, o.Endpoints)) > 0
 }
 
-// candidateSpoke is the maximum age of a new voter's last message.
-const candidateSpoke = 2 * time.Second
+// newVoterMaxSilence is the maximum age of a new voter's last message.
+const newVoterMaxSilence = 2 * time.Second
 
-// awaitCandidate waits until a controller that is to vote has what is committed now: as a voter it is needed for the next change. It answers for
-// one that does not get there.
-func (c *Controller) awaitCandidate(ctx context.Context, image *metadata.Image, req *kmsg.AddRaftVoterRequest) kmsg.Response {
-	if c.machine.ValidateAddVoter(image, req) != nil {
-		return nil // the reason is given when the request's turn has come
+// awaitNewVoterCatchUp waits until the controller to be added has applied the committed log,
+// because the next commit may need its acknowledgment. It returns an error response on timeout and
+// nil otherwise.
+func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.Image, req *kmsg.AddRaftVoterRequest) kmsg.Response {
+	if c.stateMachine.ValidateAddVoter(image, req) != nil {
+		return nil // The state machine reports the validation error.
 	}
-	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.applier.reached.now()
-	there := func() bool {
-		contacts := c.replica.contacts.Load()
-		return contacts != nil && contacts.member(id) != nil && c.feed.observers.has(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-candidateSpoke))
+	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.loader.applied.endOffset()
+	caughtUp := func() bool {
+		contacts := c.replica.knownPeers.Load()
+		return contacts != nil && contacts.byRaftID(id) != nil && c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-newVoterMaxSilence))
 	}
-	if !there() {
-		c.await(ctx, c.o.requestTimeout(), there)
+	if !caughtUp() {
+		c.pollUntil(ctx, c.o.requestTimeout(), caughtUp)
 	}
-	if there() {
+	if caughtUp() {
 		return nil
 	}
-	why := "it does not follow this controller, or is behind"
+	reason := "it is not replicating from this controller or has not caught up"
 	if c.Alone() {
-		why = "the controller was started to be alone. Name all controllers in its controller.quorum.bootstrap.servers, and start it again"
+		reason = "the active controller runs in single-controller mode. List all controllers in its controller.quorum.bootstrap.servers and restart it"
 	}
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	r := protocol.Refuse(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), why)
+	r := protocol.Refuse(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), reason)
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
 }
 
-// changeVoters decides an AddRaftVoter or a RemoveRaftVoter when it has heard that those who are needed are there; listen answers where they are
-// not. If another change of the voters comes between, it listens again when that is committed.
-func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, listen func(*metadata.Image) kmsg.Response) (kmsg.Response, error) {
+// changeVoters handles AddRaftVoter and RemoveRaftVoter. precheck returns an error response if a
+// required controller is unavailable. If the voter set changes concurrently, precheck runs again
+// after that change is committed.
+func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, precheck func(*metadata.Image) kmsg.Response) (kmsg.Response, error) {
 	var resp kmsg.Response
 	for resp == nil {
 		if c.replica.leader.Load().id != c.o.NodeID {
 			return nil, errNotLeader
 		}
-		heard := c.Image()
-		if refused := listen(heard); refused != nil {
-			return refused, nil
+		checked := c.Image()
+		if rejected := precheck(checked); rejected != nil {
+			return rejected, nil
 		}
-		t := c.change(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, &resp)
-		decide := t.decide
-		t.decide = func(v fsm.View) ([]metadata.Record, error) {
-			if v.Image.KRaftVersion != heard.KRaftVersion || !slices.Equal(voters(v.Image.Voters).raftIDs(), voters(heard.Voters).raftIDs()) {
+		event := c.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, &resp)
+		generate := event.generate
+		event.generate = func(v fsm.View) ([]metadata.Record, error) {
+			if v.Image.KRaftVersion != checked.KRaftVersion || !slices.Equal(voterSet(v.Image.Voters).raftIDs(), voterSet(checked.Voters).raftIDs()) {
 				return nil, nil
 			}
-			return decide(v)
+			return generate(v)
 		}
-		if err := c.submit(ctx, t, timeoutOf(req)); err != nil {
+		if err := c.submit(ctx, event, clientTimeout(req)); err != nil {
 			return nil, err
 		}
 	}
 	if removal, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removal.ErrorCode == kerr.NotController.Code {
-		c.replica.post(c.replica.handOver)
+		c.replica.enqueue(c.replica.transferLeadership)
 		return nil, errNotLeader
 	}
 	return resp, nil
 }
 
-// awaitMajority hears whether the voters that stay can decide without the one that is to be removed. Else the quorum would end with that: they
-// count from then on, and could not even take it back. It answers for one that is needed.
-func (c *Controller) awaitMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
-	if c.machine.ValidateRemoveVoter(image, req) != nil {
-		return nil // the reason is given when the request's turn has come
+// awaitRemainingMajority waits for a majority of the voters that remain after a removal to be
+// reachable, and returns an error response on timeout. A voter set takes effect when appended, so
+// without that majority the quorum could not even undo the removal.
+func (c *Controller) awaitRemainingMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
+	if c.stateMachine.ValidateRemoveVoter(image, req) != nil {
+		return nil // The state machine reports the validation error.
 	}
-	left, asked, began := voters(image.Voters).without(req.VoterID), c.o.Clock.Now(), time.Now()
-	// A voter has to speak, and to answer. Its words alone may be its last ones, or come from behind a firewall that lets nothing in.
-	var silent voters
-	enough := func() bool {
-		silent = slices.DeleteFunc(slices.Clone(left), func(v metadata.KRaftVoter) bool {
+	remaining, requestTime, start := voterSet(image.Voters).without(req.VoterID), c.o.Clock.Now(), time.Now()
+	// Require traffic in both directions. An inbound message alone may come from a voter that has
+	// since exited or whose firewall blocks incoming connections.
+	var unreachable voterSet
+	hasMajority := func() bool {
+		unreachable = slices.DeleteFunc(slices.Clone(remaining), func(v metadata.KRaftVoter) bool {
 			return v.VoterID == c.o.NodeID ||
-				c.feed.observers.has(v.VoterID, v.VoterDirectoryID, 0, asked) && c.replica.peers.tookSince(raftID(v.VoterID, v.VoterDirectoryID), began)
+				c.fetchServer.replicas.isCaughtUp(v.VoterID, v.VoterDirectoryID, 0, requestTime) && c.replica.peers.ackedSince(raftID(v.VoterID, v.VoterDirectoryID), start)
 		})
-		return len(silent) <= (len(left)-1)/2
+		return len(unreachable) <= (len(remaining)-1)/2
 	}
-	if c.await(ctx, c.o.requestTimeout(), enough); enough() {
+	if c.pollUntil(ctx, c.o.requestTimeout(), hasMajority); hasMajority() {
 		return nil
 	}
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	r := protocol.Refuse(kerr.InvalidRequest, "Controller %d is needed: of the others, %v, too few would be there without it. Start %v, or remove them first",
-		req.VoterID, left.ids(), silent.ids())
+	r := protocol.Refuse(kerr.InvalidRequest, "Cannot remove controller %d: no majority of the remaining voters %v is reachable. Start or remove %v first",
+		req.VoterID, remaining.nodeIDs(), unreachable.nodeIDs())
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
 }
 
-// has says whether a node has the log up to end, and was heard of since.
-func (o *observers) has(id int32, directory metadata.UUID, end int64, since time.Time) bool {
+// isCaughtUp reports whether a node has reached offset end and has made contact after since.
+func (o *replicaTracker) isCaughtUp(id int32, directory metadata.UUID, end int64, since time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := o.nodes[id]
-	return n.directory == directory && n.end >= end && n.fetched.After(since)
+	return n.directory == directory && n.endOffset >= end && n.lastFetch.After(since)
 }
 
-// refuseEpoch answers a voter that has another active controller in mind. The checks are in Kafka's order: the cluster's id comes first.
-func (c *Controller) refuseEpoch(req *kmsg.UpdateRaftVoterRequest) *kmsg.UpdateRaftVoterResponse {
+// validateUpdateVoter returns an error response if the request has the wrong cluster ID or leader
+// epoch or this node is not the leader, and nil otherwise. As in Kafka, the cluster ID error takes
+// precedence.
+func (c *Controller) validateUpdateVoter(req *kmsg.UpdateRaftVoterRequest) *kmsg.UpdateRaftVoterResponse {
 	leader := *c.replica.leader.Load()
-	code := c.feed.leads(leader, req.CurrentLeaderEpoch)
+	code := c.fetchServer.validateLeaderEpoch(leader, req.CurrentLeaderEpoch)
 	if req.ClusterID != nil && *req.ClusterID != c.o.ClusterID {
 		code = kerr.InconsistentClusterID
 	}
@@ -146,11 +154,13 @@ func (c *Controller) refuseEpoch(req *kmsg.UpdateRaftVoterRequest) *kmsg.UpdateR
 	return resp
 }
 
-// placeEvery is how often a controller looks whether the quorum knows it as it is.
-const placeEvery = 500 * time.Millisecond
+// membershipCheckInterval is how often a controller compares its entry in the voter set with its
+// own identity and endpoints.
+const membershipCheckInterval = 500 * time.Millisecond
 
-// keepPlace has the quorum know where this controller listens, and makes it a voter where it is to become one by itself.
-func (c *Controller) keepPlace() {
+// maintainMembership keeps this controller's endpoints in the voter set up to date and implements
+// controller.quorum.auto.join.enable.
+func (c *Controller) maintainMembership() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {
@@ -161,30 +171,31 @@ func (c *Controller) keepPlace() {
 		cancel()
 	}()
 	for {
-		timer := c.o.Clock.NewTimer(placeEvery)
+		timer := c.o.Clock.NewTimer(membershipCheckInterval)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():
 			timer.Stop()
 			return
 		}
-		req := c.claim()
+		req := c.nextMembershipRequest()
 		if req == nil {
 			continue
 		}
-		tried, cancel := context.WithTimeout(ctx, c.o.requestTimeout())
-		if _, err := c.askLeader(tried, req); err != nil {
-			c.o.Logger.Debug("the active controller does not take this one as it is", "error", err)
+		attemptCtx, cancel := context.WithTimeout(ctx, c.o.requestTimeout())
+		if _, err := c.sendToLeader(attemptCtx, req); err != nil {
+			c.o.Logger.Debug("failed to update this controller's quorum membership", "error", err)
 		}
 		cancel()
 	}
 }
 
-// claim is what the quorum has to change for this controller; nil: nothing.
-func (c *Controller) claim() kmsg.Request {
-	members, self := *c.replica.members.Load(), c.forming.get().Node
-	known := members.member(raftID(self.VoterID, self.VoterDirectoryID))
-	switch joins := config.Get(c.o.Config, config.QuorumAutoJoin); {
+// nextMembershipRequest returns the UpdateRaftVoter, RemoveRaftVoter or AddRaftVoter request that
+// this controller needs, or nil if it needs none.
+func (c *Controller) nextMembershipRequest() kmsg.Request {
+	members, self := *c.replica.members.Load(), c.handshake.get().Node
+	known := members.byRaftID(raftID(self.VoterID, self.VoterDirectoryID))
+	switch autoJoin := config.Get(c.o.Config, config.QuorumAutoJoin); {
 	case known != nil && !slices.Equal(known.Endpoints, self.Endpoints) && len(self.Endpoints) > 0:
 		req := kmsg.NewPtrUpdateRaftVoterRequest()
 		req.ClusterID, req.CurrentLeaderEpoch, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, c.replica.leader.Load().epoch, self.VoterID, self.VoterDirectoryID
@@ -193,17 +204,18 @@ func (c *Controller) claim() kmsg.Request {
 		}
 		req.KRaftVersionFeature.MaxSupportedVersion = self.KRaftVersionFeature.MaxSupportedVersion
 		return req
-	case known != nil || !joins || len(members) == 0:
+	case known != nil || !autoJoin || len(members) == 0:
 		return nil
-	case members.node(self.VoterID) != nil: // with the disk that this node had before
-		if _, live := probeVoter(c.replica.peers.running, c.o, members.withStaticAddresses(c.o.Config).node(self.VoterID)); live {
-			if c.forming.warns(c.o.Clock.Now()) {
+	case members.byNodeID(self.VoterID) != nil:
+		// The voter set has this node ID with another directory ID.
+		if _, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID)); live {
+			if c.handshake.allowWarning(c.o.Clock.Now()) {
 				c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id", "controller", self.VoterID)
 			}
 			return nil
 		}
 		req := kmsg.NewPtrRemoveRaftVoterRequest()
-		req.ClusterID, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, self.VoterID, members.node(self.VoterID).VoterDirectoryID
+		req.ClusterID, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, self.VoterID, members.byNodeID(self.VoterID).VoterDirectoryID
 		return req
 	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
@@ -214,13 +226,14 @@ func (c *Controller) claim() kmsg.Request {
 	return req
 }
 
-// askLeader asks the active controller for this one, and for no client.
-func (c *Controller) askLeader(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	address, _ := c.way.leader.get()
+// sendToLeader sends one of this controller's own requests to the active controller, without an
+// Envelope.
+func (c *Controller) sendToLeader(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	address, _ := c.forwarder.leader.get()
 	switch address {
 	case "":
 		return nil, errNotLeader
-	case inThisProcess:
+	case localLeaderAddress:
 		return c.Decide(ctx, req)
 	}
 	client := protocol.Client{ID: strconv.Itoa(int(c.o.NodeID)), Address: address, Dial: c.o.dialController(), AskVersions: true}

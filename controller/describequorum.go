@@ -11,29 +11,30 @@ import (
 	"minikafka/metadata"
 )
 
-// observerForgotten is how long a node that does not fetch the metadata any more is still described.
-const observerForgotten = 5 * time.Minute
+// observerSessionTimeout is how long DescribeQuorum lists an observer after its last fetch.
+const observerSessionTimeout = 5 * time.Minute
 
-// describeQuorum tells who has the metadata log, and how much of it. There is one answer, whatever the broker asked.
-func (f *feed) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
+// describeQuorum reports the replication progress of voters and observers. The request must name
+// exactly the metadata partition; otherwise every partition gets an error.
+func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	resp.ErrorMessage, resp.Topics = new(string), []kmsg.DescribeQuorumResponseTopic{}
 	known := len(req.Topics) == 1 && req.Topics[0].Topic == metadataTopicName && len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 	for _, t := range req.Topics {
-		answers := kmsg.NewDescribeQuorumResponseTopic()
-		answers.Topic = t.Topic
+		topicResp := kmsg.NewDescribeQuorumResponseTopic()
+		topicResp.Topic = t.Topic
 		for _, p := range t.Partitions {
-			answer := kmsg.NewDescribeQuorumResponseTopicPartition()
-			answer.Partition = p.Partition
+			partitionResp := kmsg.NewDescribeQuorumResponseTopicPartition()
+			partitionResp.Partition = p.Partition
 			if known {
-				f.describeReplicas(&answer)
+				f.describeReplicas(&partitionResp)
 			} else {
-				text := "This server does not host this topic-partition."
-				answer.ErrorCode, answer.ErrorMessage = kerr.UnknownTopicOrPartition.Code, &text
+				message := "This server does not host this topic-partition."
+				partitionResp.ErrorCode, partitionResp.ErrorMessage = kerr.UnknownTopicOrPartition.Code, &message
 			}
-			answers.Partitions = append(answers.Partitions, answer)
+			topicResp.Partitions = append(topicResp.Partitions, partitionResp)
 		}
-		resp.Topics = append(resp.Topics, answers)
+		resp.Topics = append(resp.Topics, topicResp)
 	}
 	if known {
 		for _, v := range f.voters() {
@@ -48,52 +49,53 @@ func (f *feed) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuo
 	return resp
 }
 
-// voters are those of the quorum, be it this node alone.
-func (f *feed) voters() voters {
+// voters returns the voter set with statically configured addresses applied. For a single
+// controller it contains only this node.
+func (f *metadataFetchServer) voters() voterSet {
 	if members := f.members.Load(); members != nil {
 		return members.withStaticAddresses(f.config)
 	}
-	return voters{voterAt(f.nodeID, f.directory, f.endpoints)}
+	return voterSet{newVoter(f.nodeID, f.directory, f.endpoints)}
 }
 
-// elsewhere says that a node has another disk than the voter with its id.
-func (o observed) elsewhere(v *metadata.KRaftVoter) bool {
+// hasDifferentDirectory reports whether the replica's directory ID is known and differs from v's.
+func (o replicaProgress) hasDifferentDirectory(v *metadata.KRaftVoter) bool {
 	return o.directory != metadata.UUID{} && o.directory != v.VoterDirectoryID
 }
 
-func (f *feed) describeReplicas(answer *kmsg.DescribeQuorumResponseTopicPartition) {
+func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuorumResponseTopicPartition) {
 	now := f.clock.Now()
-	answer.ErrorMessage, answer.LeaderID, answer.LeaderEpoch = new(string), f.nodeID, f.leader.Load().epoch
-	answer.HighWatermark, _ = f.committed.get()
-	state := func(id int32, o observed) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+	partitionResp.ErrorMessage, partitionResp.LeaderID, partitionResp.LeaderEpoch = new(string), f.nodeID, f.leader.Load().epoch
+	partitionResp.HighWatermark, _ = f.committed.get()
+	state := func(id int32, o replicaProgress) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = id, o.directory, o.end
-		if !o.fetched.IsZero() {
-			s.LastFetchTimestamp, s.LastCaughtUpTimestamp = o.fetched.UnixMilli(), o.fetched.UnixMilli()
+		s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = id, o.directory, o.endOffset
+		if !o.lastFetch.IsZero() {
+			s.LastFetchTimestamp, s.LastCaughtUpTimestamp = o.lastFetch.UnixMilli(), o.lastFetch.UnixMilli()
 		}
 		return s
 	}
 	members := f.voters()
-	f.observers.mu.Lock()
-	defer f.observers.mu.Unlock()
+	f.replicas.mu.Lock()
+	defer f.replicas.mu.Unlock()
 	for _, v := range members {
-		o := f.observers.nodes[v.VoterID]
+		o := f.replicas.nodes[v.VoterID]
 		if v.VoterID == f.nodeID {
-			o = observed{end: answer.HighWatermark, fetched: now}
-		} else if o.elsewhere(&v) {
-			o = observed{}
+			o = replicaProgress{endOffset: partitionResp.HighWatermark, lastFetch: now}
+		} else if o.hasDifferentDirectory(&v) {
+			o = replicaProgress{}
 		}
 		if o.directory = v.VoterDirectoryID; f.image().KRaftVersion == 0 {
-			o.directory = metadata.UUID{} // static voters have no known ones
+			o.directory = metadata.UUID{} // kraft.version 0 has no directory IDs.
 		}
-		answer.CurrentVoters = append(answer.CurrentVoters, state(v.VoterID, o))
+		partitionResp.CurrentVoters = append(partitionResp.CurrentVoters, state(v.VoterID, o))
 	}
-	for id, o := range f.observers.nodes {
-		if v := members.node(id); (v == nil || id != f.nodeID && o.elsewhere(v)) && now.Sub(o.fetched) < observerForgotten {
-			answer.Observers = append(answer.Observers, state(id, o))
+	for id, o := range f.replicas.nodes {
+		if v := members.byNodeID(id); (v == nil || id != f.nodeID && o.hasDifferentDirectory(v)) && now.Sub(o.lastFetch) < observerSessionTimeout {
+			partitionResp.Observers = append(partitionResp.Observers, state(id, o))
 		}
 	}
-	slices.SortFunc(answer.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {
+	slices.SortFunc(partitionResp.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {
 		return cmp.Compare(a.ReplicaID, b.ReplicaID)
 	})
 }

@@ -13,54 +13,58 @@ import (
 	"minikafka/metadata"
 )
 
-// newFeatures are those of a new cluster with other levels for some. As with `storage format --feature`, the
-// metadata's version is not one of them, and level 0 is a feature that is not there.
-func newFeatures(levels map[string]int16) ([]metadata.Record, error) {
+// bootstrapFeatures returns the default feature records with the given levels overridden. As with
+// `storage format --feature`, metadata.version cannot be overridden and level 0 disables a feature.
+func bootstrapFeatures(levels map[string]int16) ([]metadata.Record, error) {
 	known := map[string]bool{}
 	records := slices.DeleteFunc(fsm.DefaultFeatures(), func(r metadata.Record) bool {
 		f := r.(*metadata.FeatureLevelRecord)
-		if level, ok := levels[f.Name]; ok && f.Name != metadata.MetadataVersion {
-			known[f.Name], f.FeatureLevel = true, level
+		if featureLevel, ok := levels[f.Name]; ok && f.Name != metadata.MetadataVersion {
+			known[f.Name], f.FeatureLevel = true, featureLevel
 		}
 		return f.FeatureLevel == 0
 	})
-	for name, level := range levels {
+	for name, featureLevel := range levels {
 		if !known[name] {
 			return nil, fmt.Errorf("feature %s cannot be set for a new cluster", name)
 		}
-		if level < 0 {
-			return nil, fmt.Errorf("feature %s cannot have level %d", name, level)
+		if featureLevel < 0 {
+			return nil, fmt.Errorf("feature %s cannot have level %d", name, featureLevel)
 		}
-		if err := metadata.CheckFeature(name, level); err != nil {
+		if err := metadata.CheckFeature(name, featureLevel); err != nil {
 			return nil, err
 		}
 	}
 	return records, nil
 }
 
-// Format leaves in an empty directory what the metadata log is to begin with, as `storage format` does: a snapshot
-// that ends at offset 0. Where it is not told who votes, it names this node as the only voter, unless controller.quorum.voters says who votes, be it this node
-// alone (kraft.version 0), or this node follows others. It does nothing where there is something.
+// Format writes the bootstrap snapshot (end offset 0) to an empty directory, as `storage format`
+// does, and leaves a formatted directory unchanged. With o.Predecessors it takes over their log
+// instead.
+//
+// The voter set is o.InitialVoters if given, and otherwise only this node. Unless o.Standalone is
+// set, it is omitted when controller.quorum.voters is configured (kraft.version 0) or the node
+// joins an existing quorum.
 func (f *Inspection) Format(o Options) error {
 	if len(o.Predecessors) > 0 {
-		return f.succeed(o)
+		return f.takeOverMetadataLog(o)
 	}
-	records, err := f.formatted(o)
+	records, err := f.bootstrapRecords(o)
 	if err != nil || len(records) > 0 || !f.empty {
 		return err
 	}
-	if records, err = newFeatures(o.Features); err != nil {
+	if records, err = bootstrapFeatures(o.Features); err != nil {
 		return err
 	}
 	for _, c := range o.Credentials {
 		records = append(records, c)
 	}
 	now := o.Clock.Now().UnixMilli()
-	s := &snapshot{lastTime: now, records: records, level: f.image.MetadataVersion()}
+	s := &snapshot{lastTimestamp: now, records: records, metadataVersion: f.image.MetadataVersion()}
 	if len(o.Initial) > 0 {
-		s.controls = voters(o.Initial).controls()
-	} else if o.Standalone || !config.HasStaticVoters(o.Config) && !o.follows(f) {
-		s.controls = ownVoter(o, nil).controls()
+		s.controls = voterSet(o.Initial).controlRecords()
+	} else if o.Standalone || !config.HasStaticVoters(o.Config) && !o.joinsExistingQuorum(f) {
+		s.controls = soleVoterSet(o, nil).controlRecords()
 	}
 	content, err := s.encode(now)
 	if err != nil {
@@ -73,13 +77,13 @@ func (f *Inspection) Format(o Options) error {
 	if err := logstore.WriteAtomic(o.FS, filepath.Join(dir, s.id.name()+checkpointSuffix), content); err != nil {
 		return err
 	}
-	f.note(records)
-	f.written, f.image, f.history = records, f.image.WithQuorum(s.controls), newHistory(0, s.controls)
+	f.visitRecords(records)
+	f.bootstrap, f.image, f.history = records, f.image.WithQuorum(s.controls), newVoterSetHistory(0, s.controls)
 	f.state.version = int(f.image.KRaftVersion)
 	return nil
 }
 
-// makeLogDir makes the directory of the metadata log.
+// makeLogDir durably creates the metadata partition's directory and returns its path.
 func makeLogDir(o Options) (string, error) {
 	dir := filepath.Join(o.Dir, metadataLogName)
 	if err := o.FS.MkdirAll(dir, 0o755); err != nil {
@@ -88,10 +92,11 @@ func makeLogDir(o Options) (string, error) {
 	return dir, o.FS.SyncDir(o.Dir)
 }
 
-// formatted are the bootstrap records that are on disk: what Format wrote, or the bootstrap.checkpoint of Kafka before 4.4.
-func (f *Inspection) formatted(o Options) (records []metadata.Record, err error) {
-	if len(f.written) > 0 {
-		return f.written, nil
+// bootstrapRecords returns the records written by Format, or those in the bootstrap.checkpoint file
+// of Kafka before 4.4.
+func (f *Inspection) bootstrapRecords(o Options) (records []metadata.Record, err error) {
+	if len(f.bootstrap) > 0 {
+		return f.bootstrap, nil
 	}
 	for r := range f.image.Records() {
 		records = append(records, r)

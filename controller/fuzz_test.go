@@ -16,8 +16,8 @@ import (
 	"minikafka/protocol"
 )
 
-// FuzzOpen opens directories of any content: a controller that works, or an error; never a panic. Valid
-// checksums are put over the damage, so that it reaches what lies behind them.
+// FuzzOpen checks that Open returns a working controller or an error, and never panics, for any
+// directory contents. It optionally fixes the CRCs so that corrupt data reaches the decoders.
 func FuzzOpen(f *testing.F) {
 	read := func(name string) []byte {
 		data, err := os.ReadFile(filepath.Join("testdata", "kafka-4.4.0", "standalone", name))
@@ -28,18 +28,18 @@ func FuzzOpen(f *testing.F) {
 	f.Add(log, snapshot, state, false)
 	f.Add(log, []byte{}, []byte("{}"), true)
 	f.Add([]byte{}, snapshot, []byte{}, true)
-	f.Fuzz(func(t *testing.T, log, snapshot, state []byte, mendCRC bool) {
-		if mendCRC {
-			mend(log)
-			mend(snapshot)
+	f.Fuzz(func(t *testing.T, log, snapshot, state []byte, fixCRC bool) {
+		if fixCRC {
+			recomputeCRCs(log)
+			recomputeCRCs(snapshot)
 		}
 		fsys := vfs.NewMem()
-		put(t, fsys, filepath.Join(logDir, "00000000000000000000.log"), log)
+		writeFile(t, fsys, filepath.Join(logDir, "00000000000000000000.log"), log)
 		if len(snapshot) > 0 {
-			put(t, fsys, filepath.Join(logDir, snapshotID{}.name()+checkpointSuffix), snapshot)
+			writeFile(t, fsys, filepath.Join(logDir, snapshotID{}.name()+checkpointSuffix), snapshot)
 		}
 		if len(state) > 0 {
-			put(t, fsys, filepath.Join(logDir, quorumStateName), state)
+			writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), state)
 		}
 		o := Options{
 			FS: fsys, Clock: clock.Real(), Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
@@ -49,18 +49,18 @@ func FuzzOpen(f *testing.F) {
 		if err != nil {
 			return
 		}
-		boot(t, c)
+		startBroker1(t, c)
 		require.NoError(t, c.Close())
-		before := contents(c.Image())
+		before := imageRecords(c.Image())
 		c, err = Open(t.Context(), o)
-		require.NoError(t, err, "what was opened once opens again")
-		require.Equal(t, before, contents(c.Image()))
+		require.NoError(t, err, "a directory that opened once must reopen")
+		require.Equal(t, before, imageRecords(c.Image()))
 		require.NoError(t, c.Close())
 	})
 }
 
-// mend puts the right checksum on every batch whose frame is right.
-func mend(data []byte) {
+// recomputeCRCs sets a valid CRC on every well-framed batch.
+func recomputeCRCs(data []byte) {
 	for {
 		batch, rest, err := protocol.NextBatch(data)
 		if err != nil {

@@ -16,21 +16,23 @@ import (
 )
 
 // A copy of a disk has the cluster ID, node ID and directory ID of the original, and its metadata
-// holds the original cluster's addresses. This file keeps such clones out of that cluster (ADR 0010).
+// holds the original cluster's addresses. This file keeps such clones out of that cluster (ADR
+// 0010).
 
 // probeNodeID is the sender's node ID in a handshake that only queries the receiver's identity.
 const probeNodeID = -1
 
 // identityState records which peer and broker processes this controller has verified.
 type identityState struct {
-	verifiedPeers    sync.Map // raft ID to the incarnation that responded at the peer's address
-	duplicatePeers   sync.Map // raft ID to the last incarnation found running concurrently with the peer
+	verifiedPeers sync.Map // raft ID to the incarnation that responded at the peer's address
+	// Raft ID to the last incarnation found running concurrently with the peer.
+	duplicatePeers   sync.Map
 	confirmedBrokers sync.Map // broker ID to the broker epoch of its last heartbeat to this process
 }
 
 // withStaticAddresses returns a copy of v in which each node listed in controller.quorum.voters has
 // its configured address.
-func (v voters) withStaticAddresses(values *config.Values) voters {
+func (v voterSet) withStaticAddresses(values *config.Values) voterSet {
 	configured, _ := config.QuorumVoters(values) // validated at startup
 	v = slices.Clone(v)
 	for i := range v {
@@ -46,7 +48,8 @@ func (v voters) withStaticAddresses(values *config.Values) voters {
 	return v
 }
 
-// staticAddress returns the node's host:port from controller.quorum.voters, or "" if it is not listed.
+// staticAddress returns the node's host:port from controller.quorum.voters, or "" if it is not
+// listed.
 func (o Options) staticAddress(nodeID int32) string {
 	configured, _ := config.QuorumVoters(o.Config) // validated at startup
 	for _, v := range configured {
@@ -61,19 +64,19 @@ func (o Options) staticAddress(nodeID int32) string {
 // incarnation, which is empty for versions that do not send one.
 func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
 	client := protocol.Client{
-		ID: fmt.Sprintf("controller-%d", o.NodeID), Address: addressOf(v), Dial: o.dialController(), Timeout: o.requestTimeout(),
+		ID: fmt.Sprintf("controller-%d", o.NodeID), Address: voterAddress(v), Dial: o.dialController(), Timeout: o.requestTimeout(),
 	}
 	defer client.Close()
-	resp, err := askWho(ctx, &client, introduction{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
+	resp, err := exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
 	sameNode := resp.Node.VoterID == v.VoterID && resp.Node.VoterDirectoryID == v.VoterDirectoryID
 	return resp.Incarnation, err == nil && resp.ClusterID == o.ClusterID && sameNode
 }
 
 // checkNotClone returns an error if this dynamic voter has a new address while another process with
 // its identity still responds at the address in the metadata log.
-func (c *Controller) checkNotClone(ctx context.Context, self introduction) error {
-	previous := self.Voters.member(raftID(c.o.NodeID, c.o.DirectoryID))
-	if config.HasStaticVoters(c.o.Config) || previous == nil || addressOf(previous) == addressOf(&self.Node) {
+func (c *Controller) checkNotClone(ctx context.Context, self peerHandshake) error {
+	previous := self.Voters.byRaftID(raftID(c.o.NodeID, c.o.DirectoryID))
+	if config.HasStaticVoters(c.o.Config) || previous == nil || voterAddress(previous) == voterAddress(&self.Node) {
 		return nil
 	}
 	if _, live := probeVoter(ctx, c.o, previous); !live {
@@ -81,24 +84,24 @@ func (c *Controller) checkNotClone(ctx context.Context, self introduction) error
 	}
 	return fmt.Errorf("controller %d with directory ID %s is already running at %s, so %s is a copy of its disk: stop the original "+
 		"first, or list all cloned controllers in controller.quorum.voters to run them as a separate cluster",
-		c.o.NodeID, c.o.DirectoryID, addressOf(previous), c.o.Dir)
+		c.o.NodeID, c.o.DirectoryID, voterAddress(previous), c.o.Dir)
 }
 
 // admitPeer registers the sender of a handshake, unless it claims a new address for a controller
 // that is still running at its known address. It may block on a probe.
-func (r *replica) admitPeer(other introduction) {
+func (r *replica) admitPeer(other peerHandshake) {
 	id := raftID(other.Node.VoterID, other.Node.VoterDirectoryID)
-	known := r.contacts.Load().member(id)
-	if known != nil && addressOf(known) != addressOf(&other.Node) && r.o.staticAddress(known.VoterID) == "" {
+	known := r.knownPeers.Load().byRaftID(id)
+	if known != nil && voterAddress(known) != voterAddress(&other.Node) && r.o.staticAddress(known.VoterID) == "" {
 		if duplicate, _ := r.identities.duplicatePeers.Load(id); duplicate == other.Incarnation && other.Incarnation != "" {
 			return
 		}
-		if incarnation, live := probeVoter(r.peers.running, r.o, known); live && incarnation != other.Incarnation {
+		if incarnation, live := probeVoter(r.peers.ctx, r.o, known); live && incarnation != other.Incarnation {
 			r.recordDuplicate(known, other.Incarnation)
 			return
 		}
 	}
-	r.post(func() error { return r.meet(other.Node) })
+	r.enqueue(func() error { return r.registerPeer(other.Node) })
 }
 
 // verifySender reports whether a raft message with the given incarnation comes from the process
@@ -108,7 +111,7 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 	if verified, _ := r.identities.verifiedPeers.Load(id); verified == incarnation || incarnation == "" {
 		return true // Older versions and the simulator send no incarnation.
 	}
-	listening, live := probeVoter(r.peers.running, r.o, sender)
+	listening, live := probeVoter(r.peers.ctx, r.o, sender)
 	if !live {
 		return false
 	}
@@ -124,7 +127,7 @@ func (r *replica) recordDuplicate(original *metadata.KRaftVoter, incarnation str
 	id := raftID(original.VoterID, original.VoterDirectoryID)
 	if previous, _ := r.identities.duplicatePeers.Swap(id, incarnation); previous != incarnation {
 		r.o.Logger.Warn("ignoring a duplicate of a running controller; check for a node started from a copy of its disk",
-			"controller", original.VoterID, "address", addressOf(original))
+			"controller", original.VoterID, "address", voterAddress(original))
 	}
 }
 
@@ -139,9 +142,9 @@ func (c *Controller) confirmBroker(req *kmsg.BrokerHeartbeatRequest) {
 func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (kmsg.Response, error) {
 	for {
 		var resp kmsg.Response
-		event := c.change(fsm.RuleFor(kmsg.BrokerRegistration), req, Asker{}, &resp)
-		register := event.decide
-		event.decide = func(v fsm.View) ([]metadata.Record, error) {
+		event := c.newWriteEvent(fsm.RuleFor(kmsg.BrokerRegistration), req, Asker{}, &resp)
+		register := event.generate
+		event.generate = func(v fsm.View) ([]metadata.Record, error) {
 			if c.mustDeferRegistration(v.Image, req) {
 				return nil, nil
 			}
@@ -154,7 +157,7 @@ func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistr
 			return resp, nil
 		}
 		select {
-		case <-time.After(linkAgain):
+		case <-time.After(channelRetryBackoff):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -162,9 +165,9 @@ func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistr
 }
 
 // mustDeferRegistration reports whether a broker has changed its address while some unfenced broker
-// has not yet sent a heartbeat to this process. In a cloned cluster those registrations point to the
-// original brokers: the clone would replicate from them and direct its clients to them. Each such
-// broker sends a heartbeat or is fenced within one session timeout.
+// has not yet sent a heartbeat to this process. In a cloned cluster those registrations point to
+// the original brokers: the clone would replicate from them and direct its clients to them. Each
+// such broker sends a heartbeat or is fenced within one session timeout.
 func (c *Controller) mustDeferRegistration(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) bool {
 	previous := image.Broker(req.BrokerID)
 	sameAddress := func(e metadata.Endpoint, l kmsg.BrokerRegistrationRequestListener) bool {
@@ -174,7 +177,8 @@ func (c *Controller) mustDeferRegistration(image *metadata.Image, req *kmsg.Brok
 		return false
 	}
 	for b := range image.Brokers() {
-		// The colocated broker has no session under a single controller, and its old process is gone.
+		// The colocated broker has no session under a single controller, and its old process is
+		// gone.
 		if b.ID == c.o.NodeID && (c.Alone() || b.ID == req.BrokerID) {
 			continue
 		}

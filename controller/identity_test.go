@@ -113,17 +113,17 @@ func TestAutoJoinDoesNotRemoveLiveVoterWithSameNodeID(t *testing.T) {
 		duplicate := n.newHost("new", followers[0].options.NodeID, newDataDir(t), overrides)
 		duplicate.options.DirectoryID = metadata.UUID{99}
 		require.NoError(t, n.start(duplicate).waitOpen())
-		require.Nil(t, duplicate.controller.Load().claim())
+		require.Nil(t, duplicate.controller.Load().nextMembershipRequest())
 		followers[0].kill()
-		require.IsType(t, &kmsg.RemoveRaftVoterRequest{}, duplicate.controller.Load().claim())
+		require.IsType(t, &kmsg.RemoveRaftVoterRequest{}, duplicate.controller.Load().nextMembershipRequest())
 	})
 }
 
-func TestRelocatedBrokerRegistersAfterInheritedBrokersAreFencedOrHeartbeat(t *testing.T) {
+func TestRegistrationAtNewAddressWaitsForStaleBrokersToBeFenced(t *testing.T) {
 	for _, otherIsLive := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			o := testOptions(t, newDataDir(t))
-			c := open(t, o)
+			c := openController(t, o)
 			requireRegistered(t, c, 1, "prod1")
 			req := kmsg.NewPtrBrokerHeartbeatRequest()
 			req.BrokerID, req.BrokerEpoch = 2, requireRegistered(t, c, 2, "prod2")
@@ -132,7 +132,7 @@ func TestRelocatedBrokerRegistersAfterInheritedBrokersAreFencedOrHeartbeat(t *te
 			require.NoError(t, err)
 			require.NoError(t, c.Close())
 
-			c = open(t, o)
+			c = openController(t, o)
 			defer func() { require.NoError(t, c.Close()) }()
 			if otherIsLive {
 				_, err = c.Request(t.Context(), req)

@@ -14,33 +14,33 @@ import (
 	"minikafka/protocol"
 )
 
-// Inspection is what a directory holds, read without a change.
+// Inspection is the result of a read-only scan of a metadata log directory.
 type Inspection struct {
-	snapshot snapshot
-	image    *metadata.Image // of the snapshot, but with the voters that the log names last
-	entries  []entryMeta     // of the log, after the snapshot
-	bytes    int64           // of these
-	history  votersHistory   // of both
-	end      int64           // offset after the last valid batch
-	torn     bool            // there is a part of a batch behind it
-	oldTail  bool            // the log is older than the snapshot: it begins anew behind that
-	state    quorumState
-	features map[string]int16  // levels of the last FeatureLevelRecord of each
-	empty    bool              // neither snapshot nor log
-	written  []metadata.Record // by Format, now or before
-	// LogDirectories are those that this node had when it was registered last.
+	snapshot  snapshot
+	image     *metadata.Image // snapshot's image, with the latest voter set from the log
+	entries   []entryMeta     // log entries after the snapshot
+	bytes     int64           // total size of entries
+	history   voterSetHistory // voter sets from the snapshot and the log
+	endOffset int64           // offset after the last valid batch
+	torn      bool            // a partial batch follows endOffset
+	staleLog  bool            // the log predates the snapshot and must be truncated fully
+	state     quorumState
+	features  map[string]int16  // latest level of each feature
+	empty     bool              // there is neither a snapshot nor a log
+	bootstrap []metadata.Record // records of the bootstrap snapshot
+	// LogDirectories holds the directory IDs in this node's latest broker registration.
 	LogDirectories []metadata.UUID
 	nodeID         int32
-	logins         []metadata.Record // passwords and tokens
+	credentials    []metadata.Record // SCRAM credential and delegation token records
 }
 
-// Inspect reads all of the metadata log below o.Dir and changes nothing: newest snapshot, every batch after
-// it, quorum-state. Every record is decoded, so that a record or a feature level of a newer server is an
-// error here, as is damage that a crash does not explain, and a quorum that has other voters.
+// Inspect reads the latest snapshot, all later batches and the quorum-state file under o.Dir
+// without modifying them. It decodes every record, and returns an error for an unsupported record
+// or feature level, corruption other than a torn tail, or a voter set that this node cannot join.
 func Inspect(o Options) (*Inspection, error) {
 	f, err := inspect(o, filepath.Join(o.Dir, metadataLogName))
 	if err == nil {
-		err = f.admits(o.NodeID, len(config.QuorumServers(o.Config)) > 0)
+		err = f.checkMembership(o.NodeID, len(config.QuorumServers(o.Config)) > 0)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log: %w", err)
@@ -62,106 +62,108 @@ func inspect(o Options, dir string) (*Inspection, error) {
 		f.snapshot = *s
 	}
 	id, records := f.snapshot.id, f.snapshot.records
-	if id.EndOffset == 0 { // the first active controller wrote its own into the log
-		f.written, records = records, nil
+	if id.EndOffset == 0 { // The first leader appends the bootstrap records to the log.
+		f.bootstrap, records = records, nil
 	}
 	f.image, _, err = metadata.Apply(metadata.Empty(o.ClusterID), records,
-		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: f.snapshot.lastTime})
+		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: f.snapshot.lastTimestamp})
 	if err != nil {
 		return nil, fmt.Errorf("snapshot %s: %w", id.name(), err)
 	}
-	f.image, f.history = f.image.WithQuorum(f.snapshot.controls), newHistory(f.snapshot.index, f.snapshot.controls)
-	f.note(f.snapshot.records)
+	f.image, f.history = f.image.WithQuorum(f.snapshot.controls), newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
+	f.visitRecords(f.snapshot.records)
 	f.snapshot.records = nil
-	start, end, torn, err := int64(0), int64(0), false, errOldTail
-	if !f.snapshot.takesOver {
-		start, end, torn, err = scanLog(o.FS, dir, id.EndOffset, f.visit)
+	start, end, torn, err := int64(0), int64(0), false, errStaleLog
+	if !f.snapshot.replacesLog {
+		start, end, torn, err = scanLog(o.FS, dir, id.EndOffset, f.visitBatch)
 	}
-	if errors.Is(err, errOldTail) {
-		f.oldTail = true
+	if errors.Is(err, errStaleLog) {
+		f.staleLog = true
 		start, end, err = id.EndOffset, id.EndOffset, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	if start > id.EndOffset {
-		return nil, fmt.Errorf("%w: the log starts at offset %d, but the newest snapshot ends at %d: what is between is lost", protocol.ErrCorrupt, start, id.EndOffset)
+		return nil, fmt.Errorf("%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d", protocol.ErrCorrupt, start, id.EndOffset)
 	}
-	f.end, f.torn = end, torn
+	f.endOffset, f.torn = end, torn
 	if f.state, err = readQuorumState(o.FS, dir); err != nil {
 		return nil, err
 	}
-	f.state.version = int(f.image.KRaftVersion) // the file is older where that was raised
+	f.state.version = int(f.image.KRaftVersion) // The file may predate a kraft.version upgrade.
 	if f.state.version == 0 && len(f.state.voters) == 0 {
 		f.state.voters = []int32{o.NodeID}
 	}
 	f.empty = len(ids) == 0 && end == 0
 	if end == 0 {
-		records, err := f.formatted(o)
+		records, err := f.bootstrapRecords(o)
 		if err != nil {
 			return nil, err
 		}
-		f.note(records)
+		f.visitRecords(records)
 	}
-	return f, f.admissible()
+	return f, f.checkFeatures()
 }
 
-// errOldTail: this node led, wrote batches that were never committed, and got the snapshot of a later leader. The process ended before
-// its log began anew.
-var errOldTail = errors.New("the log is older than the snapshot")
+// errStaleLog means that a former leader with uncommitted batches received a later leader's
+// snapshot and exited before it truncated its log.
+var errStaleLog = errors.New("the log is older than the snapshot")
 
-func (f *Inspection) visit(b protocol.Batch) error {
+func (f *Inspection) visitBatch(b protocol.Batch) error {
 	if len(f.entries) == 0 && b.LeaderEpoch() < f.snapshot.id.Epoch {
-		return errOldTail
+		return errStaleLog
 	}
 	if b.IsControl() {
-		controls, err := controlsOf(b)
+		controls, err := decodeControlRecords(b)
 		if err != nil {
 			return err
 		}
 		f.image = f.image.WithQuorum(controls)
 		f.history = f.history.add(f.snapshot.index+uint64(len(f.entries))+1, controls)
 	} else {
-		records, err := recordsOf(b)
+		records, err := decodeRecords(b)
 		if err != nil {
 			return err
 		}
-		f.note(records)
+		f.visitRecords(records)
 	}
 	term := uint64(f.snapshot.id.Epoch)
 	if n := len(f.entries); n > 0 {
 		term = f.entries[n-1].term
 	}
 	if uint64(b.LeaderEpoch()) < term {
-		return fmt.Errorf("batch at offset %d has leader epoch %d, below %d of the one before", b.BaseOffset(), b.LeaderEpoch(), term)
+		return fmt.Errorf("batch at offset %d has leader epoch %d, lower than the previous epoch %d", b.BaseOffset(), b.LeaderEpoch(), term)
 	}
 	f.bytes += int64(len(b))
 	f.entries = append(f.entries, entryMeta{
-		term: uint64(b.LeaderEpoch()), offset: b.BaseOffset(), last: b.LastOffset(),
+		term: uint64(b.LeaderEpoch()), baseOffset: b.BaseOffset(), lastOffset: b.LastOffset(),
 	})
 	return nil
 }
 
-// Logins has the passwords and tokens that stand in the log, committed or not. Controllers that log in to each other by them
-// need these before they can elect the one that says what is committed. own is this node's user, nil if it has none. His password counts as
-// this node has it, but not in a new cluster: there it has to be given to each.
-func (f *Inspection) Logins(own *metadata.UserScramCredentialRecord) (*metadata.Image, error) {
-	logins := f.logins
-	if own != nil && f.end > 0 {
-		logins = append(logins, own)
+// Credentials returns an image of the SCRAM credentials and delegation tokens in the log, committed
+// or not. Controllers need them to authenticate each other before they can elect a leader.
+//
+// local is this node's configured credential, or nil. It overrides the log, except in a new
+// cluster, where every node must be formatted with the credential.
+func (f *Inspection) Logins(local *metadata.UserScramCredentialRecord) (*metadata.Image, error) {
+	credentials := f.credentials
+	if local != nil && f.endOffset > 0 {
+		credentials = append(credentials, local)
 	}
-	image, _, err := metadata.Apply(metadata.Empty(""), logins, metadata.Position{})
+	image, _, err := metadata.Apply(metadata.Empty(""), credentials, metadata.Position{})
 	if err != nil {
-		return nil, fmt.Errorf("passwords and tokens of the metadata log: %w", err)
+		return nil, fmt.Errorf("loading credentials from the metadata log: %w", err)
 	}
 	return image, nil
 }
 
-func (f *Inspection) note(records []metadata.Record) {
+func (f *Inspection) visitRecords(records []metadata.Record) {
 	for _, r := range records {
 		switch r := r.(type) {
 		case *metadata.UserScramCredentialRecord, *metadata.RemoveUserScramCredentialRecord, *metadata.DelegationTokenRecord, *metadata.RemoveDelegationTokenRecord:
-			f.logins = append(f.logins, r)
+			f.credentials = append(f.credentials, r)
 		case *metadata.FeatureLevelRecord:
 			f.features[r.Name] = r.FeatureLevel
 		case *metadata.RegisterBrokerRecord:
@@ -176,8 +178,8 @@ func (f *Inspection) note(records []metadata.Record) {
 	}
 }
 
-// admissible says whether this server can go on where the log ends: with its feature levels.
-func (f *Inspection) admissible() error {
+// checkFeatures returns an error if this server does not support the log's latest feature levels.
+func (f *Inspection) checkFeatures() error {
 	for _, name := range slices.Sorted(maps.Keys(f.features)) {
 		if err := metadata.CheckWritten(name, f.features[name]); err != nil {
 			return err
@@ -186,62 +188,64 @@ func (f *Inspection) admissible() error {
 	return metadata.CheckFeature(metadata.KRaftVersion, f.image.KRaftVersion)
 }
 
-// admits says whether this node is a voter of the quorum, or may follow it without a vote.
-func (f *Inspection) admits(nodeID int32, mayFollow bool) error {
-	if members := voters(f.image.Voters); members != nil {
-		if members.node(nodeID) == nil && !mayFollow {
-			return fmt.Errorf("its quorum has the voters %v, and not this node, %d", members.ids(), nodeID)
+// checkMembership returns an error unless this node is a voter or may join as a learner.
+func (f *Inspection) checkMembership(nodeID int32, mayFollow bool) error {
+	if members := voterSet(f.image.Voters); members != nil {
+		if members.byNodeID(nodeID) == nil && !mayFollow {
+			return fmt.Errorf("the voter set %v does not include this node (%d)", members.nodeIDs(), nodeID)
 		}
 		return nil
 	}
 	if len(f.state.voters) > 0 && !slices.Equal(f.state.voters, []int32{nodeID}) {
-		return fmt.Errorf("its quorum has the voters %v, and does not say in which directories they are (kraft.version 0): "+
-			"raise kraft.version to 1 with Kafka's kafka-features.sh first", f.state.voters)
+		return fmt.Errorf("the voter set %v has no directory IDs (kraft.version 0): "+
+			"upgrade kraft.version to 1 with Kafka's kafka-features.sh first", f.state.voters)
 	}
 	return nil
 }
 
-// alone says that this node is the only voter. Its id is not enough for that. With a new disk it fetches a log that may begin with the
-// old disk as the only voter, and it may have stopped there. A directory that only has another id now was its own leader last.
-func (f *Inspection) alone(o Options) bool {
-	members := voters(f.image.Voters)
+// isSoleVoter reports whether this node is the only voter. A matching node ID is not enough: a node
+// with a new disk may have replicated only a prefix of the log, in which its old disk is the sole
+// voter. A directory whose ID merely changed is recognized by having elected itself last.
+func (f *Inspection) isSoleVoter(o Options) bool {
+	members := voterSet(f.image.Voters)
 	if len(members) != 1 || members[0].VoterID != o.NodeID {
 		return false
 	}
-	led := f.state.leaderID == o.NodeID || f.state.votedID == o.NodeID
-	return led || members[0].VoterDirectoryID == o.DirectoryID
+	electedSelf := f.state.leaderID == o.NodeID || f.state.votedID == o.NodeID
+	return electedSelf || members[0].VoterDirectoryID == o.DirectoryID
 }
 
-// remembers says whether a voter among others still knows what it promised.
-func (f *Inspection) remembers(o Options) error {
+// checkQuorumState returns an error if the quorum-state file is older than the log, because the
+// voter could then vote twice in one epoch.
+func (f *Inspection) checkQuorumState(o Options) error {
 	epoch := f.snapshot.id.Epoch
 	if n := len(f.entries); n > 0 {
 		epoch = int32(f.entries[n-1].term)
 	}
 	if f.state.leaderEpoch < epoch {
-		return fmt.Errorf("%s is missing, or older than the log (epoch %d, the log has %d): this voter has forgotten whom it elected, and could elect a second "+
-			"controller in the same epoch. Mount the directory as this node left it", filepath.Join(o.Dir, metadataLogName, quorumStateName), f.state.leaderEpoch, epoch)
+		return fmt.Errorf("%s is missing or older than the log (epoch %d, log epoch %d), so this voter could vote twice "+
+			"in the same epoch. Restore the directory to the state in which this node left it", filepath.Join(o.Dir, metadataLogName, quorumStateFileName), f.state.leaderEpoch, epoch)
 	}
 	return nil
 }
 
-// fresh says that the metadata log is that of a new cluster, whose voters nobody has named yet.
-func (f *Inspection) fresh() bool {
-	return f.end == 0 && f.snapshot.id.EndOffset == 0 && f.image.Voters == nil
+// needsBootstrap reports whether the metadata log is empty and has no voter set.
+func (f *Inspection) needsBootstrap() bool {
+	return f.endOffset == 0 && f.snapshot.id.EndOffset == 0 && f.image.Voters == nil
 }
 
-// name writes down who the voters of a new cluster are.
-func (f *Inspection) name(o Options, members voters) error {
-	records, err := f.formatted(o)
+// writeInitialVoters rewrites the bootstrap snapshot with the voter set of a new cluster.
+func (f *Inspection) writeInitialVoters(o Options, members voterSet) error {
+	records, err := f.bootstrapRecords(o)
 	if err != nil {
 		return err
 	}
 	now := o.Clock.Now().UnixMilli()
-	s := &snapshot{lastTime: now, controls: members.controls(), records: records, level: f.image.MetadataVersion()}
+	s := &snapshot{lastTimestamp: now, controls: members.controlRecords(), records: records, metadataVersion: f.image.MetadataVersion()}
 	content, err := s.encode(now)
 	if err != nil {
 		return err
 	}
-	f.image, f.history = f.image.WithQuorum(s.controls), newHistory(0, s.controls)
+	f.image, f.history = f.image.WithQuorum(s.controls), newVoterSetHistory(0, s.controls)
 	return logstore.WriteAtomic(o.FS, filepath.Join(o.Dir, metadataLogName, s.id.name()+checkpointSuffix), content)
 }

@@ -9,14 +9,15 @@ import (
 	"minikafka/metadata"
 )
 
-// Several controllers that log in by SCRAM find each other at their first start, before anything is in the log.
-func TestANewClusterKnowsTheUsersThatItBeginsWith(t *testing.T) {
+// Controllers that use SCRAM must authenticate each other at first startup, while the log is still
+// empty.
+func TestInspectionIncludesBootstrapCredentials(t *testing.T) {
 	o := testOptions(t, vfs.NewMem())
 	o.Credentials = []*metadata.UserScramCredentialRecord{metadata.NewScramCredential("node", metadata.ScramSHA256, []byte("salt"), []byte("salted"), 4096)}
 	f, err := Inspect(o)
 	require.NoError(t, err)
 	require.NoError(t, f.Format(o))
-	logins, err := f.Logins(nil)
+	credentials, err := f.Logins(nil)
 	require.NoError(t, err)
-	require.NotNil(t, logins.ScramCredential(metadata.ScramSHA256, "node"))
+	require.NotNil(t, credentials.ScramCredential(metadata.ScramSHA256, "node"))
 }

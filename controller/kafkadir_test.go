@@ -16,14 +16,14 @@ import (
 
 const logDir = "/data/" + metadataLogName
 
-// put writes a file durably.
-func put(t testing.TB, fsys vfs.FS, path string, data []byte) {
+// writeFile writes a file durably, creating its directory if necessary.
+func writeFile(t testing.TB, fsys vfs.FS, path string, data []byte) {
 	t.Helper()
 	require.NoError(t, fsys.MkdirAll(filepath.Dir(path), 0o755))
 	require.NoError(t, logstore.WriteAtomic(fsys, path, data))
 }
 
-// kafkaDir is a data directory that Apache Kafka 4.4.0 wrote.
+// kafkaDir returns a data directory written by Apache Kafka 4.4.0.
 func kafkaDir(t testing.TB, kind string) *vfs.Mem {
 	fsys := newDataDir(t)
 	from := filepath.Join("testdata", "kafka-4.4.0", kind)
@@ -32,20 +32,20 @@ func kafkaDir(t testing.TB, kind string) *vfs.Mem {
 	for _, e := range entries {
 		data, err := os.ReadFile(filepath.Join(from, e.Name()))
 		require.NoError(t, err)
-		put(t, fsys, filepath.Join(logDir, e.Name()), data)
+		writeFile(t, fsys, filepath.Join(logDir, e.Name()), data)
 	}
 	return fsys
 }
 
-// kafkaDirectory is the directory.id of the directory that "standalone" was.
-func kafkaDirectory(t testing.TB) metadata.UUID {
+// kafkaDirectoryID returns the directory.id of the "standalone" fixture.
+func kafkaDirectoryID(t testing.TB) metadata.UUID {
 	t.Helper()
 	id, err := metadata.ParseUUID("vhM0yFdtRl2T34Oie8FhQw")
 	require.NoError(t, err)
 	return id
 }
 
-func TestDirectoryOfApacheKafkaIsTakenOver(t *testing.T) {
+func TestOpenLoadsApacheKafkaDirectory(t *testing.T) {
 	for kind, want := range map[string]struct {
 		state string
 		end   int64
@@ -57,42 +57,42 @@ func TestDirectoryOfApacheKafkaIsTakenOver(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				fsys := kafkaDir(t, kind)
 				o := testOptions(t, fsys)
-				o.DirectoryID = kafkaDirectory(t)
-				c := open(t, o)
+				o.DirectoryID = kafkaDirectoryID(t)
+				c := openController(t, o)
 				topic := c.Image().TopicByName("t1")
 				require.Len(t, topic.Partitions, 2)
-				require.Equal(t, metadata.NoLeader, topic.Partitions[0].Leader, "Kafka stopped as it should")
+				require.Equal(t, metadata.NoLeader, topic.Partitions[0].Leader, "Kafka shut down cleanly, so the partition has no leader")
 				require.Equal(t, []int32{1}, topic.Partitions[0].ELR)
 				require.Nil(t, c.Image().TopicByName("t2"))
 				require.Equal(t, map[string]string{"retention.ms": "1000000"}, c.Image().Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: "t1"}))
 				require.Equal(t, "2000000", c.Image().Configs(metadata.Resource{Type: metadata.ResourceBroker})["message.max.bytes"])
 				require.True(t, c.Image().Broker(1).Fenced)
-				require.Equal(t, want.end, c.Image().Offset, "our leader change, and no second bootstrap")
+				require.Equal(t, want.end, c.Image().Offset, "expected one LeaderChange record and no second bootstrap")
 
-				boot(t, c)
+				startBroker1(t, c)
 				require.Equal(t, int32(1), c.Image().TopicByName("t1").Partitions[1].Leader)
 				c.waitForSnapshot(t)
 				require.NoError(t, c.Close())
-				state, err := fsys.ReadFile(filepath.Join(logDir, quorumStateName))
+				state, err := fsys.ReadFile(filepath.Join(logDir, quorumStateFileName))
 				require.NoError(t, err)
 				require.Equal(t, want.state, string(state))
 
-				before := contents(c.Image())
+				before := imageRecords(c.Image())
 				ids, err := listSnapshots(fsys, logDir)
 				require.NoError(t, err)
 				require.Len(t, ids, 1)
 				s, err := readSnapshot(fsys, logDir, ids[0])
 				require.NoError(t, err)
-				require.Len(t, s.controls, map[string]int{"static": 0, "standalone": 2}[kind], "KRaftVersion and voters are carried on")
-				c = open(t, o)
-				require.Equal(t, before, contents(c.Image()))
+				require.Len(t, s.controls, map[string]int{"static": 0, "standalone": 2}[kind], "the snapshot must keep the KRaftVersion and Voters records")
+				c = openController(t, o)
+				require.Equal(t, before, imageRecords(c.Image()))
 				require.NoError(t, c.Close())
 			})
 		})
 	}
 }
 
-// waitForSnapshot waits until one is taken by time, in a bubble.
+// waitForSnapshot waits for the periodic snapshot. It must run in a synctest bubble.
 func (c *Controller) waitForSnapshot(t testing.TB) {
 	t.Helper()
 	time.Sleep(time.Hour + time.Minute)
@@ -101,7 +101,7 @@ func (c *Controller) waitForSnapshot(t testing.TB) {
 	require.Equal(t, c.Image().Offset+1, ids[len(ids)-1].EndOffset)
 }
 
-func TestBootstrapCheckpointOfKafkaBefore44IsRead(t *testing.T) {
+func TestOpenReadsLegacyBootstrapCheckpoint(t *testing.T) {
 	fsys := newDataDir(t)
 	records := []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 30},
@@ -109,15 +109,15 @@ func TestBootstrapCheckpointOfKafkaBefore44IsRead(t *testing.T) {
 	}
 	data, err := encodeRecords(records, 30, 0)
 	require.NoError(t, err)
-	put(t, fsys, "/data/bootstrap.checkpoint", data)
-	c := open(t, testOptions(t, fsys))
+	writeFile(t, fsys, "/data/bootstrap.checkpoint", data)
+	c := openController(t, testOptions(t, fsys))
 	require.Equal(t, map[string]int16{"metadata.version": 30}, c.Image().Features())
-	require.Contains(t, contents(c.Image()), string(metadata.AppendRecord(nil, records[1], 0)))
+	require.Contains(t, imageRecords(c.Image()), string(metadata.AppendRecord(nil, records[1], 0)))
 	require.NoError(t, c.Close())
 }
 
-// damaged opens a directory after change, and requires that it is refused and left as it was.
-func refused(t *testing.T, fsys *vfs.Mem, message string) {
+// requireOpenFails checks that Open fails with message and leaves the directory unchanged.
+func requireOpenFails(t *testing.T, fsys *vfs.Mem, message string) {
 	t.Helper()
 	list := func() map[string]string {
 		out := map[string]string{}
@@ -133,46 +133,46 @@ func refused(t *testing.T, fsys *vfs.Mem, message string) {
 	before := list()
 	_, err := Open(t.Context(), testOptions(t, fsys))
 	require.ErrorContains(t, err, message)
-	require.Equal(t, before, list(), "nothing on disk was changed")
+	require.Equal(t, before, list(), "the directory must be unchanged")
 }
 
-func TestDamageInTheMiddleOfTheLogIsNotCutOff(t *testing.T) {
+func TestOpenRejectsMidLogCorruption(t *testing.T) {
 	fsys := kafkaDir(t, "static")
 	path := filepath.Join(logDir, "00000000000000000000.log")
 	log, err := fsys.ReadFile(path)
 	require.NoError(t, err)
 	log[len(log)/2] ^= 1
-	put(t, fsys, path, log)
-	refused(t, fsys, "the metadata log is damaged in its middle")
+	writeFile(t, fsys, path, log)
+	requireOpenFails(t, fsys, "the metadata log is corrupt")
 }
 
-func TestTornTailIsCutOff(t *testing.T) {
-	for cut := 1; cut < 90; cut += 7 {
+func TestOpenTruncatesTornTail(t *testing.T) {
+	for tornBytes := 1; tornBytes < 90; tornBytes += 7 {
 		fsys := kafkaDir(t, "static")
 		path := filepath.Join(logDir, "00000000000000000000.log")
 		log, err := fsys.ReadFile(path)
 		require.NoError(t, err)
-		put(t, fsys, path, log[:len(log)-cut])
-		c := open(t, testOptions(t, fsys))
+		writeFile(t, fsys, path, log[:len(log)-tornBytes])
+		c := openController(t, testOptions(t, fsys))
 		require.NotNil(t, c.Image().TopicByName("t1"))
-		boot(t, c)
+		startBroker1(t, c)
 		require.NoError(t, c.Close())
-		c = open(t, testOptions(t, fsys))
+		c = openController(t, testOptions(t, fsys))
 		require.False(t, c.Image().Broker(1).Fenced)
 		require.NoError(t, c.Close())
 	}
 }
 
-// appendBatch puts a batch at the end of the log as it is.
+// appendBatch appends a raw batch to the segment file without validation.
 func appendBatch(t *testing.T, fsys *vfs.Mem, key, value []byte, control bool) {
 	t.Helper()
 	path := filepath.Join(logDir, "00000000000000000000.log")
 	log, err := fsys.ReadFile(path)
 	require.NoError(t, err)
-	put(t, fsys, path, append(log, rawBatch(t, 81, key, value, control)...))
+	writeFile(t, fsys, path, append(log, rawBatch(t, 81, key, value, control)...))
 }
 
-func TestRecordOfANewerServerStopsTheStart(t *testing.T) {
+func TestOpenRejectsUnknownRecords(t *testing.T) {
 	for message, value := range map[string][]byte{
 		"metadata record of unknown key 99, version 0":       {1, 99, 0},
 		"*metadata.TopicRecord (key 2) of unknown version 1": {1, 2, 1},
@@ -181,53 +181,53 @@ func TestRecordOfANewerServerStopsTheStart(t *testing.T) {
 	} {
 		fsys := kafkaDir(t, "static")
 		appendBatch(t, fsys, nil, value, false)
-		refused(t, fsys, message)
+		requireOpenFails(t, fsys, message)
 	}
 	fsys := kafkaDir(t, "static")
 	appendBatch(t, fsys, []byte{0, 0, 0, 77}, []byte{0, 0}, true)
-	refused(t, fsys, "unknown control record: type 77")
+	requireOpenFails(t, fsys, "unknown control record: type 77")
 }
 
-func TestSnapshotThatWasNotWrittenToItsEndStopsTheStart(t *testing.T) {
+func TestOpenRejectsIncompleteSnapshot(t *testing.T) {
 	fsys := kafkaDir(t, "static")
 	path := filepath.Join(logDir, snapshotID{}.name()+checkpointSuffix)
 	data, err := fsys.ReadFile(path)
 	require.NoError(t, err)
-	put(t, fsys, path, data[:336]) // without the footer batch
-	refused(t, fsys, "it was not written to its end")
+	writeFile(t, fsys, path, data[:336]) // Drop the footer batch.
+	requireOpenFails(t, fsys, "missing header or footer")
 	data[200] ^= 1
-	put(t, fsys, path, data)
-	refused(t, fsys, "wrong CRC")
+	writeFile(t, fsys, path, data)
+	requireOpenFails(t, fsys, "CRC mismatch")
 }
 
-func TestLogWithoutTheSnapshotBelowItStopsTheStart(t *testing.T) {
+func TestOpenRejectsGapBetweenSnapshotAndLog(t *testing.T) {
 	fsys := kafkaDir(t, "static")
 	log, err := fsys.ReadFile(filepath.Join(logDir, "00000000000000000000.log"))
 	require.NoError(t, err)
 	first, err := checkBatch(log)
 	require.NoError(t, err)
-	put(t, fsys, filepath.Join(logDir, "00000000000000000001.log"), log[len(first):])
+	writeFile(t, fsys, filepath.Join(logDir, "00000000000000000001.log"), log[len(first):])
 	require.NoError(t, fsys.Remove(filepath.Join(logDir, "00000000000000000000.log")))
-	refused(t, fsys, "the log starts at offset 1, but the newest snapshot ends at 0")
+	requireOpenFails(t, fsys, "the log starts at offset 1, but the latest snapshot ends at 0")
 }
 
-func TestTransactionThatKafkaLeftOpenIsAborted(t *testing.T) {
+func TestOpenAbortsIncompleteMetadataTransaction(t *testing.T) {
 	fsys := kafkaDir(t, "static")
 	path := filepath.Join(logDir, "00000000000000000000.log")
 	log, err := fsys.ReadFile(path)
 	require.NoError(t, err)
-	open1, err := encodeRecords([]metadata.Record{
+	openTxn, err := encodeRecords([]metadata.Record{
 		&metadata.BeginTransactionRecord{}, &metadata.TopicRecord{Name: "half", TopicID: metadata.UUID{1}},
 	}, 33, 0)
 	require.NoError(t, err)
-	put(t, fsys, path, append(log, stamped(open1, 81, 3)...))
-	c := open(t, testOptions(t, fsys))
+	writeFile(t, fsys, path, append(log, withOffsetAndEpoch(openTxn, 81, 3)...))
+	c := openController(t, testOptions(t, fsys))
 	require.Nil(t, c.Image().TopicByName("half"))
-	require.Equal(t, int64(84), c.Image().Offset, "two records, the leader change, the abort")
-	requireKeeps(t, fsys, c, "half")
+	require.Equal(t, int64(84), c.Image().Offset, "expected two transaction records, LeaderChange and AbortTransaction")
+	requireTopicSurvivesRestart(t, fsys, c, "half")
 }
 
-func TestFeatureLevelOfANewerServerStopsTheStart(t *testing.T) {
+func TestOpenRejectsUnsupportedFeatureLevel(t *testing.T) {
 	for message, r := range map[string]*metadata.FeatureLevelRecord{
 		"feature metadata.version has level 34, and this server knows 7 to 33": {Name: "metadata.version", FeatureLevel: 34},
 		"feature metadata.version has level 6, and this server knows 7 to 33":  {Name: "metadata.version", FeatureLevel: 6},
@@ -237,29 +237,29 @@ func TestFeatureLevelOfANewerServerStopsTheStart(t *testing.T) {
 	} {
 		fsys := kafkaDir(t, "static")
 		appendBatch(t, fsys, nil, metadata.AppendRecord(nil, r, 0), false)
-		refused(t, fsys, message)
+		requireOpenFails(t, fsys, message)
 	}
 	fsys := kafkaDir(t, "static")
 	appendBatch(t, fsys, nil, metadata.AppendRecord(nil, &metadata.FeatureLevelRecord{Name: "mirror.version"}, 0), false)
-	require.NoError(t, open(t, testOptions(t, fsys)).Close(), "level 0 is that of a feature not in use")
+	require.NoError(t, openController(t, testOptions(t, fsys)).Close(), "an unknown feature at level 0 is disabled and must be accepted")
 }
 
-func TestQuorumWithOtherVotersStopsTheStart(t *testing.T) {
+func TestOpenRejectsMismatchedVoterSet(t *testing.T) {
 	fsys := kafkaDir(t, "static")
-	put(t, fsys, filepath.Join(logDir, quorumStateName), []byte(
+	writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), []byte(
 		`{"clusterId":"","leaderId":1,"leaderEpoch":3,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1},{"voterId":2}],"data_version":0}`))
-	refused(t, fsys, "its quorum has the voters [1 2]")
+	requireOpenFails(t, fsys, "the voter set [1 2] has no directory IDs")
 	fsys = kafkaDir(t, "standalone")
 	o := testOptions(t, fsys)
 	o.NodeID = 2
 	_, err := Open(t.Context(), o)
-	require.ErrorContains(t, err, "its quorum has the voters [1], and not this node, 2")
+	require.ErrorContains(t, err, "the voter set [1] does not include this node (2)")
 }
 
-func TestImageKnowsTheKRaftVersion(t *testing.T) {
+func TestImageReportsKRaftVersion(t *testing.T) {
 	for kind, want := range map[string]int16{"static": 0, "standalone": 1} {
-		c := open(t, testOptions(t, kafkaDir(t, kind)))
-		boot(t, c)
+		c := openController(t, testOptions(t, kafkaDir(t, kind)))
+		startBroker1(t, c)
 		require.Equal(t, want, c.Image().KRaftVersion, kind)
 		require.NoError(t, c.Close())
 	}

@@ -63,23 +63,23 @@ func (r *replica) stalled() bool {
 //
 // At most one tick is queued, so time spent in local disk I/O never counts as a peer's timeout.
 func (r *replica) startTicker() (stop func()) {
-	if r.member == nil {
+	if r.raftMember == nil {
 		return func() {}
 	}
 	r.disk.recordProgress()
-	keepaliveTicks := int(min(r.o.fetchTimeout(), r.o.electionTimeout()) / 3 / tick)
-	quit, timer := make(chan struct{}), r.o.Clock.NewTimer(tick)
+	keepaliveTicks := int(min(r.o.fetchTimeout(), r.o.electionTimeout()) / 3 / tickInterval)
+	quit, timer := make(chan struct{}), r.o.Clock.NewTimer(tickInterval)
 	go func() {
 		defer timer.Stop()
 		for missed := 0; ; {
 			select {
 			case <-timer.C():
-				timer.Reset(tick)
+				timer.Reset(tickInterval)
 			case <-quit:
 				return
 			}
 			if !r.tickQueued.Swap(true) {
-				if r.post(r.tick) {
+				if r.enqueue(r.tick) {
 					missed = 0
 					continue
 				}

@@ -22,8 +22,8 @@ import (
 	"minikafka/metadata"
 )
 
-// onDisk is a controller over the operating system's files.
-func onDisk(t testing.TB, dir string) *Controller {
+// openOnDisk opens a controller on the real file system.
+func openOnDisk(t testing.TB, dir string) *Controller {
 	t.Helper()
 	o := testOptions(t, vfs.OS())
 	o.Dir = dir
@@ -32,18 +32,18 @@ func onDisk(t testing.TB, dir string) *Controller {
 	return c
 }
 
-func TestCloseLeavesNoGoroutineBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the bubble fails if one stays
-		c := open(t, testOptions(t, newDataDir(t)))
+func TestCloseDoesNotLeakGoroutines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // synctest fails the test if a goroutine leaks.
+		c := openController(t, testOptions(t, newDataDir(t)))
 		c.Subscribe("test", func(*metadata.Image, *metadata.Delta) {})
-		boot(t, c)
+		startBroker1(t, c)
 		c.waitForSnapshot(t)
 		require.NoError(t, c.Close())
-		require.NoError(t, c.Close(), "twice is harmless")
+		require.NoError(t, c.Close(), "Close must be idempotent")
 	})
 }
 
-func TestChangesThatWaitTogetherShareOneFlush(t *testing.T) {
+func TestConcurrentWritesShareOneFsync(t *testing.T) {
 	mem := newDataDir(t)
 	syncs, flushes := 0, 0
 	fsys := vfs.Faulty(mem, func(op vfs.Op, name string, n int) error {
@@ -55,31 +55,31 @@ func TestChangesThatWaitTogetherShareOneFlush(t *testing.T) {
 		}
 		return nil
 	})
-	c := open(t, testOptions(t, fsys))
-	boot(t, c)
+	c := openController(t, testOptions(t, fsys))
+	startBroker1(t, c)
 	before := syncs
 	entries, _ := c.replica.quorum.store.LastIndex()
 	flushes = 0
 	const topics = 100
-	var group sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range topics {
-		group.Go(func() {
+		wg.Go(func() {
 			if code, err := createTopic(c, fmt.Sprint("t", i), 1); code != 0 || err != nil {
 				t.Errorf("topic %d: %d %v", i, code, err)
 			}
 		})
 	}
-	group.Wait()
+	wg.Wait()
 	require.NoError(t, c.Close())
 	require.Equal(t, topics, c.Image().TopicCount())
 	require.Less(t, syncs-before, topics/4)
 	after, _ := c.replica.quorum.store.LastIndex()
-	require.Equal(t, flushes, int(after-entries), "what shares a flush shares a batch: a crash tears the last one only")
+	require.Equal(t, flushes, int(after-entries), "each flush must cover exactly one batch, so that a crash can tear only the last")
 	t.Logf("%d topics, %d flushes", topics, syncs-before)
 }
 
 func TestSubscribersSeeEveryChangeOnceAndInOrder(t *testing.T) {
-	c := open(t, testOptions(t, newDataDir(t)))
+	c := openController(t, testOptions(t, newDataDir(t)))
 	seen := map[string]bool{}
 	last := int64(-1)
 	c.Subscribe("test", func(i *metadata.Image, d *metadata.Delta) {
@@ -90,27 +90,27 @@ func TestSubscribersSeeEveryChangeOnceAndInOrder(t *testing.T) {
 			seen[topic.Name] = true
 		}
 	})
-	boot(t, c)
-	var group sync.WaitGroup
+	startBroker1(t, c)
+	var wg sync.WaitGroup
 	for i := range 50 {
-		group.Go(func() {
+		wg.Go(func() {
 			name := fmt.Sprint("t", i)
 			_, _ = createTopic(c, name, 1)
 			if c.Image().TopicByName(name) == nil {
-				t.Errorf("%s was answered before it was published", name)
+				t.Errorf("%s was acknowledged before it was published", name)
 			}
 		})
 	}
-	group.Wait()
+	wg.Wait()
 	require.NoError(t, c.Close())
 	require.Len(t, seen, 50)
 }
 
-func TestRequestThatIsGivenUpBeforeItsTurnLeavesNothing(t *testing.T) {
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
+func TestRequestCanceledWhileQueuedWritesNothing(t *testing.T) {
+	c := openController(t, testOptions(t, newDataDir(t)))
+	startBroker1(t, c)
 	blocked, release := make(chan struct{}), make(chan struct{})
-	go c.commit(context.Background(), func(fsm.View) ([]metadata.Record, error) { //nolint:errcheck // it keeps the active part busy, that is all
+	go c.commit(context.Background(), func(fsm.View) ([]metadata.Record, error) { //nolint:errcheck // only blocks the active controller
 		close(blocked)
 		<-release
 		return nil, nil
@@ -130,27 +130,28 @@ func TestRequestThatIsGivenUpBeforeItsTurnLeavesNothing(t *testing.T) {
 	require.Nil(t, c.Image().TopicByName("late"))
 }
 
-// A change that needs several batches may lose its leader between two of them. Who waits has to hear of it.
-func TestLargeChangeIsAnsweredWhenItsLeaderIsDeposed(t *testing.T) {
-	c := open(t, testOptions(t, newDataDir(t)))
-	var a *active
-	c.applier.between(func() { a = c.newActive(c.active.epoch, fsm.NoBroker, nil) }) // a batch is on its way
-	over := make(chan struct{})
-	close(over)
-	a.over = over
-	large := &change{divisible: true, done: make(chan error, 1), decide: func(fsm.View) (records []metadata.Record, _ error) {
-		return slices.Repeat([]metadata.Record{&metadata.NoOpRecord{}}, recordsPerEntry+1), nil
+// Leadership may be lost between two batches of a split event. The caller must get an error.
+func TestMultiBatchWriteFailsOnLeadershipLoss(t *testing.T) {
+	c := openController(t, testOptions(t, newDataDir(t)))
+	var a *activeController
+	// A nil permit simulates a batch in flight.
+	c.loader.runExclusive(func() { a = c.newActiveController(c.active.epoch, fsm.NoBroker, nil) })
+	deposed := make(chan struct{})
+	close(deposed)
+	a.deposed = deposed
+	large := &writeEvent{splittable: true, done: make(chan error, 1), generate: func(fsm.View) (records []metadata.Record, _ error) {
+		return slices.Repeat([]metadata.Record{&metadata.NoOpRecord{}}, maxRecordsPerBatch+1), nil
 	}}
-	a.take(large)
+	a.processEvent(large)
 	require.Len(t, large.done, 1)
 	require.ErrorIs(t, <-large.done, kerr.NotController)
 	require.NoError(t, c.Close())
 }
 
-func TestNextControllerFinishesAChangeThatWasWrittenInPart(t *testing.T) {
+func TestActivationCompletesPartiallyWrittenUnfence(t *testing.T) {
 	fsys := newDataDir(t)
-	c := open(t, testOptions(t, fsys))
-	_, err := enter(c, 2)
+	c := openController(t, testOptions(t, fsys))
+	_, err := registerAndUnfence(c, 2)
 	require.NoError(t, err)
 	_, err = createTopic(c, "a", 1)
 	require.NoError(t, err)
@@ -160,20 +161,20 @@ func TestNextControllerFinishesAChangeThatWasWrittenInPart(t *testing.T) {
 	}))
 	require.EqualValues(t, metadata.NoLeader, c.Image().TopicByName("a").Partitions[0].Leader)
 	require.NoError(t, c.Close())
-	c = open(t, testOptions(t, fsys))
+	c = openController(t, testOptions(t, fsys))
 	require.EqualValues(t, 2, c.Image().TopicByName("a").Partitions[0].Leader)
 	require.NoError(t, c.Close())
 }
 
-func TestThousandsOfTopics(t *testing.T) {
+func TestTopicCreationScalesToTenThousandTopics(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	dir := t.TempDir()
 	start := time.Now()
-	c := onDisk(t, dir)
-	t.Logf("leader of an empty directory after %v", time.Since(start))
-	boot(t, c)
-	one := func(from, to int) (took time.Duration, allocated uint64) {
+	c := openOnDisk(t, dir)
+	t.Logf("startup with an empty directory took %v", time.Since(start))
+	startBroker1(t, c)
+	createRange := func(from, to int) (elapsed time.Duration, allocated uint64) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		start := time.Now()
@@ -185,19 +186,19 @@ func TestThousandsOfTopics(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		return time.Since(start), after.TotalAlloc - before.TotalAlloc
 	}
-	first, firstBytes := one(0, 1000)
-	var group sync.WaitGroup
+	first, firstBytes := createRange(0, 1000)
+	var wg sync.WaitGroup
 	start = time.Now()
 	for worker := range 8 {
-		group.Go(func() { one(1000*(worker+1), 1000*(worker+2)) })
+		wg.Go(func() { createRange(1000*(worker+1), 1000*(worker+2)) })
 	}
-	group.Wait()
-	together := time.Since(start)
-	last, lastBytes := one(9000, 10_000)
+	wg.Wait()
+	concurrent := time.Since(start)
+	last, lastBytes := createRange(9000, 10_000)
 	require.Equal(t, 10_000, c.Image().TopicCount())
 	t.Logf("1,000 topics one by one: %v, %d KiB; 8,000 from 8 callers: %v; 1,000 more: %v, %d KiB",
-		first, firstBytes>>10, together, last, lastBytes>>10)
-	require.Less(t, lastBytes, 5*firstBytes, "the 10,000th costs about what the first did (bytes: a busy machine does not change them)")
+		first, firstBytes>>10, concurrent, last, lastBytes>>10)
+	require.Less(t, lastBytes, 5*firstBytes, "allocated bytes per topic must not grow much with the number of topics")
 	require.NoError(t, c.Close())
 
 	c = nil
@@ -205,14 +206,14 @@ func TestThousandsOfTopics(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	start = time.Now()
-	c = onDisk(t, dir)
-	t.Logf("leader with 10,000 topics after %v", time.Since(start))
+	c = openOnDisk(t, dir)
+	t.Logf("startup with 10,000 topics took %v", time.Since(start))
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	t.Logf("10,000 topics take %d KiB", (int64(after.HeapAlloc)-int64(before.HeapAlloc))/1024)
 	require.Equal(t, 10_000, c.Image().TopicCount())
 	start = time.Now()
-	boot(t, c)
+	startBroker1(t, c)
 	t.Logf("registered and unfenced after %v", time.Since(start))
 	require.NoError(t, c.Close())
 }
@@ -220,13 +221,13 @@ func TestThousandsOfTopics(t *testing.T) {
 func BenchmarkCommit(b *testing.B) {
 	for _, callers := range []int{1, 256} {
 		b.Run(fmt.Sprint(callers), func(b *testing.B) {
-			c := onDisk(b, b.TempDir())
-			epoch := boot(b, c)
+			c := openOnDisk(b, b.TempDir())
+			epoch := startBroker1(b, c)
 			b.SetParallelism(callers)
 			b.ResetTimer()
-			var group sync.WaitGroup
+			var wg sync.WaitGroup
 			for w := range callers {
-				group.Go(func() {
+				wg.Go(func() {
 					for i := w; i < b.N; i += callers {
 						if _, _, err := allocateProducerIDs(c, epoch); err != nil {
 							b.Error(err)
@@ -234,7 +235,7 @@ func BenchmarkCommit(b *testing.B) {
 					}
 				})
 			}
-			group.Wait()
+			wg.Wait()
 			b.StopTimer()
 			if err := c.Close(); err != nil {
 				b.Error(err)
@@ -249,8 +250,8 @@ func TestSegmentsBelowASnapshotAreRemoved(t *testing.T) {
 	o.Config = config.New(map[string]string{
 		"metadata.log.segment.bytes": "8388608", "metadata.log.max.record.bytes.between.snapshots": "3000000",
 	})
-	c := open(t, o)
-	boot(t, c)
+	c := openController(t, o)
+	startBroker1(t, c)
 	value := strings.Repeat("x", 30_000)
 	for i := range 700 {
 		value := fmt.Sprint(i, value)
@@ -259,16 +260,16 @@ func TestSegmentsBelowASnapshotAreRemoved(t *testing.T) {
 			ResourceType: kmsg.ConfigResourceTypeBroker,
 			Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: fmt.Sprint("custom.", i%5), Value: &value}},
 		}}
-		resp, err := ask[*kmsg.IncrementalAlterConfigsResponse](c, req)
+		resp, err := sendRequest[*kmsg.IncrementalAlterConfigsResponse](c, req)
 		require.NoError(t, err)
 		require.Zero(t, resp.Resources[0].ErrorCode)
 	}
 	require.NoError(t, c.Close())
-	before := contents(c.Image())
+	before := imageRecords(c.Image())
 
-	bases, err := segmentBases(fsys, logDir)
+	bases, err := segmentBaseOffsets(fsys, logDir)
 	require.NoError(t, err)
-	require.Positive(t, bases[0], "the first segment is gone")
+	require.Positive(t, bases[0], "the first segment must be deleted")
 	entries, err := fsys.ReadDir(logDir)
 	require.NoError(t, err)
 	for _, e := range entries {
@@ -278,32 +279,33 @@ func TestSegmentsBelowASnapshotAreRemoved(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, ids, 1)
 
-	c = open(t, o)
-	require.Equal(t, before, contents(c.Image()))
-	boot(t, c)
+	c = openController(t, o)
+	require.Equal(t, before, imageRecords(c.Image()))
+	startBroker1(t, c)
 	require.NoError(t, c.Close())
 }
 
-// Somebody's broker runs for minutes, many times a day.
-func TestControllerThatNeverRunsForLongTakesSnapshots(t *testing.T) {
+// A development broker may be restarted many times a day and never run for a full snapshot
+// interval.
+func TestSnapshotSizeThresholdAccumulatesAcrossRestarts(t *testing.T) {
 	fsys := newDataDir(t)
 	o := testOptions(t, fsys)
 	o.Config = config.New(map[string]string{"metadata.log.max.record.bytes.between.snapshots": "5000"})
 	for range 30 {
-		c := open(t, o)
-		boot(t, c)
+		c := openController(t, o)
+		startBroker1(t, c)
 		require.NoError(t, c.Close())
 	}
 	ids, err := listSnapshots(fsys, logDir)
 	require.NoError(t, err)
-	require.Positive(t, ids[len(ids)-1].EndOffset, "not only that of the format")
+	require.Positive(t, ids[len(ids)-1].EndOffset, "expected a snapshot other than the bootstrap snapshot")
 }
 
-func TestSnapshotIsTakenByTimeIfAnythingChanged(t *testing.T) {
+func TestPeriodicSnapshotRequiresNewRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fsys := newDataDir(t)
-		c := open(t, testOptions(t, fsys))
-		boot(t, c)
+		c := openController(t, testOptions(t, fsys))
+		startBroker1(t, c)
 		time.Sleep(time.Hour + time.Minute)
 		ids, err := listSnapshots(fsys, logDir)
 		require.NoError(t, err)
@@ -311,17 +313,17 @@ func TestSnapshotIsTakenByTimeIfAnythingChanged(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		again, err := listSnapshots(fsys, logDir)
 		require.NoError(t, err)
-		require.Equal(t, ids, again, "nothing changed meanwhile")
+		require.Equal(t, ids, again, "no snapshot is expected without new records")
 		require.NoError(t, c.Close())
 	})
 }
 
-func TestBrokerWithMorePartitionsThanOneBatchTakesRegisters(t *testing.T) {
+func TestLargeBrokerRegistrationIsSplitIntoBatches(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	fsys := newDataDir(t)
-	c := open(t, testOptions(t, fsys))
-	boot(t, c)
+	c := openController(t, testOptions(t, fsys))
+	startBroker1(t, c)
 	for i := range 3 {
 		code, err := createTopic(c, fmt.Sprint("t", i), 9_000)
 		require.NoError(t, err)
@@ -329,7 +331,7 @@ func TestBrokerWithMorePartitionsThanOneBatchTakesRegisters(t *testing.T) {
 	}
 	require.NoError(t, c.Close())
 
-	c = open(t, testOptions(t, fsys))
+	c = openController(t, testOptions(t, fsys))
 	entries, _ := c.replica.quorum.store.LastIndex()
 	deltas, offset := 0, c.Image().Offset
 	c.Subscribe("test", func(i *metadata.Image, _ *metadata.Delta) {
@@ -337,11 +339,11 @@ func TestBrokerWithMorePartitionsThanOneBatchTakesRegisters(t *testing.T) {
 		offset = i.Offset
 		deltas++
 	})
-	boot(t, c)
+	startBroker1(t, c)
 	require.NoError(t, c.Close())
 	after, _ := c.replica.quorum.store.LastIndex()
-	require.Equal(t, uint64(6), after-entries, "27,001 records twice, 10,000 each")
-	require.Equal(t, 1+6, deltas, "each is published")
+	require.Equal(t, uint64(6), after-entries, "two events of 27,001 records must be split into batches of 10,000")
+	require.Equal(t, 1+6, deltas, "each batch must be published")
 	for topic := range c.Image().Topics() {
 		for _, p := range topic.Partitions {
 			require.Equal(t, []int32{1, 2}, []int32{p.Leader, p.LeaderEpoch})
@@ -349,10 +351,10 @@ func TestBrokerWithMorePartitionsThanOneBatchTakesRegisters(t *testing.T) {
 	}
 }
 
-func TestPanicInADecisionEndsItsRequestAlone(t *testing.T) {
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
-	err := c.commit(t.Context(), func(fsm.View) ([]metadata.Record, error) { panic("a bug") })
+func TestPanicInWriteEventFailsOnlyThatRequest(t *testing.T) {
+	c := openController(t, testOptions(t, newDataDir(t)))
+	startBroker1(t, c)
+	err := c.commit(t.Context(), func(fsm.View) ([]metadata.Record, error) { panic("injected panic") })
 	require.ErrorIs(t, err, kerr.UnknownServerError)
 	_, err = createTopic(c, "t", 1)
 	require.NoError(t, err)

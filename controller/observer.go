@@ -20,171 +20,174 @@ import (
 	"minikafka/protocol"
 )
 
-// Observer is a broker's copy of the metadata log of a quorum in which it has no vote. It finds the active controller,
-// fetches what is committed, and publishes it as a Controller does. It speaks Apache Kafka's protocol, so the quorum may
-// be Apache Kafka's.
+// Observer replicates the metadata log on a broker-only node. It discovers the active controller,
+// fetches committed records and publishes images as a Controller does. It uses Apache Kafka's
+// protocol (KIP-595), so it also works with an Apache Kafka quorum.
 type Observer struct {
-	o         Options
-	servers   []string // host:port where controllers may be found
-	log       *logstore.Log
-	dir       string
-	applier   *applier
-	snapshots *snapshots
-	state     quorumState
-	client    protocol.Client
-	first     chan int64 // gets the end of what was committed when a leader first answered
+	o             Options
+	servers       []string // bootstrap controllers as host:port
+	log           *logstore.Log
+	dir           string
+	loader        *metadataLoader
+	snapshots     *snapshotGenerator
+	state         quorumState
+	client        protocol.Client
+	catchUpOffset chan int64 // receives the high watermark at first contact with a leader
 
-	leader  leaderMark
-	way     *forwarder
-	running context.Context //nolint:containedctx // until stop
-	stop    context.CancelFunc
-	ended   chan struct{}
-	err     error // read after ended
+	leader    knownLeader
+	forwarder *forwarder
+	ctx       context.Context //nolint:containedctx // canceled by stop
+	stop      context.CancelFunc
+	stopped   chan struct{}
+	err       error // valid once stopped is closed
 }
 
-// Times of the fetch loop, Kafka's (controller.quorum.*).
+// Limits of the metadata fetch loop.
 const (
-	observerWait = 500 * time.Millisecond
-	observerMax  = 1 << 20 // bytes of an answer
-	// applyWait is how long a fetch waits for the image to have what the last one brought: so the offset that it
-	// reports is, as a rule, what is true on this broker.
-	applyWait = 50 * time.Millisecond
+	observerFetchMaxWait  = 500 * time.Millisecond
+	observerFetchMaxBytes = 1 << 20 // per response
+	// observerApplyWait is how long the next fetch waits for the previous response to be applied,
+	// so that the fetch offset normally equals the broker's applied offset.
+	observerApplyWait = 50 * time.Millisecond
 )
 
-// Observe opens the copy and follows the quorum, which is found at servers. It returns when the image has all that was
-// committed when the active controller was found: an older one would call live logs strays.
+// Observe opens the local metadata log and replicates it from the quorum at servers (host:port). It
+// returns when the image has caught up with the leader's high watermark at first contact, because
+// an older image would mark valid logs as stray.
 func Observe(ctx context.Context, o Options, servers []string) (*Observer, error) {
 	ob, err := newObserver(ctx, o, servers)
 	if err != nil {
 		return nil, err
 	}
-	first := ob.first
-	go ob.run(ob.running)
-	if err := ob.applier.awaitImage(ctx, o, first); err != nil {
+	catchUpOffset := ob.catchUpOffset
+	go ob.run(ob.ctx)
+	if err := ob.loader.awaitInitialImage(ctx, o, catchUpOffset); err != nil {
 		return nil, errors.Join(fmt.Errorf("finding the active controller at %v: %w", servers, err), ob.Close())
 	}
 	return ob, nil
 }
 
-// newObserver opens the copy.
+// newObserver opens the local metadata log without starting to fetch.
 func newObserver(ctx context.Context, o Options, servers []string) (*Observer, error) {
 	dir := filepath.Join(o.Dir, metadataLogName)
-	found, err := inspectCopy(o, dir)
+	inspection, err := inspectOrQuarantine(o, dir)
 	if err != nil {
-		return nil, fmt.Errorf("reading the copy of the metadata log: %w", err)
+		return nil, fmt.Errorf("reading the local metadata log: %w", err)
 	}
-	found.image.ClusterID = o.ClusterID
-	if err := errors.Join(o.FS.MkdirAll(dir, 0o755), removeParts(o.FS, dir)); err != nil {
-		return nil, fmt.Errorf("opening the copy of the metadata log: %w", err)
+	inspection.image.ClusterID = o.ClusterID
+	if err := errors.Join(o.FS.MkdirAll(dir, 0o755), removePartialFiles(o.FS, dir)); err != nil {
+		return nil, fmt.Errorf("opening the local metadata log: %w", err)
 	}
 	log, err := openMetadataLog(ctx, o, dir)
 	if err != nil {
-		return nil, fmt.Errorf("opening the copy of the metadata log: %w", err)
+		return nil, fmt.Errorf("opening the local metadata log: %w", err)
 	}
-	if found.end < found.snapshot.id.EndOffset {
-		if err := log.TruncateFullyAndStartAt(found.snapshot.id.EndOffset); err != nil {
+	if inspection.endOffset < inspection.snapshot.id.EndOffset {
+		if err := log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset); err != nil {
 			return nil, errors.Join(err, log.Close())
 		}
 	}
 	ob := &Observer{
-		o: o, servers: servers, log: log, dir: dir, state: found.state, applier: newApplier(log, found.image, found.snapshot.id.EndOffset),
-		client: protocol.Client{ID: "raft-client-" + strconv.Itoa(int(o.NodeID)), AskVersions: true, Dial: o.dialController()}, ended: make(chan struct{}),
+		o: o, servers: servers, log: log, dir: dir, state: inspection.state, loader: newMetadataLoader(log, inspection.image, inspection.snapshot.id.EndOffset),
+		client: protocol.Client{ID: "raft-client-" + strconv.Itoa(int(o.NodeID)), AskVersions: true, Dial: o.dialController()}, stopped: make(chan struct{}),
 	}
-	ob.way = &forwarder{o: o, leader: &ob.leader, links: newLinks(o), applied: &ob.applier.reached, image: ob.Image}
-	ob.state.version, ob.first = 1, make(chan int64, 1)
-	ob.snapshots = &snapshots{
-		o: o, dir: dir, log: log, publisher: ob.applier.publisher, written: make(chan snapshotDone, 1), bytesSince: found.bytes,
+	ob.forwarder = &forwarder{o: o, leader: &ob.leader, channels: newControllerChannels(o), applied: &ob.loader.applied, image: ob.Image}
+	ob.state.version, ob.catchUpOffset = 1, make(chan int64, 1)
+	ob.snapshots = &snapshotGenerator{
+		o: o, dir: dir, log: log, publisher: ob.loader.publisher, written: make(chan snapshotResult, 1), bytesSinceSnapshot: inspection.bytes,
 		index: func(int64) (uint64, bool) { return 0, true }, compact: func(uint64) {},
 	}
-	ob.snapshots.latest.Store(&found.snapshot.id)
-	ob.running, ob.stop = context.WithCancel(context.Background())
+	ob.snapshots.latest.Store(&inspection.snapshot.id)
+	ob.ctx, ob.stop = context.WithCancel(context.Background())
 	return ob, nil
 }
 
-// inspectCopy puts a damaged copy aside and begins a new one: the controllers have it all. A power failure may tear the copy
-// anywhere, as nothing waits for it to be on disk.
-func inspectCopy(o Options, dir string) (*Inspection, error) {
-	found, err := inspect(o, dir)
+// inspectOrQuarantine inspects the observer's log and, if it is corrupt, renames it and starts
+// empty, since the controllers have all the data. Appends are not synced, so a power failure can
+// corrupt the log at any position.
+func inspectOrQuarantine(o Options, dir string) (*Inspection, error) {
+	inspection, err := inspect(o, dir)
 	if !errors.Is(err, protocol.ErrCorrupt) {
-		return found, err
+		return inspection, err
 	}
-	aside := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
-	o.Logger.Warn("the copy of the metadata log is damaged: it is put aside, and fetched again", "damaged", aside, "error", err)
-	if err := errors.Join(o.FS.Rename(dir, aside), o.FS.SyncDir(o.Dir)); err != nil {
+	quarantineDir := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
+	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again", "quarantineDir", quarantineDir, "error", err)
+	if err := errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir)); err != nil {
 		return nil, err
 	}
 	return inspect(o, dir)
 }
 
-// Image is the newest image.
-func (ob *Observer) Image() *metadata.Image { return ob.applier.publisher.Image() }
+// Image returns the latest committed metadata image.
+func (ob *Observer) Image() *metadata.Image { return ob.loader.publisher.Image() }
 
-// Subscribe is Controller.Subscribe.
+// Subscribe adds a metadata subscriber. See [Controller.Subscribe].
 func (ob *Observer) Subscribe(name string, s metadata.Subscriber) {
-	ob.applier.subscribe(name, s)
+	ob.loader.subscribe(name, s)
 }
 
-// Close stops following, and closes the copy.
+// Close stops fetching and closes the log. It also returns any error that stopped the observer
+// earlier.
 func (ob *Observer) Close() error {
 	ob.stop()
-	<-ob.ended
+	<-ob.stopped
 	return ob.err
 }
 
 func (ob *Observer) run(ctx context.Context) {
-	var parts sync.WaitGroup
+	var wg sync.WaitGroup
 	failed := make(chan error, 2)
-	end := func(err error) {
+	stopOnError := func(err error) {
 		if err != nil {
 			failed <- err
 			ob.stop()
 		}
 	}
-	parts.Go(func() { end(ob.applier.run()) })
-	parts.Go(func() {
-		end(ob.follow(ctx))
-		close(ob.applier.finished)
+	wg.Go(func() { stopOnError(ob.loader.run()) })
+	wg.Go(func() {
+		stopOnError(ob.fetchLoop(ctx))
+		close(ob.loader.finished)
 	})
-	parts.Wait()
+	wg.Wait()
 	ob.client.Close()
-	ob.way.links.close()
+	ob.forwarder.channels.close()
 	closeErr := ob.log.Close()
-	var failure error
+	var cause error
 	select {
-	case failure = <-failed:
+	case cause = <-failed:
 	default:
 	}
-	ob.err = errors.Join(failure, closeErr)
-	close(ob.ended)
-	if failure != nil {
-		ob.o.Logger.Error("the metadata log cannot be followed any more", "error", failure)
+	ob.err = errors.Join(cause, closeErr)
+	close(ob.stopped)
+	if cause != nil {
+		ob.o.Logger.Error("metadata log replication failed permanently", "error", cause)
 		if ob.o.Fatal != nil {
-			ob.o.Fatal(failure)
+			ob.o.Fatal(cause)
 		}
 	}
 }
 
-// follow fetches until ctx ends. An error is final.
-func (ob *Observer) follow(ctx context.Context) error {
-	defer ob.snapshots.begin()()
+// fetchLoop fetches until ctx is canceled. An error is fatal.
+func (ob *Observer) fetchLoop(ctx context.Context) error {
+	defer ob.snapshots.startTimer()()
 	for next := 0; ctx.Err() == nil; {
 		if ob.client.Address == "" {
-			ob.client.Close() // the connection is to the server before
+			ob.client.Close() // Drop the connection to the previous server.
 			ob.client.Address = ob.servers[next%len(ob.servers)]
 			next++
 		}
-		again, err := ob.fetch(ctx)
+		backoff, err := ob.fetch(ctx)
 		if err != nil {
-			return errors.Join(err, ob.snapshots.end())
+			return errors.Join(err, ob.snapshots.waitForWrite())
 		}
-		if err := ob.tendSnapshots(); err != nil {
+		if err := ob.pollSnapshots(); err != nil {
 			return err
 		}
-		if again > 0 {
-			ob.sleep(ctx, again)
+		if backoff > 0 {
+			ob.sleep(ctx, backoff)
 		}
 	}
-	return ob.snapshots.end()
+	return ob.snapshots.waitForWrite()
 }
 
 func (ob *Observer) sleep(ctx context.Context, d time.Duration) {
@@ -196,65 +199,66 @@ func (ob *Observer) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// tendSnapshots does what is due for them between two fetches.
-func (ob *Observer) tendSnapshots() error {
+// pollSnapshots completes or starts a snapshot between two fetches.
+func (ob *Observer) pollSnapshots() error {
 	select {
 	case done := <-ob.snapshots.written:
-		return ob.snapshots.complete(done)
+		return ob.snapshots.onWritten(done)
 	case <-ob.snapshots.timer.C():
-		ob.snapshots.takeByTime()
+		ob.snapshots.onTimer()
 	default:
-		ob.snapshots.takeIfLarge()
+		ob.snapshots.maybeSnapshotBySize()
 	}
 	return nil
 }
 
-// fetch asks once, and says after what pause to ask again.
-func (ob *Observer) fetch(ctx context.Context) (again time.Duration, err error) {
-	tried, cancel := context.WithTimeout(ctx, observerWait+ob.o.requestTimeout())
+// fetch performs one fetch and returns the backoff before the next.
+func (ob *Observer) fetch(ctx context.Context) (backoff time.Duration, err error) {
+	attemptCtx, cancel := context.WithTimeout(ctx, observerFetchMaxWait+ob.o.requestTimeout())
 	defer cancel()
-	resp, err := ob.client.Do(tried, ob.request())
-	if again, err = ob.answered(ctx, resp, err); err == nil && again == 0 {
-		end, _ := ob.applier.committed.get()
-		ob.applier.reached.wait(ctx, ob.o.Clock, end, applyWait)
+	resp, err := ob.client.Do(attemptCtx, ob.buildFetchRequest())
+	if backoff, err = ob.handleFetchResponse(ctx, resp, err); err == nil && backoff == 0 {
+		end, _ := ob.loader.committed.get()
+		ob.loader.applied.wait(ctx, ob.o.Clock, end, observerApplyWait)
 	}
-	return again, err
+	return backoff, err
 }
 
-// answered takes the answer to a fetch, or why there is none.
-func (ob *Observer) answered(ctx context.Context, answer kmsg.Response, err error) (again time.Duration, _ error) {
+// handleFetchResponse processes a fetch response or transport error and returns the backoff before
+// the next fetch.
+func (ob *Observer) handleFetchResponse(ctx context.Context, rawResp kmsg.Response, err error) (backoff time.Duration, _ error) {
 	if err != nil {
 		if ctx.Err() == nil {
-			ob.o.Logger.Debug("the active controller does not answer", "error", err)
+			ob.o.Logger.Debug("metadata fetch failed", "error", err)
 		}
-		ob.client.Address = "" // somebody else may know
+		ob.client.Address = "" // Try the next bootstrap server.
 		return ob.o.retryBackoff(), nil
 	}
-	resp := answer.(*kmsg.FetchResponse)
+	resp := rawResp.(*kmsg.FetchResponse)
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		ob.o.Logger.Warn("a controller refuses this broker", "controller", ob.client.Address, "error", kerr.ErrorForCode(resp.ErrorCode))
+		ob.o.Logger.Warn("controller rejected the metadata fetch", "controller", ob.client.Address, "error", kerr.ErrorForCode(resp.ErrorCode))
 		ob.client.Address = ""
 		return time.Second, nil
 	}
-	return ob.take(ctx, resp, &resp.Topics[0].Partitions[0])
+	return ob.handlePartitionResponse(ctx, resp, &resp.Topics[0].Partitions[0])
 }
 
-func (ob *Observer) request() *kmsg.FetchRequest {
+func (ob *Observer) buildFetchRequest() *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ClusterID = 18, &ob.o.ClusterID
 	req.ReplicaState.ID = ob.o.NodeID
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(observerWait.Milliseconds()), 0, observerMax
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(observerFetchMaxWait.Milliseconds()), 0, observerFetchMaxBytes
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = ob.state.leaderEpoch, ob.log.LogEndOffset(), ob.lastEpoch()
 	p.ReplicaDirectoryID, p.HighWatermark = ob.o.DirectoryID, -1
-	if hw, _ := ob.applier.committed.get(); hw > 0 {
+	if hw, _ := ob.loader.committed.get(); hw > 0 {
 		p.HighWatermark = hw
 	}
 	req.Topics = []kmsg.FetchRequestTopic{{TopicID: metadataTopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	return req
 }
 
-// lastEpoch is that of the last batch, or of the snapshot where no batch follows it.
+// lastEpoch returns the leader epoch of the last batch, or of the snapshot if the log is empty.
 func (ob *Observer) lastEpoch() int32 {
 	if epoch := ob.log.LatestEpoch(); epoch >= 0 {
 		return epoch
@@ -262,41 +266,43 @@ func (ob *Observer) lastEpoch() int32 {
 	return ob.snapshots.latest.Load().Epoch
 }
 
-// take does what an answer says.
-func (ob *Observer) take(ctx context.Context, resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition) (again time.Duration, err error) {
-	moved, err := ob.learnLeader(resp, p)
+// handlePartitionResponse switches leader, installs a snapshot, truncates or appends, as the
+// response requires.
+func (ob *Observer) handlePartitionResponse(ctx context.Context, resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition) (backoff time.Duration, err error) {
+	redirected, err := ob.updateLeader(resp, p)
 	switch {
-	case err != nil || moved:
+	case err != nil || redirected:
 		return 0, err
 	case p.ErrorCode != 0:
 		ob.client.Address = ""
 		return ob.o.retryBackoff(), nil
 	case p.SnapshotID.EndOffset >= 0:
-		return ob.install(ctx, p.SnapshotID)
+		return ob.fetchAndInstallSnapshot(ctx, p.SnapshotID)
 	case p.DivergingEpoch.EndOffset >= 0:
 		return 0, ob.truncate(p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset)
 	}
 	if len(p.RecordBatches) > 0 {
 		if _, err := ob.log.Append(p.RecordBatches, ob.state.leaderEpoch, logstore.OriginReplication, -1); err != nil {
-			return 0, fmt.Errorf("appending to the copy of the metadata log: %w", err)
+			return 0, fmt.Errorf("appending to the local metadata log: %w", err)
 		}
-		ob.snapshots.bytesSince += int64(len(p.RecordBatches))
+		ob.snapshots.bytesSinceSnapshot += int64(len(p.RecordBatches))
 	}
 	if p.HighWatermark < 0 {
-		return 0, nil // a new leader does not know yet
+		return 0, nil // A new leader has not yet established its high watermark.
 	}
 	end := min(ob.log.LogEndOffset(), p.HighWatermark)
 	ob.log.SetHighWatermark(end)
-	ob.applier.committed.raise(end)
-	if ob.first != nil {
-		ob.first <- p.HighWatermark
-		ob.first = nil
+	ob.loader.committed.advance(end)
+	if ob.catchUpOffset != nil {
+		ob.catchUpOffset <- p.HighWatermark
+		ob.catchUpOffset = nil
 	}
 	return 0, nil
 }
 
-// learnLeader follows a leader of a newer epoch; moved: the next fetch goes to it.
-func (ob *Observer) learnLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition) (moved bool, err error) {
+// updateLeader records the leader reported in a response. redirected is true if the fetch must be
+// repeated with a new address or epoch.
+func (ob *Observer) updateLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition) (redirected bool, err error) {
 	l := p.CurrentLeader
 	if l.LeaderID < 0 || l.LeaderEpoch < ob.state.leaderEpoch {
 		return false, nil
@@ -318,7 +324,7 @@ func (ob *Observer) learnLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponseT
 			return false, err
 		}
 	}
-	if address != ob.client.Address { // it was lost, and somebody else says where it is
+	if address != ob.client.Address { // Another controller redirected this observer to the leader.
 		ob.client.Close()
 		ob.client.Address = address
 		return true, nil
@@ -326,20 +332,21 @@ func (ob *Observer) learnLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponseT
 	return !known && p.ErrorCode != 0, nil
 }
 
-// truncate goes back to where this copy and the leader's log part. What was committed can never go.
+// truncate truncates the log to the offset at which it diverges from the leader's. It returns an
+// error rather than remove committed records.
 func (ob *Observer) truncate(epoch int32, end int64) error {
-	if own, ownEnd := ob.log.EndOffsetForEpoch(epoch); own == epoch {
-		end = min(end, ownEnd)
+	if localEpoch, localEnd := ob.log.EndOffsetForEpoch(epoch); localEpoch == epoch {
+		end = min(end, localEnd)
 	} else {
-		end = ownEnd
+		end = localEnd
 	}
-	if committed, _ := ob.applier.committed.get(); end < committed {
-		return fmt.Errorf("the controllers' log ends at offset %d, but what is before %d was committed: "+
-			"they lost metadata, or are another cluster's", end, committed)
+	if committed, _ := ob.loader.committed.get(); end < committed {
+		return fmt.Errorf("the leader's log diverges at offset %d, below the high watermark %d: "+
+			"the controllers lost metadata or belong to another cluster", end, committed)
 	}
-	ob.o.Logger.Info("truncating the copy of the metadata log", "offset", end)
+	ob.o.Logger.Info("truncating the local metadata log", "offset", end)
 	if err := ob.log.TruncateTo(end); err != nil {
-		return fmt.Errorf("truncating the copy of the metadata log: %w", err)
+		return fmt.Errorf("truncating the local metadata log: %w", err)
 	}
 	return nil
 }

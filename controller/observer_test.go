@@ -26,40 +26,40 @@ import (
 	"minikafka/protocol"
 )
 
-// wire connects observers with a controller by pipes, and can be cut.
-type wire struct {
-	t     *testing.T
-	mu    sync.Mutex
-	to    *Controller
-	conns []net.Conn
-	// envelope answers what a broker forwards; nil: it is refused.
+// pipeServer serves a controller over in-memory pipes that a test can disconnect.
+type pipeServer struct {
+	t          *testing.T
+	mu         sync.Mutex
+	controller *Controller
+	conns      []net.Conn
+	// envelope handles Envelope requests. If nil, they fail with UNSUPPORTED_VERSION.
 	envelope func(*kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse
 }
 
-func (w *wire) dial(context.Context, string, string) (net.Conn, error) {
+func (w *pipeServer) dial(context.Context, string, string) (net.Conn, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.to == nil {
+	if w.controller == nil {
 		return nil, fmt.Errorf("connection refused")
 	}
-	ours, theirs := net.Pipe()
-	w.conns = append(w.conns, ours)
-	go w.serve(w.to, theirs)
-	return ours, nil
+	client, server := net.Pipe()
+	w.conns = append(w.conns, client)
+	go w.serve(w.controller, server)
+	return client, nil
 }
 
-// connect makes c the controller that answers; nil: none does.
-func (w *wire) connect(c *Controller) {
+// setController closes all connections and serves c from now on. If c is nil, dials fail.
+func (w *pipeServer) setController(c *Controller) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.to = c
+	w.controller = c
 	for _, conn := range w.conns {
 		_ = conn.Close()
 	}
 	w.conns = nil
 }
 
-func (w *wire) serve(c *Controller, conn net.Conn) {
+func (w *pipeServer) serve(c *Controller, conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	for {
 		var size [4]byte
@@ -72,13 +72,13 @@ func (w *wire) serve(c *Controller, conn net.Conn) {
 		}
 		h, body, err := protocol.ParseHeader(frame)
 		if err != nil {
-			w.t.Errorf("header: %v", err)
+			w.t.Errorf("parsing request header: %v", err)
 			return
 		}
 		req := kmsg.RequestForKey(h.Key)
 		req.SetVersion(h.Version)
 		if err := req.ReadFrom(body); err != nil {
-			w.t.Errorf("body: %v", err)
+			w.t.Errorf("parsing request body: %v", err)
 			return
 		}
 		var resp kmsg.Response
@@ -92,9 +92,9 @@ func (w *wire) serve(c *Controller, conn net.Conn) {
 		case *kmsg.FetchSnapshotRequest:
 			resp = c.FetchSnapshot(r, "CONTROLLER")
 		case *kmsg.EnvelopeRequest:
-			refused := kmsg.NewPtrEnvelopeResponse()
-			refused.ErrorCode = kerr.UnsupportedVersion.Code
-			if resp = refused; w.envelope != nil {
+			rejected := kmsg.NewPtrEnvelopeResponse()
+			rejected.ErrorCode = kerr.UnsupportedVersion.Code
+			if resp = rejected; w.envelope != nil {
 				resp = w.envelope(r)
 			}
 		}
@@ -107,33 +107,33 @@ func (w *wire) serve(c *Controller, conn net.Conn) {
 	}
 }
 
-func observe(t *testing.T, w *wire, fsys vfs.FS, settings map[string]string) *Observer {
+func startObserver(t *testing.T, w *pipeServer, fsys vfs.FS, overrides map[string]string) *Observer {
 	t.Helper()
 	o := testOptions(t, fsys)
-	o.NodeID, o.DirectoryID, o.Dial, o.Config = 2, metadata.UUID{8}, w.dial, config.New(settings)
+	o.NodeID, o.DirectoryID, o.Dial, o.Config = 2, metadata.UUID{8}, w.dial, config.New(overrides)
 	ob, err := Observe(t.Context(), o, []string{"controller:9093"})
 	require.NoError(t, err)
 	return ob
 }
 
-// eventually waits until the observer has what the controller has.
-func eventually(t *testing.T, c *Controller, ob *Observer) {
+// requireObserverCatchesUp waits until the observer's image equals the controller's.
+func requireObserverCatchesUp(t *testing.T, c *Controller, ob *Observer) {
 	t.Helper()
 	require.Eventually(t, func() bool { return ob.Image().Offset >= c.Image().Offset }, 10*time.Second, time.Millisecond)
-	require.Equal(t, contents(c.Image()), contents(ob.Image()))
+	require.Equal(t, imageRecords(c.Image()), imageRecords(ob.Image()))
 	require.Equal(t, c.Image().Quorum(), ob.Image().Quorum())
 }
 
-func TestObserverHasWhatTheControllerHas(t *testing.T) {
-	w, here, there := &wire{t: t}, newDataDir(t), newDataDir(t)
-	c := open(t, testOptions(t, here))
-	boot(t, c)
-	w.connect(c)
+func TestObserverReplicatesMetadataAcrossRestarts(t *testing.T) {
+	w, controllerDisk, observerDisk := &pipeServer{t: t}, newDataDir(t), newDataDir(t)
+	c := openController(t, testOptions(t, controllerDisk))
+	startBroker1(t, c)
+	w.setController(c)
 	code, err := createTopic(c, "before", 3)
 	require.NoError(t, err)
 	require.Zero(t, code)
-	ob := observe(t, w, there, nil)
-	require.NotNil(t, ob.Image().TopicByName("before"), "the first image is complete")
+	ob := startObserver(t, w, observerDisk, nil)
+	require.NotNil(t, ob.Image().TopicByName("before"), "the initial image must include all committed records")
 	seen := map[string]bool{}
 	var mu sync.Mutex
 	ob.Subscribe("test", func(_ *metadata.Image, d *metadata.Delta) {
@@ -147,77 +147,78 @@ func TestObserverHasWhatTheControllerHas(t *testing.T) {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
-	eventually(t, c, ob)
+	requireObserverCatchesUp(t, c, ob)
 	require.Eventually(t, func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(seen) == 21
 	}, 10*time.Second, time.Millisecond)
 
-	// The controller starts again: a new epoch, and the same log.
-	w.connect(nil)
+	// Restart the controller, which continues the same log in a new epoch.
+	w.setController(nil)
 	require.NoError(t, c.Close())
-	c = open(t, testOptions(t, here))
-	w.connect(c)
-	boot(t, c)
+	c = openController(t, testOptions(t, controllerDisk))
+	w.setController(c)
+	startBroker1(t, c)
 	_, err = createTopic(c, "after", 1)
 	require.NoError(t, err)
-	eventually(t, c, ob)
+	requireObserverCatchesUp(t, c, ob)
 
-	// The observer starts again, and goes on where it was.
+	// Restart the observer, which resumes from its log end offset.
 	require.NoError(t, ob.Close())
 	_, err = createTopic(c, "meanwhile", 1)
 	require.NoError(t, err)
-	ob = observe(t, w, there, nil)
+	ob = startObserver(t, w, observerDisk, nil)
 	require.NotNil(t, ob.Image().TopicByName("meanwhile"))
 	require.NoError(t, ob.Close())
 	require.NoError(t, c.Close())
 }
 
-func TestTopicIsMadeWhenEveryLiveBrokerHasIt(t *testing.T) {
+func TestCreateTopicsWaitsForUnfencedBrokers(t *testing.T) {
 	o := testOptions(t, newDataDir(t))
-	hands := clock.NewManual(time.Unix(1, 0)) // nobody is given up before it moves
-	o.Clock = hands
-	c := open(t, o)
-	boot(t, c)
+	// No timeout expires unless the test advances the clock.
+	manualClock := clock.NewManual(time.Unix(1, 0))
+	o.Clock = manualClock
+	c := openController(t, o)
+	startBroker1(t, c)
 	fetch := func() {
 		req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		p.FetchOffset, p.CurrentLeaderEpoch, p.LastFetchedEpoch = c.Image().Offset+1, c.feed.leader.Load().epoch, c.feed.leader.Load().epoch
+		p.FetchOffset, p.CurrentLeaderEpoch, p.LastFetchedEpoch = c.Image().Offset+1, c.fetchServer.leader.Load().epoch, c.fetchServer.leader.Load().epoch
 		req.ReplicaState.ID, req.MaxWaitMillis = 1, 0
 		req.Topics = []kmsg.FetchRequestTopic{{TopicID: metadataTopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 		require.Zero(t, c.Fetch(t.Context(), req, "CONTROLLER").Topics[0].Partitions[0].ErrorCode)
 	}
 	fetch()
-	for name, goOn := range map[string]func(){"fetched": fetch, "silent": func() { hands.Advance(appliedWithin) }} {
-		made := make(chan error)
+	for name, unblock := range map[string]func(){"fetched": fetch, "silent": func() { manualClock.Advance(propagationTimeout) }} {
+		created := make(chan error)
 		go func() {
 			_, err := createTopic(c, name, 1)
-			made <- err
+			created <- err
 		}()
 		require.Eventually(t, func() bool { return c.Image().TopicByName(name) != nil }, 10*time.Second, time.Millisecond)
 		select {
-		case err := <-made:
-			t.Fatalf("%s: answered before the other broker has it (%v)", name, err)
+		case err := <-created:
+			t.Fatalf("%s: responded before the broker fetched the topic (%v)", name, err)
 		case <-time.After(20 * time.Millisecond):
 		}
-		goOn()
-		require.NoError(t, <-made)
+		unblock()
+		require.NoError(t, <-created)
 	}
 	require.NoError(t, c.Close())
 }
 
-func TestObserverThatIsFarBehindGetsASnapshot(t *testing.T) {
-	w, there := &wire{t: t}, newDataDir(t)
+func TestLaggingObserverInstallsSnapshot(t *testing.T) {
+	w, observerDisk := &pipeServer{t: t}, newDataDir(t)
 	o := testOptions(t, newDataDir(t))
 	o.Config = config.New(map[string]string{"metadata.log.max.record.bytes.between.snapshots": "2000"})
-	c := open(t, o)
-	boot(t, c)
-	w.connect(c)
-	ob := observe(t, w, there, nil)
+	c := openController(t, o)
+	startBroker1(t, c)
+	w.setController(c)
+	ob := startObserver(t, w, observerDisk, nil)
 	_, err := createTopic(c, "known", 1)
 	require.NoError(t, err)
-	eventually(t, c, ob)
-	w.connect(nil)
+	requireObserverCatchesUp(t, c, ob)
+	w.setController(nil)
 	deleteTopic(t, c, "known")
 	for i := range 60 {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
@@ -226,32 +227,32 @@ func TestObserverThatIsFarBehindGetsASnapshot(t *testing.T) {
 	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.Image().Offset+1 }, 10*time.Second, time.Millisecond)
 	topics := 1
 	ob.Subscribe("test", func(_ *metadata.Image, d *metadata.Delta) { topics += len(d.Topics) - len(d.DeletedTopics) })
-	w.connect(c)
-	eventually(t, c, ob)
+	w.setController(c)
+	requireObserverCatchesUp(t, c, ob)
 	require.NoError(t, ob.Close())
-	require.Equal(t, 61, topics, "subscribers are told of the difference: one was there and told twice, sixty came, one went")
+	require.Equal(t, 61, topics, "subscribers must receive the delta: 1 existing topic counted twice, 60 created, 1 deleted")
 
-	fresh := observe(t, w, newDataDir(t), nil)
-	eventually(t, c, fresh)
+	fresh := startObserver(t, w, newDataDir(t), nil)
+	requireObserverCatchesUp(t, c, fresh)
 	require.NoError(t, fresh.Close())
 	require.NoError(t, c.Close())
 }
 
-// What one disk has damaged must not spread: a voter that took it over would not start again.
-func TestDamagedSnapshotIsNotTakenOver(t *testing.T) {
-	w, disk := &wire{t: t}, newDataDir(t)
+// Corruption must not spread: a voter that installed the snapshot could not restart.
+func TestFetchSnapshotRejectsCorruptSnapshot(t *testing.T) {
+	w, disk := &pipeServer{t: t}, newDataDir(t)
 	o := testOptions(t, disk)
 	o.Config = config.New(map[string]string{"metadata.log.max.record.bytes.between.snapshots": "700"})
-	c := open(t, o)
-	boot(t, c)
+	c := openController(t, o)
+	startBroker1(t, c)
 	for i := range 10 {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
 	require.NoError(t, c.Close())
-	o.Config = config.New(nil) // no more snapshots
-	c = open(t, o)
-	w.connect(c)
+	o.Config = config.New(nil) // Prevent further snapshots.
+	c = openController(t, o)
+	w.setController(c)
 	id := *c.replica.snapshots.latest.Load()
 	client := protocol.Client{Address: "controller:9093", Dial: w.dial, AskVersions: true}
 	defer client.Close()
@@ -261,65 +262,65 @@ func TestDamagedSnapshotIsNotTakenOver(t *testing.T) {
 	data, err := disk.ReadFile(path)
 	require.NoError(t, err)
 	data[len(data)/2]++
-	put(t, disk, path, data)
+	writeFile(t, disk, path, data)
 	_, err = fetchSnapshot(t.Context(), &client, o, c.replica.leader.Load().epoch, id)
 	require.ErrorIs(t, err, protocol.ErrCorrupt)
-	put(t, disk, path, data[:len(data)/3])
+	writeFile(t, disk, path, data[:len(data)/3])
 	_, err = fetchSnapshot(t.Context(), &client, o, c.replica.leader.Load().epoch, id)
 	require.ErrorIs(t, err, protocol.ErrCorrupt)
 	require.NoError(t, c.Close())
 }
 
-// The controllers have all of it: no human is needed.
-func TestObserverFetchesADamagedCopyAgain(t *testing.T) {
-	w, there := &wire{t: t}, newDataDir(t)
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
-	w.connect(c)
+// The controllers have the complete log, so recovery needs no operator.
+func TestObserverRefetchesCorruptLog(t *testing.T) {
+	w, observerDisk := &pipeServer{t: t}, newDataDir(t)
+	c := openController(t, testOptions(t, newDataDir(t)))
+	startBroker1(t, c)
+	w.setController(c)
 	for i := range 5 {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
-	ob := observe(t, w, there, nil)
+	ob := startObserver(t, w, observerDisk, nil)
 	require.NoError(t, ob.Close())
 	path := filepath.Join(logDir, "00000000000000000000.log")
-	whole, err := there.ReadFile(path)
+	intact, err := observerDisk.ReadFile(path)
 	require.NoError(t, err)
-	for name, damage := range map[string]func(fsys *vfs.Mem){
-		"a bit in the middle": func(fsys *vfs.Mem) {
-			spoilt := slices.Clone(whole)
-			spoilt[len(spoilt)/2] ^= 1
-			put(t, fsys, path, spoilt)
+	for name, corrupt := range map[string]func(fsys *vfs.Mem){
+		"bit flip in the log": func(fsys *vfs.Mem) {
+			corrupted := slices.Clone(intact)
+			corrupted[len(corrupted)/2] ^= 1
+			writeFile(t, fsys, path, corrupted)
 		},
-		"half a snapshot": func(fsys *vfs.Mem) {
-			s := &snapshot{id: snapshotID{EndOffset: 3, Epoch: 1}, level: 33}
+		"truncated snapshot": func(fsys *vfs.Mem) {
+			s := &snapshot{id: snapshotID{EndOffset: 3, Epoch: 1}, metadataVersion: 33}
 			content, err := s.encode(0)
 			require.NoError(t, err)
-			put(t, fsys, filepath.Join(logDir, s.id.name()+checkpointSuffix), content[:len(content)/2])
+			writeFile(t, fsys, filepath.Join(logDir, s.id.name()+checkpointSuffix), content[:len(content)/2])
 		},
-		"the beginning is gone": func(fsys *vfs.Mem) {
+		"missing log prefix": func(fsys *vfs.Mem) {
 			require.NoError(t, fsys.Rename(path, filepath.Join(logDir, "00000000000000000005.log")))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fsys := there.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
-			damage(fsys)
-			ob := observe(t, w, fsys, nil)
-			require.Equal(t, contents(c.Image()), contents(ob.Image()))
+			fsys := observerDisk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+			corrupt(fsys)
+			ob := startObserver(t, w, fsys, nil)
+			require.Equal(t, imageRecords(c.Image()), imageRecords(ob.Image()))
 			require.NoError(t, ob.Close())
-			ob = observe(t, w, fsys, nil)
+			ob = startObserver(t, w, fsys, nil)
 			require.NoError(t, ob.Close())
 		})
 	}
 	require.NoError(t, c.Close())
 }
 
-func TestObserverOfAControllerThatLostMetadataStops(t *testing.T) {
-	w, here := &wire{t: t}, newDataDir(t)
-	c := open(t, testOptions(t, here))
-	boot(t, c)
-	older := here.CrashClone(vfs.CrashOptions{})
-	w.connect(c)
+func TestObserverStopsIfControllerLostCommittedRecords(t *testing.T) {
+	w, controllerDisk := &pipeServer{t: t}, newDataDir(t)
+	c := openController(t, testOptions(t, controllerDisk))
+	startBroker1(t, c)
+	older := controllerDisk.CrashClone(vfs.CrashOptions{})
+	w.setController(c)
 	o := testOptions(t, newDataDir(t))
 	fatal := make(chan error, 1)
 	o.NodeID, o.DirectoryID, o.Dial, o.Fatal = 2, metadata.UUID{8}, w.dial, func(err error) { fatal <- err }
@@ -329,22 +330,22 @@ func TestObserverOfAControllerThatLostMetadataStops(t *testing.T) {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
-	eventually(t, c, ob)
-	w.connect(nil)
+	requireObserverCatchesUp(t, c, ob)
+	w.setController(nil)
 	require.NoError(t, c.Close())
-	c = open(t, testOptions(t, older))
-	w.connect(c)
+	c = openController(t, testOptions(t, older))
+	w.setController(c)
 	require.ErrorContains(t, <-fatal, "lost metadata")
 	require.ErrorContains(t, ob.Close(), "lost metadata")
 	require.NoError(t, c.Close())
 }
 
-func TestRequestThatTheControllerRefusesIsNotSentAgain(t *testing.T) {
-	w := &wire{t: t}
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
-	w.connect(c)
-	ob := observe(t, w, newDataDir(t), nil)
+func TestForwarderDoesNotRetryRejectedRequest(t *testing.T) {
+	w := &pipeServer{t: t}
+	c := openController(t, testOptions(t, newDataDir(t)))
+	startBroker1(t, c)
+	w.setController(c)
+	ob := startObserver(t, w, newDataDir(t), nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := ob.Request(OnBehalfOf(ctx, Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
@@ -354,8 +355,8 @@ func TestRequestThatTheControllerRefusesIsNotSentAgain(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// forwarded is the answer to a request that came in an envelope.
-func forwarded(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
+// emptyEnvelopeResponse returns a successful, empty response to a forwarded request.
+func emptyEnvelopeResponse(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
 	h, _, _ := protocol.ParseHeader(r.RequestData)
 	inner := kmsg.ResponseForKey(h.Key)
 	inner.SetVersion(h.Version)
@@ -364,20 +365,20 @@ func forwarded(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
 	return resp
 }
 
-func TestForwardedRequestThatTakesLongHoldsUpNoOther(t *testing.T) {
+func TestSlowForwardedRequestDoesNotBlockOthers(t *testing.T) {
 	slow := make(chan struct{})
-	w := &wire{t: t, envelope: func(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
+	w := &pipeServer{t: t, envelope: func(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
 		if h, _, _ := protocol.ParseHeader(r.RequestData); h.Key == int16(kmsg.CreateTopics) {
 			<-slow
 		}
-		return forwarded(r)
+		return emptyEnvelopeResponse(r)
 	}}
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
-	w.connect(c)
-	ob := observe(t, w, newDataDir(t), nil)
+	c := openController(t, testOptions(t, newDataDir(t)))
+	startBroker1(t, c)
+	w.setController(c)
+	ob := startObserver(t, w, newDataDir(t), nil)
 	created := make(chan error)
-	const creations = forwardedAtOnce - 1
+	const creations = maxInflightForwarded - 1
 	for range creations {
 		go func() {
 			_, err := ob.Request(OnBehalfOf(t.Context(), Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
@@ -396,11 +397,11 @@ func TestForwardedRequestThatTakesLongHoldsUpNoOther(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-func TestForwardedRequestWaitsForTheNextController(t *testing.T) {
-	var asked atomic.Int32
-	w := &wire{t: t, envelope: func(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
-		resp := forwarded(r)
-		switch asked.Add(1) {
+func TestForwarderRetriesOnNotController(t *testing.T) {
+	var attempts atomic.Int32
+	w := &pipeServer{t: t, envelope: func(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
+		resp := emptyEnvelopeResponse(r)
+		switch attempts.Add(1) {
 		case 1:
 			resp.ErrorCode, resp.ResponseData = kerr.NotController.Code, nil
 		case 3:
@@ -408,30 +409,30 @@ func TestForwardedRequestWaitsForTheNextController(t *testing.T) {
 		}
 		return resp
 	}}
-	c := open(t, testOptions(t, newDataDir(t)))
-	boot(t, c)
-	w.connect(c)
-	ob := observe(t, w, newDataDir(t), nil)
+	c := openController(t, testOptions(t, newDataDir(t)))
+	startBroker1(t, c)
+	w.setController(c)
+	ob := startObserver(t, w, newDataDir(t), nil)
 	_, err := ob.Request(OnBehalfOf(t.Context(), Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
 	require.NoError(t, err)
-	require.Equal(t, int32(2), asked.Load())
+	require.Equal(t, int32(2), attempts.Load())
 	_, err = ob.Request(OnBehalfOf(t.Context(), Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
-	require.ErrorIs(t, err, kerr.UnknownServerError, "what is wrong between nodes is no client's fault")
-	require.Equal(t, int32(3), asked.Load())
+	require.ErrorIs(t, err, kerr.UnknownServerError, "clients must see inter-node errors as UNKNOWN_SERVER_ERROR")
+	require.Equal(t, int32(3), attempts.Load())
 	require.NoError(t, ob.Close())
 	require.NoError(t, c.Close())
 }
 
-// A broker that is slow to apply what it has, perhaps because it deletes large logs, and is then told to go on from a
-// snapshot. The part of its copy that the snapshot replaces is still being read.
-func TestSnapshotWaitsForWhoReadsTheLogThatItReplaces(t *testing.T) {
-	w, there := &wire{t: t}, newDataDir(t)
+// A broker with a slow subscriber receives a snapshot while its loader is still reading the part of
+// the log that the snapshot replaces.
+func TestSnapshotInstallWaitsForMetadataLoader(t *testing.T) {
+	w, observerDisk := &pipeServer{t: t}, newDataDir(t)
 	o := testOptions(t, newDataDir(t))
 	o.Config = config.New(map[string]string{"metadata.log.max.record.bytes.between.snapshots": "2000"})
-	c := open(t, o)
-	boot(t, c)
-	w.connect(c)
-	ob := observe(t, w, there, nil)
+	c := openController(t, o)
+	startBroker1(t, c)
+	w.setController(c)
+	ob := startObserver(t, w, observerDisk, nil)
 	slow, once := make(chan struct{}), sync.Once{}
 	ob.Subscribe("slow", func(_ *metadata.Image, d *metadata.Delta) {
 		for _, topic := range d.Topics {
@@ -445,26 +446,27 @@ func TestSnapshotWaitsForWhoReadsTheLogThatItReplaces(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return ob.log.LogEndOffset() > c.Image().Offset }, 10*time.Second, time.Millisecond)
-	w.connect(nil)
+	w.setController(nil)
 	for i := range 60 {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.log.LogEndOffset() }, 10*time.Second, time.Millisecond)
-	w.connect(c)
+	w.setController(c)
 	require.Eventually(t, func() bool {
-		found, err := there.ReadDir(ob.dir)
-		return err == nil && slices.ContainsFunc(found, func(f fs.DirEntry) bool { return strings.HasSuffix(f.Name(), checkpointSuffix) })
-	}, 10*time.Second, time.Millisecond, "it has the snapshot")
-	time.Sleep(50 * time.Millisecond) // in which it may do what it should not
+		entries, err := observerDisk.ReadDir(ob.dir)
+		return err == nil && slices.ContainsFunc(entries, func(f fs.DirEntry) bool { return strings.HasSuffix(f.Name(), checkpointSuffix) })
+	}, 10*time.Second, time.Millisecond, "the snapshot was not downloaded")
+	time.Sleep(50 * time.Millisecond) // Allow time for a premature truncation to happen.
 	close(slow)
-	eventually(t, c, ob)
+	requireObserverCatchesUp(t, c, ob)
 	require.NoError(t, ob.Close())
 	require.NoError(t, c.Close())
 }
 
-// A broker knows one controller by its configuration, and another one is active. Their connection breaks, or the broker starts anew, and the epoch is still the same.
-func TestBrokerFindsTheActiveControllerAgainInTheSameEpoch(t *testing.T) {
+// The bootstrap server is not the leader. After a disconnect or a restart, the observer must follow
+// the redirect again although the epoch is unchanged.
+func TestObserverRediscoversLeaderInSameEpoch(t *testing.T) {
 	o := testOptions(t, newDataDir(t))
 	o.NodeID = 5
 	for range 2 {

@@ -19,29 +19,30 @@ const (
 	metadataLogName   = metadataTopicName + "-0"
 )
 
-// metadataTopicID is the id that Kafka gives the metadata topic.
-var metadataTopicID = metadata.UUID{15: 1} //nolint:gochecknoglobals // a constant
+// metadataTopicID is Kafka's fixed topic ID for __cluster_metadata.
+var metadataTopicID = metadata.UUID{15: 1} //nolint:gochecknoglobals // never modified
 
-// Open replays snapshot and log, and takes part in the quorum. It returns when the image has all that was committed. The
-// only voter campaigns at once; one of several finds the others first. A directory that cannot be trusted is an error, and
-// nothing in it was changed then.
+// Open replays the snapshot and log, joins the quorum, and returns when the image includes all
+// committed records. A single voter elects itself immediately; otherwise Open waits for a leader.
+// If the directory fails validation, Open returns an error without modifying it.
 func Open(ctx context.Context, o Options) (*Controller, error) {
-	c, found, err := prepare(ctx, o)
+	c, inspection, err := prepareController(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	if c.several(found) {
-		c.joins = true
-		return c, c.join(ctx, found)
+	if c.isMultiVoter(inspection) {
+		c.multiVoter = true
+		return c, c.joinQuorum(ctx, inspection)
 	}
-	c.forming.set(introduction{ClusterID: o.ClusterID, Node: voterAt(o.NodeID, o.DirectoryID, o.Endpoints), Voters: found.image.Voters})
-	if err := c.lead(found); err != nil {
+	c.handshake.set(peerHandshake{ClusterID: o.ClusterID, Node: newVoter(o.NodeID, o.DirectoryID, o.Endpoints), Voters: inspection.image.Voters})
+	if err := c.becomeSoleLeader(inspection); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
-	first := c.begin(c.active)
+	activation := c.processActivationEvent(c.active)
 	go c.run()
-	if err = c.commit(ctx, func(fsm.View) ([]metadata.Record, error) { return nil, nil }); err == nil { // it waits for all before it
-		err = <-first
+	// An empty event is a barrier for all earlier events.
+	if err = c.commit(ctx, func(fsm.View) ([]metadata.Record, error) { return nil, nil }); err == nil {
+		err = <-activation
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.Close())
@@ -52,30 +53,31 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 	return c, nil
 }
 
-// prepare opens the log, and makes the controller's parts. Raft is not there yet: it has to know the voters.
-func prepare(ctx context.Context, o Options) (c *Controller, found *Inspection, err error) {
-	if found = o.Inspected; found == nil {
-		if found, err = Inspect(o); err != nil {
+// prepareController opens the log and builds the controller. It does not start raft, which needs
+// the voter set.
+func prepareController(ctx context.Context, o Options) (c *Controller, inspection *Inspection, err error) {
+	if inspection = o.Inspected; inspection == nil {
+		if inspection, err = Inspect(o); err != nil {
 			return nil, nil, err
 		}
 	}
-	found.image.ClusterID = o.ClusterID
+	inspection.image.ClusterID = o.ClusterID
 	disk := &progressFS{FS: o.FS, clock: clock.Steady(o.Clock)}
 	o.FS = disk
 	dir, err := makeLogDir(o)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	if err := removeParts(o.FS, dir); err != nil {
+	if err := removePartialFiles(o.FS, dir); err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	if err := found.Format(o); err != nil {
+	if err := inspection.Format(o); err != nil {
 		return nil, nil, fmt.Errorf("formatting the metadata log: %w", err)
 	}
-	if err := found.count(ctx, o, dir); err != nil {
+	if err := inspection.ensureRaftIndex(ctx, o, dir); err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	bootstrap, err := found.formatted(o)
+	bootstrap, err := inspection.bootstrapRecords(o)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
@@ -83,148 +85,156 @@ func prepare(ctx context.Context, o Options) (c *Controller, found *Inspection, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	if err := startBehind(o, log, found); err != nil {
+	if err := alignLogWithSnapshot(o, log, inspection); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
-	named, err := namedVoters(o.Config)
+	configured, err := configuredVoters(o.Config)
 	if err == nil {
-		err = mayBegin(o, found, named)
+		err = checkStaticVoters(o, inspection, configured)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), log.Close())
 	}
-	if found.fresh() && (named.several() || o.follows(found)) {
-		found.image.KRaftVersion = 1 // it will be, once they have found each other
+	if inspection.needsBootstrap() && (configured.isMultiVoter() || o.joinsExistingQuorum(inspection)) {
+		// Bootstrapping or joining a quorum implies kraft.version 1.
+		inspection.image.KRaftVersion = 1
 	}
-	c = assemble(o, dir, found, log)
-	c.named, c.replica.disk = named, disk
+	c = newController(o, dir, inspection, log)
+	c.staticVoters, c.replica.disk = configured, disk
 	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
-	return c, found, nil
+	return c, inspection, nil
 }
 
-// mayBegin says whether the configuration and the directory name the same quorum. A node that went on as if it were alone would
-// make a second cluster beside that of its peers.
-func mayBegin(o Options, found *Inspection, named voters) error {
+// checkStaticVoters returns an error if controller.quorum.voters conflicts with the directory. A
+// node that continued as a single voter would form a cluster separate from its configured peers.
+func checkStaticVoters(o Options, inspection *Inspection, configured voterSet) error {
 	switch {
-	case found.image.Voters != nil:
-		return nil // as in Kafka, the log's word counts
-	case !found.fresh() && named.several():
-		return fmt.Errorf("%s has the metadata of a cluster with this controller alone, but controller.quorum.voters names %v: "+
-			"name this node alone there", o.Dir, named.ids())
+	case inspection.image.Voters != nil:
+		return nil // As in Kafka, the voter set in the log takes precedence.
+	case !inspection.needsBootstrap() && configured.isMultiVoter():
+		return fmt.Errorf("%s belongs to a single-controller cluster, but controller.quorum.voters lists %v: "+
+			"list only this node", o.Dir, configured.nodeIDs())
 	}
 	return nil
 }
 
-// startBehind has a log begin behind its snapshot, where a crash came between the two.
-func startBehind(o Options, log metadataLog, found *Inspection) error {
-	if found.oldTail {
-		err := log.TruncateFullyAndStartAt(found.snapshot.id.EndOffset)
-		if err == nil && found.snapshot.takesOver { // what the log gets from now on counts
-			err = raftIndexFile{Index: found.snapshot.index}.write(o.FS, filepath.Join(o.Dir, metadataLogName), found.snapshot.id)
+// alignLogWithSnapshot restarts the log at the snapshot's end offset if a crash interrupted the
+// snapshot's installation.
+func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) error {
+	if inspection.staleLog {
+		err := log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset)
+		// Clear the flag so that later appends survive the next startup.
+		if err == nil && inspection.snapshot.replacesLog {
+			err = raftIndexFile{Index: inspection.snapshot.index}.write(o.FS, filepath.Join(o.Dir, metadataLogName), inspection.snapshot.id)
 		}
 		return err
 	}
-	if end := log.LogEndOffset(); end != found.end {
-		return fmt.Errorf("the log ends at %d after recovery, but its valid batches end at %d", end, found.end)
+	if end := log.LogEndOffset(); end != inspection.endOffset {
+		return fmt.Errorf("the log ends at %d after recovery, but its valid batches end at %d", end, inspection.endOffset)
 	}
-	if found.end < found.snapshot.id.EndOffset {
-		return log.TruncateFullyAndStartAt(found.snapshot.id.EndOffset)
+	if inspection.endOffset < inspection.snapshot.id.EndOffset {
+		return log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset)
 	}
 	return nil
 }
 
-// assemble makes the parts of a controller. None runs yet.
-func assemble(o Options, dir string, found *Inspection, log metadataLog) *Controller {
-	image := found.image
-	if len(found.history) > 1 {
-		image = image.WithQuorum(found.history[0].controls()) // the log's come when they are known to be committed
+// newController wires up a controller's components without starting them.
+func newController(o Options, dir string, inspection *Inspection, log metadataLog) *Controller {
+	image := inspection.image
+	if len(inspection.history) > 1 {
+		// Voter sets in the log are published only once they are known to be committed.
+		image = image.WithQuorum(inspection.history[0].controlRecords())
 	}
 	c := &Controller{
-		o: o, machine: newMachine(o), queue: make(chan *change, queueLength),
-		quit: make(chan struct{}), failed: make(chan struct{}), ended: make(chan struct{}),
-		applier: newApplier(log, image, found.snapshot.id.EndOffset),
+		o: o, stateMachine: newStateMachine(o), queue: make(chan *writeEvent, eventQueueSize),
+		quit: make(chan struct{}), failed: make(chan struct{}), stopped: make(chan struct{}),
+		loader: newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
 	}
 	r := &replica{
-		o: o, dir: dir, log: log, applier: c.applier, batches: make(chan proposal, 1), idle: make(chan struct{}, 1), counted: log.LogEndOffset(),
+		o: o, dir: dir, log: log, loader: c.loader, proposals: make(chan proposal, 1), proposalPermit: make(chan struct{}, 1), countedOffset: log.LogEndOffset(),
 	}
 	store := &raftStore{
-		log: log, snapIndex: found.snapshot.index, snapTerm: uint64(found.snapshot.id.Epoch),
-		entries: found.entries, history: found.history,
+		log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch),
+		entries: inspection.entries, history: inspection.history,
 	}
-	r.snapshots = &snapshots{
-		o: o, dir: dir, log: log, publisher: c.applier.publisher, index: store.endAt, compact: store.compact,
-		written: make(chan snapshotDone, 1),
+	r.snapshots = &snapshotGenerator{
+		o: o, dir: dir, log: log, publisher: c.loader.publisher, index: store.indexForEndOffset, compact: store.compact,
+		written: make(chan snapshotResult, 1),
 	}
-	r.snapshots.latest.Store(&found.snapshot.id)
-	store.offered = func() snapshotID { return *r.snapshots.latest.Load() }
+	r.snapshots.latest.Store(&inspection.snapshot.id)
+	store.latestSnapshot = func() snapshotID { return *r.snapshots.latest.Load() }
 	r.store = store
-	r.leader.Store(&leadership{id: -1, epoch: found.state.leaderEpoch})
-	c.replica, c.feed = r, newFeed(o, r)
+	r.leader.Store(&leaderAndEpoch{id: -1, epoch: inspection.state.leaderEpoch})
+	c.replica, c.fetchServer = r, newMetadataFetchServer(o, r)
 	return c
 }
 
-// lead makes the controller lead as the only voter, with all that is in the log applied.
-func (c *Controller) lead(found *Inspection) (err error) {
+// becomeSoleLeader elects this node as the only voter and applies the entire log.
+func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 	r := c.replica
-	r.snapshots.bytesSince = found.bytes // where others vote, raft brings these entries again, and they are counted then
-	if r.quorum, err = newQuorum(c.o, r.dir, r.store, found.state, nil, r); err != nil {
+	// In a multi-voter quorum these bytes are counted when raft commits the entries again.
+	r.snapshots.bytesSinceSnapshot = inspection.bytes
+	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, nil, r); err != nil {
 		return err
 	}
 	if err := r.quorum.campaign(); err != nil {
 		return err
 	}
-	if err := r.advance(); err != nil {
+	if err := r.processReady(); err != nil {
 		return err
 	}
-	end, _ := c.applier.committed.get()
-	if err := c.applier.apply(end); err != nil {
+	end, _ := c.loader.committed.get()
+	if err := c.loader.apply(end); err != nil {
 		return err
 	}
-	r.ready()
+	r.releaseProposalPermit()
 	self := c.o.NodeID
 	if c.o.NoBroker {
 		self = fsm.NoBroker
 	}
-	c.active = c.newActive(r.quorum.epoch(), self, r.idle)
+	c.active = c.newActiveController(r.quorum.epoch(), self, r.proposalPermit)
 	return nil
 }
 
-// newActive makes the active part of a leader that has applied all that is in the log. self is the broker that lives and dies
-// with it, or noBroker. Nothing may be applied meanwhile.
-func (c *Controller) newActive(epoch, self int32, idle <-chan struct{}) *active {
-	proposed := *c.applier.replay
-	steady := clock.Steady(c.o.Clock)
-	alive := fsm.NewHeartbeatManager(proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), steady.Now())
-	alive.FetchOffset = func(id int32) int64 {
+// newActiveController creates the activeController of a leader that has applied its entire log.
+// self is the ID of a colocated broker whose session never expires, or fsm.NoBroker. The loader
+// must not run concurrently.
+func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct{}) *activeController {
+	proposed := *c.loader.replay
+	monotonic := clock.Steady(c.o.Clock)
+	heartbeats := fsm.NewHeartbeatManager(proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), monotonic.Now())
+	heartbeats.FetchOffset = func(id int32) int64 {
 		if id == c.o.NodeID {
-			return c.applier.reached.now()
+			return c.loader.applied.endOffset()
 		}
-		return c.feed.observers.end(id)
+		return c.fetchServer.replicas.endOffset(id)
 	}
-	return &active{
-		o: c.o, queue: c.queue, reached: &c.applier.reached, failed: c.failed,
-		epoch: epoch, proposed: &proposed, values: fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID), next: c.applier.next,
-		batches: c.replica.batches, idle: idle,
-		sessions: alive, steady: steady, stalled: c.replica.stalled, counts: &c.replica.counts,
+	return &activeController{
+		o: c.o, queue: c.queue, applied: &c.loader.applied, failed: c.failed,
+		epoch: epoch, proposed: &proposed, config: fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID), nextOffset: c.loader.nextOffset,
+		proposals: c.replica.proposals, proposalPermit: permit,
+		heartbeats: heartbeats, monotonic: monotonic, stalled: c.replica.stalled, metrics: &c.replica.metrics,
 	}
 }
 
-// begin gives an active part that does not run yet its first change. Nothing may be applied meanwhile.
-func (c *Controller) begin(a *active) <-chan error {
-	first := &change{done: make(chan error, 1), decide: func(fsm.View) ([]metadata.Record, error) { return c.firstRecords(), nil }}
-	a.take(first)
-	return first.done
+// processActivationEvent processes the first event of an activeController that is not yet running.
+// The loader must not run concurrently.
+func (c *Controller) processActivationEvent(a *activeController) <-chan error {
+	activation := &writeEvent{done: make(chan error, 1), generate: func(fsm.View) ([]metadata.Record, error) { return c.activationRecords(), nil }}
+	a.processEvent(activation)
+	return activation.done
 }
 
-// firstRecords are what a fresh active controller writes: the end of a transaction that its predecessor left
-// open, or the bootstrap records into an empty log.
-func (c *Controller) firstRecords() []metadata.Record {
+// activationRecords returns the records that a new active controller writes first: an abort for a
+// transaction that its predecessor left open, and the bootstrap records if the log lacks them.
+func (c *Controller) activationRecords() []metadata.Record {
 	switch {
-	case c.applier.replay.Open() && len(c.Image().Features()) == 0: // the bootstrap
+	case c.loader.replay.Open() && len(c.Image().Features()) == 0:
+		// The bootstrap transaction was interrupted.
 		return append([]metadata.Record{&metadata.AbortTransactionRecord{}}, c.bootstrap...)
-	case c.applier.replay.Open():
+	case c.loader.replay.Open():
 		return []metadata.Record{&metadata.AbortTransactionRecord{}}
-	case !c.applier.sawRecords:
+	case !c.loader.sawRecords:
 		return c.bootstrap
 	}
 	return nil

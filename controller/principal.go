@@ -8,48 +8,53 @@ import (
 	"minikafka/protocol"
 )
 
-// Asker is a client for whom a broker asks the controller: an active controller elsewhere judges the request by it.
+// ForwardedPrincipal identifies the client on whose behalf a broker sends a request (KIP-590). A
+// remote controller authorizes the request against it.
 type Asker struct {
-	Principal string // "User:alice"
-	Host      string // an IP address
+	Principal string // for example "User:alice"
+	Host      string // client's IP address
 	ClientID  string
-	ByToken   bool // a delegation token has proven the principal
-	// Spend is called on the node of the active controller before partitions are made or deleted; false: they are more than the client may
-	// change now. nil: it may change as many as it likes.
+	ByToken   bool // the client authenticated with a delegation token
+	// ChargeMutations is called on the active controller before partitions are created or deleted.
+	// It returns false if the client's controller mutation quota is exceeded. Nil means no quota.
 	Spend func(partitions int) bool
-	// token is the id of the delegation token whose secret the request has; "": there is none.
-	token string
+	// tokenID identifies the delegation token whose HMAC is in the request. It is empty if there is
+	// none.
+	tokenID string
 }
 
-type askerKey struct{}
+type forwardedPrincipalKey struct{}
 
-// OnBehalfOf is a context for requests that a client made. Without one a broker asks for itself.
+// OnBehalfOf returns a context that marks requests as forwarded for client. Without it, a request
+// is the broker's own.
 func OnBehalfOf(ctx context.Context, client Asker) context.Context {
-	return context.WithValue(ctx, askerKey{}, client)
+	return context.WithValue(ctx, forwardedPrincipalKey{}, client)
 }
 
-// address is the client's, as an Envelope has it.
+// address returns the client's IP address in the Envelope encoding.
 func (c Asker) address() []byte {
 	ip, err := netip.ParseAddr(c.Host)
 	if err != nil {
-		return []byte{127, 0, 0, 1} // of connections that have no address, as in tests
+		return []byte{127, 0, 0, 1} // In-memory test connections have no IP address.
 	}
 	return ip.AsSlice()
 }
 
-// principalBytes are a principal as Apache Kafka's brokers write it in an Envelope: the version 0, and the fields type, name and
-// whether a delegation token proved it.
-func principalBytes(principal string, byToken bool) []byte {
+// encodePrincipal encodes a principal for an Envelope as Apache Kafka does: version 0, type, name
+// and the tokenAuthenticated flag.
+func encodePrincipal(principal string, byToken bool) []byte {
 	kind, name, _ := strings.Cut(principal, ":")
 	b := protocol.AppendCompactString([]byte{0, 0}, kind)
-	b = append(protocol.AppendCompactString(b, name), 0, 0) // no token, no tags
+	// tokenAuthenticated=false, no tagged fields.
+	b = append(protocol.AppendCompactString(b, name), 0, 0)
 	if byToken {
 		b[len(b)-2] = 1
 	}
 	return b
 }
 
-// ParsePrincipal reads the principal of an Envelope: "User:alice", and whether a delegation token has proven it.
+// ParsePrincipal decodes an Envelope's principal, such as "User:alice", and reports whether it
+// authenticated with a delegation token. ok is false if b is malformed.
 func ParsePrincipal(b []byte) (principal string, byToken, ok bool) {
 	if len(b) < 2 || b[0] != 0 || b[1] != 0 {
 		return "", false, false

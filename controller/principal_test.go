@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPrincipalsTravelAsBetweenKafkasBrokers(t *testing.T) {
-	require.Equal(t, "\x00\x00\x05User\x0aANONYMOUS\x00\x00", string(principalBytes("User:ANONYMOUS", false)))
+func TestPrincipalEncodingMatchesKafka(t *testing.T) {
+	require.Equal(t, "\x00\x00\x05User\x0aANONYMOUS\x00\x00", string(encodePrincipal("User:ANONYMOUS", false)))
 	for _, principal := range []string{"User:ANONYMOUS", "User:CN=a:b,O=c", "Group:"} {
-		got, byToken, ok := ParsePrincipal(principalBytes(principal, principal == "Group:"))
+		got, byToken, ok := ParsePrincipal(encodePrincipal(principal, principal == "Group:"))
 		require.True(t, ok)
 		require.Equal(t, principal, got)
 		require.Equal(t, principal == "Group:", byToken)

@@ -20,69 +20,74 @@ import (
 
 // Raft settings. A single voter needs no ticks because it campaigns at startup and has no peers.
 const (
-	tick                = 100 * time.Millisecond
+	tickInterval        = 100 * time.Millisecond
 	heartbeatTicks      = 1
 	maxUncommittedBytes = 64 << 20
-	maxApplyBytes       = 8 << 20 // per round of Ready
+	maxApplyBytes       = 8 << 20 // committed entries per raft.Ready
 )
 
-// quorum drives raft over the metadata log. One goroutine owns it. Rules: entries and votes are on disk
-// before anything that follows from them leaves; an error of writing or flushing ends the process and is
-// never tried again.
+// quorum drives etcd raft over the metadata log. A single goroutine owns it. Entries and votes are
+// durable before any message that depends on them is sent. A write or fsync error is fatal and
+// never retried.
 type quorum struct {
 	fs     vfs.FS
 	clock  clock.Clock
-	dir    string // of the log
+	dir    string // directory of the metadata partition
 	nodeID int32
-	id     uint64 // raft's
+	id     uint64 // this node's raft ID
 
 	directoryID metadata.UUID
-	members     voters // as the log has them, which may not be committed yet; this node need not be one of them
-	guests      voters // other controllers that this one has heard of: they follow, and may become members
+	members     voterSet // latest voter set in the log, possibly uncommitted; may exclude this node
+	// non-voting controllers, and voters at an address that differs from the log.
+	learners voterSet
 
 	node  *raft.RawNode
 	store *raftStore
-	state quorumState // as on disk
+	state quorumState // contents of the quorum-state file
 	// stateWriteLatency is the duration of the last write of the quorum-state file.
 	stateWriteLatency time.Duration
 
-	owner quorumOwner
-	// agreed is the term of the last committed entry: a leader knows all that is committed once it is its own.
-	agreed uint64
+	listener quorumListener
+	// committedTerm is the term of the last committed entry. A leader's commit index is current
+	// once this equals its own term.
+	committedTerm uint64
 }
 
-// quorumOwner is told what raft wants, when all that has to be on disk before is there.
-type quorumOwner interface {
-	// committed says where the committed part of the log ends, and how many bytes were added to it.
-	committed(end int64, bytes int)
-	// send takes messages to other voters.
+// quorumListener receives raft's output after the state that it depends on is durable.
+type quorumListener interface {
+	// onCommit reports the new high watermark and the size of the committed entry.
+	onCommit(end int64, bytes int)
+	// send transmits raft messages to peers.
 	send([]*raftpb.Message)
-	// restore puts a snapshot, which is on disk, in the place of the log.
-	restore(*raftpb.Snapshot) error
-	// readUpTo answers RawNode.ReadIndex.
-	readUpTo(index uint64)
-	// renamed is told that the log has other voters, before anything goes to them.
-	renamed()
+	// restoreSnapshot replaces the log with the leader's snapshot.
+	restoreSnapshot(*raftpb.Snapshot) error
+	// onReadIndex reports the result of RawNode.ReadIndex.
+	onReadIndex(index uint64)
+	// onVoterSetChange is called before any message is sent to a changed voter set.
+	onVoterSetChange()
 }
 
-// newQuorum begins with the voters that the log names; members nil: this node is the only one, whatever is there.
-func newQuorum(o Options, dir string, store *raftStore, state quorumState, members voters, owner quorumOwner) (*quorum, error) {
+// newQuorum starts raft with the given voter set. If members is nil, this node is the only voter,
+// regardless of the log.
+func newQuorum(o Options, dir string, store *raftStore, state quorumState, members voterSet, listener quorumListener) (*quorum, error) {
 	q := &quorum{
 		fs: o.FS, clock: o.Clock, dir: dir, nodeID: o.NodeID, id: raftID(o.NodeID, o.DirectoryID), directoryID: o.DirectoryID,
-		members: members, store: store, state: state, owner: owner,
+		members: members, store: store, state: state, listener: listener,
 	}
 	if members == nil {
-		q.members = ownVoter(o, store.history.last().voters)
-	} else if err := store.log.Flush(); err != nil { // a killed process may have written what raft now takes for stored, and tells the others
+		q.members = soleVoterSet(o, store.history.last().voters)
+	} else if err := store.log.Flush(); err != nil {
+		// A killed process may have left unsynced entries that raft would now acknowledge as
+		// durable.
 		return nil, fmt.Errorf("flushing the metadata log: %w", err)
 	}
-	store.renamed = false
-	store.conf = raftpb.EnsureConfState(&raftpb.ConfState{Voters: q.members.raftIDs()})
-	store.hard = q.hardState()
+	store.votersChanged = false
+	store.confState = raftpb.EnsureConfState(&raftpb.ConfState{Voters: q.members.raftIDs()})
+	store.hardState = q.hardState()
 	store.leaderChange = q.leaderChangeBatch
 	store.unapplied = map[uint64][]byte{}
 	node, err := raft.NewRawNode(&raft.Config{
-		ID: q.id, ElectionTick: int(o.fetchTimeout() / tick), HeartbeatTick: heartbeatTicks, Storage: store, Applied: store.hard.GetCommit(),
+		ID: q.id, ElectionTick: int(o.fetchTimeout() / tickInterval), HeartbeatTick: heartbeatTicks, Storage: store, Applied: store.hardState.GetCommit(),
 		MaxSizePerMsg: 1 << 20, MaxCommittedSizePerReady: maxApplyBytes, MaxUncommittedEntriesSize: maxUncommittedBytes,
 		MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true, DisableProposalForwarding: true,
 		Logger: raftLogger{o.Logger},
@@ -94,114 +99,123 @@ func newQuorum(o Options, dir string, store *raftStore, state quorumState, membe
 	return q, nil
 }
 
-// hardState is term and vote as raft wants them. Whoever knows a term's leader votes for nobody else in it: Kafka keeps
-// no vote beside the leader. All that the only voter has on disk is committed; several agree on that anew.
+// hardState derives raft's HardState from the quorum-state file. Kafka's format drops the vote once
+// the leader is known, so no further vote is granted in such a term. A sole voter's entire log is
+// committed; multiple voters determine the commit index again.
 func (q *quorum) hardState() *raftpb.HardState {
 	term, vote, commit := uint64(q.state.leaderEpoch), raft.None, q.store.snapIndex
-	if q.alone() {
+	if q.isSoleVoter() {
 		commit = q.lastIndex()
 	}
 	if last := q.store.lastTerm(); last > term {
-		term, vote = last, q.id // quorum-state is older than the log, it was lost or restored: nobody else gets a vote in that term
+		// The quorum-state file was lost or restored, so grant no vote in the log's last term.
+		term, vote = last, q.id
 	} else if q.state.leaderID >= 0 {
-		vote = nobody // the file does not say in which directory the leader was: a new one would get a second vote
+		// The file lacks the leader's directory ID, so the same node with a new disk could
+		// otherwise get a second vote.
+		vote = sentinelRaftID
 	} else if q.state.votedID >= 0 {
-		vote = q.voted()
+		vote = q.votedFor()
 	}
 	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
 }
 
-// alone says that this node is the only voter.
-func (q *quorum) alone() bool { return len(q.members) == 1 && q.members.member(q.id) != nil }
+// isSoleVoter reports whether this node is the only voter.
+func (q *quorum) isSoleVoter() bool { return len(q.members) == 1 && q.members.byRaftID(q.id) != nil }
 
-// voted is whom this node voted for. Static voters have no directory on disk, and never get another one.
-func (q *quorum) voted() uint64 {
-	if v := q.members.node(q.state.votedID); q.state.version == 0 && v != nil {
+// votedFor returns the raft ID of the persisted vote. Version 0 stores no directory ID, but a
+// static voter's directory never changes.
+func (q *quorum) votedFor() uint64 {
+	if v := q.members.byNodeID(q.state.votedID); q.state.version == 0 && v != nil {
 		return raftID(v.VoterID, v.VoterDirectoryID)
 	}
 	return raftID(q.state.votedID, q.state.votedDir)
 }
 
-// known is a controller by its id in raft: a member, a guest, or this one. Nil: a stranger.
-func (q *quorum) known(id uint64) *metadata.KRaftVoter {
-	if v := q.members.member(id); v != nil {
+// lookupController returns the voter, learner or local node with the given raft ID, or nil if it is
+// unknown.
+func (q *quorum) lookupController(id uint64) *metadata.KRaftVoter {
+	if v := q.members.byRaftID(id); v != nil {
 		return v
 	}
 	if id == q.id {
-		self := voterAt(q.nodeID, q.directoryID, nil)
+		self := newVoter(q.nodeID, q.directoryID, nil)
 		return &self
 	}
-	return q.guests.member(id)
+	return q.learners.byRaftID(id)
 }
 
-// heed has raft count the voters that the log names last. One change is committed before the next is written (changevoters.go), so
-// any majority before it has a node in common with any after it. A node that was away, or has to take a change back, may see several at once: it
-// leads nobody then, and does not count.
-func (q *quorum) heed() (removed []uint64) {
-	named := q.store.history.last()
-	if !q.store.renamed || named.voters == nil {
+// applyVoterSet applies the log's latest voter set to raft and returns the removed raft IDs. Each
+// change is committed before the next is written, so consecutive majorities overlap. A node that
+// catches up or truncates may apply several changes at once, which is safe because it is not the
+// leader then.
+func (q *quorum) applyVoterSet() (removed []uint64) {
+	latest := q.store.history.last()
+	if !q.store.votersChanged || latest.voters == nil {
 		return nil
 	}
-	q.store.renamed = false
-	q.members = named.voters
+	q.store.votersChanged = false
+	q.members = latest.voters
 	before, after := q.node.Status().Config, q.members.raftIDs()
 	for _, id := range after {
-		if _, had := before.Voters[0][id]; !had {
-			q.change(raftpb.ConfChangeAddNode, id)
+		if _, exists := before.Voters[0][id]; !exists {
+			q.applyConfChange(raftpb.ConfChangeAddNode, id)
 		}
 	}
 	for id := range before.Voters[0] {
 		if !slices.Contains(after, id) {
-			q.change(raftpb.ConfChangeRemoveNode, id)
+			q.applyConfChange(raftpb.ConfChangeRemoveNode, id)
 			removed = append(removed, id)
 		}
 	}
-	q.store.conf = raftpb.EnsureConfState(&raftpb.ConfState{Voters: after})
-	q.owner.renamed()
+	q.store.confState = raftpb.EnsureConfState(&raftpb.ConfState{Voters: after})
+	q.listener.onVoterSetChange()
 	return removed
 }
 
-// settled says whether the voters that count are committed.
-func (q *quorum) settled() bool {
+// voterSetCommitted reports whether the latest voter set is committed.
+func (q *quorum) voterSetCommitted() bool {
 	return q.node.BasicStatus().GetCommit() >= q.store.history.last().index
 }
 
-// receiving is a configuration that raft takes a snapshot with: it has to have this node. The snapshot's own comes with heed.
-func (q *quorum) receiving(from uint64) *raftpb.ConfState {
+// snapshotConfState returns a ConfState that includes this node, which raft requires to accept a
+// snapshot. applyVoterSet later applies the snapshot's actual voter set.
+func (q *quorum) snapshotConfState(from uint64) *raftpb.ConfState {
 	s := &raftpb.ConfState{Voters: q.members.raftIDs()}
 	if len(q.members) == 0 {
 		s.Voters = []uint64{from}
 	}
-	if q.members.member(q.id) == nil {
+	if q.members.byRaftID(q.id) == nil {
 		s.Learners = []uint64{q.id}
 	}
 	return raftpb.EnsureConfState(s)
 }
 
-func (q *quorum) change(what raftpb.ConfChangeType, id uint64) {
-	q.node.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: what.Enum(), NodeId: &id}}})
+func (q *quorum) applyConfChange(changeType raftpb.ConfChangeType, id uint64) {
+	q.node.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: changeType.Enum(), NodeId: &id}}})
 }
 
-// campaign makes the only voter the leader, with its empty entry committed.
+// campaign elects the sole voter and commits its initial empty entry.
 func (q *quorum) campaign() error {
 	if err := q.node.Campaign(); err != nil {
 		return fmt.Errorf("campaigning: %w", err)
 	}
-	if err := q.advance(); err != nil {
+	if err := q.processReady(); err != nil {
 		return err
 	}
-	if !q.leading() {
+	if !q.isLeader() {
 		return errNotLeader
 	}
 	return nil
 }
 
-func (q *quorum) leading() bool { return q.node.BasicStatus().RaftState == raft.StateLeader }
+func (q *quorum) isLeader() bool { return q.node.BasicStatus().RaftState == raft.StateLeader }
 
-// epoch is raft's term, Kafka's leader epoch.
+// epoch returns the raft term, which is Kafka's leader epoch.
 func (q *quorum) epoch() int32 { return int32(q.node.BasicStatus().GetTerm()) }
 
-// propose hands a batch to raft; advance stores it. Its place is written into it, so that every voter stores the same bytes.
+// propose passes a batch to raft; processReady persists it. The base offset and leader epoch are
+// set first so that all voters store identical bytes.
 func (q *quorum) propose(batch []byte) error {
 	protocol.Batch(batch).SetBaseOffset(q.store.log.LogEndOffset())
 	protocol.Batch(batch).SetLeaderEpoch(q.epoch())
@@ -211,21 +225,22 @@ func (q *quorum) propose(batch []byte) error {
 	return nil
 }
 
-// lastIndex is the index of the last stored entry.
+// lastIndex returns the raft index of the last stored entry.
 func (q *quorum) lastIndex() uint64 {
 	last, _ := q.store.LastIndex() // never fails
 	return last
 }
 
-// advance does what raft asks for until nothing is left: it stores, then sends, then tells what is committed.
-func (q *quorum) advance() error {
+// processReady handles every pending raft.Ready: it persists state, sends messages and then reports
+// commits.
+func (q *quorum) processReady() error {
 	for q.node.HasReady() {
 		rd := q.node.Ready()
 		if err := q.saveState(rd); err != nil {
 			return err
 		}
 		if !raft.IsEmptySnap(rd.Snapshot) {
-			if err := q.owner.restore(rd.Snapshot); err != nil {
+			if err := q.listener.restoreSnapshot(rd.Snapshot); err != nil {
 				return err
 			}
 		}
@@ -234,42 +249,44 @@ func (q *quorum) advance() error {
 				return err
 			}
 		}
-		// A voter that has its own removal, and nobody else has it, would neither vote for the others nor stand. It gets it when it is committed.
-		if removed := q.heed(); len(removed) > 0 {
+		// Withhold a removal from the removed voter until it is committed. If only that voter had
+		// the entry, it would neither grant votes nor campaign.
+		if removed := q.applyVoterSet(); len(removed) > 0 {
 			rd.Messages = slices.DeleteFunc(rd.Messages, func(m *raftpb.Message) bool {
 				return m.GetType() == raftpb.MsgApp && slices.Contains(removed, m.GetTo())
 			})
 		}
 		if len(rd.Messages) > 0 {
-			q.owner.send(q.store.complete(rd.Messages))
+			q.listener.send(q.store.fillEmptyEntries(rd.Messages))
 		}
 		for _, e := range rd.CommittedEntries {
-			m := q.store.meta(e.GetIndex())
-			q.store.applied(e.GetIndex())
-			q.store.log.SetHighWatermark(m.last + 1)
-			q.agreed = m.term
-			q.owner.committed(m.last+1, len(e.GetData()))
+			m := q.store.entryMeta(e.GetIndex())
+			q.store.markApplied(e.GetIndex())
+			q.store.log.SetHighWatermark(m.lastOffset + 1)
+			q.committedTerm = m.term
+			q.listener.onCommit(m.lastOffset+1, len(e.GetData()))
 		}
 		for _, s := range rd.ReadStates {
-			q.owner.readUpTo(s.Index)
+			q.listener.onReadIndex(s.Index)
 		}
 		q.node.Advance(rd)
 	}
 	return nil
 }
 
-// saveState writes term and vote when they changed, and who leads, as Kafka's quorum-state has it.
+// saveState writes the quorum-state file if the term, vote or leader changed.
 func (q *quorum) saveState(rd raft.Ready) error {
 	next := q.state
 	if !raft.IsEmptyHardState(rd.HardState) {
 		epoch := rd.GetTerm()
 		if epoch > math.MaxInt32 {
-			return fmt.Errorf("term %d does not fit a leader epoch", epoch)
+			return fmt.Errorf("raft term %d overflows the leader epoch", epoch)
 		}
-		if int32(epoch) != next.leaderEpoch { // within one a vote stays, also for a voter that was removed meanwhile
+		// Within an epoch the vote is kept, even if the candidate has since been removed.
+		if int32(epoch) != next.leaderEpoch {
 			next.leaderEpoch, next.leaderID, next.votedID, next.votedDir = int32(epoch), -1, -1, metadata.UUID{}
 		}
-		if v := q.known(rd.GetVote()); v != nil && next.leaderID < 0 {
+		if v := q.lookupController(rd.GetVote()); v != nil && next.leaderID < 0 {
 			next.votedID = v.VoterID
 			if next.version > 0 {
 				next.votedDir = v.VoterDirectoryID
@@ -278,14 +295,15 @@ func (q *quorum) saveState(rd raft.Ready) error {
 	}
 	if rd.SoftState != nil {
 		lead := rd.Lead
-		if rd.RaftState == raft.StateCandidate && q.alone() { // its own vote elects it: one write of the file does for both
+		// A sole voter always wins, so one write covers both the vote and the result.
+		if rd.RaftState == raft.StateCandidate && q.isSoleVoter() {
 			lead = q.id
 		}
-		if leader := q.known(lead); leader != nil {
+		if leader := q.lookupController(lead); leader != nil {
 			next.leaderID, next.votedID, next.votedDir = leader.VoterID, -1, metadata.UUID{}
 		}
 	}
-	if next.same(q.state) {
+	if next.equal(q.state) {
 		return nil
 	}
 	start := clock.Steady(q.clock).Now()
@@ -296,31 +314,34 @@ func (q *quorum) saveState(rd raft.Ready) error {
 	return nil
 }
 
-// leaderChangeBatch is the leader's empty entry on disk.
+// leaderChangeBatch returns the LeaderChange control batch that represents a new leader's empty
+// raft entry.
 func (q *quorum) leaderChangeBatch() []byte {
 	all := make([]metadata.LeaderChangeVoter, len(q.members))
 	for i, v := range q.members {
 		all[i].VoterID = v.VoterID
 	}
 	change := &metadata.LeaderChangeMessage{LeaderID: q.nodeID, Voters: all, GrantingVoters: []metadata.LeaderChangeVoter{{VoterID: q.nodeID}}}
-	return controlBatch(q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.namedVoters()...)...)
+	return controlBatch(q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)...)
 }
 
-// namedVoters follow the LeaderChange record, as in Apache Kafka, where the log does not say who votes, or says something else than is
-// true: brokers find the active controller by it. They fetch no snapshot that ends at 0.
-func (q *quorum) namedVoters() []metadata.ControlRecord {
+// voterRecordsToAppend returns the control records that follow LeaderChange if the log's voter set
+// is missing or outdated, as in Apache Kafka. Brokers need them to locate the leader and never
+// fetch the bootstrap snapshot.
+func (q *quorum) voterRecordsToAppend() []metadata.ControlRecord {
 	known := q.store.history.last()
 	if known.version == 0 || q.store.log.LogEndOffset() > 0 && reflect.DeepEqual(known.voters, q.members) {
 		return nil
 	}
-	return q.members.controls()
+	return q.members.controlRecords()
 }
 
-// raftLogger gives raft our logger. Raft panics where its own invariants break.
-type raftLogger struct{ to *slog.Logger }
+// raftLogger adapts slog to raft.Logger. Fatal and Panic both panic; raft calls them on invariant
+// violations.
+type raftLogger struct{ logger *slog.Logger }
 
-func (l raftLogger) log(level slog.Level, text string) {
-	l.to.Log(context.Background(), level, text, "component", "raft")
+func (l raftLogger) log(logLevel slog.Level, message string) {
+	l.logger.Log(context.Background(), logLevel, message, "component", "raft")
 }
 
 func (l raftLogger) Debug(v ...any)                 { l.log(slog.LevelDebug, fmt.Sprint(v...)) }
@@ -338,9 +359,9 @@ func (l raftLogger) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, 
 func (l raftLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
 func (l raftLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
 
-// logf formats only what will be written.
-func (l raftLogger) logf(level slog.Level, format string, v []any) {
-	if l.to.Enabled(context.Background(), level) {
-		l.log(level, fmt.Sprintf(format, v...))
+// logf skips formatting if the level is disabled.
+func (l raftLogger) logf(logLevel slog.Level, format string, v []any) {
+	if l.logger.Enabled(context.Background(), logLevel) {
+		l.log(logLevel, fmt.Sprintf(format, v...))
 	}
 }

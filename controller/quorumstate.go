@@ -14,22 +14,22 @@ import (
 	"minikafka/metadata"
 )
 
-const quorumStateName = "quorum-state"
+const quorumStateFileName = "quorum-state"
 
-// quorumState is the file quorum-state: term and vote, as Kafka writes them. Version 0 (a static quorum)
-// and version 1 (kraft.version 1) are different sets of fields.
+// quorumState holds the epoch, leader and vote stored in Kafka's quorum-state file. Version 0
+// (static quorum) and version 1 (kraft.version 1) have different fields.
 type quorumState struct {
-	version     int // data_version
+	version     int // the file's data_version
 	leaderID    int32
 	leaderEpoch int32
 	votedID     int32
-	votedDir    metadata.UUID // version 1
-	voters      []int32       // version 0
+	votedDir    metadata.UUID // only in version 1
+	voters      []int32       // only in version 0
 }
 
-// jsonQuorumStateV0 and V1 have Kafka's names in Kafka's order.
+// jsonQuorumStateV0 and jsonQuorumStateV1 match Kafka's JSON field names and order.
 type jsonQuorumStateV0 struct {
-	ClusterID     string      `json:"clusterId"` // Kafka leaves it empty
+	ClusterID     string      `json:"clusterId"` // always empty, as in Kafka
 	LeaderID      int32       `json:"leaderId"`
 	LeaderEpoch   int32       `json:"leaderEpoch"`
 	VotedID       int32       `json:"votedId"`
@@ -50,9 +50,9 @@ type jsonQuorumStateV1 struct {
 	DataVersion      int    `json:"data_version"`
 }
 
-// readQuorumState reads the file, if there is one.
+// readQuorumState reads the quorum-state file, or returns the initial state if it does not exist.
 func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
-	path := filepath.Join(dir, quorumStateName)
+	path := filepath.Join(dir, quorumStateFileName)
 	data, err := fsys.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return quorumState{leaderID: -1, votedID: -1}, nil
@@ -60,25 +60,25 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	if err != nil {
 		return s, fmt.Errorf("reading %s: %w", path, err)
 	}
-	var both struct {
+	var decoded struct {
 		jsonQuorumStateV0
 		VotedDirectoryID string `json:"votedDirectoryId"`
 	}
-	if err := json.Unmarshal(data, &both); err != nil {
+	if err := json.Unmarshal(data, &decoded); err != nil {
 		return s, fmt.Errorf("%s: %w", path, err)
 	}
-	if both.DataVersion < 0 || both.DataVersion > 1 {
-		return s, fmt.Errorf("%s has data_version %d, which is newer than this server", path, both.DataVersion)
+	if decoded.DataVersion < 0 || decoded.DataVersion > 1 {
+		return s, fmt.Errorf("%s has unsupported data_version %d", path, decoded.DataVersion)
 	}
-	if both.LeaderEpoch < 0 || both.LeaderEpoch == math.MaxInt32 {
-		return s, fmt.Errorf("%s has leaderEpoch %d", path, both.LeaderEpoch)
+	if decoded.LeaderEpoch < 0 || decoded.LeaderEpoch == math.MaxInt32 {
+		return s, fmt.Errorf("%s has invalid leaderEpoch %d", path, decoded.LeaderEpoch)
 	}
-	s = quorumState{version: both.DataVersion, leaderID: both.LeaderID, leaderEpoch: both.LeaderEpoch, votedID: both.VotedID}
-	for _, v := range both.CurrentVoters {
+	s = quorumState{version: decoded.DataVersion, leaderID: decoded.LeaderID, leaderEpoch: decoded.LeaderEpoch, votedID: decoded.VotedID}
+	for _, v := range decoded.CurrentVoters {
 		s.voters = append(s.voters, v.VoterID)
 	}
-	if both.VotedDirectoryID != "" {
-		if s.votedDir, err = metadata.ParseUUID(both.VotedDirectoryID); err != nil {
+	if decoded.VotedDirectoryID != "" {
+		if s.votedDir, err = metadata.ParseUUID(decoded.VotedDirectoryID); err != nil {
 			return s, fmt.Errorf("%s: %w", path, err)
 		}
 	}
@@ -103,10 +103,10 @@ func (s quorumState) write(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return fmt.Errorf("encoding quorum-state: %w", err)
 	}
-	return logstore.WriteAtomic(fsys, filepath.Join(dir, quorumStateName), data)
+	return logstore.WriteAtomic(fsys, filepath.Join(dir, quorumStateFileName), data)
 }
 
-func (s quorumState) same(t quorumState) bool {
+func (s quorumState) equal(t quorumState) bool {
 	return s.version == t.version && s.leaderID == t.leaderID && s.leaderEpoch == t.leaderEpoch &&
 		s.votedID == t.votedID && s.votedDir == t.votedDir && slices.Equal(s.voters, t.voters)
 }

@@ -11,110 +11,113 @@ import (
 	"minikafka/protocol"
 )
 
-// replica is this node's copy of the metadata log: raft, the log's files and its snapshots. Its goroutine waits for
-// nothing but the disk.
+// replica manages this node's copy of the metadata log: raft, log segments and snapshots. Its
+// goroutine, the raft goroutine, blocks only on disk I/O.
 type replica struct {
-	o       Options
-	dir     string // of the log
-	disk    *progressFS
-	log     metadataLog
-	store   *raftStore
-	quorum  *quorum // nil before the voters are known
-	applier *applier
+	o      Options
+	dir    string // directory of the metadata partition
+	disk   *progressFS
+	log    metadataLog
+	store  *raftStore
+	quorum *quorum // nil until the voter set is known
+	loader *metadataLoader
 
-	batches  chan proposal // from the active part; closed when there will be none any more
-	idle     chan struct{} // has a token while the next batch may be sent; each tenure has its own
-	proposed int64         // end of the last batch that was taken: with its commit, the next one may come
+	proposals chan proposal // batches from the active controller; closed on shutdown
+	// Holds a token when the next batch may be proposed; replaced in each active epoch.
+	proposalPermit chan struct{}
+	proposedEnd    int64 // end offset of the last proposal, whose commit releases the permit
 
-	counts      counts
-	proposedAt  time.Time // of that batch
-	counted     int64     // end of the log when it was counted last
-	standsSince time.Time // this node stands for election; zero: it does not
+	metrics       quorumMetrics
+	proposedAt    time.Time // time of the last proposal
+	countedOffset int64     // records below this offset are excluded from further metrics
+	electionStart time.Time // zero unless this node is campaigning
 
 	identities identityState
 
-	snapshots *snapshots
-	leader    atomic.Pointer[leadership]
-	members   atomic.Pointer[voters] // nil: not known yet, or this node alone
-	contacts  atomic.Pointer[voters] // where the members are, and other controllers that may speak; nil: as members
+	snapshots *snapshotGenerator
+	leader    atomic.Pointer[leaderAndEpoch]
+	members   atomic.Pointer[voterSet] // voter set; nil if unknown or for a single controller
+	// voters and learners with the addresses to dial; nil when members is nil.
+	knownPeers atomic.Pointer[voterSet]
 
-	*member // nil: this node is the only voter
+	*raftMember // nil for a single controller
 }
 
-// proposal is a batch of an active controller.
+// proposal is a record batch that the active controller submits to raft.
 type proposal struct {
-	epoch int32 // of its leadership
+	epoch int32 // leader epoch in which the batch was generated
 	batch []byte
 }
 
-// run stores what the active part decides, and writes snapshots, until the active part has ended. An error, such as
-// one of fsync, is final: what is on disk is not known any more.
+// run processes proposals, raft events and snapshots until the proposal channel is closed. Any
+// error, such as a failed fsync, is fatal because the on-disk state is then unknown.
 func (r *replica) run() error {
-	defer r.snapshots.begin()()
+	defer r.snapshots.startTimer()()
 	defer r.startTicker()()
 	for {
 		var err error
 		select {
-		case p, more := <-r.batches:
-			if !more {
-				return r.snapshots.end()
+		case p, ok := <-r.proposals:
+			if !ok {
+				return r.snapshots.waitForWrite()
 			}
-			err = r.agree(p)
-		case event := <-r.others():
+			err = r.propose(p)
+		case event := <-r.eventQueue():
 			err = event()
 		case done := <-r.snapshots.written:
-			err = r.snapshots.complete(done)
+			err = r.snapshots.onWritten(done)
 		case <-r.snapshots.timer.C():
-			r.snapshots.takeByTime()
+			r.snapshots.onTimer()
 		}
 		if err != nil {
-			_ = r.snapshots.end() // the first error says more
+			_ = r.snapshots.waitForWrite() // Report the original error instead.
 			return err
 		}
-		r.snapshots.takeIfLarge()
+		r.snapshots.maybeSnapshotBySize()
 	}
 }
 
-// agree has a batch stored by the quorum. One of a leadership that is over is dropped: whoever waits for it learns that from the log.
-func (r *replica) agree(p proposal) error {
-	if r.member != nil && (r.tenure == nil || r.tenure.epoch != p.epoch) {
+// propose submits a batch to raft. It drops a proposal from an earlier epoch, whose waiters fail
+// when the next leader's records are applied.
+func (r *replica) propose(p proposal) error {
+	if r.raftMember != nil && (r.activeEpoch == nil || r.activeEpoch.epoch != p.epoch) {
 		return nil
 	}
-	if err := r.quorum.propose(p.batch); errors.Is(err, raft.ErrProposalDropped) && r.member != nil {
-		return r.handOver() // what comes next builds on this batch
+	if err := r.quorum.propose(p.batch); errors.Is(err, raft.ErrProposalDropped) && r.raftMember != nil {
+		return r.transferLeadership() // Later events depend on the dropped batch, so resign.
 	} else if err != nil {
 		return err
 	}
-	r.proposed, r.proposedAt = protocol.Batch(p.batch).NextOffset(), r.o.Clock.Now()
-	return r.advance()
+	r.proposedEnd, r.proposedAt = protocol.Batch(p.batch).NextOffset(), r.o.Clock.Now()
+	return r.processReady()
 }
 
-// ready lets the next batch come.
-func (r *replica) ready() {
+// releaseProposalPermit allows the active controller to propose its next batch.
+func (r *replica) releaseProposalPermit() {
 	select {
-	case r.idle <- struct{}{}:
+	case r.proposalPermit <- struct{}{}:
 	default:
 	}
 }
 
-// committed implements quorumOwner: the applier goes on.
-func (r *replica) committed(end int64, bytes int) {
-	r.countCommitted(end)
-	r.snapshots.bytesSince += int64(bytes)
-	r.applier.committed.raise(end)
-	if end == r.proposed {
-		r.ready()
+// onCommit implements quorumListener by advancing the loader's high watermark.
+func (r *replica) onCommit(end int64, bytes int) {
+	r.recordCommitMetrics(end)
+	r.snapshots.bytesSinceSnapshot += int64(bytes)
+	r.loader.committed.advance(end)
+	if end == r.proposedEnd {
+		r.releaseProposalPermit()
 	}
 }
 
-// send implements quorumOwner.
+// send implements quorumListener.
 func (r *replica) send(messages []*raftpb.Message) {
-	if r.member == nil {
+	if r.raftMember == nil {
 		return
 	}
 	for _, m := range messages {
 		if m.GetType() == raftpb.MsgSnap {
-			r.offers = append(r.offers, m.GetTo())
+			r.snapshotRecipients = append(r.snapshotRecipients, m.GetTo())
 		}
 	}
 	r.peers.send(messages)

@@ -13,30 +13,32 @@ import (
 	"minikafka/metadata"
 )
 
-// Request answers a request that has an [fsm.Rule] when its records are committed and every subscriber has applied them. A
-// timeout in it bounds the wait: then the error is ErrTimedOut, and the change may still be committed, as in Kafka.
-// Handlers refuse requests without any time. A nil error always comes with a response; errors are *kerr.Error
-// (wrapped), the context's, or the quorum's end. req belongs to the caller again when Request returns.
+// Request routes a request that has an [fsm.Rule] to the active controller, local or remote. It
+// returns when the records are committed and all subscribers have applied them, and does not retain
+// req.
 //
-// Where there are several controllers, the active one answers, wherever it is.
+// A positive timeout in req bounds the wait; handlers reject requests with a zero timeout
+// beforehand. After ErrTimedOut the change may still be committed, as in Kafka. Other errors wrap a
+// *kerr.Error or are the context's. The response is non-nil whenever the error is nil.
 func (c *Controller) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	if c.way != nil {
-		return c.way.request(ctx, req)
+	if c.forwarder != nil {
+		return c.forwarder.request(ctx, req)
 	}
 	return c.Decide(ctx, req)
 }
 
-// Decide is Request for other nodes: they look for the active controller themselves. Where that is not this node, the error
-// is kerr.NotController.
+// HandleLocally is like Request but never forwards, for nodes that locate the active controller
+// themselves. It returns kerr.NotController if this node is not active.
 func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if c.replica.stalled() {
 		return nil, errNotLeader
 	}
-	if q, ok := req.(*kmsg.DescribeQuorumRequest); ok { // it changes nothing, and is about the log, not the metadata
+	// DescribeQuorum reads only raft state and bypasses the event queue.
+	if q, ok := req.(*kmsg.DescribeQuorumRequest); ok {
 		if c.replica.leader.Load().id != c.o.NodeID {
 			return nil, errNotLeader
 		}
-		return c.feed.describeQuorum(q), nil
+		return c.fetchServer.describeQuorum(q), nil
 	}
 	switch q := req.(type) {
 	case *kmsg.BrokerRegistrationRequest:
@@ -44,49 +46,50 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	case *kmsg.BrokerHeartbeatRequest:
 		c.confirmBroker(q)
 	case *kmsg.AddRaftVoterRequest:
-		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitCandidate(ctx, image, q) })
+		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitNewVoterCatchUp(ctx, image, q) })
 	case *kmsg.RemoveRaftVoterRequest:
-		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitMajority(ctx, image, q) })
+		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitRemainingMajority(ctx, image, q) })
 	case *kmsg.UpdateRaftVoterRequest:
-		if refused := c.refuseEpoch(q); refused != nil {
-			return refused, nil
+		if rejected := c.validateUpdateVoter(q); rejected != nil {
+			return rejected, nil
 		}
 	}
 	r := fsm.RuleFor(kmsg.Key(req.Key()))
 	if r == nil {
-		return nil, fmt.Errorf("%w: %s is not answered by the controller", kerr.InvalidRequest, kmsg.Key(req.Key()).Name())
+		return nil, fmt.Errorf("%w: %s is not a controller API", kerr.InvalidRequest, kmsg.Key(req.Key()).Name())
 	}
 	var resp kmsg.Response
-	asks, _ := ctx.Value(askerKey{}).(Asker)
-	asks.token = c.tokenOf(req)
-	if err := c.submit(ctx, c.change(r, req, asks, &resp), timeoutOf(req)); err != nil {
-		return nil, err // resp may be the active part's yet
+	principal, _ := ctx.Value(forwardedPrincipalKey{}).(Asker)
+	principal.tokenID = c.findTokenID(req)
+	if err := c.submit(ctx, c.newWriteEvent(r, req, principal, &resp), clientTimeout(req)); err != nil {
+		return nil, err // The active controller may still own resp.
 	}
 	if r.AwaitBrokers {
-		c.feed.awaitBrokers(ctx)
+		c.fetchServer.awaitBrokers(ctx)
 	}
 	return resp, nil
 }
 
-// timeoutOf is how long a request waits for its change; 0: as long as it takes.
-func timeoutOf(req kmsg.Request) time.Duration {
+// clientTimeout returns the timeout field of req, or 0 (no limit) if it has none.
+func clientTimeout(req kmsg.Request) time.Duration {
 	if t, ok := req.(kmsg.TimeoutRequest); ok {
 		return time.Duration(t.Timeout()) * time.Millisecond
 	}
 	return 0
 }
 
-// change is a request as the active part takes it; resp is set when it is decided.
-func (c *Controller) change(r *fsm.Rule, req kmsg.Request, asks Asker, resp *kmsg.Response) *change {
-	return &change{divisible: r.Splittable, atOnce: r.SkipCommitWait, done: make(chan error, 1), decide: func(v fsm.View) (records []metadata.Record, _ error) {
-		v.Caller = fsm.Caller{Principal: asks.Principal, TokenAuthenticated: asks.ByToken, ChargeMutations: asks.Spend, TokenID: asks.token}
-		records, *resp = r.Handle(c.machine, v, req)
+// newWriteEvent wraps a request in a writeEvent that sets *resp when it is processed.
+func (c *Controller) newWriteEvent(r *fsm.Rule, req kmsg.Request, principal Asker, resp *kmsg.Response) *writeEvent {
+	return &writeEvent{splittable: r.Splittable, skipCommitWait: r.SkipCommitWait, done: make(chan error, 1), generate: func(v fsm.View) (records []metadata.Record, _ error) {
+		v.Caller = fsm.Caller{Principal: principal.Principal, TokenAuthenticated: principal.ByToken, ChargeMutations: principal.Spend, TokenID: principal.tokenID}
+		records, *resp = r.Handle(c.stateMachine, v, req)
 		return records, nil
 	}}
 }
 
-// tokenOf is the id of the token that a request is about. It looks at all tokens, so it does that before the request's turn.
-func (c *Controller) tokenOf(req kmsg.Request) string {
+// findTokenID returns the ID of the delegation token that req renews or expires, or "". It scans
+// all tokens, so it runs before the event is queued.
+func (c *Controller) findTokenID(req kmsg.Request) string {
 	var mac []byte
 	switch r := req.(type) {
 	case *kmsg.RenewDelegationTokenRequest:

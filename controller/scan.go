@@ -12,12 +12,12 @@ import (
 	"minikafka/protocol"
 )
 
-// scanLog reads the segments of the metadata log before anything on disk is changed, and calls visit
-// with each batch at or above from. What is invalid at the very end is left for the log's recovery to
-// cut off: a crash tore it. Something invalid with a valid batch behind it is damage of another kind, and
-// cutting there would lose committed records: then the server must not start. torn: there is something behind end.
+// scanLog reads the metadata log without modifying it and calls visit for each batch at or after
+// offset from. Invalid data at the very end is a torn write: it is reported as torn and left for
+// log recovery to truncate. Invalid data followed by a valid batch is an error, because truncation
+// would lose committed records.
 func scanLog(fsys vfs.FS, dir string, from int64, visit func(protocol.Batch) error) (start, end int64, torn bool, err error) {
-	bases, err := segmentBases(fsys, dir)
+	bases, err := segmentBaseOffsets(fsys, dir)
 	if err != nil {
 		return 0, 0, false, err
 	}
@@ -28,20 +28,20 @@ func scanLog(fsys vfs.FS, dir string, from int64, visit func(protocol.Batch) err
 	start, s.end = bases[0], bases[0]
 	for i, base := range bases {
 		if i+1 < len(bases) && bases[i+1] <= from {
-			s.end = bases[i+1] // all of it is below the snapshot
+			s.end = bases[i+1] // The snapshot covers the entire segment.
 			continue
 		}
-		if base != s.end && i > 0 && s.broken == nil {
-			s.broken = fmt.Errorf("%w: segment %020d does not follow offset %d", protocol.ErrCorrupt, base, s.end)
+		if base != s.end && i > 0 && s.corruption == nil {
+			s.corruption = fmt.Errorf("%w: segment %020d does not follow offset %d", protocol.ErrCorrupt, base, s.end)
 		}
-		if err := s.segment(base); err != nil {
+		if err := s.scanSegment(base); err != nil {
 			return 0, 0, false, err
 		}
 	}
-	return start, s.end, s.broken != nil, nil
+	return start, s.end, s.corruption != nil, nil
 }
 
-func segmentBases(fsys vfs.FS, dir string) (bases []int64, err error) {
+func segmentBaseOffsets(fsys vfs.FS, dir string) (bases []int64, err error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("listing %s: %w", dir, err)
@@ -54,54 +54,57 @@ func segmentBases(fsys vfs.FS, dir string) (bases []int64, err error) {
 	return bases, nil
 }
 
-// segmentScan goes through segments in order. After the first invalid batch it only looks for a valid one.
+// segmentScan scans segments in offset order. After the first invalid batch it only searches for a
+// later valid batch.
 type segmentScan struct {
-	fsys   vfs.FS
-	dir    string
-	from   int64
-	end    int64 // offset after the last valid batch
-	broken error // what is wrong behind it
-	visit  func(protocol.Batch) error
+	fsys       vfs.FS
+	dir        string
+	from       int64
+	end        int64 // offset after the last valid batch
+	corruption error // validation error of the data after end, if any
+	visit      func(protocol.Batch) error
 }
 
-func (s *segmentScan) segment(base int64) error {
+func (s *segmentScan) scanSegment(base int64) error {
 	path := filepath.Join(s.dir, fmt.Sprintf("%020d.log", base))
 	f, err := s.fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return fmt.Errorf("reading the metadata log: %w", err)
 	}
-	defer func() { _ = f.Close() }() // nothing was written
-	position := int64(-1)            // where the broken batch begins; it may be in a segment before
-	if s.broken == nil {
-		position, err = s.batches(f)
+	defer func() { _ = f.Close() }() // opened read-only
+	// Start of the invalid batch; -1 if it is in an earlier segment.
+	position := int64(-1)
+	if s.corruption == nil {
+		position, err = s.scanBatches(f)
 	}
-	found := false
-	if err == nil && s.broken != nil {
-		found, err = logstore.ValidBatchAfter(f, position, s.end)
+	validFollows := false
+	if err == nil && s.corruption != nil {
+		validFollows, err = logstore.ValidBatchAfter(f, position, s.end)
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s, position %d: %w", path, position, err)
-	case found:
-		return fmt.Errorf("the metadata log is damaged in its middle: %s, position %d, offset %d: %w; yet a valid batch "+
-			"follows. Cutting the log there would lose committed changes, so nothing was changed: restore %s "+
-			"from a backup", path, position, s.end, s.broken, s.dir)
+	case validFollows:
+		return fmt.Errorf("the metadata log is corrupt: %s, position %d, offset %d: %w. A valid batch "+
+			"follows, so truncation would lose committed records and the log was left unchanged: restore %s "+
+			"from a backup", path, position, s.end, s.corruption, s.dir)
 	}
 	return nil
 }
 
-// batches visits the valid batches of a file, and says where they end.
-func (s *segmentScan) batches(f vfs.File) (position int64, err error) {
+// scanBatches visits the valid batches of a segment file and returns the position after the last
+// one.
+func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 	size, err := f.Size()
 	if err != nil {
 		return 0, err
 	}
 	read, err := logstore.InspectBatches(f, 0, size, func(b logstore.InspectedBatch) error {
-		if _, s.broken = checkBatch(b.Bytes); s.broken == nil && b.BaseOffset < s.end {
-			s.broken = fmt.Errorf("%w: offset %d after %d", protocol.ErrCorrupt, b.BaseOffset, s.end-1)
+		if _, s.corruption = checkBatch(b.Bytes); s.corruption == nil && b.BaseOffset < s.end {
+			s.corruption = fmt.Errorf("%w: out-of-order offset %d after %d", protocol.ErrCorrupt, b.BaseOffset, s.end-1)
 		}
-		if s.broken != nil {
-			return s.broken
+		if s.corruption != nil {
+			return s.corruption
 		}
 		if b.LastOffset >= s.from {
 			if err := s.visit(b.Batch); err != nil {
@@ -112,10 +115,10 @@ func (s *segmentScan) batches(f vfs.File) (position int64, err error) {
 		return nil
 	})
 	switch {
-	case s.broken != nil:
-		err = nil // it is the same
+	case s.corruption != nil:
+		err = nil // already recorded in s.corruption
 	case err == nil && read < size:
-		s.broken = fmt.Errorf("%w: no whole batch", protocol.ErrCorrupt)
+		s.corruption = fmt.Errorf("%w: incomplete batch", protocol.ErrCorrupt)
 	}
 	return position, err
 }

@@ -15,18 +15,20 @@ import (
 	"minikafka/protocol"
 )
 
-// A snapshot is the file <20-digit end offset>-<10-digit epoch>.checkpoint: a SnapshotHeader control
-// batch, data batches whose offsets start at 0, a SnapshotFooter control batch. Beside ours stands a
-// file of the same name with the suffix .raft: the raft index that the end offset corresponds to. Apache
-// Kafka ignores that file; where it is missing, Kafka or a broker wrote the snapshot (copied.go).
+// A snapshot is stored as <20-digit end offset>-<10-digit epoch>.checkpoint and contains a
+// SnapshotHeader control batch, data batches and a SnapshotFooter control batch, with offsets
+// starting at 0 (KIP-630). A sidecar file with the suffix .raft holds the raft index of the end
+// offset. Apache Kafka ignores the sidecar, and snapshots written by Kafka or by a broker have none
+// (see raftindex.go).
 const (
 	checkpointSuffix = ".checkpoint"
 	raftIndexSuffix  = ".raft"
-	// recordsPerSnapshotBatch bounds a snapshot's batches, like Kafka's.
+	// recordsPerSnapshotBatch limits the number of records in each batch of a snapshot.
 	recordsPerSnapshotBatch = 1024
 )
 
-// snapshotID names a snapshot: everything below EndOffset, whose last entry is of Epoch.
+// snapshotID identifies a snapshot by its exclusive end offset and the leader epoch of its last
+// entry.
 type snapshotID struct {
 	EndOffset int64
 	Epoch     int32
@@ -44,14 +46,14 @@ func parseSnapshotName(name, suffix string) (id snapshotID, ok bool) {
 	return snapshotID{end, int32(epoch)}, err1 == nil && err2 == nil && end >= 0 && epoch >= 0
 }
 
-// listSnapshots finds the snapshots of a directory, oldest first.
+// listSnapshots returns the snapshots in dir, oldest first.
 func listSnapshots(fsys vfs.FS, dir string) ([]snapshotID, error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("listing %s: %w", dir, err)
 	}
 	var out []snapshotID
-	for _, e := range entries { // sorted by name, which is by offset
+	for _, e := range entries { // Name order is offset order.
 		if id, ok := parseSnapshotName(e.Name(), checkpointSuffix); ok {
 			out = append(out, id)
 		}
@@ -59,19 +61,21 @@ func listSnapshots(fsys vfs.FS, dir string) ([]snapshotID, error) {
 	return out, nil
 }
 
-// snapshot is the content of a snapshot file.
+// snapshot is a decoded snapshot file.
 type snapshot struct {
-	id        snapshotID
-	index     uint64                   // raft's index of the last entry in it; 0 in a broker's
-	lastTime  int64                    // timestamp of that entry, ms
-	controls  []metadata.ControlRecord // KRaftVersion and KRaftVoters, in the order of the file
-	records   []metadata.Record
-	level     int16 // metadata.version, to write at
-	takesOver bool  // it is a leader's, and the log has not begun anew behind it yet
-	counted   bool  // index is raft's; else nobody noted it
+	id snapshotID
+	// Raft index of the last included entry; 0 when written by a broker.
+	index uint64
+	// Timestamp of the last included entry, in Unix milliseconds.
+	lastTimestamp   int64
+	controls        []metadata.ControlRecord // KRaftVersion and KRaftVoters records, in file order
+	records         []metadata.Record
+	metadataVersion int16 // metadata.version used for encoding
+	replacesLog     bool  // received from the leader, and the local log is not yet truncated
+	hasRaftIndex    bool  // index was read from the sidecar file
 }
 
-// readSnapshot reads and checks a whole snapshot file.
+// readSnapshot reads and validates a snapshot and its raft index.
 func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 	s := &snapshot{id: id}
 	complete, err := readCheckpoint(fsys, filepath.Join(dir, id.name()+checkpointSuffix), s)
@@ -79,18 +83,19 @@ func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 		return nil, err
 	}
 	if !complete {
-		return nil, fmt.Errorf("%w: snapshot %s has no header or no footer: it was not written to its end", protocol.ErrCorrupt, id.name())
+		return nil, fmt.Errorf("%w: snapshot %s is incomplete: missing header or footer", protocol.ErrCorrupt, id.name())
 	}
-	beside, err := readRaftIndex(fsys, dir, id)
-	s.index, s.takesOver, s.counted = beside.Index, beside.TakesOver, err == nil
-	if errors.Is(err, fs.ErrNotExist) { // counting starts anew: an index never exceeds an offset, because every entry takes at least one
+	indexFile, err := readRaftIndex(fsys, dir, id)
+	s.index, s.replacesLog, s.hasRaftIndex = indexFile.Index, indexFile.TakesOver, err == nil
+	// The end offset is an upper bound for the index, because every entry has at least one record.
+	if errors.Is(err, fs.ErrNotExist) {
 		s.index, err = uint64(id.EndOffset), nil
 	}
 	return s, err
 }
 
-// readCheckpoint reads a file of batches: a snapshot, or the bootstrap.checkpoint of Kafka before 4.4,
-// which has neither header nor footer; complete says that both are there.
+// readCheckpoint reads a snapshot or the bootstrap.checkpoint file of Kafka before 4.4. complete
+// reports whether both header and footer are present, which only a snapshot requires.
 func readCheckpoint(fsys vfs.FS, path string, s *snapshot) (complete bool, err error) {
 	data, err := fsys.ReadFile(path)
 	if err != nil {
@@ -99,7 +104,7 @@ func readCheckpoint(fsys vfs.FS, path string, s *snapshot) (complete bool, err e
 	return s.decode(path, data)
 }
 
-// decode reads what is in a file, or will be.
+// decode parses snapshot data into s. path is used only in error messages.
 func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 	header, footer := false, false
 	for len(data) > 0 {
@@ -109,21 +114,21 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 		}
 		data = data[len(batch):]
 		if !batch.IsControl() {
-			records, err := recordsOf(batch)
+			records, err := decodeRecords(batch)
 			if err != nil {
 				return false, fmt.Errorf("%s: %w", path, err)
 			}
 			s.records = append(s.records, records...)
 			continue
 		}
-		controls, err := controlsOf(batch)
+		controls, err := decodeControlRecords(batch)
 		if err != nil {
 			return false, fmt.Errorf("%s: %w", path, err)
 		}
 		for _, c := range controls {
 			switch r := c.(type) {
 			case *metadata.SnapshotHeaderRecord:
-				header, s.lastTime = true, r.LastContainedLogTimestamp
+				header, s.lastTimestamp = true, r.LastContainedLogTimestamp
 			case *metadata.SnapshotFooterRecord:
 				footer = true
 			default:
@@ -134,13 +139,13 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 	return header && footer, nil
 }
 
-// encode is the content of the snapshot file.
+// encode returns the contents of the snapshot file.
 func (s *snapshot) encode(now int64) ([]byte, error) {
-	head := append([]metadata.ControlRecord{&metadata.SnapshotHeaderRecord{LastContainedLogTimestamp: s.lastTime}}, s.controls...)
+	head := append([]metadata.ControlRecord{&metadata.SnapshotHeaderRecord{LastContainedLogTimestamp: s.lastTimestamp}}, s.controls...)
 	var out []byte
 	next := int64(0)
 	add := func(batch protocol.Batch) {
-		batch.SetBaseOffset(next) // this and the epoch lie outside of the CRC
+		batch.SetBaseOffset(next) // The CRC covers neither the base offset nor the leader epoch.
 		batch.SetLeaderEpoch(s.id.Epoch)
 		next = batch.NextOffset()
 		out = append(out, batch...)
@@ -148,7 +153,7 @@ func (s *snapshot) encode(now int64) ([]byte, error) {
 	add(controlBatch(now, head...))
 	for rest := s.records; len(rest) > 0; {
 		n := min(len(rest), recordsPerSnapshotBatch)
-		batch, err := encodeRecords(rest[:n], s.level, now)
+		batch, err := encodeRecords(rest[:n], s.metadataVersion, now)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a snapshot: %w", err)
 		}
@@ -159,21 +164,21 @@ func (s *snapshot) encode(now int64) ([]byte, error) {
 	return out, nil
 }
 
-// write puts the snapshot on disk: complete under its name, or not there at all.
+// write stores the snapshot atomically.
 func (s *snapshot) write(fsys vfs.FS, dir string, now int64) error {
 	content, err := s.encode(now)
 	if err != nil {
 		return err
 	}
-	if s.index == 0 { // a broker does not know it
+	if s.index == 0 { // Brokers do not know the raft index.
 		return logstore.WriteAtomic(fsys, filepath.Join(dir, s.id.name()+checkpointSuffix), content)
 	}
 	return writeSnapshot(fsys, dir, s.id, raftIndexFile{Index: s.index}, content)
 }
 
-// writeSnapshot writes the two files of a snapshot, the index first.
-func writeSnapshot(fsys vfs.FS, dir string, id snapshotID, beside raftIndexFile, content []byte) error {
-	if err := beside.write(fsys, dir, id); err != nil {
+// writeSnapshot writes the raft index file and then the snapshot file.
+func writeSnapshot(fsys vfs.FS, dir string, id snapshotID, indexFile raftIndexFile, content []byte) error {
+	if err := indexFile.write(fsys, dir, id); err != nil {
 		return err
 	}
 	return logstore.WriteAtomic(fsys, filepath.Join(dir, id.name()+checkpointSuffix), content)
@@ -182,8 +187,8 @@ func writeSnapshot(fsys vfs.FS, dir string, id snapshotID, beside raftIndexFile,
 type raftIndexFile struct {
 	Version int    `json:"version"`
 	Index   uint64 `json:"index"`
-	// TakesOver: the snapshot is a leader's. It stands for the log until that has begun anew behind it: a start that finds a part of the old
-	// log, or none, misses nothing.
+	// ReplacesLog marks a snapshot received from the leader until the local log has been truncated.
+	// While it is set, startup ignores any remains of the old log.
 	TakesOver bool `json:"takes_over,omitempty"`
 }
 
@@ -195,7 +200,7 @@ func (f raftIndexFile) write(fsys vfs.FS, dir string, id snapshotID) error {
 	return logstore.WriteAtomic(fsys, filepath.Join(dir, id.name()+raftIndexSuffix), append(content, '\n'))
 }
 
-// readRaftIndex is the index beside a snapshot.
+// readRaftIndex reads a snapshot's raft index file.
 func readRaftIndex(fsys vfs.FS, dir string, id snapshotID) (f raftIndexFile, err error) {
 	path := filepath.Join(dir, id.name()+raftIndexSuffix)
 	data, err := fsys.ReadFile(path)
@@ -208,7 +213,7 @@ func readRaftIndex(fsys vfs.FS, dir string, id snapshotID) (f raftIndexFile, err
 	return f, nil
 }
 
-// removeSnapshotsBelow removes the snapshots before keep, and raft indexes without a snapshot.
+// removeSnapshotsBelow deletes the snapshots and raft index files older than keep.
 func removeSnapshotsBelow(fsys vfs.FS, dir string, keep snapshotID) error {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -228,14 +233,15 @@ func removeSnapshotsBelow(fsys vfs.FS, dir string, keep snapshotID) error {
 	return nil
 }
 
-// removeParts removes what a crash left of files that were being written.
-func removeParts(fsys vfs.FS, dir string) error {
+// removePartialFiles deletes the temporary files left by a crash.
+func removePartialFiles(fsys vfs.FS, dir string) error {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("listing %s: %w", dir, err)
 	}
 	for _, e := range entries {
-		if ext := filepath.Ext(e.Name()); ext == ".tmp" || ext == ".part" { // ours, and Kafka's
+		// Mini Kafka uses .tmp and Apache Kafka uses .part.
+		if ext := filepath.Ext(e.Name()); ext == ".tmp" || ext == ".part" {
 			if err := fsys.Remove(filepath.Join(dir, e.Name())); err != nil {
 				return fmt.Errorf("removing a partial file: %w", err)
 			}

@@ -10,10 +10,12 @@ import (
 	"minikafka/protocol"
 )
 
-// newMachine returns this node's metadata state machine with randomly seeded replica placement.
-func newMachine(o Options) *fsm.Machine {
+// newStateMachine returns this node's metadata state machine with randomly seeded replica
+// placement.
+func newStateMachine(o Options) *fsm.Machine {
 	var seed [16]byte
-	_, _ = rand.Read(seed[:])                                                                                 // crypto/rand.Read never fails
+	// crypto/rand.Read never fails.
+	_, _ = rand.Read(seed[:])
 	rng := mathrand.New(mathrand.NewPCG(binary.BigEndian.Uint64(seed[:]), binary.BigEndian.Uint64(seed[8:]))) //nolint:gosec // replica placement is not security-sensitive
-	return fsm.New(o.NodeID, metadata.VoterSet(ownVoter(o, nil)), func() metadata.UUID { return protocol.NewUUID() }, rng)
+	return fsm.New(o.NodeID, metadata.VoterSet(soleVoterSet(o, nil)), func() metadata.UUID { return protocol.NewUUID() }, rng)
 }

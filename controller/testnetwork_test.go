@@ -37,14 +37,16 @@ type testHost struct {
 	disk         *vfs.Mem
 	fsyncLatency atomic.Int64 // nanoseconds
 	controller   atomic.Pointer[Controller]
-	isolated     atomic.Bool     // drops the host's requests and responses without closing connections
-	dialed       sync.Map        // set of addresses
-	process      context.Context //nolint:containedctx // canceled when the process exits
-	kill         context.CancelFunc
-	waitOpen     func() error // returns the error of Open
+	// Drops the host's requests and responses without closing connections.
+	isolated atomic.Bool
+	dialed   sync.Map        // set of addresses
+	process  context.Context //nolint:containedctx // canceled when the process exits
+	kill     context.CancelFunc
+	waitOpen func() error // returns the error of Open
 }
 
-// slowFS delays every fsync. Sleeping in a vfs.Faulty rule would hold a mutex and stop synctest's clock.
+// slowFS delays every fsync. Sleeping in a vfs.Faulty rule would hold a mutex and stop synctest's
+// clock.
 type slowFS struct {
 	vfs.FS
 	latency *atomic.Int64
@@ -128,7 +130,7 @@ func (n *testNetwork) startQuorum(overrides map[string]string) (hosts []*testHos
 	var initial []metadata.KRaftVoter
 	for id := int32(1); id <= 3; id++ {
 		hosts = append(hosts, n.newHost("prod", id, newDataDir(n.t), overrides))
-		initial = append(initial, voterAt(id, metadata.UUID{byte(id)}, siteEndpoints("prod", id)))
+		initial = append(initial, newVoter(id, metadata.UUID{byte(id)}, siteEndpoints("prod", id)))
 	}
 	for _, h := range hosts {
 		if !config.HasStaticVoters(h.options.Config) {
@@ -162,7 +164,7 @@ func (n *testNetwork) dial(from *testHost, address string) (net.Conn, error) {
 	context.AfterFunc(to.process, closeConn)
 	context.AfterFunc(conn, func() { _ = server.Close() })
 	c := to.controller.Load()
-	w := &wire{t: n.t, envelope: func(req *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
+	w := &pipeServer{t: n.t, envelope: func(req *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
 		resp := kmsg.NewPtrEnvelopeResponse()
 		if from.isolated.Load() || to.isolated.Load() {
 			<-conn.Done()
@@ -185,7 +187,7 @@ func (n *testNetwork) waitForLeader(hosts []*testHost, timeout time.Duration) (l
 	n.t.Helper()
 	for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		for i, h := range hosts {
-			if c := h.controller.Load(); c != nil && c.replica.leader.Load().knows {
+			if c := h.controller.Load(); c != nil && c.replica.leader.Load().established {
 				return h, slices.Delete(slices.Clone(hosts), i, i+1)
 			}
 		}

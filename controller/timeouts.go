@@ -8,7 +8,7 @@ import (
 
 const (
 	// minQuorumTimeout keeps every timeout several raft ticks long.
-	minQuorumTimeout = 5 * tick
+	minQuorumTimeout = 5 * tickInterval
 	// maxElectionBackoffShift caps the election timeout at 8 times its configured value.
 	maxElectionBackoffShift = 3
 )
@@ -30,7 +30,8 @@ func (o Options) requestTimeout() time.Duration {
 }
 
 // commitTimeout returns the timeout of a controller request that writes records. The request may
-// wait for the batch in flight and then for its own; the leader and a follower sync each in sequence.
+// wait for the batch in flight and then for its own; the leader and a follower sync each in
+// sequence.
 func (o Options) commitTimeout() time.Duration { return o.requestTimeout() + 4*o.fetchTimeout() }
 
 // heartbeatTimeout returns the timeout of a BrokerHeartbeat request. A raised request timeout is
@@ -55,7 +56,7 @@ type electionTimer struct {
 
 // raftTicks returns the number of raft ticks that correspond to one tick interval. voteLatency is
 // the expected time for another voter to persist its vote.
-func (e *electionTimer) raftTicks(o Options, leader leadership, voteLatency time.Duration) int {
+func (e *electionTimer) raftTicks(o Options, leader leaderAndEpoch, voteLatency time.Duration) int {
 	if leader.id >= 0 {
 		*e = electionTimer{epoch: leader.epoch}
 		return 1

@@ -67,7 +67,7 @@ func TestFailoverWaitsForFetchTimeoutUnlessLeaderExits(t *testing.T) {
 		minTime, maxTime time.Duration
 	}{
 		"process exit":      {func(h *testHost) { h.kill() }, 0, 300 * time.Millisecond},
-		"network partition": {func(h *testHost) { h.isolated.Store(true) }, fetchTimeout - 2*tick, 4 * fetchTimeout},
+		"network partition": {func(h *testHost) { h.isolated.Store(true) }, fetchTimeout - 2*tickInterval, 4 * fetchTimeout},
 		"hung disk": {func(h *testHost) {
 			h.fsyncLatency.Store(int64(6 * fetchTimeout))
 			c := h.controller.Load()
@@ -79,7 +79,7 @@ func TestFailoverWaitsForFetchTimeoutUnlessLeaderExits(t *testing.T) {
 				n, overrides := newTestNetwork(t, time.Millisecond), staticQuorumConfig("prod")
 				overrides["controller.quorum.fetch.timeout.ms"] = fmt.Sprint(fetchTimeout.Milliseconds())
 				leader, followers := n.waitForLeader(n.startQuorum(overrides), time.Second)
-				time.Sleep(time.Second + tick/2)
+				time.Sleep(time.Second + tickInterval/2)
 				start := time.Now()
 				tc.fail(leader)
 				n.waitForLeader(followers, tc.maxTime)

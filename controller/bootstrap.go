@@ -1,0 +1,241 @@
+package controller
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/config"
+	"minikafka/protocol"
+)
+
+// bootstrapRetryInterval is the delay between handshake rounds while a new quorum is bootstrapped.
+const bootstrapRetryInterval = 20 * time.Millisecond
+
+// handshakeState holds the handshake that this node sends to its peers, during and after bootstrap.
+type handshakeState struct {
+	mu          sync.Mutex
+	self        peerHandshake
+	lastWarning time.Time // time of the last warning about a misconfigured controller
+}
+
+// handshakeWarnInterval rate-limits warnings about peers, which retry twice a second.
+const handshakeWarnInterval = time.Minute
+
+func (f *handshakeState) allowWarning(now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now.Sub(f.lastWarning) < handshakeWarnInterval {
+		return false
+	}
+	f.lastWarning = now
+	return true
+}
+
+func (f *handshakeState) set(self peerHandshake) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.self = self
+}
+
+func (f *handshakeState) get() peerHandshake {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.self
+}
+
+// localHandshake returns this node's handshake with the latest voter set in its log.
+func (c *Controller) localHandshake() peerHandshake {
+	self := c.handshake.get()
+	if members := c.replica.members.Load(); members != nil && len(*members) > 0 {
+		self.Voters = *members
+	}
+	return self
+}
+
+// maxHandshakeBytes limits the size of a handshake. It is enough for 100 voters.
+const maxHandshakeBytes = 64 << 10
+
+// handleHandshake processes a peer's handshake and returns this node's encoded handshake.
+func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
+	if len(content) > maxHandshakeBytes {
+		return nil, fmt.Errorf("%w: handshake of %d bytes exceeds the limit of %d", kerr.InvalidRequest, len(content), maxHandshakeBytes)
+	}
+	var other peerHandshake
+	if err := json.Unmarshal(content, &other); err != nil {
+		return nil, fmt.Errorf("decoding the controller handshake: %w", err)
+	}
+	self := c.localHandshake()
+	switch r := c.replica; {
+	case other.Node.VoterID == probeNodeID:
+	case other.ClusterID == self.ClusterID && self.isSeparateQuorum(other):
+		if c.handshake.allowWarning(c.o.Clock.Now()) {
+			c.o.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+
+				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories", "voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
+		}
+	case r.knownPeers.Load() != nil && other.ClusterID == self.ClusterID:
+		r.admitPeer(other)
+	case c.Alone() && c.handshake.allowWarning(c.o.Clock.Now()):
+		c.o.Logger.Warn("another controller cannot join because this node runs in single-controller mode; list all controllers in "+
+			"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
+	}
+	resp, err := json.Marshal(self)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the controller handshake: %w", err)
+	}
+	return resp, nil
+}
+
+// isMultiVoter reports whether the quorum has other voters or is configured to accept them.
+func (c *Controller) isMultiVoter(inspection *Inspection) bool {
+	members := voterSet(inspection.image.Voters)
+	return members.isMultiVoter() || len(members) == 1 && members.byNodeID(c.o.NodeID) == nil || c.staticVoters.isMultiVoter() ||
+		inspection.image.KRaftVersion > 0 && config.QuorumChanges(c.o.Config)
+}
+
+// joinQuorum discovers the other voters and starts raft. It returns when the image has caught up
+// with the leader's high watermark.
+func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) error {
+	self := peerHandshake{ClusterID: c.o.ClusterID, Node: newVoter(c.o.NodeID, c.o.DirectoryID, c.o.Endpoints), Voters: inspection.image.Voters}
+	if v := c.staticVoters.byNodeID(c.o.NodeID); v != nil {
+		self.Node.Endpoints = v.Endpoints // Peers use the configured address.
+	}
+	self.Incarnation = rand.Text()
+	if err := c.checkNotClone(ctx, self); err != nil {
+		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.replica.log.Close())
+	}
+	if inspection.isSoleVoter(c.o) {
+		// A sole voter can update its own endpoints. If the config now lists more voters, they will
+		// dial this node at its configured address.
+		if self.Voters = soleVoterSet(c.o, self.Voters); c.staticVoters.isMultiVoter() {
+			self.Voters = voterSet{self.Node}
+		}
+	} else if self.Voters != nil {
+		if err := inspection.checkQuorumState(c.o); err != nil {
+			return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.replica.log.Close())
+		}
+	}
+	c.handshake.set(self)
+	if c.o.Serve != nil {
+		c.o.Serve(c)
+	}
+	if self.Voters == nil {
+		var members voterSet
+		var err error
+		if c.staticVoters.isMultiVoter() {
+			members, err = c.bootstrapQuorum(ctx, self)
+		}
+		if err == nil && members != nil {
+			err = inspection.writeInitialVoters(c.o, members)
+		}
+		if err != nil {
+			return errors.Join(fmt.Errorf("bootstrapping the metadata quorum: %w", err), c.replica.log.Close())
+		}
+		self.Voters = members
+		c.handshake.set(self)
+		inspection.state.version, inspection.state.voters = 1, nil
+	}
+	catchUpOffset, err := c.initRaftMember(inspection, self.Voters)
+	if err != nil {
+		return errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
+	}
+	go c.run()
+	if err := c.loader.awaitInitialImage(ctx, c.o, catchUpOffset); err != nil {
+		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.Close())
+	}
+	return nil
+}
+
+// bootstrapQuorum exchanges handshakes with the static voters until the voter set is known. It
+// returns nil if a quorum already exists in which this node is not a voter.
+func (c *Controller) bootstrapQuorum(ctx context.Context, self peerHandshake) (voterSet, error) {
+	clients := map[int32]*protocol.Client{}
+	for i := range c.staticVoters {
+		m := &c.staticVoters[i]
+		if m.VoterID != c.o.NodeID {
+			clients[m.VoterID] = &protocol.Client{ID: fmt.Sprintf("controller-%d", c.o.NodeID), Address: voterAddress(m), Dial: c.o.dialController()}
+			defer clients[m.VoterID].Close()
+		}
+	}
+	f, lastLog := newQuorumBootstrap(self, c.staticVoters.nodeIDs()), time.Now()
+	for {
+		for _, client := range clients {
+			other, err := c.handshakeWithTimeout(ctx, client, self)
+			if err == nil {
+				err = f.handleHandshake(other)
+			} else if ctx.Err() == nil {
+				err = nil
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		if members := f.resolveVoters(); members != nil || f.isLearner {
+			return members, nil
+		}
+		if time.Since(lastLog) > 5*time.Second {
+			lastLog = time.Now()
+			c.o.Logger.Info("waiting for all configured controllers to bootstrap a new quorum", "missing", f.missingPeers())
+		}
+		select {
+		case <-time.After(bootstrapRetryInterval):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("no response from controllers %v: %w", f.missingPeers(), ctx.Err())
+		}
+	}
+}
+
+func (c *Controller) handshakeWithTimeout(ctx context.Context, client *protocol.Client, self peerHandshake) (peerHandshake, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.o.requestTimeout())
+	defer cancel()
+	return exchangeHandshake(ctx, client, self)
+}
+
+// initRaftMember sets up raft and the peer transport. The returned channel receives the offset that
+// the initial image must reach.
+func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (catchUpOffset <-chan int64, err error) {
+	r := c.replica
+	offsets := make(chan int64, 1)
+	c.forwarder = newForwarder(c)
+	r.raftMember = &raftMember{
+		forwarder: c.forwarder,
+		events:    make(chan func() error, 1024), activations: make(chan activeEpoch, 1), catchUpOffset: offsets,
+		peers: newPeerTransport(c.o, c.loader.applied.endOffset), localHandshake: c.localHandshake,
+		electionTimer: electionTimer{epoch: inspection.state.leaderEpoch},
+		discovery:     discoveryState{idleTicks: map[uint64]int{}, leaderlessTicks: discoveryDelayTicks - 1},
+	}
+	r.peers.incarnation = c.handshake.get().Incarnation
+	if members == nil {
+		members = voterSet{}
+	}
+	r.store.history = inspection.history
+	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, members, r); err != nil {
+		r.peers.close()
+		return nil, err
+	}
+	c.loader.onPublish = func() { r.peers.reportApplied(r.leader.Load().raftID) }
+	r.members.Store(&members)
+	r.syncPeers()
+	if members.byRaftID(r.quorum.id) == nil {
+		c.o.Logger.Warn("this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
+			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.nodeIDs())
+	}
+	// Campaign as if a leader had just exited, so that the first election need not wait for a
+	// timeout.
+	r.exitedLeader, r.exitEpoch = sentinelRaftID, r.quorum.epoch()
+	r.enqueue(func() error {
+		r.campaignStaggered()
+		if err := r.processReady(); err != nil {
+			return err
+		}
+		r.quorum.node.ReadIndex(startupReadContext) // A sole voter is already the leader.
+		return r.processReady()
+	})
+	return offsets, nil
+}

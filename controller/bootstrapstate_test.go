@@ -1,0 +1,176 @@
+package controller
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
+	"minikafka/metadata"
+)
+
+// modelVoterSet holds the directory IDs of three voters. The zero value means no voter set.
+type modelVoterSet [3]byte
+
+// modelHandshake is a compact peerHandshake. The zero value means no handshake.
+type modelHandshake struct {
+	disk   byte
+	voters modelVoterSet
+}
+
+// bootstrapModel is one state of three nodes bootstrapping a quorum. Nodes may restart at any time,
+// responses may be delayed, and one disk may be lost.
+type bootstrapModel struct {
+	nodes    [3]modelNode
+	diskLost bool
+}
+
+type modelNode struct {
+	modelHandshake
+	received [3]modelHandshake // last handshake from each node
+	inflight [3]modelHandshake // undelivered response from each node
+	failed   bool
+}
+
+func (s modelHandshake) toHandshake(id int) peerHandshake {
+	i := peerHandshake{ClusterID: "c", Node: metadata.KRaftVoter{VoterID: int32(id), VoterDirectoryID: metadata.UUID{s.disk}}}
+	for other, disk := range s.voters {
+		if disk != 0 {
+			i.Voters = append(i.Voters, metadata.KRaftVoter{VoterID: int32(other), VoterDirectoryID: metadata.UUID{disk}})
+		}
+	}
+	return i
+}
+
+// transitionCache memoizes each node's transitions, because most model states differ only in the
+// other nodes.
+type transitionCache [3]map[modelNode]modelNode
+
+// deliver delivers a handshake response to a node, as bootstrapQuorum does.
+func (d transitionCache) deliver(w bootstrapModel, to, from int) bootstrapModel {
+	n := &w.nodes[to]
+	n.received[from], n.inflight[from] = n.inflight[from], modelHandshake{}
+	input := *n
+	input.inflight = [3]modelHandshake{}
+	decided, known := d[to][input]
+	if !known {
+		decided = input.resolveVoters(to)
+		d[to][input] = decided
+	}
+	n.voters, n.failed = decided.voters, decided.failed
+	return w
+}
+
+func (n modelNode) resolveVoters(id int) modelNode {
+	f := newQuorumBootstrap(n.toHandshake(id), []int32{0, 1, 2})
+	for other, s := range n.received {
+		if s.disk != 0 && f.handleHandshake(s.toHandshake(other)) != nil {
+			n.failed = true
+			return n
+		}
+	}
+	for _, v := range f.resolveVoters() {
+		n.voters[v.VoterID] = v.VoterDirectoryID[0]
+	}
+	return n
+}
+
+// successors returns all states reachable from w in one step.
+func (d transitionCache) successors(w bootstrapModel) (out []bootstrapModel) {
+	for i := range w.nodes {
+		restarted := w
+		restarted.nodes[i] = modelNode{modelHandshake: w.nodes[i].modelHandshake}
+		out = append(out, restarted)
+		if !w.diskLost {
+			restarted.diskLost, restarted.nodes[i].modelHandshake = true, modelHandshake{disk: 'x'}
+			out = append(out, restarted)
+		}
+		if w.nodes[i].voters != (modelVoterSet{}) || w.nodes[i].failed {
+			continue
+		}
+		for j := range w.nodes {
+			if i == j {
+				continue
+			}
+			requested := w
+			requested.nodes[i].inflight[j] = w.nodes[j].modelHandshake
+			out = append(out, requested)
+			if w.nodes[i].inflight[j].disk != 0 {
+				out = append(out, d.deliver(w, i, j))
+			}
+		}
+	}
+	return out
+}
+
+// quorum returns the voter set that a majority has persisted and that may therefore have committed
+// records. Majorities overlap, so there is at most one.
+func (w bootstrapModel) quorum() modelVoterSet {
+	for _, n := range w.nodes {
+		members := 0
+		for _, other := range w.nodes {
+			if other.voters == n.voters {
+				members++
+			}
+		}
+		if n.voters != (modelVoterSet{}) && members >= 2 {
+			return n.voters
+		}
+	}
+	return modelVoterSet{}
+}
+
+func TestBootstrapFormsSingleQuorumInEveryInterleaving(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
+	// previous is the quorum formed on the path to a state. No different quorum may form later.
+	type searchState struct {
+		bootstrapModel
+		previous modelVoterSet
+	}
+	first := searchState{bootstrapModel: bootstrapModel{nodes: [3]modelNode{{modelHandshake: modelHandshake{disk: 'a'}}, {modelHandshake: modelHandshake{disk: 'b'}}, {modelHandshake: modelHandshake{disk: 'c'}}}}}
+	d := transitionCache{{}, {}, {}}
+	seen, todo, formed := map[searchState]bool{}, []searchState{first}, map[modelVoterSet]bool{}
+	for len(todo) > 0 {
+		r := todo[len(todo)-1]
+		todo = todo[:len(todo)-1]
+		for _, w := range d.successors(r.bootstrapModel) {
+			n := searchState{w, r.previous}
+			if q := w.quorum(); q != (modelVoterSet{}) {
+				if r.previous != (modelVoterSet{}) && r.previous != q {
+					t.Fatalf("quorum %s formed after quorum %s: %+v", q, r.previous, w)
+				}
+				n.previous, formed[q] = q, true
+			}
+			for id, node := range w.nodes {
+				if node.voters != (modelVoterSet{}) && node.voters[id] != node.disk {
+					t.Fatalf("node %d adopted a voter set that lists it with another directory ID: %+v", id, w)
+				}
+			}
+			if !seen[n] {
+				seen[n] = true
+				todo = append(todo, n)
+			}
+		}
+	}
+	t.Log(len(seen), "states")
+	for _, q := range []string{"abc", "xbc", "axc", "abx"} {
+		require.True(t, formed[modelVoterSet([]byte(q))], "no interleaving forms quorum %s", q)
+	}
+}
+
+func TestHandshakeDetectsReformattedVoter(t *testing.T) {
+	node := func(id int32, disk byte) metadata.KRaftVoter {
+		return metadata.KRaftVoter{VoterID: id, VoterDirectoryID: metadata.UUID{disk}}
+	}
+	original, current, second := node(1, 1), node(1, 9), node(2, 2)
+	standalone := peerHandshake{Node: current, Voters: voterSet{current}}
+	require.True(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original, second}}), "peer is a voter")
+	require.True(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original}}), "peer is a learner with the last copy of the metadata")
+	require.False(t, standalone.wasReformatted(peerHandshake{Node: second}), "peer has no voter set")
+	require.False(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{current, second}}), "peer is a removed voter")
+	require.False(t, peerHandshake{Node: current}.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original, second}}), "node restarted without a voter set")
+	require.True(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{second}}), "peer has removed the old directory from its voter set")
+	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{current, second}}), "peer is a removed voter")
+	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{newVoter(9, metadata.UUID{9}, nil)}}), "peer is a learner that is catching up")
+}

@@ -1,0 +1,358 @@
+package controller
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// controllerChannel is a pool of connections to the active controller, each with at most one
+// request in flight. It corresponds to Kafka's NodeToControllerChannelManager.
+type controllerChannel struct {
+	clientID string
+	dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	busy     chan struct{} // semaphore with one token per connection in use
+
+	mu   sync.Mutex         // guards idle
+	idle []*protocol.Client // most recently used last; not necessarily connected
+}
+
+func newControllerChannel(o Options, connections int) *controllerChannel {
+	return &controllerChannel{clientID: strconv.Itoa(int(o.NodeID)), dial: o.dialController(), busy: make(chan struct{}, connections)}
+}
+
+// acquire returns a connection for the caller's exclusive use.
+func (l *controllerChannel) acquire(ctx context.Context) (*protocol.Client, error) {
+	select {
+	case l.busy <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := len(l.idle); n > 0 {
+		client := l.idle[n-1]
+		l.idle = l.idle[:n-1]
+		return client, nil
+	}
+	return &protocol.Client{ID: l.clientID, AskVersions: true, Dial: l.dial}, nil
+}
+
+func (l *controllerChannel) release(client *protocol.Client) {
+	l.mu.Lock()
+	l.idle = append(l.idle, client)
+	l.mu.Unlock()
+	<-l.busy
+}
+
+// close waits for in-flight requests and closes the connections.
+func (l *controllerChannel) close() {
+	for range cap(l.busy) {
+		l.busy <- struct{}{}
+	}
+	for _, client := range l.idle {
+		client.Close()
+	}
+	for range cap(l.busy) {
+		<-l.busy
+	}
+}
+
+// maxInflightForwarded limits the client requests that a broker forwards concurrently. Apache Kafka
+// allows one, but this controller responds to CreateTopics only after all unfenced brokers have
+// applied it, so one hung broker would delay every other request.
+const maxInflightForwarded = 8
+
+// controllerChannels separates requests by type, as Apache Kafka's brokers do, so that a heartbeat
+// never waits behind a topic creation.
+type controllerChannels struct{ heartbeat, isr, forwarding *controllerChannel }
+
+func newControllerChannels(o Options) controllerChannels {
+	return controllerChannels{heartbeat: newControllerChannel(o, 1), isr: newControllerChannel(o, 1), forwarding: newControllerChannel(o, maxInflightForwarded)}
+}
+
+func (l controllerChannels) close() {
+	l.heartbeat.close()
+	l.isr.close()
+	l.forwarding.close()
+}
+
+// forAPI returns the channel for an API key. inEnvelope is true for client APIs, which are
+// forwarded in an Envelope.
+func (l controllerChannels) forAPI(key kmsg.Key) (channel *controllerChannel, inEnvelope bool) {
+	switch key { //nolint:exhaustive // all other APIs are forwarded client requests
+	case kmsg.BrokerRegistration, kmsg.BrokerHeartbeat:
+		return l.heartbeat, false
+	case kmsg.AlterPartition, kmsg.AssignReplicasToDirs:
+		return l.isr, false
+	case kmsg.AllocateProducerIDs:
+		return l.forwarding, false
+	}
+	return l.forwarding, true
+}
+
+// Timeouts for requests to the active controller.
+const (
+	forwardTimeout      = 30 * time.Second       // per attempt to forward a client request
+	channelRetryBackoff = 50 * time.Millisecond  // delay between attempts
+	deposedLeaderGrace  = 500 * time.Millisecond // time for a deposed leader to respond
+	channelRetryTimeout = 60 * time.Second       // upper bound for all attempts together
+	propagationTimeout  = 500 * time.Millisecond // time for a broker to apply a committed change
+)
+
+// forwarder routes a broker's requests to the active controller, local or remote.
+type forwarder struct {
+	o        Options
+	leader   *knownLeader
+	channels controllerChannels
+	applied  *offsetWaiters
+	image    func() *metadata.Image
+	// handleLocally is used while the controller in this process is active. It is nil on
+	// broker-only nodes.
+	handleLocally func(context.Context, kmsg.Request) (kmsg.Response, error)
+}
+
+// Request sends req to the active controller, with the semantics of [Controller.Request]. It
+// retries until it gets a response, times out or ctx is canceled. For client requests it also waits
+// briefly for this broker to apply the change.
+func (ob *Observer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return ob.forwarder.request(ctx, req)
+}
+
+func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	channel, inEnvelope := f.channels.forAPI(kmsg.Key(req.Key()))
+	totalTimeout, attemptTimeout := channelRetryTimeout, forwardTimeout
+	if !inEnvelope {
+		attemptTimeout = f.o.commitTimeout()
+	}
+	if channel == f.channels.heartbeat {
+		// A retried heartbeat does not wait for a commit, but a retried registration writes a new
+		// record.
+		if req.Key() == kmsg.BrokerHeartbeat.Int16() {
+			attemptTimeout = f.o.heartbeatTimeout()
+		}
+		totalTimeout = attemptTimeout
+	}
+	if t, ok := req.(kmsg.TimeoutRequest); ok && inEnvelope && t.Timeout() > 0 {
+		totalTimeout = min(totalTimeout, time.Duration(t.Timeout())*time.Millisecond)
+	}
+	ctx, cancel := context.WithTimeout(ctx, totalTimeout)
+	defer cancel()
+	for {
+		address, changed := f.leader.get()
+		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		go f.cancelOnLeaderChange(attemptCtx, cancel, changed)
+		resp, err := f.sendOnce(attemptCtx, channel, address, req, inEnvelope)
+		cancel()
+		if err == nil || errors.Is(err, errNonRetriable) {
+			return resp, err
+		}
+		timer := f.o.Clock.NewTimer(channelRetryBackoff)
+		select {
+		case <-changed:
+		case <-timer.C():
+		case <-ctx.Done():
+			timer.Stop()
+			return nil, errors.Join(ErrTimedOut, err)
+		}
+		timer.Stop()
+	}
+}
+
+// errNonRetriable marks a rejection by the controller that a retry cannot fix.
+var errNonRetriable = errors.New("the controller rejected the request")
+
+// cancelOnLeaderChange cancels an attempt shortly after the leader changes. A deposed leader
+// responds within that grace period unless it is unreachable.
+func (f *forwarder) cancelOnLeaderChange(attemptCtx context.Context, cancel func(), changed <-chan struct{}) {
+	select {
+	case <-changed:
+	case <-attemptCtx.Done():
+		return
+	}
+	timer := f.o.Clock.NewTimer(deposedLeaderGrace)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		cancel()
+	case <-attemptCtx.Done():
+	}
+}
+
+// sendOnce makes one attempt. Any error other than errNonRetriable means that no active controller
+// responded.
+func (f *forwarder) sendOnce(ctx context.Context, channel *controllerChannel, address string, req kmsg.Request, inEnvelope bool) (kmsg.Response, error) {
+	switch address {
+	case "":
+		return nil, fmt.Errorf("%w: the active controller is unknown", kerr.NotController)
+	case localLeaderAddress:
+		resp, err := f.handleLocally(ctx, req)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, kerr.NotController) || errors.Is(err, ErrClosed) {
+			err = fmt.Errorf("%w: %w", errNonRetriable, err)
+		}
+		return resp, err
+	}
+	resp, applied, err := channel.send(ctx, address, req, inEnvelope)
+	if err != nil {
+		return nil, err
+	}
+	if applied < 0 {
+		applied = f.awaitTopics(ctx, req, resp)
+	}
+	// The connection is already released.
+	f.applied.wait(ctx, f.o.Clock, applied+1, propagationTimeout)
+	return resp, nil
+}
+
+// awaitTopics waits until the local image reflects a CreateTopics or DeleteTopics response, because
+// Apache Kafka's controller does not send AppliedOffsetTag. It returns the image's offset, or -1 on
+// timeout or for other requests.
+func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg.Response) int64 {
+	creation, creates := req.(*kmsg.CreateTopicsRequest)
+	if creates && creation.ValidateOnly || !creates && req.Key() != kmsg.DeleteTopics.Int16() {
+		return -1
+	}
+	for deadline := f.o.Clock.Now().Add(propagationTimeout); ctx.Err() == nil && f.o.Clock.Now().Before(deadline); {
+		end := f.applied.endOffset() // Read before the image so that no update is missed.
+		image := f.image()
+		if imageReflectsTopics(image, resp) {
+			return image.Offset
+		}
+		f.applied.wait(ctx, f.o.Clock, end+1, deadline.Sub(f.o.Clock.Now()))
+	}
+	return -1
+}
+
+// imageReflectsTopics reports whether image reflects a CreateTopics or DeleteTopics response. It
+// matches by name for API versions without topic IDs.
+func imageReflectsTopics(image *metadata.Image, resp kmsg.Response) bool {
+	has := func(name *string, id metadata.UUID) bool {
+		if id == (metadata.UUID{}) && name != nil {
+			return image.TopicByName(*name) != nil
+		}
+		return image.TopicByID(id) != nil
+	}
+	if created, ok := resp.(*kmsg.CreateTopicsResponse); ok {
+		return !slices.ContainsFunc(created.Topics, func(t kmsg.CreateTopicsResponseTopic) bool { return t.ErrorCode == 0 && !has(&t.Topic, t.TopicID) })
+	}
+	return !slices.ContainsFunc(resp.(*kmsg.DeleteTopicsResponse).Topics, func(t kmsg.DeleteTopicsResponseTopic) bool {
+		return t.ErrorCode == 0 && has(t.Topic, t.TopicID)
+	})
+}
+
+// localLeaderAddress is the placeholder address used while this node is the active controller.
+const localLeaderAddress = "here"
+
+// send performs one request on a pooled connection. applied is the metadata offset that includes
+// the change, or -1 if unknown.
+func (l *controllerChannel) send(ctx context.Context, address string, req kmsg.Request, inEnvelope bool) (resp kmsg.Response, applied int64, err error) {
+	client, err := l.acquire(ctx)
+	if err != nil {
+		return nil, -1, err
+	}
+	defer l.release(client)
+	if client.Address != address {
+		client.Close()
+		client.Address = address
+	}
+	if principal, forwarded := ctx.Value(forwardedPrincipalKey{}).(Asker); inEnvelope && forwarded {
+		return sendInEnvelope(ctx, client, principal, req)
+	}
+	resp, err = client.Do(ctx, req)
+	if err == nil && topLevelErrorCode(resp) == kerr.NotController.Code {
+		client.Close()
+		return nil, -1, kerr.NotController
+	}
+	applied = -1
+	if created, ok := resp.(*kmsg.CreateTopicsResponse); ok {
+		applied = parseAppliedOffset(&created.UnknownTags)
+	}
+	return resp, applied, err
+}
+
+// topLevelErrorCode returns the error code of the response to a broker-originated request.
+func topLevelErrorCode(resp kmsg.Response) int16 {
+	switch r := resp.(type) {
+	case *kmsg.BrokerRegistrationResponse:
+		return r.ErrorCode
+	case *kmsg.BrokerHeartbeatResponse:
+		return r.ErrorCode
+	case *kmsg.AlterPartitionResponse:
+		return r.ErrorCode
+	case *kmsg.AllocateProducerIDsResponse:
+		return r.ErrorCode
+	case *kmsg.AssignReplicasToDirsResponse:
+		return r.ErrorCode
+	case *kmsg.CreateTopicsResponse: // Brokers create internal topics themselves.
+		if len(r.Topics) > 0 {
+			return r.Topics[0].ErrorCode
+		}
+	}
+	return 0
+}
+
+// AppliedOffsetTag is the key of a Mini Kafka tagged field in controller responses. Its value is
+// the metadata offset that includes the change, as a big-endian int64. Apache Kafka's brokers
+// ignore it.
+const AppliedTag = 0x6d6b
+
+// AppliedOffset returns the controller's last applied metadata offset from a BrokerHeartbeat
+// response. It returns -1 for other responses or if the tag is absent.
+func Applied(resp kmsg.Response) int64 {
+	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok {
+		return parseAppliedOffset(&heartbeat.UnknownTags)
+	}
+	return -1
+}
+
+// parseAppliedOffset returns the value of AppliedOffsetTag, or -1 if the tag is absent.
+func parseAppliedOffset(tags *kmsg.Tags) int64 {
+	applied := int64(-1)
+	tags.Each(func(key uint32, value []byte) {
+		if key == AppliedTag && len(value) == 8 {
+			applied = int64(binary.BigEndian.Uint64(value))
+		}
+	})
+	return applied
+}
+
+func sendInEnvelope(ctx context.Context, client *protocol.Client, principal Asker, req kmsg.Request) (resp kmsg.Response, applied int64, err error) {
+	const size = 4
+	envelope := kmsg.NewPtrEnvelopeRequest()
+	envelope.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).AppendRequest(nil, req, 0)[size:]
+	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(principal.Principal, principal.ByToken), principal.address()
+	rawResp, err := client.Do(ctx, envelope)
+	if err != nil {
+		return nil, -1, err
+	}
+	wrapped := rawResp.(*kmsg.EnvelopeResponse)
+	if err := kerr.ErrorForCode(wrapped.ErrorCode); err != nil {
+		switch {
+		case errors.Is(err, kerr.NotController):
+			client.Close()
+		case errors.Is(err, kerr.UnsupportedVersion):
+			err = fmt.Errorf("%w: %w", errNonRetriable, err)
+		default: // As in Apache Kafka, clients see inter-node errors only as UNKNOWN_SERVER_ERROR.
+			err = fmt.Errorf("%w: %w: %s", errNonRetriable, kerr.UnknownServerError, err.Error())
+		}
+		return nil, -1, fmt.Errorf("forwarding %s: %w", kmsg.Key(req.Key()).Name(), err)
+	}
+	applied = parseAppliedOffset(&wrapped.UnknownTags)
+	resp, err = protocol.ReadResponse(req, slices.Clone(wrapped.ResponseData))
+	if err != nil {
+		return nil, -1, fmt.Errorf("forwarding %s: %w", kmsg.Key(req.Key()).Name(), err)
+	}
+	return resp, applied, nil
+}

@@ -1,0 +1,163 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/controller/fsm"
+	"minikafka/metadata"
+)
+
+// exitDetector detects a broker's process exit long before its session expires: the kernel closes
+// its connections and its ports refuse new ones. A host failure causes neither and is left to the
+// session timeout.
+type exitDetector struct {
+	mu    sync.Mutex
+	conns map[int32]context.Context //nolint:containedctx // watched connection, by broker ID
+}
+
+// WatchHeartbeatConn registers the connection on which a broker sends heartbeats, to detect the
+// broker's exit. conn must be canceled when the connection closes.
+func (c *Controller) Heard(conn context.Context, id int32, epoch int64) {
+	if b := c.Image().Broker(id); b == nil || b.Epoch != epoch {
+		return
+	}
+	c.watchBrokerConn(conn, id, epoch, true)
+}
+
+// watchBrokerConn watches one connection per broker. A heartbeat connection replaces any other.
+func (c *Controller) watchBrokerConn(conn context.Context, id int32, epoch int64, heartbeats bool) {
+	p := &c.exitDetector
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if previous := p.conns[id]; previous == conn || previous != nil && !heartbeats {
+		return
+	}
+	if p.conns == nil {
+		p.conns = map[int32]context.Context{}
+	}
+	p.conns[id] = conn
+	context.AfterFunc(conn, func() { c.onBrokerDisconnect(conn, id, epoch) })
+}
+
+// onBrokerDisconnect checks whether a broker has exited after its watched connection closed, unless
+// it has already reconnected.
+func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch int64) {
+	p := &c.exitDetector
+	p.mu.Lock()
+	isCurrent := p.conns[id] == conn
+	if isCurrent {
+		delete(p.conns, id)
+	}
+	p.mu.Unlock()
+	b := c.Image().Broker(id)
+	if !isCurrent || b == nil || b.Epoch != epoch || c.replica.leader.Load().id != c.o.NodeID {
+		return
+	}
+	// Let a new incarnation register without waiting for the probe.
+	c.submitBrokerDisconnect(id, epoch, false)
+	if !c.brokerExited(b) || c.cannotReachOtherBrokers(b) {
+		return
+	}
+	if !b.Fenced {
+		c.o.Logger.Warn("fencing broker: process exited", "broker", id, "epoch", epoch)
+	}
+	c.submitBrokerDisconnect(id, epoch, true)
+}
+
+func (c *Controller) submitBrokerDisconnect(id int32, epoch int64, exited bool) {
+	err := c.submit(context.Background(), &writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
+		return c.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
+	}}, 0)
+	// After NOT_CONTROLLER, the next active controller handles the broker.
+	if err != nil && !errors.Is(err, kerr.NotController) {
+		c.o.Logger.Error("failed to fence broker", "broker", id, "error", err)
+	}
+}
+
+// portProbeTimeout bounds a port probe. A timeout is not evidence of an exit.
+const portProbeTimeout = 2 * time.Second
+
+// brokerExited reports whether all of a broker's advertised ports are closed. One closed port is
+// inconclusive because some endpoints, such as localhost, are not valid from this node.
+func (c *Controller) brokerExited(b *metadata.Broker) bool { return c.allPortsClosed(b.Endpoints) }
+
+// cannotReachOtherBrokers reports whether a dedicated controller fails to connect to all other
+// brokers too, which suggests a firewall or DNS problem. Kafka deployments need no route from
+// controllers to brokers; without one, only the session timeout applies.
+func (c *Controller) cannotReachOtherBrokers(suspect *metadata.Broker) bool {
+	if !c.o.NoBroker {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), portProbeTimeout)
+	defer cancel()
+	others := 0
+	for b := range c.Image().Brokers() {
+		if b.ID == suspect.ID || b.Fenced {
+			continue
+		}
+		others++
+		for _, e := range b.Endpoints {
+			if conn, err := c.o.dial(ctx, hostPort(e)); err == nil {
+				_ = conn.Close()
+				return false
+			}
+		}
+	}
+	return others > 0 && ctx.Err() == nil // A timeout does not indicate a rejecting firewall.
+}
+
+func hostPort(e metadata.Endpoint) string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
+
+func (c *Controller) allPortsClosed(endpoints []metadata.Endpoint) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), portProbeTimeout)
+	defer cancel()
+	for _, e := range endpoints {
+		if !c.isPortClosed(ctx, e) {
+			return false
+		}
+	}
+	return len(endpoints) > 0
+}
+
+// isPortClosed reports whether a port is closed or about to close. The kernel closes an exiting
+// process's connections before its listeners, so a port that accepts and then disconnects is probed
+// again. An unknown host counts as closed because a container's DNS name disappears with it.
+func (c *Controller) isPortClosed(ctx context.Context, e metadata.Endpoint) bool {
+	for {
+		conn, err := c.o.dial(ctx, hostPort(e))
+		switch {
+		case errors.Is(err, syscall.ECONNRESET):
+			// The connection was accepted and reset before the dial returned.
+		case err != nil:
+			var dnsErr *net.DNSError
+			return errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &dnsErr) && dnsErr.IsNotFound
+		case !closedByPeer(ctx, conn):
+			return false
+		}
+		select {
+		case <-time.After(time.Millisecond):
+			// A broker at its connection limit also disconnects, so avoid spinning.
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// closedByPeer reports whether the remote side closes a new connection before ctx's deadline. It
+// closes conn.
+func closedByPeer(ctx context.Context, conn net.Conn) bool {
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetReadDeadline(deadline)
+	_, err := conn.Read(make([]byte, 1)) // A Kafka server sends nothing before the first request.
+	_ = conn.Close()
+	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+}

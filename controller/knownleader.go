@@ -1,0 +1,34 @@
+package controller
+
+import "sync"
+
+// knownLeader holds the ID and address of the active controller, as last seen by this node.
+type knownLeader struct {
+	mu      sync.Mutex
+	id      int32
+	address string // host:port; empty if unknown
+	changed chan struct{}
+}
+
+func (m *knownLeader) set(id int32, address string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.id == id && m.address == address {
+		return
+	}
+	m.id, m.address = id, address
+	if m.changed != nil {
+		close(m.changed)
+		m.changed = nil
+	}
+}
+
+// get returns the leader's address and a channel that is closed when the leader changes.
+func (m *knownLeader) get() (address string, changed <-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.changed == nil {
+		m.changed = make(chan struct{})
+	}
+	return m.address, m.changed
+}

@@ -1,0 +1,245 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/controller/fsm"
+	"minikafka/metadata"
+)
+
+// leadershipLoop runs an activeController for each epoch in which this node leads a multi-voter
+// quorum. At other times it rejects events with NOT_CONTROLLER.
+func (c *Controller) leadershipLoop() {
+	for {
+		select {
+		case t := <-c.replica.activations:
+			c.runActive(t)
+		case t := <-c.queue:
+			t.done <- errNotLeader
+		case <-c.quit:
+			return
+		case <-c.failed:
+			return
+		}
+	}
+}
+
+// runActive waits until all records committed in earlier epochs are applied, then runs the active
+// controller until this node loses leadership.
+func (c *Controller) runActive(t activeEpoch) {
+	applied := make(chan error, 1)
+	c.loader.applied.add(t.startOffset, anyEpoch, applied)
+	select {
+	case <-applied: //nolint:errcheck // anyEpoch waiters never fail
+	case <-t.deposed:
+		return
+	case <-c.quit:
+		return
+	case <-c.failed:
+		return
+	}
+	var a *activeController
+	c.loader.runExclusive(func() { a = c.activate(t) })
+	if a == nil {
+		return // The metadata loader has stopped.
+	}
+	for b := range c.Image().Brokers() {
+		if !b.Fenced && b.ID != c.o.NodeID {
+			c.fetchServer.replicas.expectBroker(b.ID)
+			go c.fenceIfExited(b)
+		}
+	}
+	c.o.Logger.Info("became the active controller", "epoch", a.epoch, "offset", a.nextOffset)
+	a.run(c.quit)
+}
+
+// activate creates the activeController for an epoch. The loader must not run concurrently.
+func (c *Controller) activate(t activeEpoch) *activeController {
+	a := c.newActiveController(t.epoch, fsm.NoBroker, t.proposalPermit)
+	a.deposed = t.deposed
+	a.heartbeats.MarkAllDisconnected()
+	c.processActivationEvent(a)
+	return a
+}
+
+// fenceIfExited probes a broker and fences it if its process has exited. It covers brokers whose
+// heartbeat connection was to another controller, possibly one in the same process.
+func (c *Controller) fenceIfExited(b *metadata.Broker) {
+	if !b.Fenced && c.brokerExited(b) && !c.cannotReachOtherBrokers(b) {
+		c.o.Logger.Warn("fencing broker: process exited", "broker", b.ID, "epoch", b.Epoch)
+		c.submitBrokerDisconnect(b.ID, b.Epoch, true)
+	}
+}
+
+// Controllers returns the active controller's node ID (-1 if unknown) and all voters.
+func (c *Controller) Controllers() (active int32, all []metadata.KRaftVoter) {
+	active, _ = c.Leader()
+	return active, c.fetchServer.voters()
+}
+
+// Leader returns the active controller's node ID (-1 if unknown) and the leader epoch, as seen by
+// this node.
+func (c *Controller) Leader() (id, epoch int32) {
+	l := c.replica.leader.Load()
+	if c.replica.stalled() {
+		return -1, l.epoch
+	}
+	return l.id, l.epoch
+}
+
+// IsStandalone reports whether this node is the only controller and therefore always active.
+func (c *Controller) Alone() bool { return !c.multiVoter }
+
+// Timeouts for a graceful shutdown. A healthy quorum needs only milliseconds.
+const (
+	shutdownLingerTimeout     = 2 * time.Second
+	leadershipTransferTimeout = time.Second
+)
+
+// Resign transfers leadership before a graceful shutdown, so that peers need not detect a failure.
+// It must be called while the listeners are still open. It first waits briefly for other brokers to
+// finish their controlled shutdown, which needs a quorum.
+func (c *Controller) Resign(ctx context.Context) {
+	if c.Alone() {
+		return
+	}
+	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {
+		for b := range c.Image().Brokers() {
+			if b.ID != c.o.NodeID && b.InControlledShutdown && !b.Fenced {
+				return false
+			}
+		}
+		return true
+	})
+	if len(*c.replica.members.Load()) < 2 {
+		return
+	}
+	c.replica.enqueue(c.replica.transferLeadership)
+	// The next leader's first batch resolves the pending writes. Wait for it now: closing the
+	// listeners stops replication but waits for those requests.
+	c.pollUntil(ctx, leadershipTransferTimeout, func() bool { return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites() })
+	c.loader.applied.expireWrites(math.MaxInt64)
+}
+
+// pollUntil polls condition until it holds, the timeout elapses or ctx is canceled.
+func (c *Controller) pollUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
+	const pollInterval = time.Millisecond
+	for remaining := timeout; remaining > 0 && !condition(); remaining -= pollInterval {
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// maxReceiveQueueBytes limits the peer messages queued for the raft goroutine. Raft retransmits
+// dropped messages.
+const maxReceiveQueueBytes = 64 << 20
+
+// voterConns tracks the latest inbound connection of each peer controller.
+type voterConns struct {
+	mu    sync.Mutex
+	conns map[uint64]context.Context //nolint:containedctx // keyed by raft ID
+}
+
+// HandlePeerMessage handles Envelope request data for which [IsPeerMessage] is true and returns the
+// response data. conn must be canceled when the connection closes.
+func (c *Controller) Hear(conn context.Context, request []byte) ([]byte, error) {
+	content := request[peerHeaderSize:]
+	switch request[peerHeaderSize-1] {
+	case peerMsgHandshake:
+		return c.handleHandshake(content)
+	case peerMsgRaft:
+		err := c.handleRaftMessages(conn, content)
+		// These can recur ten times a second until an operator intervenes, and a returned error
+		// would be logged each time.
+		if errors.Is(err, errWrongRecipient) || errors.Is(err, errUnverifiedSender) {
+			return []byte(err.Error()), nil
+		}
+		return nil, err
+	}
+	return nil, fmt.Errorf("%w: unknown peer message type %d", kerr.InvalidRequest, request[peerHeaderSize-1])
+}
+
+func (c *Controller) handleRaftMessages(conn context.Context, content []byte) error {
+	known := c.replica.knownPeers.Load()
+	if known == nil {
+		return nil // Raft has not started yet; the sender will retransmit.
+	}
+	batch, err := decodeRaftMessages(content, raftID(c.o.NodeID, c.o.DirectoryID), *known)
+	if err != nil {
+		return err
+	}
+	v, applied, messages := known.byRaftID(batch.GetFrom()), int64(batch.GetIndex()), batch.GetResponses()
+	if !c.replica.verifySender(v, string(batch.GetContext())) {
+		return errUnverifiedSender
+	}
+	c.fetchServer.replicas.recordFetch(v.VoterID, v.VoterDirectoryID, applied, c.o.Clock.Now())
+	c.watchVoterConn(conn, v)
+	if len(messages) == 0 {
+		return nil
+	}
+	size := int64(len(content))
+	if c.replica.queuedBytes.Add(size) > maxReceiveQueueBytes || !c.replica.enqueue(func() error {
+		c.replica.queuedBytes.Add(-size)
+		return c.replica.stepMessages(messages)
+	}) {
+		c.replica.queuedBytes.Add(-size)
+	}
+	return nil
+}
+
+// watchVoterConn probes a voter for a process exit when its inbound connection closes.
+func (c *Controller) watchVoterConn(conn context.Context, v *metadata.KRaftVoter) {
+	id := raftID(v.VoterID, v.VoterDirectoryID)
+	c.voterConns.mu.Lock()
+	defer c.voterConns.mu.Unlock()
+	if c.voterConns.conns[id] == conn {
+		return
+	}
+	if c.voterConns.conns == nil {
+		c.voterConns.conns = map[uint64]context.Context{}
+	}
+	c.voterConns.conns[id] = conn
+	context.AfterFunc(conn, func() {
+		c.voterConns.mu.Lock()
+		isCurrent := c.voterConns.conns[id] == conn
+		c.voterConns.mu.Unlock()
+		if isCurrent && c.allPortsClosed(voterEndpoints(v)) {
+			c.replica.enqueue(func() error { return c.replica.onVoterExit(id) })
+			c.fenceColocatedBroker(v.VoterID)
+		}
+	})
+}
+
+// fenceColocatedBroker fences the broker that shared a process with an exited controller.
+func (c *Controller) fenceColocatedBroker(id int32) {
+	if b := c.Image().Broker(id); b != nil && c.replica.leader.Load().id == c.o.NodeID {
+		c.fenceIfExited(b)
+	}
+}
+
+// newForwarder returns the forwarder for the broker colocated with c.
+func newForwarder(c *Controller) *forwarder {
+	return &forwarder{o: c.o, leader: &knownLeader{}, channels: newControllerChannels(c.o), applied: &c.loader.applied, image: c.Image, handleLocally: c.Decide}
+}
+
+// setLeader directs the broker's requests to the given leader.
+func (f *forwarder) setLeader(leader leaderAndEpoch, known voterSet) {
+	address := ""
+	if v := known.byRaftID(leader.raftID); v != nil {
+		address = voterAddress(v)
+	}
+	if leader.id == f.o.NodeID {
+		address = localLeaderAddress
+	}
+	f.leader.set(leader.id, address)
+}

@@ -1,0 +1,209 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"minikafka/config"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// discoveryState tracks learners and the search for a leader.
+//
+// A learner is a controller outside the local voter set: it is new, has a new disk, or was removed.
+// After a handshake, the leader replicates the log to it. It is therefore caught up before it
+// becomes a voter, and its broker keeps running after it is removed.
+type discoveryState struct {
+	idleTicks map[uint64]int // ticks since each learner's last message, by raft ID
+	// leaderlessTicks counts the ticks since the last message from a reachable leader. A leaderless
+	// node runs discovery because its known voters may all have moved or been replaced.
+	leaderlessTicks int
+	inProgress      bool
+}
+
+const (
+	maxLearners            = 16
+	learnerExpiryTicks     = 600
+	discoveryIntervalTicks = 5
+	discoveryDelayTicks    = 2 * discoveryIntervalTicks
+)
+
+// recordContact resets the idle counters when a raft message arrives.
+func (m *raftMember) recordContact(msg *raftpb.Message) {
+	from, discovery := msg.GetFrom(), &m.discovery
+	if _, ok := discovery.idleTicks[from]; ok {
+		discovery.idleTicks[from] = 0
+	}
+	switch msg.GetType() { //nolint:exhaustive // only a leader sends these types
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+		if m.peers.isReachable(from) {
+			discovery.leaderlessTicks = 0
+		}
+	}
+}
+
+// registerPeer records a controller learned from a handshake. A voter whose address differs from
+// the log is tracked like a learner, and may later return to the logged address.
+func (r *replica) registerPeer(v metadata.KRaftVoter) error {
+	id := raftID(v.VoterID, v.VoterDirectoryID)
+	q := r.quorum
+	known := q.learners.byRaftID(id)
+	if member := q.members.byRaftID(id); id == q.id || known == nil && member != nil && voterAddress(member) == voterAddress(&v) {
+		return nil
+	}
+	if known == nil && len(q.learners) >= maxLearners {
+		return nil
+	}
+	r.discovery.idleTicks[id] = 0
+	if known != nil && voterAddress(known) == voterAddress(&v) {
+		return nil
+	}
+	r.removeLearner(id)
+	q.learners = append(q.learners, v)
+	r.syncPeers()
+	return nil
+}
+
+// removeLearner removes a controller from the list of learners.
+func (r *replica) removeLearner(id uint64) {
+	r.quorum.learners = slices.DeleteFunc(slices.Clone(r.quorum.learners), func(v metadata.KRaftVoter) bool {
+		return raftID(v.VoterID, v.VoterDirectoryID) == id
+	})
+}
+
+// syncPeers sets the transport's peers to the current voters and learners.
+func (r *replica) syncPeers() {
+	q := r.quorum
+	all := slices.Clone(q.learners)
+	for _, v := range q.members {
+		if all.byRaftID(raftID(v.VoterID, v.VoterDirectoryID)) == nil {
+			all = append(all, v)
+		}
+	}
+	all = all.withStaticAddresses(r.o.Config)
+	r.knownPeers.Store(&all)
+	r.peers.setPeers(all)
+	r.forwarder.setLeader(*r.leader.Load(), all)
+}
+
+// onVoterSetChange implements quorumListener. A removed voter becomes a learner.
+func (r *replica) onVoterSetChange() {
+	if r.raftMember == nil {
+		return
+	}
+	members := r.quorum.members
+	for _, v := range *r.members.Load() {
+		id := raftID(v.VoterID, v.VoterDirectoryID)
+		if id == r.quorum.id || members.byRaftID(id) != nil {
+			continue
+		}
+		if r.discovery.idleTicks[id] = 0; r.quorum.learners.byRaftID(id) == nil {
+			r.quorum.learners = append(slices.Clone(r.quorum.learners), v)
+		}
+	}
+	for _, v := range members { // Drop an address override once the log has the same address.
+		id := raftID(v.VoterID, v.VoterDirectoryID)
+		if override := r.quorum.learners.byRaftID(id); override != nil && voterAddress(override) == voterAddress(&v) {
+			r.removeLearner(id)
+			delete(r.discovery.idleTicks, id)
+		}
+	}
+	r.members.Store(&members)
+	r.syncPeers()
+	r.o.Logger.Info("quorum voter set updated", "controllers", members.nodeIDs())
+}
+
+// tickLearners expires idle learners and, on the leader, updates raft's learner set. No learner is
+// added while a voter change is uncommitted: if the leader failed, the voter being removed must not
+// have a longer log than the voters needed to elect a successor.
+func (r *replica) tickLearners() {
+	q, expired := r.quorum, false
+	for id := range r.discovery.idleTicks {
+		r.discovery.idleTicks[id]++
+		if r.discovery.idleTicks[id] > learnerExpiryTicks {
+			r.removeLearner(id)
+			delete(r.discovery.idleTicks, id)
+			expired = true
+		}
+	}
+	if expired {
+		r.syncPeers()
+	}
+	if !r.leader.Load().established || !q.voterSetCommitted() {
+		return
+	}
+	tracked := map[uint64]bool{}
+	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) { tracked[id] = p.IsLearner })
+	for id := range r.discovery.idleTicks {
+		if _, ok := tracked[id]; !ok {
+			q.applyConfChange(raftpb.ConfChangeAddLearnerNode, id)
+		}
+	}
+	for id, isLearner := range tracked {
+		if _, ok := r.discovery.idleTicks[id]; isLearner && !ok {
+			q.applyConfChange(raftpb.ConfChangeRemoveNode, id)
+		}
+	}
+}
+
+// maybeDiscoverLeader starts a background round of handshakes if no leader has been reachable
+// recently.
+func (r *replica) maybeDiscoverLeader() {
+	discovery := &r.discovery
+	if r.leader.Load().id == r.o.NodeID {
+		discovery.leaderlessTicks = 0
+		return
+	}
+	discovery.leaderlessTicks++
+	if discovery.leaderlessTicks < discoveryDelayTicks || discovery.leaderlessTicks%discoveryIntervalTicks != 0 || discovery.inProgress {
+		return
+	}
+	discovery.inProgress = true
+	addresses := config.QuorumServers(r.o.Config)
+	for i := range *r.knownPeers.Load() {
+		addresses = append(addresses, voterAddress(&(*r.knownPeers.Load())[i]))
+	}
+	self := r.localHandshake()
+	go func() {
+		r.discoverPeers(self, addresses)
+		for r.peers.ctx.Err() == nil && !r.enqueue(func() error { discovery.inProgress = false; return nil }) {
+			time.Sleep(time.Millisecond)
+		}
+	}()
+}
+
+// maxDiscoveryAddresses limits the addresses contacted in one discovery round.
+const maxDiscoveryAddresses = 64
+
+// discoverPeers exchanges handshakes with the given addresses and, transitively, with the voters
+// that they report.
+func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
+	visited := map[string]bool{}
+	for len(addresses) > 0 && len(visited) < maxDiscoveryAddresses {
+		address := addresses[0]
+		addresses = addresses[1:]
+		if visited[address] {
+			continue
+		}
+		visited[address] = true
+		client := protocol.Client{ID: fmt.Sprintf("controller-%d", r.o.NodeID), Address: address, Dial: r.o.dialController()}
+		ctx, cancel := context.WithTimeout(r.peers.ctx, r.o.requestTimeout())
+		other, err := exchangeHandshake(ctx, &client, self)
+		cancel()
+		client.Close()
+		if err != nil || other.ClusterID != self.ClusterID || self.isSeparateQuorum(other) {
+			continue
+		}
+		r.admitPeer(other)
+		for _, v := range other.Voters.withStaticAddresses(r.o.Config) {
+			addresses = append(addresses, voterAddress(&v))
+		}
+	}
+}

@@ -1,0 +1,285 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/internal/clock"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// metadataLoader builds images from the committed metadata log and publishes them, like Kafka's
+// MetadataLoader. Subscribers run on its goroutine, so a slow subscriber (for example one deleting
+// a large topic's logs) blocks neither raft nor the active controller.
+type metadataLoader struct {
+	log        metadataLog
+	publisher  *metadata.Publisher
+	replay     *metadata.Replay
+	nextOffset int64 // first offset not yet applied
+	// sawRecords is true if the log has metadata records or a snapshot with a positive end offset.
+	sawRecords  bool
+	synchronous bool // no goroutine runs; the simulator calls apply
+
+	committed *watermark    // high watermark: records below it may be applied
+	finished  chan struct{} // closed when the high watermark is final
+	calls     chan func()   // functions to run between batches
+	stopped   chan struct{} // closed when the loader has stopped
+	applied   offsetWaiters
+	// onPublish, if not nil, is called after each batch is published.
+	onPublish func()
+}
+
+func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *metadataLoader {
+	return &metadataLoader{
+		log: log, publisher: metadata.NewPublisher(image), replay: metadata.NewReplay(image), nextOffset: from, sawRecords: from > 0,
+		committed: newWatermark(0), finished: make(chan struct{}), calls: make(chan func()), stopped: make(chan struct{}),
+	}
+}
+
+// run applies committed batches until finished is closed. It returns an error if the log cannot be
+// read or decoded.
+func (a *metadataLoader) run() error {
+	defer close(a.stopped)
+	for {
+		end, advanced := a.committed.get()
+		if err := a.apply(end); err != nil {
+			return err
+		}
+		select {
+		case call := <-a.calls:
+			call()
+		case <-advanced:
+		case <-a.finished:
+			end, _ := a.committed.get()
+			return a.apply(end)
+		}
+	}
+}
+
+// apply publishes the unapplied batches below offset end.
+func (a *metadataLoader) apply(end int64) error {
+	if end <= a.nextOffset {
+		return nil
+	}
+	if err := a.log.Batches(a.nextOffset, end, a.applyBatch); err != nil {
+		return fmt.Errorf("applying the metadata log from offset %d: %w", a.nextOffset, err)
+	}
+	return nil
+}
+
+func (a *metadataLoader) applyBatch(b protocol.Batch) error {
+	batch, err := checkBatch(b)
+	if err != nil {
+		return err
+	}
+	position := batchPosition(batch)
+	if batch.IsControl() {
+		position.Timestamp = a.replay.Image().Timestamp
+	}
+	if batch.IsControl() {
+		controls, err := decodeControlRecords(batch)
+		if err != nil {
+			return err
+		}
+		a.replay.Control(controls)
+	}
+	records, err := decodeRecords(batch)
+	if err != nil {
+		return err
+	}
+	image, delta, err := a.replay.Batch(records, position)
+	if err != nil {
+		return err
+	}
+	if batch.IsControl() {
+		delta = nil
+	} else {
+		a.sawRecords = true
+	}
+	a.publisher.Publish(image, delta)
+	a.nextOffset = position.Offset + 1
+	a.applied.advance(a.nextOffset, position.Epoch)
+	if a.onPublish != nil {
+		a.onPublish()
+	}
+	return nil
+}
+
+// awaitInitialImage waits until the image reaches the offset received from catchUpOffset, the high
+// watermark at first contact with the leader. In a new cluster it also waits for the bootstrap
+// records.
+func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catchUpOffset <-chan int64) error {
+	done, logTicker := make(chan error, 1), time.NewTicker(5*time.Second)
+	defer logTicker.Stop()
+	for {
+		select {
+		case <-logTicker.C:
+			o.Logger.Info("waiting for an active controller; a majority of the voters must be running")
+		case end := <-catchUpOffset:
+			a.applied.add(end, anyEpoch, done)
+		case err := <-done:
+			end := a.applied.endOffset()
+			if err != nil || len(a.publisher.Image().Features()) > 0 {
+				return err
+			}
+			a.applied.add(end+1, anyEpoch, done)
+		case <-a.stopped:
+			return ErrClosed
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// subscribe adds a subscriber and immediately calls it with the current image.
+func (a *metadataLoader) subscribe(name string, s metadata.Subscriber) {
+	a.runExclusive(func() { a.publisher.Subscribe(name, s) })
+}
+
+// runExclusive runs f while no batch is being applied and waits for it to return. It does nothing
+// if the loader has stopped.
+func (a *metadataLoader) runExclusive(f func()) {
+	if a.synchronous {
+		f()
+		return
+	}
+	done := make(chan struct{})
+	select {
+	case a.calls <- func() { f(); close(done) }:
+		<-done
+	case <-a.stopped:
+	}
+}
+
+// loadSnapshot replaces the current image with a snapshot's. It calls truncateLog while the loader
+// is not reading the log.
+func (a *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, truncateLog func() error) error {
+	err := ErrClosed
+	a.runExclusive(func() {
+		if err = truncateLog(); err != nil {
+			return
+		}
+		delta := metadata.Between(a.replay.Image(), image)
+		a.replay, a.nextOffset, a.sawRecords = metadata.NewReplay(image), id.EndOffset, true
+		a.publisher.Publish(image, delta)
+		a.applied.advanceToSnapshot(a.nextOffset, id.Epoch)
+	})
+	return err
+}
+
+// errSuperseded fails an event whose uncommitted records were overwritten by a later leader.
+var errSuperseded = fmt.Errorf("%w: records were overwritten by a later leader", kerr.NotController)
+
+// offsetWaiters tracks callers that wait for all subscribers to apply the log up to an offset.
+type offsetWaiters struct {
+	mu      sync.Mutex
+	end     int64 // all records below this offset are applied
+	epoch   int32 // leader epoch of the last applied batch
+	waiters []offsetWaiter
+}
+
+type offsetWaiter struct {
+	end   int64
+	epoch int32 // expected leader epoch of the awaited batch, or anyEpoch
+	done  chan<- error
+}
+
+// anyEpoch makes a waiter accept records from any leader epoch.
+const anyEpoch = -1
+
+// add registers a waiter for offset end. The buffered channel done receives nil once that offset is
+// applied, or errSuperseded as soon as the batch there is certain to have a different epoch (epochs
+// in the log never decrease).
+func (w *offsetWaiters) add(end int64, epoch int32, done chan<- error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := offsetWaiter{end, epoch, done}
+	if end <= w.end || epoch != anyEpoch && epoch < w.epoch {
+		a.complete(w.epoch)
+		return
+	}
+	w.waiters = append(w.waiters, a)
+}
+
+// wait blocks until the log is applied up to end. A timeout is not an error because the records are
+// already committed.
+func (w *offsetWaiters) wait(ctx context.Context, c clock.Clock, end int64, timeout time.Duration) {
+	done := make(chan error, 1)
+	w.add(end, anyEpoch, done)
+	if len(done) > 0 {
+		return
+	}
+	timer := c.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-done: //nolint:errcheck // anyEpoch waiters never fail
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+}
+
+// endOffset returns the offset below which all subscribers have applied the log.
+func (w *offsetWaiters) endOffset() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.end
+}
+
+// advanceToSnapshot advances to a snapshot's end offset. A snapshot does not show which proposals
+// were committed, so pending writes get an unknown outcome.
+func (w *offsetWaiters) advanceToSnapshot(end int64, epoch int32) {
+	w.expireWrites(end)
+	w.advance(end, epoch)
+}
+
+// expireWrites fails the pending writes up to end with ErrTimedOut, which means that they may have
+// been committed.
+func (w *offsetWaiters) expireWrites(end int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.waiters = slices.DeleteFunc(w.waiters, func(a offsetWaiter) bool {
+		expired := a.end <= end && a.epoch != anyEpoch
+		if expired {
+			a.done <- ErrTimedOut
+		}
+		return expired
+	})
+}
+
+// hasPendingWrites reports whether any write event is waiting for its records.
+func (w *offsetWaiters) hasPendingWrites() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.waiters, func(a offsetWaiter) bool { return a.epoch != anyEpoch })
+}
+
+func (w *offsetWaiters) advance(end int64, epoch int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.end, w.epoch = end, epoch
+	remaining := w.waiters[:0]
+	for _, a := range w.waiters {
+		// A waiter from an older epoch can no longer succeed.
+		if a.end > end && (a.epoch >= epoch || a.epoch == anyEpoch) {
+			remaining = append(remaining, a)
+			continue
+		}
+		a.complete(epoch)
+	}
+	clear(w.waiters[len(remaining):])
+	w.waiters = remaining
+}
+
+func (a offsetWaiter) complete(epoch int32) {
+	if a.epoch != epoch && a.epoch != anyEpoch {
+		a.done <- errSuperseded
+		return
+	}
+	a.done <- nil
+}

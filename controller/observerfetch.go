@@ -1,0 +1,387 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/clock"
+	"minikafka/internal/vfs"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// metadataFetchServer serves the metadata log to brokers through Fetch and FetchSnapshot, as Apache
+// Kafka's controllers do (KIP-595, KIP-630). It never serves uncommitted records.
+type metadataFetchServer struct {
+	config    *config.Values
+	clusterID string
+	nodeID    int32
+	leader    *atomic.Pointer[leaderAndEpoch]
+	// Voter set; holds nil if unknown or for a single controller.
+	members   *atomic.Pointer[voterSet]
+	stalled   func() bool // reports whether the raft goroutine is stalled
+	fs        vfs.FS
+	dir       string // directory of the metadata partition
+	log       metadataLog
+	clock     clock.Clock
+	committed *watermark
+	image     func() *metadata.Image
+	snapshot  *atomic.Pointer[snapshotID] // latest snapshot
+	endpoints []metadata.Endpoint         // this controller's listeners
+	directory metadata.UUID               // directory ID of the metadata log directory
+	replicas  replicaTracker
+}
+
+// Fetch handles a broker's Fetch request for the metadata log, waiting up to MaxWaitMillis for new
+// records. It validates the request in the same order as Kafka.
+//
+// ctx must be canceled when the connection closes. A new controller uses it to detect a broker's
+// exit before the first heartbeat, which may take seconds to arrive.
+func (c *Controller) Fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
+	if b := c.Image().Broker(req.ReplicaState.ID); b != nil {
+		c.watchBrokerConn(ctx, b.ID, b.Epoch, false)
+	}
+	return c.fetchServer.fetch(ctx, req, listener)
+}
+
+func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
+	resp := req.ResponseKind().(*kmsg.FetchResponse)
+	if req.ClusterID != nil && *req.ClusterID != f.clusterID {
+		resp.ErrorCode = kerr.InconsistentClusterID.Code
+		return resp
+	}
+	if len(req.Topics) != 1 || req.Topics[0].TopicID != metadataTopicID || len(req.Topics[0].Partitions) != 1 {
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		return resp
+	}
+	leader := f.advertisedLeader()
+	if e := f.endpoint(leader.id, listener); e != nil {
+		resp.Brokers = []kmsg.FetchResponseBroker{{NodeID: leader.id, Host: e.Host, Port: int32(e.Port)}}
+	}
+	p := &req.Topics[0].Partitions[0]
+	partitionResp := kmsg.NewFetchResponseTopicPartition()
+	partitionResp.HighWatermark, partitionResp.LastStableOffset, partitionResp.RecordBatches = -1, -1, []byte{}
+	partitionResp.LogStartOffset = f.log.LogStartOffset()
+	partitionResp.CurrentLeader.LeaderID, partitionResp.CurrentLeader.LeaderEpoch = leader.id, leader.epoch
+	if code := f.fetchPartition(ctx, leader, req, p, &partitionResp); code != nil {
+		partitionResp.ErrorCode = code.Code
+	}
+	resp.Topics = []kmsg.FetchResponseTopic{{TopicID: metadataTopicID, Partitions: []kmsg.FetchResponseTopicPartition{partitionResp}}}
+	return resp
+}
+
+// advertisedLeader returns the leader to report to brokers. It reports no leader if the leader is
+// not yet in the local voter set, because Apache Kafka brokers exit when a leader has no endpoint.
+// A stalled controller also reports no leader, so that brokers try another controller.
+func (f *metadataFetchServer) advertisedLeader() leaderAndEpoch {
+	leader := *f.leader.Load()
+	if members := f.members.Load(); f.stalled() || leader.id != f.nodeID && (members == nil || members.byNodeID(leader.id) == nil) {
+		leader.id = -1
+	}
+	return leader
+}
+
+// endpoint returns a controller's endpoint for the named listener, or nil if it is unknown.
+func (f *metadataFetchServer) endpoint(id int32, listener string) *metadata.Endpoint {
+	endpoints := f.endpoints
+	if id != f.nodeID {
+		endpoints = nil
+		if v := f.voters().byNodeID(id); v != nil {
+			endpoints = voterEndpoints(v)
+		}
+	}
+	for i, e := range endpoints {
+		if e.Name == listener {
+			return &endpoints[i]
+		}
+	}
+	return nil
+}
+
+// validateLeaderEpoch returns the error for a leader-only request, or nil if this node is the
+// leader of epoch.
+func (f *metadataFetchServer) validateLeaderEpoch(leader leaderAndEpoch, epoch int32) *kerr.Error {
+	switch {
+	case epoch < leader.epoch:
+		return kerr.FencedLeaderEpoch
+	case epoch > leader.epoch:
+		return kerr.UnknownLeaderEpoch
+	case leader.id != f.nodeID:
+		return kerr.NotLeaderForPartition
+	}
+	return nil
+}
+
+func (f *metadataFetchServer) fetchPartition(ctx context.Context, leader leaderAndEpoch, req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition) *kerr.Error {
+	if req.MaxWaitMillis < 0 || p.FetchOffset < 0 || p.LastFetchedEpoch < 0 || p.LastFetchedEpoch > p.CurrentLeaderEpoch {
+		return kerr.InvalidRequest
+	}
+	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
+		return code
+	}
+	if !leader.established { // The previous leader may have reported a higher high watermark.
+		f.sleep(ctx, newLeaderFetchDelay)
+		return nil
+	}
+	if f.image().Broker(req.ReplicaState.ID) != nil {
+		f.replicas.recordFetch(req.ReplicaState.ID, p.ReplicaDirectoryID, p.FetchOffset, f.clock.Now())
+	}
+	if s := f.snapshot.Load(); s != nil && s.EndOffset > 0 && (p.FetchOffset == 0 || p.FetchOffset < partitionResp.LogStartOffset) {
+		partitionResp.SnapshotID.EndOffset, partitionResp.SnapshotID.Epoch = s.EndOffset, s.Epoch
+		partitionResp.HighWatermark, _ = f.committed.get()
+		return nil
+	}
+	if p.FetchOffset > 0 && f.checkDivergence(p, partitionResp) {
+		return nil
+	}
+	end := f.awaitHighWatermark(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond, p)
+	partitionResp.HighWatermark = end
+	batches, err := f.readBatches(p.FetchOffset, end, int(min(max(req.MaxBytes, 1), maxBatchBytes)))
+	if err != nil {
+		return kerr.UnknownServerError
+	}
+	partitionResp.RecordBatches = batches
+	return nil
+}
+
+// newLeaderFetchDelay delays the empty fetch responses of a leader that has not yet established its
+// high watermark.
+const newLeaderFetchDelay = 10 * time.Millisecond
+
+func (f *metadataFetchServer) sleep(ctx context.Context, d time.Duration) {
+	timer := f.clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+}
+
+// checkDivergence reports whether the broker must truncate its log, and sets the diverging epoch in
+// the response if so.
+func (f *metadataFetchServer) checkDivergence(p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition) bool {
+	epoch, end := f.log.EndOffsetForEpoch(p.LastFetchedEpoch)
+	if epoch == p.LastFetchedEpoch && end >= p.FetchOffset || p.FetchOffset == f.log.LogStartOffset() {
+		return false
+	}
+	partitionResp.DivergingEpoch.Epoch, partitionResp.DivergingEpoch.EndOffset = epoch, end
+	partitionResp.HighWatermark, _ = f.committed.get()
+	return true
+}
+
+// awaitHighWatermark returns the high watermark. If the broker is up to date, it first waits until
+// the high watermark advances or maxWait elapses.
+func (f *metadataFetchServer) awaitHighWatermark(ctx context.Context, maxWait time.Duration, p *kmsg.FetchRequestTopicPartition) int64 {
+	end, advanced := f.committed.get()
+	if end > p.FetchOffset || end > p.HighWatermark || maxWait == 0 {
+		return end
+	}
+	timer := f.clock.NewTimer(maxWait)
+	defer timer.Stop()
+	select {
+	case <-advanced:
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+	end, _ = f.committed.get()
+	return end
+}
+
+// readBatches returns complete batches in [from, end), up to maxBytes. The first batch is returned
+// even if it is larger.
+func (f *metadataFetchServer) readBatches(from, end int64, maxBytes int) ([]byte, error) {
+	out := []byte{}
+	if from >= end {
+		return out, nil
+	}
+	err := f.log.Batches(from, end, func(b protocol.Batch) error {
+		if len(out) > 0 && len(out)+len(b) > maxBytes {
+			return errSizeLimitReached
+		}
+		out = append(out, b...)
+		return nil
+	})
+	if err != nil && !errors.Is(err, errSizeLimitReached) {
+		return nil, fmt.Errorf("reading the metadata log at offset %d: %w", from, err)
+	}
+	return out, nil
+}
+
+// FetchSnapshot handles a FetchSnapshot request (KIP-630) by returning one chunk of a snapshot
+// file.
+func (c *Controller) FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener string) *kmsg.FetchSnapshotResponse {
+	f := c.fetchServer
+	resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
+	if req.ClusterID != nil && *req.ClusterID != f.clusterID {
+		resp.ErrorCode = kerr.InconsistentClusterID.Code
+		return resp
+	}
+	// Repeated partitions would multiply the response size.
+	if len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		return resp
+	}
+	leader := f.advertisedLeader()
+	if e := f.endpoint(leader.id, listener); e != nil {
+		resp.NodeEndpoints = []kmsg.FetchSnapshotResponseNodeEndpoint{{NodeID: leader.id, Host: e.Host, Port: e.Port}}
+	}
+	topic, p := req.Topics[0].Topic, &req.Topics[0].Partitions[0]
+	partitionResp := kmsg.NewFetchSnapshotResponseTopicPartition()
+	partitionResp.Partition, partitionResp.Bytes = p.Partition, []byte{}
+	partitionResp.CurrentLeader.LeaderID, partitionResp.CurrentLeader.LeaderEpoch = leader.id, leader.epoch
+	if code := f.readSnapshot(leader, topic, p, int64(req.MaxBytes), &partitionResp); code != nil {
+		partitionResp.ErrorCode = code.Code
+	}
+	resp.Topics = []kmsg.FetchSnapshotResponseTopic{{Topic: topic, Partitions: []kmsg.FetchSnapshotResponseTopicPartition{partitionResp}}}
+	return resp
+}
+
+func (f *metadataFetchServer) readSnapshot(leader leaderAndEpoch, topic string, p *kmsg.FetchSnapshotRequestTopicPartition, maxBytes int64, partitionResp *kmsg.FetchSnapshotResponseTopicPartition) *kerr.Error {
+	if topic != metadataTopicName || p.Partition != 0 {
+		return kerr.UnknownTopicOrPartition
+	}
+	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
+		return code
+	}
+	id := snapshotID{EndOffset: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
+	content, size, err := f.readSnapshotChunk(filepath.Join(f.dir, id.name()+checkpointSuffix), p.Position, min(max(maxBytes, 1), maxBatchBytes))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return kerr.SnapshotNotFound
+	case errors.Is(err, errPositionOutOfRange):
+		return kerr.PositionOutOfRange
+	case err != nil:
+		return kerr.UnknownServerError
+	}
+	partitionResp.SnapshotID.EndOffset, partitionResp.SnapshotID.Epoch = id.EndOffset, id.Epoch
+	partitionResp.Size, partitionResp.Position, partitionResp.Bytes = size, p.Position, content
+	return nil
+}
+
+var errPositionOutOfRange = errors.New("snapshot position out of range")
+
+// readSnapshotChunk reads up to maxBytes of an immutable snapshot file and also returns the file's
+// size.
+func (f *metadataFetchServer) readSnapshotChunk(path string, position, maxBytes int64) (chunk []byte, size int64, err error) {
+	file, err := f.fs.OpenFile(path, os.O_RDONLY, 0)
+	if err != nil {
+		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
+	}
+	defer func() { _ = file.Close() }()
+	if size, err = file.Size(); err != nil {
+		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
+	}
+	if position < 0 || position >= size {
+		return nil, 0, errPositionOutOfRange
+	}
+	chunk = make([]byte, min(maxBytes, size-position))
+	if _, err := file.ReadAt(chunk, position); err != nil {
+		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
+	}
+	return chunk, size, nil
+}
+
+// awaitBrokers waits until every unfenced broker has applied the current image, which a broker
+// signals with its next fetch. A timeout is not an error because the change is already committed.
+func (f *metadataFetchServer) awaitBrokers(ctx context.Context) {
+	end := f.image().Offset + 1
+	var expired <-chan time.Time
+	for {
+		progressed := f.replicas.watchLagging(f.image(), end)
+		if progressed == nil {
+			return
+		}
+		if expired == nil {
+			timer := f.clock.NewTimer(propagationTimeout)
+			defer timer.Stop()
+			expired = timer.C()
+		}
+		select {
+		case <-progressed:
+		case <-expired:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// replicaTracker tracks the progress of the voters and observers that replicate the metadata log.
+type replicaTracker struct {
+	mu         sync.Mutex
+	nodes      map[int32]replicaProgress
+	progressed chan struct{} // closed on the next fetch; nil if there are no waiters
+}
+
+type replicaProgress struct {
+	directory metadata.UUID
+	endOffset int64 // log end offset reported by the replica
+	lastFetch time.Time
+}
+
+func (o *replicaTracker) recordFetch(id int32, directory metadata.UUID, end int64, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.nodes == nil {
+		o.nodes = map[int32]replicaProgress{}
+	}
+	o.nodes[id] = replicaProgress{directory: directory, endOffset: end, lastFetch: now}
+	if o.progressed != nil {
+		close(o.progressed)
+		o.progressed = nil
+	}
+}
+
+// expectBroker makes awaitBrokers wait for a broker that has not yet contacted a new leader.
+func (o *replicaTracker) expectBroker(id int32) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.nodes == nil {
+		o.nodes = map[int32]replicaProgress{}
+	}
+	if _, known := o.nodes[id]; !known {
+		o.nodes[id] = replicaProgress{}
+	}
+}
+
+// watchLagging returns nil if all tracked, unfenced brokers have reached offset end. Otherwise it
+// returns a channel that is closed on the next fetch.
+func (o *replicaTracker) watchLagging(image *metadata.Image, end int64) <-chan struct{} {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id, n := range o.nodes {
+		if b := image.Broker(id); b == nil || b.Fenced || n.endOffset >= end {
+			continue
+		}
+		if o.progressed == nil {
+			o.progressed = make(chan struct{})
+		}
+		return o.progressed
+	}
+	return nil
+}
+
+// endOffset returns a replica's last reported log end offset, or 0 if it has never fetched.
+func (o *replicaTracker) endOffset(id int32) int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.nodes[id].endOffset
+}
+
+func newMetadataFetchServer(o Options, r *replica) *metadataFetchServer {
+	return &metadataFetchServer{
+		config: o.Config, clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, stalled: r.stalled, fs: o.FS, dir: r.dir, log: r.log,
+		clock: o.Clock, committed: r.loader.committed, image: r.loader.publisher.Image, snapshot: &r.snapshots.latest, endpoints: o.Endpoints, directory: o.DirectoryID,
+	}
+}

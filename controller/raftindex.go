@@ -1,0 +1,67 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"minikafka/logstore"
+)
+
+// A raft index counts record batches, but a snapshot written by a broker or by Apache Kafka does
+// not record its index. A single voter may start from any index. Multiple voters must agree on the
+// index, or they would match the wrong batches.
+
+// ensureRaftIndex makes sure that the snapshot from which a controller starts has a valid raft
+// index.
+func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string) error {
+	members := voterSet(f.image.Voters)
+	switch {
+	case f.snapshot.hasRaftIndex || f.snapshot.id.EndOffset == 0:
+		return nil
+	case !members.isMultiVoter() && (members == nil || members.byNodeID(o.NodeID) != nil):
+		// Voters that join later adopt this index.
+		return raftIndexFile{Index: f.snapshot.index}.write(o.FS, dir, f.snapshot.id)
+	case members.byRaftID(raftID(o.NodeID, o.DirectoryID)) != nil:
+		return fmt.Errorf("%s has a snapshot without a raft index, written by a broker or by Apache Kafka, so controller %d cannot safely vote in quorum %v. "+
+			"If the other voters run Mini Kafka, remove this voter with `kafka-metadata-quorum remove-controller` and restart it. "+
+			"If all directories come from Apache Kafka, use `minikafka migrate controller`", dir, o.NodeID, members.nodeIDs())
+	}
+	return f.discardMetadata(ctx, o, dir)
+}
+
+// discardMetadata deletes the local metadata except for the voter set and the quorum state, so that
+// the leader replicates it again. The latest snapshot is deleted last: after a crash the directory
+// is still readable and the next startup repeats the operation.
+func (f *Inspection) discardMetadata(ctx context.Context, o Options, dir string) error {
+	o.Logger.Info("broker-only node became a controller; fetching the metadata log again")
+	now := o.Clock.Now().UnixMilli()
+	content, err := (&snapshot{lastTimestamp: now, controls: f.image.Quorum(), metadataVersion: f.image.MetadataVersion()}).encode(now)
+	if err != nil {
+		return err
+	}
+	if err := removeSnapshotsBelow(o.FS, dir, f.snapshot.id); err != nil {
+		return err
+	}
+	if err := logstore.WriteAtomic(o.FS, filepath.Join(dir, snapshotID{}.name()+checkpointSuffix), content); err != nil {
+		return err
+	}
+	log, err := openMetadataLog(ctx, o, dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(log.TruncateFullyAndStartAt(0), log.Close()); err != nil {
+		return err
+	}
+	if err := errors.Join(o.FS.Remove(filepath.Join(dir, f.snapshot.id.name()+checkpointSuffix)), o.FS.SyncDir(dir)); err != nil {
+		return err
+	}
+	next, err := inspect(o, dir)
+	if err != nil {
+		return err
+	}
+	next.LogDirectories, next.credentials = f.LogDirectories, f.credentials
+	*f = *next
+	return nil
+}

@@ -1,0 +1,400 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"minikafka/config"
+	"minikafka/protocol"
+)
+
+// raftMember holds the replica state needed only in a multi-voter quorum. The raft goroutine owns
+// it.
+type raftMember struct {
+	peers     *peerTransport
+	forwarder *forwarder
+	// events queues work for the raft goroutine: peer messages, ticks and downloaded snapshots.
+	events      chan func() error
+	queuedBytes atomic.Int64     // total size of the peer messages in events
+	activations chan activeEpoch // notifies leadershipLoop when this node becomes active
+	activeEpoch *activeEpoch     // nil unless this node is the active controller
+	// resignedEpoch is the epoch in which this node started a leadership transfer. It proposes
+	// nothing more in that epoch.
+	resignedEpoch int32
+
+	tickQueued    atomic.Bool // a tick is waiting in events
+	electionTimer electionTimer
+	// keepaliveStatus is the raft status as of the start of the current disk write.
+	keepaliveStatus atomic.Pointer[raft.BasicStatus]
+
+	// Receives the high watermark at first contact with a leader; nil afterwards.
+	catchUpOffset      chan int64
+	readIndex          uint64   // result of the startup ReadIndex; 0 until a leader responds
+	fetchingSnapshot   bool     // a snapshot download is in progress
+	fetchedSnapshot    []byte   // snapshot content, held until raft restores it
+	snapshotRecipients []uint64 // peers that were just sent a MsgSnap
+
+	discovery discoveryState
+	// localHandshake returns this node's handshake.
+	localHandshake func() peerHandshake
+
+	// exitedLeader is the raft ID of the leader whose process exited, until a new leader is known.
+	exitedLeader   uint64
+	ticksSinceExit int
+	exitEpoch      int32 // epoch in which the leader exited
+}
+
+// sentinelRaftID is a nonzero raft ID that matches no voter.
+const sentinelRaftID = math.MaxUint64
+
+// leaderAndEpoch is this node's view of the quorum leader, like Kafka's LeaderAndEpoch.
+type leaderAndEpoch struct {
+	id     int32  // leader's node ID; -1 if unknown
+	raftID uint64 // leader's raft ID
+	epoch  int32
+	// established is true if this node is the leader and has committed an entry in its epoch, so
+	// its high watermark is current.
+	established bool
+}
+
+// activeEpoch describes a leader epoch in which this node is the active controller.
+type activeEpoch struct {
+	epoch          int32
+	startOffset    int64         // the log must be applied up to this offset before activation
+	deposed        chan struct{} // closed on loss of leadership
+	proposalPermit chan struct{} // this epoch's replica.proposalPermit
+}
+
+// enqueue queues f for the raft goroutine. It returns false if the queue is full.
+func (m *raftMember) enqueue(f func() error) bool {
+	select {
+	case m.events <- f:
+		return true
+	default:
+		return false
+	}
+}
+
+// eventQueue returns the raft event queue, or nil for a single controller.
+func (r *replica) eventQueue() <-chan func() error {
+	if r.raftMember == nil {
+		return nil
+	}
+	return r.events
+}
+
+// startupReadContext identifies the ReadIndex request that determines how far the initial image
+// must catch up.
+var startupReadContext = []byte("first") //nolint:gochecknoglobals // never modified
+
+func (r *replica) tick() error {
+	r.tickQueued.Store(false)
+	r.disk.recordProgress()
+	for range r.electionTimer.raftTicks(r.o, *r.leader.Load(), r.quorum.stateWriteLatency) {
+		r.quorum.node.Tick()
+	}
+	r.tickLearners()
+	r.maybeDiscoverLeader()
+	if r.catchUpOffset != nil && r.readIndex == 0 {
+		// Raft drops the request while there is no leader.
+		r.quorum.node.ReadIndex(startupReadContext)
+	}
+	if r.exitedLeader != raft.None {
+		r.ticksSinceExit++
+		r.campaignStaggered()
+	}
+	if r.quorum.isLeader() && r.resignedEpoch == r.quorum.epoch() {
+		return r.transferLeadership() // Retry until another voter takes over.
+	}
+	return r.processReady()
+}
+
+// stepMessages validates a peer's messages and passes them to raft, which ignores stale ones.
+func (r *replica) stepMessages(messages []*raftpb.Message) error {
+	for _, m := range messages {
+		if r.quorum.lookupController(m.GetFrom()) == nil {
+			continue // The sender was removed after the message was queued.
+		}
+		r.recordContact(m)
+		if err := r.checkLostEntries(m); err != nil {
+			return err
+		}
+		if !r.isValidMessage(m) {
+			r.o.Logger.Warn("dropping an invalid raft message", "type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
+			continue
+		}
+		if m.GetType() == raftpb.MsgSnap {
+			r.startSnapshotFetch(m)
+			continue
+		}
+		if r.mustWithholdVote(m) {
+			r.o.Logger.Warn("not voting until an active controller has replicated the metadata: the local log is empty and may have lost acknowledged entries. " +
+				"Start the other controllers")
+			continue
+		}
+		if err := r.quorum.node.Step(m); err != nil {
+			r.o.Logger.Debug("raft rejected a peer message", "error", err)
+		}
+		// Persist now, because the next message may change the epoch.
+		if err := r.processReady(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxTermsAhead limits how far a message's term may exceed the local term.
+const maxTermsAhead = 1_000_000
+
+// checkLostEntries returns an error if, during startup, the leader's heartbeat shows that this node
+// acknowledged entries that it no longer has. Raft would never resend them, and the node would vote
+// with an incomplete log.
+func (r *replica) checkLostEntries(m *raftpb.Message) error {
+	if r.catchUpOffset == nil || m.GetType() != raftpb.MsgHeartbeat || m.GetCommit() <= r.quorum.lastIndex() {
+		return nil
+	}
+	return fmt.Errorf("this controller is missing metadata that it acknowledged: its disk was lost or restored from an old copy, and its vote could undo committed changes. "+
+		"Remove it with `kafka-metadata-quorum remove-controller --controller-id %d --controller-directory-id %s`, restart it, and add it again",
+		r.o.NodeID, r.o.DirectoryID)
+}
+
+// mustWithholdVote reports whether m requests the vote of an empty voter in an existing cluster.
+// With --initial-controllers a replacement disk reuses the old directory ID, so the lost disk may
+// have held entries that the candidate lacks and only an offline node still has.
+//
+// A candidate with more entries than epochs has more than each leader's initial entry, so something
+// was committed.
+func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
+	isVoteRequest := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
+	if !isVoteRequest || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {
+		return false
+	}
+	// Automatically bootstrapped voters never reuse a directory ID.
+	return len(r.o.Initial) > 0 || !config.HasStaticVoters(r.o.Config)
+}
+
+// isValidMessage reports whether a correct peer could have sent m. etcd raft panics on some invalid
+// messages.
+func (r *replica) isValidMessage(m *raftpb.Message) bool {
+	if m.GetTerm() > uint64(r.quorum.epoch())+maxTermsAhead {
+		return false
+	}
+	switch m.GetType() { //nolint:exhaustive // peers never send the other types
+	case raftpb.MsgHeartbeat:
+		return m.GetCommit() <= r.quorum.lastIndex()
+	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
+		return len(m.GetEntries()) == 1
+	case raftpb.MsgAppResp: // A follower cannot acknowledge entries beyond the leader's log.
+		return m.GetReject() || m.GetIndex() <= r.quorum.lastIndex()
+	case raftpb.MsgHeartbeatResp: // Raft decodes the context as a uint64.
+		return len(m.GetContext()) == 0 || len(m.GetContext()) == 8
+	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
+		return true
+	}
+	return false
+}
+
+// onVoterExit handles the exit of a voter's process. If that voter was the leader, an election
+// starts without waiting for the fetch timeout.
+func (r *replica) onVoterExit(id uint64) error {
+	leader := r.quorum.lookupController(id)
+	if r.quorum.node.BasicStatus().Lead != id || leader == nil {
+		return nil
+	}
+	r.o.Logger.Warn("active controller exited; starting an election", "controller", leader.VoterID)
+	if err := r.quorum.node.ForgetLeader(); err != nil {
+		return fmt.Errorf("clearing the raft leader: %w", err)
+	}
+	r.exitedLeader, r.exitEpoch, r.ticksSinceExit = id, r.quorum.epoch(), 0
+	r.campaignStaggered()
+	return r.processReady()
+}
+
+// campaignStaggered makes the remaining voters campaign one tick apart, to avoid a split vote.
+func (r *replica) campaignStaggered() {
+	survivors := slices.DeleteFunc(r.quorum.members.raftIDs(), func(id uint64) bool { return id == r.exitedLeader })
+	// A pre-vote is ignored by voters that have not yet detected the exit, so it is repeated. Once
+	// the epoch has changed, an election is in progress and another campaign would abort it.
+	const rounds = 3
+	if r.quorum.epoch() == r.exitEpoch && r.ticksSinceExit < rounds*len(survivors) && survivors[r.ticksSinceExit%len(survivors)] == r.quorum.id {
+		_ = r.quorum.node.Campaign() // has no effect if this node is already the leader
+	}
+}
+
+// processReady processes raft's pending output and publishes the current leader.
+func (r *replica) processReady() error {
+	if r.raftMember != nil {
+		r.keepaliveStatus.Store(new(r.quorum.node.BasicStatus()))
+	}
+	if err := r.quorum.processReady(); err != nil {
+		return err
+	}
+	// The MsgSnap is repeated until the follower acknowledges the snapshot.
+	if r.raftMember != nil {
+		for _, id := range r.snapshotRecipients {
+			r.quorum.node.ReportSnapshot(id, raft.SnapshotFinish)
+		}
+		r.snapshotRecipients = r.snapshotRecipients[:0]
+	}
+	s := r.quorum.node.BasicStatus()
+	r.recordElectionMetrics(s)
+	current := leaderAndEpoch{id: -1, epoch: int32(s.GetTerm())}
+	if leader := r.quorum.lookupController(s.Lead); leader != nil && (s.Lead == r.quorum.id || leader.VoterID != r.o.NodeID) {
+		current.id, current.raftID = leader.VoterID, s.Lead
+	}
+	current.established = s.RaftState == raft.StateLeader && r.quorum.committedTerm == s.GetTerm()
+	previous := *r.leader.Load()
+	r.leader.Store(&current)
+	if r.raftMember == nil {
+		return nil
+	}
+	r.maybeSendCatchUpOffset(s.GetCommit())
+	if current != previous {
+		r.onLeaderChange(previous, current)
+	}
+	return nil
+}
+
+// onLeaderChange notifies the forwarder of a leader change and activates or deactivates this
+// controller.
+func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
+	r.forwarder.setLeader(current, *r.knownPeers.Load())
+	if current.id >= 0 && current.id != previous.id {
+		r.exitedLeader = raft.None
+		r.o.Logger.Info("active controller changed", "controller", current.id, "epoch", current.epoch)
+	}
+	if !current.established || r.activeEpoch != nil && current.epoch != r.activeEpoch.epoch {
+		r.deactivate()
+	}
+	if current.established && r.activeEpoch == nil && current.epoch != r.resignedEpoch {
+		end, _ := r.loader.committed.get()
+		// Use a new channel: the previous activeController may still hold the old permit or have a
+		// proposal in flight.
+		r.proposalPermit = make(chan struct{}, 1)
+		r.activeEpoch = &activeEpoch{epoch: current.epoch, startOffset: end, deposed: make(chan struct{}), proposalPermit: r.proposalPermit}
+		r.releaseProposalPermit()
+		select {
+		case <-r.activations: // Discard an epoch that ended before it was activated.
+		default:
+		}
+		r.activations <- *r.activeEpoch
+	}
+}
+
+// onReadIndex implements quorumListener.
+func (r *replica) onReadIndex(index uint64) { r.readIndex = index }
+
+// maybeSendCatchUpOffset reports the offset that the initial image must reach, once the startup
+// read index is committed locally.
+func (r *replica) maybeSendCatchUpOffset(commit uint64) {
+	if r.catchUpOffset == nil || r.readIndex == 0 || commit < r.readIndex {
+		return
+	}
+	end := r.snapshots.latest.Load().EndOffset
+	if r.readIndex > r.store.snapIndex {
+		end = r.store.entryMeta(r.readIndex).lastOffset + 1
+	}
+	r.catchUpOffset <- end
+	r.catchUpOffset = nil
+}
+
+func (r *replica) deactivate() {
+	if r.activeEpoch != nil {
+		close(r.activeEpoch.deposed)
+		r.activeEpoch = nil
+	}
+}
+
+// transferLeadership transfers leadership to the most up-to-date reachable voter. It deactivates
+// the controller first, because raft drops proposals during a transfer and later events would
+// depend on the dropped records.
+func (r *replica) transferLeadership() error {
+	transferee, maxMatch := raft.None, uint64(0)
+	r.quorum.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id != r.quorum.id && p.RecentActive && r.peers.isReachable(id) && !p.IsLearner && p.Match >= maxMatch {
+			transferee, maxMatch = id, p.Match
+		}
+	})
+	if transferee != raft.None && r.quorum.isLeader() {
+		r.resignedEpoch = r.quorum.epoch()
+		r.deactivate()
+		r.quorum.node.TransferLeader(transferee)
+	}
+	return r.processReady()
+}
+
+// startSnapshotFetch downloads the snapshot named by a MsgSnap in the background. Raft receives the
+// message only after the download.
+func (r *replica) startSnapshotFetch(m *raftpb.Message) {
+	id, ok := parseSnapshotName(string(m.GetSnapshot().GetData()), "")
+	leader := r.knownPeers.Load().byRaftID(m.GetFrom())
+	if r.fetchingSnapshot || !ok || leader == nil {
+		return
+	}
+	r.fetchingSnapshot = true
+	r.o.runAsync(func() {
+		client := protocol.Client{ID: "raft-client", Address: voterAddress(leader), Dial: r.o.dialController(), AskVersions: true}
+		defer client.Close()
+		ctx, cancel := context.WithTimeout(r.peers.ctx, time.Minute)
+		defer cancel()
+		content, err := fetchSnapshot(ctx, &client, r.o, int32(m.GetTerm()), id)
+		if errors.Is(err, protocol.ErrCorrupt) && r.o.syncRequest == nil {
+			select {
+			case <-time.After(corruptSnapshotBackoff):
+			case <-r.peers.ctx.Done():
+			}
+		}
+		for r.peers.ctx.Err() == nil && !r.enqueue(func() error { return r.onSnapshotFetched(m, id, content, err) }) {
+			time.Sleep(time.Millisecond)
+		}
+	})
+}
+
+// onSnapshotFetched passes a downloaded snapshot to raft, which restores it.
+func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []byte, cause error) error {
+	r.fetchingSnapshot = false
+	index := m.GetSnapshot().GetMetadata().GetIndex()
+	switch {
+	case cause != nil:
+		r.o.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", cause)
+		return nil // The leader will send another MsgSnap.
+	case index <= r.quorum.node.BasicStatus().GetCommit():
+		return nil // The log caught up during the download.
+	}
+	r.fetchedSnapshot = content
+	defer func() { r.fetchedSnapshot = nil }()
+	m.GetSnapshot().GetMetadata().ConfState = r.quorum.snapshotConfState(m.GetFrom())
+	if err := r.quorum.node.Step(m); err != nil {
+		return fmt.Errorf("installing snapshot %s: %w", id.name(), err)
+	}
+	return r.processReady()
+}
+
+// restoreSnapshot implements quorumListener.
+func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
+	id, _ := parseSnapshotName(string(s.GetData()), "")
+	index, term := s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()
+	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.o.FS, r.dir, id, raftIndexFile{Index: index, TakesOver: true}, r.fetchedSnapshot))
+	if err == nil {
+		err = r.snapshots.install(r.loader, id)
+	}
+	if err == nil {
+		err = raftIndexFile{Index: index}.write(r.o.FS, r.dir, id)
+	}
+	if err != nil {
+		return err
+	}
+	r.store.resetToSnapshot(index, term, r.loader.publisher.Image().Quorum())
+	r.quorum.committedTerm = term
+	r.loader.committed.advance(id.EndOffset)
+	return nil
+}

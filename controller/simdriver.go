@@ -1,0 +1,319 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/controller/fsm"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// SimDriver runs a Controller without goroutines. The caller triggers every step, so devtools/sim
+// can run a whole cluster deterministically from one seed.
+type Steps struct {
+	*Controller
+	pending     []pendingRequest
+	activeEpoch *activeEpoch // non-nil while this node leads a multi-voter quorum
+}
+
+// pendingRequest is a request that has been processed and awaits its commit.
+type pendingRequest struct {
+	event   *writeEvent
+	resp    *kmsg.Response
+	respond func(kmsg.Response)
+}
+
+// OpenSimDriver opens a single controller for simulation. The state machine's randomness comes from
+// rng.
+func OpenSteps(o Options, rng *rand.Rand) (*Steps, error) {
+	c, inspection, err := prepareController(context.Background(), o)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.becomeSoleLeader(inspection); err != nil {
+		return nil, err
+	}
+	s := &Steps{Controller: c}
+	s.seedStateMachine(rng)
+	c.processActivationEvent(c.active)
+	return s, s.Store()
+}
+
+// JoinSimDriver opens one of the controllers in controller.quorum.voters for simulation. directory
+// returns each voter's directory ID, and syncRequest performs FetchSnapshot requests.
+func JoinSteps(
+	o Options, rng *rand.Rand, directory func(node int32) metadata.UUID, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
+) (*Steps, error) {
+	o.syncRequest = syncRequest
+	c, inspection, err := prepareController(context.Background(), o)
+	if err != nil {
+		return nil, err
+	}
+	c.multiVoter, c.loader.synchronous = true, true
+	members := voterSet(inspection.image.Voters)
+	if members == nil {
+		members = slices.Clone(c.staticVoters)
+		for i := range members {
+			members[i].VoterDirectoryID = directory(members[i].VoterID)
+		}
+		err = inspection.writeInitialVoters(c.o, members)
+		inspection.state.version, inspection.state.voters = 1, nil
+	} else {
+		err = inspection.checkQuorumState(c.o)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.initRaftMember(inspection, members); err != nil {
+		return nil, err
+	}
+	c.replica.discovery.inProgress = true // Disable discovery, because all peers are known.
+	s := &Steps{Controller: c}
+	s.seedStateMachine(rng)
+	return s, s.Advance()
+}
+
+func (s *Steps) seedStateMachine(rng *rand.Rand) {
+	newID := func() (id metadata.UUID) {
+		for i := range id {
+			id[i] = byte(1 + rng.IntN(255))
+		}
+		return id
+	}
+	s.stateMachine = fsm.New(s.o.NodeID, metadata.VoterSet(soleVoterSet(s.o, nil)), newID, rng)
+}
+
+// Tick advances the raft clock of a multi-voter controller. Call it once per TickInterval.
+func (s *Steps) Tick() error { return errors.Join(s.replica.tick(), s.Advance()) }
+
+// TickInterval is the duration of one raft tick.
+const TickEvery = tickInterval
+
+// PeerMessage is an encoded batch of raft messages for another controller.
+type Saying struct {
+	To      string // recipient's host:port
+	Content []byte
+}
+
+// DrainMessages returns the outgoing messages queued since the last call, sorted by recipient.
+func (s *Steps) Said() (all []Saying) {
+	if s.replica.raftMember == nil {
+		return nil
+	}
+	for _, to := range s.replica.peers.byID {
+		select {
+		case <-to.wakeup:
+		default:
+			continue
+		}
+		if content, err := s.replica.peers.encodeQueued(to); err == nil {
+			all = append(all, Saying{To: to.client.Address, Content: content})
+		}
+	}
+	slices.SortFunc(all, func(a, b Saying) int { return cmp.Compare(a.To, b.To) })
+	return all
+}
+
+// Deliver processes the content of a PeerMessage. Messages from unknown senders are dropped.
+func (s *Steps) Hear(content []byte) error {
+	if err := s.handleRaftMessages(context.Background(), content); err != nil {
+		return nil //nolint:nilerr // an invalid peer message is not fatal
+	}
+	return s.Advance()
+}
+
+// NotifyVoterExit reports that another controller's process has exited.
+func (s *Steps) Bereave(node int32) error {
+	if v := s.replica.members.Load().byNodeID(node); v != nil {
+		return errors.Join(s.replica.onVoterExit(raftID(v.VoterID, v.VoterDirectoryID)), s.Advance())
+	}
+	return nil
+}
+
+// TransferLeadership starts a leadership transfer to another voter.
+func (s *Steps) HandOver() error { return errors.Join(s.replica.transferLeadership(), s.Advance()) }
+
+// Advance runs all pending work of a multi-voter controller in place of its goroutines.
+func (s *Steps) Advance() error {
+	r := s.replica
+	if r.raftMember == nil {
+		return nil
+	}
+	for {
+		if err := s.applyCommitted(); err != nil {
+			return err
+		}
+		s.updateLeadership()
+		r.snapshots.maybeSnapshotBySize()
+		var err error
+		select {
+		case event := <-r.events:
+			err = event()
+		case done := <-r.snapshots.written:
+			err = r.snapshots.onWritten(done)
+		default:
+			s.completeRequests()
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *Steps) applyCommitted() error {
+	end, _ := s.loader.committed.get()
+	return s.loader.apply(end)
+}
+
+// updateLeadership activates or deactivates the controller, as Controller.runActive does.
+func (s *Steps) updateLeadership() {
+	select {
+	case t := <-s.replica.activations:
+		s.activeEpoch, s.active = &t, nil
+	default:
+	}
+	if s.activeEpoch == nil {
+		return
+	}
+	select {
+	case <-s.activeEpoch.deposed:
+		s.activeEpoch, s.active = nil, nil
+		return
+	default:
+	}
+	if s.active == nil && s.loader.applied.endOffset() >= s.activeEpoch.startOffset {
+		s.active = s.activate(*s.activeEpoch)
+	}
+}
+
+// QuorumStatus is one controller's view of the quorum.
+type Standing struct {
+	Leader, Epoch int32 // quorum leader (-1 if unknown) and leader epoch
+	Decides       bool  // this node is the active controller
+	Committed     int64 // high watermark of the local metadata log
+}
+
+// QuorumStatus returns the current status. When it changes, waiting metadata fetches should be
+// retried.
+func (s *Steps) Standing() Standing {
+	l := s.replica.leader.Load()
+	end, _ := s.loader.committed.get()
+	return Standing{Leader: l.id, Epoch: l.epoch, Decides: s.active != nil, Committed: end}
+}
+
+// Batches calls visit for each retained batch in [from, to) and returns the log start offset.
+func (s *Steps) Batches(from, to int64, visit func(protocol.Batch) error) (start int64, err error) {
+	return visitBatches(s.replica.log, from, to, visit)
+}
+
+func visitBatches(log metadataLog, from, to int64, visit func(protocol.Batch) error) (start int64, err error) {
+	start = log.LogStartOffset()
+	return start, log.Batches(max(from, start), to, visit)
+}
+
+// Submit processes a request. respond is usually called by a later Flush, and never if the event
+// fails. It is called with nil if this controller is not active.
+func (s *Steps) Ask(req kmsg.Request, respond func(kmsg.Response)) {
+	if s.active == nil {
+		respond(nil)
+		return
+	}
+	a := pendingRequest{resp: new(kmsg.Response), respond: respond}
+	a.event = s.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, a.resp)
+	s.pending = append(s.pending, a)
+	s.processEvent(a.event)
+}
+
+func (s *Steps) processEvent(event *writeEvent) {
+	if s.active != nil {
+		s.active.processEvent(event)
+		s.completeRequests()
+	}
+}
+
+// completeRequests responds to the pending requests whose records have been applied.
+func (s *Steps) completeRequests() {
+	pending := s.pending
+	s.pending = nil
+	for _, a := range pending {
+		select {
+		case err := <-a.event.done:
+			if err == nil {
+				a.respond(*a.resp)
+			}
+		default:
+			s.pending = append(s.pending, a)
+		}
+	}
+}
+
+// canceledContext returns a canceled context, which makes blocking calls return immediately.
+func canceledContext() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+// Fetch is a non-blocking version of [Controller.Fetch].
+func (s *Steps) Fetch(req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
+	return s.fetchServer.fetch(canceledContext(), req, listener)
+}
+
+// CanFlush reports whether there is a pending batch that may be proposed now.
+func (s *Steps) Waiting() bool {
+	return s.active != nil && s.active.pending.events > 0 && len(s.active.proposalPermit) > 0
+}
+
+// Flush proposes and persists the pending batch. A single controller also publishes it. An error is
+// fatal.
+func (s *Steps) Store() error {
+	if s.Waiting() {
+		<-s.active.proposalPermit
+		s.active.proposePending()
+		if err := s.replica.propose(<-s.replica.proposals); err != nil {
+			return err
+		}
+	}
+	if s.replica.raftMember != nil {
+		return s.Advance()
+	}
+	if err := s.applyCommitted(); err != nil {
+		return err
+	}
+	s.completeRequests()
+	return nil
+}
+
+// FenceExpiredBrokers fences the brokers whose sessions have expired. It returns the next session
+// deadline, or the zero time if there is none.
+func (s *Steps) Expire() (next time.Time) {
+	if s.active == nil {
+		return next
+	}
+	next = s.active.heartbeats.NextExpiry(s.active.proposed.Image())
+	if next.IsZero() || next.After(s.o.Clock.Now()) {
+		return next
+	}
+	s.active.fenceExpiredBrokers()
+	return s.active.heartbeats.NextExpiry(s.active.proposed.Image())
+}
+
+// BalanceLeaders moves partition leadership back to the preferred replicas.
+func (s *Steps) Balance() {
+	s.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) { return fsm.BalanceLeaders(v), nil }})
+}
+
+// NotifyBrokerDisconnect reports that a broker's connection closed and whether its process exited.
+func (s *Steps) Vanished(id int32, epoch int64, exited bool) {
+	s.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
+		return s.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
+	}})
+}

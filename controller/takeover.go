@@ -1,0 +1,288 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"minikafka/config"
+	"minikafka/internal/vfs"
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// predecessor describes the log directory, or a copy of it, of a controller that is being replaced.
+type predecessor struct {
+	path       string
+	voter      metadata.KRaftVoter
+	inspection *Inspection
+}
+
+// lastEpoch returns the leader epoch of the last batch.
+func (p *predecessor) lastEpoch() int32 {
+	if n := len(p.inspection.entries); n > 0 {
+		return int32(p.inspection.entries[n-1].term)
+	}
+	return p.inspection.snapshot.id.Epoch
+}
+
+// takeOverMetadataLog copies the log of a stopped quorum, possibly Apache Kafka's, into an empty
+// directory and makes this node the sole voter, which others can join. Running brokers continue,
+// because all offsets are preserved and the new epoch exceeds any that they have seen. The old
+// directories are not modified.
+func (f *Inspection) takeOverMetadataLog(o Options) error {
+	if !f.empty {
+		return fmt.Errorf("%s already contains metadata: the new controller needs an empty directory", filepath.Join(o.Dir, metadataLogName))
+	}
+	for _, path := range o.Predecessors {
+		lock, err := lockPredecessorDir(o.FS, path)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = lock.Close() }() // The lock file is never written.
+	}
+	from, epoch, err := selectLatestLog(o)
+	if err != nil {
+		return err
+	}
+	if len(o.Endpoints) == 0 {
+		if o.Endpoints, err = configuredEndpoints(o.Config); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(checkBrokerCompatibility(o, from.inspection), checkPredecessorsStopped(o, from.inspection.image.Voters)); err != nil {
+		return err
+	}
+	dir, err := makeLogDir(o)
+	if err != nil {
+		return err
+	}
+	if err := copyMetadataLog(o.FS, filepath.Join(from.path, metadataLogName), dir); err != nil {
+		return fmt.Errorf("copying the metadata log: %w", err)
+	}
+	if err := appendSoleVoterSet(o, dir, from.inspection, epoch); err != nil {
+		return fmt.Errorf("writing the new voter set: %w", err)
+	}
+	next, err := inspect(o, dir)
+	if err != nil {
+		return fmt.Errorf("reading the copy of the metadata log: %w", err)
+	}
+	*f = *next
+	o.Logger.Info("took over the metadata log", "from", from.path, "offset", from.inspection.endOffset, "epoch", epoch)
+	return nil
+}
+
+// noopLock is the lock of a copied directory that has no lock file.
+type noopLock struct{}
+
+func (noopLock) Close() error { return nil }
+
+// lockPredecessorDir locks an old controller's directory so that it cannot start during the
+// takeover.
+func lockPredecessorDir(fsys vfs.FS, path string) (io.Closer, error) {
+	name := filepath.Join(path, ".lock")
+	if _, err := fsys.Stat(name); errors.Is(err, fs.ErrNotExist) {
+		return noopLock{}, nil
+	}
+	lock, err := fsys.Lock(name)
+	if errors.Is(err, vfs.ErrLocked) {
+		return nil, fmt.Errorf("the controller using %s is still running: stop all old controllers first, because two quorums would split the cluster", path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("locking %s: %w", path, err)
+	}
+	return lock, nil
+}
+
+// checkBrokerCompatibility verifies that running brokers will accept this controller. Without the
+// expected listener name they could fetch metadata but not send heartbeats, and would all be
+// fenced. A broker with the same node.id would exit.
+func checkBrokerCompatibility(o Options, old *Inspection) error {
+	if len(old.LogDirectories) > 0 {
+		return fmt.Errorf("node.id %d is or was used by a broker, which would exit: give the new controller an unused node.id", o.NodeID)
+	}
+	for _, e := range voterSet(old.image.Voters).commonListeners() {
+		if !slices.ContainsFunc(o.Endpoints, func(local metadata.Endpoint) bool { return local.Name == e }) {
+			return fmt.Errorf("the brokers expect the controller listener %s, which the new controller lacks: add it to listeners and "+
+				"controller.listener.names", e)
+		}
+	}
+	return nil
+}
+
+// checkPredecessorsStopped returns an error if an old controller's address accepts connections. A
+// copied directory has no lock, and a second takeover would create a second quorum. It sends no
+// request, because an old controller may not accept this node's credentials.
+func checkPredecessorsStopped(o Options, old voterSet) error {
+	for i := range old {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		conn, err := o.dial(ctx, voterAddress(&old[i]))
+		cancel()
+		if err == nil {
+			_ = conn.Close()
+			return fmt.Errorf("a process is listening at %s, the address of controller %d. If it is an old controller, stop all old controllers first, because two quorums would "+
+				"split the cluster. If it is the new controller, start additional controllers with empty directories so that they join it", voterAddress(&old[i]), old[i].VoterID)
+		}
+	}
+	return nil
+}
+
+// selectLatestLog picks the log that contains all committed records by raft's election rule:
+// highest epoch, then highest offset, among a majority of the voters. The returned epoch exceeds
+// every epoch that those voters have recorded.
+func selectLatestLog(o Options) (newest *predecessor, epoch int32, err error) {
+	var all voterSet
+	for _, path := range o.Predecessors {
+		p, err := inspectPredecessor(o, path)
+		if err != nil {
+			return nil, 0, err
+		}
+		if all.byNodeID(p.voter.VoterID) != nil {
+			return nil, 0, fmt.Errorf("%s is another copy of controller %d", path, p.voter.VoterID)
+		}
+		all = append(all, p.voter)
+		epoch = max(epoch, p.lastEpoch(), p.inspection.state.leaderEpoch)
+		if newest == nil || p.lastEpoch() > newest.lastEpoch() || p.lastEpoch() == newest.lastEpoch() && p.inspection.endOffset > newest.inspection.endOffset {
+			newest = p
+		}
+	}
+	members := voterSet(newest.inspection.image.Voters)
+	if newest.inspection.image.KRaftVersion == 0 || members == nil {
+		return nil, 0, errors.New("the old controllers form a static quorum (kraft.version 0), whose voters cannot change: restart them, run " +
+			"`kafka-features upgrade --feature kraft.version=1`, and replace controller.quorum.voters with controller.quorum.bootstrap.servers on all nodes")
+	}
+	var missing voterSet
+	for _, v := range members {
+		if all.byRaftID(raftID(v.VoterID, v.VoterDirectoryID)) == nil {
+			missing = append(missing, v)
+		}
+	}
+	if len(missing) > (len(members)-1)/2 {
+		return nil, 0, fmt.Errorf("no majority of voters %v: the directories of %v are missing and may hold the only copy of the latest changes. "+
+			"Specify the log directories of a majority, or copies of them", members.nodeIDs(), missing.nodeIDs())
+	}
+	return newest, epoch + takeoverEpochGap, nil
+}
+
+// takeoverEpochGap keeps the new epoch above any that an omitted or accidentally restarted old
+// controller is likely to reach. Brokers follow the highest epoch that they have seen.
+const takeoverEpochGap = 1000
+
+func inspectPredecessor(o Options, path string) (*predecessor, error) {
+	clusterID, node, directory, err := logstore.Owner(o.FS, path)
+	if err != nil {
+		return nil, fmt.Errorf("%s is not the log directory of a controller: %w", path, err)
+	}
+	if first, _, _, err := logstore.Owner(o.FS, o.Predecessors[0]); err != nil || first != clusterID {
+		return nil, errors.Join(err, fmt.Errorf("%s belongs to cluster %s, and %s to cluster %s", o.Predecessors[0], first, path, clusterID))
+	}
+	inspection, err := inspect(o, filepath.Join(path, metadataLogName))
+	if err != nil {
+		return nil, fmt.Errorf("reading the metadata log in %s: %w", path, err)
+	}
+	switch {
+	case inspection.empty:
+		return nil, fmt.Errorf("no metadata log in %s: copy %s recursively", path, metadataLogName)
+	case inspection.torn:
+		return nil, fmt.Errorf("the metadata log in %s ends with an incomplete batch: copy it again. If the original is also incomplete, "+
+			"start and stop the old controller so that it recovers its log", path)
+	}
+	o.Dir = path
+	if err := inspection.checkQuorumState(o); err != nil {
+		return nil, err
+	}
+	return &predecessor{path, newVoter(node, metadata.UUID(directory), nil), inspection}, nil
+}
+
+// copyMetadataLog copies the metadata partition, segments first, so that an interrupted copy cannot
+// be mistaken for a newly formatted cluster.
+func copyMetadataLog(fsys vfs.FS, from, to string) error {
+	entries, err := fsys.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, segments := range []bool{true, false} {
+		for _, e := range entries {
+			ext := filepath.Ext(e.Name())
+			if (ext == ".log") != segments || e.IsDir() || e.Name() == quorumStateFileName || ext == ".part" || ext == ".tmp" {
+				continue
+			}
+			if err := copyFile(fsys, filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
+				return err
+			}
+		}
+		if err := fsys.SyncDir(to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyFile(fsys vfs.FS, from, to string) error {
+	source, err := fsys.OpenFile(from, os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = source.Close() }() // opened read-only
+	size, err := source.Size()
+	if err != nil {
+		return err
+	}
+	target, err := fsys.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.NewOffsetWriter(target, 0), io.NewSectionReader(source, 0, size))
+	if err == nil {
+		err = target.Sync()
+	}
+	return errors.Join(err, target.Close())
+}
+
+// appendSoleVoterSet appends a voter set containing only this node and persists epoch, which the
+// next election will exceed.
+func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int32) error {
+	log, err := openMetadataLog(context.Background(), o, dir)
+	if err != nil {
+		return err
+	}
+	if err = alignLogWithSnapshot(o, log, inspection); err == nil {
+		batch := controlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)
+		err = appendControlBatch(log, batch, epoch)
+	}
+	if err = errors.Join(err, log.Close()); err != nil {
+		return err
+	}
+	return quorumState{version: 1, leaderID: -1, leaderEpoch: epoch, votedID: -1}.write(o.FS, dir)
+}
+
+// configuredEndpoints derives the endpoints of a controller that has not started yet from its
+// config. The first startup corrects them if necessary.
+func configuredEndpoints(v *config.Values) ([]metadata.Endpoint, error) {
+	listeners, err := config.ControllerListeners(v)
+	endpoints := make([]metadata.Endpoint, len(listeners))
+	for i, l := range listeners {
+		endpoints[i] = metadata.Endpoint{
+			Name: l.Name, Host: cmp.Or(l.AdvertisedHost, l.Host, "localhost"), Port: uint16(cmp.Or(l.AdvertisedPort, l.Port)),
+		}
+	}
+	return endpoints, err
+}
+
+// appendControlBatch appends a control batch to the log and syncs it.
+func appendControlBatch(log metadataLog, batch protocol.Batch, epoch int32) error {
+	batch.SetBaseOffset(log.LogEndOffset())
+	batch.SetLeaderEpoch(epoch)
+	if _, err := log.Append(batch, epoch, logstore.OriginRaft, -1); err != nil {
+		return err
+	}
+	return log.Flush()
+}

@@ -1,0 +1,312 @@
+package controller
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"minikafka/protocol"
+)
+
+// The protocol between controllers is specific to Mini Kafka. It is carried in Envelope requests to
+// reuse their limits, TLS and authorization. A message consists of peerAPIKey (2 bytes), the
+// message type (1 byte) and the payload. Apache Kafka's controllers reject the API key.
+const (
+	peerAPIKey = 0x6d6b
+	// peerMsgHandshake carries a JSON peerHandshake in both the request and the response.
+	peerMsgHandshake = 1
+	// peerMsgRaft carries a raftpb.Message used as a container: Responses holds the raft messages,
+	// Index the sender's applied offset and Context its incarnation. The response is empty unless
+	// the recipient is wrong or the sender is unverified.
+	peerMsgRaft = 2
+
+	peerHeaderSize = 3
+)
+
+// PeerFrameBytes is the maximum size of an Envelope between controllers: one metadata batch plus
+// the messages queued with it.
+const PeerFrameBytes = maxBatchBytes + 2*maxSendQueueBytes
+
+// maxSendQueueBytes limits the messages queued for one peer. Raft retransmits dropped messages.
+const maxSendQueueBytes = 4 << 20
+
+// unreachableWarnDelay is how long a peer must be unreachable before a warning is logged. Brief
+// failures are normal when controllers start together.
+const unreachableWarnDelay = 5 * time.Second
+
+// IsPeerMessage reports whether an Envelope's request data is a message between controllers.
+func FromPeer(request []byte) bool {
+	return len(request) >= peerHeaderSize && binary.BigEndian.Uint16(request) == peerAPIKey
+}
+
+// sendPeerMessage sends a message to another controller and returns the response payload.
+func sendPeerMessage(ctx context.Context, client *protocol.Client, kind byte, content []byte) ([]byte, error) {
+	envelope := kmsg.NewPtrEnvelopeRequest()
+	envelope.RequestData = append(append(binary.BigEndian.AppendUint16(make([]byte, 0, peerHeaderSize+len(content)), peerAPIKey), kind), content...)
+	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal("User:ANONYMOUS", false), []byte{127, 0, 0, 1}
+	rawResp, err := client.Do(ctx, envelope)
+	if err != nil {
+		return nil, err
+	}
+	resp := rawResp.(*kmsg.EnvelopeResponse)
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return nil, fmt.Errorf("the controller at %s rejected the quorum message (it may be an Apache Kafka controller): %w", client.Address, err)
+	}
+	return resp.ResponseData, nil
+}
+
+// exchangeHandshake sends this node's handshake and returns the peer's.
+func exchangeHandshake(ctx context.Context, client *protocol.Client, self peerHandshake) (other peerHandshake, err error) {
+	content, err := json.Marshal(self)
+	if err != nil {
+		return other, fmt.Errorf("encoding the controller handshake: %w", err)
+	}
+	resp, err := sendPeerMessage(ctx, client, peerMsgHandshake, content)
+	if err != nil {
+		return other, err
+	}
+	if err := json.Unmarshal(resp, &other); err != nil {
+		return other, fmt.Errorf("decoding the handshake of the controller at %s: %w", client.Address, err)
+	}
+	return other, nil
+}
+
+// peerTransport sends raft messages to the other controllers over one connection each. A slow peer
+// never blocks the caller.
+type peerTransport struct {
+	o           Options
+	self        uint64     // this node's raft ID
+	incarnation string     // identifies this process in every request
+	mu          sync.Mutex // guards byID
+	byID        map[uint64]*peer
+	// applied returns this node's applied offset, which the leader tracks.
+	applied func() int64
+	ctx     context.Context //nolint:containedctx // canceled by close
+	stop    context.CancelFunc
+	senders sync.WaitGroup
+}
+
+type peer struct {
+	id          uint64
+	client      protocol.Client
+	wakeup      chan struct{}
+	stop        context.CancelFunc
+	unreachable atomic.Bool // the last request failed or was rejected
+	// lastAcked is the send time of the last request that the peer accepted.
+	lastAcked atomic.Pointer[time.Time]
+
+	mu          sync.Mutex
+	queue       []*raftpb.Message
+	queuedBytes int
+}
+
+// newPeerTransport returns a transport without peers.
+func newPeerTransport(o Options, applied func() int64) *peerTransport {
+	ctx, stop := context.WithCancel(context.Background())
+	return &peerTransport{o: o, self: raftID(o.NodeID, o.DirectoryID), byID: map[uint64]*peer{}, applied: applied, ctx: ctx, stop: stop}
+}
+
+// setPeers replaces the set of peers and reconnects to those whose address changed.
+func (p *peerTransport) setPeers(all voterSet) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, remote := range p.byID {
+		if v := all.byRaftID(id); v == nil || voterAddress(v) != remote.client.Address {
+			remote.stop()
+			delete(p.byID, id)
+		}
+	}
+	for i := range all {
+		id := raftID(all[i].VoterID, all[i].VoterDirectoryID)
+		if id == p.self || p.byID[id] != nil {
+			continue
+		}
+		remote := &peer{id: id, wakeup: make(chan struct{}, 1), client: protocol.Client{
+			ID: fmt.Sprintf("controller-%d", p.o.NodeID), Address: voterAddress(&all[i]), Dial: p.o.dialController(), Timeout: p.o.requestTimeout(),
+		}}
+		ctx, stop := context.WithCancel(p.ctx)
+		remote.stop, p.byID[id] = stop, remote
+		if p.o.syncRequest == nil {
+			p.senders.Go(func() { p.sendLoop(ctx, remote) })
+		}
+	}
+}
+
+func (p *peerTransport) get(id uint64) *peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.byID[id]
+}
+
+// send queues messages for their recipients without blocking.
+func (p *peerTransport) send(messages []*raftpb.Message) {
+	for _, m := range messages {
+		to := p.get(m.GetTo())
+		if to == nil {
+			continue // The recipient is this node or was just removed.
+		}
+		to.mu.Lock()
+		if size := proto.Size(m); len(to.queue) == 0 || to.queuedBytes+size <= maxSendQueueBytes {
+			to.queue = append(to.queue, m)
+			to.queuedBytes += size
+		}
+		to.mu.Unlock()
+		to.wake()
+	}
+}
+
+// isReachable reports whether the peer accepted the last request. A peer that sends messages but is
+// unreachable may have changed its address.
+func (p *peerTransport) isReachable(id uint64) bool {
+	to := p.get(id)
+	return to != nil && !to.unreachable.Load()
+}
+
+// ackedSince reports whether the peer has accepted a request sent after the given time.
+func (p *peerTransport) ackedSince(id uint64, since time.Time) bool {
+	to := p.get(id)
+	if to == nil {
+		return false
+	}
+	acked := to.lastAcked.Load()
+	return acked != nil && acked.After(since)
+}
+
+// reportApplied triggers a request that sends this node's applied offset to a peer.
+func (p *peerTransport) reportApplied(id uint64) {
+	if to := p.get(id); to != nil {
+		to.wake()
+	}
+}
+
+func (to *peer) wake() {
+	select {
+	case to.wakeup <- struct{}{}:
+	default:
+	}
+}
+
+func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
+	defer to.client.Close()
+	lastContact, warned := time.Now(), false
+	for {
+		select {
+		case <-to.wakeup:
+		case <-ctx.Done():
+			return
+		}
+		content, err := p.encodeQueued(to)
+		if err == nil {
+			var resp []byte
+			start := time.Now()
+			resp, err = sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
+			if to.unreachable.Store(err != nil || len(resp) > 0); !to.unreachable.Load() {
+				to.lastAcked.Store(&start)
+			}
+		}
+		if err == nil {
+			lastContact, warned = time.Now(), false
+			continue
+		}
+		if !warned && time.Since(lastContact) > unreachableWarnDelay && ctx.Err() == nil {
+			warned = true
+			p.o.Logger.Warn("peer controller is unreachable", "address", to.client.Address, "error", err)
+		}
+		select {
+		case <-time.After(p.o.retryBackoff()):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// encodeQueued drains a peer's send queue and returns the payload of the next request.
+func (p *peerTransport) encodeQueued(to *peer) ([]byte, error) {
+	to.mu.Lock()
+	messages := to.queue
+	to.queue, to.queuedBytes = nil, 0
+	to.mu.Unlock()
+	return proto.Marshal(&raftpb.Message{
+		From: new(p.self), To: new(to.id), Index: new(uint64(p.applied())), Context: []byte(p.incarnation), Responses: messages,
+	})
+}
+
+func (p *peerTransport) close() {
+	p.stop()
+	p.senders.Wait()
+}
+
+var (
+	errUnknownPeer = errors.New("sender is not a known member of this quorum")
+	// errWrongRecipient means that this node took over another node's address, or that its disk was
+	// replaced after it became a voter.
+	errWrongRecipient   = errors.New("message is addressed to another node ID or directory ID")
+	errUnverifiedSender = errors.New("sender is not the process listening at the voter's address")
+)
+
+// maxRaftElements limits the messages and entries in one request, because an empty element grows
+// from 2 bytes to about 200 when decoded. A full send queue of valid messages has fewer.
+const maxRaftElements = 100_000
+
+// countRaftElements counts the messages and entries in an encoded raftpb.Message without decoding
+// them. Malformed input is left for the decoder to reject.
+func countRaftElements(content []byte, depth int) (count int) {
+	const entries, snapshot, responses = 7, 9, 14 // protobuf field numbers
+	for len(content) > 0 && count <= maxRaftElements {
+		field, kind, tag := protowire.ConsumeTag(content)
+		if tag < 0 {
+			break
+		}
+		size := protowire.ConsumeFieldValue(field, kind, content[tag:])
+		if size < 0 {
+			break
+		}
+		switch {
+		case field == responses && depth > 0:
+			return maxRaftElements + 1
+		case field == responses:
+			inner, _ := protowire.ConsumeBytes(content[tag : tag+size])
+			count += 1 + countRaftElements(inner, depth+1)
+		case field == entries:
+			count++
+		case field == snapshot: // Each byte may decode to a voter ID.
+			count += size
+		}
+		content = content[tag+size:]
+	}
+	return count
+}
+
+// decodeRaftMessages decodes a peerMsgRaft payload and validates its sender and recipient.
+func decodeRaftMessages(content []byte, self uint64, known voterSet) (*raftpb.Message, error) {
+	if countRaftElements(content, 0) > maxRaftElements {
+		return nil, fmt.Errorf("decoding raft messages: %w: more than %d messages and entries", kerr.InvalidRequest, maxRaftElements)
+	}
+	var m raftpb.Message
+	if err := proto.Unmarshal(content, &m); err != nil {
+		return nil, fmt.Errorf("decoding raft messages: %w", err)
+	}
+	switch {
+	case known.byRaftID(m.GetFrom()) == nil:
+		return nil, errUnknownPeer
+	case m.GetTo() != self:
+		return nil, errWrongRecipient
+	}
+	for _, msg := range m.GetResponses() {
+		if msg.GetFrom() != m.GetFrom() || msg.GetTo() != self || msg.Type == nil {
+			return nil, errUnknownPeer
+		}
+	}
+	return &m, nil
+}
