@@ -11,104 +11,111 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The most common trouble with a Kafka in a container: a client finds the broker, is told an address in the answer to
-// its Metadata request, cannot reach that one, and says only that it waits. Here both sides are known.
+// This file detects the most common problem with Kafka in containers: a client bootstraps
+// successfully, cannot reach the advertised address in the Metadata response, and hangs without a
+// useful error. The broker sees both steps, so it can log a hint.
 
 const (
-	// toldPatience is how long a client may take to come. Real ones come at once.
-	toldPatience = 15 * time.Second
-	// insists is how often a client that closes its connections has to ask until it is no tool that wanted to look.
-	insists = 3
-	// mostTold bounds the hosts that are remembered; of others nothing is said.
-	mostTold = 1024
+	// advertisedConnectTimeout is how long a client has to connect to the advertised address.
+	// Working clients connect immediately.
+	advertisedConnectTimeout = 15 * time.Second
+	// minMetadataRetries is the number of Metadata requests after which a client that closes its
+	// connections is considered stuck, rather than a tool that only lists metadata.
+	minMetadataRetries = 3
+	// maxTrackedHosts limits the number of tracked client hosts. Further hosts cause no warnings.
+	maxTrackedHosts = 1024
 )
 
-// told watches whether clients come to where they were told to go. A host from which one came is never named.
-type told struct {
+// advertisedListenerCheck warns when a client receives the advertised address but never connects to
+// it. It never warns about a host from which any client has connected successfully.
+type advertisedListenerCheck struct {
 	log *slog.Logger
 
-	mu    sync.Mutex
-	hosts map[string]*toldHost
-	ended bool // with the broker
+	mu      sync.Mutex
+	hosts   map[string]*clientHostState
+	stopped bool // Set when the broker shuts down.
 }
 
-type toldHost struct {
-	done bool // somebody came, or the log has it
-	asks int  // since the watch began; 0: nobody watches
+type clientHostState struct {
+	done             bool // A client from this host has connected, or the warning was logged.
+	metadataRequests int  // Metadata requests since the timer started; 0 if no timer is running.
 }
 
-func (t *told) host(name string) *toldHost {
+func (t *advertisedListenerCheck) hostState(name string) *clientHostState {
 	h := t.hosts[name]
-	if h == nil && len(t.hosts) < mostTold {
+	if h == nil && len(t.hosts) < maxTrackedHosts {
 		if t.hosts == nil {
-			t.hosts = map[string]*toldHost{}
+			t.hosts = map[string]*clientHostState{}
 		}
-		h = &toldHost{}
+		h = &clientHostState{}
 		t.hosts[name] = h
 	}
 	return h
 }
 
-func (t *told) end() {
+func (t *advertisedListenerCheck) stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.ended = true
+	t.stopped = true
 }
 
-// came: a client did what it does at the address that it was told.
-func (t *told) came(host string) {
+// recordConnected records that a client on host has sent a request beyond bootstrapping.
+func (t *advertisedListenerCheck) recordConnected(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if h := t.host(host); h != nil {
+	if h := t.hostState(host); h != nil {
 		h.done = true
 	}
 }
 
-// asked: a client was told an address for topics that it wants. open says whether its connection is still there.
-func (t *told) asked(host, client, address string, open func() bool) {
+// recordMetadataResponse records that a client on host received the advertised address, and starts
+// the warning timer. isOpen reports whether the client's connection is still open.
+func (t *advertisedListenerCheck) recordMetadataResponse(host, client, address string, isOpen func() bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := t.host(host)
+	h := t.hostState(host)
 	if h == nil || h.done {
 		return
 	}
-	if h.asks++; h.asks > 1 {
+	if h.metadataRequests++; h.metadataRequests > 1 {
 		return
 	}
-	time.AfterFunc(toldPatience, func() {
+	time.AfterFunc(advertisedConnectTimeout, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if !t.ended && !h.done && (h.asks >= insists || open()) {
+		if !t.stopped && !h.done && (h.metadataRequests >= minMetadataRetries || isOpen()) {
 			h.done = true
-			t.log.Warn("a client was told an address and does not come there. If it cannot reach it, set advertised.listeners to one that it can "+
-				"(in a container: -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://host:port)", "remote", strings.TrimPrefix(host, "/"), "client", client, "address", address)
+			t.log.Warn("client has not connected to the advertised address; if it is unreachable from the client, set advertised.listeners "+
+				"(in a container: -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://host:port)", "remote", strings.TrimPrefix(host, "/"), "clientId", client, "address", address)
 		}
-		h.asks = 0
+		h.metadataRequests = 0
 	})
 }
 
-// noteAddress looks at an answered request: the first ones of a client ask where to go, and all others are made there.
-func (c *conn) noteAddress(req kmsg.Request, answer kmsg.Response) {
+// checkAdvertisedAddress passes a handled request to the advertised listener check. Any request
+// other than ApiVersions, SASL and Metadata shows that the client has reached the advertised
+// address.
+func (c *conn) checkAdvertisedAddress(req kmsg.Request, response kmsg.Response) {
 	switch req := req.(type) {
 	case *kmsg.ApiVersionsRequest, *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest:
 	case *kmsg.MetadataRequest:
-		resp, ok := answer.(*kmsg.MetadataResponse)
-		// Of several brokers a client need not come to this one.
+		resp, ok := response.(*kmsg.MetadataResponse)
+		// With several brokers, the client may have no reason to connect to this one.
 		if !ok || len(req.Topics) == 0 || len(resp.Brokers) != 1 || len(resp.Topics) == 0 || resp.Topics[0].ErrorCode != 0 {
 			return
 		}
 		address := net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port)))
-		if !c.cameBy(address) {
-			c.srv.told.asked(c.host, c.clientID, address, func() bool { return c.ctx.Err() == nil })
+		if !c.connectedVia(address) {
+			c.group.advertisedCheck.recordMetadataResponse(c.host, c.clientID, address, func() bool { return c.ctx.Err() == nil })
 		}
 	default:
-		c.arrived = true
-		c.srv.told.came(c.host)
+		c.bootstrapped = true
+		c.group.advertisedCheck.recordConnected(c.host)
 	}
 }
 
-// cameBy says whether the connection shows that its client can reach an address.
-func (c *conn) cameBy(address string) bool {
+// connectedVia reports whether the client connected through address, which proves it reachable.
+func (c *conn) connectedVia(address string) bool {
 	local := c.nc.LocalAddr().String()
 	host, port, err := net.SplitHostPort(local)
 	return address == local || err == nil && net.ParseIP(host).IsLoopback() && address == net.JoinHostPort("localhost", port)

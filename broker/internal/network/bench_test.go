@@ -20,10 +20,10 @@ import (
 	"minikafka/protocol"
 )
 
-// benchServer is a listener on loopback and a connection to it.
+// benchServer starts a loopback listener and returns a connection to it.
 func benchServer(b *testing.B, h handlerFunc) net.Conn {
 	b.Helper()
-	srv := &ListenerGroup{
+	group := &ListenerGroup{
 		dispatch: Dispatch{
 			Lookup: func(key int16) (handlers.API, bool) {
 				return handlers.API{Key: key, Max: 18, MostElements: 1 << 20}, true
@@ -34,14 +34,14 @@ func benchServer(b *testing.B, h handlerFunc) net.Conn {
 			ResponseMemory: func(kmsg.Request) int { return 0 },
 		},
 		frameLimit: func(int16) int { return 100 << 20 },
-		limits:     limits{firstByte: time.Minute, idle: time.Minute, frame: time.Minute, write: time.Minute},
+		timeouts:   connTimeouts{firstByte: time.Minute, idle: time.Minute, frame: time.Minute, write: time.Minute},
 		pools:      newTestPools(256 << 20),
 		log:        slog.New(slog.DiscardHandler),
 	}
 	unlimited := func() int { return 1 << 30 }
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(b, err)
-	l := newListener("PLAINTEXT", ln, srv, newGate(unlimited, func(string) int { return unlimited() }))
+	l := newListener("PLAINTEXT", ln, group, newConnectionQuotas(unlimited, func(string) int { return unlimited() }))
 	l.start()
 	nc, err := net.Dial("tcp", ln.Addr().String())
 	require.NoError(b, err)
@@ -52,8 +52,8 @@ func benchServer(b *testing.B, h handlerFunc) net.Conn {
 	return nc
 }
 
-// discardAnswers reads n answers without allocating.
-func discardAnswers(b *testing.B, r *bufio.Reader, n int) {
+// discardResponses reads n responses without allocating.
+func discardResponses(b *testing.B, r *bufio.Reader, n int) {
 	for range n {
 		size, err := r.Peek(4)
 		if err != nil {
@@ -68,44 +68,44 @@ func discardAnswers(b *testing.B, r *bufio.Reader, n int) {
 func BenchmarkRequests(b *testing.B) {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Version, req.Group, req.MemberID = 4, "group", "member"
-	one := request(1, req)
+	frame := encodeRequest(1, req)
 	for name, depth := range map[string]int{"lockstep": 1, "pipelined16": 16} {
 		b.Run(name, func(b *testing.B) {
-			nc := benchServer(b, empty)
+			nc := benchServer(b, emptyResponseHandler)
 			r := bufio.NewReaderSize(nc, 64<<10)
 			var burst []byte
 			for range depth {
-				burst = append(burst, one...)
+				burst = append(burst, frame...)
 			}
 			b.ReportAllocs()
-			for left := b.N; left > 0; left -= depth {
+			for remaining := b.N; remaining > 0; remaining -= depth {
 				if _, err := nc.Write(burst); err != nil {
 					b.Fatal(err)
 				}
-				discardAnswers(b, r, depth)
+				discardResponses(b, r, depth)
 			}
 		})
 	}
 }
 
-func BenchmarkProduceOfAMegabyte(b *testing.B) {
-	nc := benchServer(b, empty)
+func BenchmarkProduce1MB(b *testing.B) {
+	nc := benchServer(b, emptyResponseHandler)
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 9
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 1_000_000)}}}}
-	one := request(1, req)
+	frame := encodeRequest(1, req)
 	r := bufio.NewReader(nc)
-	b.SetBytes(int64(len(one)))
+	b.SetBytes(int64(len(frame)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := nc.Write(one); err != nil {
+		if _, err := nc.Write(frame); err != nil {
 			b.Fatal(err)
 		}
-		discardAnswers(b, r, 1)
+		discardResponses(b, r, 1)
 	}
 }
 
-func BenchmarkFetchOfFourMegabytes(b *testing.B) {
+func BenchmarkFetch4MiB(b *testing.B) {
 	const size = 4 << 20
 	path := filepath.Join(b.TempDir(), "segment")
 	require.NoError(b, os.WriteFile(path, make([]byte, size), 0o600))
@@ -123,51 +123,51 @@ func BenchmarkFetchOfFourMegabytes(b *testing.B) {
 	})
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = 12
-	one := request(1, req)
+	frame := encodeRequest(1, req)
 	sink := make([]byte, 1<<20)
 	head := make([]byte, 4)
 	b.SetBytes(size)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := nc.Write(one); err != nil {
+		if _, err := nc.Write(frame); err != nil {
 			b.Fatal(err)
 		}
 		if _, err := io.ReadFull(nc, head); err != nil {
 			b.Fatal(err)
 		}
-		for left := int(binary.BigEndian.Uint32(head)); left > 0; {
-			n, err := nc.Read(sink[:min(left, len(sink))])
+		for remaining := int(binary.BigEndian.Uint32(head)); remaining > 0; {
+			n, err := nc.Read(sink[:min(remaining, len(sink))])
 			if err != nil {
 				b.Fatal(err)
 			}
-			left -= n
+			remaining -= n
 		}
 	}
 }
 
-// endless is a connection that always has more of the same bytes.
-type endless struct {
+// repeatingConn is a connection whose reads repeat the same bytes forever.
+type repeatingConn struct {
 	net.Conn
-	bytes []byte
-	at    int
+	bytes  []byte
+	offset int
 }
 
-func (e *endless) Read(b []byte) (int, error) {
-	n := copy(b, e.bytes[e.at:])
-	e.at = (e.at + n) % len(e.bytes)
+func (e *repeatingConn) Read(b []byte) (int, error) {
+	n := copy(b, e.bytes[e.offset:])
+	e.offset = (e.offset + n) % len(e.bytes)
 	return n, nil
 }
 
-func (*endless) SetReadDeadline(time.Time) error { return nil }
+func (*repeatingConn) SetReadDeadline(time.Time) error { return nil }
 
-// BenchmarkFrame takes frames of different sizes off what reads return, without a socket.
+// BenchmarkFrame measures frameReader with different frame sizes, without a socket.
 func BenchmarkFrame(b *testing.B) {
 	for name, size := range map[string]int{"100B": 100, "16KiB": 16 << 10, "1MiB": 1 << 20} {
 		b.Run(name, func(b *testing.B) {
 			frame := make([]byte, 4+size)
 			binary.BigEndian.PutUint32(frame, uint32(size))
-			f := newFrameReader(b.Context(), &endless{bytes: frame})
-			f.budget, f.limit = &budget{limit: 256 << 20}, func(int16) int { return 100 << 20 }
+			f := newFrameReader(b.Context(), &repeatingConn{bytes: frame})
+			f.pool, f.limit = &memoryPool{limit: 256 << 20}, func(int16) int { return 100 << 20 }
 			f.idle = func() bool { return true }
 			f.firstByteTimeout, f.idleTimeout, f.frameTimeout = time.Minute, time.Minute, time.Minute
 			b.SetBytes(int64(size))

@@ -2,5 +2,5 @@
 
 package network
 
-// poisonRecycled: make test runs with the race detector.
+// poisonRecycled makes race builds overwrite recycled buffers, so that tests detect use after free.
 const poisonRecycled = true

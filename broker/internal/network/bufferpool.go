@@ -6,53 +6,54 @@ import (
 	"unsafe"
 )
 
-// Sizes of read buffers in bytes. A buffer grows only when it is full: small → burst → large, then by
-// doubling. So a frame takes at most 16 times (above 1 MiB: twice, or 8 times where it is above 16 MiB) the memory of what
-// has arrived of it, whatever it announces, and a produce request of a megabyte is moved once.
+// Read buffer sizes in bytes. A buffer grows only when full: small, burst, large, then by doubling.
+// Whatever size a frame declares, it therefore uses at most 16 times the bytes received so far (2
+// times above 1 MiB; 8 times for frames above 16 MiB), and a 1 MB Produce request is copied only
+// once.
 const (
-	smallBuffer   = 4 << 10  // a connection that sends little
-	burstBuffer   = 64 << 10 // every complete request in it is handled; longer bodies are read exactly
-	largeBuffer   = 1 << 20
-	largestPooled = 16 << 20
+	smallBuffer     = 4 << 10  // For connections with little traffic.
+	burstBuffer     = 64 << 10 // Holds pipelined requests; larger frames are read without read-ahead.
+	largeBuffer     = 1 << 20
+	maxPooledBuffer = 16 << 20
 )
 
-// bufferPools keep buffers by size: [0] small, [1] burst, then the powers of two from large on.
-var bufferPools [7]sync.Pool //nolint:gochecknoglobals // memory is the process's
+// bufferPools holds one pool per size class: small, burst, then powers of two from largeBuffer.
+var bufferPools [7]sync.Pool //nolint:gochecknoglobals // Buffers are shared process-wide.
 
-// class is the pool of a capacity; -1 when buffers of it are not kept.
-func class(size int) int {
+// sizeClass returns the bufferPools index for a buffer capacity, or -1 if that size is not pooled.
+func sizeClass(size int) int {
 	switch {
 	case size == smallBuffer:
 		return 0
 	case size == burstBuffer:
 		return 1
-	case size >= largeBuffer && size <= largestPooled && size&(size-1) == 0:
+	case size >= largeBuffer && size <= maxPooledBuffer && size&(size-1) == 0:
 		return 2 + bits.Len(uint(size/largeBuffer)) - 1
 	}
 	return -1
 }
 
-// buffer takes a buffer of exactly size bytes; its contents are arbitrary. The pools hold pointers to the
-// first byte, as a slice would be allocated anew with each Put.
-func buffer(size int) []byte {
-	if c := class(size); c >= 0 {
+// getBuffer returns a buffer of exactly size bytes with arbitrary contents. The pools store a
+// pointer to the first byte because storing a slice would allocate on every Put.
+func getBuffer(size int) []byte {
+	if c := sizeClass(size); c >= 0 {
 		if first, ok := bufferPools[c].Get().(*byte); ok {
-			return unsafe.Slice(first, size) //nolint:gosec // a pool has buffers of one size only
+			return unsafe.Slice(first, size) //nolint:gosec // All buffers in a pool have the same size.
 		}
 	}
 	return make([]byte, size)
 }
 
-// recycle gives a buffer back. Nobody may use it any more: with the race detector its bytes become poison,
-// so that a test sees who does.
-func recycle(b []byte) {
-	if c := class(cap(b)); c >= 0 {
-		poison(b)
-		bufferPools[c].Put(unsafe.SliceData(b)) //nolint:gosec // see buffer
+// putBuffer returns b to its pool. The caller must not use b afterwards; race builds overwrite it
+// so that tests detect such use.
+func putBuffer(b []byte) {
+	if c := sizeClass(cap(b)); c >= 0 {
+		poisonBuffer(b)
+		bufferPools[c].Put(unsafe.SliceData(b)) //nolint:gosec // getBuffer restores the length.
 	}
 }
 
-func poison(b []byte) {
+func poisonBuffer(b []byte) {
 	if poisonRecycled {
 		b = b[:cap(b)]
 		for i := range b {
@@ -61,11 +62,11 @@ func poison(b []byte) {
 	}
 }
 
-// poisonByte makes lengths, offsets and codes that nothing accepts.
+// poisonByte fills recycled buffers. It decodes to invalid lengths, offsets and error codes.
 const poisonByte = 0xdb
 
-// grown is the size of the buffer that follows a full one, for a frame that needs need bytes in all.
-func grown(size, need int) int {
+// nextBufferSize returns the size to which a full buffer grows, for a frame of need bytes.
+func nextBufferSize(size, need int) int {
 	switch {
 	case size < smallBuffer:
 		return smallBuffer
@@ -73,9 +74,9 @@ func grown(size, need int) int {
 		return burstBuffer
 	case size < largeBuffer:
 		return largeBuffer
-	case need > largestPooled && need <= 8*size: // a huge frame: what it outgrows stays small
+	case need > maxPooledBuffer && need <= 8*size: // Skip intermediate sizes to limit garbage.
 		return need
-	case 2*size <= largestPooled:
+	case 2*size <= maxPooledBuffer:
 		return 2 * size
 	}
 	return min(2*size, need)

@@ -7,17 +7,17 @@ import (
 )
 
 func TestRecycledBuffersKeepTheirSize(t *testing.T) {
-	for _, size := range []int{smallBuffer, burstBuffer, largeBuffer, 2 * largeBuffer, largestPooled, 5000} {
-		b := buffer(size)
+	for _, size := range []int{smallBuffer, burstBuffer, largeBuffer, 2 * largeBuffer, maxPooledBuffer, 5000} {
+		b := getBuffer(size)
 		require.Len(t, b, size)
-		recycle(b[:10])
-		require.Len(t, buffer(size), size)
+		putBuffer(b[:10])
+		require.Len(t, getBuffer(size), size)
 	}
 }
 
-func TestRecycledBufferIsPoisonUnderTheRaceDetector(t *testing.T) {
-	b := buffer(smallBuffer)
+func TestRecycledBufferIsPoisonedInRaceBuilds(t *testing.T) {
+	b := getBuffer(smallBuffer)
 	b[0] = 1
-	recycle(b)
+	putBuffer(b)
 	require.Equal(t, poisonRecycled, b[0] == poisonByte)
 }

@@ -11,68 +11,79 @@ import (
 	"minikafka/security"
 )
 
-// fileState tells whether a file has changed.
+// fileState holds the attributes used to detect that a keystore or truststore file has changed.
 type fileState struct {
 	size     int64
 	modified time.Time
 }
 
-// lookAtStores is how long a new file of certificates may go unnoticed.
-const lookAtStores = time.Second
+// certCheckInterval is the minimum interval between checks for changed certificate files.
+const certCheckInterval = time.Second
 
-// endsSoon is how long before the end of a certificate the log speaks of it, once a day.
-const endsSoon = 30 * 24 * time.Hour
+// certExpiryWarningPeriod is how long before a certificate expires the daily warnings start.
+const certExpiryWarningPeriod = 30 * 24 * time.Hour
 
-func (d *door) readStores() (err error) {
-	view := d.config().Listener(d.listener.Name, "")
-	if d.rules, err = security.ParseMappingRules(config.Get(view, config.SSLPrincipalMappingRules)); err != nil {
+func (sec *listenerSecurity) initTLS() (err error) {
+	view := sec.config().Listener(sec.listener.Name, "")
+	if sec.principalRules, err = security.ParseMappingRules(config.Get(view, config.SSLPrincipalMappingRules)); err != nil {
 		return err
 	}
-	d.files = filesOf(view)
-	loaded, err := security.ServerTLS(view, config.ClientAuth(d.config(), d.listener), os.ReadFile)
+	sec.files = statStoreFiles(view)
+	loaded, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), os.ReadFile)
 	if err != nil {
 		return err
 	}
 	if loaded.ClientAuth != tls.NoClientCert && loaded.ClientCAs == nil {
-		d.log.Warn("clients get in with a certificate of any authority that this system trusts: name your own in ssl.truststore.location")
+		sec.log.Warn("no truststore configured; client certificates from any system-trusted CA are accepted; set ssl.truststore.location")
 	}
-	d.current.Store(loaded)
-	d.base = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: d.forClient}
-	d.warnOfEnd(time.Now())
+	sec.currentTLS.Store(loaded)
+	sec.baseTLS = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: sec.getConfigForClient}
+	sec.warnIfCertExpiring(time.Now())
 	return nil
 }
 
-// certificate is what clients are shown now.
-func (d *door) certificate() *x509.Certificate { return d.current.Load().Certificates[0].Leaf }
+// certificate returns the listener's current default leaf certificate.
+func (sec *listenerSecurity) certificate() *x509.Certificate {
+	return sec.currentTLS.Load().Certificates[0].Leaf
+}
 
-// firstToEnd is one of the certificates that clients are shown: a store may have several, for other names or algorithms.
-func firstToEnd(c *tls.Config) *x509.Certificate {
+// earliestExpiringCert returns the leaf certificate in c that expires first. A keystore may hold
+// several, for different host names or key algorithms.
+func earliestExpiringCert(c *tls.Config) *x509.Certificate {
 	return slices.MinFunc(c.Certificates, func(a, b tls.Certificate) int { return a.Leaf.NotAfter.Compare(b.Leaf.NotAfter) }).Leaf
 }
 
-// warnOfEnd says in time that clients, and other nodes, will not trust this node any more.
-func (d *door) warnOfEnd(now time.Time) {
-	c, last := firstToEnd(d.current.Load()), d.warned.Load()
-	if c.NotAfter.Sub(now) < endsSoon && now.Sub(time.Unix(0, last)) > 24*time.Hour && d.warned.CompareAndSwap(last, now.UnixNano()) {
-		d.log.Warn("from then on nobody trusts the certificate: replace the file in ssl.keystore.location, a restart is not needed",
-			"until", c.NotAfter, "name", security.DistinguishedName(c))
+// warnIfCertExpiring logs a warning, at most once a day, if a certificate has expired or expires
+// soon.
+func (sec *listenerSecurity) warnIfCertExpiring(now time.Time) {
+	c, last := earliestExpiringCert(sec.currentTLS.Load()), sec.lastExpiryWarning.Load()
+	if c.NotAfter.Sub(now) < certExpiryWarningPeriod && now.Sub(time.Unix(0, last)) > 24*time.Hour && sec.lastExpiryWarning.CompareAndSwap(last, now.UnixNano()) {
+		state := "expires soon"
+		if now.After(c.NotAfter) {
+			state = "has expired"
+		}
+		sec.log.Warn("TLS certificate "+state+"; replace the file at ssl.keystore.location (no restart needed)",
+			"notAfter", c.NotAfter, "name", security.DistinguishedName(c))
 	}
 }
 
-func (d *door) forClient(*tls.ClientHelloInfo) (*tls.Config, error) { return d.present(), nil }
+func (sec *listenerSecurity) getConfigForClient(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return sec.currentTLSConfig(), nil
+}
 
-// present is what is in the files now, or was a moment ago.
-func (d *door) present() *tls.Config {
+// currentTLSConfig returns the TLS configuration, first reloading changed certificate files if
+// certCheckInterval has elapsed.
+func (sec *listenerSecurity) currentTLSConfig() *tls.Config {
 	now := time.Now()
-	if last := d.looked.Load(); now.UnixNano()-last > int64(lookAtStores) && d.looked.CompareAndSwap(last, now.UnixNano()) {
-		d.reload(false)
-		d.warnOfEnd(now)
+	if last := sec.lastFileCheck.Load(); now.UnixNano()-last > int64(certCheckInterval) && sec.lastFileCheck.CompareAndSwap(last, now.UnixNano()) {
+		sec.reloadCertificates(false)
+		sec.warnIfCertExpiring(now)
 	}
-	return d.current.Load()
+	return sec.currentTLS.Load()
 }
 
-// filesOf is how the stores' files are now.
-func filesOf(view *config.Values) map[string]fileState {
+// statStoreFiles returns the current state of the keystore and truststore files, by path.
+func statStoreFiles(view *config.Values) map[string]fileState {
 	files := map[string]fileState{}
 	for _, name := range []string{config.Get(view, config.SSLKeystoreLocation), config.Get(view, config.SSLTruststoreLocation)} {
 		if info, err := os.Stat(name); err == nil {
@@ -82,42 +93,43 @@ func filesOf(view *config.Values) map[string]fileState {
 	return files
 }
 
-// reload reads the stores when their files have changed, or the configuration has. What is no good leaves everything as it was.
-func (d *door) reload(configured bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	view := d.config().Listener(d.listener.Name, "")
-	files := filesOf(view)
-	changed := len(files) != len(d.files)
+// reloadCertificates reloads the keystore and truststore if their files have changed or force is
+// set. If the new files are invalid, the current certificates stay in use.
+func (sec *listenerSecurity) reloadCertificates(force bool) {
+	sec.mu.Lock()
+	defer sec.mu.Unlock()
+	view := sec.config().Listener(sec.listener.Name, "")
+	files := statStoreFiles(view)
+	changed := len(files) != len(sec.files)
 	for name, state := range files {
-		changed = changed || d.files[name] != state
+		changed = changed || sec.files[name] != state
 	}
-	if !changed && !configured {
+	if !changed && !force {
 		return
 	}
-	d.files = files
-	next, err := security.ServerTLS(view, config.ClientAuth(d.config(), d.listener), os.ReadFile)
+	sec.files = files
+	next, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), os.ReadFile)
 	if err != nil {
-		d.log.Warn("the new certificates cannot be used, the old ones stay", "error", err)
+		sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
 		return
 	}
-	old := d.current.Load()
-	if why := security.Renamed(view, old, next); why != "" {
-		d.log.Warn("the new certificate is not taken, the old one stays", "reason", why)
+	old := sec.currentTLS.Load()
+	if reason := security.Renamed(view, old, next); reason != "" {
+		sec.log.Warn("rejected new TLS certificate; keeping the current certificate", "reason", reason)
 		return
 	}
-	d.current.Store(next)
-	if leaf := d.certificate(); !leaf.Equal(old.Certificates[0].Leaf) {
-		d.warned.Store(0)
-		d.log.Info("a new certificate is in use", "name", security.DistinguishedName(leaf), "until", leaf.NotAfter)
+	sec.currentTLS.Store(next)
+	if leaf := sec.certificate(); !leaf.Equal(old.Certificates[0].Leaf) {
+		sec.lastExpiryWarning.Store(0)
+		sec.log.Info("reloaded TLS certificate", "name", security.DistinguishedName(leaf), "notAfter", leaf.NotAfter)
 	}
 }
 
 // ReloadTLS reloads the keystores and truststores of all TLS listeners after a config change.
 func (s *Server) ReloadTLS() {
 	for _, l := range s.allListeners() {
-		if l.door != nil && l.door.base != nil {
-			l.door.reload(true)
+		if l.security != nil && l.security.baseTLS != nil {
+			l.security.reloadCertificates(true)
 		}
 	}
 }

@@ -23,111 +23,113 @@ import (
 	"minikafka/security"
 )
 
-// conn is one connection; its goroutine reads, dispatches and answers.
+// conn is an accepted connection. Its goroutine reads requests, calls handlers and writes
+// responses.
 type conn struct {
-	srv      *ListenerGroup
-	listener string
-	nc       net.Conn
-	tcp      net.Conn // what was accepted: nc, or beneath it
-	door     *door    // nil: everybody may come in
-	remote   string   // host:port
-	host     string   // "/host", as Kafka writes it
-	software handlers.Software
-	own      *handlers.OwnAddress
-	served   bool // it was answered more than ApiVersions
-	arrived  bool // it has asked for more than the way
-	// principal is who the peer is, "User:name".
+	group           *ListenerGroup
+	listener        string
+	nc              net.Conn
+	tcp             net.Conn          // The accepted connection; with TLS, nc wraps it.
+	security        *listenerSecurity // Nil on PLAINTEXT listeners.
+	remote          string            // Client address as host:port.
+	host            string            // Client host in Kafka's "/host" format.
+	software        handlers.Software
+	advertised      *handlers.OwnAddress
+	pastApiVersions bool // A request other than ApiVersions was received.
+	bootstrapped    bool // A request other than ApiVersions, SASL or Metadata was handled.
+	// principal is the client's principal, in the form "User:name".
 	principal string
-	login     *login // nil: there is nothing to log in to
+	sasl      *saslAuthenticator // Nil if the listener does not use SASL.
 
-	// What Connections shows.
-	since    time.Time
-	known    atomic.Pointer[introduction]
-	requests atomic.Int64
+	// Fields reported by ListenerGroup.Connections.
+	connectedAt time.Time
+	info        atomic.Pointer[clientInfo]
+	requests    atomic.Int64
 
-	ctx      context.Context //nolint:containedctx // the connection's life: handlers and Laters end with it
-	cancel   context.CancelFunc
-	frames   *frameReader
-	answers  *answers
-	clientID string            // of the last request
-	woken    replication.Woken // what its appends woke
-	rests    bool              // its last request was over a quota
+	ctx            context.Context //nolint:containedctx // Canceled on close, which stops handlers and deferred responses.
+	cancel         context.CancelFunc
+	frames         *frameReader
+	responses      *responseQueue
+	clientID       string            // Client ID of the most recent request.
+	delayedActions replication.Woken // Delayed operations unblocked by this connection's appends.
+	throttled      bool              // The most recent request exceeded a quota.
 
 	stopOnce sync.Once
-	stopped  chan struct{} // closed by stop
+	stopped  chan struct{} // Closed when a graceful stop is requested.
 	failOnce sync.Once
-	failure  error // why a Later or a writer ended the connection; read after ctx is done
+	failure  error // Error passed to fail; read only after ctx is done.
 }
 
-func newConn(parent context.Context, srv *ListenerGroup, listener string, d *door, tcp net.Conn) *conn {
+func newConn(parent context.Context, group *ListenerGroup, listener string, sec *listenerSecurity, tcp net.Conn) *conn {
 	nc := tcp
-	if d != nil && d.base != nil {
-		nc = tls.Server(&bundler{Conn: tcp}, d.base)
+	if sec != nil && sec.baseTLS != nil {
+		nc = tls.Server(&tlsRecordBatcher{Conn: tcp}, sec.baseTLS)
 	}
-	c := &conn{srv: srv, listener: listener, door: d, nc: nc, tcp: tcp, principal: security.Anonymous,
-		remote: nc.RemoteAddr().String(), since: time.Now(), stopped: make(chan struct{})}
+	c := &conn{group: group, listener: listener, security: sec, nc: nc, tcp: tcp, principal: security.Anonymous,
+		remote: nc.RemoteAddr().String(), connectedAt: time.Now(), stopped: make(chan struct{})}
 	host, _, err := net.SplitHostPort(c.remote)
 	if err != nil {
 		host = c.remote
 	}
 	c.host = "/" + security.HostText(host)
 	c.ctx, c.cancel = context.WithCancel(parent)
-	c.answers = newAnswers(c.ctx, newSink(nc, srv.limits.write), c.fail)
-	c.answers.guard, c.answers.unread, c.answers.counts = c.guard, &srv.unread, srv.counts.requests.stripe()
-	c.answers.clock, c.answers.longestRest = srv.clock, srv.limits.idle
+	c.responses = newResponseQueue(c.ctx, newResponseWriter(nc, group.timeouts.write), c.fail)
+	c.responses.catchPanic, c.responses.slowReaders, c.responses.counts = c.catchPanic, &group.slowReaders, group.counts.requests.nextStripe()
+	c.responses.clock, c.responses.maxThrottle = group.clock, group.timeouts.idle
 	c.frames = newFrameReader(c.ctx, nc)
-	c.frames.budget, c.frames.named, c.frames.limit = srv.pools[framePool], srv.pools[nonRecordFramePool], srv.frameLimit
-	c.frames.share.giveUp, c.frames.lanes = c.fail, srv.lanes
-	c.frames.idle = func() bool { return !c.answers.due() }
-	c.frames.firstByteTimeout, c.frames.idleTimeout, c.frames.frameTimeout = srv.limits.firstByte, srv.limits.idle, srv.limits.frame
+	c.frames.pool, c.frames.nonRecordPool, c.frames.limit = group.pools[framePool], group.pools[nonRecordFramePool], group.frameLimit
+	c.frames.reservation.evict, c.frames.limiter = c.fail, group.hugeFrameLimiter
+	c.frames.idle = func() bool { return !c.responses.hasPending() }
+	c.frames.firstByteTimeout, c.frames.idleTimeout, c.frames.frameTimeout = group.timeouts.firstByte, group.timeouts.idle, group.timeouts.frame
 	return c
 }
 
-// run serves the connection until it ends, and says why it did.
+// run serves the connection until it closes, and logs the reason.
 func (c *conn) run() {
 	var reason error
-	err := c.guard(func() {
-		if reason = c.enter(); reason == nil {
-			c.introduce()
+	err := c.catchPanic(func() {
+		if reason = c.authenticate(); reason == nil {
+			c.publishClientInfo()
 			reason = c.serve()
 		}
 	})
-	c.woken.Look() // when it ended in between
+	c.delayedActions.Look() // Complete any delayed operations that are still queued.
 	if err != nil {
 		reason = err
 	}
 	graceful := errors.Is(reason, errInterrupted)
-	drain := graceful || c.listens(reason)
+	drain := graceful || c.peerMayStillRead(reason)
 	if !drain {
-		_ = c.tcp.Close() // Laters that write now must not wait for a dead peer
+		_ = c.tcp.Close() // Unblock deferred responses that are writing to a dead peer.
 	}
 	c.cancel()
 	c.frames.release()
-	if err := c.answers.close(drain); err != nil && graceful {
+	if err := c.responses.close(drain); err != nil && graceful {
 		reason = err
 	}
-	if graceful && !c.served {
-		reset(c.tcp)
+	if graceful && !c.pastApiVersions {
+		resetConn(c.tcp)
 	}
-	c.hangUp()
-	c.failOnce.Do(func() {}) // from here on nobody sets the failure
+	c.closeSocket()
+	c.failOnce.Do(func() {}) // Prevent later writes to c.failure.
 	if c.failure != nil {
 		reason = c.failure
 	}
 	if !graceful {
-		c.logEnd(reason)
+		c.logClose(reason)
 	}
 }
 
-// serve handles requests until there are no more. What was asked before is answered first, as Kafka does.
+// serve handles requests until EOF or an error. Like Apache Kafka, it responds to earlier requests
+// before it closes the connection.
 func (c *conn) serve() error {
 	for {
 		err := c.serveNext()
 		if err == nil {
 			continue
 		}
-		if c.listens(err) {
-			if err := c.awaitTurn(noAPI); err != nil {
+		if c.peerMayStillRead(err) {
+			if err := c.awaitEarlierResponses(noAPIKey); err != nil {
 				return err
 			}
 		}
@@ -135,226 +137,238 @@ func (c *conn) serve() error {
 	}
 }
 
-// reset ends a connection of a broker that stops, where nothing was answered yet but ApiVersions: a client takes a plain end for "this port
-// wants a password", and fails. After a reset it tries again.
-func reset(nc net.Conn) {
+// resetConn closes nc with a TCP RST. It is used at shutdown for connections that have not got past
+// ApiVersions: clients interpret a clean close at that point as "SASL required" and fail, but they
+// retry after a reset.
+func resetConn(nc net.Conn) {
 	if tcp, ok := nc.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0)
 	}
 	_ = nc.Close()
 }
 
-// listens says whether a peer whose requests have ended for this reason may still take answers.
-func (c *conn) listens(end error) bool {
-	var bad *badRequest
-	if errors.Is(end, io.EOF) || errors.Is(end, io.ErrUnexpectedEOF) {
-		return c.frames.from.halfCloses() // of what is no TCP connection only all can be closed
+// peerMayStillRead reports whether the peer may still read responses after reading its requests
+// failed with readErr.
+func (c *conn) peerMayStillRead(readErr error) bool {
+	var bad *invalidRequestError
+	if errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF) {
+		return c.frames.transport.supportsHalfClose() // Only TCP connections can be half-closed.
 	}
-	return errors.As(end, &bad) || errors.Is(end, errSlowFrame) || errors.Is(end, errNoMemory)
+	return errors.As(readErr, &bad) || errors.Is(readErr, errFrameTimeout) || errors.Is(readErr, errMemoryTimeout)
 }
 
-const noAPI = -1
+const noAPIKey = -1
 
 func (c *conn) serveNext() error {
-	if c.rests {
-		if err := c.rest(); err != nil {
+	if c.throttled {
+		if err := c.awaitThrottle(); err != nil {
 			return err
 		}
 	}
-	frame, err := c.frames.next(c.beforeWait)
+	frame, err := c.frames.next(c.flushBeforeBlocking)
 	if err != nil {
 		return err
 	}
 	key := int16(binary.BigEndian.Uint16(frame))
-	if key != kmsg.Produce.Int16() { // its handler may wait, for the controller or a coordinator: what is answered leaves before
-		if err := c.beforeWait(); err != nil {
+	// The handler may block on the controller or a coordinator, so flush earlier responses first.
+	if key != kmsg.Produce.Int16() {
+		if err := c.flushBeforeBlocking(); err != nil {
 			return err
 		}
 	}
-	if err := c.awaitTurn(key); err != nil {
+	if err := c.awaitEarlierResponses(key); err != nil {
 		return err
 	}
-	if c.login != nil {
-		if err := c.mayAsk(key, frame); err != nil {
+	if c.sasl != nil {
+		if err := c.checkSASLSession(key, frame); err != nil {
 			return err
 		}
 	}
-	return c.handle(key, frame)
+	return c.handleRequest(key, frame)
 }
 
-// rest reads nothing until the client has waited for its quota. The answer leaves before.
-func (c *conn) rest() error {
-	c.rests = false
+// awaitThrottle flushes buffered responses and stops reading until the throttle time has elapsed.
+func (c *conn) awaitThrottle() error {
+	c.throttled = false
 	c.frames.consume()
-	if err := c.beforeWait(); err != nil {
+	if err := c.flushBeforeBlocking(); err != nil {
 		return err
 	}
-	return c.awaitTurn(kmsg.Produce.Int16())
+	return c.awaitEarlierResponses(kmsg.Produce.Int16())
 }
 
-// beforeWait is called when no whole request is there, or one that may take long. Those who wait for records get all of a burst at once.
-func (c *conn) beforeWait() error {
-	if err := c.lookAtWoken(); err != nil {
+// flushBeforeBlocking completes delayed operations and flushes responses. It is called only when
+// the connection is about to block, so that a waiting fetch receives a whole burst of appends
+// together.
+func (c *conn) flushBeforeBlocking() error {
+	if err := c.completeDelayedOps(); err != nil {
 		return err
 	}
-	return c.answers.flush()
+	return c.responses.flush()
 }
 
-// lookAtWoken completes what the last requests woke: their own client comes first, unless that would have to be waited for.
-func (c *conn) lookAtWoken() error {
-	if !c.woken.Any() {
+// completeDelayedOps completes the delayed operations that recent requests unblocked. It first
+// flushes this connection's own responses, if that does not block.
+func (c *conn) completeDelayedOps() error {
+	if !c.delayedActions.Any() {
 		return nil
 	}
-	err := c.answers.flushAtOnce()
-	c.woken.Look()
+	err := c.responses.flushNonblocking()
+	c.delayedActions.Look()
 	return err
 }
 
-// awaitTurn waits until the peer's earlier requests are answered.
-func (c *conn) awaitTurn(key int16) error {
-	defer c.frames.resume(c.frames.pause())
-	return c.answers.awaitTurn(key, c.stopped, c.lookAtWoken)
+// awaitEarlierResponses blocks until request ordering and throttling allow a request with the given
+// API key to be handled.
+func (c *conn) awaitEarlierResponses(key int16) error {
+	defer c.frames.endPeerWait(c.frames.beginPeerWait())
+	return c.responses.awaitEarlierResponses(key, c.stopped, c.completeDelayedOps)
 }
 
-// badRequest is what a peer sent against the protocol.
-type badRequest struct{ err error }
+// invalidRequestError wraps a protocol violation by the client. It closes the connection.
+type invalidRequestError struct{ err error }
 
-func (b *badRequest) Error() string { return b.err.Error() }
-func (b *badRequest) Unwrap() error { return b.err }
+func (b *invalidRequestError) Error() string { return b.err.Error() }
+func (b *invalidRequestError) Unwrap() error { return b.err }
 
-// handle answers one request. The frame, and all that aliases it, is not used after it returns.
-func (c *conn) handle(key int16, frame []byte) error {
-	c.answers.asked = counted{api: key, begun: c.answers.counts.now()}
+// handleRequest handles one request frame. Nothing may reference frame after it returns.
+func (c *conn) handleRequest(key int16, frame []byte) error {
+	c.responses.timing = requestTiming{api: key, start: c.responses.counts.now()}
 	version := int16(binary.BigEndian.Uint16(frame[2:]))
-	api, ok := c.srv.dispatch.Lookup(key)
+	api, ok := c.group.dispatch.Lookup(key)
 	if !ok {
-		return &badRequest{fmt.Errorf("API key %d is not served", key)}
+		return &invalidRequestError{fmt.Errorf("unsupported API key %d", key)}
 	}
 	h, body, err := protocol.ParseHeaderReusing(frame, c.clientID)
 	if err != nil {
-		return &badRequest{err}
+		return &invalidRequestError{err}
 	}
 	c.requests.Add(1)
-	c.served = c.served || key != kmsg.ApiVersions.Int16()
-	changed := h.ClientID != c.clientID || key == kmsg.ApiVersions.Int16() // which names the client's library
+	c.pastApiVersions = c.pastApiVersions || key != kmsg.ApiVersions.Int16()
+	// ApiVersions carries the client software name.
+	changed := h.ClientID != c.clientID || key == kmsg.ApiVersions.Int16()
 	c.clientID = h.ClientID
 	if version < api.Min || version > api.Max {
 		if key == kmsg.ApiVersions.Int16() {
-			c.answers.counts.begin(&c.answers.asked)
-			return c.answers.add(protocol.Header{Key: key, CorrelationID: h.CorrelationID}, handlers.Answer{Now: unsupportedApiVersions(api)})
+			c.responses.counts.recordRequest(&c.responses.timing)
+			return c.responses.add(protocol.Header{Key: key, CorrelationID: h.CorrelationID}, handlers.Answer{Now: unsupportedApiVersionsResponse(api)})
 		}
-		return &badRequest{fmt.Errorf("API %s has no version %d here, only %d to %d", kmsg.NameForKey(key), version, api.Min, api.Max)}
+		return &invalidRequestError{fmt.Errorf("%s request has unsupported version %d (supported: %d to %d)", kmsg.NameForKey(key), version, api.Min, api.Max)}
 	}
-	c.answers.asked.version = version
+	c.responses.timing.version = version
 	elements, err := protocol.CheckRequest(key, version, body, api.MostElements)
 	if err != nil {
-		if refused := api.TooMany(version); refused != nil && protocol.IsTooManyElements(err) {
-			c.answers.counts.begin(&c.answers.asked)
-			if hidden, ok := c.srv.refusals.line(time.Now()); ok {
-				c.srv.log.Warn("request refused", "remote", c.remote, "listener", c.listener, "client", c.clientID, "reason", err, "more", hidden)
+		if errorResp := api.TooMany(version); errorResp != nil && protocol.IsTooManyElements(err) {
+			c.responses.counts.recordRequest(&c.responses.timing)
+			if suppressed, ok := c.group.rejectedRequestLog.allow(time.Now()); ok {
+				c.group.log.Warn("request rejected", "remote", c.remote, "listener", c.listener, "clientId", c.clientID, "reason", err, "suppressed", suppressed)
 			}
-			return c.answers.add(h, handlers.Answer{Now: refused})
+			return c.responses.add(h, handlers.Answer{Now: errorResp})
 		}
-		return &badRequest{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(key), version, err)}
+		return &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(key), version, err)}
 	}
 	c.awaitElection(key)
-	answer, err := c.serveWithin(api, h, body, elements)
+	result, err := c.decodeAndServe(api, h, body, elements)
 	if changed {
-		c.introduce()
+		c.publishClientInfo()
 	}
 	if err != nil {
-		c.answers.memory.end()
+		c.responses.memory.release()
 		return err
 	}
-	defer c.frames.resume(c.frames.pause())
-	if err := c.answers.add(h, answer); err != nil || c.login == nil || c.login.failure == nil {
+	defer c.frames.endPeerWait(c.frames.beginPeerWait())
+	if err := c.responses.add(h, result); err != nil || c.sasl == nil || c.sasl.failure == nil {
 		return err
 	}
-	return errors.Join(c.login.failure, c.answers.flush())
+	return errors.Join(c.sasl.failure, c.responses.flush())
 }
 
-// awaitElection holds a request for leaders while one that has just died is replaced. It comes before serveWithin, where a request
-// takes shared memory and quotas count its time. A frame of more than 64 KiB has such memory already, so it does not wait.
+// awaitElection delays a Metadata or FindCoordinator request while a failed leader is being
+// replaced. It runs before decodeAndServe, so the wait holds no pool memory and is not charged to
+// the request quota. A frame above 64 KiB already holds pool memory and therefore does not wait.
 func (c *conn) awaitElection(key int16) {
 	forLeaders := key == kmsg.Metadata.Int16() || key == kmsg.FindCoordinator.Int16()
-	if forLeaders && c.srv.dispatch.AwaitElection != nil && c.frames.share.bytes == 0 {
-		c.srv.dispatch.AwaitElection(c.ctx)
+	if forLeaders && c.group.dispatch.AwaitElection != nil && c.frames.reservation.bytes == 0 {
+		c.group.dispatch.AwaitElection(c.ctx)
 	}
 }
 
-// serveWithin decodes a request and calls its handler, when there is memory for what it names and for what it is answered.
-func (c *conn) serveWithin(api handlers.API, h protocol.Header, body []byte, elements int) (handlers.Answer, error) {
-	memory := &c.answers.memory
-	if bytes := elements * elementMemory; bytes >= largeBuffer {
+// decodeAndServe reserves memory for a request and its response, decodes the request and calls its
+// handler.
+func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, elements int) (handlers.Answer, error) {
+	memory := &c.responses.memory
+	if bytes := elements * bytesPerElement; bytes >= largeBuffer {
 		policy := &poolPolicies[api.Pool]
 		if policy.retainRequest {
-			memory.asked, memory.encoded = true, elements*encodedName
+			memory.retainRequest, memory.sizeHint = true, elements*minResponseEntryBytes
 		}
 		var err error
-		if memory.named, err = c.roomFor(bytes, policy.request); err != nil {
+		if memory.request, err = c.reserveMemory(bytes, policy.request); err != nil {
 			return handlers.Answer{}, err
 		}
 	}
 	req := kmsg.RequestForKey(h.Key)
 	req.SetVersion(h.Version)
 	if err := req.ReadFrom(body); err != nil {
-		return handlers.Answer{}, &badRequest{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
+		return handlers.Answer{}, &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
 	}
 	if fetch, ok := req.(*kmsg.FetchRequest); ok && max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
-		c.answers.asked.api = fetchFollower
+		c.responses.timing.api = fetchFollowerSlot
 	}
-	c.answers.counts.begin(&c.answers.asked)
-	if err := c.reserveAnswer(api, req); err != nil {
+	c.responses.counts.recordRequest(&c.responses.timing)
+	if err := c.reserveResponseMemory(api, req); err != nil {
 		return handlers.Answer{}, err
 	}
 	ctx := c.ctx
-	if *memory != (heldMemory{}) {
-		ctx = context.WithValue(ctx, heldMemoryKey{}, memory)
+	if *memory != (requestMemory{}) {
+		ctx = context.WithValue(ctx, requestMemoryKey{}, memory)
 	}
-	if c.login != nil && (h.Key == saslHandshake || h.Key == saslAuthenticate) {
-		return handlers.Answer{Now: c.logsIn(req)}, nil
+	if c.sasl != nil && (h.Key == saslHandshake || h.Key == saslAuthenticate) {
+		return handlers.Answer{Now: c.handleSASLRequest(req)}, nil
 	}
-	answer := c.srv.dispatch.Serve(ctx, api, &handlers.Request{
-		Header: h, Listener: c.listener, ClientHost: c.host, Own: c.own, Principal: c.principal, Proof: c.proof(), Stranger: c.login != nil && !c.login.done,
-		Software: &c.software, Woken: &c.woken, Size: c.frames.frame - frameSizeBytes,
+	result := c.group.dispatch.Serve(ctx, api, &handlers.Request{
+		Header: h, Listener: c.listener, ClientHost: c.host, Own: c.advertised, Principal: c.principal, Proof: c.authMethod(), Stranger: c.sasl != nil && !c.sasl.authenticated,
+		Software: &c.software, Woken: &c.delayedActions, Size: c.frames.frameLen - frameSizeBytes,
 	}, req)
-	if answer.Wait > 0 {
-		c.rests = true
-		c.answers.rest(answer.Wait)
+	if result.Wait > 0 {
+		c.throttled = true
+		c.responses.throttle(result.Wait)
 	}
-	if !c.arrived {
-		c.noteAddress(req, answer.Now)
+	if !c.bootstrapped {
+		c.checkAdvertisedAddress(req, result.Now)
 	}
-	if answer.Close != nil {
-		return answer, &badRequest{fmt.Errorf("%s v%d without answer: %w", kmsg.NameForKey(h.Key), h.Version, answer.Close)}
+	if result.Close != nil {
+		return result, &invalidRequestError{fmt.Errorf("%s v%d failed without a response: %w", kmsg.NameForKey(h.Key), h.Version, result.Close)}
 	}
-	return answer, nil
+	return result, nil
 }
 
-// reserveAnswer waits for the memory of an answer that is larger than its request.
-func (c *conn) reserveAnswer(api handlers.API, req kmsg.Request) (err error) {
-	memory, bytes := &c.answers.memory, c.srv.dispatch.ResponseMemory(req)
+// reserveResponseMemory blocks until memory is reserved for a response that is expected to be much
+// larger than its request.
+func (c *conn) reserveResponseMemory(api handlers.API, req kmsg.Request) (err error) {
+	memory, bytes := &c.responses.memory, c.group.dispatch.ResponseMemory(req)
 	if bytes < burstBuffer {
 		return nil
 	}
 	policy := &poolPolicies[api.Pool]
-	memory.answer, err = c.roomFor(bytes, policy.response)
+	memory.response, err = c.reserveMemory(bytes, policy.response)
 	if err == nil && policy.cpuBound {
-		memory.encoded = min(bytes/madeToEncoded, largeBuffer)
-		memory.answer.lane = c.srv.making.await(c.ctx)
+		memory.sizeHint = min(bytes/responseMemoryFactor, largeBuffer)
+		memory.response.permit = c.group.responseLimiter.acquire(c.ctx)
 	}
 	return err
 }
 
-func (c *conn) roomFor(bytes int, pool poolID) (*largeWork, error) {
-	begun := c.answers.counts.now()
-	w, err := newLargeWork(c.ctx, c.srv.pools[pool], bytes, c.srv.limits.frame)
-	c.answers.counts.took(c.answers.asked.api, memoryWaitTime, c.answers.counts.now()-begun)
+func (c *conn) reserveMemory(bytes int, pool poolID) (*poolAllocation, error) {
+	start := c.responses.counts.now()
+	w, err := allocateFromPool(c.ctx, c.group.pools[pool], bytes, c.group.timeouts.frame)
+	c.responses.counts.recordLatency(c.responses.timing.api, memoryWaitTime, c.responses.counts.now()-start)
 	return w, err
 }
 
-// unsupportedApiVersions is the answer, in version 0, to a client that is newer than we are.
-func unsupportedApiVersions(api handlers.API) kmsg.Response {
+// unsupportedApiVersionsResponse returns the v0 response for a client whose ApiVersions version is
+// newer than the broker supports.
+func unsupportedApiVersionsResponse(api handlers.API) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = 35 // UNSUPPORTED_VERSION
 	k := kmsg.NewApiVersionsResponseApiKey()
@@ -363,7 +377,7 @@ func unsupportedApiVersions(api handlers.API) kmsg.Response {
 	return resp
 }
 
-// fail ends the connection from a goroutine that is not its own.
+// fail closes the connection with the given reason. It may be called from any goroutine.
 func (c *conn) fail(reason error) {
 	c.failOnce.Do(func() {
 		c.failure = reason
@@ -372,50 +386,51 @@ func (c *conn) fail(reason error) {
 	})
 }
 
-// guard runs f and returns its panic as an error; the broker goes on without this connection.
-func (c *conn) guard(f func()) (err error) {
+// catchPanic runs f and returns a panic as an error, so that it closes only this connection.
+func (c *conn) catchPanic(f func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			c.srv.counts.Panics.Add(1)
-			err = &recovered{value: v, stack: debug.Stack()}
+			c.group.counts.Panics.Add(1)
+			err = &panicError{value: v, stack: debug.Stack()}
 		}
 	}()
 	f()
 	return nil
 }
 
-// stop lets the connection answer what is in work, and end.
+// stop makes the connection finish its in-flight requests and then close.
 func (c *conn) stop() {
 	c.stopOnce.Do(func() { close(c.stopped) })
 	c.frames.interrupt()
 }
 
-// logEnd writes one line: loud for what a peer did wrong and for bugs, quiet for an ordinary end.
-func (c *conn) logEnd(reason error) {
-	log := c.srv.log.With("remote", c.remote, "listener", c.listener, "reason", reason.Error())
-	var panicked *recovered
-	var bad *badRequest
-	var unknown *refused
+// logClose logs why the connection closed: panics at ERROR, client misbehavior at WARN, normal
+// disconnects at DEBUG and other errors at INFO.
+func (c *conn) logClose(reason error) {
+	log := c.group.log.With("remote", c.remote, "listener", c.listener, "reason", reason.Error())
+	var panicked *panicError
+	var bad *invalidRequestError
+	var authErr *authError
 	switch {
-	case errors.As(reason, &unknown):
-		c.srv.counts.Rejected.Add(1)
-		if hidden, ok := c.srv.strangers.line(time.Now()); ok {
-			log.Warn("connection closed", "more", hidden)
+	case errors.As(reason, &authErr):
+		c.group.counts.Rejected.Add(1)
+		if suppressed, ok := c.group.authFailureLog.allow(time.Now()); ok {
+			log.Warn("connection closed", "suppressed", suppressed)
 		}
 	case errors.As(reason, &panicked):
 		log.Error("connection closed: a handler panicked", "stack", string(panicked.stack))
-	case errors.As(reason, &bad), errors.Is(reason, errSlowFrame), errors.Is(reason, errNoMemory), errors.Is(reason, errHeldInVain),
-		errors.Is(reason, errUnread), errors.Is(reason, io.ErrUnexpectedEOF):
-		c.srv.counts.Rejected.Add(1)
-		log.Warn("connection closed", "client", c.clientID)
-	case ordinaryEnd(reason):
+	case errors.As(reason, &bad), errors.Is(reason, errFrameTimeout), errors.Is(reason, errMemoryTimeout), errors.Is(reason, errReservationEvicted),
+		errors.Is(reason, errSlowReader), errors.Is(reason, io.ErrUnexpectedEOF):
+		c.group.counts.Rejected.Add(1)
+		log.Warn("connection closed", "clientId", c.clientID)
+	case isNormalDisconnect(reason):
 		log.Debug("connection closed")
 	default:
-		log.Info("connection closed", "client", c.clientID)
+		log.Info("connection closed", "clientId", c.clientID)
 	}
 }
 
-func ordinaryEnd(err error) bool {
+func isNormalDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, errClosed) ||
 		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.ErrClosedPipe) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, context.Canceled)

@@ -44,25 +44,25 @@ func (l *logBuffer) String() string {
 
 type handlerFunc func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer
 
-// harness is a listener on loopback whose handlers are the test's.
-type harness struct {
-	t    *testing.T
-	srv  *ListenerGroup
-	l    *listener
-	addr string
-	log  *logBuffer
+// testServer is a loopback listener with a request handler supplied by the test.
+type testServer struct {
+	t     *testing.T
+	group *ListenerGroup
+	l     *listener
+	addr  string
+	log   *logBuffer
 }
 
-func serve(t *testing.T, h handlerFunc, change ...func(*ListenerGroup, *gate)) *harness {
+func startServer(t *testing.T, h handlerFunc, configure ...func(*ListenerGroup, *connectionQuotas)) *testServer {
 	t.Helper()
-	return serveBehind(t, nil, h, change...)
+	return startServerWithSecurity(t, nil, h, configure...)
 }
 
-// serveBehind has clients pass a door first.
-func serveBehind(t *testing.T, d *door, h handlerFunc, change ...func(*ListenerGroup, *gate)) *harness {
+// startServerWithSecurity is like startServer, with the given TLS and SASL configuration.
+func startServerWithSecurity(t *testing.T, d *listenerSecurity, h handlerFunc, configure ...func(*ListenerGroup, *connectionQuotas)) *testServer {
 	t.Helper()
 	log := &logBuffer{}
-	srv := &ListenerGroup{
+	group := &ListenerGroup{
 		dispatch: Dispatch{
 			Lookup: func(key int16) (handlers.API, bool) {
 				req := kmsg.RequestForKey(key)
@@ -77,31 +77,31 @@ func serveBehind(t *testing.T, d *door, h handlerFunc, change ...func(*ListenerG
 			ResponseMemory: func(kmsg.Request) int { return 0 },
 		},
 		frameLimit: func(key int16) int { return int(protocol.MaxFrameBytes(key, 1<<20)) },
-		limits:     limits{firstByte: 10 * time.Second, idle: 10 * time.Second, frame: 10 * time.Second, write: 10 * time.Second},
+		timeouts:   connTimeouts{firstByte: 10 * time.Second, idle: 10 * time.Second, frame: 10 * time.Second, write: 10 * time.Second},
 		pools:      newTestPools(64 << 20),
 		log:        slog.New(slog.NewTextHandler(log, nil)),
 	}
 	unlimited := func() int { return 1 << 30 }
-	g := newGate(unlimited, func(string) int { return unlimited() })
-	for _, f := range change {
-		f(srv, g)
+	g := newConnectionQuotas(unlimited, func(string) int { return unlimited() })
+	for _, f := range configure {
+		f(group, g)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	l := newListener("PLAINTEXT", ln, srv, g)
-	l.door = d
+	l := newListener("PLAINTEXT", ln, group, g)
+	l.security = d
 	l.start()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		l.close(ctx)
-		require.Zero(t, srv.counts.Connections.Load())
-		require.Zero(t, srv.pools[framePool].used)
+		require.Zero(t, group.counts.Connections.Load())
+		require.Zero(t, group.pools[framePool].used)
 	})
-	return &harness{t, srv, l, ln.Addr().String(), log}
+	return &testServer{t, group, l, ln.Addr().String(), log}
 }
 
-func (h *harness) dial() net.Conn {
+func (h *testServer) dial() net.Conn {
 	h.t.Helper()
 	nc, err := net.Dial("tcp", h.addr)
 	require.NoError(h.t, err)
@@ -110,8 +110,8 @@ func (h *harness) dial() net.Conn {
 	return nc
 }
 
-// request encodes a whole frame.
-func request(correlation int32, req kmsg.Request) []byte {
+// encodeRequest returns req as a size-prefixed frame.
+func encodeRequest(correlation int32, req kmsg.Request) []byte {
 	b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, correlation)
 	return b
 }
@@ -128,8 +128,8 @@ func metadataRequest() kmsg.Request {
 	return r
 }
 
-// answerOf reads a frame and returns its correlation id and what follows.
-func answerOf(t *testing.T, r io.Reader) (int32, []byte) {
+// readResponse reads a response frame and returns its correlation ID and the remaining bytes.
+func readResponse(t *testing.T, r io.Reader) (int32, []byte) {
 	t.Helper()
 	var size [4]byte
 	_, err := io.ReadFull(r, size[:])
@@ -147,20 +147,22 @@ func requireClosed(t *testing.T, nc net.Conn) {
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
-func empty(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+func emptyResponseHandler(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 	return handlers.Answer{Now: body.ResponseKind()}
 }
 
-func TestOnlySmallRequestsForLeadersWaitForAnElectionAndBeforeTheirHandlers(t *testing.T) {
+func TestOnlySmallMetadataAndFindCoordinatorRequestsAwaitElection(t *testing.T) {
 	var waits, seen atomic.Int32
-	nc := serve(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
-		seen.Store(waits.Swap(0)) // quotas count from here
-		return empty(ctx, r, body)
-	}, func(s *ListenerGroup, _ *gate) { s.dispatch.AwaitElection = func(context.Context) { waits.Add(1) } }).dial()
+	nc := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+		seen.Store(waits.Swap(0)) // Request quota accounting starts in the handler.
+		return emptyResponseHandler(ctx, r, body)
+	}, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.dispatch.AwaitElection = func(context.Context) { waits.Add(1) }
+	}).dial()
 	waited := func(req kmsg.Request) bool {
-		_, err := nc.Write(request(0, req))
+		_, err := nc.Write(encodeRequest(0, req))
 		require.NoError(t, err)
-		answerOf(t, nc)
+		readResponse(t, nc)
 		return seen.Load() > 0
 	}
 	topic := kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr(strings.Repeat("x", 30_000))}
@@ -172,10 +174,10 @@ func TestOnlySmallRequestsForLeadersWaitForAnElectionAndBeforeTheirHandlers(t *t
 	require.False(t, waited(produceRequest()))
 }
 
-func TestAnswersComeInRequestOrderWhateverCompletesFirst(t *testing.T) {
+func TestResponsesAreSentInRequestOrder(t *testing.T) {
 	gates := []chan struct{}{make(chan struct{}), make(chan struct{}), make(chan struct{})}
 	var seen atomic.Int32
-	h := serve(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		seen.Add(1)
 		resp := body.ResponseKind()
 		if i := r.CorrelationID; i%2 == 0 {
@@ -186,7 +188,7 @@ func TestAnswersComeInRequestOrderWhateverCompletesFirst(t *testing.T) {
 	nc := h.dial()
 	var all []byte
 	for i := range int32(6) {
-		all = append(all, request(i, produceRequest())...)
+		all = append(all, encodeRequest(i, produceRequest())...)
 	}
 	_, err := nc.Write(all)
 	require.NoError(t, err)
@@ -195,15 +197,15 @@ func TestAnswersComeInRequestOrderWhateverCompletesFirst(t *testing.T) {
 	close(gates[1])
 	close(gates[0])
 	for i := range int32(6) {
-		id, _ := answerOf(t, nc)
+		id, _ := readResponse(t, nc)
 		require.Equal(t, i, id)
 	}
 }
 
-func TestARequestIsNotHandledBeforeEarlierOnesAreAnsweredUnlessBothAreProduce(t *testing.T) {
+func TestOnlyProduceRequestsArePipelined(t *testing.T) {
 	release := make(chan struct{})
 	var seen atomic.Int32
-	h := serve(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		seen.Add(1)
 		resp := body.ResponseKind()
 		if r.CorrelationID < 3 {
@@ -213,10 +215,11 @@ func TestARequestIsNotHandledBeforeEarlierOnesAreAnsweredUnlessBothAreProduce(t 
 	})
 	nc := h.dial()
 	for i, req := range []kmsg.Request{produceRequest(), produceRequest(), metadataRequest(), produceRequest(), metadataRequest()} {
-		_, err := nc.Write(request(int32(i), req))
+		_, err := nc.Write(encodeRequest(int32(i), req))
 		require.NoError(t, err)
 	}
-	for _, step := range []struct{ handled, awaited int32 }{{2, 2}, {3, 1}, {5, 0}} { // two Produce; Metadata waits for them, the rest for it
+	// Both Produce requests run; Metadata waits for them, and later requests wait for Metadata.
+	for _, step := range []struct{ handled, awaited int32 }{{2, 2}, {3, 1}, {5, 0}} {
 		require.Eventually(t, func() bool { return seen.Load() == step.handled }, 5*time.Second, time.Millisecond)
 		time.Sleep(20 * time.Millisecond)
 		require.Equal(t, step.handled, seen.Load())
@@ -225,15 +228,15 @@ func TestARequestIsNotHandledBeforeEarlierOnesAreAnsweredUnlessBothAreProduce(t 
 		}
 	}
 	for i := range int32(5) {
-		id, _ := answerOf(t, nc)
+		id, _ := readResponse(t, nc)
 		require.Equal(t, i, id)
 	}
 }
 
-func TestNoMoreThanTheBoundIsInFlightOnAConnection(t *testing.T) {
+func TestInFlightRequestsPerConnectionAreLimited(t *testing.T) {
 	release := make(chan struct{})
 	var seen atomic.Int32
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		seen.Add(1)
 		resp := body.ResponseKind()
 		return handlers.Answer{Later: func(context.Context) kmsg.Response { <-release; return resp }}
@@ -242,7 +245,7 @@ func TestNoMoreThanTheBoundIsInFlightOnAConnection(t *testing.T) {
 	const n = 3 * maxInFlight
 	go func() {
 		for i := range int32(n) {
-			_, _ = nc.Write(request(i, produceRequest()))
+			_, _ = nc.Write(encodeRequest(i, produceRequest()))
 		}
 	}()
 	assert.Eventually(t, func() bool { return seen.Load() >= maxInFlight }, 5*time.Second, time.Millisecond)
@@ -250,41 +253,41 @@ func TestNoMoreThanTheBoundIsInFlightOnAConnection(t *testing.T) {
 	assert.EqualValues(t, maxInFlight, seen.Load())
 	close(release)
 	for i := range int32(n) {
-		id, _ := answerOf(t, nc)
+		id, _ := readResponse(t, nc)
 		require.Equal(t, i, id)
 	}
 }
 
-func TestAcksZeroIsNotAnswered(t *testing.T) {
-	h := serve(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+func TestAcksZeroSendsNoResponse(t *testing.T) {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		if r.CorrelationID == 1 {
 			return handlers.Answer{}
 		}
 		return handlers.Answer{Now: body.ResponseKind()}
 	})
 	nc := h.dial()
-	_, err := nc.Write(append(request(1, metadataRequest()), request(2, metadataRequest())...))
+	_, err := nc.Write(append(encodeRequest(1, metadataRequest()), encodeRequest(2, metadataRequest())...))
 	require.NoError(t, err)
-	id, _ := answerOf(t, nc)
+	id, _ := readResponse(t, nc)
 	require.EqualValues(t, 2, id)
 }
 
-func TestBytesAgainstTheProtocolCloseTheConnectionWithOneLogLine(t *testing.T) {
+func TestMalformedRequestClosesConnectionAndLogsOnce(t *testing.T) {
 	frame := func(b ...byte) []byte { return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...) }
 	for name, c := range map[string]struct {
 		send []byte
 		log  string
 	}{
-		"negative size":       {[]byte{0xff, 0xff, 0xff, 0xff}, "frame of -1 bytes"},
-		"no header":           {frame(0, 3, 0), "frame of 3 bytes"},
-		"unknown key":         {frame(0, 99, 0, 0, 0, 0, 0, 1, 0xff, 0xff), "API key 99"},
-		"unsupported version": {frame(0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff), "no version 99"},
-		"broken body":         {frame(0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff), "Metadata v1"},
-		"tag bomb":            {frame(0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f), "ApiVersions v3"},
-		"above the API's cap": {[]byte{0x7f, 0xff, 0xff, 0xff, 0, 3}, "limit 8388608"},
+		"negative size":                {[]byte{0xff, 0xff, 0xff, 0xff}, "frame of -1 bytes"},
+		"no header":                    {frame(0, 3, 0), "frame of 3 bytes"},
+		"unknown key":                  {frame(0, 99, 0, 0, 0, 0, 0, 1, 0xff, 0xff), "API key 99"},
+		"unsupported version":          {frame(0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff), "unsupported version 99"},
+		"malformed body":               {frame(0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff), "Metadata v1"},
+		"tag bomb":                     {frame(0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f), "ApiVersions v3"},
+		"exceeds the API's size limit": {[]byte{0x7f, 0xff, 0xff, 0xff, 0, 3}, "limit 8388608"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := serve(t, empty)
+			h := startServer(t, emptyResponseHandler)
 			nc := h.dial()
 			_, err := nc.Write(c.send)
 			require.NoError(t, err)
@@ -293,13 +296,13 @@ func TestBytesAgainstTheProtocolCloseTheConnectionWithOneLogLine(t *testing.T) {
 			require.Contains(t, h.log.String(), c.log)
 			require.Contains(t, h.log.String(), nc.LocalAddr().String())
 			require.Equal(t, 1, strings.Count(h.log.String(), "\n"))
-			require.EqualValues(t, 1, h.srv.counts.Rejected.Load())
+			require.EqualValues(t, 1, h.group.counts.Rejected.Load())
 		})
 	}
 }
 
-func TestGoodRequestsBeforeABadOneAreAnswered(t *testing.T) {
-	h := serve(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+func TestRequestsBeforeMalformedRequestGetResponses(t *testing.T) {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		if r.CorrelationID == 1 {
 			return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(50 * time.Millisecond); return resp }}
@@ -307,22 +310,22 @@ func TestGoodRequestsBeforeABadOneAreAnswered(t *testing.T) {
 		return handlers.Answer{Now: resp}
 	})
 	nc := h.dial()
-	all := append(request(1, produceRequest()), request(2, produceRequest())...)
+	all := append(encodeRequest(1, produceRequest()), encodeRequest(2, produceRequest())...)
 	_, err := nc.Write(append(all, 0xff, 0xff, 0xff, 0xff))
 	require.NoError(t, err)
 	for want := range int32(2) {
-		id, _ := answerOf(t, nc)
+		id, _ := readResponse(t, nc)
 		require.Equal(t, want+1, id)
 	}
 	requireClosed(t, nc)
 }
 
-func TestApiVersionsOfAnUnknownVersionIsAnsweredInVersionZero(t *testing.T) {
-	h := serve(t, empty)
+func TestUnsupportedApiVersionsVersionGetsV0Response(t *testing.T) {
+	h := startServer(t, emptyResponseHandler)
 	nc := h.dial()
 	_, err := nc.Write([]byte{0, 0, 0, 13, 0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 2, 3})
 	require.NoError(t, err)
-	id, body := answerOf(t, nc)
+	id, body := readResponse(t, nc)
 	require.EqualValues(t, 7, id)
 	var resp kmsg.ApiVersionsResponse
 	require.NoError(t, resp.ReadFrom(body))
@@ -331,8 +334,8 @@ func TestApiVersionsOfAnUnknownVersionIsAnsweredInVersionZero(t *testing.T) {
 	require.EqualValues(t, 18, resp.ApiKeys[0].ApiKey)
 }
 
-func TestPanicOfAHandlerEndsOnlyItsConnection(t *testing.T) {
-	h := serve(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+func TestHandlerPanicClosesOnlyItsConnection(t *testing.T) {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		switch r.CorrelationID {
 		case 1:
 			panic("now")
@@ -344,22 +347,22 @@ func TestPanicOfAHandlerEndsOnlyItsConnection(t *testing.T) {
 	bystander := h.dial()
 	for i, text := range []string{"panic: now", "panic: later"} {
 		nc := h.dial()
-		_, err := nc.Write(request(int32(i+1), metadataRequest()))
+		_, err := nc.Write(encodeRequest(int32(i+1), metadataRequest()))
 		require.NoError(t, err)
 		requireClosed(t, nc)
 		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), text) }, 5*time.Second, time.Millisecond)
 	}
-	require.EqualValues(t, 2, h.srv.counts.Panics.Load())
+	require.EqualValues(t, 2, h.group.counts.Panics.Load())
 	require.Contains(t, h.log.String(), "conn_test.go", "the stack is logged")
-	_, err := bystander.Write(request(3, metadataRequest()))
+	_, err := bystander.Write(encodeRequest(3, metadataRequest()))
 	require.NoError(t, err)
-	answerOf(t, bystander)
+	readResponse(t, bystander)
 }
 
-func TestLargeAndSmallFramesArriveWholeHoweverTheyAreCut(t *testing.T) {
+func TestFragmentedFramesAreReassembled(t *testing.T) {
 	var mu sync.Mutex
 	var got []int
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		records := body.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
 		for _, b := range records {
 			if b != byte(len(records)) {
@@ -378,22 +381,22 @@ func TestLargeAndSmallFramesArriveWholeHoweverTheyAreCut(t *testing.T) {
 		req.Version = 8
 		req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{
 			{Records: bytes.Repeat([]byte{byte(n)}, n)}}}}
-		all = append(all, request(int32(i), req)...)
+		all = append(all, encodeRequest(int32(i), req)...)
 	}
-	for _, piece := range []int{len(all), 777_777, 4099} {
+	for _, chunk := range []int{len(all), 777_777, 4099} {
 		mu.Lock()
 		got = nil
 		mu.Unlock()
 		nc := h.dial()
 		go func() {
 			for rest := all; len(rest) > 0; {
-				n := min(piece, len(rest))
+				n := min(chunk, len(rest))
 				_, _ = nc.Write(rest[:n])
 				rest = rest[n:]
 			}
 		}()
 		for i := range sizes {
-			id, _ := answerOf(t, nc)
+			id, _ := readResponse(t, nc)
 			require.EqualValues(t, i, id)
 		}
 		mu.Lock()
@@ -402,59 +405,59 @@ func TestLargeAndSmallFramesArriveWholeHoweverTheyAreCut(t *testing.T) {
 	}
 }
 
-func TestSlowFramesAndSilentConnectionsEnd(t *testing.T) {
-	h := serve(t, empty, func(s *ListenerGroup, _ *gate) {
-		s.limits = limits{firstByte: time.Second, idle: 5 * time.Second, frame: 50 * time.Millisecond, write: time.Second}
+func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts = connTimeouts{firstByte: time.Second, idle: 5 * time.Second, frame: 50 * time.Millisecond, write: time.Second}
 	})
 	start := time.Now()
-	requireClosed(t, h.dial()) // no first byte
+	requireClosed(t, h.dial()) // The first-byte timeout expires.
 	require.Less(t, time.Since(start), 5*time.Second)
 
 	slow := h.dial()
-	_, err := slow.Write(request(1, metadataRequest())[:9])
+	_, err := slow.Write(encodeRequest(1, metadataRequest())[:9])
 	require.NoError(t, err)
 	requireClosed(t, slow)
-	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errSlowFrame.Error()) }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errFrameTimeout.Error()) }, time.Minute, time.Millisecond)
 
 	idle := h.dial()
 	start = time.Now()
-	_, err = idle.Write(request(1, metadataRequest()))
+	_, err = idle.Write(encodeRequest(1, metadataRequest()))
 	require.NoError(t, err)
-	answerOf(t, idle)
+	readResponse(t, idle)
 	requireClosed(t, idle)
 	require.Greater(t, time.Since(start), 2*time.Second)
 }
 
-// connections.max.idle.ms=-1
-func TestNegativeIdleTimeIsForEver(t *testing.T) {
-	h := serve(t, empty, func(s *ListenerGroup, _ *gate) { s.limits = peerLimits(-time.Millisecond) })
+// connections.max.idle.ms=-1 disables the idle timeout.
+func TestNegativeMaxIdleDisablesIdleTimeout(t *testing.T) {
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) { s.timeouts = newConnTimeouts(-time.Millisecond) })
 	nc := h.dial()
 	for range 2 {
-		_, err := nc.Write(request(1, metadataRequest()))
+		_, err := nc.Write(encodeRequest(1, metadataRequest()))
 		require.NoError(t, err)
-		answerOf(t, nc)
+		readResponse(t, nc)
 		time.Sleep(20 * time.Millisecond)
 	}
-	require.Greater(t, h.srv.limits.idle, 100*365*24*time.Hour)
-	require.Equal(t, h.srv.limits.idle, h.srv.limits.firstByte)
+	require.Greater(t, h.group.timeouts.idle, 100*365*24*time.Hour)
+	require.Equal(t, h.group.timeouts.idle, h.group.timeouts.firstByte)
 }
 
-func TestAConnectionWithAnAnswerDueIsNotIdle(t *testing.T) {
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}
-	}, func(s *ListenerGroup, _ *gate) {
-		s.limits.idle, s.limits.firstByte = 500*time.Millisecond, 500*time.Millisecond
+	}, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts.idle, s.timeouts.firstByte = 500*time.Millisecond, 500*time.Millisecond
 	})
 	nc := h.dial()
-	_, err := nc.Write(request(4, metadataRequest()))
+	_, err := nc.Write(encodeRequest(4, metadataRequest()))
 	require.NoError(t, err)
-	id, _ := answerOf(t, nc)
+	id, _ := readResponse(t, nc)
 	require.EqualValues(t, 4, id)
 }
 
-func TestAPeerThatDoesNotReadIsCut(t *testing.T) {
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+func TestWriteTimeoutClosesConnection(t *testing.T) {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind().(*kmsg.MetadataResponse)
 		name := strings.Repeat("x", 30_000)
 		resp.Topics = make([]kmsg.MetadataResponseTopic, 100)
@@ -462,58 +465,58 @@ func TestAPeerThatDoesNotReadIsCut(t *testing.T) {
 			resp.Topics[i].Topic = &name
 		}
 		return handlers.Answer{Now: resp}
-	}, func(s *ListenerGroup, _ *gate) { s.limits.write = 100 * time.Millisecond })
+	}, func(s *ListenerGroup, _ *connectionQuotas) { s.timeouts.write = 100 * time.Millisecond })
 	nc := h.dial()
 	for range 10 {
-		_, err := nc.Write(request(1, metadataRequest()))
+		_, err := nc.Write(encodeRequest(1, metadataRequest()))
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return h.srv.counts.Connections.Load() == 0 }, 5*time.Second, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 5*time.Second, 5*time.Millisecond)
 }
 
-func TestLatersEndWithTheirConnection(t *testing.T) {
+func TestDeferredResponseIsCanceledOnDisconnect(t *testing.T) {
 	ended := make(chan struct{})
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		return handlers.Answer{Later: func(ctx context.Context) kmsg.Response { <-ctx.Done(); close(ended); return resp }}
 	})
 	nc := h.dial()
-	_, err := nc.Write(request(1, metadataRequest()))
+	_, err := nc.Write(encodeRequest(1, metadataRequest()))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
 	require.NoError(t, nc.Close())
 	<-ended
 }
 
-func TestStopAnswersWhatIsInWork(t *testing.T) {
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+func TestShutdownCompletesInFlightRequests(t *testing.T) {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		return handlers.Answer{Later: func(ctx context.Context) kmsg.Response { <-ctx.Done(); return resp }}
 	})
 	nc := h.dial()
-	_, err := nc.Write(request(5, metadataRequest()))
+	_, err := nc.Write(encodeRequest(5, metadataRequest()))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	h.l.close(ctx)
-	id, _ := answerOf(t, nc)
+	id, _ := readResponse(t, nc)
 	require.EqualValues(t, 5, id)
 	requireClosed(t, nc)
 }
 
-// Clients take a plain end for a port that wants a password when they were answered nothing but ApiVersions, and fail.
-func TestStopResetsConnectionsThatWereNotServedYet(t *testing.T) {
-	h := serve(t, empty)
-	strangers := []net.Conn{h.dial(), h.dial()}
+// Clients interpret a clean close right after ApiVersions as "SASL required" and do not retry.
+func TestShutdownResetsConnectionsNotPastApiVersions(t *testing.T) {
+	h := startServer(t, emptyResponseHandler)
+	unserved := []net.Conn{h.dial(), h.dial()}
 	served := h.dial()
-	for nc, req := range map[net.Conn]kmsg.Request{strangers[1]: kmsg.NewPtrApiVersionsRequest(), served: metadataRequest()} {
-		_, err := nc.Write(request(1, req))
+	for nc, req := range map[net.Conn]kmsg.Request{unserved[1]: kmsg.NewPtrApiVersionsRequest(), served: metadataRequest()} {
+		_, err := nc.Write(encodeRequest(1, req))
 		require.NoError(t, err)
-		answerOf(t, nc)
+		readResponse(t, nc)
 	}
 	h.l.close(t.Context())
-	for _, nc := range strangers {
+	for _, nc := range unserved {
 		_, err := nc.Read(make([]byte, 1))
 		require.ErrorIs(t, err, syscall.ECONNRESET)
 	}
@@ -521,7 +524,7 @@ func TestStopResetsConnectionsThatWereNotServedYet(t *testing.T) {
 	require.ErrorIs(t, err, io.EOF)
 }
 
-// fileRecords is a range of a file, as a segment is.
+// fileRecords is a record source backed by a file range, like a segment read.
 type fileRecords struct {
 	f        *os.File
 	from     int64
@@ -539,7 +542,7 @@ func (r *fileRecords) AppendTo(dst []byte) ([]byte, error) {
 func (r *fileRecords) FileRange() (uintptr, int64, bool) { return r.f.Fd(), r.from, !r.inMemory }
 func (r *fileRecords) Release()                          { r.released.Add(1) }
 
-func TestFetchedRecordsArriveBySendfileAndByCopy(t *testing.T) {
+func TestFetchSendsRecordsViaSendfileAndCopy(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "segment")
 	content := make([]byte, 9<<20)
 	for i := range content {
@@ -551,7 +554,7 @@ func TestFetchedRecordsArriveBySendfileAndByCopy(t *testing.T) {
 	defer func() { _ = f.Close() }()
 	var released atomic.Int32
 	ranges := [][2]int{{100, 8 << 20}, {7, 1}, {1 << 20, 65536}}
-	h := serve(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := &protocol.FetchResponse{FetchResponse: body.ResponseKind().(*kmsg.FetchResponse)}
 		topic := kmsg.NewFetchResponseTopic()
 		for i, rg := range ranges {
@@ -570,15 +573,15 @@ func TestFetchedRecordsArriveBySendfileAndByCopy(t *testing.T) {
 		nc := h.dial()
 		req := kmsg.NewPtrFetchRequest()
 		req.Version = 12
-		_, err := nc.Write(request(id, req))
+		_, err := nc.Write(encodeRequest(id, req))
 		require.NoError(t, err)
-		got, body := answerOf(t, nc)
+		got, body := readResponse(t, nc)
 		require.Equal(t, id, got)
 		var resp kmsg.FetchResponse
 		resp.Version = 12
-		require.NoError(t, resp.ReadFrom(body[1:])) // after the header's tags
+		require.NoError(t, resp.ReadFrom(body[1:])) // Skip the header's tagged fields.
 		for i, rg := range ranges {
-			require.True(t, bytes.Equal(content[rg[0]:rg[0]+rg[1]], resp.Topics[0].Partitions[i].RecordBatches), "answer %d, range %d", id, i)
+			require.True(t, bytes.Equal(content[rg[0]:rg[0]+rg[1]], resp.Topics[0].Partitions[i].RecordBatches), "response %d, range %d", id, i)
 		}
 		_ = nc.Close()
 	}

@@ -6,44 +6,44 @@ import (
 	"minikafka/handlers"
 )
 
-// Connection is an open one: who is there, and how much it has asked.
+// Connection describes an open connection and its client.
 type Connection struct {
-	ClientID  string // of the last request that had another one than the request before
-	Software  string // the client library, as it calls itself; "": it has not said
-	Version   string // of the library
-	Remote    string // host:port
-	Principal string // "": it has not logged in yet
+	ClientID  string // Client ID of the most recent request.
+	Software  string // Client library name from ApiVersions; empty if not reported.
+	Version   string // Client library version.
+	Remote    string // Client address as host:port.
+	Principal string // Authenticated principal; empty until authentication completes.
 	Listener  string
 	Since     time.Time
 	Requests  int64
 }
 
-// introduction is what a connection's goroutine lets others know of the client. It is replaced whole.
-type introduction struct {
+// clientInfo is an immutable snapshot of a client's identity that other goroutines may read.
+type clientInfo struct {
 	clientID, principal string
 	software            handlers.Software
 }
 
-// introduce is called when something of it has changed.
-func (c *conn) introduce() {
-	i := &introduction{clientID: c.clientID, software: c.software}
-	if c.login == nil || c.login.done {
+// publishClientInfo stores a new snapshot after the client ID, software or principal has changed.
+func (c *conn) publishClientInfo() {
+	i := &clientInfo{clientID: c.clientID, software: c.software}
+	if c.sasl == nil || c.sasl.authenticated {
 		i.principal = c.principal
 	}
-	c.known.Store(i)
+	c.info.Store(i)
 }
 
-// Connections are those of clients and other brokers to this node's listeners, in no order. Those of controllers are not there.
+// Connections returns the group's open connections, in no particular order.
 func (g *ListenerGroup) Connections() []Connection {
 	var all []Connection
 	for _, l := range g.listeners {
 		l.mu.Lock()
 		for c := range l.conns {
-			i := c.known.Load()
-			if i == nil { // it has just come
-				i = new(introduction)
+			i := c.info.Load()
+			if i == nil { // The connection has not finished its handshake.
+				i = new(clientInfo)
 			}
-			all = append(all, Connection{i.clientID, i.software.Name, i.software.Version, c.remote, i.principal, c.listener, c.since, c.requests.Load()})
+			all = append(all, Connection{i.clientID, i.software.Name, i.software.Version, c.remote, i.principal, c.listener, c.connectedAt, c.requests.Load()})
 		}
 		l.mu.Unlock()
 	}

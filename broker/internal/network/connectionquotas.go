@@ -8,98 +8,102 @@ import (
 	"minikafka/config"
 )
 
-// gate bounds the open connections of all listeners, in all and per address.
-type gate struct {
-	max      func() int          // read at each accept, as maxPerIP: both are dynamic configs
-	maxPerIP func(ip string) int // may be another for some addresses
-	reserve  int                 // so many more come in by listeners that only nodes of the cluster use
+// connectionQuotas limits the open connections across all listeners, in total and per IP address.
+// It corresponds to Apache Kafka's ConnectionQuotas.
+type connectionQuotas struct {
+	// Total limit. Both limits are dynamic configs and are read on every accept.
+	max      func() int
+	maxPerIP func(ip string) int // Per-IP limit, with overrides applied.
+	// Extra connections allowed on inter-broker and controller listeners.
+	reserve int
 
-	mu    sync.Mutex
-	open  int
-	perIP map[string]int
-	left  chan struct{} // one token whenever a connection ended
+	mu        sync.Mutex
+	open      int
+	perIP     map[string]int
+	slotFreed chan struct{} // Signaled when a connection slot may be free.
 }
 
-func newGate(maxAll func() int, maxPerIP func(ip string) int) *gate {
-	return &gate{max: maxAll, maxPerIP: maxPerIP, perIP: map[string]int{}, left: make(chan struct{}, 1)}
+func newConnectionQuotas(maxTotal func() int, maxPerIP func(ip string) int) *connectionQuotas {
+	return &connectionQuotas{max: maxTotal, maxPerIP: maxPerIP, perIP: map[string]int{}, slotFreed: make(chan struct{}, 1)}
 }
 
-// enter counts a connection in. Over the whole limit it waits, as Kafka does (nothing more is accepted
-// meanwhile); over the address's limit it refuses at once.
-func (g *gate) enter(ctx context.Context, ip string, node bool) bool {
+// acquire takes a connection slot and reports whether it succeeded. At the total limit it blocks,
+// which pauses the accept loop as in Apache Kafka. At the per-IP limit it fails immediately.
+func (q *connectionQuotas) acquire(ctx context.Context, ip string, clusterInternal bool) bool {
 	reserve := 0
-	if node {
-		reserve = g.reserve
+	if clusterInternal {
+		reserve = q.reserve
 	}
 	for {
-		most := g.maxPerIP(ip) // it may have to look up host names: nobody else waits for that
-		g.mu.Lock()
-		if g.perIP[ip] >= most {
-			g.mu.Unlock()
+		maxConns := q.maxPerIP(ip) // Called without the lock because it may do DNS lookups.
+		q.mu.Lock()
+		if q.perIP[ip] >= maxConns {
+			q.mu.Unlock()
 			return false
 		}
-		if g.open < g.max()+reserve {
-			g.open++
-			g.perIP[ip]++
-			full := g.open >= g.max()
-			g.mu.Unlock()
+		if q.open < q.max()+reserve {
+			q.open++
+			q.perIP[ip]++
+			full := q.open >= q.max()
+			q.mu.Unlock()
 			if !full {
-				g.wake() // another listener may wait too
+				q.wakeWaiter() // Another listener may also be waiting for a slot.
 			}
 			return true
 		}
-		g.mu.Unlock()
+		q.mu.Unlock()
 		select {
-		case <-g.left:
-		case <-time.After(time.Second): // the limit may have been raised
+		case <-q.slotFreed:
+		case <-time.After(time.Second): // Poll in case the limit was raised.
 		case <-ctx.Done():
 			return false
 		}
 	}
 }
 
-func (g *gate) leave(ip string) {
-	g.mu.Lock()
-	g.open--
-	if g.perIP[ip]--; g.perIP[ip] <= 0 {
-		delete(g.perIP, ip)
+func (q *connectionQuotas) release(ip string) {
+	q.mu.Lock()
+	q.open--
+	if q.perIP[ip]--; q.perIP[ip] <= 0 {
+		delete(q.perIP, ip)
 	}
-	g.mu.Unlock()
-	g.wake()
+	q.mu.Unlock()
+	q.wakeWaiter()
 }
 
-func (g *gate) wake() {
+func (q *connectionQuotas) wakeWaiter() {
 	select {
-	case g.left <- struct{}{}:
+	case q.slotFreed <- struct{}{}:
 	default:
 	}
 }
 
-// leastConnections are always allowed, in all and per address, unless the node's own configuration says less: a dynamic one can
-// only be changed back by somebody who can connect, and Kafka's tools need several connections.
-const leastConnections = 16
+// minDynamicConnectionLimit is the floor for dynamically set total and per-IP connection limits,
+// unless the static config is lower. An operator must be able to connect to revert a dynamic
+// config, and Kafka's tools need several connections.
+const minDynamicConnectionLimit = 16
 
 // configuredConnectionQuotas returns quotas that follow the dynamic max.connections* configs.
-func (s *Server) configuredConnectionQuotas() *gate {
+func (s *Server) configuredConnectionQuotas() *connectionQuotas {
 	limit := func(k config.Key[int32]) func() int {
-		least := min(config.Get(s.opts.StaticConfig, k), leastConnections)
-		return func() int { return int(max(config.Get(s.opts.Config(), k), least)) }
+		floor := min(config.Get(s.opts.StaticConfig, k), minDynamicConnectionLimit)
+		return func() int { return int(max(config.Get(s.opts.Config(), k), floor)) }
 	}
-	_, most := FileDescriptorLimits()
-	reserve := most / 10
+	_, maxConns := FileDescriptorLimits()
+	reserve := maxConns / 10
 	maxConnections := limit(config.MaxConnections)
-	perIP, others := limit(config.MaxConnectionsPerIP), &addressLimits{log: s.opts.Logger}
-	g := newGate(func() int { return min(most-reserve, maxConnections()) }, func(ip string) int {
-		text := config.Get(s.opts.Config(), config.MaxConnectionsPerIPOverrides)
-		most, ok := others.of(ip, text)
+	perIP, overrides := limit(config.MaxConnectionsPerIP), &ipLimitOverrides{log: s.opts.Logger}
+	q := newConnectionQuotas(func() int { return min(maxConns-reserve, maxConnections()) }, func(ip string) int {
+		spec := config.Get(s.opts.Config(), config.MaxConnectionsPerIPOverrides)
+		maxConns, ok := overrides.lookup(ip, spec)
 		switch {
 		case !ok:
 			return perIP()
-		case text != config.Get(s.opts.StaticConfig, config.MaxConnectionsPerIPOverrides):
-			return max(most, leastConnections)
+		case spec != config.Get(s.opts.StaticConfig, config.MaxConnectionsPerIPOverrides):
+			return max(maxConns, minDynamicConnectionLimit)
 		}
-		return most
+		return maxConns
 	})
-	g.reserve = reserve
-	return g
+	q.reserve = reserve
+	return q
 }

@@ -14,93 +14,95 @@ import (
 	"minikafka/handlers"
 )
 
-// delayedByTest is a response that comes when the test calls run.
-type delayedByTest struct {
-	run   func(look func() kmsg.Response)
-	begun chan struct{}
-	ended chan struct{}
-	over  bool // a look has panicked
+// fakeDelayedOp is a delayed operation that the test completes by calling run.
+type fakeDelayedOp struct {
+	run      func(tryComplete func() kmsg.Response)
+	started  chan struct{}
+	ended    chan struct{}
+	panicked bool // A completion attempt has panicked.
 }
 
-func newDelayedByTest() *delayedByTest {
-	return &delayedByTest{begun: make(chan struct{}), ended: make(chan struct{})}
+func newFakeDelayedOp() *fakeDelayedOp {
+	return &fakeDelayedOp{started: make(chan struct{}), ended: make(chan struct{})}
 }
 
-func (d *delayedByTest) Begin(run func(look func() kmsg.Response)) {
+func (d *fakeDelayedOp) Begin(run func(tryComplete func() kmsg.Response)) {
 	d.run = run
-	close(d.begun)
+	close(d.started)
 }
 
-func (d *delayedByTest) End() {
+func (d *fakeDelayedOp) End() {
 	close(d.ended)
-	if d.over {
+	if d.panicked {
 		return
 	}
-	d.run(func() kmsg.Response { return clusterNamed("ended") })
+	d.run(func() kmsg.Response { return responseWithClusterID("ended") })
 }
 
-func clusterNamed(name string) kmsg.Response {
+func responseWithClusterID(name string) kmsg.Response {
 	resp := kmsg.NewPtrMetadataResponse()
 	resp.ClusterID = &name
 	return resp
 }
 
-// serveDelayed has sent a request, number 7, whose answer is delayed.
-func serveDelayed(t *testing.T) (*harness, *delayedByTest, net.Conn) {
+// startDelayedRequest starts a server and sends a request with correlation ID 7 whose response is
+// delayed.
+func startDelayedRequest(t *testing.T) (*testServer, *fakeDelayedOp, net.Conn) {
 	t.Helper()
-	d := newDelayedByTest()
-	h := serve(t, func(context.Context, *handlers.Request, kmsg.Request) handlers.Answer {
+	d := newFakeDelayedOp()
+	h := startServer(t, func(context.Context, *handlers.Request, kmsg.Request) handlers.Answer {
 		return handlers.Answer{Delayed: d}
 	})
 	nc := h.dial()
-	_, err := nc.Write(request(7, metadataRequest()))
+	_, err := nc.Write(encodeRequest(7, metadataRequest()))
 	require.NoError(t, err)
-	<-d.begun
+	<-d.started
 	return h, d, nc
 }
 
-func TestDelayedAnswerComesFromAnyGoroutine(t *testing.T) {
-	_, d, nc := serveDelayed(t)
-	d.run(func() kmsg.Response { return nil }) // not yet
-	d.run(func() kmsg.Response { return clusterNamed("now") })
-	id, body := answerOf(t, nc)
+func TestDelayedResponseCompletesFromAnyGoroutine(t *testing.T) {
+	_, d, nc := startDelayedRequest(t)
+	d.run(func() kmsg.Response { return nil }) // The operation cannot complete yet.
+	d.run(func() kmsg.Response { return responseWithClusterID("now") })
+	id, body := readResponse(t, nc)
 	require.EqualValues(t, 7, id)
 	require.Contains(t, string(body), "now")
 }
 
-// A producer's goroutine completes the fetches of consumers: none of them may hold it up by not reading.
-func TestPeerThatDoesNotReadHoldsUpNobodyWhoCompletesItsAnswer(t *testing.T) {
-	_, d, nc := serveDelayed(t)
+// A producer's goroutine completes the delayed fetches of consumers, so a consumer that does not
+// read must not block it.
+func TestSlowReaderDoesNotBlockDelayedResponseCompletion(t *testing.T) {
+	_, d, nc := startDelayedRequest(t)
 	completed := make(chan struct{})
 	go func() {
 		defer close(completed)
-		d.run(func() kmsg.Response { return clusterNamed(strings.Repeat("x", 64<<20)) })
+		d.run(func() kmsg.Response { return responseWithClusterID(strings.Repeat("x", 64<<20)) })
 	}()
 	select {
 	case <-completed:
-	case <-time.After(8 * time.Second): // the write itself gives up after ten
-		t.Fatal("the goroutine that completed the answer waits for its reader")
+	case <-time.After(8 * time.Second): // Shorter than the 10 s write timeout.
+		t.Fatal("completing goroutine blocked on a slow reader")
 	}
 	n, err := io.CopyN(io.Discard, nc, 64<<20)
 	require.NoError(t, err)
 	require.EqualValues(t, 64<<20, n)
 }
 
-func TestDelayedAnswerThatPanicsEndsItsOwnConnection(t *testing.T) {
-	h, d, nc := serveDelayed(t)
-	d.over = true
-	d.run(func() kmsg.Response { panic("in a look") })
+func TestDelayedResponsePanicClosesItsConnection(t *testing.T) {
+	h, d, nc := startDelayedRequest(t)
+	d.panicked = true
+	d.run(func() kmsg.Response { panic("in tryComplete") })
 	requireClosed(t, nc)
-	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "panic: in a look") }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "panic: in tryComplete") }, 5*time.Second, time.Millisecond)
 	<-d.ended
 }
 
-func TestDelayedAnswerEndsWithItsConnection(t *testing.T) {
-	_, d, nc := serveDelayed(t)
+func TestDelayedResponseIsCanceledOnDisconnect(t *testing.T) {
+	_, d, nc := startDelayedRequest(t)
 	require.NoError(t, nc.Close())
 	select {
 	case <-d.ended:
 	case <-time.After(5 * time.Second):
-		t.Fatal("nobody told the waiting answer that its peer has left")
+		t.Fatal("delayed operation was not ended after the client disconnected")
 	}
 }

@@ -18,19 +18,21 @@ import (
 	"minikafka/security"
 )
 
-// DialFunc connects to other nodes.
+// DialFunc opens a connection to another node, like net.Dialer.DialContext.
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// NewDialer connects to a listener of other nodes, as its security protocol wants it.
+// NewDialer returns a DialFunc for the named listener of other nodes. It performs the TLS handshake
+// and SASL authentication that the listener's security protocol requires. NewDialer returns an
+// error if the TLS or JAAS configuration is invalid.
 func (s *Server) NewDialer(listener string) (DialFunc, error) {
 	protocol, err := config.ProtocolOf(s.opts.StaticConfig, listener)
 	if err != nil || protocol == config.Plaintext {
 		return s.opts.Dial, err
 	}
-	p := peer{server: s, listener: listener, protocol: protocol}
+	p := secureDialer{server: s, listener: listener, protocol: protocol}
 	if protocol != config.SASLPlaintext {
-		if _, err = s.clientTLS(listener, ""); err != nil {
-			return nil, fmt.Errorf("connections to other nodes' listener %s: %w", listener, err)
+		if _, err = s.clientTLSConfig(listener, ""); err != nil {
+			return nil, fmt.Errorf("invalid TLS client configuration for listener %s: %w", listener, err)
 		}
 	}
 	if protocol != config.SSL {
@@ -38,36 +40,36 @@ func (s *Server) NewDialer(listener string) (DialFunc, error) {
 		if listener == config.ControllerListener(s.opts.StaticConfig) {
 			p.mechanism = config.Get(s.opts.StaticConfig, config.SaslMechanismControllerProtocol)
 		}
-		if p.login, err = security.FindLogin(s.opts.StaticConfig, listener, p.mechanism); err == nil {
-			_, err = security.NewClient(p.mechanism, p.login)
+		if p.jaas, err = security.FindLogin(s.opts.StaticConfig, listener, p.mechanism); err == nil {
+			_, err = security.NewClient(p.mechanism, p.jaas)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("logging in to other nodes' listener %s: %w", listener, err)
+			return nil, fmt.Errorf("invalid SASL client configuration for listener %s: %w", listener, err)
 		}
 	}
 	return p.dial, nil
 }
 
-// peer is how to connect to a listener of other nodes.
-type peer struct {
+// secureDialer opens TLS or SASL connections to one listener of other nodes.
+type secureDialer struct {
 	server    *Server
 	listener  string
 	protocol  config.Protocol
 	mechanism string
-	login     security.Login
+	jaas      security.Login
 }
 
-func (p peer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (p secureDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	nc, err := p.server.opts.Dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	ready := nc
 	if p.protocol != config.SASLPlaintext {
-		ready, err = p.server.secure(ctx, nc, p.listener, address)
+		ready, err = p.server.clientTLSHandshake(ctx, nc, p.listener, address)
 	}
 	if err == nil && p.protocol != config.SSL {
-		ready, err = p.logIn(ctx, ready)
+		ready, err = p.authenticate(ctx, ready)
 	}
 	if err != nil {
 		_ = nc.Close()
@@ -76,98 +78,102 @@ func (p peer) dial(ctx context.Context, network, address string) (net.Conn, erro
 	return ready, nil
 }
 
-// session is a connection on which this node has logged in until a time.
-type session struct {
+// saslSessionConn is an outbound connection whose SASL session has a limited lifetime (KIP-368).
+type saslSessionConn struct {
 	net.Conn
-	end time.Time
+	expiry time.Time
 }
 
-// NetConn is the connection below.
-func (s session) NetConn() net.Conn { return s.Conn }
+// NetConn returns the underlying connection.
+func (s saslSessionConn) NetConn() net.Conn { return s.Conn }
 
-// Expired has protocol.Client connect anew.
-func (s session) Expired() bool { return time.Now().After(s.end) }
+// Expired reports whether the SASL session is about to expire, so that protocol.Client must
+// reconnect.
+func (s saslSessionConn) Expired() bool { return time.Now().After(s.expiry) }
 
-// logIn has the other node know who this one is.
-func (p peer) logIn(ctx context.Context, nc net.Conn) (net.Conn, error) {
+// authenticate performs the client side of SASL authentication on nc.
+func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, error) {
 	client := protocol.Client{ID: strconv.Itoa(int(p.server.opts.NodeID)), Address: nc.RemoteAddr().String(),
 		Dial: func(context.Context, string, string) (net.Conn, error) { return nc, nil }}
-	hello := kmsg.NewPtrSASLHandshakeRequest()
-	hello.Version, hello.Mechanism = 1, p.mechanism
-	resp, err := client.Do(ctx, hello)
+	handshake := kmsg.NewPtrSASLHandshakeRequest()
+	handshake.Version, handshake.Mechanism = 1, p.mechanism
+	resp, err := client.Do(ctx, handshake)
 	if err != nil {
 		return nil, err
 	}
 	if err := kerr.ErrorForCode(resp.(*kmsg.SASLHandshakeResponse).ErrorCode); err != nil {
-		return nil, fmt.Errorf("logging in with %s: %w", p.mechanism, err)
+		return nil, fmt.Errorf("SASL %s handshake failed: %w", p.mechanism, err)
 	}
-	next, err := security.NewClient(p.mechanism, p.login)
+	next, err := security.NewClient(p.mechanism, p.jaas)
 	if err != nil {
 		return nil, err
 	}
-	began := time.Now()
+	start := time.Now()
 	for challenge := []byte(nil); ; {
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.Version = 2
 		if req.SASLAuthBytes, err = next(challenge); err != nil {
 			return nil, err
 		}
-		if len(req.SASLAuthBytes) == 0 { // the last answer was checked
+		if len(req.SASLAuthBytes) == 0 { // The server's final message has been verified.
 			return nc, nil
 		}
 		resp, err := client.Do(ctx, req)
 		if err != nil {
 			return nil, err
 		}
-		answer := resp.(*kmsg.SASLAuthenticateResponse)
-		if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
-			return nil, fmt.Errorf("logging in with %s: %w", p.mechanism, err)
+		authResp := resp.(*kmsg.SASLAuthenticateResponse)
+		if err := kerr.ErrorForCode(authResp.ErrorCode); err != nil {
+			return nil, fmt.Errorf("SASL %s authentication failed: %w", p.mechanism, err)
 		}
-		challenge = slices.Clone(answer.SASLAuthBytes)
-		if ms := answer.SessionLifetimeMillis; ms > 0 {
-			nc = session{nc, began.Add(time.Duration(ms) * time.Millisecond / 10 * 8)}
+		challenge = slices.Clone(authResp.SASLAuthBytes)
+		if ms := authResp.SessionLifetimeMillis; ms > 0 {
+			nc = saslSessionConn{nc, start.Add(time.Duration(ms) * time.Millisecond / 10 * 8)}
 		}
 		if len(challenge) == 0 {
 			if p.mechanism != security.Plain {
-				return nil, fmt.Errorf("logging in with %s: the other node has not proven that it knows the password", p.mechanism)
+				return nil, fmt.Errorf("SASL %s authentication failed: server did not prove that it knows the password", p.mechanism)
 			}
 			return nc, nil
 		}
 	}
 }
 
-// clientTLS reads the stores anew: connections among nodes are few, and a certificate may have been replaced.
-func (s *Server) clientTLS(listener, host string) (*tls.Config, error) {
+// clientTLSConfig rereads the keystore and truststore on every call: inter-node connections are
+// rare, and a certificate may have been replaced.
+func (s *Server) clientTLSConfig(listener, host string) (*tls.Config, error) {
 	return security.ClientTLS(s.opts.Config().Listener(listener, ""), host, os.ReadFile)
 }
 
-func (s *Server) secure(ctx context.Context, nc net.Conn, listener, address string) (net.Conn, error) {
+func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, address string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.clientTLS(listener, host)
+	c, err := s.clientTLSConfig(listener, host)
 	if err != nil {
 		return nil, err
 	}
-	secure := tls.Client(nc, c)
-	if err := secure.HandshakeContext(ctx); err != nil {
-		return nil, fmt.Errorf("SSL handshake with listener %s of %s: %w", listener, address, err)
+	tlsConn := tls.Client(nc, c)
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
+		return nil, fmt.Errorf("SSL handshake with listener %s at %s failed: %w", listener, address, err)
 	}
-	return secure, nil
+	return tlsConn, nil
 }
 
-// VerifyCertificate is for the listener where brokers meet.
+// VerifyCertificate returns an error if this node, as a client, would not trust the certificate of
+// the named broker listener. It is meant for the inter-broker listener and does nothing without
+// TLS.
 func (s *Server) VerifyCertificate(listener string) error {
 	for _, l := range s.Broker.listeners {
-		if l.name != listener || l.door == nil || l.door.base == nil {
+		if l.name != listener || l.security == nil || l.security.baseTLS == nil {
 			continue
 		}
-		client, err := s.clientTLS(l.name, "")
+		client, err := s.clientTLSConfig(l.name, "")
 		if err != nil {
 			return err
 		}
-		return security.VerifyOwn(l.door.current.Load(), client)
+		return security.VerifyOwn(l.security.currentTLS.Load(), client)
 	}
 	return nil
 }

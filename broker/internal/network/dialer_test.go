@@ -13,8 +13,9 @@ import (
 	"minikafka/security"
 )
 
-// By SCRAM both sides prove that they know the password. Who takes a node's address, and welcomes whoever comes, must not be believed.
-func TestANodeLeavesWhoOnlySaysThatItIsWelcome(t *testing.T) {
+// SCRAM authentication is mutual. An impostor that takes over a node's address and accepts any
+// client must be rejected.
+func TestDialerRejectsSCRAMServerWithoutSignature(t *testing.T) {
 	node, impostor := net.Pipe()
 	defer func() { _ = node.Close() }()
 	go func() {
@@ -34,13 +35,13 @@ func TestANodeLeavesWhoOnlySaysThatItIsWelcome(t *testing.T) {
 			}
 			req := kmsg.RequestForKey(h.Key)
 			req.SetVersion(h.Version)
-			answer := req.ResponseKind().AppendTo(protocol.AppendResponseHeader(nil, h))
-			if _, err := impostor.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...)); err != nil {
+			resp := req.ResponseKind().AppendTo(protocol.AppendResponseHeader(nil, h))
+			if _, err := impostor.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(resp))), resp...)); err != nil {
 				return
 			}
 		}
 	}()
-	p := peer{server: &Server{}, mechanism: security.ScramSHA256, login: security.Login{Options: map[string]string{"username": "node", "password": "x"}}}
-	_, err := p.logIn(t.Context(), node)
-	require.ErrorContains(t, err, "has not proven")
+	p := secureDialer{server: &Server{}, mechanism: security.ScramSHA256, jaas: security.Login{Options: map[string]string{"username": "node", "password": "x"}}}
+	_, err := p.authenticate(t.Context(), node)
+	require.ErrorContains(t, err, "did not prove")
 }

@@ -2,12 +2,12 @@ package network
 
 import "minikafka/internal/vfs"
 
-// FileDescriptorLimits splits what the process may open: segment files and connections each have their share, so that
-// neither takes the other's, and an eighth is left for everything else. A broker that could not open its logs
-// any more because clients connected would have to stop.
+// FileDescriptorLimits divides the process's file descriptor limit between segment files and
+// connections, leaving an eighth for other uses. Without separate limits, a flood of connections
+// could prevent the broker from opening its logs and force it to stop.
 func FileDescriptorLimits() (files, connections int) {
-	const mostFiles = 8192
+	const maxSegmentFiles = 8192
 	limit := vfs.MostDescriptors()
-	files = min(limit/2, mostFiles)
+	files = min(limit/2, maxSegmentFiles)
 	return files, limit - files - limit/8
 }

@@ -15,78 +15,84 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Shape of a frame: int32 size, then size bytes that begin with api key, version and correlation id.
+// A frame is an int32 size followed by that many bytes, starting with the API key, API version and
+// correlation ID.
 const (
 	frameSizeBytes = 4
-	minFrame       = 8
-	// progressBytes of a frame must arrive within the frame timeout, or the rest of it. The same holds for answers.
-	progressBytes = 64 << 10
+	minFrameBytes  = 8
+	// minProgressBytes is how much of a frame must be transferred within each read or write
+	// timeout, unless less than that remains.
+	minProgressBytes = 64 << 10
 )
 
 var (
-	errSlowFrame   = errors.New("request did not arrive in time")
-	errInterrupted = errors.New("the broker stops")
+	errFrameTimeout = errors.New("timed out reading request")
+	errInterrupted  = errors.New("broker is shutting down")
 )
 
-// frameReader takes frames off a connection. It holds a buffer only while it has bytes.
+// frameReader reads size-prefixed frames from a connection. It holds a buffer only while it has
+// unconsumed bytes.
 type frameReader struct {
-	ctx    context.Context //nolint:containedctx // the connection's; acquire ends with it
-	nc     net.Conn
-	from   transport
-	budget *budget
-	// named is the budget of very large frames without records; nil: they share the other.
-	named *budget
-	lanes *lanes // for huge frames; nil: they do not wait for one another
-	// limit is the largest frame of an API in bytes.
+	ctx       context.Context //nolint:containedctx // The connection's context; it cancels waits for memory.
+	nc        net.Conn
+	transport transport
+	pool      *memoryPool
+	// nonRecordPool is the pool for frames above 1 MiB that carry no records. If nil, they use
+	// pool.
+	nonRecordPool *memoryPool
+	limiter       *largeFrameLimiter // Limits concurrent huge frames; nil means no limit.
+	// limit returns an API's maximum frame size in bytes.
 	limit func(key int16) int
-	// idle says whether an idle timeout may end the connection (no answer is due).
+	// idle reports whether no response is pending, so that the idle timeout may close the
+	// connection.
 	idle func() bool
-	// bare: what comes are no requests, but messages of a login.
-	bare bool
+	// rawSASL means that frames are raw SASL tokens (SaslHandshake v0) instead of Kafka requests.
+	rawSASL bool
 
 	firstByteTimeout, idleTimeout, frameTimeout time.Duration
 
-	buf      []byte // bytes [r:w] are not consumed yet
-	r, w     int
-	of       *budget // that share is of
-	share    share   // of a budget, while buf is large
-	lane     lane    // of a huge frame
-	frame    int     // length of the frame that next returned, size included; consumed by the next call
-	burst    bool
-	started  bool          // a byte has come
-	deadline time.Time     // of the last SetReadDeadline
-	waited   time.Duration // for the peer, since progressBytes came
-	inAll    time.Duration // waited for the present frame
-	mark     int           // bytes of the present frame when its deadline was last moved; 0: between frames
+	buf          []byte // buf[r:w] holds the unconsumed bytes.
+	r, w         int
+	reservedFrom *memoryPool // The pool that reservation was taken from.
+	reservation  reservation // Held while buf is a large buffer.
+	permit       framePermit // Held while a huge frame is read or handled.
+	frameLen     int         // Length, including the size prefix, of the frame last returned by next.
+	burst        bool
+	started      bool          // At least one byte has been received.
+	deadline     time.Time     // Current read deadline.
+	waited       time.Duration // Time blocked on the peer since the last minProgressBytes arrived.
+	totalWait    time.Duration // Total time blocked on the peer for the current frame.
+	// Bytes of the frame received when the deadline was last extended; 0 between frames.
+	progressMark int
 
-	read    func(fd uintptr) bool // for a socket; made once
+	read    func(fd uintptr) bool // RawConn.Read callback, cached to avoid allocations.
 	readN   int
 	readErr error
-	readEnd int // of buf: no read goes beyond; 0 is its end
+	readEnd int // Index in buf at which reads stop; 0 means len(buf).
 
-	mu          sync.Mutex // around SetReadDeadline
+	mu          sync.Mutex // Guards interrupted and calls to SetReadDeadline.
 	interrupted bool
 }
 
 func newFrameReader(ctx context.Context, nc net.Conn) *frameReader {
-	f := &frameReader{ctx: ctx, nc: nc, from: transportOf(nc)}
+	f := &frameReader{ctx: ctx, nc: nc, transport: newTransport(nc)}
 	f.read = f.readReady
 	return f
 }
 
-// next returns the next frame without its size. It lies in the reader's buffer until the next call.
-// beforeWait is called whenever no complete frame is there, before anything can block. io.EOF is the
-// peer's clean end between two frames.
+// next returns the next frame without its size prefix. The slice is valid until the next call.
+// beforeWait is called before any operation that may block. next returns io.EOF if the peer closes
+// the connection between frames.
 func (f *frameReader) next(beforeWait func() error) ([]byte, error) {
 	f.consume()
 	for {
-		need, err := f.need()
+		need, err := f.peekFrameLength()
 		if err != nil {
 			return nil, err
 		}
 		if need > 0 && f.w-f.r >= need {
-			f.frame, f.waited = need, 0
-			f.lane.works()
+			f.frameLen, f.waited = need, 0
+			f.permit.stopTimer()
 			return f.buf[f.r+frameSizeBytes : f.r+need], nil
 		}
 		if err := beforeWait(); err != nil {
@@ -98,93 +104,95 @@ func (f *frameReader) next(beforeWait func() error) ([]byte, error) {
 	}
 }
 
-// consume drops the frame that was handed out, and the buffer when nothing is left in it.
+// consume discards the frame last returned by next, and releases the buffer if it is empty.
 func (f *frameReader) consume() {
-	f.r += f.frame
-	f.frame = 0
-	if f.mark > 0 { // the deadline was for that frame
-		f.mark, f.deadline, f.inAll = 0, time.Time{}, 0
+	f.r += f.frameLen
+	f.frameLen = 0
+	if f.progressMark > 0 { // The deadline applied only to the consumed frame.
+		f.progressMark, f.deadline, f.totalWait = 0, time.Time{}, 0
 	}
 	if f.r == f.w {
 		f.release()
 	}
 }
 
-// pause says that the connection begins to wait for its peer: the memory of a large frame is of no use until resume.
-func (f *frameReader) pause() (since time.Time) {
-	if f.share.bytes == 0 {
+// beginPeerWait marks the frame's memory reservation as idle, and so evictable, until endPeerWait.
+// It returns the start of the wait, or the zero time if there is no reservation.
+func (f *frameReader) beginPeerWait() (since time.Time) {
+	if f.reservation.bytes == 0 {
 		return since
 	}
 	since = time.Now()
-	if f.frame == 0 {
-		f.of.idleSince(&f.share, since, f.behind())
+	if f.frameLen == 0 {
+		f.reservedFrom.setIdle(&f.reservation, since, f.senderLag())
 		return since
 	}
-	// The frame is whole, and the peer is to take its answers.
-	f.of.idleSince(&f.share, since.Add(-f.waited), 0)
-	f.lane.waitsForPeer()
+	// The frame is complete; the wait is for responses to be completed and read.
+	f.reservedFrom.setIdle(&f.reservation, since.Add(-f.waited), 0)
+	f.permit.restartTimer()
 	return since
 }
 
-// behind is how much longer the peer has taken for what is here of a frame than slowestFill allows, or how long for less than progressBytes.
-func (f *frameReader) behind() time.Duration {
-	return max(f.waited, f.inAll-slowestFill/time.Duration(f.share.bytes)*time.Duration(f.w-f.r))
+// senderLag returns how far the sender has fallen behind the rate required by maxFillTime, or the
+// time spent on the current minProgressBytes if that is longer.
+func (f *frameReader) senderLag() time.Duration {
+	return max(f.waited, f.totalWait-maxFillTime/time.Duration(f.reservation.bytes)*time.Duration(f.w-f.r))
 }
 
-func (f *frameReader) resume(paused time.Time) {
-	if !paused.IsZero() {
-		waited := time.Since(paused)
-		f.waited, f.inAll = f.waited+waited, f.inAll+waited
-		f.of.idleSince(&f.share, time.Time{}, 0)
-		if f.frame > 0 {
-			f.lane.works()
+func (f *frameReader) endPeerWait(waitStart time.Time) {
+	if !waitStart.IsZero() {
+		waited := time.Since(waitStart)
+		f.waited, f.totalWait = f.waited+waited, f.totalWait+waited
+		f.reservedFrom.setIdle(&f.reservation, time.Time{}, 0)
+		if f.frameLen > 0 {
+			f.permit.stopTimer()
 		}
 	}
 }
 
-// release gives the buffer back; unconsumed bytes are lost.
+// release frees the buffer, its memory reservation and its permit. Unconsumed bytes are dropped.
 func (f *frameReader) release() {
 	if f.buf != nil {
 		f.burst = f.w > smallBuffer
-		recycleFrame(f.buf)
+		putFrameBuffer(f.buf)
 		f.buf = nil
 	}
-	if f.share.bytes > 0 {
-		f.of.giveBack(&f.share)
+	if f.reservation.bytes > 0 {
+		f.reservedFrom.release(&f.reservation)
 	}
-	f.lane.leave()
-	f.lane = lane{}
+	f.permit.release()
+	f.permit = framePermit{}
 	f.r, f.w = 0, 0
 }
 
-// need is the length of the first frame with its size; 0 while that is not known. Announcements out of
-// bounds are errors before a byte of the body is read.
-func (f *frameReader) need() (int, error) {
-	have := f.buf[f.r:f.w]
-	if len(have) < frameSizeBytes {
+// peekFrameLength returns the length of the next frame including its size prefix, or 0 if too few
+// bytes have arrived. It rejects an invalid size without waiting for the body.
+func (f *frameReader) peekFrameLength() (int, error) {
+	buffered := f.buf[f.r:f.w]
+	if len(buffered) < frameSizeBytes {
 		return 0, nil
 	}
-	size := int32(binary.BigEndian.Uint32(have))
-	if f.bare && size > 0 && size <= strangersFrame {
+	size := int32(binary.BigEndian.Uint32(buffered))
+	if f.rawSASL && size > 0 && size <= maxUnauthenticatedFrameBytes {
 		return frameSizeBytes + int(size), nil
 	}
-	if size < minFrame || f.bare {
-		return 0, &badRequest{fmt.Errorf("frame of %d bytes announced", size)}
+	if size < minFrameBytes || f.rawSASL {
+		return 0, &invalidRequestError{fmt.Errorf("invalid request frame of %d bytes", size)}
 	}
-	if len(have) < frameSizeBytes+2 {
+	if len(buffered) < frameSizeBytes+2 {
 		return 0, nil
 	}
-	key := int16(binary.BigEndian.Uint16(have[frameSizeBytes:]))
+	key := int16(binary.BigEndian.Uint16(buffered[frameSizeBytes:]))
 	if limit := f.limit(key); int(size) > limit {
-		return 0, &badRequest{fmt.Errorf("frame of %d bytes announced for API %d, limit %d", size, key, limit)}
+		return 0, &invalidRequestError{fmt.Errorf("request frame of %d bytes for API key %d exceeds limit %d", size, key, limit)}
 	}
 	return frameSizeBytes + int(size), nil
 }
 
-// fill reads once, into a buffer with room. Behind a frame that does not fit into a burst nothing is
-// read: its buffer then goes back whole.
+// fill performs one read. It does not read past a frame larger than burstBuffer, so that the large
+// buffer can be released as soon as the frame is consumed.
 func (f *frameReader) fill(need int) error {
-	if err := f.makeRoom(need); err != nil {
+	if err := f.ensureCapacity(need); err != nil {
 		return err
 	}
 	if err := f.setDeadline(); err != nil {
@@ -194,14 +202,14 @@ func (f *frameReader) fill(need int) error {
 	if need > burstBuffer {
 		f.readEnd = min(len(f.buf), f.r+need)
 	}
-	paused := f.pause()
-	n, err := f.from.read(f)
-	f.resume(paused)
+	waitStart := f.beginPeerWait()
+	n, err := f.transport.read(f)
+	f.endPeerWait(waitStart)
 	if errors.Is(err, os.ErrDeadlineExceeded) && f.isInterrupted() {
 		return errInterrupted
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) && f.w == f.r && !f.idle() {
-		f.deadline = time.Time{} // answers are due: not idle
+		f.deadline = time.Time{} // A connection with pending responses is not idle.
 		return nil
 	}
 	f.started = f.started || n > 0
@@ -210,13 +218,14 @@ func (f *frameReader) fill(need int) error {
 	case errors.Is(err, io.EOF) && f.w > f.r:
 		return io.ErrUnexpectedEOF
 	case errors.Is(err, os.ErrDeadlineExceeded) && f.w > f.r:
-		return errSlowFrame
+		return errFrameTimeout
 	}
 	return err
 }
 
-// makeRoom moves a partial frame to the front of its buffer, or into the next larger one.
-func (f *frameReader) makeRoom(need int) error {
+// ensureCapacity makes space in a full buffer by moving the partial frame to the front or to a
+// larger buffer.
+func (f *frameReader) ensureCapacity(need int) error {
 	if f.buf == nil || f.w < len(f.buf) {
 		return nil
 	}
@@ -225,45 +234,47 @@ func (f *frameReader) makeRoom(need int) error {
 		f.r = 0
 		return nil
 	}
-	size := grown(len(f.buf), need)
+	size := nextBufferSize(len(f.buf), need)
 	if size >= largeBuffer {
-		if f.share.bytes == 0 {
-			f.of = f.budgetFor(int16(binary.BigEndian.Uint16(f.buf[frameSizeBytes:])), need)
-			if need > largestPooled {
-				f.lane = f.lanes.await(f.ctx)
+		if f.reservation.bytes == 0 {
+			f.reservedFrom = f.poolForFrame(int16(binary.BigEndian.Uint16(f.buf[frameSizeBytes:])), need)
+			if need > maxPooledBuffer {
+				f.permit = f.limiter.acquire(f.ctx)
 			}
 		}
-		if err := f.of.enlarge(f.ctx, &f.share, size, f.frameTimeout); err != nil {
+		if err := f.reservedFrom.reserve(f.ctx, &f.reservation, size, f.frameTimeout); err != nil {
 			return err
 		}
-		f.mark = 0 // the peer's time begins anew: it was not the one who waited
+		f.progressMark = 0 // Restart the frame timeout: waiting for memory is not the peer's fault.
 	}
-	b := frameBuffer(size)
+	b := getFrameBuffer(size)
 	copy(b, f.buf[:f.w])
-	recycleFrame(f.buf)
+	putFrameBuffer(f.buf)
 	f.buf = b
 	return nil
 }
 
-// budgetFor is where a large frame's buffer comes from. Records and what nodes say to each other (Envelope) do not wait for other requests.
-func (f *frameReader) budgetFor(key int16, frame int) *budget {
-	if f.named != nil && frame > largeBuffer && key != kmsg.Produce.Int16() && key != kmsg.Envelope.Int16() {
-		return f.named
+// poolForFrame returns the memory pool for a large frame. Produce and inter-node Envelope requests
+// always use the main pool, so they do not queue behind other very large requests.
+func (f *frameReader) poolForFrame(key int16, frame int) *memoryPool {
+	if f.nonRecordPool != nil && frame > largeBuffer && key != kmsg.Produce.Int16() && key != kmsg.Envelope.Int16() {
+		return f.nonRecordPool
 	}
-	return f.budget
+	return f.pool
 }
 
-// setDeadline moves the read deadline. Within a frame it is the frame timeout, moved with every
-// progressBytes; between frames it is the idle timeout, moved when an eighth of it is gone.
+// setDeadline extends the read deadline. Within a frame it applies the frame timeout, renewed after
+// every minProgressBytes. Between frames it applies the idle timeout, renewed once an eighth of it
+// has elapsed.
 func (f *frameReader) setDeadline() error {
 	now := time.Now()
 	timeout := f.idleTimeout
-	switch have := f.w - f.r; {
-	case have > 0:
-		if f.mark > 0 && have < f.mark+progressBytes {
+	switch buffered := f.w - f.r; {
+	case buffered > 0:
+		if f.progressMark > 0 && buffered < f.progressMark+minProgressBytes {
 			return nil
 		}
-		f.mark, timeout = have, f.frameTimeout
+		f.progressMark, timeout = buffered, f.frameTimeout
 		f.waited = 0
 	default:
 		if !f.started {
@@ -282,8 +293,8 @@ func (f *frameReader) setDeadline() error {
 	return f.nc.SetReadDeadline(f.deadline)
 }
 
-// await sets the read deadline for what comes before the first request.
-func (f *frameReader) await(timeout time.Duration) error {
+// setHandshakeDeadline sets the read deadline for the TLS and SASL handshakes.
+func (f *frameReader) setHandshakeDeadline(timeout time.Duration) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.interrupted {
@@ -292,7 +303,7 @@ func (f *frameReader) await(timeout time.Duration) error {
 	return f.nc.SetReadDeadline(time.Now().Add(timeout))
 }
 
-// interrupt makes next return errInterrupted, at once where it waits. Any goroutine may call it.
+// interrupt makes next return errInterrupted instead of blocking. It is safe for concurrent use.
 func (f *frameReader) interrupt() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -306,15 +317,16 @@ func (f *frameReader) isInterrupted() bool {
 	return f.interrupted
 }
 
-func (f *frameReader) end() int {
+func (f *frameReader) readLimit() int {
 	if f.readEnd == 0 {
 		return len(f.buf)
 	}
 	return f.readEnd
 }
 
-// takeBuffer takes a small buffer, or a large one when the last burst needed it.
-func (f *frameReader) takeBuffer() {
+// ensureBuffer acquires a buffer if there is none: a burst buffer if the previous one held more
+// than smallBuffer bytes, otherwise a small one.
+func (f *frameReader) ensureBuffer() {
 	if f.buf != nil {
 		return
 	}
@@ -322,20 +334,21 @@ func (f *frameReader) takeBuffer() {
 	if f.burst {
 		size = burstBuffer
 	}
-	f.buf = buffer(size)
+	f.buf = getBuffer(size)
 }
 
-// readReady is called when the socket may be readable; false waits for it again.
+// readReady is the syscall.RawConn read callback. It returns false to wait until the socket is
+// readable.
 func (f *frameReader) readReady(fd uintptr) bool {
-	f.takeBuffer()
+	f.ensureBuffer()
 	for {
-		n, err := readNow(int(fd), f.buf[f.w:f.end()])
+		n, err := sysRead(int(fd), f.buf[f.w:f.readLimit()])
 		switch {
 		case errors.Is(err, syscall.EINTR):
 			continue
 		case errors.Is(err, syscall.EAGAIN):
 			if f.w == 0 {
-				recycle(f.buf)
+				putBuffer(f.buf)
 				f.buf = nil
 			}
 			return false

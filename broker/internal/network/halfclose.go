@@ -6,75 +6,80 @@ import (
 	"time"
 )
 
-// A peer that hangs up and one that only closes its sending side look the same: both send no more. The first must not
-// keep its connection for as long as a Fetch may wait (24 days); the second is owed its answers. Which it is shows when it
-// is sent something: a peer that has hung up answers with a reset. An answer below 16 MiB begins with a byte 0, the first
-// of its size. So that byte is sent ahead, and whoever listens has lost nothing.
+// A closed and a half-closed TCP connection look the same to the reader. A closed one must not be
+// kept for the maximum Fetch wait (24 days), while a half-closed client still expects its
+// responses. Sending data tells them apart, because a closed peer replies with RST. The size prefix
+// of any response below 16 MiB starts with a zero byte, so that byte is sent early as a probe
+// without corrupting the stream.
 
-// Pauses between two looks at a peer: the first, and the longest. They double.
+// The interval between disconnect checks doubles from the minimum to the maximum.
 const (
-	firstLook = 10 * time.Millisecond
-	laterLook = time.Second
+	minDisconnectCheckInterval = 10 * time.Millisecond
+	maxDisconnectCheckInterval = time.Second
 )
 
-// errTooLargeAhead ends a connection whose answer does not begin with the byte that was sent ahead: a Fetch that waited, and then found
-// 16 MiB or more.
-var errTooLargeAhead = errors.New("an answer of 16 MiB or more for a peer that has closed its sending side")
+// errResponseTooLargeAfterProbe closes a connection whose response does not start with the zero
+// byte already sent as a probe. This happens if a delayed Fetch returns 16 MiB or more.
+var errResponseTooLargeAfterProbe = errors.New("cannot send a response of 16 MiB or more on a half-closed connection")
 
-// peerWatch looks at a peer from which nothing is read. Its owner's mutex guards it.
-type peerWatch struct {
-	waiting bool
-	armed   bool // the timer runs
-	pause   time.Duration
-	timer   *time.Timer
+// disconnectMonitor schedules disconnect checks while a connection is not being read. It is guarded
+// by responseQueue.mu.
+type disconnectMonitor struct {
+	waiting  bool
+	armed    bool // Whether timer is running.
+	interval time.Duration
+	timer    *time.Timer
 }
 
-// begin starts the timer where it does not run. It is left alone when the wait ends: the next one is often near.
-func (w *peerWatch) begin(look func()) {
+// start starts the timer unless it is running. The timer is not stopped when a wait ends, because
+// another wait usually follows soon.
+func (w *disconnectMonitor) start(check func()) {
 	if w.armed {
 		return
 	}
-	w.armed, w.pause = true, firstLook
+	w.armed, w.interval = true, minDisconnectCheckInterval
 	if w.timer == nil {
-		w.timer = time.AfterFunc(w.pause, look)
+		w.timer = time.AfterFunc(w.interval, check)
 		return
 	}
-	w.timer.Reset(w.pause)
+	w.timer.Reset(w.interval)
 }
 
-// look ends the connection if its peer has gone.
-func (a *answers) look() {
-	if a.lookOn() && a.sink.to.peer() == peerGone {
-		a.fail(syscall.ECONNRESET)
+// checkDisconnect closes the connection if the peer has disconnected.
+func (q *responseQueue) checkDisconnect() {
+	if q.probePeer() && q.writer.transport.peerState() == peerClosed {
+		q.fail(syscall.ECONNRESET)
 	}
 }
 
-// lookOn asks a silent peer whether it still listens, and sets the time of the next look.
-func (a *answers) lookOn() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.watch.waiting {
-		a.watch.armed = false
+// probePeer sends a probe byte to a half-closed peer and schedules the next check. It returns false
+// if the connection is being read again.
+func (q *responseQueue) probePeer() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.monitor.waiting {
+		q.monitor.armed = false
 		return false
 	}
-	if !a.writing && len(a.queue) > 0 && a.sink.to.peer() == peerSilent {
-		a.sink.sendAhead()
+	if !q.writing && len(q.queue) > 0 && q.writer.transport.peerState() == peerHalfClosed {
+		q.writer.sendProbe()
 	}
-	a.watch.pause = min(2*a.watch.pause, laterLook)
-	a.watch.timer.Reset(a.watch.pause)
+	q.monitor.interval = min(2*q.monitor.interval, maxDisconnectCheckInterval)
+	q.monitor.timer.Reset(q.monitor.interval)
 	return true
 }
 
-// peerState is what a socket knows of its peer.
+// peerState is the state of the remote end of a TCP connection.
 type peerState int
 
 const (
-	peerSends  peerState = iota // or nothing is known
-	peerSilent                  // it has closed its sending side, or all
-	peerGone                    // nothing that is sent can arrive
+	peerOpen       peerState = iota // The peer may still send, or its state is unknown.
+	peerHalfClosed                  // The peer sent FIN: it has half-closed or closed the connection.
+	peerClosed                      // The connection was reset or fully closed.
 )
 
-// sendAhead sends the first byte of the next answer, unless the socket is full: then it has sent enough for a reset.
-func (s *sink) sendAhead() {
-	s.ahead = s.ahead || s.to.sendAhead(s)
+// sendProbe sends the first byte of the next response early. It does nothing if the socket buffer
+// is full, since the data already sent will provoke the RST.
+func (w *responseWriter) sendProbe() {
+	w.probeSent = w.probeSent || w.transport.sendProbe(w)
 }

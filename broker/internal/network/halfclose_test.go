@@ -15,15 +15,16 @@ import (
 	"minikafka/handlers"
 )
 
-// fetchRequest is one that the handlers of these tests answer late.
+// fetchRequest returns an empty Fetch request, which delayedFetchHandler delays.
 func fetchRequest() kmsg.Request {
 	r := kmsg.NewPtrFetchRequest()
 	r.Version = 12
 	return r
 }
 
-// answeredAfter answers each Fetch after a while and all else at once.
-func answeredAfter(d time.Duration) handlerFunc {
+// delayedFetchHandler returns a handler that responds to Fetch after d, and to other requests
+// immediately.
+func delayedFetchHandler(d time.Duration) handlerFunc {
 	return func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		if body.Key() != kmsg.Fetch.Int16() {
@@ -39,22 +40,23 @@ func answeredAfter(d time.Duration) handlerFunc {
 	}
 }
 
-// As Apache Kafka: a client that sends no more may still want its answers.
-func TestClientThatClosesItsSendingSideGetsAllItsAnswers(t *testing.T) {
-	for name, end := range map[string][]byte{"between requests": nil, "within a request": request(0, metadataRequest())[:10]} {
+// As with Apache Kafka, a client that half-closes its connection still receives its responses.
+func TestHalfClosedClientReceivesAllResponses(t *testing.T) {
+	for name, trailing := range map[string][]byte{"between requests": nil, "within a request": encodeRequest(0, metadataRequest())[:10]} {
 		t.Run(name, func(t *testing.T) {
-			h := serve(t, answeredAfter(50*time.Millisecond)) // long enough to be asked whether the client is still there
+			// Long enough to trigger the disconnect probe.
+			h := startServer(t, delayedFetchHandler(50*time.Millisecond))
 			nc := h.dial()
 			const n = 20
 			var all []byte
 			for i := range int32(n) {
-				all = append(all, request(i, fetchRequest())...)
+				all = append(all, encodeRequest(i, fetchRequest())...)
 			}
-			_, err := nc.Write(append(all, end...))
+			_, err := nc.Write(append(all, trailing...))
 			require.NoError(t, err)
 			require.NoError(t, nc.(*net.TCPConn).CloseWrite())
 			for i := range int32(n) {
-				id, _ := answerOf(t, nc)
+				id, _ := readResponse(t, nc)
 				require.Equal(t, i, id)
 			}
 			_, err = nc.Read(make([]byte, 1))
@@ -63,38 +65,40 @@ func TestClientThatClosesItsSendingSideGetsAllItsAnswers(t *testing.T) {
 	}
 }
 
-// A Fetch may wait for 24 days. A client that has hung up does not, whatever else it has sent before.
-func TestHangUpEndsAConnectionWhoseAnswersAreAwaited(t *testing.T) {
-	for name, behind := range map[string][]byte{
-		"nothing else asked": nil, "another request": request(2, metadataRequest()), "half a request": request(2, metadataRequest())[:10],
-		"more than is read at once": bytes.Repeat(request(2, metadataRequest()), 1000), "garbage": {0xff, 0xff, 0xff, 0xff},
+// A Fetch may wait for 24 days, so a disconnect must be detected during the wait, whatever unread
+// data the client sent first.
+func TestDisconnectIsDetectedWhileResponseIsPending(t *testing.T) {
+	for name, trailing := range map[string][]byte{
+		"no further data": nil, "another request": encodeRequest(2, metadataRequest()), "half a request": encodeRequest(2, metadataRequest())[:10],
+		"more than one read buffer": bytes.Repeat(encodeRequest(2, metadataRequest()), 1000), "garbage": {0xff, 0xff, 0xff, 0xff},
 	} {
-		for how, linger := range map[string]int{"closed": -1, "reset": 0} {
-			t.Run(name+", "+how, func(t *testing.T) {
-				h := serve(t, answeredAfter(time.Hour))
+		for closeMode, linger := range map[string]int{"closed": -1, "reset": 0} {
+			t.Run(name+", "+closeMode, func(t *testing.T) {
+				h := startServer(t, delayedFetchHandler(time.Hour))
 				nc := h.dial()
 				require.NoError(t, nc.(*net.TCPConn).SetLinger(linger))
-				_, err := nc.Write(request(1, fetchRequest()))
+				_, err := nc.Write(encodeRequest(1, fetchRequest()))
 				require.NoError(t, err)
-				require.Eventually(t, func() bool { return h.srv.counts.requests.total() == 1 }, 10*time.Second, time.Millisecond)
-				_, err = nc.Write(behind)
+				require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, 10*time.Second, time.Millisecond)
+				_, err = nc.Write(trailing)
 				require.NoError(t, err)
 				require.NoError(t, nc.Close())
-				require.Eventually(t, func() bool { return h.srv.counts.Connections.Load() == 0 }, 15*time.Second, time.Millisecond)
+				require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 15*time.Second, time.Millisecond)
 			})
 		}
 	}
 }
 
-// What a closed sending side is asked ahead is a part of the answer: one that has not hung up waits on.
-func TestClientThatStillListensIsNotCutWhileItWaits(t *testing.T) {
-	h := serve(t, answeredAfter(time.Hour))
+// The probe byte is part of the response, so a half-closed client stays connected after receiving
+// it.
+func TestHalfClosedConnectionStaysOpenWhileResponseIsPending(t *testing.T) {
+	h := startServer(t, delayedFetchHandler(time.Hour))
 	nc := h.dial()
-	_, err := nc.Write(request(1, fetchRequest()))
+	_, err := nc.Write(encodeRequest(1, fetchRequest()))
 	require.NoError(t, err)
 	require.NoError(t, nc.(*net.TCPConn).CloseWrite())
 	require.NoError(t, nc.SetReadDeadline(time.Now().Add(300*time.Millisecond)))
 	_, err = io.Copy(io.Discard, nc)
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
-	require.EqualValues(t, 1, h.srv.counts.Connections.Load())
+	require.EqualValues(t, 1, h.group.counts.Connections.Load())
 }

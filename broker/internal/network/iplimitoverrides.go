@@ -10,54 +10,56 @@ import (
 	"time"
 )
 
-// addressLimits are the connections that some addresses may have: max.connections.per.ip.overrides, read anew when it has changed.
-type addressLimits struct {
+// ipLimitOverrides caches the parsed value of max.connections.per.ip.overrides.
+type ipLimitOverrides struct {
 	log *slog.Logger
 
 	mu     sync.Mutex
-	text   string
-	limits map[string]int // by address
+	spec   string
+	limits map[string]int // Connection limits by IP address.
 }
 
-// of is the limit of an address; false: it has none of its own.
-func (a *addressLimits) of(ip, text string) (most int, ok bool) {
-	if text == "" {
+// lookup returns the connection limit for ip, or false if spec has no override for it. It reparses
+// spec when it has changed.
+func (a *ipLimitOverrides) lookup(ip, spec string) (limit int, ok bool) {
+	if spec == "" {
 		return 0, false
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.text != text {
-		a.text, a.limits = text, a.parse(text)
+	if a.spec != spec {
+		a.spec, a.limits = spec, a.parse(spec)
 	}
-	most, ok = a.limits[ip]
-	return most, ok
+	limit, ok = a.limits[ip]
+	return limit, ok
 }
 
-// lookUpWithin is how long connections wait for the addresses of host names.
-const lookUpWithin = 2 * time.Second
+// hostLookupTimeout limits how long resolving the host names in the overrides delays new
+// connections.
+const hostLookupTimeout = 2 * time.Second
 
-func (a *addressLimits) parse(text string) map[string]int {
-	ctx, cancel := context.WithTimeout(context.Background(), lookUpWithin)
+func (a *ipLimitOverrides) parse(spec string) map[string]int {
+	ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
 	defer cancel()
 	limits := map[string]int{}
-	for entry := range strings.SplitSeq(text, ",") {
-		at := strings.LastIndexByte(entry, ':') // an address of IPv6 has more of them
-		if at < 0 {
-			a.log.Warn("max.connections.per.ip.overrides: this is not host:number", "entry", entry)
+	for entry := range strings.SplitSeq(spec, ",") {
+		colon := strings.LastIndexByte(entry, ':') // IPv6 addresses contain colons too.
+		if colon < 0 {
+			a.log.Warn("ignoring max.connections.per.ip.overrides entry: expected host:count", "entry", entry)
 			continue
 		}
-		host, number := strings.Trim(strings.TrimSpace(entry[:at]), "[]"), strings.TrimSpace(entry[at+1:])
-		most, err := strconv.Atoi(number)
+		host, number := strings.Trim(strings.TrimSpace(entry[:colon]), "[]"), strings.TrimSpace(entry[colon+1:])
+		limit, err := strconv.Atoi(number)
 		addresses := []string{host}
 		if err == nil && net.ParseIP(host) == nil {
 			addresses, err = net.DefaultResolver.LookupHost(ctx, host)
 		}
 		if err != nil {
-			a.log.Warn("max.connections.per.ip.overrides: an entry has no effect", "entry", entry, "error", err)
+			a.log.Warn("ignoring invalid max.connections.per.ip.overrides entry", "entry", entry, "error", err)
 			continue
 		}
 		for _, address := range addresses {
-			limits[net.ParseIP(address).String()] = most
+			limits[net.ParseIP(address).String()] = limit
 		}
 	}
 	return limits

@@ -14,24 +14,26 @@ import (
 )
 
 const (
-	// keysWithin is how long an identity provider has to answer: somebody waits to be let in, and a stop waits for him.
-	keysWithin = 5 * time.Second
-	mostOfKeys = 1 << 20 // bytes
+	// jwksFetchTimeout is short because a client's authentication waits for the fetch, and shutdown
+	// waits for that client. It equals the broker's drain timeout.
+	jwksFetchTimeout = 5 * time.Second
+	maxJWKSBytes     = 1 << 20
 )
 
-// fetchKeys is a security.Fetch.
-func fetchKeys(address *url.URL, trust *config.Values) ([]byte, error) {
+// fetchJWKS reads an OAuth provider's JSON Web Key Set from a file, http or https URL, using the
+// TLS configs in trust.
+func fetchJWKS(address *url.URL, trust *config.Values) ([]byte, error) {
 	if address.Scheme == "file" {
 		return os.ReadFile(address.Path)
 	}
-	secure, err := security.ClientTLS(trust, address.Hostname(), os.ReadFile)
+	tlsConfig, err := security.ClientTLS(trust, address.Hostname(), os.ReadFile)
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, DisableKeepAlives: true}
-	client := &http.Client{Timeout: keysWithin, Transport: transport, CheckRedirect: func(next *http.Request, asked []*http.Request) error {
-		if next.URL.Scheme != address.Scheme || len(asked) > 5 {
-			return errors.New("it is sent on to another protocol, or in circles")
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, DisableKeepAlives: true}
+	client := &http.Client{Timeout: jwksFetchTimeout, Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
+		if next.URL.Scheme != address.Scheme || len(via) > 5 {
+			return errors.New("too many redirects, or redirect to a different URL scheme")
 		}
 		return nil
 	}}
@@ -41,11 +43,11 @@ func fetchKeys(address *url.URL, trust *config.Values) ([]byte, error) {
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", address.Redacted(), resp.Status)
+		return nil, fmt.Errorf("JWKS endpoint %s returned %s", address.Redacted(), resp.Status)
 	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, mostOfKeys+1))
-	if len(text) > mostOfKeys {
-		err = fmt.Errorf("%s answers with more than %d bytes", address.Redacted(), mostOfKeys)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxJWKSBytes+1))
+	if len(body) > maxJWKSBytes {
+		err = fmt.Errorf("JWKS endpoint %s returned more than %d bytes", address.Redacted(), maxJWKSBytes)
 	}
-	return text, err
+	return body, err
 }

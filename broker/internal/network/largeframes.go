@@ -8,110 +8,118 @@ import (
 	"weak"
 )
 
-// Huge frames are those above largestPooled. The processors can handle only a few at a time, so the others wait in their senders' memory
-// instead of ours. Unlike the budget, this is no hard limit: it holds only while the senders are faster than the broker.
+// Huge frames are frames larger than maxPooledBuffer. The CPUs can process only a few at a time, so
+// the rest are left unread and occupy the senders' memory instead of the broker's. Unlike
+// memoryPool, this is a soft limit that applies only while senders are faster than the broker.
 
 const (
-	// peersPatience is how long a lane waits for a peer: for its whole frame, or until it has taken its earlier answers.
-	peersPatience = 100 * time.Millisecond
-	// longestForLane is how long a connection waits for a lane at most. The disk of the one before it may stall.
-	longestForLane = 3 * time.Second
+	// slowPeerTimeout is how long a permit holder may wait for its peer to send the whole frame or
+	// read earlier responses.
+	slowPeerTimeout = 100 * time.Millisecond
+	// maxPermitWait limits the wait for a permit, because the current holder may be stalled on disk
+	// I/O.
+	maxPermitWait = 3 * time.Second
 )
 
-// lanes let huge frames in one after the other. When a peer is slow, all who wait go on without a lane: so any number of slow peers hold up
-// a frame for peersPatience at most.
-type lanes struct {
-	taken chan struct{}                 // has a token for each huge frame that is read or handled
-	slow  atomic.Pointer[chan struct{}] // is closed and replaced when a peer was slow
+// largeFrameLimiter limits how many huge frames are processed concurrently. When a permit holder is
+// slow, all waiters proceed without a permit, so any number of slow peers delay a frame by at most
+// slowPeerTimeout.
+type largeFrameLimiter struct {
+	tokens chan struct{}                 // Semaphore with one token per frame being read or handled.
+	bypass atomic.Pointer[chan struct{}] // Closed and replaced when a permit holder times out.
 }
 
-// newLanes has one for each two processors: half of them stay free for other clients.
-func newLanes(processors int) *lanes {
-	l := &lanes{taken: make(chan struct{}, max(1, processors/2))}
-	l.slow.Store(new(make(chan struct{})))
+// newLargeFrameLimiter returns a limiter with one permit per two CPUs, leaving half for other
+// clients.
+func newLargeFrameLimiter(cpus int) *largeFrameLimiter {
+	l := &largeFrameLimiter{tokens: make(chan struct{}, max(1, cpus/2))}
+	l.bypass.Store(new(make(chan struct{})))
 	return l
 }
 
-// lane is what a connection has of the lanes. Its methods do nothing with the zero value.
-type lane struct {
-	patience *time.Timer // runs while the peer is waited for, and takes the lane away
-	giveBack func()      // may be called again
+// framePermit is a permit from a largeFrameLimiter. Methods on the zero value are no-ops.
+type framePermit struct {
+	timer     *time.Timer // Runs while waiting for the peer; revokes the permit when it fires.
+	freeToken func()      // Frees the semaphore token. It is idempotent.
 }
 
-// await returns a lane that waits for the peer's frame, or the zero value.
-func (l *lanes) await(ctx context.Context) lane {
+// acquire returns a permit whose slow-peer timer is running. It returns the zero permit if the
+// caller should proceed without one.
+func (l *largeFrameLimiter) acquire(ctx context.Context) framePermit {
 	if l == nil {
-		return lane{}
+		return framePermit{}
 	}
-	enough := time.NewTimer(longestForLane)
-	defer enough.Stop()
+	timeout := time.NewTimer(maxPermitWait)
+	defer timeout.Stop()
 	select {
-	case l.taken <- struct{}{}:
-		giveBack := sync.OnceFunc(func() { <-l.taken })
-		return lane{giveBack: giveBack, patience: time.AfterFunc(peersPatience, func() {
-			close(*l.slow.Swap(new(make(chan struct{}))))
-			giveBack()
+	case l.tokens <- struct{}{}:
+		freeToken := sync.OnceFunc(func() { <-l.tokens })
+		return framePermit{freeToken: freeToken, timer: time.AfterFunc(slowPeerTimeout, func() {
+			close(*l.bypass.Swap(new(make(chan struct{}))))
+			freeToken()
 		})}
-	case <-*l.slow.Load():
-	case <-enough.C:
+	case <-*l.bypass.Load():
+	case <-timeout.C:
 	case <-ctx.Done():
 	}
-	return lane{}
+	return framePermit{}
 }
 
-// works says that the broker handles the frame: that may take as long as it needs.
-func (l lane) works() {
-	if l.patience != nil {
-		l.patience.Stop()
+// stopTimer stops the slow-peer timer while the broker handles the frame, which has no time limit.
+func (l framePermit) stopTimer() {
+	if l.timer != nil {
+		l.timer.Stop()
 	}
 }
 
-// waitsForPeer is the opposite of works.
-func (l lane) waitsForPeer() {
-	if l.patience != nil {
-		l.patience.Reset(peersPatience)
+// restartTimer restarts the slow-peer timer when the connection waits for its peer again.
+func (l framePermit) restartTimer() {
+	if l.timer != nil {
+		l.timer.Reset(slowPeerTimeout)
 	}
 }
 
-// leave gives the lane back. In the middle of a frame the timer fires at once, as for a slow peer. Else peers that hang up just in time
-// could pass the lane on to each other.
-func (l lane) leave() {
+// release returns the permit. A release in the middle of a frame is treated as a slow-peer timeout;
+// otherwise peers that disconnect just before the timeout could keep passing the permit to each
+// other.
+func (l framePermit) release() {
 	switch {
-	case l.patience == nil:
-	case l.patience.Stop():
-		l.patience.Reset(0)
+	case l.timer == nil:
+	case l.timer.Stop():
+		l.timer.Reset(0)
 	default:
-		l.giveBack()
+		l.freeToken()
 	}
 }
 
-// hugeBuffers are kept until the next garbage collection, so that frames which follow each other in a lane use the same one.
-// A sync.Pool would keep one for each processor.
-var hugeBuffers = make(chan weak.Pointer[[]byte], 16) //nolint:gochecknoglobals // memory is the process's
+// hugeBuffers caches huge buffers until the next garbage collection, so that consecutive huge
+// frames reuse one buffer. A sync.Pool would keep one per CPU.
+var hugeBuffers = make(chan weak.Pointer[[]byte], 16) //nolint:gochecknoglobals // Buffers are shared process-wide.
 
-// frameBuffer is buffer, for huge frames too.
-func frameBuffer(size int) []byte {
-	for size > largestPooled {
+// getFrameBuffer is like getBuffer but also reuses buffers larger than maxPooledBuffer.
+func getFrameBuffer(size int) []byte {
+	for size > maxPooledBuffer {
 		select {
-		case kept := <-hugeBuffers:
-			if b := kept.Value(); b != nil && size <= cap(*b) && cap(*b) <= size+size/4 { // the budget counts size alone
+		case cached := <-hugeBuffers:
+			// Limit excess capacity, which the memory pool does not account for.
+			if b := cached.Value(); b != nil && size <= cap(*b) && cap(*b) <= size+size/4 {
 				return (*b)[:size]
 			}
 		default:
-			return make([]byte, size, size+size/16) // the next frame may be a little longer
+			return make([]byte, size, size+size/16) // Leave headroom for a slightly larger frame.
 		}
 	}
-	return buffer(size)
+	return getBuffer(size)
 }
 
-// recycleFrame is recycle for what frameBuffer has given.
-func recycleFrame(b []byte) {
-	if cap(b) <= largestPooled {
-		recycle(b)
+// putFrameBuffer recycles a buffer returned by getFrameBuffer.
+func putFrameBuffer(b []byte) {
+	if cap(b) <= maxPooledBuffer {
+		putBuffer(b)
 		return
 	}
-	huge := b // a pointer to b would cost an allocation for small buffers, too
-	poison(huge)
+	huge := b // Taking the address of b would make it escape for small buffers too.
+	poisonBuffer(huge)
 	select {
 	case hugeBuffers <- weak.Make(&huge):
 	default:

@@ -13,15 +13,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hugeReader reads from a peer that sends so many bytes of a huge frame, each of them fill. Its channel gets the frame.
-func hugeReader(ctx context.Context, l *lanes, fill byte, sent int) (*frameReader, <-chan []byte) {
+// startHugeFrameRead starts reading from a peer that sends the first sent bytes of a huge frame
+// filled with fill. The returned channel receives the frame.
+func startHugeFrameRead(ctx context.Context, l *largeFrameLimiter, fill byte, sent int) (*frameReader, <-chan []byte) {
 	peer, nc := net.Pipe()
 	context.AfterFunc(ctx, func() { _ = peer.Close() })
 	frame := bytes.Repeat([]byte{fill}, sent)
-	binary.BigEndian.PutUint32(frame, hugeFrame-frameSizeBytes)
+	binary.BigEndian.PutUint32(frame, hugeFrameBytes-frameSizeBytes)
 	go func() { _, _ = peer.Write(frame) }()
 	f := newFrameReader(ctx, nc)
-	f.budget, f.lanes, f.limit = &budget{limit: 256 << 20}, l, func(int16) int { return hugeFrame }
+	f.pool, f.limiter, f.limit = &memoryPool{limit: 256 << 20}, l, func(int16) int { return hugeFrameBytes }
 	f.firstByteTimeout, f.idleTimeout, f.frameTimeout = time.Hour, time.Hour, time.Hour
 	read := make(chan []byte, 1)
 	go func() {
@@ -35,57 +36,57 @@ func hugeReader(ctx context.Context, l *lanes, fill byte, sent int) (*frameReade
 	return f, read
 }
 
-const hugeFrame = largestPooled + 100
+const hugeFrameBytes = maxPooledBuffer + 100
 
-func TestHugeFramesWaitForOneAnotherButNotForSlowPeers(t *testing.T) {
+func TestHugeFramesAreSerializedUnlessPeerIsSlow(t *testing.T) {
 	for name, c := range map[string]struct {
 		sent  int
 		then  func(first *frameReader)
 		waits time.Duration
 	}{
-		"the first is handled in a second": {hugeFrame, func(f *frameReader) { time.Sleep(time.Second); f.consume() }, time.Second},
-		"the first does not arrive":        {2 * burstBuffer, func(*frameReader) {}, peersPatience},
-		"the first waits for its peer":     {hugeFrame, func(f *frameReader) { f.pause() }, peersPatience},
-		"the first waited for a moment":    {hugeFrame, func(f *frameReader) { f.resume(f.pause()) }, longestForLane},
-		"the first is never handled":       {hugeFrame, func(*frameReader) {}, longestForLane},
+		"first frame takes a second to handle": {hugeFrameBytes, func(f *frameReader) { time.Sleep(time.Second); f.consume() }, time.Second},
+		"first frame is incomplete":            {2 * burstBuffer, func(*frameReader) {}, slowPeerTimeout},
+		"first connection blocks on its peer":  {hugeFrameBytes, func(f *frameReader) { f.beginPeerWait() }, slowPeerTimeout},
+		"first connection blocked briefly":     {hugeFrameBytes, func(f *frameReader) { f.endPeerWait(f.beginPeerWait()) }, maxPermitWait},
+		"first frame is never consumed":        {hugeFrameBytes, func(*frameReader) {}, maxPermitWait},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, began := newLanes(2), time.Now()
-				first, _ := hugeReader(t.Context(), l, 1, c.sent)
-				second, read := hugeReader(t.Context(), l, 2, hugeFrame)
+				l, start := newLargeFrameLimiter(2), time.Now()
+				first, _ := startHugeFrameRead(t.Context(), l, 1, c.sent)
+				second, read := startHugeFrameRead(t.Context(), l, 2, hugeFrameBytes)
 				c.then(first)
 				frame := <-read
-				require.Equal(t, c.waits, time.Since(began))
-				require.Equal(t, hugeFrame-frameSizeBytes, bytes.Count(frame, []byte{2}))
+				require.Equal(t, c.waits, time.Since(start))
+				require.Equal(t, hugeFrameBytes-frameSizeBytes, bytes.Count(frame, []byte{2}))
 				second.consume()
 			})
 		})
 	}
 }
 
-func TestManySlowPeersHoldUpAHugeFrameOnlyOnce(t *testing.T) {
-	for _, hangsUp := range []time.Duration{peersPatience / 2, time.Minute} {
+func TestSlowPeersDelayHugeFrameByAtMostOneTimeout(t *testing.T) {
+	for _, disconnectAfter := range []time.Duration{slowPeerTimeout / 2, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
-			l, began := newLanes(2), time.Now()
-			ctx, cancel := context.WithTimeout(t.Context(), hangsUp)
+			l, start := newLargeFrameLimiter(2), time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), disconnectAfter)
 			defer cancel()
-			hugeReader(ctx, l, 1, 2*burstBuffer)
+			startHugeFrameRead(ctx, l, 1, 2*burstBuffer)
 			for range 10 {
-				hugeReader(t.Context(), l, 1, 2*burstBuffer)
+				startHugeFrameRead(t.Context(), l, 1, 2*burstBuffer)
 			}
-			_, read := hugeReader(t.Context(), l, 2, hugeFrame)
+			_, read := startHugeFrameRead(t.Context(), l, 2, hugeFrameBytes)
 			require.NotEmpty(t, <-read)
-			require.Equal(t, min(peersPatience, hangsUp), time.Since(began))
+			require.Equal(t, min(slowPeerTimeout, disconnectAfter), time.Since(start))
 		})
 	}
 }
 
-func TestAHugeBufferIsUsedAgain(t *testing.T) {
+func TestHugeBufferIsReused(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	first := frameBuffer(3 * hugeFrame)
-	recycleFrame(first)
-	next := frameBuffer(3*hugeFrame + 1000)
-	require.Len(t, next, 3*hugeFrame+1000)
+	first := getFrameBuffer(3 * hugeFrameBytes)
+	putFrameBuffer(first)
+	next := getFrameBuffer(3*hugeFrameBytes + 1000)
+	require.Len(t, next, 3*hugeFrameBytes+1000)
 	require.Same(t, &first[0], &next[0])
 }

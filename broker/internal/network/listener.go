@@ -12,42 +12,44 @@ import (
 	"minikafka/handlers"
 )
 
-// acceptPause is the wait after a failed accept (no descriptors left): the peers stay in the backlog.
-const acceptPause = 50 * time.Millisecond
+// acceptBackoff is the delay after a failed Accept, typically caused by file descriptor exhaustion.
+// Clients stay in the backlog meanwhile.
+const acceptBackoff = 50 * time.Millisecond
 
-// listener accepts connections of one name and runs them.
+// listener accepts and serves the connections of one named Kafka listener.
 type listener struct {
 	name string
-	own  func(net.Conn) *handlers.OwnAddress // what a client is told of this broker; nil: what is registered
-	ln   net.Listener
-	// again ends the time in which the port refuses; nil: it never did.
-	again func() error
-	door  *door // nil: everybody may come in
-	node  bool  // only nodes of the cluster use it: clients that fill the broker do not keep them out
-	srv   *ListenerGroup
-	gate  *gate
-	log   *slog.Logger
+	// Picks a connection's advertised address; nil to use the registered endpoint.
+	autoAdvertise func(net.Conn) *handlers.OwnAddress
+	ln            net.Listener
+	// resumeListening undoes refuseConnections. It is nil if the port never refused connections.
+	resumeListening func() error
+	security        *listenerSecurity // Nil for PLAINTEXT listeners.
+	clusterInternal bool              // Used only by cluster nodes, which get reserved connection slots.
+	group           *ListenerGroup
+	connQuotas      *connectionQuotas
+	log             *slog.Logger
 
-	ctx    context.Context //nolint:containedctx // the accept loop's life
+	ctx    context.Context //nolint:containedctx // Canceled to stop the accept loop.
 	cancel context.CancelFunc
 	loop   sync.WaitGroup
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
 	closing bool
-	running sync.WaitGroup // connections
+	running sync.WaitGroup // Counts connection goroutines.
 }
 
-func newListener(name string, ln net.Listener, srv *ListenerGroup, g *gate) *listener {
-	l := &listener{name: name, ln: ln, srv: srv, gate: g, log: srv.log.With("listener", name), conns: map[*conn]struct{}{}}
+func newListener(name string, ln net.Listener, group *ListenerGroup, connQuotas *connectionQuotas) *listener {
+	l := &listener{name: name, ln: ln, group: group, connQuotas: connQuotas, log: group.log.With("listener", name), conns: map[*conn]struct{}{}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
-// start begins to accept.
-func (l *listener) start() { l.loop.Go(l.accept) }
+// start starts the accept loop.
+func (l *listener) start() { l.loop.Go(l.acceptLoop) }
 
-func (l *listener) accept() {
+func (l *listener) acceptLoop() {
 	for {
 		nc, err := l.ln.Accept()
 		switch {
@@ -55,79 +57,79 @@ func (l *listener) accept() {
 			return
 		case l.ctx.Err() != nil:
 			if err == nil {
-				reset(nc)
+				resetConn(nc)
 			}
 			return
 		case err != nil:
-			l.log.Warn("accept failed", "error", err)
+			l.log.Warn("failed to accept connection", "error", err)
 			select {
-			case <-time.After(acceptPause):
+			case <-time.After(acceptBackoff):
 			case <-l.ctx.Done():
 				return
 			}
 			continue
 		}
-		l.admit(nc)
+		l.admitConn(nc)
 	}
 }
 
-func (l *listener) admit(nc net.Conn) {
+func (l *listener) admitConn(nc net.Conn) {
 	ip, _, err := net.SplitHostPort(nc.RemoteAddr().String())
 	if err != nil {
 		ip = nc.RemoteAddr().String()
 	}
-	if l.srv.maxConnectionRate != nil && !l.node {
-		if most := l.srv.maxConnectionRate(); most < math.MaxInt32 {
-			l.rest(l.srv.quotas.Accepted(most, l.srv.clock.Now()))
+	if l.group.maxConnectionRate != nil && !l.clusterInternal {
+		if limit := l.group.maxConnectionRate(); limit < math.MaxInt32 {
+			l.throttleAccept(l.group.quotas.Accepted(limit, l.group.clock.Now()))
 		}
 	}
-	if quotas := l.srv.quotas.Any(); quotas != nil {
-		if wait := quotas.Connected(ip, l.srv.clock.Now()); wait > 0 {
-			l.turnAway(nc, wait)
+	if quotas := l.group.quotas.Any(); quotas != nil {
+		if wait := quotas.Connected(ip, l.group.clock.Now()); wait > 0 {
+			l.closeAfterThrottle(nc, wait)
 			return
 		}
 	}
-	if !l.gate.enter(l.ctx, ip, l.node) {
+	if !l.connQuotas.acquire(l.ctx, ip, l.clusterInternal) {
 		if l.ctx.Err() != nil {
-			reset(nc)
+			resetConn(nc)
 			return
 		}
-		l.srv.counts.Refused.Add(1)
-		if hidden, ok := l.srv.crowds.line(time.Now()); ok {
-			l.log.Warn("connection refused: max.connections.per.ip", "remote", nc.RemoteAddr().String(), "more", hidden)
+		l.group.counts.Refused.Add(1)
+		if suppressed, ok := l.group.ipLimitLog.allow(time.Now()); ok {
+			l.log.Warn("connection rejected: max.connections.per.ip reached", "remote", nc.RemoteAddr().String(), "suppressed", suppressed)
 		}
 		_ = nc.Close()
 		return
 	}
-	c := newConn(context.Background(), l.srv, l.name, l.door, nc)
-	if l.own != nil {
-		c.own = l.own(nc)
+	c := newConn(context.Background(), l.group, l.name, l.security, nc)
+	if l.autoAdvertise != nil {
+		c.advertised = l.autoAdvertise(nc)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closing {
-		l.gate.leave(ip)
-		reset(nc)
+		l.connQuotas.release(ip)
+		resetConn(nc)
 		return
 	}
 	l.conns[c] = struct{}{}
-	l.srv.counts.Connections.Add(1)
+	l.group.counts.Connections.Add(1)
 	l.running.Go(func() {
 		c.run()
-		l.srv.counts.Connections.Add(-1)
-		l.gate.leave(ip)
+		l.group.counts.Connections.Add(-1)
+		l.connQuotas.release(ip)
 		l.mu.Lock()
 		delete(l.conns, c)
 		l.mu.Unlock()
 	})
 }
 
-// rest lets nobody in for a while.
-func (l *listener) rest(wait time.Duration) {
+// throttleAccept pauses the accept loop for the given duration.
+func (l *listener) throttleAccept(wait time.Duration) {
 	if wait <= 0 {
 		return
 	}
-	timer := l.srv.clock.NewTimer(wait)
+	timer := l.group.clock.NewTimer(wait)
 	defer timer.Stop()
 	select {
 	case <-timer.C():
@@ -135,30 +137,33 @@ func (l *listener) rest(wait time.Duration) {
 	}
 }
 
-// mostTurnedAway connections are kept open without an answer; others are closed at once.
-const mostTurnedAway = 1000
+// maxThrottledConns limits the rejected connections whose close is delayed. Further ones are closed
+// immediately.
+const maxThrottledConns = 1000
 
-// turnAway closes a connection after a time, so that the client does not come again at once.
-func (l *listener) turnAway(nc net.Conn, wait time.Duration) {
-	l.srv.counts.Refused.Add(1)
-	l.log.Debug("connection refused: connection_creation_rate", "remote", nc.RemoteAddr().String())
-	if l.srv.turnedAway.Add(1) > mostTurnedAway {
+// closeAfterThrottle closes a rejected connection after a delay, so that the client does not
+// reconnect immediately.
+func (l *listener) closeAfterThrottle(nc net.Conn, wait time.Duration) {
+	l.group.counts.Refused.Add(1)
+	l.log.Debug("connection rejected: connection_creation_rate quota exceeded", "remote", nc.RemoteAddr().String())
+	if l.group.throttledConns.Add(1) > maxThrottledConns {
 		wait = 0
 	}
-	l.srv.clock.AfterFunc(wait, func() {
+	l.group.clock.AfterFunc(wait, func() {
 		_ = nc.Close()
-		l.srv.turnedAway.Add(-1)
+		l.group.throttledConns.Add(-1)
 	})
 }
 
-// stopAccepting closes the socket; open connections go on.
+// stopAccepting closes the listening socket. Established connections stay open.
 func (l *listener) stopAccepting() {
 	l.cancel()
 	_ = l.ln.Close()
 	l.loop.Wait()
 }
 
-// close ends the connections: each answers what is in work until ctx ends, then it is cut.
+// close stops accepting and lets each connection finish its in-flight requests. Connections still
+// open when ctx is done are closed forcibly.
 func (l *listener) close(ctx context.Context) {
 	l.stopAccepting()
 	l.mu.Lock()

@@ -43,44 +43,44 @@ type ListenerGroup struct {
 	// frameLimit returns an API's maximum request size in bytes, excluding the size prefix. It is
 	// called for every request, so dynamic config changes apply immediately.
 	frameLimit func(key int16) int
-	limits     limits
+	timeouts   connTimeouts
 	pools      memoryPools
 	// These limit how many huge requests are read, and large responses built, concurrently.
-	lanes, making *lanes
-	unread        unreadAnswers
+	hugeFrameLimiter, responseLimiter *largeFrameLimiter
+	slowReaders                       slowReaderTracker
 
-	log  *slog.Logger
-	told told
+	log             *slog.Logger
+	advertisedCheck advertisedListenerCheck
 	// quotas enforces connection creation rates. It is nil for controller listeners.
 	quotas *security.Quotas
 	// maxConnectionRate returns max.connection.creation.rate. It is set whenever quotas is.
 	maxConnectionRate func() int
 	clock             clock.Clock  // Times client throttling and SASL session expiry.
-	turnedAway        atomic.Int64 // Connections rejected by the per-IP rate quota but not yet closed.
+	throttledConns    atomic.Int64 // Connections rejected by the per-IP rate quota but not yet closed.
 	// These rate-limit the warnings about authentication failures, per-IP connection limits and
 	// requests with too many elements.
-	strangers, crowds, refusals quiet
-	counts                      counters
+	authFailureLog, ipLimitLog, rejectedRequestLog logRateLimiter
+	counts                                         groupCounters
 }
 
 func newListenerGroup(opts Options) *ListenerGroup {
-	requestMemory := MaxRequestMemory(opts.StaticConfig)
+	maxRequestBytes := MaxRequestMemory(opts.StaticConfig)
 	return &ListenerGroup{
 		frameLimit: func(key int16) int {
 			if key == saslAuthenticate { // Re-authentication has the same size limit as authentication.
-				return strangersFrame
+				return maxUnauthenticatedFrameBytes
 			}
 			v := opts.Config()
 			return int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, config.Get(v, config.MaxMessageBytes))))
 		},
-		limits: peerLimits(config.Get(opts.StaticConfig, config.ConnectionsMaxIdleMs)),
-		pools:  newMemoryPools(requestMemory),
-		lanes:  newLanes(runtime.GOMAXPROCS(0)),
-		making: newLanes(runtime.GOMAXPROCS(0)),
-		unread: unreadAnswers{limit: requestMemory},
-		log:    opts.Logger,
-		clock:  opts.Clock,
-		told:   told{log: opts.Logger},
+		timeouts:         newConnTimeouts(config.Get(opts.StaticConfig, config.ConnectionsMaxIdleMs)),
+		pools:            newMemoryPools(maxRequestBytes),
+		hugeFrameLimiter: newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
+		responseLimiter:  newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
+		slowReaders:      slowReaderTracker{limit: maxRequestBytes},
+		log:              opts.Logger,
+		clock:            opts.Clock,
+		advertisedCheck:  advertisedListenerCheck{log: opts.Logger},
 	}
 }
 
@@ -101,10 +101,10 @@ func (g *ListenerGroup) BoundAddress(name string) net.Addr {
 // accept backlog until Serve is called.
 func (g *ListenerGroup) ResumeListening() error {
 	for _, l := range g.listeners {
-		if l.again == nil {
+		if l.resumeListening == nil {
 			continue
 		}
-		if err := l.again(); err != nil {
+		if err := l.resumeListening(); err != nil {
 			return fmt.Errorf("listener %s: %w", l.name, err)
 		}
 	}
@@ -127,37 +127,38 @@ func (g *ListenerGroup) Shutdown(ctx context.Context) {
 		closing.Go(func() { l.close(ctx) })
 	}
 	closing.Wait()
-	g.told.end()
+	g.advertisedCheck.stop()
 }
 
-// Times that a peer has. Those that Kafka has a configuration for come from there.
+// Connection timeouts that have no Kafka config.
 const (
 	firstByteTimeout = 30 * time.Second
 	frameTimeout     = 30 * time.Second
 	writeTimeout     = 30 * time.Second
 )
 
-// limits are the times that a peer has.
-type limits struct {
+// connTimeouts holds the read and write timeouts of a connection.
+type connTimeouts struct {
 	firstByte, idle, frame, write time.Duration
-	// login is for all that comes before the first request: TLS, SASL.
-	login time.Duration
+	// auth limits the TLS handshake and SASL authentication.
+	auth time.Duration
 }
 
-// peerLimits are the times that a peer has when it may be idle for so long; a negative one is for ever.
-func peerLimits(idle time.Duration) limits {
-	l := limits{firstByte: firstByteTimeout, idle: idle, frame: frameTimeout, write: writeTimeout, login: authenticationTimeout}
+// newConnTimeouts returns the timeouts for the given connections.max.idle.ms. A negative value
+// disables the idle and first-byte timeouts.
+func newConnTimeouts(idle time.Duration) connTimeouts {
+	l := connTimeouts{firstByte: firstByteTimeout, idle: idle, frame: frameTimeout, write: writeTimeout, auth: authenticationTimeout}
 	if idle < 0 {
 		l.firstByte, l.idle = math.MaxInt64, math.MaxInt64
 	}
 	return l
 }
 
-// counters are for the metrics, which show the requests, and for tests.
-type counters struct {
-	Connections atomic.Int64 // open
-	Refused     atomic.Int64 // over a limit
-	Rejected    atomic.Int64 // closed for what they sent
+// groupCounters holds request metrics, and connection counters that only tests read.
+type groupCounters struct {
+	Connections atomic.Int64 // Currently open connections.
+	Refused     atomic.Int64 // Connections rejected by a connection quota.
+	Rejected    atomic.Int64 // Connections closed because of client misbehavior.
 	Panics      atomic.Int64
-	requests    requestCounts
+	requests    requestCounters
 }

@@ -15,106 +15,109 @@ import (
 	"minikafka/security"
 )
 
-// door is what a listener wants of those who come in.
-type door struct {
-	listener config.Listener
-	config   func() *config.Values // the node's, with dynamic broker configs applied
-	log      *slog.Logger
-	rules    security.MappingRules
-	// mechanisms are those of SASL; nil: nobody has to log in.
+// listenerSecurity holds a listener's TLS configuration, SASL mechanisms and principal mapping
+// rules. It is nil for PLAINTEXT listeners.
+type listenerSecurity struct {
+	listener       config.Listener
+	config         func() *config.Values // Returns the node's config with dynamic broker configs applied.
+	log            *slog.Logger
+	principalRules security.MappingRules
+	// mechanisms holds the enabled SASL mechanisms. It is nil if the listener does not use SASL.
 	mechanisms *security.Mechanisms
 
-	// With TLS: base is what connections begin with, and has them ask for current. A new certificate is a swap of current:
-	// nobody is cut off.
-	base    *tls.Config
-	current atomic.Pointer[tls.Config]
-	looked  atomic.Int64 // when the files were looked at last, in Unix nanoseconds
-	warned  atomic.Int64 // when the log said last that the certificate ends, in Unix nanoseconds
-	mu      sync.Mutex   // around a reload
-	files   map[string]fileState
+	// baseTLS is nil without TLS. It delegates each handshake to currentTLS, so a certificate
+	// reload swaps that pointer and leaves existing connections open.
+	baseTLS           *tls.Config
+	currentTLS        atomic.Pointer[tls.Config]
+	lastFileCheck     atomic.Int64 // Time of the last certificate file check, in Unix nanoseconds.
+	lastExpiryWarning atomic.Int64 // Time of the last certificate expiry warning, in Unix nanoseconds.
+	mu                sync.Mutex   // Serializes reloads and guards files.
+	files             map[string]fileState
 }
 
-// authenticationTimeout is for everything between a connection's first byte and its first request: after a restart thousands
-// of clients come at once.
+// authenticationTimeout limits the TLS handshake and SASL authentication. It is generous because
+// thousands of clients may reconnect simultaneously after a restart.
 const authenticationTimeout = 30 * time.Second
 
-// newDoor is nil where everybody is let in and nothing is asked.
-func (s *Server) newDoor(l config.Listener) (d *door, err error) {
+// newListenerSecurity loads a listener's TLS and SASL configuration. It returns nil for PLAINTEXT.
+func (s *Server) newListenerSecurity(l config.Listener) (sec *listenerSecurity, err error) {
 	if l.Protocol == config.Plaintext {
 		return nil, nil
 	}
-	d = &door{listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
+	sec = &listenerSecurity{listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
 	if l.Protocol != config.SSL {
-		if d.mechanisms, err = security.NewMechanisms(s.opts.StaticConfig, l.Name, security.Sources{Users: s.scramCredential, Token: s.delegationToken, Fetch: fetchKeys}); err != nil {
+		if sec.mechanisms, err = security.NewMechanisms(s.opts.StaticConfig, l.Name, security.Sources{Users: s.scramCredential, Token: s.delegationToken, Fetch: fetchJWKS}); err != nil {
 			return nil, err
 		}
 	}
 	if l.Protocol != config.SASLPlaintext {
-		err = d.readStores()
+		err = sec.initTLS()
 	}
-	return d, err
+	return sec, err
 }
 
-// refused ends a connection whose peer did not say, or prove, who it is.
-type refused struct{ err error }
+// authError wraps a TLS or SASL authentication failure. It closes the connection.
+type authError struct{ err error }
 
-func (r *refused) Error() string { return "authentication failed: " + r.err.Error() }
-func (r *refused) Unwrap() error { return r.err }
+func (r *authError) Error() string { return "authentication failed: " + r.err.Error() }
+func (r *authError) Unwrap() error { return r.err }
 
-// enter has the peer say who it is, on the connection's own goroutine and in time.
-func (c *conn) enter() error {
-	if c.door == nil {
+// authenticate performs the TLS handshake and SASL authentication that the listener requires. It
+// runs on the connection's goroutine, under the authentication timeout.
+func (c *conn) authenticate() error {
+	if c.security == nil {
 		return nil
 	}
-	if err := c.frames.await(c.srv.limits.login); err != nil {
+	if err := c.frames.setHandshakeDeadline(c.group.timeouts.auth); err != nil {
 		return err
 	}
-	if secure, ok := c.nc.(*tls.Conn); ok {
-		if err := c.shakeHands(secure); err != nil {
+	if tlsConn, ok := c.nc.(*tls.Conn); ok {
+		if err := c.handshakeTLS(tlsConn); err != nil {
 			return err
 		}
 	}
-	if c.door.mechanisms == nil {
+	if c.security.mechanisms == nil {
 		return nil
 	}
-	c.login = &login{}
-	return c.authenticate()
+	c.sasl = &saslAuthenticator{}
+	return c.authenticateSASL()
 }
 
-func (c *conn) shakeHands(secure *tls.Conn) error {
-	if err := secure.SetWriteDeadline(time.Now().Add(c.srv.limits.login)); err != nil {
+func (c *conn) handshakeTLS(tlsConn *tls.Conn) error {
+	if err := tlsConn.SetWriteDeadline(time.Now().Add(c.group.timeouts.auth)); err != nil {
 		return err
 	}
-	err := secure.Handshake()
+	err := tlsConn.Handshake()
 	switch {
 	case c.frames.isInterrupted():
 		return errInterrupted
-	case ordinaryEnd(err) && !errors.Is(err, os.ErrDeadlineExceeded):
-		return err // a port scan, a health check
+	case isNormalDisconnect(err) && !errors.Is(err, os.ErrDeadlineExceeded):
+		return err // Probably a port scan or a health check.
 	case err != nil:
-		return &refused{fmt.Errorf("SSL handshake failed: %w", err)}
+		return &authError{fmt.Errorf("SSL handshake failed: %w", err)}
 	}
-	if peer := secure.ConnectionState().PeerCertificates; len(peer) > 0 && c.door.listener.Protocol == config.SSL {
-		name, err := c.door.rules.Name(security.DistinguishedName(peer[0]))
+	if peer := tlsConn.ConnectionState().PeerCertificates; len(peer) > 0 && c.security.listener.Protocol == config.SSL {
+		name, err := c.security.principalRules.Name(security.DistinguishedName(peer[0]))
 		if err != nil {
-			return &refused{err}
+			return &authError{err}
 		}
 		c.principal = "User:" + name
 	}
 	return nil
 }
 
-// hangUp says goodbye where TLS wants that and it takes no wait, and closes the connection.
-func (c *conn) hangUp() {
-	if secure, ok := c.nc.(*tls.Conn); ok && c.answers.sink.to.idle() {
-		_ = secure.CloseWrite()
+// closeSocket closes the connection, first sending a TLS close_notify alert if that cannot block.
+func (c *conn) closeSocket() {
+	if tlsConn, ok := c.nc.(*tls.Conn); ok && c.responses.writer.transport.sendQueueEmpty() {
+		_ = tlsConn.CloseWrite()
 	}
 	_ = c.tcp.Close()
 }
 
-// open says whether anybody on another machine may come in through a listener without proving who it is.
-func open(l config.Listener, d *door, ln net.Listener, clientAuth string) bool {
+// allowsUnauthenticatedRemoteAccess reports whether clients on other hosts can use the listener
+// without proving their identity.
+func allowsUnauthenticatedRemoteAccess(l config.Listener, sec *listenerSecurity, ln net.Listener, clientAuth string) bool {
 	address, ok := ln.Addr().(*net.TCPAddr)
 	return ok && !address.IP.IsLoopback() && (l.Protocol == config.Plaintext || l.Protocol == config.SSL && clientAuth != "required" ||
-		d != nil && d.mechanisms != nil && d.mechanisms.Unsecured())
+		sec != nil && sec.mechanisms != nil && sec.mechanisms.Unsecured())
 }

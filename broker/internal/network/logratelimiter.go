@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// quiet lets through one line of a kind in a second. A client that tries passwords by the thousand must not fill the disk.
-type quiet struct {
-	mu     sync.Mutex
-	last   time.Time
-	hidden int
+// logRateLimiter allows one log line per second, so that a client that guesses passwords, for
+// example, cannot fill the disk.
+type logRateLimiter struct {
+	mu         sync.Mutex
+	last       time.Time
+	suppressed int
 }
 
-// line says whether a line may be written, and how many were not since the last one.
-func (q *quiet) line(now time.Time) (hidden int, ok bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if now.Sub(q.last) < time.Second {
-		q.hidden++
+// allow reports whether a line may be logged now, and how many were suppressed since the last one.
+func (l *logRateLimiter) allow(now time.Time) (suppressed int, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.last) < time.Second {
+		l.suppressed++
 		return 0, false
 	}
-	hidden, q.last, q.hidden = q.hidden, now, 0
-	return hidden, true
+	suppressed, l.last, l.suppressed = l.suppressed, now, 0
+	return suppressed, true
 }

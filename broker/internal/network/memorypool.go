@@ -9,100 +9,109 @@ import (
 	"time"
 )
 
-// errNoMemory: too many bytes of requests were in work for too long.
-var errNoMemory = errors.New("no memory for the request within the time allowed (queued.max.request.bytes)")
+// errMemoryTimeout is returned when a memory pool stays exhausted for the whole wait.
+var errMemoryTimeout = errors.New("timed out waiting for request memory (queued.max.request.bytes)")
 
-// errHeldInVain ends a connection for the sake of others.
-var errHeldInVain = errors.New("a large request makes no progress, and others need the memory")
+// errReservationEvicted closes a stalled or slow connection to free its memory for other requests.
+var errReservationEvicted = errors.New("large request is stalled or too slow; evicted to free memory")
 
-// A share whose peer has sent nothing for inVain is taken away when others need it. While somebody waits for memory, such shares are
-// looked for every lookForMemory.
+// A reservation that has been idle for stallTimeout may be evicted. While the pool has waiters, it
+// scans for such reservations every evictionScanInterval.
 const (
-	inVain        = 500 * time.Millisecond
-	lookForMemory = 20 * time.Millisecond
+	stallTimeout         = 500 * time.Millisecond
+	evictionScanInterval = 20 * time.Millisecond
 )
 
-// slowestFill is how long a peer may take to fill its share while others need the memory. Without it a few trickles could hold
-// the whole budget for minutes. A peer is slow if it is inVain behind this pace, or takes inVain for progressBytes.
-const slowestFill = 8 * time.Second
+// maxFillTime is how long a sender may take to fill its reservation while other requests need
+// memory. Without it, a few slow senders could hold the whole pool for minutes. A sender is slow if
+// it lags this rate by stallTimeout, or needs stallTimeout for minProgressBytes.
+const maxFillTime = 8 * time.Second
 
-// budget bounds the bytes of large read buffers over all connections. A connection that waits reads nothing meanwhile.
-// Two shares at most take memory beyond the limit: the one that exceeds it, and the spared one.
-type budget struct {
+// memoryPool limits the memory that large requests or responses use across connections, like Apache
+// Kafka's MemoryPool. A connection is not read while it waits for memory. At most two reservations
+// exceed the limit: the overcommitted one and the exempt one.
+type memoryPool struct {
 	mu      sync.Mutex
 	limit   int
 	used    int
-	waiters []*budgetWaiter
-	// exceeded: a share has gone over the limit. One share may do so. Else all memory could be held by shares that wait for more.
-	exceeded bool
-	// spared is a slow share that is not counted and not taken away. So slow clients that try again cannot cut each other for ever,
-	// and the one that comes to its end holds up nobody.
-	spared *share
+	waiters []*memoryWaiter
+	// overcommitted is set while a reservation exceeds the limit. One may do so, to avoid a
+	// deadlock in which all memory is held by reservations that are waiting to grow.
+	overcommitted bool
+	// exempt is the reservation of one slow sender that is neither counted nor evicted. It prevents
+	// slow clients from evicting each other forever as they retry, and lets one finish without
+	// blocking other requests.
+	exempt *reservation
 
-	held    map[*share]struct{} // those that can be given up
-	leaving int                 // bytes of those that were, and are not back yet
-	looks   bool                // a timer runs, because somebody waits
-	// patience is inVain, unless a test says otherwise.
-	patience time.Duration
+	evictable     map[*reservation]struct{} // Reservations that may be evicted.
+	evictedBytes  int                       // Bytes of evicted reservations that have not been released yet.
+	scanScheduled bool                      // Whether an eviction scan is scheduled.
+	// stallTimeout overrides the constant of the same name in tests.
+	stallTimeout time.Duration
 
-	// inTurn: a wait only ends when nobody was given anything for so long. Whoever waits comes to its turn, however many there are.
-	inTurn    bool
-	lastGiven time.Time
+	// waitWhileProgressing restarts every waiter's timeout on each grant, so that a waiter does not
+	// time out in a long queue that keeps moving.
+	waitWhileProgressing bool
+	lastGrant            time.Time
 }
 
-// share is what its owner has of a budget.
-type share struct {
-	bytes   int
-	exceeds bool // the limit
+// reservation is memory reserved from a memoryPool.
+type reservation struct {
+	bytes         int
+	overcommitted bool // This reservation is the one allowed to exceed the pool's limit.
 
-	giveUp    func(error)   // ends the owner; nil: it is never given up
-	idleSince time.Time     // since when it has been of no use; zero: it is in use
-	behind    time.Duration // its peer is slow if this reaches inVain; counts only while idle
-	began     time.Time
-	leaving   int // bytes that it had when it was given up
+	// Closes the owning connection; nil if the reservation is not evictable.
+	evict     func(error)
+	idleSince time.Time // Start of the current wait for the peer; zero while in use.
+	// The sender is slow if its lag reaches stallTimeout. Checked only while idle.
+	lag          time.Duration
+	createdAt    time.Time
+	evictedBytes int // Size of the reservation when it was evicted.
 }
 
-type budgetWaiter struct {
-	share   *share
-	more    int // bytes that it waits for
-	granted chan struct{}
+type memoryWaiter struct {
+	reservation *reservation
+	extraBytes  int // Additional bytes requested.
+	granted     chan struct{}
 }
 
-// enlarge waits until a share may have n bytes in all.
-func (b *budget) enlarge(ctx context.Context, s *share, n int, timeout time.Duration) error {
-	more := min(n, b.limit) - s.bytes
-	b.mu.Lock()
-	if s == b.spared {
-		s.bytes += more
-		b.mu.Unlock()
+// reserve blocks until res has grown to n bytes, capped at the pool's limit. It returns
+// errMemoryTimeout if the timeout expires or ctx is done first.
+func (p *memoryPool) reserve(ctx context.Context, res *reservation, n int, timeout time.Duration) error {
+	extraBytes := min(n, p.limit) - res.bytes
+	p.mu.Lock()
+	if res == p.exempt {
+		res.bytes += extraBytes
+		p.mu.Unlock()
 		return nil
 	}
-	if len(b.waiters) == 0 && b.used+more <= b.limit {
-		b.add(s, more)
-		b.mu.Unlock()
+	if len(p.waiters) == 0 && p.used+extraBytes <= p.limit {
+		p.addLocked(res, extraBytes)
+		p.mu.Unlock()
 		return nil
 	}
-	w := &budgetWaiter{share: s, more: more, granted: make(chan struct{})}
-	b.waiters = append(b.waiters, w)
-	b.grant()
-	b.lookLater()
-	b.mu.Unlock()
-	if b.await(ctx, w, timeout) {
+	w := &memoryWaiter{reservation: res, extraBytes: extraBytes, granted: make(chan struct{})}
+	p.waiters = append(p.waiters, w)
+	p.grantWaiters()
+	p.scheduleEvictionScan()
+	p.mu.Unlock()
+	if p.awaitGrant(ctx, w, timeout) {
 		return nil
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	i := slices.Index(b.waiters, w)
-	if i < 0 { // granted at the same moment
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.waiters, w)
+	if i < 0 { // The memory was granted just as the wait ended.
 		return nil
 	}
-	b.waiters = slices.Delete(b.waiters, i, i+1)
-	b.grant() // the one behind may fit
-	return errNoMemory
+	p.waiters = slices.Delete(p.waiters, i, i+1)
+	p.grantWaiters() // The next waiter may fit now.
+	return errMemoryTimeout
 }
 
-// await says whether the waiter was given what it waits for.
-func (b *budget) await(ctx context.Context, w *budgetWaiter, timeout time.Duration) bool {
+// awaitGrant blocks until w is granted its memory or the wait ends, and reports whether it was
+// granted.
+func (p *memoryPool) awaitGrant(ctx context.Context, w *memoryWaiter, timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
@@ -113,157 +122,160 @@ func (b *budget) await(ctx context.Context, w *budgetWaiter, timeout time.Durati
 			return false
 		case <-timer.C:
 		}
-		b.mu.Lock()
-		left := timeout - time.Since(b.lastGiven)
-		b.mu.Unlock()
-		if !b.inTurn || left <= 0 {
+		p.mu.Lock()
+		remaining := timeout - time.Since(p.lastGrant)
+		p.mu.Unlock()
+		if !p.waitWhileProgressing || remaining <= 0 {
 			return false
 		}
-		timer.Reset(left)
+		timer.Reset(remaining)
 	}
 }
 
-// giveBack ends a share.
-func (b *budget) giveBack(s *share) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if s == b.spared {
-		b.spared = nil
+// release returns the reserved memory to the pool and resets res for reuse.
+func (p *memoryPool) release(res *reservation) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if res == p.exempt {
+		p.exempt = nil
 	} else {
-		b.uncount(s)
+		p.subtractLocked(res)
 	}
-	*s = share{giveUp: s.giveUp}
-	b.grant()
+	*res = reservation{evict: res.evict}
+	p.grantWaiters()
 }
 
-// uncount is called with mu held.
-func (b *budget) uncount(s *share) {
-	b.used -= s.bytes
-	b.leaving -= s.leaving
-	b.exceeded = b.exceeded && !s.exceeds
-	delete(b.held, s)
+// subtractLocked removes res from the pool's accounting. The caller must hold mu.
+func (p *memoryPool) subtractLocked(res *reservation) {
+	p.used -= res.bytes
+	p.evictedBytes -= res.evictedBytes
+	p.overcommitted = p.overcommitted && !res.overcommitted
+	delete(p.evictable, res)
 }
 
-// grant serves the waiters in their order, as far as they fit. Then new shares pass those that wait to grow. Then one of those may exceed
-// the limit. It is called with mu held.
-func (b *budget) grant() {
-	for len(b.waiters) > 0 && b.used+b.waiters[0].more <= b.limit {
-		b.give(0)
+// grantWaiters grants memory in FIFO order while it fits. It then lets new reservations overtake
+// those waiting to grow, and finally lets one growing reservation exceed the limit. The caller must
+// hold mu.
+func (p *memoryPool) grantWaiters() {
+	for len(p.waiters) > 0 && p.used+p.waiters[0].extraBytes <= p.limit {
+		p.grantWaiter(0)
 	}
-	for i := 0; i < len(b.waiters); {
-		if w := b.waiters[i]; w.share.bytes > 0 {
+	for i := 0; i < len(p.waiters); {
+		if w := p.waiters[i]; w.reservation.bytes > 0 {
 			i++
-		} else if b.used+w.more <= b.limit {
-			b.give(i)
+		} else if p.used+w.extraBytes <= p.limit {
+			p.grantWaiter(i)
 		} else {
 			break
 		}
 	}
-	for i := 0; i < len(b.waiters); i++ {
-		if s := b.waiters[i].share; s.exceeds || (s.bytes > 0 && !b.exceeded) {
-			s.exceeds, b.exceeded = true, true
-			b.give(i)
+	for i := 0; i < len(p.waiters); i++ {
+		if res := p.waiters[i].reservation; res.overcommitted || (res.bytes > 0 && !p.overcommitted) {
+			res.overcommitted, p.overcommitted = true, true
+			p.grantWaiter(i)
 			return
 		}
 	}
 }
 
-func (b *budget) give(i int) {
-	w := b.waiters[i]
-	b.waiters = slices.Delete(b.waiters, i, i+1)
-	b.add(w.share, w.more)
-	b.lastGiven = time.Now()
+func (p *memoryPool) grantWaiter(i int) {
+	w := p.waiters[i]
+	p.waiters = slices.Delete(p.waiters, i, i+1)
+	p.addLocked(w.reservation, w.extraBytes)
+	p.lastGrant = time.Now()
 	close(w.granted)
 }
 
-// add is called with mu held.
-func (b *budget) add(s *share, more int) {
-	if s.bytes == 0 && s.giveUp != nil {
-		s.began = time.Now()
+// addLocked adds extraBytes to res and to the pool's accounting. The caller must hold mu.
+func (p *memoryPool) addLocked(res *reservation, extraBytes int) {
+	if res.bytes == 0 && res.evict != nil {
+		res.createdAt = time.Now()
 	}
-	b.used += more
-	s.bytes += more
-	if s.giveUp != nil && s.leaving == 0 {
-		if b.held == nil {
-			b.held = map[*share]struct{}{}
+	p.used += extraBytes
+	res.bytes += extraBytes
+	if res.evict != nil && res.evictedBytes == 0 {
+		if p.evictable == nil {
+			p.evictable = map[*reservation]struct{}{}
 		}
-		b.held[s] = struct{}{}
+		p.evictable[res] = struct{}{}
 	}
 }
 
-// idleSince says since when a share has been of no use; zero: it is in use.
-func (b *budget) idleSince(s *share, t time.Time, behind time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	s.idleSince, s.behind = t, behind
+// setIdle records since when res has been waiting for its peer, and the sender's lag. A zero t
+// marks res as in use.
+func (p *memoryPool) setIdle(res *reservation, t time.Time, lag time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	res.idleSince, res.lag = t, lag
 }
 
-// lookLater is called with mu held.
-func (b *budget) lookLater() {
-	if !b.looks && len(b.waiters) > 0 {
-		b.looks = true
-		time.AfterFunc(lookForMemory, b.look)
+// scheduleEvictionScan schedules evictStalled if there are waiters. The caller must hold mu.
+func (p *memoryPool) scheduleEvictionScan() {
+	if !p.scanScheduled && len(p.waiters) > 0 {
+		p.scanScheduled = true
+		time.AfterFunc(evictionScanInterval, p.evictStalled)
 	}
 }
 
-// look ends connections that hold in vain what others wait for.
-func (b *budget) look() {
-	for _, giveUp := range b.takeAway(time.Now()) {
-		giveUp(errHeldInVain)
+// evictStalled closes stalled and slow connections whose memory other requests are waiting for.
+func (p *memoryPool) evictStalled() {
+	for _, evict := range p.selectEvictions(time.Now()) {
+		evict(errReservationEvicted)
 	}
 }
 
-// takeAway takes as many shares as the waiters need: the longest idle first, then slow ones, the youngest first. The oldest slow one
-// is spared, if no other is, until it stands still.
-func (b *budget) takeAway(now time.Time) (gone []func(error)) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.looks = false
-	b.lookLater()
-	patience := cmp.Or(b.patience, inVain)
-	if s := b.spared; s != nil && len(b.waiters) > 0 && !s.idleSince.IsZero() && now.Sub(s.idleSince) >= patience {
-		b.spared, b.used, s.exceeds = nil, b.used+s.bytes, false
-		b.held[s] = struct{}{}
+// selectEvictions picks just enough reservations to satisfy the waiters and returns their evict
+// functions. It picks stalled reservations first, longest idle first, then slow ones, newest first.
+// If no reservation is exempt, the oldest slow one becomes exempt until it stalls.
+func (p *memoryPool) selectEvictions(now time.Time) (evicted []func(error)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.scanScheduled = false
+	p.scheduleEvictionScan()
+	timeout := cmp.Or(p.stallTimeout, stallTimeout)
+	if res := p.exempt; res != nil && len(p.waiters) > 0 && !res.idleSince.IsZero() && now.Sub(res.idleSince) >= timeout {
+		p.exempt, p.used, res.overcommitted = nil, p.used+res.bytes, false
+		p.evictable[res] = struct{}{}
 	}
-	var idle, slow []*share
-	for s := range b.held {
+	var idle, slow []*reservation
+	for res := range p.evictable {
 		switch {
-		case s.idleSince.IsZero():
-		case now.Sub(s.idleSince) >= patience:
-			idle = append(idle, s)
-		case s.behind >= patience:
-			slow = append(slow, s)
+		case res.idleSince.IsZero():
+		case now.Sub(res.idleSince) >= timeout:
+			idle = append(idle, res)
+		case res.lag >= timeout:
+			slow = append(slow, res)
 		}
 	}
-	slices.SortFunc(idle, func(x, y *share) int { return x.idleSince.Compare(y.idleSince) })
-	slices.SortFunc(slow, func(x, y *share) int { return y.began.Compare(x.began) })
-	if oldest := len(slow) - 1; oldest >= 0 && b.spared == nil && b.missing() > 0 {
-		b.spared, slow = slow[oldest], slow[:oldest]
-		b.uncount(b.spared)
-		b.grant()
+	slices.SortFunc(idle, func(x, y *reservation) int { return x.idleSince.Compare(y.idleSince) })
+	slices.SortFunc(slow, func(x, y *reservation) int { return y.createdAt.Compare(x.createdAt) })
+	if oldest := len(slow) - 1; oldest >= 0 && p.exempt == nil && p.shortfall() > 0 {
+		p.exempt, slow = slow[oldest], slow[:oldest]
+		p.subtractLocked(p.exempt)
+		p.grantWaiters()
 	}
-	missing := b.missing()
-	for _, s := range append(idle, slow...) {
+	missing := p.shortfall()
+	for _, res := range append(idle, slow...) {
 		if missing <= 0 {
 			break
 		}
-		missing -= s.bytes
-		s.leaving = s.bytes
-		b.leaving += s.bytes
-		delete(b.held, s)
-		gone = append(gone, s.giveUp)
+		missing -= res.bytes
+		res.evictedBytes = res.bytes
+		p.evictedBytes += res.bytes
+		delete(p.evictable, res)
+		evicted = append(evicted, res.evict)
 	}
-	return gone
+	return evicted
 }
 
-// missing is how many bytes must come back until all waiters fit. It is called with mu held.
-func (b *budget) missing() int {
-	if len(b.waiters) == 0 {
+// shortfall returns the bytes that must be freed for all waiters to fit. The caller must hold mu.
+func (p *memoryPool) shortfall() int {
+	if len(p.waiters) == 0 {
 		return 0
 	}
-	missing := b.used - b.leaving - b.limit
-	for _, w := range b.waiters {
-		missing += w.more
+	missing := p.used - p.evictedBytes - p.limit
+	for _, w := range p.waiters {
+		missing += w.extraBytes
 	}
 	return missing
 }

@@ -42,17 +42,17 @@ const (
 )
 
 // memoryPools holds the memory pools of a ListenerGroup, indexed by poolID.
-type memoryPools [poolCount]*budget
+type memoryPools [poolCount]*memoryPool
 
-func newMemoryPools(requestMemory int) memoryPools {
+func newMemoryPools(maxRequestBytes int) memoryPools {
 	return memoryPools{
-		framePool:               {limit: requestMemory},
-		nonRecordFramePool:      {limit: min(nonRecordFramePoolBytes, requestMemory), inTurn: true},
-		requestPool:             {limit: requestPoolBytes, inTurn: true},
-		responsePool:            {limit: responsePoolBytes, inTurn: true},
-		coordinatorRequestPool:  {limit: requestPoolBytes, inTurn: true},
-		coordinatorResponsePool: {limit: responsePoolBytes, inTurn: true},
-		configsResponsePool:     {limit: responsePoolBytes, inTurn: true},
+		framePool:               {limit: maxRequestBytes},
+		nonRecordFramePool:      {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},
+		requestPool:             {limit: requestPoolBytes, waitWhileProgressing: true},
+		responsePool:            {limit: responsePoolBytes, waitWhileProgressing: true},
+		coordinatorRequestPool:  {limit: requestPoolBytes, waitWhileProgressing: true},
+		coordinatorResponsePool: {limit: responsePoolBytes, waitWhileProgressing: true},
+		configsResponsePool:     {limit: responsePoolBytes, waitWhileProgressing: true},
 		controllerWaitPool:      {limit: requestPoolBytes},
 	}
 }

@@ -9,64 +9,66 @@ import (
 	"syscall"
 )
 
-// nodeConn is a connection to another node of the cluster. A follower asks and is answered thousands of times a second: its
-// calls are made as those of the connections that we accept (socket_linux.go).
-type nodeConn struct {
+// outboundConn is a connection to another node. A follower sends thousands of fetches per second,
+// so it uses the same raw system calls as accepted connections (see socket_linux.go).
+type outboundConn struct {
 	net.Conn
-	raw  syscall.RawConn
-	in   transfer
-	out  transfer
-	take func(fd uintptr) bool // for raw.Read and raw.Write; made once
-	give func(fd uintptr) bool
+	raw        syscall.RawConn
+	in         pendingIO
+	out        pendingIO
+	onReadable func(fd uintptr) bool // RawConn callbacks, cached to avoid allocations.
+	onWritable func(fd uintptr) bool
 }
 
-// transfer is one call of Read or Write.
-type transfer struct {
+// pendingIO holds the state of one Read or Write call.
+type pendingIO struct {
 	b   []byte
 	n   int
 	err error
 }
 
-// end gives the outcome out; err is why the socket was not waited for to its end.
-func (t *transfer) end(err error) (int, error) {
+// finish returns the result of the call and resets t. err is the error returned by the RawConn.
+func (t *pendingIO) finish(err error) (int, error) {
 	done := *t
-	*t = transfer{} // an idle connection must not keep the buffer alive
+	*t = pendingIO{} // An idle connection must not keep the buffer alive.
 	if err != nil {
 		return done.n, err
 	}
 	return done.n, done.err
 }
 
-// DialTCP connects by TCP.
+// DialTCP is the default DialFunc. On Linux, its connections use raw system calls for small
+// transfers.
 func DialTCP(ctx context.Context, network, address string) (net.Conn, error) {
 	nc, err := (&net.Dialer{}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	raw := direct(nc)
+	raw := rawTCPConn(nc)
 	if raw == nil {
 		return nc, nil
 	}
-	c := &nodeConn{Conn: nc, raw: raw}
-	c.take, c.give = c.readReady, c.writeReady
+	c := &outboundConn{Conn: nc, raw: raw}
+	c.onReadable, c.onWritable = c.readReady, c.writeReady
 	return c, nil
 }
 
-// NetConn is the connection below: protocol.Client resets it.
-func (c *nodeConn) NetConn() net.Conn { return c.Conn }
+// NetConn returns the underlying connection, so that protocol.Client can close it with a TCP RST.
+func (c *outboundConn) NetConn() net.Conn { return c.Conn }
 
-// Read implements net.Conn, for one reader at a time.
-func (c *nodeConn) Read(b []byte) (int, error) {
-	c.in = transfer{b: b}
-	err := c.raw.Read(c.take)
-	return c.in.end(err)
+// Read implements net.Conn. It must not be called concurrently.
+func (c *outboundConn) Read(b []byte) (int, error) {
+	c.in = pendingIO{b: b}
+	err := c.raw.Read(c.onReadable)
+	return c.in.finish(err)
 }
 
-// readReady is called when there may be something; false waits for it.
-func (c *nodeConn) readReady(fd uintptr) bool {
+// readReady is the syscall.RawConn read callback. It returns false to wait until the socket is
+// readable.
+func (c *outboundConn) readReady(fd uintptr) bool {
 	t := &c.in
 	for {
-		n, err := readNow(int(fd), t.b)
+		n, err := sysRead(int(fd), t.b)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 			continue
@@ -82,17 +84,17 @@ func (c *nodeConn) readReady(fd uintptr) bool {
 	}
 }
 
-// Write implements net.Conn, for one writer at a time.
-func (c *nodeConn) Write(b []byte) (int, error) {
-	c.out = transfer{b: b}
-	err := c.raw.Write(c.give)
-	return c.out.end(err)
+// Write implements net.Conn. It must not be called concurrently.
+func (c *outboundConn) Write(b []byte) (int, error) {
+	c.out = pendingIO{b: b}
+	err := c.raw.Write(c.onWritable)
+	return c.out.finish(err)
 }
 
-func (c *nodeConn) writeReady(fd uintptr) bool {
+func (c *outboundConn) writeReady(fd uintptr) bool {
 	t := &c.out
 	for t.n < len(t.b) {
-		n, err := sendNow(int(fd), t.b[t.n:], false)
+		n, err := sysSend(int(fd), t.b[t.n:], false)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):

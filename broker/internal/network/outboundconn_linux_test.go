@@ -15,8 +15,9 @@ import (
 	"minikafka/protocol"
 )
 
-// A peer that does not read stands for a broken network: the end of the request is still in this machine's kernel.
-func TestARequestThatWasGivenUpDoesNotArriveLater(t *testing.T) {
+// A peer that does not read simulates a network partition: the tail of the request stays in the
+// local send buffer.
+func TestTimedOutRequestIsNotDeliveredLater(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = listener.Close() }()
@@ -27,7 +28,7 @@ func TestARequestThatWasGivenUpDoesNotArriveLater(t *testing.T) {
 	client := protocol.Client{Address: listener.Addr().String(), Dial: new(QuorumTraffic).WrapDialer(
 		func(_ context.Context, network, address string) (net.Conn, error) {
 			nc, err := DialTCP(t.Context(), network, address)
-			return session{nc, time.Now().Add(time.Hour)}, err
+			return saslSessionConn{nc, time.Now().Add(time.Hour)}, err
 		})}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.Topics = 7, []kmsg.CreateTopicsRequestTopic{{Topic: strings.Repeat("t", 1<<20)}}
@@ -36,10 +37,10 @@ func TestARequestThatWasGivenUpDoesNotArriveLater(t *testing.T) {
 	_, err = client.Do(ctx, req)
 	require.Error(t, err)
 
-	theirs, err := listener.Accept()
+	serverConn, err := listener.Accept()
 	require.NoError(t, err)
-	defer func() { _ = theirs.Close() }()
-	arrived, err := io.Copy(io.Discard, theirs)
+	defer func() { _ = serverConn.Close() }()
+	arrived, err := io.Copy(io.Discard, serverConn)
 	require.ErrorIs(t, err, syscall.ECONNRESET)
 	require.Less(t, arrived, int64(1<<20))
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestConnectionToANodeIsANetConn(t *testing.T) {
+func TestOutboundConnFollowsNetConnContract(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = l.Close() }()
@@ -27,7 +27,7 @@ func TestConnectionToANodeIsANetConn(t *testing.T) {
 	other := <-accepted
 	defer func() { _ = other.Close() }()
 
-	sent := make([]byte, 20<<20) // more than a socket takes at once
+	sent := make([]byte, 20<<20) // Larger than the socket buffer.
 	for i := range sent {
 		sent[i] = byte(i >> 8)
 	}
@@ -56,5 +56,5 @@ func TestConnectionToANodeIsANetConn(t *testing.T) {
 	require.NoError(t, c.SetDeadline(time.Time{}))
 	require.NoError(t, other.Close())
 	_, err = c.Read(got)
-	require.Equal(t, io.EOF, err, "package io compares it")
+	require.Equal(t, io.EOF, err, "io.EOF must not be wrapped")
 }

@@ -6,53 +6,55 @@ import (
 	"sync/atomic"
 )
 
-// QuorumTraffic is what this node and the controllers that it asks say to each other, logins apart.
+// QuorumTraffic counts the traffic on this node's outbound connections to controllers, excluding
+// authentication.
 type QuorumTraffic struct {
-	BytesIn, BytesOut   atomic.Int64 // bytes
+	BytesIn, BytesOut   atomic.Int64
 	Requests, Responses atomic.Int64
 }
 
-// WrapDialer counts what goes over the connections that dial opens.
+// WrapDialer returns a DialFunc whose connections add their traffic to t.
 func (t *QuorumTraffic) WrapDialer(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return &quorumConn{Conn: nc, traffic: t}, nil
+		return &countingConn{Conn: nc, traffic: t}, nil
 	}
 }
 
-// quorumConn is a protocol.Client's connection: it writes a request whole, and reads the answer before the next one.
-type quorumConn struct {
+// countingConn counts the traffic of a protocol.Client. It relies on the client writing each
+// request in one call and reading the response before it sends the next request.
+type countingConn struct {
 	net.Conn
-	traffic *QuorumTraffic
-	asked   bool // nothing has come of the answer yet
+	traffic          *QuorumTraffic
+	awaitingResponse bool // A request was written and no response bytes have arrived yet.
 }
 
-func (c *quorumConn) Write(b []byte) (int, error) {
+func (c *countingConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.traffic.BytesOut.Add(int64(n))
 	c.traffic.Requests.Add(1)
-	c.asked = true
-	return n, err //nolint:wrapcheck // it is the connection's
+	c.awaitingResponse = true
+	return n, err //nolint:wrapcheck // Pass the connection's error through.
 }
 
-func (c *quorumConn) Read(b []byte) (int, error) {
+func (c *countingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.traffic.BytesIn.Add(int64(n))
-	if c.asked && n > 0 {
+	if c.awaitingResponse && n > 0 {
 		c.traffic.Responses.Add(1)
-		c.asked = false
+		c.awaitingResponse = false
 	}
-	return n, err //nolint:wrapcheck // it is the connection's
+	return n, err //nolint:wrapcheck // Pass the connection's error through.
 }
 
-// NetConn is the connection below.
-func (c *quorumConn) NetConn() net.Conn { return c.Conn }
+// NetConn returns the underlying connection.
+func (c *countingConn) NetConn() net.Conn { return c.Conn }
 
-// Expired is a session's, where it is one.
-func (c *quorumConn) Expired() bool {
+// Expired reports whether the underlying connection has a SASL session that is about to expire.
+func (c *countingConn) Expired() bool {
 	s, ok := c.Conn.(interface{ Expired() bool })
 	return ok && s.Expired()
 }

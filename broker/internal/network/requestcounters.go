@@ -11,114 +11,130 @@ import (
 )
 
 const (
-	countedAPIs, countedVersions, ErrorCodeSlots = 96, 24, 160 // above all that is served
-	// fetchFollower is the row of brokers' own Fetch requests, behind all APIs.
-	fetchFollower = countedAPIs - 1
-	// LatencyBuckets are by powers of two, from 16 µs to 33 s, and one for what takes longer.
-	LatencyBuckets, shortestBits = 23, 4
-	// countStripes is in how many places requests are counted: connections that are served at once seldom share one.
-	countStripes = 16
+	// The counter arrays are larger than any supported API key and version.
+	apiKeySlots, apiVersionSlots = 96, 24
+	// ErrorCodeSlots is the number of error codes, starting at -1, that are counted separately.
+	ErrorCodeSlots = 160
+	// fetchFollowerSlot is the pseudo API key under which Fetch requests from followers are
+	// counted.
+	fetchFollowerSlot = apiKeySlots - 1
+	// LatencyBuckets is the number of histogram buckets: powers of two from 16 µs to 33 s, plus one
+	// overflow bucket.
+	LatencyBuckets, firstBucketBits = 23, 4
+	// counterStripes is the number of counter copies. Striping reduces contention between
+	// connections.
+	counterStripes = 16
 )
 
-// What of a request's time is counted apart. Where most requests have nothing of a kind, only the others are counted.
+// Request stages, each with its own latency histogram. A request that skips a stage is not recorded
+// in that stage's histogram.
 const (
-	atOnce            = iota // all of it, where the handler returned with the answer
-	waited                   // all of it, for other requests: what they wait for is another client's, a replica's, a group's
-	local                    // of these, until the handler returned
-	remote                   // and from then on
-	memoryWaitTime           // until there was memory for a large request
-	responseQueueTime        // from the answer to its place among the connection's others
-	responseSendTime         // until the client had taken it
-	countedKinds
+	immediateTotalTime = iota // Total time of requests whose handler returned the response.
+	// Total time of requests that waited for other clients, replicas or a group.
+	deferredTotalTime
+	deferredLocalTime // Time until the handler of a deferred request returned.
+	// Time from the handler's return until the deferred response was ready.
+	deferredRemoteTime
+	memoryWaitTime    // Time that a large request waited for memory.
+	responseQueueTime // Time that a completed response waited behind earlier responses.
+	responseSendTime  // Time spent writing the response to the socket.
+	stageCount
 )
 
-// requestCounts counts the requests of all connections. A place is made when the first connection needs it.
-type requestCounts struct {
+// requestCounters holds the striped request counters of all connections. Stripes are allocated on
+// first use.
+type requestCounters struct {
 	next    atomic.Uint32
-	stripes [countStripes]atomic.Pointer[requestStripe]
+	stripes [counterStripes]atomic.Pointer[counterStripe]
 }
 
-// stripe is where a new connection counts.
-func (r *requestCounts) stripe() *requestStripe {
-	at := &r.stripes[r.next.Add(1)%countStripes]
-	if at.Load() == nil {
-		at.CompareAndSwap(nil, &requestStripe{made: time.Now()})
+// nextStripe returns the counter stripe for a new connection, chosen round-robin.
+func (r *requestCounters) nextStripe() *counterStripe {
+	slot := &r.stripes[r.next.Add(1)%counterStripes]
+	if slot.Load() == nil {
+		slot.CompareAndSwap(nil, &counterStripe{createdAt: time.Now()})
 	}
-	return at.Load()
+	return slot.Load()
 }
 
-// requestStripe has the counts of each API that was asked for. Nil counts nothing.
-type requestStripe struct {
-	apis [countedAPIs]atomic.Pointer[apiCounts]
-	made time.Time
+// counterStripe holds per-API counters, allocated on first use. A nil stripe records no times.
+type counterStripe struct {
+	apis      [apiKeySlots]atomic.Pointer[apiCounters]
+	createdAt time.Time
 }
 
-type apiCounts struct {
-	versions [countedVersions]atomic.Int64
-	codes    [ErrorCodeSlots]atomic.Int64 // error codes in answers, from -1 on
-	nanos    atomic.Int64                 // of all requests
-	times    [countedKinds][LatencyBuckets]atomic.Int64
+type apiCounters struct {
+	versions [apiVersionSlots]atomic.Int64
+	codes    [ErrorCodeSlots]atomic.Int64 // Response error counts, indexed by error code + 1.
+	nanos    atomic.Int64                 // Sum of all request durations.
+	times    [stageCount][LatencyBuckets]atomic.Int64
 }
 
-// counted is a request until its answer is sent. Times are by the stripe's clock.
-type counted struct {
+// requestTiming holds the timestamps of one request, as returned by counterStripe.now.
+type requestTiming struct {
 	api, version int16
-	begun        time.Duration
-	handled      time.Duration // the handler returned without the answer; 0: with it
-	ready        time.Duration // the answer was there
+	start        time.Duration
+	// When the handler deferred the response; 0 if it responded immediately.
+	handled time.Duration
+	ready   time.Duration // When the response was encoded.
 }
 
-func (r *requestStripe) of(api int16) *apiCounts {
-	at := &r.apis[api]
-	if c := at.Load(); c != nil {
+func (r *counterStripe) forAPI(api int16) *apiCounters {
+	slot := &r.apis[api]
+	if c := slot.Load(); c != nil {
 		return c
 	}
-	at.CompareAndSwap(nil, &apiCounts{})
-	return at.Load()
+	slot.CompareAndSwap(nil, &apiCounters{})
+	return slot.Load()
 }
 
-// begin counts a request whose API and version are served.
-func (r *requestStripe) begin(of *counted) { r.of(of.api).versions[of.version].Add(1) }
+// recordRequest counts a request. Its API key and version must be supported.
+func (r *counterStripe) recordRequest(timing *requestTiming) {
+	r.forAPI(timing.api).versions[timing.version].Add(1)
+}
 
-// now is the time since the stripe was made: to read that takes half as long as time.Now.
-func (r *requestStripe) now() time.Duration {
+// now returns the monotonic time since the stripe was created, which costs half as much as
+// time.Now.
+func (r *counterStripe) now() time.Duration {
 	if r == nil {
 		return 0
 	}
-	return time.Since(r.made)
+	return time.Since(r.createdAt)
 }
 
-// end is called when the answer is encoded; nil: the client wants none.
-func (r *requestStripe) end(of *counted, resp kmsg.Response) {
+// recordResponse records a request's latency and error codes once its response is encoded. resp is
+// nil if the request has no response.
+func (r *counterStripe) recordResponse(timing *requestTiming, resp kmsg.Response) {
 	if r == nil {
 		return
 	}
-	of.ready = r.now()
-	c := r.of(of.api)
-	c.nanos.Add(int64(of.ready - of.begun))
-	if of.handled == 0 {
-		c.add(atOnce, of.ready-of.begun)
+	timing.ready = r.now()
+	c := r.forAPI(timing.api)
+	c.nanos.Add(int64(timing.ready - timing.start))
+	if timing.handled == 0 {
+		c.observeLatency(immediateTotalTime, timing.ready-timing.start)
 	} else {
-		c.add(waited, of.ready-of.begun)
-		c.add(local, of.handled-of.begun)
-		c.add(remote, of.ready-of.handled)
+		c.observeLatency(deferredTotalTime, timing.ready-timing.start)
+		c.observeLatency(deferredLocalTime, timing.handled-timing.start)
+		c.observeLatency(deferredRemoteTime, timing.ready-timing.handled)
 	}
 	if resp != nil {
-		fine := protocol.EachErrorCode(resp, of.version, func(code int16) { c.codes[min(max(code+1, 0), ErrorCodeSlots-1)].Add(1) })
-		c.codes[1].Add(int64(fine))
+		successes := protocol.EachErrorCode(resp, timing.version, func(code int16) { c.codes[min(max(code+1, 0), ErrorCodeSlots-1)].Add(1) })
+		c.codes[1].Add(int64(successes))
 	}
 }
 
-// took counts one kind of time that is over.
-func (r *requestStripe) took(api int16, kind int, took time.Duration) {
+// recordLatency records the duration of one request stage.
+func (r *counterStripe) recordLatency(api int16, stage int, elapsed time.Duration) {
 	if r != nil {
-		r.of(api).add(kind, took)
+		r.forAPI(api).observeLatency(stage, elapsed)
 	}
 }
 
-func (c *apiCounts) add(kind int, took time.Duration) {
-	c.times[kind][min(max(bits.Len64(uint64(took.Microseconds()))-shortestBits, 0), LatencyBuckets-1)].Add(1)
+func (c *apiCounters) observeLatency(stage int, elapsed time.Duration) {
+	c.times[stage][min(max(bits.Len64(uint64(elapsed.Microseconds()))-firstBucketBits, 0), LatencyBuckets-1)].Add(1)
 }
 
-// BucketUpperBound is the upper bound of a bucket, which is not the last.
-func BucketUpperBound(i int) time.Duration { return time.Microsecond << (i + shortestBits) }
+// BucketUpperBound returns the upper bound of histogram bucket i, which must not be the overflow
+// bucket.
+func BucketUpperBound(i int) time.Duration { return time.Microsecond << (i + firstBucketBits) }

@@ -10,116 +10,123 @@ import (
 	"minikafka/handlers"
 )
 
-// An element of a request takes up to a kilobyte, decoded and answered. Requests with a thousand and more share requestPoolBytes. Some
-// answers are large although their requests are small: handlers.Handlers.AnswerMemory knows them, and they share responsePoolBytes. All others
-// wait for neither. There is a second budget of each size for what coordinators are asked, as they may have to wait for their disks and for
-// other brokers: server.asking and server.listing.
+// Only two kinds of requests reserve memory for their handling: those with about a thousand array
+// elements or more, and small requests with large responses (see Dispatch.ResponseMemory). All
+// other requests never wait for it. The pools are declared in memorypooltable.go.
 const (
-	elementMemory = 1 << 10
-	// encodedName is about what a group or transaction takes in an answer if there is nothing to say about it.
-	encodedName = 64
-	// madeToEncoded is how many times its length on the wire an answer takes while it is made.
-	madeToEncoded = 8
-	// coordinatorsPatience is how long answers that hold such memory wait for coordinators. It is less than others wait for the memory.
-	coordinatorsPatience = 15 * time.Second
-	// controllerPatience is how long a large request waits for memory that others have who wait for the controller.
-	controllerPatience = 200 * time.Millisecond
+	// bytesPerElement estimates the memory for one decoded request element and its response entry.
+	bytesPerElement = 1 << 10
+	// minResponseEntryBytes estimates the encoded size of an empty group or transaction entry.
+	minResponseEntryBytes = 64
+	// responseMemoryFactor is the ratio of the memory needed to build a response to its encoded
+	// size.
+	responseMemoryFactor = 8
+	// coordinatorWaitTimeout limits how long a request that holds pool memory waits for
+	// coordinators. It is shorter than the timeout of the requests that wait for that memory.
+	coordinatorWaitTimeout = 15 * time.Second
+	// controllerPoolTimeout is how long a large request waits for space in controllerWaitPool.
+	controllerPoolTimeout = 200 * time.Millisecond
 )
 
-// largeWork is what a large request has of a budget. nil is of a small one.
-type largeWork struct {
-	of    *budget
-	share share
-	// lane keeps half of the processors free. While all are busy, Go looks at the network late, and every small request waits.
-	// An answer that takes long lets the others go on: it may be waiting for a disk.
-	lane lane
+// poolAllocation is a reservation together with its pool. It is nil for small requests.
+type poolAllocation struct {
+	pool        *memoryPool
+	reservation reservation
+	// permit keeps half of the CPUs free: when all are busy, the Go runtime polls the network late
+	// and delays every small request. A response that takes long loses its permit, since it may be
+	// blocked on disk I/O.
+	permit framePermit
 }
 
-// heldMemory is what a request takes until its answer is encoded.
-type heldMemory struct {
-	named  *largeWork // by what it names; where the answer comes later, only until the handler has returned, unless asked
-	asked  bool       // coordinators are asked about what it names: they keep it until they have answered
-	answer *largeWork // beyond that
-	// encoded is about how long the answer is; of one that may turn out short, a megabyte at most: a client that names a topic again and
-	// again gets it once. 0: not long, or not known.
-	encoded int
+// requestMemory is the pool memory that a request holds until its response is encoded.
+type requestMemory struct {
+	// For the decoded request. Released when the handler returns, unless retainRequest is set.
+	request       *poolAllocation
+	retainRequest bool            // Coordinators reference the decoded request until they respond.
+	response      *poolAllocation // For a response that is much larger than the request.
+	// sizeHint estimates the encoded response size in bytes, or is 0 if it is small or unknown. It
+	// is capped at 1 MiB if the response may turn out small, as when a request repeats one topic
+	// many times.
+	sizeHint int
 }
 
-type heldMemoryKey struct{}
+type requestMemoryKey struct{}
 
-// buffer is for the answer. One that has to grow takes five times as much until it is large enough.
-func (m *heldMemory) buffer() []byte { return buffer(max(m.encoded, smallBuffer))[:0] }
+// responseBuffer returns an empty buffer presized for the response. Growing a buffer by appending
+// would allocate about five times its final size.
+func (m *requestMemory) responseBuffer() []byte { return getBuffer(max(m.sizeHint, smallBuffer))[:0] }
 
-// later is what is kept when the handler has returned without an answer. The rest is given back.
-func (m *heldMemory) later() heldMemory {
-	kept := *m
-	if !m.asked {
-		kept.named = nil
-		m.named.end()
+// detachForDeferred returns the memory that a deferred response keeps, releases the rest and resets
+// m.
+func (m *requestMemory) detachForDeferred() requestMemory {
+	retained := *m
+	if !m.retainRequest {
+		retained.request = nil
+		m.request.release()
 	}
-	*m = heldMemory{}
-	return kept
+	*m = requestMemory{}
+	return retained
 }
 
-func (m *heldMemory) end() {
-	m.named.end()
-	m.answer.end()
-	*m = heldMemory{}
+func (m *requestMemory) release() {
+	m.request.release()
+	m.response.release()
+	*m = requestMemory{}
 }
 
-// moveTo has all of it counted in another budget from now on.
-func (m *heldMemory) moveTo(ctx context.Context, other *budget) error {
-	if err := m.named.moveTo(ctx, other); err != nil {
+// moveTo transfers both allocations to another pool.
+func (m *requestMemory) moveTo(ctx context.Context, other *memoryPool) error {
+	if err := m.request.moveTo(ctx, other); err != nil {
 		return err
 	}
-	return m.answer.moveTo(ctx, other)
+	return m.response.moveTo(ctx, other)
 }
 
-// newLargeWork waits until there is room for so many bytes.
-func newLargeWork(ctx context.Context, of *budget, bytes int, timeout time.Duration) (*largeWork, error) {
-	w := &largeWork{of: of}
-	return w, of.enlarge(ctx, &w.share, bytes, timeout)
+// allocateFromPool blocks until the given number of bytes is reserved from pool.
+func allocateFromPool(ctx context.Context, pool *memoryPool, bytes int, timeout time.Duration) (*poolAllocation, error) {
+	a := &poolAllocation{pool: pool}
+	return a, pool.reserve(ctx, &a.reservation, bytes, timeout)
 }
 
-// end may come more than once, and for work that is not large.
-func (w *largeWork) end() {
-	if w != nil {
-		w.lane.works() // so it is not taken for slow
-		w.lane.leave()
-		w.of.giveBack(&w.share)
+// release returns the memory and the permit. It is idempotent, and a no-op on nil.
+func (a *poolAllocation) release() {
+	if a != nil {
+		a.permit.stopTimer() // Otherwise release would treat the holder as a slow peer.
+		a.permit.release()
+		a.pool.release(&a.reservation)
 	}
 }
 
-func (w *largeWork) moveTo(ctx context.Context, other *budget) error {
-	if w == nil || w.of == other {
+func (a *poolAllocation) moveTo(ctx context.Context, other *memoryPool) error {
+	if a == nil || a.pool == other {
 		return nil
 	}
-	next, err := newLargeWork(ctx, other, w.share.bytes, controllerPatience)
+	next, err := allocateFromPool(ctx, other, a.reservation.bytes, controllerPoolTimeout)
 	if err != nil {
 		return err
 	}
-	w.end()
-	*w = *next
+	a.release()
+	*a = *next
 	return nil
 }
 
-// patientController counts the memory of requests to the controller apart: while no controller answers, the requests that need none
-// are served.
-type patientController struct {
+// memoryTrackingController moves the memory of requests that wait for the controller to a separate
+// pool, so that other requests are still served while the controller is unavailable.
+type memoryTrackingController struct {
 	handlers.Controller
-	waiting *budget
+	pool *memoryPool
 }
 
 // WrapController returns a controller client that moves a request's memory reservations to a
 // separate pool while the request waits for c.
 func (g *ListenerGroup) WrapController(c handlers.Controller) handlers.Controller {
-	return &patientController{Controller: c, waiting: g.pools[controllerWaitPool]}
+	return &memoryTrackingController{Controller: c, pool: g.pools[controllerWaitPool]}
 }
 
 // Request implements handlers.Controller.
-func (p *patientController) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	if m, large := ctx.Value(heldMemoryKey{}).(*heldMemory); large {
-		if err := m.moveTo(ctx, p.waiting); err != nil {
+func (p *memoryTrackingController) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if m, large := ctx.Value(requestMemoryKey{}).(*requestMemory); large {
+		if err := m.moveTo(ctx, p.pool); err != nil {
 			return nil, controller.ErrTimedOut
 		}
 	}

@@ -17,59 +17,61 @@ import (
 	"minikafka/protocol"
 )
 
-// absentController answers nobody.
-type absentController struct{ asked chan struct{} }
+// unresponsiveController blocks every request until its context is done.
+type unresponsiveController struct{ received chan struct{} }
 
-func (a *absentController) Request(ctx context.Context, _ kmsg.Request) (kmsg.Response, error) {
-	a.asked <- struct{}{}
+func (a *unresponsiveController) Request(ctx context.Context, _ kmsg.Request) (kmsg.Response, error) {
+	a.received <- struct{}{}
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-// TestWhoWaitsForTheControllerHoldsUpNobodyElse: a request for 50,000 topics takes most of the memory that there is for such.
-func TestWhoWaitsForTheControllerHoldsUpNobodyElse(t *testing.T) {
-	absent := &absentController{make(chan struct{}, 1)}
-	patient := &patientController{Controller: absent, waiting: &budget{limit: requestPoolBytes}}
+// A request for 50,000 topics takes most of the request pool, so it must leave that pool while it
+// waits for the controller.
+func TestRequestWaitingForControllerDoesNotBlockOtherRequests(t *testing.T) {
+	unresponsive := &unresponsiveController{make(chan struct{}, 1)}
+	tracking := &memoryTrackingController{Controller: unresponsive, pool: &memoryPool{limit: requestPoolBytes}}
 	refused := make(chan error, 1)
-	h := serve(t, func(ctx context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(ctx context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		if create, ok := body.(*kmsg.CreateTopicsRequest); ok {
-			if _, err := patient.Request(ctx, create); ctx.Err() == nil {
+			if _, err := tracking.Request(ctx, create); ctx.Err() == nil {
 				refused <- err
 			}
 		}
 		return handlers.Answer{Now: body.ResponseKind()}
-	}, func(srv *ListenerGroup, _ *gate) { srv.pools[requestPool].limit = requestPoolBytes })
+	}, func(group *ListenerGroup, _ *connectionQuotas) { group.pools[requestPool].limit = requestPoolBytes })
 
-	create, ask := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrMetadataRequest()
-	create.Version, ask.Version = 7, 9
+	create, metadataReq := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrMetadataRequest()
+	create.Version, metadataReq.Version = 7, 9
 	for i := range 50_000 {
 		name := strconv.Itoa(i)
 		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{Topic: name})
-		ask.Topics = append(ask.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		metadataReq.Topics = append(metadataReq.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	waits := h.dial()
-	_, err := waits.Write(request(1, create))
+	blocked := h.dial()
+	_, err := blocked.Write(encodeRequest(1, create))
 	require.NoError(t, err)
-	<-absent.asked
+	<-unresponsive.received
 
 	other := h.dial()
-	_, err = other.Write(request(2, ask))
+	_, err = other.Write(encodeRequest(2, metadataReq))
 	require.NoError(t, err)
-	id, _ := answerOf(t, other)
+	id, _ := readResponse(t, other)
 	require.EqualValues(t, 2, id)
 
-	_, err = other.Write(request(3, create))
+	_, err = other.Write(encodeRequest(3, create))
 	require.NoError(t, err)
-	require.ErrorIs(t, <-refused, controller.ErrTimedOut, "those who wait are bounded, too")
-	require.NoError(t, waits.Close())
+	require.ErrorIs(t, <-refused, controller.ErrTimedOut, "the controller wait pool must be limited too")
+	require.NoError(t, blocked.Close())
 }
 
-// TestALargeBufferWithASmallAnswerIsWrittenAtOnceAndCounted: who may see nothing of 10,000 topics is told of none.
-func TestALargeBufferWithASmallAnswerIsWrittenAtOnceAndCounted(t *testing.T) {
-	here, peer := net.Pipe()
-	u := &unreadAnswers{limit: largeBuffer}
-	a := newAnswers(t.Context(), newSink(here, time.Minute), func(error) { _ = here.Close() })
-	a.unread, a.memory.encoded = u, largeBuffer
+// A response may be far smaller than estimated, as when a client is authorized for none of 10,000
+// topics.
+func TestOversizedResponseBufferIsFlushedAndTracked(t *testing.T) {
+	serverConn, peer := net.Pipe()
+	u := &slowReaderTracker{limit: largeBuffer}
+	a := newResponseQueue(t.Context(), newResponseWriter(serverConn, time.Minute), func(error) { _ = serverConn.Close() })
+	a.slowReaders, a.memory.sizeHint = u, largeBuffer
 	ended := make(chan error, 1)
 	go func() {
 		ended <- a.add(protocol.Header{Key: int16(kmsg.Metadata)}, handlers.Answer{Now: kmsg.NewPtrMetadataResponse()})
@@ -83,55 +85,57 @@ func TestALargeBufferWithASmallAnswerIsWrittenAtOnceAndCounted(t *testing.T) {
 	require.Error(t, <-ended)
 }
 
-// TestMemoryComesBackFromCoordinatorsThatDoNotAnswer, in time for those who wait for it.
-func TestMemoryComesBackFromCoordinatorsThatDoNotAnswer(t *testing.T) {
+// Memory held for an unresponsive coordinator must be released before other requests time out
+// waiting for it.
+func TestCoordinatorTimeoutReleasesRequestMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		here, peer := net.Pipe()
+		serverConn, peer := net.Pipe()
 		defer func() { _ = peer.Close() }()
-		a := newAnswers(t.Context(), newSink(here, time.Minute), func(error) {})
-		a.unread = &unreadAnswers{limit: largeBuffer}
-		asking := &budget{limit: requestPoolBytes}
-		named, err := newLargeWork(t.Context(), asking, requestPoolBytes, time.Second)
+		a := newResponseQueue(t.Context(), newResponseWriter(serverConn, time.Minute), func(error) {})
+		a.slowReaders = &slowReaderTracker{limit: largeBuffer}
+		pool := &memoryPool{limit: requestPoolBytes}
+		allocation, err := allocateFromPool(t.Context(), pool, requestPoolBytes, time.Second)
 		require.NoError(t, err)
-		a.memory = heldMemory{named: named, asked: true, encoded: largeBuffer}
+		a.memory = requestMemory{request: allocation, retainRequest: true, sizeHint: largeBuffer}
 		require.NoError(t, a.add(protocol.Header{Key: int16(kmsg.DescribeGroups)}, handlers.Answer{Later: func(ctx context.Context) kmsg.Response {
 			<-ctx.Done()
 			return kmsg.NewPtrDescribeGroupsResponse()
 		}}))
-		require.NoError(t, reserveBytes(t.Context(), asking, 1, frameTimeout))
+		require.NoError(t, reserveBytes(t.Context(), pool, 1, frameTimeout))
 		_, err = io.ReadFull(peer, make([]byte, frameSizeBytes))
 		require.NoError(t, err)
 	})
 }
 
-// TestASmallAnswerKeepsNoLargeBuffer: small ones are not counted while they wait for a slow peer.
-func TestASmallAnswerKeepsNoLargeBuffer(t *testing.T) {
-	w := &answer{memory: heldMemory{encoded: largeBuffer}}
+// Small responses are not tracked while they wait for a slow reader, so they must not pin a large
+// buffer.
+func TestSmallResponseReleasesOversizedBuffer(t *testing.T) {
+	w := &pendingResponse{memory: requestMemory{sizeHint: largeBuffer}}
 	w.encode(kmsg.NewPtrDescribeGroupsResponse())
 	require.LessOrEqual(t, cap(w.pooled), smallBuffer)
 	require.Len(t, w.parts[0].Bytes, len(w.pooled))
 }
 
-// TestLargeAnswersAreMadeOneAfterTheOtherUnlessOneIsStuck, with two processors.
-func TestLargeAnswersAreMadeOneAfterTheOtherUnlessOneIsStuck(t *testing.T) {
-	begun := make(chan time.Time, 2)
-	h := serve(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
-		begun <- time.Now()
+// With two CPUs, the limiter has a single permit.
+func TestLargeResponsesAreBuiltSequentiallyUnlessStalled(t *testing.T) {
+	started := make(chan time.Time, 2)
+	h := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+		started <- time.Now()
 		if r.CorrelationID == 1 {
 			<-ctx.Done()
 		}
 		return handlers.Answer{Now: body.ResponseKind()}
-	}, func(srv *ListenerGroup, _ *gate) {
-		srv.making, srv.pools[responsePool].limit = newLanes(2), responsePoolBytes
-		srv.dispatch.ResponseMemory = func(kmsg.Request) int { return largeBuffer }
+	}, func(group *ListenerGroup, _ *connectionQuotas) {
+		group.responseLimiter, group.pools[responsePool].limit = newLargeFrameLimiter(2), responsePoolBytes
+		group.dispatch.ResponseMemory = func(kmsg.Request) int { return largeBuffer }
 	})
 	stuck, other, sent := h.dial(), h.dial(), time.Now()
-	_, err := stuck.Write(request(1, kmsg.NewPtrMetadataRequest()))
+	_, err := stuck.Write(encodeRequest(1, kmsg.NewPtrMetadataRequest()))
 	require.NoError(t, err)
-	<-begun
-	_, err = other.Write(request(2, kmsg.NewPtrMetadataRequest()))
+	<-started
+	_, err = other.Write(encodeRequest(2, kmsg.NewPtrMetadataRequest()))
 	require.NoError(t, err)
-	id, _ := answerOf(t, other)
+	id, _ := readResponse(t, other)
 	require.EqualValues(t, 2, id)
-	require.GreaterOrEqual(t, (<-begun).Sub(sent), peersPatience)
+	require.GreaterOrEqual(t, (<-started).Sub(sent), slowPeerTimeout)
 }

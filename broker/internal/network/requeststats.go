@@ -8,77 +8,83 @@ import (
 	"minikafka/protocol"
 )
 
-// LatencyHistogram says how many requests took how long, in the buckets of BucketUpperBound.
+// LatencyHistogram counts requests per latency bucket. See BucketUpperBound for the bounds.
 type LatencyHistogram [LatencyBuckets]int64
 
+// Count returns the total number of requests in the histogram.
 func (s LatencyHistogram) Count() (n int64) {
-	for _, in := range s {
-		n += in
+	for _, count := range s {
+		n += count
 	}
 	return n
 }
 
-func (s LatencyHistogram) AddScaled(other LatencyHistogram, times int64) LatencyHistogram {
+// AddScaled returns s + factor*other, bucket by bucket. A factor of -1 subtracts.
+func (s LatencyHistogram) AddScaled(other LatencyHistogram, factor int64) LatencyHistogram {
 	for i := range s {
-		s[i] += times * other[i]
+		s[i] += factor * other[i]
 	}
 	return s
 }
 
-// quantile is between the bounds of the bucket in which it falls, as Prometheus' histogram_quantile has it.
+// Quantile estimates the q-quantile by linear interpolation within a bucket, like Prometheus's
+// histogram_quantile. It returns 0 for an empty histogram.
 func (s LatencyHistogram) Quantile(q float64) time.Duration {
-	left := q * float64(s.Count())
-	for i, in := range s {
-		if left > float64(in) || in == 0 {
-			left -= float64(in)
+	remaining := q * float64(s.Count())
+	for i, count := range s {
+		if remaining > float64(count) || count == 0 {
+			remaining -= float64(count)
 			continue
 		}
-		from := time.Duration(0)
+		lower := time.Duration(0)
 		if i > 0 {
-			from = BucketUpperBound(i - 1)
+			lower = BucketUpperBound(i - 1)
 		}
 		if i == LatencyBuckets-1 {
-			return from
+			return lower
 		}
-		return from + time.Duration(left/float64(in)*float64(BucketUpperBound(i)-from))
+		return lower + time.Duration(remaining/float64(count)*float64(BucketUpperBound(i)-lower))
 	}
 	return 0
 }
 
-// APIStats are the requests of an API over all connections, of clients' listeners and of controllers'.
+// APIStats holds the cumulative request statistics of one API across broker and controller
+// listeners.
 type APIStats struct {
 	Name              string
-	RequestsByVersion [countedVersions]int64
-	ErrorCounts       [ErrorCodeSlots]int64
-	TotalNanos        int64
-	times             [countedKinds]LatencyHistogram
+	RequestsByVersion [apiVersionSlots]int64
+	// ErrorCounts is indexed by error code + 1.
+	ErrorCounts [ErrorCodeSlots]int64
+	TotalNanos  int64
+	times       [stageCount]LatencyHistogram
 }
 
-// requestTotals are of the APIs that were asked for. As in Apache Kafka, Fetch is there again as FetchConsumer and FetchFollower.
+// requestStats returns the statistics of every API that has received a request. As in Apache Kafka,
+// Fetch is also broken down into FetchConsumer and FetchFollower.
 func (s *Server) requestStats() (all []APIStats) {
 	add := func(name string, apis ...int16) {
 		t := APIStats{Name: name}
 		for _, api := range apis {
-			t.add(&s.Broker.counts.requests, api)
-			t.add(&s.Controller.counts.requests, api)
+			t.addCounters(&s.Broker.counts.requests, api)
+			t.addCounters(&s.Controller.counts.requests, api)
 		}
-		if t.RequestsByVersion != [countedVersions]int64{} {
+		if t.RequestsByVersion != [apiVersionSlots]int64{} {
 			all = append(all, t)
 		}
 	}
-	for api := range int16(fetchFollower) {
+	for api := range int16(fetchFollowerSlot) {
 		if api != kmsg.Fetch.Int16() {
 			add(protocol.APIName(api), api)
 			continue
 		}
-		add("Fetch", api, fetchFollower)
+		add("Fetch", api, fetchFollowerSlot)
 		add("FetchConsumer", api)
-		add("FetchFollower", fetchFollower)
+		add("FetchFollower", fetchFollowerSlot)
 	}
 	return all
 }
 
-func (t *APIStats) add(r *requestCounts, api int16) {
+func (t *APIStats) addCounters(r *requestCounters, api int16) {
 	for i := range r.stripes {
 		s := r.stripes[i].Load()
 		if s == nil || s.apis[api].Load() == nil {
@@ -91,23 +97,27 @@ func (t *APIStats) add(r *requestCounts, api int16) {
 		for code := range t.ErrorCounts {
 			t.ErrorCounts[code] += c.codes[code].Load()
 		}
-		for kind := range t.times {
-			for bucket := range t.times[kind] {
-				t.times[kind][bucket] += c.times[kind][bucket].Load()
+		for stage := range t.times {
+			for bucket := range t.times[stage] {
+				t.times[stage][bucket] += c.times[stage][bucket].Load()
 			}
 		}
 		t.TotalNanos += c.nanos.Load()
 	}
 }
 
-// total is all of the requests' time, until their answers were ready.
-func (t *APIStats) TotalTime() LatencyHistogram { return t.times[atOnce].AddScaled(t.times[waited], 1) }
+// TotalTime returns the time from receiving a request until its response was encoded.
+func (t *APIStats) TotalTime() LatencyHistogram {
+	return t.times[immediateTotalTime].AddScaled(t.times[deferredTotalTime], 1)
+}
 
 // LocalTime returns the time until the handler returned.
-func (t *APIStats) LocalTime() LatencyHistogram { return t.times[atOnce].AddScaled(t.times[local], 1) }
+func (t *APIStats) LocalTime() LatencyHistogram {
+	return t.times[immediateTotalTime].AddScaled(t.times[deferredLocalTime], 1)
+}
 
 // RemoteTime returns the time that deferred responses waited for records, replicas or group members.
-func (t *APIStats) RemoteTime() LatencyHistogram { return t.paddedHistogram(remote) }
+func (t *APIStats) RemoteTime() LatencyHistogram { return t.paddedHistogram(deferredRemoteTime) }
 
 // RequestQueueTime returns the time that requests waited for memory.
 func (t *APIStats) RequestQueueTime() LatencyHistogram { return t.paddedHistogram(memoryWaitTime) }

@@ -17,379 +17,394 @@ import (
 )
 
 const (
-	// maxInFlight is how many answers of a connection may be due; then nothing more is read from it.
+	// maxInFlight is the number of pending responses at which a connection stops reading requests.
 	maxInFlight = 64
-	// flushBytes of coalesced answers are written without waiting for more.
+	// flushBytes is the buffer size at which coalesced responses are written without waiting for
+	// more.
 	flushBytes = 64 << 10
 )
 
-// errClosed ends a connection whose answers cannot be written any more.
+// errClosed is returned when responses can no longer be written to the connection.
 var errClosed = errors.New("connection is closed")
 
-// answers writes responses in the order of their requests. Those that are there at once are coalesced
-// into one buffer by the connection's goroutine while nothing else is due. Behind a Later they park in
-// the queue, and whoever completes the answer at its head writes it and the ready ones that follow.
-type answers struct {
-	ctx  context.Context //nolint:containedctx // the connection's: Laters end with it
-	sink *sink
-	// fail is told of the first write error, and of a panic in a Later.
+// responseQueue writes a connection's responses in request order. While no response is pending, the
+// connection's goroutine coalesces immediate responses in one buffer. Responses behind a deferred
+// one are queued, and the goroutine that completes the head of the queue writes it and all ready
+// responses after it.
+type responseQueue struct {
+	ctx    context.Context //nolint:containedctx // The connection's context; it cancels deferred responses.
+	writer *responseWriter
+	// fail is called with the first write error, or with a panic in a deferred response.
 	fail func(reason error)
-	// guard runs a Later and turns its panic into an error.
-	guard func(later func()) error
-	// unread is all connections'.
-	unread *unreadAnswers
-	// clock is for clients that are over a quota. They rest no longer than a connection may be idle: whether the peer has gone may
-	// only show when it is read again.
+	// catchPanic runs a deferred response's function and returns a panic as an error.
+	catchPanic func(respond func()) error
+	// slowReaders is shared by all connections of the listener group.
+	slowReaders *slowReaderTracker
+	// clock times quota throttling. The throttle time is capped at the idle timeout, because a
+	// disconnect may go unnoticed until the connection is read again.
 	clock       clock.Clock
-	longestRest time.Duration
+	maxThrottle time.Duration
 
-	// asked is the present request, for counts; only the connection's goroutine.
-	asked  counted
-	counts *requestStripe // nil: nothing is counted
+	// timing belongs to the current request. Only the connection's goroutine uses it.
+	timing requestTiming
+	counts *counterStripe // Nil disables request metrics.
 
-	// memory is the present request's. Only the connection's goroutine.
-	memory heldMemory
+	// memory is held by the current request. Only the connection's goroutine uses it.
+	memory requestMemory
 
-	buf    []byte // coalesced; only the connection's goroutine, only while the queue is empty
-	bufAPI int16  // of the last one in it
+	// Coalesced responses. Used only by the connection's goroutine while the queue is empty.
+	buf    []byte
+	bufAPI int16 // API key of the last response in buf.
 
-	laters sync.WaitGroup
-	room   chan struct{} // one token whenever the queue became shorter
+	deferred sync.WaitGroup
+	dequeued chan struct{} // Signaled whenever responses leave the queue.
 
 	mu      sync.Mutex
-	queue   []*answer   // in request order
-	writing bool        // someone writes the queue's head
-	failed  bool        // nothing is written any more
-	rests   clock.Timer // of a client that is over a quota: until it fires nothing is handled; nil: the client need not wait
-	until   time.Time   // when the client may go on
-	watch   peerWatch   // while the connection's goroutine waits for its turn
+	queue   []*pendingResponse // Pending responses in request order.
+	writing bool               // A goroutine is writing the head of the queue.
+	failed  bool               // The connection has failed; responses are discarded.
+	// No requests are handled until this timer fires. Nil if the client is not throttled.
+	throttleTimer  clock.Timer
+	throttledUntil time.Time // End of the current throttle period.
+	// Active while the connection's goroutine is blocked in awaitEarlierResponses.
+	monitor disconnectMonitor
 }
 
-// answer is a place in the queue.
-type answer struct {
+// pendingResponse is an entry in a responseQueue.
+type pendingResponse struct {
 	header protocol.Header
-	asked  counted
+	timing requestTiming
 	ready  bool
-	// delayed is whom to tell when the connection ends; nil once it is ready, and for Laters.
-	delayed handlers.Delayed
-	wait    time.Duration   // that the client is told when it is ready
-	parts   []protocol.Part // of a ready one; empty: no answer is due
-	pooled  []byte          // what parts' bytes lie in
-	memory  heldMemory      // until it is encoded
+	// delayed is the delayed operation to end if the connection closes. It is nil once the response
+	// is ready, and for responses that are completed on their own goroutine.
+	delayed  handlers.Delayed
+	throttle time.Duration   // Throttle time to report in the response.
+	parts    []protocol.Part // The encoded response; empty if there is nothing to send.
+	pooled   []byte          // Pooled buffer that backs parts.
+	memory   requestMemory   // Held until the response is encoded.
 }
 
-func newAnswers(ctx context.Context, s *sink, fail func(error)) *answers {
-	return &answers{ctx: ctx, sink: s, fail: fail, room: make(chan struct{}, 1),
-		guard: func(later func()) error { later(); return nil }}
+func newResponseQueue(ctx context.Context, s *responseWriter, fail func(error)) *responseQueue {
+	return &responseQueue{ctx: ctx, writer: s, fail: fail, dequeued: make(chan struct{}, 1),
+		catchPanic: func(respond func()) error { respond(); return nil }}
 }
 
-// due says whether answers are outstanding.
-func (a *answers) due() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return len(a.queue) > 0 || a.writing
+// hasPending reports whether any response is queued or being written.
+func (q *responseQueue) hasPending() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.queue) > 0 || q.writing
 }
 
-// awaitTurn waits until a request may be handled. As in Kafka, a connection's requests have their effects
-// one after the other: nothing is handled while an earlier one waits. Produce alone need not wait for
-// Produce: the appends are done in order, and only the answers wait (for replicas). There must be room in the queue, too.
-func (a *answers) awaitTurn(key int16, stop <-chan struct{}, beforeWait func() error) error {
-	for !a.mayHandle(key) {
+// awaitEarlierResponses blocks until a request with the given API key may be handled. As in Apache
+// Kafka, a connection's requests take effect sequentially, so a request waits for all earlier
+// responses. The exception is Produce after Produce, up to maxInFlight: appends still happen in
+// order, and only the responses wait for replication.
+func (q *responseQueue) awaitEarlierResponses(key int16, stop <-chan struct{}, beforeWait func() error) error {
+	for !q.mayHandle(key) {
 		if err := beforeWait(); err != nil {
 			return err
 		}
-		// Nothing is read meanwhile: look watches the peer.
+		// The socket is not read during this wait; checkDisconnect detects a closed peer.
 		select {
-		case <-a.room:
-		case <-a.resting():
-			a.goOn()
+		case <-q.dequeued:
+		case <-q.throttleExpired():
+			q.endThrottle()
 		case <-stop:
 			return errInterrupted
-		case <-a.ctx.Done():
+		case <-q.ctx.Done():
 			return errClosed
 		}
 	}
 	return nil
 }
 
-func (a *answers) mayHandle(key int16) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.watch.waiting = a.mustWait(key)
-	if a.watch.waiting {
-		a.watch.begin(a.look)
+func (q *responseQueue) mayHandle(key int16) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.monitor.waiting = q.mustWait(key)
+	if q.monitor.waiting {
+		q.monitor.start(q.checkDisconnect)
 	}
-	return !a.watch.waiting
+	return !q.monitor.waiting
 }
 
-// rest has nothing handled for a time, as the client is over a quota (KIP-219).
-func (a *answers) rest(wait time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	wait = min(wait, a.longestRest)
-	a.until = a.clock.Now().Add(wait)
-	if a.rests == nil {
-		a.rests = a.clock.NewTimer(wait)
+// throttle suspends request handling because the client has exceeded a quota (KIP-219).
+func (q *responseQueue) throttle(wait time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	wait = min(wait, q.maxThrottle)
+	q.throttledUntil = q.clock.Now().Add(wait)
+	if q.throttleTimer == nil {
+		q.throttleTimer = q.clock.NewTimer(wait)
 		return
 	}
-	a.rests.Reset(wait)
+	q.throttleTimer.Reset(wait)
 }
 
-// resting has a message when the client has waited for its quota.
-func (a *answers) resting() <-chan time.Time {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.rests == nil {
+// throttleExpired returns the throttle timer's channel, or nil if the client is not throttled.
+func (q *responseQueue) throttleExpired() <-chan time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.throttleTimer == nil {
 		return nil
 	}
-	return a.rests.C()
+	return q.throttleTimer.C()
 }
 
-// goOn comes after that message. Another answer may have made the time longer.
-func (a *answers) goOn() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if left := a.until.Sub(a.clock.Now()); left > 0 {
-		a.rests.Reset(left)
+// endThrottle clears the throttle after its timer has fired, unless another response extended it.
+func (q *responseQueue) endThrottle() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if remaining := q.throttledUntil.Sub(q.clock.Now()); remaining > 0 {
+		q.throttleTimer.Reset(remaining)
 		return
 	}
-	a.rests = nil
+	q.throttleTimer = nil
 }
 
-// mustWait is called with mu held.
-func (a *answers) mustWait(key int16) bool {
+// mustWait reports whether a request with the given API key cannot be handled yet. The caller must
+// hold mu.
+func (q *responseQueue) mustWait(key int16) bool {
 	const produce = 0
-	if a.rests != nil {
+	if q.throttleTimer != nil {
 		return true
 	}
-	for _, w := range a.queue {
+	for _, w := range q.queue {
 		if key != produce || w.header.Key != produce {
 			return true
 		}
 	}
-	return len(a.queue) >= maxInFlight
+	return len(q.queue) >= maxInFlight
 }
 
-// add takes what a handler returned. Only the connection's goroutine calls it.
-func (a *answers) add(h protocol.Header, given handlers.Answer) error {
-	resp := given.Now
+// add buffers or queues a handler's result. Only the connection's goroutine may call it.
+func (q *responseQueue) add(h protocol.Header, result handlers.Answer) error {
+	resp := result.Now
 	switch {
-	case given.Later != nil:
-		a.asked.handled = a.counts.now()
-		w := &answer{header: h, asked: a.asked, wait: given.Wait, memory: a.memory.later()}
-		return a.addLater(w, given.Later)
-	case given.Delayed != nil:
-		a.asked.handled = a.counts.now()
-		a.memory.end()
-		return a.addDelayed(&answer{header: h, asked: a.asked, wait: given.Wait, delayed: given.Delayed})
+	case result.Later != nil:
+		q.timing.handled = q.counts.now()
+		w := &pendingResponse{header: h, timing: q.timing, throttle: result.Wait, memory: q.memory.detachForDeferred()}
+		return q.addDeferred(w, result.Later)
+	case result.Delayed != nil:
+		q.timing.handled = q.counts.now()
+		q.memory.release()
+		return q.addDelayed(&pendingResponse{header: h, timing: q.timing, throttle: result.Wait, delayed: result.Delayed})
 	}
 	if resp == nil {
-		a.counts.end(&a.asked, nil)
-		a.memory.end()
-		return nil // acks=0
+		q.counts.recordResponse(&q.timing, nil)
+		q.memory.release()
+		return nil // Produce with acks=0 has no response.
 	}
-	if !a.due() {
-		return a.addNow(h, resp)
+	if !q.hasPending() {
+		return q.addImmediate(h, resp)
 	}
-	w := &answer{header: h}
+	w := &pendingResponse{header: h}
 	w.encode(resp)
-	a.counts.end(&a.asked, resp)
-	w.asked = a.asked
-	a.memory.end() // before anything is written: the peer may be slow
-	return a.push(w)
+	q.counts.recordResponse(&q.timing, resp)
+	w.timing = q.timing
+	q.memory.release() // Release before writing, which may block on a slow peer.
+	return q.push(w)
 }
 
-// addNow coalesces: nothing is due, so the buffer is the head.
-func (a *answers) addNow(h protocol.Header, resp kmsg.Response) error {
+// addImmediate coalesces resp into the buffer, or writes it directly if it is a Fetch response. No
+// earlier response may be pending.
+func (q *responseQueue) addImmediate(h protocol.Header, resp kmsg.Response) error {
 	if records, ok := resp.(*protocol.FetchResponse); ok {
-		w := &answer{header: h}
+		w := &pendingResponse{header: h}
 		w.encode(records)
-		a.counts.end(&a.asked, resp)
-		a.memory.end()
+		q.counts.recordResponse(&q.timing, resp)
+		q.memory.release()
 		defer w.release()
-		if err := a.flush(); err != nil {
+		if err := q.flush(); err != nil {
 			return err
 		}
-		return a.writeParts(a.asked.api, w.parts)
+		return q.writeParts(q.timing.api, w.parts)
 	}
-	if a.buf == nil {
-		a.buf = a.memory.buffer()
+	if q.buf == nil {
+		q.buf = q.memory.responseBuffer()
 	}
-	a.buf, a.bufAPI = appendAnswer(a.buf, h, resp), a.asked.api
-	a.counts.end(&a.asked, resp)
-	a.memory.end()
-	if cap(a.buf) >= flushBytes { // also where the answer turned out small: the next one may have to wait
-		return a.flush()
+	q.buf, q.bufAPI = appendResponseFrame(q.buf, h, resp), q.timing.api
+	q.counts.recordResponse(&q.timing, resp)
+	q.memory.release()
+	// Check capacity, not length: a large buffer must not be held while the next request waits.
+	if cap(q.buf) >= flushBytes {
+		return q.flush()
 	}
 	return nil
 }
 
-// flush writes what was coalesced.
-func (a *answers) flush() error {
-	if len(a.buf) == 0 {
+// flush writes the coalesced responses.
+func (q *responseQueue) flush() error {
+	if len(q.buf) == 0 {
 		return nil
 	}
-	err := a.send(a.bufAPI, cap(a.buf), func() error { return a.sink.writeBytes(a.buf) })
-	recycle(a.buf)
-	a.buf = nil
+	err := q.send(q.bufAPI, cap(q.buf), func() error { return q.writer.writeBytes(q.buf) })
+	putBuffer(q.buf)
+	q.buf = nil
 	return err
 }
 
-// send has the sink write, and counts how long that takes for the last of the answers.
-func (a *answers) send(api int16, memory int, write func() error) error {
-	begun := a.counts.now()
-	err := a.unread.write(memory, &a.sink.sent, a.fail, write)
-	a.counts.took(api, responseSendTime, a.counts.now()-begun)
+// send calls write under slow reader tracking and records its duration for api, the API of the last
+// response written.
+func (q *responseQueue) send(api int16, memory int, write func() error) error {
+	start := q.counts.now()
+	err := q.slowReaders.trackWrite(memory, &q.writer.sent, q.fail, write)
+	q.counts.recordLatency(api, responseSendTime, q.counts.now()-start)
 	return err
 }
 
-// flushAtOnce is flush where the peer takes all of it without a wait; else nothing is written yet.
-func (a *answers) flushAtOnce() error {
-	if len(a.buf) == 0 || len(a.buf) > sentAtOnce || !a.sink.to.idle() {
+// flushNonblocking flushes only if the socket can accept the whole buffer without blocking.
+func (q *responseQueue) flushNonblocking() error {
+	if len(q.buf) == 0 || len(q.buf) > maxNonblockingWrite || !q.writer.transport.sendQueueEmpty() {
 		return nil
 	}
-	return a.flush()
+	return q.flush()
 }
 
-func (a *answers) addLater(w *answer, later func(context.Context) kmsg.Response) error {
-	if err := a.flush(); err != nil {
+func (q *responseQueue) addDeferred(w *pendingResponse, respond func(context.Context) kmsg.Response) error {
+	if err := q.flush(); err != nil {
 		w.release()
 		return err
 	}
-	if err := a.push(w); err != nil {
+	if err := q.push(w); err != nil {
 		return err
 	}
-	a.laters.Go(func() {
-		ctx := a.ctx
-		if w.memory != (heldMemory{}) {
+	q.deferred.Go(func() {
+		ctx := q.ctx
+		if w.memory != (requestMemory{}) {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, coordinatorsPatience)
+			ctx, cancel = context.WithTimeout(ctx, coordinatorWaitTimeout)
 			defer cancel()
 		}
-		if err := a.guard(func() { a.fill(w, later(ctx)) }); err != nil {
-			a.fail(err)
+		if err := q.catchPanic(func() { q.complete(w, respond(ctx)) }); err != nil {
+			q.fail(err)
 			return
 		}
-		a.writeReady()
+		q.writeReady()
 	})
 	return nil
 }
 
-// addDelayed queues an answer that others complete, on their goroutines: on those, nothing may wait for this peer.
-func (a *answers) addDelayed(w *answer) error {
-	if err := a.flush(); err != nil {
+// addDelayed queues a response that another goroutine completes, such as a delayed Fetch. That
+// goroutine must never block on this connection's peer.
+func (q *responseQueue) addDelayed(w *pendingResponse) error {
+	if err := q.flush(); err != nil {
 		return err
 	}
 	d := w.delayed
-	if err := a.push(w); err != nil {
+	if err := q.push(w); err != nil {
 		return err
 	}
-	a.laters.Add(1)
-	d.Begin(func(look func() kmsg.Response) {
-		size := -1 // there is no response yet
-		err := a.guard(func() {
-			if resp := look(); resp != nil {
-				size = a.fill(w, resp)
+	q.deferred.Add(1)
+	d.Begin(func(tryComplete func() kmsg.Response) {
+		size := -1 // Stays negative if the operation cannot complete yet.
+		err := q.catchPanic(func() {
+			if resp := tryComplete(); resp != nil {
+				size = q.complete(w, resp)
 			}
 		})
 		switch {
 		case err != nil:
-			a.fail(err)
+			q.fail(err)
 		case size < 0:
 			return
-		case size <= sentAtOnce && a.sink.to.idle():
-			a.writeReady()
+		case size <= maxNonblockingWrite && q.writer.transport.sendQueueEmpty():
+			q.writeReady()
 		default:
-			a.laters.Go(a.writeReady)
+			q.deferred.Go(q.writeReady)
 		}
-		a.laters.Done()
+		q.deferred.Done()
 	})
 	return nil
 }
 
-// sentAtOnce bytes are taken by any socket that has nothing left to send.
-const sentAtOnce = 16 << 10
+// maxNonblockingWrite is the number of bytes that any socket with an empty send buffer accepts
+// without blocking.
+const maxNonblockingWrite = 16 << 10
 
-// push queues an answer: awaitTurn has seen to the room.
-func (a *answers) push(w *answer) error {
-	a.mu.Lock()
-	if a.failed {
-		a.mu.Unlock()
+// push appends w to the queue. awaitEarlierResponses has already enforced maxInFlight.
+func (q *responseQueue) push(w *pendingResponse) error {
+	q.mu.Lock()
+	if q.failed {
+		q.mu.Unlock()
 		w.release()
 		return errClosed
 	}
-	a.queue = append(a.queue, w)
-	a.mu.Unlock()
+	q.queue = append(q.queue, w)
+	q.mu.Unlock()
 	if w.ready {
-		a.writeReady() // the Laters before it may be gone by now
+		q.writeReady() // The earlier responses may have been written by now.
 	}
 	return nil
 }
 
-// fill makes a queued answer ready and returns its size in bytes.
-func (a *answers) fill(w *answer, resp kmsg.Response) (size int) {
-	done := answer{header: w.header, asked: w.asked, ready: true, memory: w.memory}
-	if wait := handlers.Throttled(resp, w.wait); wait > 0 {
-		a.rest(wait)
+// complete encodes resp into the queued entry w, marks it ready and returns its size in bytes.
+func (q *responseQueue) complete(w *pendingResponse, resp kmsg.Response) (size int) {
+	done := pendingResponse{header: w.header, timing: w.timing, ready: true, memory: w.memory}
+	if wait := handlers.Throttled(resp, w.throttle); wait > 0 {
+		q.throttle(wait)
 	}
 	if resp != nil {
 		done.encode(resp)
 	}
-	a.counts.end(&done.asked, resp)
-	done.memory.end()
+	q.counts.recordResponse(&done.timing, resp)
+	done.memory.release()
 	for _, p := range done.parts {
 		size += partSize(p)
 	}
-	a.mu.Lock()
+	q.mu.Lock()
 	*w = done
-	a.mu.Unlock()
+	q.mu.Unlock()
 	return size
 }
 
-// writeReady writes the queue's head while it is ready, unless another does.
-func (a *answers) writeReady() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.writing {
+// writeReady writes the ready responses at the head of the queue, unless another goroutine is
+// already writing.
+func (q *responseQueue) writeReady() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.writing {
 		return
 	}
-	a.writing = true
-	for len(a.queue) > 0 && a.queue[0].ready {
+	q.writing = true
+	for len(q.queue) > 0 && q.queue[0].ready {
 		n := 1
-		for n < len(a.queue) && a.queue[n].ready {
+		for n < len(q.queue) && q.queue[n].ready {
 			n++
 		}
-		batch := a.queue[:n:n]
-		a.queue = a.queue[n:]
-		failed := a.failed
-		a.mu.Unlock()
-		err := a.write(batch, failed)
+		batch := q.queue[:n:n]
+		q.queue = q.queue[n:]
+		failed := q.failed
+		q.mu.Unlock()
+		err := q.writeBatch(batch, failed)
 		if err != nil {
-			a.fail(err)
+			q.fail(err)
 		}
-		a.mu.Lock()
-		a.failed = a.failed || err != nil
+		q.mu.Lock()
+		q.failed = q.failed || err != nil
 		select {
-		case a.room <- struct{}{}:
+		case q.dequeued <- struct{}{}:
 		default:
 		}
 	}
-	a.writing = false
+	q.writing = false
 }
 
-// write is called by whoever comes, without a lock: a panic ends the connection, and not the broker.
-func (a *answers) write(batch []*answer, failed bool) (err error) {
+// writeBatch writes and releases batch. It runs on any goroutine without mu held, and recovers
+// panics so that they close the connection instead of crashing the broker.
+func (q *responseQueue) writeBatch(batch []*pendingResponse, failed bool) (err error) {
 	defer func() {
 		for _, w := range batch {
 			w.release()
 		}
 		if v := recover(); v != nil {
-			err = a.guard(func() { panic(v) })
+			err = q.catchPanic(func() { panic(v) })
 		}
 	}()
-	now := a.counts.now()
+	now := q.counts.now()
 	for _, w := range batch {
-		a.counts.took(w.asked.api, responseQueueTime, now-w.asked.ready)
+		q.counts.recordLatency(w.timing.api, responseQueueTime, now-w.timing.ready)
 	}
 	parts := batch[0].parts
 	if len(batch) > 1 {
@@ -401,55 +416,56 @@ func (a *answers) write(batch []*answer, failed bool) (err error) {
 	if failed {
 		return nil
 	}
-	return a.writeParts(batch[len(batch)-1].asked.api, parts)
+	return q.writeParts(batch[len(batch)-1].timing.api, parts)
 }
 
-func (a *answers) writeParts(api int16, parts []protocol.Part) error {
-	memory := 0 // records lie in files
+func (q *responseQueue) writeParts(api int16, parts []protocol.Part) error {
+	memory := 0 // File-backed records use no memory and are not counted.
 	for i := range parts {
 		memory += len(parts[i].Bytes)
 	}
-	return a.send(api, memory, func() error { return a.sink.writeParts(parts) })
+	return q.send(api, memory, func() error { return q.writer.writeParts(parts) })
 }
 
-// close waits for all Laters and lets go of what was not written. With drain, what is ready is written
-// first; the connection's context must have ended, so that Laters end too.
-func (a *answers) close(drain bool) error {
-	a.memory.end() // of a request that ended the connection
+// close waits for all deferred responses and releases the unwritten ones. If drain is set, ready
+// responses are written first. The connection's context must already be canceled, so that deferred
+// responses return.
+func (q *responseQueue) close(drain bool) error {
+	q.memory.release() // The request that caused the close may still hold memory.
 	var err error
 	if drain {
-		err = a.flush()
+		err = q.flush()
 	}
-	a.mu.Lock()
-	a.watch.waiting = false
-	a.failed = a.failed || !drain || err != nil
+	q.mu.Lock()
+	q.monitor.waiting = false
+	q.failed = q.failed || !drain || err != nil
 	var delayed []handlers.Delayed
-	for _, w := range a.queue {
+	for _, w := range q.queue {
 		if w.delayed != nil {
 			delayed = append(delayed, w.delayed)
 		}
 	}
-	a.mu.Unlock()
+	q.mu.Unlock()
 	for _, d := range delayed {
 		d.End()
 	}
-	a.laters.Wait()
-	a.writeReady()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, w := range a.queue {
+	q.deferred.Wait()
+	q.writeReady()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, w := range q.queue {
 		w.release()
 	}
-	a.queue = nil
-	if a.buf != nil {
-		recycle(a.buf)
-		a.buf = nil
+	q.queue = nil
+	if q.buf != nil {
+		putBuffer(q.buf)
+		q.buf = nil
 	}
 	return err
 }
 
-// appendAnswer appends a whole response frame.
-func appendAnswer(dst []byte, h protocol.Header, resp kmsg.Response) []byte {
+// appendResponseFrame appends the size prefix, header and body of resp to dst.
+func appendResponseFrame(dst []byte, h protocol.Header, resp kmsg.Response) []byte {
 	resp.SetVersion(h.Version)
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -459,17 +475,18 @@ func appendAnswer(dst []byte, h protocol.Header, resp kmsg.Response) []byte {
 	return dst
 }
 
-// encode makes the parts of a response and marks it ready.
-func (w *answer) encode(resp kmsg.Response) {
+// encode encodes resp into w.parts and marks w ready.
+func (w *pendingResponse) encode(resp kmsg.Response) {
 	w.ready = true
-	w.pooled = w.memory.buffer()
+	w.pooled = w.memory.responseBuffer()
 	records, ok := resp.(*protocol.FetchResponse)
 	if !ok {
-		w.pooled = appendAnswer(w.pooled, w.header, resp)
-		if unused := cap(w.pooled) - len(w.pooled); unused > max(len(w.pooled), burstBuffer) { // it may wait for a slow peer
+		w.pooled = appendResponseFrame(w.pooled, w.header, resp)
+		// Do not hold an oversized buffer while waiting for a slow peer.
+		if unused := cap(w.pooled) - len(w.pooled); unused > max(len(w.pooled), burstBuffer) {
 			large := w.pooled
 			w.pooled = slices.Clone(large)
-			recycle(large)
+			putBuffer(large)
 		}
 		w.parts = []protocol.Part{{Bytes: w.pooled}}
 		return
@@ -477,14 +494,14 @@ func (w *answer) encode(resp kmsg.Response) {
 	records.SetVersion(w.header.Version)
 	head := protocol.AppendResponseHeader(append(w.pooled, 0, 0, 0, 0), w.header)
 	parts, size := records.AppendParts([]protocol.Part{{Bytes: head}})
-	// The head may have moved: the first part begins with it.
+	// AppendParts may have reallocated head, so write the size prefix through the first part.
 	binary.BigEndian.PutUint32(parts[0].Bytes, uint32(len(head)-frameSizeBytes+size))
 	w.parts = parts
 }
 
-// release lets go of files and buffers, once.
-func (w *answer) release() {
-	w.memory.end()
+// release frees the response's memory, record sources and buffer. It is idempotent.
+func (w *pendingResponse) release() {
+	w.memory.release()
 	for _, p := range w.parts {
 		if p.Source != nil {
 			p.Source.Release()
@@ -492,15 +509,15 @@ func (w *answer) release() {
 	}
 	w.parts = nil
 	if w.pooled != nil {
-		recycle(w.pooled)
+		putBuffer(w.pooled)
 		w.pooled = nil
 	}
 }
 
-// recovered makes a panic an error that carries the stack.
-type recovered struct {
+// panicError is a recovered panic with its stack trace.
+type panicError struct {
 	value any
 	stack []byte
 }
 
-func (r *recovered) Error() string { return fmt.Sprintf("panic: %v", r.value) }
+func (r *panicError) Error() string { return fmt.Sprintf("panic: %v", r.value) }

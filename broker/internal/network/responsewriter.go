@@ -13,51 +13,54 @@ import (
 	"minikafka/protocol"
 )
 
-// sink writes parts of answers to a connection: small ones gathered in a buffer, records of a file by sendfile
-// with an offset of our own (os.File's would be shared by all readers of the segment), and everything
-// that is no file, or no TCP connection, through a buffer. One writer at a time.
-type sink struct {
-	nc      net.Conn
-	to      transport
-	timeout time.Duration
-	// deadline is that of the last SetWriteDeadline; moved when an eighth of it is gone, and something was sent.
+// responseWriter writes encoded responses to a connection. Small parts are coalesced in a buffer.
+// File-backed records are sent with sendfile at an explicit offset, because the file's own offset
+// is shared by all readers of the segment. Other records, and all data on non-TCP connections, are
+// copied through a buffer. It is not safe for concurrent use.
+type responseWriter struct {
+	nc        net.Conn
+	transport transport
+	timeout   time.Duration
+	// deadline is the current write deadline. It is extended on progress, once an eighth of the
+	// timeout has elapsed.
 	deadline time.Time
-	taken    int          // bytes that the peer has taken of the present operation since the deadline was looked at
-	sent     atomic.Int64 // bytes that it has taken of all answers; any goroutine may ask
-	// ahead: the first byte of the next answer has been sent.
-	ahead bool
+	progress int          // Bytes of the current write sent since the last deadline check.
+	sent     atomic.Int64 // Total bytes sent on the connection; may be read from any goroutine.
+	// probeSent means that the first byte of the next response was already sent (see halfclose.go).
+	probeSent bool
 
-	// The operation that write, made once, goes on with whenever the socket takes bytes.
-	write  func(fd uintptr) bool
-	bytes  []byte
-	more   bool // records follow: hold the last packet back
-	file   int
-	offset int64
-	left   int // bytes of the file
-	err    error
+	// write is the cached RawConn.Write callback. The fields below hold the state of the write that
+	// it resumes whenever the socket is writable.
+	write     func(fd uintptr) bool
+	bytes     []byte
+	more      bool // More data follows, so send with MSG_MORE.
+	file      int
+	offset    int64
+	remaining int // File bytes that remain to be sent.
+	err       error
 }
 
-func newSink(nc net.Conn, timeout time.Duration) *sink {
-	s := &sink{nc: nc, timeout: timeout, to: transportOf(nc)}
-	s.write = s.writeReady
-	return s
+func newResponseWriter(nc net.Conn, timeout time.Duration) *responseWriter {
+	w := &responseWriter{nc: nc, timeout: timeout, transport: newTransport(nc)}
+	w.write = w.writeReady
+	return w
 }
 
-// gathered is the largest part that is copied into one buffer with its neighbours: up to this size a copy costs less
-// than a sendfile, or than a call of its own.
-const gathered = 4 << 10
+// maxCoalescedPart is the size in bytes up to which copying a part into a shared buffer is cheaper
+// than a separate send or sendfile call.
+const maxCoalescedPart = 4 << 10
 
-// writeBytes writes one buffer.
-func (s *sink) writeBytes(b []byte) error { return s.send(b, false) }
+// writeBytes writes all of b to the connection.
+func (w *responseWriter) writeBytes(b []byte) error { return w.send(b, false) }
 
-// writeParts writes parts in order. Sources are released by the caller.
-func (s *sink) writeParts(parts []protocol.Part) error {
+// writeParts writes parts in order. The caller releases their record sources.
+func (w *responseWriter) writeParts(parts []protocol.Part) error {
 	if len(parts) == 1 && parts[0].Source == nil {
-		return s.send(parts[0].Bytes, false)
+		return w.send(parts[0].Bytes, false)
 	}
 	small := 0
 	for _, p := range parts {
-		if n := partSize(p); n <= gathered {
+		if n := partSize(p); n <= maxCoalescedPart {
 			small += n
 		}
 	}
@@ -65,21 +68,21 @@ func (s *sink) writeParts(parts []protocol.Part) error {
 	if small <= smallBuffer {
 		size = smallBuffer
 	}
-	b := buffer(size)[:0]
-	defer func() { recycle(b) }()
+	b := getBuffer(size)[:0]
+	defer func() { putBuffer(b) }()
 	for i, p := range parts {
 		var err error
 		n := partSize(p)
-		if len(b) > 0 && (n > gathered || len(b)+n > size) {
-			err = s.send(b, true)
+		if len(b) > 0 && (n > maxCoalescedPart || len(b)+n > size) {
+			err = w.send(b, true)
 			b = b[:0]
 		}
 		switch {
 		case err != nil:
-		case n > gathered && p.Source != nil:
-			err = s.to.sendSource(s, p.Source)
-		case n > gathered:
-			err = s.send(p.Bytes, i < len(parts)-1)
+		case n > maxCoalescedPart && p.Source != nil:
+			err = w.transport.sendSource(w, p.Source)
+		case n > maxCoalescedPart:
+			err = w.send(p.Bytes, i < len(parts)-1)
 		case p.Source != nil:
 			b, err = appendSource(b, p.Source)
 		default:
@@ -89,7 +92,7 @@ func (s *sink) writeParts(parts []protocol.Part) error {
 			return err
 		}
 	}
-	return s.send(b, false)
+	return w.send(b, false)
 }
 
 func partSize(p protocol.Part) int {
@@ -99,112 +102,114 @@ func partSize(p protocol.Part) int {
 	return len(p.Bytes)
 }
 
-// appendSource copies the records of a source, all of them.
+// appendSource appends all records of src to b. It returns an error if their size is not src.Size.
 func appendSource(b []byte, src protocol.RecordSource) ([]byte, error) {
 	n := len(b)
 	b, err := src.AppendTo(b)
 	if err == nil && len(b)-n != src.Size() {
-		err = fmt.Errorf("records of %d bytes came as %d", src.Size(), len(b)-n)
+		err = fmt.Errorf("record source size mismatch: expected %d bytes, read %d", src.Size(), len(b)-n)
 	}
 	return b, err
 }
 
-func (s *sink) setDeadline() error {
+func (w *responseWriter) setDeadline() error {
 	now := time.Now()
-	if s.deadline.Sub(now) > s.timeout/8*7 {
+	if w.deadline.Sub(now) > w.timeout/8*7 {
 		return nil
 	}
-	s.deadline = now.Add(s.timeout)
-	return s.nc.SetWriteDeadline(s.deadline)
+	w.deadline = now.Add(w.timeout)
+	return w.nc.SetWriteDeadline(w.deadline)
 }
 
-// send writes bytes; more says that others follow at once, so that the last packet is held back for them.
-func (s *sink) send(b []byte, more bool) error {
+// send writes b. If more is set, further data follows immediately and a partial packet is held
+// back.
+func (w *responseWriter) send(b []byte, more bool) error {
 	if len(b) == 0 {
 		return nil
 	}
-	if s.ahead {
+	if w.probeSent {
 		if b[0] != 0 {
-			return errTooLargeAhead
+			return errResponseTooLargeAfterProbe
 		}
-		s.ahead, b = false, b[1:]
+		w.probeSent, b = false, b[1:]
 	}
 	if len(b) == 0 {
 		return nil
 	}
-	return s.to.send(s, b, more)
+	return w.transport.send(w, b, more)
 }
 
-// sendCopy writes records that are no range of a file.
-func (s *sink) sendCopy(src protocol.RecordSource) error {
-	b, err := appendSource(buffer(burstBuffer)[:0], src)
-	defer func() { recycle(b) }()
+// sendCopy writes records by copying them through a buffer, for sources that cannot use sendfile.
+func (w *responseWriter) sendCopy(src protocol.RecordSource) error {
+	b, err := appendSource(getBuffer(burstBuffer)[:0], src)
+	defer func() { putBuffer(b) }()
 	if err != nil {
 		return err
 	}
-	return s.send(b, false)
+	return w.send(b, false)
 }
 
-func (s *sink) run(socket syscall.RawConn) error {
-	s.err, s.taken = nil, 0
-	err := socket.Write(s.write)
-	s.bytes = nil // an idle connection must not keep the buffer alive
+func (w *responseWriter) writePending(socket syscall.RawConn) error {
+	w.err, w.progress = nil, 0
+	err := socket.Write(w.write)
+	w.bytes = nil // An idle connection must not keep the buffer alive.
 	if err != nil {
 		return err
 	}
-	return s.err
+	return w.err
 }
 
-// writeReady is called when the socket may take bytes; false waits for it again.
-func (s *sink) writeReady(fd uintptr) bool {
-	for len(s.bytes) > 0 || s.left > 0 {
+// writeReady is the syscall.RawConn write callback. It returns false to wait until the socket is
+// writable.
+func (w *responseWriter) writeReady(fd uintptr) bool {
+	for len(w.bytes) > 0 || w.remaining > 0 {
 		var err error
-		if len(s.bytes) > 0 {
-			err = s.sendBytes(int(fd))
+		if len(w.bytes) > 0 {
+			err = w.sendBytes(int(fd))
 		} else {
-			err = s.sendFile(int(fd))
+			err = w.sendFile(int(fd))
 		}
 		switch {
 		case err == nil, errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):
-			if s.taken >= progressBytes { // slow, but it reads
-				s.taken = 0
-				s.err = s.setDeadline()
+			if w.progress >= minProgressBytes { // The peer is slow but is making progress.
+				w.progress = 0
+				w.err = w.setDeadline()
 			}
-			return s.err != nil
+			return w.err != nil
 		default:
-			s.err, s.bytes, s.left = err, nil, 0
+			w.err, w.bytes, w.remaining = err, nil, 0
 		}
 	}
 	return true
 }
 
-func (s *sink) sendBytes(fd int) error {
-	n, err := sendNow(fd, s.bytes, s.more)
+func (w *responseWriter) sendBytes(fd int) error {
+	n, err := sysSend(fd, w.bytes, w.more)
 	if err != nil {
 		return sendError("send", err)
 	}
-	s.bytes = s.bytes[n:]
-	s.took(n)
+	w.bytes = w.bytes[n:]
+	w.recordSent(n)
 	return nil
 }
 
-func (s *sink) sendFile(fd int) error {
-	n, err := sendFileNow(fd, s.file, &s.offset, s.left)
+func (w *responseWriter) sendFile(fd int) error {
+	n, err := sysSendfile(fd, w.file, &w.offset, w.remaining)
 	if err != nil {
 		return sendError("sendfile", err)
 	}
 	if n == 0 {
-		return fmt.Errorf("segment file ends %d bytes early: %w", s.left, io.ErrUnexpectedEOF)
+		return fmt.Errorf("segment file ends %d bytes early: %w", w.remaining, io.ErrUnexpectedEOF)
 	}
-	s.left -= n
-	s.took(n)
+	w.remaining -= n
+	w.recordSent(n)
 	return nil
 }
 
-func (s *sink) took(bytes int) {
-	s.taken += bytes
-	s.sent.Add(int64(bytes))
+func (w *responseWriter) recordSent(bytes int) {
+	w.progress += bytes
+	w.sent.Add(int64(bytes))
 }
 
 func sendError(call string, err error) error {

@@ -15,8 +15,8 @@ import (
 	"minikafka/protocol"
 )
 
-// tcpPair is both ends of a connection.
-func tcpPair(t *testing.T) (client, served net.Conn) {
+// tcpPair returns both ends of a loopback TCP connection.
+func tcpPair(t *testing.T) (client, server net.Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -24,13 +24,13 @@ func tcpPair(t *testing.T) (client, served net.Conn) {
 	client, err = net.Dial("tcp", ln.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
-	served, err = ln.Accept()
+	server, err = ln.Accept()
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = served.Close() })
-	return client, served
+	t.Cleanup(func() { _ = server.Close() })
+	return client, server
 }
 
-// fileSource is records in a file.
+// fileSource is a record source backed by a file range.
 type fileSource struct {
 	f    *os.File
 	from int64
@@ -47,8 +47,9 @@ func (s *fileSource) AppendTo(dst []byte) ([]byte, error) {
 func (s *fileSource) FileRange() (uintptr, int64, bool) { return s.f.Fd(), s.from, true }
 func (*fileSource) Release()                            {}
 
-// Parts of all sizes, gathered, sent by themselves, or by sendfile, arrive in order and whole.
-func TestPartsArriveInOrder(t *testing.T) {
+// Response parts arrive intact and in order, whether they are coalesced, sent individually or sent
+// with sendfile.
+func TestResponseWriterPreservesPartOrder(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "records"))
 	require.NoError(t, err)
 	defer func() { _ = f.Close() }()
@@ -59,9 +60,9 @@ func TestPartsArriveInOrder(t *testing.T) {
 	}
 	_, err = f.Write(content)
 	require.NoError(t, err)
-	client, served := tcpPair(t)
-	s := newSink(served, 10*time.Second)
-	sizes := []int{0, 1, 61, 200, gathered - 1, gathered, gathered + 1, 30_000, 200_000}
+	client, server := tcpPair(t)
+	s := newResponseWriter(server, 10*time.Second)
+	sizes := []int{0, 1, 61, 200, maxCoalescedPart - 1, maxCoalescedPart, maxCoalescedPart + 1, 30_000, 200_000}
 	for range 200 {
 		var parts []protocol.Part
 		var want []byte
@@ -85,19 +86,20 @@ func TestPartsArriveInOrder(t *testing.T) {
 	}
 }
 
-// stingyPair has small buffers, so that the sender feels how fast the other end reads.
-func stingyPair(t *testing.T) (client, served net.Conn) {
+// smallBufferTCPPair is like tcpPair with small socket buffers, so that a slow reader causes
+// backpressure.
+func smallBufferTCPPair(t *testing.T) (client, server net.Conn) {
 	t.Helper()
-	client, served = tcpPair(t)
+	client, server = tcpPair(t)
 	require.NoError(t, client.(*net.TCPConn).SetReadBuffer(16<<10))
-	require.NoError(t, served.(*net.TCPConn).SetWriteBuffer(16<<10))
-	return client, served
+	require.NoError(t, server.(*net.TCPConn).SetWriteBuffer(16<<10))
+	return client, server
 }
 
-// Who reads slowly has the time for each part of an answer, not for all of it.
-func TestSlowReaderHasMoreTimeWithEachPartThatItTakes(t *testing.T) {
-	client, served := stingyPair(t)
-	s := newSink(served, 8*time.Second)
+// The write timeout applies to each chunk of progress, not to the whole response.
+func TestWriteDeadlineIsExtendedOnProgress(t *testing.T) {
+	client, server := smallBufferTCPPair(t)
+	s := newResponseWriter(server, 8*time.Second)
 	require.NoError(t, s.setDeadline())
 	first := s.deadline
 	sent := make(chan error, 1)
@@ -105,16 +107,17 @@ func TestSlowReaderHasMoreTimeWithEachPartThatItTakes(t *testing.T) {
 	go func() { sent <- s.writeBytes(make([]byte, size)) }()
 	_, err := io.CopyN(io.Discard, client, size/2)
 	require.NoError(t, err)
-	time.Sleep(1100 * time.Millisecond) // an eighth of the time, then the deadline is moved
+	// The deadline is extended only after an eighth of the timeout.
+	time.Sleep(1100 * time.Millisecond)
 	_, err = io.CopyN(io.Discard, client, size/2)
 	require.NoError(t, err)
 	require.NoError(t, <-sent)
 	require.True(t, s.deadline.After(first))
 }
 
-func TestReaderOfSingleBytesIsCut(t *testing.T) {
-	client, served := stingyPair(t)
-	s := newSink(served, 200*time.Millisecond)
+func TestWriteTimesOutOnByteAtATimeReader(t *testing.T) {
+	client, server := smallBufferTCPPair(t)
+	s := newResponseWriter(server, 200*time.Millisecond)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

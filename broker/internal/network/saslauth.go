@@ -18,23 +18,25 @@ import (
 	"minikafka/security"
 )
 
-// strangersFrame is the largest request, in bytes, of a client that has not logged in.
-const strangersFrame = 16 << 10
+// maxUnauthenticatedFrameBytes is the maximum request size before a client has authenticated.
+const maxUnauthenticatedFrameBytes = 16 << 10
 
-// reauthenticationPause is the least time between two logins of a connection.
-const reauthenticationPause = time.Second
+// minReauthInterval is the minimum time between two authentications on one connection.
+const minReauthInterval = time.Second
 
-// login is what a connection with SASL knows of its client. Only the connection's goroutine uses it.
-type login struct {
+// saslAuthenticator holds a connection's SASL state, like Apache Kafka's SaslServerAuthenticator.
+// Only the connection's goroutine uses it.
+type saslAuthenticator struct {
 	mechanism string
-	exchange  security.Exchange // between SaslHandshake and the end of the exchange
-	began     time.Time
-	byToken   bool // the client has logged in with a delegation token
-	// bare: the client's messages come without requests around them (SaslHandshake v0).
-	bare    bool
-	done    bool      // the client is who it says
-	expires time.Time // when it must have logged in anew; zero: never
-	// failure ends the connection once the answer that tells of it is written.
+	exchange  security.Exchange // Non-nil from SaslHandshake until the SASL exchange completes.
+	startedAt time.Time
+	byToken   bool // The client authenticated with a delegation token.
+	// rawTokens means that SASL tokens are not wrapped in SaslAuthenticate requests (SaslHandshake
+	// v0).
+	rawTokens     bool
+	authenticated bool      // The client has authenticated at least once.
+	expires       time.Time // Re-authentication deadline (KIP-368); zero if the session does not expire.
+	// failure, if set, closes the connection after the error response is written.
 	failure error
 }
 
@@ -43,200 +45,210 @@ const (
 	saslAuthenticate = int16(kmsg.SASLAuthenticate)
 )
 
-// authenticate serves nothing but the login until the client has proven who it is.
-func (c *conn) authenticate() error {
+// authenticateSASL serves only ApiVersions and SASL requests until the client has authenticated.
+func (c *conn) authenticateSASL() error {
 	limit, idle := c.frames.limit, c.frames.idleTimeout
-	c.frames.limit, c.frames.idleTimeout = func(int16) int { return strangersFrame }, c.srv.limits.login
-	end := time.Now().Add(c.srv.limits.login)
-	for !c.login.done {
-		c.frames.bare = c.login.bare
-		frame, err := c.frames.next(c.beforeWait)
-		switch bad := (*badRequest)(nil); {
+	c.frames.limit, c.frames.idleTimeout = func(int16) int { return maxUnauthenticatedFrameBytes }, c.group.timeouts.auth
+	deadline := time.Now().Add(c.group.timeouts.auth)
+	for !c.sasl.authenticated {
+		c.frames.rawSASL = c.sasl.rawTokens
+		frame, err := c.frames.next(c.flushBeforeBlocking)
+		switch bad := (*invalidRequestError)(nil); {
 		case errors.As(err, &bad):
-			c.delayFailure()
-			return &refused{err}
-		case err != nil && security.Refusal(c.login.exchange) != nil:
-			return &refused{security.Refusal(c.login.exchange)}
+			c.delayAuthFailure()
+			return &authError{err}
+		case err != nil && security.Refusal(c.sasl.exchange) != nil:
+			return &authError{security.Refusal(c.sasl.exchange)}
 		case err != nil:
 			return err
-		case time.Now().After(end):
-			return &refused{errors.New("it took too long")}
+		case time.Now().After(deadline):
+			return &authError{errors.New("SASL exchange timed out")}
 		}
-		if err := c.strangerAsks(frame); err != nil {
+		if err := c.handleUnauthenticated(frame); err != nil {
 			return err
 		}
 	}
-	c.frames.limit, c.frames.idleTimeout, c.frames.bare = limit, idle, false
+	c.frames.limit, c.frames.idleTimeout, c.frames.rawSASL = limit, idle, false
 	return nil
 }
 
-// strangerAsks handles one frame of a client that has not logged in.
-func (c *conn) strangerAsks(frame []byte) error {
-	if c.login.bare {
-		return c.takeBare(frame)
+// handleUnauthenticated handles one frame from a client that has not authenticated yet.
+func (c *conn) handleUnauthenticated(frame []byte) error {
+	if c.sasl.rawTokens {
+		return c.handleRawSASLToken(frame)
 	}
 	key := int16(binary.BigEndian.Uint16(frame))
-	begun := c.login.exchange != nil
+	inExchange := c.sasl.exchange != nil
 	switch {
-	case key == saslAuthenticate && begun, key == saslHandshake && !begun, key == kmsg.ApiVersions.Int16() && !begun:
-		return c.handle(key, frame)
-	case begun:
-		return c.outOfTurn(key, frame)
+	case key == saslAuthenticate && inExchange, key == saslHandshake && !inExchange, key == kmsg.ApiVersions.Int16() && !inExchange:
+		return c.handleRequest(key, frame)
+	case inExchange:
+		return c.rejectIllegalSASLState(key, frame)
 	}
-	c.delayFailure()
-	return &refused{fmt.Errorf("%s came before a login", kmsg.NameForKey(key))}
+	c.delayAuthFailure()
+	return &authError{fmt.Errorf("unexpected %s request before SASL handshake", kmsg.NameForKey(key))}
 }
 
-// outOfTurn answers a request that comes in the middle of a login with ILLEGAL_SASL_STATE, and ends the connection.
-func (c *conn) outOfTurn(key int16, frame []byte) error {
-	reason := &refused{fmt.Errorf("%s came in the middle of a login", kmsg.NameForKey(key))}
-	c.delayFailure()
+// rejectIllegalSASLState responds with ILLEGAL_SASL_STATE to a request that interrupts a SASL
+// exchange, and returns the error that closes the connection.
+func (c *conn) rejectIllegalSASLState(key int16, frame []byte) error {
+	reason := &authError{fmt.Errorf("unexpected %s request during SASL authentication", kmsg.NameForKey(key))}
+	c.delayAuthFailure()
 	h, _, err := protocol.ParseHeader(frame)
-	api, ok := c.srv.dispatch.Lookup(key)
+	api, ok := c.group.dispatch.Lookup(key)
 	if err != nil || !ok || h.Version < api.Min || h.Version > api.Max {
 		return reason
 	}
 	if resp := api.Refused(h.Version, kerr.IllegalSaslState); resp != nil {
-		return errors.Join(reason, c.answers.add(h, handlers.Answer{Now: resp}), c.answers.flush())
+		return errors.Join(reason, c.responses.add(h, handlers.Answer{Now: resp}), c.responses.flush())
 	}
 	return reason
 }
 
-// takeBare handles a message without a request around it. The answer to a wrong one is the end of the connection.
-func (c *conn) takeBare(message []byte) error {
-	answer, err := c.step(message)
+// handleRawSASLToken handles a token that is not wrapped in a Kafka request. An invalid token
+// closes the connection without a response.
+func (c *conn) handleRawSASLToken(message []byte) error {
+	challenge, err := c.evaluateSASLToken(message)
 	if err != nil {
-		c.delayFailure()
-		return &refused{err}
+		c.delayAuthFailure()
+		return &authError{err}
 	}
-	if err := c.answers.flush(); err != nil { // the handshake's, if the client has not waited for it
+	// The handshake response is still buffered if the client pipelined its token.
+	if err := c.responses.flush(); err != nil {
 		return err
 	}
-	return c.answers.sink.writeBytes(append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...))
+	return c.responses.writer.writeBytes(append(binary.BigEndian.AppendUint32(nil, uint32(len(challenge))), challenge...))
 }
 
-// logsIn answers SaslHandshake and SaslAuthenticate of a connection with SASL.
-func (c *conn) logsIn(req kmsg.Request) kmsg.Response {
+// handleSASLRequest handles SaslHandshake and SaslAuthenticate on a SASL listener.
+func (c *conn) handleSASLRequest(req kmsg.Request) kmsg.Response {
 	if r, ok := req.(*kmsg.SASLHandshakeRequest); ok {
-		return c.beginLogin(r)
+		return c.handleSASLHandshake(r)
 	}
 	r := req.(*kmsg.SASLAuthenticateRequest)
 	resp := r.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-	text := ""
-	resp.ErrorMessage, resp.SASLAuthBytes = &text, []byte{}
-	if c.login.exchange == nil {
-		resp.ErrorCode, text = kerr.IllegalSaslState.Code, "SaslAuthenticate request received after successful authentication"
+	message := ""
+	resp.ErrorMessage, resp.SASLAuthBytes = &message, []byte{}
+	if c.sasl.exchange == nil {
+		resp.ErrorCode, message = kerr.IllegalSaslState.Code, "SaslAuthenticate request received after successful authentication"
 		return resp
 	}
-	answer, err := c.step(r.SASLAuthBytes)
+	challenge, err := c.evaluateSASLToken(r.SASLAuthBytes)
 	if err != nil {
-		when := "authentication"
-		if c.login.done {
-			when = "re-authentication"
+		phase := "authentication"
+		if c.sasl.authenticated {
+			phase = "re-authentication"
 		}
 		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
-		text = "Authentication failed during " + when + " due to invalid credentials with SASL mechanism " + c.login.mechanism
-		if told := (*security.AuthenticationError)(nil); errors.As(err, &told) {
-			text = told.Text
+		message = "Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " + c.sasl.mechanism
+		if authErr := (*security.AuthenticationError)(nil); errors.As(err, &authErr) {
+			message = authErr.Text
 		}
-		c.login.failure = &refused{err}
-		c.delayFailure()
+		c.sasl.failure = &authError{err}
+		c.delayAuthFailure()
 		return resp
 	}
-	resp.SASLAuthBytes = answer
-	if c.login.exchange == nil && !c.login.expires.IsZero() {
-		resp.SessionLifetimeMillis = max(0, c.login.expires.Sub(c.srv.clock.Now()).Milliseconds())
+	resp.SASLAuthBytes = challenge
+	if c.sasl.exchange == nil && !c.sasl.expires.IsZero() {
+		resp.SessionLifetimeMillis = max(0, c.sasl.expires.Sub(c.group.clock.Now()).Milliseconds())
 	}
 	return resp
 }
 
-// beginLogin answers SaslHandshake. A client that has logged in may do so anew when its session has an end, and not all the time.
-func (c *conn) beginLogin(req *kmsg.SASLHandshakeRequest) kmsg.Response {
-	l := c.login
+// handleSASLHandshake starts a SASL exchange. Re-authentication is allowed only if the session
+// expires, and at most once per minReauthInterval.
+func (c *conn) handleSASLHandshake(req *kmsg.SASLHandshakeRequest) kmsg.Response {
+	auth := c.sasl
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{}
-	now := c.srv.clock.Now()
-	if l.done && (l.expires.IsZero() || now.Sub(l.began) < reauthenticationPause || req.Version == 0) {
+	now := c.group.clock.Now()
+	if auth.authenticated && (auth.expires.IsZero() || now.Sub(auth.startedAt) < minReauthInterval || req.Version == 0) {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 		return resp
 	}
-	resp.SupportedMechanisms = c.door.mechanisms.Names
-	exchange := c.door.mechanisms.Begin(req.Mechanism)
+	resp.SupportedMechanisms = c.security.mechanisms.Names
+	exchange := c.security.mechanisms.Begin(req.Mechanism)
 	if exchange == nil {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
-		l.failure = &refused{errors.New("the client wants a SASL mechanism that is not enabled (sasl.enabled.mechanisms)")}
-		c.delayFailure()
+		auth.failure = &authError{errors.New("client requested a SASL mechanism that is not enabled (sasl.enabled.mechanisms)")}
+		c.delayAuthFailure()
 		return resp
 	}
-	if l.done && l.mechanism != req.Mechanism {
-		exchange = otherMechanism{}
+	if auth.authenticated && auth.mechanism != req.Mechanism {
+		exchange = mechanismChangeRejecter{}
 	}
-	l.mechanism, l.exchange, l.began, l.bare = req.Mechanism, exchange, now, req.Version == 0
+	auth.mechanism, auth.exchange, auth.startedAt, auth.rawTokens = req.Mechanism, exchange, now, req.Version == 0
 	return resp
 }
 
-// otherMechanism refuses who changes the mechanism from one login to the next.
-type otherMechanism struct{}
+// mechanismChangeRejecter is a SASL exchange that always fails. It is used when a client
+// re-authenticates with a different mechanism.
+type mechanismChangeRejecter struct{}
 
-func (otherMechanism) Next([]byte) ([]byte, *security.Identity, error) {
-	return nil, nil, errors.New("the client logs in anew with another SASL mechanism")
+func (mechanismChangeRejecter) Next([]byte) ([]byte, *security.Identity, error) {
+	return nil, nil, errors.New("client changed the SASL mechanism during re-authentication")
 }
 
-// step gives the exchange a message. When it is complete the client is who it says.
-func (c *conn) step(message []byte) (answer []byte, err error) {
-	l := c.login
-	answer, who, err := l.exchange.Next(message)
-	if err != nil || who == nil {
-		return answer, err
+// evaluateSASLToken passes a client token to the SASL exchange and returns the next challenge. When
+// the exchange completes, it sets the connection's principal and session expiry.
+func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
+	auth := c.sasl
+	challenge, identity, err := auth.exchange.Next(message)
+	if err != nil || identity == nil {
+		return challenge, err
 	}
-	principal := "User:" + who.Name
+	principal := "User:" + identity.Name
 	switch {
-	case l.done && principal != c.principal:
-		dotted := strings.NewReplacer("User:", "User.") // Kafka's text has them so
+	case auth.authenticated && principal != c.principal:
+		// Match the format of Apache Kafka's message.
+		dotted := strings.NewReplacer("User:", "User.")
 		return nil, &security.AuthenticationError{
 			Text: "Cannot change principals during re-authentication from " + dotted.Replace(c.principal) + ": " + dotted.Replace(principal)}
-	case who.Name == "*":
-		return nil, errors.New("the name * means everybody")
+	case identity.Name == "*":
+		return nil, errors.New("user name * is reserved as the ACL wildcard")
 	}
-	lifetime := config.Get(c.door.config().Listener(c.listener, l.mechanism), config.ConnectionsMaxReauthMs)
-	if l.expires = who.Expires; !who.ByToken && !who.Expires.IsZero() { // another's clock says when
-		l.expires = l.expires.Add(clock.Ahead(c.srv.clock))
+	lifetime := config.Get(c.security.config().Listener(c.listener, auth.mechanism), config.ConnectionsMaxReauthMs)
+	// The issuer uses real time, so add the offset of the broker's test clock.
+	if auth.expires = identity.Expires; !identity.ByToken && !identity.Expires.IsZero() {
+		auth.expires = auth.expires.Add(clock.Ahead(c.group.clock))
 	}
-	if end := l.began.Add(lifetime); lifetime > 0 && (l.expires.IsZero() || end.Before(l.expires)) {
-		l.expires = end
+	if deadline := auth.startedAt.Add(lifetime); lifetime > 0 && (auth.expires.IsZero() || deadline.Before(auth.expires)) {
+		auth.expires = deadline
 	}
-	c.principal, l.exchange, l.bare, l.done, l.byToken = principal, nil, false, true, who.ByToken
-	return answer, nil
+	c.principal, auth.exchange, auth.rawTokens, auth.authenticated, auth.byToken = principal, nil, false, true, identity.ByToken
+	return challenge, nil
 }
 
-// proof is how the client has shown who it is.
-func (c *conn) proof() security.Proof {
+// authMethod returns how the client authenticated.
+func (c *conn) authMethod() security.Proof {
 	switch {
-	case c.login != nil && c.login.byToken:
+	case c.sasl != nil && c.sasl.byToken:
 		return security.TokenProof
-	case c.login != nil && c.login.done, c.principal != security.Anonymous:
+	case c.sasl != nil && c.sasl.authenticated, c.principal != security.Anonymous:
 		return security.OwnProof
 	}
 	return security.NoProof
 }
 
-// mayAsk is an error when a client must log in anew before anything else.
-func (c *conn) mayAsk(key int16, frame []byte) error {
-	l := c.login
+// checkSASLSession returns an error if the client must complete re-authentication before it sends
+// this request.
+func (c *conn) checkSASLSession(key int16, frame []byte) error {
+	auth := c.sasl
 	switch {
-	case l.exchange != nil && key != saslAuthenticate:
-		return c.outOfTurn(key, frame)
-	case l.exchange == nil && key != saslHandshake && !l.expires.IsZero() && c.srv.clock.Now().After(l.expires):
-		return errSessionOver
+	case auth.exchange != nil && key != saslAuthenticate:
+		return c.rejectIllegalSASLState(key, frame)
+	case auth.exchange == nil && key != saslHandshake && !auth.expires.IsZero() && c.group.clock.Now().After(auth.expires):
+		return errSessionExpired
 	}
 	return nil
 }
 
-var errSessionOver = errors.New("the login is over (connections.max.reauth.ms, or the credential's own end)")
+var errSessionExpired = errors.New("SASL session expired (connections.max.reauth.ms or credential expiry)")
 
-// delayFailure has a client wait for the answer to a wrong login: whoever tries passwords has few tries.
-func (c *conn) delayFailure() {
-	timer := time.NewTimer(config.Get(c.door.config(), config.ConnectionFailedAuthenticationDelayMs))
+// delayAuthFailure sleeps for connection.failed.authentication.delay.ms to slow down password
+// guessing.
+func (c *conn) delayAuthFailure() {
+	timer := time.NewTimer(config.Get(c.security.config(), config.ConnectionFailedAuthenticationDelayMs))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -245,7 +257,7 @@ func (c *conn) delayFailure() {
 	}
 }
 
-// scramCredential is a security.Credentials.
+// scramCredential looks up a user's SCRAM credential in the metadata image.
 func (s *Server) scramCredential(mechanism, user string) (c security.ScramCredential, ok bool) {
 	id := metadata.ScramSHA256
 	if mechanism == security.ScramSHA512 {
@@ -258,7 +270,8 @@ func (s *Server) scramCredential(mechanism, user string) (c security.ScramCreden
 	return security.ScramCredential{Salt: r.Salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: int(r.Iterations)}, true
 }
 
-// delegationToken is the token of an id, and its secret; nil: there is none.
+// delegationToken returns the delegation token with the given ID and its HMAC, or nil if it does
+// not exist or tokens are disabled.
 func (s *Server) delegationToken(id string) (*metadata.DelegationTokenRecord, []byte) {
 	secret := config.Get(s.opts.StaticConfig, config.DelegationTokenSecretKey)
 	token := s.opts.Image().DelegationToken(id)

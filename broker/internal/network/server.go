@@ -70,25 +70,26 @@ func (s *Server) Bind() error {
 		return err
 	}
 	quotas := s.configuredConnectionQuotas()
-	s.Broker.listeners, s.Broker.endpoints, err = s.bind(configured, s.Broker, quotas)
+	s.Broker.listeners, s.Broker.endpoints, err = s.bindGroup(configured, s.Broker, quotas)
 	if err != nil || !config.IsController(s.opts.StaticConfig) {
 		return err
 	}
 	if configured, err = config.ControllerListeners(s.opts.StaticConfig); err != nil {
 		return err
 	}
-	s.Controller.listeners, s.Controller.endpoints, err = s.bind(configured, s.Controller, quotas)
+	s.Controller.listeners, s.Controller.endpoints, err = s.bindGroup(configured, s.Controller, quotas)
 	return err
 }
 
-// bind binds listeners, and returns where others find them; none accepts yet.
-func (s *Server) bind(configured []config.Listener, srv *ListenerGroup, g *gate) (bound []*listener, endpoints []metadata.Endpoint, err error) {
-	among, err := config.InterBrokerListener(s.opts.StaticConfig)
+// bindGroup binds the configured listeners of one group and returns them with their advertised
+// endpoints. On error it returns the listeners bound so far.
+func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup, connQuotas *connectionQuotas) (bound []*listener, endpoints []metadata.Endpoint, err error) {
+	interBrokerListener, err := config.InterBrokerListener(s.opts.StaticConfig)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, l := range configured {
-		d, err := s.newDoor(l)
+		sec, err := s.newListenerSecurity(l)
 		if err != nil {
 			return bound, nil, fmt.Errorf("listener %s: %w", l.Name, err)
 		}
@@ -96,24 +97,25 @@ func (s *Server) bind(configured []config.Listener, srv *ListenerGroup, g *gate)
 		if err != nil {
 			return bound, nil, fmt.Errorf("listener %s: %w", l.Name, err)
 		}
-		serving := newListener(l.Name, ln, srv, g)
-		serving.door, serving.own = d, ownAddresses(l, s.opts.NodeID)
-		serving.node = srv == s.Controller || l.Name == among && len(configured) > 1
-		if l.Port != 0 && srv == s.Broker && s.opts.DelayListening {
-			// Clients go on to another broker instead of waiting for this one, and others lead what it led.
-			serving.again = refuseConnections(ln)
+		acceptor := newListener(l.Name, ln, group, connQuotas)
+		acceptor.security, acceptor.autoAdvertise = sec, newAutoAdvertiser(l, s.opts.NodeID)
+		acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(configured) > 1
+		if l.Port != 0 && group == s.Broker && s.opts.DelayListening {
+			// A refused connection makes clients try another broker instead of waiting, and lets
+			// the controller move this broker's partition leaderships.
+			acceptor.resumeListening = refuseConnections(ln)
 		}
-		bound = append(bound, serving)
-		if open(l, d, ln, config.ClientAuth(s.opts.StaticConfig, l)) {
-			s.opts.Logger.Warn("anybody who reaches this listener may do everything: let it listen on 127.0.0.1, or see docs/operations/security.md",
+		bound = append(bound, acceptor)
+		if allowsUnauthenticatedRemoteAccess(l, sec, ln, config.ClientAuth(s.opts.StaticConfig, l)) {
+			s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 or see docs/operations/security.md",
 				"listener", l.Name, "address", ln.Addr().String(), "protocol", l.Protocol.String())
 		}
 		host, port := l.AdvertisedHost, l.AdvertisedPort
 		if !l.Advertised {
-			if srv != s.Controller {
+			if group != s.Controller {
 				continue
 			}
-			host, port = l.Host, l.Port // controllers need not be advertised
+			host, port = l.Host, l.Port // Controller listeners need no advertised address.
 			if host == "" {
 				host = "localhost"
 			}

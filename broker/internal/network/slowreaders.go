@@ -8,87 +8,92 @@ import (
 	"time"
 )
 
-// errUnread ends a connection for the sake of others.
-var errUnread = errors.New("the peer does not read its answer, and others need the memory")
+// errSlowReader closes the connection of a slow reader to free its response's memory.
+var errSlowReader = errors.New("client is reading its response too slowly; evicted to free memory")
 
-// unreadAnswers are the large answers that are being written, the oldest first. A peer that reads takes them in moments, unless hundreds read
-// at once. When they take more than limit bytes together, one is given up that its peer has ceased to read, or else that of which its peer has taken
-// the least. Were it the oldest, nobody would get a whole one where more is asked for than the network carries.
-type unreadAnswers struct {
+// slowReaderTracker limits the memory of large responses that are being written, which it lists
+// oldest first. Above the limit it evicts a response whose reader has stalled, or else the one with
+// the fewest bytes sent. Evicting the oldest would keep every response from completing when demand
+// exceeds the network's bandwidth.
+type slowReaderTracker struct {
 	limit int
 
-	mu    sync.Mutex
-	bytes int
-	all   []*unreadAnswer
+	mu     sync.Mutex
+	bytes  int
+	writes []*trackedWrite
 }
 
-type unreadAnswer struct {
-	bytes  int
-	giveUp func(error)
-	sent   *atomic.Int64 // what the peer has taken on this connection
-	before int64         // of that, when this answer began
-	begun  time.Time
-	taken  int64 // of this answer, when somebody looked last
-	moved  time.Time
+type trackedWrite struct {
+	bytes        int
+	evict        func(error)
+	sent         *atomic.Int64 // Total bytes sent on the connection.
+	sentAtStart  int64         // Value of sent when this write started.
+	startedAt    time.Time
+	progress     int64 // Bytes of this response sent as of the last check.
+	lastProgress time.Time
 }
 
 const (
-	firstTaken = 100 * time.Millisecond // is the time that a peer has to begin
-	standsFor  = 5 * time.Second        // of a peer that does not read any more
+	readerGracePeriod = 100 * time.Millisecond // Time that a client has to start reading.
+	// Time without progress after which a reader counts as stalled.
+	readerStallTimeout = 5 * time.Second
 )
 
-// write runs a write of so many bytes of memory. sent counts what the peer takes; giveUp makes the write fail.
-func (u *unreadAnswers) write(bytes int, sent *atomic.Int64, giveUp func(error), write func() error) error {
-	if bytes < burstBuffer { // some thousand connections would hold gigabytes with what is larger
+// trackWrite calls write, accounting for the given bytes of memory until it returns. sent counts
+// the bytes sent on the connection; evict must make write fail.
+func (t *slowReaderTracker) trackWrite(bytes int, sent *atomic.Int64, evict func(error), write func() error) error {
+	// Anything larger could add up to gigabytes across thousands of connections.
+	if bytes < burstBuffer {
 		return write()
 	}
 	now := time.Now()
-	a := &unreadAnswer{bytes: bytes, giveUp: giveUp, sent: sent, before: sent.Load(), begun: now, moved: now}
-	for _, old := range u.add(a) {
-		old.giveUp(errUnread)
+	a := &trackedWrite{bytes: bytes, evict: evict, sent: sent, sentAtStart: sent.Load(), startedAt: now, lastProgress: now}
+	for _, old := range t.add(a) {
+		old.evict(errSlowReader)
 	}
-	defer u.remove(a)
+	defer t.remove(a)
 	return write()
 }
 
-// add returns those that have to go. The new one is never among them.
-func (u *unreadAnswers) add(a *unreadAnswer) (gone []*unreadAnswer) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for u.bytes+a.bytes > u.limit && len(u.all) > 0 {
-		least := u.leastRead(a.begun)
-		gone = append(gone, u.all[least])
-		u.bytes -= u.all[least].bytes
-		u.all = slices.Delete(u.all, least, least+1)
+// add starts tracking a and returns the writes to evict, which never include a.
+func (t *slowReaderTracker) add(a *trackedWrite) (evicted []*trackedWrite) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.bytes+a.bytes > t.limit && len(t.writes) > 0 {
+		victim := t.pickVictim(a.startedAt)
+		evicted = append(evicted, t.writes[victim])
+		t.bytes -= t.writes[victim].bytes
+		t.writes = slices.Delete(t.writes, victim, victim+1)
 	}
-	u.all = append(u.all, a)
-	u.bytes += a.bytes
-	return gone
+	t.writes = append(t.writes, a)
+	t.bytes += a.bytes
+	return evicted
 }
 
-// leastRead is the oldest where all have just begun. It is called with mu held.
-func (u *unreadAnswers) leastRead(now time.Time) (least int) {
-	for i, a := range u.all {
-		if taken := a.sent.Load() - a.before; taken > a.taken {
-			a.taken, a.moved = taken, now
+// pickVictim returns the index of the write to evict. If all writes are within their grace period,
+// it picks the oldest. The caller must hold mu.
+func (t *slowReaderTracker) pickVictim(now time.Time) (victim int) {
+	for i, a := range t.writes {
+		if progress := a.sent.Load() - a.sentAtStart; progress > a.progress {
+			a.progress, a.lastProgress = progress, now
 		}
 		switch {
-		case now.Sub(a.moved) > standsFor:
+		case now.Sub(a.lastProgress) > readerStallTimeout:
 			return i
-		case now.Sub(a.begun) < firstTaken:
-			return least
-		case a.taken < u.all[least].taken:
-			least = i
+		case now.Sub(a.startedAt) < readerGracePeriod:
+			return victim
+		case a.progress < t.writes[victim].progress:
+			victim = i
 		}
 	}
-	return least
+	return victim
 }
 
-func (u *unreadAnswers) remove(a *unreadAnswer) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if i := slices.Index(u.all, a); i >= 0 { // else it was given up
-		u.all = slices.Delete(u.all, i, i+1)
-		u.bytes -= a.bytes
+func (t *slowReaderTracker) remove(a *trackedWrite) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if i := slices.Index(t.writes, a); i >= 0 { // An evicted write has already been removed.
+		t.writes = slices.Delete(t.writes, i, i+1)
+		t.bytes -= a.bytes
 	}
 }

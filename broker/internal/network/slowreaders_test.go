@@ -11,52 +11,53 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestLargeAnswerThatNobodyReadsIsGivenUpForOthers: small ones never are, nor is the newest.
-func TestLargeAnswerThatNobodyReadsIsGivenUpForOthers(t *testing.T) {
+// Small responses and the newest large response are never evicted.
+func TestUnreadLargeResponsesAreEvictedOldestFirst(t *testing.T) {
 	for _, size := range []int{burstBuffer, largeBuffer} {
-		requireOldestGivenUp(t, size)
+		requireOldestEvicted(t, size)
 	}
 }
 
-func requireOldestGivenUp(t *testing.T, size int) {
+func requireOldestEvicted(t *testing.T, size int) {
 	t.Helper()
-	u := unreadAnswers{limit: 3 * size}
-	gone := make(chan int, 10)
+	tracker := slowReaderTracker{limit: 3 * size}
+	evicted := make(chan int, 10)
 	var nested func(n int)
-	nested = func(n int) { // each write goes on while the next ones do
+	nested = func(n int) { // Nesting keeps all writes in progress at the same time.
 		if n == 6 {
 			return
 		}
-		_ = u.write(size, new(atomic.Int64), func(err error) {
-			require.ErrorIs(t, err, errUnread)
-			gone <- n
+		_ = tracker.trackWrite(size, new(atomic.Int64), func(err error) {
+			require.ErrorIs(t, err, errSlowReader)
+			evicted <- n
 		}, func() error {
-			require.NoError(t, u.write(100, nil, func(error) { t.Error("a small one") }, func() error { return nil }))
+			require.NoError(t, tracker.trackWrite(100, nil, func(error) { t.Error("small response was evicted") }, func() error { return nil }))
 			nested(n + 1)
 			return nil
 		})
 	}
 	nested(0)
-	close(gone)
+	close(evicted)
 	order := []int{}
-	for n := range gone {
+	for n := range evicted {
 		order = append(order, n)
 	}
 	require.Equal(t, []int{0, 1, 2}, order)
-	require.Zero(t, u.bytes)
-	require.Empty(t, u.all)
+	require.Zero(t, tracker.bytes)
+	require.Empty(t, tracker.writes)
 }
 
-// After a broker's start hundreds of clients ask for all topics at once, over a network that carries less. Who lost his answer comes again.
-func TestAllWhoReadGetTheirLargeAnswers(t *testing.T) {
+// After a broker starts, hundreds of clients request all metadata and saturate the network. Evicted
+// clients retry, and all must eventually succeed.
+func TestLargeResponsesCompleteOnSaturatedNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const clients, atOnce, perSecond = 40, 8, 4
-		u, reading := unreadAnswers{limit: atOnce * burstBuffer}, atomic.Int64{}
+		const clients, concurrent, perSecond = 40, 8, 4
+		tracker, reading := slowReaderTracker{limit: concurrent * burstBuffer}, atomic.Int64{}
 		read := func(ctx context.Context) error {
 			sent := atomic.Int64{}
-			ctx, giveUp := context.WithCancelCause(ctx)
-			defer giveUp(nil)
-			return u.write(burstBuffer, &sent, giveUp, func() error {
+			ctx, evict := context.WithCancelCause(ctx)
+			defer evict(nil)
+			return tracker.trackWrite(burstBuffer, &sent, evict, func() error {
 				reading.Add(1)
 				defer reading.Add(-1)
 				for sent.Load() < burstBuffer && ctx.Err() == nil {
@@ -66,8 +67,8 @@ func TestAllWhoReadGetTheirLargeAnswers(t *testing.T) {
 				return ctx.Err()
 			})
 		}
-		ctx, end := context.WithTimeout(t.Context(), time.Minute)
-		defer end()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
 		var all sync.WaitGroup
 		for i := range clients {
 			all.Go(func() {
@@ -81,33 +82,33 @@ func TestAllWhoReadGetTheirLargeAnswers(t *testing.T) {
 	})
 }
 
-func TestWhoCeasesToReadLosesHisLargeAnswer(t *testing.T) {
+func TestStalledReaderIsEvictedBeforeActiveReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := unreadAnswers{limit: 3 * burstBuffer}
-		begin := func(taken int64) (sent *atomic.Int64, lost context.Context) {
+		tracker := slowReaderTracker{limit: 3 * burstBuffer}
+		startWrite := func(progress int64) (sent *atomic.Int64, lost context.Context) {
 			sent = new(atomic.Int64)
-			lost, giveUp := context.WithCancelCause(t.Context())
+			lost, evict := context.WithCancelCause(t.Context())
 			go func() {
-				_ = u.write(burstBuffer, sent, giveUp, func() error {
+				_ = tracker.trackWrite(burstBuffer, sent, evict, func() error {
 					<-lost.Done()
 					return lost.Err()
 				})
 			}()
 			synctest.Wait()
-			sent.Store(taken)
+			sent.Store(progress)
 			time.Sleep(time.Second)
 			return sent, lost
 		}
-		_, stands := begin(3000)
-		sent, reads := begin(2000)
-		_, least := begin(1000)
-		begin(4000)
-		require.Error(t, least.Err())
-		time.Sleep(standsFor)
+		_, stalled := startWrite(3000)
+		sent, active := startWrite(2000)
+		_, slowest := startWrite(1000)
+		startWrite(4000)
+		require.Error(t, slowest.Err())
+		time.Sleep(readerStallTimeout)
 		sent.Add(1)
-		require.NoError(t, stands.Err())
-		begin(0)
-		require.Error(t, stands.Err())
-		require.NoError(t, reads.Err())
+		require.NoError(t, stalled.Err())
+		startWrite(0)
+		require.Error(t, stalled.Err())
+		require.NoError(t, active.Err())
 	})
 }

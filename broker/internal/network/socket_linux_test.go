@@ -10,18 +10,18 @@ import (
 	"minikafka/protocol"
 )
 
-// badFile is a source whose descriptor is none.
-type badFile struct{ failed error }
+// badFDSource is a record source with an invalid file descriptor.
+type badFDSource struct{ failed error }
 
-func (*badFile) Size() int                           { return 2 * gathered }
-func (*badFile) AppendTo(dst []byte) ([]byte, error) { return dst, nil }
-func (*badFile) FileRange() (uintptr, int64, bool)   { return 1 << 20, 0, true }
-func (*badFile) Release()                            {}
-func (f *badFile) ReadFailed(err error)              { f.failed = err }
+func (*badFDSource) Size() int                           { return 2 * maxCoalescedPart }
+func (*badFDSource) AppendTo(dst []byte) ([]byte, error) { return dst, nil }
+func (*badFDSource) FileRange() (uintptr, int64, bool)   { return 1 << 20, 0, true }
+func (*badFDSource) Release()                            {}
+func (f *badFDSource) ReadFailed(err error)              { f.failed = err }
 
-func TestSourceHearsWhySendfileFailed(t *testing.T) {
+func TestSendfileErrorIsReportedToRecordSource(t *testing.T) {
 	_, served := tcpPair(t)
-	source := &badFile{}
-	require.ErrorIs(t, newSink(served, time.Second).writeParts([]protocol.Part{{Source: source}}), syscall.EBADF)
+	source := &badFDSource{}
+	require.ErrorIs(t, newResponseWriter(served, time.Second).writeParts([]protocol.Part{{Source: source}}), syscall.EBADF)
 	require.ErrorIs(t, source.failed, syscall.EBADF)
 }

@@ -8,13 +8,14 @@ import (
 	"syscall"
 )
 
-// Elsewhere than on Linux connections are read and written through package net, and records go through memory. direct
-// says so, and nobody calls the others but refuseConnections.
+// On systems other than Linux, connections use package net and records are copied through memory.
+// rawTCPConn returns nil, so the system call stubs are never called.
 
-func refuseConnections(net.Listener) func() error    { return nil } // they wait until the listener accepts
-func direct(net.Conn) syscall.RawConn                { return nil }
-func readNow(int, []byte) (int, error)               { return 0, errors.ErrUnsupported }
-func sendNow(int, []byte, bool) (int, error)         { return 0, errors.ErrUnsupported }
-func sendFileNow(int, int, *int64, int) (int, error) { return 0, errors.ErrUnsupported }
-func unsentNow(int) int                              { return -1 }
-func peerNow(int) peerState                          { return peerSends }
+// Clients wait in the backlog instead.
+func refuseConnections(net.Listener) func() error    { return nil }
+func rawTCPConn(net.Conn) syscall.RawConn            { return nil }
+func sysRead(int, []byte) (int, error)               { return 0, errors.ErrUnsupported }
+func sysSend(int, []byte, bool) (int, error)         { return 0, errors.ErrUnsupported }
+func sysSendfile(int, int, *int64, int) (int, error) { return 0, errors.ErrUnsupported }
+func sendQueueBytes(int) int                         { return -1 }
+func pollPeerState(int) peerState                    { return peerOpen }

@@ -31,8 +31,8 @@ func (s *Server) Stats() Stats {
 		l.mu.Lock()
 		entry := ListenerStats{Name: l.name, Connections: len(l.conns)}
 		l.mu.Unlock()
-		if l.door != nil && l.door.base != nil {
-			entry.CertExpiry = firstToEnd(l.door.present()).NotAfter
+		if l.security != nil && l.security.baseTLS != nil {
+			entry.CertExpiry = earliestExpiringCert(l.security.currentTLSConfig()).NotAfter
 		}
 		stats.Listeners = append(stats.Listeners, entry)
 	}

@@ -15,9 +15,9 @@ import (
 	"minikafka/security"
 )
 
-// KIP-219: the answer comes first, then nothing is handled for the time that it says.
-func TestAClientOverItsQuotaIsAnsweredAndThenRests(t *testing.T) {
-	for name, answer := range map[string]func(kmsg.Response) handlers.Answer{
+// KIP-219: the response is sent first, then the connection is muted for the throttle time.
+func TestThrottledConnectionIsMutedAfterResponse(t *testing.T) {
+	for name, makeResult := range map[string]func(kmsg.Response) handlers.Answer{
 		"now": func(resp kmsg.Response) handlers.Answer {
 			return handlers.Answer{Now: resp, Wait: handlers.Throttled(resp, time.Hour)}
 		},
@@ -26,64 +26,66 @@ func TestAClientOverItsQuotaIsAnsweredAndThenRests(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			hands, handled := clock.NewManual(time.Unix(0, 0)), make(chan time.Time, 3)
-			h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
-				handled <- hands.Now()
-				return answer(body.ResponseKind())
-			}, func(s *ListenerGroup, _ *gate) { s.clock, s.limits.idle = hands, time.Minute })
+			manualClock, handled := clock.NewManual(time.Unix(0, 0)), make(chan time.Time, 3)
+			h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+				handled <- manualClock.Now()
+				return makeResult(body.ResponseKind())
+			}, func(s *ListenerGroup, _ *connectionQuotas) { s.clock, s.timeouts.idle = manualClock, time.Minute })
 			nc := h.dial()
-			_, err := nc.Write(append(append(request(0, produceRequest()), request(1, produceRequest())...), request(2, metadataRequest())...))
+			_, err := nc.Write(append(append(encodeRequest(0, produceRequest()), encodeRequest(1, produceRequest())...), encodeRequest(2, metadataRequest())...))
 			require.NoError(t, err)
 			for i := range int32(3) {
-				id, _ := answerOf(t, nc)
+				id, _ := readResponse(t, nc)
 				require.Equal(t, i, id)
 				require.Equal(t, int64(i)*60, (<-handled).Unix())
-				hands.Advance(time.Minute)
+				manualClock.Advance(time.Minute)
 			}
 		})
 	}
 }
 
-// What a client has begun to send when it is told to wait is not late because of that.
-func TestARestIsLongerThanARequestMayTake(t *testing.T) {
+// A partially received request must not time out because the connection is throttled.
+func TestThrottleTimeDoesNotCountTowardFrameTimeout(t *testing.T) {
 	const frame = time.Second
-	hands := clock.NewManual(time.Unix(0, 0))
-	h := serve(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	manualClock := clock.NewManual(time.Unix(0, 0))
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		return handlers.Answer{Now: body.ResponseKind(), Wait: time.Minute}
-	}, func(s *ListenerGroup, _ *gate) { s.clock, s.limits.idle, s.limits.frame = hands, time.Minute, frame })
+	}, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.clock, s.timeouts.idle, s.timeouts.frame = manualClock, time.Minute, frame
+	})
 	nc := h.dial()
-	both := append(request(0, produceRequest()), request(1, produceRequest())...)
+	both := append(encodeRequest(0, produceRequest()), encodeRequest(1, produceRequest())...)
 	for _, part := range [][]byte{both[:10], both[10 : len(both)-5], both[len(both)-5:]} {
 		_, err := nc.Write(part)
 		require.NoError(t, err)
-		time.Sleep(frame / 50) // each is read by itself
+		time.Sleep(frame / 50) // Make each part arrive in a separate read.
 	}
-	id, _ := answerOf(t, nc)
+	id, _ := readResponse(t, nc)
 	require.Zero(t, id)
 	time.Sleep(frame)
-	hands.Advance(time.Minute)
-	id, _ = answerOf(t, nc)
+	manualClock.Advance(time.Minute)
+	id, _ = readResponse(t, nc)
 	require.Equal(t, int32(1), id)
 }
 
-func TestAnAddressThatConnectsTooOftenIsTurnedAway(t *testing.T) {
-	hands, quotas := clock.NewManual(time.Unix(0, 0)), security.NewQuotas(config.New(nil))
+func TestConnectionCreationRateQuotaRejectsConnections(t *testing.T) {
+	manualClock, quotas := clock.NewManual(time.Unix(0, 0)), security.NewQuotas(config.New(nil))
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
 		&metadata.ClientQuotaRecord{Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}}, QuotaKey: "connection_creation_rate", Value: 1},
 	}, metadata.Position{})
 	require.NoError(t, err)
 	quotas.Published(image, delta)
-	h := serve(t, empty, func(s *ListenerGroup, _ *gate) { s.clock, s.quotas = hands, quotas })
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) { s.clock, s.quotas = manualClock, quotas })
 	for range 10 {
 		nc := h.dial()
-		_, err := nc.Write(request(7, metadataRequest()))
+		_, err := nc.Write(encodeRequest(7, metadataRequest()))
 		require.NoError(t, err)
-		id, _ := answerOf(t, nc)
+		id, _ := readResponse(t, nc)
 		require.Equal(t, int32(7), id)
 	}
 	nc := h.dial()
-	require.Eventually(t, func() bool { return hands.Pending() == 1 }, 5*time.Second, time.Millisecond, "it is closed later")
-	hands.Advance(time.Second)
+	require.Eventually(t, func() bool { return manualClock.Pending() == 1 }, 5*time.Second, time.Millisecond, "the close must be delayed")
+	manualClock.Advance(time.Second)
 	requireClosed(t, nc)
-	require.Equal(t, int64(1), h.srv.counts.Refused.Load())
+	require.Equal(t, int64(1), h.group.counts.Refused.Load())
 }

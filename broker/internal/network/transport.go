@@ -9,52 +9,52 @@ import (
 	"minikafka/protocol"
 )
 
-// transport moves the bytes of a connection. A socket does it with calls that never wait, and has the kernel send records from
-// their files; a stream does it through any net.Conn: TLS, other systems than Linux, pipes of tests.
+// transport performs a connection's I/O. socketTransport uses nonblocking system calls and
+// sendfile. streamTransport works with any net.Conn: TLS, non-Linux systems, and pipes in tests.
 type transport interface {
-	// read waits for the peer's next bytes, and puts them into the reader's buffer.
+	// read blocks until data is available and reads it into f's buffer.
 	read(f *frameReader) (int, error)
-	// send writes bytes, at least one. more says that others follow at once.
-	send(s *sink, b []byte, more bool) error
-	// sendSource writes records.
-	sendSource(s *sink, src protocol.RecordSource) error
-	// sendAhead sends a byte 0, and says whether that could be done without a wait.
-	sendAhead(s *sink) bool
-	watcher
+	// send writes b, which must not be empty. more indicates that further data follows immediately.
+	send(s *responseWriter, b []byte, more bool) error
+	// sendSource writes the records of src.
+	sendSource(s *responseWriter, src protocol.RecordSource) error
+	// sendProbe sends a zero byte if that does not block, and reports whether it did.
+	sendProbe(s *responseWriter) bool
+	socketInspector
 }
 
-// watcher knows what a peer does with what it is sent. Any goroutine may ask.
-type watcher interface {
-	// idle says that the peer has taken all that was sent.
-	idle() bool
-	peer() peerState
-	// halfCloses: a peer may end its sending and still take answers.
-	halfCloses() bool
+// socketInspector reports the kernel's state of a connection. It is safe for concurrent use.
+type socketInspector interface {
+	// sendQueueEmpty reports whether the peer has acknowledged all data sent.
+	sendQueueEmpty() bool
+	peerState() peerState
+	// supportsHalfClose reports whether the peer can close its write side and still read responses.
+	supportsHalfClose() bool
 }
 
-// transportOf is the fastest way to a peer.
-func transportOf(nc net.Conn) transport {
-	if raw := direct(nc); raw != nil {
-		return &socket{raw: raw}
+// newTransport returns the fastest transport that nc supports.
+func newTransport(nc net.Conn) transport {
+	if raw := rawTCPConn(nc); raw != nil {
+		return &socketTransport{raw: raw}
 	}
-	s := &stream{nc: nc, watcher: unwatched{}}
-	if inner, ok := nc.(interface{ NetConn() net.Conn }); ok { // TLS
-		below := inner.NetConn()
-		if s.bundler, ok = below.(*bundler); ok {
-			below = s.bundler.Conn
+	s := &streamTransport{nc: nc, socketInspector: noopInspector{}}
+	if inner, ok := nc.(interface{ NetConn() net.Conn }); ok { // Unwrap a TLS connection.
+		underlying := inner.NetConn()
+		if s.batcher, ok = underlying.(*tlsRecordBatcher); ok {
+			underlying = s.batcher.Conn
 		}
-		if raw := direct(below); raw != nil {
-			s.watcher = &socket{raw: raw}
+		if raw := rawTCPConn(underlying); raw != nil {
+			s.socketInspector = &socketTransport{raw: raw}
 		}
 	}
 	return s
 }
 
-// socket is a TCP connection on Linux (socket_linux.go).
-type socket struct{ raw syscall.RawConn }
+// socketTransport is the transport for plaintext TCP connections on Linux (see socket_linux.go).
+type socketTransport struct{ raw syscall.RawConn }
 
-// read takes a buffer only when there are bytes for it.
-func (t *socket) read(f *frameReader) (int, error) {
+// read holds a buffer only when data is available, so idle connections need none.
+func (t *socketTransport) read(f *frameReader) (int, error) {
 	f.readN, f.readErr = 0, nil
 	if err := t.raw.Read(f.read); err != nil {
 		return 0, err
@@ -62,15 +62,15 @@ func (t *socket) read(f *frameReader) (int, error) {
 	return f.readN, f.readErr
 }
 
-func (t *socket) send(s *sink, b []byte, more bool) error {
+func (t *socketTransport) send(s *responseWriter, b []byte, more bool) error {
 	if err := s.setDeadline(); err != nil {
 		return err
 	}
 	s.bytes, s.more = b, more
-	return s.run(t.raw)
+	return s.writePending(t.raw)
 }
 
-func (t *socket) sendSource(s *sink, src protocol.RecordSource) error {
+func (t *socketTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
 	fd, position, ok := src.FileRange()
 	if !ok {
 		return s.sendCopy(src)
@@ -78,141 +78,143 @@ func (t *socket) sendSource(s *sink, src protocol.RecordSource) error {
 	if err := s.setDeadline(); err != nil {
 		return err
 	}
-	s.bytes, s.file, s.offset, s.left = nil, int(fd), position, src.Size()
-	err := s.run(t.raw)
+	s.bytes, s.file, s.offset, s.remaining = nil, int(fd), position, src.Size()
+	err := s.writePending(t.raw)
 	if f, ok := src.(protocol.ReadFailer); ok && err != nil {
-		f.ReadFailed(err) // the socket's errors are none of those that it knows
+		f.ReadFailed(err) // The source reacts only to disk errors and ignores socket errors.
 	}
 	return err
 }
 
-func (t *socket) sendAhead(*sink) (sent bool) {
+func (t *socketTransport) sendProbe(*responseWriter) (sent bool) {
 	_ = t.raw.Control(func(fd uintptr) {
-		n, err := sendNow(int(fd), []byte{0}, false)
+		n, err := sysSend(int(fd), []byte{0}, false)
 		sent = err == nil && n == 1
 	})
 	return sent
 }
 
-func (t *socket) idle() bool {
+func (t *socketTransport) sendQueueEmpty() bool {
 	queued := -1
-	err := t.raw.Control(func(fd uintptr) { queued = unsentNow(int(fd)) })
+	err := t.raw.Control(func(fd uintptr) { queued = sendQueueBytes(int(fd)) })
 	return err == nil && queued == 0
 }
 
-func (t *socket) peer() peerState {
-	state := peerSends
-	if t.raw.Control(func(fd uintptr) { state = peerNow(int(fd)) }) != nil {
-		return peerGone
+func (t *socketTransport) peerState() peerState {
+	state := peerOpen
+	if t.raw.Control(func(fd uintptr) { state = pollPeerState(int(fd)) }) != nil {
+		return peerClosed
 	}
 	return state
 }
 
-func (*socket) halfCloses() bool { return true }
+func (*socketTransport) supportsHalfClose() bool { return true }
 
-// streamPiece is how many bytes a stream writes at a time. With what TLS adds they are less than progressBytes.
-const streamPiece = progressBytes - 4<<10
+// streamChunkBytes is the size of each streamTransport write. Including TLS overhead, a chunk stays
+// below minProgressBytes.
+const streamChunkBytes = minProgressBytes - 4<<10
 
-// stream is every other connection.
-type stream struct {
+// streamTransport is the portable transport, which uses only the net.Conn interface for I/O.
+type streamTransport struct {
 	nc      net.Conn
-	bundler *bundler // below TLS; nil without it
-	watcher
+	batcher *tlsRecordBatcher // The connection beneath TLS; nil without TLS.
+	socketInspector
 }
 
-func (t *stream) read(f *frameReader) (int, error) {
-	f.takeBuffer()
-	return t.nc.Read(f.buf[f.w:f.end()])
+func (t *streamTransport) read(f *frameReader) (int, error) {
+	f.ensureBuffer()
+	return t.nc.Read(f.buf[f.w:f.readLimit()])
 }
 
-// send gives each piece of an answer its own time.
-func (t *stream) send(s *sink, b []byte, _ bool) error {
+// send writes b in chunks and extends the write deadline for each chunk.
+func (t *streamTransport) send(s *responseWriter, b []byte, _ bool) error {
 	for len(b) > 0 {
 		if err := s.setDeadline(); err != nil {
 			return err
 		}
-		n, err := t.write(b[:min(len(b), streamPiece)])
+		n, err := t.write(b[:min(len(b), streamChunkBytes)])
 		if err != nil {
 			return err
 		}
-		s.took(n)
+		s.recordSent(n)
 		b = b[n:]
 	}
 	return nil
 }
 
-func (t *stream) write(piece []byte) (int, error) {
-	if t.bundler == nil || len(piece) <= tlsRecord {
-		return t.nc.Write(piece)
+func (t *streamTransport) write(chunk []byte) (int, error) {
+	if t.batcher == nil || len(chunk) <= tlsRecordBytes {
+		return t.nc.Write(chunk)
 	}
-	t.bundler.hold()
-	n, err := t.nc.Write(piece)
-	return n, errors.Join(err, t.bundler.release())
+	t.batcher.startBatch()
+	n, err := t.nc.Write(chunk)
+	return n, errors.Join(err, t.batcher.flushBatch())
 }
 
-// tlsRecord is how many bytes crypto/tls encrypts and writes at a time.
-const tlsRecord = 16 << 10
+// tlsRecordBytes is the maximum payload that crypto/tls encrypts and writes at a time.
+const tlsRecordBytes = 16 << 10
 
-// bundler is the connection below TLS. It can hold records back, and write them with one call: calls cost as much as to encrypt.
-type bundler struct {
+// tlsRecordBatcher wraps the connection beneath TLS to write several TLS records in one system
+// call, because the calls cost as much as the encryption.
+type tlsRecordBatcher struct {
 	net.Conn
-	mu   sync.Mutex // TLS writes by itself, too, when it reads
-	held []byte     // nil: what is written leaves at once
+	mu    sync.Mutex // Needed because crypto/tls may also write during a Read.
+	batch []byte     // Buffered records; nil when writes pass straight through.
 }
 
-func (b *bundler) Write(record []byte) (int, error) {
+func (b *tlsRecordBatcher) Write(record []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.held == nil {
+	if b.batch == nil {
 		return b.Conn.Write(record)
 	}
-	b.held = append(b.held, record...)
+	b.batch = append(b.batch, record...)
 	return len(record), nil
 }
 
-func (b *bundler) hold() {
+func (b *tlsRecordBatcher) startBatch() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.held = buffer(progressBytes)[:0]
+	b.batch = getBuffer(minProgressBytes)[:0]
 }
 
-func (b *bundler) release() error {
+func (b *tlsRecordBatcher) flushBatch() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	_, err := b.Conn.Write(b.held)
-	recycle(b.held)
-	b.held = nil
+	_, err := b.Conn.Write(b.batch)
+	putBuffer(b.batch)
+	b.batch = nil
 	return err
 }
 
-// sendSource copies records in pieces: an answer of many megabytes never lies in memory.
-func (t *stream) sendSource(s *sink, src protocol.RecordSource) error {
-	pieces, ok := src.(protocol.PieceReader)
+// sendSource copies records in chunks, so that a large response is never held in memory in full.
+func (t *streamTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
+	reader, ok := src.(protocol.PieceReader)
 	if !ok {
 		return s.sendCopy(src)
 	}
-	b := buffer(streamPiece)
-	defer recycle(b)
-	for at, size := 0, src.Size(); at < size; {
-		piece := b[:min(len(b), size-at)]
-		if err := pieces.ReadPiece(piece, at); err != nil {
+	b := getBuffer(streamChunkBytes)
+	defer putBuffer(b)
+	for offset, size := 0, src.Size(); offset < size; {
+		chunk := b[:min(len(b), size-offset)]
+		if err := reader.ReadPiece(chunk, offset); err != nil {
 			return err
 		}
-		if err := s.send(piece, true); err != nil {
+		if err := s.send(chunk, true); err != nil {
 			return err
 		}
-		at += len(piece)
+		offset += len(chunk)
 	}
 	return nil
 }
 
-func (t *stream) sendAhead(s *sink) bool {
-	return t.idle() && s.setDeadline() == nil && t.send(s, []byte{0}, false) == nil
+func (t *streamTransport) sendProbe(s *responseWriter) bool {
+	return t.sendQueueEmpty() && s.setDeadline() == nil && t.send(s, []byte{0}, false) == nil
 }
 
-// unwatched is a connection without a socket of which anything is known.
-type unwatched struct{}
+// noopInspector is the socketInspector for connections without an accessible socket.
+type noopInspector struct{}
 
-func (unwatched) idle() bool       { return false }
-func (unwatched) peer() peerState  { return peerSends }
-func (unwatched) halfCloses() bool { return false }
+func (noopInspector) sendQueueEmpty() bool    { return false }
+func (noopInspector) peerState() peerState    { return peerOpen }
+func (noopInspector) supportsHalfClose() bool { return false }
