@@ -30,45 +30,46 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestEachAlertFires: a real Prometheus scrapes brokers, and what each rule of docs/alerts.yml watches is broken there. `make alerts`.
+// TestEachAlertFires scrapes brokers with a real Prometheus and provokes the condition of every
+// rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
 func TestEachAlertFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
 	nodes := brokertest.Quorum(t, 3, web)
 	var broken atomic.Bool
-	a := newAuthority(t)
-	a.life = 365 * 24 * time.Hour
-	disks, err := startWith(t, vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
+	a := newTestCA(t)
+	a.validity = 365 * 24 * time.Hour
+	disks, err := tryStartOnFS(t, vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
 		if broken.Load() && strings.HasPrefix(path, "/b/") {
 			return syscall.EIO
 		}
 		return nil
-	}), append(a.secured("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), web, "log.dirs=/a,/b")...)
+	}), append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), web, "log.dirs=/a,/b")...)
 	require.NoError(t, err)
 	p := startPrometheus(t, map[string][]*broker.Broker{"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker}, "disks": {disks}})
 
-	c := client(t, nodes.Node(1).Addr)
-	topicOn(t, c, "written", "1", 1, 2, 3)
-	topicOn(t, c, "strict", "3", 1, 2, 3)
-	topicOn(t, c, "alone", "1", 3)
-	p.awaitQuiet(4)
+	c := newClient(t, nodes.Node(1).Addr)
+	createTopicWithMinISR(t, c, "written", "1", 1, 2, 3)
+	createTopicWithMinISR(t, c, "strict", "3", 1, 2, 3)
+	createTopicWithMinISR(t, c, "alone", "1", 3)
+	p.awaitNoAlerts(4)
 
 	stop := make(chan struct{})
-	written := writeWithoutEnd(t, c, "written", stop)
+	written := produceUntilStopped(t, c, "written", stop)
 	committed := kadm.Offsets{}
 	committed.AddOffset("written", 0, 0, -1)
 	require.NoError(t, kadm.NewClient(c).CommitAllOffsets(t.Context(), "slow", committed))
-	p.awaitFiring("KafkaConsumerGroupFallsBehind", "KafkaDiskFillsUp")
+	p.awaitFiring("KafkaConsumerGroupLagGrowing", "KafkaDiskFillingUp")
 	close(stop)
 	<-written
 
-	a.life = 13 * 24 * time.Hour
-	a.secured()
-	p.awaitFiring("KafkaCertificateEnds")
+	a.validity = 13 * 24 * time.Hour
+	a.brokerTLSProperties()
+	p.awaitFiring("KafkaCertificateExpiringSoon")
 
-	onDisks := client(t, disks.Endpoints()[0].Address())
-	createTopic(t, onDisks, "t", spread)
+	onDisks := newClient(t, disks.Endpoints()[0].Address())
+	createTopic(t, onDisks, "t", testPartitions)
 	broken.Store(true)
-	for i := range int32(spread) { // half of the partitions are in /b
+	for i := range int32(testPartitions) { // Half of the partitions are in /b.
 		onDisks.Produce(t.Context(), &kgo.Record{Topic: "t", Key: fmt.Append(nil, i), Value: []byte("lost")}, nil)
 	}
 	p.awaitFiring("KafkaLogDirectoryOffline")
@@ -77,11 +78,11 @@ func TestEachAlertFires(t *testing.T) {
 	p.awaitFiring("KafkaUnderReplicatedPartitions", "KafkaUnderMinISRPartitions", "KafkaOfflinePartitions")
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController")
-	require.Equal(t, p.rules, p.fired, "an alert that nothing here sets off")
+	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
 }
 
-// topicOn makes a topic of one partition with these replicas.
-func topicOn(t *testing.T, c *kgo.Client, name, minISR string, replicas ...int32) {
+// createTopicWithMinISR creates a single-partition topic on the given replicas.
+func createTopicWithMinISR(t *testing.T, c *kgo.Client, name, minISR string, replicas ...int32) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10_000
@@ -95,8 +96,8 @@ func topicOn(t *testing.T, c *kgo.Client, name, minISR string, replicas ...int32
 	require.Zero(t, resp.Topics[0].ErrorCode)
 }
 
-// writeWithoutEnd writes some megabytes a second until stop is closed.
-func writeWithoutEnd(t *testing.T, c *kgo.Client, topic string, stop <-chan struct{}) (ended <-chan struct{}) {
+// produceUntilStopped produces a few megabytes per second until stop is closed.
+func produceUntilStopped(t *testing.T, c *kgo.Client, topic string, stop <-chan struct{}) (ended <-chan struct{}) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -117,14 +118,14 @@ func writeWithoutEnd(t *testing.T, c *kgo.Client, topic string, stop <-chan stru
 	return done
 }
 
-// prometheus is a process of it that scrapes and judges twice a second.
+// prometheus is a Prometheus process that scrapes and evaluates rules twice a second.
 type prometheus struct {
 	t            *testing.T
 	url          string
-	rules, fired []string // names of alerts, in order
+	rules, fired []string // Sorted alert names.
 }
 
-// startPrometheus has it watch with the rules of docs/alerts.yml.
+// startPrometheus starts Prometheus with the rules in docs/alerts.yml, scraping the given jobs.
 func startPrometheus(t *testing.T, jobs map[string][]*broker.Broker) *prometheus {
 	t.Helper()
 	rules, err := os.ReadFile("../docs/alerts.yml")
@@ -134,8 +135,10 @@ func startPrometheus(t *testing.T, jobs map[string][]*broker.Broker) *prometheus
 		names = append(names, string(alert[1]))
 	}
 	slices.Sort(names)
-	rules = regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAll(rules, nil)        // at once
-	rules = regexp.MustCompile(`\[(6h|15m)\]`).ReplaceAll(rules, []byte("[4s]")) // what hours and minutes show in life
+	// Fire immediately.
+	rules = regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAll(rules, nil)
+	// Shorten the range windows.
+	rules = regexp.MustCompile(`\[(6h|15m)\]`).ReplaceAll(rules, []byte("[4s]"))
 	file := filepath.Join(t.TempDir(), "alerts.yml")
 	require.NoError(t, os.WriteFile(file, rules, 0o600))
 	settings := "rule_files: [" + file + "]\nscrape_configs:\n"
@@ -151,7 +154,7 @@ func startPrometheus(t *testing.T, jobs map[string][]*broker.Broker) *prometheus
 	return p
 }
 
-// runPrometheus starts one with these settings, and an interval of its own.
+// runPrometheus starts Prometheus with the given YAML config and a 500 ms scrape interval.
 func runPrometheus(t *testing.T, settings string) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
@@ -172,9 +175,10 @@ func runPrometheus(t *testing.T, settings string) *prometheus {
 	return &prometheus{t: t, url: "http://" + address}
 }
 
-// get reads a part of Prometheus' API; false: it is not there yet.
-func (p *prometheus) get(path string, into any) bool {
-	resp, err := http.Get(p.url + path) //nolint:noctx // the test has a timeout
+// getJSON decodes a response of the Prometheus HTTP API. It returns false if the server is not up
+// yet.
+func (p *prometheus) getJSON(path string, into any) bool {
+	resp, err := http.Get(p.url + path) //nolint:noctx // The test has its own timeout.
 	if err != nil {
 		return false
 	}
@@ -182,42 +186,42 @@ func (p *prometheus) get(path string, into any) bool {
 	return json.NewDecoder(resp.Body).Decode(into) == nil
 }
 
-func (p *prometheus) firing() (names []string, ok bool) {
-	var answer struct {
+func (p *prometheus) firingAlerts() (names []string, ok bool) {
+	var response struct {
 		Data struct {
 			Alerts []struct{ Labels map[string]string }
 		}
 	}
-	ok = p.get("/api/v1/alerts", &answer)
-	for _, a := range answer.Data.Alerts {
+	ok = p.getJSON("/api/v1/alerts", &response)
+	for _, a := range response.Data.Alerts {
 		names = append(names, a.Labels["alertname"])
 	}
 	return names, ok
 }
 
-// awaitQuiet waits until so many nodes are scraped, and nothing is wrong with them.
-func (p *prometheus) awaitQuiet(nodes int) {
+// awaitNoAlerts waits until the given number of nodes is being scraped and no alert is firing.
+func (p *prometheus) awaitNoAlerts(nodes int) {
 	p.t.Helper()
 	var names []string
 	require.Eventually(p.t, func() bool {
 		var up struct {
 			Data struct{ Result []struct{ Value []any } }
 		}
-		p.get("/api/v1/query?query="+url.QueryEscape(`count(kafka_server_replicamanager_leadercount >= 0)`), &up)
+		p.getJSON("/api/v1/query?query="+url.QueryEscape(`count(kafka_server_replicamanager_leadercount >= 0)`), &up)
 		if len(up.Data.Result) != 1 || up.Data.Result[0].Value[1] != fmt.Sprint(nodes) {
 			return false
 		}
 		var ok bool
-		names, ok = p.firing()
+		names, ok = p.firingAlerts()
 		return ok && len(names) == 0
-	}, 30*time.Second, 100*time.Millisecond, "fires although all is well: %v", &names)
+	}, 30*time.Second, 100*time.Millisecond, "alerts firing on a healthy cluster: %v", &names)
 }
 
 func (p *prometheus) awaitFiring(wanted ...string) {
 	p.t.Helper()
 	for _, name := range wanted {
 		require.Eventually(p.t, func() bool {
-			names, _ := p.firing()
+			names, _ := p.firingAlerts()
 			return slices.Contains(names, name)
 		}, 30*time.Second, 100*time.Millisecond, name)
 	}

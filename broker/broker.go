@@ -29,152 +29,156 @@ import (
 // drainTimeout is the maximum time that Stop waits for in-flight requests.
 const drainTimeout = 5 * time.Second
 
-// Broker is one node: a broker, a controller, or both in one process.
+// Broker is a cluster node with the broker role, the controller role, or both.
 type Broker struct {
-	o      Options
-	nodeID int32
-	values atomic.Pointer[config.Values] // with dynamic broker configs applied
+	opts          Options
+	nodeID        int32
+	currentConfig atomic.Pointer[config.Values] // Current config, with dynamic broker configs applied.
 
-	store        *logstore.Store
-	storeOpened  chan struct{} // closed when store is there, or will not be
-	metadataLog  metadataLog
-	cluster      cluster
-	alone        bool                 // this node is the only controller
-	authorizer   *security.Authorizer // nil: everybody may do everything
-	audit        *security.Audit
-	quotas       *security.Quotas
-	partitions   *replication.Manager
-	untold       untold
-	groups       *groupcoord.Service
-	transactions *txncoord.Service
-	markers      *interbroker.MarkerSender
-	adding       *interbroker.PartitionAdder
-	handlers     *handlers.Handlers
-	life         atomic.Pointer[lifecycle.Manager]
+	store          *logstore.Store
+	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
+	metadataLog    metadataLogFormatter
+	cluster        metadataQuorum
+	standalone     bool                 // This node is the only controller.
+	authorizer     *security.Authorizer // Nil if authorization is disabled.
+	audit          *security.Audit
+	quotas         *security.Quotas
+	partitions     *replication.Manager
+	dirAssignments pendingDirAssignments
+	groups         *groupcoord.Service
+	transactions   *txncoord.Service
+	markers        *interbroker.MarkerSender
+	partitionAdder *interbroker.PartitionAdder
+	handlers       *handlers.Handlers
+	lifecycle      atomic.Pointer[lifecycle.Manager]
 
 	network                    *network.Server
-	interBroker                string // Name of the inter-broker listener.
+	interBrokerListener        string // Name of the inter-broker listener.
 	dialBroker, dialController network.DialFunc
 	quorumTraffic              network.QuorumTraffic
-	known                      atomic.Pointer[func() *metadata.Image] // Source of SCRAM credentials and tokens.
+	credentialSource           atomic.Pointer[func() *metadata.Image] // Source of SCRAM credentials and tokens.
 
 	http     *httpserver.Server
 	testAPI  *testapi.API // Nil unless the test API is enabled.
-	progress progress
+	progress startupProgress
 
 	fatalOnce sync.Once
 	stopOnce  sync.Once
 	stopErr   error
 }
 
-// New makes a broker that does nothing before Start.
+// New validates the options and returns a Broker. No logs or ports are opened until Start.
 func New(o Options) (*Broker, error) {
 	o, err := o.validate()
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{o: o, nodeID: config.Get(o.Config, config.NodeID), storeOpened: make(chan struct{})}
+	b := &Broker{opts: o, nodeID: config.Get(o.Config, config.NodeID), storeOpened: make(chan struct{})}
 	if b.authorizer, err = security.NewAuthorizer(o.Config); err != nil {
 		return nil, err
 	}
 	b.audit = security.NewAudit(o.Logger.With("logger", "kafka.authorizer.logger"), o.Clock.Now)
 	b.quotas = security.NewQuotas(o.Config)
-	b.values.Store(o.Config)
+	b.currentConfig.Store(o.Config)
 	b.metadataLog.options = b.controllerOptions
 	b.network = network.New(network.Options{
-		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.values.Load, Quotas: b.quotas,
-		Image:          func() *metadata.Image { return (*b.known.Load())() },
-		DelayListening: !b.soleController(),
+		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas,
+		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
+		DelayListening: !b.isSoleController(),
 		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: o.Logger,
 	})
 	if config.Get(o.Config, config.HTTPFaults) {
-		o.Logger.Warn("whoever reaches the HTTP port may have requests fail and delete all topics", "setting", config.HTTPFaults.Name())
+		o.Logger.Warn("test API is enabled; any client of the HTTP port can inject faults and delete all topics", "config", config.HTTPFaults.Name())
 		b.testAPI = b.newTestAPI()
 	}
 	return b, nil
 }
 
-// Start opens the logs, brings the metadata up to date, takes over the partitions and opens the
-// listeners, in this order. It returns when requests are answered. After an error nothing is left open.
+// Start opens the log directories, catches up with the cluster metadata, loads the partitions and
+// starts the listeners, in that order. It returns once the node is serving requests. On error it
+// releases all resources.
 func (b *Broker) Start(ctx context.Context) error {
 	err := b.start(ctx)
 	if err != nil {
-		cleanUp, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout) // ctx may have ended the start
+		// ctx may already be done.
+		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
-		_ = b.Stop(cleanUp)
+		_ = b.Stop(stopCtx)
 	}
 	return err
 }
 
 func (b *Broker) start(ctx context.Context) error {
 	var err error
-	if err := b.network.Bind(); err != nil { // ports that are taken show before anything is written
+	if err := b.network.Bind(); err != nil { // Detect port conflicts before writing to disk.
 		return err
 	}
 	if err = b.startHTTP(); err != nil {
 		return err
 	}
-	if err = b.findPeers(); err != nil {
+	if err = b.initDialers(); err != nil {
 		return err
 	}
-	b.progress.enter(phaseLogs)
+	b.progress.setPhase(phaseOpeningLogDirs)
 	if err := b.openStore(ctx); err != nil {
 		return err
 	}
-	b.progress.enter(phaseCluster)
-	if err := b.openCluster(ctx); err != nil {
+	b.progress.setPhase(phaseWaitingForMetadata)
+	if err := b.joinQuorum(ctx); err != nil {
 		return err
 	}
-	b.cluster.Subscribe("config", b.applyConfig)
+	b.cluster.Subscribe("config", b.applyDynamicConfig)
 	b.cluster.Subscribe("quotas", b.quotas.Published)
-	if config.IsBroker(b.o.Config) {
-		if err := b.serveClients(ctx); err != nil {
+	if config.IsBroker(b.opts.Config) {
+		if err := b.startBrokerRole(ctx); err != nil {
 			return err
 		}
-		b.createTopics(ctx)
+		b.createInitialTopics(ctx)
 	}
-	b.progress.enter(phaseServing)
-	b.announce()
+	b.progress.setPhase(phaseRunning)
+	b.printStartupLines()
 	return nil
 }
 
-// serveClients takes over the partitions and opens the listeners of brokers and clients.
-func (b *Broker) serveClients(ctx context.Context) error {
+// startBrokerRole starts replication and the coordinators, registers the broker and serves the
+// broker listeners.
+func (b *Broker) startBrokerRole(ctx context.Context) error {
 	if err := b.findStaleLogs(); err != nil {
 		return err
 	}
 	b.partitions = replication.NewManager(replication.Options{
-		Store: b.store, NodeID: b.nodeID, Clock: b.o.Clock, Logger: b.o.Logger, Config: b.values.Load,
-		Placed: b.placed, Controller: b.cluster, BrokerEpoch: b.epoch, Listener: b.interBroker, Dial: b.dialBroker,
+		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.currentConfig.Load,
+		Placed: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
 	})
-	b.progress.enter(phaseBroker)
+	b.progress.setPhase(phaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
-	b.groups = b.newGroups()
+	b.groups = b.newGroupCoordinator()
 	ids := txncoord.NewProducerIDs(b.allocateProducerIDs)
 	peers := interbroker.Options{
-		NodeID: b.nodeID, Config: b.o.Config, Clock: b.o.Clock, Image: b.cluster.Image, Listener: b.interBroker, Dial: b.dialBroker,
+		NodeID: b.nodeID, Config: b.opts.Config, Clock: b.opts.Clock, Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
 	}
-	localMarkers := &interbroker.MarkerWriter{Partitions: b.partitions, Groups: b.groups, Clock: b.o.Clock}
+	localMarkers := &interbroker.MarkerWriter{Partitions: b.partitions, Groups: b.groups, Clock: b.opts.Clock}
 	b.markers = interbroker.NewMarkerSender(peers, localMarkers)
-	b.transactions = b.newTransactions(ids)
-	b.adding = interbroker.NewPartitionAdder(peers, b.transactions)
+	b.transactions = b.newTxnCoordinator(ids)
+	b.partitionAdder = interbroker.NewPartitionAdder(peers, b.transactions)
 	b.cluster.Subscribe("interbroker", func(image *metadata.Image, delta *metadata.Delta) {
 		b.markers.Apply(image, delta)
-		b.adding.Apply(image, delta)
+		b.partitionAdder.Apply(image, delta)
 	})
-	if err := b.enter(ctx); err != nil {
+	if err := b.registerAndUnfence(ctx); err != nil {
 		return err
 	}
-	// After a kill the image before says what this broker led in its last life: coordinators would load it twice.
+	// Subscribe only after registering. After a crash, earlier images still show the previous
+	// incarnation's leaderships, so the coordinators would load their partitions twice.
 	b.cluster.Subscribe("groups", b.groups.Apply)
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
 	h := &handlers.Handlers{
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
-		Logger: b.o.Logger, LogLevel: b.o.LogLevel, Clock: b.o.Clock,
-		Config: b.values.Load, Image: b.cluster.Image,
-		CutOff:     b.life.Load().MayBeFenced,
+		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock,
+		Config: b.currentConfig.Load, Image: b.cluster.Image,
+		CutOff:     b.lifecycle.Load().MayBeFenced,
 		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
-		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.adding, Markers: localMarkers, ProducerIDs: ids,
+		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
 	}
 	b.cluster.Subscribe("deletions", h.Published)
 	b.handlers = h
@@ -186,53 +190,56 @@ func (b *Broker) serveClients(ctx context.Context) error {
 	return nil
 }
 
-func (b *Broker) fatal(err error) {
+func (b *Broker) handleFatalError(err error) {
 	b.fatalOnce.Do(func() {
-		b.o.Logger.Error("the broker cannot go on", "error", err)
-		if b.o.Fatal != nil {
-			b.o.Fatal(err)
+		b.opts.Logger.Error("fatal error; stopping broker", "error", err)
+		if b.opts.Fatal != nil {
+			b.opts.Fatal(err)
 			return
 		}
 		go func() { _ = b.Stop(context.Background()) }()
 	})
 }
 
-// controllerOptions are what is known before the store is open.
+// controllerOptions returns the controller options that do not depend on an open log store.
 func (b *Broker) controllerOptions(dir string) controller.Options {
 	return controller.Options{
-		FS: b.o.FS, Clock: b.o.Clock, Logger: b.o.Logger, Dir: dir, Config: b.o.Config,
-		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.o.Config),
-		Standalone: b.o.Standalone, Initial: b.o.initial, Predecessors: b.o.Predecessors, Features: b.o.Features, Credentials: b.o.credentials, Fatal: b.fatal, Endpoints: b.network.Controller.Endpoints(), Dial: b.o.Dial, DialController: b.dialController,
+		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.opts.Logger, Dir: dir, Config: b.opts.Config,
+		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config),
+		Standalone: b.opts.Standalone, Initial: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
+		Features: b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
+		Endpoints: b.network.Controller.Endpoints(), Dial: b.opts.Dial, DialController: b.dialController,
 	}
 }
 
-// applyConfig is a metadata.Subscriber: dynamic broker configs over the static ones.
-func (b *Broker) applyConfig(image *metadata.Image, delta *metadata.Delta) {
-	own := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.nodeID))}
-	all := metadata.Resource{Type: metadata.ResourceBroker}
-	_, changed := delta.Configs[own]
-	if _, ok := delta.Configs[all]; ok || changed {
-		v := b.o.Config.WithDynamic(image.Configs(own), image.Configs(all))
+// applyDynamicConfig is a metadata.Subscriber that applies changes to dynamic broker configs.
+func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta) {
+	perBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.nodeID))}
+	clusterDefault := metadata.Resource{Type: metadata.ResourceBroker}
+	_, changed := delta.Configs[perBroker]
+	if _, ok := delta.Configs[clusterDefault]; ok || changed {
+		v := b.opts.Config.WithDynamic(image.Configs(perBroker), image.Configs(clusterDefault))
 		if names := v.IgnoredDynamic(); len(names) > 0 {
-			b.o.Logger.Warn("ignoring dynamic configs that use config providers; move them to the static configuration", "names", names)
+			b.opts.Logger.Warn("ignoring dynamic configs that use config providers; move them to the static configuration", "names", names)
 		}
-		b.values.Store(v)
+		b.currentConfig.Store(v)
 		b.store.SetCleanerConfig(cleanerConfig(v))
-		if l := b.life.Load(); l != nil {
+		if l := b.lifecycle.Load(); l != nil {
 			l.RefreshCordonedDirs()
 		}
 		b.network.ReloadTLS()
 	}
 }
 
-// announce writes what scripts and test containers wait for, whatever the format of the log.
-func (b *Broker) announce() {
+// printStartupLines writes Apache Kafka's startup lines, which scripts and Testcontainers wait for.
+// They bypass the logger, so the log format does not affect them.
+func (b *Broker) printStartupLines() {
 	started := "[KafkaRaftServer nodeId=%[1]d] Kafka Server started (kafka.server.KafkaRaftServer)\n"
-	if config.IsBroker(b.o.Config) {
+	if config.IsBroker(b.opts.Config) {
 		started = "[BrokerLifecycleManager id=%[1]d] The broker has been unfenced. Transitioning from RECOVERY to RUNNING. (kafka.server.BrokerLifecycleManager)\n" +
 			started + "[KafkaServer id=%[1]d] started (kafka.server.KafkaServer)\n"
 	}
-	_, _ = fmt.Fprintf(b.o.Announce, started, b.nodeID)
+	_, _ = fmt.Fprintf(b.opts.Announce, started, b.nodeID)
 }
 
 // Endpoint is an advertised endpoint of the broker.
@@ -242,13 +249,14 @@ type Endpoint struct {
 	Port     uint16
 }
 
-// Address is host:port.
+// Address returns the endpoint as host:port.
 func (e Endpoint) Address() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
 
-// Endpoints are where clients find the broker; valid after Start.
-func (b *Broker) Endpoints() []Endpoint { return endpointsOf(b.network.Broker.Endpoints()) }
+// Endpoints returns the advertised endpoints of the broker listeners. It is valid after Start.
+func (b *Broker) Endpoints() []Endpoint { return convertEndpoints(b.network.Broker.Endpoints()) }
 
-// BoundAddress is what a listener of clients or brokers is bound to; nil: there is none of that name. Valid when Options.HTTP is called.
+// BoundAddress returns the local address of the named broker listener, or nil if there is none. It
+// is valid by the time Options.HTTP is called.
 func (b *Broker) BoundAddress(listener string) net.Addr {
 	return b.network.Broker.BoundAddress(listener)
 }
@@ -262,7 +270,7 @@ func (b *Broker) Connections() []Connection {
 	return b.network.Broker.Connections()
 }
 
-func endpointsOf(endpoints []metadata.Endpoint) []Endpoint {
+func convertEndpoints(endpoints []metadata.Endpoint) []Endpoint {
 	list := make([]Endpoint, 0, len(endpoints))
 	for _, e := range endpoints {
 		list = append(list, Endpoint{e.Name, e.Host, e.Port})
@@ -270,43 +278,47 @@ func endpointsOf(endpoints []metadata.Endpoint) []Endpoint {
 	return list
 }
 
-// ControllerEndpoints are where other nodes find this node's controller; empty when it has none. Valid after Start.
+// ControllerEndpoints returns the endpoints of the controller listeners, or none if the node is not
+// a controller. It is valid after Start.
 func (b *Broker) ControllerEndpoints() []Endpoint {
-	return endpointsOf(b.network.Controller.Endpoints())
+	return convertEndpoints(b.network.Controller.Endpoints())
 }
 
-// ClusterID is the cluster's id; valid after Start.
+// ClusterID returns the cluster ID. It is valid after Start.
 func (b *Broker) ClusterID() string { return b.store.ClusterID() }
 
-// Stop is a clean stop: leaderships are given up, what is in work is answered until ctx ends (at most five
-// seconds), the logs are flushed and marked clean. The only broker of a cluster gives its leaderships up after the answers, and may
-// take two seconds beyond ctx for it. Calls after the first return the same.
+// Stop shuts the node down cleanly. It moves partition leaderships to other brokers, completes
+// in-flight requests until ctx is done or for at most five seconds, then flushes the logs and marks
+// the shutdown as clean. The only broker of a cluster drains its connections before the controlled
+// shutdown, which may then take two seconds beyond ctx. Repeated calls return the first call's
+// result.
 func (b *Broker) Stop(ctx context.Context) error {
 	b.stopOnce.Do(func() { b.stopErr = b.stop(ctx) })
 	return b.stopErr
 }
 
-// stop gives the leaderships up first: clients learn where to go on while they are still answered, and none that does
-// not read its answers can use up the time for it. The only broker has nowhere to send them, and closes its port first.
+// stop performs the controlled shutdown before draining connections, so that clients can still
+// learn the new leaders and a slow reader cannot use up the deadline. A cluster's only broker has
+// no other leader to redirect clients to, so it closes its listeners first.
 func (b *Broker) stop(ctx context.Context) error {
 	var errs []error
-	b.progress.enter(phaseStopping)
+	b.progress.setPhase(phaseStopping)
 	b.http.CancelRequests()
 	var epoch int64
-	if b.onlyBroker() {
-		b.drain(ctx)
-		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	if b.isOnlyActiveNode() {
+		b.drainConnections(ctx)
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		epoch = b.leave(leaving, &errs)
+		epoch = b.controlledShutdown(shutdownCtx, &errs)
 	} else {
-		epoch = b.leave(ctx, &errs)
-		b.drain(ctx)
+		epoch = b.controlledShutdown(ctx, &errs)
+		b.drainConnections(ctx)
 	}
 	if b.cluster != nil {
 		if b.transactions != nil {
 			b.transactions.Close()
 			b.markers.Close()
-			b.adding.Close()
+			b.partitionAdder.Close()
 		}
 		if b.groups != nil {
 			b.groups.Close()
@@ -328,9 +340,10 @@ func (b *Broker) stop(ctx context.Context) error {
 	return errors.Join(append(errs, b.http.Close())...)
 }
 
-// onlyBroker says that this node is the whole cluster, but for brokers that are fenced.
-func (b *Broker) onlyBroker() bool {
-	if !b.alone {
+// isOnlyActiveNode reports whether this node is the only controller and no other broker is
+// unfenced.
+func (b *Broker) isOnlyActiveNode() bool {
+	if !b.standalone {
 		return false
 	}
 	for other := range b.cluster.Image().Brokers() {
@@ -341,8 +354,8 @@ func (b *Broker) onlyBroker() bool {
 	return true
 }
 
-// drain ends the connections, each when it has answered what is in work.
-func (b *Broker) drain(ctx context.Context) {
+// drainConnections closes the broker listeners and waits up to drainTimeout for in-flight requests.
+func (b *Broker) drainConnections(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	b.network.Broker.Shutdown(ctx)

@@ -19,7 +19,7 @@ import (
 	"minikafka/config"
 )
 
-func client(t *testing.T, addr string) *kgo.Client {
+func newClient(t *testing.T, addr string) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.RetryTimeout(5*time.Second))
 	require.NoError(t, err)
@@ -39,7 +39,7 @@ func createTopic(t *testing.T, c *kgo.Client, name string, partitions int32) {
 	require.Zero(t, resp.Topics[0].ErrorCode)
 }
 
-func topicsOf(t *testing.T, c *kgo.Client) map[string]int {
+func partitionCounts(t *testing.T, c *kgo.Client) map[string]int {
 	t.Helper()
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), c)
 	require.NoError(t, err)
@@ -54,16 +54,18 @@ func topicsOf(t *testing.T, c *kgo.Client) map[string]int {
 	return found
 }
 
-func TestACreatedTopicIsThereInTheNextAnswer(t *testing.T) {
-	c := client(t, brokertest.Start(t).Addr)
+func TestCreatedTopicAppearsInNextMetadataResponse(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, brokertest.Start(t).Addr)
 	for _, name := range []string{"a", "b", "c"} {
 		createTopic(t, c, name, 3)
-		require.Equal(t, 3, topicsOf(t, c)[name])
+		require.Equal(t, 3, partitionCounts(t, c)[name])
 	}
 }
 
-func TestMetadataThatCreatesATopicAnswersWithIt(t *testing.T) {
-	c := client(t, brokertest.Start(t, "num.partitions=4").Addr)
+func TestMetadataResponseIncludesAutoCreatedTopic(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, brokertest.Start(t, "num.partitions=4").Addr)
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = true
 	topic := kmsg.NewMetadataRequestTopic()
@@ -75,11 +77,12 @@ func TestMetadataThatCreatesATopicAnswersWithIt(t *testing.T) {
 	require.Len(t, resp.Topics[0].Partitions, 4)
 }
 
-// Programs check a deletion by a Metadata request that may create the topic. As Apache Kafka's, its answer is that the
-// topic is gone; the next one has the new topic.
-func TestNameThatHasJustBeenDeletedIsUnknownOnce(t *testing.T) {
-	c := client(t, brokertest.Start(t).Addr)
-	ask := func() int16 {
+// Programs verify a deletion with a Metadata request that allows auto-creation. As in Apache Kafka,
+// the first response reports the topic as unknown and the second has the recreated topic.
+func TestDeletedTopicIsReportedUnknownBeforeAutoCreation(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, brokertest.Start(t).Addr)
+	sendRequest := func() int16 {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = true
 		topic := kmsg.NewMetadataRequestTopic()
@@ -91,21 +94,23 @@ func TestNameThatHasJustBeenDeletedIsUnknownOnce(t *testing.T) {
 	}
 	for range 3 {
 		createTopic(t, c, "gone", 1)
-		require.Zero(t, ask())
+		require.Zero(t, sendRequest())
 		for range 2 {
 			deleteTopic(t, c, "gone")
-			require.Equal(t, kerr.UnknownTopicOrPartition.Code, ask())
-			require.Zero(t, ask())
+			require.Equal(t, kerr.UnknownTopicOrPartition.Code, sendRequest())
+			require.Zero(t, sendRequest())
 		}
 		deleteTopic(t, c, "gone")
 	}
 }
 
-// A limit that anyone can set must leave a way to take it back. Kafka's tools have two connections or more.
-func TestNoDynamicConfigurationLocksEverybodyOut(t *testing.T) {
+// It must stay possible to revert a dynamic limit. Kafka's tools need at least two connections for
+// that.
+func TestDynamicLimitsCannotLockOutAdminClients(t *testing.T) {
+	t.Parallel()
 	addr := brokertest.Start(t).Addr
 	set := func(name, value string) {
-		c := client(t, addr)
+		c := newClient(t, addr)
 		defer c.Close()
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -126,7 +131,8 @@ func TestNoDynamicConfigurationLocksEverybodyOut(t *testing.T) {
 	}
 }
 
-func TestNewConnectionsAreBoundedPerAddressAndSecond(t *testing.T) {
+func TestPerIPLimitAndConnectionRateAreEnforced(t *testing.T) {
+	t.Parallel()
 	dial := func(addr string) net.Conn {
 		nc, err := net.Dial("tcp", addr)
 		require.NoError(t, err)
@@ -136,40 +142,42 @@ func TestNewConnectionsAreBoundedPerAddressAndSecond(t *testing.T) {
 		require.NoError(t, nc.SetReadDeadline(time.Now().Add(20*time.Second)))
 		return nc
 	}
-	answer := make([]byte, 4)
-	one := brokertest.Start(t, "max.connections.per.ip.overrides=127.0.0.1:1").Addr
-	_, err := io.ReadFull(dial(one), answer)
+	response := make([]byte, 4)
+	limited := brokertest.Start(t, "max.connections.per.ip.overrides=127.0.0.1:1").Addr
+	_, err := io.ReadFull(dial(limited), response)
 	require.NoError(t, err)
-	_, err = io.ReadFull(dial(one), answer)
+	_, err = io.ReadFull(dial(limited), response)
 	require.Error(t, err)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 
-	slow, began := brokertest.Start(t, "max.connection.creation.rate=1", "quota.window.num=2").Addr, time.Now()
+	slow, startedAt := brokertest.Start(t, "max.connection.creation.rate=1", "quota.window.num=2").Addr, time.Now()
 	for range 4 {
-		_, err = io.ReadFull(dial(slow), answer)
+		_, err = io.ReadFull(dial(slow), response)
 		require.NoError(t, err)
 	}
-	require.Greater(t, time.Since(began), time.Second)
+	require.Greater(t, time.Since(startedAt), time.Second)
 }
 
-func TestTopicsAndClusterSurviveACleanStop(t *testing.T) {
+func TestTopicsAndClusterIDSurviveRestart(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
-	createTopic(t, client(t, b.Addr), "kept", 2)
+	createTopic(t, newClient(t, b.Addr), "kept", 2)
 	require.NoError(t, b.Stop(context.Background()))
-	again := brokertest.StartIn(t, b.Dir)
-	require.Equal(t, map[string]int{"kept": 2}, topicsOf(t, client(t, again.Addr)))
-	require.Equal(t, b.ClusterID(), again.ClusterID())
+	restarted := brokertest.StartIn(t, b.Dir)
+	require.Equal(t, map[string]int{"kept": 2}, partitionCounts(t, newClient(t, restarted.Addr)))
+	require.Equal(t, b.ClusterID(), restarted.ClusterID())
 }
 
-func TestADirectoryInUseIsRefused(t *testing.T) {
+func TestStartFailsIfLogDirIsLocked(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
-	createTopic(t, client(t, b.Addr), "mine", 1)
-	_, err := start(t, b.Dir, "PLAINTEXT://127.0.0.1:0", nil)
+	createTopic(t, newClient(t, b.Addr), "mine", 1)
+	_, err := startInDir(t, b.Dir, "PLAINTEXT://127.0.0.1:0", nil)
 	require.ErrorContains(t, err, "lock")
-	require.Equal(t, map[string]int{"mine": 1}, topicsOf(t, client(t, b.Addr)))
+	require.Equal(t, map[string]int{"mine": 1}, partitionCounts(t, newClient(t, b.Addr)))
 }
 
-func start(t *testing.T, dir, listeners string, out *bytes.Buffer) (*broker.Broker, error) {
+func startInDir(t *testing.T, dir, listeners string, out *bytes.Buffer) (*broker.Broker, error) {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{Defaults: config.Dev(dir), Overrides: []string{"listeners=" + listeners}})
 	require.NoError(t, err)
@@ -186,27 +194,29 @@ func start(t *testing.T, dir, listeners string, out *bytes.Buffer) (*broker.Brok
 	return b, nil
 }
 
-func TestATakenPortIsAnErrorThatWritesNothing(t *testing.T) {
+func TestPortConflictFailsStartBeforeWritingToDisk(t *testing.T) {
+	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = ln.Close() }()
 	dir := t.TempDir()
-	_, err = start(t, dir, "PLAINTEXT://"+ln.Addr().String(), nil)
+	_, err = startInDir(t, dir, "PLAINTEXT://"+ln.Addr().String(), nil)
 	require.ErrorContains(t, err, "listener PLAINTEXT")
-	left, err := os.ReadDir(dir)
+	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
-	require.Empty(t, left)
+	require.Empty(t, entries)
 }
 
-func TestEveryListenerServesAndAnswersWithItsOwnEndpoint(t *testing.T) {
-	b, err := start(t, t.TempDir(), "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", nil)
-	require.ErrorContains(t, err, "TLS needs a certificate", "and no listener is left open")
+func TestEachListenerAdvertisesItsOwnEndpoint(t *testing.T) {
+	t.Parallel()
+	b, err := startInDir(t, t.TempDir(), "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", nil)
+	require.ErrorContains(t, err, "TLS needs a certificate", "an SSL listener without a keystore must fail startup")
 	require.Nil(t, b)
 
 	two := brokertest.Start(t, "listeners=ONE://127.0.0.1:0,TWO://127.0.0.1:0", "advertised.listeners=ONE://127.0.0.1:0,TWO://localhost:0",
 		"listener.security.protocol.map=ONE:PLAINTEXT,TWO:PLAINTEXT", "inter.broker.listener.name=ONE")
 	for _, e := range two.Endpoints() {
-		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client(t, e.Address()))
+		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), newClient(t, e.Address()))
 		require.NoError(t, err)
 		require.Len(t, resp.Brokers, 1)
 		require.Equal(t, e.Host, resp.Brokers[0].Host)
@@ -214,9 +224,10 @@ func TestEveryListenerServesAndAnswersWithItsOwnEndpoint(t *testing.T) {
 	}
 }
 
-func TestWhatScriptsWaitForIsAnnouncedOnce(t *testing.T) {
+func TestKafkaStartupLinesArePrintedOnce(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
-	_, err := start(t, t.TempDir(), "PLAINTEXT://127.0.0.1:0", &out)
+	_, err := startInDir(t, t.TempDir(), "PLAINTEXT://127.0.0.1:0", &out)
 	require.NoError(t, err)
 	require.Equal(t, `[BrokerLifecycleManager id=1] The broker has been unfenced. Transitioning from RECOVERY to RUNNING. (kafka.server.BrokerLifecycleManager)
 [KafkaRaftServer nodeId=1] Kafka Server started (kafka.server.KafkaRaftServer)
@@ -224,9 +235,10 @@ func TestWhatScriptsWaitForIsAnnouncedOnce(t *testing.T) {
 `, out.String())
 }
 
-func TestADynamicConfigHoldsAtOnce(t *testing.T) {
+func TestDynamicConfigAppliesImmediately(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
-	c := client(t, b.Addr)
+	c := newClient(t, b.Addr)
 	createTopic(t, c, "t", 1)
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -239,7 +251,7 @@ func TestADynamicConfigHoldsAtOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, resp.Resources[0].ErrorCode)
 	var nc net.Conn
-	for range 16 { // so many are always allowed; the client has one already
+	for range 16 { // The minimum dynamic limit is 16, and the client already has one connection.
 		next, err := net.Dial("tcp", b.Addr)
 		require.NoError(t, err)
 		defer func() { _ = next.Close() }()

@@ -32,23 +32,23 @@ func clusterClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Cl
 	return client
 }
 
-func createReplicated(t *testing.T, c *kgo.Client, name string, partitions int32) {
+func createReplicatedTopic(t *testing.T, c *kgo.Client, name string, partitions int32) {
 	t.Helper()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 3
-	createAsAsked(t, c, topic, "2")
+	sendCreateTopic(t, c, topic, "2")
 }
 
-// createOn makes a topic with one partition, whose first replica leads.
-func createOn(t *testing.T, c *kgo.Client, name string, replicas ...int32) {
+// createTopicOnReplicas creates a single-partition topic whose leader is the first replica.
+func createTopicOnReplicas(t *testing.T, c *kgo.Client, name string, replicas ...int32) {
 	t.Helper()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
 	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
-	createAsAsked(t, c, topic, "2")
+	sendCreateTopic(t, c, topic, "2")
 }
 
-func createAsAsked(t *testing.T, c *kgo.Client, topic kmsg.CreateTopicsRequestTopic, minInsync string) {
+func sendCreateTopic(t *testing.T, c *kgo.Client, topic kmsg.CreateTopicsRequestTopic, minInsync string) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 60_000
@@ -59,21 +59,21 @@ func createAsAsked(t *testing.T, c *kgo.Client, topic kmsg.CreateTopicsRequestTo
 	require.Zero(t, resp.Topics[0].ErrorCode, "%v", resp.Topics[0].ErrorMessage)
 }
 
-// inSync is how many in-sync replicas the partitions of a topic have, at least.
-func inSync(t *testing.T, c *kgo.Client, topic string) int {
+// smallestISR returns the smallest ISR size among a topic's partitions.
+func smallestISR(t *testing.T, c *kgo.Client, topic string) int {
 	t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
-	least := 99
+	smallest := 99
 	for _, p := range resp.Topics[0].Partitions {
-		least = min(least, len(p.ISR))
+		smallest = min(smallest, len(p.ISR))
 	}
-	return least
+	return smallest
 }
 
-func produceAll(t *testing.T, c *kgo.Client, topic string, from, to int) {
+func produceRange(t *testing.T, c *kgo.Client, topic string, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -83,15 +83,16 @@ func produceAll(t *testing.T, c *kgo.Client, topic string, from, to int) {
 	}
 }
 
-func TestThreeNodesKeepEveryRecordWhileEachIsRestarted(t *testing.T) {
+func TestRollingRestartLosesNoRecords(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3)
 	c := clusterClient(t, nodes)
-	createReplicated(t, c, "t", 3)
-	const each = 30
+	createReplicatedTopic(t, c, "t", 3)
+	const batchSize = 30
 	sent := 0
 	produce := func() {
-		produceAll(t, c, "t", sent, sent+each)
-		sent += each
+		produceRange(t, c, "t", sent, sent+batchSize)
+		sent += batchSize
 	}
 	produce()
 	for _, id := range []int{2, 3} {
@@ -99,7 +100,7 @@ func TestThreeNodesKeepEveryRecordWhileEachIsRestarted(t *testing.T) {
 		produce()
 		nodes.StartNode(id)
 		produce()
-		require.Eventually(t, func() bool { return inSync(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond, "node %d comes back into the ISR", id)
+		require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond, "node %d must rejoin the ISR", id)
 	}
 	consumer := clusterClient(t, nodes, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	seen := map[string]int{}
@@ -115,35 +116,39 @@ func TestThreeNodesKeepEveryRecordWhileEachIsRestarted(t *testing.T) {
 	}
 }
 
-// A replaced disk, and a log that somebody deleted: others have the records.
-func TestNodeFetchesAgainWhatItLost(t *testing.T) {
+// Covers a deleted partition directory and a replaced disk. In both cases the other replicas have
+// the records.
+func TestBrokerReplicatesLostLogsAgain(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3)
 	c := clusterClient(t, nodes)
-	createReplicated(t, c, "t", 2)
-	produceAll(t, c, "t", 0, 20)
+	createReplicatedTopic(t, c, "t", 2)
+	produceRange(t, c, "t", 0, 20)
 	for _, lost := range []string{"t-0", ""} {
 		dir := filepath.Join(nodes.Node(3).Dir, lost)
 		nodes.StopNode(3)
 		require.NoError(t, os.RemoveAll(dir))
 		nodes.StartNode(3)
-		require.Eventually(t, func() bool { return inSync(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond, "%q comes back", lost)
+		require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond, "replicas must rejoin the ISR after deleting %q", lost)
 	}
-	nodes.StopNode(2) // node 3 leads what node 1 does not
-	produceAll(t, c, "t", 20, 40)
+	nodes.StopNode(2) // Node 3 now leads every partition that node 1 does not.
+	produceRange(t, c, "t", 20, 40)
 }
 
-// A disk is not mounted for a while, and its replicas are fetched again into the directory on its mount point. Then one of the two
-// brokers has the newest records alone, and the old disk hides them.
-func TestDiskThatComesBackHidesNoNewerRecords(t *testing.T) {
+// While a disk is unmounted, its partitions are replicated again into the bare mount point, and
+// that broker becomes the only one with the newest records. Remounting the old disk would hide
+// them, so startup must fail.
+func TestRemountedStaleDiskFailsStartup(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Apart(t, 2, "log.dirs={dir}/a,{dir}/b")
 	c := clusterClient(t, nodes)
-	topics := []string{"t1", "t2", "t3"} // some of them are in b
+	topics := []string{"t1", "t2", "t3"} // Some of these topics are placed in directory b.
 	for _, name := range topics {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
 		topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2, 1}}}
-		createAsAsked(t, c, topic, "1")
-		produceAll(t, c, name, 0, 5)
+		sendCreateTopic(t, c, topic, "1")
+		produceRange(t, c, name, 0, 5)
 	}
 	dir := nodes.Node(1).Dir
 	disk, old, newer := filepath.Join(dir, "b"), filepath.Join(dir, "old"), filepath.Join(dir, "newer")
@@ -151,11 +156,11 @@ func TestDiskThatComesBackHidesNoNewerRecords(t *testing.T) {
 	require.NoError(t, os.Rename(disk, old))
 	nodes.StartNode(1)
 	for _, name := range topics {
-		require.Eventually(t, func() bool { return inSync(t, c, name) == 2 }, 20*time.Second, 20*time.Millisecond)
+		require.Eventually(t, func() bool { return smallestISR(t, c, name) == 2 }, 20*time.Second, 20*time.Millisecond)
 	}
 	nodes.StopNode(2)
 	for _, name := range topics {
-		produceAll(t, c, name, 5, 10)
+		produceRange(t, c, name, 5, 10)
 	}
 	nodes.StopNode(1)
 
@@ -169,8 +174,8 @@ func TestDiskThatComesBackHidesNoNewerRecords(t *testing.T) {
 	}
 }
 
-// spoil makes a node's log unreadable from its beginning.
-func spoil(t *testing.T, dir, partition string) {
+// corruptFirstBatch overwrites the start of a partition's first segment with zeros.
+func corruptFirstBatch(t *testing.T, dir, partition string) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(dir, partition, "00000000000000000000.log"), os.O_WRONLY, 0)
 	require.NoError(t, err)
@@ -178,50 +183,54 @@ func spoil(t *testing.T, dir, partition string) {
 	require.NoError(t, errors.Join(err, f.Close()))
 }
 
-// A leader cannot read its log. The other replica has all that was committed, though it is not there yet: it leads when it is back, and
-// the first one fetches everything from it.
-func TestLeaderWithACorruptLogGivesWayAndFetchesAgain(t *testing.T) {
+// The leader's log is corrupt, and the other replica, which has all committed records, is down.
+// That replica must become leader when it returns, and the former leader must replicate the log
+// from it.
+func TestLeaderWithCorruptLogResignsAndRejoinsISR(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3)
 	c := clusterClient(t, nodes)
-	createOn(t, c, "t", 2, 3)
-	produceAll(t, c, "t", 0, 20)
+	createTopicOnReplicas(t, c, "t", 2, 3)
+	produceRange(t, c, "t", 0, 20)
 
 	dir := nodes.Node(2).Dir
 	nodes.StopNode(3)
 	nodes.StopNode(2)
-	spoil(t, dir, "t-0")
-	nodes.StartNode(2) // it leads
+	corruptFirstBatch(t, dir, "t-0")
+	nodes.StartNode(2) // Node 2 becomes the leader.
 	nodes.StartNode(3)
-	require.Eventually(t, func() bool { return inSync(t, c, "t") == 2 }, 30*time.Second, 20*time.Millisecond, "node 2 has the records again")
+	require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 2 }, 30*time.Second, 20*time.Millisecond, "node 2 must rejoin the ISR")
 	stray, err := filepath.Glob(filepath.Join(dir, "t-0.*-stray"))
 	require.NoError(t, err)
-	require.Len(t, stray, 1, "the copy is put aside")
+	require.Len(t, stray, 1, "the corrupt log must be kept as a stray directory")
 
-	nodes.StopNode(3) // node 2 leads, and has all in-sync replicas again when node 3 is back
+	nodes.StopNode(3) // Move leadership to node 2, so that the records are read from its copy.
 	nodes.StartNode(3)
 	require.Len(t, consumeAll(t, nodes, "t", 20), 20)
 }
 
-// The answer comes when no live replica has the records any more: whoever leads next must not show them.
-func TestDeletedRecordsAreGoneOnEveryReplica(t *testing.T) {
+// DeleteRecords responds only after all live replicas have advanced their log start offset, so the
+// next leader cannot expose the deleted records.
+func TestDeleteRecordsAppliesToAllReplicas(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3)
 	c := clusterClient(t, nodes)
-	createOn(t, c, "t", 2, 3)
-	produceAll(t, c, "t", 0, 20)
+	createTopicOnReplicas(t, c, "t", 2, 3)
+	produceRange(t, c, "t", 0, 20)
 	for offset := int64(5); offset <= 15; offset += 5 {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 20_000
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}}}}
 		resp, err := req.RequestWith(t.Context(), c)
 		require.NoError(t, err)
-		row := resp.Topics[0].Partitions[0]
-		require.Equal(t, []int64{0, offset}, []int64{int64(row.ErrorCode), row.LowWatermark})
+		entry := resp.Topics[0].Partitions[0]
+		require.Equal(t, []int64{0, offset}, []int64{int64(entry.ErrorCode), entry.LowWatermark})
 	}
 	nodes.StopNode(2)
 	require.EqualValues(t, 15, consumeAll(t, nodes, "t", 5)[0].Offset)
 }
 
-// consumeAll returns n records from the beginning of a topic.
+// consumeAll consumes at least n records from the beginning of a topic.
 func consumeAll(t *testing.T, nodes *brokertest.Cluster, topic string, n int) (records []*kgo.Record) {
 	t.Helper()
 	consumer := clusterClient(t, nodes, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -235,8 +244,9 @@ func consumeAll(t *testing.T, nodes *brokertest.Cluster, topic string, n int) (r
 	return records
 }
 
-// Who leads has two disks, and one breaks: the replicas on the other brokers take over.
-func TestOthersLeadWhatWasOnABrokenDisk(t *testing.T) {
+// One of the leader's two disks fails. Replicas on the other broker must take over its partitions.
+func TestLogDirFailureMovesLeadership(t *testing.T) {
+	t.Parallel()
 	first := brokertest.Nodes(t, 1).Node(1)
 	var broken atomic.Bool
 	dir := t.TempDir()
@@ -282,8 +292,9 @@ func TestOthersLeadWhatWasOnABrokenDisk(t *testing.T) {
 	}
 }
 
-// Each broker is asked for its own configurations; only one of them is beside the controller.
-func TestEveryBrokerTakesItsConfigurations(t *testing.T) {
+// Each broker handles requests for its own configs, whether or not it also runs the controller.
+func TestPerBrokerDynamicConfigWorksOnEveryBroker(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Nodes(t, 2)
 	client := clusterClient(t, c)
 	for id := 1; id <= 2; id++ {
@@ -295,8 +306,8 @@ func TestEveryBrokerTakesItsConfigurations(t *testing.T) {
 		}}
 		altered, err := client.Broker(id).Request(t.Context(), alter)
 		require.NoError(t, err)
-		row := altered.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
-		require.Zero(t, row.ErrorCode, "broker %d: %v", id, row.ErrorMessage)
+		entry := altered.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+		require.Zero(t, entry.ErrorCode, "broker %d: %v", id, entry.ErrorMessage)
 		describe := kmsg.NewPtrDescribeConfigsRequest()
 		describe.Resources = []kmsg.DescribeConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name, ConfigNames: []string{"background.threads"},

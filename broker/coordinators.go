@@ -16,10 +16,11 @@ import (
 	"minikafka/txncoord"
 )
 
-// newGroups is the group coordinator over this broker's partitions.
-func (b *Broker) newGroups() *groupcoord.Service {
+// newGroupCoordinator returns the group coordinator for the __consumer_offsets partitions that this
+// broker leads.
+func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 	return groupcoord.NewService(groupcoord.ServiceOptions{
-		NodeID: b.nodeID, Clock: b.o.Clock, Logger: b.o.Logger, Config: b.o.Config, Values: b.values.Load,
+		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.opts.Config, Values: b.currentConfig.Load,
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
@@ -27,15 +28,16 @@ func (b *Broker) newGroups() *groupcoord.Service {
 	})
 }
 
-// randomUUID is a random UUID in Java's text form.
+// randomUUID returns a random UUID in the format of Java's UUID.toString.
 func randomUUID() string {
 	u := protocol.NewUUID()
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// coordinatorLog is a partition as its coordinator sees it, as long as this broker leads in one epoch: another may have written
-// to the log before the next. The coordinator's own goroutine opens the log, as that may take long: a new one when it first
-// asks for more than the ends, so that nobody waits for fifty of them.
+// coordinatorLog adapts a partition to coordinator.Log for one leader epoch; another leader may
+// write to the log before the next epoch. Opening a log can be slow, so it happens on the
+// coordinator's goroutine. A new log is opened only when more than its offsets is needed, so that
+// no request waits for all 50 partitions of a new internal topic.
 type coordinatorLog struct {
 	p           *replication.Partition
 	leaderEpoch int32
@@ -43,8 +45,8 @@ type coordinatorLog struct {
 	open        func(*replication.Partition)
 }
 
-// CoordinatorLog is what a broker gives the coordinator of a partition that it leads in an epoch; nil: the partition cannot be used.
-// The simulated brokers (devtools/sim) use it, too.
+// CoordinatorLog returns the coordinator.Log for a partition that this broker leads in leaderEpoch,
+// or nil if the partition is unavailable. It is exported for the simulator (devtools/sim).
 func CoordinatorLog(partitions *replication.Manager, topic string, partition, leaderEpoch int32) coordinator.Log {
 	p, isNew := partitions.Hosted(topic, partition)
 	if p == nil {
@@ -53,7 +55,8 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 	return &coordinatorLog{p, leaderEpoch, isNew, partitions.Open}
 }
 
-// Admit comes before every use of the log.
+// The coordinator calls this method before every use of the log. It opens the log if necessary and
+// returns an error unless it is writable.
 func (l *coordinatorLog) Admit() error {
 	l.open(l.p)
 	switch err := l.p.Writable(l.leaderEpoch); {
@@ -68,8 +71,8 @@ func (l *coordinatorLog) Admit() error {
 	}
 }
 
-// Append is with acks=1: whether there are enough replicas was asked before, and the reply waits for the
-// high watermark.
+// Append appends with acks=1: the ISR size was checked beforehand, and the coordinator itself waits
+// for the high watermark.
 func (l *coordinatorLog) Append(batch []byte) (int64, error) {
 	result, err := l.p.Append(replication.AppendRequest{Batch: batch, Acks: 1, Internal: true, LeaderEpoch: &l.leaderEpoch})
 	return result.FirstOffset, err
@@ -99,7 +102,8 @@ func (l *coordinatorLog) LogStartOffset() int64 {
 	return l.p.Log().LogStartOffset()
 }
 
-// LogEndOffset is 1 as long as nobody knows whether an old log is empty: then the coordinator loads it.
+// LogEndOffset returns 1 for an existing log that has not been opened yet, so that the coordinator
+// loads it instead of assuming it is empty.
 func (l *coordinatorLog) LogEndOffset() int64 {
 	switch {
 	case !l.p.Settled() && !l.isNew:
@@ -120,10 +124,11 @@ func (l *coordinatorLog) HighWatermark() int64 {
 func (l *coordinatorLog) Watch(c chan struct{}) (cancel func()) { return l.p.Watch(c) }
 func (l *coordinatorLog) MaxBatchBytes() int                    { return int(l.p.MaxMessageBytes()) }
 
-// newTransactions is the transaction coordinator over this broker's partitions.
-func (b *Broker) newTransactions(ids *txncoord.ProducerIDs) *txncoord.Service {
+// newTxnCoordinator returns the transaction coordinator for the __transaction_state partitions that
+// this broker leads.
+func (b *Broker) newTxnCoordinator(ids *txncoord.ProducerIDs) *txncoord.Service {
 	return txncoord.NewService(txncoord.ServiceOptions{
-		NodeID: b.nodeID, Clock: b.o.Clock, Logger: b.o.Logger, Config: b.o.Config,
+		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.opts.Config,
 		Level: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)
@@ -132,10 +137,10 @@ func (b *Broker) newTransactions(ids *txncoord.ProducerIDs) *txncoord.Service {
 	})
 }
 
-// allocateProducerIDs gets a block from the controller.
+// allocateProducerIDs requests a block of producer IDs from the controller.
 func (b *Broker) allocateProducerIDs(ctx context.Context) (first int64, count int32, err error) {
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
-	req.BrokerID, req.BrokerEpoch = b.nodeID, b.epoch()
+	req.BrokerID, req.BrokerEpoch = b.nodeID, b.brokerEpoch()
 	resp, err := b.cluster.Request(ctx, req)
 	if err != nil {
 		return 0, 0, err

@@ -21,18 +21,18 @@ import (
 	"minikafka/brokertest"
 )
 
-var dashboards = flag.String("dashboards", "", "files of Grafana dashboards, with spaces between")
+var dashboards = flag.String("dashboards", "", "space-separated Grafana dashboard files")
 
-// dashboard is what a file of Grafana's says of queries.
+// dashboard holds the query-related parts of a Grafana dashboard file.
 type dashboard struct {
 	Title      string
-	Templating struct{ List []variable }
+	Templating struct{ List []dashboardVariable }
 	Panels     []panel
 }
 
-type variable struct {
+type dashboardVariable struct {
 	Name, Type, Regex string
-	Query             any // a datasource's is no text
+	Query             any // Not a string for data source variables.
 	AllValue          string
 	IncludeAll        bool
 }
@@ -40,19 +40,21 @@ type variable struct {
 type panel struct {
 	Title   string
 	Targets []struct{ Expr string }
-	Panels  []panel // a row's, while it is folded
+	Panels  []panel // The panels of a collapsed row.
 }
 
-// TestDashboardsFill asks a real Prometheus, which scrapes three loaded brokers as docs/operations/monitoring.md says, for what each panel wants, and prints
-// which find nothing. No panel that wants a metric of Kafka may be among them. `make dashboards FILES=…`.
+// TestDashboardsFill runs every panel's queries against a real Prometheus that scrapes three
+// brokers under load, configured as in docs/operations/monitoring.md. It prints the empty panels
+// and fails if one of them queries a Kafka metric. Run it with `make compat NAME=dashboards
+// FILES=…`.
 func TestDashboardsFill(t *testing.T) {
-	require.NotEmpty(t, *dashboards, "make dashboards FILES=… names them")
+	require.NotEmpty(t, *dashboards, "no dashboards given; use make compat NAME=dashboards FILES=…")
 	nodes := brokertest.Quorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
 	p := runPrometheus(t, "scrape_configs:\n"+kubernetesJob(t, nodes))
-	c := client(t, nodes.Node(1).Addr)
-	topicOn(t, c, "orders", "1", 1, 2, 3)
+	c := newClient(t, nodes.Node(1).Addr)
+	createTopicWithMinISR(t, c, "orders", "1", 1, 2, 3)
 	stop := make(chan struct{})
-	written := writeWithoutEnd(t, c, "orders", stop)
+	written := produceUntilStopped(t, c, "orders", stop)
 	defer func() {
 		close(stop)
 		<-written
@@ -61,7 +63,8 @@ func TestDashboardsFill(t *testing.T) {
 		kgo.AutoCommitInterval(100*time.Millisecond))
 	require.NoError(t, err)
 	defer reader.Close()
-	require.Eventually(t, func() bool { // what is slowest to come, twice: for rates
+	// Wait for two samples of the last metric to appear, since rates need two.
+	require.Eventually(t, func() bool {
 		reader.PollFetches(t.Context())
 		return len(p.query(`count_over_time(kafka_consumergroup_lag{topic="orders"}[5m]) > 1`)) > 0
 	}, time.Minute, 10*time.Millisecond)
@@ -72,16 +75,17 @@ func TestDashboardsFill(t *testing.T) {
 		var d dashboard
 		require.NoError(t, json.Unmarshal(text, &d))
 		fmt.Printf("\n%s (%s)\n", d.Title, filepath.Base(file))
-		known := p.variables(d.Templating.List)
-		for _, of := range d.Panels {
-			for _, one := range append([]panel{of}, of.Panels...) {
-				p.fill(one, known)
+		vars := p.resolveVariables(d.Templating.List)
+		for _, parent := range d.Panels {
+			for _, child := range append([]panel{parent}, parent.Panels...) {
+				p.checkPanel(child, vars)
 			}
 		}
 	}
 }
 
-// kubernetesJob is the one in the documentation, with brokers in the place of pods.
+// kubernetesJob returns the documented scrape job, with the test brokers as static targets instead
+// of pods.
 func kubernetesJob(t *testing.T, nodes *brokertest.Cluster) string {
 	t.Helper()
 	text, err := os.ReadFile("../docs/operations/monitoring.md")
@@ -100,26 +104,27 @@ func kubernetesJob(t *testing.T, nodes *brokertest.Cluster) string {
 	return found.ReplaceAllLiteralString(job, pods)
 }
 
-// query is the label sets of what an expression finds.
+// query evaluates a PromQL expression and returns the label sets of the results.
 func (p *prometheus) query(expression string) (found []map[string]string) {
-	var answer struct {
+	var response struct {
 		Status, Error string
 		Data          struct {
 			Result []struct{ Metric map[string]string }
 		}
 	}
-	if p.get("/api/v1/query?query="+url.QueryEscape(expression), &answer) {
-		require.Equal(p.t, "success", answer.Status, "%s: %s", expression, answer.Error)
+	if p.getJSON("/api/v1/query?query="+url.QueryEscape(expression), &response) {
+		require.Equal(p.t, "success", response.Status, "%s: %s", expression, response.Error)
 	}
-	for _, series := range answer.Data.Result {
+	for _, series := range response.Data.Result {
 		found = append(found, series.Metric)
 	}
 	return found
 }
 
-// variables chooses what Grafana would at first: all where that can be had, else the first value.
-func (p *prometheus) variables(list []variable) *strings.Replacer {
-	var known []string
+// resolveVariables picks Grafana's default for each dashboard variable: "All" if available,
+// otherwise the first value.
+func (p *prometheus) resolveVariables(list []dashboardVariable) *strings.Replacer {
+	var vars []string
 	for _, v := range list {
 		text, ok := v.Query.(string)
 		if v.Type != "query" || !ok {
@@ -127,20 +132,21 @@ func (p *prometheus) variables(list []variable) *strings.Replacer {
 		}
 		value := v.AllValue
 		if !v.IncludeAll {
-			value = p.first(strings.NewReplacer(known...).Replace(text), strings.NewReplacer(known...).Replace(strings.Trim(v.Regex, "/")))
-			require.NotEmpty(p.t, value, "the variable %s finds nothing", v.Name)
+			value = p.firstVariableValue(strings.NewReplacer(vars...).Replace(text), strings.NewReplacer(vars...).Replace(strings.Trim(v.Regex, "/")))
+			require.NotEmpty(p.t, value, "dashboard variable %s has no values", v.Name)
 		} else if value == "" {
 			value = ".*"
 		}
-		known = append(known, "${"+v.Name+"}", value, "$"+v.Name, value)
+		vars = append(vars, "${"+v.Name+"}", value, "$"+v.Name, value)
 	}
-	return strings.NewReplacer(known...)
+	return strings.NewReplacer(vars...)
 }
 
-// first is a variable's first value: what the expression finds, as Grafana writes it, and of that the group in the pattern.
-func (p *prometheus) first(text, pattern string) string {
+// firstVariableValue runs a variable's query, formats the results like Grafana and returns the
+// first capture group that pattern matches.
+func (p *prometheus) firstVariableValue(text, pattern string) string {
 	query := regexp.MustCompile(`^query_result\((.*)\)$`).FindStringSubmatch(text)
-	require.NotNil(p.t, query, "%s: only query_result is known here", text)
+	require.NotNil(p.t, query, "%s: only query_result is supported", text)
 	for _, labels := range p.query(query[1]) {
 		var all []string
 		for name, value := range labels {
@@ -154,17 +160,17 @@ func (p *prometheus) first(text, pattern string) string {
 	return ""
 }
 
-// fill prints whether a panel's queries find something.
-func (p *prometheus) fill(of panel, known *strings.Replacer) {
-	for _, target := range of.Targets {
-		if target.Expr == "" { // a row's
+// checkPanel prints whether each of a panel's queries returns data.
+func (p *prometheus) checkPanel(pnl panel, vars *strings.Replacer) {
+	for _, target := range pnl.Targets {
+		if target.Expr == "" { // Rows have no query.
 			continue
 		}
 		result := "fills"
-		if len(p.query(known.Replace(target.Expr))) == 0 {
+		if len(p.query(vars.Replace(target.Expr))) == 0 {
 			result = "EMPTY " + strings.Join(regexp.MustCompile(`\b[a-z]+(_[a-z]+)+\b`).FindAllString(target.Expr, 1), "")
-			require.NotContains(p.t, result, " kafka_", "%s: %s", of.Title, known.Replace(target.Expr))
+			require.NotContains(p.t, result, " kafka_", "%s: %s", pnl.Title, vars.Replace(target.Expr))
 		}
-		fmt.Printf("  %-40s %s\n", of.Title, result)
+		fmt.Printf("  %-40s %s\n", pnl.Title, result)
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"minikafka/brokertest"
 )
 
-const tokenSecret = "delegation.token.secret.key=of the cluster"
+const tokenSecret = "delegation.token.secret.key=cluster secret"
 
-func tokenFor(t *testing.T, client *kgo.Client, lifetime time.Duration, owner ...string) (login scram.Auth, secret []byte) {
+func createDelegationToken(t *testing.T, client *kgo.Client, lifetime time.Duration, owner ...string) (login scram.Auth, secret []byte) {
 	t.Helper()
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
 	if len(owner) > 0 {
@@ -29,69 +29,73 @@ func tokenFor(t *testing.T, client *kgo.Client, lifetime time.Duration, owner ..
 	return scram.Auth{User: resp.TokenID, Pass: base64.StdEncoding.EncodeToString(resp.HMAC), IsToken: true}, resp.HMAC
 }
 
-func TestADelegationTokenLogsInAsItsOwner(t *testing.T) {
+func TestDelegationTokenAuthenticatesAsOwner(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Nodes(t, 3, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "connection.failed.authentication.delay.ms=10", tokenSecret,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node;User:alice;User:ANONYMOUS")
-	alice := loggedIn(t, c.Addrs()[1], plainAs("alice", "alice-secret")) // not the controller's node
-	token, secret := tokenFor(t, alice, -1)
-	for _, addr := range c.Addrs() { // at once, on every node
-		client := loggedIn(t, addr, token.AsSha256Mechanism())
+	// Use a node that must forward to the controller.
+	alice := newSASLClient(t, c.Addrs()[1], plainMechanism("alice", "alice-secret"))
+	token, secret := createDelegationToken(t, alice, -1)
+	for _, addr := range c.Addrs() { // The token must work on every node immediately.
+		client := newSASLClient(t, addr, token.AsSha256Mechanism())
 		_, err := kmsg.NewPtrListGroupsRequest().RequestWith(t.Context(), client)
 		require.NoError(t, err)
-		require.NoError(t, loggedIn(t, addr, token.AsSha512Mechanism()).Ping(t.Context()))
+		require.NoError(t, newSASLClient(t, addr, token.AsSha512Mechanism()).Ping(t.Context()))
 	}
-	client := loggedIn(t, c.Addrs()[0], token.AsSha256Mechanism())
+	client := newSASLClient(t, c.Addrs()[0], token.AsSha256Mechanism())
 	topics := kmsg.NewPtrCreateTopicsRequest()
 	topics.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "alices", NumPartitions: 1, ReplicationFactor: 1}}
 	created, err := topics.RequestWith(t.Context(), client)
 	require.NoError(t, err)
-	require.Zero(t, created.Topics[0].ErrorCode, "the owner may do everything")
+	require.Zero(t, created.Topics[0].ErrorCode, "the token must have its owner's permissions")
 	another, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(t.Context(), client)
 	require.NoError(t, err)
-	require.Equal(t, kerr.DelegationTokenRequestNotAllowed.Code, another.ErrorCode, "a token makes no other")
+	require.Equal(t, kerr.DelegationTokenRequestNotAllowed.Code, another.ErrorCode, "a token-authenticated client must not create tokens")
 
 	for name, wrong := range map[string]scram.Auth{
-		"another secret":         {User: token.User, Pass: "wrong", IsToken: true},
-		"an unknown token":       {User: "AAAAAAAAAAAAAAAAAAAAAA", Pass: token.Pass, IsToken: true},
-		"no token at all":        {User: "", Pass: token.Pass, IsToken: true},
-		"a token as a user":      {User: token.User, Pass: token.Pass},
-		"the owner, not a token": {User: "alice", Pass: token.Pass, IsToken: true},
+		"wrong HMAC":                        {User: token.User, Pass: "wrong", IsToken: true},
+		"unknown token ID":                  {User: "AAAAAAAAAAAAAAAAAAAAAA", Pass: token.Pass, IsToken: true},
+		"empty token ID":                    {User: "", Pass: token.Pass, IsToken: true},
+		"token without tokenauth extension": {User: token.User, Pass: token.Pass},
+		"owner name as token ID":            {User: "alice", Pass: token.Pass, IsToken: true},
 	} {
-		require.Error(t, loggedIn(t, c.Addrs()[0], wrong.AsSha256Mechanism()).Ping(t.Context()), name)
+		require.Error(t, newSASLClient(t, c.Addrs()[0], wrong.AsSha256Mechanism()).Ping(t.Context()), name)
 	}
-	group, _ := tokenFor(t, alice, -1, "Group", "node")
-	require.ErrorIs(t, loggedIn(t, c.Addrs()[0], group.AsSha256Mechanism()).Ping(t.Context()), kerr.SaslAuthenticationFailed, "a group is not the user of its name")
-	end := kmsg.NewPtrExpireDelegationTokenRequest()
-	end.HMAC, end.ExpiryPeriodMillis = secret, -1
-	ended, err := end.RequestWith(t.Context(), alice)
+	group, _ := createDelegationToken(t, alice, -1, "Group", "node")
+	require.ErrorIs(t, newSASLClient(t, c.Addrs()[0], group.AsSha256Mechanism()).Ping(t.Context()), kerr.SaslAuthenticationFailed, "a Group principal must not authenticate as the User with the same name")
+	expire := kmsg.NewPtrExpireDelegationTokenRequest()
+	expire.HMAC, expire.ExpiryPeriodMillis = secret, -1
+	expired, err := expire.RequestWith(t.Context(), alice)
 	require.NoError(t, err)
-	require.Zero(t, ended.ErrorCode)
+	require.Zero(t, expired.ErrorCode)
 	for _, addr := range c.Addrs() {
-		require.ErrorIs(t, loggedIn(t, addr, token.AsSha256Mechanism()).Ping(t.Context()), kerr.SaslAuthenticationFailed)
+		require.ErrorIs(t, newSASLClient(t, addr, token.AsSha256Mechanism()).Ping(t.Context()), kerr.SaslAuthenticationFailed)
 	}
 }
 
-func TestWithItsTokenALoginEnds(t *testing.T) {
-	b := brokertest.Start(t, withLogins(tokenSecret)...)
-	token, _ := tokenFor(t, loggedIn(t, b.Addr, plainAs("alice", "alice-secret")), 10*time.Minute)
-	client := loggedIn(t, b.Addr, token.AsSha256Mechanism())
+func TestSASLSessionExpiresWithDelegationToken(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, saslProperties(tokenSecret)...)
+	token, _ := createDelegationToken(t, newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret")), 10*time.Minute)
+	client := newSASLClient(t, b.Addr, token.AsSha256Mechanism())
 	require.NoError(t, client.Ping(t.Context()))
 	b.Clock().Advance(11 * time.Minute)
 	require.Error(t, client.Ping(t.Context()))
-	b.Clock().Advance(time.Hour)        // delegation.token.expiry.check.interval.ms
-	require.Eventually(t, func() bool { // the controller deletes it
-		shown, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(t.Context(), loggedIn(t, b.Addr, plainAs("node", "node-secret")))
+	b.Clock().Advance(time.Hour)        // Advance past delegation.token.expiry.check.interval.ms.
+	require.Eventually(t, func() bool { // The controller removes the expired token.
+		described, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(t.Context(), newSASLClient(t, b.Addr, plainMechanism("node", "node-secret")))
 		require.NoError(t, err)
-		return len(shown.TokenDetails) == 0
+		return len(described.TokenDetails) == 0
 	}, 10*time.Second, 50*time.Millisecond)
 }
 
-func TestTokensOfOthersTakeARight(t *testing.T) {
-	b := brokertest.Start(t, withLogins(tokenSecret, "super.users=User:node;User:ANONYMOUS",
+func TestDelegationTokensOfOtherUsersRequireACLs(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, saslProperties(tokenSecret, "super.users=User:node;User:ANONYMOUS",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")...)
-	node, alice := loggedIn(t, b.Addr, plainAs("node", "node-secret")), loggedIn(t, b.Addr, plainAs("alice", "alice-secret"))
+	node, alice := newSASLClient(t, b.Addr, plainMechanism("node", "node-secret")), newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret"))
 	create := func(owner string) *kmsg.CreateDelegationTokenResponse {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
 		kind := "User"
@@ -100,7 +104,7 @@ func TestTokensOfOthersTakeARight(t *testing.T) {
 		require.NoError(t, err)
 		return resp
 	}
-	sees := func() (owners []string) {
+	visibleOwners := func() (owners []string) {
 		resp, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(t.Context(), alice)
 		require.NoError(t, err)
 		for _, token := range resp.TokenDetails {
@@ -118,17 +122,17 @@ func TestTokensOfOthersTakeARight(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, resp.Results[0].ErrorCode)
 	}
-	require.Zero(t, create("alice").ErrorCode, "one's own takes none")
+	require.Zero(t, create("alice").ErrorCode, "creating a token for oneself needs no ACL")
 	require.Equal(t, kerr.DelegationTokenAuthorizationFailed.Code, create("carol").ErrorCode)
-	token, _ := tokenFor(t, node, -1)
-	require.Equal(t, []string{"alice"}, sees())
+	token, _ := createDelegationToken(t, node, -1)
+	require.Equal(t, []string{"alice"}, visibleOwners())
 	allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken, token.User)
-	require.ElementsMatch(t, []string{"alice", "node"}, sees())
+	require.ElementsMatch(t, []string{"alice", "node"}, visibleOwners())
 
 	allow(kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, "User:carol")
 	require.Zero(t, create("carol").ErrorCode)
-	tokenFor(t, node, -1)
-	require.ElementsMatch(t, []string{"alice", "node", "carol"}, sees(), "who has asked for a token sees it")
+	createDelegationToken(t, node, -1)
+	require.ElementsMatch(t, []string{"alice", "node", "carol"}, visibleOwners(), "the requester of a token can describe it")
 	allow(kmsg.ACLOperationDescribeTokens, kmsg.ACLResourceTypeUser, "User:node")
-	require.ElementsMatch(t, []string{"alice", "node", "carol", "node"}, sees())
+	require.ElementsMatch(t, []string{"alice", "node", "carol", "node"}, visibleOwners())
 }

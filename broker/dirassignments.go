@@ -16,29 +16,29 @@ import (
 // maxAssignmentsPerRequest limits the partitions in one AssignReplicasToDirs request.
 const maxAssignmentsPerRequest = 10_000
 
-// writePlaces has the controller write down in which directories replicas of ours are. epoch is that of our
-// registration, be it the last life's.
-func (b *Broker) writePlaces(ctx context.Context, epoch int64, places []replication.Place) error {
-	for part := range slices.Chunk(places, maxAssignmentsPerRequest) {
-		if err := b.writeSomePlaces(ctx, epoch, part); err != nil {
+// sendDirAssignments reports the log directories of local replicas to the controller (KIP-858).
+// epoch is the broker epoch of the latest registration, which may be the previous incarnation's.
+func (b *Broker) sendDirAssignments(ctx context.Context, epoch int64, assignments []replication.Place) error {
+	for part := range slices.Chunk(assignments, maxAssignmentsPerRequest) {
+		if err := b.sendDirAssignmentBatch(ctx, epoch, part); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *Broker) writeSomePlaces(ctx context.Context, epoch int64, places []replication.Place) error {
+func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assignments []replication.Place) error {
 	type topic struct{ directory, id metadata.UUID }
 	partitions := map[topic][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
-	for _, p := range places {
-		in := topic{p.Directory, p.Topic}
-		partitions[in] = append(partitions[in], kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{Partition: p.Partition})
+	for _, p := range assignments {
+		key := topic{p.Directory, p.Topic}
+		partitions[key] = append(partitions[key], kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{Partition: p.Partition})
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID, req.BrokerEpoch = b.nodeID, epoch
-	for in, list := range partitions {
+	for key, list := range partitions {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
-			ID: in.directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: in.id, Partitions: list}},
+			ID: key.directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: key.id, Partitions: list}},
 		})
 	}
 	resp, err := b.cluster.Request(ctx, req)
@@ -48,71 +48,75 @@ func (b *Broker) writeSomePlaces(ctx context.Context, epoch int64, places []repl
 	return kerr.ErrorForCode(resp.(*kmsg.AssignReplicasToDirsResponse).ErrorCode)
 }
 
-// untold is where replicas are, as far as the controller has yet to write it down. The zero value is ready.
-type untold struct {
-	mu      sync.Mutex
-	places  map[replication.Place]metadata.UUID // the newest directory of each; there is none in the key
-	telling bool                                // somebody is at it
+// pendingDirAssignments holds the directory assignments that the controller has not acknowledged
+// yet, like Apache Kafka's AssignmentsManager. The zero value is ready to use.
+type pendingDirAssignments struct {
+	mu sync.Mutex
+	// Latest directory per partition; the key's Directory is unset.
+	dirs    map[replication.Place]metadata.UUID
+	sending bool // A goroutine is sending the pending assignments.
 }
 
-// add says whether the caller has to tell all of them.
-func (u *untold) add(places []replication.Place) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.places == nil {
-		u.places = map[replication.Place]metadata.UUID{}
+// add queues assignments and reports whether the caller must become the sender.
+func (d *pendingDirAssignments) add(assignments []replication.Place) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.dirs == nil {
+		d.dirs = map[replication.Place]metadata.UUID{}
 	}
-	for _, p := range places {
-		u.places[replication.Place{Topic: p.Topic, Partition: p.Partition}] = p.Directory
+	for _, p := range assignments {
+		d.dirs[replication.Place{Topic: p.Topic, Partition: p.Partition}] = p.Directory
 	}
-	tells := !u.telling
-	u.telling = true
-	return tells
+	mustSend := !d.sending
+	d.sending = true
+	return mustSend
 }
 
-// next is empty when all are told.
-func (u *untold) next() (places []replication.Place) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for p, directory := range u.places {
+// nextBatch returns all pending assignments. If there are none, the caller stops being the sender.
+func (d *pendingDirAssignments) nextBatch() (assignments []replication.Place) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for p, directory := range d.dirs {
 		p.Directory = directory
-		places = append(places, p)
+		assignments = append(assignments, p)
 	}
-	u.telling = len(places) > 0
-	return places
+	d.sending = len(assignments) > 0
+	return assignments
 }
 
-// told forgets places, but not where a replica has moved on.
-func (u *untold) told(places []replication.Place) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for _, p := range places {
-		if key := (replication.Place{Topic: p.Topic, Partition: p.Partition}); u.places[key] == p.Directory {
-			delete(u.places, key)
+// acknowledge removes the given assignments, unless the replica has since moved to another
+// directory.
+func (d *pendingDirAssignments) acknowledge(assignments []replication.Place) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, p := range assignments {
+		if key := (replication.Place{Topic: p.Topic, Partition: p.Partition}); d.dirs[key] == p.Directory {
+			delete(d.dirs, key)
 		}
 	}
 }
 
-// placedAgain is the pause after the controller did not write down where logs are.
-const placedAgain = 5 * time.Second
+// dirAssignmentBackoff is the delay before a failed AssignReplicasToDirs request is retried.
+const dirAssignmentBackoff = 5 * time.Second
 
-// placed is told where the logs of new partitions are, or that one is lost. It does not give up: of a directory that fails, the controller has
-// others lead what it knows to be there.
-func (b *Broker) placed(ctx context.Context, places []replication.Place) {
-	if !b.untold.add(places) {
+// onDirsAssigned reports the directories of new logs, or the loss of a log, to the controller. It
+// retries until ctx is done, because on a directory failure the controller moves leadership only
+// for the partitions it knows to be in that directory.
+func (b *Broker) onDirsAssigned(ctx context.Context, assignments []replication.Place) {
+	if !b.dirAssignments.add(assignments) {
 		return
 	}
-	for places = b.untold.next(); len(places) > 0; places = b.untold.next() {
-		err := b.writePlaces(ctx, b.epoch(), places)
+	for assignments = b.dirAssignments.nextBatch(); len(assignments) > 0; assignments = b.dirAssignments.nextBatch() {
+		err := b.sendDirAssignments(ctx, b.brokerEpoch(), assignments)
 		switch {
 		case err == nil:
-			b.untold.told(places)
+			b.dirAssignments.acknowledge(assignments)
 			continue
 		case ctx.Err() != nil:
 			return
 		}
-		b.o.Logger.Warn("cannot write down the directories of logs", "logs", len(places), "error", err)
-		timer := b.o.Clock.NewTimer(placedAgain)
+		b.opts.Logger.Warn("failed to report log directory assignments to the controller; retrying", "logs", len(assignments), "error", err)
+		timer := b.opts.Clock.NewTimer(dirAssignmentBackoff)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():

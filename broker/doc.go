@@ -1,15 +1,17 @@
-// Package broker is the embeddable Kafka broker: it wires logs, metadata quorum, partitions and
-// handlers together and serves the Kafka protocol on its listeners.
+// Package broker is the embeddable Kafka broker. It wires together the log store, the metadata
+// quorum, replication, the coordinators and the request handlers, and starts and stops them in
+// order.
 //
-//	b, err := broker.New(broker.Options{Config: values}) // config.Load makes the values
+//	b, err := broker.New(broker.Options{Config: values}) // values come from config.Load
 //	if err := b.Start(ctx); err != nil { … }
 //	defer b.Stop(ctx)
 //
-// A connection is one goroutine. It takes every complete request out of what one read returned,
-// answers in the order of the requests, and holds no buffer while it is idle.
+// Its subpackages are:
 //
-// A tour of the code begins here. The documentation of each package ends with the next one to read. `go doc` shows it:
-// `go doc minikafka/handlers`. If Kafka is new to you, begin with docs/learn/en.
-//
-// Next: [minikafka/handlers], which answers the requests.
+//	lifecycle             registration, heartbeats and controlled shutdown
+//	internal/network      listeners, connections, TLS, SASL and request memory
+//	internal/interbroker  WriteTxnMarkers and AddPartitionsToTxn between brokers
+//	internal/httpserver   HTTP server, Host and Origin checks, pprof
+//	internal/metrics      Prometheus metrics
+//	internal/testapi      fault injection, clock, reset and snapshot endpoints
 package broker

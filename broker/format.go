@@ -5,10 +5,10 @@ import (
 	"errors"
 )
 
-// Format prepares the log directories that are empty for a first start, as Kafka's `storage format` does. Nothing is served. The
-// directories' own cluster must be o.ClusterID, if they have one.
+// Format initializes empty log directories, like `kafka-storage format`, without starting the
+// broker. It returns an error if a directory belongs to a cluster other than o.ClusterID.
 func Format(ctx context.Context, o Options) error {
-	o.formats, o.Fatal = true, func(error) {} // nothing runs that could be stopped
+	o.formatOnly, o.Fatal = true, func(error) {} // There is no running broker to stop.
 	b, err := New(o)
 	if err != nil {
 		return err

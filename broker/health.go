@@ -13,121 +13,126 @@ import (
 	"minikafka/config"
 )
 
-// What programs ask that look after a process: restart it (/livez), send clients to it (/readyz), wait for it (/startupz).
+// This file implements the liveness (/livez), readiness (/readyz) and startup (/startupz) probes.
 
-// phase is how far a node is. Its text is what the node does then.
+// phase is a stage of a node's startup or shutdown.
 type phase int32
 
 const (
 	phaseNew phase = iota
-	phaseLogs
-	phaseCluster
-	phaseBroker
-	phaseServing
+	phaseOpeningLogDirs
+	phaseWaitingForMetadata
+	phaseLoadingPartitions
+	phaseRunning
 	phaseStopping
 )
 
-// String says what the node does.
+// String returns the phase's name as reported in Health.Phase.
 func (p phase) String() string {
 	return [...]string{
-		"has not begun", "opens its log directories", "waits for the metadata of its cluster, from the controllers",
-		"takes over its partitions", "serves", "stops",
+		"new", "opening_log_dirs", "waiting_for_metadata",
+		"loading_partitions", "running", "stopping",
 	}[p]
 }
 
-// progress is written by Start and Stop alone. What a phase stands on is there for whoever sees the phase.
-type progress struct {
-	phase  atomic.Int32
-	opened atomic.Int64 // when the broker began to open its partitions' logs, in nanoseconds since 1970
+// startupProgress tracks the current phase. Only Start and Stop write it. A goroutine that observes
+// a phase may read the Broker fields that were set before that phase began.
+type startupProgress struct {
+	phase     atomic.Int32
+	loadStart atomic.Int64 // When partition loading started, in Unix nanoseconds.
 }
 
-func (p *progress) now() phase { return phase(p.phase.Load()) }
+func (p *startupProgress) currentPhase() phase { return phase(p.phase.Load()) }
 
-func (p *progress) enter(next phase) {
-	if next == phaseBroker {
-		p.opened.Store(time.Now().UnixNano())
+func (p *startupProgress) setPhase(next phase) {
+	if next == phaseLoadingPartitions {
+		p.loadStart.Store(time.Now().UnixNano())
 	}
 	p.phase.Store(int32(next))
 }
 
-// Health is how a node is, as /startupz and /readyz?verbose show it.
+// Health is a node's health status, as returned by /startupz and /readyz?verbose.
 type Health struct {
 	Ready   bool     `json:"ready"`
-	Reasons []string `json:"reasons"` // why it is not ready; empty when it is
+	Reasons []string `json:"reasons"` // Why the node is not ready; empty if it is ready.
 	Started bool     `json:"started"`
-	Doing   string   `json:"doing"`
-	State   string   `json:"state,omitempty"` // Kafka's name of the broker's state; none on a node that is a controller alone
-	// Logs are those of the broker's partitions. A start after a kill verifies them; clients are served meanwhile, and wait for a
-	// log that they need.
+	Phase   string   `json:"phase"` // Startup phase, such as "loading_partitions" or "running".
+	// Kafka's BrokerState name; empty on a dedicated controller.
+	State string `json:"state,omitempty"`
+	// Logs reports the progress of log loading. After an unclean shutdown, logs are recovered while
+	// clients are served; a request waits only for the logs it needs.
 	Logs LogsHealth `json:"logs"`
 }
 
-// LogsHealth is how many logs there are, and how many can be used at once.
+// LogsHealth reports how many of the broker's partition logs have been opened.
 type LogsHealth struct {
 	Total  int `json:"total"`
 	Opened int `json:"opened"`
-	// SecondsLeft until all are open, if it goes on as it did so far; 0 when they are.
+	// SecondsLeft estimates the remaining loading time from the rate so far. It is 0 once all logs
+	// are open.
 	SecondsLeft float64 `json:"secondsLeft"`
 }
 
-// Health may be called at any time.
+// Health returns the node's current health. It may be called at any time, from any goroutine.
 func (b *Broker) Health() Health {
-	now := b.progress.now()
-	h := Health{Reasons: []string{}, Doing: now.String(), Started: now == phaseServing}
-	if now != phaseServing {
-		h.Reasons = append(h.Reasons, "the node "+now.String())
+	current := b.progress.currentPhase()
+	h := Health{Reasons: []string{}, Phase: current.String(), Started: current == phaseRunning}
+	if current != phaseRunning {
+		h.Reasons = append(h.Reasons, "node is in phase "+current.String())
 	}
-	if (now == phaseBroker || now == phaseServing) && config.IsBroker(b.o.Config) {
-		b.brokerHealth(&h)
+	if (current == phaseLoadingPartitions || current == phaseRunning) && config.IsBroker(b.opts.Config) {
+		b.addBrokerHealth(&h)
 	}
 	h.Ready = len(h.Reasons) == 0
 	return h
 }
 
-// AwaitBrokers waits until this node knows so many brokers that serve. A start ends when the controllers have unfenced the
-// broker, and the others hear of it a moment later. Valid after Start.
+// AwaitBrokers blocks until this node's metadata shows at least n unfenced brokers, or ctx is done.
+// It is useful because other nodes learn of a broker slightly after its Start has returned. It is
+// valid after Start.
 func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
 	for {
-		known := 0
-		for one := range b.cluster.Image().Brokers() {
-			if !one.Fenced {
-				known++
+		unfenced := 0
+		for registration := range b.cluster.Image().Brokers() {
+			if !registration.Fenced {
+				unfenced++
 			}
 		}
-		if known >= n {
+		if unfenced >= n {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("node %d knows %d of %d brokers: %w", b.nodeID, known, n, context.Cause(ctx))
+			return fmt.Errorf("node %d sees only %d of %d brokers unfenced: %w", b.nodeID, unfenced, n, context.Cause(ctx))
 		case <-time.After(time.Millisecond):
 		}
 	}
 }
 
-// brokerHealth adds what only a broker has.
-func (b *Broker) brokerHealth(h *Health) {
+// addBrokerHealth adds the log loading, lifecycle and ISR status to h.
+func (b *Broker) addBrokerHealth(h *Health) {
 	h.Logs.Total, h.Logs.Opened = b.partitions.Opened()
-	if left := h.Logs.Total - h.Logs.Opened; left > 0 && h.Logs.Opened > 0 {
-		h.Logs.SecondsLeft = time.Since(time.Unix(0, b.progress.opened.Load())).Seconds() * float64(left) / float64(h.Logs.Opened)
+	if remaining := h.Logs.Total - h.Logs.Opened; remaining > 0 && h.Logs.Opened > 0 {
+		h.Logs.SecondsLeft = time.Since(time.Unix(0, b.progress.loadStart.Load())).Seconds() * float64(remaining) / float64(h.Logs.Opened)
 	}
-	if l := b.life.Load(); l != nil {
+	if l := b.lifecycle.Load(); l != nil {
 		state, unregistered := l.State()
 		h.State = state.String()
 		switch {
 		case unregistered:
-			h.Reasons = append(h.Reasons, "the broker was taken out of the cluster: start it again to bring it back")
+			h.Reasons = append(h.Reasons, "broker was unregistered; restart it to rejoin the cluster")
 		case state != lifecycle.BrokerRunning:
-			h.Reasons = append(h.Reasons, "the controllers have not unfenced the broker: its state is "+h.State)
+			h.Reasons = append(h.Reasons, "broker is not RUNNING; its state is "+h.State)
 		}
 	}
-	if behind, example := b.behind(); behind > 0 {
-		h.Reasons = append(h.Reasons, fmt.Sprintf("%d of the broker's replicas are not in sync, such as that of %s", behind, example))
+	if n, example := b.outOfSyncReplicas(); n > 0 {
+		h.Reasons = append(h.Reasons, fmt.Sprintf("replicas not in the ISR: %d (for example %s)", n, example))
 	}
 }
 
-// behind counts the replicas of this broker that another leads, and that are not in sync.
-func (b *Broker) behind() (n int, example string) {
+// outOfSyncReplicas returns the number of local replicas outside the ISR, and the name of one of
+// them.
+func (b *Broker) outOfSyncReplicas() (n int, example string) {
 	for t := range b.cluster.Image().Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
@@ -142,25 +147,27 @@ func (b *Broker) behind() (n int, example string) {
 }
 
 func (b *Broker) mountHealth(mux *http.ServeMux) {
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answerHealth(w, true, map[string]bool{"alive": true}) })
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) {
+		writeHealthResponse(w, true, map[string]bool{"alive": true})
+	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		h := b.Health()
 		if r.URL.Query().Has("verbose") {
-			answerHealth(w, h.Ready, h)
+			writeHealthResponse(w, h.Ready, h)
 			return
 		}
-		answerHealth(w, h.Ready, struct {
+		writeHealthResponse(w, h.Ready, struct {
 			Ready   bool     `json:"ready"`
 			Reasons []string `json:"reasons"`
 		}{h.Ready, h.Reasons})
 	})
 	mux.HandleFunc("GET /startupz", func(w http.ResponseWriter, _ *http.Request) {
 		h := b.Health()
-		answerHealth(w, h.Started, h)
+		writeHealthResponse(w, h.Started, h)
 	})
 }
 
-func answerHealth(w http.ResponseWriter, ok bool, body any) {
+func writeHealthResponse(w http.ResponseWriter, ok bool, body any) {
 	status := http.StatusOK
 	if !ok {
 		status = http.StatusServiceUnavailable

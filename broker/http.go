@@ -18,14 +18,14 @@ import (
 func (b *Broker) startHTTP() (err error) {
 	mux := http.NewServeMux()
 	b.mountHealth(mux)
-	mux.Handle("GET /metrics", metrics.Handler(b.o.Logger, b.metricSources))
+	mux.Handle("GET /metrics", metrics.Handler(b.opts.Logger, b.metricSources))
 	b.testAPI.Mount(mux)
-	if b.o.HTTP != nil {
+	if b.opts.HTTP != nil {
 		// Build the handler on first use: most brokers never need it, and it would slow startup.
-		fallback := sync.OnceValue(func() http.Handler { return b.o.HTTP(b) })
+		fallback := sync.OnceValue(func() http.Handler { return b.opts.HTTP(b) })
 		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fallback().ServeHTTP(w, r) })
 	}
-	opts := httpserver.Options{Config: b.o.Config, DefaultAddress: b.o.HTTPDefault, Listen: b.o.Listen, Logger: b.o.Logger}
+	opts := httpserver.Options{Config: b.opts.Config, DefaultAddress: b.opts.HTTPDefault, Listen: b.opts.Listen, Logger: b.opts.Logger}
 	for _, e := range b.Endpoints() {
 		opts.AdvertisedHosts = append(opts.AdvertisedHosts, e.Host)
 	}
@@ -37,18 +37,18 @@ func (b *Broker) startHTTP() (err error) {
 // after Start.
 func (b *Broker) HTTPAddress() string { return b.http.Address() }
 
-// FromThisMachine reports whether r came from a program on the broker's host, and shows no sign of
+// IsLocalRequest reports whether r came from a program on the broker's host, and shows no sign of
 // having been relayed by a proxy or triggered by a remote web page.
 func FromThisMachine(r *http.Request) bool { return httpserver.IsLocalRequest(r) }
 
 // metricSources returns the components that are safe to read in the current startup phase.
 func (b *Broker) metricSources() metrics.Sources {
-	current := b.progress.now()
+	current := b.progress.currentPhase()
 	s := metrics.Sources{
-		NodeID: b.nodeID, Running: current == phaseServing, Lifecycle: b.life.Load(),
+		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(),
 		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic,
 	}
-	if current == phaseBroker || current == phaseServing {
+	if current == phaseLoadingPartitions || current == phaseRunning {
 		s.Image, s.Store, s.Partitions = b.cluster.Image(), b.store, b.partitions
 		s.Controller, _ = b.cluster.(*controller.Controller)
 	}
@@ -60,12 +60,12 @@ func (b *Broker) metricSources() metrics.Sources {
 
 func (b *Broker) newTestAPI() *testapi.API {
 	return testapi.New(testapi.Options{
-		Clock:               b.o.Clock,
-		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.o.Config)),
-		CreateInitialTopics: func(ctx context.Context) { b.tryToCreate(ctx, b.o.Topics) },
+		Clock:               b.opts.Clock,
+		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
+		CreateInitialTopics: func(ctx context.Context) { b.tryCreateTopics(ctx, b.opts.Topics) },
 		Node: func() (testapi.Node, error) {
-			if current := b.progress.now(); current != phaseServing {
-				return testapi.Node{}, errors.New("the node " + current.String())
+			if current := b.progress.currentPhase(); current != phaseRunning {
+				return testapi.Node{}, errors.New("node is in phase " + current.String())
 			}
 			return testapi.Node{Cluster: b.cluster, Partitions: b.partitions, Groups: b.groups, Handlers: b.handlers}, nil
 		},

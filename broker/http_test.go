@@ -16,11 +16,13 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 )
 
-// newHTTP is a broker that is not started, and whose answer to all that is not its own is "mounted".
-func newHTTP(t *testing.T, o broker.Options, properties ...string) *broker.Broker {
+// newHTTPBroker returns an unstarted in-memory broker. By default its Options.HTTP handler responds
+// with "mounted".
+func newHTTPBroker(t *testing.T, o broker.Options, properties ...string) *broker.Broker {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{
 		Defaults: config.Dev("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
@@ -38,15 +40,16 @@ func newHTTP(t *testing.T, o broker.Options, properties ...string) *broker.Broke
 	return b
 }
 
-func startHTTP(t *testing.T, o broker.Options, properties ...string) *broker.Broker {
+func startHTTPBroker(t *testing.T, o broker.Options, properties ...string) *broker.Broker {
 	t.Helper()
-	b := newHTTP(t, o, properties...)
+	b := newHTTPBroker(t, o, properties...)
 	require.NoError(t, b.Start(t.Context()))
 	return b
 }
 
-// ask sends a request with headers, "Name: value" each; that of Host is the request's.
-func ask(t *testing.T, b *broker.Broker, method, path string, headers ...string) (status int, body string) {
+// httpRequest sends a request to the broker's HTTP server. Headers have the form "Name: value" and
+// may include Host.
+func httpRequest(t *testing.T, b *broker.Broker, method, path string, headers ...string) (status int, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, "http://"+b.HTTPAddress()+path, nil)
 	require.NoError(t, err)
@@ -65,9 +68,9 @@ func ask(t *testing.T, b *broker.Broker, method, path string, headers ...string)
 	return resp.StatusCode, string(text)
 }
 
-func TestHTTPPortServesWhatIsMountedUntilTheBrokerEnds(t *testing.T) {
-	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
-	status, body := ask(t, b, http.MethodGet, "/api/v1/anything")
+func TestHTTPServesCustomHandlerUntilStop(t *testing.T) {
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
+	status, body := httpRequest(t, b, http.MethodGet, "/api/v1/anything")
 	require.Equal(t, http.StatusOK, status)
 	require.Equal(t, "mounted", body)
 	require.NoError(t, b.Stop(t.Context()))
@@ -75,11 +78,11 @@ func TestHTTPPortServesWhatIsMountedUntilTheBrokerEnds(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestARequestThatWouldGoOnForEverEndsWithTheBroker(t *testing.T) {
-	begun := make(chan struct{})
-	b := startHTTP(t, broker.Options{HTTP: func(*broker.Broker) http.Handler {
+func TestStopCancelsStreamingHTTPRequests(t *testing.T) {
+	started := make(chan struct{})
+	b := startHTTPBroker(t, broker.Options{HTTP: func(*broker.Broker) http.Handler {
 		return http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			close(begun)
+			close(started)
 			<-r.Context().Done()
 		})
 	}}, "minikafka.http.listeners=127.0.0.1:0")
@@ -90,14 +93,14 @@ func TestARequestThatWouldGoOnForEverEndsWithTheBroker(t *testing.T) {
 			_ = resp.Body.Close()
 		}
 	}()
-	<-begun
+	<-started
 	require.NoError(t, b.Stop(t.Context()))
 	<-ended
 }
 
-// A page elsewhere may lead here by a link, and that is all.
-func TestPagesOfOthersAreRefused(t *testing.T) {
-	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.hosts=kafka.example.org")
+// The only cross-origin request allowed is top-level navigation.
+func TestHTTPRejectsCrossOriginAndUnknownHostRequests(t *testing.T) {
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.hosts=kafka.example.org")
 	const get, post = http.MethodGet, http.MethodPost
 	for _, c := range []struct {
 		method  string
@@ -105,7 +108,7 @@ func TestPagesOfOthersAreRefused(t *testing.T) {
 		status  int
 	}{
 		{get, "", 200},
-		{post, "", 200}, // curl
+		{post, "", 200}, // A non-browser client such as curl.
 		{get, "Host: localhost:8080", 200},
 		{get, "Host: [::1]:8080", 200},
 		{get, "Host: minikafka-0.minikafka.default.svc", 200},
@@ -116,57 +119,62 @@ func TestPagesOfOthersAreRefused(t *testing.T) {
 		{get, "Sec-Fetch-Site: same-origin", 200},
 		{post, "Sec-Fetch-Site: same-origin", 200},
 		{get, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: navigate\nSec-Fetch-Dest: document", 200},
-		{get, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: navigate\nSec-Fetch-Dest: iframe", 403}, // needs no click
-		{post, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: navigate", 403},                        // a form
-		{get, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: no-cors", 403},                          // an image
+		// Frames load without user action.
+		{get, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: navigate\nSec-Fetch-Dest: iframe", 403},
+		// Form submission.
+		{post, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: navigate", 403},
+		// Image request.
+		{get, "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: no-cors", 403},
 		{get, "Sec-Fetch-Site: same-site\nSec-Fetch-Mode: cors", 403},
 		{post, "Origin: http://example.org", 403},
 		{get, "Origin: http://example.org", 403},
 		{get, "Origin: null", 403},
 		{post, "Host: localhost:8080\nOrigin: http://localhost:8080", 200},
 	} {
-		status, body := ask(t, b, c.method, "/", strings.FieldsFunc(c.headers, func(r rune) bool { return r == '\n' })...)
+		status, body := httpRequest(t, b, c.method, "/", strings.FieldsFunc(c.headers, func(r rune) bool { return r == '\n' })...)
 		require.Equal(t, c.status, status, "%s %q: %s", c.method, c.headers, body)
 	}
 }
 
-func TestWhoCountsAsTheBrokersOwnMachine(t *testing.T) {
+func TestIsLocalRequest(t *testing.T) {
 	for _, c := range []struct {
-		what, from, host string
+		desc, from, host string
 		header           string
-		old, want        bool
+		http10, want     bool
 	}{
-		{what: "curl", from: "127.0.0.1:5000", host: "localhost:8080", want: true},
-		{what: "IPv6", from: "[::1]:5000", host: "[::1]:8080", want: true},
-		{what: "mapped IPv4", from: "[::ffff:127.0.0.1]:5000", host: "127.0.0.1:8080", want: true},
-		{what: "its browser", from: "127.0.0.1:5000", host: "localhost:8080", header: "Origin: http://localhost:8080", want: true},
-		{what: "another machine", from: "192.0.2.7:5000", host: "localhost:8080"},
-		{what: "a page whose name points here, in a network whose DNS lies", from: "127.0.0.1:5000", host: "login.internal:8080"},
-		{what: "a browser through a proxy that says nothing", from: "127.0.0.1:5000", host: "127.0.0.1:8080", header: "Origin: https://kafka.example.org"},
-		{what: "nginx with proxy_pass alone", from: "127.0.0.1:5000", host: "127.0.0.1:8080", old: true},
-		{what: "a proxy", from: "127.0.0.1:5000", host: "localhost", header: "X-Forwarded-For: 192.0.2.7"},
-		{what: "HAProxy, which leaves the client's own header before its own", from: "127.0.0.1:5000", host: "localhost", header: "X-Forwarded-For: "},
-		{what: "a proxy that names only itself", from: "127.0.0.1:5000", host: "localhost", header: "Via: 1.1 proxy"},
+		{desc: "curl", from: "127.0.0.1:5000", host: "localhost:8080", want: true},
+		{desc: "IPv6", from: "[::1]:5000", host: "[::1]:8080", want: true},
+		{desc: "mapped IPv4", from: "[::ffff:127.0.0.1]:5000", host: "127.0.0.1:8080", want: true},
+		{desc: "local browser", from: "127.0.0.1:5000", host: "localhost:8080", header: "Origin: http://localhost:8080", want: true},
+		{desc: "remote host", from: "192.0.2.7:5000", host: "localhost:8080"},
+		{desc: "DNS rebinding with an internal name", from: "127.0.0.1:5000", host: "login.internal:8080"},
+		{desc: "browser behind a proxy without forwarding headers", from: "127.0.0.1:5000", host: "127.0.0.1:8080", header: "Origin: https://kafka.example.org"},
+		{desc: "nginx with only proxy_pass", from: "127.0.0.1:5000", host: "127.0.0.1:8080", http10: true},
+		{desc: "proxy with X-Forwarded-For", from: "127.0.0.1:5000", host: "localhost", header: "X-Forwarded-For: 192.0.2.7"},
+		{desc: "HAProxy, which keeps the client's empty header first", from: "127.0.0.1:5000", host: "localhost", header: "X-Forwarded-For: "},
+		{desc: "proxy with only Via", from: "127.0.0.1:5000", host: "localhost", header: "Via: 1.1 proxy"},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
 		r.RemoteAddr, r.Host = c.from, c.host
 		if name, value, ok := strings.Cut(c.header, ": "); ok {
 			r.Header.Set(name, value)
 		}
-		if c.old {
+		if c.http10 {
 			r.ProtoMajor, r.ProtoMinor = 1, 0
 		}
-		require.Equal(t, c.want, broker.FromThisMachine(r), c.what)
+		require.Equal(t, c.want, broker.FromThisMachine(r), c.desc)
 	}
 }
 
-func TestABodyThatNeverComesHoldsNobodyUp(t *testing.T) {
-	t.Parallel() // it waits for a timeout
-	answered := make(chan struct{})
-	b := startHTTP(t, broker.Options{HTTP: func(*broker.Broker) http.Handler {
+func TestMissingHTTPRequestBodyTimesOut(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel() // The test mostly waits for a timeout.
+	responded := make(chan struct{})
+	b := startHTTPBroker(t, broker.Options{HTTP: func(*broker.Broker) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(make([]byte, 1<<16)) // net/http reads the request's end before it
-			close(answered)
+			// net/http drains the request body before this write.
+			_, _ = w.Write(make([]byte, 1<<16))
+			close(responded)
 		})
 	}}, "minikafka.http.listeners=127.0.0.1:0")
 	c, err := net.Dial("tcp", b.HTTPAddress())
@@ -175,44 +183,44 @@ func TestABodyThatNeverComesHoldsNobodyUp(t *testing.T) {
 	_, err = io.WriteString(c, "GET / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n")
 	require.NoError(t, err)
 	select {
-	case <-answered:
+	case <-responded:
 	case <-time.After(30 * time.Second):
-		require.Fail(t, "the handler still waits")
+		require.Fail(t, "handler is still blocked")
 	}
 }
 
-// crowd has everybody come from an address of his own.
-type crowd struct {
+// distinctIPListener gives every accepted connection a different remote IP address.
+type distinctIPListener struct {
 	net.Listener
-	came atomic.Int32
+	accepted atomic.Int32
 }
 
-type visitor struct {
+type fakeAddrConn struct {
 	net.Conn
 	from net.Addr
 }
 
-func (v visitor) RemoteAddr() net.Addr { return v.from }
+func (v fakeAddrConn) RemoteAddr() net.Addr { return v.from }
 
-func (c *crowd) Accept() (net.Conn, error) {
+func (c *distinctIPListener) Accept() (net.Conn, error) {
 	nc, err := c.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	n := c.came.Add(1)
-	return visitor{nc, &net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n)), Port: 1}}, nil
+	n := c.accepted.Add(1)
+	return fakeAddrConn{nc, &net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n)), Port: 1}}, nil
 }
 
-// A broker that does not answer /livez is killed.
-func TestWhoHoldsManyConnectionsKeepsNoHealthCheckOut(t *testing.T) {
-	for who, listen := range map[string]func(network, address string) (net.Listener, error){
-		"one machine": net.Listen,
-		"many machines": func(network, address string) (net.Listener, error) {
+// An orchestrator kills a broker that does not respond to /livez.
+func TestIdleHTTPConnectionsDoNotBlockLivenessProbe(t *testing.T) {
+	for name, listen := range map[string]func(network, address string) (net.Listener, error){
+		"one host": net.Listen,
+		"many hosts": func(network, address string) (net.Listener, error) {
 			ln, err := net.Listen(network, address)
-			return &crowd{Listener: ln}, err
+			return &distinctIPListener{Listener: ln}, err
 		},
 	} {
-		b := startHTTP(t, broker.Options{Listen: listen}, "minikafka.http.listeners=127.0.0.1:0")
+		b := startHTTPBroker(t, broker.Options{Listen: listen}, "minikafka.http.listeners=127.0.0.1:0")
 		for i := range 300 {
 			c, err := net.Dial("tcp", b.HTTPAddress())
 			require.NoError(t, err)
@@ -221,55 +229,56 @@ func TestWhoHoldsManyConnectionsKeepsNoHealthCheckOut(t *testing.T) {
 			_, err = io.WriteString(c, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
 			require.NoError(t, err)
 			_, err = io.ReadFull(c, make([]byte, len("HTTP/1.1 200")))
-			require.NoError(t, err, "%s, connection %d", who, i)
+			require.NoError(t, err, "%s, connection %d", name, i)
 		}
 	}
 }
 
-// unread has those who come first from one address, where they read nothing.
-type unread struct {
+// stalledReaderListener makes its first connections appear to come from one host that never reads.
+type stalledReaderListener struct {
 	net.Listener
-	left  atomic.Int32
-	begun chan struct{} // gets one for each answer
+	remaining    atomic.Int32
+	writeStarted chan struct{} // Receives a value when a response write starts.
 }
 
-type unreadConn struct {
-	visitor
-	begun chan struct{}
-	end   context.Context //nolint:containedctx // until it is closed
-	close func()
+type stalledReaderConn struct {
+	fakeAddrConn
+	writeStarted chan struct{}
+	closed       context.Context //nolint:containedctx // Canceled when the connection is closed.
+	close        func()
 }
 
-func (u *unread) Accept() (net.Conn, error) {
+func (u *stalledReaderListener) Accept() (net.Conn, error) {
 	nc, err := u.Listener.Accept()
-	if err != nil || u.left.Add(-1) < 0 {
+	if err != nil || u.remaining.Add(-1) < 0 {
 		return nc, err
 	}
 	end, cancel := context.WithCancel(context.Background())
-	return &unreadConn{visitor{nc, &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}}, u.begun, end, cancel}, nil
+	return &stalledReaderConn{fakeAddrConn{nc, &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}}, u.writeStarted, end, cancel}, nil
 }
 
-func (c *unreadConn) Write([]byte) (int, error) {
+func (c *stalledReaderConn) Write([]byte) (int, error) {
 	select {
-	case c.begun <- struct{}{}:
-		<-c.end.Done()
-	case <-c.end.Done():
+	case c.writeStarted <- struct{}{}:
+		<-c.closed.Done()
+	case <-c.closed.Done():
 	}
 	return 0, net.ErrClosed
 }
 
-func (c *unreadConn) Close() error {
+func (c *stalledReaderConn) Close() error {
 	c.close()
-	return c.visitor.Close()
+	return c.fakeAddrConn.Close()
 }
 
-func TestWhoReadsNoMetricsKeepsThemFromNobody(t *testing.T) {
+func TestStalledScraperDoesNotBlockOtherScrapers(t *testing.T) {
+	t.Parallel()
 	const scrapes = 4
-	begun := make(chan struct{})
-	b := startHTTP(t, broker.Options{Listen: func(network, address string) (net.Listener, error) {
+	started := make(chan struct{})
+	b := startHTTPBroker(t, broker.Options{Listen: func(network, address string) (net.Listener, error) {
 		ln, err := net.Listen(network, address)
-		u := &unread{Listener: ln, begun: begun}
-		u.left.Store(scrapes)
+		u := &stalledReaderListener{Listener: ln, writeStarted: started}
+		u.remaining.Store(scrapes)
 		return u, err
 	}}, "minikafka.http.listeners=127.0.0.1:0")
 	for range scrapes {
@@ -280,51 +289,53 @@ func TestWhoReadsNoMetricsKeepsThemFromNobody(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for range scrapes {
-		<-begun
+		<-started
 	}
-	status, text := ask(t, b, http.MethodGet, "/metrics")
+	status, text := httpRequest(t, b, http.MethodGet, "/metrics")
 	require.Equal(t, http.StatusOK, status, text)
 }
 
-func TestProfilesAreForTheBrokersOwnMachine(t *testing.T) {
-	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
-	status, body := ask(t, b, http.MethodGet, "/debug/pprof/goroutine?debug=1")
+func TestPprofIsRestrictedToLocalhost(t *testing.T) {
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
+	status, body := httpRequest(t, b, http.MethodGet, "/debug/pprof/goroutine?debug=1")
 	require.Equal(t, http.StatusOK, status)
-	require.Contains(t, body, "TestProfilesAreForTheBrokersOwnMachine")
-	status, _ = ask(t, b, http.MethodGet, "/debug/pprof/goroutine?debug=1", "X-Forwarded-For: 192.0.2.1")
+	require.Contains(t, body, t.Name())
+	status, _ = httpRequest(t, b, http.MethodGet, "/debug/pprof/goroutine?debug=1", "X-Forwarded-For: 192.0.2.1")
 	require.Equal(t, http.StatusForbidden, status)
-	status, body = ask(t, b, http.MethodGet, "/debug/pprof/mutex?debug=1")
+	status, body = httpRequest(t, b, http.MethodGet, "/debug/pprof/mutex?debug=1")
 	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, body, "sampling period=100")
 }
 
-func TestATakenHTTPPortStopsOnlyABrokerThatWasToldToUseIt(t *testing.T) {
+func TestHTTPPortConflictIsFatalOnlyIfConfiguredExplicitly(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = taken.Close() }()
 	address := taken.Addr().String()
 
 	var log strings.Builder
-	b := startHTTP(t, broker.Options{HTTPDefault: address, Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	b := startHTTPBroker(t, broker.Options{HTTPDefault: address, Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	require.Empty(t, b.HTTPAddress())
-	require.NoError(t, b.Stop(t.Context())) // nobody writes to the log any more
+	require.NoError(t, b.Stop(t.Context())) // Stop first, so that reading the log does not race.
 	require.Contains(t, log.String(), "--http")
 
-	b = newHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0,"+address)
+	b = newHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0,"+address)
 	require.ErrorContains(t, b.Start(t.Context()), "minikafka.http.listeners: listen tcp "+address)
 }
 
-func TestABrokerThatIsEmbeddedHasNoHTTPPort(t *testing.T) {
-	require.Empty(t, startHTTP(t, broker.Options{}).HTTPAddress())
-	require.Empty(t, startHTTP(t, broker.Options{HTTPDefault: "127.0.0.1:0"}, "minikafka.http.listeners=").HTTPAddress())
+func TestEmbeddedBrokerHasNoHTTPServerByDefault(t *testing.T) {
+	require.Empty(t, startHTTPBroker(t, broker.Options{}).HTTPAddress())
+	require.Empty(t, startHTTPBroker(t, broker.Options{HTTPDefault: "127.0.0.1:0"}, "minikafka.http.listeners=").HTTPAddress())
 }
 
-// What a link may lead to are pages: the API and the profiles work for whoever asks.
-func TestLinksOfOthersLeadToPagesAlone(t *testing.T) {
-	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
+// A cross-site link may open a console page, but not the API or pprof endpoints, which do work on
+// request.
+func TestCrossSiteNavigationCannotReachAPIOrPprof(t *testing.T) {
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
 	for path, want := range map[string]int{"/": 200, "/api/v1/topics/t/export": 403, "/debug/pprof/": 403} {
-		for site, status := range map[string]int{"cross-site": want, "same-origin": 200, "none": 200} { // none: typed by the user
-			got, body := ask(t, b, http.MethodGet, path, "Sec-Fetch-Site: "+site, "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: document")
+		// "none" means that the user typed the URL.
+		for site, status := range map[string]int{"cross-site": want, "same-origin": 200, "none": 200} {
+			got, body := httpRequest(t, b, http.MethodGet, path, "Sec-Fetch-Site: "+site, "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: document")
 			require.Equal(t, status, got, "%s %s: %s", path, site, body)
 		}
 	}

@@ -9,47 +9,47 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Topic is one that a broker makes at its start, unless it exists.
+// Topic describes a topic that the broker creates at startup if it does not exist.
 type Topic struct {
 	Name       string
-	Partitions int32 // -1: num.partitions
-	Replicas   int16 // -1: default.replication.factor
+	Partitions int32 // Partition count; -1 uses num.partitions.
+	Replicas   int16 // Replication factor; -1 uses default.replication.factor.
 	Configs    map[string]string
 }
 
 const (
 	createTopicsTimeout = 10 * time.Second
-	// Other brokers, where replicas are to be, may still be on their way.
-	createTopicsRetry = 500 * time.Millisecond
-	createTopicsTries = 120
+	// Creation is retried because the brokers needed for the replicas may still be starting.
+	createTopicsBackoff     = 500 * time.Millisecond
+	maxCreateTopicsAttempts = 120
 )
 
-// createTopics makes the topics of Options before anybody is told that the broker serves. For brokers that are missing
-// it does not wait: it tries again beside.
-func (b *Broker) createTopics(ctx context.Context) {
-	missing := b.tryToCreate(ctx, b.o.Topics)
+// createInitialTopics creates Options.Topics before the broker reports that it has started. Topics
+// that need more brokers are retried in the background.
+func (b *Broker) createInitialTopics(ctx context.Context) {
+	missing := b.tryCreateTopics(ctx, b.opts.Topics)
 	if len(missing) == 0 {
 		return
 	}
-	b.o.Logger.Info("topics of the start wait for more brokers", "topics", len(missing))
-	ended, beside := b.life.Load().Done(), context.WithoutCancel(ctx)
+	b.opts.Logger.Info("waiting for more brokers to create initial topics", "topics", len(missing))
+	stopped, backgroundCtx := b.lifecycle.Load().Done(), context.WithoutCancel(ctx)
 	go func() {
-		for try := 1; len(missing) > 0 && try < createTopicsTries; try++ {
+		for attempt := 1; len(missing) > 0 && attempt < maxCreateTopicsAttempts; attempt++ {
 			select {
-			case <-time.After(createTopicsRetry):
-			case <-ended:
+			case <-time.After(createTopicsBackoff):
+			case <-stopped:
 				return
 			}
-			missing = b.tryToCreate(beside, missing)
+			missing = b.tryCreateTopics(backgroundCtx, missing)
 		}
 		for _, t := range missing {
-			b.o.Logger.Error("topic not created: there are not as many brokers as it is to have replicas", "topic", t.Name, "replicas", t.Replicas)
+			b.opts.Logger.Error("failed to create initial topic: replication factor exceeds the number of brokers", "topic", t.Name, "replicas", t.Replicas)
 		}
 	}()
 }
 
-// tryToCreate returns the topics for which there are too few brokers.
-func (b *Broker) tryToCreate(ctx context.Context, topics []Topic) (missing []Topic) {
+// tryCreateTopics creates topics and returns those that need more brokers. It logs other errors.
+func (b *Broker) tryCreateTopics(ctx context.Context, topics []Topic) (missing []Topic) {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -58,29 +58,29 @@ func (b *Broker) tryToCreate(ctx context.Context, topics []Topic) (missing []Top
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis = 7, int32(createTopicsTimeout.Milliseconds())
 	for _, t := range topics {
-		wanted := kmsg.NewCreateTopicsRequestTopic()
-		wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = t.Name, t.Partitions, t.Replicas
+		entry := kmsg.NewCreateTopicsRequestTopic()
+		entry.Topic, entry.NumPartitions, entry.ReplicationFactor = t.Name, t.Partitions, t.Replicas
 		for name, value := range t.Configs {
-			wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+			entry.Configs = append(entry.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 		}
-		req.Topics = append(req.Topics, wanted)
+		req.Topics = append(req.Topics, entry)
 	}
 	resp, err := b.cluster.Request(ctx, req)
 	if err != nil {
-		b.o.Logger.Error("topics of the start not created", "error", err)
+		b.opts.Logger.Error("failed to create initial topics", "error", err)
 		return nil
 	}
-	for _, answered := range resp.(*kmsg.CreateTopicsResponse).Topics {
-		switch answered.ErrorCode {
+	for _, result := range resp.(*kmsg.CreateTopicsResponse).Topics {
+		switch result.ErrorCode {
 		case 0, kerr.TopicAlreadyExists.Code:
 		case kerr.InvalidReplicationFactor.Code:
-			missing = append(missing, topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == answered.Topic })])
+			missing = append(missing, topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == result.Topic })])
 		default:
-			text := ""
-			if answered.ErrorMessage != nil {
-				text = *answered.ErrorMessage
+			message := ""
+			if result.ErrorMessage != nil {
+				message = *result.ErrorMessage
 			}
-			b.o.Logger.Error("topic not created", "topic", answered.Topic, "error", kerr.ErrorForCode(answered.ErrorCode), "reason", text)
+			b.opts.Logger.Error("failed to create initial topic", "topic", result.Topic, "error", kerr.ErrorForCode(result.ErrorCode), "reason", message)
 		}
 	}
 	return missing

@@ -13,16 +13,17 @@ import (
 	"minikafka/protocol"
 )
 
-// The controller answers a broker's heartbeats, but the metadata do not reach that broker: so it is for a while after a network has healed.
-// Others may lead its partitions, and a consumer that comes from them must not be told that its offset does not exist.
-func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
+// The controller acknowledges a broker's heartbeats but the broker's metadata is stale, as happens
+// briefly after a network partition heals. Another broker may lead its partitions by now, so it
+// must not return OFFSET_OUT_OF_RANGE.
+func TestLeaderWithStaleMetadataDoesNotReturnOffsetOutOfRange(t *testing.T) {
 	const session = "broker.session.timeout.ms=1000"
-	first := startController(t, session)
-	second := startUnder(t, first, session, "broker.heartbeat.interval.ms=50", "listeners=PLAINTEXT://127.0.0.1:0")
-	create := func(topic string, on int32) {
+	first := startCombinedNode(t, session)
+	second := startBrokerOnlyNode(t, first, session, "broker.heartbeat.interval.ms=50", "listeners=PLAINTEXT://127.0.0.1:0")
+	create := func(topic string, brokerID int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{
-			Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{on}}},
+			Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{brokerID}}},
 		}}
 		resp, err := first.cluster.Request(t.Context(), req)
 		require.NoError(t, err)
@@ -30,7 +31,7 @@ func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
 	}
 	client := protocol.Client{Address: second.Endpoints()[0].Address()}
 	defer client.Close()
-	beyondTheEnd := func(want *kerr.Error) {
+	requireFetchPastEndFails := func(want *kerr.Error) {
 		t.Helper()
 		fetch, partition := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 		partition.FetchOffset, partition.PartitionMaxBytes = 100, 1000
@@ -42,18 +43,18 @@ func TestALeaderWithOldMetadataSendsNobodyBack(t *testing.T) {
 		}, 20*time.Second, 20*time.Millisecond, want.Message)
 	}
 	create("t", 2)
-	beyondTheEnd(kerr.OffsetOutOfRange)
+	requireFetchPastEndFails(kerr.OffsetOutOfRange)
 
-	held, letGo := context.WithCancel(t.Context())
-	defer letGo()
+	blocked, unblock := context.WithCancel(t.Context())
+	defer unblock()
 	second.cluster.Subscribe("test", func(image *metadata.Image, _ *metadata.Delta) {
 		if image.TopicByName("seen") != nil {
-			<-held.Done()
+			<-blocked.Done()
 		}
 	})
 	create("seen", 1)
 	create("unseen", 1)
-	beyondTheEnd(kerr.NotLeaderForPartition)
-	letGo()
-	beyondTheEnd(kerr.OffsetOutOfRange)
+	requireFetchPastEndFails(kerr.NotLeaderForPartition)
+	unblock()
+	requireFetchPastEndFails(kerr.OffsetOutOfRange)
 }

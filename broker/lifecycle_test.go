@@ -17,7 +17,7 @@ import (
 	"minikafka/protocol"
 )
 
-// startNode runs a node with its files in memory, until the test ends.
+// startNode starts a node on an in-memory file system and stops it when the test ends.
 func startNode(t *testing.T, properties ...string) *Broker {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: properties})
@@ -29,24 +29,26 @@ func startNode(t *testing.T, properties ...string) *Broker {
 	return b
 }
 
-// startController is node 1, a broker and the controller of others.
-func startController(t *testing.T, properties ...string) *Broker {
+// startCombinedNode starts node 1 with the broker and controller roles.
+func startCombinedNode(t *testing.T, properties ...string) *Broker {
 	t.Helper()
 	return startNode(t, append(properties, "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")...)
 }
 
-// startUnder is node 2, a broker alone.
-func startUnder(t *testing.T, controller *Broker, properties ...string) *Broker {
+// startBrokerOnlyNode starts node 2 as a broker that registers with the given controller.
+func startBrokerOnlyNode(t *testing.T, controller *Broker, properties ...string) *Broker {
 	t.Helper()
 	return startNode(t, append(properties, "node.id=2", "process.roles=broker",
 		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers="+controller.ControllerEndpoints()[0].Address())...)
 }
 
-// TestABrokerAcceptsConnectionsBeforeOthersTakeItForOneThatServes: they tell clients what it leads as soon as it is unfenced.
-func TestABrokerAcceptsConnectionsBeforeOthersTakeItForOneThatServes(t *testing.T) {
-	address := fmt.Sprintf("127.19.%d.%d:19094", os.Getpid()>>8&255, os.Getpid()&255) // no other test has it, nor another run of this one
-	first := startController(t)
+// Other brokers direct clients to a broker as soon as it is unfenced, so it must be listening by
+// then.
+func TestBrokerListensBeforeItIsUnfenced(t *testing.T) {
+	// The address is unique to this test and process.
+	address := fmt.Sprintf("127.19.%d.%d:19094", os.Getpid()>>8&255, os.Getpid()&255)
+	first := startCombinedNode(t)
 	dialed := make(chan error, 1)
 	first.cluster.Subscribe("test", func(image *metadata.Image, _ *metadata.Delta) {
 		if b := image.Broker(2); b == nil || b.Fenced || len(dialed) > 0 {
@@ -58,28 +60,29 @@ func TestABrokerAcceptsConnectionsBeforeOthersTakeItForOneThatServes(t *testing.
 		}
 		dialed <- err
 	})
-	startUnder(t, first, "listeners=PLAINTEXT://"+address)
+	startBrokerOnlyNode(t, first, "listeners=PLAINTEXT://"+address)
 	require.NoError(t, <-dialed)
 }
 
-// TestTheOnlyBrokerSendsNobodyAwayWhenItStops: there is no other to go to. kafkajs, told NOT_COORDINATOR, looks for another
-// coordinator, finds the port closed, and ends its consumer for good. A closed connection it takes well.
-func TestTheOnlyBrokerSendsNobodyAwayWhenItStops(t *testing.T) {
+// A cluster's only broker must not respond with NOT_COORDINATOR during shutdown. KafkaJS would look
+// for another coordinator, find the port closed and stop its consumer permanently, whereas it
+// recovers from a closed connection.
+func TestSingleBrokerClosesListenersBeforeControlledShutdown(t *testing.T) {
 	b := startNode(t, "listeners=PLAINTEXT://127.0.0.1:0")
 	client := protocol.Client{Address: b.Endpoints()[0].Address()}
 	defer client.Close()
-	ask := func() error {
+	sendRequest := func() error {
 		_, err := client.Do(t.Context(), kmsg.NewPtrMetadataRequest())
 		return err
 	}
-	require.NoError(t, ask())
-	asked := make(chan error, 1)
+	require.NoError(t, sendRequest())
+	result := make(chan error, 1)
 	b.cluster.Subscribe("test", func(image *metadata.Image, _ *metadata.Delta) {
-		if !image.Broker(b.nodeID).Active() && len(asked) == 0 {
-			asked <- ask()
+		if !image.Broker(b.nodeID).Active() && len(result) == 0 {
+			result <- sendRequest()
 		}
 	})
 	require.NoError(t, b.Stop(t.Context()))
-	require.Len(t, asked, 1, "the leaderships are given up all the same")
-	require.Error(t, <-asked)
+	require.Len(t, result, 1, "controlled shutdown must still take place")
+	require.Error(t, <-result)
 }

@@ -13,23 +13,23 @@ import (
 )
 
 func (b *Broker) openStore(ctx context.Context) (err error) {
-	v := b.o.Config
+	v := b.opts.Config
 	defer close(b.storeOpened)
 	files, _ := network.FileDescriptorLimits()
-	clusterID, forms := b.o.ClusterID, logstore.MetadataLog(&b.metadataLog)
+	clusterID, formatter := b.opts.ClusterID, logstore.MetadataLog(&b.metadataLog)
 	if !config.IsController(v) {
-		forms = nil // the controllers have the metadata log; here is a copy
+		formatter = nil // A broker-only node just replicates the metadata log and does not format it.
 		if clusterID == "" {
-			if clusterID, err = b.findCluster(ctx, config.QuorumServers(v)); err != nil {
+			if clusterID, err = b.fetchClusterID(ctx, config.QuorumServers(v)); err != nil {
 				return err
 			}
 		}
 	}
 	b.store, err = logstore.Open(ctx, logstore.Options{
-		FS: b.o.FS, Clock: b.o.Clock, Logger: b.o.Logger,
+		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.opts.Logger,
 		Dirs: config.Get(v, config.LogDirs), MetadataDir: config.Get(v, config.MetadataLogDir),
 		NodeID: b.nodeID, ClusterID: clusterID, NewClusterID: func() (string, error) { return b.newClusterID(ctx) },
-		// Nothing is deleted before the topic's own configuration is known.
+		// Disable retention until each topic's config is known.
 		DefaultConfig:          logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1},
 		RecoveryThreads:        int(config.Get(v, config.NumRecoveryThreadsPerDataDir)),
 		RetentionCheckInterval: config.Get(v, config.LogRetentionCheckIntervalMs),
@@ -38,23 +38,23 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		RecoveryPointInterval:  checkpointInterval(v, config.LogFlushOffsetCheckpointIntervalMs),
 		LogStartInterval:       checkpointInterval(v, config.LogFlushStartOffsetCheckpointIntervalMs),
 		Cleaner:                cleanerConfig(v),
-		OnDirFailure:           b.dirFailed,
+		OnDirFailure:           b.onLogDirFailure,
 		OpenFiles:              files,
-		AllDirs:                b.o.formats,
+		AllDirs:                b.opts.formatOnly,
 		Lazy:                   true,
-		Metadata:               forms,
-		MetadataDirID:          logstore.UUID(controller.DirectoryOf(b.o.initial, b.nodeID)),
+		Metadata:               formatter,
+		MetadataDirID:          logstore.UUID(controller.DirectoryOf(b.opts.initialVoters, b.nodeID)),
 	})
 	return err
 }
 
-// metadataLog is the broker as the store's logstore.MetadataLog.
-type metadataLog struct {
+// metadataLogFormatter lets the log store inspect and format the controller's metadata log.
+type metadataLogFormatter struct {
 	options   func(dir string) controller.Options
 	inspected *controller.Inspection // Contents of the metadata log before anything was written.
 }
 
-func (m *metadataLog) Admit(dir string) (known []logstore.UUID, err error) {
+func (m *metadataLogFormatter) Admit(dir string) (known []logstore.UUID, err error) {
 	if m.inspected, err = controller.Inspect(m.options(dir)); err != nil {
 		return nil, err
 	}
@@ -64,20 +64,21 @@ func (m *metadataLog) Admit(dir string) (known []logstore.UUID, err error) {
 	return known, nil
 }
 
-func (m *metadataLog) Format(dir string, id logstore.UUID) error {
+func (m *metadataLogFormatter) Format(dir string, id logstore.UUID) error {
 	o := m.options(dir)
 	o.DirectoryID = metadata.UUID(id)
 	return m.inspected.Format(o)
 }
 
-// dirFailed: the partitions of other directories go on, and other replicas lead those of this one; without the metadata's
-// directory, or any, nothing does. It is called with a log's locks held.
-func (b *Broker) dirFailed(dir string, cause error) {
-	<-b.storeOpened // a directory may fail while the store is being opened
+// onLogDirFailure reports a failed log directory to the controller, which moves the leadership of
+// its partitions. The failure is fatal if it is the metadata directory or the last online
+// directory. It is called with a log's locks held.
+func (b *Broker) onLogDirFailure(dir string, cause error) {
+	<-b.storeOpened // A directory can fail while the store is still being opened.
 	if b.store == nil {
-		return // the start ends with an error of its own
+		return // Start reports its own error.
 	}
-	b.o.Logger.Error("log directory is offline", "dir", dir, "error", cause)
+	b.opts.Logger.Error("log directory is offline", "dir", dir, "error", cause)
 	var offline []metadata.UUID
 	dirs := b.store.Dirs()
 	for _, d := range dirs {
@@ -86,15 +87,16 @@ func (b *Broker) dirFailed(dir string, cause error) {
 		}
 	}
 	if len(offline) == len(dirs) || dir == b.store.MetadataDir() {
-		b.fatal(fmt.Errorf("log directory %s: %w", dir, cause))
+		b.handleFatalError(fmt.Errorf("log directory %s: %w", dir, cause))
 		return
 	}
-	if l := b.life.Load(); l != nil { // else the registration says which are online
+	// Otherwise the upcoming registration lists only the online directories.
+	if l := b.lifecycle.Load(); l != nil {
 		l.SetOfflineDirs(offline)
 	}
 }
 
-// findStaleLogs holds the directories against those of this broker's last life.
+// findStaleLogs checks the log directories against those in the broker's previous registration.
 func (b *Broker) findStaleLogs() error {
 	last := b.cluster.Image().Broker(b.nodeID)
 	if last == nil {
@@ -107,12 +109,13 @@ func (b *Broker) findStaleLogs() error {
 	return b.store.Stale(known)
 }
 
-// cordon has new logs made in the directories alone that are not in cordoned.log.dirs.
-func (b *Broker) cordon() [][16]byte {
-	return b.store.Cordon(config.Get(b.values.Load(), config.CordonedLogDirs))
+// cordonLogDirs stops the creation of new logs in cordoned.log.dirs and returns the IDs of these
+// directories.
+func (b *Broker) cordonLogDirs() [][16]byte {
+	return b.store.Cordon(config.Get(b.currentConfig.Load(), config.CordonedLogDirs))
 }
 
-// cleanerConfig is what compaction reads of the broker's configuration; all of it but enable is dynamic.
+// cleanerConfig returns the log cleaner's configs. All but log.cleaner.enable are dynamic.
 func cleanerConfig(v *config.Values) logstore.CleanerConfig {
 	threads := int(config.Get(v, config.LogCleanerThreads))
 	return logstore.CleanerConfig{
@@ -121,11 +124,13 @@ func cleanerConfig(v *config.Values) logstore.CleanerConfig {
 		DedupeBufferSize:  config.Get(v, config.LogCleanerDedupeBufferSize),
 		LoadFactor:        config.Get(v, config.LogCleanerIOBufferLoadFactor),
 		MaxBytesPerSecond: config.Get(v, config.LogCleanerIOMaxBytesPerSecond),
-		Backoff:           max(config.Get(v, config.LogCleanerBackoffMs), time.Millisecond), // 0 would spin
+		// Zero would cause a busy loop.
+		Backoff: max(config.Get(v, config.LogCleanerBackoffMs), time.Millisecond),
 	}
 }
 
-// checkpointInterval: 0, or less, is once after the start.
+// checkpointInterval returns the interval configured by k. Zero or less means a single checkpoint
+// after startup.
 func checkpointInterval(v *config.Values, k config.Key[time.Duration]) time.Duration {
 	if d := config.Get(v, k); d > 0 {
 		return d

@@ -24,10 +24,10 @@ import (
 	"minikafka/internal/testtier"
 )
 
-// scraped are all series of a node, as "name{label=value,…}", with the labels in the order of their names.
-func scraped(t *testing.T, b *broker.Broker) map[string]float64 {
+// scrapeMetrics returns a node's series, keyed by "name{label=value,…}" with sorted labels.
+func scrapeMetrics(t *testing.T, b *broker.Broker) map[string]float64 {
 	t.Helper()
-	status, text := ask(t, b, http.MethodGet, "/metrics")
+	status, text := httpRequest(t, b, http.MethodGet, "/metrics")
 	require.Equal(t, http.StatusOK, status, text)
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
@@ -44,48 +44,50 @@ func scraped(t *testing.T, b *broker.Broker) map[string]float64 {
 			if len(labels) > 0 {
 				key += "{" + strings.Join(labels, ",") + "}"
 			}
-			_, twice := values[key]
-			require.False(t, twice, key)
-			values[key] = valueOf(m)
+			_, duplicate := values[key]
+			require.False(t, duplicate, key)
+			values[key] = metricValue(m)
 		}
 	}
 	return values
 }
 
-func valueOf(m *dto.Metric) float64 {
+func metricValue(m *dto.Metric) float64 {
 	return float64(m.GetHistogram().GetSampleCount()+m.GetSummary().GetSampleCount()) +
-		m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetUntyped().GetValue() // it has one of them
+		// Only one of these values is set.
+		m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetUntyped().GetValue()
 }
 
-// requireDashboardsFill looks for each name of the list on one of the nodes.
-func requireDashboardsFill(t *testing.T, nodes ...*broker.Broker) {
+// requireDashboardMetrics checks that each metric in testdata/dashboards.txt is exported by some
+// node.
+func requireDashboardMetrics(t *testing.T, nodes ...*broker.Broker) {
 	t.Helper()
 	list, err := os.ReadFile("testdata/dashboards.txt")
 	require.NoError(t, err)
-	there := map[string]bool{}
+	exists := map[string]bool{}
 	for _, b := range nodes {
-		_, text := ask(t, b, http.MethodGet, "/metrics")
+		_, text := httpRequest(t, b, http.MethodGet, "/metrics")
 		for line := range strings.Lines(text) {
-			there[line[:strings.IndexAny(line, "{ ")]] = true
+			exists[line[:strings.IndexAny(line, "{ ")]] = true
 		}
 	}
 	for name := range strings.Lines(string(list)) {
 		if name = strings.TrimSpace(name); !strings.HasPrefix(name, "#") {
-			assert.True(t, there[name], name)
+			assert.True(t, exists[name], name)
 		}
 	}
 }
 
-func TestMetricsSayWhatClientsDid(t *testing.T) {
-	b := brokertest.Start(t, newAuthority(t).secured("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
+func TestMetricsReflectClientActivity(t *testing.T) {
+	b := brokertest.Start(t, newTestCA(t).brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
 		"minikafka.http.listeners=127.0.0.1:0", "message.max.bytes=10000")...)
-	c := client(t, b.Addr)
+	c := newClient(t, b.Addr)
 	createTopic(t, c, "t", 1)
 	createTopic(t, c, "gone", 1)
-	produceAll(t, c, "t", 0, 3)
-	produceAll(t, c, "gone", 0, 2)
+	produceRange(t, c, "t", 0, 3)
+	produceRange(t, c, "gone", 0, 2)
 	large := make([]byte, 20000)
-	_, _ = rand.Read(large) // it must not be small when it is compressed
+	_, _ = rand.Read(large) // Random data does not compress below the size limit.
 	require.Error(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: large}).FirstErr())
 
 	group := "a \"group\"\n\\"
@@ -106,12 +108,12 @@ func TestMetricsSayWhatClientsDid(t *testing.T) {
 	}
 	require.NoError(t, consumer.CommitRecords(ctx, first))
 
-	m := scraped(t, b.Broker)
+	m := scrapeMetrics(t, b.Broker)
 	const topics = "kafka_server_brokertopicmetrics_"
 	require.EqualValues(t, 3, m[topics+"messagesin_total{topic=t}"])
 	require.EqualValues(t, 2, m[topics+"messagesin_total{topic=gone}"])
 	all := m[topics+"messagesin_total"]
-	require.GreaterOrEqual(t, all, 5.) // and those of __consumer_offsets
+	require.GreaterOrEqual(t, all, 5.) // The total also includes __consumer_offsets.
 	require.Positive(t, m[topics+"bytesin_total{topic=t}"])
 	require.GreaterOrEqual(t, m[topics+"bytesrejected_total{topic=t}"], 20000.)
 	require.EqualValues(t, 4, m[topics+"totalproducerequests_total{topic=t}"])
@@ -127,20 +129,20 @@ func TestMetricsSayWhatClientsDid(t *testing.T) {
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activecontrollercount"])
 	require.Equal(t, m["kafka_network_requestmetrics_requests_total{request=CreateTopics,version=7}"], m["minikafka_request_duration_seconds{request=CreateTopics}"])
 	require.EqualValues(t, 2, m["minikafka_request_duration_seconds{request=CreateTopics}"])
-	require.Positive(t, m["minikafka_request_duration_seconds{request=InitProducerId}"], "as Apache Kafka writes it")
+	require.Positive(t, m["minikafka_request_duration_seconds{request=InitProducerId}"], "the API name must use Apache Kafka's spelling")
 	require.Positive(t, m["process_resident_memory_bytes"])
-	require.InDelta(t, time.Now().Add(time.Hour).Unix(), m["minikafka_certificate_end_seconds{listener=SSL}"], 60)
+	require.InDelta(t, time.Now().Add(time.Hour).Unix(), m["minikafka_certificate_expiry_timestamp_seconds{listener=SSL}"], 60)
 
 	require.Positive(t, m["kafka_network_requestmetrics_errors_total{error=NONE,request=Produce}"])
 	require.EqualValues(t, 1, m["kafka_network_requestmetrics_errors_total{error=MESSAGE_TOO_LARGE,request=Produce}"])
 	for _, kind := range []string{"total", "local", "remote", "requestqueue", "responsequeue", "responsesend"} {
 		require.EqualValues(t, 2, m["kafka_network_requestmetrics_"+kind+"timems{request=CreateTopics}"], kind)
 	}
-	requireDashboardsFill(t, b.Broker)
+	requireDashboardMetrics(t, b.Broker)
 
 	var missing []string
 	for _, name := range metrics.Names() {
-		found := strings.Contains(name, "_linux_") // not every machine counts these
+		found := strings.Contains(name, "_linux_") // /proc/self/io is not available on every host.
 		for series := range m {
 			found = found || series == name || strings.HasPrefix(series, name+"{")
 		}
@@ -148,60 +150,63 @@ func TestMetricsSayWhatClientsDid(t *testing.T) {
 			missing = append(missing, name)
 		}
 	}
-	require.Empty(t, missing, "rows without a series")
+	require.Empty(t, missing, "metrics in the table that have no series")
 
 	deleteTopic(t, c, "gone")
-	m = scraped(t, b.Broker)
+	m = scrapeMetrics(t, b.Broker)
 	require.NotContains(t, m, topics+"messagesin_total{topic=gone}")
-	require.GreaterOrEqual(t, m[topics+"messagesin_total"], all, "a counter never falls")
+	require.GreaterOrEqual(t, m[topics+"messagesin_total"], all, "a counter must not decrease")
 }
 
-// TestAScrapeOfManyPartitionsIsQuick prints what it takes: 20 ms is the aim, the bound is of processor time, which other programs do not change.
-func TestAScrapeOfManyPartitionsIsQuick(t *testing.T) {
+// The target for a scrape is 20 ms. The assertion uses CPU time, which does not depend on the
+// host's load.
+func TestScrapeCPUTimeWithManyPartitions(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
-	const partitions = 4900                                                     // and 50 of __consumer_offsets, where that is made
-	b := startHTTP(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0") // no disk: that of a loaded machine takes minutes
-	c := client(t, b.Endpoints()[0].Address())
+	// Leaves 50 for __consumer_offsets within the limit.
+	const partitions = 4900
+	// In memory, because a loaded disk could take minutes.
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0")
+	c := newClient(t, b.Endpoints()[0].Address())
 	for i := range 49 {
 		createTopic(t, c, fmt.Sprint("topic-", i), partitions/49)
 	}
-	least := time.Hour
+	fastest := time.Hour
 	size := 0
-	var used [10]float64 // seconds, as each scrape tells them
+	var used [10]float64 // Process CPU seconds, as reported by each scrape.
 	for i := range used {
-		begun := time.Now()
-		status, text := ask(t, b, http.MethodGet, "/metrics")
+		started := time.Now()
+		status, text := httpRequest(t, b, http.MethodGet, "/metrics")
 		require.Equal(t, http.StatusOK, status)
-		least, size = min(least, time.Since(begun)), len(text)
+		fastest, size = min(fastest, time.Since(started)), len(text)
 		_, seconds, _ := strings.Cut(text, "\nprocess_cpu_seconds_total ")
 		_, err := fmt.Sscan(seconds, &used[i])
 		require.NoError(t, err)
 	}
-	each := (used[len(used)-1] - used[0]) / float64(len(used)-1)
-	t.Logf("%d partitions: %v, %.3f s of processor time, %d KiB", partitions, least, each, size>>10)
-	require.Less(t, each, 1.0)
-	require.EqualValues(t, partitions, scraped(t, b)["kafka_server_replicamanager_leadercount"])
+	cpuPerScrape := (used[len(used)-1] - used[0]) / float64(len(used)-1)
+	t.Logf("%d partitions: %v, %.3f s of CPU time, %d KiB", partitions, fastest, cpuPerScrape, size>>10)
+	require.Less(t, cpuPerScrape, 1.0)
+	require.EqualValues(t, partitions, scrapeMetrics(t, b)["kafka_server_replicamanager_leadercount"])
 }
 
-func TestANodeThatIsAControllerAloneHasItsMetrics(t *testing.T) {
+func TestDedicatedControllerExportsOnlyControllerMetrics(t *testing.T) {
 	nodes := brokertest.Apart(t, 1, "minikafka.http.listeners=127.0.0.1:0")
-	m := scraped(t, nodes.Node(brokertest.ControllerID).Broker)
+	m := scrapeMetrics(t, nodes.Node(brokertest.ControllerID).Broker)
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activecontrollercount"])
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activebrokercount"])
 	require.NotContains(t, m, "kafka_server_replicamanager_partitioncount")
-	require.NotContains(t, scraped(t, nodes.Node(1).Broker), "kafka_controller_kafkacontroller_activecontrollercount")
+	require.NotContains(t, scrapeMetrics(t, nodes.Node(1).Broker), "kafka_controller_kafkacontroller_activecontrollercount")
 }
 
-func TestMetricsOfSeveralControllersAgree(t *testing.T) {
+func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
 	nodes := brokertest.Quorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
-	c := client(t, nodes.Addrs()[0])
+	c := newClient(t, nodes.Addrs()[0])
 	createTopic(t, c, "t", 3)
 	const raft = "kafka_server_raft_metrics_"
 	leaders, votes, errors := 0., 0., 0.
 	var first map[string]float64
 	for id := 1; id <= 3; id++ {
-		m := scraped(t, nodes.Node(id).Broker)
+		m := scrapeMetrics(t, nodes.Node(id).Broker)
 		if first == nil {
 			first = m
 		}
@@ -228,6 +233,6 @@ func TestMetricsOfSeveralControllersAgree(t *testing.T) {
 		errors += m["kafka_controller_kafkacontroller_metadataerrorcount"]
 	}
 	require.EqualValues(t, 1, leaders)
-	require.Equal(t, first[raft+"current_leader"]-2, votes, "the others follow")
+	require.Equal(t, first[raft+"current_leader"]-2, votes, "both followers must report a vote of -1")
 	require.Zero(t, errors)
 }

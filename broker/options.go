@@ -18,55 +18,62 @@ import (
 	"minikafka/security"
 )
 
-// Options say what a broker stands on. Only Config is needed.
+// Options configures a Broker. Only Config is required.
 type Options struct {
-	// Config is the node's static configuration, as config.Load returns it.
+	// Config is the node's static configuration, as returned by config.Load.
 	Config *config.Values
-	// ClusterID is wanted of a fresh data directory; "" takes what the directories say, or makes one.
+	// ClusterID is the ID with which new log directories are formatted. If it is empty, the
+	// existing ID is used or a new one is generated.
 	ClusterID string
-	// Standalone: a new node begins a cluster as its only controller, whatever others controller.quorum.bootstrap.servers names.
+	// Standalone makes a new node bootstrap a cluster as its only controller, even if
+	// controller.quorum.bootstrap.servers lists others.
 	Standalone bool
-	// InitialControllers are those that vote in a new cluster, as kafka-storage's --initial-controllers has them: id@host:port:directory.id,
-	// with commas between. Where there is a cluster already they say nothing.
+	// InitialControllers lists the voters of a new cluster as comma-separated
+	// id@host:port:directory.id entries, like kafka-storage --initial-controllers. It is ignored
+	// for an existing cluster.
 	InitialControllers string
-	// Predecessors are log directories of controllers whose place a new node takes, with their metadata log.
+	// Predecessors lists the log directories of former controllers whose metadata log a new node
+	// takes over.
 	Predecessors []string
-	// Features are levels, by name, that a new cluster begins with instead of Kafka's defaults
-	// (transaction.version=1). Where there is a cluster already they say nothing.
+	// Features overrides the initial feature levels of a new cluster, such as
+	// transaction.version=1. It is ignored for an existing cluster.
 	Features map[string]int16
-	// Topics are made at the start, unless they exist, before Announce.
+	// Topics are created at startup if they do not exist, before the lines are written to Announce.
 	Topics []Topic
-	// Users are those that a new cluster begins with, each as kafka-storage's --add-scram has it:
-	// SCRAM-SHA-256=[name=alice,password=pw]. Where there is a cluster already they say nothing.
-	Users    []string
-	FS       vfs.FS                                              // nil: the operating system's
-	Clock    clock.Clock                                         // nil: real
-	Logger   *slog.Logger                                        // nil: nothing is logged
-	LogLevel *slog.LevelVar                                      // of Logger; nil: cannot be changed while the broker runs
-	Listen   func(network, address string) (net.Listener, error) // nil: net.Listen
-	// Dial connects to other nodes; nil: by TCP.
+	// Users lists the initial SCRAM users of a new cluster in the format of kafka-storage
+	// --add-scram: SCRAM-SHA-256=[name=alice,password=pw]. It is ignored for an existing cluster.
+	Users  []string
+	FS     vfs.FS       // Defaults to the OS file system.
+	Clock  clock.Clock  // Defaults to the system clock.
+	Logger *slog.Logger // Defaults to no logging.
+	// LogLevel is Logger's level. If it is nil, the level cannot be changed at run time.
+	LogLevel *slog.LevelVar
+	Listen   func(network, address string) (net.Listener, error) // Defaults to net.Listen.
+	// Dial opens connections to other nodes. It defaults to TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Announce gets the lines by which Kafka's users know that a broker serves; nil: none.
+	// Announce, if not nil, receives Apache Kafka's startup lines, such as "Kafka Server started".
 	Announce io.Writer
-	// HTTPDefault is host:port of the HTTP port where minikafka.http.listeners is not set; "" for none. If it is taken, the broker
-	// warns and goes without.
+	// HTTPDefault is the HTTP server's host:port if minikafka.http.listeners is not set; empty
+	// means no server. If the address is in use, the broker logs a warning and runs without HTTP.
 	HTTPDefault string
-	// HTTP makes the handler of what the HTTP port does not serve itself (/livez, /readyz, /startupz, /metrics, /debug/pprof/).
-	// It is called at the first such request. That may come before the logs are read: of the Broker only its health is valid then.
-	// At a stop the contexts of its requests end first. nil: nothing else is served.
+	// HTTP, if not nil, returns the handler for all paths other than the built-in health, metrics,
+	// pprof and test API endpoints. It is called on the first such request, which may arrive before
+	// Start has returned; methods that are valid only after Start must not be used then. Stop
+	// cancels the handler's request contexts first.
 	HTTP func(*Broker) http.Handler
-	// Fatal is called, at most once, when the broker cannot go on (an fsync of the metadata log failed, no
-	// log directory is left): the process must end. nil: the broker only logs it and serves no more.
+	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
+	// metadata log or the loss of all log directories. It should exit the process. If it is nil,
+	// the broker logs the error and stops.
 	Fatal func(error)
 
-	credentials []*metadata.UserScramCredentialRecord // of Users
-	formats     bool                                  // Format asks, and no start
-	initial     []metadata.KRaftVoter                 // of InitialControllers
+	credentials   []*metadata.UserScramCredentialRecord // Parsed from Users.
+	formatOnly    bool                                  // Set by Format; the broker is not started.
+	initialVoters []metadata.KRaftVoter                 // Parsed from InitialControllers.
 }
 
 func (o Options) validate() (Options, error) {
 	if o.Config == nil {
-		return o, errors.New("broker: Options.Config is missing")
+		return o, errors.New("broker: Options.Config is required")
 	}
 	if err := o.Config.CheckResolved(); err != nil {
 		return o, fmt.Errorf("broker: %w", err)
@@ -78,12 +85,13 @@ func (o Options) validate() (Options, error) {
 		}
 		o.credentials = append(o.credentials, credential)
 	}
-	if (o.Standalone || o.InitialControllers != "") && config.HasStaticVoters(o.Config) { // each of them would begin a cluster of its own
-		return o, errors.New("broker: controller.quorum.voters says who votes, and --standalone or --initial-controllers does, too: " +
-			"remove controller.quorum.voters, and name the controllers in controller.quorum.bootstrap.servers")
+	// Each static voter would bootstrap a separate cluster.
+	if (o.Standalone || o.InitialControllers != "") && config.HasStaticVoters(o.Config) {
+		return o, errors.New("broker: controller.quorum.voters conflicts with --standalone and --initial-controllers: " +
+			"remove controller.quorum.voters and list the controllers in controller.quorum.bootstrap.servers")
 	}
 	var err error
-	if o.initial, err = controller.InitialVoters(o.InitialControllers, o.Config); err != nil {
+	if o.initialVoters, err = controller.InitialVoters(o.InitialControllers, o.Config); err != nil {
 		return o, fmt.Errorf("broker: %w", err)
 	}
 	if o.FS == nil {

@@ -14,8 +14,9 @@ import (
 	"minikafka/brokertest"
 )
 
-// pipeline sends all requests in one write on a connection of its own, and returns their answers in order.
-func pipeline(t *testing.T, addr string, requests ...kmsg.Request) []kmsg.Response {
+// sendPipelined sends all requests in one write on a new connection and returns the responses in
+// order.
+func sendPipelined(t *testing.T, addr string, requests ...kmsg.Request) []kmsg.Response {
 	t.Helper()
 	nc, err := net.Dial("tcp", addr)
 	require.NoError(t, err)
@@ -27,49 +28,50 @@ func pipeline(t *testing.T, addr string, requests ...kmsg.Request) []kmsg.Respon
 		sent = append(sent, format.AppendRequest(nil, req, int32(i))...)
 	}
 	go func() { _, _ = nc.Write(sent) }()
-	answers := make([]kmsg.Response, len(requests))
+	responses := make([]kmsg.Response, len(requests))
 	for i, req := range requests {
 		var head [8]byte
 		_, err := io.ReadFull(nc, head[:])
 		require.NoError(t, err)
-		require.EqualValues(t, i, binary.BigEndian.Uint32(head[4:]), "answers come in the order of the requests")
+		require.EqualValues(t, i, binary.BigEndian.Uint32(head[4:]), "responses must arrive in request order")
 		body := make([]byte, binary.BigEndian.Uint32(head[:])-4)
 		_, err = io.ReadFull(nc, body)
 		require.NoError(t, err)
-		answers[i] = req.ResponseKind()
-		answers[i].SetVersion(req.GetVersion())
-		if answers[i].IsFlexible() {
-			body = body[1:] // no tags in the header
+		responses[i] = req.ResponseKind()
+		responses[i].SetVersion(req.GetVersion())
+		if responses[i].IsFlexible() {
+			body = body[1:] // Skip the header's empty tagged fields.
 		}
-		require.NoError(t, answers[i].ReadFrom(body))
+		require.NoError(t, responses[i].ReadFrom(body))
 	}
-	return answers
+	return responses
 }
 
-func initProducer(id string) *kmsg.InitProducerIDRequest {
+func initProducerIDRequest(id string) *kmsg.InitProducerIDRequest {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 4, &id, 60000
 	return req
 }
 
-func addPartition(id string, producer int64, epoch int16) *kmsg.AddPartitionsToTxnRequest {
+func addPartitionsRequest(id string, producer int64, epoch int16) *kmsg.AddPartitionsToTxnRequest {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version, req.TransactionalID, req.ProducerID, req.ProducerEpoch = 3, id, producer, epoch
 	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{int32(epoch) % 2}}}
 	return req
 }
 
-func endTransaction(id string, producer int64, epoch int16, commit bool) *kmsg.EndTxnRequest {
+func endTxnRequest(id string, producer int64, epoch int16, commit bool) *kmsg.EndTxnRequest {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.Version, req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = 5, id, producer, epoch, commit
 	return req
 }
 
-// coordinated is a broker with the topic "t" and both coordinators' topics.
-func coordinated(t *testing.T, properties ...string) *brokertest.Broker {
+// startWithCoordinators starts a broker and creates topic "t" and both coordinators' internal
+// topics.
+func startWithCoordinators(t *testing.T, properties ...string) *brokertest.Broker {
 	t.Helper()
 	b := brokertest.Start(t, properties...)
-	c := client(t, b.Addr)
+	c := newClient(t, b.Addr)
 	createTopic(t, c, "t", 2)
 	for _, kind := range []int8{0, 1} {
 		req := kmsg.NewPtrFindCoordinatorRequest()
@@ -81,34 +83,35 @@ func coordinated(t *testing.T, properties ...string) *brokertest.Broker {
 	return b
 }
 
-// A client may send its next request before it has the answer to the last. Whatever a coordinator does in the
-// background, the requests of a connection are decided one after the other: each of these is right only if
-// all before it were.
-func TestPipelinedTransactionsAreDecidedInOrder(t *testing.T) {
-	b := coordinated(t)
-	got := pipeline(t, b.Addr, initProducer("p"))[0].(*kmsg.InitProducerIDResponse)
+// Coordinators work asynchronously, but the pipelined requests of one connection must take effect
+// in order. Each request here succeeds only if all earlier ones were applied.
+func TestPipelinedTransactionRequestsApplyInOrder(t *testing.T) {
+	t.Parallel()
+	b := startWithCoordinators(t)
+	got := sendPipelined(t, b.Addr, initProducerIDRequest("p"))[0].(*kmsg.InitProducerIDResponse)
 	require.Zero(t, got.ErrorCode)
 	producer := got.ProducerID
 	const transactions = 100
 	var requests []kmsg.Request
 	for epoch := range int16(transactions) {
-		requests = append(requests, addPartition("p", producer, epoch), endTransaction("p", producer, epoch, epoch%3 != 0))
+		requests = append(requests, addPartitionsRequest("p", producer, epoch), endTxnRequest("p", producer, epoch, epoch%3 != 0))
 	}
 	requests = append(requests,
-		addPartition("p", producer, transactions), // open when the next producer comes
-		initProducer("p"),
-		endTransaction("p", producer, transactions, true), // of the one before
-		initProducer("p"))
-	answers := pipeline(t, b.Addr, requests...)
+		// Still open when the next InitProducerId arrives.
+		addPartitionsRequest("p", producer, transactions),
+		initProducerIDRequest("p"),
+		endTxnRequest("p", producer, transactions, true), // Sent by the fenced producer.
+		initProducerIDRequest("p"))
+	responses := sendPipelined(t, b.Addr, requests...)
 	for epoch := range transactions {
-		for _, p := range answers[2*epoch].(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions {
+		for _, p := range responses[2*epoch].(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions {
 			require.Zero(t, p.ErrorCode, "transaction %d", epoch)
 		}
-		ended := answers[2*epoch+1].(*kmsg.EndTxnResponse)
+		ended := responses[2*epoch+1].(*kmsg.EndTxnResponse)
 		require.Zero(t, ended.ErrorCode, "transaction %d", epoch)
 		require.EqualValues(t, epoch+1, ended.ProducerEpoch)
 	}
-	last := answers[2*transactions:]
+	last := responses[2*transactions:]
 	second := last[1].(*kmsg.InitProducerIDResponse)
 	require.Zero(t, second.ErrorCode)
 	require.Equal(t, kerr.ProducerFenced.Code, last[2].(*kmsg.EndTxnResponse).ErrorCode)
@@ -116,7 +119,8 @@ func TestPipelinedTransactionsAreDecidedInOrder(t *testing.T) {
 }
 
 func TestPipelinedOffsetsAreCommittedInOrder(t *testing.T) {
-	b := coordinated(t)
+	t.Parallel()
+	b := startWithCoordinators(t)
 	var requests []kmsg.Request
 	for i := range 100 {
 		commit := kmsg.NewPtrOffsetCommitRequest()
@@ -126,9 +130,9 @@ func TestPipelinedOffsetsAreCommittedInOrder(t *testing.T) {
 		fetch.Version, fetch.Group = 7, "g"
 		requests = append(requests, commit, fetch)
 	}
-	answers := pipeline(t, b.Addr, requests...)
+	responses := sendPipelined(t, b.Addr, requests...)
 	for i := range 100 {
-		require.Zero(t, answers[2*i].(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
-		require.EqualValues(t, i, answers[2*i+1].(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
+		require.Zero(t, responses[2*i].(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+		require.EqualValues(t, i, responses[2*i+1].(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
 	}
 }

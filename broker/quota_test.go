@@ -13,7 +13,7 @@ import (
 	"minikafka/protocol"
 )
 
-// setQuota sets a quota of a client id.
+// setQuota sets a quota for a client ID.
 func setQuota(t *testing.T, c *kgo.Client, client, key string, value float64) {
 	t.Helper()
 	req := kmsg.NewPtrAlterClientQuotasRequest()
@@ -26,8 +26,9 @@ func setQuota(t *testing.T, c *kgo.Client, client, key string, value float64) {
 	require.Zero(t, resp.Entries[0].ErrorCode)
 }
 
-// requestAs sends one request with a client id, on a connection that stays open.
-func requestAs(t *testing.T, addr, id string) func(kmsg.Request) kmsg.Response {
+// requesterWithClientID returns a function that sends requests with the given client ID over one
+// connection.
+func requesterWithClientID(t *testing.T, addr, id string) func(kmsg.Request) kmsg.Response {
 	t.Helper()
 	c := &protocol.Client{Address: addr, ID: id, Timeout: 30 * time.Second}
 	t.Cleanup(c.Close)
@@ -38,8 +39,8 @@ func requestAs(t *testing.T, addr, id string) func(kmsg.Request) kmsg.Response {
 	}
 }
 
-// produceSized is a request for topic t with a record of so many bytes.
-func produceSized(t *testing.T, size int, acks int16) *kmsg.ProduceRequest {
+// produceRequestOfSize returns a Produce request for topic "t" with one record of the given size.
+func produceRequestOfSize(t *testing.T, size int, acks int16) *kmsg.ProduceRequest {
 	t.Helper()
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
@@ -52,36 +53,38 @@ func produceSized(t *testing.T, size int, acks int16) *kmsg.ProduceRequest {
 	return req
 }
 
-// That its connection is then left alone for that time is shown where time stands still (TestAClientOverItsQuotaIsAnsweredAndThenRests).
-func TestQuotaOfAProducer(t *testing.T) {
+// Muting of the throttled connection is tested with a manual clock in package network.
+func TestProducerByteRateQuota(t *testing.T) {
+	t.Parallel()
 	addr := brokertest.Start(t, "quota.window.num=2", "quota.window.size.seconds=100").Addr
-	c := client(t, addr)
+	c := newClient(t, addr)
 	createTopic(t, c, "t", 1)
 	setQuota(t, c, "slow", "producer_byte_rate", 1000)
-	slow, other := requestAs(t, addr, "slow"), requestAs(t, addr, "other")
+	slow, other := requesterWithClientID(t, addr, "slow"), requesterWithClientID(t, addr, "other")
 	for _, acks := range []int16{1, -1} {
-		resp := slow(produceSized(t, 100_000, acks)).(*kmsg.ProduceResponse)
+		resp := slow(produceRequestOfSize(t, 100_000, acks)).(*kmsg.ProduceResponse)
 		require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
 		require.Positive(t, resp.ThrottleMillis)
 		if acks == 1 {
 			require.Less(t, resp.ThrottleMillis, int32(1000))
-			require.Zero(t, other(produceSized(t, 100_000, acks)).(*kmsg.ProduceResponse).ThrottleMillis)
+			require.Zero(t, other(produceRequestOfSize(t, 100_000, acks)).(*kmsg.ProduceResponse).ThrottleMillis)
 		}
 	}
 }
 
-func TestQuotaOfAConsumer(t *testing.T) {
+func TestConsumerByteRateQuota(t *testing.T) {
+	t.Parallel()
 	addr := brokertest.Start(t, "quota.window.num=2", "quota.window.size.seconds=100").Addr
-	c := client(t, addr)
+	c := newClient(t, addr)
 	createTopic(t, c, "t", 1)
-	requestAs(t, addr, "any")(produceSized(t, 70_000, 1))
+	requesterWithClientID(t, addr, "any")(produceRequestOfSize(t, 70_000, 1))
 	setQuota(t, c, "slow", "consumer_byte_rate", 1000)
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version, fetch.MaxBytes, fetch.MinBytes, fetch.MaxWaitMillis, fetch.SessionEpoch = 12, 1<<20, 1, 5000, -1
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.PartitionMaxBytes = 1 << 20
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
-	slow := requestAs(t, addr, "slow")
+	slow := requesterWithClientID(t, addr, "slow")
 	first := slow(fetch).(*kmsg.FetchResponse)
 	require.Zero(t, first.ThrottleMillis)
 	require.Greater(t, len(first.Topics[0].Partitions[0].RecordBatches), 70_000)
@@ -89,14 +92,16 @@ func TestQuotaOfAConsumer(t *testing.T) {
 	require.Positive(t, second.ThrottleMillis)
 	require.Zero(t, second.ErrorCode)
 	require.Empty(t, second.Topics)
-	require.Len(t, requestAs(t, addr, "other")(fetch).(*kmsg.FetchResponse).Topics, 1)
+	require.Len(t, requesterWithClientID(t, addr, "other")(fetch).(*kmsg.FetchResponse).Topics, 1)
 }
 
-// At 1 a second 13 partitions pass, and the next topic has to wait, as in Apache Kafka.
-func TestQuotaOfChangesToTopics(t *testing.T) {
+// As in Apache Kafka, the request that exhausts the mutation quota succeeds and later ones are
+// throttled.
+func TestControllerMutationRateQuota(t *testing.T) {
+	t.Parallel()
 	addr := brokertest.Start(t).Addr
-	setQuota(t, client(t, addr), "slow", "controller_mutation_rate", 1)
-	slow := requestAs(t, addr, "slow")
+	setQuota(t, newClient(t, addr), "slow", "controller_mutation_rate", 1)
+	slow := requesterWithClientID(t, addr, "slow")
 	create := func(name string, partitions int32, version int16) (int16, int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Version, req.TimeoutMillis = version, 5000
@@ -109,28 +114,30 @@ func TestQuotaOfChangesToTopics(t *testing.T) {
 	code, wait := create("first", 100, 7)
 	require.Zero(t, code)
 	require.Zero(t, wait)
-	slow = requestAs(t, addr, "slow")
+	slow = requesterWithClientID(t, addr, "slow")
 	code, wait = create("second", 1, 7)
 	require.Equal(t, kerr.ThrottlingQuotaExceeded.Code, code)
 	require.Positive(t, wait)
-	slow = requestAs(t, addr, "slow") // the connection before is not read for a minute
+	// Reconnect, because the previous connection is muted for about a minute.
+	slow = requesterWithClientID(t, addr, "slow")
 	code, wait = create("third", 1, 5)
-	require.Zero(t, code, "this version knows no such error")
+	require.Zero(t, code, "CreateTopics v5 does not support THROTTLING_QUOTA_EXCEEDED")
 	require.Positive(t, wait)
 	for version, expected := range map[int16]int16{4: 0, 5: kerr.ThrottlingQuotaExceeded.Code} {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Version, req.TimeoutMillis, req.TopicNames = version, 5000, []string{map[int16]string{4: "third", 5: "first"}[version]}
-		resp := requestAs(t, addr, "slow")(req).(*kmsg.DeleteTopicsResponse)
+		resp := requesterWithClientID(t, addr, "slow")(req).(*kmsg.DeleteTopicsResponse)
 		require.Equal(t, expected, resp.Topics[0].ErrorCode)
 		require.Positive(t, resp.ThrottleMillis)
 	}
 }
 
-func TestQuotaOfWork(t *testing.T) {
+func TestRequestPercentageQuota(t *testing.T) {
+	t.Parallel()
 	addr := brokertest.Start(t).Addr
-	setQuota(t, client(t, addr), "slow", "request_percentage", 1e-9)
+	setQuota(t, newClient(t, addr), "slow", "request_percentage", 1e-9)
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 9
-	require.Equal(t, int32(1000), requestAs(t, addr, "slow")(req).(*kmsg.MetadataResponse).ThrottleMillis)
-	require.Zero(t, requestAs(t, addr, "other")(req).(*kmsg.MetadataResponse).ThrottleMillis)
+	require.Equal(t, int32(1000), requesterWithClientID(t, addr, "slow")(req).(*kmsg.MetadataResponse).ThrottleMillis)
+	require.Zero(t, requesterWithClientID(t, addr, "other")(req).(*kmsg.MetadataResponse).ThrottleMillis)
 }

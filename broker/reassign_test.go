@@ -14,8 +14,9 @@ import (
 	"minikafka/brokertest"
 )
 
-// TestAPartitionMovesToOtherBrokersWhileItIsWrittenTo: nothing that was acknowledged is lost or comes twice.
-func TestAPartitionMovesToOtherBrokersWhileItIsWrittenTo(t *testing.T) {
+// No acknowledged record may be lost or duplicated by a reassignment.
+func TestPartitionReassignmentUnderProduceLoad(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 4)
 	c := clusterClient(t, nodes)
 	create := kmsg.NewPtrCreateTopicsRequest()
@@ -41,17 +42,17 @@ func TestAPartitionMovesToOtherBrokersWhileItIsWrittenTo(t *testing.T) {
 		written <- sent
 	}()
 	for _, replicas := range [][]int32{{3, 4}, {2, 1, 3}, {4}} {
-		move := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-		move.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+		reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 			Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}},
 		}}
-		moved, err := move.RequestWith(t.Context(), c)
+		reassigned, err := reassign.RequestWith(t.Context(), c)
 		require.NoError(t, err)
-		require.Zero(t, moved.Topics[0].Partitions[0].ErrorCode, "%v", moved.Topics[0].Partitions[0].ErrorMessage)
+		require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode, "%v", reassigned.Topics[0].Partitions[0].ErrorMessage)
 		require.Eventually(t, func() bool {
-			p := partitionOf(t, c, "t")
+			p := firstPartitionMetadata(t, c, "t")
 			return slices.Equal(p.Replicas, replicas) && len(p.ISR) == len(replicas) && slices.Contains(replicas, p.Leader)
-		}, 30*time.Second, 20*time.Millisecond, "the partition is on %v", replicas)
+		}, 30*time.Second, 20*time.Millisecond, "reassignment to %v must complete", replicas)
 		running, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(t.Context(), c)
 		require.NoError(t, err)
 		require.Empty(t, running.Topics)
@@ -69,7 +70,7 @@ func TestAPartitionMovesToOtherBrokersWhileItIsWrittenTo(t *testing.T) {
 	}
 }
 
-func partitionOf(t *testing.T, c *kgo.Client, topic string) kmsg.MetadataResponseTopicPartition {
+func firstPartitionMetadata(t *testing.T, c *kgo.Client, topic string) kmsg.MetadataResponseTopicPartition {
 	t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
@@ -78,14 +79,16 @@ func partitionOf(t *testing.T, c *kgo.Client, topic string) kmsg.MetadataRespons
 	return resp.Topics[0].Partitions[0]
 }
 
-// TestAnyNodeDescribesTheQuorum: the nodes that are not the controller follow its log.
-func TestAnyNodeDescribesTheQuorum(t *testing.T) {
+// Broker-only nodes replicate the metadata log and are listed as observers.
+func TestDescribeQuorumWorksOnEveryNode(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3)
 	c := clusterClient(t, nodes)
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	for id := range 3 {
-		require.Eventually(t, func() bool { // a node is an observer from its first fetch after its registration on
+		// A node is listed as an observer after its first fetch following registration.
+		require.Eventually(t, func() bool {
 			resp, err := c.Broker(id+1).RetriableRequest(t.Context(), req)
 			require.NoError(t, err)
 			quorum := resp.(*kmsg.DescribeQuorumResponse)

@@ -12,39 +12,41 @@ import (
 	"minikafka/protocol"
 )
 
-// enter makes the broker known, and lets it serve: its partitions are there by then.
-func (b *Broker) enter(ctx context.Context) error {
-	// Before the registration: once that names other directories, nobody knows any more which ones there were.
+// registerAndUnfence registers the broker and waits until it is unfenced. The replica manager must
+// already be running.
+func (b *Broker) registerAndUnfence(ctx context.Context) error {
+	// Report directory assignments first: registering overwrites the previous list of directories.
 	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
-		if err := b.writePlaces(ctx, last.Epoch, b.partitions.Places(last, b.cluster.Image())); err != nil {
-			return fmt.Errorf("writing down the directories of the logs: %w", err)
+		if err := b.sendDirAssignments(ctx, last.Epoch, b.partitions.Places(last, b.cluster.Image())); err != nil {
+			return fmt.Errorf("failed to report log directory assignments: %w", err)
 		}
 	}
-	l := lifecycle.New(b.registration(), lifecycle.Options{
-		Controller: b.cluster, Standalone: b.alone, Clock: b.o.Clock, Logger: b.o.Logger,
-		HeartbeatInterval: config.Get(b.o.Config, config.BrokerHeartbeatIntervalMs),
-		SessionTimeout:    config.Get(b.o.Config, config.BrokerSessionTimeoutMs),
-		CordonDirs:        b.cordon, OnRegistered: b.store.Registered, Fatal: b.fatal,
+	l := lifecycle.New(b.registrationRequest(), lifecycle.Options{
+		Controller: b.cluster, Standalone: b.standalone, Clock: b.opts.Clock, Logger: b.opts.Logger,
+		HeartbeatInterval: config.Get(b.opts.Config, config.BrokerHeartbeatIntervalMs),
+		SessionTimeout:    config.Get(b.opts.Config, config.BrokerSessionTimeoutMs),
+		CordonDirs:        b.cordonLogDirs, OnRegistered: b.store.Registered, Fatal: b.handleFatalError,
 	})
-	b.life.Store(l)
+	b.lifecycle.Store(l)
 	if err := l.AwaitRegistration(ctx); err != nil {
 		return err
 	}
 	b.cluster.Subscribe("lifecycle", l.Apply)
-	// Whoever learns that this broker leads may come before it knows itself, and a controller takes one whose port refuses for dead.
+	// Listen before unfencing. Clients may learn that this broker is a leader before it does, and
+	// the controller treats a refused connection as a sign that the broker has exited.
 	if err := b.network.Broker.ResumeListening(); err != nil {
 		return err
 	}
 	return l.Unfence(ctx)
 }
 
-// registration is what this broker says of itself.
-func (b *Broker) registration() kmsg.BrokerRegistrationRequest {
+// registrationRequest returns the BrokerRegistration request, with a new incarnation ID.
+func (b *Broker) registrationRequest() kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID = 4, b.nodeID, b.store.ClusterID()
 	req.PreviousBrokerEpoch = b.store.PreviousBrokerEpoch()
 	req.IncarnationID = protocol.NewUUID()
-	if rack := config.Get(b.o.Config, config.BrokerRack); rack != "" {
+	if rack := config.Get(b.opts.Config, config.BrokerRack); rack != "" {
 		req.Rack = &rack
 	}
 	for _, e := range b.network.Broker.Endpoints() {
@@ -65,17 +67,18 @@ func (b *Broker) registration() kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// epoch is the broker's; -1 before it is registered.
-func (b *Broker) epoch() int64 {
-	if l := b.life.Load(); l != nil {
+// brokerEpoch returns the broker epoch, or -1 before registration.
+func (b *Broker) brokerEpoch() int64 {
+	if l := b.lifecycle.Load(); l != nil {
 		return l.Epoch()
 	}
 	return -1
 }
 
-// leave gives up the broker's leaderships, and returns the epoch of the life that ends.
-func (b *Broker) leave(ctx context.Context, errs *[]error) (epoch int64) {
-	l := b.life.Load()
+// controlledShutdown moves the broker's partition leaderships and returns its final broker epoch,
+// or -1 if it never registered. It appends any error to errs.
+func (b *Broker) controlledShutdown(ctx context.Context, errs *[]error) (epoch int64) {
+	l := b.lifecycle.Load()
 	if l == nil {
 		return -1
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 func setConfig(t *testing.T, c *kgo.Client, kind kmsg.ConfigResourceType, name, key, value string) {
@@ -22,31 +23,33 @@ func setConfig(t *testing.T, c *kgo.Client, kind kmsg.ConfigResourceType, name, 
 	require.Zero(t, resp.Resources[0].ErrorCode, "%v", resp.Resources[0].ErrorMessage)
 }
 
-// TestAThrottledReplicaIsCopiedSlowly: as kafka-reassign-partitions --throttle has it.
-func TestAThrottledReplicaIsCopiedSlowly(t *testing.T) {
-	const megabytes = 3 // a little less
-	// Who sends, and who takes.
+// Sets the same configs as kafka-reassign-partitions --throttle.
+func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	const megabytes = 3 // Each record is 0.9 MB.
+	// Test the leader-side and follower-side throttles separately.
 	for side, replica := range map[string]string{"leader": "0:1", "follower": "0:2"} {
 		t.Run(side, func(t *testing.T) {
 			nodes := brokertest.Nodes(t, 2)
 			c := clusterClient(t, nodes, kgo.ProducerBatchCompression(kgo.NoCompression()))
-			createOn(t, c, "t", 1)
+			createTopicOnReplicas(t, c, "t", 1)
 			for range megabytes {
 				require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 900_000)}).FirstErr())
 			}
 			setConfig(t, c, kmsg.ConfigResourceTypeBroker, "", side+".replication.throttled.rate", "1000000")
 			setConfig(t, c, kmsg.ConfigResourceTypeTopic, "t", side+".replication.throttled.replicas", replica)
-			began := time.Now()
-			move := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-			move.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+			startedAt := time.Now()
+			reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+			reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 				Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1, 2}}},
 			}}
-			moved, err := move.RequestWith(t.Context(), c)
+			reassigned, err := reassign.RequestWith(t.Context(), c)
 			require.NoError(t, err)
-			require.Zero(t, moved.Topics[0].Partitions[0].ErrorCode)
-			require.Eventually(t, func() bool { return inSync(t, c, "t") == 2 }, 60*time.Second, 20*time.Millisecond)
-			require.Greater(t, time.Since(began), (megabytes-1)*900*time.Millisecond-100*time.Millisecond)
-			t.Logf("%d MB after %v", megabytes, time.Since(began))
+			require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode)
+			require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 2 }, 60*time.Second, 20*time.Millisecond)
+			require.Greater(t, time.Since(startedAt), (megabytes-1)*900*time.Millisecond-100*time.Millisecond)
+			t.Logf("%d MB after %v", megabytes, time.Since(startedAt))
 		})
 	}
 }

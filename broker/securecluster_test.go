@@ -13,24 +13,25 @@ import (
 	"minikafka/security"
 )
 
-// Three nodes that are brokers and controllers log in to each other, over TLS, and every one of them asks for rights: also the one that
-// decides after the active controller was killed.
-func TestNodesOfAQuorumLetInWhoBelongsAndNobodyElse(t *testing.T) {
-	a := newAuthority(t)
-	c := brokertest.Quorum(t, 3, a.secured("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
+// Three combined broker and controller nodes authenticate to each other over SASL_SSL. Every node
+// must enforce ACLs, including the new active controller after a failover.
+func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
+	t.Parallel()
+	a := newTestCA(t)
+	c := brokertest.Quorum(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
 		"authorizer.class.name="+security.StandardAuthorizer, "super.users=User:node")...)
-	as := func(user string, addrs ...string) *kgo.Client {
-		client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DialTLSConfig(a.trusting()), kgo.SASL(plainAs(user, user+"-secret")), kgo.MetadataMinAge(10*time.Millisecond))
+	clientFor := func(user string, addrs ...string) *kgo.Client {
+		client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DialTLSConfig(a.clientTLSConfig()), kgo.SASL(plainMechanism(user, user+"-secret")), kgo.MetadataMinAge(10*time.Millisecond))
 		require.NoError(t, err)
 		t.Cleanup(client.Close)
 		return client
 	}
-	admin, alice := as("node", c.Addrs()...), as("alice", c.Addrs()...)
-	createReplicated(t, admin, "orders", 3)
+	admin, alice := clientFor("node", c.Addrs()...), clientFor("alice", c.Addrs()...)
+	createReplicatedTopic(t, admin, "orders", 3)
 	require.ErrorIs(t, alice.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(), kerr.TopicAuthorizationFailed)
-	mayWrite := func(topic string, live ...int) *kgo.Client {
+	grantWrite := func(topic string, live ...int) *kgo.Client {
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{
 			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
@@ -39,19 +40,20 @@ func TestNodesOfAQuorumLetInWhoBelongsAndNobodyElse(t *testing.T) {
 		resp, err := req.RequestWith(t.Context(), admin)
 		require.NoError(t, err)
 		require.Zero(t, resp.Results[0].ErrorCode)
-		// Nobody waits for a node that is slow for half a second, and a client that was refused may still hear so once.
-		allowed := as("alice", c.Addrs()...)
-		ask := kmsg.NewPtrMetadataRequest()
-		ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+		// CreateAcls does not wait for a node that lags by half a second, and a client that was
+		// denied may see the error once more. So use a new client and poll every node.
+		allowed := clientFor("alice", c.Addrs()...)
+		metadataReq := kmsg.NewPtrMetadataRequest()
+		metadataReq.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 		for _, id := range live {
 			require.Eventually(t, func() bool {
-				resp, err := ask.RequestWith(t.Context(), as("alice", c.Node(id).Addr))
+				resp, err := metadataReq.RequestWith(t.Context(), clientFor("alice", c.Node(id).Addr))
 				return err == nil && resp.Topics[0].ErrorCode != kerr.TopicAuthorizationFailed.Code
 			}, 10*time.Second, 10*time.Millisecond, "node %d", id)
 		}
 		return allowed
 	}
-	produceAll(t, mayWrite("orders", 1, 2, 3), "orders", 0, 50)
+	produceRange(t, grantWrite("orders", 1, 2, 3), "orders", 0, 50)
 
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
 	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
@@ -62,35 +64,36 @@ func TestNodesOfAQuorumLetInWhoBelongsAndNobodyElse(t *testing.T) {
 	requireDenied := func(ids ...int) {
 		for _, id := range ids {
 			addr := c.Node(id).Addr
-			described, err := quorum.RequestWith(t.Context(), as("alice", addr))
+			described, err := quorum.RequestWith(t.Context(), clientFor("alice", addr))
 			require.NoError(t, err)
 			require.Equal(t, kerr.ClusterAuthorizationFailed.Code, described.ErrorCode, "node %d", id)
 			create := kmsg.NewPtrCreateTopicsRequest()
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "of-alice", 1, 1
 			create.Topics, create.TimeoutMillis = append(create.Topics, topic), 60_000
-			resp, err := create.RequestWith(t.Context(), as("alice", addr))
+			resp, err := create.RequestWith(t.Context(), clientFor("alice", addr))
 			require.NoError(t, err)
 			require.Equal(t, kerr.TopicAuthorizationFailed.Code, resp.Topics[0].ErrorCode, "node %d", id)
-			require.ErrorIs(t, as("stranger", addr).Ping(t.Context()), kerr.SaslAuthenticationFailed)
+			require.ErrorIs(t, clientFor("unknown", addr).Ping(t.Context()), kerr.SaslAuthenticationFailed)
 		}
 	}
 	requireDenied(1, 2, 3)
 
 	c.KillNode(active)
-	alice = mayWrite("later", active%3+1, (active+1)%3+1)
-	createReplicated(t, admin, "later", 2)
+	alice = grantWrite("later", active%3+1, (active+1)%3+1)
+	createReplicatedTopic(t, admin, "later", 2)
 	requireDenied(active%3+1, (active+1)%3+1)
 	c.StartNode(active)
-	produceAll(t, alice, "later", 0, 10)
-	produceAll(t, alice, "orders", 50, 100)
+	produceRange(t, alice, "later", 0, 10)
+	produceRange(t, alice, "orders", 50, 100)
 	requireDenied(active)
-	require.Eventually(t, func() bool { return inSync(t, admin, "orders") == 3 }, 20*time.Second, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return smallestISR(t, admin, "orders") == 3 }, 20*time.Second, 50*time.Millisecond)
 }
 
-// The passwords are in the metadata, which a controller has from its disk before it has found the others. The third was down when this
-// one was set.
-func TestControllersFindEachOtherByPasswordsInTheMetadata(t *testing.T) {
+// A controller loads SCRAM credentials from its local metadata log before it joins the quorum. Node
+// 3 was down when the credential was created.
+func TestControllersAuthenticateToEachOtherWithSCRAM(t *testing.T) {
+	t.Parallel()
 	properties := []string{
 		"sasl.mechanism.controller.protocol=PLAIN", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "listener.name.controller.plain.sasl.jaas.config=" + plainJAAS,
@@ -98,9 +101,10 @@ func TestControllersFindEachOtherByPasswordsInTheMetadata(t *testing.T) {
 	}
 	c := brokertest.Quorum(t, 3, properties...)
 	c.StopNode(3)
-	setPassword(t, client(t, c.Node(1).Addr), 1, "node", "node-secret")
+	setSCRAMPassword(t, newClient(t, c.Node(1).Addr), 1, "node", "node-secret")
 	c.StopNodes()
-	properties[0] = "sasl.mechanism.controller.protocol=SCRAM-SHA-256" // the cluster's, too
+	// The cluster shares this slice.
+	properties[0] = "sasl.mechanism.controller.protocol=SCRAM-SHA-256"
 	c.StartNodes(1, 2, 3)
-	createReplicated(t, client(t, c.Node(1).Addr), "t", 3)
+	createReplicatedTopic(t, newClient(t, c.Node(1).Addr), "t", 3)
 }

@@ -17,13 +17,13 @@ import (
 	"minikafka/brokertest"
 )
 
-func askFaults(t *testing.T, b *broker.Broker, method, body string) (status int, answer string) {
+func callFaultsAPI(t *testing.T, b *broker.Broker, method, body string) (status int, response string) {
 	t.Helper()
-	return askForTests(t, b, method, "/faults", body)
+	return callTestAPI(t, b, method, "/faults", body)
 }
 
-// askForTests sends a request with a body.
-func askForTests(t *testing.T, b *broker.Broker, method, path, body string) (status int, answer string) {
+// callTestAPI sends an HTTP request with a body and returns the response's status and body.
+func callTestAPI(t *testing.T, b *broker.Broker, method, path, body string) (status int, response string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, "http://"+b.HTTPAddress()+path, strings.NewReader(body))
 	require.NoError(t, err)
@@ -35,10 +35,13 @@ func askForTests(t *testing.T, b *broker.Broker, method, path, body string) (sta
 	return resp.StatusCode, string(text)
 }
 
-// TestDocumentedFaultsHappen runs the curl lines of docs/guides/fault-injection.md, with a producer and a group that meet what they ask for.
-func TestDocumentedFaultsHappen(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", forTests)
-	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.MetadataMinAge(10*time.Millisecond)) // it asks again at once
+// Runs the curl examples in docs/guides/fault-injection.md, with a producer and a consumer group
+// that trigger the faults.
+func TestFaultInjectionGuideCurlExamples(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	// Refresh metadata promptly after errors.
+	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.MetadataMinAge(10*time.Millisecond))
 	require.NoError(t, err)
 	t.Cleanup(producer.Close)
 	createTopic(t, producer, "orders", 1)
@@ -51,21 +54,23 @@ func TestDocumentedFaultsHappen(t *testing.T) {
 		method, want := cmp.Or(e[1], http.MethodGet), strings.TrimPrefix(e[4], "```\n")
 		switch {
 		case method == http.MethodDelete:
-			rideOut(t, b, producer)
+			requireClientsSurviveFaults(t, b, producer)
 		case e[2] != "":
 			method = http.MethodPost
 		case method == http.MethodGet:
 			require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("first")}).FirstErr())
 		}
-		_, answer := askForTests(t, b.Broker, method, e[3], e[2])
-		require.Equal(t, clock.ReplaceAllString(want, "now"), clock.ReplaceAllString(answer, "now"), e[0])
+		_, response := callTestAPI(t, b.Broker, method, e[3], e[2])
+		require.Equal(t, clock.ReplaceAllString(want, "now"), clock.ReplaceAllString(response, "now"), e[0])
 	}
-	_, answer := askFaults(t, b.Broker, http.MethodGet, "")
-	require.Equal(t, "[]\n", answer)
+	_, response := callFaultsAPI(t, b.Broker, http.MethodGet, "")
+	require.Equal(t, "[]\n", response)
 }
 
-// TestDocumentedTestsAreThoseThatRun: compat-tests/clients/langs runs them.
-func TestDocumentedTestsAreThoseThatRun(t *testing.T) {
+// The code samples in the guide must be excerpts of the programs that compat-tests/clients/langs
+// runs.
+func TestFaultInjectionGuideMatchesCompatTests(t *testing.T) {
+	t.Parallel()
 	doc, err := os.ReadFile("../docs/guides/fault-injection.md")
 	require.NoError(t, err)
 	indent := regexp.MustCompile(`(?m)^ +`)
@@ -82,8 +87,9 @@ func TestDocumentedTestsAreThoseThatRun(t *testing.T) {
 	}
 }
 
-// rideOut has clients meet all faults of the documentation: no record is lost, and none is there twice.
-func rideOut(t *testing.T, b *brokertest.Broker, producer *kgo.Client) {
+// requireClientsSurviveFaults triggers the documented faults and checks that no record is lost or
+// duplicated.
+func requireClientsSurviveFaults(t *testing.T, b *brokertest.Broker, producer *kgo.Client) {
 	t.Helper()
 	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("second")}).FirstErr())
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ClientID("billing-1"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
@@ -97,31 +103,32 @@ func rideOut(t *testing.T, b *brokertest.Broker, producer *kgo.Client) {
 		fetches.EachRecord(func(r *kgo.Record) { values = append(values, string(r.Value)) })
 	}
 	require.Equal(t, []string{"first", "second"}, values)
-	_, answer := askFaults(t, b.Broker, http.MethodGet, "")
-	for _, fired := range []string{`"cut":"after","times":1,"fired":1`, `"leader":2,"times":1,"fired":1`, `"times":2,"fired":2`} {
-		require.Contains(t, answer, fired)
+	_, response := callFaultsAPI(t, b.Broker, http.MethodGet, "")
+	for _, fired := range []string{`"disconnect":"after","times":1,"fired":1`, `"leader":2,"times":1,"fired":1`, `"times":2,"fired":2`} {
+		require.Contains(t, response, fired)
 	}
 }
 
-func TestFaultsHitWhatTheyName(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", forTests)
-	c := client(t, b.Addr)
+func TestFaultMatchingAndValidation(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	c := newClient(t, b.Addr)
 	createTopic(t, c, "slow", 1)
 	createTopic(t, c, "other", 1)
-	_, answer := askFaults(t, b.Broker, http.MethodPost, `{"api":"Produce","topic":"slow","delayMs":300}`)
-	require.Contains(t, answer, `"id":1`)
-	produceAll(t, c, "other", 0, 1)
-	_, answer = askFaults(t, b.Broker, http.MethodGet, "")
-	require.Contains(t, answer, `"fired":0`)
-	begun := time.Now()
-	produceAll(t, c, "slow", 0, 1)
-	require.GreaterOrEqual(t, time.Since(begun), 300*time.Millisecond)
+	_, response := callFaultsAPI(t, b.Broker, http.MethodPost, `{"api":"Produce","topic":"slow","delayMs":300}`)
+	require.Contains(t, response, `"id":1`)
+	produceRange(t, c, "other", 0, 1)
+	_, response = callFaultsAPI(t, b.Broker, http.MethodGet, "")
+	require.Contains(t, response, `"fired":0`)
+	started := time.Now()
+	produceRange(t, c, "slow", 0, 1)
+	require.GreaterOrEqual(t, time.Since(started), 300*time.Millisecond)
 
 	for _, bad := range []string{
-		`{"api":"Prodoose","error":"NOT_COORDINATOR"}`, `{"error":"NONE"}`, `{"error":"OH_DEAR"}`, `{"cut":"never"}`, `{"api":"Fetch","leader":1}`,
-		`{"api":"Fetch"}`, `{"delayMs":1,"chance":2}`, `{"delayMs":1,"often":2}`, `{`,
+		`{"api":"Prodoose","error":"NOT_COORDINATOR"}`, `{"error":"NONE"}`, `{"error":"OH_DEAR"}`, `{"disconnect":"never"}`, `{"api":"Fetch","leader":1}`,
+		`{"api":"Fetch"}`, `{"delayMs":1,"probability":2}`, `{"delayMs":1,"often":2}`, `{`,
 	} {
-		status, answer := askFaults(t, b.Broker, http.MethodPost, bad)
-		require.Equal(t, http.StatusBadRequest, status, "%s: %s", bad, answer)
+		status, response := callFaultsAPI(t, b.Broker, http.MethodPost, bad)
+		require.Equal(t, http.StatusBadRequest, status, "%s: %s", bad, response)
 	}
 }

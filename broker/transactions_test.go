@@ -16,13 +16,14 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// Clients of before Kafka 4.0 add the group to the transaction first, and the broker asks the coordinator for it,
-// unless it is told not to.
-func TestOneTransactionAfterAnotherCommitsOffsets(t *testing.T) {
+// Clients older than Kafka 4.0 send AddOffsetsToTxn first. The broker verifies that with the
+// transaction coordinator unless verification is disabled.
+func TestConsecutiveTransactionsCommitOffsets(t *testing.T) {
+	t.Parallel()
 	for _, verify := range []bool{true, false} {
 		t.Run(fmt.Sprintf("verification=%v", verify), func(t *testing.T) {
 			b := brokertest.Start(t, fmt.Sprintf("transaction.partition.verification.enable=%v", verify))
-			c := clientOfTopicNames(t, b.Addr)
+			c := newKafka38Client(t, b.Addr)
 			createTopic(t, c, "new", 1)
 			id, epoch, err := c.ProducerID(t.Context())
 			require.NoError(t, err)
@@ -47,18 +48,20 @@ func TestOneTransactionAfterAnotherCommitsOffsets(t *testing.T) {
 	}
 }
 
-// A disk breaks between the records of a transaction and its end. Whoever reads committed on the other disk goes on.
-func TestTransactionEndsOnThePartitionsThatAreLeft(t *testing.T) {
+// A disk fails between a transaction's writes and its commit. read_committed consumers of
+// partitions on the other disk must not be blocked.
+func TestTransactionCommitsOnHealthyPartitionsAfterDiskFailure(t *testing.T) {
+	t.Parallel()
 	const partitions = 8
 	mem := vfs.NewMem()
 	broken := atomic.Pointer[string]{}
-	addr := startOn(t, vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {
+	addr := startOnFS(t, vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {
 		if dir := broken.Load(); dir != nil && op == vfs.OpWrite && strings.HasPrefix(path, *dir) {
-			return errors.New("the disk is broken")
+			return errors.New("injected disk failure")
 		}
 		return nil
 	}), "log.dirs=/d1,/d2", "metadata.log.dir=/m", "transaction.state.log.num.partitions=1")
-	createTopic(t, client(t, addr), "t", partitions)
+	createTopic(t, newClient(t, addr), "t", partitions)
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("id"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
@@ -66,33 +69,33 @@ func TestTransactionEndsOnThePartitionsThatAreLeft(t *testing.T) {
 	for p := range int32(partitions) {
 		require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr())
 	}
-	sound, bad := "/d1", "/d2"
+	healthy, bad := "/d1", "/d2"
 	if _, err := mem.Stat("/d1/__transaction_state-0"); err != nil {
-		sound, bad = bad, sound
+		healthy, bad = bad, healthy
 	}
-	left, first := []int32{}, int32(partitions)
+	online, first := []int32{}, int32(partitions)
 	for p := range int32(partitions) {
-		if _, err := mem.Stat(fmt.Sprintf("%s/t-%d", sound, p)); err == nil {
-			left = append(left, p)
+		if _, err := mem.Stat(fmt.Sprintf("%s/t-%d", healthy, p)); err == nil {
+			online = append(online, p)
 		} else {
 			first = min(first, p)
 		}
 	}
-	require.Greater(t, left[len(left)-1], first, "a partition is behind a broken one")
+	require.Greater(t, online[len(online)-1], first, "precondition: a healthy partition must come after a failed one")
 	broken.Store(&bad)
 	require.NoError(t, c.EndTransaction(t.Context(), kgo.TryCommit))
-	for _, p := range left {
-		require.Eventually(t, func() bool { return lastStable(t, c, "t", p) == 2 }, 10*time.Second, time.Millisecond, "partition %d", p)
+	for _, p := range online {
+		require.Eventually(t, func() bool { return lastStableOffset(t, c, "t", p) == 2 }, 10*time.Second, time.Millisecond, "partition %d", p)
 	}
 }
 
-func lastStable(t *testing.T, c *kgo.Client, topic string, partition int32) int64 {
+func lastStableOffset(t *testing.T, c *kgo.Client, topic string, partition int32) int64 {
 	t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID, req.IsolationLevel = -1, 1
-	asked := kmsg.NewListOffsetsRequestTopicPartition()
-	asked.Partition, asked.Timestamp = partition, -1
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}}}
+	entry := kmsg.NewListOffsetsRequestTopicPartition()
+	entry.Partition, entry.Timestamp = partition, -1
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}}}
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	return resp.Topics[0].Partitions[0].Offset

@@ -22,55 +22,55 @@ type modelPartition = txncoord.TopicPartition
 const (
 	modelCommitted = "committed"
 	modelAborted   = "aborted"
-	modelUnknown   = "unknown" // the answer to the commit was lost
+	modelUnknown   = "unknown" // The EndTxn response was lost.
 )
 
-// modelTxn is a transaction as its producer knows it.
+// modelTxn records a transaction from its producer's point of view.
 type modelTxn struct {
 	records map[modelPartition][]string
-	offset  int64 // committed in it; 0: none
+	offset  int64 // Consumer offset committed in the transaction, or 0.
 	outcome string
 }
 
-// txnProducer is a client that does one transaction after another.
+// txnProducer is a simulated client that runs random transactions sequentially.
 type txnProducer struct {
-	w       *txnWorld
-	r       *rand.Rand
-	id      string
-	two     bool // its version of the protocol
-	pid     int64
-	epoch   int16
-	next    map[modelPartition]int32 // sequence
-	added   map[modelPartition]bool  // version 1: to the transaction
-	txns    []*modelTxn
-	delayed []func() // requests of earlier transactions that arrive once more
+	w            *txnHarness
+	r            *rand.Rand
+	id           string
+	txnV2        bool // Uses transaction protocol version 2 (KIP-890).
+	pid          int64
+	epoch        int16
+	nextSequence map[modelPartition]int32 // Next sequence number.
+	added        map[modelPartition]bool  // Partitions added to the transaction (protocol version 1).
+	txns         []*modelTxn
+	delayed      []func() // Earlier requests, to be replayed as late duplicates.
 }
 
-func newTxnProducer(w *txnWorld, r *rand.Rand, i int) *txnProducer {
-	return &txnProducer{w: w, r: r, id: fmt.Sprintf("p%d", i), two: w.level == 2 && r.IntN(3) > 0, pid: -1, epoch: -1}
+func newTxnProducer(w *txnHarness, r *rand.Rand, i int) *txnProducer {
+	return &txnProducer{w: w, r: r, id: fmt.Sprintf("p%d", i), txnV2: w.txnVersion == 2 && r.IntN(3) > 0, pid: -1, epoch: -1}
 }
 
 func (p *txnProducer) group() string { return "group-" + p.id }
 
-func (p *txnProducer) work() {
-	p.init()
+func (p *txnProducer) run() {
+	p.initProducerID()
 	for range modelTxns {
 		x := &modelTxn{records: map[modelPartition][]string{}, outcome: modelAborted}
 		p.txns = append(p.txns, x)
-		if p.two && len(p.delayed) > 0 && p.r.IntN(4) == 0 {
+		if p.txnV2 && len(p.delayed) > 0 && p.r.IntN(4) == 0 {
 			p.delayed[p.r.IntN(len(p.delayed))]()
 		}
-		if !p.transact(x) {
-			p.init()
+		if !p.runTransaction(x) {
+			p.initProducerID()
 		}
 	}
-	if p.r.IntN(2) == 0 { // the last one stays open
-		p.send(&modelTxn{records: map[modelPartition][]string{}}, "left open by "+p.id)
+	if p.r.IntN(2) == 0 { // Leave a final transaction open.
+		p.produceRecord(&modelTxn{records: map[modelPartition][]string{}}, "left open by "+p.id)
 	}
 }
 
-// again says whether a code means that the same request may be sent again, after a pause.
-func (p *txnProducer) again(code int16) bool {
+// backoffIfRetriable reports whether code is retriable, and if so sleeps briefly first.
+func (p *txnProducer) backoffIfRetriable(code int16) bool {
 	e := kerr.TypedErrorForCode(code)
 	if e == nil || !e.Retriable {
 		return false
@@ -79,34 +79,34 @@ func (p *txnProducer) again(code int16) bool {
 	return true
 }
 
-// ask sends a request until there is an answer that is not "again". It gives up, with lost, where the
-// broker died and the client happens to lose patience.
-func (p *txnProducer) ask(version int16, make func() kmsg.Request, code func(kmsg.Response) int16) (resp kmsg.Response, lost bool) {
-	unanswered := false
+// requestWithRetry sends a request until it succeeds or fails with a non-retriable error. After a
+// broker crash it may give up at random. lost means that the request's outcome is unknown.
+func (p *txnProducer) requestWithRetry(version int16, newRequest func() kmsg.Request, code func(kmsg.Response) int16) (resp kmsg.Response, lost bool) {
+	responseLost := false
 	for {
-		resp, gone := p.w.call(make(), version)
+		resp, crashed := p.w.callHandler(newRequest(), version)
 		c := code(resp)
 		switch {
 		case c == 0:
 			return resp, false
-		case gone:
-			unanswered = true
+		case crashed:
+			responseLost = true
 			if p.r.IntN(4) == 0 {
 				return resp, true
 			}
-		case !p.again(c):
-			return resp, unanswered
+		case !p.backoffIfRetriable(c):
+			return resp, responseLost
 		}
 	}
 }
 
-func (p *txnProducer) init() {
+func (p *txnProducer) initProducerID() {
 	pid, epoch := p.pid, p.epoch
-	if p.r.IntN(2) == 0 { // another instance
+	if p.r.IntN(2) == 0 { // Act as a new producer instance.
 		pid, epoch = -1, -1
 	}
 	for {
-		resp, lost := p.ask(5, func() kmsg.Request {
+		resp, lost := p.requestWithRetry(5, func() kmsg.Request {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.TransactionalID, req.TransactionTimeoutMillis = &p.id, int32(modelTimeout.Milliseconds())
 			req.ProducerID, req.ProducerEpoch = pid, epoch
@@ -114,7 +114,7 @@ func (p *txnProducer) init() {
 		}, func(r kmsg.Response) int16 { return r.(*kmsg.InitProducerIDResponse).ErrorCode })
 		r := resp.(*kmsg.InitProducerIDResponse)
 		if r.ErrorCode == 0 {
-			p.begin(r.ProducerID, r.ProducerEpoch)
+			p.resetTransaction(r.ProducerID, r.ProducerEpoch)
 			return
 		}
 		if !lost {
@@ -124,18 +124,18 @@ func (p *txnProducer) init() {
 	}
 }
 
-func (p *txnProducer) begin(pid int64, epoch int16) {
+func (p *txnProducer) resetTransaction(pid int64, epoch int16) {
 	if pid != p.pid || epoch != p.epoch {
-		p.next = map[modelPartition]int32{}
+		p.nextSequence = map[modelPartition]int32{}
 	}
 	p.pid, p.epoch, p.added = pid, epoch, map[modelPartition]bool{}
 }
 
-// transact does one transaction; false: the producer has to begin anew.
-func (p *txnProducer) transact(x *modelTxn) bool {
+// runTransaction runs one transaction. It returns false if the producer must be reinitialized.
+func (p *txnProducer) runTransaction(x *modelTxn) bool {
 	good := true
 	for i := range p.r.IntN(5) {
-		if good = p.send(x, fmt.Sprintf("%s-%d-%d", p.id, len(p.txns), i)); !good {
+		if good = p.produceRecord(x, fmt.Sprintf("%s-%d-%d", p.id, len(p.txns), i)); !good {
 			break
 		}
 	}
@@ -146,29 +146,30 @@ func (p *txnProducer) transact(x *modelTxn) bool {
 		return true
 	}
 	switch n := p.r.IntN(20); {
-	case n < 2: // it is forgotten
+	case n < 2: // Abandon the transaction.
 		return false
 	case n == 2:
 		time.Sleep(modelTimeout + time.Duration(p.r.IntN(100)-50)*time.Millisecond)
 	}
-	return p.end(x, good && p.r.IntN(4) != 0)
+	return p.endTransaction(x, good && p.r.IntN(4) != 0)
 }
 
-func modelPlace(r *rand.Rand) modelPartition {
+func randomPartition(r *rand.Rand) modelPartition {
 	return modelPartition{Topic: fmt.Sprintf("t%d", r.IntN(modelTopics)), Partition: r.Int32N(modelPartitions)}
 }
 
-// send writes one record; false: whether it is there is not known, so the transaction must not be committed.
-func (p *txnProducer) send(x *modelTxn, value string) bool {
-	at := modelPlace(p.r)
-	x.records[at] = append(x.records[at], value)
+// produceRecord produces one record. It returns false if the outcome is unknown, in which case the
+// transaction must not be committed.
+func (p *txnProducer) produceRecord(x *modelTxn, value string) bool {
+	tp := randomPartition(p.r)
+	x.records[tp] = append(x.records[tp], value)
 	version := int16(12)
-	if !p.two {
-		if version = 11; !p.add(at) {
+	if !p.txnV2 {
+		if version = 11; !p.addPartition(tp) {
 			return false
 		}
 	}
-	pid, epoch, sequence, sent := p.pid, p.epoch, p.next[at], time.Now().UnixMilli()
+	pid, epoch, sequence, sent := p.pid, p.epoch, p.nextSequence[tp], time.Now().UnixMilli()
 	produce := func() kmsg.Request {
 		var b protocol.Builder
 		b.Reset(protocol.BuilderOptions{ProducerID: pid, ProducerEpoch: epoch, BaseSequence: sequence, Transactional: true})
@@ -178,13 +179,13 @@ func (p *txnProducer) send(x *modelTxn, value string) bool {
 		req := kmsg.NewPtrProduceRequest()
 		req.TransactionID, req.Acks, req.TimeoutMillis = &p.id, -1, 5000
 		req.Topics = []kmsg.ProduceRequestTopic{{
-			Topic: at.Topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: at.Partition, Records: batch}},
+			Topic: tp.Topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: tp.Partition, Records: batch}},
 		}}
 		return req
 	}
-	resp, _ := p.ask(version, produce, produceCode)
-	p.delayed = append(p.delayed, func() { _, _ = p.w.call(produce(), version) })
-	p.next[at]++
+	resp, _ := p.requestWithRetry(version, produce, produceCode)
+	p.delayed = append(p.delayed, func() { _, _ = p.w.callHandler(produce(), version) })
+	p.nextSequence[tp]++
 	return produceCode(resp) == 0
 }
 
@@ -192,30 +193,30 @@ func produceCode(r kmsg.Response) int16 {
 	return r.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
 }
 
-// add is version 1's: partitions are added before they are written.
-func (p *txnProducer) add(at modelPartition) bool {
-	if p.added[at] {
+// addPartition sends AddPartitionsToTxn, which protocol version 1 requires before the first write.
+func (p *txnProducer) addPartition(tp modelPartition) bool {
+	if p.added[tp] {
 		return true
 	}
 	code := func(r kmsg.Response) int16 {
 		return r.(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode
 	}
-	resp, _ := p.ask(3, func() kmsg.Request {
+	resp, _ := p.requestWithRetry(3, func() kmsg.Request {
 		req := kmsg.NewPtrAddPartitionsToTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch = p.id, p.pid, p.epoch
-		req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: at.Topic, Partitions: []int32{at.Partition}}}
+		req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: tp.Topic, Partitions: []int32{tp.Partition}}}
 		return req
 	}, code)
-	p.added[at] = code(resp) == 0
-	return p.added[at]
+	p.added[tp] = code(resp) == 0
+	return p.added[tp]
 }
 
 func (p *txnProducer) commitOffset(x *modelTxn) bool {
 	offset := int64(len(p.txns))
 	version := int16(5)
-	if !p.two {
+	if !p.txnV2 {
 		version = 4
-		resp, _ := p.ask(3, func() kmsg.Request {
+		resp, _ := p.requestWithRetry(3, func() kmsg.Request {
 			req := kmsg.NewPtrAddOffsetsToTxnRequest()
 			req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = p.id, p.pid, p.epoch, p.group()
 			return req
@@ -228,7 +229,7 @@ func (p *txnProducer) commitOffset(x *modelTxn) bool {
 	code := func(r kmsg.Response) int16 {
 		return r.(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 	}
-	resp, _ := p.ask(version, func() kmsg.Request {
+	resp, _ := p.requestWithRetry(version, func() kmsg.Request {
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group, req.Generation = p.id, p.pid, p.epoch, p.group(), -1
 		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
@@ -239,10 +240,10 @@ func (p *txnProducer) commitOffset(x *modelTxn) bool {
 	return code(resp) == 0
 }
 
-// end commits or aborts; false: the producer has to begin anew.
-func (p *txnProducer) end(x *modelTxn, commit bool) bool {
+// endTransaction commits or aborts. It returns false if the producer must be reinitialized.
+func (p *txnProducer) endTransaction(x *modelTxn, commit bool) bool {
 	version, pid, epoch := int16(5), p.pid, p.epoch
-	if !p.two {
+	if !p.txnV2 {
 		version = 3
 	}
 	request := func() kmsg.Request {
@@ -250,8 +251,8 @@ func (p *txnProducer) end(x *modelTxn, commit bool) bool {
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.id, pid, epoch, commit
 		return req
 	}
-	resp, lost := p.ask(version, request, func(r kmsg.Response) int16 { return r.(*kmsg.EndTxnResponse).ErrorCode })
-	p.delayed = append(p.delayed, func() { _, _ = p.w.call(request(), version) })
+	resp, lost := p.requestWithRetry(version, request, func(r kmsg.Response) int16 { return r.(*kmsg.EndTxnResponse).ErrorCode })
+	p.delayed = append(p.delayed, func() { _, _ = p.w.callHandler(request(), version) })
 	r := resp.(*kmsg.EndTxnResponse)
 	switch {
 	case commit && r.ErrorCode == 0:
@@ -262,34 +263,34 @@ func (p *txnProducer) end(x *modelTxn, commit bool) bool {
 	if r.ErrorCode != 0 {
 		return false
 	}
-	if p.two {
+	if p.txnV2 {
 		pid, epoch = r.ProducerID, r.ProducerEpoch
 	}
-	p.begin(pid, epoch)
+	p.resetTransaction(pid, epoch)
 	return true
 }
 
-// txnReader follows all partitions, read committed.
+// txnReader is a simulated read_committed consumer of all partitions.
 type txnReader struct {
-	w    *txnWorld
-	r    *rand.Rand
-	at   map[modelPartition]int64
-	seen map[modelPartition][]string
-	err  error // of the last poll
+	w         *txnHarness
+	r         *rand.Rand
+	positions map[modelPartition]int64
+	seen      map[modelPartition][]string
+	err       error // Error of the last poll.
 }
 
-func newTxnReader(w *txnWorld, r *rand.Rand) *txnReader {
-	f := &txnReader{w: w, r: r, at: map[modelPartition]int64{}, seen: map[modelPartition][]string{}}
+func newTxnReader(w *txnHarness, r *rand.Rand) *txnReader {
+	f := &txnReader{w: w, r: r, positions: map[modelPartition]int64{}, seen: map[modelPartition][]string{}}
 	for t := range modelTopics {
 		for p := range int32(modelPartitions) {
-			f.at[modelPartition{Topic: fmt.Sprintf("t%d", t), Partition: p}] = 0
+			f.positions[modelPartition{Topic: fmt.Sprintf("t%d", t), Partition: p}] = 0
 		}
 	}
 	return f
 }
 
-// follow reads until done, and then to the end.
-func (f *txnReader) follow(done <-chan struct{}) {
+// consumeUntil polls until done is closed, then reads all remaining records.
+func (f *txnReader) consumeUntil(done <-chan struct{}) {
 	for {
 		f.poll()
 		select {
@@ -302,11 +303,11 @@ func (f *txnReader) follow(done <-chan struct{}) {
 	}
 }
 
-// poll reads once of each partition; false: there was nothing.
-func (f *txnReader) poll() (some bool) {
+// poll reads from each partition once and reports whether it found any records.
+func (f *txnReader) poll() (progressed bool) {
 	f.err = nil
-	for at, offset := range f.at {
-		p := f.w.alive().b.partitions.Partition(at.Topic, at.Partition)
+	for tp, offset := range f.positions {
+		p := f.w.awaitBroker().b.partitions.Partition(tp.Topic, tp.Partition)
 		if p == nil {
 			f.err = replication.ErrNotLeader
 			continue
@@ -325,24 +326,24 @@ func (f *txnReader) poll() (some bool) {
 		b, err := read.Records.AppendTo(nil)
 		read.Records.Release()
 		if err != nil {
-			f.err = err // it died
+			f.err = err // The broker has crashed.
 			continue
 		}
-		some = true
-		f.take(at, b, read)
+		progressed = true
+		f.processBatches(tp, b, read)
 	}
-	return some
+	return progressed
 }
 
-// take is what consumers do: records of a producer are dropped from where its aborted transaction begins
-// until its abort marker.
-func (f *txnReader) take(at modelPartition, b []byte, read replication.ReadResult) {
+// processBatches filters batches like a read_committed consumer: it drops a producer's records from
+// the first offset of an aborted transaction up to the abort marker.
+func (f *txnReader) processBatches(tp modelPartition, b []byte, read replication.ReadResult) {
 	aborted := slices.Clone(read.Aborted)
 	dropping := map[int64]bool{}
 	for {
 		batch, rest, err := protocol.NextBatch(b)
 		if err != nil {
-			return // a batch that is cut
+			return // No complete batch remains.
 		}
 		b = rest
 		for i := range aborted {
@@ -351,10 +352,10 @@ func (f *txnReader) take(at modelPartition, b []byte, read replication.ReadResul
 				aborted[i].ProducerID = -1
 			}
 		}
-		if batch.NextOffset() <= f.at[at] {
+		if batch.NextOffset() <= f.positions[tp] {
 			continue
 		}
-		f.at[at] = batch.NextOffset()
+		f.positions[tp] = batch.NextOffset()
 		if marker, ok, _ := protocol.MarkerOf(batch); ok {
 			if !marker.Commit {
 				delete(dropping, batch.ProducerID())
@@ -367,32 +368,33 @@ func (f *txnReader) take(at modelPartition, b []byte, read replication.ReadResul
 		records := batch.Iterate()
 		var r protocol.Record
 		for records.Next(&r) {
-			f.seen[at] = append(f.seen[at], string(r.Value))
+			f.seen[tp] = append(f.seen[tp], string(r.Value))
 		}
 		records.Close()
 	}
 }
 
-// check holds what was read against the model.
-func (w *txnWorld) check(producers []*txnProducer, live *txnReader) {
-	t, b := w.t, w.alive().b
-	for at := range live.at {
-		p := b.partitions.Partition(at.Topic, at.Partition)
+// checkAgainstModel compares the consumed records and offsets with the producers' histories.
+func (w *txnHarness) checkAgainstModel(producers []*txnProducer, live *txnReader) {
+	t, b := w.t, w.awaitBroker().b
+	for tp := range live.positions {
+		p := b.partitions.Partition(tp.Topic, tp.Partition)
 		_, highWatermark, lastStable, end := p.Offsets()
-		require.Equal(t, []int64{end, end}, []int64{highWatermark, lastStable}, "%v: a transaction is open", at)
+		require.Equal(t, []int64{end, end}, []int64{highWatermark, lastStable}, "%v: a transaction is open", tp)
 	}
-	again := newTxnReader(w, live.r)
-	for again.poll() {
+	final := newTxnReader(w, live.r)
+	for final.poll() {
 	}
-	require.NoError(t, again.err)
-	require.Equal(t, again.seen, live.seen, "who read meanwhile saw what is there in the end")
+	require.NoError(t, final.err)
+	require.Equal(t, final.seen, live.seen, "the concurrent consumer must have seen the final log contents")
 	for _, p := range producers {
 		want := map[modelPartition][]string{}
 		offset := int64(-1)
 		for _, x := range p.txns {
 			visible := x.outcome == modelCommitted
-			for at, values := range x.records { // in doubt the first record says which it was
-				visible = visible || x.outcome == modelUnknown && slices.Contains(live.seen[at], values[0])
+			// If the outcome is unknown, infer it from the first record.
+			for tp, values := range x.records {
+				visible = visible || x.outcome == modelUnknown && slices.Contains(live.seen[tp], values[0])
 			}
 			if len(x.records) == 0 && x.outcome == modelUnknown {
 				visible = w.committedOffset(p) >= x.offset
@@ -403,30 +405,30 @@ func (w *txnWorld) check(producers []*txnProducer, live *txnReader) {
 			if x.offset > 0 {
 				offset = x.offset
 			}
-			for at, values := range x.records {
-				want[at] = append(want[at], values...)
+			for tp, values := range x.records {
+				want[tp] = append(want[tp], values...)
 			}
 		}
-		for at := range live.at {
+		for tp := range live.positions {
 			var got []string
-			for _, value := range live.seen[at] {
+			for _, value := range live.seen[tp] {
 				if strings.HasPrefix(value, p.id+"-") {
 					got = append(got, value)
 				}
 				require.NotContains(t, value, "left open")
 			}
-			require.Equal(t, want[at], got, "%s in %v", p.id, at)
+			require.Equal(t, want[tp], got, "%s in %v", p.id, tp)
 		}
 		require.Equal(t, offset, w.committedOffset(p), "offset of %s", p.group())
 	}
 }
 
-func (w *txnWorld) committedOffset(p *txnProducer) int64 {
+func (w *txnHarness) committedOffset(p *txnProducer) int64 {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group, req.RequireStable = p.group(), true
 	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "t0", Partitions: []int32{0}}}
-	resp, _ := w.call(req, 7)
-	row := resp.(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0]
-	require.Zero(w.t, row.ErrorCode)
-	return row.Offset
+	resp, _ := w.callHandler(req, 7)
+	entry := resp.(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0]
+	require.Zero(w.t, entry.ErrorCode)
+	return entry.Offset
 }

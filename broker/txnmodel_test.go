@@ -25,57 +25,58 @@ import (
 )
 
 var (
-	modelRuns = flag.Int("txnmodel.runs", 8, "runs of the model of transactions")
-	modelSeed = flag.Uint64("txnmodel.seed", 0, "its first seed; 0: of the clock")
+	modelRuns = flag.Int("txnmodel.runs", 8, "number of transaction model runs")
+	modelSeed = flag.Uint64("txnmodel.seed", 0, "first seed of the transaction model; 0 derives it from the clock")
 	modelLog  = flag.Bool("txnmodel.log", false, "show the brokers' logs")
 )
 
-// modelTopics and their partitions are what transactions write to.
+// Size of the simulated workload.
 const (
 	modelTopics     = 2
 	modelPartitions = 2
 	modelProducers  = 3
-	modelTxns       = 25 // of each producer
+	modelTxns       = 25 // Transactions per producer.
 	modelMaxCrashes = 14
-	modelTimeout    = 5 * time.Second // of transactions
+	modelTimeout    = 5 * time.Second // Transaction timeout.
 )
 
-// txnWorld is a broker on a file system in memory that is killed at any write, again and again, and its
-// clients. Time is a bubble's: who waits costs nothing.
-type txnWorld struct {
-	t       *testing.T
-	r       *rand.Rand // the supervisor's
-	mem     *vfs.Mem
-	level   int16 // the cluster's transaction.version
-	crashes int   // the supervisor's
+// txnHarness runs clients against an in-memory broker that repeatedly crashes at a random disk
+// write. It runs in a synctest bubble, so sleeps take no real time.
+type txnHarness struct {
+	t          *testing.T
+	r          *rand.Rand // Used only by the supervisor goroutine.
+	mem        *vfs.Mem
+	txnVersion int16 // The cluster's transaction.version.
+	crashes    int   // Used only by the supervisor goroutine.
 
-	mu   sync.Mutex
-	calm bool          // nobody is killed any more
-	life *txnLife      // nil: it is down
-	next chan struct{} // closed when there is another life
+	mu              sync.Mutex
+	crashesDisabled bool               // Set for the final phase, in which no more crashes are injected.
+	current         *brokerIncarnation // Nil while the broker is down.
+	next            chan struct{}      // Closed when the next incarnation has started.
 }
 
-// txnLife is one start of the broker.
-type txnLife struct {
+// brokerIncarnation is one run of the broker, from start to crash or stop.
+type brokerIncarnation struct {
 	b      *Broker
-	ctx    context.Context //nolint:containedctx // of its requests
+	ctx    context.Context //nolint:containedctx // Context of the requests sent to this incarnation.
 	cancel context.CancelFunc
-	end    chan struct{} // closed when it is killed or stopped
+	done   chan struct{} // Closed when the broker is killed or stopped.
 
-	mu     sync.Mutex
-	writes int // that it has left to live
-	torn   bool
-	over   bool
+	mu      sync.Mutex
+	writes  int // Disk writes remaining until the crash.
+	torn    bool
+	stopped bool
 }
 
-var errKilled = errors.New("the process is dead")
+var errKilled = errors.New("broker was killed")
 
-// rule counts what changes the disk. The last write is torn, or does not happen; after it nothing does.
-func (l *txnLife) rule(op vfs.Op, _ string, _ int) error {
+// injectCrash counts down the disk writes. The last write is torn or dropped, and all later
+// operations fail.
+func (l *brokerIncarnation) injectCrash(op vfs.Op, _ string, _ int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.over:
+	case l.stopped:
 		return errKilled
 	case op == vfs.OpRead || op == vfs.OpOpen || op == vfs.OpLock:
 		return nil
@@ -83,34 +84,35 @@ func (l *txnLife) rule(op vfs.Op, _ string, _ int) error {
 	if l.writes--; l.writes > 0 {
 		return nil
 	}
-	l.over = true
-	close(l.end)
+	l.stopped = true
+	close(l.done)
 	if op == vfs.OpWrite && l.torn {
 		return vfs.ErrTorn
 	}
 	return errKilled
 }
 
-// stop ends a life that nobody killed.
-func (l *txnLife) stop() {
+// markStopped ends the incarnation unless it has already crashed.
+func (l *brokerIncarnation) markStopped() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.over {
-		l.over = true
-		close(l.end)
+	if !l.stopped {
+		l.stopped = true
+		close(l.done)
 	}
 }
 
-// silent is a listener that nobody connects to.
-type silent struct{ closed chan struct{} }
+// idleListener is a net.Listener that never accepts a connection.
+type idleListener struct{ closed chan struct{} }
 
-func (s silent) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
-func (s silent) Close() error              { close(s.closed); return nil }
-func (s silent) Addr() net.Addr            { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
+func (s idleListener) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
+func (s idleListener) Close() error              { close(s.closed); return nil }
+func (s idleListener) Addr() net.Addr            { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
 
-// start is a broker that lives for so many writes; nil: it did not survive its start.
-func (w *txnWorld) start(writes int) *txnLife {
-	l := &txnLife{end: make(chan struct{}), writes: writes, torn: w.r.IntN(2) == 0}
+// startBroker starts a broker that crashes after the given number of writes. It returns nil if the
+// crash happens during startup.
+func (w *txnHarness) startBroker(writes int) *brokerIncarnation {
+	l := &brokerIncarnation{done: make(chan struct{}), writes: writes, torn: w.r.IntN(2) == 0}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/d"), Overrides: []string{
 		"transaction.state.log.num.partitions=2", "offsets.topic.num.partitions=2", "log.segment.bytes=1048576",
@@ -122,46 +124,47 @@ func (w *txnWorld) start(writes int) *txnLife {
 		logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
 	l.b, err = New(Options{
-		Config: values, FS: vfs.Faulty(w.mem, l.rule), Logger: logger, Fatal: func(error) {},
-		Features: map[string]int16{"transaction.version": w.level},
-		Listen:   func(string, string) (net.Listener, error) { return silent{make(chan struct{})}, nil },
+		Config: values, FS: vfs.Faulty(w.mem, l.injectCrash), Logger: logger, Fatal: func(error) {},
+		Features: map[string]int16{"transaction.version": w.txnVersion},
+		Listen:   func(string, string) (net.Listener, error) { return idleListener{make(chan struct{})}, nil },
 	})
 	require.NoError(w.t, err)
 	if err := l.b.Start(context.Background()); err != nil {
 		if !errors.Is(err, errKilled) && !errors.Is(err, vfs.ErrTorn) {
-			panic(fmt.Sprintf("the broker does not start: %v", err))
+			panic(fmt.Sprintf("failed to start broker: %v", err))
 		}
-		w.bury(l)
+		w.stopBroker(l)
 		return nil
 	}
 	return l
 }
 
-// bury ends a life for good. What it left on the disk is what the next one finds.
-func (w *txnWorld) bury(l *txnLife) {
+// stopBroker stops an incarnation and keeps its disk state for the next one.
+func (w *txnHarness) stopBroker(l *brokerIncarnation) {
 	l.cancel()
 	_ = l.b.Stop(context.Background())
-	l.stop()
-	w.mem = w.mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}) // its locks are free
+	l.markStopped()
+	// Cloning releases the file locks.
+	w.mem = w.mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 }
 
-// supervise starts the broker anew whenever it is dead, until done.
-func (w *txnWorld) supervise(done <-chan struct{}) {
+// supervise restarts the broker after each crash until done is closed.
+func (w *txnHarness) supervise(done <-chan struct{}) {
 	for {
 		w.mu.Lock()
-		calm := w.calm
+		crashesDisabled := w.crashesDisabled
 		w.mu.Unlock()
 		writes := math.MaxInt
-		if !calm && w.crashes < modelMaxCrashes {
+		if !crashesDisabled && w.crashes < modelMaxCrashes {
 			writes = 1 + w.r.IntN(1+w.r.IntN(600))
 		}
-		l := w.start(writes)
+		l := w.startBroker(writes)
 		w.crashes++
 		if l == nil {
 			continue
 		}
 		w.mu.Lock()
-		w.life = l
+		w.current = l
 		close(w.next)
 		w.next = make(chan struct{})
 		w.mu.Unlock()
@@ -170,14 +173,14 @@ func (w *txnWorld) supervise(done <-chan struct{}) {
 			clean = time.Duration(w.r.IntN(500)) * time.Millisecond
 		}
 		select {
-		case <-l.end:
+		case <-l.done:
 		case <-time.After(clean):
 		case <-done:
 		}
 		w.mu.Lock()
-		w.life = nil
+		w.current = nil
 		w.mu.Unlock()
-		w.bury(l)
+		w.stopBroker(l)
 		select {
 		case <-done:
 			return
@@ -186,11 +189,11 @@ func (w *txnWorld) supervise(done <-chan struct{}) {
 	}
 }
 
-// alive waits for a broker.
-func (w *txnWorld) alive() *txnLife {
+// awaitBroker blocks until a broker is running and returns it.
+func (w *txnHarness) awaitBroker() *brokerIncarnation {
 	for {
 		w.mu.Lock()
-		l, next := w.life, w.next
+		l, next := w.current, w.next
 		w.mu.Unlock()
 		if l != nil {
 			return l
@@ -199,29 +202,30 @@ func (w *txnWorld) alive() *txnLife {
 	}
 }
 
-// call sends a request to the broker that lives now. lost: it died meanwhile, so that an error is no answer.
-func (w *txnWorld) call(req kmsg.Request, version int16) (resp kmsg.Response, lost bool) {
-	l := w.alive()
+// callHandler passes a request to the current broker's handlers. lost means that the broker crashed
+// meanwhile, so an error response is inconclusive.
+func (w *txnHarness) callHandler(req kmsg.Request, version int16) (resp kmsg.Response, lost bool) {
+	l := w.awaitBroker()
 	req.SetVersion(version)
 	a, _ := handlers.Lookup(req.Key())
-	answer := l.b.handlers.Serve(l.ctx, a, &handlers.Request{
+	result := l.b.handlers.Serve(l.ctx, a, &handlers.Request{
 		Header: protocol.Header{Key: req.Key(), Version: version}, Listener: "PLAINTEXT", Principal: "User:ANONYMOUS",
 	}, req)
-	if resp = answer.Now; answer.Later != nil {
-		resp = answer.Later(l.ctx)
+	if resp = result.Now; result.Later != nil {
+		resp = result.Later(l.ctx)
 	}
 	select {
-	case <-l.end:
+	case <-l.done:
 		return resp, true
 	default:
 		return resp, l.ctx.Err() != nil
 	}
 }
 
-// prepare makes the topics, in a life that is not killed.
-func (w *txnWorld) prepare() {
-	l := w.start(math.MaxInt)
-	w.life = l
+// createTopics creates the test and internal topics on a broker that does not crash.
+func (w *txnHarness) createTopics() {
+	l := w.startBroker(math.MaxInt)
+	w.current = l
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 60_000
 	for i := range modelTopics {
@@ -229,23 +233,24 @@ func (w *txnWorld) prepare() {
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("t%d", i), modelPartitions, 1
 		create.Topics = append(create.Topics, topic)
 	}
-	resp, _ := w.call(create, 7)
+	resp, _ := w.callHandler(create, 7)
 	require.Zero(w.t, resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	for _, kind := range []int8{0, 1} {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorType, find.CoordinatorKeys = kind, []string{"x"}
-		resp, _ := w.call(find, 4)
+		resp, _ := w.callHandler(find, 4)
 		require.Zero(w.t, resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode)
 	}
-	w.life = nil
-	w.bury(l)
+	w.current = nil
+	w.stopBroker(l)
 }
 
-// TestWhatReadersSeeOfTransactionsIsTheModel: producers begin, send, commit, abort, forget and time out, with both
-// versions of the protocol, while the broker is killed at any of its writes. What is read committed is what was
-// committed, whole and once; an answer that was lost leaves both outcomes open, but no third. No transaction
-// stays open, and offsets that were committed in transactions are those of the last of them.
-func TestWhatReadersSeeOfTransactionsIsTheModel(t *testing.T) {
+// Producers commit, abort, abandon and time out transactions under both protocol versions while the
+// broker crashes at random writes. A read_committed consumer must see exactly the committed
+// transactions, each complete and once; if the commit response was lost, either outcome is
+// accepted. No transaction may stay open, and group offsets must match the last committed
+// transaction.
+func TestTransactionsMatchModelUnderCrashes(t *testing.T) {
 	seed := *modelSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano()) % 1_000_000
@@ -255,8 +260,8 @@ func TestWhatReadersSeeOfTransactionsIsTheModel(t *testing.T) {
 		s := seed + uint64(i)
 		ok := t.Run(fmt.Sprintf("seed=%d", s), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := &txnWorld{t: t, r: rand.New(rand.NewPCG(s, 0)), mem: vfs.NewMem(), next: make(chan struct{})}
-				w.level = 1 + int16(w.r.IntN(2))
+				w := &txnHarness{t: t, r: rand.New(rand.NewPCG(s, 0)), mem: vfs.NewMem(), next: make(chan struct{})}
+				w.txnVersion = 1 + int16(w.r.IntN(2))
 				for outcome, n := range w.run(s) {
 					kinds[outcome] += n
 					transactions += n
@@ -265,35 +270,35 @@ func TestWhatReadersSeeOfTransactionsIsTheModel(t *testing.T) {
 			})
 		})
 		if !ok {
-			t.Fatalf("again: go test ./broker -run Model -txnmodel.runs 1 -txnmodel.seed %d", s)
+			t.Fatalf("reproduce with: go test ./broker -run Model -txnmodel.runs 1 -txnmodel.seed %d", s)
 		}
 	}
-	t.Logf("%d transactions, %d lives of the broker, seeds %d to %d: %v", transactions, crashes, seed, seed+uint64(*modelRuns)-1, kinds)
+	t.Logf("%d transactions, %d broker starts, seeds %d to %d: %v", transactions, crashes, seed, seed+uint64(*modelRuns)-1, kinds)
 }
 
-// run is one world; it returns how many transactions ended how.
-func (w *txnWorld) run(seed uint64) map[string]int {
-	w.prepare()
+// run executes one simulation and returns the number of transactions per outcome.
+func (w *txnHarness) run(seed uint64) map[string]int {
+	w.createTopics()
 	done, readers := make(chan struct{}), make(chan struct{})
 	var supervisor, clients, reading sync.WaitGroup
 	supervisor.Go(func() { w.supervise(done) })
 	reader := newTxnReader(w, rand.New(rand.NewPCG(seed, 99)))
-	reading.Go(func() { reader.follow(readers) })
+	reading.Go(func() { reader.consumeUntil(readers) })
 	producers := make([]*txnProducer, modelProducers)
 	for i := range producers {
 		producers[i] = newTxnProducer(w, rand.New(rand.NewPCG(seed, uint64(1+i))), i)
-		clients.Go(producers[i].work)
+		clients.Go(producers[i].run)
 	}
 	clients.Wait()
-	time.Sleep(2 * modelTimeout) // what was left open times out
+	time.Sleep(2 * modelTimeout) // Let the open transactions time out.
 	w.mu.Lock()
-	w.calm = true
+	w.crashesDisabled = true
 	w.mu.Unlock()
-	w.alive().stop() // the last start finds all of it on the disk
+	w.awaitBroker().markStopped() // Restart once more, so that the checks see state recovered from disk.
 	time.Sleep(time.Second)
 	close(readers)
 	reading.Wait()
-	w.check(producers, reader)
+	w.checkAgainstModel(producers, reader)
 	close(done)
 	supervisor.Wait()
 	outcomes := map[string]int{}

@@ -11,7 +11,7 @@ import (
 	"minikafka/brokertest"
 )
 
-// brokersSeenBy is how many brokers a node shows its clients.
+// brokersSeenBy returns the number of brokers in b's Metadata response.
 func brokersSeenBy(t *testing.T, b *brokertest.Broker) int {
 	t.Helper()
 	c, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
@@ -22,16 +22,17 @@ func brokersSeenBy(t *testing.T, b *brokertest.Broker) int {
 	return len(resp.Brokers)
 }
 
-func TestUnregisteredBrokerComesBackWithItsNextStart(t *testing.T) {
+func TestUnregisteredBrokerRejoinsAfterRestart(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 2, "broker.heartbeat.interval.ms=50")
-	require.Equal(t, 2, brokersSeenBy(t, nodes.Node(2)), "it sees itself as soon as it serves")
+	require.Equal(t, 2, brokersSeenBy(t, nodes.Node(2)), "a started broker must list itself")
 	c := clusterClient(t, nodes)
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = 2
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	require.Zero(t, resp.ErrorCode)
-	for range 20 { // of its heartbeats: it lives, and is refused
+	for range 20 { // The broker keeps sending heartbeats, which the controller rejects.
 		require.Equal(t, 1, brokersSeenBy(t, nodes.Node(1)))
 		time.Sleep(20 * time.Millisecond)
 	}

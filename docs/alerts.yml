@@ -1,4 +1,5 @@
-# Alert rules for Prometheus: rule_files: [alerts.yml]. The metrics are those of docs/reference/metrics.md. A job is a cluster.
+# Prometheus alert rules; load them with rule_files: [alerts.yml]. They assume one job per cluster.
+# The metrics are described in docs/reference/metrics.md.
 groups:
   - name: minikafka
     rules:
@@ -15,44 +16,44 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader."
-          description: Nobody can write to them or read from them. Start the brokers that have their replicas.
+          description: These partitions cannot be produced to or consumed. Start the brokers that host their replicas.
       - alert: KafkaUnderMinISRPartitions
         expr: kafka_server_replicamanager_underminisrpartitioncount > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions that {{ $labels.instance }} leads refuse writes with acks=all."
-          description: Fewer replicas are in sync than min.insync.replicas asks for.
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} reject writes with acks=all."
+          description: The ISR is smaller than min.insync.replicas.
       - alert: KafkaUnderReplicatedPartitions
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions that {{ $labels.instance }} leads have replicas that are not in sync."
-          description: A broker is away or too slow. The next failure may make partitions unavailable.
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} are under-replicated."
+          description: A broker is down or lagging. The next failure may make partitions unavailable.
       - alert: KafkaLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} log directories of {{ $labels.instance }} failed."
+          summary: "{{ $value }} log directories on {{ $labels.instance }} are offline."
           description: The broker's log names the directory and the error.
-      - alert: KafkaDiskFillsUp
+      - alert: KafkaDiskFillingUp
         expr: predict_linear(minikafka_log_directory_usable_bytes[6h], 24 * 3600) < 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.directory }} of {{ $labels.instance }} is full within a day, if it goes on as in the last six hours."
-          description: Lower the topics' retention, or make the disk larger.
-      - alert: KafkaCertificateEnds
-        expr: minikafka_certificate_end_seconds - time() < 14 * 24 * 3600
+          summary: "{{ $labels.directory }} on {{ $labels.instance }} will be full within a day at the rate of the last six hours."
+          description: Reduce topic retention or add disk capacity.
+      - alert: KafkaCertificateExpiringSoon
+        expr: minikafka_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} for its listener {{ $labels.listener }} ends in {{ $value | humanizeDuration }}.
-          description: Nobody trusts it after that, neither clients nor other brokers. Replace the file in ssl.keystore.location; no restart is needed.
-      - alert: KafkaConsumerGroupFallsBehind
+          summary: The TLS certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: Clients and other brokers reject an expired certificate. Replace the file at ssl.keystore.location; no restart is needed.
+      - alert: KafkaConsumerGroupLagGrowing
         expr: deriv(kafka_consumergroup_lag_sum[15m]) > 0 and min_over_time(kafka_consumergroup_lag_sum[15m]) > 1000
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Group {{ $labels.consumergroup }} is {{ $value }} records a second slower than the producers of {{ $labels.topic }}.
-          description: Its members are away, or too slow.
+          summary: The lag of group {{ $labels.consumergroup }} on {{ $labels.topic }} is growing by {{ $value }} records per second.
+          description: The consumers are down or slower than the producers.

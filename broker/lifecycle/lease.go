@@ -2,46 +2,52 @@ package lifecycle
 
 import "time"
 
-// A lease says when a broker may trust its metadata on which partitions it leads. It is pure: time comes in as an argument.
+// A lease tracks the period during which a broker may trust its metadata about which partitions it
+// leads. It is pure: the caller passes in the time.
 //
-// The controller fences a broker one session after its last heartbeat, at the earliest. So an answered heartbeat is good for one session from
-// when it was sent. But the answer does not tell of a fence that came before it: that is in the metadata, which come another way.
+// The controller fences a broker no earlier than one session timeout after its last heartbeat, so
+// an acknowledged heartbeat is valid for one session timeout from when it was sent. The response
+// does not reveal an earlier fencing, however: that appears only in the metadata log, which is
+// fetched separately.
 type lease struct {
 	session     time.Duration
-	from, until time.Time // it holds between them
-	// owed is the oldest answer whose metadata the broker did not have yet; nil: none.
-	owed *renewal
+	from, until time.Time // The lease is valid in [from, until).
+	// pending is the oldest renewal whose metadata offset the broker has not reached yet, or nil.
+	pending *renewal
 }
 
-// A renewal is an answered request.
+// A renewal is a heartbeat or registration that the controller acknowledged.
 type renewal struct {
-	asked  time.Time
-	offset int64 // the last of the controller's metadata; -1: not told, as by Apache Kafka's
+	sentAt time.Time
+	// The controller's last metadata offset, or -1 if not reported (Apache Kafka does not).
+	offset int64
 }
 
-// answered takes the controller's answer. has is the last offset of the broker's metadata, here and below.
-func (l *lease) answered(r renewal, has int64) {
-	l.renew(has)
-	if l.owed == nil || r.offset <= l.owed.offset {
-		l.owed = &r
+// addRenewal records an acknowledged request. appliedOffset is the last metadata offset that the
+// broker has applied.
+func (l *lease) addRenewal(r renewal, appliedOffset int64) {
+	l.applyPending(appliedOffset)
+	if l.pending == nil || r.offset <= l.pending.offset {
+		l.pending = &r
 	}
 }
 
-// holds says that the broker has not been fenced without its knowledge.
-func (l *lease) holds(now time.Time, has int64) bool {
-	l.renew(has)
+// valid reports whether the broker can be sure that it has not been fenced without noticing.
+func (l *lease) valid(now time.Time, appliedOffset int64) bool {
+	l.applyPending(appliedOffset)
 	return !now.Before(l.from) && now.Before(l.until)
 }
 
-// renew counts the answer that is owed, if its metadata are there.
-func (l *lease) renew(has int64) {
-	if l.owed == nil || l.owed.offset > has {
+// applyPending extends the lease by the pending renewal once the broker's metadata has caught up.
+func (l *lease) applyPending(appliedOffset int64) {
+	if l.pending == nil || l.pending.offset > appliedOffset {
 		return
 	}
-	// When the lease had run out, the broker doubts for one more session. The answer may be from a controller that was cut off with it, and does not
-	// know that it is deposed; or from one that does not tell its offset.
-	if !l.until.IsZero() && l.owed.asked.After(l.until) {
-		l.from = l.owed.asked.Add(l.session)
+	// An expired lease stays invalid for one more session timeout. The response may have come from
+	// a stale controller on the broker's side of a network partition, or from one that does not
+	// report its offset.
+	if !l.until.IsZero() && l.pending.sentAt.After(l.until) {
+		l.from = l.pending.sentAt.Add(l.session)
 	}
-	l.until, l.owed = l.owed.asked.Add(l.session), nil
+	l.until, l.pending = l.pending.sentAt.Add(l.session), nil
 }

@@ -9,111 +9,122 @@ import (
 	"minikafka/metadata"
 )
 
-// BrokerState is where a broker stands in its life under a controller, with Kafka's names.
+// BrokerState is a broker's lifecycle state, named as in Apache Kafka's BrokerState.
 type BrokerState int8
 
-// The states of a broker's life, in their order.
+// The lifecycle states, in order.
 const (
-	BrokerStarting           BrokerState = iota // it registers
-	BrokerRecovery                              // registered and fenced: it gets ready
-	BrokerRunning                               // unfenced: it serves
-	BrokerControlledShutdown                    // its leaderships go to others
-	BrokerShuttingDown                          // it may stop
+	BrokerStarting           BrokerState = iota // Registering with the controller.
+	BrokerRecovery                              // Registered but still fenced.
+	BrokerRunning                               // Unfenced and serving requests.
+	BrokerControlledShutdown                    // Waiting for partition leaderships to move.
+	BrokerShuttingDown                          // Free to exit.
 )
 
-// String is Kafka's name of the state.
+// String returns Apache Kafka's name for the state.
 func (s BrokerState) String() string {
 	return [...]string{"STARTING", "RECOVERY", "RUNNING", "PENDING_CONTROLLED_SHUTDOWN", "SHUTTING_DOWN"}[s]
 }
 
-// Pauses of a broker between its requests to the controller.
+// Intervals between requests to the controller.
 const (
-	registerAgain   = 100 * time.Millisecond // a session of its last life may have to end first
-	catchUpInterval = 10 * time.Millisecond
-	shutdownPause   = 20 * time.Millisecond
-	// shutdownAlone is how long a broker that wants to stop asks a controller that does not answer. Where a whole cluster
-	// is stopped, the controller may be gone already, and whoever is not done in ten seconds is often killed.
-	shutdownAlone = 2 * time.Second
+	// The previous incarnation's session may have to expire first.
+	retryBackoff              = 100 * time.Millisecond
+	catchUpInterval           = 10 * time.Millisecond
+	shutdownHeartbeatInterval = 20 * time.Millisecond
+	// shutdownControllerTimeout is how long controlled shutdown retries an unreachable controller.
+	// When a whole cluster is stopped, the controller may exit first, and process supervisors often
+	// send SIGKILL after ten seconds.
+	shutdownControllerTimeout = 2 * time.Second
 )
 
-// Machine is a broker's half of its life under a controller: it says which request is due, and learns from the
-// answers. It is pure; its shell sends the requests, one at a time. The controller's half is in sessions.go.
+// Machine is the broker side of the registration and heartbeat protocol. It decides which request
+// is due and processes the responses. It performs no I/O: the caller sends the requests, one at a
+// time. The controller side is in package controller/fsm.
 type Machine struct {
 	registration kmsg.BrokerRegistrationRequest
 	interval     time.Duration // broker.heartbeat.interval.ms
 
 	state    BrokerState
-	epoch    int64 // -1 before it is registered
+	epoch    int64 // Broker epoch; -1 until registered.
 	caughtUp bool
-	ready    bool  // the broker can serve
-	stopping bool  // it wants to stop
-	offset   int64 // of its published image
-	replaced bool  // another process is this broker now
-	// alone is since when a broker that wants to stop gets no answer; zero: it gets one.
-	alone     time.Time
-	abandoned bool
-	// unregistered: an operator has taken the broker out of the cluster. As Apache Kafka's, it stays out until it is started anew.
-	unregistered bool
-	visible      bool // its own image says that it serves
-	offline      []metadata.UUID
-	cordoned     [][16]byte
-	due          time.Time // when the next request is
-	news         bool      // the controller has to hear of something that the last request did not say
+	ready    bool  // The broker is ready to be unfenced.
+	stopping bool  // Controlled shutdown was requested.
+	offset   int64 // Offset of the last published metadata image.
+	replaced bool  // Another process has registered with this broker's ID.
+	// unreachableSince is when requests started to fail during controlled shutdown. It is zero
+	// after a successful request.
+	unreachableSince time.Time
+	shutdownAborted  bool
+	// unregistered is set if an operator has unregistered the broker. As in Apache Kafka, the
+	// broker does not register again until it restarts.
+	unregistered    bool
+	unfencedInImage bool // The local metadata image shows this broker as unfenced.
+	offline         []metadata.UUID
+	cordoned        [][16]byte
+	due             time.Time // Time of the next request.
+	// State has changed since the last request, so the next one is due immediately.
+	dirty bool
 }
 
-// NewMachine begins with the request by which the broker registers.
+// NewMachine returns a Machine that sends registration and then a heartbeat every interval.
 func NewMachine(registration kmsg.BrokerRegistrationRequest, interval time.Duration) *Machine {
 	return &Machine{registration: registration, interval: interval, epoch: -1, offset: -1}
 }
 
-// State is where the broker stands.
+// State returns the current lifecycle state.
 func (m *Machine) State() BrokerState { return m.state }
 
-// Epoch is the broker's epoch; -1 before it is registered.
+// Epoch returns the broker epoch, or -1 before registration.
 func (m *Machine) Epoch() int64 { return m.epoch }
 
-// CaughtUp says that the controller has seen the broker know its own registration: its image is not an old one.
+// CaughtUp reports whether the controller has confirmed that the broker's metadata includes its own
+// registration.
 func (m *Machine) CaughtUp() bool { return m.caughtUp }
 
-// Due is when the next request is to be sent; zero: now.
+// NextRequestTime returns when the next request is due. The zero time means immediately.
 func (m *Machine) Due() time.Time {
-	if m.news {
+	if m.dirty {
 		return time.Time{}
 	}
 	return m.due
 }
 
-// Ready says that the broker can serve.
-func (m *Machine) Ready() { m.ready, m.news = true, true }
+// SetReadyToUnfence makes subsequent heartbeats ask the controller to unfence the broker.
+func (m *Machine) Ready() { m.ready, m.dirty = true, true }
 
-// Stop says that it wants to stop.
+// BeginControlledShutdown makes subsequent heartbeats request controlled shutdown.
 func (m *Machine) Stop() {
-	m.stopping, m.news = true, true
+	m.stopping, m.dirty = true, true
 	if m.epoch < 0 || m.unregistered {
-		m.state = BrokerShuttingDown // nobody knows of it
+		m.state = BrokerShuttingDown // An unregistered broker has no leaderships to move.
 	}
 }
 
-// Offline says which of its directories are broken.
-func (m *Machine) Offline(dirs []metadata.UUID) { m.offline, m.news = dirs, true }
+// SetOfflineDirs sets the failed log directories to report in heartbeats.
+func (m *Machine) Offline(dirs []metadata.UUID) { m.offline, m.dirty = dirs, true }
 
-// Cordoned says which of its directories take no new partitions.
-func (m *Machine) Cordoned(dirs [][16]byte) { m.cordoned, m.news = dirs, true }
+// SetCordonedDirs sets the log directories to report as accepting no new partitions.
+func (m *Machine) Cordoned(dirs [][16]byte) { m.cordoned, m.dirty = dirs, true }
 
-// Replaced says that another process has registered as this broker: two must not lead under one id.
+// Replaced reports whether another process has registered with this broker's ID. The broker must
+// then stop, or both processes would act as partition leader.
 func (m *Machine) Replaced() bool { return m.replaced }
 
-// Abandoned says that the broker stops without leave: no controller took its leaderships.
-func (m *Machine) Abandoned() bool { return m.abandoned }
+// ControlledShutdownAborted reports whether the broker is stopping without having moved its
+// leaderships, because no controller was reachable.
+func (m *Machine) Abandoned() bool { return m.shutdownAborted }
 
-// Unregistered says that the broker was taken out of the cluster while it ran.
+// Unregistered reports whether the broker was unregistered while running.
 func (m *Machine) Unregistered() bool { return m.unregistered }
 
-// Serves says that the broker may serve, and that its clients see it among the others.
-func (m *Machine) Serves() bool { return m.state == BrokerRunning && m.visible }
+// IsUnfenced reports whether the broker is unfenced according to both the controller and the local
+// metadata image that its clients see.
+func (m *Machine) Serves() bool { return m.state == BrokerRunning && m.unfencedInImage }
 
-// Published takes the broker's image. One that knows no more of its registration than the id makes it register again, in
-// place: a new controller asks so for it.
+// ApplyImage processes a new metadata image. If the broker's registration in it lists no log
+// directories, the broker registers again without restarting; that is how a new controller requests
+// a full registration.
 func (m *Machine) Published(image *metadata.Image) {
 	m.offset = image.Offset
 	if m.epoch < 0 || image.Offset < m.epoch {
@@ -124,7 +135,7 @@ func (m *Machine) Published(image *metadata.Image) {
 		m.replaced, m.state = true, BrokerShuttingDown
 		return
 	}
-	m.visible = b != nil && !b.Fenced
+	m.unfencedInImage = b != nil && !b.Fenced
 	switch {
 	case b == nil:
 		if m.unregistered = true; m.stopping {
@@ -133,12 +144,12 @@ func (m *Machine) Published(image *metadata.Image) {
 	case len(b.Directories) == 0:
 		m.epoch, m.caughtUp, m.state = -1, false, min(m.state, BrokerStarting)
 	}
-	m.news = m.news || !m.caughtUp
+	m.dirty = m.dirty || !m.caughtUp
 }
 
-// Next is the request that is due now.
+// NextRequest returns the BrokerRegistration or BrokerHeartbeat request to send now.
 func (m *Machine) Next() kmsg.Request {
-	m.news = false
+	m.dirty = false
 	if m.epoch < 0 {
 		req := m.registration
 		return &req
@@ -156,41 +167,43 @@ func (m *Machine) Next() kmsg.Request {
 	return req
 }
 
-// Answer takes the answer to the last request, or why there is none.
+// HandleResponse processes the result of the last request and schedules the next one. It returns
+// err, or the error in resp.
 func (m *Machine) Answer(now time.Time, resp kmsg.Response, err error) error {
 	if err == nil {
 		switch r := resp.(type) {
 		case *kmsg.BrokerRegistrationResponse:
-			err = m.registered(now, r)
+			err = m.handleRegistrationResponse(now, r)
 		case *kmsg.BrokerHeartbeatResponse:
-			err = m.heard(now, r)
+			err = m.handleHeartbeatResponse(now, r)
 		}
 		if err == nil {
-			m.alone = time.Time{}
+			m.unreachableSince = time.Time{}
 			return nil
 		}
 	}
 	m.due = now.Add(m.interval)
 	if m.epoch < 0 || m.stopping {
-		m.due = now.Add(min(registerAgain, m.interval))
+		m.due = now.Add(min(retryBackoff, m.interval))
 	}
 	if m.stopping {
-		m.stopAlone(now)
+		m.maybeAbortControlledShutdown(now)
 	}
 	return err
 }
 
-// stopAlone ends the wait for a controller that is not there.
-func (m *Machine) stopAlone(now time.Time) {
-	if m.alone.IsZero() {
-		m.alone = now
+// maybeAbortControlledShutdown stops waiting for the controller once it has been unreachable for
+// shutdownControllerTimeout.
+func (m *Machine) maybeAbortControlledShutdown(now time.Time) {
+	if m.unreachableSince.IsZero() {
+		m.unreachableSince = now
 	}
-	if now.Sub(m.alone) >= shutdownAlone {
-		m.state, m.abandoned = BrokerShuttingDown, true
+	if now.Sub(m.unreachableSince) >= shutdownControllerTimeout {
+		m.state, m.shutdownAborted = BrokerShuttingDown, true
 	}
 }
 
-func (m *Machine) registered(now time.Time, r *kmsg.BrokerRegistrationResponse) error {
+func (m *Machine) handleRegistrationResponse(now time.Time, r *kmsg.BrokerRegistrationResponse) error {
 	if r.ErrorCode != 0 {
 		return kerr.ErrorForCode(r.ErrorCode)
 	}
@@ -198,7 +211,7 @@ func (m *Machine) registered(now time.Time, r *kmsg.BrokerRegistrationResponse) 
 	return nil
 }
 
-func (m *Machine) heard(now time.Time, r *kmsg.BrokerHeartbeatResponse) error {
+func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeatResponse) error {
 	if r.ErrorCode != 0 {
 		return kerr.ErrorForCode(r.ErrorCode)
 	}
@@ -208,7 +221,7 @@ func (m *Machine) heard(now time.Time, r *kmsg.BrokerHeartbeatResponse) error {
 	case r.ShouldShutdown:
 		m.state = BrokerShuttingDown
 	case m.stopping:
-		m.state, m.due = BrokerControlledShutdown, now.Add(min(shutdownPause, m.interval))
+		m.state, m.due = BrokerControlledShutdown, now.Add(min(shutdownHeartbeatInterval, m.interval))
 	case !r.IsFenced:
 		m.state = BrokerRunning
 	case m.ready && !m.caughtUp:

@@ -11,8 +11,8 @@ import (
 	"minikafka/metadata"
 )
 
-// imageWith is one in which a process has registered as broker 2.
-func imageWith(t *testing.T, epoch int64, incarnation byte) *metadata.Image {
+// imageWithRegistration returns an image in which broker 2 has the given epoch and incarnation.
+func imageWithRegistration(t *testing.T, epoch int64, incarnation byte) *metadata.Image {
 	t.Helper()
 	b := metadata.Broker{ID: 2, Epoch: epoch, IncarnationID: metadata.UUID{incarnation}, Directories: []metadata.UUID{{9}}}
 	image, _, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{b.Registration()}, metadata.Position{Offset: epoch, Epoch: 1})
@@ -20,95 +20,96 @@ func imageWith(t *testing.T, epoch int64, incarnation byte) *metadata.Image {
 	return image
 }
 
-// running is broker 2, process 1, with epoch 5.
-func running(t *testing.T) *Machine {
+// newRunningMachine returns the Machine of broker 2, incarnation 1, running with broker epoch 5.
+func newRunningMachine(t *testing.T) *Machine {
 	t.Helper()
 	registration := kmsg.NewBrokerRegistrationRequest()
 	registration.BrokerID, registration.IncarnationID = 2, [16]byte{1}
 	m := NewMachine(registration, 2*time.Second)
 	require.IsType(t, &kmsg.BrokerRegistrationRequest{}, m.Next())
-	require.NoError(t, m.Answer(at(0), &kmsg.BrokerRegistrationResponse{BrokerEpoch: 5}, nil))
-	m.Published(imageWith(t, 5, 1))
+	require.NoError(t, m.Answer(timeAt(0), &kmsg.BrokerRegistrationResponse{BrokerEpoch: 5}, nil))
+	m.Published(imageWithRegistration(t, 5, 1))
 	m.Ready()
-	beat := m.Next().(*kmsg.BrokerHeartbeatRequest)
-	require.EqualValues(t, 5, beat.CurrentMetadataOffset)
-	require.False(t, beat.WantFence)
-	require.NoError(t, m.Answer(at(0), &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}, nil))
+	heartbeat := m.Next().(*kmsg.BrokerHeartbeatRequest)
+	require.EqualValues(t, 5, heartbeat.CurrentMetadataOffset)
+	require.False(t, heartbeat.WantFence)
+	require.NoError(t, m.Answer(timeAt(0), &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}, nil))
 	require.Equal(t, BrokerRunning, m.State())
-	require.Equal(t, at(2), m.Due())
+	require.Equal(t, timeAt(2), m.Due())
 	return m
 }
 
-func at(seconds int) time.Time { return time.Unix(1000+int64(seconds), 0) }
+func timeAt(seconds int) time.Time { return time.Unix(1000+int64(seconds), 0) }
 
-func TestBrokerLivesOnWhileItsControllerIsAway(t *testing.T) {
-	m := running(t)
+func TestBrokerKeepsRunningAfterHeartbeatTimeout(t *testing.T) {
+	m := newRunningMachine(t)
 	m.Next()
-	require.Error(t, m.Answer(at(2), nil, kerr.RequestTimedOut))
+	require.Error(t, m.Answer(timeAt(2), nil, kerr.RequestTimedOut))
 	require.Equal(t, BrokerRunning, m.State())
-	require.Equal(t, at(4), m.Due())
+	require.Equal(t, timeAt(4), m.Due())
 	m.Stop()
 	require.True(t, m.Next().(*kmsg.BrokerHeartbeatRequest).WantShutdown)
-	require.NoError(t, m.Answer(at(2), &kmsg.BrokerHeartbeatResponse{}, nil))
+	require.NoError(t, m.Answer(timeAt(2), &kmsg.BrokerHeartbeatResponse{}, nil))
 	require.Equal(t, BrokerControlledShutdown, m.State())
 	m.Next()
-	require.NoError(t, m.Answer(at(3), &kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}, nil))
+	require.NoError(t, m.Answer(timeAt(3), &kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}, nil))
 	require.Equal(t, BrokerShuttingDown, m.State())
 	require.False(t, m.Replaced())
 }
 
-// Where a whole cluster is stopped at once, its controller may be the first to go.
-func TestBrokerStopsWithoutAControllerThatIsGone(t *testing.T) {
-	m := running(t)
+// When a whole cluster is stopped, the controller may exit before the brokers.
+func TestControlledShutdownAbortsWhenControllerIsUnreachable(t *testing.T) {
+	m := newRunningMachine(t)
 	m.Stop()
 	for _, second := range []int{10, 11} {
 		m.Next()
-		require.Error(t, m.Answer(at(second), nil, kerr.RequestTimedOut))
-		require.Equal(t, BrokerRunning, m.State(), "it may be back in a moment")
+		require.Error(t, m.Answer(timeAt(second), nil, kerr.RequestTimedOut))
+		require.Equal(t, BrokerRunning, m.State(), "broker must keep retrying within the timeout")
 	}
 	m.Next()
-	require.NoError(t, m.Answer(at(12), &kmsg.BrokerHeartbeatResponse{}, nil))
+	require.NoError(t, m.Answer(timeAt(12), &kmsg.BrokerHeartbeatResponse{}, nil))
 	for _, second := range []int{13, 14} {
 		m.Next()
-		require.Error(t, m.Answer(at(second), nil, kerr.RequestTimedOut))
+		require.Error(t, m.Answer(timeAt(second), nil, kerr.RequestTimedOut))
 		require.Equal(t, BrokerControlledShutdown, m.State())
 	}
 	m.Next()
-	require.Error(t, m.Answer(at(15), nil, kerr.RequestTimedOut))
+	require.Error(t, m.Answer(timeAt(15), nil, kerr.RequestTimedOut))
 	require.Equal(t, BrokerShuttingDown, m.State())
 	require.True(t, m.Abandoned())
 }
 
-// A process that was stopped for long wakes up, and another one is the broker by now. The metadata says that the broker
-// leads: both would.
-func TestBrokerEndsWhenAnotherProcessTookItsPlace(t *testing.T) {
-	m := running(t)
-	m.Published(imageWith(t, 9, 2))
+// A long-paused process resumes after another process has registered with its ID. If it kept
+// running, both would act as partition leader.
+func TestBrokerShutsDownWhenAnotherIncarnationRegisters(t *testing.T) {
+	m := newRunningMachine(t)
+	m.Published(imageWithRegistration(t, 9, 2))
 	require.True(t, m.Replaced())
-	require.Equal(t, BrokerShuttingDown, m.State(), "it asks nobody")
+	require.Equal(t, BrokerShuttingDown, m.State(), "replaced broker must skip controlled shutdown")
 }
 
-// As Apache Kafka's: whoever unregisters a broker wants it gone, and need not win a race against it.
-func TestUnregisteredBrokerStaysOutAndStopsAtOnce(t *testing.T) {
-	gone, _, err := metadata.Apply(imageWith(t, 5, 1), []metadata.Record{&metadata.UnregisterBrokerRecord{BrokerID: 2, BrokerEpoch: 5}}, metadata.Position{Offset: 9, Epoch: 1})
+// As in Apache Kafka, an operator who unregisters a broker must not have to race its
+// re-registration.
+func TestUnregisteredBrokerDoesNotReregister(t *testing.T) {
+	unregistered, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.UnregisterBrokerRecord{BrokerID: 2, BrokerEpoch: 5}}, metadata.Position{Offset: 9, Epoch: 1})
 	require.NoError(t, err)
-	m := running(t)
-	m.Published(gone)
+	m := newRunningMachine(t)
+	m.Published(unregistered)
 	require.True(t, m.Unregistered())
-	require.IsType(t, &kmsg.BrokerHeartbeatRequest{}, m.Next(), "it does not register again")
+	require.IsType(t, &kmsg.BrokerHeartbeatRequest{}, m.Next(), "broker must not register again")
 	m.Stop()
-	require.Equal(t, BrokerShuttingDown, m.State(), "there is nobody to hand over to")
+	require.Equal(t, BrokerShuttingDown, m.State(), "unregistered broker must skip controlled shutdown")
 
-	m = running(t)
+	m = newRunningMachine(t)
 	m.Stop()
-	m.Published(gone)
+	m.Published(unregistered)
 	require.Equal(t, BrokerShuttingDown, m.State())
 }
 
-func TestBrokerServesOnceItsOwnClientsSeeIt(t *testing.T) {
-	m := running(t)
+func TestBrokerIsUnfencedOnlyOnceLocalImageAgrees(t *testing.T) {
+	m := newRunningMachine(t)
 	for offset, fenced := range map[int64]int8{6: 1, 7: -1} {
-		image, _, err := metadata.Apply(imageWith(t, 5, 1), []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 5, Fenced: fenced}}, metadata.Position{Offset: offset, Epoch: 1})
+		image, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 5, Fenced: fenced}}, metadata.Position{Offset: offset, Epoch: 1})
 		require.NoError(t, err)
 		m.Published(image)
 		require.Equal(t, fenced < 0, m.Serves())

@@ -46,7 +46,7 @@ type Manager struct {
 	opts   Options
 	clock  clock.Clock
 	cancel context.CancelFunc
-	ended  chan struct{}
+	done   chan struct{}
 
 	mu      sync.Mutex
 	machine *Machine
@@ -65,176 +65,180 @@ func New(registration kmsg.BrokerRegistrationRequest, opts Options) *Manager {
 		interval = math.MaxInt64
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &Manager{
-		opts: opts, clock: clock.Steady(opts.Clock), cancel: cancel, ended: make(chan struct{}),
+	mgr := &Manager{
+		opts: opts, clock: clock.Steady(opts.Clock), cancel: cancel, done: make(chan struct{}),
 		machine: NewMachine(registration, interval), lease: lease{session: session}, changed: make(chan struct{}),
 	}
-	l.machine.Cordoned(opts.CordonDirs())
-	go l.run(ctx)
-	return l
+	mgr.machine.Cordoned(opts.CordonDirs())
+	go mgr.run(ctx)
+	return mgr
 }
 
 // Done returns a channel that is closed when the manager has stopped sending requests.
-func (l *Manager) Done() <-chan struct{} { return l.ended }
+func (mgr *Manager) Done() <-chan struct{} { return mgr.done }
 
 // SetOfflineDirs reports the IDs of all failed log directories to the controller.
-func (l *Manager) SetOfflineDirs(dirs []metadata.UUID) {
-	l.change(func(m *Machine) { m.Offline(dirs) })
+func (mgr *Manager) SetOfflineDirs(dirs []metadata.UUID) {
+	mgr.updateMachine(func(m *Machine) { m.Offline(dirs) })
 }
 
 // RefreshCordonedDirs calls Options.CordonDirs and reports the result to the controller.
-func (l *Manager) RefreshCordonedDirs() {
-	l.change(func(m *Machine) { m.Cordoned(l.opts.CordonDirs()) })
+func (mgr *Manager) RefreshCordonedDirs() {
+	mgr.updateMachine(func(m *Machine) { m.Cordoned(mgr.opts.CordonDirs()) })
 }
 
-// run sends requests until the broker may stop.
-func (l *Manager) run(stop context.Context) {
-	defer close(l.ended)
-	timer := l.clock.NewTimer(0)
+// run sends requests until the state is BrokerShuttingDown or ctx is canceled.
+func (mgr *Manager) run(ctx context.Context) {
+	defer close(mgr.done)
+	timer := mgr.clock.NewTimer(0)
 	defer timer.Stop()
 	for {
-		l.mu.Lock()
-		state, due, changed := l.machine.State(), l.machine.Due(), l.changed
-		l.mu.Unlock()
+		mgr.mu.Lock()
+		state, due, changed := mgr.machine.State(), mgr.machine.Due(), mgr.changed
+		mgr.mu.Unlock()
 		if state == BrokerShuttingDown {
 			return
 		}
-		if wait := due.Sub(l.clock.Now()); wait > 0 {
+		if wait := due.Sub(mgr.clock.Now()); wait > 0 {
 			timer.Reset(wait)
 			select {
 			case <-timer.C():
 			case <-changed:
-			case <-stop.Done():
+			case <-ctx.Done():
 				return
 			}
 			continue
 		}
-		l.mu.Lock()
-		req := l.machine.Next()
-		l.mu.Unlock()
-		asked := l.clock.Now()
-		resp, err := l.opts.Controller.Request(stop, req)
+		mgr.mu.Lock()
+		req := mgr.machine.Next()
+		mgr.mu.Unlock()
+		sentAt := mgr.clock.Now()
+		resp, err := mgr.opts.Controller.Request(ctx, req)
 		if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok && err == nil && r.ErrorCode == 0 {
-			l.opts.OnRegistered(r.BrokerEpoch)
+			mgr.opts.OnRegistered(r.BrokerEpoch)
 		}
-		l.change(func(m *Machine) {
-			if l.err = m.Answer(l.clock.Now(), resp, err); l.err == nil {
-				l.lease.answered(renewal{asked, controller.Applied(resp)}, l.opts.Controller.Image().Offset)
+		mgr.updateMachine(func(m *Machine) {
+			if mgr.err = m.Answer(mgr.clock.Now(), resp, err); mgr.err == nil {
+				mgr.lease.addRenewal(renewal{sentAt, controller.Applied(resp)}, mgr.opts.Controller.Image().Offset)
 			}
 		})
-		if stop.Err() != nil {
+		if ctx.Err() != nil {
 			return
 		}
 	}
 }
 
-// change changes the machine, and has everybody look at it.
-func (l *Manager) change(f func(*Machine)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	f(l.machine)
-	close(l.changed)
-	l.changed = make(chan struct{})
+// updateMachine calls f with the lock held and wakes all goroutines waiting for a state change.
+func (mgr *Manager) updateMachine(f func(*Machine)) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	f(mgr.machine)
+	close(mgr.changed)
+	mgr.changed = make(chan struct{})
 }
 
-// await returns when the broker has reached a point of its life.
-func (l *Manager) await(ctx context.Context, reached func(*Machine) bool) error {
+// awaitCondition blocks until reached returns true, the manager stops or ctx is done.
+func (mgr *Manager) awaitCondition(ctx context.Context, reached func(*Machine) bool) error {
 	for {
-		l.mu.Lock()
-		done, err, changed := reached(l.machine), l.err, l.changed
-		l.mu.Unlock()
+		mgr.mu.Lock()
+		done, err, changed := reached(mgr.machine), mgr.err, mgr.changed
+		mgr.mu.Unlock()
 		switch {
 		case done:
 			return nil
-		case l.opts.Standalone && err != nil:
+		case mgr.opts.Standalone && err != nil:
 			return err
 		}
 		select {
 		case <-changed:
-		case <-l.ended: // perhaps because it has reached that point
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			if reached(l.machine) {
+		case <-mgr.done: // The final state may satisfy the condition.
+			mgr.mu.Lock()
+			defer mgr.mu.Unlock()
+			if reached(mgr.machine) {
 				return nil
 			}
-			return errors.New("the broker stops")
+			return errors.New("broker is shutting down")
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
 		}
 	}
 }
 
-// cutOff says whether the controller may have fenced this broker without its knowledge.
-func (l *Manager) MayBeFenced() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !l.opts.Standalone && !l.lease.holds(l.clock.Now(), l.opts.Controller.Image().Offset)
+// MayBeFenced reports whether the lease is invalid, so that the controller may have fenced this
+// broker without the broker knowing.
+func (mgr *Manager) MayBeFenced() bool {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return !mgr.opts.Standalone && !mgr.lease.valid(mgr.clock.Now(), mgr.opts.Controller.Image().Offset)
 }
 
-// epoch is the broker's epoch; -1 before it is registered.
-func (l *Manager) Epoch() int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.machine.Epoch()
+// Epoch returns the broker epoch, or -1 before registration.
+func (mgr *Manager) Epoch() int64 {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.machine.Epoch()
 }
 
-// state is where the broker stands, and whether an operator has taken it out of the cluster.
-func (l *Manager) State() (s BrokerState, unregistered bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.machine.State(), l.machine.Unregistered()
+// State returns the lifecycle state, and whether an operator has unregistered the broker.
+func (mgr *Manager) State() (s BrokerState, unregistered bool) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.machine.State(), mgr.machine.Unregistered()
 }
 
-// registrationTimeout is Kafka's initial.broker.registration.timeout.ms.
+// registrationTimeout is the default of Kafka's initial.broker.registration.timeout.ms.
 const registrationTimeout = time.Minute
 
-// register makes the broker known; its partitions have no leader from then on.
-func (l *Manager) AwaitRegistration(ctx context.Context) error {
+// AwaitRegistration blocks until the broker is registered, for at most a minute. The broker is then
+// fenced and leads no partitions.
+func (mgr *Manager) AwaitRegistration(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registrationTimeout)
 	defer cancel()
-	if err := l.await(ctx, func(m *Machine) bool { return m.Epoch() >= 0 }); err != nil {
-		return fmt.Errorf("registering the broker: %w", err)
+	if err := mgr.awaitCondition(ctx, func(m *Machine) bool { return m.Epoch() >= 0 }); err != nil {
+		return fmt.Errorf("failed to register broker: %w", err)
 	}
 	return nil
 }
 
-// serve asks for the broker's partitions, and returns when it may serve.
-func (l *Manager) Unfence(ctx context.Context) error {
-	l.change((*Machine).Ready)
-	if err := l.await(ctx, (*Machine).Serves); err != nil {
-		return fmt.Errorf("unfencing the broker: %w", err)
+// Unfence asks the controller to unfence the broker and blocks until it has done so.
+func (mgr *Manager) Unfence(ctx context.Context) error {
+	mgr.updateMachine((*Machine).Ready)
+	if err := mgr.awaitCondition(ctx, (*Machine).Serves); err != nil {
+		return fmt.Errorf("failed to unfence broker: %w", err)
 	}
 	return nil
 }
 
-// leave gives the leaderships to others, and returns when the broker may stop.
-func (l *Manager) Shutdown(ctx context.Context) error {
-	l.change((*Machine).Stop)
-	err := l.await(ctx, func(m *Machine) bool { return m.State() == BrokerShuttingDown })
-	l.cancel()
-	<-l.ended
-	if l.machine.Abandoned() {
-		l.opts.Logger.Warn("no controller answers: the broker stops without giving up its leaderships")
+// Shutdown performs a controlled shutdown, which moves partition leaderships to other brokers. It
+// stops the manager even if it returns an error.
+func (mgr *Manager) Shutdown(ctx context.Context) error {
+	mgr.updateMachine((*Machine).Stop)
+	err := mgr.awaitCondition(ctx, func(m *Machine) bool { return m.State() == BrokerShuttingDown })
+	mgr.cancel()
+	<-mgr.done
+	if mgr.machine.Abandoned() {
+		mgr.opts.Logger.Warn("controller unreachable; stopping without controlled shutdown")
 	}
 	if err != nil {
-		return fmt.Errorf("giving up leaderships: %w", err)
+		return fmt.Errorf("controlled shutdown failed: %w", err)
 	}
 	return nil
 }
 
-// errReplaced: two processes must not lead under one id.
+// errReplaced is fatal because two processes must not lead partitions under the same node ID.
 var errReplaced = errors.New("another process has registered with this node.id")
 
-// published is a metadata.Subscriber.
-func (l *Manager) Apply(image *metadata.Image, _ *metadata.Delta) {
-	l.change(func(m *Machine) {
-		before := m.Unregistered()
+// Apply is a metadata.Subscriber. It detects that the broker was unfenced, unregistered or
+// replaced.
+func (mgr *Manager) Apply(image *metadata.Image, _ *metadata.Delta) {
+	mgr.updateMachine(func(m *Machine) {
+		wasUnregistered := m.Unregistered()
 		m.Published(image)
 		if m.Replaced() {
-			l.opts.Fatal(errReplaced)
+			mgr.opts.Fatal(errReplaced)
 		}
-		if m.Unregistered() && !before {
-			l.opts.Logger.Warn("this broker was unregistered: it is no part of the cluster until it is started again")
+		if m.Unregistered() && !wasUnregistered {
+			mgr.opts.Logger.Warn("broker was unregistered; restart it to rejoin the cluster")
 		}
 	})
 }

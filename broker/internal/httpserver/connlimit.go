@@ -7,101 +7,102 @@ import (
 	"time"
 )
 
-// httpPlaces bound the connections of the HTTP port. When all are taken, a new one gets the place of the one on which nothing has moved for
-// longest. Were he to wait, whoever holds them all would keep health checks out (/livez), and the broker would be taken for dead and killed.
-type httpPlaces struct {
+// connLimiter limits the number of HTTP connections. At the limit, a new connection evicts the one
+// that has been idle longest. If it waited instead, a client holding all slots could block liveness
+// probes and get the broker killed.
+type connLimiter struct {
 	mu    sync.Mutex
-	taken map[*httpConn]struct{}
+	conns map[*trackedConn]struct{}
 }
 
-// httpConn is a connection with a place.
-type httpConn struct {
+// trackedConn is a connection that is counted by a connLimiter.
+type trackedConn struct {
 	net.Conn
-	places *httpPlaces
-	host   string
-	moved  atomic.Int64 // when bytes came or went last, in Unix nanoseconds
+	limiter    *connLimiter
+	host       string
+	lastActive atomic.Int64 // Time of the last read or write, in Unix nanoseconds.
 }
 
-func (p *httpPlaces) take(c *httpConn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var ofAll, ofHost *httpConn // that have stood still for longest
+func (l *connLimiter) add(c *trackedConn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var idlest, idlestOfHost *trackedConn // Eviction candidates: overall, and from the same host.
 	fromHost := 0
-	for other := range p.taken {
-		if ofAll == nil || other.moved.Load() < ofAll.moved.Load() {
-			ofAll = other
+	for other := range l.conns {
+		if idlest == nil || other.lastActive.Load() < idlest.lastActive.Load() {
+			idlest = other
 		}
 		if other.host != c.host {
 			continue
 		}
-		if fromHost++; ofHost == nil || other.moved.Load() < ofHost.moved.Load() {
-			ofHost = other
+		if fromHost++; idlestOfHost == nil || other.lastActive.Load() < idlestOfHost.lastActive.Load() {
+			idlestOfHost = other
 		}
 	}
 	switch {
-	case fromHost >= httpConnections/2:
-		p.end(ofHost)
-	case len(p.taken) >= httpConnections:
-		p.end(ofAll)
+	case fromHost >= maxConnections/2:
+		l.evict(idlestOfHost)
+	case len(l.conns) >= maxConnections:
+		l.evict(idlest)
 	}
-	p.taken[c] = struct{}{}
+	l.conns[c] = struct{}{}
 }
 
-// end is called with mu held.
-func (p *httpPlaces) end(c *httpConn) {
-	delete(p.taken, c)
-	_ = c.Conn.Close() // the server notices
+// evict closes c and frees its slot. The caller must hold mu.
+func (l *connLimiter) evict(c *trackedConn) {
+	delete(l.conns, c)
+	_ = c.Conn.Close() // The http.Server cleans up when its next read or write fails.
 }
 
-func (p *httpPlaces) leave(c *httpConn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.taken, c)
+func (l *connLimiter) remove(c *trackedConn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.conns, c)
 }
 
-// httpListener gives places to those who come.
-type httpListener struct {
+// limitedListener registers each accepted connection with a connLimiter.
+type limitedListener struct {
 	net.Listener
-	places *httpPlaces
+	limiter *connLimiter
 }
 
 // Accept implements net.Listener.
-func (l *httpListener) Accept() (net.Conn, error) {
+func (l *limitedListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	c := &httpConn{Conn: nc, places: l.places}
+	c := &trackedConn{Conn: nc, limiter: l.limiter}
 	if c.host, _, err = net.SplitHostPort(nc.RemoteAddr().String()); err != nil {
 		c.host = nc.RemoteAddr().String()
 	}
-	c.move(1)
-	l.places.take(c)
+	c.recordActivity(1)
+	l.limiter.add(c)
 	return c, nil
 }
 
-func (c *httpConn) move(bytes int) {
+func (c *trackedConn) recordActivity(bytes int) {
 	if bytes > 0 {
-		c.moved.Store(time.Now().UnixNano())
+		c.lastActive.Store(time.Now().UnixNano())
 	}
 }
 
 // Read implements net.Conn.
-func (c *httpConn) Read(b []byte) (int, error) {
+func (c *trackedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.move(n)
+	c.recordActivity(n)
 	return n, err
 }
 
 // Write implements net.Conn.
-func (c *httpConn) Write(b []byte) (int, error) {
+func (c *trackedConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	c.move(n)
+	c.recordActivity(n)
 	return n, err
 }
 
 // Close implements net.Conn.
-func (c *httpConn) Close() error {
-	c.places.leave(c)
+func (c *trackedConn) Close() error {
+	c.limiter.remove(c)
 	return c.Conn.Close()
 }

@@ -13,18 +13,19 @@ import (
 	"minikafka/config"
 )
 
-// forOwnPages refuses what pages of other origins ask for, reads too: one that cannot see an answer can still make the broker work
-// for it. A link from elsewhere may lead to a page here, not to what works for whoever asks; a frame would need nobody to follow it.
-func forOwnPages(next http.Handler) http.Handler {
+// rejectCrossOrigin rejects cross-origin browser requests, including GET: a page that cannot read
+// the response can still load the broker. Top-level navigation is allowed, except to /api/ and
+// /debug/. Frames are not, since they load without user action.
+func rejectCrossOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked := r
-		works := strings.HasPrefix(r.URL.Path, "/api/") || strings.HasPrefix(r.URL.Path, "/debug/")
-		if works || r.Header.Get("Sec-Fetch-Dest") != "document" {
-			asked = r.WithContext(r.Context()) // a copy
-			asked.Method = http.MethodPost     // it lets every GET pass
+		checked := r
+		isAPI := strings.HasPrefix(r.URL.Path, "/api/") || strings.HasPrefix(r.URL.Path, "/debug/")
+		if isAPI || r.Header.Get("Sec-Fetch-Dest") != "document" {
+			checked = r.WithContext(r.Context()) // Make a shallow copy.
+			checked.Method = http.MethodPost     // CrossOriginProtection always allows GET.
 		}
-		if err := protection.Check(asked); err != nil {
+		if err := protection.Check(checked); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
@@ -34,9 +35,9 @@ func forOwnPages(next http.Handler) http.Handler {
 	})
 }
 
-// forOwnHosts refuses requests that name a host which is not this broker: a page elsewhere can have its own name point here, and its
-// scripts then count as ours (DNS rebinding).
-func forOwnHosts(opts Options, next http.Handler) http.Handler {
+// requireAllowedHost rejects requests whose Host header is not a name of this broker. This prevents
+// DNS rebinding, where a remote page points its own name at the broker to become same-origin.
+func requireAllowedHost(opts Options, next http.Handler) http.Handler {
 	names := slices.Clone(config.Get(opts.Config, config.HTTPHosts))
 	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
 		host, _, _ := net.SplitHostPort(address)
@@ -48,36 +49,40 @@ func forOwnHosts(opts Options, next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostname(r.Host)
-		if !isNobodysName(host) && !slices.ContainsFunc(names, func(own string) bool { return strings.EqualFold(own, host) }) {
-			http.Error(w, fmt.Sprintf("%q is not known as a name of this broker: if it is one, add it to %s", host, config.HTTPHosts.Name()), http.StatusMisdirectedRequest)
+		if !isRebindingSafeHost(host) && !slices.ContainsFunc(names, func(allowed string) bool { return strings.EqualFold(allowed, host) }) {
+			http.Error(w, fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s", host, config.HTTPHosts.Name()), http.StatusMisdirectedRequest)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// isNobodysName: an address, or a name that nobody can have in the public DNS.
-func isNobodysName(host string) bool {
+// isRebindingSafeHost reports whether host is an IP address or a name that cannot be registered in
+// the public DNS.
+func isRebindingSafeHost(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}
-	top := host[strings.LastIndexByte(host, '.')+1:]
-	return top == host || slices.Contains([]string{"localhost", "local", "internal", "svc"}, strings.ToLower(top))
+	tld := host[strings.LastIndexByte(host, '.')+1:]
+	return tld == host || slices.Contains([]string{"localhost", "local", "internal", "svc"}, strings.ToLower(tld))
 }
 
-// IsLocalRequest says that a program on the broker's own machine sent the request, for itself.
+// IsLocalRequest reports whether r originates from a program on the broker's host.
 //
-// A proxy there does so for others, and says it in a header, or asks by HTTP/1.0, as nginx did before 1.29.7. Others cannot be known.
-// A page elsewhere does so through the user's browser, where a DNS that lies has its name point here: only names of loopback count.
+// A local reverse proxy is detected by its forwarding headers or by its use of HTTP/1.0, as in
+// nginx before 1.29.7; other proxies cannot be detected. To exclude DNS rebinding through a local
+// browser, the Host header must be a loopback name.
 func IsLocalRequest(r *http.Request) bool {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !remote.Addr().Unmap().IsLoopback() || !isLoopback(r.Host) || !r.ProtoAtLeast(1, 1) {
 		return false
 	}
-	if _, origin, ok := strings.Cut(r.Header.Get("Origin"), "://"); ok && !isLoopback(origin) { // a proxy's own name
+	// The Origin header reveals a proxy's public name.
+	if _, origin, ok := strings.Cut(r.Header.Get("Origin"), "://"); ok && !isLoopback(origin) {
 		return false
 	}
-	for name := range r.Header { // one that is empty, too: the client may have sent it, and the proxy's own is behind it
+	// Empty values count too: a client could send one ahead of the proxy's value.
+	for name := range r.Header {
 		if strings.HasPrefix(name, "X-Forwarded-") || slices.Contains([]string{"Forwarded", "Via", "X-Real-Ip"}, name) {
 			return false
 		}
@@ -85,12 +90,12 @@ func IsLocalRequest(r *http.Request) bool {
 	return true
 }
 
-// isLoopback is for what a Host header has.
+// isLoopback reports whether a Host header value is "localhost" or a loopback address.
 func isLoopback(address string) bool {
 	host := hostname(address)
 	ip, err := netip.ParseAddr(host)
 	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
 }
 
-// hostname is host:port without the port, and without the brackets of IPv6.
+// hostname returns address without its port and IPv6 brackets.
 func hostname(address string) string { return (&url.URL{Host: address}).Hostname() }

@@ -9,19 +9,19 @@ import (
 )
 
 func mountPprof(mux *http.ServeMux) {
-	mux.Handle("/debug/pprof/", forThisMachine(http.HandlerFunc(pprof.Index)))
-	mux.Handle("/debug/pprof/profile", forThisMachine(http.HandlerFunc(pprof.Profile)))
-	mux.Handle("/debug/pprof/trace", forThisMachine(http.HandlerFunc(pprof.Trace)))
-	mux.Handle("/debug/pprof/symbol", forThisMachine(http.HandlerFunc(pprof.Symbol)))
-	mux.Handle("/debug/pprof/mutex", forThisMachine(sampled(pprof.Handler("mutex"))))
-	mux.Handle("/debug/pprof/block", forThisMachine(sampled(pprof.Handler("block"))))
+	mux.Handle("/debug/pprof/", requireLocalRequest(http.HandlerFunc(pprof.Index)))
+	mux.Handle("/debug/pprof/profile", requireLocalRequest(http.HandlerFunc(pprof.Profile)))
+	mux.Handle("/debug/pprof/trace", requireLocalRequest(http.HandlerFunc(pprof.Trace)))
+	mux.Handle("/debug/pprof/symbol", requireLocalRequest(http.HandlerFunc(pprof.Symbol)))
+	mux.Handle("/debug/pprof/mutex", requireLocalRequest(withContentionProfiling(pprof.Handler("mutex"))))
+	mux.Handle("/debug/pprof/block", requireLocalRequest(withContentionProfiling(pprof.Handler("block"))))
 }
 
-// forThisMachine: profiles tell what is in memory, and taking one costs CPU.
-func forThisMachine(next http.Handler) http.Handler {
+// requireLocalRequest rejects remote requests, because profiles expose memory details and cost CPU.
+func requireLocalRequest(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !IsLocalRequest(r) {
-			http.Error(w, "profiles are for programs on the broker's own machine", http.StatusForbidden)
+			http.Error(w, "pprof is only available from localhost", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -29,32 +29,33 @@ func forThisMachine(next http.Handler) http.Handler {
 }
 
 const (
-	// mutexProfileFraction: one in so many contended unlocks is sampled.
+	// mutexProfileFraction is the number of mutex contention events per sample.
 	mutexProfileFraction = 100
-	// blockProfileRate: a sample for so many nanoseconds of blocking.
+	// blockProfileRate is the number of nanoseconds spent blocked per sample.
 	blockProfileRate = int(time.Millisecond)
-	// defaultSampling is for how many seconds, where the request does not say.
-	defaultSampling = "5"
+	// defaultProfileSeconds is the profile duration if the request specifies none.
+	defaultProfileSeconds = "5"
 )
 
-// sampled turns on what profiles of waiting need while one is being taken: it costs a little at every lock.
-func sampled(next http.Handler) http.Handler {
+// withContentionProfiling enables mutex and block profiling only while a request is in progress,
+// because they add overhead to locking.
+func withContentionProfiling(next http.Handler) http.Handler {
 	var mu sync.Mutex
-	taken := 0
-	change := func(by int) {
+	active := 0
+	addActive := func(delta int) {
 		mu.Lock()
 		defer mu.Unlock()
-		taken += by
-		on := min(taken, 1)
-		runtime.SetMutexProfileFraction(mutexProfileFraction * on)
-		runtime.SetBlockProfileRate(blockProfileRate * on)
+		active += delta
+		enabled := min(active, 1)
+		runtime.SetMutexProfileFraction(mutexProfileFraction * enabled)
+		runtime.SetBlockProfileRate(blockProfileRate * enabled)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("seconds") == "" && r.FormValue("debug") == "" {
-			r.Form.Set("seconds", defaultSampling)
+			r.Form.Set("seconds", defaultProfileSeconds)
 		}
-		change(1)
-		defer change(-1)
+		addActive(1)
+		defer addActive(-1)
 		next.ServeHTTP(w, r)
 	})
 }

@@ -16,12 +16,14 @@ import (
 )
 
 const (
-	// httpRequestTimeout is for all of a request, its body too: net/http reads that before a long answer, whoever wants it.
-	httpRequestTimeout = 5 * time.Second
-	httpIdleTimeout    = time.Minute
-	MaxHeaderBytes     = 16 << 10
-	// httpConnections are open at once, and half of them from one address: see httpPlaces.
-	httpConnections = 256
+	// readTimeout covers the request body too, because net/http drains the body before it sends a
+	// long response, even if the handler ignores it.
+	readTimeout = 5 * time.Second
+	idleTimeout = time.Minute
+	// MaxHeaderBytes is the maximum size of a request's headers.
+	MaxHeaderBytes = 16 << 10
+	// maxConnections limits the open connections. A single host may use half of them.
+	maxConnections = 256
 )
 
 // Options configures a Server.
@@ -39,21 +41,23 @@ type Options struct {
 type Server struct {
 	addresses []string
 	server    *http.Server
-	cancel    context.CancelFunc // of what requests stand on
+	cancel    context.CancelFunc // Cancels the base context of all requests.
 }
 
-// openHTTP listens where the configuration says, or on Options.HTTPDefault, which may be taken.
+// Listen adds the pprof routes to mux and serves it on the configured listeners, or else on
+// opts.DefaultAddress. It returns a nil Server and no error if there is no address, or if the
+// default address cannot be bound.
 func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
-	addresses, wanted := config.Get(opts.Config, config.HTTPListeners), opts.Config.IsSet(config.HTTPListeners.Name())
-	if !wanted && opts.DefaultAddress != "" {
+	addresses, explicit := config.Get(opts.Config, config.HTTPListeners), opts.Config.IsSet(config.HTTPListeners.Name())
+	if !explicit && opts.DefaultAddress != "" {
 		addresses = []string{opts.DefaultAddress}
 	}
 	if len(addresses) == 0 {
 		return nil, nil
 	}
-	bound, err := bindHTTP(opts, addresses)
-	if err != nil && !wanted {
-		opts.Logger.Warn("no HTTP port: its address cannot be had; choose another with --http", "address", opts.DefaultAddress, "error", err)
+	bound, err := bindAll(opts, addresses)
+	if err != nil && !explicit {
+		opts.Logger.Warn("failed to bind default HTTP address; running without HTTP server (choose another address with --http)", "address", opts.DefaultAddress, "error", err)
 		return nil, nil
 	}
 	if err != nil {
@@ -62,21 +66,22 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	mountPprof(mux)
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{cancel: cancel, server: &http.Server{
-		Handler:     forOwnHosts(opts, forOwnPages(mux)),
-		ReadTimeout: httpRequestTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: MaxHeaderBytes,
+		Handler:     requireAllowedHost(opts, rejectCrossOrigin(mux)),
+		ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: MaxHeaderBytes,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog:    slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
 	}}
-	places := &httpPlaces{taken: map[*httpConn]struct{}{}}
+	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
 	for _, ln := range bound {
 		s.addresses = append(s.addresses, ln.Addr().String())
-		go func() { _ = s.server.Serve(&httpListener{ln, places}) }() // ends with close
+		// Serve returns when the server is closed.
+		go func() { _ = s.server.Serve(&limitedListener{ln, limiter}) }()
 	}
 	return s, nil
 }
 
-// bindHTTP has all addresses or none.
-func bindHTTP(opts Options, addresses []string) (bound []net.Listener, err error) {
+// bindAll binds every address. If one fails, it closes the others.
+func bindAll(opts Options, addresses []string) (bound []net.Listener, err error) {
 	for _, address := range addresses {
 		ln, err := opts.Listen("tcp", address)
 		if err != nil {
@@ -90,20 +95,22 @@ func bindHTTP(opts Options, addresses []string) (bound []net.Listener, err error
 	return bound, nil
 }
 
-// end ends requests that would go on for ever. Health is still told.
+// CancelRequests cancels the contexts of all requests, which ends streaming responses. Health
+// endpoints keep working.
 func (s *Server) CancelRequests() {
 	if s != nil {
 		s.cancel()
 	}
 }
 
+// Close stops the server. It waits up to one second for active requests.
 func (s *Server) Close() error {
 	if s == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if err := s.server.Shutdown(ctx); err != nil { // a profile is still being taken: it is cut off
+	if err := s.server.Shutdown(ctx); err != nil { // Abort long requests, such as CPU profiles.
 		return errors.Join(s.server.Close())
 	}
 	return nil

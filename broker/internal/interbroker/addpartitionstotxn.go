@@ -15,156 +15,161 @@ import (
 	"minikafka/txncoord"
 )
 
-// PartitionAdder asks the coordinators of transactions for producers that write on this broker's partitions.
+// PartitionAdder sends AddPartitionsToTxn to transaction coordinators on behalf of producers that
+// write to this broker's partitions (KIP-890). It corresponds to Apache Kafka's
+// AddPartitionsToTxnManager.
 type PartitionAdder struct {
 	opts         Options
 	transactions *txncoord.Service
-	nodes        *nodeSenders[*sentAdd]
+	sender       *batchSender[*pendingAdd]
 }
 
 // NewPartitionAdder returns a PartitionAdder that calls local when this broker is the coordinator.
 func NewPartitionAdder(opts Options, local *txncoord.Service) *PartitionAdder {
-	return &PartitionAdder{opts, local, newNodeSenders(opts, "AddPartitionsManager-client-"+strconv.Itoa(int(opts.NodeID)), exchangeAdds)}
+	return &PartitionAdder{opts, local, newBatchSender(opts, "AddPartitionsManager-client-"+strconv.Itoa(int(opts.NodeID)), sendAddBatch)}
 }
 
 // Apply is a metadata.Subscriber. It fails pending requests to fenced or restarted brokers.
 func (a *PartitionAdder) Apply(image *metadata.Image, delta *metadata.Delta) {
-	a.nodes.Apply(image, delta)
+	a.sender.Apply(image, delta)
 }
 
 // Close cancels pending requests and waits for the sender goroutines to exit.
-func (a *PartitionAdder) Close() { a.nodes.close() }
+func (a *PartitionAdder) Close() { a.sender.close() }
 
-// refusals are why partitions may not be written to.
-type refusals = map[txncoord.TopicPartition]*kerr.Error
+// partitionErrors holds the error of each partition that could not be added or verified.
+type partitionErrors = map[txncoord.TopicPartition]*kerr.Error
 
-// sentAdd waits for another broker's answer.
-type sentAdd struct {
+// pendingAdd is a request that is queued for, or in flight to, a remote coordinator.
+type pendingAdd struct {
 	txncoord.Add
-	answer chan refusals // one slot
+	result chan partitionErrors // Buffered, so that the sender never blocks.
 }
 
-// firstAddPause is about what the markers of a transaction take.
-const firstAddPause = 2 * time.Millisecond
+// initialAddBackoff is roughly the time it takes to write a transaction's markers.
+const initialAddBackoff = 2 * time.Millisecond
 
-// AddPartitions implements handlers.Adding. Another broker does not wait until the transaction before has ended, as that would
-// hold up other producers' answers: it is asked again for a while.
-func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.Add) refusals {
+// AddPartitions adds partitions to a transaction, or verifies them, and returns the errors by
+// partition. A remote coordinator does not wait for the producer's previous transaction to
+// complete, since that would delay the other producers in the batch. CONCURRENT_TRANSACTIONS is
+// therefore retried here, with backoff.
+func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.Add) partitionErrors {
 	image := a.opts.Image()
 	t, partition := image.TopicByName(txncoord.Topic), a.transactions.PartitionFor(r.TransactionalID)
 	if t == nil || int(partition) >= len(t.Partitions) || t.Partitions[partition].Leader == -1 {
-		return refuseAll(r.Partitions, kerr.CoordinatorNotAvailable)
+		return errorForAll(r.Partitions, kerr.CoordinatorNotAvailable)
 	}
 	coordinator := t.Partitions[partition].Leader
 	if coordinator == a.opts.NodeID {
-		return a.addHere(ctx, r)
+		return a.addLocal(ctx, r)
 	}
-	longest := config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMs)
-	until := a.opts.Clock.Now().Add(config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMaxMs))
-	for pause := firstAddPause; ; pause *= 2 {
-		refused := a.ask(ctx, coordinator, r)
-		if r.VerifyOnly || len(refused) == 0 || !a.opts.Clock.Now().Before(until) || refused[r.Partitions[0]] != kerr.ConcurrentTransactions {
-			return refused
+	maxBackoff := config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMs)
+	deadline := a.opts.Clock.Now().Add(config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMaxMs))
+	for backoff := initialAddBackoff; ; backoff *= 2 {
+		errs := a.addRemote(ctx, coordinator, r)
+		if r.VerifyOnly || len(errs) == 0 || !a.opts.Clock.Now().Before(deadline) || errs[r.Partitions[0]] != kerr.ConcurrentTransactions {
+			return errs
 		}
-		timer := a.opts.Clock.NewTimer(min(pause, longest))
+		timer := a.opts.Clock.NewTimer(min(backoff, maxBackoff))
 		select {
 		case <-timer.C():
 		case <-ctx.Done():
 			timer.Stop()
-			return refused
+			return errs
 		}
 	}
 }
 
-func (a *PartitionAdder) addHere(ctx context.Context, r txncoord.Add) refusals {
+func (a *PartitionAdder) addLocal(ctx context.Context, r txncoord.Add) partitionErrors {
 	added, e := txncoord.Wait[txncoord.Added](ctx, a.transactions.AddPartitions(r))
 	if e == nil {
 		e = added.Code
 	}
 	if e != nil {
-		return refuseAll(r.Partitions, e)
+		return errorForAll(r.Partitions, e)
 	}
-	return refuseAll(slices.Collect(maps.Keys(added.Missing)), kerr.TransactionAbortable)
+	return errorForAll(slices.Collect(maps.Keys(added.Missing)), kerr.TransactionAbortable)
 }
 
-func (a *PartitionAdder) ask(ctx context.Context, coordinator int32, r txncoord.Add) refusals {
-	sent := &sentAdd{r, make(chan refusals, 1)}
-	if err := a.nodes.send(coordinator, sent); err != nil {
-		return refuseAll(r.Partitions, kerr.CoordinatorNotAvailable)
+func (a *PartitionAdder) addRemote(ctx context.Context, coordinator int32, r txncoord.Add) partitionErrors {
+	sent := &pendingAdd{r, make(chan partitionErrors, 1)}
+	if err := a.sender.enqueue(coordinator, sent); err != nil {
+		return errorForAll(r.Partitions, kerr.CoordinatorNotAvailable)
 	}
 	select {
-	case refused := <-sent.answer:
-		return refused
+	case errs := <-sent.result:
+		return errs
 	case <-ctx.Done():
-		return refuseAll(r.Partitions, kerr.NetworkException)
+		return errorForAll(r.Partitions, kerr.NetworkException)
 	}
 }
 
-func refuseAll(partitions []txncoord.TopicPartition, e *kerr.Error) refusals {
+func errorForAll(partitions []txncoord.TopicPartition, e *kerr.Error) partitionErrors {
 	if len(partitions) == 0 {
 		return nil
 	}
-	refused := make(refusals, len(partitions))
+	errs := make(partitionErrors, len(partitions))
 	for _, tp := range partitions {
-		refused[tp] = e
+		errs[tp] = e
 	}
-	return refused
+	return errs
 }
 
-// exchangeAdds asks for each transactional id once: answers are known by it.
-func exchangeAdds(ask askNode, waiting []*sentAdd) (rest []*sentAdd) {
+// sendAddBatch sends one AddPartitionsToTxn request and returns the entries that did not fit. It
+// includes each transactional ID at most once, because results are matched by that ID.
+func sendAddBatch(roundTrip roundTripFunc, queued []*pendingAdd) (remaining []*pendingAdd) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version = 5
-	sent, partitions := map[string]*sentAdd{}, 0
-	for _, one := range waiting {
-		if sent[one.TransactionalID] != nil || len(sent) > 0 && partitions+len(one.Partitions) > maxSentPartitions {
-			rest = append(rest, one)
+	sent, partitions := map[string]*pendingAdd{}, 0
+	for _, pending := range queued {
+		if sent[pending.TransactionalID] != nil || len(sent) > 0 && partitions+len(pending.Partitions) > maxPartitionsPerRequest {
+			remaining = append(remaining, pending)
 			continue
 		}
-		sent[one.TransactionalID] = one
-		partitions += len(one.Partitions)
-		req.Transactions = append(req.Transactions, one.row())
+		sent[pending.TransactionalID] = pending
+		partitions += len(pending.Partitions)
+		req.Transactions = append(req.Transactions, pending.requestEntry())
 	}
-	answered, err := ask(req)
+	rawResp, err := roundTrip(req)
 	if err == nil {
-		resp := answered.(*kmsg.AddPartitionsToTxnResponse)
+		resp := rawResp.(*kmsg.AddPartitionsToTxnResponse)
 		for i := range resp.Transactions {
 			t := &resp.Transactions[i]
-			if one := sent[t.TransactionalID]; one != nil && resp.ErrorCode == 0 {
+			if pending := sent[t.TransactionalID]; pending != nil && resp.ErrorCode == 0 {
 				delete(sent, t.TransactionalID)
-				one.answer <- refusedIn(t)
+				pending.result <- errorsFromResponse(t)
 			}
 		}
 	}
-	for _, one := range sent {
-		one.answer <- refuseAll(one.Partitions, kerr.NetworkException)
+	for _, pending := range sent {
+		pending.result <- errorForAll(pending.Partitions, kerr.NetworkException)
 	}
-	return rest
+	return remaining
 }
 
-func refusedIn(t *kmsg.AddPartitionsToTxnResponseTransaction) refusals {
-	refused := refusals{}
+func errorsFromResponse(t *kmsg.AddPartitionsToTxnResponseTransaction) partitionErrors {
+	errs := partitionErrors{}
 	for _, topic := range t.Topics {
 		for _, p := range topic.Partitions {
 			if p.ErrorCode != 0 {
-				refused[txncoord.TopicPartition{Topic: topic.Topic, Partition: p.Partition}] = kerr.TypedErrorForCode(p.ErrorCode)
+				errs[txncoord.TopicPartition{Topic: topic.Topic, Partition: p.Partition}] = kerr.TypedErrorForCode(p.ErrorCode)
 			}
 		}
 	}
-	return refused
+	return errs
 }
 
-func (one *sentAdd) row() kmsg.AddPartitionsToTxnRequestTransaction {
-	row := kmsg.NewAddPartitionsToTxnRequestTransaction()
-	row.TransactionalID, row.ProducerID, row.ProducerEpoch, row.VerifyOnly = one.TransactionalID, one.ProducerID, one.Epoch, one.VerifyOnly
-	for topic, partitions := range byTopic(one.Partitions) {
-		row.Topics = append(row.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: topic, Partitions: partitions})
+func (pending *pendingAdd) requestEntry() kmsg.AddPartitionsToTxnRequestTransaction {
+	entry := kmsg.NewAddPartitionsToTxnRequestTransaction()
+	entry.TransactionalID, entry.ProducerID, entry.ProducerEpoch, entry.VerifyOnly = pending.TransactionalID, pending.ProducerID, pending.Epoch, pending.VerifyOnly
+	for topic, partitions := range groupByTopic(pending.Partitions) {
+		entry.Topics = append(entry.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: topic, Partitions: partitions})
 	}
-	return row
+	return entry
 }
 
-// byTopic gathers partitions by their topics.
-func byTopic(partitions []txncoord.TopicPartition) map[string][]int32 {
+// groupByTopic returns the partition numbers grouped by topic name.
+func groupByTopic(partitions []txncoord.TopicPartition) map[string][]int32 {
 	topics := map[string][]int32{}
 	for _, tp := range partitions {
 		topics[tp.Topic] = append(topics[tp.Topic], tp.Partition)

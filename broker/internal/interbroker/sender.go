@@ -33,131 +33,135 @@ type Options struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// maxSentPartitions bounds the partitions that one request to another broker names.
-const maxSentPartitions = 10_000
+// maxPartitionsPerRequest limits the partitions in one inter-broker request.
+const maxPartitionsPerRequest = 10_000
 
-// nodeTimeout is how long another broker may take for an answer. Its word on each partition comes sooner (handlers.markersTimeout).
-const nodeTimeout = 35 * time.Second
+// requestTimeout exceeds the receiving handler's timeout for writing markers, so that per-partition
+// errors arrive first.
+const requestTimeout = 35 * time.Second
 
-var errNodeAway = errors.New("the broker is not there")
+var errBrokerUnavailable = errors.New("broker is unavailable")
 
-// nodeSenders send requests of one kind to other brokers, over one connection to each. What waits for a broker goes out in one
-// request when the answer to the last one has come. No broker waits for another.
-type nodeSenders[T any] struct {
+// batchSender sends one kind of request to other brokers, over one connection each, like Apache
+// Kafka's InterBrokerSendThread. Items queued while a request is in flight are batched into the
+// next request. A slow broker does not delay the others.
+type batchSender[T any] struct {
 	opts     Options
 	clientID string
-	// exchange sends the first of what waits, and gives each of it its answer. It returns the rest.
-	exchange func(ask askNode, waiting []T) (rest []T)
+	// sendBatch sends as many queued items as fit in one request, delivers their results and
+	// returns the remaining items.
+	sendBatch func(roundTrip roundTripFunc, queued []T) (remaining []T)
 
 	mu     sync.Mutex
-	nodes  map[int32]*nodeSender[T]
+	queues map[int32]*brokerQueue[T]
 	closed bool
-	ended  sync.WaitGroup
+	wg     sync.WaitGroup
 }
 
-type askNode func(kmsg.Request) (kmsg.Response, error)
+type roundTripFunc func(kmsg.Request) (kmsg.Response, error)
 
-// nodeSender is the connection to a broker in one of its lives.
-type nodeSender[T any] struct {
-	client  protocol.Client // of the goroutine that runs, if one does
-	used    bool            // the connection had an answer already
+// brokerQueue holds the send queue and the connection for one broker in one broker epoch.
+type brokerQueue[T any] struct {
+	client  protocol.Client // Owned by the queue's goroutine while running is set.
+	reused  bool            // The previous request succeeded, so the connection is being reused.
 	epoch   int64
-	life    context.Context //nolint:containedctx // ends with the broker's
-	end     context.CancelFunc
-	waiting []T
+	ctx     context.Context //nolint:containedctx // Canceled when the destination is fenced or restarts.
+	cancel  context.CancelFunc
+	queued  []T
 	running bool
 }
 
-func newNodeSenders[T any](opts Options, clientID string, exchange func(askNode, []T) []T) *nodeSenders[T] {
-	return &nodeSenders[T]{opts: opts, clientID: clientID, exchange: exchange, nodes: map[int32]*nodeSender[T]{}}
+func newBatchSender[T any](opts Options, clientID string, sendBatch func(roundTripFunc, []T) []T) *batchSender[T] {
+	return &batchSender[T]{opts: opts, clientID: clientID, sendBatch: sendBatch, queues: map[int32]*brokerQueue[T]{}}
 }
 
-// send has work go to a broker, and does not wait. After an error it does not go.
-func (s *nodeSenders[T]) send(to int32, work ...T) error {
+// enqueue queues items for a broker without blocking. If it returns an error, nothing was queued.
+func (s *batchSender[T]) enqueue(brokerID int32, items ...T) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.nodes[to]
-	if n == nil {
-		broker := s.opts.Image().Broker(to)
+	q := s.queues[brokerID]
+	if q == nil {
+		broker := s.opts.Image().Broker(brokerID)
 		if broker == nil || broker.Fenced || s.closed {
-			return errNodeAway
+			return errBrokerUnavailable
 		}
 		e, ok := broker.Endpoint(s.opts.Listener)
 		if !ok {
-			return fmt.Errorf("%w: it has no listener %s", errNodeAway, s.opts.Listener)
+			return fmt.Errorf("%w: no endpoint for listener %s", errBrokerUnavailable, s.opts.Listener)
 		}
 		address := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
-		n = &nodeSender[T]{epoch: broker.Epoch, client: protocol.Client{ID: s.clientID, Address: address, Dial: s.opts.Dial, AskVersions: true}}
-		n.life, n.end = context.WithCancel(context.Background()) //nolint:gosec // drop calls it
-		s.nodes[to] = n
+		q = &brokerQueue[T]{epoch: broker.Epoch, client: protocol.Client{ID: s.clientID, Address: address, Dial: s.opts.Dial, AskVersions: true}}
+		q.ctx, q.cancel = context.WithCancel(context.Background()) //nolint:gosec // removeQueue calls cancel.
+		s.queues[brokerID] = q
 	}
-	n.waiting = append(n.waiting, work...)
-	if !n.running {
-		n.running = true
-		s.ended.Go(func() { s.run(n) })
+	q.queued = append(q.queued, items...)
+	if !q.running {
+		q.running = true
+		s.wg.Go(func() { s.drainQueue(q) })
 	}
 	return nil
 }
 
-// run sends until nothing waits.
-func (s *nodeSenders[T]) run(n *nodeSender[T]) {
-	var rest []T
+// drainQueue sends batches until the queue is empty.
+func (s *batchSender[T]) drainQueue(q *brokerQueue[T]) {
+	var remaining []T
 	for {
 		s.mu.Lock()
-		waiting := append(rest, n.waiting...)
-		n.waiting = nil
-		if len(waiting) == 0 {
-			n.running = false
-			if n.life.Err() != nil {
-				n.client.Close()
+		queued := append(remaining, q.queued...)
+		q.queued = nil
+		if len(queued) == 0 {
+			q.running = false
+			if q.ctx.Err() != nil {
+				q.client.Close()
 			}
 			s.mu.Unlock()
 			return
 		}
 		s.mu.Unlock()
-		rest = s.exchange(n.ask, waiting)
+		remaining = s.sendBatch(q.roundTrip, queued)
 	}
 }
 
-// ask sends a request that may arrive twice: the other broker may have closed a connection that was idle, which shows only now.
-func (n *nodeSender[T]) ask(req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(n.life, nodeTimeout)
+// roundTrip sends req and returns the response. It retries once on a reused connection, which the
+// peer may have closed as idle, so req must be idempotent.
+func (q *brokerQueue[T]) roundTrip(req kmsg.Request) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(q.ctx, requestTimeout)
 	defer cancel()
-	resp, err := n.client.Do(ctx, req)
-	if err != nil && n.used && ctx.Err() == nil {
-		resp, err = n.client.Do(ctx, req)
+	resp, err := q.client.Do(ctx, req)
+	if err != nil && q.reused && ctx.Err() == nil {
+		resp, err = q.client.Do(ctx, req)
 	}
-	n.used = err == nil
+	q.reused = err == nil
 	return resp, err
 }
 
-// Apply is the metadata.Subscriber: requests that wait for a broker end when it is fenced, or lives anew.
-func (s *nodeSenders[T]) Apply(image *metadata.Image, delta *metadata.Delta) {
+// Apply is a metadata.Subscriber. It cancels pending requests to fenced or restarted brokers.
+func (s *batchSender[T]) Apply(image *metadata.Image, delta *metadata.Delta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id := range delta.Brokers {
-		n, broker := s.nodes[id], image.Broker(id)
-		if n != nil && (broker == nil || broker.Fenced || broker.Epoch != n.epoch) {
-			s.drop(id, n)
+		q, broker := s.queues[id], image.Broker(id)
+		if q != nil && (broker == nil || broker.Fenced || broker.Epoch != q.epoch) {
+			s.removeQueue(id, q)
 		}
 	}
 }
 
-// drop ends what a broker is asked. Caller holds mu.
-func (s *nodeSenders[T]) drop(id int32, n *nodeSender[T]) {
-	delete(s.nodes, id)
-	n.end()
-	if !n.running {
-		n.client.Close()
+// removeQueue cancels all requests to a broker. The caller must hold mu.
+func (s *batchSender[T]) removeQueue(id int32, q *brokerQueue[T]) {
+	delete(s.queues, id)
+	q.cancel()
+	if !q.running {
+		q.client.Close()
 	}
 }
 
-func (s *nodeSenders[T]) close() {
+func (s *batchSender[T]) close() {
 	s.mu.Lock()
 	s.closed = true
-	for id, n := range s.nodes {
-		s.drop(id, n)
+	for id, q := range s.queues {
+		s.removeQueue(id, q)
 	}
 	s.mu.Unlock()
-	s.ended.Wait()
+	s.wg.Wait()
 }

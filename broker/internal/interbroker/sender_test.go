@@ -11,15 +11,15 @@ import (
 	"minikafka/txncoord"
 )
 
-func sentMarker(producerID int64, got map[txncoord.TopicPartition]error, on ...txncoord.TopicPartition) *sentMarkers {
-	return &sentMarkers{
-		marker: txncoord.Marker{ProducerID: producerID}, on: on, forget: func() bool { return true }, ended: func() {},
+func newPendingMarkers(producerID int64, got map[txncoord.TopicPartition]error, partitions ...txncoord.TopicPartition) *pendingMarkers {
+	return &pendingMarkers{
+		marker: txncoord.Marker{ProducerID: producerID}, partitions: partitions, stopCancel: func() bool { return true }, onComplete: func() {},
 		done: func(tp txncoord.TopicPartition, err error) { got[tp] = err },
 	}
 }
 
-func TestMarkersOfSeveralTransactionsGoInOneRequest(t *testing.T) {
-	first, second, over := map[txncoord.TopicPartition]error{}, map[txncoord.TopicPartition]error{}, map[txncoord.TopicPartition]error{}
+func TestWriteTxnMarkersBatchesTransactions(t *testing.T) {
+	first, second, canceledResults := map[txncoord.TopicPartition]error{}, map[txncoord.TopicPartition]error{}, map[txncoord.TopicPartition]error{}
 	codes := map[int32]*kerr.Error{
 		1: kerr.UnknownTopicOrPartition, 2: kerr.NotLeaderForPartition, 3: kerr.InvalidProducerEpoch, 4: kerr.TransactionCoordinatorFenced,
 		5: kerr.UnsupportedVersion, 6: kerr.NotEnoughReplicas,
@@ -28,28 +28,28 @@ func TestMarkersOfSeveralTransactionsGoInOneRequest(t *testing.T) {
 	for p := range int32(8) {
 		all = append(all, txncoord.TopicPartition{Topic: "t", Partition: p})
 	}
-	gone := sentMarker(7, over, all[0])
-	gone.end(func(txncoord.TopicPartition) error { return errNodeAway })
-	rest := exchangeMarkers(func(r kmsg.Request) (kmsg.Response, error) {
+	canceled := newPendingMarkers(7, canceledResults, all[0])
+	canceled.complete(func(txncoord.TopicPartition) error { return errBrokerUnavailable })
+	remaining := sendMarkerBatch(func(r kmsg.Request) (kmsg.Response, error) {
 		req := r.(*kmsg.WriteTxnMarkersRequest)
-		require.Len(t, req.Markers, 2, "nobody waits for the third")
+		require.Len(t, req.Markers, 2, "completed markers must not be sent")
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()
 		for _, m := range req.Markers {
-			row := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID, Topics: []kmsg.WriteTxnMarkersResponseMarkerTopic{{Topic: "t"}}}
+			entry := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID, Topics: []kmsg.WriteTxnMarkersResponseMarkerTopic{{Topic: "t"}}}
 			for _, p := range m.Topics[0].Partitions {
 				if p == 7 {
-					continue // it has no answer
+					continue // Omit this partition from the response.
 				}
-				row.Topics[0].Partitions = append(row.Topics[0].Partitions,
+				entry.Topics[0].Partitions = append(entry.Topics[0].Partitions,
 					kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: codeOrNone(codes[p])})
 			}
-			resp.Markers = append(resp.Markers, row)
+			resp.Markers = append(resp.Markers, entry)
 		}
 		return resp, nil
-	}, []*sentMarkers{sentMarker(5, first, all...), gone, sentMarker(6, second, all[0])})
-	require.Empty(t, rest)
+	}, []*pendingMarkers{newPendingMarkers(5, first, all...), canceled, newPendingMarkers(6, second, all[0])})
+	require.Empty(t, remaining)
 	require.Equal(t, map[txncoord.TopicPartition]error{all[0]: nil}, second)
-	require.Equal(t, map[txncoord.TopicPartition]error{all[0]: errNodeAway}, over)
+	require.Equal(t, map[txncoord.TopicPartition]error{all[0]: errBrokerUnavailable}, canceledResults)
 	require.Len(t, first, len(all))
 	for p, done := range map[int]bool{0: true, 1: false, 2: false, 3: false, 4: false, 5: true, 6: false, 7: false} {
 		require.Equal(t, done, first[all[p]] == nil, "partition %d: %v", p, first[all[p]])
@@ -64,16 +64,16 @@ func codeOrNone(e *kerr.Error) int16 {
 	return e.Code
 }
 
-func TestAddsOfOneTransactionalIDGoOneAfterTheOther(t *testing.T) {
-	add := func(id string, partitions ...int32) *sentAdd {
-		one := &sentAdd{txncoord.Add{TransactionalID: id}, make(chan refusals, 1)}
+func TestAddPartitionsToTxnSendsEachTransactionalIDOncePerBatch(t *testing.T) {
+	add := func(id string, partitions ...int32) *pendingAdd {
+		pending := &pendingAdd{txncoord.Add{TransactionalID: id}, make(chan partitionErrors, 1)}
 		for _, p := range partitions {
-			one.Partitions = append(one.Partitions, txncoord.TopicPartition{Topic: "t", Partition: p})
+			pending.Partitions = append(pending.Partitions, txncoord.TopicPartition{Topic: "t", Partition: p})
 		}
-		return one
+		return pending
 	}
-	a, b, again, unanswered := add("a", 0), add("b", 0, 1), add("a", 1), add("c", 0)
-	ask := func(r kmsg.Request) (kmsg.Response, error) {
+	a, b, duplicate, omitted := add("a", 0), add("b", 0, 1), add("a", 1), add("c", 0)
+	roundTrip := func(r kmsg.Request) (kmsg.Response, error) {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 		for _, q := range r.(*kmsg.AddPartitionsToTxnRequest).Transactions {
 			if q.TransactionalID == "c" {
@@ -93,11 +93,11 @@ func TestAddsOfOneTransactionalIDGoOneAfterTheOther(t *testing.T) {
 		}
 		return resp, nil
 	}
-	rest := exchangeAdds(ask, []*sentAdd{a, b, again, unanswered})
-	require.Equal(t, []*sentAdd{again}, rest)
-	require.Empty(t, <-a.answer)
-	require.Equal(t, refusals{b.Partitions[1]: kerr.TransactionAbortable}, <-b.answer)
-	require.Equal(t, refusals{unanswered.Partitions[0]: kerr.NetworkException}, <-unanswered.answer)
-	require.Empty(t, exchangeAdds(ask, rest))
-	require.Equal(t, refusals{again.Partitions[0]: kerr.TransactionAbortable}, <-again.answer)
+	remaining := sendAddBatch(roundTrip, []*pendingAdd{a, b, duplicate, omitted})
+	require.Equal(t, []*pendingAdd{duplicate}, remaining)
+	require.Empty(t, <-a.result)
+	require.Equal(t, partitionErrors{b.Partitions[1]: kerr.TransactionAbortable}, <-b.result)
+	require.Equal(t, partitionErrors{omitted.Partitions[0]: kerr.NetworkException}, <-omitted.result)
+	require.Empty(t, sendAddBatch(roundTrip, remaining))
+	require.Equal(t, partitionErrors{duplicate.Partitions[0]: kerr.TransactionAbortable}, <-duplicate.result)
 }

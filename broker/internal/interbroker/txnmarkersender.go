@@ -16,84 +16,87 @@ import (
 	"minikafka/txncoord"
 )
 
-// MarkerSender takes the markers of this broker's transaction coordinators to the leaders of their partitions.
+// MarkerSender delivers transaction markers from this broker's transaction coordinator to the
+// partition leaders. It corresponds to Apache Kafka's TransactionMarkerChannelManager.
 type MarkerSender struct {
-	opts  Options
-	here  *MarkerWriter
-	nodes *nodeSenders[*sentMarkers]
+	opts   Options
+	local  *MarkerWriter
+	sender *batchSender[*pendingMarkers]
 
-	mu   sync.Mutex
-	sent map[*sentMarkers]struct{} // those without an answer
+	mu      sync.Mutex
+	pending map[*pendingMarkers]struct{} // Markers that are queued or in flight.
 }
 
 // NewMarkerSender returns a MarkerSender that uses local for the partitions this broker leads.
 func NewMarkerSender(opts Options, local *MarkerWriter) *MarkerSender {
 	clientID := "broker-" + strconv.Itoa(int(opts.NodeID)) + "-txn-marker-sender"
-	return &MarkerSender{opts: opts, here: local, nodes: newNodeSenders(opts, clientID, exchangeMarkers), sent: map[*sentMarkers]struct{}{}}
+	return &MarkerSender{opts: opts, local: local, sender: newBatchSender(opts, clientID, sendMarkerBatch), pending: map[*pendingMarkers]struct{}{}}
 }
 
 // Close cancels pending requests and waits for the sender goroutines to exit.
-func (s *MarkerSender) Close() { s.nodes.close() }
+func (s *MarkerSender) Close() { s.sender.close() }
 
-// Apply is the metadata.Subscriber: markers that wait for a former leader of their partitions go to the new one.
+// Apply is a metadata.Subscriber. It fails pending markers whose partition leader has changed, so
+// that the coordinator retries them with the new leader.
 func (s *MarkerSender) Apply(image *metadata.Image, delta *metadata.Delta) {
-	s.nodes.Apply(image, delta)
+	s.sender.Apply(image, delta)
 	if len(delta.Topics)+len(delta.DeletedTopics) == 0 {
 		return
 	}
-	var moved []*sentMarkers
+	var moved []*pendingMarkers
 	s.mu.Lock()
-	for m := range s.sent {
-		if m.moved(image) {
+	for m := range s.pending {
+		if m.leaderChanged(image) {
 			moved = append(moved, m)
 		}
 	}
 	s.mu.Unlock()
 	for _, m := range moved {
-		m.end(func(txncoord.TopicPartition) error { return errLeaderMoved })
+		m.complete(func(txncoord.TopicPartition) error { return errLeaderChanged })
 	}
 }
 
-// sentMarkers end a transaction on partitions that another broker leads.
-type sentMarkers struct {
-	to     int32
-	marker txncoord.Marker
-	on     []txncoord.TopicPartition
-	done   func(txncoord.TopicPartition, error)
-	over   atomic.Bool
-	ended  func()      // is called once over
-	forget func() bool // the context
+// pendingMarkers is one transaction's marker for a set of partitions that one remote broker leads.
+type pendingMarkers struct {
+	leader     int32
+	marker     txncoord.Marker
+	partitions []txncoord.TopicPartition
+	done       func(txncoord.TopicPartition, error)
+	completed  atomic.Bool
+	onComplete func()      // Called once, on completion.
+	stopCancel func() bool // Unregisters the context cancellation callback.
 }
 
-// moved says whether another broker leads one of the partitions now, or none does.
-func (m *sentMarkers) moved(image *metadata.Image) bool {
-	return slices.ContainsFunc(m.on, func(on txncoord.TopicPartition) bool {
-		t := image.TopicByName(on.Topic)
-		return t == nil || int(on.Partition) >= len(t.Partitions) || t.Partitions[on.Partition].Leader != m.to
+// leaderChanged reports whether the destination broker no longer leads one of the partitions.
+func (m *pendingMarkers) leaderChanged(image *metadata.Image) bool {
+	return slices.ContainsFunc(m.partitions, func(tp txncoord.TopicPartition) bool {
+		t := image.TopicByName(tp.Topic)
+		return t == nil || int(tp.Partition) >= len(t.Partitions) || t.Partitions[tp.Partition].Leader != m.leader
 	})
 }
 
-// end gives each partition its answer, unless it has one.
-func (m *sentMarkers) end(answer func(txncoord.TopicPartition) error) {
-	if m.over.CompareAndSwap(false, true) {
-		m.ended()
-		for _, on := range m.on {
-			m.done(on, answer(on))
+// complete reports each partition's result to the done callback. Only the first call has an effect.
+func (m *pendingMarkers) complete(resultFor func(txncoord.TopicPartition) error) {
+	if m.completed.CompareAndSwap(false, true) {
+		m.onComplete()
+		for _, tp := range m.partitions {
+			m.done(tp, resultFor(tp))
 		}
 	}
 }
 
 var (
-	errNoMarkerLeader = errors.New("the partition has no leader")
-	errLeaderMoved    = errors.New("the partition has another leader now")
+	errNoMarkerLeader = errors.New("partition has no leader")
+	errLeaderChanged  = errors.New("partition leader has changed")
 )
 
-// WriteMarkers implements txncoord.MarkerWriter. A partition that is no more needs no marker.
+// WriteMarkers implements txncoord.MarkerWriter. A deleted partition needs no marker and succeeds
+// immediately.
 func (s *MarkerSender) WriteMarkers(
-	ctx context.Context, on []txncoord.TopicPartition, m txncoord.Marker, done func(txncoord.TopicPartition, error),
+	ctx context.Context, partitions []txncoord.TopicPartition, m txncoord.Marker, done func(txncoord.TopicPartition, error),
 ) {
 	image, byLeader := s.opts.Image(), map[int32][]txncoord.TopicPartition{}
-	for _, tp := range on {
+	for _, tp := range partitions {
 		t := image.TopicByName(tp.Topic)
 		if t == nil || int(tp.Partition) >= len(t.Partitions) {
 			done(tp, nil)
@@ -101,7 +104,7 @@ func (s *MarkerSender) WriteMarkers(
 		}
 		switch leader := t.Partitions[tp.Partition].Leader; leader {
 		case s.opts.NodeID:
-			s.here.WriteMarker(ctx, tp, m, func(err error) { done(tp, err) })
+			s.local.WriteMarker(ctx, tp, m, func(err error) { done(tp, err) })
 		case -1:
 			done(tp, errNoMarkerLeader)
 		default:
@@ -109,56 +112,58 @@ func (s *MarkerSender) WriteMarkers(
 		}
 	}
 	for leader, all := range byLeader {
-		for part := range slices.Chunk(all, maxSentPartitions) {
-			s.send(ctx, &sentMarkers{to: leader, marker: m, on: part, done: done})
+		for part := range slices.Chunk(all, maxPartitionsPerRequest) {
+			s.sendRemote(ctx, &pendingMarkers{leader: leader, marker: m, partitions: part, done: done})
 		}
 	}
 }
 
-func (s *MarkerSender) send(ctx context.Context, m *sentMarkers) {
-	m.ended = func() {
+func (s *MarkerSender) sendRemote(ctx context.Context, m *pendingMarkers) {
+	m.onComplete = func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.sent, m)
+		delete(s.pending, m)
 	}
 	s.mu.Lock()
-	s.sent[m] = struct{}{}
+	s.pending[m] = struct{}{}
 	s.mu.Unlock()
-	m.forget = context.AfterFunc(ctx, func() { m.end(func(txncoord.TopicPartition) error { return ctx.Err() }) })
-	err := s.nodes.send(m.to, m)
-	if err == nil && m.moved(s.opts.Image()) { // before Apply could see that it was sent
-		err = errLeaderMoved
+	m.stopCancel = context.AfterFunc(ctx, func() { m.complete(func(txncoord.TopicPartition) error { return ctx.Err() }) })
+	err := s.sender.enqueue(m.leader, m)
+	// The leader may have changed before Apply could see m.
+	if err == nil && m.leaderChanged(s.opts.Image()) {
+		err = errLeaderChanged
 	}
 	if err != nil {
-		m.forget()
-		m.end(func(txncoord.TopicPartition) error { return err })
+		m.stopCancel()
+		m.complete(func(txncoord.TopicPartition) error { return err })
 	}
 }
 
-// markerKey finds the answer for a partition. A broker may put all rows of a producer into one.
+// markerKey identifies a partition's result in a WriteTxnMarkers response. Results cannot be
+// matched by position, because a broker may merge all entries of a producer.
 type markerKey struct {
 	producerID int64
-	on         txncoord.TopicPartition
+	partition  txncoord.TopicPartition
 }
 
-func exchangeMarkers(ask askNode, waiting []*sentMarkers) (rest []*sentMarkers) {
+func sendMarkerBatch(roundTrip roundTripFunc, queued []*pendingMarkers) (remaining []*pendingMarkers) {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 2
 	n, partitions := 0, 0
-	for ; n < len(waiting) && (n == 0 || partitions+len(waiting[n].on) <= maxSentPartitions); n++ {
-		if !waiting[n].over.Load() {
-			req.Markers = append(req.Markers, waiting[n].row())
-			partitions += len(waiting[n].on)
+	for ; n < len(queued) && (n == 0 || partitions+len(queued[n].partitions) <= maxPartitionsPerRequest); n++ {
+		if !queued[n].completed.Load() {
+			req.Markers = append(req.Markers, queued[n].requestEntry())
+			partitions += len(queued[n].partitions)
 		}
 	}
-	waiting, rest = waiting[:n], waiting[n:]
+	queued, remaining = queued[:n], queued[n:]
 	if partitions == 0 {
-		return rest
+		return remaining
 	}
-	answered, err := ask(req)
+	rawResp, err := roundTrip(req)
 	codes := map[markerKey]int16{}
 	if err == nil {
-		for _, m := range answered.(*kmsg.WriteTxnMarkersResponse).Markers {
+		for _, m := range rawResp.(*kmsg.WriteTxnMarkersResponse).Markers {
 			for _, t := range m.Topics {
 				for _, p := range t.Partitions {
 					codes[markerKey{m.ProducerID, txncoord.TopicPartition{Topic: t.Topic, Partition: p.Partition}}] = p.ErrorCode
@@ -166,40 +171,41 @@ func exchangeMarkers(ask askNode, waiting []*sentMarkers) (rest []*sentMarkers) 
 			}
 		}
 	}
-	for _, m := range waiting {
-		m.forget()
-		m.end(func(on txncoord.TopicPartition) error {
+	for _, m := range queued {
+		m.stopCancel()
+		m.complete(func(tp txncoord.TopicPartition) error {
 			if err != nil {
 				return err
 			}
-			code, ok := codes[markerKey{m.marker.ProducerID, on}]
+			code, ok := codes[markerKey{m.marker.ProducerID, tp}]
 			if !ok {
-				return fmt.Errorf("%w: no answer for the partition", kerr.UnknownServerError)
+				return fmt.Errorf("%w: partition missing from WriteTxnMarkers response", kerr.UnknownServerError)
 			}
 			return markerError(code)
 		})
 	}
-	return rest
+	return remaining
 }
 
-// markerError is what a leader's code is for the coordinator, as in Kafka: some end the trying, all others are tried again.
+// markerError maps a WriteTxnMarkers error code to the error for the coordinator. As in Apache
+// Kafka, fencing errors are final and other errors are retried.
 func markerError(code int16) error {
 	switch err := kerr.ErrorForCode(code); {
 	case errors.Is(err, kerr.InvalidProducerEpoch), errors.Is(err, kerr.TransactionCoordinatorFenced):
 		return fmt.Errorf("%w: %w", txncoord.ErrMarkerFenced, err)
 	case errors.Is(err, kerr.UnsupportedVersion), errors.Is(err, kerr.UnsupportedForMessageFormat):
-		return nil // the partition's log cannot have transactions
+		return nil // The partition's log format cannot contain transactions.
 	default:
 		return err
 	}
 }
 
-func (m *sentMarkers) row() kmsg.WriteTxnMarkersRequestMarker {
-	row := kmsg.NewWriteTxnMarkersRequestMarker()
-	row.ProducerID, row.ProducerEpoch, row.Committed = m.marker.ProducerID, m.marker.ProducerEpoch, m.marker.Commit
-	row.CoordinatorEpoch, row.TransactionVersion = m.marker.CoordinatorEpoch, m.marker.Version
-	for topic, partitions := range byTopic(m.on) {
-		row.Topics = append(row.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions})
+func (m *pendingMarkers) requestEntry() kmsg.WriteTxnMarkersRequestMarker {
+	entry := kmsg.NewWriteTxnMarkersRequestMarker()
+	entry.ProducerID, entry.ProducerEpoch, entry.Committed = m.marker.ProducerID, m.marker.ProducerEpoch, m.marker.Commit
+	entry.CoordinatorEpoch, entry.TransactionVersion = m.marker.CoordinatorEpoch, m.marker.Version
+	for topic, partitions := range groupByTopic(m.partitions) {
+		entry.Topics = append(entry.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions})
 	}
-	return row
+	return entry
 }

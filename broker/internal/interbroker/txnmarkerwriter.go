@@ -14,46 +14,48 @@ import (
 	"minikafka/txncoord"
 )
 
-// MarkerWriter writes transaction markers on this broker's partitions.
+// MarkerWriter appends transaction markers to the partitions that this broker leads.
 type MarkerWriter struct {
 	Partitions *replication.Manager
 	Groups     *groupcoord.Service
 	Clock      clock.Clock
 }
 
-// WriteMarker begins to write a marker and does not wait for what becomes of it: done is called once, with nil when the marker
-// is committed. When ctx has ended, done comes soon.
-func (w *MarkerWriter) WriteMarker(ctx context.Context, on txncoord.TopicPartition, m coordinator.Marker, done func(error)) {
-	ended := func(err error) {
+// WriteMarker appends a marker without waiting for replication. It calls done exactly once: with
+// nil when the marker is committed, or with an error, at the latest shortly after ctx is done.
+func (w *MarkerWriter) WriteMarker(ctx context.Context, tp txncoord.TopicPartition, m coordinator.Marker, done func(error)) {
+	complete := func(err error) {
 		if errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrCoordinatorEpoch) {
 			err = fmt.Errorf("%w: %w", txncoord.ErrMarkerFenced, err)
 		}
 		done(err)
 	}
-	if on.Topic == groupcoord.Topic { // its coordinator has to know
-		w.tellGroups(ctx, on.Partition, m, ended)
+	// The group coordinator must commit or discard its pending offsets.
+	if tp.Topic == groupcoord.Topic {
+		w.writeOffsetsTopicMarker(ctx, tp.Partition, m, complete)
 		return
 	}
-	p := w.Partitions.Partition(on.Topic, on.Partition)
+	p := w.Partitions.Partition(tp.Topic, tp.Partition)
 	if p == nil {
-		ended(replication.ErrNotLeader)
+		complete(replication.ErrNotLeader)
 		return
 	}
 	batch := protocol.AppendMarker(nil, m.ProducerID, m.ProducerEpoch,
 		protocol.Marker{Commit: m.Commit, CoordinatorEpoch: m.CoordinatorEpoch}, w.Clock.Now().UnixMilli())
 	result, err := p.Append(replication.AppendRequest{Batch: batch, Acks: -1, Internal: true, MarkerVersion: m.Version})
 	if err != nil {
-		ended(err)
+		complete(err)
 		return
 	}
-	p.OnCommit(ctx, result.LastOffset, result.LeaderEpoch, ended)
+	p.OnCommit(ctx, result.LastOffset, result.LeaderEpoch, complete)
 }
 
-// tellGroups has errors that pass told by codes after which Apache Kafka's coordinators try again. After others they do not, and
-// the transaction never ends.
-func (w *MarkerWriter) tellGroups(ctx context.Context, partition int32, m coordinator.Marker, done func(error)) {
+// writeOffsetsTopicMarker writes a marker through the group coordinator. It maps transient errors
+// to codes that Apache Kafka's transaction coordinator retries; after any other code the
+// transaction would hang.
+func (w *MarkerWriter) writeOffsetsTopicMarker(ctx context.Context, partition int32, m coordinator.Marker, done func(error)) {
 	call := w.Groups.EndTransaction(partition, m)
-	go func() { // not for long: the shard gives up what is not committed in time
+	go func() { // This wait is bounded by the coordinator's commit timeout.
 		_, err := call.Wait(ctx)
 		switch {
 		case errors.Is(err, coordinator.ErrTimedOut):

@@ -45,7 +45,7 @@ type Sources struct {
 type exporter struct {
 	sources func() Sources
 	log     *slog.Logger
-	samples samples
+	samples sampleWindow
 	// Each cardinality warning is logged only once.
 	warnTooManyPartitions, warnTooManyGroups sync.Once
 }
@@ -54,27 +54,27 @@ type exporter struct {
 // sources on every scrape, because the HTTP server starts before most components exist.
 func Handler(log *slog.Logger, sources func() Sources) http.Handler {
 	e := &exporter{sources: sources, log: log}
-	e.samples.last.at = time.Now()
-	e.samples.next.at = e.samples.last.at
-	process := sync.OnceValue(processMetrics)
-	limiter := limit.NewKeyed(scrapes, scrapes-1)
+	e.samples.last.takenAt = time.Now()
+	e.samples.next.takenAt = e.samples.last.takenAt
+	process := sync.OnceValue(newProcessRegistry)
+	limiter := limit.NewKeyed(maxConcurrentScrapes, maxConcurrentScrapes-1)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), scrapeTime)
+		ctx, cancel := context.WithTimeout(r.Context(), scrapeTimeout)
 		defer cancel()
-		from, _, _ := net.SplitHostPort(r.RemoteAddr)
-		release, ok := limiter.AcquireUnlessKeyFull(ctx, from)
+		host, _, _ := net.SplitHostPort(r.RemoteAddr)
+		release, ok := limiter.AcquireUnlessKeyFull(ctx, host)
 		if !ok {
-			http.Error(w, "there are other scrapes already: try again", http.StatusServiceUnavailable)
+			http.Error(w, "too many concurrent scrapes; retry later", http.StatusServiceUnavailable)
 			return
 		}
 		defer release()
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(scrapeTime))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(scrapeTimeout))
 		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
 		families, err := process().Gather()
 		if err != nil {
-			log.Warn("some metrics of the process cannot be had", "error", err)
+			log.Warn("failed to gather some process metrics", "error", err)
 		}
-		if e.look(ctx, w, cpuSeconds(families)).run() != nil {
+		if e.newScrape(ctx, w, cpuSeconds(families)).writeMetrics() != nil {
 			return
 		}
 		for _, f := range families {
@@ -85,8 +85,9 @@ func Handler(log *slog.Logger, sources func() Sources) http.Handler {
 	})
 }
 
-// processMetrics are those of Go and of the process. Nobody pays for them before the first scrape.
-func processMetrics() *prometheus.Registry {
+// newProcessRegistry returns a registry with the Go runtime and process collectors. It is not
+// called until the first scrape.
+func newProcessRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return r

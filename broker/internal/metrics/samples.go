@@ -8,35 +8,37 @@ import (
 	"minikafka/controller"
 )
 
-// sample is what grows for as long as the node runs, at the time of a scrape. Rates and quantiles are of what came between two.
+// sample is a snapshot of the cumulative counters. Rates and quantiles are computed from the
+// difference between two samples.
 type sample struct {
-	at       time.Time
-	cpu      float64 // seconds of all processors
+	takenAt  time.Time
+	cpu      float64 // CPU seconds used by the process.
 	requests []network.APIStats
 	quorum   controller.Counts
 }
 
-// recently is the least time between the two, on a node that is not younger.
-const recently = time.Minute
+// minSampleAge is the minimum age of the baseline sample, once the node has run that long.
+const minSampleAge = time.Minute
 
-// samples are the two that the next scrapes are compared with.
-type samples struct {
+// sampleWindow holds the current baseline sample and its successor.
+type sampleWindow struct {
 	mu         sync.Mutex
 	last, next sample
 }
 
-// before is the sample that now is compared with. However many scrape, it is one to two minutes old where they come often.
-func (s *samples) before(now *sample) sample {
+// baseline returns the sample to compare now with. With frequent scrapes it is one to two minutes
+// old, regardless of the number of scrapers.
+func (s *sampleWindow) baseline(now *sample) sample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.at.Sub(s.next.at) >= recently {
+	if now.takenAt.Sub(s.next.takenAt) >= minSampleAge {
 		s.last, s.next = s.next, *now
 	}
 	return s.last
 }
 
-// of is what an API's requests were; zero: there were none.
-func (s *sample) of(name string) *network.APIStats {
+// apiStats returns the statistics of the named API, which are zero if it had no requests.
+func (s *sample) apiStats(name string) *network.APIStats {
 	for i := range s.requests {
 		if s.requests[i].Name == name {
 			return &s.requests[i]

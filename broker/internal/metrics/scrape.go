@@ -16,72 +16,75 @@ import (
 )
 
 const (
-	// mostDetailed is how many partitions a broker may have for series of each, and how many offsets its groups.
-	mostDetailed = 5000
-	// scrapes are answered at once, each within scrapeTime. One is left for others than the address with all of them.
-	scrapes    = 4
-	scrapeTime = 10 * time.Second
-	// groupsTime is for what coordinators know: they may wait for a disk.
-	groupsTime = time.Second
-	// longestLabel is in bytes. A group whose id is longer has no series.
-	longestLabel = 255
-	// scrapeBuffer bytes are written at once.
-	scrapeBuffer = 64 << 10
+	// maxCardinality is the number of partitions above which per-partition series are omitted, and
+	// the number of groups plus committed offsets above which per-group series are omitted.
+	maxCardinality = 5000
+	// maxConcurrentScrapes limits concurrent scrapes. A single host may use all but one of the
+	// slots.
+	maxConcurrentScrapes = 4
+	scrapeTimeout        = 10 * time.Second
+	// groupSummaryTimeout limits the wait for group coordinators, which may be blocked on disk I/O.
+	groupSummaryTimeout = time.Second
+	// maxLabelBytes is the length of the longest group ID that gets its own series.
+	maxLabelBytes = 255
+	// scrapeBufferBytes is the buffer size at which output is flushed.
+	scrapeBufferBytes = 64 << 10
 )
 
-// scrape is one look at all that the metrics show: nothing is kept between two. The lines are written here, not by Prometheus'
-// library, which takes a second for the 80,000 series of 5,000 partitions, and has no family whose sum lacks a label of its parts.
+// scrape holds the state of one /metrics request. It writes the text format itself, because the
+// Prometheus client library takes a second for the 80,000 series of 5,000 partitions and does not
+// allow an unlabeled total in a family with labels.
 type scrape struct {
 	Sources
 
 	replicas []replica
 	totals   replication.Totals
 	topics   []replication.TopicTotals
-	detailed bool // there are few enough of them for series of each
+	detailed bool // The partition count is within maxCardinality.
 	groups   *groupcoord.Summary
-	// now and before are what grows, and what it was a minute or two ago.
-	now, before sample
+	// now and baseline hold the cumulative counters at present and one to two minutes ago.
+	now, baseline sample
 
-	to   io.Writer
-	line []byte
+	out  io.Writer
+	buf  []byte
 	name string
 }
 
-// replica is a partition on this broker.
+// replica describes a partition replica hosted on this broker.
 type replica struct {
 	p      *replication.Partition
-	state  *metadata.Partition // nil: deleted just now
-	self   int32
-	opened bool   // its log is there
-	labels string // of topic and partition
+	state  *metadata.Partition // Nil if the partition was just deleted.
+	nodeID int32
+	opened bool   // Loading of the log has finished.
+	labels string // Formatted topic and partition labels.
 }
 
-func (r *replica) leads() bool { return r.state != nil && r.state.Leader == r.self }
+func (r *replica) isLeader() bool { return r.state != nil && r.state.Leader == r.nodeID }
 
 func (r *replica) underReplicated() bool {
-	return r.leads() && len(r.state.ISR) < len(r.state.Replicas)-len(r.state.Adding)
+	return r.isLeader() && len(r.state.ISR) < len(r.state.Replicas)-len(r.state.Adding)
 }
 
-func (r *replica) leastISR() int { return min(r.p.MinInSync(), len(r.state.Replicas)) }
+func (r *replica) effectiveMinISR() int { return min(r.p.MinInSync(), len(r.state.Replicas)) }
 
-func (r *replica) underMinISR() bool { return r.leads() && len(r.state.ISR) < r.leastISR() }
+func (r *replica) underMinISR() bool { return r.isLeader() && len(r.state.ISR) < r.effectiveMinISR() }
 
-func (r *replica) atMinISR() bool { return r.leads() && len(r.state.ISR) == r.leastISR() }
+func (r *replica) atMinISR() bool { return r.isLeader() && len(r.state.ISR) == r.effectiveMinISR() }
 
 func (r *replica) offline() bool { return r.opened && (r.p.Log() == nil || r.p.Log().Usable() != nil) }
 
-func one(is bool) int64 {
-	if is {
+func boolToInt(b bool) int64 {
+	if b {
 		return 1
 	}
 	return 0
 }
 
-// look takes in what several rows need. cpu is how many seconds of processors the process has used.
-func (e *exporter) look(ctx context.Context, to io.Writer, cpu float64) *scrape {
-	s := &scrape{Sources: e.sources(), to: to, line: make([]byte, 0, scrapeBuffer+1024), groups: &groupcoord.Summary{}}
-	s.now = sample{at: time.Now(), cpu: cpu, requests: s.Network.Requests}
-	defer func() { s.before = e.samples.before(&s.now) }()
+// newScrape gathers the data that several metrics share. cpu is the process's CPU time in seconds.
+func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *scrape {
+	s := &scrape{Sources: e.sources(), out: out, buf: make([]byte, 0, scrapeBufferBytes+1024), groups: &groupcoord.Summary{}}
+	s.now = sample{takenAt: time.Now(), cpu: cpu, requests: s.Network.Requests}
+	defer func() { s.baseline = e.samples.baseline(&s.now) }()
 	if s.Controller != nil {
 		s.now.quorum = s.Controller.Counts()
 	}
@@ -90,15 +93,15 @@ func (e *exporter) look(ctx context.Context, to io.Writer, cpu float64) *scrape 
 	}
 	partitions := s.Partitions.Partitions()
 	s.totals, s.topics = s.Partitions.Totals()
-	if s.detailed = len(partitions) <= mostDetailed; !s.detailed {
+	if s.detailed = len(partitions) <= maxCardinality; !s.detailed {
 		e.warnTooManyPartitions.Do(func() {
-			e.log.Warn("too many partitions for metrics of each: there are those of the broker alone", "partitions", len(partitions), "most", mostDetailed)
+			e.log.Warn("too many partitions; omitting per-topic and per-partition metrics", "partitions", len(partitions), "limit", maxCardinality)
 		})
 	}
 	s.replicas = make([]replica, len(partitions))
 	for i, p := range partitions {
 		tp := p.TopicPartition()
-		r := replica{p: p, self: s.NodeID, opened: !p.Unopened()}
+		r := replica{p: p, nodeID: s.NodeID, opened: !p.Unopened()}
 		if t := s.Image.TopicByName(tp.Topic); t != nil && int(tp.Partition) < len(t.Partitions) {
 			r.state = &t.Partitions[tp.Partition]
 		}
@@ -107,61 +110,61 @@ func (e *exporter) look(ctx context.Context, to io.Writer, cpu float64) *scrape 
 		}
 		s.replicas[i] = r
 	}
-	e.lookAtGroups(ctx, s)
+	e.gatherGroups(ctx, s)
 	return s
 }
 
-func (e *exporter) lookAtGroups(ctx context.Context, s *scrape) {
+func (e *exporter) gatherGroups(ctx context.Context, s *scrape) {
 	if s.Groups == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, groupsTime)
+	ctx, cancel := context.WithTimeout(ctx, groupSummaryTimeout)
 	defer cancel()
-	s.groups = s.Groups.Summary(ctx, mostDetailed)
+	s.groups = s.Groups.Summary(ctx, maxCardinality)
 	if s.groups.Crowded() {
 		e.warnTooManyGroups.Do(func() {
-			e.log.Warn("too many groups and committed offsets for metrics of each: there is the number of groups alone", "most", mostDetailed)
+			e.log.Warn("too many groups and committed offsets; omitting per-group metrics", "limit", maxCardinality)
 		})
 	}
 	s.groups.Groups = slices.DeleteFunc(s.groups.Groups, func(g groupcoord.GroupSummary) bool {
-		return len(g.Group) > longestLabel || !utf8.ValidString(g.Group)
+		return len(g.Group) > maxLabelBytes || !utf8.ValidString(g.Group)
 	})
 }
 
-// run writes the table's families.
-func (s *scrape) run() error {
+// writeMetrics writes every metric family in the table.
+func (s *scrape) writeMetrics() error {
 	for _, m := range metricTable() {
-		for _, s.name = range m.names() {
+		for _, s.name = range m.exportedNames() {
 			head := "# HELP " + s.name + " " + m.help + "\n# TYPE " + s.name + " " + string(m.kind) + "\n"
-			s.line = append(s.line, head...)
-			before := len(s.line)
-			m.write(s)
-			if len(s.line) == before && bytes.HasSuffix(s.line, []byte(head)) {
-				s.line = s.line[:before-len(head)] // a family without series is none
+			s.buf = append(s.buf, head...)
+			before := len(s.buf)
+			m.collect(s)
+			if len(s.buf) == before && bytes.HasSuffix(s.buf, []byte(head)) {
+				s.buf = s.buf[:before-len(head)] // Omit a family that has no series.
 			}
 		}
 	}
-	_, err := s.to.Write(s.line)
+	_, err := s.out.Write(s.buf)
 	return err
 }
 
-// add adds a series. labels are `{name="value"} `, or a space.
-func (s *scrape) add(labels string, value int64) {
-	s.line = append(append(s.line, s.name...), labels...)
-	s.line = append(strconv.AppendInt(s.line, value, 10), '\n')
-	if len(s.line) >= scrapeBuffer {
-		_, _ = s.to.Write(s.line) // an error comes again at the end
-		s.line = s.line[:0]
+// writeInt writes one series of the current family. labels is `{name="value"} ` or a single space.
+func (s *scrape) writeInt(labels string, value int64) {
+	s.buf = append(append(s.buf, s.name...), labels...)
+	s.buf = append(strconv.AppendInt(s.buf, value, 10), '\n')
+	if len(s.buf) >= scrapeBufferBytes {
+		_, _ = s.out.Write(s.buf) // The final write in writeMetrics reports the error.
+		s.buf = s.buf[:0]
 	}
 }
 
-func (s *scrape) addFloat(labels string, value float64) {
-	s.line = append(append(s.line, s.name...), labels...)
-	s.line = append(strconv.AppendFloat(s.line, value, 'g', -1, 64), '\n')
+func (s *scrape) writeFloat(labels string, value float64) {
+	s.buf = append(append(s.buf, s.name...), labels...)
+	s.buf = append(strconv.AppendFloat(s.buf, value, 'g', -1, 64), '\n')
 }
 
-// label is a label whose value may have any characters.
-func label(name, value string) string {
+// formatLabel returns name="value" with the value escaped.
+func formatLabel(name, value string) string {
 	value = strings.ReplaceAll(strings.ReplaceAll(value, `\`, `\\`), `"`, `\"`)
 	return name + `="` + strings.ReplaceAll(value, "\n", `\n`) + `"`
 }

@@ -10,33 +10,35 @@ import (
 	"minikafka/replication"
 )
 
-// kind is Prometheus' type of a metric.
-type kind string
+// metricType is a Prometheus metric type.
+type metricType string
 
 const (
-	counter   kind = "counter"
-	gauge     kind = "gauge"
-	histogram kind = "histogram"
-	summary   kind = "summary"
+	counter   metricType = "counter"
+	gauge     metricType = "gauge"
+	histogram metricType = "histogram"
+	summary   metricType = "summary"
 )
 
-// metric is a row of the table: a family of series.
+// metric defines one metric family.
 type metric struct {
-	name   string
-	kind   kind
-	labels string // with commas between; of a topic's, the sum of all has none
-	help   string
-	write  func(*scrape) // adds its series
+	name    string
+	kind    metricType
+	labels  string // Comma-separated label names. Per-topic counters also have an unlabeled total.
+	help    string
+	collect func(*scrape) // Writes the family's series.
 }
 
-// metricTable is every metric beside Go's own and the process's. Names are those that jmx_exporter gives Apache Kafka's with the usual rules,
-// and kafka_exporter's; what neither has begins with minikafka_. docs/reference/metrics.md derives from it.
+// metricTable returns all metrics except the Go runtime and process metrics. Names follow
+// kafka_exporter, and jmx_exporter with the common rules for Apache Kafka; other names start with
+// minikafka_. docs/reference/metrics.md is generated from this table.
 func metricTable() []metric {
 	return slices.Concat(brokerMetrics(), clusterMetrics(), requestMetrics())
 }
 
-// names are a row's. Strimzi's rules for jmx_exporter have no _ in the names of three groups, others do: such rows are there under both.
-func (m *metric) names() []string {
+// exportedNames returns the names under which m is exported. Strimzi's jmx_exporter rules drop the
+// underscores from three metric groups, so these are exported under both spellings.
+func (m *metric) exportedNames() []string {
 	for _, group := range []string{"raft_metrics", "raft_channel_metrics", "broker_metadata_metrics"} {
 		if before, after, ok := strings.Cut(m.name, "kafka_server_"+group); ok && before == "" {
 			return []string{m.name, "kafka_server_" + strings.ReplaceAll(group, "_", "") + after}
@@ -48,119 +50,121 @@ func (m *metric) names() []string {
 func brokerMetrics() []metric {
 	const topic, partition = "topic", "topic,partition"
 	return []metric{
-		{"kafka_server_kafkaserver_brokerstate", gauge, "", "Where the node is in its life: 1 starting, 2 recovery, 3 running, 6 controlled shutdown, 7 shutting down.", (*scrape).brokerState},
+		{"kafka_server_kafkaserver_brokerstate", gauge, "", "Broker state: 1 starting, 2 recovery, 3 running, 6 controlled shutdown, 7 shutting down.", (*scrape).collectBrokerState},
 
-		{"kafka_server_brokertopicmetrics_messagesin_total", counter, topic, "Records that were appended as leader.", traffic(replication.Messages)},
-		{"kafka_server_brokertopicmetrics_bytesin_total", counter, topic, "Bytes of records that were appended as leader.", traffic(replication.BytesIn)},
-		{"kafka_server_brokertopicmetrics_bytesout_total", counter, topic, "Bytes of records that consumers were answered.", traffic(replication.BytesOut)},
-		{"kafka_server_brokertopicmetrics_bytesrejected_total", counter, topic, "Bytes of batches that were larger than max.message.bytes.", traffic(replication.BytesRejected)},
-		{"kafka_server_brokertopicmetrics_totalproducerequests_total", counter, topic, "Appends that were asked for, one for each partition of a request.", traffic(replication.Produces)},
-		{"kafka_server_brokertopicmetrics_failedproducerequests_total", counter, topic, "Appends that were refused for what was in the records, or for too few in-sync replicas.", traffic(replication.FailedProduces)},
-		{"kafka_server_brokertopicmetrics_totalfetchrequests_total", counter, topic, "Reads, one for each partition of a request, and again when a request that waits looks again.", traffic(replication.Fetches)},
-		{"kafka_server_brokertopicmetrics_failedfetchrequests_total", counter, topic, "Reads that the disk failed.", traffic(replication.FailedFetches)},
-		{"kafka_server_brokertopicmetrics_replicationbytesin_total", counter, "", "Bytes of records that were fetched from other brokers.", total(replication.ReplicaBytesIn)},
-		{"kafka_server_brokertopicmetrics_replicationbytesout_total", counter, "", "Bytes of records that other brokers were answered.", total(replication.ReplicaBytesOut)},
+		{"kafka_server_brokertopicmetrics_messagesin_total", counter, topic, "Records appended as leader.", topicCounter(replication.Messages)},
+		{"kafka_server_brokertopicmetrics_bytesin_total", counter, topic, "Record bytes appended as leader.", topicCounter(replication.BytesIn)},
+		{"kafka_server_brokertopicmetrics_bytesout_total", counter, topic, "Record bytes sent to consumers.", topicCounter(replication.BytesOut)},
+		{"kafka_server_brokertopicmetrics_bytesrejected_total", counter, topic, "Bytes of batches rejected for exceeding max.message.bytes.", topicCounter(replication.BytesRejected)},
+		{"kafka_server_brokertopicmetrics_totalproducerequests_total", counter, topic, "Produce requests, counted once per partition.", topicCounter(replication.Produces)},
+		{"kafka_server_brokertopicmetrics_failedproducerequests_total", counter, topic, "Produce requests rejected for invalid records or too few in-sync replicas, counted per partition.", topicCounter(replication.FailedProduces)},
+		{"kafka_server_brokertopicmetrics_totalfetchrequests_total", counter, topic, "Fetch requests, counted once per partition and again whenever a delayed fetch is retried.", topicCounter(replication.Fetches)},
+		{"kafka_server_brokertopicmetrics_failedfetchrequests_total", counter, topic, "Partition fetches that failed with a storage error.", topicCounter(replication.FailedFetches)},
+		{"kafka_server_brokertopicmetrics_replicationbytesin_total", counter, "", "Record bytes fetched from leaders.", brokerCounter(replication.ReplicaBytesIn)},
+		{"kafka_server_brokertopicmetrics_replicationbytesout_total", counter, "", "Record bytes sent to followers.", brokerCounter(replication.ReplicaBytesOut)},
 
-		{"kafka_server_replicamanager_partitioncount", gauge, "", "Replicas on this broker.", replicas(func(*replica) bool { return true })},
-		{"kafka_server_replicamanager_leadercount", gauge, "", "Partitions that this broker leads.", replicas((*replica).leads)},
-		{"kafka_server_replicamanager_underreplicatedpartitions", gauge, "", "Of these, those with replicas that are not in sync.", replicas((*replica).underReplicated)},
-		{"kafka_server_replicamanager_underminisrpartitioncount", gauge, "", "Of these, those that refuse acks=all: fewer than min.insync.replicas are in sync.", replicas((*replica).underMinISR)},
-		{"kafka_server_replicamanager_atminisrpartitioncount", gauge, "", "Of these, those that would refuse it with one in-sync replica less.", replicas((*replica).atMinISR)},
-		{"kafka_server_replicamanager_offlinereplicacount", gauge, "", "Replicas on this broker whose log cannot be used.", replicas((*replica).offline)},
-		{"kafka_server_replicamanager_isrshrinks_total", counter, "", "How often this broker asked for a smaller ISR.", ofBroker(func(s *scrape) int64 { return s.Partitions.Changes().Shrinks.Load() })},
-		{"kafka_server_replicamanager_isrexpands_total", counter, "", "How often it asked for a larger one.", ofBroker(func(s *scrape) int64 { return s.Partitions.Changes().Expands.Load() })},
-		{"kafka_server_replicafetchermanager_maxlag", gauge, "", "Records that the replica which is farthest behind its leader's high watermark lacks.", ofBroker((*scrape).maxLag)},
-		{"kafka_log_logmanager_offlinelogdirectorycount", gauge, "", "Log directories that failed.", ofBroker((*scrape).offlineDirs)},
-		{"minikafka_log_directory_usable_bytes", gauge, "directory", "Bytes that are free in the file system of a log directory.", (*scrape).usableBytes},
-		{"minikafka_certificate_end_seconds", gauge, "listener", "When the certificate of a listener with TLS ends, in seconds since 1970.", (*scrape).certificateEnds},
-		{"kafka_server_kafkaserver_linux_disk_read_bytes", gauge, "", "Bytes that the process had disks read, on Linux, which counts them.", diskBytes("read_bytes")},
-		{"kafka_server_kafkaserver_linux_disk_write_bytes", gauge, "", "Those that it had them write.", diskBytes("write_bytes")},
+		{"kafka_server_replicamanager_partitioncount", gauge, "", "Replicas on this broker.", countReplicas(func(*replica) bool { return true })},
+		{"kafka_server_replicamanager_leadercount", gauge, "", "Partitions that this broker leads.", countReplicas((*replica).isLeader)},
+		{"kafka_server_replicamanager_underreplicatedpartitions", gauge, "", "Leader partitions with replicas outside the ISR.", countReplicas((*replica).underReplicated)},
+		{"kafka_server_replicamanager_underminisrpartitioncount", gauge, "", "Leader partitions whose ISR is smaller than min.insync.replicas; they reject acks=all.", countReplicas((*replica).underMinISR)},
+		{"kafka_server_replicamanager_atminisrpartitioncount", gauge, "", "Leader partitions whose ISR size equals min.insync.replicas.", countReplicas((*replica).atMinISR)},
+		{"kafka_server_replicamanager_offlinereplicacount", gauge, "", "Offline replicas on this broker.", countReplicas((*replica).offline)},
+		{"kafka_server_replicamanager_isrshrinks_total", counter, "", "ISR shrinks requested by this broker.", brokerValue(func(s *scrape) int64 { return s.Partitions.Changes().Shrinks.Load() })},
+		{"kafka_server_replicamanager_isrexpands_total", counter, "", "ISR expansions requested by this broker.", brokerValue(func(s *scrape) int64 { return s.Partitions.Changes().Expands.Load() })},
+		{"kafka_server_replicafetchermanager_maxlag", gauge, "", "Maximum lag of any follower replica behind its leader's high watermark, in records.", brokerValue((*scrape).maxFollowerLag)},
+		{"kafka_log_logmanager_offlinelogdirectorycount", gauge, "", "Offline log directories.", brokerValue((*scrape).countOfflineDirs)},
+		{"minikafka_log_directory_usable_bytes", gauge, "directory", "Free bytes in the file system of a log directory.", (*scrape).collectUsableBytes},
+		{"minikafka_certificate_expiry_timestamp_seconds", gauge, "listener", "Expiry time of a listener's TLS certificate, as a Unix timestamp.", (*scrape).collectCertExpiry},
+		{"kafka_server_kafkaserver_linux_disk_read_bytes", gauge, "", "Bytes read from disk by the process (Linux only).", procIOCounter("read_bytes")},
+		{"kafka_server_kafkaserver_linux_disk_write_bytes", gauge, "", "Bytes written to disk by the process (Linux only).", procIOCounter("write_bytes")},
 
-		{"kafka_log_log_size", gauge, partition, "Bytes of a log on this broker.", logs(func(r *replica) int64 { return r.p.Log().SizeBytes() })},
-		{"kafka_log_log_logstartoffset", gauge, partition, "Its first offset.", logs(func(r *replica) int64 { return r.p.Log().LogStartOffset() })},
-		{"kafka_log_log_logendoffset", gauge, partition, "The offset after its last record.", logs(func(r *replica) int64 { return r.p.Log().LogEndOffset() })},
-		{"kafka_cluster_partition_replicascount", gauge, partition, "Replicas of a partition that this broker leads.", led(func(r *replica) int64 { return int64(len(r.state.Replicas)) })},
-		{"kafka_cluster_partition_insyncreplicascount", gauge, partition, "Those in sync.", led(func(r *replica) int64 { return int64(len(r.state.ISR)) })},
-		{"kafka_cluster_partition_underreplicated", gauge, partition, "1: some are not in sync.", led(func(r *replica) int64 { return one(r.underReplicated()) })},
-		{"kafka_cluster_partition_underminisr", gauge, partition, "1: it refuses acks=all.", led(func(r *replica) int64 { return one(r.underMinISR()) })},
-		{"kafka_cluster_partition_atminisr", gauge, partition, "1: it would with one in-sync replica less.", led(func(r *replica) int64 { return one(r.atMinISR()) })},
+		{"kafka_log_log_size", gauge, partition, "Size of the partition's log on this broker, in bytes.", perLog(func(r *replica) int64 { return r.p.Log().SizeBytes() })},
+		{"kafka_log_log_logstartoffset", gauge, partition, "Log start offset.", perLog(func(r *replica) int64 { return r.p.Log().LogStartOffset() })},
+		{"kafka_log_log_logendoffset", gauge, partition, "Log end offset.", perLog(func(r *replica) int64 { return r.p.Log().LogEndOffset() })},
+		{"kafka_cluster_partition_replicascount", gauge, partition, "Number of replicas, reported by the leader.", perLeader(func(r *replica) int64 { return int64(len(r.state.Replicas)) })},
+		{"kafka_cluster_partition_insyncreplicascount", gauge, partition, "ISR size, reported by the leader.", perLeader(func(r *replica) int64 { return int64(len(r.state.ISR)) })},
+		{"kafka_cluster_partition_underreplicated", gauge, partition, "1 if the partition is under-replicated.", perLeader(func(r *replica) int64 { return boolToInt(r.underReplicated()) })},
+		{"kafka_cluster_partition_underminisr", gauge, partition, "1 if the ISR is smaller than min.insync.replicas.", perLeader(func(r *replica) int64 { return boolToInt(r.underMinISR()) })},
+		{"kafka_cluster_partition_atminisr", gauge, partition, "1 if the ISR size equals min.insync.replicas.", perLeader(func(r *replica) int64 { return boolToInt(r.atMinISR()) })},
 
-		{"kafka_topic_partitions", gauge, topic, "Partitions of a topic, from the leader of the first.", (*scrape).topicPartitions},
-		{"kafka_topic_partition_current_offset", gauge, partition, "The high watermark, from the leader, as all of these.", logsLed(func(r *replica) int64 { _, hw, _, _ := r.p.Offsets(); return hw })},
-		{"kafka_topic_partition_oldest_offset", gauge, partition, "The first offset.", logsLed(func(r *replica) int64 { return r.p.Log().LogStartOffset() })},
-		{"kafka_topic_partition_leader", gauge, partition, "The leader's node id.", led(func(r *replica) int64 { return int64(r.state.Leader) })},
-		{"kafka_topic_partition_leader_is_preferred", gauge, partition, "1: the leader is the first replica.", led(func(r *replica) int64 { return one(r.state.Leader == r.state.Replicas[0]) })},
-		{"kafka_topic_partition_replicas", gauge, partition, "Replicas.", led(func(r *replica) int64 { return int64(len(r.state.Replicas)) })},
-		{"kafka_topic_partition_in_sync_replica", gauge, partition, "Those in sync.", led(func(r *replica) int64 { return int64(len(r.state.ISR)) })},
-		{"kafka_topic_partition_under_replicated_partition", gauge, partition, "1: some are not in sync.", led(func(r *replica) int64 { return one(r.underReplicated()) })},
+		{"kafka_topic_partitions", gauge, topic, "Partition count of a topic, reported by the leader of partition 0.", (*scrape).collectPartitionCounts},
+		{"kafka_topic_partition_current_offset", gauge, partition, "High watermark, reported by the leader.", perLeaderLog(func(r *replica) int64 { _, hw, _, _ := r.p.Offsets(); return hw })},
+		{"kafka_topic_partition_oldest_offset", gauge, partition, "Log start offset, reported by the leader.", perLeaderLog(func(r *replica) int64 { return r.p.Log().LogStartOffset() })},
+		{"kafka_topic_partition_leader", gauge, partition, "Node ID of the partition leader.", perLeader(func(r *replica) int64 { return int64(r.state.Leader) })},
+		{"kafka_topic_partition_leader_is_preferred", gauge, partition, "1 if the leader is the preferred replica.", perLeader(func(r *replica) int64 { return boolToInt(r.state.Leader == r.state.Replicas[0]) })},
+		{"kafka_topic_partition_replicas", gauge, partition, "Number of replicas, reported by the leader.", perLeader(func(r *replica) int64 { return int64(len(r.state.Replicas)) })},
+		{"kafka_topic_partition_in_sync_replica", gauge, partition, "ISR size, reported by the leader.", perLeader(func(r *replica) int64 { return int64(len(r.state.ISR)) })},
+		{"kafka_topic_partition_under_replicated_partition", gauge, partition, "1 if the partition is under-replicated.", perLeader(func(r *replica) int64 { return boolToInt(r.underReplicated()) })},
 	}
 }
 
 func clusterMetrics() []metric {
 	return []metric{
-		{"kafka_coordinator_group_groupmetadatamanager_numgroups", gauge, "", "Groups that this broker coordinates.", groupsIn()},
-		{"kafka_coordinator_group_groupmetadatamanager_numgroupsstable", gauge, "", "Of these, the stable ones.", groupsIn("Stable")},
-		{"kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance", gauge, "", "Those that wait for members to join.", groupsIn("PreparingRebalance")},
-		{"kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance", gauge, "", "Those that wait for their leader's assignment.", groupsIn("CompletingRebalance")},
-		{"kafka_coordinator_group_groupmetadatamanager_numgroupsempty", gauge, "", "Those without members.", groupsIn("Empty")},
-		{"kafka_coordinator_group_groupmetadatamanager_numgroupsdead", gauge, "", "Those that are about to go.", groupsIn("Dead")},
-		{"kafka_consumergroup_members", gauge, "consumergroup", "Members of a group, from its coordinator, as all of these.", (*scrape).groupMembers},
-		{"kafka_consumergroup_current_offset_sum", gauge, "consumergroup,topic", "The sum of the offsets that it has committed of a topic.", sumOfOffsets((*scrape).committed)},
-		{"kafka_consumergroup_current_offset", gauge, "consumergroup,topic,partition", "The offset that it has committed.", ofOffsets((*scrape).committed)},
-		{"kafka_consumergroup_lag", gauge, "consumergroup,topic,partition", "Records between that and the high watermark; none where the coordinator has no replica of the partition.", ofOffsets((*scrape).behind)},
-		{"kafka_consumergroup_lag_sum", gauge, "consumergroup,topic", "The sum of these.", sumOfOffsets((*scrape).behind)},
+		{"kafka_coordinator_group_groupmetadatamanager_numgroups", gauge, "", "Groups that this broker coordinates.", countGroups()},
+		{"kafka_coordinator_group_groupmetadatamanager_numgroupsstable", gauge, "", "Groups in the Stable state.", countGroups("Stable")},
+		{"kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance", gauge, "", "Groups in the PreparingRebalance state, waiting for members to join.", countGroups("PreparingRebalance")},
+		{"kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance", gauge, "", "Groups in the CompletingRebalance state, waiting for the leader's assignment.", countGroups("CompletingRebalance")},
+		{"kafka_coordinator_group_groupmetadatamanager_numgroupsempty", gauge, "", "Groups in the Empty state.", countGroups("Empty")},
+		{"kafka_coordinator_group_groupmetadatamanager_numgroupsdead", gauge, "", "Groups in the Dead state.", countGroups("Dead")},
+		{"kafka_consumergroup_members", gauge, "consumergroup", "Number of group members, reported by the group's coordinator.", (*scrape).collectGroupMembers},
+		{"kafka_consumergroup_current_offset_sum", gauge, "consumergroup,topic", "Sum of a group's committed offsets for a topic.", sumPerGroupTopic((*scrape).committedOffset)},
+		{"kafka_consumergroup_current_offset", gauge, "consumergroup,topic,partition", "Committed offset of a group for a partition.", perCommittedOffset((*scrape).committedOffset)},
+		{"kafka_consumergroup_lag", gauge, "consumergroup,topic,partition", "High watermark minus committed offset. Absent if the coordinator hosts no replica of the partition.", perCommittedOffset((*scrape).consumerLag)},
+		{"kafka_consumergroup_lag_sum", gauge, "consumergroup,topic", "Sum of kafka_consumergroup_lag over a topic's partitions.", sumPerGroupTopic((*scrape).consumerLag)},
 
-		{"kafka_controller_kafkacontroller_activecontrollercount", gauge, "", "1 on the active controller, 0 on the others.", ofController(func(s *scrape) int64 { id, _ := s.Controller.Leader(); return one(id == s.NodeID) })},
-		{"kafka_controller_kafkacontroller_activebrokercount", gauge, "", "Brokers that serve, as each controller knows it.", ofController(func(s *scrape) int64 { return s.brokers(func(b *metadata.Broker) bool { return !b.Fenced }) })},
-		{"kafka_controller_kafkacontroller_fencedbrokercount", gauge, "", "Brokers that are registered and do not.", ofController(func(s *scrape) int64 { return s.brokers(func(b *metadata.Broker) bool { return b.Fenced }) })},
-		{"kafka_controller_kafkacontroller_globaltopiccount", gauge, "", "Topics of the cluster.", ofController(func(s *scrape) int64 { return int64(s.Image.TopicCount()) })},
-		{"kafka_controller_kafkacontroller_globalpartitioncount", gauge, "", "Partitions of the cluster.", ofController(func(s *scrape) int64 { return s.everywhere(func(*metadata.Partition) bool { return true }) })},
-		{"kafka_controller_kafkacontroller_offlinepartitionscount", gauge, "", "Partitions without a leader.", ofController(func(s *scrape) int64 { return s.everywhere(func(p *metadata.Partition) bool { return p.Leader < 0 }) })},
-		{"kafka_controller_kafkacontroller_preferredreplicaimbalancecount", gauge, "", "Partitions that their first replica does not lead.", ofController(func(s *scrape) int64 {
-			return s.everywhere(func(p *metadata.Partition) bool { return p.Leader != p.Replicas[0] })
+		{"kafka_controller_kafkacontroller_activecontrollercount", gauge, "", "1 on the active controller, 0 on the others.", controllerValue(func(s *scrape) int64 { id, _ := s.Controller.Leader(); return boolToInt(id == s.NodeID) })},
+		{"kafka_controller_kafkacontroller_activebrokercount", gauge, "", "Unfenced brokers, as seen by this controller.", controllerValue(func(s *scrape) int64 { return s.countBrokers(func(b *metadata.Broker) bool { return !b.Fenced }) })},
+		{"kafka_controller_kafkacontroller_fencedbrokercount", gauge, "", "Fenced brokers, as seen by this controller.", controllerValue(func(s *scrape) int64 { return s.countBrokers(func(b *metadata.Broker) bool { return b.Fenced }) })},
+		{"kafka_controller_kafkacontroller_globaltopiccount", gauge, "", "Topics in the cluster.", controllerValue(func(s *scrape) int64 { return int64(s.Image.TopicCount()) })},
+		{"kafka_controller_kafkacontroller_globalpartitioncount", gauge, "", "Partitions in the cluster.", controllerValue(func(s *scrape) int64 { return s.countClusterPartitions(func(*metadata.Partition) bool { return true }) })},
+		{"kafka_controller_kafkacontroller_offlinepartitionscount", gauge, "", "Partitions without a leader.", controllerValue(func(s *scrape) int64 {
+			return s.countClusterPartitions(func(p *metadata.Partition) bool { return p.Leader < 0 })
 		})},
-		{"kafka_controller_kafkacontroller_metadataerrorcount", gauge, "", "Changes of the metadata that failed for a bug, and what ended the quorum.", ofController(func(s *scrape) int64 { return s.now.quorum.Errors })},
-		{"kafka_controller_controllerstats_uncleanleaderelections_total", counter, "", "Leaders that this controller elected although they may lack records.", ofController(func(s *scrape) int64 { return s.now.quorum.UncleanElections })},
-		{"kafka_brokers", gauge, "", "Brokers that are registered.", ofController(func(s *scrape) int64 { return s.brokers(func(*metadata.Broker) bool { return true }) })},
-		{"kafka_broker_info", gauge, "address,id", "1 for each of them, with the address of its first listener.", (*scrape).brokerInfo},
-		{"kafka_server_raft_metrics_current_state", gauge, "current_state", "1 for what this controller is: leader, follower, observer (no voter), candidate, prospective, unattached or unattached-voted.", (*scrape).quorumState},
-		{"kafka_server_raft_metrics_current_leader", gauge, "", "The active controller's node id; -1: none is known.", ofController(func(s *scrape) int64 { id, _ := s.Controller.Leader(); return int64(id) })},
-		{"kafka_server_raft_metrics_current_epoch", gauge, "", "Its epoch.", ofController(func(s *scrape) int64 { _, epoch := s.Controller.Leader(); return int64(epoch) })},
-		{"kafka_server_raft_metrics_current_vote", gauge, "", "For whom this controller votes in the epoch; -1: for nobody, or it follows a leader.", ofController(func(s *scrape) int64 { return int64(s.now.quorum.Vote) })},
-		{"kafka_server_raft_metrics_high_watermark", gauge, "", "How far the metadata log is committed, as this controller knows it.", ofController(func(s *scrape) int64 { return s.now.quorum.HighWatermark })},
-		{"kafka_server_raft_metrics_log_end_offset", gauge, "", "The end of its copy.", ofController(func(s *scrape) int64 { return s.now.quorum.LogEndOffset })},
-		{"kafka_server_raft_metrics_commit_latency_avg", gauge, "", "Milliseconds until what it wrote as the active controller was committed, of the last minute or two.", (*scrape).commitLatency},
-		{"kafka_server_raft_metrics_append_records_rate", gauge, "", "Records a second that it wrote as the active controller, of the last minute or two.", quorumRate(func(c *controller.Counts) int64 { return c.Appended })},
-		{"kafka_server_raft_metrics_fetch_records_rate", gauge, "", "Records a second that it took from another one.", quorumRate(func(c *controller.Counts) int64 { return c.Fetched })},
-		{"kafka_server_raft_metrics_election_latency_max", gauge, "", "Milliseconds that the last election took in which it stood.", ofController(func(s *scrape) int64 { return s.now.quorum.Election.Milliseconds() })},
-		{"kafka_server_raft_channel_metrics_incoming_byte_total", counter, "", "Bytes of what controllers answered this one.", ofController(func(s *scrape) int64 { return s.QuorumTraffic.BytesIn.Load() })},
-		{"kafka_server_raft_channel_metrics_outgoing_byte_total", counter, "", "Bytes of what it asked them.", ofController(func(s *scrape) int64 { return s.QuorumTraffic.BytesOut.Load() })},
-		{"kafka_server_raft_channel_metrics_request_total", counter, "", "Requests that it sent them.", ofController(func(s *scrape) int64 { return s.QuorumTraffic.Requests.Load() })},
-		{"kafka_server_raft_channel_metrics_response_total", counter, "", "Answers to these.", ofController(func(s *scrape) int64 { return s.QuorumTraffic.Responses.Load() })},
-		{"kafka_server_broker_metadata_metrics_last_applied_record_offset", gauge, "", "How far in the metadata log this node is.", (*scrape).applied},
+		{"kafka_controller_kafkacontroller_preferredreplicaimbalancecount", gauge, "", "Partitions whose leader is not the preferred replica.", controllerValue(func(s *scrape) int64 {
+			return s.countClusterPartitions(func(p *metadata.Partition) bool { return p.Leader != p.Replicas[0] })
+		})},
+		{"kafka_controller_kafkacontroller_metadataerrorcount", gauge, "", "Internal errors in metadata changes, and fatal quorum errors.", controllerValue(func(s *scrape) int64 { return s.now.quorum.Errors })},
+		{"kafka_controller_controllerstats_uncleanleaderelections_total", counter, "", "Unclean leader elections performed by this controller.", controllerValue(func(s *scrape) int64 { return s.now.quorum.UncleanElections })},
+		{"kafka_brokers", gauge, "", "Registered brokers.", controllerValue(func(s *scrape) int64 { return s.countBrokers(func(*metadata.Broker) bool { return true }) })},
+		{"kafka_broker_info", gauge, "address,id", "1 for each registered broker, labeled with the address of its first listener.", (*scrape).collectBrokerInfo},
+		{"kafka_server_raft_metrics_current_state", gauge, "current_state", "1 for this controller's raft state: leader, follower, observer, candidate, prospective, unattached or unattached-voted.", (*scrape).collectQuorumState},
+		{"kafka_server_raft_metrics_current_leader", gauge, "", "Node ID of the active controller, or -1 if unknown.", controllerValue(func(s *scrape) int64 { id, _ := s.Controller.Leader(); return int64(id) })},
+		{"kafka_server_raft_metrics_current_epoch", gauge, "", "Current quorum leader epoch.", controllerValue(func(s *scrape) int64 { _, epoch := s.Controller.Leader(); return int64(epoch) })},
+		{"kafka_server_raft_metrics_current_vote", gauge, "", "Node ID that this controller voted for in the current epoch; -1 if it has not voted or follows a leader.", controllerValue(func(s *scrape) int64 { return int64(s.now.quorum.Vote) })},
+		{"kafka_server_raft_metrics_high_watermark", gauge, "", "High watermark of the metadata log on this controller.", controllerValue(func(s *scrape) int64 { return s.now.quorum.HighWatermark })},
+		{"kafka_server_raft_metrics_log_end_offset", gauge, "", "Log end offset of the metadata log on this controller.", controllerValue(func(s *scrape) int64 { return s.now.quorum.LogEndOffset })},
+		{"kafka_server_raft_metrics_commit_latency_avg", gauge, "", "Average metadata commit latency on the active controller over the last 1-2 minutes, in milliseconds.", (*scrape).collectCommitLatency},
+		{"kafka_server_raft_metrics_append_records_rate", gauge, "", "Metadata records appended per second as quorum leader, over the last 1-2 minutes.", quorumRate(func(c *controller.Counts) int64 { return c.Appended })},
+		{"kafka_server_raft_metrics_fetch_records_rate", gauge, "", "Metadata records received per second from the quorum leader, over the last 1-2 minutes.", quorumRate(func(c *controller.Counts) int64 { return c.Fetched })},
+		{"kafka_server_raft_metrics_election_latency_max", gauge, "", "Duration of the last election in which this controller was a candidate, in milliseconds.", controllerValue(func(s *scrape) int64 { return s.now.quorum.Election.Milliseconds() })},
+		{"kafka_server_raft_channel_metrics_incoming_byte_total", counter, "", "Response bytes received from controllers.", controllerValue(func(s *scrape) int64 { return s.QuorumTraffic.BytesIn.Load() })},
+		{"kafka_server_raft_channel_metrics_outgoing_byte_total", counter, "", "Request bytes sent to controllers.", controllerValue(func(s *scrape) int64 { return s.QuorumTraffic.BytesOut.Load() })},
+		{"kafka_server_raft_channel_metrics_request_total", counter, "", "Requests sent to controllers.", controllerValue(func(s *scrape) int64 { return s.QuorumTraffic.Requests.Load() })},
+		{"kafka_server_raft_channel_metrics_response_total", counter, "", "Responses received from controllers.", controllerValue(func(s *scrape) int64 { return s.QuorumTraffic.Responses.Load() })},
+		{"kafka_server_broker_metadata_metrics_last_applied_record_offset", gauge, "", "Offset of the last metadata record applied by this node.", (*scrape).collectAppliedOffset},
 	}
 }
 
-// requestMetrics are of all listeners, those of controllers too.
+// requestMetrics returns the network metrics, which cover both broker and controller listeners.
 func requestMetrics() []metric {
 	return []metric{
-		{"kafka_server_socket_server_metrics_connection_count", gauge, "listener", "Open connections.", (*scrape).connections},
-		{"kafka_network_requestmetrics_requests_total", counter, "request,version", "Requests.", (*scrape).requests},
-		{"kafka_network_requestmetrics_errors_total", counter, "request,error", "Error codes in answers, with those of each topic and partition; NONE is where all went well.", (*scrape).errors},
-		{"kafka_network_requestmetrics_totaltimems", summary, "request,quantile", "Milliseconds from a whole request to its answer, of the last minute or two, as all of these.", timesOf((*network.APIStats).TotalTime)},
-		{"kafka_network_requestmetrics_localtimems", summary, "request,quantile", "Of these, those in which the request was worked on.", timesOf((*network.APIStats).LocalTime)},
-		{"kafka_network_requestmetrics_remotetimems", summary, "request,quantile", "Those in which it waited for others: records, replicas, members.", timesOf((*network.APIStats).RemoteTime)},
-		{"kafka_network_requestmetrics_requestqueuetimems", summary, "request,quantile", "Those in which a large request waited for memory. Nothing else has to wait for its turn.", timesOf((*network.APIStats).RequestQueueTime)},
-		{"kafka_network_requestmetrics_responsequeuetimems", summary, "request,quantile", "Milliseconds in which an answer waited for those of earlier requests.", timesOf((*network.APIStats).ResponseQueueTime)},
-		{"kafka_network_requestmetrics_responsesendtimems", summary, "request,quantile", "Milliseconds until the client had taken it. Of answers that are sent together the last counts.", timesOf((*network.APIStats).ResponseSendTime)},
-		{"kafka_network_requestchannel_requestqueuesize", gauge, "", "Requests that wait for memory.", (*scrape).waiting},
-		{"kafka_network_socketserver_networkprocessoravgidle_percent", gauge, "", "The part of its processors that the process did not use in the last minute or two, from 0 to 1: it has no threads for the network alone.", (*scrape).idle},
-		{"kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", gauge, "", "The same: nor has it any for requests alone.", (*scrape).idle},
-		{"minikafka_request_duration_seconds", histogram, "request", "From a whole request to its answer, with what it waits for: records, replicas, members.", (*scrape).durations},
+		{"kafka_server_socket_server_metrics_connection_count", gauge, "listener", "Open connections.", (*scrape).collectConnectionCounts},
+		{"kafka_network_requestmetrics_requests_total", counter, "request,version", "Requests received.", (*scrape).collectRequestCounts},
+		{"kafka_network_requestmetrics_errors_total", counter, "request,error", "Error codes in responses, including topic and partition errors. NONE counts successes.", (*scrape).collectErrorCounts},
+		{"kafka_network_requestmetrics_totaltimems", summary, "request,quantile", "Milliseconds from receiving a request until its response is ready. All request time quantiles cover the last 1-2 minutes.", latencySummary((*network.APIStats).TotalTime)},
+		{"kafka_network_requestmetrics_localtimems", summary, "request,quantile", "Milliseconds spent handling the request.", latencySummary((*network.APIStats).LocalTime)},
+		{"kafka_network_requestmetrics_remotetimems", summary, "request,quantile", "Milliseconds that the request waited for records, replicas or group members.", latencySummary((*network.APIStats).RemoteTime)},
+		{"kafka_network_requestmetrics_requestqueuetimems", summary, "request,quantile", "Milliseconds that a large request waited for memory. There is no other request queue.", latencySummary((*network.APIStats).RequestQueueTime)},
+		{"kafka_network_requestmetrics_responsequeuetimems", summary, "request,quantile", "Milliseconds that the response waited behind earlier responses.", latencySummary((*network.APIStats).ResponseQueueTime)},
+		{"kafka_network_requestmetrics_responsesendtimems", summary, "request,quantile", "Milliseconds spent sending the response. A coalesced write is attributed to its last response.", latencySummary((*network.APIStats).ResponseSendTime)},
+		{"kafka_network_requestchannel_requestqueuesize", gauge, "", "Requests waiting for memory.", (*scrape).collectRequestQueueSize},
+		{"kafka_network_socketserver_networkprocessoravgidle_percent", gauge, "", "Fraction (0 to 1) of CPU capacity unused by the process over the last 1-2 minutes. There is no network thread pool.", (*scrape).collectIdleRatio},
+		{"kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", gauge, "", "Fraction (0 to 1) of CPU capacity unused by the process over the last 1-2 minutes. There is no request handler thread pool.", (*scrape).collectIdleRatio},
+		{"minikafka_request_duration_seconds", histogram, "request", "Time from receiving a request until its response is ready, including waits for records, replicas or group members.", (*scrape).collectDurationHistogram},
 	}
 }
 
-// Names are those of the table.
+// Names returns the name of every metric in the table, without Strimzi aliases.
 func Names() (names []string) {
 	for _, m := range metricTable() {
 		names = append(names, m.name)

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/testtier"
 	"minikafka/protocol"
 )
 
@@ -406,6 +407,8 @@ func TestFragmentedFramesAreReassembled(t *testing.T) {
 }
 
 func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts = connTimeouts{firstByte: time.Second, idle: 5 * time.Second, frame: 50 * time.Millisecond, write: time.Second}
 	})
@@ -443,6 +446,7 @@ func TestNegativeMaxIdleDisablesIdleTimeout(t *testing.T) {
 }
 
 func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
+	t.Parallel()
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
 		resp := body.ResponseKind()
 		return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}

@@ -42,6 +42,7 @@ func delayedFetchHandler(d time.Duration) handlerFunc {
 
 // As with Apache Kafka, a client that half-closes its connection still receives its responses.
 func TestHalfClosedClientReceivesAllResponses(t *testing.T) {
+	t.Parallel()
 	for name, trailing := range map[string][]byte{"between requests": nil, "within a request": encodeRequest(0, metadataRequest())[:10]} {
 		t.Run(name, func(t *testing.T) {
 			// Long enough to trigger the disconnect probe.

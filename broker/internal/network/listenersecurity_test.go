@@ -15,6 +15,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
+	"minikafka/internal/testtier"
 	"minikafka/security"
 )
 
@@ -67,6 +68,7 @@ func TestCertificateExpiryWarningIsLoggedDaily(t *testing.T) {
 
 // Stalled TLS handshakes use little memory and are closed after the authentication timeout.
 func TestStalledTLSHandshakesTimeOut(t *testing.T) {
+	testtier.Slow(t)
 	h := startSecureServer(t, config.SSL, func(s *ListenerGroup, _ *connectionQuotas) { s.timeouts.auth = 2 * time.Second })
 	before := memoryInUse()
 	conns := make([]net.Conn, 1000)
@@ -84,6 +86,7 @@ func TestStalledTLSHandshakesTimeOut(t *testing.T) {
 }
 
 func TestUnauthenticatedConnectionTimesOut(t *testing.T) {
+	t.Parallel()
 	h := startSecureServer(t, config.SASLPlaintext, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts.auth, s.timeouts.firstByte, s.timeouts.frame = 300*time.Millisecond, 300*time.Millisecond, time.Second
 	})

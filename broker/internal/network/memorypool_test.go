@@ -27,6 +27,7 @@ func largeMetadataFrame() []byte {
 // Two stalled connections hold the whole pool. A third large request must not have to wait for them
 // to time out.
 func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
+	t.Parallel()
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version = 11
 	partialFrame := make([]byte, 100<<10)

@@ -14,6 +14,7 @@ import (
 
 	"minikafka/controller"
 	"minikafka/handlers"
+	"minikafka/internal/testtier"
 	"minikafka/protocol"
 )
 
@@ -29,6 +30,8 @@ func (a *unresponsiveController) Request(ctx context.Context, _ kmsg.Request) (k
 // A request for 50,000 topics takes most of the request pool, so it must leave that pool while it
 // waits for the controller.
 func TestRequestWaitingForControllerDoesNotBlockOtherRequests(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
 	unresponsive := &unresponsiveController{make(chan struct{}, 1)}
 	tracking := &memoryTrackingController{Controller: unresponsive, pool: &memoryPool{limit: requestPoolBytes}}
 	refused := make(chan error, 1)
@@ -118,6 +121,8 @@ func TestSmallResponseReleasesOversizedBuffer(t *testing.T) {
 
 // With two CPUs, the limiter has a single permit.
 func TestLargeResponsesAreBuiltSequentiallyUnlessStalled(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
 	started := make(chan time.Time, 2)
 	h := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		started <- time.Now()

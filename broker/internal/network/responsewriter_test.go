@@ -98,6 +98,7 @@ func smallBufferTCPPair(t *testing.T) (client, server net.Conn) {
 
 // The write timeout applies to each chunk of progress, not to the whole response.
 func TestWriteDeadlineIsExtendedOnProgress(t *testing.T) {
+	t.Parallel()
 	client, server := smallBufferTCPPair(t)
 	s := newResponseWriter(server, 8*time.Second)
 	require.NoError(t, s.setDeadline())

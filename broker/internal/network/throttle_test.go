@@ -46,6 +46,7 @@ func TestThrottledConnectionIsMutedAfterResponse(t *testing.T) {
 
 // A partially received request must not time out because the connection is throttled.
 func TestThrottleTimeDoesNotCountTowardFrameTimeout(t *testing.T) {
+	t.Parallel()
 	const frame = time.Second
 	manualClock := clock.NewManual(time.Unix(0, 0))
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {

@@ -19,33 +19,35 @@ import (
 	"minikafka/protocol"
 )
 
-// fault is what happens to some requests of clients, for tests of these (docs/guides/fault-injection.md). What is not set does not matter.
+// fault is a fault injection rule (see docs/guides/fault-injection.md). Its fields select requests,
+// specify the effect, and limit how often it fires. An unset selector matches every request.
 type fault struct {
 	ID int `json:"id"`
 
-	API       string `json:"api,omitempty"` // "Produce"
+	API       string `json:"api,omitempty"` // API name, such as "Produce".
 	Topic     string `json:"topic,omitempty"`
 	Partition *int32 `json:"partition,omitempty"`
-	Client    string `json:"client,omitempty"` // its client.id
+	ClientID  string `json:"clientId,omitempty"`
 	Group     string `json:"group,omitempty"`
 
-	DelayMs int    `json:"delayMs,omitempty"` // before anything else
-	Error   string `json:"error,omitempty"`   // is answered, and nothing is done
-	Cut     string `json:"cut,omitempty"`     // the connection: "before" the request is worked on, or "after" it
-	Leader  *int32 `json:"leader,omitempty"`  // that Metadata names
+	DelayMs int    `json:"delayMs,omitempty"` // Delay before any other effect.
+	Error   string `json:"error,omitempty"`   // Error to return instead of handling the request.
+	// Disconnect "before" or "after" handling the request.
+	Disconnect string `json:"disconnect,omitempty"`
+	Leader     *int32 `json:"leader,omitempty"` // Leader ID to report in Metadata responses.
 
-	Times  int     `json:"times,omitempty"` // 0: always
-	Chance float64 `json:"chance,omitempty"`
-	Seed   uint64  `json:"seed,omitempty"`
-	Fired  int     `json:"fired"`
+	Times       int     `json:"times,omitempty"` // Maximum number of times to fire; 0 means unlimited.
+	Probability float64 `json:"probability,omitempty"`
+	Seed        uint64  `json:"seed,omitempty"`
+	Fired       int     `json:"fired"`
 
-	code   int16 // of Error
-	chance *rand.Rand
+	code int16 // Numeric error code of Error.
+	rng  *rand.Rand
 }
 
 const (
-	cutBefore, cutAfter = "before", "after"
-	mostFaults          = 1000
+	disconnectBefore, disconnectAfter = "before", "after"
+	maxFaults                         = 1000
 )
 
 func (f *fault) validate() error {
@@ -58,43 +60,44 @@ func (f *fault) validate() error {
 	}
 	switch {
 	case f.API != "" && !known:
-		return fmt.Errorf("there is no API %q", f.API)
+		return fmt.Errorf("unknown API %q", f.API)
 	case f.Error != "" && (f.code == 0 || f.code == network.ErrorCodeSlots):
-		return fmt.Errorf("there is no error %q", f.Error)
-	case f.Cut != "" && f.Cut != cutBefore && f.Cut != cutAfter:
-		return fmt.Errorf("cut is %q or %q", cutBefore, cutAfter)
+		return fmt.Errorf("unknown error name %q", f.Error)
+	case f.Disconnect != "" && f.Disconnect != disconnectBefore && f.Disconnect != disconnectAfter:
+		return fmt.Errorf("disconnect must be %q or %q", disconnectBefore, disconnectAfter)
 	case f.Leader != nil && f.API != metadata:
-		return errors.New("only Metadata names a leader")
-	case f.DelayMs <= 0 && f.Error == "" && f.Cut == "" && f.Leader == nil:
-		return errors.New("say what is to happen: delayMs, error, cut or leader")
-	case f.Times < 0 || f.Chance < 0 || f.Chance > 1:
-		return errors.New("times is 0 or more, and chance from 0 to 1")
+		return errors.New("leader applies only to the Metadata API")
+	case f.DelayMs <= 0 && f.Error == "" && f.Disconnect == "" && f.Leader == nil:
+		return errors.New("fault has no effect: set delayMs, error, disconnect or leader")
+	case f.Times < 0 || f.Probability < 0 || f.Probability > 1:
+		return errors.New("times must not be negative, and probability must be between 0 and 1")
 	}
 	return nil
 }
 
-// faults are those of a broker. It has them only where minikafka.http.faults is set.
-type faults struct {
-	mu   sync.Mutex
-	last int // id
-	all  []*fault
+// faultInjector holds a broker's fault injection rules.
+type faultInjector struct {
+	mu     sync.Mutex
+	lastID int // ID of the most recently added fault.
+	rules  []*fault
 }
 
 // ServeFunc handles a decoded Kafka request.
 type ServeFunc = func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Answer
 
-// around is serve with the faults.
-func (f *faults) around(serve ServeFunc, topicName func(id [16]byte) string) ServeFunc {
+// wrapHandler returns serve with the faults applied. Fetches from followers are never affected.
+func (f *faultInjector) wrapHandler(serve ServeFunc, topicName func(id [16]byte) string) ServeFunc {
 	return func(ctx context.Context, api handlers.API, r *handlers.Request, body kmsg.Request) handlers.Answer {
 		if fetch, ok := body.(*kmsg.FetchRequest); ok {
 			if max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
 				return serve(ctx, api, r, body)
 			}
-			if fetch.SessionEpoch == 0 { // the client gets no session, so that each Fetch names its topics
+			// Decline the fetch session, so that every Fetch lists its topics.
+			if fetch.SessionEpoch == 0 {
 				fetch.SessionID, fetch.SessionEpoch = 0, -1
 			}
 		}
-		hit := f.next(r, body, topicName)
+		hit := f.matchFault(r, body, topicName)
 		if hit == nil {
 			return serve(ctx, api, r, body)
 		}
@@ -102,60 +105,60 @@ func (f *faults) around(serve ServeFunc, topicName func(id [16]byte) string) Ser
 		case <-time.After(time.Duration(hit.DelayMs) * time.Millisecond):
 		case <-ctx.Done():
 		}
-		return hit.answer(ctx, api, body, func() handlers.Answer { return serve(ctx, api, r, body) })
+		return hit.inject(ctx, api, body, func() handlers.Answer { return serve(ctx, api, r, body) })
 	}
 }
 
-// next is the first fault that the request is to have; nil: none.
-func (f *faults) next(r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string) *fault {
+// matchFault returns the first fault that fires for the request, or nil.
+func (f *faultInjector) matchFault(r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string) *fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.all) == 0 {
+	if len(f.rules) == 0 {
 		return nil
 	}
-	said := whatIsNamed(body, topicName)
-	for _, one := range f.all {
-		if one.Times > 0 && one.Fired == one.Times || !one.concerns(r, said) || one.Chance > 0 && one.chance.Float64() >= one.Chance {
+	resources := extractResources(body, topicName)
+	for _, rule := range f.rules {
+		if rule.Times > 0 && rule.Fired == rule.Times || !rule.matches(r, resources) || rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
 			continue
 		}
-		one.Fired++
-		return one
+		rule.Fired++
+		return rule
 	}
 	return nil
 }
 
-func (f *fault) concerns(r *handlers.Request, said named) bool {
-	return (f.API == "" || f.API == protocol.APIName(r.Key)) && (f.Client == "" || f.Client == r.ClientID) &&
-		(f.Group == "" || slices.Contains(said.groups, f.Group)) && said.has(f.Topic, f.Partition)
+func (f *fault) matches(r *handlers.Request, resources requestResources) bool {
+	return (f.API == "" || f.API == protocol.APIName(r.Key)) && (f.ClientID == "" || f.ClientID == r.ClientID) &&
+		(f.Group == "" || slices.Contains(resources.groups, f.Group)) && resources.contains(f.Topic, f.Partition)
 }
 
-// answer is what the client gets, after the delay.
-func (f *fault) answer(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Answer) handlers.Answer {
+// inject applies the fault's error, disconnect or leader override and returns the result.
+func (f *fault) inject(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Answer) handlers.Answer {
 	produce, ok := body.(*kmsg.ProduceRequest)
-	unanswered := ok && produce.Acks == 0
+	acksZero := ok && produce.Acks == 0
 	switch {
-	case f.Cut == cutBefore, f.Error != "" && unanswered:
-		return handlers.Answer{Close: errFault}
+	case f.Disconnect == disconnectBefore, f.Error != "" && acksZero:
+		return handlers.Answer{Close: errInjectedDisconnect}
 	case f.Error != "":
-		return handlers.Answer{Now: refusalOf(api, body, f.code)}
+		return handlers.Answer{Now: buildErrorResponse(api, body, f.code)}
 	}
-	answer := serve()
-	if f.Cut == cutAfter {
-		if resp := await(ctx, answer); resp != nil {
-			resp.AppendTo(nil) // lets go of records
+	result := serve()
+	if f.Disconnect == disconnectAfter {
+		if resp := awaitResponse(ctx, result); resp != nil {
+			resp.AppendTo(nil) // Encoding releases the record sources.
 		}
-		return handlers.Answer{Close: errFault}
+		return handlers.Answer{Close: errInjectedDisconnect}
 	}
-	if resp, ok := answer.Now.(*kmsg.MetadataResponse); ok && f.Leader != nil {
-		f.mislead(resp)
+	if resp, ok := result.Now.(*kmsg.MetadataResponse); ok && f.Leader != nil {
+		f.overrideLeader(resp)
 	}
-	return answer
+	return result
 }
 
-var errFault = errors.New("a fault that a test asked for")
+var errInjectedDisconnect = errors.New("disconnect injected by the test API")
 
-// mislead names another leader.
-func (f *fault) mislead(resp *kmsg.MetadataResponse) {
+// overrideLeader replaces the leader of the matching partitions in resp.
+func (f *fault) overrideLeader(resp *kmsg.MetadataResponse) {
 	for t := range resp.Topics {
 		topic := &resp.Topics[t]
 		for p := range topic.Partitions {
@@ -166,31 +169,32 @@ func (f *fault) mislead(resp *kmsg.MetadataResponse) {
 	}
 }
 
-// await is the response when it is there; nil: none is due, or the connection has ended.
-func await(ctx context.Context, a handlers.Answer) kmsg.Response {
+// awaitResponse blocks until a handler's result is complete. It returns nil if the request has no
+// response, and may return nil if the connection has closed.
+func awaitResponse(ctx context.Context, a handlers.Answer) kmsg.Response {
 	switch {
 	case a.Later != nil:
 		return a.Later(ctx)
 	case a.Delayed == nil:
 		return a.Now
 	}
-	made := make(chan kmsg.Response, 1)
-	a.Delayed.Begin(func(look func() kmsg.Response) {
-		if resp := look(); resp != nil {
-			made <- resp
+	completed := make(chan kmsg.Response, 1)
+	a.Delayed.Begin(func(tryComplete func() kmsg.Response) {
+		if resp := tryComplete(); resp != nil {
+			completed <- resp
 		}
 	})
 	select {
-	case resp := <-made:
+	case resp := <-completed:
 		return resp
 	case <-ctx.Done():
 		a.Delayed.End()
-		return <-made
+		return <-completed
 	}
 }
 
-// ServeHTTP has tests in any language say what is to go wrong.
-func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP implements /faults: GET lists the faults, POST adds one and DELETE removes all.
+func (f *faultInjector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodDelete {
 		f.clear()
 		w.WriteHeader(http.StatusNoContent)
@@ -200,36 +204,36 @@ func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	switch r.Method {
 	case http.MethodGet:
-		httpserver.WriteJSON(w, http.StatusOK, append([]*fault{}, f.all...))
+		httpserver.WriteJSON(w, http.StatusOK, append([]*fault{}, f.rules...))
 	case http.MethodPost:
-		f.add(w, r)
+		f.addFault(w, r)
 	default:
-		http.Error(w, "GET, POST or DELETE", http.StatusMethodNotAllowed)
+		http.Error(w, "method must be GET, POST or DELETE", http.StatusMethodNotAllowed)
 	}
 }
 
-func (f *faults) clear() {
+func (f *faultInjector) clear() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.all = nil
+	f.rules = nil
 }
 
-// add is called with mu held.
-func (f *faults) add(w http.ResponseWriter, r *http.Request) {
-	one := &fault{}
-	err := readJSON(w, r, one)
+// addFault adds the fault in the request body. The caller must hold mu.
+func (f *faultInjector) addFault(w http.ResponseWriter, r *http.Request) {
+	rule := &fault{}
+	err := readJSON(w, r, rule)
 	if err == nil {
-		err = one.validate()
+		err = rule.validate()
 	}
-	if err == nil && len(f.all) == mostFaults {
-		err = fmt.Errorf("there are %d already", mostFaults)
+	if err == nil && len(f.rules) == maxFaults {
+		err = fmt.Errorf("too many faults (limit %d)", maxFaults)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	f.last++
-	one.ID, one.Fired, one.chance = f.last, 0, rand.New(rand.NewPCG(one.Seed, 0)) //nolint:gosec // a test wants the same again
-	f.all = append(f.all, one)
-	httpserver.WriteJSON(w, http.StatusCreated, one)
+	f.lastID++
+	rule.ID, rule.Fired, rule.rng = f.lastID, 0, rand.New(rand.NewPCG(rule.Seed, 0)) //nolint:gosec // Faults must be reproducible from the seed.
+	f.rules = append(f.rules, rule)
+	httpserver.WriteJSON(w, http.StatusCreated, rule)
 }

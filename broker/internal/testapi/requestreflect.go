@@ -11,17 +11,18 @@ import (
 	"minikafka/protocol"
 )
 
-// Faults read requests of every API, and refuse them, by the names that kmsg's fields have: it takes time, but only where tests ask for it.
+// This file inspects requests and builds error responses for any API by reflecting on kmsg field
+// names. That is slow, but it runs only when faults are configured.
 
-// named is what a request names.
-type named struct {
-	topics map[string][]int32 // partitions; none: the whole topic
-	groups []string
-	all    bool // Metadata of all topics
+// requestResources holds the topics, partitions and groups that a request references.
+type requestResources struct {
+	topics    map[string][]int32 // Partitions by topic; empty means the whole topic.
+	groups    []string
+	allTopics bool // The request is a Metadata request for all topics.
 }
 
-func (n named) has(topic string, partition *int32) bool {
-	if topic == "" && partition == nil || n.all {
+func (n requestResources) contains(topic string, partition *int32) bool {
+	if topic == "" && partition == nil || n.allTopics {
 		return true
 	}
 	for name, partitions := range n.topics {
@@ -32,17 +33,17 @@ func (n named) has(topic string, partition *int32) bool {
 	return false
 }
 
-func whatIsNamed(body kmsg.Request, topicName func(id [16]byte) string) named {
-	n := named{topics: map[string][]int32{}}
+func extractResources(body kmsg.Request, topicName func(id [16]byte) string) requestResources {
+	n := requestResources{topics: map[string][]int32{}}
 	if m, ok := body.(*kmsg.MetadataRequest); ok {
-		n.all = m.Topics == nil
+		n.allTopics = m.Topics == nil
 	}
 	n.collect(reflect.ValueOf(body).Elem(), "", topicName)
 	return n
 }
 
-// collect looks at a struct of a request; topic is the one that it is a part of.
-func (n *named) collect(v reflect.Value, topic string, topicName func(id [16]byte) string) {
+// collect adds the resources in the struct v, recursively. topic is the enclosing topic, if any.
+func (n *requestResources) collect(v reflect.Value, topic string, topicName func(id [16]byte) string) {
 	if id := v.FieldByName("TopicID"); id.IsValid() && !id.IsZero() {
 		topic = topicName(id.Interface().([16]byte))
 	}
@@ -50,7 +51,7 @@ func (n *named) collect(v reflect.Value, topic string, topicName func(id [16]byt
 		topic = name.String()
 	}
 	if topic != "" {
-		n.topics[topic] = append(n.topics[topic], numbersIn(v)...)
+		n.topics[topic] = append(n.topics[topic], partitionIDs(v)...)
 	}
 	for i := range v.NumField() {
 		field := v.Field(i)
@@ -71,81 +72,84 @@ func (n *named) collect(v reflect.Value, topic string, topicName func(id [16]byt
 	}
 }
 
-func numbersIn(v reflect.Value) []int32 {
-	if one := v.FieldByName("Partition"); one.IsValid() && one.Kind() == reflect.Int32 {
-		return []int32{int32(one.Int())}
+func partitionIDs(v reflect.Value) []int32 {
+	if field := v.FieldByName("Partition"); field.IsValid() && field.Kind() == reflect.Int32 {
+		return []int32{int32(field.Int())}
 	}
-	if several := v.FieldByName("Partitions"); several.IsValid() && several.Type() == reflect.TypeFor[[]int32]() {
-		return several.Interface().([]int32)
+	if field := v.FieldByName("Partitions"); field.IsValid() && field.Type() == reflect.TypeFor[[]int32]() {
+		return field.Interface().([]int32)
 	}
 	return nil
 }
 
-// refusalOf is an answer that has the code for all that the request names.
-func refusalOf(api handlers.API, body kmsg.Request, code int16) kmsg.Response {
+// buildErrorResponse returns a response with the given error code for every entry in the request.
+func buildErrorResponse(api handlers.API, body kmsg.Request, code int16) kmsg.Response {
 	resp := body.ResponseKind()
-	rows := refuseRows(reflect.ValueOf(body).Elem(), reflect.ValueOf(resp).Elem(), code)
+	hasEntries := fillErrorEntries(reflect.ValueOf(body).Elem(), reflect.ValueOf(resp).Elem(), code)
 	if fetch, ok := resp.(*kmsg.FetchResponse); ok {
-		if rows { // clients look at nothing else where all of a Fetch is refused
+		if hasEntries { // Clients ignore partition errors if the top-level error is set.
 			fetch.ErrorCode = 0
 		}
 		return &protocol.FetchResponse{FetchResponse: fetch}
 	}
-	told := false
-	protocol.EachErrorCode(resp, body.GetVersion(), func(int16) { told = true })
-	if !told { // its rows are built otherwise than the request's
+	hasError := false
+	protocol.EachErrorCode(resp, body.GetVersion(), func(int16) { hasError = true })
+	if !hasError { // The response's structure does not mirror the request's.
 		return api.Refused(body.GetVersion(), kerr.TypedErrorForCode(code))
 	}
 	return resp
 }
 
-// refuseRows makes the rows of an answer, one for each of the request's, and says whether there are any.
-func refuseRows(asked, answer reflect.Value, code int16) (rows bool) {
-	if own := answer.FieldByName("ErrorCode"); own.IsValid() {
-		own.SetInt(int64(code))
+// fillErrorEntries adds an error entry to resp for each entry in req, and reports whether it added
+// any.
+func fillErrorEntries(req, resp reflect.Value, code int16) (hasEntries bool) {
+	if errorCode := resp.FieldByName("ErrorCode"); errorCode.IsValid() {
+		errorCode.SetInt(int64(code))
 	}
-	for i := range answer.NumField() {
-		field, name := answer.Field(i), answer.Type().Field(i).Name
+	for i := range resp.NumField() {
+		field, name := resp.Field(i), resp.Type().Field(i).Name
 		if field.Kind() != reflect.Slice || field.Type().Elem().Kind() != reflect.Struct {
 			continue
 		}
-		from := asked.FieldByName(name)
+		from := req.FieldByName(name)
 		if _, coded := field.Type().Elem().FieldByName("ErrorCode"); coded && (!from.IsValid() || from.Len() == 0) {
-			from = firstArray(asked) // some have other names: CoordinatorKeys and Coordinators
+			// The field names may differ, as with CoordinatorKeys and Coordinators.
+			from = firstNonEmptyArray(req)
 		}
 		if !from.IsValid() {
 			continue
 		}
 		for i := range from.Len() {
-			row := reflect.New(field.Type().Elem())
-			row.Interface().(interface{ Default() }).Default()
-			sameNames(from.Index(i), row.Elem())
+			entry := reflect.New(field.Type().Elem())
+			entry.Interface().(interface{ Default() }).Default()
+			copyKeyFields(from.Index(i), entry.Elem())
 			if from.Index(i).Kind() == reflect.Struct {
-				refuseRows(from.Index(i), row.Elem(), code)
-			} else if own := row.Elem().FieldByName("ErrorCode"); own.IsValid() {
-				own.SetInt(int64(code))
+				fillErrorEntries(from.Index(i), entry.Elem(), code)
+			} else if errorCode := entry.Elem().FieldByName("ErrorCode"); errorCode.IsValid() {
+				errorCode.SetInt(int64(code))
 			}
-			field.Set(reflect.Append(field, row.Elem()))
-			rows = true
+			field.Set(reflect.Append(field, entry.Elem()))
+			hasEntries = true
 		}
 	}
-	return rows
+	return hasEntries
 }
 
-// firstArray is the first that is not empty, if there is one.
-func firstArray(asked reflect.Value) reflect.Value {
-	for i := range asked.NumField() {
-		if f := asked.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Uint8 && f.Len() > 0 {
+// firstNonEmptyArray returns the first non-empty array field of req, or the zero Value.
+func firstNonEmptyArray(req reflect.Value) reflect.Value {
+	for i := range req.NumField() {
+		if f := req.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Uint8 && f.Len() > 0 {
 			return f
 		}
 	}
 	return reflect.Value{}
 }
 
-// sameNames copies what names a row: of a struct the fields that both have, else the value itself.
-func sameNames(from, row reflect.Value) {
+// copyKeyFields copies the identifying fields of a request entry to a response entry. If from is a
+// scalar, it is stored in the first key field of the same type.
+func copyKeyFields(from, entry reflect.Value) {
 	for _, name := range []string{"Topic", "TopicID", "Partition", "Group", "Key", "TransactionalID", "ResourceType", "ResourceName", "MemberID", "InstanceID"} {
-		to := row.FieldByName(name)
+		to := entry.FieldByName(name)
 		if from.Kind() == reflect.Struct {
 			if same := from.FieldByName(name); same.IsValid() && to.IsValid() && same.Type() == to.Type() {
 				to.Set(same)

@@ -12,33 +12,33 @@ import (
 	"minikafka/protocol"
 )
 
-// fill has one element in every array of a request, and "t" in every text.
-func fill(v reflect.Value) {
+// populateRequest adds one element to every array in a request and sets every string to "t".
+func populateRequest(v reflect.Value) {
 	for i := range v.NumField() {
 		switch field := v.Field(i); {
 		case field.Kind() == reflect.String:
 			field.SetString("t")
 		case field.Kind() == reflect.Slice && field.Type().Elem().Kind() != reflect.Uint8:
-			one := reflect.New(field.Type().Elem())
-			switch one.Elem().Kind() { //nolint:exhaustive // of others the zero value will do
+			elem := reflect.New(field.Type().Elem())
+			switch elem.Elem().Kind() { //nolint:exhaustive // Other kinds keep their zero value.
 			case reflect.Struct:
-				fill(one.Elem())
+				populateRequest(elem.Elem())
 			case reflect.String:
-				one.Elem().SetString("t")
+				elem.Elem().SetString("t")
 			}
-			field.Set(reflect.Append(field, one.Elem()))
+			field.Set(reflect.Append(field, elem.Elem()))
 		}
 	}
 }
 
-func TestRequestsOfEveryAPICanBeRefused(t *testing.T) {
+func TestBuildErrorResponseSupportsEveryAPI(t *testing.T) {
 	for _, a := range handlers.Table {
 		for version := a.Min; version <= a.Max; version++ {
 			req := kmsg.RequestForKey(a.Key)
 			req.SetVersion(version)
-			fill(reflect.ValueOf(req).Elem())
-			whatIsNamed(req, func([16]byte) string { return "t" })
-			resp := refusalOf(a, req, kerr.InvalidRequest.Code)
+			populateRequest(reflect.ValueOf(req).Elem())
+			extractResources(req, func([16]byte) string { return "t" })
+			resp := buildErrorResponse(a, req, kerr.InvalidRequest.Code)
 			codes := 0
 			protocol.EachErrorCode(resp, version, func(int16) { codes++ })
 			require.Positive(t, codes, "%s v%d", protocol.APIName(a.Key), version)

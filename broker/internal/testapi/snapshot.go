@@ -20,8 +20,8 @@ import (
 	"minikafka/txncoord"
 )
 
-// snapshot is all that a test begins with (docs/guides/fault-injection.md): topics with their configurations, their records as they were on disk,
-// and what groups had committed. It is in memory, and never changes.
+// snapshot is an immutable in-memory copy of all topics with their configs and record batches, and
+// of all committed offsets (see docs/guides/fault-injection.md).
 type snapshot struct {
 	topics  []kmsg.CreateTopicsRequestTopic
 	logs    map[logstore.TopicPartition]*logstore.Copy
@@ -30,25 +30,28 @@ type snapshot struct {
 	bytes   int64
 }
 
-// refusal is why something cannot be done for a test, and not the broker's fault.
-type refusal string
+// conflictError is a failed precondition of a test API request. It is reported as 409 Conflict.
+type conflictError string
 
-func (r refusal) Error() string { return string(r) }
+func (r conflictError) Error() string { return string(r) }
 
 const (
-	// endOfTransactions is how long a snapshot waits for them: the markers are written after the client was told that it has committed.
-	endOfTransactions = 5 * time.Second
-	// mostCopied is how many partitions can be made at once.
-	mostCopied = 10_000
-	// emptyBytes is what a snapshot of nothing counts for: its name may be so long.
-	emptyBytes = httpserver.MaxHeaderBytes
-	// topicBytes and partitionBytes are about what they take without records.
+	// openTxnTimeout is how long a snapshot waits for open transactions. Markers are written after
+	// the commit has been acknowledged to the client.
+	openTxnTimeout = 5 * time.Second
+	// maxSnapshotPartitions is the number of partitions that one CreateTopics request can create.
+	maxSnapshotPartitions = 10_000
+	// snapshotOverheadBytes is the size charged for an empty snapshot; it is the maximum length of
+	// a name.
+	snapshotOverheadBytes = httpserver.MaxHeaderBytes
+	// topicBytes and partitionBytes estimate the memory per topic and partition, excluding records.
 	topicBytes, partitionBytes = 512, 128
-	// mostRestores is how often a restore begins anew because a client has made a topic meanwhile.
-	mostRestores = 100
+	// maxRestoreAttempts limits the retries of a restore that races with topic creation by a
+	// client.
+	maxRestoreAttempts = 100
 )
 
-// serveSnapshot keeps all topics and groups under a name, or forgets all snapshots.
+// serveSnapshot implements /snapshot: POST takes a named snapshot and DELETE removes all snapshots.
 func (a *API) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodDelete {
 		a.mu.Lock()
@@ -57,14 +60,14 @@ func (a *API) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	a.serveInTurn(w, r, func(ctx context.Context, name string) (any, error) {
-		others := int64(0)
+	a.serveExclusive(w, r, func(ctx context.Context, name string) (any, error) {
+		usedBytes := int64(0)
 		for other, s := range a.snapshots {
 			if other != name {
-				others += s.bytes
+				usedBytes += s.bytes
 			}
 		}
-		s, err := a.snapshot(ctx, a.opts.MaxSnapshotBytes-others)
+		s, err := a.takeSnapshot(ctx, a.opts.MaxSnapshotBytes-usedBytes)
 		if err != nil {
 			return nil, err
 		}
@@ -76,68 +79,70 @@ func (a *API) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// serveRestore has the broker be as it was when a snapshot was taken.
+// serveRestore implements /restore, which resets the broker to a named snapshot.
 func (a *API) serveRestore(w http.ResponseWriter, r *http.Request) {
-	a.serveInTurn(w, r, func(ctx context.Context, name string) (any, error) {
+	a.serveExclusive(w, r, func(ctx context.Context, name string) (any, error) {
 		s := a.snapshots[name]
 		if s == nil {
-			return nil, refusal(fmt.Sprintf("there is no snapshot %q: POST /snapshot takes one", name))
+			return nil, conflictError(fmt.Sprintf("snapshot %q not found; create it with POST /snapshot", name))
 		}
 		return nil, a.restore(ctx, s)
 	})
 }
 
-// snapshot copies everything, if there is room for it.
-func (a *API) snapshot(ctx context.Context, room int64) (*snapshot, error) {
+// takeSnapshot copies all topics and committed offsets. It fails if they exceed maxBytes.
+func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, error) {
 	image := a.node.Cluster.Image()
-	if err := a.isAlone(image); err != nil {
+	if err := a.checkSingleBroker(image); err != nil {
 		return nil, err
 	}
-	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Copy{}, bytes: emptyBytes}
-	if movable, ok := a.opts.Clock.(*clock.Movable); ok {
-		s.era = movable.Era()
+	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Copy{}, bytes: snapshotOverheadBytes}
+	if offsetClock, ok := a.opts.Clock.(*clock.Movable); ok {
+		s.era = offsetClock.Era()
 	}
-	partitions, err := a.copied(ctx, image, s)
+	partitions, err := a.collectTopics(ctx, image, s)
 	if err != nil {
 		return nil, err
 	}
-	if s.offsets, err = a.committedOffsets(ctx); err != nil { // before the records: a group has read what it commits
+	// Read offsets before records, so that no offset is beyond the copied log end.
+	if s.offsets, err = a.committedOffsets(ctx); err != nil {
 		return nil, err
 	}
 	for i := range s.offsets {
 		s.bytes += int64(s.offsets[i].Size())
 	}
-	ends := make([]int64, len(partitions))
+	lastStableOffsets := make([]int64, len(partitions))
 	for i, p := range partitions {
-		_, _, ends[i], _ = p.Offsets()
+		_, _, lastStableOffsets[i], _ = p.Offsets()
 		s.bytes += p.Log().SizeBytes()
 	}
-	if s.bytes > room {
-		return nil, refusal(fmt.Sprintf("a snapshot would take %d bytes, and there is room for %d: DELETE /snapshot forgets all others", s.bytes, room))
+	if s.bytes > maxBytes {
+		return nil, conflictError(fmt.Sprintf("snapshot needs %d bytes but only %d are available; free memory with DELETE /snapshot", s.bytes, maxBytes))
 	}
 	for i, p := range partitions {
-		if s.logs[p.TopicPartition()], err = p.Log().Copy(ends[i]); err != nil {
+		if s.logs[p.TopicPartition()], err = p.Log().Copy(lastStableOffsets[i]); err != nil {
 			return nil, fmt.Errorf("copying %s: %w", p.TopicPartition(), err)
 		}
 	}
 	return s, nil
 }
 
-// isAlone: other brokers' logs are not here.
-func (a *API) isAlone(image *metadata.Image) error {
+// checkSingleBroker returns an error unless this node is the only broker, and so hosts every log.
+func (a *API) checkSingleBroker(image *metadata.Image) error {
 	switch {
 	case a.node.Partitions == nil:
-		return refusal("this node is a controller, and has no topics")
+		return conflictError("snapshots are not supported on a dedicated controller")
 	case image.BrokerCount() != 1:
-		return refusal(fmt.Sprintf("this cluster has %d brokers: only one that is alone can be copied", image.BrokerCount()))
+		return conflictError(fmt.Sprintf("snapshots require a single-broker cluster; this cluster has %d brokers", image.BrokerCount()))
 	}
 	return nil
 }
 
-// copied notes the topics, and returns the partitions whose records are to be copied, when no transaction is open. Those of the
-// coordinators are not: their members and transactions would be nobody's.
-func (a *API) copied(ctx context.Context, image *metadata.Image, s *snapshot) (list []*replication.Partition, err error) {
-	ctx, cancel := context.WithTimeout(ctx, endOfTransactions)
+// collectTopics adds the topic definitions to s, waits for open transactions and returns the
+// partitions to copy. It excludes the coordinators' internal topics, whose group members and
+// transactions would be stale after a restore.
+func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snapshot) (list []*replication.Partition, err error) {
+	ctx, cancel := context.WithTimeout(ctx, openTxnTimeout)
 	defer cancel()
 	total := 0
 	for t := range image.Topics() {
@@ -155,9 +160,9 @@ func (a *API) copied(ctx context.Context, image *metadata.Image, s *snapshot) (l
 			}
 			p := a.node.Partitions.Partition(t.Name, int32(i))
 			if p == nil || p.Log() == nil || p.CheckEpoch(-1) != nil {
-				return nil, fmt.Errorf("partition %d of %s cannot be read", i, t.Name)
+				return nil, fmt.Errorf("partition %d of topic %s is not readable", i, t.Name)
 			}
-			if err := transactionsEnded(ctx, p); err != nil {
+			if err := awaitNoOpenTransactions(ctx, p); err != nil {
 				return nil, err
 			}
 			if t.Name != groupcoord.Topic && t.Name != txncoord.Topic {
@@ -165,29 +170,29 @@ func (a *API) copied(ctx context.Context, image *metadata.Image, s *snapshot) (l
 			}
 		}
 	}
-	if total > mostCopied {
-		return nil, refusal(fmt.Sprintf("there are %d partitions: %d are the most that can be made again at once", total, mostCopied))
+	if total > maxSnapshotPartitions {
+		return nil, conflictError(fmt.Sprintf("too many partitions for a snapshot: %d (limit %d)", total, maxSnapshotPartitions))
 	}
 	return list, nil
 }
 
-func transactionsEnded(ctx context.Context, p *replication.Partition) error {
+func awaitNoOpenTransactions(ctx context.Context, p *replication.Partition) error {
 	changed := make(chan struct{}, 1)
 	defer p.Watch(changed)()
 	for {
-		_, end, stable, _ := p.Offsets()
-		if stable == end {
+		_, highWatermark, lastStable, _ := p.Offsets()
+		if lastStable == highWatermark {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return refusal(fmt.Sprintf("a transaction is open in %s since offset %d: end it before", p.TopicPartition(), stable))
+			return conflictError(fmt.Sprintf("partition %s has an open transaction at offset %d; commit or abort it first", p.TopicPartition(), lastStable))
 		}
 	}
 }
 
-// committedOffsets are those of all groups, when all are loaded.
+// committedOffsets returns the offsets of all groups, retrying while the coordinator is loading.
 func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.Committed, error) {
 	for {
 		all, failure := a.node.Groups.Committed(ctx)
@@ -197,14 +202,14 @@ func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.Committed, err
 		select {
 		case <-time.After(time.Millisecond):
 		case <-ctx.Done():
-			return nil, fmt.Errorf("reading the offsets of groups: %w", failure)
+			return nil, fmt.Errorf("failed to read committed offsets: %w", failure)
 		}
 	}
 }
 
-// restore makes all topics again. For clients they are others: they were deleted, and have new ids.
+// restore deletes all topics and recreates them from s. The restored topics have new topic IDs.
 func (a *API) restore(ctx context.Context, s *snapshot) error {
-	if err := a.isAlone(a.node.Cluster.Image()); err != nil {
+	if err := a.checkSingleBroker(a.node.Cluster.Image()); err != nil {
 		return err
 	}
 	copies := maps.Clone(s.logs)
@@ -222,34 +227,35 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 	}
 	a.faults.clear()
 	defer a.node.Partitions.Fill(nil)
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		a.node.Partitions.Fill(nil)
-		if err := a.deleteTopics(ctx); err != nil {
+		if err := a.deleteAllTopics(ctx); err != nil {
 			return err
 		}
-		if movable, ok := a.opts.Clock.(*clock.Movable); ok {
-			movable.Relive(s.era)
+		if offsetClock, ok := a.opts.Clock.(*clock.Movable); ok {
+			offsetClock.Relive(s.era)
 		}
 		a.node.Partitions.Fill(copies)
-		err := a.makeAgain(ctx, s.topics)
+		err := a.createTopics(ctx, s.topics)
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, kerr.TopicAlreadyExists) || try == mostRestores { // a client may have asked for a topic, which makes it
+		// Retry only if a client has auto-created a topic.
+		if !errors.Is(err, kerr.TopicAlreadyExists) || attempt == maxRestoreAttempts {
 			return err
 		}
 	}
 	for tp := range copies {
 		if p := a.node.Partitions.Partition(tp.Topic, tp.Partition); p == nil || p.CheckEpoch(-1) != nil {
-			return fmt.Errorf("%s was not written: the broker's log says why", tp)
+			return fmt.Errorf("failed to restore partition %s; see the broker log", tp)
 		}
 	}
 	_, err := a.committedOffsets(ctx)
 	return err
 }
 
-// makeAgain creates topics. After an error some of them may be there.
-func (a *API) makeAgain(ctx context.Context, topics []kmsg.CreateTopicsRequestTopic) error {
+// createTopics creates the given topics. On error, some of them may have been created.
+func (a *API) createTopics(ctx context.Context, topics []kmsg.CreateTopicsRequestTopic) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis, req.Topics = 7, int32(controllerTimeout.Milliseconds()), topics
 	resp, err := a.node.Cluster.Request(ctx, req)

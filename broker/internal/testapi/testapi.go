@@ -57,7 +57,7 @@ type Node struct {
 // API implements the test endpoints. A nil *API represents a disabled test API.
 type API struct {
 	opts   Options
-	faults faults
+	faults faultInjector
 
 	mu        sync.Mutex // Serializes reset, snapshot and restore, and guards the fields below.
 	node      Node
@@ -76,7 +76,7 @@ func (a *API) Wrap(serve ServeFunc, image func() *metadata.Image) ServeFunc {
 	if a == nil {
 		return serve
 	}
-	return a.faults.around(serve, func(id [16]byte) string {
+	return a.faults.wrapHandler(serve, func(id [16]byte) string {
 		if t := image().TopicByID(id); t != nil {
 			return t.Name
 		}
@@ -93,67 +93,69 @@ func (a *API) Mount(mux *http.ServeMux) {
 	} {
 		if a == nil {
 			serve = func(w http.ResponseWriter, _ *http.Request) {
-				http.Error(w, "this broker does nothing for tests: "+config.HTTPFaults.Name()+"=true allows it", http.StatusForbidden)
+				http.Error(w, "test API is disabled; set "+config.HTTPFaults.Name()+"=true to enable it", http.StatusForbidden)
 			}
 		}
 		mux.HandleFunc(path, serve)
 	}
 }
 
-// readJSON takes the body of a request. What it does not know is an error: a test that is spelt wrong must not pass.
+// readJSON decodes the request body. It rejects unknown fields, so that a typo cannot make a test
+// pass.
 func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
-	in := json.NewDecoder(http.MaxBytesReader(w, r.Body, httpserver.MaxHeaderBytes))
-	in.DisallowUnknownFields()
-	return in.Decode(into)
+	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, httpserver.MaxHeaderBytes))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(into)
 }
 
-// mostAhead is as far as the clock goes.
-const mostAhead = 100 * 365 * 24 * time.Hour
+// maxClockOffset limits how far the clock can be advanced in total.
+const maxClockOffset = 100 * 365 * 24 * time.Hour
 
-// serveClock tells the broker's time, and moves it ahead.
+// serveClock implements /clock: GET returns the broker's time and POST advances it.
 func (a *API) serveClock(w http.ResponseWriter, r *http.Request) {
-	movable, ok := a.opts.Clock.(*clock.Movable)
+	offsetClock, ok := a.opts.Clock.(*clock.Movable)
 	if !ok {
-		http.Error(w, "the program around this broker has its own clock for it", http.StatusNotImplemented)
+		http.Error(w, "cannot advance a custom clock supplied by the embedding program", http.StatusNotImplemented)
 		return
 	}
 	switch r.Method {
 	case http.MethodGet:
 	case http.MethodPost:
-		var asked struct {
+		var req struct {
 			AdvanceMs int64 `json:"advanceMs"`
 		}
-		err := readJSON(w, r, &asked)
-		if most := (mostAhead - clock.Ahead(movable)).Milliseconds(); err == nil && (asked.AdvanceMs <= 0 || asked.AdvanceMs > most) {
-			err = fmt.Errorf("advanceMs is from 1 to %d", most)
+		err := readJSON(w, r, &req)
+		if maxAdvance := (maxClockOffset - clock.Ahead(offsetClock)).Milliseconds(); err == nil && (req.AdvanceMs <= 0 || req.AdvanceMs > maxAdvance) {
+			err = fmt.Errorf("advanceMs must be between 1 and %d", maxAdvance)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		movable.Advance(time.Duration(asked.AdvanceMs) * time.Millisecond)
+		offsetClock.Advance(time.Duration(req.AdvanceMs) * time.Millisecond)
 	default:
-		http.Error(w, "GET or POST", http.StatusMethodNotAllowed)
+		http.Error(w, "method must be GET or POST", http.StatusMethodNotAllowed)
 		return
 	}
-	httpserver.WriteJSON(w, http.StatusOK, map[string]any{"now": movable.Now().UTC().Truncate(time.Millisecond), "aheadMs": clock.Ahead(movable).Milliseconds()})
+	httpserver.WriteJSON(w, http.StatusOK, map[string]any{"now": offsetClock.Now().UTC().Truncate(time.Millisecond), "aheadMs": clock.Ahead(offsetClock).Milliseconds()})
 }
 
 func (a *API) serveReset(w http.ResponseWriter, r *http.Request) {
-	a.serveInTurn(w, r, func(ctx context.Context, _ string) (any, error) { return nil, a.reset(ctx) })
+	a.serveExclusive(w, r, func(ctx context.Context, _ string) (any, error) { return nil, a.reset(ctx) })
 }
 
-// serveInTurn serves what concerns all topics: one request at a time, and each to its end. A client that has gone before its turn may
-// have begun another test.
-func (a *API) serveInTurn(w http.ResponseWriter, r *http.Request, do func(ctx context.Context, name string) (answer any, err error)) {
-	var asked struct {
+// serveExclusive runs a reset, snapshot or restore, one at a time and to completion. It skips the
+// operation if the client disconnected while waiting, since that client may have started another
+// test.
+func (a *API) serveExclusive(w http.ResponseWriter, r *http.Request, do func(ctx context.Context, name string) (result any, err error)) {
+	var req struct {
 		Name string `json:"name"`
 	}
 	if r.Method != http.MethodPost {
-		http.Error(w, "POST", http.StatusMethodNotAllowed)
+		http.Error(w, "method must be POST", http.StatusMethodNotAllowed)
 		return
 	}
-	if err := readJSON(w, r, &asked); err != nil && !errors.Is(err, io.EOF) {
+	if err := readJSON(w, r, &req); err != nil && !errors.Is(err, io.EOF) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
@@ -168,37 +170,38 @@ func (a *API) serveInTurn(w http.ResponseWriter, r *http.Request, do func(ctx co
 	if r.Context().Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), turnTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), operationTimeout)
 	defer cancel()
-	answer, err := do(ctx, asked.Name)
-	refused := refusal("")
+	result, err := do(ctx, req.Name)
+	conflict := conflictError("")
 	switch {
-	case errors.As(err, &refused):
+	case errors.As(err, &conflict):
 		http.Error(w, err.Error(), http.StatusConflict)
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
-	case answer != nil:
-		httpserver.WriteJSON(w, http.StatusCreated, answer)
+	case result != nil:
+		httpserver.WriteJSON(w, http.StatusCreated, result)
 	default:
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
-// turnTimeout is far more than any of them takes.
-const turnTimeout = time.Minute
+// operationTimeout is a generous limit for a reset, snapshot or restore.
+const operationTimeout = time.Minute
 
-// reset deletes all topics. Groups and transactions go with those that hold them, and the topics of the start come back.
+// reset removes all faults and topics, then recreates the initial topics. Deleting the internal
+// topics also removes all groups and transactions.
 func (a *API) reset(ctx context.Context) error {
 	a.faults.clear()
-	if err := a.deleteTopics(ctx); err != nil {
+	if err := a.deleteAllTopics(ctx); err != nil {
 		return err
 	}
 	a.opts.CreateInitialTopics(ctx)
 	return nil
 }
 
-// deleteTopics deletes all topics, and nobody remembers them.
-func (a *API) deleteTopics(ctx context.Context) error {
+// deleteAllTopics deletes every topic and clears the handlers' record of recently deleted topics.
+func (a *API) deleteAllTopics(ctx context.Context) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version, req.TimeoutMillis = 6, int32(controllerTimeout.Milliseconds())
 	for t := range a.node.Cluster.Image().Topics() {
@@ -211,7 +214,8 @@ func (a *API) deleteTopics(ctx context.Context) error {
 		return fmt.Errorf("deleting all topics: %w", err)
 	}
 	for _, t := range resp.(*kmsg.DeleteTopicsResponse).Topics {
-		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicID) { // somebody else was faster
+		// The topic may have been deleted concurrently.
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicID) {
 			return fmt.Errorf("deleting topic %s: %w", metadata.UUID(t.TopicID), err)
 		}
 	}

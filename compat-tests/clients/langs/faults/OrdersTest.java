@@ -69,7 +69,7 @@ final class OrdersTest implements AutoCloseable {
 
     void anAnswerIsLost() throws Exception {
         broker("/faults", """
-            {"api": "Produce", "topic": "orders", "cut": "after", "times": 1}""");
+            {"api": "Produce", "topic": "orders", "disconnect": "after", "times": 1}""");
         send("a pen"); // twice: the broker knows the second one
         send("a book");
         read("a pen", "a book");

@@ -59,7 +59,7 @@ test('a leader moves', async () => {
 })
 
 test('an answer is lost', async () => {
-  await broker('/faults', { api: 'Produce', topic: 'orders', cut: 'after', times: 1 })
+  await broker('/faults', { api: 'Produce', topic: 'orders', disconnect: 'after', times: 1 })
   await send('a pen') // twice: the broker knows the second one
   await send('a book')
   await read('a pen', 'a book')

@@ -57,7 +57,7 @@ class Orders(Clients):
         self.assertEqual(self.read(), "a pen")
 
     def test_an_answer_is_lost(self):
-        broker("/faults", api="Produce", topic="orders", cut="after", times=1)
+        broker("/faults", api="Produce", topic="orders", disconnect="after", times=1)
         self.send("a pen")  # twice: the broker knows the second one
         self.send("a book")
         self.assertEqual([self.read(), self.read()], ["a pen", "a book"])

@@ -17,10 +17,12 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestABrokerOfAClusterRefusesClientsUntilItCanAnswer: a client that asks it while it catches up goes on to another one.
-func TestABrokerOfAClusterRefusesClientsUntilItCanAnswer(t *testing.T) {
-	address := fmt.Sprintf("127.19.%d.%d:19093", os.Getpid()>>8&255, os.Getpid()&255) // no other test has it, nor another run of this one
-	first, err := startWith(t, vfs.NewMem(), "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+// While a broker catches up with the metadata, clients must get ECONNREFUSED so that they try
+// another broker.
+func TestStartingBrokerRefusesConnectionsUntilRegistered(t *testing.T) {
+	// The address is unique to this test and process.
+	address := fmt.Sprintf("127.19.%d.%d:19093", os.Getpid()>>8&255, os.Getpid()&255)
+	first, err := tryStartOnFS(t, vfs.NewMem(), "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")
 	require.NoError(t, err)
 	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: []string{
@@ -28,22 +30,22 @@ func TestABrokerOfAClusterRefusesClientsUntilItCanAnswer(t *testing.T) {
 		"controller.quorum.bootstrap.servers=" + first.ControllerEndpoints()[0].Address(),
 	}})
 	require.NoError(t, err)
-	dials, goOn := make(chan struct{}, 1000), make(chan struct{})
+	dials, resume := make(chan struct{}, 1000), make(chan struct{})
 	b, err := broker.New(broker.Options{Config: values, FS: vfs.NewMem(), Dial: func(ctx context.Context, network, to string) (net.Conn, error) {
 		dials <- struct{}{}
-		<-goOn
+		<-resume
 		return (&net.Dialer{}).DialContext(ctx, network, to)
 	}})
 	require.NoError(t, err)
 	started := make(chan error)
 	go func() { started <- b.Start(t.Context()) }()
 
-	<-dials // it asks the controller for the metadata
+	<-dials // The broker is now blocked connecting to the controller.
 	_, err = net.Dial("tcp", address)
 	require.ErrorIs(t, err, syscall.ECONNREFUSED)
 	_, err = net.Listen("tcp", address)
-	require.ErrorIs(t, err, syscall.EADDRINUSE, "another process with the same port")
-	close(goOn)
+	require.ErrorIs(t, err, syscall.EADDRINUSE, "the port must stay reserved")
+	close(resume)
 	require.NoError(t, <-started)
 	defer func() { require.NoError(t, b.Stop(context.Background())) }()
 	conn, err := net.Dial("tcp", address)
@@ -52,8 +54,8 @@ func TestABrokerOfAClusterRefusesClientsUntilItCanAnswer(t *testing.T) {
 	_, err = conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff}) // ApiVersions v0
 	require.NoError(t, err)
 	require.NoError(t, conn.SetReadDeadline(time.Now().Add(10*time.Second)))
-	answer := make([]byte, 8)
-	_, err = io.ReadFull(conn, answer)
+	response := make([]byte, 8)
+	_, err = io.ReadFull(conn, response)
 	require.NoError(t, err)
-	require.Equal(t, byte(7), answer[7], "the correlation id")
+	require.Equal(t, byte(7), response[7], "correlation ID")
 }

@@ -17,13 +17,13 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// startOn is a broker on a file system in memory.
-func startOn(t *testing.T, fsys vfs.FS, properties ...string) string {
+// startOnFS starts a broker on fsys and returns its address.
+func startOnFS(t *testing.T, fsys vfs.FS, properties ...string) string {
 	t.Helper()
-	return startLogging(t, fsys, slog.New(slog.DiscardHandler), properties...)
+	return startWithLogger(t, fsys, slog.New(slog.DiscardHandler), properties...)
 }
 
-func startLogging(t *testing.T, fsys vfs.FS, logger *slog.Logger, properties ...string) string {
+func startWithLogger(t *testing.T, fsys vfs.FS, logger *slog.Logger, properties ...string) string {
 	t.Helper()
 	overrides := append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)
 	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/d"), Overrides: overrides})
@@ -35,48 +35,48 @@ func startLogging(t *testing.T, fsys vfs.FS, logger *slog.Logger, properties ...
 	return b.Endpoints()[0].Address()
 }
 
-// Logs of a new topic are made after the answer. Whatever of them a crash finds, the topic is there afterwards:
-// the metadata log is the truth, and what is missing is made again.
-func TestANewTopicSurvivesACrashAtEveryStepOfItsMaking(t *testing.T) {
+// A new topic's logs are created after the CreateTopics response. The topic must survive a crash at
+// any point, because the metadata log is the source of truth and missing logs are recreated.
+func TestNewTopicSurvivesCrashDuringLogCreation(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	const partitions = 3
 	for name, options := range map[string]vfs.CrashOptions{
 		"kill": {Unsynced: vfs.KeepAll}, "power": {Unsynced: vfs.KeepNone},
-		"power, random": {Unsynced: vfs.KeepRandom, Seed: 5}, "power, random again": {Unsynced: vfs.KeepRandom, Seed: 6},
+		"power loss, seed 5": {Unsynced: vfs.KeepRandom, Seed: 5}, "power loss, seed 6": {Unsynced: vfs.KeepRandom, Seed: 6},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
 			var mu sync.Mutex
-			answered := false
+			responded := false
 			crashes := map[string]*vfs.Mem{}
-			addr := startOn(t, vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {
+			addr := startOnFS(t, vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {
 				mu.Lock()
 				defer mu.Unlock()
-				if answered && op != vfs.OpRead && strings.Contains(path, "/new-") {
+				if responded && op != vfs.OpRead && strings.Contains(path, "/new-") {
 					crashes[fmt.Sprintf("%s %s %d", op, path, len(crashes))] = mem.CrashClone(options)
 				}
 				return nil
 			}))
-			c := client(t, addr)
+			c := newClient(t, addr)
 			createTopic(t, c, "new", partitions)
 			mu.Lock()
-			answered = true
-			crashes["answered"] = mem.CrashClone(options)
+			responded = true
+			crashes["after response"] = mem.CrashClone(options)
 			mu.Unlock()
-			sendAndReadBack(t, addr, partitions)
+			produceAndConsume(t, addr, partitions)
 			mu.Lock()
 			defer mu.Unlock()
 			require.Greater(t, len(crashes), 5*partitions)
-			for at, disk := range crashes {
-				t.Run(at, func(t *testing.T) { sendAndReadBack(t, startOn(t, disk), partitions) })
+			for crashPoint, disk := range crashes {
+				t.Run(crashPoint, func(t *testing.T) { produceAndConsume(t, startOnFS(t, disk), partitions) })
 			}
 		})
 	}
 }
 
-// sendAndReadBack sends a record to each partition and reads what it sent.
-func sendAndReadBack(t *testing.T, addr string, partitions int) {
+// produceAndConsume produces a record to each partition and consumes it.
+func produceAndConsume(t *testing.T, addr string, partitions int) {
 	t.Helper()
 	start := map[int32]kgo.Offset{}
 	for p := range partitions {
@@ -90,12 +90,12 @@ func sendAndReadBack(t *testing.T, addr string, partitions int) {
 	for p := range partitions {
 		require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "new", Partition: int32(p), Value: value}).FirstErr())
 	}
-	for mine := 0; mine < partitions; {
+	for received := 0; received < partitions; {
 		fetches := c.PollFetches(t.Context())
 		require.NoError(t, fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) {
 			if string(r.Value) == string(value) {
-				mine++
+				received++
 			}
 		})
 	}

@@ -18,10 +18,11 @@ import (
 	"minikafka/brokertest"
 )
 
-// produceInTransactions writes numbered records in transactions until it is told to stop, and returns how many. Every third
-// transaction is aborted; what could not be written goes into the next one.
+// produceInTransactions produces numbered records in transactions until stop is closed, and returns
+// the number committed. Every third transaction is aborted; failed records are retried in the next
+// transaction.
 func produceInTransactions(ctx context.Context, c *kgo.Client, topic, prefix string, stop <-chan struct{}) (n int, err error) {
-	const each = 5
+	const batchSize = 5
 	for round := 0; ; round++ {
 		select {
 		case <-stop:
@@ -29,42 +30,43 @@ func produceInTransactions(ctx context.Context, c *kgo.Client, topic, prefix str
 		default:
 		}
 		if err := c.BeginTransaction(); err != nil {
-			return n, fmt.Errorf("beginning: %w", err)
+			return n, fmt.Errorf("begin transaction: %w", err)
 		}
 		commit := round%3 != 0
-		records := make([]*kgo.Record, each)
+		records := make([]*kgo.Record, batchSize)
 		for i := range records {
 			records[i] = &kgo.Record{Topic: topic, Key: fmt.Append(nil, prefix, "-", n+i)}
 			if !commit {
 				records[i].Key = []byte("aborted")
 			}
 		}
-		written := c.ProduceSync(ctx, records...).FirstErr()
-		commit = commit && written == nil
+		produceErr := c.ProduceSync(ctx, records...).FirstErr()
+		commit = commit && produceErr == nil
 		if err := c.EndTransaction(ctx, kgo.TransactionEndTry(commit)); err != nil {
-			return n, fmt.Errorf("ending (commit: %v): %w", commit, errors.Join(written, err))
+			return n, fmt.Errorf("end transaction (commit: %v): %w", commit, errors.Join(produceErr, err))
 		}
 		if commit {
-			n += each
+			n += batchSize
 		}
 	}
 }
 
-// transform copies records from one topic to another, each with its offset in one transaction, until ctx ends.
-func transform(ctx context.Context, s *kgo.GroupTransactSession, to string) error {
+// consumeTransformProduce copies records to another topic until ctx is done, committing the
+// consumed offsets in the same transaction.
+func consumeTransformProduce(ctx context.Context, s *kgo.GroupTransactSession, to string) error {
 	for ctx.Err() == nil {
 		fetches := s.PollFetches(ctx)
 		if fetches.NumRecords() == 0 {
 			continue
 		}
 		if err := s.Begin(); err != nil {
-			return fmt.Errorf("beginning: %w", err)
+			return fmt.Errorf("begin transaction: %w", err)
 		}
 		var records []*kgo.Record
 		fetches.EachRecord(func(r *kgo.Record) { records = append(records, &kgo.Record{Topic: to, Key: r.Key}) })
-		written := s.ProduceSync(ctx, records...).FirstErr()
-		if _, err := s.End(ctx, kgo.TransactionEndTry(written == nil)); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("ending: %w", errors.Join(written, err))
+		produceErr := s.ProduceSync(ctx, records...).FirstErr()
+		if _, err := s.End(ctx, kgo.TransactionEndTry(produceErr == nil)); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("end transaction: %w", errors.Join(produceErr, err))
 		}
 	}
 	return nil
@@ -79,15 +81,15 @@ func committedKeys(t *testing.T, nodes *brokertest.Cluster, topic string, n int)
 	seen := map[string]int{}
 	for len(seen) < n {
 		fetches := consumer.PollFetches(ctx)
-		require.NoError(t, fetches.Err0(), "%s has %d keys of %d", topic, len(seen), n)
+		require.NoError(t, fetches.Err0(), "topic %s has %d of %d keys", topic, len(seen), n)
 		fetches.EachRecord(func(r *kgo.Record) { seen[string(r.Key)]++ })
 	}
 	return seen
 }
 
-// patiently connects to a node that is about to come back. franz-go gives up when the second broker, too, that it asks for a coordinator
-// refuses the connection, and that may be the same one.
-func patiently(ctx context.Context, network, address string) (net.Conn, error) {
+// dialWithRetry keeps dialing a node that is restarting. franz-go fails a coordinator lookup after
+// two refused connections, which may both be to the same broker.
+func dialWithRetry(ctx context.Context, network, address string) (net.Conn, error) {
 	for tries := 0; ; tries++ {
 		nc, err := (&net.Dialer{}).DialContext(ctx, network, address)
 		if err == nil || tries == 100 || ctx.Err() != nil {
@@ -97,12 +99,14 @@ func patiently(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 }
 
-// The coordinators of producers and groups and the leaders of what they write to are on all three nodes, and move.
-func TestTransactionsAreExactlyOnceWhileNodesAreRestarted(t *testing.T) {
+// The transaction coordinators, group coordinators and partition leaders are spread over three
+// nodes and move with each restart.
+func TestExactlyOnceDuringRollingRestart(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
 	admin := clusterClient(t, nodes)
-	createReplicated(t, admin, "in", 3)
-	createReplicated(t, admin, "out", 3)
+	createReplicatedTopic(t, admin, "in", 3)
+	createReplicatedTopic(t, admin, "out", 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var producing, transforming sync.WaitGroup
@@ -110,7 +114,7 @@ func TestTransactionsAreExactlyOnceWhileNodesAreRestarted(t *testing.T) {
 	stop := make(chan struct{})
 	for i := range 3 {
 		id := fmt.Sprint("producer-", i)
-		c := clusterClient(t, nodes, kgo.TransactionalID(id), kgo.Dialer(patiently))
+		c := clusterClient(t, nodes, kgo.TransactionalID(id), kgo.Dialer(dialWithRetry))
 		producing.Go(func() {
 			n, err := produceInTransactions(ctx, c, "in", id, stop)
 			if err != nil {
@@ -119,25 +123,25 @@ func TestTransactionsAreExactlyOnceWhileNodesAreRestarted(t *testing.T) {
 			sent.Add(int64(n))
 		})
 	}
-	transformed, end := context.WithCancel(ctx)
-	defer end()
+	transformed, stopTransform := context.WithCancel(ctx)
+	defer stopTransform()
 	for i := range 2 {
-		s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(nodes.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.Dialer(patiently),
+		s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(nodes.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.Dialer(dialWithRetry),
 			kgo.TransactionalID(fmt.Sprint("transform-", i)), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("in"),
 			kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		require.NoError(t, err)
 		defer s.Close()
 		transforming.Go(func() {
-			if err := transform(transformed, s, "out"); err != nil {
+			if err := consumeTransformProduce(transformed, s, "out"); err != nil {
 				t.Errorf("transform-%d: %v", i, err)
 			}
 		})
 	}
-	committedKeys(t, nodes, "out", 30) // everybody is at work
+	committedKeys(t, nodes, "out", 30) // Wait until the whole pipeline is running.
 	for _, id := range []int{2, 3, 2, 3} {
 		nodes.StopNode(id)
 		nodes.StartNode(id)
-		require.Eventually(t, func() bool { return inSync(t, admin, "out") == 3 }, 20*time.Second, 20*time.Millisecond, "node %d comes back into the ISR", id)
+		require.Eventually(t, func() bool { return smallestISR(t, admin, "out") == 3 }, 20*time.Second, 20*time.Millisecond, "node %d must rejoin the ISR", id)
 	}
 	close(stop)
 	producing.Wait()
@@ -147,21 +151,23 @@ func TestTransactionsAreExactlyOnceWhileNodesAreRestarted(t *testing.T) {
 			require.Equal(t, 1, n, "%s in %s", key, topic)
 		}
 	}
-	end()
+	stopTransform()
 	transforming.Wait()
 }
 
-// A broker lives, and answers its controller, but not the coordinator of a transaction. The marker goes to the partition's new
-// leader as soon as there is one, not when the answer is overdue.
-func TestMarkerFollowsThePartitionToItsNewLeader(t *testing.T) {
+// The partition leader can reach the controller but not the transaction coordinator. The marker
+// must be sent to the new leader as soon as one is elected, without waiting for the request
+// timeout.
+func TestTxnMarkerIsRetriedOnNewLeader(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Apart(t, 3, "transaction.state.log.replication.factor=1")
 	c := clusterClient(t, nodes)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 10_000
-	asked := kmsg.NewCreateTopicsRequestTopic()
-	asked.Topic, asked.NumPartitions, asked.ReplicationFactor = "t", -1, -1
-	asked.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2, 3}}}
-	create.Topics = append(create.Topics, asked)
+	topic := kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", -1, -1
+	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2, 3}}}
+	create.Topics = append(create.Topics, topic)
 	created, err := create.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	require.Zero(t, created.Topics[0].ErrorCode)
@@ -181,35 +187,37 @@ func TestMarkerFollowsThePartitionToItsNewLeader(t *testing.T) {
 	nodes.Partition(1, 2)
 	require.NoError(t, tx.EndTransaction(t.Context(), kgo.TryCommit))
 
-	move := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	move.TimeoutMillis = 10_000
-	move.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{3}}}}}
-	moved, err := move.RequestWith(t.Context(), c)
+	reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	reassign.TimeoutMillis = 10_000
+	reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{3}}}}}
+	reassigned, err := reassign.RequestWith(t.Context(), c)
 	require.NoError(t, err)
-	require.Zero(t, moved.Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode)
 	require.Equal(t, map[string]int{"key": 1}, committedKeys(t, nodes, "t", 1))
 }
 
-// Apache Kafka's coordinator tries a marker again after certain codes. After any other the transaction never ends.
-func TestMarkerThatGroupsCannotCommitInTimeIsAskedForAgain(t *testing.T) {
+// Apache Kafka's transaction coordinator retries a marker only after certain error codes. Any other
+// code leaves the transaction hanging.
+func TestOffsetsTopicMarkerTimeoutReturnsRetriableError(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Apart(t, 2, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=50",
 		"replica.lag.time.max.ms=86400000")
 	c := clusterClient(t, nodes)
 	leader := -1
 	require.Eventually(t, func() bool {
-		leader = coordinatorOf(t, c, 1, 0, "g")
+		leader = findCoordinator(t, c, 1, 0, "g")
 		return leader > 0
 	}, 20*time.Second, 10*time.Millisecond)
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: 5, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{
 		{Topic: "__consumer_offsets", Partitions: []int32{0}},
 	}}}
-	answer := func() int16 {
+	writeMarker := func() int16 {
 		resp, err := c.Broker(leader).Request(t.Context(), req)
 		require.NoError(t, err)
 		return resp.(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode
 	}
-	require.Eventually(t, func() bool { return answer() == 0 }, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return writeMarker() == 0 }, 20*time.Second, 10*time.Millisecond)
 	nodes.Partition(1, 2)
-	require.Equal(t, kerr.RequestTimedOut.Code, answer())
+	require.Equal(t, kerr.RequestTimedOut.Code, writeMarker())
 }

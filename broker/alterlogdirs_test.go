@@ -18,8 +18,9 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// dirsOf are the log directories with partition 0 of a topic in them, and with its copy.
-func dirsOf(t *testing.T, c *kgo.Client, topic string) (current, future string) {
+// replicaLogDirs returns the log directories of the current and future replica of a topic's
+// partition 0.
+func replicaLogDirs(t *testing.T, c *kgo.Client, topic string) (current, future string) {
 	t.Helper()
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0}}}
@@ -37,7 +38,7 @@ func dirsOf(t *testing.T, c *kgo.Client, topic string) (current, future string) 
 	return current, future
 }
 
-func moveTo(t *testing.T, c *kgo.Client, dir string, topics ...string) {
+func alterReplicaLogDirs(t *testing.T, c *kgo.Client, dir string, topics ...string) {
 	t.Helper()
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 	to := kmsg.AlterReplicaLogDirsRequestDir{Dir: dir}
@@ -52,32 +53,33 @@ func moveTo(t *testing.T, c *kgo.Client, dir string, topics ...string) {
 	}
 }
 
-// TestClientsDoNotNoticeThatLogsMove: one topic gets single records, the other transactions of which every third is aborted.
-// Consumers follow meanwhile, and see each record once and in order.
-func TestClientsDoNotNoticeThatLogsMove(t *testing.T) {
-	b, err := startWith(t, vfs.NewMem(), "log.dirs=/a,/b")
+// While replicas move between log directories, one topic receives plain records and another
+// receives transactions, a third of them aborted. Consumers must see each committed record once and
+// in order.
+func TestAlterReplicaLogDirsIsTransparentToClients(t *testing.T) {
+	b, err := tryStartOnFS(t, vfs.NewMem(), "log.dirs=/a,/b")
 	require.NoError(t, err)
 	addr := b.Endpoints()[0].Address()
-	admin := client(t, addr)
+	admin := newClient(t, addr)
 	running, stop := context.WithCancel(t.Context())
 	defer stop()
 	topics := []string{"single", "transactions"}
 	var clients sync.WaitGroup
-	for i, write := range []func(context.Context, *testing.T, string, string) int{writeSingle, writeTransactions} {
+	for i, write := range []func(context.Context, *testing.T, string, string) int{produceNonTransactional, produceTransactional} {
 		sent := new(atomic.Int64)
 		sent.Store(math.MaxInt64)
 		clients.Go(func() { sent.Store(int64(write(running, t, addr, topics[i]))) })
-		clients.Go(func() { readInOrder(t, addr, topics[i], sent) })
+		clients.Go(func() { consumeInOrder(t, addr, topics[i], sent) })
 	}
 	for _, topic := range topics {
-		require.Eventually(t, func() bool { current, _ := dirsOf(t, admin, topic); return current != "" }, 10*time.Second, 10*time.Millisecond)
+		require.Eventually(t, func() bool { current, _ := replicaLogDirs(t, admin, topic); return current != "" }, 10*time.Second, 10*time.Millisecond)
 	}
 	for i := range 8 {
 		dir := []string{"/a", "/b"}[i%2]
-		moveTo(t, admin, dir, topics...)
+		alterReplicaLogDirs(t, admin, dir, topics...)
 		for _, topic := range topics {
 			require.Eventually(t, func() bool {
-				current, future := dirsOf(t, admin, topic)
+				current, future := replicaLogDirs(t, admin, topic)
 				return current == dir && future == ""
 			}, 20*time.Second, 2*time.Millisecond)
 		}
@@ -86,8 +88,8 @@ func TestClientsDoNotNoticeThatLogsMove(t *testing.T) {
 	clients.Wait()
 }
 
-func writeSingle(running context.Context, t *testing.T, addr, topic string) (sent int) {
-	c := client(t, addr)
+func produceNonTransactional(running context.Context, t *testing.T, addr, topic string) (sent int) {
+	c := newClient(t, addr)
 	for ; running.Err() == nil; sent++ {
 		if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, sent)}).FirstErr(); err != nil {
 			t.Errorf("record %d: %v", sent, err)
@@ -97,8 +99,8 @@ func writeSingle(running context.Context, t *testing.T, addr, topic string) (sen
 	return sent
 }
 
-// writeTransactions returns how many records are committed; they are numbered.
-func writeTransactions(running context.Context, t *testing.T, addr, topic string) (committed int) {
+// produceTransactional produces numbered records in transactions and returns the number committed.
+func produceTransactional(running context.Context, t *testing.T, addr, topic string) (committed int) {
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("mover"), kgo.AllowAutoTopicCreation())
 	if err != nil {
 		t.Error(err)
@@ -125,8 +127,9 @@ func writeTransactions(running context.Context, t *testing.T, addr, topic string
 	return committed
 }
 
-// readInOrder reads until it has as many records as count says in the end.
-func readInOrder(t *testing.T, addr, topic string, count *atomic.Int64) {
+// consumeInOrder consumes until it has read count records, and checks their order. count is set
+// when the producer finishes.
+func consumeInOrder(t *testing.T, addr, topic string, count *atomic.Int64) {
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
 		t.Error(err)
@@ -143,34 +146,34 @@ func readInOrder(t *testing.T, addr, topic string, count *atomic.Int64) {
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if string(r.Value) != strconv.Itoa(next) {
-				t.Errorf("%s at offset %d has %s, not %d", topic, r.Offset, r.Value, next)
+				t.Errorf("%s at offset %d: got %s, want %d", topic, r.Offset, r.Value, next)
 			}
 			next++
 		})
 	}
 }
 
-// TestLogsAreDescribedBeforeTheirFirstUse: one is on disk since the last life, the other not made yet.
-func TestLogsAreDescribedBeforeTheirFirstUse(t *testing.T) {
+// One log exists on disk from before the restart; the other has not been created yet.
+func TestDescribeLogDirsIncludesUnopenedLogs(t *testing.T) {
 	disk := vfs.NewMem()
-	b, err := startWith(t, disk, "log.dirs=/a")
+	b, err := tryStartOnFS(t, disk, "log.dirs=/a")
 	require.NoError(t, err)
-	createTopic(t, client(t, b.Endpoints()[0].Address()), "old", spread)
-	send(t, b, "old", "of some size")
+	createTopic(t, newClient(t, b.Endpoints()[0].Address()), "old", testPartitions)
+	produceToAllPartitions(t, b, "old", "of some size")
 	require.NoError(t, b.Stop(t.Context()))
 
-	b, err = startWith(t, disk, "log.dirs=/a")
+	b, err = tryStartOnFS(t, disk, "log.dirs=/a")
 	require.NoError(t, err)
-	c := client(t, b.Endpoints()[0].Address())
+	c := newClient(t, b.Endpoints()[0].Address())
 	createTopic(t, c, "new", 1)
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: "old", Partitions: []int32{1, 77}}, {Topic: "new", Partitions: []int32{0}}, {Topic: "none", Partitions: []int32{0}}}
 	resp, err := c.Broker(1).Request(t.Context(), req)
 	require.NoError(t, err)
 	sizes := map[string]int64{}
-	for _, of := range resp.(*kmsg.DescribeLogDirsResponse).Dirs[0].Topics {
-		for _, p := range of.Partitions {
-			sizes[fmt.Sprint(of.Topic, "-", p.Partition)] = p.Size
+	for _, topic := range resp.(*kmsg.DescribeLogDirsResponse).Dirs[0].Topics {
+		for _, p := range topic.Partitions {
+			sizes[fmt.Sprint(topic.Topic, "-", p.Partition)] = p.Size
 		}
 	}
 	require.Len(t, sizes, 2)

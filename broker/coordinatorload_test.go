@@ -15,7 +15,7 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// lockedBuffer is a log that all goroutines write.
+// lockedBuffer collects log output from concurrent goroutines.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -33,25 +33,26 @@ func (l *lockedBuffer) count(text string) int {
 	return strings.Count(l.b.String(), text)
 }
 
-// The metadata that a broker finds says that it leads its partitions, in the epochs of its last life. Its
-// coordinators must wait for those of this one, or they read their logs twice.
-func TestARestartedBrokerLoadsItsCoordinatorsOnce(t *testing.T) {
+// After a restart, the metadata still shows the broker as leader in its previous leader epochs. The
+// coordinators must wait for the new epochs, or they would load their partitions twice.
+func TestRestartLoadsCoordinatorPartitionsOnce(t *testing.T) {
 	stopped, killed := vfs.NewMem(), (*vfs.Mem)(nil)
-	t.Run("first life", func(t *testing.T) {
-		addr := startOn(t, stopped)
-		createTopic(t, client(t, addr), "new", 1)
-		c := clientOfTopicNames(t, addr)
+	t.Run("initial run", func(t *testing.T) {
+		addr := startOnFS(t, stopped)
+		createTopic(t, newClient(t, addr), "new", 1)
+		c := newKafka38Client(t, addr)
 		commitOffset(t, c, 7)
 		require.EqualValues(t, 7, committedOffset(t, c))
-		inTransaction(t, c)
+		commitOneTransaction(t, c)
 		killed = stopped.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 	})
 	for name, disk := range map[string]*vfs.Mem{"after a kill": killed, "after a clean stop": stopped} {
 		t.Run(name, func(t *testing.T) {
 			log := &lockedBuffer{}
-			again := clientOfTopicNames(t, startLogging(t, disk, slog.New(slog.NewTextHandler(log, nil))))
-			require.EqualValues(t, 7, committedOffset(t, again)) // waits until it is loaded
-			inTransaction(t, again)
+			restarted := newKafka38Client(t, startWithLogger(t, disk, slog.New(slog.NewTextHandler(log, nil))))
+			// Blocks until the coordinator has loaded.
+			require.EqualValues(t, 7, committedOffset(t, restarted))
+			commitOneTransaction(t, restarted)
 			for _, topic := range []string{"__consumer_offsets", "__transaction_state"} {
 				require.Equal(t, 1, log.count(`"coordinator shard loaded" topic=`+topic), "%s:\n%s", topic, log.b.String())
 			}
@@ -59,8 +60,9 @@ func TestARestartedBrokerLoadsItsCoordinatorsOnce(t *testing.T) {
 	}
 }
 
-// clientOfTopicNames speaks versions from before requests of groups had topic ids.
-func clientOfTopicNames(t *testing.T, addr string) *kgo.Client {
+// newKafka38Client returns a transactional client limited to Kafka 3.8 API versions, whose group
+// requests use topic names instead of IDs.
+func newKafka38Client(t *testing.T, addr string) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.MaxVersions(kversion.V3_8_0()), kgo.TransactionalID("id"), kgo.DefaultProduceTopic("new"))
 	require.NoError(t, err)
@@ -68,7 +70,7 @@ func clientOfTopicNames(t *testing.T, addr string) *kgo.Client {
 	return c
 }
 
-func inTransaction(t *testing.T, cl *kgo.Client) {
+func commitOneTransaction(t *testing.T, cl *kgo.Client) {
 	t.Helper()
 	require.NoError(t, cl.BeginTransaction())
 	require.NoError(t, cl.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr())
@@ -85,7 +87,7 @@ func commitOffset(t *testing.T, c *kgo.Client, offset int64) {
 	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// committedOffset is -1 when there is none.
+// committedOffset returns the committed offset of group "g", or -1 if there is none.
 func committedOffset(t *testing.T, c *kgo.Client) int64 {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
@@ -96,7 +98,7 @@ func committedOffset(t *testing.T, c *kgo.Client) int64 {
 	require.NoError(t, err)
 	require.Len(t, resp.Groups, 1)
 	if len(resp.Groups[0].Topics) == 0 {
-		return -1 // or a transaction's markers are still on their way
+		return -1 // A transactional commit may still be waiting for its marker.
 	}
 	return resp.Groups[0].Topics[0].Partitions[0].Offset
 }

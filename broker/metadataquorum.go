@@ -1,0 +1,219 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/broker/internal/network"
+	"minikafka/config"
+	"minikafka/controller"
+	"minikafka/handlers"
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/protocol"
+	"minikafka/security"
+)
+
+// metadataQuorum provides the cluster metadata and access to the active controller. It is
+// implemented by the local controller or, on a broker-only node, by an observer of the metadata
+// log.
+type metadataQuorum interface {
+	handlers.Controller
+	Image() *metadata.Image
+	Subscribe(name string, s metadata.Subscriber)
+	Close() error
+}
+
+// joinQuorum starts the local controller if the node has that role, and otherwise an observer.
+func (b *Broker) joinQuorum(ctx context.Context) error {
+	o := b.controllerOptions(b.store.MetadataDir())
+	o.ClusterID, o.Inspected = b.store.ClusterID(), b.metadataLog.inspected
+	o.DirectoryID = metadata.UUID(b.store.MetadataDirID())
+	for _, c := range b.store.Dirs() {
+		o.LogDirectoryIDs = append(o.LogDirectoryIDs, c.ID)
+	}
+	inspected := b.metadataLog.inspected
+	b.metadataLog.inspected = nil
+	if !config.IsController(b.opts.Config) {
+		observer, err := controller.Observe(ctx, o, config.QuorumServers(b.opts.Config))
+		if err != nil {
+			return err
+		}
+		b.cluster = observer
+		b.setCredentialSource(observer.Image)
+		b.loadACLs(observer)
+		return nil
+	}
+	credential := b.interControllerCredential()
+	startupImage, err := inspected.Logins(credential)
+	if err != nil {
+		return err
+	}
+	b.setCredentialSource(func() *metadata.Image { return startupImage })
+	o.Serve = b.serveControllerListeners
+	c, err := controller.Open(ctx, o)
+	if err != nil {
+		return err
+	}
+	b.setCredentialSource(c.Image)
+	if credential != nil && c.Image().ScramCredential(credential.Mechanism, credential.Name) == nil {
+		b.opts.Logger.Warn("inter-controller SCRAM user has no credential in the metadata, so controllers cannot reconnect; "+
+			"create it with kafka-configs or minikafka user create", "user", credential.Name)
+	}
+	b.cluster, b.standalone = c, c.Alone()
+	if !b.standalone {
+		b.loadACLs(c)
+	}
+	return nil
+}
+
+// localController handles requests from other nodes on this controller, without forwarding them.
+type localController struct{ *controller.Controller }
+
+// Request implements handlers.Controller.
+func (c localController) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return c.Decide(ctx, req)
+}
+
+// loadACLs subscribes the authorizer to the metadata. It must run before clients are served, so
+// that no request is authorized against a partial set of ACLs.
+func (b *Broker) loadACLs(c interface {
+	Subscribe(name string, s metadata.Subscriber)
+}) {
+	if b.authorizer != nil {
+		c.Subscribe("authorizer", b.authorizer.Published)
+	}
+}
+
+// setCredentialSource sets the metadata image in which SASL credentials are looked up.
+func (b *Broker) setCredentialSource(image func() *metadata.Image) { b.credentialSource.Store(&image) }
+
+// serveControllerListeners starts the controller listeners. A multi-voter quorum needs them before
+// it can elect a leader.
+func (b *Broker) serveControllerListeners(c *controller.Controller) {
+	// With several voters, requests arrive before the ACLs do; only super users are allowed until
+	// then.
+	if c.Alone() {
+		b.loadACLs(c)
+	}
+	h := &handlers.Handlers{
+		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.ControllerTable,
+		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
+		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: localController{c}, Quorum: c,
+	}
+	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.AnswerMemory})
+}
+
+// fetchClusterIDTimeout is how long a node tries to get the cluster ID from the controllers.
+const fetchClusterIDTimeout = time.Minute
+
+// fetchClusterIDAttemptTimeout is the minimum timeout per attempt if there are several controllers, since some may
+// not be up yet.
+const fetchClusterIDAttemptTimeout = time.Second
+
+// newClusterID returns the cluster ID for unformatted log directories, or "" to generate a random
+// one. In a static quorum, the voter with the lowest node ID generates it and the others fetch it
+// from that voter.
+func (b *Broker) newClusterID(ctx context.Context) (string, error) {
+	if len(b.opts.Predecessors) > 0 {
+		id, _, _, err := logstore.Owner(b.opts.FS, b.opts.Predecessors[0])
+		return id, err
+	}
+	voters, err := config.QuorumVoters(b.opts.Config)
+	if err != nil || !config.IsController(b.opts.Config) {
+		return "", err
+	}
+	if others := controller.OtherControllers(b.opts.Config, b.network.Controller.Endpoints()); len(others) > 0 && !b.opts.Standalone {
+		id, err := b.fetchClusterID(ctx, others)
+		if err != nil {
+			err = fmt.Errorf("%w. To bootstrap a cluster with several controllers, list them in controller.quorum.voters instead of "+
+				"controller.quorum.bootstrap.servers, or format the first controller with --standalone", err)
+		}
+		return id, err
+	}
+	if len(voters) == 0 {
+		return "", nil
+	}
+	first := slices.MinFunc(voters, func(a, b config.Voter) int { return cmp.Compare(a.ID, b.ID) })
+	if first.ID == b.nodeID {
+		return "", nil
+	}
+	return b.fetchClusterID(ctx, []string{net.JoinHostPort(first.Host, strconv.Itoa(int(first.Port)))})
+}
+
+// fetchClusterID requests the cluster ID from the controllers, so that it need not be configured.
+func (b *Broker) fetchClusterID(ctx context.Context, servers []string) (id string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchClusterIDTimeout)
+	defer cancel()
+	defer b.progress.setPhase(b.progress.currentPhase()) // Restore the current phase on return.
+	b.progress.setPhase(phaseWaitingForMetadata)
+	for attempt := 0; ; attempt++ {
+		client := protocol.Client{ID: strconv.Itoa(int(b.nodeID)), AskVersions: true, Address: servers[attempt%len(servers)], Dial: b.dialController}
+		if len(servers) > 1 {
+			client.Timeout = max(fetchClusterIDAttemptTimeout, config.Get(b.opts.Config, config.QuorumRequestTimeoutMs))
+		}
+		req := kmsg.NewPtrDescribeClusterRequest()
+		req.Version, req.EndpointType = 1, 2
+		var resp kmsg.Response
+		resp, err = client.Do(ctx, req)
+		client.Close()
+		if err == nil {
+			described := resp.(*kmsg.DescribeClusterResponse)
+			if err = kerr.ErrorForCode(described.ErrorCode); err == nil {
+				return described.ClusterID, nil
+			}
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-ctx.Done():
+			return "", fmt.Errorf("failed to fetch cluster ID from controllers %v: %w", servers, errors.Join(ctx.Err(), err))
+		}
+	}
+}
+
+// initDialers creates the dialers for the inter-broker and controller listeners of other nodes.
+func (b *Broker) initDialers() (err error) {
+	if b.interBrokerListener, err = config.InterBrokerListener(b.opts.Config); err != nil {
+		return err
+	}
+	b.dialBroker, b.dialController = b.opts.Dial, b.opts.Dial
+	if config.IsBroker(b.opts.Config) {
+		if b.dialBroker, err = b.network.NewDialer(b.interBrokerListener); err != nil {
+			return err
+		}
+	}
+	if name := config.ControllerListener(b.opts.Config); name != "" && !b.isSoleController() {
+		if b.dialController, err = b.network.NewDialer(name); err != nil {
+			return err
+		}
+	}
+	b.dialController = b.quorumTraffic.WrapDialer(b.dialController)
+	return b.network.VerifyCertificate(b.interBrokerListener)
+}
+
+// isSoleController reports whether the static config makes this node the only controller.
+func (b *Broker) isSoleController() bool {
+	return config.IsController(b.opts.Config) && len(config.QuorumServers(b.opts.Config)) <= 1 && !config.QuorumChanges(b.opts.Config)
+}
+
+// interControllerCredential returns the SCRAM credential with which controllers authenticate to
+// each other, or nil if they do not use SCRAM. During startup this node accepts its own configured
+// password: the stored one may have changed while the node was down, and it can learn that only
+// from the other controllers.
+func (b *Broker) interControllerCredential() *metadata.UserScramCredentialRecord {
+	mechanism := config.Get(b.opts.Config, config.SaslMechanismControllerProtocol)
+	jaas, err := security.FindLogin(b.opts.Config, config.ControllerListener(b.opts.Config), mechanism)
+	if err != nil || b.isSoleController() {
+		return nil
+	}
+	return security.UserOf(mechanism, jaas)
+}
