@@ -31,9 +31,10 @@ const drainTimeout = 5 * time.Second
 
 // Broker is a cluster node with the broker role, the controller role, or both.
 type Broker struct {
-	opts          Options
-	nodeID        int32
-	currentConfig atomic.Pointer[config.Values] // Current config, with dynamic broker configs applied.
+	opts   Options
+	nodeID int32
+	// Current config, with dynamic broker configs applied.
+	currentConfig atomic.Pointer[config.Values]
 
 	store          *logstore.Store
 	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
@@ -56,7 +57,8 @@ type Broker struct {
 	interBrokerListener        string // Name of the inter-broker listener.
 	dialBroker, dialController network.DialFunc
 	quorumTraffic              network.QuorumTraffic
-	credentialSource           atomic.Pointer[func() *metadata.Image] // Source of SCRAM credentials and tokens.
+	// Source of SCRAM credentials and tokens.
+	credentialSource atomic.Pointer[func() *metadata.Image]
 
 	http     *httpserver.Server
 	testAPI  *testapi.API // Nil unless the test API is enabled.

@@ -137,7 +137,8 @@ func TestPerIPLimitAndConnectionRateAreEnforced(t *testing.T) {
 		nc, err := net.Dial("tcp", addr)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = nc.Close() })
-		_, err = nc.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff}) // ApiVersions v0
+		// ApiVersions v0.
+		_, err = nc.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff})
 		require.NoError(t, err)
 		require.NoError(t, nc.SetReadDeadline(time.Now().Add(20*time.Second)))
 		return nc
@@ -210,7 +211,7 @@ func TestPortConflictFailsStartBeforeWritingToDisk(t *testing.T) {
 func TestEachListenerAdvertisesItsOwnEndpoint(t *testing.T) {
 	t.Parallel()
 	b, err := startInDir(t, t.TempDir(), "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", nil)
-	require.ErrorContains(t, err, "TLS needs a certificate", "an SSL listener without a keystore must fail startup")
+	require.ErrorContains(t, err, "TLS requires a certificate", "an SSL listener without a keystore must fail startup")
 	require.Nil(t, b)
 
 	two := brokertest.Start(t, "listeners=ONE://127.0.0.1:0,TWO://127.0.0.1:0", "advertised.listeners=ONE://127.0.0.1:0,TWO://localhost:0",

@@ -18,7 +18,8 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 	files, _ := network.FileDescriptorLimits()
 	clusterID, formatter := b.opts.ClusterID, logstore.MetadataLog(&b.metadataLog)
 	if !config.IsController(v) {
-		formatter = nil // A broker-only node just replicates the metadata log and does not format it.
+		// A broker-only node just replicates the metadata log and does not format it.
+		formatter = nil
 		if clusterID == "" {
 			if clusterID, err = b.fetchClusterID(ctx, config.QuorumServers(v)); err != nil {
 				return err

@@ -116,8 +116,8 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 // fetchClusterIDTimeout is how long a node tries to get the cluster ID from the controllers.
 const fetchClusterIDTimeout = time.Minute
 
-// fetchClusterIDAttemptTimeout is the minimum timeout per attempt if there are several controllers, since some may
-// not be up yet.
+// fetchClusterIDAttemptTimeout is the minimum timeout per attempt if there are several controllers,
+// since some may not be up yet.
 const fetchClusterIDAttemptTimeout = time.Second
 
 // newClusterID returns the cluster ID for unformatted log directories, or "" to generate a random

@@ -110,7 +110,8 @@ func TestRestoreRecreatesTopicsRecordsAndOffsets(t *testing.T) {
 	require.NoError(t, err)
 	end, _ := ends.Lookup("orders", 0)
 	deleteBefore := kadm.Offsets{}
-	deleteBefore.AddOffset("orders", 0, end.Offset-5, -1) // This offset is in the middle of a batch.
+	// This offset is in the middle of a batch.
+	deleteBefore.AddOffset("orders", 0, end.Offset-5, -1)
 	_, err = admin.DeleteRecords(t.Context(), deleteBefore)
 	require.NoError(t, err)
 

@@ -41,9 +41,10 @@ type txnProducer struct {
 	pid          int64
 	epoch        int16
 	nextSequence map[modelPartition]int32 // Next sequence number.
-	added        map[modelPartition]bool  // Partitions added to the transaction (protocol version 1).
-	txns         []*modelTxn
-	delayed      []func() // Earlier requests, to be replayed as late duplicates.
+	// Partitions added to the transaction (protocol version 1).
+	added   map[modelPartition]bool
+	txns    []*modelTxn
+	delayed []func() // Earlier requests, to be replayed as late duplicates.
 }
 
 func newTxnProducer(w *txnHarness, r *rand.Rand, i int) *txnProducer {

@@ -49,8 +49,9 @@ type txnHarness struct {
 	txnVersion int16 // The cluster's transaction.version.
 	crashes    int   // Used only by the supervisor goroutine.
 
-	mu              sync.Mutex
-	crashesDisabled bool               // Set for the final phase, in which no more crashes are injected.
+	mu sync.Mutex
+	// Set for the final phase, in which no more crashes are injected.
+	crashesDisabled bool
 	current         *brokerIncarnation // Nil while the broker is down.
 	next            chan struct{}      // Closed when the next incarnation has started.
 }
@@ -294,7 +295,8 @@ func (w *txnHarness) run(seed uint64) map[string]int {
 	w.mu.Lock()
 	w.crashesDisabled = true
 	w.mu.Unlock()
-	w.awaitBroker().markStopped() // Restart once more, so that the checks see state recovered from disk.
+	// Restart once more, so that the checks see state recovered from disk.
+	w.awaitBroker().markStopped()
 	time.Sleep(time.Second)
 	close(readers)
 	reading.Wait()

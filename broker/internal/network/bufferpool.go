@@ -11,8 +11,9 @@ import (
 // times above 1 MiB; 8 times for frames above 16 MiB), and a 1 MB Produce request is copied only
 // once.
 const (
-	smallBuffer     = 4 << 10  // For connections with little traffic.
-	burstBuffer     = 64 << 10 // Holds pipelined requests; larger frames are read without read-ahead.
+	smallBuffer = 4 << 10 // For connections with little traffic.
+	// Holds pipelined requests; larger frames are read without read-ahead.
+	burstBuffer     = 64 << 10
 	largeBuffer     = 1 << 20
 	maxPooledBuffer = 16 << 20
 )

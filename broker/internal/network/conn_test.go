@@ -282,7 +282,7 @@ func TestMalformedRequestClosesConnectionAndLogsOnce(t *testing.T) {
 		"negative size":                {[]byte{0xff, 0xff, 0xff, 0xff}, "frame of -1 bytes"},
 		"no header":                    {frame(0, 3, 0), "frame of 3 bytes"},
 		"unknown key":                  {frame(0, 99, 0, 0, 0, 0, 0, 1, 0xff, 0xff), "API key 99"},
-		"unsupported version":          {frame(0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff), "unsupported version 99"},
+		"unsupported version":          {frame(0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff), "version 99"},
 		"malformed body":               {frame(0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff), "Metadata v1"},
 		"tag bomb":                     {frame(0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f), "ApiVersions v3"},
 		"exceeds the API's size limit": {[]byte{0x7f, 0xff, 0xff, 0xff, 0, 3}, "limit 8388608"},

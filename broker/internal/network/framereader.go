@@ -56,12 +56,13 @@ type frameReader struct {
 	reservedFrom *memoryPool // The pool that reservation was taken from.
 	reservation  reservation // Held while buf is a large buffer.
 	permit       framePermit // Held while a huge frame is read or handled.
-	frameLen     int         // Length, including the size prefix, of the frame last returned by next.
-	burst        bool
-	started      bool          // At least one byte has been received.
-	deadline     time.Time     // Current read deadline.
-	waited       time.Duration // Time blocked on the peer since the last minProgressBytes arrived.
-	totalWait    time.Duration // Total time blocked on the peer for the current frame.
+	// Length, including the size prefix, of the frame last returned by next.
+	frameLen  int
+	burst     bool
+	started   bool          // At least one byte has been received.
+	deadline  time.Time     // Current read deadline.
+	waited    time.Duration // Time blocked on the peer since the last minProgressBytes arrived.
+	totalWait time.Duration // Total time blocked on the peer for the current frame.
 	// Bytes of the frame received when the deadline was last extended; 0 between frames.
 	progressMark int
 

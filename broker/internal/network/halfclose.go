@@ -73,9 +73,10 @@ func (q *responseQueue) probePeer() bool {
 type peerState int
 
 const (
-	peerOpen       peerState = iota // The peer may still send, or its state is unknown.
-	peerHalfClosed                  // The peer sent FIN: it has half-closed or closed the connection.
-	peerClosed                      // The connection was reset or fully closed.
+	peerOpen peerState = iota // The peer may still send, or its state is unknown.
+	// The peer sent FIN: it has half-closed or closed the connection.
+	peerHalfClosed
+	peerClosed // The connection was reset or fully closed.
 )
 
 // sendProbe sends the first byte of the next response early. It does nothing if the socket buffer

@@ -25,7 +25,8 @@ const (
 // slow, all waiters proceed without a permit, so any number of slow peers delay a frame by at most
 // slowPeerTimeout.
 type largeFrameLimiter struct {
-	tokens chan struct{}                 // Semaphore with one token per frame being read or handled.
+	// Semaphore with one token per frame being read or handled.
+	tokens chan struct{}
 	bypass atomic.Pointer[chan struct{}] // Closed and replaced when a permit holder times out.
 }
 

@@ -25,7 +25,8 @@ type listener struct {
 	// resumeListening undoes refuseConnections. It is nil if the port never refused connections.
 	resumeListening func() error
 	security        *listenerSecurity // Nil for PLAINTEXT listeners.
-	clusterInternal bool              // Used only by cluster nodes, which get reserved connection slots.
+	// Used only by cluster nodes, which get reserved connection slots.
+	clusterInternal bool
 	group           *ListenerGroup
 	connQuotas      *connectionQuotas
 	log             *slog.Logger

@@ -55,8 +55,9 @@ type ListenerGroup struct {
 	quotas *security.Quotas
 	// maxConnectionRate returns max.connection.creation.rate. It is set whenever quotas is.
 	maxConnectionRate func() int
-	clock             clock.Clock  // Times client throttling and SASL session expiry.
-	throttledConns    atomic.Int64 // Connections rejected by the per-IP rate quota but not yet closed.
+	clock             clock.Clock // Times client throttling and SASL session expiry.
+	// Connections rejected by the per-IP rate quota but not yet closed.
+	throttledConns atomic.Int64
 	// These rate-limit the warnings about authentication failures, per-IP connection limits and
 	// requests with too many elements.
 	authFailureLog, ipLimitLog, rejectedRequestLog logRateLimiter
@@ -67,7 +68,8 @@ func newListenerGroup(opts Options) *ListenerGroup {
 	maxRequestBytes := MaxRequestMemory(opts.StaticConfig)
 	return &ListenerGroup{
 		frameLimit: func(key int16) int {
-			if key == saslAuthenticate { // Re-authentication has the same size limit as authentication.
+			// Re-authentication has the same size limit as authentication.
+			if key == saslAuthenticate {
 				return maxUnauthenticatedFrameBytes
 			}
 			v := opts.Config()

@@ -18,8 +18,9 @@ import (
 // listenerSecurity holds a listener's TLS configuration, SASL mechanisms and principal mapping
 // rules. It is nil for PLAINTEXT listeners.
 type listenerSecurity struct {
-	listener       config.Listener
-	config         func() *config.Values // Returns the node's config with dynamic broker configs applied.
+	listener config.Listener
+	// Returns the node's config with dynamic broker configs applied.
+	config         func() *config.Values
 	log            *slog.Logger
 	principalRules security.MappingRules
 	// mechanisms holds the enabled SASL mechanisms. It is nil if the listener does not use SASL.
@@ -27,11 +28,12 @@ type listenerSecurity struct {
 
 	// baseTLS is nil without TLS. It delegates each handshake to currentTLS, so a certificate
 	// reload swaps that pointer and leaves existing connections open.
-	baseTLS           *tls.Config
-	currentTLS        atomic.Pointer[tls.Config]
-	lastFileCheck     atomic.Int64 // Time of the last certificate file check, in Unix nanoseconds.
-	lastExpiryWarning atomic.Int64 // Time of the last certificate expiry warning, in Unix nanoseconds.
-	mu                sync.Mutex   // Serializes reloads and guards files.
+	baseTLS       *tls.Config
+	currentTLS    atomic.Pointer[tls.Config]
+	lastFileCheck atomic.Int64 // Time of the last certificate file check, in Unix nanoseconds.
+	// Time of the last certificate expiry warning, in Unix nanoseconds.
+	lastExpiryWarning atomic.Int64
+	mu                sync.Mutex // Serializes reloads and guards files.
 	files             map[string]fileState
 }
 

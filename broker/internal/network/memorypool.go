@@ -43,9 +43,10 @@ type memoryPool struct {
 	// blocking other requests.
 	exempt *reservation
 
-	evictable     map[*reservation]struct{} // Reservations that may be evicted.
-	evictedBytes  int                       // Bytes of evicted reservations that have not been released yet.
-	scanScheduled bool                      // Whether an eviction scan is scheduled.
+	evictable map[*reservation]struct{} // Reservations that may be evicted.
+	// Bytes of evicted reservations that have not been released yet.
+	evictedBytes  int
+	scanScheduled bool // Whether an eviction scan is scheduled.
 	// stallTimeout overrides the constant of the same name in tests.
 	stallTimeout time.Duration
 

@@ -31,7 +31,8 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version = 11
 	partialFrame := make([]byte, 100<<10)
-	copy(partialFrame, []byte{0x00, 0x80, 0x00, 0x00, 0, 0, 0, 8}) // Header of an 8 MiB Produce request.
+	// Header of an 8 MiB Produce request.
+	copy(partialFrame, []byte{0x00, 0x80, 0x00, 0x00, 0, 0, 0, 8})
 	const unread = 8
 	unreadRequest := largeMetadataFrame()
 	unreadRequest[11] = unread // Set the correlation ID.
@@ -172,7 +173,8 @@ func releaseBytes(pool *memoryPool, n int) { pool.release(&reservation{bytes: mi
 // newTestPools returns pools in which all frames share frameBytes and nothing else is limited.
 func newTestPools(frameBytes int) (pools memoryPools) {
 	for id := range pools {
-		pools[id] = &memoryPool{} // Reservations are capped at the limit, so a zero limit never blocks.
+		// Reservations are capped at the limit, so a zero limit never blocks.
+		pools[id] = &memoryPool{}
 	}
 	pools[framePool].limit, pools[nonRecordFramePool] = frameBytes, nil
 	return pools

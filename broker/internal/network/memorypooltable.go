@@ -13,8 +13,8 @@ type poolID int
 const (
 	// framePool holds the read buffers of large requests.
 	framePool poolID = iota
-	// nonRecordFramePool holds the read buffers of requests above 1 MiB that carry no records. It is
-	// small: they grow many times larger when decoded, and so must wait for each other anyway.
+	// nonRecordFramePool holds the read buffers of requests above 1 MiB that carry no records. It
+	// is small: they grow many times larger when decoded, and so must wait for each other anyway.
 	nonRecordFramePool
 	// requestPool holds decoded requests with many elements while their handlers run.
 	requestPool
@@ -25,8 +25,8 @@ const (
 	// coordinatorResponsePool holds responses built by coordinators, which may block on disk I/O or
 	// replication.
 	coordinatorResponsePool
-	// configsResponsePool holds large DescribeConfigs responses. They are slow to build and must not
-	// delay Metadata responses.
+	// configsResponsePool holds large DescribeConfigs responses. They are slow to build and must
+	// not delay Metadata responses.
 	configsResponsePool
 	// controllerWaitPool takes over the reservations of requests that wait for the controller.
 	controllerWaitPool

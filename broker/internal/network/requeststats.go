@@ -116,7 +116,8 @@ func (t *APIStats) LocalTime() LatencyHistogram {
 	return t.times[immediateTotalTime].AddScaled(t.times[deferredLocalTime], 1)
 }
 
-// RemoteTime returns the time that deferred responses waited for records, replicas or group members.
+// RemoteTime returns the time that deferred responses waited for records, replicas or group
+// members.
 func (t *APIStats) RemoteTime() LatencyHistogram { return t.paddedHistogram(deferredRemoteTime) }
 
 // RequestQueueTime returns the time that requests waited for memory.

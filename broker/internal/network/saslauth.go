@@ -34,8 +34,9 @@ type saslAuthenticator struct {
 	// rawTokens means that SASL tokens are not wrapped in SaslAuthenticate requests (SaslHandshake
 	// v0).
 	rawTokens     bool
-	authenticated bool      // The client has authenticated at least once.
-	expires       time.Time // Re-authentication deadline (KIP-368); zero if the session does not expire.
+	authenticated bool // The client has authenticated at least once.
+	// Re-authentication deadline (KIP-368); zero if the session does not expire.
+	expires time.Time
 	// failure, if set, closes the connection after the error response is written.
 	failure error
 }

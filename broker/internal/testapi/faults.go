@@ -36,7 +36,8 @@ type fault struct {
 	Disconnect string `json:"disconnect,omitempty"`
 	Leader     *int32 `json:"leader,omitempty"` // Leader ID to report in Metadata responses.
 
-	Times       int     `json:"times,omitempty"` // Maximum number of times to fire; 0 means unlimited.
+	// Maximum number of times to fire; 0 means unlimited.
+	Times       int     `json:"times,omitempty"`
 	Probability float64 `json:"probability,omitempty"`
 	Seed        uint64  `json:"seed,omitempty"`
 	Fired       int     `json:"fired"`
