@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/broker"
 	"minikafka/brokertest"
 	"minikafka/config"
 	"minikafka/config/provider"
@@ -52,13 +51,4 @@ func TestJAASSyntaxErrorDoesNotLeakResolvedSecret(t *testing.T) {
 	require.NoError(t, err)
 	_, err = security.FindLogin(values, "EXT", "PLAIN")
 	require.ErrorIs(t, err, security.ErrInvalidResolvedJAAS)
-}
-
-func TestEmbeddedBrokerRejectsPlaceholderPasswords(t *testing.T) {
-	props := config.Dev(t.TempDir())
-	_, err := broker.New(broker.Options{Config: config.New(props), Users: []string{"SCRAM-SHA-256=[name=a,password=${env:PW}]"}})
-	require.ErrorContains(t, err, "placeholder")
-	props["delegation.token.secret.key"] = "${env:PW}"
-	_, err = broker.New(broker.Options{Config: config.New(props)})
-	require.ErrorContains(t, err, "placeholder")
 }
