@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
 )
 
 func ptr[T any](v T) *T { return &v }
@@ -240,6 +242,7 @@ func TestPublisherStoresImageThenNotifiesSubscribersInOrder(t *testing.T) {
 
 // The test guards against copying the entire image for a single change.
 func TestApplyDoesNotCopyEntireImage(t *testing.T) {
+	testtier.Slow(t)
 	image := Empty("c")
 	before := heapAllocAfterGC()
 	start := time.Now()
