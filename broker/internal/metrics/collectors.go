@@ -125,6 +125,16 @@ func (s *scrape) countOfflineDirs() (n int64) {
 	return n
 }
 
+func (s *scrape) collectUncleanablePartitions() {
+	if s.Partitions == nil {
+		return
+	}
+	counts := s.Store.UncleanablePartitions()
+	for _, d := range s.Store.Dirs() {
+		s.writeInt("{"+formatLabel("logDirectory", d.Path)+"} ", int64(counts[d.Path]))
+	}
+}
+
 func (s *scrape) collectUsableBytes() {
 	if s.Partitions == nil {
 		return
