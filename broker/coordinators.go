@@ -55,7 +55,7 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 	return &coordinatorLog{p, leaderEpoch, isNew, partitions.Open}
 }
 
-// The coordinator calls this method before every use of the log. It opens the log if necessary and
+// CheckWritable is called before every use of the log. It opens the log if necessary and
 // returns an error unless it is writable.
 func (l *coordinatorLog) Admit() error {
 	l.open(l.p)

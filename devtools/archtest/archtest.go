@@ -247,7 +247,7 @@ func (l Layers) Violations(sources []Source) []string {
 func outside() map[string][]string {
 	return map[string][]string{
 		"go.etcd.io/raft/v3":                 {"controller"},
-		"github.com/prometheus/":             {"broker"},
+		"github.com/prometheus/":             {"broker/internal/metrics"},
 		"github.com/spf13/cobra":             {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
 		"github.com/spf13/cobra/doc":         {}, // it has text/template, too: man pages are made by a test
 		"github.com/HdrHistogram/":           {"cli/kafkatools"},
