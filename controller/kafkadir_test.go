@@ -229,11 +229,11 @@ func TestOpenAbortsIncompleteMetadataTransaction(t *testing.T) {
 
 func TestOpenRejectsUnsupportedFeatureLevel(t *testing.T) {
 	for message, r := range map[string]*metadata.FeatureLevelRecord{
-		"feature metadata.version has level 34, and this server knows 7 to 33": {Name: "metadata.version", FeatureLevel: 34},
-		"feature metadata.version has level 6, and this server knows 7 to 33":  {Name: "metadata.version", FeatureLevel: 6},
-		"metadata.version is 16: records are written from 17 on":               {Name: "metadata.version", FeatureLevel: 16},
-		"feature share.version has level 3, and this server knows 0 to 2":      {Name: "share.version", FeatureLevel: 3},
-		"feature mirror.version has level 1, and this server does not know it": {Name: "mirror.version", FeatureLevel: 1},
+		"feature metadata.version has level 34, but this server supports 7 to 33":          {Name: "metadata.version", FeatureLevel: 34},
+		"feature metadata.version has level 6, but this server supports 7 to 33":           {Name: "metadata.version", FeatureLevel: 6},
+		"metadata.version is 16, but the controller requires at least 17":                  {Name: "metadata.version", FeatureLevel: 16},
+		"feature share.version has level 3, but this server supports 0 to 2":               {Name: "share.version", FeatureLevel: 3},
+		"feature mirror.version has level 1, but this server does not support the feature": {Name: "mirror.version", FeatureLevel: 1},
 	} {
 		fsys := kafkaDir(t, "static")
 		appendBatch(t, fsys, nil, metadata.AppendRecord(nil, r, 0), false)
