@@ -1,12 +1,12 @@
-// Package brokertest runs a whole broker inside a Go test: on a free port of the loopback interface,
-// with its data in a directory of the test, stopped when the test ends.
+// Package brokertest runs brokers inside a Go test. A broker listens on a free loopback port,
+// stores its data in a temporary directory, and stops when the test finishes.
 //
 //	b := brokertest.Start(t)
 //	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 //
-// Nodes, Apart and Quorum run a Cluster, whose nodes can be killed and parted. examples/unittest shows both.
-//
-// Next: [minikafka/devtools/sim], a cluster without real disks, network and time.
+// [StartCluster], [StartWithDedicatedController], [StartStaticQuorum] and [StartDynamicQuorum]
+// start a [Cluster], which supports killing nodes and partitioning the network. See
+// examples/unittest.
 package brokertest
 
 import (
@@ -21,52 +21,56 @@ import (
 
 const stopTimeout = 10 * time.Second
 
-// Broker is a running broker.
+// Broker is a running in-process broker.
 type Broker struct {
 	*broker.Broker
-	Addr string // host:port of its first listener; of a node that is a controller alone, where that listens
-	Dir  string // its data
+	// Addr is the host:port of the first listener, or of the controller listener on a dedicated
+	// controller.
+	Addr string
+	Dir  string // data directory
 
 	clock *Clock
 }
 
-// Clock is the broker's time.
+// Clock returns the broker's clock.
 func (b *Broker) Clock() *Clock { return b.clock }
 
-// Start runs a fresh broker with the given properties ("name=value") over those of a broker for
-// development. It returns when the broker answers.
+// Start starts a broker with an empty data directory and returns once it accepts requests. The
+// properties, each "name=value", override the development defaults ([config.Dev]). It fails the
+// test if the broker cannot start.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	return StartIn(t, t.TempDir(), properties...)
 }
 
-// StartIn is Start with the data in dir, which may hold those of an earlier broker.
+// StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
+// earlier broker.
 func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
 	defaults := config.Dev(dir)
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()
-	b := start(t, defaults, properties, broker.Options{Logger: logger(t), Clock: clock.movable})
+	b := mustStart(t, defaults, properties, broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock})
 	b.Dir, b.clock = dir, clock
-	t.Cleanup(func() { stop(t, b, "the broker") })
+	t.Cleanup(func() { stopBroker(t, b, "the broker") })
 	return b
 }
 
-func stop(t testing.TB, b *Broker, who string) {
+func stopBroker(t testing.TB, b *Broker, name string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if err := b.Stop(ctx); err != nil {
-		t.Errorf("brokertest: stopping %s: %v", who, err)
+		t.Errorf("brokertest: stopping %s: %v", name, err)
 	}
 }
 
-func logger(t testing.TB) *slog.Logger {
+func newTestLogger(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(logWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-func start(t testing.TB, defaults map[string]string, properties []string, o broker.Options) *Broker {
+func mustStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) *Broker {
 	t.Helper()
 	b, err := tryStart(t, defaults, properties, o)
 	if err != nil {
@@ -75,7 +79,8 @@ func start(t testing.TB, defaults map[string]string, properties []string, o brok
 	return b
 }
 
-// tryStart may be called by any goroutine of a test.
+// tryStart starts a broker. It returns an error instead of failing the test, so any goroutine may
+// call it.
 func tryStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) (*Broker, error) {
 	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	if err != nil {
@@ -92,7 +97,7 @@ func tryStart(t testing.TB, defaults map[string]string, properties []string, o b
 	return &Broker{Broker: b, Addr: append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()}, nil
 }
 
-// logWriter shows the broker's warnings with the test's output.
+// logWriter forwards the broker's log to the test log.
 type logWriter struct{ t testing.TB }
 
 func (w logWriter) Write(p []byte) (int, error) {

@@ -19,26 +19,29 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/testtier"
 )
 
-// dataOfChild is the variable that makes this test program a broker, with its data in the directory that it names.
-const dataOfChild = "MINIKAFKA_TEST_DATA"
+// childDataDirEnv names the environment variable that makes the test binary run a broker on the
+// given data directory.
+const childDataDirEnv = "MINIKAFKA_TEST_DATA"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(dataOfChild); dir != "" {
-		if err := serve(dir); err != nil {
+	if dir := os.Getenv(childDataDirEnv); dir != "" {
+		if err := runChildBroker(dir); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 		return
 	}
-	debug.SetGCPercent(400) // large requests are made here, and it is the child's memory that counts
+	// This process builds large requests, and only the child's memory is measured.
+	debug.SetGCPercent(400)
 	os.Exit(m.Run())
 }
 
-// serve runs a broker until the standard input ends, and prints its address. For each line of the input it gives the
-// memory back that it does not need, and prints a line.
-func serve(dir string) error {
+// runChildBroker runs a broker until standard input is closed, and prints its address. For each
+// input line it returns unused memory to the operating system and prints an empty line.
+func runChildBroker(dir string) error {
 	defaults := config.Dev(dir)
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
@@ -57,14 +60,15 @@ func serve(dir string) error {
 	}
 	fmt.Println(b.Endpoints()[0].Address())
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		runtime.GC() // pools keep things for one collection
+		runtime.GC() // sync.Pool contents survive one collection.
 		debug.FreeOSMemory()
 		fmt.Println()
 	}
 	return b.Stop(context.Background())
 }
 
-// child is a broker in a process of its own, so that what it uses can be told from what the test uses.
+// child is a broker in a separate process, so that its resource usage can be measured independently
+// of the test's.
 type child struct {
 	addr   string
 	pid    int
@@ -72,24 +76,16 @@ type child struct {
 	stdout *bufio.Reader
 }
 
-// withoutRaceDetector runs the test in a build without the race detector, where this one has it: with it everything takes
-// many times the memory and the time. It says whether the test is done.
-func withoutRaceDetector(t *testing.T) (done bool) {
-	t.Helper()
-	if !raceDetector {
-		return false
-	}
-	cmd := exec.Command("go", "test", "-count=1", "-run", "^"+t.Name()+"$", ".")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, string(out))
-	return true
-}
-
+// startChild starts a child broker. It assigns the calling test to the full tier.
 func startChild(t *testing.T) *child {
 	t.Helper()
+	testtier.Slow(t)
+	if testtier.RaceEnabled {
+		t.Skip("the race detector multiplies CPU and memory usage: runs in `make test-full`")
+	}
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), dataOfChild+"="+t.TempDir(), "GOMAXPROCS=2") // each processor more may have a decoder's memory
+	// Each additional CPU may hold the memory of one decompressor.
+	cmd.Env = append(os.Environ(), childDataDirEnv+"="+t.TempDir(), "GOMAXPROCS=2")
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
 	require.NoError(t, err)
@@ -107,22 +103,24 @@ func startChild(t *testing.T) *child {
 	return c
 }
 
-// cpu is the processor time that the broker has used. Other programs do not count, so a busy machine changes nothing.
+// cpu returns the CPU time that the broker has used, which unlike wall time does not depend on
+// machine load.
 func (c *child) cpu(t *testing.T) time.Duration {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.pid))
 	require.NoError(t, err)
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+2:]))
 	ticks := 0
-	for _, at := range []int{11, 12} { // utime and stime
-		n, err := strconv.Atoi(fields[at])
+	for _, index := range []int{11, 12} { // utime and stime
+		n, err := strconv.Atoi(fields[index])
 		require.NoError(t, err)
 		ticks += n
 	}
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// memory is a line of the process' status in bytes: VmRSS is what it has, VmHWM the most that it had since rest.
+// memory returns a field of /proc/PID/status in bytes: VmRSS for the current resident size, or
+// VmHWM for the peak since resetPeakMemory.
 func (c *child) memory(t *testing.T, line string) int {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pid))
@@ -134,8 +132,8 @@ func (c *child) memory(t *testing.T, line string) int {
 	return kilobytes << 10
 }
 
-// rest makes the broker idle, and its peak what it has then.
-func (c *child) rest(t *testing.T) {
+// resetPeakMemory makes the broker release unused memory and resets VmHWM.
+func (c *child) resetPeakMemory(t *testing.T) {
 	t.Helper()
 	_, err := io.WriteString(c.stdin, "\n")
 	require.NoError(t, err)
@@ -144,7 +142,7 @@ func (c *child) rest(t *testing.T) {
 	require.NoError(t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", c.pid), []byte("5"), 0o600))
 }
 
-// descriptors is how many files and connections the process has open.
+// descriptors returns the number of open file descriptors of the process.
 func (c *child) descriptors(t *testing.T) int {
 	t.Helper()
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.pid))

@@ -6,14 +6,16 @@ import (
 	"minikafka/internal/clock"
 )
 
-// Clock is the time of the brokers. It runs like the machine's, and a test can move it ahead: records get too old to be
-// kept, members of groups are not heard of in time, transactions take too long. Brokers stay alive to each other.
-type Clock struct{ movable *clock.Movable }
+// Clock is the brokers' clock. It follows the system clock, and a test can advance it to trigger
+// retention, group session timeouts and transaction timeouts. Advancing it does not expire broker
+// heartbeat sessions.
+type Clock struct{ offsetClock *clock.Movable }
 
 func newClock() *Clock { return &Clock{clock.NewMovable()} }
 
-// Now is the brokers' time.
-func (c *Clock) Now() time.Time { return c.movable.Now() }
+// Now returns the brokers' current time.
+func (c *Clock) Now() time.Time { return c.offsetClock.Now() }
 
-// Advance moves it ahead. What is due by then begins at once, and has not ended when Advance returns.
-func (c *Clock) Advance(d time.Duration) { c.movable.Advance(d) }
+// Advance moves the clock forward by d. Timers that become due fire immediately, but Advance does
+// not wait for their work to complete.
+func (c *Clock) Advance(d time.Duration) { c.offsetClock.Advance(d) }

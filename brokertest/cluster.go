@@ -17,61 +17,67 @@ import (
 	"minikafka/config"
 )
 
-// Cluster is several brokers on the loopback interface, as real as any: they replicate, elect leaders and fail over. A
-// test can stop and kill them, part them from each other, and move their time ahead.
+// Cluster is a set of in-process nodes on the loopback interface that replicate, elect leaders and
+// fail over. A test can stop and kill nodes, partition the network, stall disks and advance the
+// clock.
 type Cluster struct {
-	t          testing.TB
-	dir        string
-	properties []string
-	controller int            // the node that is their controller; 0: all are
-	quorum     string         // host:port of it
-	voters     map[int]string // host:port of each controller, where all nodes are
-	grows      bool           // node 1 begins alone, the others follow it until they are made voters
-	nodes      map[int]*process
-	ports      map[int]string // host:port of each node
-	claims     []net.PacketConn
-	network    *network
-	clock      *Clock
+	t              testing.TB
+	dir            string
+	properties     []string
+	controller     int            // ID of the only controller, or 0 if there are several
+	controllerAddr string         // host:port of the only controller
+	voters         map[int]string // controller host:port by node ID; nil with one controller
+	// dynamicQuorum is true if node 1 starts as the only voter and the other controllers start as
+	// observers.
+	dynamicQuorum bool
+	nodes         map[int]*process
+	ports         map[int]string // client listener host:port by node ID
+	reservations  []net.PacketConn
+	network       *network
+	clock         *Clock
 }
 
-// ControllerID is the node that is the controller and no broker, in a cluster that Apart made.
+// ControllerID is the node ID of the controller started by [StartWithDedicatedController].
 const ControllerID = 100
 
-// Nodes runs a fresh cluster of n brokers, 1 to n, with the given properties ("name=value"), in which {dir} is the directory
-// of each node. Node 1 is their controller, too.
+// StartCluster starts a cluster of n brokers with node IDs 1 to n. Node 1 is also the only
+// controller. Each property has the form "name=value", and "{dir}" in it expands to the node's data
+// directory.
 func Nodes(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return nodes(t, 1, n, properties)
+	return startWithSingleController(t, 1, n, properties)
 }
 
-// Apart is Nodes with a controller in a node of its own, ControllerID.
+// StartWithDedicatedController is like [StartCluster] but runs the controller on a separate node,
+// [ControllerID].
 func Apart(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return nodes(t, ControllerID, n, properties)
+	return startWithSingleController(t, ControllerID, n, properties)
 }
 
-// Quorum is Nodes with a controller in every node: the cluster lives as long as more than half of them do.
+// StartStaticQuorum is like [StartCluster] but every node is also a voting controller
+// (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
 func Quorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	c := newCluster(t, 0, properties)
-	c.StartNodes(c.reserve(n)...)
-	c.meet(n)
+	c.StartNodes(c.reserveControllerPorts(n)...)
+	c.awaitBrokers(n)
 	return c
 }
 
-// Growing is a cluster whose node 1 is its only controller at first. Up to n nodes can be started, each with a controller that does not vote
-// until it is made a voter.
+// StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
+// can be started later; their controllers are observers until they are added as voters.
 func Growing(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	c := newCluster(t, 0, properties)
-	c.grows = true
-	c.reserve(n)
+	c.dynamicQuorum = true
+	c.reserveControllerPorts(n)
 	c.StartNode(1)
 	return c
 }
 
-// reserve finds ports for the controllers of nodes 1 to n.
-func (c *Cluster) reserve(n int) (ids []int) {
+// reserveControllerPorts reserves controller ports for nodes 1 to n and returns the node IDs.
+func (c *Cluster) reserveControllerPorts(n int) (ids []int) {
 	c.t.Helper()
 	c.voters = map[int]string{}
 	for id := 1; id <= n; id++ {
@@ -81,10 +87,11 @@ func (c *Cluster) reserve(n int) (ids []int) {
 	return ids
 }
 
-// MoveController has the controller of a node that is stopped listen elsewhere from then on.
+// ChangeControllerAddress assigns a new controller listener port to a stopped node. It takes effect
+// when the node restarts.
 func (c *Cluster) MoveController(id int) {
 	c.t.Helper()
-	c.voters[id] = c.claim()
+	c.voters[id] = c.reservePort()
 }
 
 func newCluster(t testing.TB, controller int, properties []string) *Cluster {
@@ -92,14 +99,14 @@ func newCluster(t testing.TB, controller int, properties []string) *Cluster {
 		t: t, dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
 	}
-	t.Cleanup(c.end)
+	t.Cleanup(c.close)
 	if controller != 0 {
-		c.quorum = c.claim()
+		c.controllerAddr = c.reservePort()
 	}
 	return c
 }
 
-func nodes(t testing.TB, controller, n int, properties []string) *Cluster {
+func startWithSingleController(t testing.TB, controller, n int, properties []string) *Cluster {
 	t.Helper()
 	c := newCluster(t, controller, properties)
 	c.StartNode(controller)
@@ -108,14 +115,14 @@ func nodes(t testing.TB, controller, n int, properties []string) *Cluster {
 			c.StartNode(id)
 		}
 	}
-	c.meet(n)
+	c.awaitBrokers(n)
 	return c
 }
 
-// meet waits until each of the brokers 1 to n knows all.
-func (c *Cluster) meet(n int) {
+// awaitBrokers waits until the metadata on each of the brokers 1 to n lists all n brokers.
+func (c *Cluster) awaitBrokers(n int) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), meetTimeout)
+	ctx, cancel := context.WithTimeout(c.t.Context(), brokerDiscoveryTimeout)
 	defer cancel()
 	for id := 1; id <= n; id++ {
 		if err := c.nodes[id].AwaitBrokers(ctx, n); err != nil {
@@ -124,13 +131,14 @@ func (c *Cluster) meet(n int) {
 	}
 }
 
-const meetTimeout = 30 * time.Second
+const brokerDiscoveryTimeout = 30 * time.Second
 
-// end stops what runs, the controller last: brokers hand over to it. Where there is none, there is nobody to hand over to.
-func (c *Cluster) end() {
+// close stops all running nodes. A single controller stops last, because brokers need it for
+// controlled shutdown. If it is already down, the brokers are killed.
+func (c *Cluster) close() {
 	defer func() {
-		for _, claim := range c.claims {
-			_ = claim.Close()
+		for _, reservation := range c.reservations {
+			_ = reservation.Close()
 		}
 	}()
 	c.Heal()
@@ -152,10 +160,10 @@ func (c *Cluster) end() {
 	}
 }
 
-// Node is a running node, by its number.
+// Node returns the node with the given ID. It panics if that node is not running.
 func (c *Cluster) Node(id int) *Broker { return c.nodes[id].Broker }
 
-// Addrs are the addresses of all running brokers.
+// Addrs returns the host:port of every running broker, in no particular order.
 func (c *Cluster) Addrs() (addrs []string) {
 	for id, b := range c.nodes {
 		if id != ControllerID {
@@ -165,38 +173,38 @@ func (c *Cluster) Addrs() (addrs []string) {
 	return addrs
 }
 
-// Clock is the time of all nodes.
+// Clock returns the clock shared by all nodes.
 func (c *Cluster) Clock() *Clock { return c.clock }
 
-// StartNode starts a node, on the data and the port that it had.
+// StartNode starts a node. A restarted node keeps its data directory and ports.
 func (c *Cluster) StartNode(id int) *Broker {
 	c.t.Helper()
 	c.StartNodes(id)
 	return c.nodes[id].Broker
 }
 
-// TryStartNode is StartNode for one that may not start.
+// TryStartNode is like [Cluster.StartNode] but returns an error instead of failing the test.
 func (c *Cluster) TryStartNode(id int) error {
-	c.place(id)
-	p, err := c.start(id)
+	c.assignPorts(id)
+	p, err := c.startProcess(id)
 	if err == nil {
 		c.nodes[id] = p
 	}
 	return err
 }
 
-// StartNodes starts several at once, and returns when all are there.
+// StartNodes starts the nodes concurrently and returns when all of them have started.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
 	started, errs := make([]*process, len(ids)), make([]error, len(ids))
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, id := range ids {
-		c.place(id)
+		c.assignPorts(id)
 	}
 	for i, id := range ids {
-		all.Go(func() { started[i], errs[i] = c.start(id) })
+		wg.Go(func() { started[i], errs[i] = c.startProcess(id) })
 	}
-	all.Wait()
+	wg.Wait()
 	for i, id := range ids {
 		if errs[i] != nil {
 			c.t.Fatalf("brokertest: node %d: %v", id, errs[i])
@@ -205,17 +213,18 @@ func (c *Cluster) StartNodes(ids ...int) {
 	}
 }
 
-// place gives a node its port, once.
-func (c *Cluster) place(id int) {
+// assignPorts reserves the node's client port on first use and registers its controller address
+// with the network.
+func (c *Cluster) assignPorts(id int) {
 	if c.ports[id] == "" {
-		c.ports[id] = c.claim()
+		c.ports[id] = c.reservePort()
 	}
 	if address := c.voters[id]; address != "" {
-		c.network.own(address, id)
+		c.network.registerAddress(address, id)
 	}
 }
 
-func (c *Cluster) start(id int) (*process, error) {
+func (c *Cluster) startProcess(id int) (*process, error) {
 	dir := filepath.Join(c.dir, fmt.Sprint("node", id))
 	p := &process{network: c.network, id: id}
 	properties := make([]string, len(c.properties))
@@ -223,8 +232,8 @@ func (c *Cluster) start(id int) (*process, error) {
 		properties[i] = strings.ReplaceAll(p, "{dir}", dir)
 	}
 	b, err := tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
-		Logger: slog.New(p.muted(logger(c.t).Handler())).With("node", id), Clock: c.clock.movable,
-		Standalone: c.grows && id == 1, FS: p.disk(), Listen: p.listen, Dial: c.network.dial(id, p.connected),
+		Logger: slog.New(p.muteAfterKill(newTestLogger(c.t).Handler())).With("node", id), Clock: c.clock.offsetClock,
+		Standalone: c.dynamicQuorum && id == 1, FS: p.fileSystem(), Listen: p.listen, Dial: c.network.dialer(id, p.connected),
 	})
 	if err != nil {
 		return nil, err
@@ -232,7 +241,7 @@ func (c *Cluster) start(id int) (*process, error) {
 	p.Broker = b
 	p.Dir, p.clock = dir, c.clock
 	for _, e := range append(p.Endpoints(), p.ControllerEndpoints()...) {
-		c.network.own(e.Address(), id)
+		c.network.registerAddress(e.Address(), id)
 	}
 	return p, nil
 }
@@ -241,68 +250,72 @@ func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
 	p := config.Dev(dir)
 	delete(p, "advertised.listeners")
 	p["node.id"], p["process.roles"], p["listeners"] = fmt.Sprint(id), "broker", "PLAINTEXT://"+c.ports[id]
-	p["controller.listener.names"], p["controller.quorum.bootstrap.servers"] = "CONTROLLER", c.quorum
+	p["controller.listener.names"], p["controller.quorum.bootstrap.servers"] = "CONTROLLER", c.controllerAddr
 	p["offsets.topic.replication.factor"], p["transaction.state.log.replication.factor"] = "3", "3"
 	if c.voters != nil {
 		var voters []string
-		for voter, at := range c.voters {
-			voters = append(voters, fmt.Sprintf("%d@%s", voter, at))
+		for voter, address := range c.voters {
+			voters = append(voters, fmt.Sprintf("%d@%s", voter, address))
 		}
-		if c.grows {
+		if c.dynamicQuorum {
 			p["controller.quorum.bootstrap.servers"] = strings.Join(slices.Sorted(maps.Values(c.voters)), ",")
 		} else {
 			delete(p, "controller.quorum.bootstrap.servers")
 			p["controller.quorum.voters"] = strings.Join(voters, ",")
 		}
-		if at := c.voters[id]; at != "" { // else a broker beside them
-			p["process.roles"], p["listeners"] = "broker,controller", p["listeners"]+",CONTROLLER://"+at
+		if address := c.voters[id]; address != "" { // Nodes without a controller address are broker-only.
+			p["process.roles"], p["listeners"] = "broker,controller", p["listeners"]+",CONTROLLER://"+address
 		}
 		return p
 	}
 	switch id {
 	case ControllerID:
-		p["process.roles"], p["listeners"] = "controller", "CONTROLLER://"+c.quorum
+		p["process.roles"], p["listeners"] = "controller", "CONTROLLER://"+c.controllerAddr
 	case c.controller:
 		p["process.roles"] = "broker,controller"
-		p["listeners"] += ",CONTROLLER://" + c.quorum
+		p["listeners"] += ",CONTROLLER://" + c.controllerAddr
 	}
 	return p
 }
 
-// StopNode stops a node as it should be stopped: others lead its partitions before it ends.
+// StopNode stops a node with a controlled shutdown, which first moves partition leadership to other
+// brokers.
 func (c *Cluster) StopNode(id int) {
 	c.t.Helper()
-	stop(c.t, c.nodes[id].Broker, fmt.Sprint("node ", id))
+	stopBroker(c.t, c.nodes[id].Broker, fmt.Sprint("node ", id))
 	delete(c.nodes, id)
 }
 
-// StopNodes stops all nodes at once, as the end of a compose file does.
+// StopAll stops all nodes concurrently, like `docker compose down`.
 func (c *Cluster) StopNodes() {
 	c.t.Helper()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for id, p := range c.nodes {
-		all.Go(func() { stop(c.t, p.Broker, fmt.Sprint("node ", id)) })
+		wg.Go(func() { stopBroker(c.t, p.Broker, fmt.Sprint("node ", id)) })
 	}
-	all.Wait()
+	wg.Wait()
 	clear(c.nodes)
 }
 
-// KillNode ends a node as kill -9 does: it says good-bye to nobody, and closes no file.
+// KillNode simulates kill -9: the node performs no controlled shutdown and writes nothing more to
+// disk.
 func (c *Cluster) KillNode(id int) {
 	c.nodes[id].kill()
 	delete(c.nodes, id)
 }
 
-// StallDisk has the disk of a node stand still until resume is called, which has to be before the node ends. The node can still read.
+// StallDisk blocks all disk operations of a node except reads until resume is called. The caller
+// must call resume before the node is stopped or killed.
 func (c *Cluster) StallDisk(id int) (resume func()) {
 	stall := &c.nodes[id].stall
 	stall.Lock()
 	return sync.OnceFunc(stall.Unlock)
 }
 
-// Partition parts two nodes: they hear nothing of each other any more. Their machines run on, so others notice after
-// broker.session.timeout.ms alone. Clients reach both.
-func (c *Cluster) Partition(a, b int) { c.network.partition(a, b, true) }
+// PartitionNetwork blocks traffic between nodes a and b without closing their connections, so the
+// failure is detected only by timeouts such as broker.session.timeout.ms. Clients can still reach
+// both nodes.
+func (c *Cluster) Partition(a, b int) { c.network.setPartitioned(a, b, true) }
 
-// Heal ends all that Partition did.
+// HealNetwork removes all network partitions.
 func (c *Cluster) Heal() { c.network.heal() }

@@ -17,10 +17,10 @@ import (
 	"minikafka/brokertest"
 )
 
-// patience is for a busy machine: nothing here is a measurement.
-const patience = time.Minute
+// testTimeout is generous so that the tests pass on a loaded machine.
+const testTimeout = time.Minute
 
-func clientOf(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
+func newClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -30,39 +30,40 @@ func clientOf(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client 
 	return client
 }
 
-// create makes a topic whose partition i has replicas[i], the leader first.
-func create(t *testing.T, c *kgo.Client, topic string, configs map[string]string, replicas ...[]int32) {
+// createAssignedTopic creates a topic whose partition i is assigned to replicas[i], preferred
+// leader first.
+func createAssignedTopic(t *testing.T, c *kgo.Client, topic string, configs map[string]string, replicas ...[]int32) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(patience.Milliseconds())
-	asked := kmsg.NewCreateTopicsRequestTopic()
-	asked.Topic, asked.NumPartitions, asked.ReplicationFactor = topic, -1, -1
+	req.TimeoutMillis = int32(testTimeout.Milliseconds())
+	entry := kmsg.NewCreateTopicsRequestTopic()
+	entry.Topic, entry.NumPartitions, entry.ReplicationFactor = topic, -1, -1
 	for i, r := range replicas {
-		asked.ReplicaAssignment = append(asked.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: r})
+		entry.ReplicaAssignment = append(entry.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: r})
 	}
 	for name, value := range configs {
-		asked.Configs = append(asked.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+		entry.Configs = append(entry.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
-	req.Topics = append(req.Topics, asked)
+	req.Topics = append(req.Topics, entry)
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	require.Zero(t, resp.Topics[0].ErrorCode, "%v", resp.Topics[0].ErrorMessage)
 }
 
-func write(t *testing.T, c *kgo.Client, topic string, values ...string) {
+func produceValues(t *testing.T, c *kgo.Client, topic string, values ...string) {
 	t.Helper()
 	for _, v := range values {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		require.NoError(t, c.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(), v)
 		cancel()
 	}
 }
 
-// read is the next n records of partition 0, from the beginning.
-func read(t *testing.T, c *brokertest.Cluster, topic string, n int) (values []string) {
+// consumeValues returns the values of at least the first n records of partition 0.
+func consumeValues(t *testing.T, c *brokertest.Cluster, topic string, n int) (values []string) {
 	t.Helper()
-	client := clientOf(t, c, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	client := newClient(t, c, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for len(values) < n {
 		fetches := client.PollFetches(ctx)
@@ -72,26 +73,28 @@ func read(t *testing.T, c *brokertest.Cluster, topic string, n int) (values []st
 	return values
 }
 
-// awaitPartition waits until partition 0 is as wanted, in the eyes of a broker.
-func awaitPartition(t *testing.T, c *brokertest.Cluster, at int, topic, what string, wanted func(kmsg.MetadataResponseTopicPartition) bool) {
+// awaitPartition waits until a broker's metadata for partition 0 satisfies wanted.
+func awaitPartition(t *testing.T, c *brokertest.Cluster, nodeID int, topic, description string, wanted func(kmsg.MetadataResponseTopicPartition) bool) {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(at).Addr))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(nodeID).Addr))
 	require.NoError(t, err)
 	defer client.Close()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	last := kmsg.MetadataResponseTopicPartition{}
 	require.Eventually(t, func() bool {
-		resp, err := req.RequestWith(t.Context(), client.SeedBrokers()[0]) // the client would ask any broker
+		// The client itself could pick any broker.
+		resp, err := req.RequestWith(t.Context(), client.SeedBrokers()[0])
 		if err != nil || len(resp.Topics[0].Partitions) == 0 {
 			return false
 		}
 		last = resp.Topics[0].Partitions[0]
 		return wanted(last)
-	}, patience, 20*time.Millisecond, "%s: %+v", what, &last)
+	}, testTimeout, 20*time.Millisecond, "%s: %+v", description, &last)
 }
 
-func TestEachNodeOfAFreshClusterKnowsAll(t *testing.T) {
+func TestNewClusterListsAllBrokersOnEveryNode(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Nodes(t, 3)
 	for _, address := range c.Addrs() {
 		client, err := kgo.NewClient(kgo.SeedBrokers(address))
@@ -103,73 +106,77 @@ func TestEachNodeOfAFreshClusterKnowsAll(t *testing.T) {
 	}
 }
 
-func TestKilledNodeLosesNothingThatWasAcknowledged(t *testing.T) {
-	for name, start := range map[string]func(testing.TB, int, ...string) *brokertest.Cluster{"together": brokertest.Nodes, "apart": brokertest.Apart} {
+func TestAcknowledgedRecordsSurviveNodeKill(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(testing.TB, int, ...string) *brokertest.Cluster{"combined": brokertest.Nodes, "dedicated controller": brokertest.Apart} {
 		t.Run(name, func(t *testing.T) {
 			nodes := start(t, 3)
-			c := clientOf(t, nodes)
-			create(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
-			write(t, c, "t", "before")
+			c := newClient(t, nodes)
+			createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
+			produceValues(t, c, "t", "before")
 			nodes.KillNode(3)
-			write(t, c, "t", "another leads")
+			produceValues(t, c, "t", "after failover")
 			nodes.StartNode(3)
-			awaitPartition(t, nodes, 2, "t", "it comes back", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+			awaitPartition(t, nodes, 2, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
 			nodes.KillNode(2)
-			write(t, c, "t", "after")
-			require.Equal(t, []string{"before", "another leads", "after"}, read(t, nodes, "t", 3))
+			produceValues(t, c, "t", "after")
+			require.Equal(t, []string{"before", "after failover", "after"}, consumeValues(t, nodes, "t", 3))
 		})
 	}
 }
 
-// The brokers go on while their controller is away, and follow it when it is back.
-func TestBrokersOutliveTheirController(t *testing.T) {
+// Brokers keep serving while the controller is down, and reconnect when it restarts.
+func TestBrokersServeWhileControllerIsDown(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Apart(t, 2)
-	c := clientOf(t, nodes)
-	create(t, c, "t", nil, []int32{1, 2})
-	write(t, c, "t", "with") // a new producer has its id from the controller
+	c := newClient(t, nodes)
+	createAssignedTopic(t, c, "t", nil, []int32{1, 2})
+	produceValues(t, c, "t", "with") // A new producer needs the controller to allocate its producer ID.
 	nodes.KillNode(brokertest.ControllerID)
-	write(t, c, "t", "without")
+	produceValues(t, c, "t", "without")
 	nodes.StartNode(brokertest.ControllerID)
-	create(t, c, "u", nil, []int32{2, 1})
-	write(t, c, "u", "with")
+	createAssignedTopic(t, c, "u", nil, []int32{2, 1})
+	produceValues(t, c, "u", "with")
 	nodes.StopNode(2)
-	write(t, c, "u", "of the other")
+	produceValues(t, c, "u", "after failover")
 }
 
-func TestPartedBrokerLosesItsLeadershipAndComesBack(t *testing.T) {
+func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300")
-	c := clientOf(t, nodes)
-	create(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
-	write(t, c, "t", "before")
+	c := newClient(t, nodes)
+	createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
+	produceValues(t, c, "t", "before")
 	nodes.Partition(1, 3)
 	nodes.Partition(2, 3)
-	awaitPartition(t, nodes, 2, "t", "another leads", func(p kmsg.MetadataResponseTopicPartition) bool {
+	awaitPartition(t, nodes, 2, "t", "leadership moves off node 3", func(p kmsg.MetadataResponseTopicPartition) bool {
 		return p.Leader != 3 && p.Leader >= 0 && !slices.Contains(p.ISR, 3)
 	})
-	awaitPartition(t, nodes, 3, "t", "node 3 has not heard of it", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
+	awaitPartition(t, nodes, 3, "t", "node 3 has stale metadata", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
 	others, err := kgo.NewClient(kgo.SeedBrokers(nodes.Node(2).Addr), kgo.MetadataMinAge(50*time.Millisecond))
 	require.NoError(t, err)
 	defer others.Close()
-	write(t, others, "t", "meanwhile")
+	produceValues(t, others, "t", "meanwhile")
 	nodes.Heal()
-	awaitPartition(t, nodes, 3, "t", "it is whole again", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
-	require.Equal(t, []string{"before", "meanwhile"}, read(t, nodes, "t", 2))
+	awaitPartition(t, nodes, 3, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+	require.Equal(t, []string{"before", "meanwhile"}, consumeValues(t, nodes, "t", 2))
 }
 
-func TestTimeThatATestMovesEndsTransactionsAndRecords(t *testing.T) {
+func TestClockAdvanceExpiresTransactionsAndRecords(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3)
-	c := clientOf(t, nodes)
-	create(t, c, "t", map[string]string{"retention.ms": "86400000"}, []int32{2, 3})
-	write(t, c, "t", "old")
+	c := newClient(t, nodes)
+	createAssignedTopic(t, c, "t", map[string]string{"retention.ms": "86400000"}, []int32{2, 3})
+	produceValues(t, c, "t", "old")
 
-	tx := clientOf(t, nodes, kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute))
+	tx := newClient(t, nodes, kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute))
 	require.NoError(t, tx.BeginTransaction())
-	write(t, tx, "t", "never committed")
+	produceValues(t, tx, "t", "never committed")
 	stable := kmsg.NewPtrListOffsetsRequest()
 	stable.ReplicaID, stable.IsolationLevel = -1, 1
-	asked := kmsg.NewListOffsetsRequestTopicPartition()
-	asked.Timestamp = -1
-	stable.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}}}
+	entry := kmsg.NewListOffsetsRequestTopicPartition()
+	entry.Timestamp = -1
+	stable.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}}}
 	offset := func(timestamp int64) int64 {
 		stable.Topics[0].Partitions[0].Timestamp = timestamp
 		for _, shard := range c.RequestSharded(t.Context(), stable) {
@@ -182,15 +189,15 @@ func TestTimeThatATestMovesEndsTransactionsAndRecords(t *testing.T) {
 	const latest, earliest = -1, -2
 	require.EqualValues(t, 1, offset(latest), "the transaction is open")
 	nodes.Clock().Advance(time.Hour)
-	require.Eventually(t, func() bool { return offset(latest) == 3 }, patience, 10*time.Millisecond, "it took too long: its marker is there")
+	require.Eventually(t, func() bool { return offset(latest) == 3 }, testTimeout, 10*time.Millisecond, "the transaction times out and is aborted")
 
 	nodes.Clock().Advance(48 * time.Hour)
-	require.Eventually(t, func() bool { return offset(earliest) == 3 }, patience, 10*time.Millisecond, "no record is younger than a day")
-	require.WithinDuration(t, time.Now().Add(49*time.Hour), nodes.Clock().Now(), patience)
+	require.Eventually(t, func() bool { return offset(earliest) == 3 }, testTimeout, 10*time.Millisecond, "retention deletes all records")
+	require.WithinDuration(t, time.Now().Add(49*time.Hour), nodes.Clock().Now(), testTimeout)
 }
 
-func ExampleNodes() {
-	var t *testing.T // the test's
+func ExampleStartCluster() {
+	var t *testing.T // provided by the test function
 
 	nodes := brokertest.Nodes(t, 3)
 	client, err := kgo.NewClient(kgo.SeedBrokers(nodes.Addrs()...))
@@ -199,14 +206,16 @@ func ExampleNodes() {
 	}
 	defer client.Close()
 
-	nodes.KillNode(2)                         // as kill -9 does; there are StopNode and StartNode, too
-	nodes.Partition(1, 3)                     // they hear nothing of each other …
-	nodes.Heal()                              // … until now
-	nodes.Clock().Advance(8 * 24 * time.Hour) // records get too old, transactions take too long
+	nodes.KillNode(2)                         // like kill -9; see also StopNode and StartNode
+	nodes.Partition(1, 3)                     // block traffic between nodes 1 and 3
+	nodes.Heal()                              // unblock it
+	nodes.Clock().Advance(8 * 24 * time.Hour) // records expire and transactions time out
 }
 
-// Outgoing connections of others had such a port now and then, and the node could not come back.
-func TestNobodyGetsThePortOfANodeThatIsDown(t *testing.T) {
+// If the port were in the ephemeral range, an outgoing connection could take it and prevent the
+// restart.
+func TestPortStaysReservedWhileNodeIsDown(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Nodes(t, 2)
 	address := c.Node(2).Addr
 	c.KillNode(2)
@@ -214,45 +223,48 @@ func TestNobodyGetsThePortOfANodeThatIsDown(t *testing.T) {
 	require.NoError(t, err)
 	number, err := strconv.Atoi(port)
 	require.NoError(t, err)
-	require.Less(t, number, 32768, "from there on Linux gives them away, others later")
+	require.Less(t, number, 32768, "port must be below the ephemeral range")
 	_, err = net.ListenPacket("udp", address)
-	require.Error(t, err, "another cluster would take it")
+	require.Error(t, err, "port must stay reserved")
 	require.Equal(t, address, c.StartNode(2).Addr)
 }
 
-// The old leader cuts off what the unclean one lacks. If it finds its log damaged then, it fetches all of it again.
-func TestReplicaThatWasBehindLeadsWhereThatIsAllowed(t *testing.T) {
-	for name, damaged := range map[string]bool{"whole": false, "damaged": true} {
+// After an unclean election the former leader truncates the records that the new leader lacks. If
+// it finds its log corrupt while truncating, it refetches the whole log.
+func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
+	t.Parallel()
+	for name, corrupt := range map[string]bool{"intact": false, "corrupt": true} {
 		t.Run(name, func(t *testing.T) {
 			nodes := brokertest.Nodes(t, 3)
-			c := clientOf(t, nodes)
-			create(t, c, "t", map[string]string{"unclean.leader.election.enable": "true", "index.interval.bytes": "1"}, []int32{2, 3})
-			write(t, c, "t", "a", "b", "c")
+			c := newClient(t, nodes)
+			createAssignedTopic(t, c, "t", map[string]string{"unclean.leader.election.enable": "true", "index.interval.bytes": "1"}, []int32{2, 3})
+			produceValues(t, c, "t", "a", "b", "c")
 			nodes.StopNode(3)
-			write(t, c, "t", "lost")
+			produceValues(t, c, "t", "lost")
 			file := filepath.Join(nodes.Node(2).Dir, "t-0", "00000000000000000000.log")
 			nodes.StopNode(2)
 			nodes.StartNode(3)
-			write(t, clientOf(t, nodes), "t", "instead")
-			if damaged {
+			produceValues(t, newClient(t, nodes), "t", "instead")
+			if corrupt {
 				data, err := os.ReadFile(file)
 				require.NoError(t, err)
-				data[16] = 99 // the first batch's magic
+				data[16] = 99 // magic byte of the first batch
 				require.NoError(t, os.WriteFile(file, data, 0o600))
 			}
 			nodes.StartNode(2)
-			awaitPartition(t, nodes, 1, "t", "it follows", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
+			awaitPartition(t, nodes, 1, "t", "node 2 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
 			nodes.StopNode(3)
-			require.Equal(t, []string{"a", "b", "c", "instead"}, read(t, nodes, "t", 4))
+			require.Equal(t, []string{"a", "b", "c", "instead"}, consumeValues(t, nodes, "t", 4))
 		})
 	}
 }
 
-func TestPreferredReplicaLeadsAgainByItself(t *testing.T) {
+func TestAutoLeaderRebalanceRestoresPreferredLeader(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3, "leader.imbalance.check.interval.seconds=1")
-	create(t, clientOf(t, nodes), "t", nil, []int32{2, 3})
+	createAssignedTopic(t, newClient(t, nodes), "t", nil, []int32{2, 3})
 	nodes.StopNode(2)
-	awaitPartition(t, nodes, 1, "t", "the other leads", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
+	awaitPartition(t, nodes, 1, "t", "node 3 becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
 	nodes.StartNode(2)
-	awaitPartition(t, nodes, 1, "t", "the first leads", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 2 })
+	awaitPartition(t, nodes, 1, "t", "the preferred replica becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 2 })
 }

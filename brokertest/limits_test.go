@@ -22,65 +22,60 @@ import (
 	"minikafka/protocol"
 )
 
-// What one request may cost.
+// Resource limits for a single request.
 const (
 	memoryOverIdle = 64 << 20
 	cpuPerMegabyte = time.Second
-	largestFrame   = 8 << 20 // of every API but Produce, whose frames may be as large as their records
+	maxFrameBytes  = 8 << 20 // for all APIs except Produce, which allows larger frames
 )
 
 const (
 	largeTopic      = "large"
-	gzipTopic       = "gzip" // whose batches are compressed anew
+	gzipTopic       = "gzip" // the broker recompresses batches for this topic
 	largePartitions = 100
 )
 
-// startIdle starts a broker with the large topic, whose id it returns, and the memory that it takes in bytes.
+// startIdle starts a child broker and creates largeTopic. It returns the topic ID and the idle
+// resident memory in bytes.
 func startIdle(t *testing.T) (b *child, id [16]byte, idle int) {
 	t.Helper()
 	b = startChild(t)
-	id = createLarge(t, b.addr)
-	b.settle(t)
-	b.rest(t)
+	id = createLargeTopic(t, b.addr)
+	b.awaitLogsOpen(t)
+	b.resetPeakMemory(t)
 	return b, id, b.memory(t, "VmRSS")
 }
 
-// TestNoArrayOfAnyRequestCostsTheBrokerDearly sends every array of every API with as many elements as a frame admits.
-func TestNoArrayOfAnyRequestCostsTheBrokerDearly(t *testing.T) {
-	if withoutRaceDetector(t) {
-		return
-	}
+// Sends every array of every API with the maximum number of elements.
+func TestLimitsBoundCostOfMaxSizeArrays(t *testing.T) {
 	b, id, idle := startIdle(t)
 	for _, api := range handlers.Table {
 		t.Run(kmsg.NameForKey(api.Key), func(t *testing.T) {
 			require.Positive(t, api.MostElements)
-			for _, h := range arraysOf(api) {
+			for _, h := range maxArrayRequests(api) {
 				for _, h.same = range []bool{true, false} {
 					frame, count := h.frame(t, id)
-					b.endure(t, fmt.Sprintf("v%d, %d %s, the same: %v, %d bytes", h.version, count, h.name, h.same, len(frame)), idle, frame)
+					b.checkRequestCost(t, fmt.Sprintf("v%d, %d %s, repeated: %v, %d bytes", h.version, count, h.name, h.same, len(frame)), idle, frame)
 				}
 				h.long = true
 				frame, count := h.frame(t, id)
-				b.endure(t, fmt.Sprintf("v%d, %d %s, long names, %d bytes", h.version, count, h.name, len(frame)), idle, frame)
+				b.checkRequestCost(t, fmt.Sprintf("v%d, %d %s, long names, %d bytes", h.version, count, h.name, len(frame)), idle, frame)
 			}
 		})
 	}
 }
 
-// TestFewBytesDoNotMakeTheBrokerGrow sends what is small but not by its number of elements, many at once.
-func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
-	if withoutRaceDetector(t) {
-		return
-	}
+// Sends many concurrent requests that are small on the wire but expensive to process.
+func TestLimitsBoundMemoryAmplification(t *testing.T) {
 	b, _, idle := startIdle(t)
 
-	anew := encode(produceZeros(t, gzipTopic, 32<<20, 8<<20))
-	b.endure(t, "batches that decompress to 32 MiB", idle, slices.Repeat([][]byte{anew}, 16)...)
+	recompressed := encode(produceZeros(t, gzipTopic, 32<<20, 8<<20))
+	b.checkRequestCost(t, "batches that decompress to 32 MiB", idle, slices.Repeat([][]byte{recompressed}, 16)...)
 	usual := encode(produceZeros(t, largeTopic, 64<<20, 2<<20))
-	b.endure(t, "batches with a Java producer's window that decompress to 64 MiB", idle, slices.Repeat([][]byte{usual}, 100)...)
+	b.checkRequestCost(t, "batches with a Java producer's window that decompress to 64 MiB", idle, slices.Repeat([][]byte{usual}, 100)...)
 	for _, codec := range []protocol.Codec{protocol.CodecGzip, protocol.CodecLz4} {
-		other := encode(produceOf(largeTopic, batchOfZeros(t, codec, 32<<20)))
-		b.endure(t, fmt.Sprint("batches of ", codec, " that decompress to 32 MiB"), idle, slices.Repeat([][]byte{other}, 50)...)
+		other := encode(newProduceRequest(largeTopic, batchOfZeros(t, codec, 32<<20)))
+		b.checkRequestCost(t, fmt.Sprint("batches of ", codec, " that decompress to 32 MiB"), idle, slices.Repeat([][]byte{other}, 50)...)
 	}
 
 	create := kmsg.NewPtrCreateTopicsRequest()
@@ -90,45 +85,46 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprint("new-", i), 1, 1
 		create.Topics = append(create.Topics, topic)
 	}
-	b.endure(t, "5,000 topics that could be made", idle, encode(create))
+	b.checkRequestCost(t, "validate-only creation of 5,000 topics", idle, encode(create))
 
 	describe := kmsg.NewPtrDescribeConfigsRequest()
 	describe.IncludeDocumentation, describe.IncludeSynonyms = true, true
 	for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeGroupConfig} {
 		describe.Version = 4
 		if kind == kmsg.ConfigResourceTypeBroker {
-			describe.Version = 1 // in later ones a name is too short for the memory that it takes
+			describe.Version = 1 // In later versions the frame is too small for its decoded size.
 		}
 		describe.Resources = make([]kmsg.DescribeConfigsRequestResource, 49_000)
 		for i := range describe.Resources {
 			describe.Resources[i] = kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: "1"}
-			if kind == kmsg.ConfigResourceTypeGroupConfig { // there need not be a group of the name
+			if kind == kmsg.ConfigResourceTypeGroupConfig { // The groups do not have to exist.
 				describe.Resources[i].ResourceName = strconv.Itoa(i)
 			}
 		}
-		b.endure(t, "configurations of 49,000 resources of type "+kind.String(), idle, encode(describe))
+		b.checkRequestCost(t, "configurations of 49,000 resources of type "+kind.String(), idle, encode(describe))
 	}
 
 	describe.Resources = describe.Resources[:700]
 	describe.Resources[0].ResourceName = strings.Repeat("n", 32_000)
-	b.endure(t, "configurations of 700 resources, the first with a long name", idle, slices.Repeat([][]byte{encode(describe)}, 16)...)
+	b.checkRequestCost(t, "configurations of 700 resources, the first with a long name", idle, slices.Repeat([][]byte{encode(describe)}, 16)...)
 	describe.Resources = describe.Resources[:300]
 	for i := range describe.Resources {
 		describe.Resources[i] = kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprintf("%0*d", i, 1)}
 	}
-	const largest = "configurations of the broker by 300 names: answers of the largest size"
-	b.endure(t, largest, idle, encode(describe))
-	// One is made while the one before is sent, and those before are garbage. More of them do not take more.
-	b.endureWithin(t, largest+", 8 at once", idle, costs{8 * cpuPerMegabyte, 2 * memoryOverIdle}, func() {
-		b.sendAtOnce(t, largest, slices.Repeat([][]byte{encode(describe)}, 8))
+	const largest = "broker configs under 300 names: maximum-size responses"
+	b.checkRequestCost(t, largest, idle, encode(describe))
+	// One response is built while the previous one is sent, so memory does not grow with the number
+	// of requests.
+	b.checkWorkloadCost(t, largest+", 8 concurrent", idle, costs{8 * cpuPerMegabyte, 2 * memoryOverIdle}, func() {
+		b.sendConcurrently(t, largest, slices.Repeat([][]byte{encode(describe)}, 8))
 	})
 
 	for _, pattern := range []string{"(?i)[" + strings.Repeat("B-\U0001E942", 5400) + "]", strings.Repeat(`\pL`, 10_900)} {
 		list := kmsg.NewPtrListTransactionsRequest()
 		list.Version, list.TransactionalIDPattern = 2, &pattern
-		beat := newConsumer("m")
-		beat.SubscribedTopicRegex = &pattern
-		b.endure(t, fmt.Sprintf("the pattern %.12s…", pattern), idle, encode(list), encode(beat))
+		heartbeat := newConsumer("m")
+		heartbeat.SubscribedTopicRegex = &pattern
+		b.checkRequestCost(t, fmt.Sprintf("the pattern %.12s…", pattern), idle, encode(list), encode(heartbeat))
 	}
 
 	fetch := kmsg.NewPtrFetchRequest()
@@ -138,11 +134,12 @@ func TestFewBytesDoNotMakeTheBrokerGrow(t *testing.T) {
 		fetch.Topics[0].Partitions[i].Default()
 		fetch.Topics[0].Partitions[i].Partition = int32(i)
 	}
-	b.endure(t, "sessions of 59,000 unknown partitions", idle, slices.Repeat([][]byte{encode(fetch)}, 20)...)
-	b.endure(t, "59,000 unknown partitions more in each session", idle, b.incremental(t, fetch, 20)...)
+	b.checkRequestCost(t, "sessions of 59,000 unknown partitions", idle, slices.Repeat([][]byte{encode(fetch)}, 20)...)
+	b.checkRequestCost(t, "59,000 unknown partitions added to each session", idle, b.incrementalFetches(t, fetch, 20)...)
 }
 
-// produceZeros has one record of so many zeros, compressed by zstd with a window of so many bytes.
+// produceZeros returns a request with one record of zero bytes, compressed by zstd with the given
+// window size in bytes.
 func produceZeros(t *testing.T, topic string, zeros, window int) *kmsg.ProduceRequest {
 	t.Helper()
 	var batch kmsg.RecordBatch
@@ -153,7 +150,7 @@ func produceZeros(t *testing.T, topic string, zeros, window int) *kmsg.ProduceRe
 	batch.Length = int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(batch.Records))
 	records := protocol.Batch(batch.AppendTo(nil))
 	records.SetCRC()
-	return produceOf(topic, records)
+	return newProduceRequest(topic, records)
 }
 
 func batchOfZeros(t *testing.T, codec protocol.Codec, zeros int) []byte {
@@ -168,18 +165,15 @@ func batchOfZeros(t *testing.T, codec protocol.Codec, zeros int) []byte {
 	return batch
 }
 
-func produceOf(topic string, records []byte) *kmsg.ProduceRequest {
+func newProduceRequest(topic string, records []byte) *kmsg.ProduceRequest {
 	produce := kmsg.NewPtrProduceRequest()
 	produce.Acks, produce.TimeoutMillis, produce.Version = 1, 10_000, 9
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
 	return produce
 }
 
-// TestManyRequestsToCoordinatorsTakeLittleTogether: their answers come later, and what they name is kept until then.
-func TestManyRequestsToCoordinatorsTakeLittleTogether(t *testing.T) {
-	if withoutRaceDetector(t) {
-		return
-	}
+// Coordinator responses are deferred, so the requests stay in memory until they complete.
+func TestLimitsBoundMemoryOfCoordinatorRequests(t *testing.T) {
 	b, _, idle := startIdle(t)
 
 	for _, all := range []bool{true, false} {
@@ -191,7 +185,7 @@ func TestManyRequestsToCoordinatorsTakeLittleTogether(t *testing.T) {
 				offsets.Groups[i].Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 			}
 		}
-		b.endure(t, fmt.Sprintf("offsets of 49,000 groups, all topics: %v", all), idle, slices.Repeat([][]byte{encode(offsets)}, 4)...)
+		b.checkRequestCost(t, fmt.Sprintf("offsets of 49,000 groups, all topics: %v", all), idle, slices.Repeat([][]byte{encode(offsets)}, 4)...)
 	}
 
 	names := make([]string, 49_000)
@@ -203,7 +197,7 @@ func TestManyRequestsToCoordinatorsTakeLittleTogether(t *testing.T) {
 	describe.Version, describe.Groups, consumers.Groups, transactions.TransactionalIDs = 5, names, names, names
 	drop.Version, drop.Groups = 2, names
 	for _, req := range []kmsg.Request{describe, consumers, transactions, drop} {
-		b.endure(t, "49,000 names in "+kmsg.NameForKey(req.Key()), idle, slices.Repeat([][]byte{encode(req)}, 4)...)
+		b.checkRequestCost(t, "49,000 names in "+kmsg.NameForKey(req.Key()), idle, slices.Repeat([][]byte{encode(req)}, 4)...)
 	}
 
 	var joins [][]byte
@@ -216,11 +210,12 @@ func TestManyRequestsToCoordinatorsTakeLittleTogether(t *testing.T) {
 		}
 		joins = append(joins, encode(join))
 	}
-	b.endure(t, "members with two megabytes of protocols", idle, joins...)
+	b.checkRequestCost(t, "members with two megabytes of protocols", idle, joins...)
 }
 
-// incremental makes a fetch the next one of as many sessions, of one partition each.
-func (c *child) incremental(t *testing.T, fetch *kmsg.FetchRequest, sessions int) (frames [][]byte) {
+// incrementalFetches opens fetch sessions of one partition each and returns fetch encoded as the
+// next request of each session.
+func (c *child) incrementalFetches(t *testing.T, fetch *kmsg.FetchRequest, sessions int) (frames [][]byte) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.addr))
 	require.NoError(t, err)
@@ -238,14 +233,12 @@ func (c *child) incremental(t *testing.T, fetch *kmsg.FetchRequest, sessions int
 	return frames
 }
 
-// TestALookupByTimeTakesLittle: one request asks for the time of the last record in each of many batches.
-func TestALookupByTimeTakesLittle(t *testing.T) {
-	if withoutRaceDetector(t) {
-		return
-	}
+// One ListOffsets request looks up the timestamp of the last record in many highly compressed
+// batches.
+func TestLimitsBoundCostOfTimestampLookups(t *testing.T) {
 	const batches = 80
 	b := startChild(t)
-	id := createLarge(t, b.addr)
+	id := createLargeTopic(t, b.addr)
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
 	require.NoError(t, err)
 	defer client.Close()
@@ -267,41 +260,38 @@ func TestALookupByTimeTakesLittle(t *testing.T) {
 		resp, err := client.Broker(1).Request(t.Context(), produce)
 		require.NoError(t, err)
 		require.Zero(t, resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
-		row := kmsg.NewListOffsetsRequestTopicPartition()
-		row.Partition, row.Timestamp = i, now
-		list.Topics[0].Partitions = append(list.Topics[0].Partitions, row)
+		partition := kmsg.NewListOffsetsRequestTopicPartition()
+		partition.Partition, partition.Timestamp = i, now
+		list.Topics[0].Partitions = append(list.Topics[0].Partitions, partition)
 	}
-	b.settle(t)
-	b.rest(t)
-	b.endure(t, "times in highly compressed batches", b.memory(t, "VmRSS"), encode(list))
+	b.awaitLogsOpen(t)
+	b.resetPeakMemory(t)
+	b.checkRequestCost(t, "timestamp lookups in highly compressed batches", b.memory(t, "VmRSS"), encode(list))
 }
 
-// TestManySmallRequestsWithLargeAnswersTakeLittleTogether: after a restart thousands of clients ask for all topics at once.
-func TestManySmallRequestsWithLargeAnswersTakeLittleTogether(t *testing.T) {
-	if withoutRaceDetector(t) {
-		return
-	}
-	const atOnce = 100
+// After a restart, thousands of clients request the metadata of all topics concurrently.
+func TestLimitsBoundMemoryOfConcurrentLargeResponses(t *testing.T) {
+	const concurrency = 100
 	b := startChild(t)
-	createLarge(t, b.addr)
-	createMany(t, b.addr, 4000)
-	b.settle(t)
-	b.rest(t)
+	createLargeTopic(t, b.addr)
+	createTopicsAndGroups(t, b.addr, 4000)
+	b.awaitLogsOpen(t)
+	b.resetPeakMemory(t)
 	idle := b.memory(t, "VmRSS")
 
 	topics := kmsg.NewPtrMetadataRequest()
 	topics.Version = 9
-	b.endure(t, "all topics", idle, slices.Repeat([][]byte{encode(topics)}, atOnce)...)
+	b.checkRequestCost(t, "all topics", idle, slices.Repeat([][]byte{encode(topics)}, concurrency)...)
 	logs := kmsg.NewPtrDescribeLogDirsRequest()
 	logs.Version = 4
-	b.endure(t, "all logs", idle, slices.Repeat([][]byte{encode(logs)}, atOnce)...)
+	b.checkRequestCost(t, "all logs", idle, slices.Repeat([][]byte{encode(logs)}, concurrency)...)
 	groups := kmsg.NewPtrListGroupsRequest()
 	groups.Version = 4
-	b.endure(t, "all groups", idle, slices.Repeat([][]byte{encode(groups)}, atOnce)...)
+	b.checkRequestCost(t, "all groups", idle, slices.Repeat([][]byte{encode(groups)}, concurrency)...)
 }
 
-// createMany makes topics with one partition, and as many groups.
-func createMany(t *testing.T, addr string, n int) {
+// createTopicsAndGroups creates n single-partition topics and n groups.
+func createTopicsAndGroups(t *testing.T, addr string, n int) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	require.NoError(t, err)
@@ -312,31 +302,33 @@ func createMany(t *testing.T, addr string, n int) {
 		join.Group, join.ProtocolType = fmt.Sprintf("one-of-the-groups-of-a-team-%d", i), "consumer"
 		join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 10_000, 10_000
 		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
-		_, err := client.Broker(1).Request(t.Context(), join) // it is told its member id, and never comes back
+		// The member receives its ID and never rejoins.
+		_, err := client.Broker(1).Request(t.Context(), join)
 		require.NoError(t, err)
 	}
 }
 
-// createTopics makes topics with one partition.
+// createTopics creates n single-partition topics.
 func createTopics(t *testing.T, client *kgo.Client, n int) {
 	t.Helper()
-	const atOnce = 4000
-	for first := 0; first < n; first += atOnce {
+	const batchSize = 4000
+	for first := 0; first < n; first += batchSize {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.TimeoutMillis = 60_000
-		for i := first; i < min(n, first+atOnce); i++ {
+		for i := first; i < min(n, first+batchSize); i++ {
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("one-of-the-topics-of-a-team-%d", i), 1, 1
 			create.Topics = append(create.Topics, topic)
 		}
-		made, err := create.RequestWith(t.Context(), client)
+		resp, err := create.RequestWith(t.Context(), client)
 		require.NoError(t, err)
-		require.Zero(t, made.Topics[len(create.Topics)-1].ErrorCode)
+		require.Zero(t, resp.Topics[len(create.Topics)-1].ErrorCode)
 	}
 }
 
-// settle waits until the logs of the new topics are there: they are made a moment after the answer.
-func (c *child) settle(t *testing.T) {
+// awaitLogsOpen waits until the logs of new topics exist. They are created shortly after the
+// response.
+func (c *child) awaitLogsOpen(t *testing.T) {
 	t.Helper()
 	last, since := c.descriptors(t), time.Now()
 	require.Eventually(t, func() bool {
@@ -347,71 +339,74 @@ func (c *child) settle(t *testing.T) {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// endure sends frames at once, each on a connection of its own, and looks at what they cost.
-func (c *child) endure(t *testing.T, what string, idle int, frames ...[]byte) {
+// checkRequestCost sends the frames concurrently on separate connections and checks the broker's
+// CPU and memory usage.
+func (c *child) checkRequestCost(t *testing.T, description string, idle int, frames ...[]byte) {
 	t.Helper()
 	size := 0
 	for _, frame := range frames {
 		size += len(frame)
-		requireServed(t, frame)
+		requireWithinElementLimit(t, frame)
 	}
 	allowed := costs{cpuPerMegabyte * time.Duration(max(len(frames), size>>20)), memoryOverIdle}
-	c.endureWithin(t, what, idle, allowed, func() { c.sendAtOnce(t, what, frames) })
+	c.checkWorkloadCost(t, description, idle, allowed, func() { c.sendConcurrently(t, description, frames) })
 }
 
-func (c *child) sendAtOnce(t *testing.T, what string, frames [][]byte) {
+func (c *child) sendConcurrently(t *testing.T, description string, frames [][]byte) {
 	t.Helper()
 	var clients sync.WaitGroup
 	for _, frame := range frames {
-		clients.Go(func() { assert.NoError(t, exchange(c.addr, frame), "the answer: %s", what) })
+		clients.Go(func() { assert.NoError(t, roundTrip(c.addr, frame), "response to: %s", description) })
 	}
 	clients.Wait()
 }
 
-// costs are the time of processors that something takes, and the most bytes over idle that the process has meanwhile.
+// costs holds the CPU time of a workload and its peak memory above idle, in bytes.
 type costs struct {
 	cpu    time.Duration
 	memory int
 }
 
-// endureWithin looks at what clients cost. A machine under load adds a little to that: clients that are over a limit by less than a quarter
-// come again.
-func (c *child) endureWithin(t *testing.T, what string, idle int, allowed costs, clients func()) {
+// checkWorkloadCost runs clients and checks the broker's usage against allowed. Machine load adds
+// noise, so a run that exceeds a limit by less than 25% is repeated.
+func (c *child) checkWorkloadCost(t *testing.T, description string, idle int, allowed costs, clients func()) {
 	t.Helper()
 	var used costs
 	for range 3 {
-		used = c.costsOf(t, what, idle, *waitBound > 0, clients)
+		used = c.measureCosts(t, description, idle, *waitBound > 0, clients)
 		if *waitBound > 0 && used.cpu > allowed.cpu {
-			// The bystanders' requests are in that time. Beside a JoinGroup that waits ten seconds they alone take more than is allowed.
-			used.cpu = c.costsOf(t, what, idle, false, clients).cpu
+			// The CPU time includes the latency probes, which alone exceed the limit during a
+			// JoinGroup that waits ten seconds.
+			used.cpu = c.measureCosts(t, description, idle, false, clients).cpu
 		}
-		t.Logf("%6v %3d MiB  %s", used.cpu, used.memory>>20, what)
+		t.Logf("%6v %3d MiB  %s", used.cpu, used.memory>>20, description)
 		over := max(float64(used.memory)/float64(allowed.memory), float64(used.cpu)/float64(allowed.cpu))
 		if over <= 1 || over > 1.25 {
 			break
 		}
 	}
-	assert.LessOrEqual(t, used.memory, allowed.memory, "memory over idle: %s", what)
-	assert.LessOrEqual(t, used.cpu, allowed.cpu, "processor time: %s", what)
+	assert.LessOrEqual(t, used.memory, allowed.memory, "memory over idle: %s", description)
+	assert.LessOrEqual(t, used.cpu, allowed.cpu, "CPU time: %s", description)
 }
 
-func (c *child) costsOf(t *testing.T, what string, idle int, withBystanders bool, clients func()) costs {
+func (c *child) measureCosts(t *testing.T, description string, idle int, withProbes bool, clients func()) costs {
 	t.Helper()
-	c.rest(t)
+	c.resetPeakMemory(t)
 	before, files := c.cpu(t), c.descriptors(t)
 	stop := func() {}
-	if withBystanders {
-		stop = c.bystanders(t, what)
+	if withProbes {
+		stop = c.startLatencyProbes(t, description)
 	}
 	clients()
 	stop()
 	used := costs{c.cpu(t) - before, c.memory(t, "VmHWM") - idle}
-	assert.Eventually(t, func() bool { return c.descriptors(t) <= files }, time.Minute, time.Millisecond, "descriptors: %s", what)
+	assert.Eventually(t, func() bool { return c.descriptors(t) <= files }, time.Minute, time.Millisecond, "descriptors: %s", description)
 	return used
 }
 
-// requireServed: a request that is refused for its number of elements costs nothing, and says nothing.
-func requireServed(t *testing.T, frame []byte) {
+// requireWithinElementLimit checks that the broker will process the frame. A rejected request is
+// cheap and would make the test pass trivially.
+func requireWithinElementLimit(t *testing.T, frame []byte) {
 	t.Helper()
 	h, body, err := protocol.ParseHeader(frame[4:])
 	require.NoError(t, err)
@@ -421,8 +416,8 @@ func requireServed(t *testing.T, frame []byte) {
 	require.NoError(t, err)
 }
 
-// exchange sends a frame and reads its answer.
-func exchange(addr string, frame []byte) error {
+// roundTrip sends a frame on a new connection and discards the response.
+func roundTrip(addr string, frame []byte) error {
 	nc, err := net.Dial("tcp", addr)
 	if err != nil {
 		return err
@@ -439,7 +434,7 @@ func exchange(addr string, frame []byte) error {
 	return err
 }
 
-func createLarge(t *testing.T, addr string) [16]byte {
+func createLargeTopic(t *testing.T, addr string) [16]byte {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	require.NoError(t, err)
@@ -461,7 +456,7 @@ func createLarge(t *testing.T, addr string) [16]byte {
 		_, err := find.RequestWith(t.Context(), client)
 		require.NoError(t, err)
 	}
-	// Coordinators open their logs with the first question.
+	// Coordinators load their logs on the first request.
 	_, err = kmsg.NewPtrListGroupsRequest().RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	_, err = kmsg.NewPtrListTransactionsRequest().RequestWith(t.Context(), client)

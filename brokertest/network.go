@@ -10,79 +10,80 @@ import (
 	"time"
 )
 
-// network is what the nodes of a cluster hear of each other. Clients are not part of it.
+// network injects partitions into the connections between nodes. Client connections are not
+// affected.
 type network struct {
-	mu      sync.Mutex
-	owners  map[string]int // node by host:port
-	cut     map[[2]int]bool
-	conns   map[*conn]struct{}
-	changed chan struct{} // closed and replaced when something above, or a deadline, has changed
+	mu          sync.Mutex
+	owners      map[string]int // node ID by listener host:port
+	partitioned map[[2]int]bool
+	conns       map[*conn]struct{}
+	changed     chan struct{} // closed and replaced when a link or deadline changes
 }
 
 func newNetwork() *network {
-	return &network{owners: map[string]int{}, cut: map[[2]int]bool{}, conns: map[*conn]struct{}{}, changed: make(chan struct{})}
+	return &network{owners: map[string]int{}, partitioned: map[[2]int]bool{}, conns: map[*conn]struct{}{}, changed: make(chan struct{})}
 }
 
-// change is called with mu held.
-func (n *network) change() {
+// notifyLocked wakes all blocked connections. The caller must hold mu.
+func (n *network) notifyLocked() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
 
-// own says where a node listens.
-func (n *network) own(address string, id int) {
+// registerAddress records that node id listens on address.
+func (n *network) registerAddress(address string, id int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.owners[address] = id
 }
 
-func link(a, b int) [2]int { return [2]int{min(a, b), max(a, b)} }
+func linkKey(a, b int) [2]int { return [2]int{min(a, b), max(a, b)} }
 
-// partition cuts, or mends, the link between two nodes.
-func (n *network) partition(a, b int, cut bool) {
+// setPartitioned blocks or unblocks the link between two nodes.
+func (n *network) setPartitioned(a, b int, partitioned bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cut[link(a, b)] = cut
-	n.change()
+	n.partitioned[linkKey(a, b)] = partitioned
+	n.notifyLocked()
 	for c := range n.conns {
-		if c.closed && !n.cut[c.link] {
-			c.end()
+		if c.closed && !n.partitioned[c.link] {
+			c.closeLocked()
 		}
 	}
 }
 
 func (n *network) heal() {
 	n.mu.Lock()
-	links := make([][2]int, 0, len(n.cut))
-	for l := range n.cut {
+	links := make([][2]int, 0, len(n.partitioned))
+	for l := range n.partitioned {
 		links = append(links, l)
 	}
 	n.mu.Unlock()
 	for _, l := range links {
-		n.partition(l[0], l[1], false)
+		n.setPartitioned(l[0], l[1], false)
 	}
 }
 
-// drop closes all connections that a node has opened, as its end does.
-func (n *network) drop(id int) {
+// closeNodeConns closes all outgoing connections of a node, as a process exit would.
+func (n *network) closeNodeConns(id int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		if c.from == id {
 			c.closed = true
-			c.end()
+			c.closeLocked()
 		}
 	}
-	n.change()
+	n.notifyLocked()
 }
 
-// dial connects a process of a node to others, while alive says that it runs.
-func (n *network) dial(from int, alive func() bool) func(context.Context, string, string) (net.Conn, error) {
+// dialer returns the dial function for a node. Dials fail once alive returns false.
+func (n *network) dialer(from int, alive func() bool) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		n.mu.Lock()
-		c := &conn{network: n, from: from, link: link(from, n.owners[address])}
+		c := &conn{network: n, from: from, link: linkKey(from, n.owners[address])}
 		n.mu.Unlock()
-		if err := c.await(func() time.Time { return time.Time{} }, ctx.Done()); err != nil {
+		if err := c.awaitLink(func() time.Time { return time.Time{} }, ctx.Done()); err != nil {
 			return nil, errors.Join(ctx.Err(), err)
 		}
 		var err error
@@ -100,34 +101,34 @@ func (n *network) dial(from int, alive func() bool) func(context.Context, string
 	}
 }
 
-// conn is a connection between two nodes. While their link is cut, what is sent stays on its way, as with TCP: neither
-// side learns of it. All fields are the network's.
+// conn is a connection between two nodes. While their link is partitioned, reads and writes block
+// instead of failing, as with TCP. All fields are guarded by network.mu.
 type conn struct {
 	net.Conn
-	network     *network
-	from        int
-	link        [2]int
-	closed      bool // by its node; the other one hears of it when the link is whole
-	read, write time.Time
+	network                     *network
+	from                        int
+	link                        [2]int
+	closed                      bool // closed locally; the peer sees it once the link is healed
+	readDeadline, writeDeadline time.Time
 }
 
-// end is called with the network's mu held.
-func (c *conn) end() {
+// closeLocked closes the underlying connection. The caller must hold network.mu.
+func (c *conn) closeLocked() {
 	_ = c.Conn.Close()
 	delete(c.network.conns, c)
 }
 
-// await waits while the link is cut.
-func (c *conn) await(deadline func() time.Time, given <-chan struct{}) error {
+// awaitLink blocks while the link is partitioned, until the deadline passes or cancel is closed.
+func (c *conn) awaitLink(deadline func() time.Time, cancel <-chan struct{}) error {
 	n := c.network
 	for {
 		n.mu.Lock()
-		cut, closed, changed, until := n.cut[c.link], c.closed, n.changed, deadline()
+		partitioned, closed, changed, until := n.partitioned[c.link], c.closed, n.changed, deadline()
 		n.mu.Unlock()
 		switch {
 		case closed:
 			return net.ErrClosed
-		case !cut:
+		case !partitioned:
 			return nil
 		}
 		var expired <-chan time.Time
@@ -138,7 +139,7 @@ func (c *conn) await(deadline func() time.Time, given <-chan struct{}) error {
 		case <-changed:
 		case <-expired:
 			return os.ErrDeadlineExceeded
-		case <-given:
+		case <-cancel:
 			return os.ErrDeadlineExceeded
 		}
 	}
@@ -146,14 +147,14 @@ func (c *conn) await(deadline func() time.Time, given <-chan struct{}) error {
 
 func (c *conn) Read(p []byte) (int, error) {
 	got, err := c.Conn.Read(p)
-	if cut := c.await(func() time.Time { return c.read }, nil); cut != nil {
-		return 0, cut
+	if linkErr := c.awaitLink(func() time.Time { return c.readDeadline }, nil); linkErr != nil {
+		return 0, linkErr
 	}
 	return got, err
 }
 
 func (c *conn) Write(p []byte) (int, error) {
-	if err := c.await(func() time.Time { return c.write }, nil); err != nil {
+	if err := c.awaitLink(func() time.Time { return c.writeDeadline }, nil); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)
@@ -162,9 +163,9 @@ func (c *conn) Write(p []byte) (int, error) {
 func (c *conn) SetDeadline(t time.Time) error {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
-	c.read, c.write = t, t
-	if c.network.cut[c.link] {
-		c.network.change()
+	c.readDeadline, c.writeDeadline = t, t
+	if c.network.partitioned[c.link] {
+		c.network.notifyLocked()
 	}
 	return c.Conn.SetDeadline(t)
 }
@@ -173,10 +174,10 @@ func (c *conn) Close() error {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
 	c.closed = true
-	if c.network.cut[c.link] {
-		c.network.change()
+	if c.network.partitioned[c.link] {
+		c.network.notifyLocked()
 		return nil
 	}
-	c.end()
+	c.closeLocked()
 	return nil
 }

@@ -11,46 +11,49 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// process is one life of a node. It can end as if it had been a process of its own, and was killed.
+// process is one incarnation of a node. It wraps the node's disk and network access so that a test
+// can simulate killing an operating system process.
 type process struct {
 	*Broker
 	network *network
 	id      int
 
-	unplugged atomic.Bool  // nobody hears of it any more
-	frozen    atomic.Bool  // its files stay what they are
-	stall     sync.RWMutex // whoever has it alone holds up all writes
+	disconnected atomic.Bool  // set by kill; disables network access and logging
+	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
+	stall        sync.RWMutex // holding the write lock blocks all disk writes
 
-	mu    sync.Mutex
-	opens []interface{ Close() error } // listeners, and the connections that they accepted
+	mu      sync.Mutex
+	closers []interface{ Close() error } // listeners and accepted connections
 }
 
-// kill cuts the process off, so that nothing that it does from then on has been done.
+// kill disables the node's network and disk before stopping it, so that its shutdown has no visible
+// effect.
 func (p *process) kill() {
-	p.unplugged.Store(true)
+	p.disconnected.Store(true)
 	p.mu.Lock()
-	for _, o := range p.opens {
+	for _, o := range p.closers {
 		_ = o.Close()
 	}
 	p.mu.Unlock()
-	p.network.drop(p.id)
-	p.frozen.Store(true)
-	ended, end := context.WithCancel(context.Background())
-	end()
-	_ = p.Stop(ended) // it complains of its disk
+	p.network.closeNodeConns(p.id)
+	p.diskDisabled.Store(true)
+	canceled, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = p.Stop(canceled) // Stop is expected to report disk errors.
 }
 
-func (p *process) connected() bool { return !p.unplugged.Load() }
+func (p *process) connected() bool { return !p.disconnected.Load() }
 
-// disk is the operating system's, until the process is killed.
-func (p *process) disk() vfs.FS {
+// fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
+// fail after kill.
+func (p *process) fileSystem() vfs.FS {
 	return vfs.Faulty(vfs.OS(), func(op vfs.Op, _ string, _ int) error {
 		if op == vfs.OpRead {
 			return nil
 		}
 		p.stall.RLock()
 		defer p.stall.RUnlock()
-		if p.frozen.Load() {
+		if p.diskDisabled.Load() {
 			return syscall.EIO
 		}
 		return nil
@@ -62,35 +65,36 @@ func (p *process) listen(network, address string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.opened(l)
-	return &listener{l, p}, nil
+	p.closeOnKill(l)
+	return &trackingListener{l, p}, nil
 }
 
-func (p *process) opened(o interface{ Close() error }) {
+func (p *process) closeOnKill(o interface{ Close() error }) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.opens = append(p.opens, o)
-	if p.unplugged.Load() {
+	p.closers = append(p.closers, o)
+	if p.disconnected.Load() {
 		_ = o.Close()
 	}
 }
 
-// listener remembers what it accepts. The connections stay what they are: a broker uses them as sockets.
-type listener struct {
+// trackingListener records accepted connections so that kill can close them. It does not wrap them,
+// because the broker needs the raw sockets.
+type trackingListener struct {
 	net.Listener
 	process *process
 }
 
-func (l *listener) Accept() (net.Conn, error) {
+func (l *trackingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err == nil {
-		l.process.opened(c)
+		l.process.closeOnKill(c)
 	}
 	return c, err
 }
 
-// muted drops what a killed process complains of.
-func (p *process) muted(h slog.Handler) slog.Handler { return &mutedHandler{h, p} }
+// muteAfterKill wraps h to discard the log records of a killed process.
+func (p *process) muteAfterKill(h slog.Handler) slog.Handler { return &mutedHandler{h, p} }
 
 type mutedHandler struct {
 	slog.Handler
@@ -98,15 +102,15 @@ type mutedHandler struct {
 }
 
 func (h *mutedHandler) Handle(ctx context.Context, r slog.Record) error {
-	if h.process.unplugged.Load() {
+	if h.process.disconnected.Load() {
 		return nil
 	}
 	return h.Handler.Handle(ctx, r)
 }
 
 func (h *mutedHandler) WithAttrs(a []slog.Attr) slog.Handler {
-	return h.process.muted(h.Handler.WithAttrs(a))
+	return h.process.muteAfterKill(h.Handler.WithAttrs(a))
 }
 func (h *mutedHandler) WithGroup(name string) slog.Handler {
-	return h.process.muted(h.Handler.WithGroup(name))
+	return h.process.muteAfterKill(h.Handler.WithGroup(name))
 }

@@ -23,8 +23,8 @@ import (
 	"minikafka/config"
 )
 
-// directoryOf is the directory.id of a node's metadata log.
-func directoryOf(t *testing.T, dir string) (id [16]byte) {
+// directoryID returns the directory.id of a node's metadata log directory.
+func directoryID(t *testing.T, dir string) (id [16]byte) {
 	t.Helper()
 	meta, err := os.ReadFile(filepath.Join(dir, "meta.properties"))
 	require.NoError(t, err)
@@ -35,30 +35,31 @@ func directoryOf(t *testing.T, dir string) (id [16]byte) {
 	return [16]byte(raw)
 }
 
-// addVoter asks the broker of a node to make a controller a voter.
-func addVoter(t *testing.T, c *brokertest.Cluster, at, id int, opts ...kgo.Opt) {
+// addVoter sends AddRaftVoter for controller id through broker via.
+func addVoter(t *testing.T, c *brokertest.Cluster, via, id int, opts ...kgo.Opt) {
 	t.Helper()
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = int32(id), directoryOf(t, c.Node(id).Dir), int32(patience.Milliseconds())
+	req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = int32(id), directoryID(t, c.Node(id).Dir), int32(testTimeout.Milliseconds())
 	for _, e := range c.Node(id).ControllerEndpoints() {
 		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: "CONTROLLER", Host: e.Host, Port: e.Port})
 	}
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Node(at).Addr))...)
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Node(via).Addr))...)
 	require.NoError(t, err)
 	defer client.Close()
-	for began := time.Now(); ; { // a busy machine may need longer than a controller waits for another
+	// On a loaded machine the controller may time out waiting for the new voter.
+	for start := time.Now(); ; {
 		resp, err := req.RequestWith(t.Context(), client)
 		require.NoError(t, err)
-		if resp.ErrorCode != kerr.RequestTimedOut.Code || time.Since(began) > patience {
+		if resp.ErrorCode != kerr.RequestTimedOut.Code || time.Since(start) > testTimeout {
 			require.Zero(t, resp.ErrorCode, "%v", resp.ErrorMessage)
 			return
 		}
 	}
 }
 
-func removeVoter(t *testing.T, c *brokertest.Cluster, at, id int, directory [16]byte) {
+func removeVoter(t *testing.T, c *brokertest.Cluster, via, id int, directory [16]byte) {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(at).Addr))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(via).Addr))
 	require.NoError(t, err)
 	defer client.Close()
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
@@ -68,11 +69,11 @@ func removeVoter(t *testing.T, c *brokertest.Cluster, at, id int, directory [16]
 	require.Zero(t, resp.ErrorCode, "%v", resp.ErrorMessage)
 }
 
-// votersAt are the controllers that vote, and those that only follow, as a broker is told.
-func votersAt(t *testing.T, c *brokertest.Cluster, at int) (voters, observers []int32) {
+// quorumMembers returns the voters and observers that DescribeQuorum reports through broker via.
+func quorumMembers(t *testing.T, c *brokertest.Cluster, via int) (voters, observers []int32) {
 	t.Helper()
-	active(t, c, at)
-	q := quorumOf(t, c, at)
+	awaitActiveController(t, c, via)
+	q := quorumState(t, c, via)
 	if q == nil {
 		return nil, nil
 	}
@@ -85,58 +86,60 @@ func votersAt(t *testing.T, c *brokertest.Cluster, at int) (voters, observers []
 	return voters, observers
 }
 
-func TestOneControllerGrowsToThreeAndShrinks(t *testing.T) {
+func TestQuorumGrowsToThreeVotersAndShrinks(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Growing(t, 3)
-	create(t, clientOf(t, c), "a", nil, []int32{1})
-	write(t, clientOf(t, c), "a", "0")
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1})
+	produceValues(t, newClient(t, c), "a", "0")
 	for id := 2; id <= 3; id++ {
 		c.StartNode(id)
-		voters, observers := votersAt(t, c, 1)
+		voters, observers := quorumMembers(t, c, 1)
 		require.Len(t, voters, id-1)
 		require.Equal(t, []int32{int32(id)}, observers)
 		versions := kversion.Stable()
 		versions.SetMaxKeyVersion(int16(kmsg.AddRaftVoter), int16(id-2))
 		addVoter(t, c, id, id, kgo.MaxVersions(versions))
 	}
-	voters, observers := votersAt(t, c, 1)
+	voters, observers := quorumMembers(t, c, 1)
 	require.Equal(t, []int32{1, 2, 3}, voters)
 	require.Empty(t, observers)
 
-	c.KillNode(1) // the others go on, and have what it had
-	create(t, clientOf(t, c), "b", nil, []int32{2, 3})
-	awaitPartition(t, c, 3, "a", "there", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == 0 })
+	c.KillNode(1) // The remaining voters have the metadata and stay available.
+	createAssignedTopic(t, newClient(t, c), "b", nil, []int32{2, 3})
+	awaitPartition(t, c, 3, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == 0 })
 	c.StartNode(1)
-	require.Equal(t, []string{"0"}, read(t, c, "a", 1))
+	require.Equal(t, []string{"0"}, consumeValues(t, c, "a", 1))
 
-	for range 2 { // the active one goes each time
+	for range 2 { // Remove the active controller each time.
 		leader := 0
-		require.Eventually(t, func() bool { // who was just removed may be active for a moment
-			voters, _ := votersAt(t, c, 1)
-			leader, _ = active(t, c, 1)
+		require.Eventually(t, func() bool { // A removed voter may briefly remain active.
+			voters, _ := quorumMembers(t, c, 1)
+			leader, _ = awaitActiveController(t, c, 1)
 			return slices.Contains(voters, int32(leader))
-		}, patience, time.Millisecond)
-		removeVoter(t, c, leader, leader, directoryOf(t, c.Node(leader).Dir))
+		}, testTimeout, time.Millisecond)
+		removeVoter(t, c, leader, leader, directoryID(t, c.Node(leader).Dir))
 	}
-	create(t, clientOf(t, c), "c", nil, []int32{1, 2, 3})
-	voters, observers = votersAt(t, c, 1)
+	createAssignedTopic(t, newClient(t, c), "c", nil, []int32{1, 2, 3})
+	voters, observers = quorumMembers(t, c, 1)
 	require.Len(t, voters, 1)
 	require.Len(t, observers, 2)
 	c.StopNodes()
 	c.StartNodes(1, 2, 3)
-	require.Equal(t, []string{"0"}, read(t, c, "a", 1))
+	require.Equal(t, []string{"0"}, consumeValues(t, c, "a", 1))
 }
 
-func TestActiveControllerIsRemovedByTheNextOne(t *testing.T) {
+func TestRemoveVoterTransfersLeadershipFirst(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Growing(t, 2)
 	c.StartNode(2)
 	addVoter(t, c, 1, 2)
 
-	c.Partition(1, 2) // nobody hears of what the active one writes now
+	c.Partition(1, 2) // The active controller can no longer replicate.
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr))
 	require.NoError(t, err)
 	defer client.Close()
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = 1, directoryOf(t, c.Node(1).Dir)
+	req.VoterID, req.VoterDirectoryID = 1, directoryID(t, c.Node(1).Dir)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	_, err = req.RequestWith(ctx, client)
@@ -145,40 +148,41 @@ func TestActiveControllerIsRemovedByTheNextOne(t *testing.T) {
 	c.KillNode(2)
 	c.Heal()
 	c.StartNodes(1, 2)
-	leader, _ := active(t, c, 1)
-	require.Contains(t, []int{1, 2}, leader, "they still have a quorum")
+	leader, _ := awaitActiveController(t, c, 1)
+	require.Contains(t, []int{1, 2}, leader, "the quorum is still available")
 
 	next := 3 - leader
-	removeVoter(t, c, next, leader, directoryOf(t, c.Node(leader).Dir))
-	voters, _ := votersAt(t, c, next)
+	removeVoter(t, c, next, leader, directoryID(t, c.Node(leader).Dir))
+	voters, _ := quorumMembers(t, c, next)
 	require.Equal(t, []int32{int32(next)}, voters)
 }
 
-func TestVoterStaysWhereTheOthersAreTooFewWithoutIt(t *testing.T) {
+func TestRemoveVoterRejectedIfMajorityWouldBeLost(t *testing.T) {
 	c := brokertest.Quorum(t, 3)
-	leader, other := active(t, c, 1)
+	leader, other := awaitActiveController(t, c, 1)
 	dead := 6 - leader - other
-	directory := directoryOf(t, c.Node(dead).Dir)
+	directory := directoryID(t, c.Node(dead).Dir)
 	c.KillNode(dead)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(leader).Addr))
 	require.NoError(t, err)
 	defer client.Close()
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = int32(other), directoryOf(t, c.Node(other).Dir)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	req.VoterID, req.VoterDirectoryID = int32(other), directoryID(t, c.Node(other).Dir)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	resp, err := req.RequestWith(ctx, client)
 	require.NoError(t, err)
 	require.Equal(t, kerr.InvalidRequest.Code, resp.ErrorCode)
 	require.Contains(t, *resp.ErrorMessage, fmt.Sprintf("Start [%d], or remove them first", dead))
-	create(t, clientOf(t, c), "a", nil, []int32{int32(other)})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{int32(other)})
 	removeVoter(t, c, leader, dead, directory)
-	create(t, clientOf(t, c), "b", nil, []int32{int32(other)})
+	createAssignedTopic(t, newClient(t, c), "b", nil, []int32{int32(other)})
 }
 
-func TestNobodyTakesThePlaceOfAControllerThatRuns(t *testing.T) {
+func TestControllerTakeoverRejectedWhilePredecessorRuns(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Growing(t, 1)
-	copied := t.TempDir() // it has no lock
+	copied := t.TempDir() // The copy is not locked.
 	meta, err := os.ReadFile(filepath.Join(c.Node(1).Dir, "meta.properties"))
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(copied, "meta.properties"), meta, 0o600))
@@ -195,34 +199,36 @@ func TestNobodyTakesThePlaceOfAControllerThatRuns(t *testing.T) {
 	require.NoError(t, format())
 }
 
-func TestControllerWithANewDiskFollowsUntilItIsMadeAVoterAgain(t *testing.T) {
+func TestWipedControllerIsObserverUntilAddedAsVoter(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Quorum(t, 3)
 	dir := c.Node(2).Dir
-	lost := directoryOf(t, dir)
+	lost := directoryID(t, dir)
 	c.KillNode(2)
 	require.NoError(t, os.RemoveAll(dir))
 	c.StartNode(2)
-	voters, observers := votersAt(t, c, 1)
+	voters, observers := quorumMembers(t, c, 1)
 	require.Equal(t, []int32{1, 2, 3}, voters)
-	require.Equal(t, []int32{2}, observers, "what the old disk had promised, the new one does not know")
+	require.Equal(t, []int32{2}, observers, "a new disk has no record of earlier votes, so it must not vote")
 	removeVoter(t, c, 1, 2, lost)
 	addVoter(t, c, 1, 2)
 	c.KillNode(3)
-	create(t, clientOf(t, c), "a", nil, []int32{1, 2})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1, 2})
 }
 
-func TestControllerFindsItsPlaceByItself(t *testing.T) {
+func TestAutoJoinAddsAndUpdatesVoters(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Growing(t, 3, "controller.quorum.auto.join.enable=true")
 	c.StartNode(2)
 	c.StartNode(3)
-	await := func(what string, right func(*kmsg.DescribeQuorumResponse) bool) {
+	await := func(description string, condition func(*kmsg.DescribeQuorumResponse) bool) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			resp := quorumAnswer(t, c, 1)
-			return resp != nil && right(resp)
-		}, patience, 10*time.Millisecond, what)
+			resp := describeQuorum(t, c, 1)
+			return resp != nil && condition(resp)
+		}, testTimeout, 10*time.Millisecond, description)
 	}
-	await("all vote", func(resp *kmsg.DescribeQuorumResponse) bool {
+	await("all controllers become voters", func(resp *kmsg.DescribeQuorumResponse) bool {
 		return len(resp.Topics[0].Partitions[0].CurrentVoters) == 3
 	})
 
@@ -230,8 +236,8 @@ func TestControllerFindsItsPlaceByItself(t *testing.T) {
 	c.KillNode(3)
 	require.NoError(t, os.RemoveAll(dir))
 	c.StartNode(3)
-	disk := directoryOf(t, dir)
-	await("its new disk votes", func(resp *kmsg.DescribeQuorumResponse) bool {
+	disk := directoryID(t, dir)
+	await("the new directory becomes a voter", func(resp *kmsg.DescribeQuorumResponse) bool {
 		voters := resp.Topics[0].Partitions[0].CurrentVoters
 		return len(voters) == 3 && voters[2].ReplicaDirectoryID == disk
 	})
@@ -239,10 +245,11 @@ func TestControllerFindsItsPlaceByItself(t *testing.T) {
 	c.StopNode(2)
 	c.MoveController(2)
 	port := c.StartNode(2).ControllerEndpoints()[0].Port
-	await("its new address is known", func(resp *kmsg.DescribeQuorumResponse) bool { return resp.Nodes[1].Listeners[0].Port == port })
+	await("the voter's address is updated", func(resp *kmsg.DescribeQuorumResponse) bool { return resp.Nodes[1].Listeners[0].Port == port })
 }
 
-func TestControllerOfApacheKafkaIsForgotten(t *testing.T) {
+func TestUnregisterControllerRemovesKafkaRegistration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "__cluster_metadata-0"), os.DirFS("../controller/testdata/kafka-4.4.0/standalone")))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"),
@@ -259,13 +266,13 @@ func TestControllerOfApacheKafkaIsForgotten(t *testing.T) {
 	}
 }
 
-// Of four voters one is dead. Either of two others may go, but not both.
-func TestOneOfTwoVotersStaysThatAreRemovedAtOnce(t *testing.T) {
+// One of four voters is down. Either of two live voters may be removed, but not both.
+func TestConcurrentRemoveVoterPreservesMajority(t *testing.T) {
 	c := brokertest.Quorum(t, 4)
-	leader, _ := active(t, c, 1)
+	leader, _ := awaitActiveController(t, c, 1)
 	others := slices.DeleteFunc([]int{1, 2, 3, 4}, func(id int) bool { return id == leader })
 	c.KillNode(others[2])
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	outcomes := make(chan error, 2)
 	for _, id := range others[:2] {
@@ -273,7 +280,7 @@ func TestOneOfTwoVotersStaysThatAreRemovedAtOnce(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(client.Close)
 		req := kmsg.NewPtrRemoveRaftVoterRequest()
-		req.VoterID, req.VoterDirectoryID = int32(id), directoryOf(t, c.Node(id).Dir)
+		req.VoterID, req.VoterDirectoryID = int32(id), directoryID(t, c.Node(id).Dir)
 		go func() {
 			resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
 			if err == nil {
@@ -283,11 +290,12 @@ func TestOneOfTwoVotersStaysThatAreRemovedAtOnce(t *testing.T) {
 		}()
 	}
 	require.ElementsMatch(t, []error{nil, kerr.InvalidRequest}, []error{<-outcomes, <-outcomes})
-	create(t, clientOf(t, c), "a", nil, []int32{int32(leader)})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{int32(leader)})
 }
 
-// An election writes to the log, and names nobody's new address yet.
-func TestVotersThatHaveAllMovedElectOneOfThem(t *testing.T) {
+// An election appends to the log before any new address has been recorded.
+func TestQuorumElectsLeaderAfterAllAddressesChange(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Growing(t, 2)
 	c.StartNode(2)
 	addVoter(t, c, 1, 2)
@@ -295,15 +303,16 @@ func TestVotersThatHaveAllMovedElectOneOfThem(t *testing.T) {
 	c.MoveController(1)
 	c.MoveController(2)
 	c.StartNodes(1, 2)
-	create(t, clientOf(t, c), "a", nil, []int32{1, 2})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1, 2})
 }
 
-// While a voter is being removed, its node id is free for the next change. Who takes it has to be there, like any other.
-func TestNobodyTakesThePlaceOfAVoterWithoutTheLog(t *testing.T) {
+// While a voter is being removed, its node ID becomes available to AddRaftVoter. The new voter must
+// still be reachable and caught up.
+func TestAddVoterDuringRemovalRequiresCaughtUpReplica(t *testing.T) {
 	c := brokertest.Growing(t, 2)
 	c.StartNode(2)
 	addVoter(t, c, 1, 2)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	outcomes := make(chan error, 8)
 	for range cap(outcomes) {
@@ -323,19 +332,22 @@ func TestNobodyTakesThePlaceOfAVoterWithoutTheLog(t *testing.T) {
 			}
 		}()
 	}
-	removeVoter(t, c, 1, 2, directoryOf(t, c.Node(2).Dir))
+	removeVoter(t, c, 1, 2, directoryID(t, c.Node(2).Dir))
 	for range cap(outcomes) {
 		require.NoError(t, <-outcomes)
 	}
-	create(t, clientOf(t, c), "a", nil, []int32{1})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1})
 }
 
-// The others would elect one without it, too, when its port refuses. But only who hands over learns of the next epoch.
-func TestActiveControllerHandsOverBeforeItStops(t *testing.T) {
+// The other voters would also elect a leader once the port is closed, but the old leader learns the
+// new epoch only if it transfers leadership.
+func TestActiveControllerTransfersLeadershipOnShutdown(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Quorum(t, 3)
-	for try := 0; ; try++ { // it waits a second, which a busy machine may need for less
-		require.Less(t, try, 3, "it was active until its end")
-		leader, _ := active(t, c, 1)
+	// The transfer times out after a second, which can happen on a loaded machine.
+	for try := 0; ; try++ {
+		require.Less(t, try, 3, "the controller stopped without transferring leadership")
+		leader, _ := awaitActiveController(t, c, 1)
 		file := filepath.Join(c.Node(leader).Dir, "__cluster_metadata-0", "quorum-state")
 		c.StopNode(leader)
 		state, err := os.ReadFile(file)

@@ -15,29 +15,29 @@ import (
 	"minikafka/protocol"
 )
 
-// hostile is a request that has one array with as many elements as are allowed.
-type hostile struct {
+// maxArrayRequest describes a request in which one array has the maximum number of elements.
+type maxArrayRequest struct {
 	api     handlers.API
 	version int16
-	path    []int // the array: a struct's field, its element's field, …
+	path    []int // field indexes that lead from the request to the array
 	name    string
-	same    bool // the same element again and again
-	long    bool // the first element's names, and those of what it is in, are as long as names can be
+	same    bool // repeat one element instead of using distinct ones
+	long    bool // use maximum-length strings up to and including the first element
 }
 
-// arraysOf are the arrays of an API's requests, each in the newest and the oldest version that has it: they name things
-// differently.
-func arraysOf(api handlers.API) (found []hostile) {
+// maxArrayRequests returns a request for each array of an API, in the oldest and the newest version
+// that has the array, because versions identify resources differently.
+func maxArrayRequests(api handlers.API) (found []maxArrayRequest) {
 	eachArray(reflect.TypeOf(kmsg.RequestForKey(api.Key)).Elem(), nil, "", func(path []int, name string) {
-		var in []hostile
+		var in []maxArrayRequest
 		for version := api.Min; version <= api.Max; version++ {
-			h := hostile{api: api, version: version, path: path, name: name, same: true}
+			h := maxArrayRequest{api: api, version: version, path: path, name: name, same: true}
 			if h.size(2) > h.size(1) {
 				in = append(in, h)
 			}
 		}
 		if len(in) > 1 {
-			in = []hostile{in[0], in[len(in)-1]}
+			in = []maxArrayRequest{in[0], in[len(in)-1]}
 		}
 		found = append(found, in...)
 	})
@@ -51,22 +51,22 @@ func eachArray(t reflect.Type, path []int, name string, found func(path []int, n
 			continue
 		}
 		path, name := append(slices.Clone(path), i), strings.TrimPrefix(name+"."+f.Name, ".")
-		of := f.Type
-		if of.Kind() == reflect.Slice && of.Elem().Kind() != reflect.Uint8 {
+		elem := f.Type
+		if elem.Kind() == reflect.Slice && elem.Elem().Kind() != reflect.Uint8 {
 			found(path, name)
-			of = of.Elem()
+			elem = elem.Elem()
 		}
-		if of.Kind() == reflect.Struct {
-			eachArray(of, path, name, found)
+		if elem.Kind() == reflect.Struct {
+			eachArray(elem, path, name, found)
 		}
 	}
 }
 
-// frame is about the largest request that is served, and the number of its elements.
-func (h hostile) frame(t *testing.T, id [16]byte) ([]byte, int) {
+// frame returns approximately the largest request that the broker accepts, and its element count.
+func (h maxArrayRequest) frame(t *testing.T, id [16]byte) ([]byte, int) {
 	t.Helper()
-	limit := min(int(protocol.MaxFrameBytes(h.api.Key, 0)), largestFrame)
-	req, array := h.request(id, h.api.MostElements-20) // 20: elements of other arrays
+	limit := min(int(protocol.MaxFrameBytes(h.api.Key, 0)), maxFrameBytes)
+	req, array := h.request(id, h.api.MostElements-20) // Leave 20 elements for the other arrays.
 	for ; ; array.SetLen(array.Len() * 4 / 5) {
 		frame := encode(req)
 		_, body, err := protocol.ParseHeader(frame[4:])
@@ -77,12 +77,12 @@ func (h hostile) frame(t *testing.T, id [16]byte) ([]byte, int) {
 	}
 }
 
-func (h hostile) size(count int) int {
+func (h maxArrayRequest) size(count int) int {
 	req, _ := h.request([16]byte{}, count)
 	return len(encode(req))
 }
 
-func (h hostile) request(id [16]byte, count int) (req kmsg.Request, array reflect.Value) {
+func (h maxArrayRequest) request(id [16]byte, count int) (req kmsg.Request, array reflect.Value) {
 	req = kmsg.RequestForKey(h.api.Key)
 	f := filler{id: id, same: h.same, long: h.long, fields: map[reflect.Type][]reflect.StructField{}}
 	f.fill(reflect.ValueOf(req).Elem(), h.path, count)
@@ -94,18 +94,19 @@ func encode(req kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("hostile")).AppendRequest(nil, req, 1)
 }
 
-// filler gives fields values with which a request reaches what it asks for.
+// filler populates a request with values that pass validation and refer to existing resources.
 type filler struct {
 	id   [16]byte
 	same bool
-	long bool // until the array's second element
+	long bool // cleared at the array's second element
 	next int
 
-	array  reflect.Value                          // the one at the path
-	fields map[reflect.Type][]reflect.StructField // asking for them takes longer than all else
+	array reflect.Value // the array selected by the path
+	// Cached because reflection dominates the run time.
+	fields map[reflect.Type][]reflect.StructField
 }
 
-// fill sets a struct's fields: the array at path has count elements, every other one has one.
+// fill populates a struct. The array at path gets count elements and every other array gets one.
 func (f *filler) fill(v reflect.Value, path []int, count int) {
 	if d, ok := v.Addr().Interface().(interface{ Default() }); ok {
 		d.Default()
@@ -155,7 +156,7 @@ func (f *filler) set(v reflect.Value, name string, path []int, count int) {
 		}
 		v.Set(reflect.ValueOf(id))
 	case v.Kind() == reflect.String:
-		v.SetString(f.text(name))
+		v.SetString(f.stringFor(name))
 	case v.Kind() == reflect.Int32 && strings.HasPrefix(name, "Partition"):
 		if !f.same {
 			v.SetInt(int64(f.next % largePartitions))
@@ -165,18 +166,18 @@ func (f *filler) set(v reflect.Value, name string, path []int, count int) {
 	case name == "Acks":
 		v.SetInt(1)
 	case strings.HasPrefix(v.Type().Name(), "ACL"):
-		v.SetInt(3) // groups, literal, READ, ALLOW
+		v.SetInt(3) // GROUP, LITERAL, READ or ALLOW
 	case name == "ResourceType":
 		v.SetInt(int64(kmsg.ConfigResourceTypeTopic))
 	case v.Kind() == reflect.Pointer && v.Type().Elem().Kind() == reflect.String:
-		text := f.text(name)
+		text := f.stringFor(name)
 		v.Set(reflect.ValueOf(&text))
 	}
 }
 
-func (f *filler) text(name string) string {
+func (f *filler) stringFor(name string) string {
 	if name == "MemberID" {
-		return "" // joins
+		return "" // An empty member ID joins as a new member.
 	}
 	if f.long {
 		return strings.Repeat("n", 32_000)

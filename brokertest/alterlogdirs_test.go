@@ -14,7 +14,7 @@ import (
 	"minikafka/brokertest"
 )
 
-// moveLog has a node move partition 0 to the other of its two log directories.
+// moveLog starts moving a node's replica of partition 0 to its other log directory.
 func moveLog(t *testing.T, c *kgo.Client, node int32, topic string) {
 	t.Helper()
 	current, _ := logDirs(t, c, node, topic)
@@ -28,7 +28,7 @@ func moveLog(t *testing.T, c *kgo.Client, node int32, topic string) {
 	require.Zero(t, resp.(*kmsg.AlterReplicaLogDirsResponse).Topics[0].Partitions[0].ErrorCode, "node %d, to %s", node, to)
 }
 
-// logDirs are the directories of a node with partition 0 in them, and with its copy while it moves.
+// logDirs returns the directories of the current and the future replica of partition 0 on a node.
 func logDirs(t *testing.T, c *kgo.Client, node int32, topic string) (current, future string) {
 	t.Helper()
 	resp, err := c.Broker(int(node)).Request(t.Context(), kmsg.NewPtrDescribeLogDirsRequest())
@@ -47,17 +47,19 @@ func logDirs(t *testing.T, c *kgo.Client, node int32, topic string) (current, fu
 	return current, future
 }
 
-// A log moves on the leader and on a follower at once, while records are written. The leader is killed in the middle of it.
-func TestLogsMoveBetweenDirectoriesOfAClusterUnderLoad(t *testing.T) {
+// The leader and a follower move their replicas concurrently under load, and the leader is killed
+// during the move.
+func TestAlterReplicaLogDirsSurvivesLeaderKillUnderLoad(t *testing.T) {
+	t.Parallel()
 	nodes := brokertest.Nodes(t, 3, "log.dirs={dir}/a,{dir}/b")
-	c := clientOf(t, nodes)
-	create(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
+	c := newClient(t, nodes)
+	createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
 	filler := strings.Repeat("x", 10_000)
-	wrote := 0
+	produced := 0
 	writeSome := func(n int) {
 		for range n {
-			write(t, c, "t", fmt.Sprint(wrote, filler))
-			wrote++
+			produceValues(t, c, "t", fmt.Sprint(produced, filler))
+			produced++
 		}
 	}
 	writeSome(300)
@@ -75,11 +77,11 @@ func TestLogsMoveBetweenDirectoriesOfAClusterUnderLoad(t *testing.T) {
 		require.Eventually(t, func() bool {
 			current, future := logDirs(t, c, node, "t")
 			return current != "" && current != dir && future == ""
-		}, patience, 20*time.Millisecond, "node %d moves its log out of %s", node, dir)
+		}, testTimeout, 20*time.Millisecond, "node %d moves its log out of %s", node, dir)
 	}
-	awaitPartition(t, nodes, 2, "t", "all are in sync", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
-	nodes.StopNode(2) // what node 3 moved is what is read now
-	for i, v := range read(t, nodes, "t", wrote) {
+	awaitPartition(t, nodes, 2, "t", "all replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+	nodes.StopNode(2) // Make the consumer read the replica that node 3 moved.
+	for i, v := range consumeValues(t, nodes, "t", produced) {
 		require.Equal(t, fmt.Sprint(i, filler), v)
 	}
 }

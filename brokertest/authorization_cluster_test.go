@@ -13,10 +13,11 @@ import (
 	"minikafka/security"
 )
 
-// anonymousBrokers: nodes without logins have to be super users.
+// anonymousBrokers enables the authorizer. Nodes that do not authenticate must be super users.
 var anonymousBrokers = []string{"authorizer.class.name=" + security.StandardAuthorizer, "super.users=User:ANONYMOUS"}
 
-func TestNodesOfAClusterWorkTogetherWithAnAuthorizer(t *testing.T) {
+func TestClusterWorksWithAuthorizer(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Quorum(t, 3, anonymousBrokers...)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"), kgo.AllowAutoTopicCreation(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DefaultProduceTopic("t"))
@@ -29,8 +30,9 @@ func TestNodesOfAClusterWorkTogetherWithAnAuthorizer(t *testing.T) {
 	require.NoError(t, client.CommitUncommittedOffsets(t.Context()))
 }
 
-// TestControllerJudgesWhatABrokerForwardsByTheClient asks it as a broker does that has let somebody pass.
-func TestControllerJudgesWhatABrokerForwardsByTheClient(t *testing.T) {
+// Sends Envelope requests directly to the controller, as a forwarding broker does.
+func TestControllerAuthorizesForwardedRequestAsOriginalClient(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Apart(t, 1, anonymousBrokers...)
 	controller := &protocol.Client{ID: "2", Address: c.Node(brokertest.ControllerID).Addr}
 	defer controller.Close()
@@ -38,7 +40,7 @@ func TestControllerJudgesWhatABrokerForwardsByTheClient(t *testing.T) {
 		envelope := kmsg.NewPtrEnvelopeRequest()
 		envelope.RequestPrincipal, envelope.ClientHostAddress = []byte("\x00\x00\x05User\x06alice\x00\x00"), []byte{10, 0, 0, host}
 		envelope.RequestData = kmsg.NewRequestFormatter().AppendRequest(nil, createTopic("orders", true), 0)[4:]
-		wrapped := ask(t, controller, envelope).(*kmsg.EnvelopeResponse)
+		wrapped := mustRequest(t, controller, envelope).(*kmsg.EnvelopeResponse)
 		require.Zero(t, wrapped.ErrorCode)
 		resp, err := protocol.ReadResponse(createTopic("orders", true), wrapped.ResponseData)
 		require.NoError(t, err)
@@ -52,7 +54,7 @@ func TestControllerJudgesWhatABrokerForwardsByTheClient(t *testing.T) {
 		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "orders", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:alice", Host: "10.0.0.1", Operation: kmsg.ACLOperationCreate, PermissionType: kmsg.ACLPermissionTypeAllow,
 	}}}
-	require.Zero(t, ask(t, broker, acl).(*kmsg.CreateACLsResponse).Results[0].ErrorCode)
+	require.Zero(t, mustRequest(t, broker, acl).(*kmsg.CreateACLsResponse).Results[0].ErrorCode)
 	require.NoError(t, create(1))
 	require.ErrorIs(t, create(2), kerr.TopicAuthorizationFailed)
 }

@@ -15,41 +15,39 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestRequestsThatWaitTogetherHoldLittle has many connections open, each with a large request that waits, or that has left
-// something behind. All of them together may hold what one request may: the broker has one budget for each kind.
-func TestRequestsThatWaitTogetherHoldLittle(t *testing.T) {
-	if withoutRaceDetector(t) {
-		return
-	}
-	for _, row := range []struct {
+// Opens many connections, each with a large request that is delayed or leaves state behind. Each
+// request class has one memory pool, so together they must stay within the limit for a single
+// request.
+func TestDelayedRequestsShareMemoryLimit(t *testing.T) {
+	for _, tc := range []struct {
 		name        string
 		connections int
 		request     func(i int) kmsg.Request
 	}{
-		{"JoinGroup of one group", 100, func(int) kmsg.Request { return join("g") }},
-		{"JoinGroup of many groups", 100, func(i int) kmsg.Request { return join(strconv.Itoa(i)) }},
-		{"ConsumerGroupHeartbeat", 40, subscription},
+		{"JoinGroup of one group", 100, func(int) kmsg.Request { return largeJoinGroup("g") }},
+		{"JoinGroup of many groups", 100, func(i int) kmsg.Request { return largeJoinGroup(strconv.Itoa(i)) }},
+		{"ConsumerGroupHeartbeat", 40, largeSubscription},
 		{"Fetch of unknown partitions", 40, fetchUnknown},
 	} {
-		t.Run(row.name, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			b := startChild(t)
-			createLarge(t, b.addr)
-			b.settle(t)
-			b.rest(t)
+			createLargeTopic(t, b.addr)
+			b.awaitLogsOpen(t)
+			b.resetPeakMemory(t)
 			idle, files := b.memory(t, "VmRSS"), b.descriptors(t)
 			var peers []net.Conn
-			for i := range row.connections {
+			for i := range tc.connections {
 				p, err := net.Dial("tcp", b.addr)
 				require.NoError(t, err)
 				peers = append(peers, p)
-				_, err = p.Write(encode(row.request(i)))
+				_, err = p.Write(encode(tc.request(i)))
 				require.NoError(t, err)
 				go func() { _, _ = io.Copy(io.Discard, p) }()
 			}
-			b.calm(t)
+			b.awaitIdle(t)
 			held := 0
 			assert.Eventually(t, func() bool {
-				b.rest(t)
+				b.resetPeakMemory(t)
 				held = b.memory(t, "VmRSS") - idle
 				return held <= memoryOverIdle
 			}, 30*time.Second, time.Second, "memory over idle")
@@ -62,8 +60,8 @@ func TestRequestsThatWaitTogetherHoldLittle(t *testing.T) {
 	}
 }
 
-// calm waits until the broker does nothing more.
-func (c *child) calm(t *testing.T) {
+// awaitIdle waits until the broker has used almost no CPU for a second.
+func (c *child) awaitIdle(t *testing.T) {
 	t.Helper()
 	last, since := c.cpu(t), time.Now()
 	require.Eventually(t, func() bool {
@@ -74,8 +72,8 @@ func (c *child) calm(t *testing.T) {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// join waits for the other members, if there are any.
-func join(group string) kmsg.Request {
+// largeJoinGroup returns a 7 MiB JoinGroup request that waits indefinitely for the other members.
+func largeJoinGroup(group string) kmsg.Request {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.ProtocolType = 3, group, "other"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 1_800_000, math.MaxInt32
@@ -83,8 +81,8 @@ func join(group string) kmsg.Request {
 	return req
 }
 
-// subscription has about as many names as can be recorded.
-func subscription(i int) kmsg.Request {
+// largeSubscription returns a heartbeat with about as many topic names as fit in a record.
+func largeSubscription(i int) kmsg.Request {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.RebalanceTimeoutMillis = strconv.Itoa(i), "m", 1_000
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -94,7 +92,7 @@ func subscription(i int) kmsg.Request {
 	return req
 }
 
-// fetchUnknown waits for records of the one partition that there is.
+// fetchUnknown returns a Fetch that waits on one existing partition and lists 59,000 unknown ones.
 func fetchUnknown(int) kmsg.Request {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxWaitMillis, req.MinBytes = 12, math.MaxInt32, 1

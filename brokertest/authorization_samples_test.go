@@ -9,32 +9,32 @@ import (
 	"minikafka/protocol"
 )
 
-// sample is a request that a client with one right more is allowed. It leaves everything as it is, or is refused for another reason
-// once the rights are there.
+// sample is a request that exercises one required ACL. When authorized, it either changes nothing
+// or fails for another reason.
 type sample struct {
 	key     kmsg.Key
 	need    handlers.Need
-	with    []handlers.Need // that the client has as well
+	with    []handlers.Need // other ACLs that the client is always granted
 	request func() kmsg.Request
-	name    string                   // of the resource; "" is resourceOf
-	hidden  func(kmsg.Response) bool // a refusal without a code
-	before  kmsg.Request             // by the administrator
+	name    string                   // resource name; defaults to resourceName
+	hidden  func(kmsg.Response) bool // detects a denial that has no error code
+	before  kmsg.Request             // setup request sent by the administrator
 }
 
-func (s *sample) named(c kmsg.CreateACLsRequestCreation) kmsg.CreateACLsRequestCreation {
-	if own := resourceOf(c.ResourceType); s.name != "" && c.ResourceName == own {
+func (s *sample) withResourceName(c kmsg.CreateACLsRequestCreation) kmsg.CreateACLsRequestCreation {
+	if name := resourceName(c.ResourceType); s.name != "" && c.ResourceName == name {
 		c.ResourceName = s.name
 	}
 	return c
 }
 
 const (
-	consumers   = "group.consumers"
-	noPartition = 99
-	impossible  = "topic/impossible" // entries may have names that topics cannot
+	consumers    = "group.consumers"
+	noPartition  = 99
+	invalidTopic = "topic/impossible" // valid in an ACL but not as a topic name
 )
 
-func on(kind kmsg.ACLResourceType) func(kmsg.ACLOperation) handlers.Need {
+func aclOn(kind kmsg.ACLResourceType) func(kmsg.ACLOperation) handlers.Need {
 	return func(op kmsg.ACLOperation) handlers.Need { return handlers.Need{Operation: op, On: kind} }
 }
 
@@ -46,7 +46,7 @@ func createTopic(name string, validateOnly bool) *kmsg.CreateTopicsRequest {
 
 func commitOffset(group string, partition int32) *kmsg.OffsetCommitRequest {
 	return &kmsg.OffsetCommitRequest{Version: 8, Group: group, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
-		{Topic: rightsTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, LeaderEpoch: -1}}},
+		{Topic: sampleTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, LeaderEpoch: -1}}},
 	}}
 }
 
@@ -56,9 +56,9 @@ func produce(transactional bool) kmsg.Request {
 	b.Append(1, nil, nil, nil)
 	records, _ := b.AppendTo(nil)
 	req := &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{
-		{Topic: rightsTopic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: noPartition, Records: records}}},
+		{Topic: sampleTopic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: noPartition, Records: records}}},
 	}}
-	if id := rightsID; transactional {
+	if id := sampleTxnID; transactional {
 		req.TransactionID = &id
 	}
 	return req
@@ -69,11 +69,11 @@ func fetch(replica int32) kmsg.Request {
 	p.Partition = noPartition
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.SessionEpoch = 12, replica, -1
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: rightsTopic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	return req
 }
 
-func metadataOf(version int16, name string) *kmsg.MetadataRequest {
+func metadataRequest(version int16, name string) *kmsg.MetadataRequest {
 	return &kmsg.MetadataRequest{Version: version, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
 }
 
@@ -82,7 +82,7 @@ func samples() []sample {
 }
 
 func topicSamples() []sample {
-	topic, cluster := on(kmsg.ACLResourceTypeTopic), on(kmsg.ACLResourceTypeCluster)
+	topic, cluster := aclOn(kmsg.ACLResourceTypeTopic), aclOn(kmsg.ACLResourceTypeCluster)
 	const read, write, create, remove, alter, describe, act = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate,
 		kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe, kmsg.ACLOperationClusterAction
 	noOperations := func(resp kmsg.Response) bool { return resp.(*kmsg.MetadataResponse).AuthorizedOperations == 0 }
@@ -94,7 +94,7 @@ func topicSamples() []sample {
 	}
 	epochs := func() kmsg.Request {
 		return &kmsg.OffsetForLeaderEpochRequest{Version: 4, ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
-			{Topic: rightsTopic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: noPartition}}},
+			{Topic: sampleTopic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: noPartition}}},
 		}}
 	}
 	return []sample{
@@ -102,52 +102,52 @@ func topicSamples() []sample {
 		{key: kmsg.Fetch, need: topic(read), request: func() kmsg.Request { return fetch(-1) }},
 		{key: kmsg.Fetch, need: cluster(act), request: func() kmsg.Request { return fetch(5) }},
 		{key: kmsg.ListOffsets, need: topic(describe), request: func() kmsg.Request {
-			return &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: rightsTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: noPartition}}}}}
+			return &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: noPartition}}}}}
 		}},
-		{key: kmsg.Metadata, need: topic(describe), request: func() kmsg.Request { return metadataOf(9, rightsTopic) }},
-		{key: kmsg.Metadata, need: topic(create), with: []handlers.Need{topic(describe)}, name: impossible, request: func() kmsg.Request { return metadataOf(9, impossible) }},
-		{key: kmsg.Metadata, need: cluster(create), with: []handlers.Need{topic(describe)}, request: func() kmsg.Request { return metadataOf(9, impossible) }},
+		{key: kmsg.Metadata, need: topic(describe), request: func() kmsg.Request { return metadataRequest(9, sampleTopic) }},
+		{key: kmsg.Metadata, need: topic(create), with: []handlers.Need{topic(describe)}, name: invalidTopic, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
+		{key: kmsg.Metadata, need: cluster(create), with: []handlers.Need{topic(describe)}, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
 		{key: kmsg.Metadata, need: cluster(describe), hidden: noOperations, request: func() kmsg.Request {
 			return &kmsg.MetadataRequest{Version: 8, Topics: []kmsg.MetadataRequestTopic{}, IncludeClusterAuthorizedOperations: true}
 		}},
-		{key: kmsg.CreateTopics, need: topic(create), with: []handlers.Need{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(rightsTopic, true) }},
-		{key: kmsg.CreateTopics, need: cluster(create), with: []handlers.Need{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(rightsTopic, true) }},
+		{key: kmsg.CreateTopics, need: topic(create), with: []handlers.Need{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
+		{key: kmsg.CreateTopics, need: cluster(create), with: []handlers.Need{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
 		{key: kmsg.CreateTopics, need: topic(kmsg.ACLOperationDescribeConfigs), with: []handlers.Need{cluster(create)}, name: none, request: func() kmsg.Request { return createTopic(none, true) }},
 		{key: kmsg.DeleteTopics, need: topic(describe), name: none, request: deleteTopic(none)},
 		{key: kmsg.DeleteTopics, need: topic(remove), name: doomed, before: createTopic(doomed, false), request: deleteTopic(doomed)},
 		{key: kmsg.DeleteTopics, need: cluster(remove), request: deleteTopic(none)},
 		{key: kmsg.DeleteRecords, need: topic(remove), request: func() kmsg.Request {
-			return &kmsg.DeleteRecordsRequest{Version: 2, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: rightsTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: noPartition}}}}}
+			return &kmsg.DeleteRecordsRequest{Version: 2, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: noPartition}}}}}
 		}},
 		{key: kmsg.OffsetForLeaderEpoch, need: topic(describe), request: epochs},
 		{key: kmsg.OffsetForLeaderEpoch, need: cluster(act), request: epochs},
 		{key: kmsg.CreatePartitions, need: topic(alter), request: func() kmsg.Request {
-			return &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: rightsTopic, Count: 2}}}
+			return &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: sampleTopic, Count: 2}}}
 		}},
 		{key: kmsg.DescribeProducers, need: topic(read), request: func() kmsg.Request {
-			return &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: rightsTopic, Partitions: []int32{noPartition}}}}
+			return &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: sampleTopic, Partitions: []int32{noPartition}}}}
 		}},
 		{key: kmsg.DescribeTopicPartitions, need: topic(describe), request: func() kmsg.Request {
-			return &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 1, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: rightsTopic}}}
+			return &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 1, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: sampleTopic}}}
 		}},
 	}
 }
 
 func groupSamples() []sample {
-	topic, group, cluster := on(kmsg.ACLResourceTypeTopic), on(kmsg.ACLResourceTypeGroup), on(kmsg.ACLResourceTypeCluster)
+	topic, group, cluster := aclOn(kmsg.ACLResourceTypeTopic), aclOn(kmsg.ACLResourceTypeGroup), aclOn(kmsg.ACLResourceTypeCluster)
 	const read, remove, describe = kmsg.ACLOperationRead, kmsg.ACLOperationDelete, kmsg.ACLOperationDescribe
-	commit := func() kmsg.Request { return commitOffset(rightsGroup, noPartition) }
+	commit := func() kmsg.Request { return commitOffset(sampleGroup, noPartition) }
 	committed := func() kmsg.Request {
-		return &kmsg.OffsetFetchRequest{Version: 7, Group: rightsGroup, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: rightsTopic, Partitions: []int32{0}}}}
+		return &kmsg.OffsetFetchRequest{Version: 7, Group: sampleGroup, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}
 	}
 	list := func() kmsg.Request { return &kmsg.ListGroupsRequest{Version: 4} }
 	none := func(resp kmsg.Response) bool { return len(resp.(*kmsg.ListGroupsResponse).Groups) == 0 }
 	offsets := func() kmsg.Request {
-		return &kmsg.OffsetDeleteRequest{Group: rightsGroup, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: rightsTopic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: noPartition}}}}}
+		return &kmsg.OffsetDeleteRequest{Group: sampleGroup, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: noPartition}}}}}
 	}
-	beat := func() kmsg.Request {
+	heartbeat := func() kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.MemberEpoch, req.SubscribedTopicNames = rightsGroup, "m", 5, []string{rightsTopic}
+		req.Group, req.MemberID, req.MemberEpoch, req.SubscribedTopicNames = sampleGroup, "m", 5, []string{sampleTopic}
 		return req
 	}
 	describeConsumers := func() kmsg.Request { return &kmsg.ConsumerGroupDescribeRequest{Groups: []string{consumers}} }
@@ -157,14 +157,14 @@ func groupSamples() []sample {
 		{key: kmsg.OffsetFetch, need: group(describe), with: []handlers.Need{topic(describe)}, request: committed},
 		{key: kmsg.OffsetFetch, need: topic(describe), with: []handlers.Need{group(describe)}, request: committed},
 		{key: kmsg.FindCoordinator, need: group(describe), request: func() kmsg.Request {
-			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{rightsGroup}}
+			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{sampleGroup}}
 		}},
-		{key: kmsg.JoinGroup, need: group(read), request: func() kmsg.Request { return &kmsg.JoinGroupRequest{Version: 5, Group: rightsGroup} }},
-		{key: kmsg.Heartbeat, need: group(read), request: func() kmsg.Request { return &kmsg.HeartbeatRequest{Version: 4, Group: rightsGroup} }},
-		{key: kmsg.LeaveGroup, need: group(read), request: func() kmsg.Request { return &kmsg.LeaveGroupRequest{Version: 4, Group: rightsGroup} }},
-		{key: kmsg.SyncGroup, need: group(read), request: func() kmsg.Request { return &kmsg.SyncGroupRequest{Version: 4, Group: rightsGroup} }},
+		{key: kmsg.JoinGroup, need: group(read), request: func() kmsg.Request { return &kmsg.JoinGroupRequest{Version: 5, Group: sampleGroup} }},
+		{key: kmsg.Heartbeat, need: group(read), request: func() kmsg.Request { return &kmsg.HeartbeatRequest{Version: 4, Group: sampleGroup} }},
+		{key: kmsg.LeaveGroup, need: group(read), request: func() kmsg.Request { return &kmsg.LeaveGroupRequest{Version: 4, Group: sampleGroup} }},
+		{key: kmsg.SyncGroup, need: group(read), request: func() kmsg.Request { return &kmsg.SyncGroupRequest{Version: 4, Group: sampleGroup} }},
 		{key: kmsg.DescribeGroups, need: group(describe), request: func() kmsg.Request {
-			return &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{rightsGroup}}
+			return &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{sampleGroup}}
 		}},
 		{key: kmsg.ListGroups, need: group(describe), request: list, hidden: none},
 		{key: kmsg.ListGroups, need: cluster(describe), request: list, hidden: none},
@@ -173,30 +173,30 @@ func groupSamples() []sample {
 		}},
 		{key: kmsg.OffsetDelete, need: group(remove), with: []handlers.Need{topic(read)}, request: offsets},
 		{key: kmsg.OffsetDelete, need: topic(read), with: []handlers.Need{group(remove)}, request: offsets},
-		{key: kmsg.ConsumerGroupHeartbeat, need: group(read), with: []handlers.Need{topic(describe)}, request: beat},
-		{key: kmsg.ConsumerGroupHeartbeat, need: topic(describe), with: []handlers.Need{group(read)}, request: beat},
+		{key: kmsg.ConsumerGroupHeartbeat, need: group(read), with: []handlers.Need{topic(describe)}, request: heartbeat},
+		{key: kmsg.ConsumerGroupHeartbeat, need: topic(describe), with: []handlers.Need{group(read)}, request: heartbeat},
 		{key: kmsg.ConsumerGroupDescribe, need: group(describe), name: consumers, with: []handlers.Need{topic(describe)}, request: describeConsumers},
 		{key: kmsg.ConsumerGroupDescribe, need: topic(describe), with: []handlers.Need{group(describe)}, request: describeConsumers},
 	}
 }
 
 func transactionSamples() []sample {
-	topic, group, id, cluster := on(kmsg.ACLResourceTypeTopic), on(kmsg.ACLResourceTypeGroup), on(kmsg.ACLResourceTypeTransactionalId), on(kmsg.ACLResourceTypeCluster)
+	topic, group, id, cluster := aclOn(kmsg.ACLResourceTypeTopic), aclOn(kmsg.ACLResourceTypeGroup), aclOn(kmsg.ACLResourceTypeTransactionalId), aclOn(kmsg.ACLResourceTypeCluster)
 	const read, write, describe, act = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe, kmsg.ACLOperationClusterAction
-	transaction := rightsID
+	transaction := sampleTxnID
 	newID := func() kmsg.Request { return &kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1} }
 	add := func() kmsg.Request {
-		return &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: rightsTopic, Partitions: []int32{0}}}}
+		return &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}
 	}
 	addOffsets := func() kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40, Group: rightsGroup}
+		return &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40, Group: sampleGroup}
 	}
 	markers := func() kmsg.Request {
-		return &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: rightsTopic, Partitions: []int32{noPartition}}}}}}
+		return &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: sampleTopic, Partitions: []int32{noPartition}}}}}}
 	}
 	commit := func() kmsg.Request {
-		return &kmsg.TxnOffsetCommitRequest{Version: 3, TransactionalID: transaction, Group: rightsGroup, ProducerID: 1 << 40, Topics: []kmsg.TxnOffsetCommitRequestTopic{
-			{Topic: rightsTopic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: noPartition}}},
+		return &kmsg.TxnOffsetCommitRequest{Version: 3, TransactionalID: transaction, Group: sampleGroup, ProducerID: 1 << 40, Topics: []kmsg.TxnOffsetCommitRequestTopic{
+			{Topic: sampleTopic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: noPartition}}},
 		}}
 	}
 	describeIt := func() kmsg.Request { return &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{transaction}} }
@@ -205,7 +205,8 @@ func transactionSamples() []sample {
 		{key: kmsg.FindCoordinator, need: id(describe), request: func() kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: 1, CoordinatorKeys: []string{transaction}}
 		}},
-		{key: kmsg.InitProducerID, need: id(write), request: func() kmsg.Request { // for too long a time
+		// The transaction timeout is invalid on purpose.
+		{key: kmsg.InitProducerID, need: id(write), request: func() kmsg.Request {
 			return &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &transaction, TransactionTimeoutMillis: 1 << 30, ProducerID: -1, ProducerEpoch: -1}
 		}},
 		{key: kmsg.InitProducerID, need: topic(write), request: newID},
@@ -234,7 +235,7 @@ func transactionSamples() []sample {
 }
 
 func clusterSamples() []sample {
-	cluster := on(kmsg.ACLResourceTypeCluster)
+	cluster := aclOn(kmsg.ACLResourceTypeCluster)
 	const alter, describe = kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe
 	all := []sample{
 		{key: kmsg.FindCoordinator, need: cluster(kmsg.ACLOperationClusterAction), request: func() kmsg.Request {
@@ -255,11 +256,11 @@ func clusterSamples() []sample {
 		},
 		alter: {
 			&kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: 2, ResourcePatternType: 3, Operation: 3, PermissionType: 3}}},
-			&kmsg.AlterReplicaLogDirsRequest{Version: 2, Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{Dir: "/none", Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: rightsTopic, Partitions: []int32{0}}}}}},
+			&kmsg.AlterReplicaLogDirsRequest{Version: 2, Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{Dir: "/none", Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}}},
 			&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{filter}}, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 1000},
 			&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 1000}, &kmsg.UpdateFeaturesRequest{Version: 1, ValidateOnly: true}, &kmsg.UnregisterBrokerRequest{BrokerID: 99},
 			&kmsg.AddRaftVoterRequest{VoterID: 99, TimeoutMillis: 1000}, &kmsg.RemoveRaftVoterRequest{VoterID: 99}, &kmsg.UnregisterControllerRequest{ControllerID: 99},
-			&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "nobody", Mechanism: 1}}},
+			&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "unknown", Mechanism: 1}}},
 		},
 		kmsg.ACLOperationDescribeConfigs: {&kmsg.ListConfigResourcesRequest{Version: 1}, &kmsg.DescribeClientQuotasRequest{Version: 1}},
 		kmsg.ACLOperationAlterConfigs: {&kmsg.AlterClientQuotasRequest{Version: 1, Entries: []kmsg.AlterClientQuotasRequestEntry{{
@@ -275,10 +276,10 @@ func clusterSamples() []sample {
 
 func configSamples() (all []sample) {
 	for kind, on := range map[kmsg.ConfigResourceType]func(kmsg.ACLOperation) handlers.Need{
-		kmsg.ConfigResourceTypeTopic: on(kmsg.ACLResourceTypeTopic), kmsg.ConfigResourceTypeGroupConfig: on(kmsg.ACLResourceTypeGroup),
-		kmsg.ConfigResourceTypeBroker: on(kmsg.ACLResourceTypeCluster),
+		kmsg.ConfigResourceTypeTopic: aclOn(kmsg.ACLResourceTypeTopic), kmsg.ConfigResourceTypeGroupConfig: aclOn(kmsg.ACLResourceTypeGroup),
+		kmsg.ConfigResourceTypeBroker: aclOn(kmsg.ACLResourceTypeCluster),
 	} {
-		name := resourceOf(on(0).On)
+		name := resourceName(on(0).On)
 		if kind == kmsg.ConfigResourceTypeBroker {
 			name = "1"
 		}

@@ -15,22 +15,24 @@ import (
 	"minikafka/config"
 )
 
-// The first controller of a cluster is still told --standalone when it has lost its disk, and so it begins an empty cluster with the same id.
-func TestVotersDoNotFollowOneOfThemThatBeganAnew(t *testing.T) {
-	t.Run("its old disk votes", func(t *testing.T) { beginAnew(t, false) })
-	t.Run("its old disk was removed", func(t *testing.T) { beginAnew(t, true) })
+// A cluster's first controller still has --standalone after losing its disk, so it bootstraps an
+// empty cluster with the same cluster ID.
+func TestVotersIgnoreReformattedStandaloneController(t *testing.T) {
+	t.Parallel()
+	t.Run("old directory is still a voter", func(t *testing.T) { testReformattedController(t, false) })
+	t.Run("old directory was removed as a voter", func(t *testing.T) { testReformattedController(t, true) })
 }
 
-func beginAnew(t *testing.T, removed bool) {
+func testReformattedController(t *testing.T, removed bool) {
 	c := brokertest.Growing(t, 3)
 	for id := 2; id <= 3; id++ {
 		c.StartNode(id)
 		addVoter(t, c, 1, id)
 	}
-	create(t, clientOf(t, c), "a", nil, []int32{2, 3})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{2, 3})
 	dir := c.Node(1).Dir
 	if removed {
-		removeVoter(t, c, 2, 1, directoryOf(t, dir))
+		removeVoter(t, c, 2, 1, directoryID(t, dir))
 	}
 	c.StopNodes()
 	meta, err := os.ReadFile(filepath.Join(dir, "meta.properties"))
@@ -40,16 +42,18 @@ func beginAnew(t *testing.T, removed bool) {
 	require.NoError(t, broker.Format(t.Context(), broker.Options{Config: config.New(config.Dev(dir)), ClusterID: cluster, Standalone: true}))
 	c.StartNode(1)
 
-	c.Partition(2, 3) // they find the first before they find each other
+	c.Partition(2, 3) // Make nodes 2 and 3 reach node 1 before they reach each other.
 	defer time.AfterFunc(3*time.Second, c.Heal).Stop()
 	c.StartNodes(2, 3)
 	for id := 2; id <= 3; id++ {
-		awaitPartition(t, c, id, "a", "there", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
+		awaitPartition(t, c, id, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
 	}
 }
 
-// The log of a cluster that has grown begins with one voter. When that node fetches it onto a new disk, and stops half way, it reads that it is alone.
-func TestFirstControllerWithANewDiskIsNotAloneWhereItsCopyOfTheLogEnds(t *testing.T) {
+// The metadata log of an expanded quorum starts with a single voter. If that node refetches only a
+// prefix of the log onto a new disk, the prefix names it as the only voter.
+func TestControllerWithPartialLogDoesNotBecomeSoleVoter(t *testing.T) {
+	t.Parallel()
 	const log = "__cluster_metadata-0"
 	c := brokertest.Growing(t, 3)
 	dir, fetched := c.Node(1).Dir, t.TempDir()
@@ -68,12 +72,12 @@ func TestFirstControllerWithANewDiskIsNotAloneWhereItsCopyOfTheLogEnds(t *testin
 		c.StartNode(id)
 		addVoter(t, c, 1, id)
 	}
-	create(t, clientOf(t, c), "a", nil, []int32{2, 3})
+	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{2, 3})
 	c.KillNode(1)
 	require.NoError(t, os.RemoveAll(dir))
 	require.NoError(t, os.CopyFS(dir, os.DirFS(fetched)))
 	c.StartNode(1)
-	voters, _ := votersAt(t, c, 1)
+	voters, _ := quorumMembers(t, c, 1)
 	require.Equal(t, []int32{1, 2, 3}, voters)
-	awaitPartition(t, c, 1, "a", "there", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
+	awaitPartition(t, c, 1, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
 }
