@@ -13,7 +13,7 @@ import (
 
 // ACL is one access control entry and the resource pattern it applies to. Enum fields hold Kafka's
 // constant names in lowercase with hyphens, such as "describe-configs".
-type Rule struct {
+type ACL struct {
 	Principal      string `json:"principal"`      // "User:alice", or "User:*" for all users.
 	PermissionType string `json:"permissionType"` // "allow" or "deny".
 	Operation      string `json:"operation"`
@@ -24,8 +24,8 @@ type Rule struct {
 }
 
 // NewACL builds an ACL from its wire protocol fields.
-func NewRule(principal, host string, resourceType kmsg.ACLResourceType, name string, pattern kmsg.ACLResourcePatternType, operation kmsg.ACLOperation, permission kmsg.ACLPermissionType) Rule {
-	return Rule{principal, enumName(permission), enumName(operation), enumName(resourceType), name, enumName(pattern), host}
+func NewACL(principal, host string, resourceType kmsg.ACLResourceType, name string, pattern kmsg.ACLResourcePatternType, operation kmsg.ACLOperation, permission kmsg.ACLPermissionType) ACL {
+	return ACL{principal, enumName(permission), enumName(operation), enumName(resourceType), name, enumName(pattern), host}
 }
 
 // enumName converts a Kafka enum such as DESCRIBE_CONFIGS to "describe-configs".
@@ -35,7 +35,7 @@ func enumName(constant fmt.Stringer) string {
 
 // ACLs returns all ACLs, sorted by principal. The error wraps kerr.SecurityDisabled if the cluster
 // has no authorizer.
-func (c *Cluster) Rules(ctx context.Context) ([]Rule, error) {
+func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -46,19 +46,19 @@ func (c *Cluster) Rules(ctx context.Context) ([]Rule, error) {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, fmt.Errorf("%w %s", err, stringOrEmpty(resp.ErrorMessage))
 	}
-	acls := []Rule{}
+	acls := []ACL{}
 	for _, resource := range resp.Resources {
 		for _, e := range resource.ACLs {
-			acls = append(acls, NewRule(e.Principal, e.Host, resource.ResourceType, resource.ResourceName, resource.ResourcePatternType, e.Operation, e.PermissionType))
+			acls = append(acls, NewACL(e.Principal, e.Host, resource.ResourceType, resource.ResourceName, resource.ResourcePatternType, e.Operation, e.PermissionType))
 		}
 	}
-	slices.SortFunc(acls, func(a, b Rule) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	slices.SortFunc(acls, func(a, b ACL) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 	return acls, nil
 }
 
 // toCreation validates the ACL, fills in its defaults and converts it to the wire format. It
 // rejects filter values such as "any", so the result identifies exactly one ACL.
-func (r *Rule) toCreation() (kmsg.CreateACLsRequestCreation, error) {
+func (r *ACL) toCreation() (kmsg.CreateACLsRequestCreation, error) {
 	e := kmsg.NewCreateACLsRequestCreation()
 	r.PatternType = cmp.Or(r.PatternType, "literal")
 	var typeErr, operationErr error
@@ -100,20 +100,20 @@ func stringOrEmpty(s *string) string {
 }
 
 // CreateACL creates one ACL and returns it with its defaults filled in.
-func (c *Cluster) CreateACL(ctx context.Context, acl Rule) (Rule, error) {
+func (c *Cluster) CreateACL(ctx context.Context, acl ACL) (ACL, error) {
 	entry, err := acl.toCreation()
 	if err != nil {
-		return Rule{}, err
+		return ACL{}, err
 	}
 	req := kmsg.NewPtrCreateACLsRequest()
 	req.Creations = append(req.Creations, entry)
 	resp, err := req.RequestWith(ctx, c.raw)
 	if err != nil {
-		return Rule{}, err
+		return ACL{}, err
 	}
 	for _, result := range resp.Results {
 		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-			return Rule{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
+			return ACL{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
 		}
 	}
 	return acl, nil
@@ -121,10 +121,10 @@ func (c *Cluster) CreateACL(ctx context.Context, acl Rule) (Rule, error) {
 
 // DeleteACL deletes the ACL that matches acl exactly and returns it with its defaults filled in.
 // It returns ErrNotFound if there is no match.
-func (c *Cluster) DeleteACL(ctx context.Context, acl Rule) (Rule, error) {
+func (c *Cluster) DeleteACL(ctx context.Context, acl ACL) (ACL, error) {
 	e, err := acl.toCreation()
 	if err != nil {
-		return Rule{}, err
+		return ACL{}, err
 	}
 	req := kmsg.NewPtrDeleteACLsRequest()
 	req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
@@ -133,14 +133,14 @@ func (c *Cluster) DeleteACL(ctx context.Context, acl Rule) (Rule, error) {
 	})
 	resp, err := req.RequestWith(ctx, c.raw)
 	if err != nil {
-		return Rule{}, err
+		return ACL{}, err
 	}
 	for _, result := range resp.Results {
 		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-			return Rule{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
+			return ACL{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
 		}
 		if len(result.MatchingACLs) == 0 {
-			return Rule{}, errorf(ErrNotFound, "no matching ACL found")
+			return ACL{}, errorf(ErrNotFound, "no matching ACL found")
 		}
 	}
 	return acl, nil

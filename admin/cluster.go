@@ -30,18 +30,18 @@ type Overview struct {
 	// replicas outside the ISR. Problems describes up to 20 of these partitions.
 	Offline         int      `json:"offline"`
 	UnderReplicated int      `json:"underReplicated"`
-	Trouble         []string `json:"problems"`
+	Problems        []string `json:"problems"`
 }
 
 // Broker describes a broker's endpoint, partition counts and log directories.
 type Broker struct {
-	ID       int32    `json:"id"`
-	Address  string   `json:"address"` // Advertised host:port on the client's listener.
-	Rack     *string  `json:"rack"`
-	Leads    int      `json:"leaderCount"`  // Number of partitions this broker leads.
-	Replicas int      `json:"replicaCount"` // Number of hosted replicas, including leaders.
-	LogDirs  []LogDir `json:"logDirs"`
-	Error    string   `json:"error,omitempty"` // Set if DescribeLogDirs failed.
+	ID           int32    `json:"id"`
+	Address      string   `json:"address"` // Advertised host:port on the client's listener.
+	Rack         *string  `json:"rack"`
+	LeaderCount  int      `json:"leaderCount"`  // Number of partitions this broker leads.
+	ReplicaCount int      `json:"replicaCount"` // Number of hosted replicas, including leaders.
+	LogDirs      []LogDir `json:"logDirs"`
+	Error        string   `json:"error,omitempty"` // Set if DescribeLogDirs failed.
 }
 
 // LogDir describes the disk usage of one log directory.
@@ -63,7 +63,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: m.ControllerID, Trouble: []string{}}
+	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: m.ControllerID, Problems: []string{}}
 	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
 	var unhealthy []*kmsg.MetadataResponseTopic
 	for i := range m.Topics {
@@ -87,7 +87,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	slices.SortFunc(m.Brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range m.Brokers {
 		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
-		v.Leads, v.Replicas = leaderCounts[b.NodeID], replicas[b.NodeID]
+		v.LeaderCount, v.ReplicaCount = leaderCounts[b.NodeID], replicas[b.NodeID]
 		v.setLogDirs(brokerResponse(dirs, b.NodeID))
 		overview.Brokers = append(overview.Brokers, v)
 	}
@@ -131,8 +131,8 @@ func (v *Overview) checkPartition(topic string, p *kmsg.MetadataResponseTopicPar
 		v.UnderReplicated++
 		problem = "is under-replicated; out-of-sync replicas: " + joinIDs(subtractIDs(p.Replicas, p.ISR))
 	}
-	if problem != "" && len(v.Trouble) < maxProblems {
-		v.Trouble = append(v.Trouble, fmt.Sprintf("%s-%d %s", topic, p.Partition, problem))
+	if problem != "" && len(v.Problems) < maxProblems {
+		v.Problems = append(v.Problems, fmt.Sprintf("%s-%d %s", topic, p.Partition, problem))
 	}
 }
 
@@ -150,7 +150,7 @@ func joinIDs(ids []int32) string {
 }
 
 func newBroker(b kadm.BrokerDetail) Broker {
-	return Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, Leads: -1, Replicas: -1, LogDirs: []LogDir{}}
+	return Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, LeaderCount: -1, ReplicaCount: -1, LogDirs: []LogDir{}}
 }
 
 // setLogDirs sets LogDirs or Error from a DescribeLogDirs response. It reads the raw response
@@ -178,10 +178,10 @@ func (b *Broker) setLogDirs(response kmsg.Response, err error) {
 
 // Config is one configuration entry of a topic or broker.
 type Config struct {
-	Name   string  `json:"name"`
-	Value  *string `json:"value"`  // Nil if the config is unset or sensitive.
-	Source string  `json:"source"` // DescribeConfigs source, such as DEFAULT_CONFIG.
-	Secret bool    `json:"sensitive,omitempty"`
+	Name      string  `json:"name"`
+	Value     *string `json:"value"`  // Nil if the config is unset or sensitive.
+	Source    string  `json:"source"` // DescribeConfigs source, such as DEFAULT_CONFIG.
+	Sensitive bool    `json:"sensitive,omitempty"`
 }
 
 // BrokerDetail describes a broker and its configs.

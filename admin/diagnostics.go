@@ -19,7 +19,7 @@ type Finding struct {
 
 // DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, ISRs below
 // min.insync.replicas, and open transactions. It returns ErrNotFound for an unknown topic.
-func (c *Cluster) WhyTopic(ctx context.Context, name string) ([]Finding, error) {
+func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, error) {
 	t, err := c.FindTopic(ctx, name)
 	if err != nil {
 		return nil, err

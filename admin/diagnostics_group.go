@@ -11,7 +11,7 @@ import (
 
 // DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
 // or deleted records, and the topic findings for the group's partitions.
-func (c *Cluster) WhyGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
+func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	all := append(rebalanceFindings(g), offsetFindings(g)...)
 	set := kadm.TopicsSet{}
 	for _, o := range g.Offsets {
@@ -80,7 +80,7 @@ func pendingRevocations(m Member) string {
 }
 
 func formatMember(m Member) string {
-	return fmt.Sprintf("%s on %s", m.Client, strings.TrimPrefix(m.Host, "/"))
+	return fmt.Sprintf("%s on %s", m.ClientID, strings.TrimPrefix(m.Host, "/"))
 }
 
 func formatMembers(members []Member) string {
@@ -106,10 +106,10 @@ func offsetFindings(g *GroupDetail) (all []Finding) {
 		if o.Member == "" && o.Lag > 0 && g.State == "Stable" {
 			unassigned = append(unassigned, fmt.Sprintf("%s-%d", o.Topic, o.Partition))
 		}
-		if o.Committed >= 0 && o.Committed < o.Start {
+		if o.Committed >= 0 && o.Committed < o.LogStartOffset {
 			all = append(all, Finding{
 				fmt.Sprintf("%s-%d: committed offset %d is out of range", o.Topic, o.Partition, o.Committed),
-				fmt.Sprintf("The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).", o.Start),
+				fmt.Sprintf("The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).", o.LogStartOffset),
 				"Consumers resume according to auto.offset.reset. Increase retention or consume faster.",
 			})
 		}

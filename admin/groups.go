@@ -95,9 +95,9 @@ func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
 type Member struct {
 	ID string `json:"id"`
 	// The group.instance.id of a static member, otherwise nil.
-	Instance *string `json:"groupInstanceId"`
-	Client   string  `json:"clientId"`
-	Host     string  `json:"host"`
+	GroupInstanceID *string `json:"groupInstanceId"`
+	ClientID        string  `json:"clientId"`
+	Host            string  `json:"host"`
 	// Partitions is the current assignment. Target is the KIP-848 target assignment, or nil if the
 	// two are equal.
 	Partitions []TopicPartitions `json:"partitions"`
@@ -111,23 +111,23 @@ type TopicPartitions struct {
 }
 
 // GroupOffset holds a group's committed offset and lag for one partition. Unknown offsets are -1.
-type Offset struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Committed int64  `json:"committed"` // -1 if no offset is committed.
-	Start     int64  `json:"logStartOffset"`
-	End       int64  `json:"highWatermark"`
-	Stable    int64  `json:"lastStableOffset"`
-	Lag       int64  `json:"lag"`    // High watermark minus committed offset, or -1 if unknown.
-	Member    string `json:"member"` // ID of the assigned member, or empty if unassigned.
+type GroupOffset struct {
+	Topic            string `json:"topic"`
+	Partition        int32  `json:"partition"`
+	Committed        int64  `json:"committed"` // -1 if no offset is committed.
+	LogStartOffset   int64  `json:"logStartOffset"`
+	HighWatermark    int64  `json:"highWatermark"`
+	LastStableOffset int64  `json:"lastStableOffset"`
+	Lag              int64  `json:"lag"`    // High watermark minus committed offset, or -1 if unknown.
+	Member           string `json:"member"` // ID of the assigned member, or empty if unassigned.
 }
 
 // GroupDetail describes a group with its members and committed offsets.
 type GroupDetail struct {
 	Group
-	Assignor string   `json:"assignor"`
-	Members  []Member `json:"members"`
-	Offsets  []Offset `json:"offsets"`
+	Assignor string        `json:"assignor"`
+	Members  []Member      `json:"members"`
+	Offsets  []GroupOffset `json:"offsets"`
 }
 
 // Group describes the named group. It returns ErrNotFound if the group does not exist.
@@ -140,7 +140,7 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 	if i < 0 {
 		return nil, errorf(ErrNotFound, "group %q does not exist", name)
 	}
-	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []Offset{}}
+	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []GroupOffset{}}
 	if v.Type == "consumer" {
 		err = c.fillConsumerMembers(ctx, v)
 	} else {
@@ -254,16 +254,16 @@ func partitionOwners(members []Member) map[partitionKey]string {
 }
 
 // newGroupOffset builds the GroupOffset of one partition. stats is nil if the topic was deleted.
-func newGroupOffset(topic string, partition int32, committed kadm.OffsetResponses, stats *partitionStats) Offset {
-	o := Offset{Topic: topic, Partition: partition, Committed: -1, Start: -1, End: -1, Stable: -1, Lag: -1}
+func newGroupOffset(topic string, partition int32, committed kadm.OffsetResponses, stats *partitionStats) GroupOffset {
+	o := GroupOffset{Topic: topic, Partition: partition, Committed: -1, LogStartOffset: -1, HighWatermark: -1, LastStableOffset: -1, Lag: -1}
 	if stats != nil {
-		o.Start, o.End, o.Stable = stats.logStartOffset, stats.highWatermark, stats.lastStableOffset
+		o.LogStartOffset, o.HighWatermark, o.LastStableOffset = stats.logStartOffset, stats.highWatermark, stats.lastStableOffset
 	}
 	if commit, ok := committed.Lookup(topic, partition); ok && commit.Err == nil {
 		o.Committed = commit.At
 	}
-	if o.Committed >= 0 && o.End >= 0 {
-		o.Lag = max(o.End-o.Committed, 0)
+	if o.Committed >= 0 && o.HighWatermark >= 0 {
+		o.Lag = max(o.HighWatermark-o.Committed, 0)
 	}
 	return o
 }

@@ -16,7 +16,7 @@ type Record struct {
 	Topic      string
 	Partition  int32
 	Offset     int64
-	Time       time.Time
+	Timestamp  time.Time
 	Key, Value []byte                    // A nil slice represents a null key or value.
 	Headers    iter.Seq2[[]byte, []byte] // Yields each header's name and value. Must not be nil.
 }
@@ -35,7 +35,7 @@ func (r *Record) WriteJSON(w *bufio.Writer) error {
 	}
 	l.encoder = json.NewEncoder(&l.chunk)
 	l.encoder.SetEscapeHTML(false)
-	timestamp := r.Time.UTC()
+	timestamp := r.Timestamp.UTC()
 	if y := timestamp.Year(); y < 1 || y > 9999 { // RFC 3339 timestamps have four-digit years.
 		timestamp = time.Time{}
 	}

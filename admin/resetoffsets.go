@@ -7,14 +7,14 @@ import (
 )
 
 // OffsetReset is a request to reset a group's committed offsets for one topic.
-type Reset struct {
+type OffsetReset struct {
 	Topic  string `json:"topic"`
 	To     string `json:"to"`     // Target position, in the syntax of SeekOffsets.
 	DryRun bool   `json:"dryRun"` // Compute the new offsets without committing them.
 }
 
 // OffsetChange holds a partition's committed offset before and after a reset.
-type Move struct {
+type OffsetChange struct {
 	Partition int32 `json:"partition"`
 	From      int64 `json:"from"` // -1 if no offset was committed.
 	To        int64 `json:"to"`
@@ -23,7 +23,7 @@ type Move struct {
 // ResetGroupOffsets commits new offsets for all partitions of a topic and returns the changes. It
 // returns ErrRejected if the group has members, ErrNotFound if the group or topic does not exist,
 // and ErrUnavailable if a partition's target offset cannot be resolved.
-func (c *Cluster) ResetGroup(ctx context.Context, group string, reset Reset) ([]Move, error) {
+func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset OffsetReset) ([]OffsetChange, error) {
 	g, err := c.Group(ctx, group)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (c *Cluster) ResetGroup(ctx context.Context, group string, reset Reset) ([]
 
 // planOffsetReset computes the new offset of every partition of the topic. It never returns a
 // partial plan.
-func (c *Cluster) planOffsetReset(ctx context.Context, g *GroupDetail, reset Reset) ([]Move, error) {
+func (c *Cluster) planOffsetReset(ctx context.Context, g *GroupDetail, reset OffsetReset) ([]OffsetChange, error) {
 	t, err := c.FindTopic(ctx, reset.Topic)
 	if err != nil {
 		return nil, err
@@ -57,13 +57,13 @@ func (c *Cluster) planOffsetReset(ctx context.Context, g *GroupDetail, reset Res
 	for _, o := range g.Offsets {
 		committed[partitionKey{o.Topic, o.Partition}] = o.Committed
 	}
-	var changes []Move
+	var changes []OffsetChange
 	for _, p := range t.Partitions.Sorted() {
 		to, ok := targets[p.Partition]
 		if !ok {
 			return nil, errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed", t.Topic, p.Partition)
 		}
-		change := Move{p.Partition, -1, to}
+		change := OffsetChange{p.Partition, -1, to}
 		if from, ok := committed[partitionKey{t.Topic, p.Partition}]; ok {
 			change.From = from
 		}

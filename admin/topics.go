@@ -16,14 +16,14 @@ import (
 
 // Topic summarizes a topic for topic listings.
 type Topic struct {
-	Name            string `json:"name"`
-	Internal        bool   `json:"internal"`
-	Partitions      int    `json:"partitions"`
-	Replicas        int    `json:"replicationFactor"` // Largest replica count of any partition.
-	Offline         int    `json:"offline"`           // Number of partitions without a leader.
-	UnderReplicated int    `json:"underReplicated"`
+	Name              string `json:"name"`
+	Internal          bool   `json:"internal"`
+	Partitions        int    `json:"partitions"`
+	ReplicationFactor int    `json:"replicationFactor"` // Largest replica count of any partition.
+	Offline           int    `json:"offline"`           // Number of partitions without a leader.
+	UnderReplicated   int    `json:"underReplicated"`
 	// Number of readable offsets, an upper bound on the record count. -1 if unknown.
-	Offsets int64 `json:"approxRecordCount"`
+	ApproxRecordCount int64 `json:"approxRecordCount"`
 	// Size on disk, counting one replica per partition. -1 if unknown.
 	Bytes int64 `json:"bytes"`
 }
@@ -65,10 +65,10 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 }
 
 func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
-	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions), Offsets: -1, Bytes: -1}
+	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions), ApproxRecordCount: -1, Bytes: -1}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		v.Replicas = max(v.Replicas, len(p.Replicas))
+		v.ReplicationFactor = max(v.ReplicationFactor, len(p.Replicas))
 		if p.Leader < 0 {
 			v.Offline++
 		} else if len(p.ISR) < len(p.Replicas) {
@@ -175,7 +175,7 @@ func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 	for _, v := range topics {
 		for _, e := range stats[v.Name] {
 			if e.highWatermark >= 0 && e.logStartOffset >= 0 {
-				v.Offsets = max(v.Offsets, 0) + e.highWatermark - e.logStartOffset
+				v.ApproxRecordCount = max(v.ApproxRecordCount, 0) + e.highWatermark - e.logStartOffset
 			}
 			if e.bytes >= 0 {
 				v.Bytes = max(v.Bytes, 0) + e.bytes
@@ -187,16 +187,16 @@ func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 
 // Partition describes a partition's replicas, offsets and size. Unknown offsets and sizes are -1.
 type Partition struct {
-	Partition int32   `json:"partition"`
-	Leader    int32   `json:"leader"` // Leader's node ID, or -1 if the partition is offline.
-	Epoch     int32   `json:"leaderEpoch"`
-	Replicas  []int32 `json:"replicas"`
-	ISR       []int32 `json:"isr"`
-	Start     int64   `json:"logStartOffset"`
-	End       int64   `json:"highWatermark"`
+	Partition      int32   `json:"partition"`
+	Leader         int32   `json:"leader"` // Leader's node ID, or -1 if the partition is offline.
+	LeaderEpoch    int32   `json:"leaderEpoch"`
+	Replicas       []int32 `json:"replicas"`
+	ISR            []int32 `json:"isr"`
+	LogStartOffset int64   `json:"logStartOffset"`
+	HighWatermark  int64   `json:"highWatermark"`
 	// Less than HighWatermark while an open transaction blocks read_committed consumers.
-	Stable int64 `json:"lastStableOffset"`
-	Bytes  int64 `json:"bytes"`
+	LastStableOffset int64 `json:"lastStableOffset"`
+	Bytes            int64 `json:"bytes"`
 }
 
 // TopicDetail describes a topic with its partitions and configs.

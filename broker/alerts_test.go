@@ -34,7 +34,7 @@ import (
 // rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
 func TestEachAlertFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
-	nodes := brokertest.Quorum(t, 3, web)
+	nodes := brokertest.StartStaticQuorum(t, 3, web)
 	var broken atomic.Bool
 	a := newTestCA(t)
 	a.validity = 365 * 24 * time.Hour

@@ -42,7 +42,7 @@ type Broker struct {
 	cluster        metadataQuorum
 	standalone     bool                 // This node is the only controller.
 	authorizer     *security.Authorizer // Nil if authorization is disabled.
-	audit          *security.Audit
+	audit          *security.AuditLogger
 	quotas         *security.Quotas
 	partitions     *replication.Manager
 	dirAssignments pendingDirAssignments
@@ -79,7 +79,7 @@ func New(o Options) (*Broker, error) {
 	if b.authorizer, err = security.NewAuthorizer(o.Config); err != nil {
 		return nil, err
 	}
-	b.audit = security.NewAudit(o.Logger.With("logger", "kafka.authorizer.logger"), o.Clock.Now)
+	b.audit = security.NewAuditLogger(o.Logger.With("logger", "kafka.authorizer.logger"), o.Clock.Now)
 	b.quotas = security.NewQuotas(o.Config)
 	b.currentConfig.Store(o.Config)
 	b.metadataLog.options = b.controllerOptions
@@ -130,7 +130,7 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	b.cluster.Subscribe("config", b.applyDynamicConfig)
-	b.cluster.Subscribe("quotas", b.quotas.Published)
+	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {
 		if err := b.startBrokerRole(ctx); err != nil {
 			return err
@@ -150,12 +150,12 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	b.partitions = replication.NewManager(replication.Options{
 		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.currentConfig.Load,
-		Placed: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
+		AssignDirs: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
 	})
 	b.progress.setPhase(phaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
 	b.groups = b.newGroupCoordinator()
-	ids := txncoord.NewProducerIDs(b.allocateProducerIDs)
+	ids := txncoord.NewProducerIDManager(b.allocateProducerIDs)
 	peers := interbroker.Options{
 		NodeID: b.nodeID, Config: b.opts.Config, Clock: b.opts.Clock, Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
 	}
@@ -178,15 +178,15 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock,
 		Config: b.currentConfig.Load, Image: b.cluster.Image,
-		CutOff:     b.lifecycle.Load().MayBeFenced,
-		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
-		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, Adding: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
+		MayBeFenced: b.lifecycle.Load().MayBeFenced,
+		Partitions:  b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
+		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
 	}
-	b.cluster.Subscribe("deletions", h.Published)
+	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.handlers = h
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.testAPI.Wrap(h.Serve, b.cluster.Image),
-		ResponseMemory: h.AnswerMemory, AwaitElection: b.partitions.AwaitElection,
+		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,
 	})
 	b.partitions.OpenAll()
 	return nil
@@ -208,7 +208,7 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 	return controller.Options{
 		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.opts.Logger, Dir: dir, Config: b.opts.Config,
 		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config),
-		Standalone: b.opts.Standalone, Initial: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
+		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
 		Features: b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
 		Endpoints: b.network.Controller.Endpoints(), Dial: b.opts.Dial, DialController: b.dialController,
 	}

@@ -180,7 +180,7 @@ func TestStartFailsIfLogDirIsLocked(t *testing.T) {
 
 func startInDir(t *testing.T, dir, listeners string, out *bytes.Buffer) (*broker.Broker, error) {
 	t.Helper()
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev(dir), Overrides: []string{"listeners=" + listeners}})
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(dir), Overrides: []string{"listeners=" + listeners}})
 	require.NoError(t, err)
 	o := broker.Options{Config: values}
 	if out != nil {

@@ -85,7 +85,7 @@ func produceRange(t *testing.T, c *kgo.Client, topic string, from, to int) {
 
 func TestRollingRestartLosesNoRecords(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	c := clusterClient(t, nodes)
 	createReplicatedTopic(t, c, "t", 3)
 	const batchSize = 30
@@ -120,7 +120,7 @@ func TestRollingRestartLosesNoRecords(t *testing.T) {
 // the records.
 func TestBrokerReplicatesLostLogsAgain(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	c := clusterClient(t, nodes)
 	createReplicatedTopic(t, c, "t", 2)
 	produceRange(t, c, "t", 0, 20)
@@ -140,7 +140,7 @@ func TestBrokerReplicatesLostLogsAgain(t *testing.T) {
 // them, so startup must fail.
 func TestRemountedStaleDiskFailsStartup(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Apart(t, 2, "log.dirs={dir}/a,{dir}/b")
+	nodes := brokertest.StartWithDedicatedController(t, 2, "log.dirs={dir}/a,{dir}/b")
 	c := clusterClient(t, nodes)
 	topics := []string{"t1", "t2", "t3"} // Some of these topics are placed in directory b.
 	for _, name := range topics {
@@ -188,7 +188,7 @@ func corruptFirstBatch(t *testing.T, dir, partition string) {
 // from it.
 func TestLeaderWithCorruptLogResignsAndRejoinsISR(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 2, 3)
 	produceRange(t, c, "t", 0, 20)
@@ -213,7 +213,7 @@ func TestLeaderWithCorruptLogResignsAndRejoinsISR(t *testing.T) {
 // next leader cannot expose the deleted records.
 func TestDeleteRecordsAppliesToAllReplicas(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 2, 3)
 	produceRange(t, c, "t", 0, 20)
@@ -247,16 +247,16 @@ func consumeAll(t *testing.T, nodes *brokertest.Cluster, topic string, n int) (r
 // One of the leader's two disks fails. Replicas on the other broker must take over its partitions.
 func TestLogDirFailureMovesLeadership(t *testing.T) {
 	t.Parallel()
-	first := brokertest.Nodes(t, 1).Node(1)
+	first := brokertest.StartCluster(t, 1).Node(1)
 	var broken atomic.Bool
 	dir := t.TempDir()
-	properties := config.Dev(dir)
+	properties := config.DevDefaults(dir)
 	delete(properties, "advertised.listeners")
 	properties["node.id"], properties["process.roles"], properties["listeners"] = "2", "broker", "PLAINTEXT://127.0.0.1:0"
 	properties["controller.listener.names"] = "CONTROLLER"
 	properties["controller.quorum.bootstrap.servers"] = first.ControllerEndpoints()[0].Address()
 	properties["log.dirs"], properties["metadata.log.dir"] = dir+"/a,"+dir+"/b", dir+"/a"
-	values, err := config.Static(properties)
+	values, err := config.FromProperties(properties)
 	require.NoError(t, err)
 	second, err := broker.New(broker.Options{Config: values, Logger: slog.New(slog.DiscardHandler), FS: vfs.Faulty(vfs.OS(), func(op vfs.Op, path string, _ int) error {
 		if broken.Load() && op != vfs.OpRead && strings.HasPrefix(path, dir+"/b") {
@@ -295,7 +295,7 @@ func TestLogDirFailureMovesLeadership(t *testing.T) {
 // Each broker handles requests for its own configs, whether or not it also runs the controller.
 func TestPerBrokerDynamicConfigWorksOnEveryBroker(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Nodes(t, 2)
+	c := brokertest.StartCluster(t, 2)
 	client := clusterClient(t, c)
 	for id := 1; id <= 2; id++ {
 		name := strconv.Itoa(id)

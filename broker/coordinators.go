@@ -48,7 +48,7 @@ type coordinatorLog struct {
 // CoordinatorLog returns the coordinator.Log for a partition that this broker leads in leaderEpoch,
 // or nil if the partition is unavailable. It is exported for the simulator (devtools/sim).
 func CoordinatorLog(partitions *replication.Manager, topic string, partition, leaderEpoch int32) coordinator.Log {
-	p, isNew := partitions.Hosted(topic, partition)
+	p, isNew := partitions.Lookup(topic, partition)
 	if p == nil {
 		return nil
 	}
@@ -57,10 +57,10 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 
 // CheckWritable is called before every use of the log. It opens the log if necessary and
 // returns an error unless it is writable.
-func (l *coordinatorLog) Admit() error {
+func (l *coordinatorLog) CheckWritable() error {
 	l.open(l.p)
-	switch err := l.p.Writable(l.leaderEpoch); {
-	case err == nil && !l.p.Log().HasRoom():
+	switch err := l.p.CheckWritable(l.leaderEpoch); {
+	case err == nil && !l.p.Log().HasDiskSpace():
 		return fmt.Errorf("%w: the disk is full", coordinator.ErrUnavailable)
 	case err == nil:
 		return nil
@@ -79,7 +79,7 @@ func (l *coordinatorLog) Append(batch []byte) (int64, error) {
 }
 
 func (l *coordinatorLog) CheckProducer(batch []byte, r coordinator.ProducerRules) error {
-	return l.p.Log().CheckProducers(logstore.AppendRules{
+	return l.p.Log().CheckProducers(logstore.AppendOptions{
 		Origin: logstore.OriginCoordinator, MarkerVersion: r.MarkerVersion,
 		Verification: logstore.Verification{Needed: true, Since: r.VerifiedSince},
 	}, batch)
@@ -96,7 +96,7 @@ func (l *coordinatorLog) Read(offset int64, maxBytes int32) ([]byte, error) {
 }
 
 func (l *coordinatorLog) LogStartOffset() int64 {
-	if !l.p.Settled() || l.p.Log() == nil {
+	if !l.p.IsInitialized() || l.p.Log() == nil {
 		return 0
 	}
 	return l.p.Log().LogStartOffset()
@@ -106,9 +106,9 @@ func (l *coordinatorLog) LogStartOffset() int64 {
 // loads it instead of assuming it is empty.
 func (l *coordinatorLog) LogEndOffset() int64 {
 	switch {
-	case !l.p.Settled() && !l.isNew:
+	case !l.p.IsInitialized() && !l.isNew:
 		return 1
-	case !l.p.Settled() || l.p.Log() == nil:
+	case !l.p.IsInitialized() || l.p.Log() == nil:
 		return 0
 	}
 	return l.p.Log().LogEndOffset()
@@ -118,7 +118,7 @@ func (l *coordinatorLog) HighWatermark() int64 {
 	if l.p.Unopened() {
 		return 0
 	}
-	return l.p.HighWatermarkOf(l.leaderEpoch)
+	return l.p.HighWatermarkInEpoch(l.leaderEpoch)
 }
 
 func (l *coordinatorLog) Watch(c chan struct{}) (cancel func()) { return l.p.Watch(c) }
@@ -126,10 +126,10 @@ func (l *coordinatorLog) MaxBatchBytes() int                    { return int(l.p
 
 // newTxnCoordinator returns the transaction coordinator for the __transaction_state partitions that
 // this broker leads.
-func (b *Broker) newTxnCoordinator(ids *txncoord.ProducerIDs) *txncoord.Service {
+func (b *Broker) newTxnCoordinator(ids *txncoord.ProducerIDManager) *txncoord.Service {
 	return txncoord.NewService(txncoord.ServiceOptions{
 		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.opts.Config,
-		Level: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
+		TransactionVersion: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)
 		},

@@ -49,7 +49,7 @@ type panel struct {
 // FILES=…`.
 func TestDashboardsFill(t *testing.T) {
 	require.NotEmpty(t, *dashboards, "no dashboards given; use make compat NAME=dashboards FILES=…")
-	nodes := brokertest.Quorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
+	nodes := brokertest.StartStaticQuorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
 	p := runPrometheus(t, "scrape_configs:\n"+kubernetesJob(t, nodes))
 	c := newClient(t, nodes.Node(1).Addr)
 	createTopicWithMinISR(t, c, "orders", "1", 1, 2, 3)

@@ -18,7 +18,7 @@ const maxAssignmentsPerRequest = 10_000
 
 // sendDirAssignments reports the log directories of local replicas to the controller (KIP-858).
 // epoch is the broker epoch of the latest registration, which may be the previous incarnation's.
-func (b *Broker) sendDirAssignments(ctx context.Context, epoch int64, assignments []replication.Place) error {
+func (b *Broker) sendDirAssignments(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
 	for part := range slices.Chunk(assignments, maxAssignmentsPerRequest) {
 		if err := b.sendDirAssignmentBatch(ctx, epoch, part); err != nil {
 			return err
@@ -27,7 +27,7 @@ func (b *Broker) sendDirAssignments(ctx context.Context, epoch int64, assignment
 	return nil
 }
 
-func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assignments []replication.Place) error {
+func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
 	type topic struct{ directory, id metadata.UUID }
 	partitions := map[topic][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
 	for _, p := range assignments {
@@ -53,19 +53,19 @@ func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assign
 type pendingDirAssignments struct {
 	mu sync.Mutex
 	// Latest directory per partition; the key's Directory is unset.
-	dirs    map[replication.Place]metadata.UUID
+	dirs    map[replication.DirAssignment]metadata.UUID
 	sending bool // A goroutine is sending the pending assignments.
 }
 
 // add queues assignments and reports whether the caller must become the sender.
-func (d *pendingDirAssignments) add(assignments []replication.Place) bool {
+func (d *pendingDirAssignments) add(assignments []replication.DirAssignment) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.dirs == nil {
-		d.dirs = map[replication.Place]metadata.UUID{}
+		d.dirs = map[replication.DirAssignment]metadata.UUID{}
 	}
 	for _, p := range assignments {
-		d.dirs[replication.Place{Topic: p.Topic, Partition: p.Partition}] = p.Directory
+		d.dirs[replication.DirAssignment{Topic: p.Topic, Partition: p.Partition}] = p.Directory
 	}
 	mustSend := !d.sending
 	d.sending = true
@@ -73,7 +73,7 @@ func (d *pendingDirAssignments) add(assignments []replication.Place) bool {
 }
 
 // nextBatch returns all pending assignments. If there are none, the caller stops being the sender.
-func (d *pendingDirAssignments) nextBatch() (assignments []replication.Place) {
+func (d *pendingDirAssignments) nextBatch() (assignments []replication.DirAssignment) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for p, directory := range d.dirs {
@@ -86,11 +86,11 @@ func (d *pendingDirAssignments) nextBatch() (assignments []replication.Place) {
 
 // acknowledge removes the given assignments, unless the replica has since moved to another
 // directory.
-func (d *pendingDirAssignments) acknowledge(assignments []replication.Place) {
+func (d *pendingDirAssignments) acknowledge(assignments []replication.DirAssignment) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, p := range assignments {
-		if key := (replication.Place{Topic: p.Topic, Partition: p.Partition}); d.dirs[key] == p.Directory {
+		if key := (replication.DirAssignment{Topic: p.Topic, Partition: p.Partition}); d.dirs[key] == p.Directory {
 			delete(d.dirs, key)
 		}
 	}
@@ -102,7 +102,7 @@ const dirAssignmentBackoff = 5 * time.Second
 // onDirsAssigned reports the directories of new logs, or the loss of a log, to the controller. It
 // retries until ctx is done, because on a directory failure the controller moves leadership only
 // for the partitions it knows to be in that directory.
-func (b *Broker) onDirsAssigned(ctx context.Context, assignments []replication.Place) {
+func (b *Broker) onDirsAssigned(ctx context.Context, assignments []replication.DirAssignment) {
 	if !b.dirAssignments.add(assignments) {
 		return
 	}

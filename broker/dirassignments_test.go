@@ -40,8 +40,8 @@ func (r *flakyController) Request(_ context.Context, req kmsg.Request) (kmsg.Res
 // leader that cannot serve it. A retry must not overwrite a newer assignment.
 func TestDirAssignmentIsRetriedWithLatestDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		assignment := func(topic byte, directory metadata.UUID) []replication.Place {
-			return []replication.Place{{Topic: metadata.UUID{topic}, Directory: directory}}
+		assignment := func(topic byte, directory metadata.UUID) []replication.DirAssignment {
+			return []replication.DirAssignment{{Topic: metadata.UUID{topic}, Directory: directory}}
 		}
 		controller := &flakyController{}
 		b := &Broker{opts: Options{Logger: slog.New(slog.DiscardHandler), Clock: clock.Real()}, cluster: controller}

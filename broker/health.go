@@ -111,7 +111,7 @@ func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
 
 // addBrokerHealth adds the log loading, lifecycle and ISR status to h.
 func (b *Broker) addBrokerHealth(h *Health) {
-	h.Logs.Total, h.Logs.Opened = b.partitions.Opened()
+	h.Logs.Total, h.Logs.Opened = b.partitions.LoadProgress()
 	if remaining := h.Logs.Total - h.Logs.Opened; remaining > 0 && h.Logs.Opened > 0 {
 		h.Logs.SecondsLeft = time.Since(time.Unix(0, b.progress.loadStart.Load())).Seconds() * float64(remaining) / float64(h.Logs.Opened)
 	}

@@ -45,7 +45,7 @@ func TestBrokerWithoutControllerIsLiveButNotReady(t *testing.T) {
 }
 
 func TestBrokerWithOutOfSyncReplicasIsNotReady(t *testing.T) {
-	nodes := brokertest.Nodes(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500")
+	nodes := brokertest.StartCluster(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500")
 	c := clusterClient(t, nodes, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	createTopicOnReplicas(t, c, "t", 2, 3)
 	b := nodes.Node(3).Broker
@@ -56,13 +56,13 @@ func TestBrokerWithOutOfSyncReplicasIsNotReady(t *testing.T) {
 	require.Equal(t, "RUNNING", h.State)
 	require.Equal(t, broker.LogsHealth{Total: 1, Opened: 1}, h.Logs)
 
-	nodes.Partition(2, 3)
+	nodes.PartitionNetwork(2, 3)
 	produceRange(t, c, "t", 0, 1)
 	require.Eventually(t, ready(false), 20*time.Second, 5*time.Millisecond)
 	status, h = getHealth(t, b, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, status)
 	require.Equal(t, []string{"replicas not in the ISR: 1 (for example t-0)"}, h.Reasons)
 
-	nodes.Heal()
+	nodes.HealNetwork()
 	require.Eventually(t, ready(true), 20*time.Second, 5*time.Millisecond)
 }

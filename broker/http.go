@@ -39,7 +39,7 @@ func (b *Broker) HTTPAddress() string { return b.http.Address() }
 
 // IsLocalRequest reports whether r came from a program on the broker's host, and shows no sign of
 // having been relayed by a proxy or triggered by a remote web page.
-func FromThisMachine(r *http.Request) bool { return httpserver.IsLocalRequest(r) }
+func IsLocalRequest(r *http.Request) bool { return httpserver.IsLocalRequest(r) }
 
 // metricSources returns the components that are safe to read in the current startup phase.
 func (b *Broker) metricSources() metrics.Sources {

@@ -25,7 +25,7 @@ import (
 func newHTTPBroker(t *testing.T, o broker.Options, properties ...string) *broker.Broker {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{
-		Defaults: config.Dev("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
+		Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
 	})
 	require.NoError(t, err)
 	o.Config, o.FS = values, vfs.NewMem()
@@ -162,7 +162,7 @@ func TestIsLocalRequest(t *testing.T) {
 		if c.http10 {
 			r.ProtoMajor, r.ProtoMinor = 1, 0
 		}
-		require.Equal(t, c.want, broker.FromThisMachine(r), c.desc)
+		require.Equal(t, c.want, broker.IsLocalRequest(r), c.desc)
 	}
 }
 

@@ -40,7 +40,7 @@ func TestMetadataDuringLeaderElectionReturnsNewLeader(t *testing.T) {
 // controller's disk is briefly stalled.
 func leaderAfterKill(t *testing.T, queryLeader func(kmsg.Requestor) int32) int32 {
 	t.Helper()
-	nodes := brokertest.Apart(t, 2, "offsets.topic.num.partitions=1")
+	nodes := brokertest.StartWithDedicatedController(t, 2, "offsets.topic.num.partitions=1")
 	c := clusterClient(t, nodes, kgo.SeedBrokers(nodes.Node(2).Addr))
 	createTopicOnReplicas(t, c, "__consumer_offsets", 1, 2)
 	createTopicOnReplicas(t, c, "t", 1, 2)

@@ -16,12 +16,12 @@ import (
 // past the old leader's log end must not get OFFSET_OUT_OF_RANGE from it, or it would reset its
 // position and reread everything.
 func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
-	nodes := brokertest.Apart(t, 3, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
+	nodes := brokertest.StartWithDedicatedController(t, 3, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 1, 2, 3)
 	produceRange(t, c, "t", 0, 1)
 	for _, other := range []int{2, 3, brokertest.ControllerID} {
-		nodes.Partition(1, other)
+		nodes.PartitionNetwork(1, other)
 	}
 	others := clusterClient(t, nodes, kgo.SeedBrokers(nodes.Node(2).Addr, nodes.Node(3).Addr))
 	fetchMetadata := func(topic string) *kmsg.MetadataResponse {
@@ -55,7 +55,7 @@ func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
 	require.Equal(t, kerr.NotLeaderForPartition.Code, fetchCode)
 	require.Equal(t, kerr.NotLeaderForPartition.Code, epochCode)
 
-	nodes.Heal()
+	nodes.HealNetwork()
 	require.Eventually(t, func() bool { return len(fetchMetadata("t").Brokers) == 3 }, 20*time.Second, 20*time.Millisecond)
 	createTopicOnReplicas(t, c, "t2", 1)
 	fetch.Topics[0].Topic, fetch.Topics[0].TopicID, epochReq.Topics[0].Topic = "t2", describeTopic("t2").TopicID, "t2"
@@ -69,7 +69,7 @@ func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
 // not notified of it, but it must still count toward the broker's applied offset.
 func TestLeaseIsRenewedWhileMetadataLogIsIdle(t *testing.T) {
 	const session = time.Second
-	nodes := brokertest.Apart(t, 1, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
+	nodes := brokertest.StartWithDedicatedController(t, 1, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 1)
 	nodes.StopNode(brokertest.ControllerID)

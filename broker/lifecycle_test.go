@@ -20,7 +20,7 @@ import (
 // startNode starts a node on an in-memory file system and stops it when the test ends.
 func startNode(t *testing.T, properties ...string) *Broker {
 	t.Helper()
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: properties})
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: properties})
 	require.NoError(t, err)
 	b, err := New(Options{Config: values, FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)

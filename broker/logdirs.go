@@ -41,10 +41,10 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Cleaner:                cleanerConfig(v),
 		OnDirFailure:           b.onLogDirFailure,
 		OpenFiles:              files,
-		AllDirs:                b.opts.formatOnly,
+		RequireAllDirs:         b.opts.formatOnly,
 		Lazy:                   true,
 		Metadata:               formatter,
-		MetadataDirID:          logstore.UUID(controller.DirectoryOf(b.opts.initialVoters, b.nodeID)),
+		MetadataDirID:          logstore.UUID(controller.VoterDirectoryID(b.opts.initialVoters, b.nodeID)),
 	})
 	return err
 }
@@ -55,7 +55,7 @@ type metadataLogFormatter struct {
 	inspected *controller.Inspection // Contents of the metadata log before anything was written.
 }
 
-func (m *metadataLogFormatter) Admit(dir string) (known []logstore.UUID, err error) {
+func (m *metadataLogFormatter) Verify(dir string) (known []logstore.UUID, err error) {
 	if m.inspected, err = controller.Inspect(m.options(dir)); err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (b *Broker) findStaleLogs() error {
 	for _, id := range last.Directories {
 		known = append(known, logstore.UUID(id))
 	}
-	return b.store.Stale(known)
+	return b.store.CheckStaleDirs(known)
 }
 
 // cordonLogDirs stops the creation of new logs in cordoned.log.dirs and returns the IDs of these
@@ -136,5 +136,5 @@ func checkpointInterval(v *config.Values, k config.Key[time.Duration]) time.Dura
 	if d := config.Get(v, k); d > 0 {
 		return d
 	}
-	return logstore.Never
+	return logstore.RunOnce
 }

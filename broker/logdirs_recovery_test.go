@@ -29,7 +29,7 @@ const testPartitions = 6
 func tryStartOnFS(t *testing.T, fsys vfs.FS, properties ...string) (*broker.Broker, error) {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{
-		Defaults: config.Dev("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
+		Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
 	})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Config: values, FS: fsys, Logger: slog.New(slog.DiscardHandler)})
@@ -265,7 +265,7 @@ func TestCrashDuringControllerTakeoverLosesNoMetadata(t *testing.T) {
 	testtier.NoRace(t)
 	old := diskAfterShutdown(t, true, "log.dirs=/old")
 	properties := []string{"log.dirs=/new", "node.id=2"}
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)})
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)})
 	require.NoError(t, err)
 	clones, before := crashPoints(t, old, func(fsys vfs.FS) {
 		require.NoError(t, broker.Format(t.Context(), broker.Options{Config: values, FS: fsys, Predecessors: []string{"/old"}}))

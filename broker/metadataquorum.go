@@ -54,7 +54,7 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 		return nil
 	}
 	credential := b.interControllerCredential()
-	startupImage, err := inspected.Logins(credential)
+	startupImage, err := inspected.Credentials(credential)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 		b.opts.Logger.Warn("inter-controller SCRAM user has no credential in the metadata, so controllers cannot reconnect; "+
 			"create it with kafka-configs or minikafka user create", "user", credential.Name)
 	}
-	b.cluster, b.standalone = c, c.Alone()
+	b.cluster, b.standalone = c, c.IsStandalone()
 	if !b.standalone {
 		b.loadACLs(c)
 	}
@@ -81,7 +81,7 @@ type localController struct{ *controller.Controller }
 
 // Request implements handlers.Controller.
 func (c localController) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return c.Decide(ctx, req)
+	return c.HandleLocally(ctx, req)
 }
 
 // loadACLs subscribes the authorizer to the metadata. It must run before clients are served, so
@@ -90,7 +90,7 @@ func (b *Broker) loadACLs(c interface {
 	Subscribe(name string, s metadata.Subscriber)
 }) {
 	if b.authorizer != nil {
-		c.Subscribe("authorizer", b.authorizer.Published)
+		c.Subscribe("authorizer", b.authorizer.OnMetadataUpdate)
 	}
 }
 
@@ -102,7 +102,7 @@ func (b *Broker) setCredentialSource(image func() *metadata.Image) { b.credentia
 func (b *Broker) serveControllerListeners(c *controller.Controller) {
 	// With several voters, requests arrive before the ACLs do; only super users are allowed until
 	// then.
-	if c.Alone() {
+	if c.IsStandalone() {
 		b.loadACLs(c)
 	}
 	h := &handlers.Handlers{
@@ -110,7 +110,7 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: localController{c}, Quorum: c,
 	}
-	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.AnswerMemory})
+	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})
 }
 
 // fetchClusterIDTimeout is how long a node tries to get the cluster ID from the controllers.
@@ -125,7 +125,7 @@ const fetchClusterIDAttemptTimeout = time.Second
 // from that voter.
 func (b *Broker) newClusterID(ctx context.Context) (string, error) {
 	if len(b.opts.Predecessors) > 0 {
-		id, _, _, err := logstore.Owner(b.opts.FS, b.opts.Predecessors[0])
+		id, _, _, err := logstore.ReadDirIdentity(b.opts.FS, b.opts.Predecessors[0])
 		return id, err
 	}
 	voters, err := config.QuorumVoters(b.opts.Config)
@@ -157,7 +157,7 @@ func (b *Broker) fetchClusterID(ctx context.Context, servers []string) (id strin
 	defer b.progress.setPhase(b.progress.currentPhase()) // Restore the current phase on return.
 	b.progress.setPhase(phaseWaitingForMetadata)
 	for attempt := 0; ; attempt++ {
-		client := protocol.Client{ID: strconv.Itoa(int(b.nodeID)), AskVersions: true, Address: servers[attempt%len(servers)], Dial: b.dialController}
+		client := protocol.Client{ID: strconv.Itoa(int(b.nodeID)), NegotiateVersions: true, Address: servers[attempt%len(servers)], Dial: b.dialController}
 		if len(servers) > 1 {
 			client.Timeout = max(fetchClusterIDAttemptTimeout, config.Get(b.opts.Config, config.QuorumRequestTimeoutMs))
 		}
@@ -202,7 +202,7 @@ func (b *Broker) initDialers() (err error) {
 
 // isSoleController reports whether the static config makes this node the only controller.
 func (b *Broker) isSoleController() bool {
-	return config.IsController(b.opts.Config) && len(config.QuorumServers(b.opts.Config)) <= 1 && !config.QuorumChanges(b.opts.Config)
+	return config.IsController(b.opts.Config) && len(config.QuorumServers(b.opts.Config)) <= 1 && !config.ExpectsDynamicQuorum(b.opts.Config)
 }
 
 // interControllerCredential returns the SCRAM credential with which controllers authenticate to
@@ -211,9 +211,9 @@ func (b *Broker) isSoleController() bool {
 // from the other controllers.
 func (b *Broker) interControllerCredential() *metadata.UserScramCredentialRecord {
 	mechanism := config.Get(b.opts.Config, config.SaslMechanismControllerProtocol)
-	jaas, err := security.FindLogin(b.opts.Config, config.ControllerListener(b.opts.Config), mechanism)
+	jaas, err := security.FindJAASEntry(b.opts.Config, config.ControllerListener(b.opts.Config), mechanism)
 	if err != nil || b.isSoleController() {
 		return nil
 	}
-	return security.UserOf(mechanism, jaas)
+	return security.ScramCredentialFromJAAS(mechanism, jaas)
 }

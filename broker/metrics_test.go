@@ -190,7 +190,7 @@ func TestScrapeCPUTimeWithManyPartitions(t *testing.T) {
 }
 
 func TestDedicatedControllerExportsOnlyControllerMetrics(t *testing.T) {
-	nodes := brokertest.Apart(t, 1, "minikafka.http.listeners=127.0.0.1:0")
+	nodes := brokertest.StartWithDedicatedController(t, 1, "minikafka.http.listeners=127.0.0.1:0")
 	m := scrapeMetrics(t, nodes.Node(brokertest.ControllerID).Broker)
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activecontrollercount"])
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activebrokercount"])
@@ -199,7 +199,7 @@ func TestDedicatedControllerExportsOnlyControllerMetrics(t *testing.T) {
 }
 
 func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
-	nodes := brokertest.Quorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
+	nodes := brokertest.StartStaticQuorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
 	c := newClient(t, nodes.Addrs()[0])
 	createTopic(t, c, "t", 3)
 	const raft = "kafka_server_raft_metrics_"

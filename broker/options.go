@@ -79,7 +79,7 @@ func (o Options) validate() (Options, error) {
 		return o, fmt.Errorf("broker: %w", err)
 	}
 	for _, user := range o.Users {
-		credential, err := security.NewUser(user)
+		credential, err := security.ParseScramUser(user)
 		if err != nil {
 			return o, fmt.Errorf("broker: %w", err)
 		}
@@ -100,7 +100,7 @@ func (o Options) validate() (Options, error) {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 		if config.Get(o.Config, config.HTTPFaults) {
-			o.Clock = clock.NewMovable()
+			o.Clock = clock.NewOffsetClock()
 		}
 	}
 	if o.Logger == nil {

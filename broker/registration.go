@@ -17,7 +17,7 @@ import (
 func (b *Broker) registerAndUnfence(ctx context.Context) error {
 	// Report directory assignments first: registering overwrites the previous list of directories.
 	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
-		if err := b.sendDirAssignments(ctx, last.Epoch, b.partitions.Places(last, b.cluster.Image())); err != nil {
+		if err := b.sendDirAssignments(ctx, last.Epoch, b.partitions.MismatchedDirAssignments(last, b.cluster.Image())); err != nil {
 			return fmt.Errorf("failed to report log directory assignments: %w", err)
 		}
 	}
@@ -25,7 +25,7 @@ func (b *Broker) registerAndUnfence(ctx context.Context) error {
 		Controller: b.cluster, Standalone: b.standalone, Clock: b.opts.Clock, Logger: b.opts.Logger,
 		HeartbeatInterval: config.Get(b.opts.Config, config.BrokerHeartbeatIntervalMs),
 		SessionTimeout:    config.Get(b.opts.Config, config.BrokerSessionTimeoutMs),
-		CordonDirs:        b.cordonLogDirs, OnRegistered: b.store.Registered, Fatal: b.handleFatalError,
+		CordonDirs:        b.cordonLogDirs, OnRegistered: b.store.SetBrokerEpoch, Fatal: b.handleFatalError,
 	})
 	b.lifecycle.Store(l)
 	if err := l.AwaitRegistration(ctx); err != nil {

@@ -18,7 +18,7 @@ import (
 func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	c := brokertest.Quorum(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartStaticQuorum(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
 		"authorizer.class.name="+security.StandardAuthorizer, "super.users=User:node")...)
@@ -99,10 +99,10 @@ func TestControllersAuthenticateToEachOtherWithSCRAM(t *testing.T) {
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "listener.name.controller.plain.sasl.jaas.config=" + plainJAAS,
 		"listener.name.controller.scram-sha-256.sasl.jaas.config=" + plainJAAS,
 	}
-	c := brokertest.Quorum(t, 3, properties...)
+	c := brokertest.StartStaticQuorum(t, 3, properties...)
 	c.StopNode(3)
 	setSCRAMPassword(t, newClient(t, c.Node(1).Addr), 1, "node", "node-secret")
-	c.StopNodes()
+	c.StopAll()
 	// The cluster shares this slice.
 	properties[0] = "sasl.mechanism.controller.protocol=SCRAM-SHA-256"
 	c.StartNodes(1, 2, 3)

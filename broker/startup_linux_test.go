@@ -25,7 +25,7 @@ func TestStartingBrokerRefusesConnectionsUntilRegistered(t *testing.T) {
 	first, err := tryStartOnFS(t, vfs.NewMem(), "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")
 	require.NoError(t, err)
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/unused"), Overrides: []string{
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: []string{
 		"node.id=2", "process.roles=broker", "listeners=PLAINTEXT://" + address, "controller.listener.names=CONTROLLER",
 		"controller.quorum.bootstrap.servers=" + first.ControllerEndpoints()[0].Address(),
 	}})

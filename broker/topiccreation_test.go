@@ -26,7 +26,7 @@ func startOnFS(t *testing.T, fsys vfs.FS, properties ...string) string {
 func startWithLogger(t *testing.T, fsys vfs.FS, logger *slog.Logger, properties ...string) string {
 	t.Helper()
 	overrides := append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/d"), Overrides: overrides})
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), Overrides: overrides})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Config: values, FS: fsys, Logger: logger})
 	require.NoError(t, err)

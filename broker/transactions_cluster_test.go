@@ -103,7 +103,7 @@ func dialWithRetry(ctx context.Context, network, address string) (net.Conn, erro
 // nodes and move with each restart.
 func TestExactlyOnceDuringRollingRestart(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
+	nodes := brokertest.StartCluster(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
 	admin := clusterClient(t, nodes)
 	createReplicatedTopic(t, admin, "in", 3)
 	createReplicatedTopic(t, admin, "out", 3)
@@ -160,7 +160,7 @@ func TestExactlyOnceDuringRollingRestart(t *testing.T) {
 // timeout.
 func TestTxnMarkerIsRetriedOnNewLeader(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Apart(t, 3, "transaction.state.log.replication.factor=1")
+	nodes := brokertest.StartWithDedicatedController(t, 3, "transaction.state.log.replication.factor=1")
 	c := clusterClient(t, nodes)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 10_000
@@ -184,7 +184,7 @@ func TestTxnMarkerIsRetriedOnNewLeader(t *testing.T) {
 	tx := clusterClient(t, nodes, kgo.TransactionalID(id))
 	require.NoError(t, tx.BeginTransaction())
 	require.NoError(t, tx.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte("key")}).FirstErr())
-	nodes.Partition(1, 2)
+	nodes.PartitionNetwork(1, 2)
 	require.NoError(t, tx.EndTransaction(t.Context(), kgo.TryCommit))
 
 	reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -200,7 +200,7 @@ func TestTxnMarkerIsRetriedOnNewLeader(t *testing.T) {
 // code leaves the transaction hanging.
 func TestOffsetsTopicMarkerTimeoutReturnsRetriableError(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Apart(t, 2, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=50",
+	nodes := brokertest.StartWithDedicatedController(t, 2, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=50",
 		"replica.lag.time.max.ms=86400000")
 	c := clusterClient(t, nodes)
 	leader := -1
@@ -218,6 +218,6 @@ func TestOffsetsTopicMarkerTimeoutReturnsRetriableError(t *testing.T) {
 		return resp.(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics[0].Partitions[0].ErrorCode
 	}
 	require.Eventually(t, func() bool { return writeMarker() == 0 }, 20*time.Second, 10*time.Millisecond)
-	nodes.Partition(1, 2)
+	nodes.PartitionNetwork(1, 2)
 	require.Equal(t, kerr.RequestTimedOut.Code, writeMarker())
 }

@@ -314,7 +314,7 @@ func (f *txnReader) poll() (progressed bool) {
 			continue
 		}
 		read, err := p.Read(replication.ReadRequest{
-			Offset: offset, MaxBytes: 1 + f.r.Int32N(2000), MinOne: true, Isolation: replication.ReadCommitted,
+			Offset: offset, MaxBytes: 1 + f.r.Int32N(2000), MinOneBatch: true, Isolation: replication.ReadCommitted,
 			CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
 		})
 		if err != nil {
@@ -357,7 +357,7 @@ func (f *txnReader) processBatches(tp modelPartition, b []byte, read replication
 			continue
 		}
 		f.positions[tp] = batch.NextOffset()
-		if marker, ok, _ := protocol.MarkerOf(batch); ok {
+		if marker, ok, _ := protocol.ParseMarker(batch); ok {
 			if !marker.Commit {
 				delete(dropping, batch.ProducerID())
 			}

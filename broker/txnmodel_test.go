@@ -115,7 +115,7 @@ func (s idleListener) Addr() net.Addr            { return &net.TCPAddr{IP: net.I
 func (w *txnHarness) startBroker(writes int) *brokerIncarnation {
 	l := &brokerIncarnation{done: make(chan struct{}), writes: writes, torn: w.r.IntN(2) == 0}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev("/d"), Overrides: []string{
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), Overrides: []string{
 		"transaction.state.log.num.partitions=2", "offsets.topic.num.partitions=2", "log.segment.bytes=1048576",
 		"transaction.max.timeout.ms=60000",
 	}})
@@ -212,8 +212,8 @@ func (w *txnHarness) callHandler(req kmsg.Request, version int16) (resp kmsg.Res
 	result := l.b.handlers.Serve(l.ctx, a, &handlers.Request{
 		Header: protocol.Header{Key: req.Key(), Version: version}, Listener: "PLAINTEXT", Principal: "User:ANONYMOUS",
 	}, req)
-	if resp = result.Now; result.Later != nil {
-		resp = result.Later(l.ctx)
+	if resp = result.Response; result.Async != nil {
+		resp = result.Async(l.ctx)
 	}
 	select {
 	case <-l.done:

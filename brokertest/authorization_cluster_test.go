@@ -18,7 +18,7 @@ var anonymousBrokers = []string{"authorizer.class.name=" + security.StandardAuth
 
 func TestClusterWorksWithAuthorizer(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3, anonymousBrokers...)
+	c := brokertest.StartStaticQuorum(t, 3, anonymousBrokers...)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"), kgo.AllowAutoTopicCreation(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DefaultProduceTopic("t"))
 	require.NoError(t, err)
@@ -33,7 +33,7 @@ func TestClusterWorksWithAuthorizer(t *testing.T) {
 // Sends Envelope requests directly to the controller, as a forwarding broker does.
 func TestControllerAuthorizesForwardedRequestAsOriginalClient(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Apart(t, 1, anonymousBrokers...)
+	c := brokertest.StartWithDedicatedController(t, 1, anonymousBrokers...)
 	controller := &protocol.Client{ID: "2", Address: c.Node(brokertest.ControllerID).Addr}
 	defer controller.Close()
 	create := func(host byte) error {

@@ -13,8 +13,8 @@ import (
 // or fails for another reason.
 type sample struct {
 	key     kmsg.Key
-	need    handlers.Need
-	with    []handlers.Need // other ACLs that the client is always granted
+	need    handlers.RequiredACL
+	with    []handlers.RequiredACL // other ACLs that the client is always granted
 	request func() kmsg.Request
 	name    string                   // resource name; defaults to resourceName
 	hidden  func(kmsg.Response) bool // detects a denial that has no error code
@@ -34,8 +34,10 @@ const (
 	invalidTopic = "topic/impossible" // valid in an ACL but not as a topic name
 )
 
-func aclOn(kind kmsg.ACLResourceType) func(kmsg.ACLOperation) handlers.Need {
-	return func(op kmsg.ACLOperation) handlers.Need { return handlers.Need{Operation: op, On: kind} }
+func aclOn(kind kmsg.ACLResourceType) func(kmsg.ACLOperation) handlers.RequiredACL {
+	return func(op kmsg.ACLOperation) handlers.RequiredACL {
+		return handlers.RequiredACL{Operation: op, ResourceType: kind}
+	}
 }
 
 func createTopic(name string, validateOnly bool) *kmsg.CreateTopicsRequest {
@@ -105,14 +107,14 @@ func topicSamples() []sample {
 			return &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: noPartition}}}}}
 		}},
 		{key: kmsg.Metadata, need: topic(describe), request: func() kmsg.Request { return metadataRequest(9, sampleTopic) }},
-		{key: kmsg.Metadata, need: topic(create), with: []handlers.Need{topic(describe)}, name: invalidTopic, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
-		{key: kmsg.Metadata, need: cluster(create), with: []handlers.Need{topic(describe)}, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
+		{key: kmsg.Metadata, need: topic(create), with: []handlers.RequiredACL{topic(describe)}, name: invalidTopic, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
+		{key: kmsg.Metadata, need: cluster(create), with: []handlers.RequiredACL{topic(describe)}, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
 		{key: kmsg.Metadata, need: cluster(describe), hidden: noOperations, request: func() kmsg.Request {
 			return &kmsg.MetadataRequest{Version: 8, Topics: []kmsg.MetadataRequestTopic{}, IncludeClusterAuthorizedOperations: true}
 		}},
-		{key: kmsg.CreateTopics, need: topic(create), with: []handlers.Need{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
-		{key: kmsg.CreateTopics, need: cluster(create), with: []handlers.Need{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
-		{key: kmsg.CreateTopics, need: topic(kmsg.ACLOperationDescribeConfigs), with: []handlers.Need{cluster(create)}, name: none, request: func() kmsg.Request { return createTopic(none, true) }},
+		{key: kmsg.CreateTopics, need: topic(create), with: []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
+		{key: kmsg.CreateTopics, need: cluster(create), with: []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
+		{key: kmsg.CreateTopics, need: topic(kmsg.ACLOperationDescribeConfigs), with: []handlers.RequiredACL{cluster(create)}, name: none, request: func() kmsg.Request { return createTopic(none, true) }},
 		{key: kmsg.DeleteTopics, need: topic(describe), name: none, request: deleteTopic(none)},
 		{key: kmsg.DeleteTopics, need: topic(remove), name: doomed, before: createTopic(doomed, false), request: deleteTopic(doomed)},
 		{key: kmsg.DeleteTopics, need: cluster(remove), request: deleteTopic(none)},
@@ -152,10 +154,10 @@ func groupSamples() []sample {
 	}
 	describeConsumers := func() kmsg.Request { return &kmsg.ConsumerGroupDescribeRequest{Groups: []string{consumers}} }
 	return []sample{
-		{key: kmsg.OffsetCommit, need: group(read), with: []handlers.Need{topic(read)}, request: commit},
-		{key: kmsg.OffsetCommit, need: topic(read), with: []handlers.Need{group(read)}, request: commit},
-		{key: kmsg.OffsetFetch, need: group(describe), with: []handlers.Need{topic(describe)}, request: committed},
-		{key: kmsg.OffsetFetch, need: topic(describe), with: []handlers.Need{group(describe)}, request: committed},
+		{key: kmsg.OffsetCommit, need: group(read), with: []handlers.RequiredACL{topic(read)}, request: commit},
+		{key: kmsg.OffsetCommit, need: topic(read), with: []handlers.RequiredACL{group(read)}, request: commit},
+		{key: kmsg.OffsetFetch, need: group(describe), with: []handlers.RequiredACL{topic(describe)}, request: committed},
+		{key: kmsg.OffsetFetch, need: topic(describe), with: []handlers.RequiredACL{group(describe)}, request: committed},
 		{key: kmsg.FindCoordinator, need: group(describe), request: func() kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{sampleGroup}}
 		}},
@@ -171,12 +173,12 @@ func groupSamples() []sample {
 		{key: kmsg.DeleteGroups, need: group(remove), name: "group.none", request: func() kmsg.Request {
 			return &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{"group.none"}}
 		}},
-		{key: kmsg.OffsetDelete, need: group(remove), with: []handlers.Need{topic(read)}, request: offsets},
-		{key: kmsg.OffsetDelete, need: topic(read), with: []handlers.Need{group(remove)}, request: offsets},
-		{key: kmsg.ConsumerGroupHeartbeat, need: group(read), with: []handlers.Need{topic(describe)}, request: heartbeat},
-		{key: kmsg.ConsumerGroupHeartbeat, need: topic(describe), with: []handlers.Need{group(read)}, request: heartbeat},
-		{key: kmsg.ConsumerGroupDescribe, need: group(describe), name: consumers, with: []handlers.Need{topic(describe)}, request: describeConsumers},
-		{key: kmsg.ConsumerGroupDescribe, need: topic(describe), with: []handlers.Need{group(describe)}, request: describeConsumers},
+		{key: kmsg.OffsetDelete, need: group(remove), with: []handlers.RequiredACL{topic(read)}, request: offsets},
+		{key: kmsg.OffsetDelete, need: topic(read), with: []handlers.RequiredACL{group(remove)}, request: offsets},
+		{key: kmsg.ConsumerGroupHeartbeat, need: group(read), with: []handlers.RequiredACL{topic(describe)}, request: heartbeat},
+		{key: kmsg.ConsumerGroupHeartbeat, need: topic(describe), with: []handlers.RequiredACL{group(read)}, request: heartbeat},
+		{key: kmsg.ConsumerGroupDescribe, need: group(describe), name: consumers, with: []handlers.RequiredACL{topic(describe)}, request: describeConsumers},
+		{key: kmsg.ConsumerGroupDescribe, need: topic(describe), with: []handlers.RequiredACL{group(describe)}, request: describeConsumers},
 	}
 }
 
@@ -201,7 +203,7 @@ func transactionSamples() []sample {
 	}
 	describeIt := func() kmsg.Request { return &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{transaction}} }
 	return []sample{
-		{key: kmsg.Produce, need: id(write), with: []handlers.Need{topic(write)}, request: func() kmsg.Request { return produce(true) }},
+		{key: kmsg.Produce, need: id(write), with: []handlers.RequiredACL{topic(write)}, request: func() kmsg.Request { return produce(true) }},
 		{key: kmsg.FindCoordinator, need: id(describe), request: func() kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: 1, CoordinatorKeys: []string{transaction}}
 		}},
@@ -211,21 +213,21 @@ func transactionSamples() []sample {
 		}},
 		{key: kmsg.InitProducerID, need: topic(write), request: newID},
 		{key: kmsg.InitProducerID, need: cluster(kmsg.ACLOperationIdempotentWrite), request: newID},
-		{key: kmsg.AddPartitionsToTxn, need: id(write), with: []handlers.Need{topic(write)}, request: add},
-		{key: kmsg.AddPartitionsToTxn, need: topic(write), with: []handlers.Need{id(write)}, request: add},
+		{key: kmsg.AddPartitionsToTxn, need: id(write), with: []handlers.RequiredACL{topic(write)}, request: add},
+		{key: kmsg.AddPartitionsToTxn, need: topic(write), with: []handlers.RequiredACL{id(write)}, request: add},
 		{key: kmsg.AddPartitionsToTxn, need: cluster(act), request: func() kmsg.Request { return &kmsg.AddPartitionsToTxnRequest{Version: 4} }},
-		{key: kmsg.AddOffsetsToTxn, need: id(write), with: []handlers.Need{group(read)}, request: addOffsets},
-		{key: kmsg.AddOffsetsToTxn, need: group(read), with: []handlers.Need{id(write)}, request: addOffsets},
+		{key: kmsg.AddOffsetsToTxn, need: id(write), with: []handlers.RequiredACL{group(read)}, request: addOffsets},
+		{key: kmsg.AddOffsetsToTxn, need: group(read), with: []handlers.RequiredACL{id(write)}, request: addOffsets},
 		{key: kmsg.EndTxn, need: id(write), request: func() kmsg.Request {
 			return &kmsg.EndTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40}
 		}},
 		{key: kmsg.WriteTxnMarkers, need: cluster(act), request: markers},
 		{key: kmsg.WriteTxnMarkers, need: cluster(kmsg.ACLOperationAlter), request: markers},
-		{key: kmsg.TxnOffsetCommit, need: id(write), with: []handlers.Need{group(read), topic(read)}, request: commit},
-		{key: kmsg.TxnOffsetCommit, need: group(read), with: []handlers.Need{id(write), topic(read)}, request: commit},
-		{key: kmsg.TxnOffsetCommit, need: topic(read), with: []handlers.Need{id(write), group(read)}, request: commit},
+		{key: kmsg.TxnOffsetCommit, need: id(write), with: []handlers.RequiredACL{group(read), topic(read)}, request: commit},
+		{key: kmsg.TxnOffsetCommit, need: group(read), with: []handlers.RequiredACL{id(write), topic(read)}, request: commit},
+		{key: kmsg.TxnOffsetCommit, need: topic(read), with: []handlers.RequiredACL{id(write), group(read)}, request: commit},
 		{key: kmsg.DescribeTransactions, need: id(describe), request: describeIt},
-		{key: kmsg.DescribeTransactions, need: topic(describe), with: []handlers.Need{id(describe)}, request: describeIt, hidden: func(resp kmsg.Response) bool {
+		{key: kmsg.DescribeTransactions, need: topic(describe), with: []handlers.RequiredACL{id(describe)}, request: describeIt, hidden: func(resp kmsg.Response) bool {
 			return len(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].Topics) == 0
 		}},
 		{key: kmsg.ListTransactions, need: id(describe), request: func() kmsg.Request { return kmsg.NewPtrListTransactionsRequest() }, hidden: func(resp kmsg.Response) bool {
@@ -275,11 +277,11 @@ func clusterSamples() []sample {
 }
 
 func configSamples() (all []sample) {
-	for kind, on := range map[kmsg.ConfigResourceType]func(kmsg.ACLOperation) handlers.Need{
+	for kind, on := range map[kmsg.ConfigResourceType]func(kmsg.ACLOperation) handlers.RequiredACL{
 		kmsg.ConfigResourceTypeTopic: aclOn(kmsg.ACLResourceTypeTopic), kmsg.ConfigResourceTypeGroupConfig: aclOn(kmsg.ACLResourceTypeGroup),
 		kmsg.ConfigResourceTypeBroker: aclOn(kmsg.ACLResourceTypeCluster),
 	} {
-		name := resourceName(on(0).On)
+		name := resourceName(on(0).ResourceType)
 		if kind == kmsg.ConfigResourceTypeBroker {
 			name = "1"
 		}

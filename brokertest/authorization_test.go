@@ -51,13 +51,13 @@ func resourceName(resourceType kmsg.ACLResourceType) string {
 // host.
 type aclVariant struct {
 	name    string
-	entries func(n handlers.Need, host string) []kmsg.CreateACLsRequestCreation
+	entries func(n handlers.RequiredACL, host string) []kmsg.CreateACLsRequestCreation
 	allowed bool
 }
 
-func allowACL(n handlers.Need, host string, change ...func(*kmsg.CreateACLsRequestCreation)) kmsg.CreateACLsRequestCreation {
+func allowACL(n handlers.RequiredACL, host string, change ...func(*kmsg.CreateACLsRequestCreation)) kmsg.CreateACLsRequestCreation {
 	c := kmsg.CreateACLsRequestCreation{
-		ResourceType: n.On, ResourceName: resourceName(n.On), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		ResourceType: n.ResourceType, ResourceName: resourceName(n.ResourceType), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:ANONYMOUS", Host: host, Operation: n.Operation, PermissionType: kmsg.ACLPermissionTypeAllow,
 	}
 	for _, f := range change {
@@ -74,16 +74,16 @@ func wildcardResource(c *kmsg.CreateACLsRequestCreation) {
 
 func aclVariants() []aclVariant {
 	type creation = kmsg.CreateACLsRequestCreation
-	one := func(change func(*creation)) func(handlers.Need, string) []creation {
-		return func(n handlers.Need, host string) []creation { return []creation{allowACL(n, host, change)} }
+	one := func(change func(*creation)) func(handlers.RequiredACL, string) []creation {
+		return func(n handlers.RequiredACL, host string) []creation { return []creation{allowACL(n, host, change)} }
 	}
 	deny := func(c *creation) { c.PermissionType = kmsg.ACLPermissionTypeDeny }
 	return []aclVariant{
-		{"no ACL", func(handlers.Need, string) []creation { return nil }, false},
+		{"no ACL", func(handlers.RequiredACL, string) []creation { return nil }, false},
 		{"another operation", one(func(c *creation) { c.Operation = kmsg.ACLOperationCreateTokens }), false},
 		{"exact match", one(func(*creation) {}), true},
 		{"all operations", one(func(c *creation) { c.Operation = kmsg.ACLOperationAll }), true},
-		{"allowed and denied", func(n handlers.Need, host string) []creation {
+		{"allowed and denied", func(n handlers.RequiredACL, host string) []creation {
 			return []creation{allowACL(n, host), allowACL(n, host, deny)}
 		}, false},
 		{"a prefix", one(func(c *creation) {
@@ -146,7 +146,7 @@ func (m *pipeListener) client(host string) *protocol.Client {
 
 func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 	m := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
-	defaults := config.Dev(t.TempDir())
+	defaults := config.DevDefaults(t.TempDir())
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:9092"
 	delete(defaults, "advertised.listeners")
 	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: append(properties, "authorizer.class.name="+security.StandardAuthorizer)})
@@ -254,7 +254,7 @@ func TestAPIsEnforceExactlyTheirRequiredACLs(t *testing.T) {
 	var attempts []attempt
 	create := &kmsg.CreateACLsRequest{Version: 3}
 	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
-		create.Creations = append(create.Creations, allowACL(handlers.Need{Operation: kmsg.ACLOperationAll, On: resourceType}, administrator, wildcardResource))
+		create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, administrator, wildcardResource))
 	}
 	all := samples()
 	for i := range all {
@@ -275,16 +275,16 @@ func TestAPIsEnforceExactlyTheirRequiredACLs(t *testing.T) {
 	for _, a := range attempts {
 		client := m.client(a.host)
 		require.Equal(t, !a.variant.allowed, a.sample.isDenied(t, admin, client), "%s needs %v on %v; the client has: %s",
-			a.sample.key.Name(), a.sample.need.Operation, a.sample.need.On, a.variant.name)
+			a.sample.key.Name(), a.sample.need.Operation, a.sample.need.ResourceType, a.variant.name)
 		client.Close()
 	}
 	for _, api := range handlers.Table {
-		for _, n := range api.Needs {
-			if n.On == kmsg.ACLResourceTypeUser || n.On == kmsg.ACLResourceTypeDelegationToken {
+		for _, n := range api.RequiredACLs {
+			if n.ResourceType == kmsg.ACLResourceTypeUser || n.ResourceType == kmsg.ACLResourceTypeDelegationToken {
 				continue // These need an authenticated client and are tested in package broker.
 			}
-			require.True(t, n.On == 0 || slices.ContainsFunc(all, func(s sample) bool { return s.key.Int16() == api.Key && s.need == n }),
-				"%s requires %v on %v, but no sample request covers it", kmsg.NameForKey(api.Key), n.Operation, n.On)
+			require.True(t, n.ResourceType == 0 || slices.ContainsFunc(all, func(s sample) bool { return s.key.Int16() == api.Key && s.need == n }),
+				"%s requires %v on %v, but no sample request covers it", kmsg.NameForKey(api.Key), n.Operation, n.ResourceType)
 		}
 	}
 }
@@ -297,13 +297,13 @@ func TestSuperUsersBypassDenyACLs(t *testing.T) {
 	createSampleResources(t, client)
 	deny := &kmsg.CreateACLsRequest{Version: 3}
 	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
-		deny.Creations = append(deny.Creations, allowACL(handlers.Need{Operation: kmsg.ACLOperationAll, On: resourceType}, "*", wildcardResource, func(c *kmsg.CreateACLsRequestCreation) {
+		deny.Creations = append(deny.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, "*", wildcardResource, func(c *kmsg.CreateACLsRequestCreation) {
 			c.PermissionType, c.Principal = kmsg.ACLPermissionTypeDeny, "User:*"
 		}))
 	}
 	mustRequest(t, client, deny)
 	for _, s := range samples() {
-		require.False(t, s.isDenied(t, client, client), "%s, %v on %v", s.key.Name(), s.need.Operation, s.need.On)
+		require.False(t, s.isDenied(t, client, client), "%s, %v on %v", s.key.Name(), s.need.Operation, s.need.ResourceType)
 	}
 }
 
@@ -321,7 +321,7 @@ func TestRegexSubscriptionMatchesOnlyAuthorizedTopics(t *testing.T) {
 			topics[created.TopicID] = name
 		}
 	}
-	onlyAdmin := allowACL(handlers.Need{Operation: kmsg.ACLOperationAll, On: kmsg.ACLResourceTypeTopic}, "127.0.0.1", func(c *kmsg.CreateACLsRequestCreation) {
+	onlyAdmin := allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: kmsg.ACLResourceTypeTopic}, "127.0.0.1", func(c *kmsg.CreateACLsRequestCreation) {
 		c.ResourcePatternType, c.ResourceName = kmsg.ACLResourcePatternTypePrefixed, "secret"
 	})
 	require.Zero(t, mustRequest(t, admin, &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{onlyAdmin}}).(*kmsg.CreateACLsResponse).Results[0].ErrorCode)
@@ -388,14 +388,14 @@ func TestResourceExistenceIsHiddenFromUnauthorizedClients(t *testing.T) {
 	secrets := map[kmsg.ACLResourceType]string{kmsg.ACLResourceTypeTopic: "10.0.0.1", kmsg.ACLResourceTypeGroup: "10.0.0.2", kmsg.ACLResourceTypeTransactionalId: "10.0.0.3"}
 	create := &kmsg.CreateACLsRequest{Version: 3}
 	for resourceType := range secrets { // Each client lacks permissions on one resource type.
-		create.Creations = append(create.Creations, allowACL(handlers.Need{Operation: kmsg.ACLOperationAll, On: resourceType}, administrator, wildcardResource))
+		create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, administrator, wildcardResource))
 		for other, host := range secrets {
 			if other != resourceType {
-				create.Creations = append(create.Creations, allowACL(handlers.Need{Operation: kmsg.ACLOperationAll, On: resourceType}, host, wildcardResource))
+				create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, host, wildcardResource))
 			}
 		}
 	}
-	create.Creations = append(create.Creations, allowACL(handlers.Need{Operation: kmsg.ACLOperationAll, On: kmsg.ACLResourceTypeCluster}, administrator))
+	create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: kmsg.ACLResourceTypeCluster}, administrator))
 	for _, result := range mustRequest(t, admin, create).(*kmsg.CreateACLsResponse).Results {
 		require.Zero(t, result.ErrorCode, "%v", result.ErrorMessage)
 	}

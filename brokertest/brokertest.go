@@ -36,7 +36,7 @@ type Broker struct {
 func (b *Broker) Clock() *Clock { return b.clock }
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
-// properties, each "name=value", override the development defaults ([config.Dev]). It fails the
+// properties, each "name=value", override the development defaults ([config.DevDefaults]). It fails the
 // test if the broker cannot start.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
@@ -47,7 +47,7 @@ func Start(t testing.TB, properties ...string) *Broker {
 // earlier broker.
 func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
-	defaults := config.Dev(dir)
+	defaults := config.DevDefaults(dir)
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()

@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 // runChildBroker runs a broker until standard input is closed, and prints its address. For each
 // input line it returns unused memory to the operating system and prints an empty line.
 func runChildBroker(dir string) error {
-	defaults := config.Dev(dir)
+	defaults := config.DevDefaults(dir)
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	values, _, err := config.Load(config.Sources{Defaults: defaults})

@@ -9,9 +9,9 @@ import (
 // Clock is the brokers' clock. It follows the system clock, and a test can advance it to trigger
 // retention, group session timeouts and transaction timeouts. Advancing it does not expire broker
 // heartbeat sessions.
-type Clock struct{ offsetClock *clock.Movable }
+type Clock struct{ offsetClock *clock.OffsetClock }
 
-func newClock() *Clock { return &Clock{clock.NewMovable()} }
+func newClock() *Clock { return &Clock{clock.NewOffsetClock()} }
 
 // Now returns the brokers' current time.
 func (c *Clock) Now() time.Time { return c.offsetClock.Now() }

@@ -43,21 +43,21 @@ const ControllerID = 100
 // StartCluster starts a cluster of n brokers with node IDs 1 to n. Node 1 is also the only
 // controller. Each property has the form "name=value", and "{dir}" in it expands to the node's data
 // directory.
-func Nodes(t testing.TB, n int, properties ...string) *Cluster {
+func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	return startWithSingleController(t, 1, n, properties)
 }
 
 // StartWithDedicatedController is like [StartCluster] but runs the controller on a separate node,
 // [ControllerID].
-func Apart(t testing.TB, n int, properties ...string) *Cluster {
+func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	return startWithSingleController(t, ControllerID, n, properties)
 }
 
 // StartStaticQuorum is like [StartCluster] but every node is also a voting controller
 // (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
-func Quorum(t testing.TB, n int, properties ...string) *Cluster {
+func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	c := newCluster(t, 0, properties)
 	c.StartNodes(c.reserveControllerPorts(n)...)
@@ -67,7 +67,7 @@ func Quorum(t testing.TB, n int, properties ...string) *Cluster {
 
 // StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
 // can be started later; their controllers are observers until they are added as voters.
-func Growing(t testing.TB, n int, properties ...string) *Cluster {
+func StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	c := newCluster(t, 0, properties)
 	c.dynamicQuorum = true
@@ -81,7 +81,7 @@ func (c *Cluster) reserveControllerPorts(n int) (ids []int) {
 	c.t.Helper()
 	c.voters = map[int]string{}
 	for id := 1; id <= n; id++ {
-		c.MoveController(id)
+		c.ChangeControllerAddress(id)
 		ids = append(ids, id)
 	}
 	return ids
@@ -89,7 +89,7 @@ func (c *Cluster) reserveControllerPorts(n int) (ids []int) {
 
 // ChangeControllerAddress assigns a new controller listener port to a stopped node. It takes effect
 // when the node restarts.
-func (c *Cluster) MoveController(id int) {
+func (c *Cluster) ChangeControllerAddress(id int) {
 	c.t.Helper()
 	c.voters[id] = c.reservePort()
 }
@@ -141,9 +141,9 @@ func (c *Cluster) close() {
 			_ = reservation.Close()
 		}
 	}()
-	c.Heal()
+	c.HealNetwork()
 	if c.voters != nil {
-		c.StopNodes()
+		c.StopAll()
 		return
 	}
 	finish := c.StopNode
@@ -247,7 +247,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 }
 
 func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
-	p := config.Dev(dir)
+	p := config.DevDefaults(dir)
 	delete(p, "advertised.listeners")
 	p["node.id"], p["process.roles"], p["listeners"] = fmt.Sprint(id), "broker", "PLAINTEXT://"+c.ports[id]
 	p["controller.listener.names"], p["controller.quorum.bootstrap.servers"] = "CONTROLLER", c.controllerAddr
@@ -287,7 +287,7 @@ func (c *Cluster) StopNode(id int) {
 }
 
 // StopAll stops all nodes concurrently, like `docker compose down`.
-func (c *Cluster) StopNodes() {
+func (c *Cluster) StopAll() {
 	c.t.Helper()
 	var wg sync.WaitGroup
 	for id, p := range c.nodes {
@@ -315,7 +315,7 @@ func (c *Cluster) StallDisk(id int) (resume func()) {
 // PartitionNetwork blocks traffic between nodes a and b without closing their connections, so the
 // failure is detected only by timeouts such as broker.session.timeout.ms. Clients can still reach
 // both nodes.
-func (c *Cluster) Partition(a, b int) { c.network.setPartitioned(a, b, true) }
+func (c *Cluster) PartitionNetwork(a, b int) { c.network.setPartitioned(a, b, true) }
 
 // HealNetwork removes all network partitions.
-func (c *Cluster) Heal() { c.network.heal() }
+func (c *Cluster) HealNetwork() { c.network.heal() }

@@ -95,7 +95,7 @@ func awaitPartition(t *testing.T, c *brokertest.Cluster, nodeID int, topic, desc
 
 func TestNewClusterListsAllBrokersOnEveryNode(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Nodes(t, 3)
+	c := brokertest.StartCluster(t, 3)
 	for _, address := range c.Addrs() {
 		client, err := kgo.NewClient(kgo.SeedBrokers(address))
 		require.NoError(t, err)
@@ -108,7 +108,7 @@ func TestNewClusterListsAllBrokersOnEveryNode(t *testing.T) {
 
 func TestAcknowledgedRecordsSurviveNodeKill(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(testing.TB, int, ...string) *brokertest.Cluster{"combined": brokertest.Nodes, "dedicated controller": brokertest.Apart} {
+	for name, start := range map[string]func(testing.TB, int, ...string) *brokertest.Cluster{"combined": brokertest.StartCluster, "dedicated controller": brokertest.StartWithDedicatedController} {
 		t.Run(name, func(t *testing.T) {
 			nodes := start(t, 3)
 			c := newClient(t, nodes)
@@ -128,7 +128,7 @@ func TestAcknowledgedRecordsSurviveNodeKill(t *testing.T) {
 // Brokers keep serving while the controller is down, and reconnect when it restarts.
 func TestBrokersServeWhileControllerIsDown(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Apart(t, 2)
+	nodes := brokertest.StartWithDedicatedController(t, 2)
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", nil, []int32{1, 2})
 	produceValues(t, c, "t", "with") // A new producer needs the controller to allocate its producer ID.
@@ -143,12 +143,12 @@ func TestBrokersServeWhileControllerIsDown(t *testing.T) {
 
 func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300")
+	nodes := brokertest.StartCluster(t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300")
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
 	produceValues(t, c, "t", "before")
-	nodes.Partition(1, 3)
-	nodes.Partition(2, 3)
+	nodes.PartitionNetwork(1, 3)
+	nodes.PartitionNetwork(2, 3)
 	awaitPartition(t, nodes, 2, "t", "leadership moves off node 3", func(p kmsg.MetadataResponseTopicPartition) bool {
 		return p.Leader != 3 && p.Leader >= 0 && !slices.Contains(p.ISR, 3)
 	})
@@ -157,14 +157,14 @@ func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
 	require.NoError(t, err)
 	defer others.Close()
 	produceValues(t, others, "t", "meanwhile")
-	nodes.Heal()
+	nodes.HealNetwork()
 	awaitPartition(t, nodes, 3, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
 	require.Equal(t, []string{"before", "meanwhile"}, consumeValues(t, nodes, "t", 2))
 }
 
 func TestClockAdvanceExpiresTransactionsAndRecords(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", map[string]string{"retention.ms": "86400000"}, []int32{2, 3})
 	produceValues(t, c, "t", "old")
@@ -199,7 +199,7 @@ func TestClockAdvanceExpiresTransactionsAndRecords(t *testing.T) {
 func ExampleStartCluster() {
 	var t *testing.T // provided by the test function
 
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	client, err := kgo.NewClient(kgo.SeedBrokers(nodes.Addrs()...))
 	if err != nil {
 		t.Fatal(err)
@@ -207,8 +207,8 @@ func ExampleStartCluster() {
 	defer client.Close()
 
 	nodes.KillNode(2)                         // like kill -9; see also StopNode and StartNode
-	nodes.Partition(1, 3)                     // block traffic between nodes 1 and 3
-	nodes.Heal()                              // unblock it
+	nodes.PartitionNetwork(1, 3)              // block traffic between nodes 1 and 3
+	nodes.HealNetwork()                       // unblock it
 	nodes.Clock().Advance(8 * 24 * time.Hour) // records expire and transactions time out
 }
 
@@ -216,7 +216,7 @@ func ExampleStartCluster() {
 // restart.
 func TestPortStaysReservedWhileNodeIsDown(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Nodes(t, 2)
+	c := brokertest.StartCluster(t, 2)
 	address := c.Node(2).Addr
 	c.KillNode(2)
 	_, port, err := net.SplitHostPort(address)
@@ -235,7 +235,7 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 	t.Parallel()
 	for name, corrupt := range map[string]bool{"intact": false, "corrupt": true} {
 		t.Run(name, func(t *testing.T) {
-			nodes := brokertest.Nodes(t, 3)
+			nodes := brokertest.StartCluster(t, 3)
 			c := newClient(t, nodes)
 			createAssignedTopic(t, c, "t", map[string]string{"unclean.leader.election.enable": "true", "index.interval.bytes": "1"}, []int32{2, 3})
 			produceValues(t, c, "t", "a", "b", "c")
@@ -261,7 +261,7 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 
 func TestAutoLeaderRebalanceRestoresPreferredLeader(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.Nodes(t, 3, "leader.imbalance.check.interval.seconds=1")
+	nodes := brokertest.StartCluster(t, 3, "leader.imbalance.check.interval.seconds=1")
 	createAssignedTopic(t, newClient(t, nodes), "t", nil, []int32{2, 3})
 	nodes.StopNode(2)
 	awaitPartition(t, nodes, 1, "t", "node 3 becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })

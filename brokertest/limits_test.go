@@ -51,7 +51,7 @@ func TestLimitsBoundCostOfMaxSizeArrays(t *testing.T) {
 	b, id, idle := startIdle(t)
 	for _, api := range handlers.Table {
 		t.Run(kmsg.NameForKey(api.Key), func(t *testing.T) {
-			require.Positive(t, api.MostElements)
+			require.Positive(t, api.MaxElements)
 			for _, h := range maxArrayRequests(api) {
 				for _, h.same = range []bool{true, false} {
 					frame, count := h.frame(t, id)
@@ -412,7 +412,7 @@ func requireWithinElementLimit(t *testing.T, frame []byte) {
 	require.NoError(t, err)
 	api, ok := handlers.Lookup(h.Key)
 	require.True(t, ok)
-	_, err = protocol.CheckRequest(h.Key, h.Version, body, api.MostElements)
+	_, err = protocol.CheckRequest(h.Key, h.Version, body, api.MaxElements)
 	require.NoError(t, err)
 }
 

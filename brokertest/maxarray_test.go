@@ -66,12 +66,12 @@ func eachArray(t reflect.Type, path []int, name string, found func(path []int, n
 func (h maxArrayRequest) frame(t *testing.T, id [16]byte) ([]byte, int) {
 	t.Helper()
 	limit := min(int(protocol.MaxFrameBytes(h.api.Key, 0)), maxFrameBytes)
-	req, array := h.request(id, h.api.MostElements-20) // Leave 20 elements for the other arrays.
+	req, array := h.request(id, h.api.MaxElements-20) // Leave 20 elements for the other arrays.
 	for ; ; array.SetLen(array.Len() * 4 / 5) {
 		frame := encode(req)
 		_, body, err := protocol.ParseHeader(frame[4:])
 		require.NoError(t, err)
-		if _, err := protocol.CheckRequest(h.api.Key, h.version, body, h.api.MostElements); err == nil && len(frame) <= limit {
+		if _, err := protocol.CheckRequest(h.api.Key, h.version, body, h.api.MaxElements); err == nil && len(frame) <= limit {
 			return frame, array.Len()
 		}
 	}

@@ -53,7 +53,7 @@ func awaitActiveController(t *testing.T, c *brokertest.Cluster, nodeID int) (lea
 
 func TestThreeVoterQuorumSurvivesAnySingleFailure(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	client := newClient(t, c)
 	createAssignedTopic(t, client, "a", map[string]string{"min.insync.replicas": "2"}, []int32{1, 2, 3})
 	produceValues(t, client, "a", "0")
@@ -67,7 +67,7 @@ func TestThreeVoterQuorumSurvivesAnySingleFailure(t *testing.T) {
 		c.StartNode(id)
 	}
 	require.Equal(t, []string{"0", "b", "c", "d"}, consumeValues(t, c, "a", 4))
-	c.StopNodes()
+	c.StopAll()
 	c.StartNodes(1, 2, 3)
 	require.Equal(t, []string{"0", "b", "c", "d"}, consumeValues(t, c, "a", 4))
 	require.Len(t, quorumState(t, c, 1).CurrentVoters, 3)
@@ -75,11 +75,11 @@ func TestThreeVoterQuorumSurvivesAnySingleFailure(t *testing.T) {
 
 func TestIsolatedControllerCannotCommit(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	old, other := awaitActiveController(t, c, 1)
 	third := 6 - old - other
-	c.Partition(old, other)
-	c.Partition(old, third)
+	c.PartitionNetwork(old, other)
+	c.PartitionNetwork(old, third)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(old).Addr), kgo.RetryTimeout(time.Second))
 	require.NoError(t, err)
 	defer client.Close()
@@ -107,7 +107,7 @@ func TestIsolatedControllerCannotCommit(t *testing.T) {
 	defer majority.Close()
 	createAssignedTopic(t, majority, "majority", nil, []int32{int32(other)})
 	require.NotZero(t, <-outcome, "a minority must not create a topic")
-	c.Heal()
+	c.HealNetwork()
 	awaitPartition(t, c, old, "majority", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode == 0 })
 }
 
@@ -115,7 +115,7 @@ func TestIsolatedControllerCannotCommit(t *testing.T) {
 // after 10 seconds.
 func TestActiveControllerStopsWithPendingWrite(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	old, other := awaitActiveController(t, c, 1)
 	direct, err := kgo.NewClient(kgo.SeedBrokers(c.Node(old).ControllerEndpoints()[0].Address()))
 	require.NoError(t, err)
@@ -125,8 +125,8 @@ func TestActiveControllerStopsWithPendingWrite(t *testing.T) {
 	entry := kmsg.NewCreateTopicsRequestTopic()
 	entry.Topic, entry.NumPartitions, entry.ReplicationFactor = "never", 1, 1
 	req.Topics = append(req.Topics, entry)
-	c.Partition(old, other)
-	c.Partition(old, 6-old-other)
+	c.PartitionNetwork(old, other)
+	c.PartitionNetwork(old, 6-old-other)
 	outcome := make(chan error, 1)
 	go func() {
 		_, err := direct.SeedBrokers()[0].Request(context.Background(), req)
@@ -143,7 +143,7 @@ func TestActiveControllerStopsWithPendingWrite(t *testing.T) {
 
 func TestLaggingControllerCatchesUpFromSnapshot(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3, "metadata.log.max.record.bytes.between.snapshots=2000")
+	c := brokertest.StartStaticQuorum(t, 3, "metadata.log.max.record.bytes.between.snapshots=2000")
 	c.KillNode(3)
 	client := newClient(t, c)
 	for i := range 30 {
@@ -162,7 +162,7 @@ func TestLaggingControllerCatchesUpFromSnapshot(t *testing.T) {
 
 func TestBrokerFollowsControllerFailover(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	c.StartNode(4)
 	for i := range 3 {
 		leader, other := awaitActiveController(t, c, 4)
@@ -179,7 +179,7 @@ func TestBrokerFollowsControllerFailover(t *testing.T) {
 // Brokers must still switch to the new leader.
 func TestBrokerFailsOverFromControllerWithStalledDisk(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	c.StartNode(4)
 	leader, other := awaitActiveController(t, c, 4)
 	defer c.StallDisk(leader)()
@@ -197,7 +197,7 @@ func TestBrokerFailsOverFromControllerWithStalledDisk(t *testing.T) {
 
 func TestFiveVoterQuorumSurvivesTwoFailures(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 5)
+	c := brokertest.StartStaticQuorum(t, 5)
 	c.StartNode(6)
 	var killed []int
 	for i := range 2 {

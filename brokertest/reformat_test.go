@@ -24,7 +24,7 @@ func TestVotersIgnoreReformattedStandaloneController(t *testing.T) {
 }
 
 func testReformattedController(t *testing.T, removed bool) {
-	c := brokertest.Growing(t, 3)
+	c := brokertest.StartDynamicQuorum(t, 3)
 	for id := 2; id <= 3; id++ {
 		c.StartNode(id)
 		addVoter(t, c, 1, id)
@@ -34,16 +34,16 @@ func testReformattedController(t *testing.T, removed bool) {
 	if removed {
 		removeVoter(t, c, 2, 1, directoryID(t, dir))
 	}
-	c.StopNodes()
+	c.StopAll()
 	meta, err := os.ReadFile(filepath.Join(dir, "meta.properties"))
 	require.NoError(t, err)
 	require.NoError(t, os.RemoveAll(dir))
 	cluster := regexp.MustCompile(`cluster.id=(\S+)`).FindStringSubmatch(string(meta))[1]
-	require.NoError(t, broker.Format(t.Context(), broker.Options{Config: config.New(config.Dev(dir)), ClusterID: cluster, Standalone: true}))
+	require.NoError(t, broker.Format(t.Context(), broker.Options{Config: config.New(config.DevDefaults(dir)), ClusterID: cluster, Standalone: true}))
 	c.StartNode(1)
 
-	c.Partition(2, 3) // Make nodes 2 and 3 reach node 1 before they reach each other.
-	defer time.AfterFunc(3*time.Second, c.Heal).Stop()
+	c.PartitionNetwork(2, 3) // Make nodes 2 and 3 reach node 1 before they reach each other.
+	defer time.AfterFunc(3*time.Second, c.HealNetwork).Stop()
 	c.StartNodes(2, 3)
 	for id := 2; id <= 3; id++ {
 		awaitPartition(t, c, id, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
@@ -55,7 +55,7 @@ func testReformattedController(t *testing.T, removed bool) {
 func TestControllerWithPartialLogDoesNotBecomeSoleVoter(t *testing.T) {
 	t.Parallel()
 	const log = "__cluster_metadata-0"
-	c := brokertest.Growing(t, 3)
+	c := brokertest.StartDynamicQuorum(t, 3)
 	dir, fetched := c.Node(1).Dir, t.TempDir()
 	c.StopNode(1)
 	require.NoError(t, os.CopyFS(filepath.Join(fetched, log), os.DirFS(filepath.Join(dir, log))))

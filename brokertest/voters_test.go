@@ -88,7 +88,7 @@ func quorumMembers(t *testing.T, c *brokertest.Cluster, via int) (voters, observ
 
 func TestQuorumGrowsToThreeVotersAndShrinks(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Growing(t, 3)
+	c := brokertest.StartDynamicQuorum(t, 3)
 	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1})
 	produceValues(t, newClient(t, c), "a", "0")
 	for id := 2; id <= 3; id++ {
@@ -123,18 +123,18 @@ func TestQuorumGrowsToThreeVotersAndShrinks(t *testing.T) {
 	voters, observers = quorumMembers(t, c, 1)
 	require.Len(t, voters, 1)
 	require.Len(t, observers, 2)
-	c.StopNodes()
+	c.StopAll()
 	c.StartNodes(1, 2, 3)
 	require.Equal(t, []string{"0"}, consumeValues(t, c, "a", 1))
 }
 
 func TestRemoveVoterTransfersLeadershipFirst(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Growing(t, 2)
+	c := brokertest.StartDynamicQuorum(t, 2)
 	c.StartNode(2)
 	addVoter(t, c, 1, 2)
 
-	c.Partition(1, 2) // The active controller can no longer replicate.
+	c.PartitionNetwork(1, 2) // The active controller can no longer replicate.
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr))
 	require.NoError(t, err)
 	defer client.Close()
@@ -146,7 +146,7 @@ func TestRemoveVoterTransfersLeadershipFirst(t *testing.T) {
 	require.Error(t, err)
 	c.KillNode(1)
 	c.KillNode(2)
-	c.Heal()
+	c.HealNetwork()
 	c.StartNodes(1, 2)
 	leader, _ := awaitActiveController(t, c, 1)
 	require.Contains(t, []int{1, 2}, leader, "the quorum is still available")
@@ -158,7 +158,7 @@ func TestRemoveVoterTransfersLeadershipFirst(t *testing.T) {
 }
 
 func TestRemoveVoterRejectedIfMajorityWouldBeLost(t *testing.T) {
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	leader, other := awaitActiveController(t, c, 1)
 	dead := 6 - leader - other
 	directory := directoryID(t, c.Node(dead).Dir)
@@ -173,7 +173,7 @@ func TestRemoveVoterRejectedIfMajorityWouldBeLost(t *testing.T) {
 	resp, err := req.RequestWith(ctx, client)
 	require.NoError(t, err)
 	require.Equal(t, kerr.InvalidRequest.Code, resp.ErrorCode)
-	require.Contains(t, *resp.ErrorMessage, fmt.Sprintf("Start [%d], or remove them first", dead))
+	require.Contains(t, *resp.ErrorMessage, fmt.Sprintf("Start or remove [%d] first", dead))
 	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{int32(other)})
 	removeVoter(t, c, leader, dead, directory)
 	createAssignedTopic(t, newClient(t, c), "b", nil, []int32{int32(other)})
@@ -181,7 +181,7 @@ func TestRemoveVoterRejectedIfMajorityWouldBeLost(t *testing.T) {
 
 func TestControllerTakeoverRejectedWhilePredecessorRuns(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Growing(t, 1)
+	c := brokertest.StartDynamicQuorum(t, 1)
 	copied := t.TempDir() // The copy is not locked.
 	meta, err := os.ReadFile(filepath.Join(c.Node(1).Dir, "meta.properties"))
 	require.NoError(t, err)
@@ -194,14 +194,14 @@ func TestControllerTakeoverRejectedWhilePredecessorRuns(t *testing.T) {
 	format := func() error {
 		return broker.Format(t.Context(), broker.Options{Config: next, Predecessors: []string{copied}, Logger: slog.New(slog.DiscardHandler)})
 	}
-	require.ErrorContains(t, format(), "somebody listens at "+c.Node(1).ControllerEndpoints()[0].Address())
+	require.ErrorContains(t, format(), "a process is listening at "+c.Node(1).ControllerEndpoints()[0].Address())
 	c.KillNode(1)
 	require.NoError(t, format())
 }
 
 func TestWipedControllerIsObserverUntilAddedAsVoter(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	dir := c.Node(2).Dir
 	lost := directoryID(t, dir)
 	c.KillNode(2)
@@ -218,7 +218,7 @@ func TestWipedControllerIsObserverUntilAddedAsVoter(t *testing.T) {
 
 func TestAutoJoinAddsAndUpdatesVoters(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Growing(t, 3, "controller.quorum.auto.join.enable=true")
+	c := brokertest.StartDynamicQuorum(t, 3, "controller.quorum.auto.join.enable=true")
 	c.StartNode(2)
 	c.StartNode(3)
 	await := func(description string, condition func(*kmsg.DescribeQuorumResponse) bool) {
@@ -243,7 +243,7 @@ func TestAutoJoinAddsAndUpdatesVoters(t *testing.T) {
 	})
 
 	c.StopNode(2)
-	c.MoveController(2)
+	c.ChangeControllerAddress(2)
 	port := c.StartNode(2).ControllerEndpoints()[0].Port
 	await("the voter's address is updated", func(resp *kmsg.DescribeQuorumResponse) bool { return resp.Nodes[1].Listeners[0].Port == port })
 }
@@ -268,7 +268,7 @@ func TestUnregisterControllerRemovesKafkaRegistration(t *testing.T) {
 
 // One of four voters is down. Either of two live voters may be removed, but not both.
 func TestConcurrentRemoveVoterPreservesMajority(t *testing.T) {
-	c := brokertest.Quorum(t, 4)
+	c := brokertest.StartStaticQuorum(t, 4)
 	leader, _ := awaitActiveController(t, c, 1)
 	others := slices.DeleteFunc([]int{1, 2, 3, 4}, func(id int) bool { return id == leader })
 	c.KillNode(others[2])
@@ -296,12 +296,12 @@ func TestConcurrentRemoveVoterPreservesMajority(t *testing.T) {
 // An election appends to the log before any new address has been recorded.
 func TestQuorumElectsLeaderAfterAllAddressesChange(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Growing(t, 2)
+	c := brokertest.StartDynamicQuorum(t, 2)
 	c.StartNode(2)
 	addVoter(t, c, 1, 2)
-	c.StopNodes()
-	c.MoveController(1)
-	c.MoveController(2)
+	c.StopAll()
+	c.ChangeControllerAddress(1)
+	c.ChangeControllerAddress(2)
 	c.StartNodes(1, 2)
 	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1, 2})
 }
@@ -309,7 +309,7 @@ func TestQuorumElectsLeaderAfterAllAddressesChange(t *testing.T) {
 // While a voter is being removed, its node ID becomes available to AddRaftVoter. The new voter must
 // still be reachable and caught up.
 func TestAddVoterDuringRemovalRequiresCaughtUpReplica(t *testing.T) {
-	c := brokertest.Growing(t, 2)
+	c := brokertest.StartDynamicQuorum(t, 2)
 	c.StartNode(2)
 	addVoter(t, c, 1, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -343,7 +343,7 @@ func TestAddVoterDuringRemovalRequiresCaughtUpReplica(t *testing.T) {
 // new epoch only if it transfers leadership.
 func TestActiveControllerTransfersLeadershipOnShutdown(t *testing.T) {
 	t.Parallel()
-	c := brokertest.Quorum(t, 3)
+	c := brokertest.StartStaticQuorum(t, 3)
 	// The transfer times out after a second, which can happen on a loaded machine.
 	for try := 0; ; try++ {
 		require.Less(t, try, 3, "the controller stopped without transferring leadership")

@@ -17,7 +17,7 @@ func aclCommand() *cobra.Command {
 	return parentCommand("acl", "List, create and delete ACLs", aclListCommand(), aclCreateCommand(true), aclCreateCommand(false), aclDeleteCommand())
 }
 
-func (s *session) printACLs(acls []admin.Rule) error {
+func (s *session) printACLs(acls []admin.ACL) error {
 	return s.printResult(acls, func() {
 		rows := [][]string{{"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE-TYPE", "RESOURCE-NAME", "PATTERN-TYPE", "HOST"}}
 		for _, r := range acls {
@@ -31,11 +31,11 @@ func aclListCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use: "list [USER]", Short: "List all ACLs, or those that apply to a user", Args: requireArgs("user", 0, 1), Example: "minikafka acl list alice",
 	}, func(s *session, args []string) error {
-		acls, err := s.Rules(s.ctx)
+		acls, err := s.ACLs(s.ctx)
 		if err != nil {
 			return err
 		}
-		acls = slices.DeleteFunc(acls, func(r admin.Rule) bool {
+		acls = slices.DeleteFunc(acls, func(r admin.ACL) bool {
 			return len(args) > 0 && r.Principal != "User:"+args[0] && r.Principal != "User:*"
 		})
 		return s.printACLs(acls)
@@ -103,9 +103,9 @@ func aclCreateCommand(allow bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		acls, errs := []admin.Rule{}, []error{}
+		acls, errs := []admin.ACL{}, []error{}
 		for _, a := range results {
-			r := admin.NewRule(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
+			r := admin.NewACL(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
 			if a.Err != nil {
 				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w", r.Operation, r.ResourceType, r.ResourceName, withBrokerMessage(a.Err, a.ErrMessage)))
 			} else {
@@ -136,13 +136,13 @@ func aclDeleteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		acls := []admin.Rule{}
+		acls := []admin.ACL{}
 		for _, a := range results {
 			if a.Err != nil {
 				return withBrokerMessage(a.Err, a.ErrMessage)
 			}
 			for _, d := range a.Deleted {
-				acls = append(acls, admin.NewRule(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
+				acls = append(acls, admin.NewACL(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
 			}
 		}
 		if len(acls) == 0 {

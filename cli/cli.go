@@ -17,7 +17,7 @@ import (
 
 // AddCommands adds the client commands to root. Commands that root already has are grouped as
 // server commands in the help.
-func Add(root *cobra.Command) {
+func AddCommands(root *cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Client commands:"}, &cobra.Group{ID: "run", Title: "Server commands:"})
 	for _, c := range root.Commands() {
 		c.GroupID = "run"

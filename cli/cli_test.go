@@ -39,7 +39,7 @@ func newTestCLI(t *testing.T, broker string) testCLI {
 
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{Use: "minikafka", SilenceErrors: true, SilenceUsage: true, RunE: func(*cobra.Command, []string) error { return nil }}
-	Add(root)
+	AddCommands(root)
 	return root
 }
 
@@ -51,7 +51,7 @@ func (t testCLI) run(input string, args ...string) string {
 	err := t.execute(t.Context(), input, &out, &stderr, args...)
 	text := out.String() + stderr.String()
 	if err != nil {
-		text += fmt.Sprintf("%v\nstatus %d\n", err, Status(err))
+		text += fmt.Sprintf("%v\nstatus %d\n", err, ExitCode(err))
 	}
 	return text
 }
@@ -120,7 +120,7 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 }
 
 func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
-	nodes := brokertest.Nodes(t, 3)
+	nodes := brokertest.StartCluster(t, 3)
 	s := newTestCLI(t, nodes.Node(1).Addr)
 	require.Regexp(t, `(?m)^2 +127.0.0.1:\d+ +0 +0 +0 B +\S+ .B +/`, s.run("", "cluster", "info"))
 	require.Regexp(t, `(?m)^1 +leader +\d+ +0 +0s ago$`, s.run("", "cluster", "quorum"))
@@ -248,7 +248,7 @@ func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
 }
 
 func TestTopicAlterChangesReplicationFactor(t *testing.T) {
-	s := newTestCLI(t, brokertest.Nodes(t, 3).Addrs()[0])
+	s := newTestCLI(t, brokertest.StartCluster(t, 3).Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "3", "-r", "1"), "Created")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"), "failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
 	for _, replicas := range []string{"3", "2"} {

@@ -31,10 +31,10 @@ func clusterInfoCommand() *cobra.Command {
 			rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
 			for _, b := range o.Brokers {
 				for _, d := range b.LogDirs {
-					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), formatBytes(d.Bytes), formatBytes(d.Usable), d.Path})
+					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), formatBytes(d.Bytes), formatBytes(d.Usable), d.Path})
 				}
 				if len(b.LogDirs) == 0 {
-					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.Leads), fmt.Sprint(b.Replicas), "?", "?", b.Error})
+					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), "?", "?", b.Error})
 				}
 			}
 			s.printTable(rows...)
@@ -52,8 +52,8 @@ func clusterHealthCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if len(o.Trouble) > 0 {
-			return fmt.Errorf("cluster is unhealthy: %s offline, %d under-replicated:\n%s", pluralize(o.Offline, "partition"), o.UnderReplicated, strings.Join(o.Trouble, "\n"))
+		if len(o.Problems) > 0 {
+			return fmt.Errorf("cluster is unhealthy: %s offline, %d under-replicated:\n%s", pluralize(o.Offline, "partition"), o.UnderReplicated, strings.Join(o.Problems, "\n"))
 		}
 		return s.printResult(o, func() {
 			s.printf("Cluster is healthy: %s, %s.\n", pluralize(len(o.Brokers), "broker"), pluralize(o.Partitions, "partition"))
@@ -63,7 +63,7 @@ func clusterHealthCommand() *cobra.Command {
 	checkOnce := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for deadline := time.Now().Add(wait); ; time.Sleep(100 * time.Millisecond) {
-			if err := checkOnce(cmd, args); err == nil || Status(err) == exitUsage || time.Now().After(deadline) || cmd.Context().Err() != nil {
+			if err := checkOnce(cmd, args); err == nil || ExitCode(err) == exitUsage || time.Now().After(deadline) || cmd.Context().Err() != nil {
 				return err
 			}
 		}
@@ -73,20 +73,20 @@ func clusterHealthCommand() *cobra.Command {
 
 // quorumReplica is the replication status of one voter or observer of the metadata log.
 type quorumReplica struct {
-	ID   int32  `json:"id"`
-	Role string `json:"role"` // One of "leader", "voter" or "observer".
-	End  int64  `json:"logEndOffset"`
-	Lag  int64  `json:"lag"` // Number of offsets behind the leader.
+	ID           int32  `json:"id"`
+	Role         string `json:"role"` // One of "leader", "voter" or "observer".
+	LogEndOffset int64  `json:"logEndOffset"`
+	Lag          int64  `json:"lag"` // Number of offsets behind the leader.
 	// CaughtUpMs is the time in milliseconds since the replica was last caught up with the leader,
 	// or -1 if unknown.
-	CaughtUp int64 `json:"caughtUpMs"`
+	CaughtUpMs int64 `json:"caughtUpMs"`
 }
 
 func clusterQuorumCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: "quorum", Short: "Show the controller quorum and each node's metadata log lag", Args: requireArgs("", 0, 0), Example: "minikafka cluster quorum",
 	}, func(s *session, _ []string) error {
-		q, err := kafkatools.Quorum(s.ctx, s.client)
+		q, err := kafkatools.DescribeQuorum(s.ctx, s.client)
 		if err != nil {
 			return err
 		}
@@ -95,10 +95,10 @@ func clusterQuorumCommand() *cobra.Command {
 			rows := [][]string{{"NODE", "ROLE", "LOG-END-OFFSET", "LAG", "LAST-CAUGHT-UP"}}
 			for _, n := range nodes {
 				ago := "?"
-				if n.CaughtUp >= 0 {
-					ago = fmt.Sprint(time.Duration(n.CaughtUp)*time.Millisecond, " ago")
+				if n.CaughtUpMs >= 0 {
+					ago = fmt.Sprint(time.Duration(n.CaughtUpMs)*time.Millisecond, " ago")
 				}
-				rows = append(rows, []string{fmt.Sprint(n.ID), n.Role, fmt.Sprint(n.End), fmt.Sprint(n.Lag), ago})
+				rows = append(rows, []string{fmt.Sprint(n.ID), n.Role, fmt.Sprint(n.LogEndOffset), fmt.Sprint(n.Lag), ago})
 			}
 			s.printTable(rows...)
 		})
@@ -117,7 +117,7 @@ func quorumReplicas(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []quorum
 	add := func(role string, r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
 		c := quorumReplica{r.ReplicaID, role, r.LogEndOffset, leader.LogEndOffset - r.LogEndOffset, -1}
 		if r.LastCaughtUpTimestamp >= 0 {
-			c.CaughtUp = max(leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp, 0)
+			c.CaughtUpMs = max(leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp, 0)
 		}
 		nodes = append(nodes, c)
 	}
@@ -135,9 +135,9 @@ func quorumReplicas(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []quorum
 
 // checkResult is the outcome of one check of the doctor command.
 type checkResult struct {
-	OK     bool   `json:"ok"`
-	Found  string `json:"message"`
-	Remedy string `json:"remedy,omitempty"`
+	OK      bool   `json:"ok"`
+	Message string `json:"message"`
+	Remedy  string `json:"remedy,omitempty"`
 }
 
 func doctorCommand() *cobra.Command {
@@ -168,9 +168,9 @@ under-replicated partitions, low disk space, clock skew, and a low open file lim
 		err = s.printResult(results, func() {
 			for _, c := range results {
 				if c.OK {
-					s.printf("OK   %s\n", c.Found)
+					s.printf("OK   %s\n", c.Message)
 				} else {
-					s.printf("FAIL %s\n     %s\n", c.Found, c.Remedy)
+					s.printf("FAIL %s\n     %s\n", c.Message, c.Remedy)
 				}
 			}
 		})
@@ -206,8 +206,8 @@ func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
 }
 
 func checkPartitions(o *admin.Overview) checkResult {
-	if len(o.Trouble) > 0 {
-		return checkResult{false, strings.Join(o.Trouble, "; "), "Run minikafka topic show TOPIC for diagnostics."}
+	if len(o.Problems) > 0 {
+		return checkResult{false, strings.Join(o.Problems, "; "), "Run minikafka topic show TOPIC for diagnostics."}
 	}
 	return checkResult{true, pluralize(o.Partitions, "partition") + " online and fully replicated", ""}
 }
@@ -219,7 +219,7 @@ const maxClockSkew = 2 * time.Second
 func (s *session) checkClockSkew() checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
-	q, err := kafkatools.Quorum(ctx, s.client)
+	q, err := kafkatools.DescribeQuorum(ctx, s.client)
 	if err != nil {
 		return checkResult{false, "failed to read the controller's clock: " + err.Error(), "The principal needs Describe on the cluster, and the brokers must be able to reach the controller."}
 	}

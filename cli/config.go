@@ -45,7 +45,7 @@ func configShowCommand() *cobra.Command {
 			rows := [][]string{{"NAME", "VALUE", "SOURCE"}}
 			for _, c := range b.Configs {
 				value := "none"
-				if c.Secret {
+				if c.Sensitive {
 					value = "(sensitive)"
 				} else if c.Value != nil {
 					value = *c.Value

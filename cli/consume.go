@@ -211,7 +211,7 @@ func (c *consumeCmd) seekToCommitted() error {
 	}
 	for _, o := range g.Offsets {
 		if _, ok := c.offsets[o.Partition]; ok && o.Topic == c.topic.Topic && o.Committed >= 0 {
-			c.offsets[o.Partition] = max(o.Committed, o.Start)
+			c.offsets[o.Partition] = max(o.Committed, o.LogStartOffset)
 		}
 	}
 	return nil

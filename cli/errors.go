@@ -29,7 +29,7 @@ type exitError struct {
 func (f *exitError) Unwrap() error { return f.error }
 
 // ExitCode returns the process exit code for a command's non-nil error. The default is 1.
-func Status(err error) int {
+func ExitCode(err error) int {
 	if f := new(exitError); errors.As(err, &f) {
 		return f.code
 	}

@@ -55,7 +55,7 @@ func groupShowCommand() *cobra.Command {
 		if err != nil {
 			return s.suggestIfNotFound(err, "group", args[0], s.groupNames)
 		}
-		findings, err := s.WhyGroup(s.ctx, g)
+		findings, err := s.DiagnoseGroup(s.ctx, g)
 		if err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func groupShowCommand() *cobra.Command {
 func offsetRows(g *admin.GroupDetail) [][]string {
 	consumers := map[string]string{"": "none"}
 	for _, m := range g.Members {
-		consumers[m.ID] = m.Client + " on " + strings.TrimPrefix(m.Host, "/")
+		consumers[m.ID] = m.ClientID + " on " + strings.TrimPrefix(m.Host, "/")
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "HIGH-WATERMARK", "LAG", "CONSUMER"}}
 	for _, o := range g.Offsets {
@@ -81,7 +81,7 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 		if o.Committed >= 0 {
 			committed = formatCount(o.Committed)
 		}
-		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.End), formatCount(o.Lag), consumers[o.Member]})
+		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumers[o.Member]})
 	}
 	return rows
 }
@@ -103,7 +103,7 @@ func groupResetCommand() *cobra.Command {
 		if err != nil {
 			return usageError("invalid --to %w", err)
 		}
-		offsetChanges, err := s.resetOffsets(args[0], topics, admin.Reset{To: target, DryRun: dryRun})
+		offsetChanges, err := s.resetOffsets(args[0], topics, admin.OffsetReset{To: target, DryRun: dryRun})
 		if err != nil {
 			return err
 		}
@@ -126,12 +126,12 @@ func groupResetCommand() *cobra.Command {
 
 type topicOffsetChange struct {
 	Topic string `json:"topic"`
-	admin.Move
+	admin.OffsetChange
 }
 
 // resetOffsets resets a group's offsets for the given topics, or for all of the group's topics if
 // none are given.
-func (s *session) resetOffsets(group string, topics []string, opts admin.Reset) ([]topicOffsetChange, error) {
+func (s *session) resetOffsets(group string, topics []string, opts admin.OffsetReset) ([]topicOffsetChange, error) {
 	g, err := s.Group(s.ctx, group)
 	if err != nil {
 		return nil, s.suggestIfNotFound(err, "group", group, s.groupNames)
@@ -144,7 +144,7 @@ func (s *session) resetOffsets(group string, topics []string, opts admin.Reset) 
 	}
 	offsetChanges := []topicOffsetChange{}
 	for _, opts.Topic = range topics {
-		all, err := s.ResetGroup(s.ctx, group, opts)
+		all, err := s.ResetGroupOffsets(s.ctx, group, opts)
 		if err != nil {
 			return nil, s.suggestIfNotFound(err, "topic", opts.Topic, s.topicNames)
 		}

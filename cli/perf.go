@@ -234,7 +234,7 @@ func newPerfResult(m *kafkatools.Meter, until time.Time) *perfResult {
 	records, bytes := m.Rates(until)
 	v := &perfResult{m.Records, m.Bytes, round(until.Sub(m.Start).Seconds()), round(records), round(bytes), map[string]float64{}, 0}
 	for i, percent := range []float64{50, 95, 99, 99.9, 100} {
-		if latency := m.Took(percent); latency > 0 {
+		if latency := m.LatencyPercentile(percent); latency > 0 {
 			v.Latency[percentileNames()[i]] = round(latency.Seconds() * 1000)
 		}
 	}

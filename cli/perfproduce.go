@@ -106,7 +106,7 @@ func (w *perfProducer) runProducer(ctx context.Context, client *kgo.Client) erro
 			}
 			start = time.Now()
 		}
-		kafkatools.KeepPace(ctx, start, sent, w.rate/float64(w.clients))
+		kafkatools.ThrottleRate(ctx, start, sent, w.rate/float64(w.clients))
 	}
 	return client.Flush(deliveryCtx)
 }

@@ -135,7 +135,7 @@ func forEachInputLine(s *session, fn func([]byte) error) error {
 func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client, error) {
 	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"], "none")
 	s.props["delivery.timeout.ms"] = cmp.Or(s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()))
-	opts, err := s.props.Producer()
+	opts, err := s.props.ProducerOpts()
 	if err != nil {
 		return nil, usageError("%w", err)
 	}

@@ -15,10 +15,10 @@ import (
 
 // jsonRecord is an input line of "produce --json", as written by consume or a console export.
 type jsonRecord struct {
-	Time    time.Time    `json:"timestamp"`
-	Key     *string      `json:"key"`   // Nil for a null key.
-	Value   *string      `json:"value"` // Nil for a null value (tombstone).
-	Headers []jsonHeader `json:"headers"`
+	Timestamp time.Time    `json:"timestamp"`
+	Key       *string      `json:"key"`   // Nil for a null key.
+	Value     *string      `json:"value"` // Nil for a null value (tombstone).
+	Headers   []jsonHeader `json:"headers"`
 	// Base64 is set if the key, the value and the header values are base64-encoded.
 	Base64 bool `json:"base64"`
 	// Error is set on the last line of a failed export.
@@ -50,7 +50,7 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 		}
 		return append([]byte{}, b...)
 	}
-	r := &kgo.Record{Key: decode(m.Key), Value: decode(m.Value), Timestamp: m.Time}
+	r := &kgo.Record{Key: decode(m.Key), Value: decode(m.Value), Timestamp: m.Timestamp}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name, Value: decode(h.Value)})
 	}
@@ -61,7 +61,7 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 type recordPrinter func(*bufio.Writer, *kgo.Record) error
 
 func printJSON(out *bufio.Writer, r *kgo.Record) error {
-	record := admin.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, Key: r.Key, Value: r.Value,
+	record := admin.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value,
 		Headers: func(yield func(name, value []byte) bool) {
 			for _, h := range r.Headers {
 				if !yield([]byte(h.Key), h.Value) {

@@ -100,7 +100,7 @@ func withDefaultPort(servers string) string {
 
 // newClient creates a Kafka client from the session's properties and extraOpts.
 func (s *session) newClient(extraOpts ...kgo.Opt) (*kgo.Client, error) {
-	return s.props.Client(append([]kgo.Opt{
+	return s.props.NewClient(append([]kgo.Opt{
 		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTimeout), kgo.DialTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
 	}, extraOpts...)...)
 }

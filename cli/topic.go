@@ -37,7 +37,7 @@ func topicListCommand() *cobra.Command {
 			}
 			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "APPROX-RECORDS", "SIZE", "HEALTH"}}
 			for _, t := range topics {
-				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.Replicas), formatCount(t.Offsets), formatBytes(t.Bytes), formatTopicHealth(t)})
+				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount), formatBytes(t.Bytes), formatTopicHealth(t)})
 			}
 			s.printTable(rows...)
 		})
@@ -56,9 +56,9 @@ func formatTopicHealth(t *admin.Topic) string {
 
 // createdTopic is the output of "topic create" for one topic.
 type createdTopic struct {
-	Name       string `json:"name"`
-	Partitions int32  `json:"partitions"`
-	Replicas   int16  `json:"replicationFactor"`
+	Name              string `json:"name"`
+	Partitions        int32  `json:"partitions"`
+	ReplicationFactor int16  `json:"replicationFactor"`
 }
 
 func topicCreateCommand() *cobra.Command {
@@ -98,7 +98,7 @@ func topicCreateCommand() *cobra.Command {
 		}
 		return cmp.Or(s.printResult(done, func() {
 			for _, t := range done {
-				s.printf("Created topic %s with %s and %s.\n", t.Name, pluralize(t.Partitions, "partition"), pluralize(t.Replicas, "replica"))
+				s.printf("Created topic %s with %s and %s.\n", t.Name, pluralize(t.Partitions, "partition"), pluralize(t.ReplicationFactor, "replica"))
 			}
 		}), errors.Join(errs...))
 	})
@@ -137,7 +137,7 @@ func topicShowCommand() *cobra.Command {
 		if err != nil {
 			return s.suggestIfNotFound(err, "topic", args[0], s.topicNames)
 		}
-		findings, err := s.WhyTopic(s.ctx, t.Name)
+		findings, err := s.DiagnoseTopic(s.ctx, t.Name)
 		if err != nil {
 			return err
 		}
@@ -154,7 +154,7 @@ func topicShowCommand() *cobra.Command {
 				if p.Leader >= 0 {
 					leader = fmt.Sprint(p.Leader)
 				}
-				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, formatIDs(p.Replicas), formatIDs(p.ISR), formatCount(p.Start), formatCount(p.End), formatBytes(p.Bytes)})
+				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, formatIDs(p.Replicas), formatIDs(p.ISR), formatCount(p.LogStartOffset), formatCount(p.HighWatermark), formatBytes(p.Bytes)})
 			}
 			s.printf("\n")
 			s.printTable(rows...)
@@ -278,7 +278,7 @@ func topicDeleteCommand() *cobra.Command {
 		}
 		return s.applyToEach("Deleted topic %s.\n", args, func(name string) error {
 			t := results[name]
-			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil || Status(err) != exitNotFound {
+			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil || ExitCode(err) != exitNotFound {
 				return withBrokerMessage(err, t.ErrMessage)
 			} else if !ifExists {
 				return err

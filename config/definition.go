@@ -43,19 +43,19 @@ const (
 )
 
 // UpdateMode specifies whether and how a broker config can be updated dynamically.
-type Mode int8
+type UpdateMode int8
 
 // Dynamic update modes (KIP-226).
 const (
-	ReadOnly    Mode = iota // Static only; a change requires a restart.
-	PerBroker               // Can be updated for an individual broker.
-	ClusterWide             // Can be updated per broker or as a cluster-wide default.
+	ReadOnly    UpdateMode = iota // Static only; a change requires a restart.
+	PerBroker                     // Can be updated for an individual broker.
+	ClusterWide                   // Can be updated per broker or as a cluster-wide default.
 )
 
 var modeNames = [...]string{"read-only", "per-broker", "cluster-wide"}
 
 // String returns Kafka's name for the update mode.
-func (m Mode) String() string { return modeNames[m] }
+func (m UpdateMode) String() string { return modeNames[m] }
 
 // Sentinel defaults for configs that default to null or must be set.
 const (
@@ -72,15 +72,15 @@ func (Password) String() string { return "[hidden]" }
 // Definition describes one config, like Kafka's ConfigDef.ConfigKey. It must not be modified after
 // initialization.
 type Definition struct {
-	Name  string
-	Scope Scope
-	Type  Type
-	Mode  Mode
-	Valid Validator // Nil accepts any value of the right type.
-	Doc   string
+	Name      string
+	Scope     Scope
+	Type      Type
+	Mode      UpdateMode
+	Validator Validator // Nil accepts any value of the right type.
+	Doc       string
 	// HasEffect is false for Kafka configs that are not implemented. Setting such a config causes a
 	// startup warning.
-	Effect bool
+	HasEffect bool
 
 	defaultValue string        // In properties syntax, or the null or required sentinel.
 	unit         time.Duration // Time unit of the value; 0 if it is not a duration.
@@ -128,13 +128,13 @@ var declaredConfigs []*Definition
 type definitionOption func(*Definition)
 
 func declareConfig(r *Definition, opts []definitionOption) *Definition {
-	r.slot, r.Effect = len(declaredConfigs), true
+	r.slot, r.HasEffect = len(declaredConfigs), true
 	for _, o := range opts {
 		o(r)
 	}
 	if r.topic != nil {
 		r.topic.synonyms = append([]*Definition{r}, r.fallbacks...)
-		r.topic.slot, r.topic.unit, r.topic.Effect = r.slot, r.unit, r.Effect
+		r.topic.slot, r.topic.unit, r.topic.HasEffect = r.slot, r.unit, r.HasEffect
 		if r.topic.Doc == "" {
 			r.topic.Doc = r.Doc
 		}
@@ -178,7 +178,7 @@ func stringKey(name string, def string, doc string, opts ...definitionOption) Ke
 
 // listKey declares a LIST config. def is comma-separated, "" for an empty list, or null.
 func listKey(name string, def string, doc string, opts ...definitionOption) Key[[]string] {
-	return Key[[]string]{declareConfig(&Definition{Name: name, Type: List, defaultValue: def, Doc: doc, Valid: ListOf{}}, opts)}
+	return Key[[]string]{declareConfig(&Definition{Name: name, Type: List, defaultValue: def, Doc: doc, Validator: ListOf{}}, opts)}
 }
 
 // Options for config declarations.
@@ -189,7 +189,7 @@ func nullDefault(r *Definition) { r.defaultValue = null }
 func mustBeSet(r *Definition)   { r.defaultValue = required }
 
 // noEffect marks a config that is validated and described but not implemented.
-func noEffect(r *Definition) { r.Effect = false }
+func noEffect(r *Definition) { r.HasEffect = false }
 
 func unlisted(r *Definition) { r.unlisted = true }
 
@@ -200,7 +200,7 @@ func asInt(r *Definition) { r.Type = Int }
 
 func withUnit(unit time.Duration) definitionOption { return func(r *Definition) { r.unit = unit } }
 
-func withValidator(v Validator) definitionOption { return func(r *Definition) { r.Valid = v } }
+func withValidator(v Validator) definitionOption { return func(r *Definition) { r.Validator = v } }
 
 func atLeast(n float64) definitionOption       { return withValidator(Range{Min: n, Max: math.Inf(1)}) }
 func between(lo, hi float64) definitionOption  { return withValidator(Range{Min: lo, Max: hi}) }
@@ -208,13 +208,13 @@ func oneOf(values ...string) definitionOption  { return withValidator(OneOf{Valu
 func listOf(values ...string) definitionOption { return withValidator(ListOf{Values: values}) }
 
 // nonEmptyList requires at least one list element.
-func nonEmptyList(r *Definition) { r.Valid = ListOf{NonEmpty: true} }
+func nonEmptyList(r *Definition) { r.Validator = ListOf{NonEmpty: true} }
 
 // topicConfig declares the topic config that overrides this broker config. It inherits the type,
 // validator and default unless opts change them.
 func topicConfig(name string, opts ...definitionOption) definitionOption {
 	return func(r *Definition) {
-		t := &Definition{Name: name, Scope: TopicScope, Type: r.Type, Valid: r.Valid, defaultValue: r.defaultValue}
+		t := &Definition{Name: name, Scope: TopicScope, Type: r.Type, Validator: r.Validator, defaultValue: r.defaultValue}
 		for _, o := range opts {
 			o(t)
 		}
@@ -261,7 +261,7 @@ var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
 func Lookup(s Scope, name string) *Definition { return definitionIndex()[s][name] }
 
 // Definitions returns the configs of a scope, except unlisted configs, sorted by name.
-func Rows(s Scope) []*Definition {
+func Definitions(s Scope) []*Definition {
 	defs := make([]*Definition, 0, len(definitionIndex()[s]))
 	for _, r := range definitionIndex()[s] {
 		if !r.unlisted {

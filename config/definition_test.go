@@ -61,8 +61,8 @@ func TestDefinitionsMatchKafka(t *testing.T) {
 		require.Equal(t, k.typ, r.Type.String(), k.name)
 		require.Equal(t, k.def, formatKafkaDefault(r), k.name)
 		valid := ""
-		if r.Valid != nil {
-			valid = r.Valid.String()
+		if r.Validator != nil {
+			valid = r.Validator.String()
 		}
 		require.Equal(t, k.valid, valid, k.name)
 		if k.kind == "broker" {
@@ -76,7 +76,7 @@ func TestDefinitionsMatchKafka(t *testing.T) {
 		}
 	}
 	for s, n := range seen {
-		require.Len(t, Rows(s), n, "found a definition that Kafka does not have")
+		require.Len(t, Definitions(s), n, "found a definition that Kafka does not have")
 	}
 }
 
@@ -100,7 +100,7 @@ func formatKafkaDefault(r *Definition) string {
 
 func TestEveryDefaultParses(t *testing.T) {
 	for s := BrokerScope; s <= ClientMetricsScope; s++ {
-		for _, r := range Rows(s) {
+		for _, r := range Definitions(s) {
 			if text, ok := r.Default(); ok {
 				_, err := r.Parse(text)
 				require.NoError(t, err, r.Name)
@@ -111,7 +111,7 @@ func TestEveryDefaultParses(t *testing.T) {
 }
 
 func TestDeclaredAndTopicConfigsAreDocumented(t *testing.T) {
-	for _, r := range slices.Concat(declaredConfigs, Rows(TopicScope)) {
+	for _, r := range slices.Concat(declaredConfigs, Definitions(TopicScope)) {
 		require.NotEmpty(t, r.Doc, r.Name)
 		require.True(t, strings.HasSuffix(r.Doc, "."), r.Name)
 	}
@@ -252,7 +252,7 @@ func TestDocsAreCurrent(t *testing.T) {
 		"In decreasing order of precedence, values come from topic configs, per-broker dynamic configs, cluster-wide dynamic defaults, " +
 		"`--override`, `KAFKA_*` environment variables, server.properties and the built-in defaults.\n\n" +
 		"Without arguments, `minikafka` starts with these properties:\n\n```\n")
-	dev := Dev("DATA_DIR")
+	dev := DevDefaults("DATA_DIR")
 	for _, name := range slices.Sorted(maps.Keys(dev)) {
 		b.WriteString(name + "=" + dev[name] + "\n")
 	}
@@ -268,8 +268,8 @@ func TestDocsAreCurrent(t *testing.T) {
 		{"Broker configs with no effect (logged as warnings at startup if set)", BrokerScope, false},
 	} {
 		b.WriteString("\n## " + part.title + "\n\n")
-		for _, r := range Rows(part.scope) {
-			if r.Effect == part.effect {
+		for _, r := range Definitions(part.scope) {
+			if r.HasEffect == part.effect {
 				b.WriteString(definitionMarkdown(r))
 			}
 		}
@@ -291,8 +291,8 @@ func definitionMarkdown(r *Definition) string {
 	if r.Required() {
 		line += ", required"
 	}
-	if r.Valid != nil && r.Valid.String() != "" {
-		line += ", " + r.Valid.String()
+	if r.Validator != nil && r.Validator.String() != "" {
+		line += ", " + r.Validator.String()
 	}
 	if r.Scope == BrokerScope {
 		line += ", " + r.Mode.String()

@@ -54,7 +54,7 @@ func (v *Values) cachedTopicDefaults() *topicDefaultsCache {
 	t := v.topicDefaults
 	t.once.Do(func() {
 		t.createTopicsSources = map[string]Source{}
-		for _, r := range Rows(TopicScope) {
+		for _, r := range Definitions(TopicScope) {
 			e := r.newEntry()
 			if len(r.synonyms) > 0 {
 				e.Synonyms = v.synonyms(r.synonyms[0].Name)
@@ -93,7 +93,7 @@ func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
 
 // DescribeCreatedTopic is like DescribeTopic, but for a CreateTopics response. Overrides are not
 // canonicalized, and the source also reflects synonyms such as log.retention.hours.
-func (v *Values) CreatedTopic(overrides map[string]string) []Entry {
+func (v *Values) DescribeCreatedTopic(overrides map[string]string) []Entry {
 	entries, created := v.DescribeTopic(overrides), v.cachedTopicDefaults().createTopicsSources
 	for i, e := range entries {
 		text, given := overrides[e.Name]
@@ -111,7 +111,7 @@ func (v *Values) CreatedTopic(overrides map[string]string) []Entry {
 // that are set.
 func (v *Values) DescribeBroker() []Entry {
 	names := map[string]bool{}
-	for _, r := range Rows(BrokerScope) {
+	for _, r := range Definitions(BrokerScope) {
 		names[r.Name] = true
 	}
 	for _, level := range v.brokerLevels() {
@@ -175,8 +175,8 @@ func (v *Values) DescribeClientMetrics(overrides map[string]string) []Entry {
 }
 
 func (v *Values) describeScope(s Scope, source Source, overrides map[string]string) []Entry {
-	entries := make([]Entry, 0, len(Rows(s)))
-	for _, r := range Rows(s) {
+	entries := make([]Entry, 0, len(Definitions(s)))
+	for _, r := range Definitions(s) {
 		e := r.newEntry()
 		text, _ := r.Default()
 		switch {

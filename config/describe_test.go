@@ -13,7 +13,7 @@ import (
 // recorded from.
 func recordedBrokerValues(t *testing.T) *Values {
 	t.Helper()
-	v, err := Static(map[string]string{
+	v, err := FromProperties(map[string]string{
 		"process.roles": "broker,controller", "node.id": "1",
 		"controller.quorum.bootstrap.servers": "127.0.0.1:24011",
 		"listeners":                           "PLAINTEXT://127.0.0.1:24010,CONTROLLER://127.0.0.1:24011",
@@ -94,7 +94,7 @@ func TestDescribeBrokerHidesSensitiveValues(t *testing.T) {
 }
 
 func TestDescribeCreatedTopicReturnsOverridesVerbatim(t *testing.T) {
-	for _, e := range New(nil).CreatedTopic(map[string]string{"cleanup.policy": " compact , delete "}) {
+	for _, e := range New(nil).DescribeCreatedTopic(map[string]string{"cleanup.policy": " compact , delete "}) {
 		if e.Name == "cleanup.policy" {
 			require.Equal(t, " compact , delete ", *e.Value)
 			require.Equal(t, TopicSource, e.Source)
@@ -104,7 +104,7 @@ func TestDescribeCreatedTopicReturnsOverridesVerbatim(t *testing.T) {
 
 func TestDescribeCreatedTopicReportsRetentionHoursAsStatic(t *testing.T) {
 	v := New(map[string]string{"log.retention.hours": "2"})
-	for _, e := range v.CreatedTopic(nil) {
+	for _, e := range v.DescribeCreatedTopic(nil) {
 		if e.Name == "retention.ms" {
 			require.Equal(t, "7200000", *e.Value)
 			require.Equal(t, StaticBrokerSource, e.Source)

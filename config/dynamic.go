@@ -191,7 +191,7 @@ func ValidateClientMetrics(settings map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		r := Lookup(ClientMetricsScope, name)
 		if r == nil {
-			return &Error{Text: "Unknown client metrics configuration: " + name, Request: true}
+			return &Error{Text: "Unknown client metrics configuration: " + name, InvalidRequest: true}
 		}
 		parsed, err := r.Parse(settings[name])
 		if err != nil {
@@ -200,7 +200,7 @@ func ValidateClientMetrics(settings map[string]string) error {
 		switch p := parsed.(type) {
 		case int64:
 			if p < 100 || p > 3600000 {
-				return &Error{Text: fmt.Sprintf("Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", p), Request: true}
+				return &Error{Text: fmt.Sprintf("Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", p), InvalidRequest: true}
 			}
 		case []string:
 			if err := validateClientMatchPatterns(name, p); err != nil {
@@ -216,11 +216,11 @@ func validateClientMatchPatterns(name string, patterns []string) error {
 		return nil
 	}
 	if regexParseCost(strings.Join(patterns, "|")) > maxRegexParseCost {
-		return &Error{Text: "Illegal client matching pattern: " + ErrCostlyPattern.Error()}
+		return &Error{Text: "Illegal client matching pattern: " + ErrRegexTooCostly.Error()}
 	}
 	for _, p := range patterns {
 		key, expr, ok := strings.Cut(p, "=")
-		_, err := ReadPattern(strings.TrimSpace(expr))
+		_, err := ParseRegex(strings.TrimSpace(expr))
 		if !ok || err != nil || !slices.Contains(metricsMatchKeys, strings.TrimSpace(key)) {
 			return &Error{Text: "Illegal client matching pattern: " + p}
 		}

@@ -10,7 +10,7 @@ import (
 // 4.4.0.
 
 func TestValidateBrokerErrorsMatchKafka(t *testing.T) {
-	v, err := Static(map[string]string{
+	v, err := FromProperties(map[string]string{
 		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER",
 		"controller.quorum.voters": "1@localhost:9093", "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
 	})
@@ -102,6 +102,6 @@ func TestValidateClientMetricsErrorsMatchKafka(t *testing.T) {
 		require.EqualError(t, err, c.want, c.name)
 		var e *Error
 		require.ErrorAs(t, err, &e)
-		require.Equal(t, c.request, e.Request)
+		require.Equal(t, c.request, e.InvalidRequest)
 	}
 }

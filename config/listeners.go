@@ -12,11 +12,11 @@ import (
 
 // SecurityProtocol is a listener's security protocol. Its values match the IDs on the wire and in
 // the metadata log.
-type Protocol int16
+type SecurityProtocol int16
 
 // Security protocols.
 const (
-	Plaintext Protocol = iota
+	Plaintext SecurityProtocol = iota
 	SSL
 	SASLPlaintext
 	SASLSSL
@@ -25,14 +25,14 @@ const (
 var protocolNames = [...]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
 // String returns Kafka's name for the security protocol.
-func (p Protocol) String() string { return protocolNames[p] }
+func (p SecurityProtocol) String() string { return protocolNames[p] }
 
 // Listener is an entry of the listeners config, combined with its advertised address.
 type Listener struct {
 	Name     string // Normalized to uppercase.
 	Host     string // Empty binds all interfaces.
 	Port     int32  // 0 binds an ephemeral port.
-	Protocol Protocol
+	Protocol SecurityProtocol
 	// Advertised is false if advertised.listeners omits the listener. It still accepts connections.
 	Advertised     bool
 	AdvertisedHost string
@@ -40,14 +40,14 @@ type Listener struct {
 	// AutoAdvertise is true if advertised.listeners is unset and the listener binds all interfaces.
 	// The broker can then advertise the address that each client connected to. TLS listeners are
 	// excluded, because the host must match the certificate.
-	AnyAddress bool
+	AutoAdvertise bool
 }
 
 // endpoint is a parsed entry of listeners or advertised.listeners. host may be empty.
 type endpoint struct {
 	name, host string
 	port       int32
-	protocol   Protocol
+	protocol   SecurityProtocol
 }
 
 // Listeners returns the client and inter-broker listeners, excluding controller listeners.
@@ -92,7 +92,7 @@ func InterBrokerListener(v *Values) (string, error) {
 
 // ListenerSecurityProtocol returns the security protocol for a listener name, even if this node
 // does not bind that listener.
-func ProtocolOf(v *Values, listener string) (Protocol, error) {
+func ListenerSecurityProtocol(v *Values, listener string) (SecurityProtocol, error) {
 	protocols, err := securityProtocolMap(v)
 	if err != nil {
 		return 0, err
@@ -128,7 +128,7 @@ func boundListeners(v *Values) ([]Listener, error) {
 		if i := slices.IndexFunc(advertised, func(a endpoint) bool { return a.name == e.name }); i >= 0 {
 			l.Advertised, l.AdvertisedHost, l.AdvertisedPort = true, advertised[i].host, advertised[i].port
 			if l.AdvertisedHost == "" {
-				l.AnyAddress = Get(v, advertisedListeners) == nil && (l.Protocol == Plaintext || l.Protocol == SASLPlaintext)
+				l.AutoAdvertise = Get(v, advertisedListeners) == nil && (l.Protocol == Plaintext || l.Protocol == SASLPlaintext)
 				l.AdvertisedHost = hostName()
 			}
 		}
@@ -171,7 +171,7 @@ func parseListenerList(v *Values, entries []string, requireDistinctPorts bool) (
 	return parsed, nil
 }
 
-func parseEndpoints(entries []string, protocols map[string]Protocol) ([]endpoint, error) {
+func parseEndpoints(entries []string, protocols map[string]SecurityProtocol) ([]endpoint, error) {
 	parsed := make([]endpoint, 0, len(entries))
 	for _, entry := range entries {
 		m := listenerEntryPattern.FindStringSubmatch(entry)
@@ -237,8 +237,8 @@ func allIPAddresses(sharing []endpoint) bool {
 
 // securityProtocolMap parses listener.security.protocol.map. If it is unset and no listener uses
 // TLS or SASL, controller listeners default to PLAINTEXT.
-func securityProtocolMap(v *Values) (map[string]Protocol, error) {
-	protocols := map[string]Protocol{}
+func securityProtocolMap(v *Values) (map[string]SecurityProtocol, error) {
+	protocols := map[string]SecurityProtocol{}
 	for entry := range strings.SplitSeq(Get(v, listenerProtocols), ",") {
 		entry = strings.TrimSpace(entry)
 		if entry == "" {
@@ -254,9 +254,9 @@ func securityProtocolMap(v *Values) (map[string]Protocol, error) {
 			return nil, &Error{Text: "Invalid security protocol `" + protocol + "` defined in listener.security.protocol.map"}
 		}
 		if old, ok := protocols[name]; ok {
-			return nil, &Error{Text: fmt.Sprintf("Duplicate key ListenerName(%s) (attempted merging values %s and %s)", name, old, Protocol(p))}
+			return nil, &Error{Text: fmt.Sprintf("Duplicate key ListenerName(%s) (attempted merging values %s and %s)", name, old, SecurityProtocol(p))}
 		}
-		protocols[name] = Protocol(p)
+		protocols[name] = SecurityProtocol(p)
 	}
 	if v.IsSet(listenerProtocols.Name()) || hasSecureListenerName(v) {
 		return protocols, nil

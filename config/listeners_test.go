@@ -15,10 +15,10 @@ func TestAutoAdvertiseOnlyForUnadvertisedWildcardListenersWithoutTLS(t *testing.
 		"listeners=SASL_PLAINTEXT://:9092\nsecurity.inter.broker.protocol=SASL_PLAINTEXT":           true,
 		"listeners=PLAINTEXT://:9092\nlistener.security.protocol.map=PLAINTEXT:SASL_SSL\nnode.id=4": false,
 	} {
-		v, _, err := Load(Sources{Defaults: Dev("/d"), File: []byte(properties)})
+		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), File: []byte(properties)})
 		require.NoError(t, err)
 		listeners, err := Listeners(v)
 		require.NoError(t, err, properties)
-		require.Equal(t, want, listeners[0].AnyAddress, properties)
+		require.Equal(t, want, listeners[0].AutoAdvertise, properties)
 	}
 }

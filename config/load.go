@@ -32,7 +32,7 @@ type Warnings struct {
 // DevDefaults returns the properties of a development server: a combined broker and controller on
 // the loopback interface, with single-replica internal topics and no initial rebalance delay. Like
 // the server.properties in Kafka's image, they appear as STATIC_BROKER_CONFIG in DescribeConfigs.
-func Dev(dataDir string) map[string]string {
+func DevDefaults(dataDir string) map[string]string {
 	return map[string]string{
 		"node.id":                          "1",
 		"process.roles":                    "broker,controller",
@@ -129,7 +129,7 @@ func (s Sources) isBitnamiSingleVoter(explicit map[string]string) bool {
 
 // FromProperties resolves config provider references in static properties, validates them and
 // returns their Values.
-func Static(props map[string]string) (*Values, error) {
+func FromProperties(props map[string]string) (*Values, error) {
 	resolver, err := newReferenceResolver(props, nil)
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func newValidatedValues(props map[string]string, fromProvider map[string]bool) (
 	if err := syncNodeIDAlias(props); err != nil {
 		return nil, err
 	}
-	for _, r := range Rows(BrokerScope) {
+	for _, r := range Definitions(BrokerScope) {
 		raw, ok := props[r.Name]
 		if !ok {
 			continue
@@ -243,11 +243,11 @@ func envVarToProperty(name string) (string, bool) {
 func collectWarnings(explicit map[string]string) (w Warnings) {
 	for _, name := range slices.Sorted(maps.Keys(explicit)) {
 		switch r := Lookup(BrokerScope, stripListenerPrefix(name)); {
-		case r == nil && (name == SuperUsers || name == AllowEveryone): // Read by the authorizer.
+		case r == nil && (name == SuperUsers || name == AllowEveryoneIfNoACLFound): // Read by the authorizer.
 		case configuresDeclaredProvider(name, explicit):
 		case r == nil:
 			w.Unknown = append(w.Unknown, name)
-		case !r.Effect, !hasLowercasePrefix(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():
+		case !r.HasEffect, !hasLowercasePrefix(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():
 			w.NoEffect = append(w.NoEffect, name)
 		}
 	}

@@ -60,7 +60,7 @@ func TestEnvVarNamesMapToProperties(t *testing.T) {
 
 func TestLoadPrefersOverridesThenEnvThenFile(t *testing.T) {
 	s := Sources{
-		Defaults:  Dev("/data"),
+		Defaults:  DevDefaults("/data"),
 		File:      []byte("num.partitions=2\nlog.retention.hours=2\nmessage.max.bytes=2"),
 		Environ:   []string{"KAFKA_NUM_PARTITIONS=3", "KAFKA_LOG_RETENTION_HOURS=3", "PATH=/bin"},
 		Overrides: []string{"num.partitions=4"},
@@ -79,7 +79,7 @@ func TestLoadPrefersOverridesThenEnvThenFile(t *testing.T) {
 }
 
 func TestLoadRetainsUnknownConfigsWithWarning(t *testing.T) {
-	v, w, err := Load(Sources{Defaults: Dev("/d"), File: []byte(
+	v, w, err := Load(Sources{Defaults: DevDefaults("/d"), File: []byte(
 		"jmx.port=1\nssl.provider=x\nlistener.name.a.ssl.provider=y\nlistener.name.a.scram-sha-256.sasl.jaas.config=z\nlistener.name.a.b=c")})
 	require.NoError(t, err)
 	require.Equal(t, []string{"jmx.port", "listener.name.a.b"}, w.Unknown)
@@ -90,20 +90,20 @@ func TestLoadRetainsUnknownConfigsWithWarning(t *testing.T) {
 }
 
 func TestLoadRejectsInvalidValueWithKafkaMessage(t *testing.T) {
-	_, _, err := Load(Sources{Defaults: Dev("/d"), Environ: []string{"KAFKA_NUM_PARTITIONS=none"}})
+	_, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: []string{"KAFKA_NUM_PARTITIONS=none"}})
 	require.EqualError(t, err, "Invalid value none for configuration num.partitions: Not a number of type INT")
 }
 
 // A misspelled "required" must not silently disable client certificate authentication.
 func TestLoadRejectsInvalidListenerPrefixedValues(t *testing.T) {
-	_, _, err := Load(Sources{Defaults: Dev("data"), Overrides: []string{"listener.name.x.ssl.client.auth=REQUIRED"}})
+	_, _, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"listener.name.x.ssl.client.auth=REQUIRED"}})
 	require.EqualError(t, err, "Invalid value REQUIRED for configuration listener.name.x.ssl.client.auth: String must be one of: required, requested, none")
-	_, _, err = Load(Sources{Defaults: Dev("data"), Overrides: []string{"listener.name.x.plain.connections.max.reauth.ms=1h"}})
+	_, _, err = Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"listener.name.x.plain.connections.max.reauth.ms=1h"}})
 	require.ErrorContains(t, err, "listener.name.x.plain.connections.max.reauth.ms")
 }
 
 func TestDevDefaultsAreSingleNodeOnLoopback(t *testing.T) {
-	v, w, err := Load(Sources{Defaults: Dev("/d")})
+	v, w, err := Load(Sources{Defaults: DevDefaults("/d")})
 	require.NoError(t, err)
 	require.Empty(t, w)
 	ls, err := Listeners(v)
@@ -119,7 +119,7 @@ func TestDevDefaultsAreSingleNodeOnLoopback(t *testing.T) {
 }
 
 func TestLoadDropsSupersededDevDefaults(t *testing.T) {
-	v, _, err := Load(Sources{Defaults: Dev("/d"), Overrides: []string{
+	v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Overrides: []string{
 		"listeners=PLAINTEXT://127.0.0.1:1234", "broker.id=7", "log.dir=/other"}})
 	require.NoError(t, err)
 	ls, err := Listeners(v)
@@ -133,7 +133,7 @@ func TestLoadDropsSupersededDevDefaults(t *testing.T) {
 // With a replication factor of 1, a single disk failure would lose committed offsets.
 func TestQuorumConfigRestoresKafkaDefaultReplicationFactors(t *testing.T) {
 	for _, quorum := range []string{"controller.quorum.voters=1@h:9093", "controller.quorum.bootstrap.servers=h:9093"} {
-		v, _, err := Load(Sources{Defaults: Dev("/d"), File: []byte("process.roles=broker\nnode.id=2\ncontroller.listener.names=CONTROLLER\n" + quorum)})
+		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), File: []byte("process.roles=broker\nnode.id=2\ncontroller.listener.names=CONTROLLER\n" + quorum)})
 		require.NoError(t, err)
 		require.EqualValues(t, 3, Get(v, OffsetsTopicReplicationFactor))
 		require.EqualValues(t, 3, Get(v, TransactionStateLogReplicationFactor))
@@ -148,7 +148,7 @@ func TestBitnamiSingleVoterKeepsSingleNodeDefaults(t *testing.T) {
 		"KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
 		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"}
 	replicas := func(extraEnv ...string) int {
-		v, _, err := Load(Sources{Defaults: Dev("/d"), Environ: append(environ, extraEnv...)})
+		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: append(environ, extraEnv...)})
 		require.NoError(t, err)
 		return int(Get(v, OffsetsTopicReplicationFactor))
 	}
@@ -162,7 +162,7 @@ func TestBitnamiSingleVoterKeepsSingleNodeDefaults(t *testing.T) {
 }
 
 func TestLoadDerivesListenersFromAdvertisedListenersEnv(t *testing.T) {
-	v, _, err := Load(Sources{Defaults: Dev("/d"), Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:9092"}})
+	v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:9092"}})
 	require.NoError(t, err)
 	ls, err := Listeners(v)
 	require.NoError(t, err)
@@ -182,7 +182,7 @@ func TestLoadDerivesListenersFromAdvertisedListenersEnv(t *testing.T) {
 
 // The environment is from Apache Kafka's single-node Docker Compose example.
 func TestLoadAcceptsKafkaComposeExample(t *testing.T) {
-	v, w, err := Load(Sources{Defaults: Dev("/d"), Environ: []string{
+	v, w, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: []string{
 		"KAFKA_NODE_ID=1",
 		"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
 		"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://localhost:9092,PLAINTEXT://broker:19092",
@@ -232,14 +232,14 @@ func TestIPv4AndIPv6ListenersMaySharePort(t *testing.T) {
 func FuzzValidationNeverPanics(f *testing.F) {
 	f.Add("PLAINTEXT://[::1]:9092,SSL://127.0.0.1:9092", "A:SSL,B", "1@a:1,2@b", "-1")
 	f.Fuzz(func(_ *testing.T, listeners, protocols, voters, other string) {
-		props := Dev("/d")
+		props := DevDefaults("/d")
 		props["listeners"], props["advertised.listeners"] = listeners, listeners
 		props["listener.security.protocol.map"], props["controller.quorum.voters"] = protocols, voters
-		_, _ = Static(props)
+		_, _ = FromProperties(props)
 		v := New(props)
 		_, _ = ControllerListeners(v)
 		for s := BrokerScope; s <= ClientMetricsScope; s++ {
-			for _, r := range Rows(s) {
+			for _, r := range Definitions(s) {
 				_, _ = r.Parse(other)
 				_ = r.Canonical(other)
 			}

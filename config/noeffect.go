@@ -8,14 +8,14 @@ import "math"
 // unbounded is the Max of a Range without an upper limit.
 var unbounded = math.Inf(1)
 
-func noEffectBrokerConfig(name string, t Type, def string, m Mode, v Validator) Definition {
-	return Definition{Name: name, Scope: BrokerScope, Type: t, defaultValue: def, Mode: m, Valid: v}
+func noEffectBrokerConfig(name string, t Type, def string, m UpdateMode, v Validator) Definition {
+	return Definition{Name: name, Scope: BrokerScope, Type: t, defaultValue: def, Mode: m, Validator: v}
 }
 
 func groupConfig(name string, t Type, def string, v Validator) Definition {
-	return Definition{Name: name, Scope: GroupScope, Type: t, defaultValue: def, Valid: v}
+	return Definition{Name: name, Scope: GroupScope, Type: t, defaultValue: def, Validator: v}
 }
 
 func clientMetricsConfig(name string, t Type, def string, v Validator) Definition {
-	return Definition{Name: name, Scope: ClientMetricsScope, Type: t, defaultValue: def, Valid: v}
+	return Definition{Name: name, Scope: ClientMetricsScope, Type: t, defaultValue: def, Validator: v}
 }

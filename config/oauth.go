@@ -15,11 +15,11 @@ var (
 		"Initial backoff after a failed JWKS fetch. It doubles with each failure.")
 	OAuthJwksRetryBackoffMaxMs = durationKey("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000,
 		"Maximum backoff after a failed JWKS fetch, and the minimum interval between refreshes triggered by unknown key IDs.")
-	OAuthExpectedAudience = listKey("sasl.oauthbearer.expected.audience", "", "Accepted values of the token's aud claim.")
-	OAuthExpectedIssuer   = stringKey("sasl.oauthbearer.expected.issuer", null, "Required value of the token's iss claim.")
-	OAuthAnyAudience      = boolKey("sasl.oauthbearer.allow.unverified.audience", false,
+	OAuthExpectedAudience        = listKey("sasl.oauthbearer.expected.audience", "", "Accepted values of the token's aud claim.")
+	OAuthExpectedIssuer          = stringKey("sasl.oauthbearer.expected.issuer", null, "Required value of the token's iss claim.")
+	OAuthAllowUnverifiedAudience = boolKey("sasl.oauthbearer.allow.unverified.audience", false,
 		"Whether any audience is accepted if sasl.oauthbearer.expected.audience is not set.")
-	OAuthAnyIssuer = boolKey("sasl.oauthbearer.allow.unverified.issuer", false,
+	OAuthAllowUnverifiedIssuer = boolKey("sasl.oauthbearer.allow.unverified.issuer", false,
 		"Whether any issuer is accepted if sasl.oauthbearer.expected.issuer is not set.")
 	OAuthClockSkew = durationKey("sasl.oauthbearer.clock.skew.seconds", 30,
 		"Allowed clock skew between the broker and the identity provider.", asInt, withUnit(time.Second))

@@ -57,10 +57,10 @@ func (r *Definition) Parse(raw string) (any, error) {
 	if l, ok := v.([]string); ok {
 		v = withoutDuplicates(l)
 	}
-	if r.Valid == nil {
+	if r.Validator == nil {
 		return v, nil
 	}
-	if err := r.Valid.check(r.Name, v); err != nil {
+	if err := r.Validator.check(r.Name, v); err != nil {
 		return nil, err
 	}
 	return v, nil

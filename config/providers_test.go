@@ -14,11 +14,11 @@ const (
 )
 
 func loadWithEnvProvider(file string, environ ...string) (*Values, Warnings, error) {
-	return Load(Sources{Defaults: Dev("data"), File: []byte(envProviderLines + file), Environ: environ})
+	return Load(Sources{Defaults: DevDefaults("data"), File: []byte(envProviderLines + file), Environ: environ})
 }
 
 func TestLoadResolvesReferencesFromEverySource(t *testing.T) {
-	defaults := Dev("data")
+	defaults := DevDefaults("data")
 	// JAAS files are loaded as defaults.
 	defaults[plainJAASName] = `M required user_admin="${env:PW}";`
 	v, warnings, err := Load(Sources{

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrRegexTooCostly indicates a regular expression that would use too much CPU time or memory.
-var ErrCostlyPattern = errors.New("expression too costly")
+var ErrRegexTooCostly = errors.New("expression too costly")
 
 // Regex parse costs. One unit is the work to visit one rune of a range or to revisit one
 // subexpression.
@@ -24,9 +24,9 @@ var caseInsensitiveFlag = regexp.MustCompile(`\(\?[a-zA-Z-]*i`)
 
 // ParseRegex parses a client-supplied RE2 regular expression. The error is ErrRegexTooCostly or a
 // *syntax.Error.
-func ReadPattern(text string) (*syntax.Regexp, error) {
+func ParseRegex(text string) (*syntax.Regexp, error) {
 	if regexParseCost(text) > maxRegexParseCost {
-		return nil, ErrCostlyPattern
+		return nil, ErrRegexTooCostly
 	}
 	return syntax.Parse(text, syntax.Perl)
 }

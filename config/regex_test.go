@@ -20,8 +20,8 @@ func TestParseRegexRejectsCostlyExpressions(t *testing.T) {
 		strings.Repeat(`....\|`, 2500) + "|" + strings.Repeat(`....\|`, 2500),
 		"[" + strings.Repeat("[:", 16_000) + "a]",
 	} {
-		_, err := ReadPattern(costly)
-		require.ErrorIs(t, err, ErrCostlyPattern, costly)
+		_, err := ParseRegex(costly)
+		require.ErrorIs(t, err, ErrRegexTooCostly, costly)
 		require.Error(t, validateClientMatchPatterns("match", []string{"client_id=" + costly}))
 	}
 	require.Error(t, validateClientMatchPatterns("match", slices.Repeat([]string{"client_id=(?i)[B-\U0001E942]"}, 5)), "the cost limit must apply to all patterns combined")
@@ -31,7 +31,7 @@ func TestParseRegexRejectsCostlyExpressions(t *testing.T) {
 		"^(" + strings.Repeat(`shop\.orders\.eu-.*|`, 1500) + ")$",
 		strings.Repeat("orders-订单|", 2000),
 	} {
-		_, err := ReadPattern(typical)
+		_, err := ParseRegex(typical)
 		require.NoError(t, err)
 	}
 }

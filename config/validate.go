@@ -177,7 +177,7 @@ func HasStaticVoters(v *Values) bool { return len(Get(v, quorumVoters)) > 0 }
 
 // ExpectsDynamicQuorum reports whether this controller is configured to gain or join other voters
 // at run time: it has no static voters, and has multiple bootstrap servers or auto-join enabled.
-func QuorumChanges(v *Values) bool {
+func ExpectsDynamicQuorum(v *Values) bool {
 	return IsController(v) && !HasStaticVoters(v) && (len(QuorumServers(v)) > 1 || Get(v, QuorumAutoJoin))
 }
 

@@ -67,7 +67,7 @@ func validateTestCase(kind, input string) error {
 	if kind == "topic" {
 		return New(nil).ValidateTopic(props)
 	}
-	_, err := Static(props)
+	_, err := FromProperties(props)
 	return err
 }
 

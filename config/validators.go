@@ -169,7 +169,7 @@ func (throttledReplicasValidator) String() string { return throttledReplicasForm
 type Error struct {
 	Text string
 	// InvalidRequest selects the error code INVALID_REQUEST instead of INVALID_CONFIG.
-	Request bool
+	InvalidRequest bool
 }
 
 // Error returns Text.

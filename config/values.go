@@ -66,8 +66,8 @@ func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 
 // Authorizer configs. They have no Definition; read them with Values.Static.
 const (
-	SuperUsers    = "super.users"
-	AllowEveryone = "allow.everyone.if.no.acl.found"
+	SuperUsers                = "super.users"
+	AllowEveryoneIfNoACLFound = "allow.everyone.if.no.acl.found"
 )
 
 // Static returns the unparsed static value of a broker config and whether it is set. The name does

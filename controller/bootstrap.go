@@ -81,7 +81,7 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 		}
 	case r.knownPeers.Load() != nil && other.ClusterID == self.ClusterID:
 		r.admitPeer(other)
-	case c.Alone() && c.handshake.allowWarning(c.o.Clock.Now()):
+	case c.IsStandalone() && c.handshake.allowWarning(c.o.Clock.Now()):
 		c.o.Logger.Warn("another controller cannot join because this node runs in single-controller mode; list all controllers in "+
 			"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
 	}
@@ -96,7 +96,7 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 func (c *Controller) isMultiVoter(inspection *Inspection) bool {
 	members := voterSet(inspection.image.Voters)
 	return members.isMultiVoter() || len(members) == 1 && members.byNodeID(c.o.NodeID) == nil || c.staticVoters.isMultiVoter() ||
-		inspection.image.KRaftVersion > 0 && config.QuorumChanges(c.o.Config)
+		inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.o.Config)
 }
 
 // joinQuorum discovers the other voters and starts raft. It returns when the image has caught up

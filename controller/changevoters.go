@@ -19,7 +19,7 @@ import (
 // controller looks for an existing quorum. The result is empty if the node starts its own quorum or
 // uses controller.quorum.voters.
 func OtherControllers(v *config.Values, local []metadata.Endpoint) []string {
-	if !config.QuorumChanges(v) {
+	if !config.ExpectsDynamicQuorum(v) {
 		return nil
 	}
 	self := newVoter(0, metadata.UUID{}, local)
@@ -60,11 +60,11 @@ func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.I
 		return nil
 	}
 	reason := "it is not replicating from this controller or has not caught up"
-	if c.Alone() {
+	if c.IsStandalone() {
 		reason = "the active controller runs in single-controller mode. List all controllers in its controller.quorum.bootstrap.servers and restart it"
 	}
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	r := protocol.Refuse(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), reason)
+	r := protocol.NewAPIError(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), reason)
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
 }
@@ -82,7 +82,7 @@ func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, prechec
 		if rejected := precheck(checked); rejected != nil {
 			return rejected, nil
 		}
-		event := c.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, &resp)
+		event := c.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, &resp)
 		generate := event.generate
 		event.generate = func(v fsm.View) ([]metadata.Record, error) {
 			if v.Image.KRaftVersion != checked.KRaftVersion || !slices.Equal(voterSet(v.Image.Voters).raftIDs(), voterSet(checked.Voters).raftIDs()) {
@@ -123,7 +123,7 @@ func (c *Controller) awaitRemainingMajority(ctx context.Context, image *metadata
 		return nil
 	}
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	r := protocol.Refuse(kerr.InvalidRequest, "Cannot remove controller %d: no majority of the remaining voters %v is reachable. Start or remove %v first",
+	r := protocol.NewAPIError(kerr.InvalidRequest, "Cannot remove controller %d: no majority of the remaining voters %v is reachable. Start or remove %v first",
 		req.VoterID, remaining.nodeIDs(), unreachable.nodeIDs())
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
@@ -234,9 +234,9 @@ func (c *Controller) sendToLeader(ctx context.Context, req kmsg.Request) (kmsg.R
 	case "":
 		return nil, errNotLeader
 	case localLeaderAddress:
-		return c.Decide(ctx, req)
+		return c.HandleLocally(ctx, req)
 	}
-	client := protocol.Client{ID: strconv.Itoa(int(c.o.NodeID)), Address: address, Dial: c.o.dialController(), AskVersions: true}
+	client := protocol.Client{ID: strconv.Itoa(int(c.o.NodeID)), Address: address, Dial: c.o.dialController(), NegotiateVersions: true}
 	defer client.Close()
 	return client.Do(ctx, req)
 }

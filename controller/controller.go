@@ -38,7 +38,7 @@ type Options struct {
 	Standalone bool
 	// InitialVoters is the voter set of a new cluster. If empty, static voters discover each other
 	// or this node is the only voter.
-	Initial []metadata.KRaftVoter
+	InitialVoters []metadata.KRaftVoter
 	// Predecessors lists the log directories of stopped controllers whose metadata log a new node
 	// takes over.
 	Predecessors []string
@@ -207,7 +207,7 @@ func (c *Controller) commit(ctx context.Context, generate func(fsm.View) ([]meta
 func (c *Controller) submit(ctx context.Context, event *writeEvent, timeout time.Duration) error {
 	var expired <-chan time.Time
 	if timeout > 0 {
-		monotonic := clock.Steady(c.o.Clock)
+		monotonic := clock.WithoutOffset(c.o.Clock)
 		timer := monotonic.NewTimer(timeout)
 		defer timer.Stop()
 		expired, event.deadline = timer.C(), monotonic.Now().Add(timeout)

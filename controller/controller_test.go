@@ -137,7 +137,7 @@ func TestEmptyDirectoryIsFormattedLikeKafka44(t *testing.T) {
 	s, err := readSnapshot(fsys, "/data/__cluster_metadata-0", snapshotID{})
 	require.NoError(t, err)
 	require.Len(t, s.records, 6)
-	require.Equal(t, c.Image().Quorum(), s.controls)
+	require.Equal(t, c.Image().QuorumRecords(), s.controls)
 }
 
 func TestRestartKeepsCommittedStateAndBumpsEpoch(t *testing.T) {

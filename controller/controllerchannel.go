@@ -47,7 +47,7 @@ func (l *controllerChannel) acquire(ctx context.Context) (*protocol.Client, erro
 		l.idle = l.idle[:n-1]
 		return client, nil
 	}
-	return &protocol.Client{ID: l.clientID, AskVersions: true, Dial: l.dial}, nil
+	return &protocol.Client{ID: l.clientID, NegotiateVersions: true, Dial: l.dial}, nil
 }
 
 func (l *controllerChannel) release(client *protocol.Client) {
@@ -267,7 +267,7 @@ func (l *controllerChannel) send(ctx context.Context, address string, req kmsg.R
 		client.Close()
 		client.Address = address
 	}
-	if principal, forwarded := ctx.Value(forwardedPrincipalKey{}).(Asker); inEnvelope && forwarded {
+	if principal, forwarded := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal); inEnvelope && forwarded {
 		return sendInEnvelope(ctx, client, principal, req)
 	}
 	resp, err = client.Do(ctx, req)
@@ -306,11 +306,11 @@ func topLevelErrorCode(resp kmsg.Response) int16 {
 // AppliedOffsetTag is the key of a Mini Kafka tagged field in controller responses. Its value is
 // the metadata offset that includes the change, as a big-endian int64. Apache Kafka's brokers
 // ignore it.
-const AppliedTag = 0x6d6b
+const AppliedOffsetTag = 0x6d6b
 
 // AppliedOffset returns the controller's last applied metadata offset from a BrokerHeartbeat
 // response. It returns -1 for other responses or if the tag is absent.
-func Applied(resp kmsg.Response) int64 {
+func AppliedOffset(resp kmsg.Response) int64 {
 	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok {
 		return parseAppliedOffset(&heartbeat.UnknownTags)
 	}
@@ -321,18 +321,18 @@ func Applied(resp kmsg.Response) int64 {
 func parseAppliedOffset(tags *kmsg.Tags) int64 {
 	applied := int64(-1)
 	tags.Each(func(key uint32, value []byte) {
-		if key == AppliedTag && len(value) == 8 {
+		if key == AppliedOffsetTag && len(value) == 8 {
 			applied = int64(binary.BigEndian.Uint64(value))
 		}
 	})
 	return applied
 }
 
-func sendInEnvelope(ctx context.Context, client *protocol.Client, principal Asker, req kmsg.Request) (resp kmsg.Response, applied int64, err error) {
+func sendInEnvelope(ctx context.Context, client *protocol.Client, principal ForwardedPrincipal, req kmsg.Request) (resp kmsg.Response, applied int64, err error) {
 	const size = 4
 	envelope := kmsg.NewPtrEnvelopeRequest()
 	envelope.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).AppendRequest(nil, req, 0)[size:]
-	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(principal.Principal, principal.ByToken), principal.address()
+	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(principal.Principal, principal.TokenAuthenticated), principal.address()
 	rawResp, err := client.Do(ctx, envelope)
 	if err != nil {
 		return nil, -1, err

@@ -33,7 +33,7 @@ type controllerSim struct {
 	t          *testing.T
 	rand       *rand.Rand
 	nodes      []*controllerSimNode
-	inflight   []Saying
+	inflight   []PeerMessage
 	committed  map[int64]uint32 // checksums of committed batches, by base offset
 	acked      []string         // topics whose creation was acknowledged
 	topicCount int
@@ -49,7 +49,7 @@ type controllerSimNode struct {
 	o                Options
 	disk             *vfs.Mem
 	directory        byte
-	driver           *Steps
+	driver           *SimDriver
 	checkedOffset    int64
 	lastActive       *activeController
 	pending          map[string]chan error
@@ -123,7 +123,7 @@ func (n *controllerSimNode) openController() error {
 		return err
 	}
 	c.replica.discovery.inProgress = true
-	s := &Steps{Controller: c}
+	s := &SimDriver{Controller: c}
 	s.seedStateMachine(n.w.rand)
 	n.driver = s
 	return s.Advance()
@@ -152,7 +152,7 @@ func (w *controllerSim) runAndCheck(n *controllerSimNode, action func() error) {
 		return
 	}
 	require.NoError(w.t, err, "node %d", n.id)
-	w.inflight = append(w.inflight, n.driver.Said()...)
+	w.inflight = append(w.inflight, n.driver.DrainMessages()...)
 	for name, done := range n.pending {
 		select {
 		case err := <-done:
@@ -194,12 +194,12 @@ func (n *controllerSimNode) submit(name string, t *writeEvent) error {
 	case a == nil || len(a.proposalPermit) == 0:
 		return nil
 	case a.pending.events > 0: // Flush the activation records first.
-		return n.driver.Store()
+		return n.driver.Flush()
 	}
 	a.processEvent(t)
 	n.pending[name] = t.done
 	if a.pending.events > 0 {
-		return n.driver.Store()
+		return n.driver.Flush()
 	}
 	select {
 	case p := <-n.driver.replica.proposals:
@@ -245,7 +245,7 @@ func (n *controllerSimNode) changeVoters() error {
 		req = add
 	}
 	var resp kmsg.Response
-	return n.submit(voterChangeKey, n.driver.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, &resp))
+	return n.submit(voterChangeKey, n.driver.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, &resp))
 }
 
 func (n *controllerSimNode) tick() error {
@@ -275,7 +275,7 @@ func (w *controllerSim) step() {
 		}
 		for _, to := range w.nodes {
 			if simNodeAddress(to.id) == m.To {
-				w.runAndCheck(to, func() error { return to.driver.Hear(m.Content) })
+				w.runAndCheck(to, func() error { return to.driver.Deliver(m.Content) })
 			}
 		}
 	case roll < 925:
@@ -284,7 +284,7 @@ func (w *controllerSim) step() {
 		w.runAndCheck(n, n.changeVoters)
 	case w.faultFree:
 	case roll < 975:
-		w.runAndCheck(n, n.driver.HandOver)
+		w.runAndCheck(n, n.driver.TransferLeadership)
 	case roll < 980: // Kill and restart the process.
 		n.start()
 	case roll < 996:

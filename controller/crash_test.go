@@ -153,12 +153,12 @@ func TestSnapshotPlusLogTailEqualsFullReplay(t *testing.T) {
 	defer func() { require.NoError(t, c.Close()) }()
 	require.Positive(t, c.replica.snapshots.latest.Load().EndOffset)
 
-	replay := metadata.NewReplay(metadata.Empty("x"))
+	replay := metadata.NewReplayer(metadata.Empty("x"))
 	// No segment was rolled, so the entire log is still on disk.
 	_, _, _, err := scanLog(disk, "/data/__cluster_metadata-0", 0, func(b protocol.Batch) error {
 		records, err := decodeRecords(b)
 		if err == nil {
-			_, _, err = replay.Batch(records, batchPosition(b))
+			_, _, err = replay.ApplyBatch(records, batchPosition(b))
 		}
 		return err
 	})

@@ -26,7 +26,7 @@ type exitDetector struct {
 
 // WatchHeartbeatConn registers the connection on which a broker sends heartbeats, to detect the
 // broker's exit. conn must be canceled when the connection closes.
-func (c *Controller) Heard(conn context.Context, id int32, epoch int64) {
+func (c *Controller) WatchHeartbeatConn(conn context.Context, id int32, epoch int64) {
 	if b := c.Image().Broker(id); b == nil || b.Epoch != epoch {
 		return
 	}

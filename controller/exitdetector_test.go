@@ -86,7 +86,7 @@ func registerBroker2(t *testing.T, c *Controller, incarnation byte) (epoch int64
 // sendBroker2Heartbeat sends a heartbeat for broker 2 on the given connection.
 func sendBroker2Heartbeat(conn context.Context, t *testing.T, c *Controller, epoch int64, ready bool) {
 	t.Helper()
-	c.Heard(conn, 2, epoch)
+	c.WatchHeartbeatConn(conn, 2, epoch)
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantFence = 2, 2, epoch, c.Image().Offset, !ready
 	resp, err := sendRequest[*kmsg.BrokerHeartbeatResponse](c, req)
@@ -202,7 +202,7 @@ func TestExitDetectionIsDisabledWhenNoBrokerIsReachable(t *testing.T) {
 // The adjustable test clock applies to records and transactions. Advancing it must not expire
 // broker sessions.
 func TestBrokerSessionsUseMonotonicClock(t *testing.T) {
-	o, offsetClock := testOptions(t, newDataDir(t)), clock.NewMovable()
+	o, offsetClock := testOptions(t, newDataDir(t)), clock.NewOffsetClock()
 	o.Clock = offsetClock
 	c := openController(t, o)
 	startBroker1(t, c)

@@ -61,8 +61,8 @@ func (f *Inspection) Format(o Options) error {
 	}
 	now := o.Clock.Now().UnixMilli()
 	s := &snapshot{lastTimestamp: now, records: records, metadataVersion: f.image.MetadataVersion()}
-	if len(o.Initial) > 0 {
-		s.controls = voterSet(o.Initial).controlRecords()
+	if len(o.InitialVoters) > 0 {
+		s.controls = voterSet(o.InitialVoters).controlRecords()
 	} else if o.Standalone || !config.HasStaticVoters(o.Config) && !o.joinsExistingQuorum(f) {
 		s.controls = soleVoterSet(o, nil).controlRecords()
 	}

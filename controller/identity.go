@@ -142,7 +142,7 @@ func (c *Controller) confirmBroker(req *kmsg.BrokerHeartbeatRequest) {
 func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (kmsg.Response, error) {
 	for {
 		var resp kmsg.Response
-		event := c.newWriteEvent(fsm.RuleFor(kmsg.BrokerRegistration), req, Asker{}, &resp)
+		event := c.newWriteEvent(fsm.RuleFor(kmsg.BrokerRegistration), req, ForwardedPrincipal{}, &resp)
 		register := event.generate
 		event.generate = func(v fsm.View) ([]metadata.Record, error) {
 			if c.mustDeferRegistration(v.Image, req) {
@@ -179,7 +179,7 @@ func (c *Controller) mustDeferRegistration(image *metadata.Image, req *kmsg.Brok
 	for b := range image.Brokers() {
 		// The colocated broker has no session under a single controller, and its old process is
 		// gone.
-		if b.ID == c.o.NodeID && (c.Alone() || b.ID == req.BrokerID) {
+		if b.ID == c.o.NodeID && (c.IsStandalone() || b.ID == req.BrokerID) {
 			continue
 		}
 		if epoch, _ := c.replica.identities.confirmedBrokers.Load(b.ID); !b.Fenced && epoch != b.Epoch {

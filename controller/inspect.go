@@ -147,7 +147,7 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 //
 // local is this node's configured credential, or nil. It overrides the log, except in a new
 // cluster, where every node must be formatted with the credential.
-func (f *Inspection) Logins(local *metadata.UserScramCredentialRecord) (*metadata.Image, error) {
+func (f *Inspection) Credentials(local *metadata.UserScramCredentialRecord) (*metadata.Image, error) {
 	credentials := f.credentials
 	if local != nil && f.endOffset > 0 {
 		credentials = append(credentials, local)
@@ -181,7 +181,7 @@ func (f *Inspection) visitRecords(records []metadata.Record) {
 // checkFeatures returns an error if this server does not support the log's latest feature levels.
 func (f *Inspection) checkFeatures() error {
 	for _, name := range slices.Sorted(maps.Keys(f.features)) {
-		if err := metadata.CheckWritten(name, f.features[name]); err != nil {
+		if err := metadata.CheckControllerFeature(name, f.features[name]); err != nil {
 			return err
 		}
 	}

@@ -17,7 +17,7 @@ func TestInspectionIncludesBootstrapCredentials(t *testing.T) {
 	f, err := Inspect(o)
 	require.NoError(t, err)
 	require.NoError(t, f.Format(o))
-	credentials, err := f.Logins(nil)
+	credentials, err := f.Credentials(nil)
 	require.NoError(t, err)
 	require.NotNil(t, credentials.ScramCredential(metadata.ScramSHA256, "node"))
 }

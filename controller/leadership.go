@@ -95,7 +95,7 @@ func (c *Controller) Leader() (id, epoch int32) {
 }
 
 // IsStandalone reports whether this node is the only controller and therefore always active.
-func (c *Controller) Alone() bool { return !c.multiVoter }
+func (c *Controller) IsStandalone() bool { return !c.multiVoter }
 
 // Timeouts for a graceful shutdown. A healthy quorum needs only milliseconds.
 const (
@@ -107,7 +107,7 @@ const (
 // It must be called while the listeners are still open. It first waits briefly for other brokers to
 // finish their controlled shutdown, which needs a quorum.
 func (c *Controller) Resign(ctx context.Context) {
-	if c.Alone() {
+	if c.IsStandalone() {
 		return
 	}
 	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {
@@ -152,7 +152,7 @@ type voterConns struct {
 
 // HandlePeerMessage handles Envelope request data for which [IsPeerMessage] is true and returns the
 // response data. conn must be canceled when the connection closes.
-func (c *Controller) Hear(conn context.Context, request []byte) ([]byte, error) {
+func (c *Controller) HandlePeerMessage(conn context.Context, request []byte) ([]byte, error) {
 	content := request[peerHeaderSize:]
 	switch request[peerHeaderSize-1] {
 	case peerMsgHandshake:
@@ -229,7 +229,7 @@ func (c *Controller) fenceColocatedBroker(id int32) {
 
 // newForwarder returns the forwarder for the broker colocated with c.
 func newForwarder(c *Controller) *forwarder {
-	return &forwarder{o: c.o, leader: &knownLeader{}, channels: newControllerChannels(c.o), applied: &c.loader.applied, image: c.Image, handleLocally: c.Decide}
+	return &forwarder{o: c.o, leader: &knownLeader{}, channels: newControllerChannels(c.o), applied: &c.loader.applied, image: c.Image, handleLocally: c.HandleLocally}
 }
 
 // setLeader directs the broker's requests to the given leader.

@@ -36,7 +36,7 @@ func TestVoterChangeDoesNotBlockOnFailedReplica(t *testing.T) {
 		batches := make(chan proposal, 1)
 		batches <- proposal{epoch: 5}
 		a := &activeController{
-			o: testOptions(t, nil), epoch: 6, proposals: batches, proposalPermit: permit, failed: failed, proposed: metadata.NewReplay(metadata.Empty("")),
+			o: testOptions(t, nil), epoch: 6, proposals: batches, proposalPermit: permit, failed: failed, proposed: metadata.NewReplayer(metadata.Empty("")),
 		}
 		go func() {
 			done <- a.proposeControlRecords([]metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: 1}})
@@ -54,7 +54,7 @@ func TestPeerIsUnreachableWhenAnotherNodeHasItsAddress(t *testing.T) {
 		leader, other := newVoter(2, metadata.UUID{2}, nil), &Controller{o: testOptions(t, nil), replica: &replica{}}
 		w := &pipeServer{t: t, envelope: func(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
 			resp := kmsg.NewPtrEnvelopeResponse()
-			resp.ResponseData, _ = other.Hear(t.Context(), r.RequestData)
+			resp.ResponseData, _ = other.HandlePeerMessage(t.Context(), r.RequestData)
 			return resp
 		}}
 		w.setController(other)
@@ -80,7 +80,7 @@ func TestControllerIgnoresMessagesForOldDirectoryID(t *testing.T) {
 	send := func(from, to uint64) error {
 		content, err := proto.Marshal(&raftpb.Message{From: new(from), To: new(to)})
 		require.NoError(t, err)
-		_, err = c.Hear(t.Context(), append([]byte{0, 0, peerMsgRaft}, content...))
+		_, err = c.HandlePeerMessage(t.Context(), append([]byte{0, 0, peerMsgRaft}, content...))
 		return err
 	}
 	require.NoError(t, send(raftID(2, leader.VoterDirectoryID), raftID(o.NodeID, metadata.UUID{99})))

@@ -20,7 +20,7 @@ import (
 type metadataLoader struct {
 	log        metadataLog
 	publisher  *metadata.Publisher
-	replay     *metadata.Replay
+	replay     *metadata.Replayer
 	nextOffset int64 // first offset not yet applied
 	// sawRecords is true if the log has metadata records or a snapshot with a positive end offset.
 	sawRecords  bool
@@ -37,7 +37,7 @@ type metadataLoader struct {
 
 func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *metadataLoader {
 	return &metadataLoader{
-		log: log, publisher: metadata.NewPublisher(image), replay: metadata.NewReplay(image), nextOffset: from, sawRecords: from > 0,
+		log: log, publisher: metadata.NewPublisher(image), replay: metadata.NewReplayer(image), nextOffset: from, sawRecords: from > 0,
 		committed: newWatermark(0), finished: make(chan struct{}), calls: make(chan func()), stopped: make(chan struct{}),
 	}
 }
@@ -87,13 +87,13 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 		if err != nil {
 			return err
 		}
-		a.replay.Control(controls)
+		a.replay.ApplyControl(controls)
 	}
 	records, err := decodeRecords(batch)
 	if err != nil {
 		return err
 	}
-	image, delta, err := a.replay.Batch(records, position)
+	image, delta, err := a.replay.ApplyBatch(records, position)
 	if err != nil {
 		return err
 	}
@@ -165,8 +165,8 @@ func (a *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, trun
 		if err = truncateLog(); err != nil {
 			return
 		}
-		delta := metadata.Between(a.replay.Image(), image)
-		a.replay, a.nextOffset, a.sawRecords = metadata.NewReplay(image), id.EndOffset, true
+		delta := metadata.Diff(a.replay.Image(), image)
+		a.replay, a.nextOffset, a.sawRecords = metadata.NewReplayer(image), id.EndOffset, true
 		a.publisher.Publish(image, delta)
 		a.applied.advanceToSnapshot(a.nextOffset, id.Epoch)
 	})

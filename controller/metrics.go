@@ -41,7 +41,7 @@ func (r raftRole) String() string {
 }
 
 // Metrics is a snapshot of a controller's gauges and of its counters since startup.
-type Counts struct {
+type Metrics struct {
 	HighWatermark, LogEndOffset int64  // offsets in the metadata log
 	Role                        string // Apache Kafka's state name, such as "leader" or "follower"
 	// Node ID voted for in the current epoch; -1 if none or if following a leader.
@@ -52,22 +52,22 @@ type Counts struct {
 	Appended, Fetched int64
 	// Commits counts the batches committed as leader. TotalCommitLatency is the sum of their
 	// latencies.
-	Commits    int64
-	Committing time.Duration
-	Election   time.Duration // duration of the last election in which this node campaigned
+	Commits            int64
+	TotalCommitLatency time.Duration
+	ElectionLatency    time.Duration // duration of the last election in which this node campaigned
 
 	UncleanElections int64 // unclean partition leader elections performed by this controller
 	Errors           int64 // panics in event processing and fatal quorum errors
 }
 
 // Metrics returns the current metrics. It is safe for concurrent use.
-func (c *Controller) Counts() Counts {
+func (c *Controller) Metrics() Metrics {
 	n := &c.replica.metrics
 	hw, _ := c.loader.committed.get()
-	return Counts{
+	return Metrics{
 		HighWatermark: hw, LogEndOffset: c.replica.log.LogEndOffset(), Role: raftRole(n.role.Load()).String(), Vote: n.vote.Load(),
 		Appended: n.appended.Load(), Fetched: n.fetched.Load(),
-		Commits: n.commits.Load(), Committing: time.Duration(n.commitNanos.Load()), Election: time.Duration(n.electionNanos.Load()),
+		Commits: n.commits.Load(), TotalCommitLatency: time.Duration(n.commitNanos.Load()), ElectionLatency: time.Duration(n.electionNanos.Load()),
 		UncleanElections: n.uncleanElections.Load(), Errors: n.errors.Load(),
 	}
 }

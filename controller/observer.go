@@ -89,7 +89,7 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 	}
 	ob := &Observer{
 		o: o, servers: servers, log: log, dir: dir, state: inspection.state, loader: newMetadataLoader(log, inspection.image, inspection.snapshot.id.EndOffset),
-		client: protocol.Client{ID: "raft-client-" + strconv.Itoa(int(o.NodeID)), AskVersions: true, Dial: o.dialController()}, stopped: make(chan struct{}),
+		client: protocol.Client{ID: "raft-client-" + strconv.Itoa(int(o.NodeID)), NegotiateVersions: true, Dial: o.dialController()}, stopped: make(chan struct{}),
 	}
 	ob.forwarder = &forwarder{o: o, leader: &ob.leader, channels: newControllerChannels(o), applied: &ob.loader.applied, image: ob.Image}
 	ob.state.version, ob.catchUpOffset = 1, make(chan int64, 1)

@@ -121,7 +121,7 @@ func requireObserverCatchesUp(t *testing.T, c *Controller, ob *Observer) {
 	t.Helper()
 	require.Eventually(t, func() bool { return ob.Image().Offset >= c.Image().Offset }, 10*time.Second, time.Millisecond)
 	require.Equal(t, imageRecords(c.Image()), imageRecords(ob.Image()))
-	require.Equal(t, c.Image().Quorum(), ob.Image().Quorum())
+	require.Equal(t, c.Image().QuorumRecords(), ob.Image().QuorumRecords())
 }
 
 func TestObserverReplicatesMetadataAcrossRestarts(t *testing.T) {
@@ -254,7 +254,7 @@ func TestFetchSnapshotRejectsCorruptSnapshot(t *testing.T) {
 	c = openController(t, o)
 	w.setController(c)
 	id := *c.replica.snapshots.latest.Load()
-	client := protocol.Client{Address: "controller:9093", Dial: w.dial, AskVersions: true}
+	client := protocol.Client{Address: "controller:9093", Dial: w.dial, NegotiateVersions: true}
 	defer client.Close()
 	_, err := fetchSnapshot(t.Context(), &client, o, c.replica.leader.Load().epoch, id)
 	require.NoError(t, err)
@@ -348,7 +348,7 @@ func TestForwarderDoesNotRetryRejectedRequest(t *testing.T) {
 	ob := startObserver(t, w, newDataDir(t), nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	_, err := ob.Request(OnBehalfOf(ctx, Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+	_, err := ob.Request(OnBehalfOf(ctx, ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
 	require.ErrorIs(t, err, kerr.UnsupportedVersion)
 	require.NotErrorIs(t, err, ErrTimedOut)
 	require.NoError(t, ob.Close())
@@ -381,13 +381,13 @@ func TestSlowForwardedRequestDoesNotBlockOthers(t *testing.T) {
 	const creations = maxInflightForwarded - 1
 	for range creations {
 		go func() {
-			_, err := ob.Request(OnBehalfOf(t.Context(), Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+			_, err := ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
 			created <- err
 		}()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	_, err := ob.Request(OnBehalfOf(ctx, Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrIncrementalAlterConfigsRequest())
+	_, err := ob.Request(OnBehalfOf(ctx, ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrIncrementalAlterConfigsRequest())
 	require.NoError(t, err)
 	close(slow)
 	for range creations {
@@ -413,10 +413,10 @@ func TestForwarderRetriesOnNotController(t *testing.T) {
 	startBroker1(t, c)
 	w.setController(c)
 	ob := startObserver(t, w, newDataDir(t), nil)
-	_, err := ob.Request(OnBehalfOf(t.Context(), Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+	_, err := ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
 	require.NoError(t, err)
 	require.Equal(t, int32(2), attempts.Load())
-	_, err = ob.Request(OnBehalfOf(t.Context(), Asker{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+	_, err = ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
 	require.ErrorIs(t, err, kerr.UnknownServerError, "clients must see inter-node errors as UNKNOWN_SERVER_ERROR")
 	require.Equal(t, int32(3), attempts.Load())
 	require.NoError(t, ob.Close())
@@ -470,21 +470,21 @@ func TestObserverRediscoversLeaderInSameEpoch(t *testing.T) {
 	o := testOptions(t, newDataDir(t))
 	o.NodeID = 5
 	for range 2 {
-		s, err := ObserveSteps(o, []string{"one:9093"}, nil)
+		s, err := OpenObserverSimDriver(o, []string{"one:9093"}, nil)
 		require.NoError(t, err)
 		for range 2 {
-			to, _ := s.Request()
+			to, _ := s.NextFetch()
 			require.Equal(t, "one:9093", to)
 			p := kmsg.NewFetchResponseTopicPartition()
 			p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = kerr.NotLeaderForPartition.Code, 2, 7
 			resp := kmsg.NewPtrFetchResponse()
 			resp.Brokers = []kmsg.FetchResponseBroker{{NodeID: 2, Host: "two", Port: 9093}}
 			resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
-			_, err = s.Answer(resp, nil)
+			_, err = s.HandleFetchResponse(resp, nil)
 			require.NoError(t, err)
-			to, _ = s.Request()
+			to, _ = s.NextFetch()
 			require.Equal(t, "two:9093", to)
-			_, err = s.Answer(nil, io.EOF)
+			_, err = s.HandleFetchResponse(nil, io.EOF)
 			require.NoError(t, err)
 		}
 		require.NoError(t, s.ob.log.Close())

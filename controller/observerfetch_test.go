@@ -46,7 +46,7 @@ func TestMetadataFetchBoundsMemoryForUnregisteredClients(t *testing.T) {
 		require.Zero(t, c.Fetch(t.Context(), fetch, "").Topics[0].Partitions[0].ErrorCode)
 		conn, closeConn := context.WithCancel(t.Context())
 		defer closeConn()
-		c.Heard(conn, 1000+id, 1)
+		c.WatchHeartbeatConn(conn, 1000+id, 1)
 	}
 	require.Empty(t, c.fetchServer.replicas.nodes, "unregistered brokers must not be tracked")
 	require.Empty(t, c.exitDetector.conns)

@@ -11,7 +11,7 @@ import (
 )
 
 // ObserverSimDriver runs an Observer without goroutines, for deterministic simulation.
-type ObserverSteps struct {
+type ObserverSimDriver struct {
 	ob            *Observer
 	nextServer    int // index of the next bootstrap server
 	catchUpOffset <-chan int64
@@ -20,18 +20,18 @@ type ObserverSteps struct {
 
 // OpenObserverSimDriver opens a broker's metadata log. The image is stale until CaughtUp returns
 // true. syncRequest performs FetchSnapshot requests.
-func ObserveSteps(o Options, servers []string, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error)) (*ObserverSteps, error) {
+func OpenObserverSimDriver(o Options, servers []string, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error)) (*ObserverSimDriver, error) {
 	o.syncRequest = syncRequest
 	ob, err := newObserver(context.Background(), o, servers)
 	if err != nil {
 		return nil, err
 	}
 	ob.loader.synchronous = true
-	return &ObserverSteps{ob: ob, catchUpOffset: ob.catchUpOffset, targetOffset: -1}, nil
+	return &ObserverSimDriver{ob: ob, catchUpOffset: ob.catchUpOffset, targetOffset: -1}, nil
 }
 
 // NextFetch returns the next metadata fetch request and its destination address.
-func (s *ObserverSteps) Request() (to string, req *kmsg.FetchRequest) {
+func (s *ObserverSimDriver) NextFetch() (to string, req *kmsg.FetchRequest) {
 	if s.ob.client.Address == "" {
 		s.ob.client.Address = s.ob.servers[s.nextServer%len(s.ob.servers)]
 		s.nextServer++
@@ -41,7 +41,7 @@ func (s *ObserverSteps) Request() (to string, req *kmsg.FetchRequest) {
 
 // HandleFetchResponse processes the response or transport error of the last fetch and publishes new
 // records. It returns the backoff before the next fetch. An error is fatal.
-func (s *ObserverSteps) Answer(resp kmsg.Response, cause error) (backoff time.Duration, err error) {
+func (s *ObserverSimDriver) HandleFetchResponse(resp kmsg.Response, cause error) (backoff time.Duration, err error) {
 	if backoff, err = s.ob.handleFetchResponse(s.ob.ctx, resp, cause); err != nil {
 		return backoff, err
 	}
@@ -60,31 +60,31 @@ func (s *ObserverSteps) Answer(resp kmsg.Response, cause error) (backoff time.Du
 }
 
 // LeaderAddress returns the active controller's address, or "" if it is unknown.
-func (s *ObserverSteps) Active() string {
+func (s *ObserverSimDriver) LeaderAddress() string {
 	address, _ := s.ob.leader.get()
 	return address
 }
 
 // HighWatermark returns the high watermark of the local metadata log.
-func (s *ObserverSteps) Committed() int64 {
+func (s *ObserverSimDriver) HighWatermark() int64 {
 	end, _ := s.ob.loader.committed.get()
 	return end
 }
 
 // Batches visits the batches of the local metadata log. See [SimDriver.Batches].
-func (s *ObserverSteps) Batches(from, to int64, visit func(protocol.Batch) error) (start int64, err error) {
+func (s *ObserverSimDriver) Batches(from, to int64, visit func(protocol.Batch) error) (start int64, err error) {
 	return visitBatches(s.ob.log, from, to, visit)
 }
 
 // CaughtUp reports whether the image has reached the leader's high watermark at first contact.
-func (s *ObserverSteps) Complete() bool {
+func (s *ObserverSimDriver) CaughtUp() bool {
 	return s.targetOffset >= 0 && s.ob.loader.nextOffset >= s.targetOffset
 }
 
 // Image returns the latest committed metadata image.
-func (s *ObserverSteps) Image() *metadata.Image { return s.ob.Image() }
+func (s *ObserverSimDriver) Image() *metadata.Image { return s.ob.Image() }
 
 // Subscribe adds a metadata subscriber. See [Controller.Subscribe].
-func (s *ObserverSteps) Subscribe(name string, to metadata.Subscriber) {
+func (s *ObserverSimDriver) Subscribe(name string, to metadata.Subscriber) {
 	s.ob.loader.publisher.Subscribe(name, to)
 }

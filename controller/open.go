@@ -62,7 +62,7 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 		}
 	}
 	inspection.image.ClusterID = o.ClusterID
-	disk := &progressFS{FS: o.FS, clock: clock.Steady(o.Clock)}
+	disk := &progressFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock)}
 	o.FS = disk
 	dir, err := makeLogDir(o)
 	if err != nil {
@@ -201,7 +201,7 @@ func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 // must not run concurrently.
 func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct{}) *activeController {
 	proposed := *c.loader.replay
-	monotonic := clock.Steady(c.o.Clock)
+	monotonic := clock.WithoutOffset(c.o.Clock)
 	heartbeats := fsm.NewHeartbeatManager(proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), monotonic.Now())
 	heartbeats.FetchOffset = func(id int32) int64 {
 		if id == c.o.NodeID {
@@ -229,10 +229,10 @@ func (c *Controller) processActivationEvent(a *activeController) <-chan error {
 // transaction that its predecessor left open, and the bootstrap records if the log lacks them.
 func (c *Controller) activationRecords() []metadata.Record {
 	switch {
-	case c.loader.replay.Open() && len(c.Image().Features()) == 0:
+	case c.loader.replay.InTransaction() && len(c.Image().Features()) == 0:
 		// The bootstrap transaction was interrupted.
 		return append([]metadata.Record{&metadata.AbortTransactionRecord{}}, c.bootstrap...)
-	case c.loader.replay.Open():
+	case c.loader.replay.InTransaction():
 		return []metadata.Record{&metadata.AbortTransactionRecord{}}
 	case !c.loader.sawRecords:
 		return c.bootstrap

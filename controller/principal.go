@@ -10,14 +10,14 @@ import (
 
 // ForwardedPrincipal identifies the client on whose behalf a broker sends a request (KIP-590). A
 // remote controller authorizes the request against it.
-type Asker struct {
-	Principal string // for example "User:alice"
-	Host      string // client's IP address
-	ClientID  string
-	ByToken   bool // the client authenticated with a delegation token
+type ForwardedPrincipal struct {
+	Principal          string // for example "User:alice"
+	Host               string // client's IP address
+	ClientID           string
+	TokenAuthenticated bool // the client authenticated with a delegation token
 	// ChargeMutations is called on the active controller before partitions are created or deleted.
 	// It returns false if the client's controller mutation quota is exceeded. Nil means no quota.
-	Spend func(partitions int) bool
+	ChargeMutations func(partitions int) bool
 	// tokenID identifies the delegation token whose HMAC is in the request. It is empty if there is
 	// none.
 	tokenID string
@@ -27,12 +27,12 @@ type forwardedPrincipalKey struct{}
 
 // OnBehalfOf returns a context that marks requests as forwarded for client. Without it, a request
 // is the broker's own.
-func OnBehalfOf(ctx context.Context, client Asker) context.Context {
+func OnBehalfOf(ctx context.Context, client ForwardedPrincipal) context.Context {
 	return context.WithValue(ctx, forwardedPrincipalKey{}, client)
 }
 
 // address returns the client's IP address in the Envelope encoding.
-func (c Asker) address() []byte {
+func (c ForwardedPrincipal) address() []byte {
 	ip, err := netip.ParseAddr(c.Host)
 	if err != nil {
 		return []byte{127, 0, 0, 1} // In-memory test connections have no IP address.

@@ -18,6 +18,6 @@ func TestPrincipalEncodingMatchesKafka(t *testing.T) {
 		_, _, ok := ParsePrincipal([]byte(bad))
 		require.False(t, ok, "%q", bad)
 	}
-	require.Equal(t, []byte{10, 0, 0, 1}, Asker{Host: "10.0.0.1"}.address())
-	require.Len(t, Asker{Host: "0:0:0:0:0:0:0:1"}.address(), 16)
+	require.Equal(t, []byte{10, 0, 0, 1}, ForwardedPrincipal{Host: "10.0.0.1"}.address())
+	require.Len(t, ForwardedPrincipal{Host: "0:0:0:0:0:0:0:1"}.address(), 16)
 }

@@ -306,11 +306,11 @@ func (q *quorum) saveState(rd raft.Ready) error {
 	if next.equal(q.state) {
 		return nil
 	}
-	start := clock.Steady(q.clock).Now()
+	start := clock.WithoutOffset(q.clock).Now()
 	if err := next.write(q.fs, q.dir); err != nil {
 		return err
 	}
-	q.state, q.stateWriteLatency = next, clock.Steady(q.clock).Now().Sub(start)
+	q.state, q.stateWriteLatency = next, clock.WithoutOffset(q.clock).Now().Sub(start)
 	return nil
 }
 

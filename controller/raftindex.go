@@ -37,7 +37,7 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 func (f *Inspection) discardMetadata(ctx context.Context, o Options, dir string) error {
 	o.Logger.Info("broker-only node became a controller; fetching the metadata log again")
 	now := o.Clock.Now().UnixMilli()
-	content, err := (&snapshot{lastTimestamp: now, controls: f.image.Quorum(), metadataVersion: f.image.MetadataVersion()}).encode(now)
+	content, err := (&snapshot{lastTimestamp: now, controls: f.image.QuorumRecords(), metadataVersion: f.image.MetadataVersion()}).encode(now)
 	if err != nil {
 		return err
 	}

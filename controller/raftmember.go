@@ -179,7 +179,7 @@ func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
 		return false
 	}
 	// Automatically bootstrapped voters never reuse a directory ID.
-	return len(r.o.Initial) > 0 || !config.HasStaticVoters(r.o.Config)
+	return len(r.o.InitialVoters) > 0 || !config.HasStaticVoters(r.o.Config)
 }
 
 // isValidMessage reports whether a correct peer could have sent m. etcd raft panics on some invalid
@@ -342,7 +342,7 @@ func (r *replica) startSnapshotFetch(m *raftpb.Message) {
 	}
 	r.fetchingSnapshot = true
 	r.o.runAsync(func() {
-		client := protocol.Client{ID: "raft-client", Address: voterAddress(leader), Dial: r.o.dialController(), AskVersions: true}
+		client := protocol.Client{ID: "raft-client", Address: voterAddress(leader), Dial: r.o.dialController(), NegotiateVersions: true}
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(r.peers.ctx, time.Minute)
 		defer cancel()
@@ -383,7 +383,7 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
 	id, _ := parseSnapshotName(string(s.GetData()), "")
 	index, term := s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()
-	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.o.FS, r.dir, id, raftIndexFile{Index: index, TakesOver: true}, r.fetchedSnapshot))
+	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.o.FS, r.dir, id, raftIndexFile{Index: index, ReplacesLog: true}, r.fetchedSnapshot))
 	if err == nil {
 		err = r.snapshots.install(r.loader, id)
 	}
@@ -393,7 +393,7 @@ func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	r.store.resetToSnapshot(index, term, r.loader.publisher.Image().Quorum())
+	r.store.resetToSnapshot(index, term, r.loader.publisher.Image().QuorumRecords())
 	r.quorum.committedTerm = term
 	r.loader.committed.advance(id.EndOffset)
 	return nil

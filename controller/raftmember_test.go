@@ -140,7 +140,7 @@ func TestVoterRecoversFromCrashDuringSnapshotInstall(t *testing.T) {
 	id := snapshotID{EndOffset: inspection.endOffset + 1000, Epoch: 3}
 	content, err := (&snapshot{id: id, metadataVersion: 33}).encode(0)
 	require.NoError(t, err)
-	require.NoError(t, writeSnapshot(mem, logDir, id, raftIndexFile{Index: 1000, TakesOver: true}, content))
+	require.NoError(t, writeSnapshot(mem, logDir, id, raftIndexFile{Index: 1000, ReplacesLog: true}, content))
 	armed = true
 	require.NoError(t, store.log.TruncateFullyAndStartAt(id.EndOffset))
 	require.Greater(t, len(crashed), 5)
@@ -179,7 +179,7 @@ func TestVoterKeepsAppendsAfterInterruptedSnapshotInstall(t *testing.T) {
 	id := snapshotID{EndOffset: inspection.endOffset + 1000, Epoch: 3}
 	content, err := (&snapshot{id: id, metadataVersion: 33, records: fsm.DefaultFeatures()}).encode(0)
 	require.NoError(t, err)
-	require.NoError(t, writeSnapshot(fsys, logDir, id, raftIndexFile{Index: 1000, TakesOver: true}, content))
+	require.NoError(t, writeSnapshot(fsys, logDir, id, raftIndexFile{Index: 1000, ReplacesLog: true}, content))
 	c := openController(t, testOptions(t, fsys))
 	requireTopicSurvivesRestart(t, fsys, c, "promised")
 }
@@ -362,12 +362,12 @@ func TestInitialVoterWithEmptyLogVotesOnlyInNewCluster(t *testing.T) {
 		votes        bool
 	}{"empty": {0, 0, true}, "leaders that committed nothing": {2, 2, true}, "metadata": {3, 2, false}} {
 		o := testOptions(t, newDataDir(t))
-		o.Initial = voterSet{newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil)}
+		o.InitialVoters = voterSet{newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil)}
 		inspection, err := Inspect(o)
 		require.NoError(t, err)
 		require.NoError(t, inspection.Format(o))
-		o.Initial = nil // Only `storage format` receives the initial voters.
-		s, err := JoinSteps(o, rand.New(rand.NewPCG(1, 1)), nil, nil)
+		o.InitialVoters = nil // Only `storage format` receives the initial voters.
+		s, err := JoinSimDriver(o, rand.New(rand.NewPCG(1, 1)), nil, nil)
 		require.NoError(t, err)
 		candidate := raftID(2, metadata.UUID{8})
 		require.NoError(t, s.replica.stepMessages([]*raftpb.Message{{

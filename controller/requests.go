@@ -24,12 +24,12 @@ func (c *Controller) Request(ctx context.Context, req kmsg.Request) (kmsg.Respon
 	if c.forwarder != nil {
 		return c.forwarder.request(ctx, req)
 	}
-	return c.Decide(ctx, req)
+	return c.HandleLocally(ctx, req)
 }
 
 // HandleLocally is like Request but never forwards, for nodes that locate the active controller
 // themselves. It returns kerr.NotController if this node is not active.
-func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if c.replica.stalled() {
 		return nil, errNotLeader
 	}
@@ -59,7 +59,7 @@ func (c *Controller) Decide(ctx context.Context, req kmsg.Request) (kmsg.Respons
 		return nil, fmt.Errorf("%w: %s is not a controller API", kerr.InvalidRequest, kmsg.Key(req.Key()).Name())
 	}
 	var resp kmsg.Response
-	principal, _ := ctx.Value(forwardedPrincipalKey{}).(Asker)
+	principal, _ := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal)
 	principal.tokenID = c.findTokenID(req)
 	if err := c.submit(ctx, c.newWriteEvent(r, req, principal, &resp), clientTimeout(req)); err != nil {
 		return nil, err // The active controller may still own resp.
@@ -79,9 +79,9 @@ func clientTimeout(req kmsg.Request) time.Duration {
 }
 
 // newWriteEvent wraps a request in a writeEvent that sets *resp when it is processed.
-func (c *Controller) newWriteEvent(r *fsm.Rule, req kmsg.Request, principal Asker, resp *kmsg.Response) *writeEvent {
+func (c *Controller) newWriteEvent(r *fsm.Rule, req kmsg.Request, principal ForwardedPrincipal, resp *kmsg.Response) *writeEvent {
 	return &writeEvent{splittable: r.Splittable, skipCommitWait: r.SkipCommitWait, done: make(chan error, 1), generate: func(v fsm.View) (records []metadata.Record, _ error) {
-		v.Caller = fsm.Caller{Principal: principal.Principal, TokenAuthenticated: principal.ByToken, ChargeMutations: principal.Spend, TokenID: principal.tokenID}
+		v.Caller = fsm.Caller{Principal: principal.Principal, TokenAuthenticated: principal.TokenAuthenticated, ChargeMutations: principal.ChargeMutations, TokenID: principal.tokenID}
 		records, *resp = r.Handle(c.stateMachine, v, req)
 		return records, nil
 	}}
@@ -99,7 +99,7 @@ func (c *Controller) findTokenID(req kmsg.Request) string {
 	default:
 		return ""
 	}
-	if token := c.Image().TokenOf(string(config.Get(c.o.Config, config.DelegationTokenSecretKey)), mac); token != nil {
+	if token := c.Image().TokenByHMAC(string(config.Get(c.o.Config, config.DelegationTokenSecretKey)), mac); token != nil {
 		return token.TokenID
 	}
 	return ""

@@ -17,7 +17,7 @@ import (
 
 // SimDriver runs a Controller without goroutines. The caller triggers every step, so devtools/sim
 // can run a whole cluster deterministically from one seed.
-type Steps struct {
+type SimDriver struct {
 	*Controller
 	pending     []pendingRequest
 	activeEpoch *activeEpoch // non-nil while this node leads a multi-voter quorum
@@ -32,7 +32,7 @@ type pendingRequest struct {
 
 // OpenSimDriver opens a single controller for simulation. The state machine's randomness comes from
 // rng.
-func OpenSteps(o Options, rng *rand.Rand) (*Steps, error) {
+func OpenSimDriver(o Options, rng *rand.Rand) (*SimDriver, error) {
 	c, inspection, err := prepareController(context.Background(), o)
 	if err != nil {
 		return nil, err
@@ -40,17 +40,17 @@ func OpenSteps(o Options, rng *rand.Rand) (*Steps, error) {
 	if err := c.becomeSoleLeader(inspection); err != nil {
 		return nil, err
 	}
-	s := &Steps{Controller: c}
+	s := &SimDriver{Controller: c}
 	s.seedStateMachine(rng)
 	c.processActivationEvent(c.active)
-	return s, s.Store()
+	return s, s.Flush()
 }
 
 // JoinSimDriver opens one of the controllers in controller.quorum.voters for simulation. directory
 // returns each voter's directory ID, and syncRequest performs FetchSnapshot requests.
-func JoinSteps(
+func JoinSimDriver(
 	o Options, rng *rand.Rand, directory func(node int32) metadata.UUID, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
-) (*Steps, error) {
+) (*SimDriver, error) {
 	o.syncRequest = syncRequest
 	c, inspection, err := prepareController(context.Background(), o)
 	if err != nil {
@@ -75,12 +75,12 @@ func JoinSteps(
 		return nil, err
 	}
 	c.replica.discovery.inProgress = true // Disable discovery, because all peers are known.
-	s := &Steps{Controller: c}
+	s := &SimDriver{Controller: c}
 	s.seedStateMachine(rng)
 	return s, s.Advance()
 }
 
-func (s *Steps) seedStateMachine(rng *rand.Rand) {
+func (s *SimDriver) seedStateMachine(rng *rand.Rand) {
 	newID := func() (id metadata.UUID) {
 		for i := range id {
 			id[i] = byte(1 + rng.IntN(255))
@@ -91,19 +91,19 @@ func (s *Steps) seedStateMachine(rng *rand.Rand) {
 }
 
 // Tick advances the raft clock of a multi-voter controller. Call it once per TickInterval.
-func (s *Steps) Tick() error { return errors.Join(s.replica.tick(), s.Advance()) }
+func (s *SimDriver) Tick() error { return errors.Join(s.replica.tick(), s.Advance()) }
 
 // TickInterval is the duration of one raft tick.
-const TickEvery = tickInterval
+const TickInterval = tickInterval
 
 // PeerMessage is an encoded batch of raft messages for another controller.
-type Saying struct {
+type PeerMessage struct {
 	To      string // recipient's host:port
 	Content []byte
 }
 
 // DrainMessages returns the outgoing messages queued since the last call, sorted by recipient.
-func (s *Steps) Said() (all []Saying) {
+func (s *SimDriver) DrainMessages() (all []PeerMessage) {
 	if s.replica.raftMember == nil {
 		return nil
 	}
@@ -114,15 +114,15 @@ func (s *Steps) Said() (all []Saying) {
 			continue
 		}
 		if content, err := s.replica.peers.encodeQueued(to); err == nil {
-			all = append(all, Saying{To: to.client.Address, Content: content})
+			all = append(all, PeerMessage{To: to.client.Address, Content: content})
 		}
 	}
-	slices.SortFunc(all, func(a, b Saying) int { return cmp.Compare(a.To, b.To) })
+	slices.SortFunc(all, func(a, b PeerMessage) int { return cmp.Compare(a.To, b.To) })
 	return all
 }
 
 // Deliver processes the content of a PeerMessage. Messages from unknown senders are dropped.
-func (s *Steps) Hear(content []byte) error {
+func (s *SimDriver) Deliver(content []byte) error {
 	if err := s.handleRaftMessages(context.Background(), content); err != nil {
 		return nil //nolint:nilerr // an invalid peer message is not fatal
 	}
@@ -130,7 +130,7 @@ func (s *Steps) Hear(content []byte) error {
 }
 
 // NotifyVoterExit reports that another controller's process has exited.
-func (s *Steps) Bereave(node int32) error {
+func (s *SimDriver) NotifyVoterExit(node int32) error {
 	if v := s.replica.members.Load().byNodeID(node); v != nil {
 		return errors.Join(s.replica.onVoterExit(raftID(v.VoterID, v.VoterDirectoryID)), s.Advance())
 	}
@@ -138,10 +138,12 @@ func (s *Steps) Bereave(node int32) error {
 }
 
 // TransferLeadership starts a leadership transfer to another voter.
-func (s *Steps) HandOver() error { return errors.Join(s.replica.transferLeadership(), s.Advance()) }
+func (s *SimDriver) TransferLeadership() error {
+	return errors.Join(s.replica.transferLeadership(), s.Advance())
+}
 
 // Advance runs all pending work of a multi-voter controller in place of its goroutines.
-func (s *Steps) Advance() error {
+func (s *SimDriver) Advance() error {
 	r := s.replica
 	if r.raftMember == nil {
 		return nil
@@ -168,13 +170,13 @@ func (s *Steps) Advance() error {
 	}
 }
 
-func (s *Steps) applyCommitted() error {
+func (s *SimDriver) applyCommitted() error {
 	end, _ := s.loader.committed.get()
 	return s.loader.apply(end)
 }
 
 // updateLeadership activates or deactivates the controller, as Controller.runActive does.
-func (s *Steps) updateLeadership() {
+func (s *SimDriver) updateLeadership() {
 	select {
 	case t := <-s.replica.activations:
 		s.activeEpoch, s.active = &t, nil
@@ -195,22 +197,22 @@ func (s *Steps) updateLeadership() {
 }
 
 // QuorumStatus is one controller's view of the quorum.
-type Standing struct {
+type QuorumStatus struct {
 	Leader, Epoch int32 // quorum leader (-1 if unknown) and leader epoch
-	Decides       bool  // this node is the active controller
-	Committed     int64 // high watermark of the local metadata log
+	Active        bool  // this node is the active controller
+	HighWatermark int64 // high watermark of the local metadata log
 }
 
 // QuorumStatus returns the current status. When it changes, waiting metadata fetches should be
 // retried.
-func (s *Steps) Standing() Standing {
+func (s *SimDriver) QuorumStatus() QuorumStatus {
 	l := s.replica.leader.Load()
 	end, _ := s.loader.committed.get()
-	return Standing{Leader: l.id, Epoch: l.epoch, Decides: s.active != nil, Committed: end}
+	return QuorumStatus{Leader: l.id, Epoch: l.epoch, Active: s.active != nil, HighWatermark: end}
 }
 
 // Batches calls visit for each retained batch in [from, to) and returns the log start offset.
-func (s *Steps) Batches(from, to int64, visit func(protocol.Batch) error) (start int64, err error) {
+func (s *SimDriver) Batches(from, to int64, visit func(protocol.Batch) error) (start int64, err error) {
 	return visitBatches(s.replica.log, from, to, visit)
 }
 
@@ -221,18 +223,18 @@ func visitBatches(log metadataLog, from, to int64, visit func(protocol.Batch) er
 
 // Submit processes a request. respond is usually called by a later Flush, and never if the event
 // fails. It is called with nil if this controller is not active.
-func (s *Steps) Ask(req kmsg.Request, respond func(kmsg.Response)) {
+func (s *SimDriver) Submit(req kmsg.Request, respond func(kmsg.Response)) {
 	if s.active == nil {
 		respond(nil)
 		return
 	}
 	a := pendingRequest{resp: new(kmsg.Response), respond: respond}
-	a.event = s.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, Asker{}, a.resp)
+	a.event = s.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, a.resp)
 	s.pending = append(s.pending, a)
 	s.processEvent(a.event)
 }
 
-func (s *Steps) processEvent(event *writeEvent) {
+func (s *SimDriver) processEvent(event *writeEvent) {
 	if s.active != nil {
 		s.active.processEvent(event)
 		s.completeRequests()
@@ -240,7 +242,7 @@ func (s *Steps) processEvent(event *writeEvent) {
 }
 
 // completeRequests responds to the pending requests whose records have been applied.
-func (s *Steps) completeRequests() {
+func (s *SimDriver) completeRequests() {
 	pending := s.pending
 	s.pending = nil
 	for _, a := range pending {
@@ -263,19 +265,19 @@ func canceledContext() context.Context {
 }
 
 // Fetch is a non-blocking version of [Controller.Fetch].
-func (s *Steps) Fetch(req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
+func (s *SimDriver) Fetch(req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
 	return s.fetchServer.fetch(canceledContext(), req, listener)
 }
 
 // CanFlush reports whether there is a pending batch that may be proposed now.
-func (s *Steps) Waiting() bool {
+func (s *SimDriver) CanFlush() bool {
 	return s.active != nil && s.active.pending.events > 0 && len(s.active.proposalPermit) > 0
 }
 
 // Flush proposes and persists the pending batch. A single controller also publishes it. An error is
 // fatal.
-func (s *Steps) Store() error {
-	if s.Waiting() {
+func (s *SimDriver) Flush() error {
+	if s.CanFlush() {
 		<-s.active.proposalPermit
 		s.active.proposePending()
 		if err := s.replica.propose(<-s.replica.proposals); err != nil {
@@ -294,7 +296,7 @@ func (s *Steps) Store() error {
 
 // FenceExpiredBrokers fences the brokers whose sessions have expired. It returns the next session
 // deadline, or the zero time if there is none.
-func (s *Steps) Expire() (next time.Time) {
+func (s *SimDriver) FenceExpiredBrokers() (next time.Time) {
 	if s.active == nil {
 		return next
 	}
@@ -307,12 +309,12 @@ func (s *Steps) Expire() (next time.Time) {
 }
 
 // BalanceLeaders moves partition leadership back to the preferred replicas.
-func (s *Steps) Balance() {
+func (s *SimDriver) BalanceLeaders() {
 	s.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) { return fsm.BalanceLeaders(v), nil }})
 }
 
 // NotifyBrokerDisconnect reports that a broker's connection closed and whether its process exited.
-func (s *Steps) Vanished(id int32, epoch int64, exited bool) {
+func (s *SimDriver) NotifyBrokerDisconnect(id int32, epoch int64, exited bool) {
 	s.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
 		return s.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
 	}})

@@ -86,7 +86,7 @@ func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 		return nil, fmt.Errorf("%w: snapshot %s is incomplete: missing header or footer", protocol.ErrCorrupt, id.name())
 	}
 	indexFile, err := readRaftIndex(fsys, dir, id)
-	s.index, s.replacesLog, s.hasRaftIndex = indexFile.Index, indexFile.TakesOver, err == nil
+	s.index, s.replacesLog, s.hasRaftIndex = indexFile.Index, indexFile.ReplacesLog, err == nil
 	// The end offset is an upper bound for the index, because every entry has at least one record.
 	if errors.Is(err, fs.ErrNotExist) {
 		s.index, err = uint64(id.EndOffset), nil
@@ -189,7 +189,7 @@ type raftIndexFile struct {
 	Index   uint64 `json:"index"`
 	// ReplacesLog marks a snapshot received from the leader until the local log has been truncated.
 	// While it is set, startup ignores any remains of the old log.
-	TakesOver bool `json:"takes_over,omitempty"`
+	ReplacesLog bool `json:"takes_over,omitempty"`
 }
 
 func (f raftIndexFile) write(fsys vfs.FS, dir string, id snapshotID) error {

@@ -177,11 +177,11 @@ func selectLatestLog(o Options) (newest *predecessor, epoch int32, err error) {
 const takeoverEpochGap = 1000
 
 func inspectPredecessor(o Options, path string) (*predecessor, error) {
-	clusterID, node, directory, err := logstore.Owner(o.FS, path)
+	clusterID, node, directory, err := logstore.ReadDirIdentity(o.FS, path)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not the log directory of a controller: %w", path, err)
 	}
-	if first, _, _, err := logstore.Owner(o.FS, o.Predecessors[0]); err != nil || first != clusterID {
+	if first, _, _, err := logstore.ReadDirIdentity(o.FS, o.Predecessors[0]); err != nil || first != clusterID {
 		return nil, errors.Join(err, fmt.Errorf("%s belongs to cluster %s, and %s to cluster %s", o.Predecessors[0], first, path, clusterID))
 	}
 	inspection, err := inspect(o, filepath.Join(path, metadataLogName))

@@ -84,7 +84,7 @@ func TestTakeoverUsesLatestLogOfStoppedQuorum(t *testing.T) {
 	_, f, err = runTakeover(t, fsys, "/old/a", "/old/b")
 	require.NoError(t, err)
 	require.EqualValues(t, 1003, f.state.leaderEpoch, "the epoch must also exceed that of the omitted controller")
-	clusterID, node, _, err := logstore.Owner(fsys, "/old/b")
+	clusterID, node, _, err := logstore.ReadDirIdentity(fsys, "/old/b")
 	require.NoError(t, err)
 	require.Equal(t, kafkaClusterID, clusterID)
 	require.EqualValues(t, 101, node)

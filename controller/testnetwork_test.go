@@ -134,7 +134,7 @@ func (n *testNetwork) startQuorum(overrides map[string]string) (hosts []*testHos
 	}
 	for _, h := range hosts {
 		if !config.HasStaticVoters(h.options.Config) {
-			h.options.Initial = initial
+			h.options.InitialVoters = initial
 		}
 		n.start(h)
 	}
@@ -171,7 +171,7 @@ func (n *testNetwork) dial(from *testHost, address string) (net.Conn, error) {
 			return resp
 		}
 		time.Sleep(n.roundTrip / 2)
-		resp.ResponseData, _ = c.Hear(conn, req.RequestData)
+		resp.ResponseData, _ = c.HandlePeerMessage(conn, req.RequestData)
 		time.Sleep(n.roundTrip / 2)
 		return resp
 	}}

@@ -71,7 +71,7 @@ func TestFailoverWaitsForFetchTimeoutUnlessLeaderExits(t *testing.T) {
 		"hung disk": {func(h *testHost) {
 			h.fsyncLatency.Store(int64(6 * fetchTimeout))
 			c := h.controller.Load()
-			go func() { _, _ = c.Decide(h.process, registrationAt(c, 10, "broker")) }()
+			go func() { _, _ = c.HandleLocally(h.process, registrationAt(c, 10, "broker")) }()
 		}, fetchTimeout, 5 * fetchTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -46,7 +46,7 @@ const maxSendQueueBytes = 4 << 20
 const unreachableWarnDelay = 5 * time.Second
 
 // IsPeerMessage reports whether an Envelope's request data is a message between controllers.
-func FromPeer(request []byte) bool {
+func IsPeerMessage(request []byte) bool {
 	return len(request) >= peerHeaderSize && binary.BigEndian.Uint16(request) == peerAPIKey
 }
 

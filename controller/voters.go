@@ -66,7 +66,7 @@ func InitialVoters(value string, v *config.Values) ([]metadata.KRaftVoter, error
 
 // VoterDirectoryID returns the directory ID of the voter with the given node ID, or the zero UUID
 // if there is none.
-func DirectoryOf(all []metadata.KRaftVoter, id int32) (directory metadata.UUID) {
+func VoterDirectoryID(all []metadata.KRaftVoter, id int32) (directory metadata.UUID) {
 	if v := voterSet(all).byNodeID(id); v != nil {
 		directory = v.VoterDirectoryID
 	}

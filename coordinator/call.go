@@ -20,7 +20,7 @@ var (
 
 // IsRetriable reports whether err is a coordinator runtime error, after which the same request may
 // succeed on this or the next coordinator.
-func Passes(err error) bool {
+func IsRetriable(err error) bool {
 	for _, retriable := range []error{ErrNotCoordinator, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed} {
 		if errors.Is(err, retriable) {
 			return true
@@ -39,7 +39,7 @@ type Call struct {
 func newCall() *Call { return &Call{done: make(chan struct{})} }
 
 // CompletedCall returns a Call that has already completed with the given response or error.
-func Answered(resp any, err error) *Call {
+func CompletedCall(resp any, err error) *Call {
 	c := newCall()
 	c.finish(resp, err)
 	return c
@@ -66,7 +66,7 @@ func (c *Call) Wait(ctx context.Context) (any, error) {
 }
 
 // Poll returns the result without blocking. ready is false if the call is still pending.
-func (c *Call) Ready() (resp any, err error, ready bool) {
+func (c *Call) Poll() (resp any, err error, ready bool) {
 	select {
 	case <-c.done:
 		return c.resp, c.err, true
@@ -80,8 +80,8 @@ const briefWaitTimeout = time.Millisecond
 
 // WaitBriefly is like Poll but waits up to 1 ms, which is cheaper than starting a goroutine to wait
 // for a fast call.
-func (c *Call) Soon() (resp any, err error, ready bool) {
-	if resp, err, ready = c.Ready(); ready {
+func (c *Call) WaitBriefly() (resp any, err error, ready bool) {
+	if resp, err, ready = c.Poll(); ready {
 		return resp, err, true
 	}
 	timer := time.NewTimer(briefWaitTimeout)

@@ -8,7 +8,7 @@ import (
 
 // FanOutCalls holds the per-shard calls of a request whose items, such as group IDs, span several
 // shards.
-type Asked[T, A any] struct {
+type FanOutCalls[T, A any] struct {
 	parts  []shardCall[T]
 	failed func(T, *kerr.Error) A
 }
@@ -20,7 +20,7 @@ type shardCall[T any] struct {
 }
 
 // FanOutSpec describes how to route items of type T to shards and obtain responses of type A.
-type Asking[S Stopper, T, A any] struct {
+type FanOutSpec[S Stopper, T, A any] struct {
 	Key func(T) string
 	// Call submits items to one shard. The call's response must be an []A with one entry per item.
 	Call func(shard S, items []T) *Call
@@ -30,8 +30,8 @@ type Asking[S Stopper, T, A any] struct {
 
 // FanOut groups items by shard and calls each shard once. Items of partitions that this broker does
 // not lead fail with ErrNotCoordinator.
-func Ask[S Handle[M], M Machine, T, A any](shards *Shards[S, M], items []T, spec Asking[S, T, A]) *Asked[T, A] {
-	calls, partIndex := &Asked[T, A]{failed: spec.Failed}, map[int32]int{}
+func FanOut[S Handle[M], M Machine, T, A any](shards *Shards[S, M], items []T, spec FanOutSpec[S, T, A]) *FanOutCalls[T, A] {
+	calls, partIndex := &FanOutCalls[T, A]{failed: spec.Failed}, map[int32]int{}
 	for i, item := range items {
 		partition := shards.PartitionFor(spec.Key(item))
 		index, known := partIndex[partition]
@@ -45,10 +45,10 @@ func Ask[S Handle[M], M Machine, T, A any](shards *Shards[S, M], items []T, spec
 	}
 	for partition, index := range partIndex {
 		part := &calls.parts[index]
-		if shard, led := shards.Of(partition); led {
+		if shard, led := shards.ForPartition(partition); led {
 			part.call = spec.Call(shard, part.items)
 		} else {
-			part.call = Answered(nil, ErrNotCoordinator)
+			part.call = CompletedCall(nil, ErrNotCoordinator)
 		}
 	}
 	return calls
@@ -56,7 +56,7 @@ func Ask[S Handle[M], M Machine, T, A any](shards *Shards[S, M], items []T, spec
 
 // ForEach waits for the calls and passes each response to visit with the item's request index. It
 // releases responses as it goes, so it can be called only once.
-func (a *Asked[T, A]) Each(ctx context.Context, visit func(index int, resp A)) {
+func (a *FanOutCalls[T, A]) ForEach(ctx context.Context, visit func(index int, resp A)) {
 	for i := range a.parts {
 		part := a.parts[i]
 		a.parts[i] = shardCall[T]{}

@@ -14,17 +14,17 @@ type countingShard struct {
 	calls int
 }
 
-func (*countingShard) Stop() {}
+func (*countingShard) BeginControlledShutdown() {}
 
 func TestFanOutCallsEachShardOnceAndPreservesOrder(t *testing.T) {
 	const partitions, items = 5, 1000
 	shards := NewShards(ShardsOptions[*countingShard]{Partitions: partitions, Start: func(int32, int32) (*countingShard, bool) { return &countingShard{}, true }})
-	shards.Lead([]int32{0, 0, NotLed, 0, 0})
+	shards.UpdateLeadership([]int32{0, 0, NotLeaderEpoch, 0, 0})
 	names := make([]string, items)
 	for i := range names {
 		names[i] = strconv.Itoa(i)
 	}
-	calls := Ask(shards, names, Asking[*countingShard, string, string]{
+	calls := FanOut(shards, names, FanOutSpec[*countingShard, string, string]{
 		Key: func(name string) string { return name },
 		Call: func(shard *countingShard, part []string) *Call {
 			shard.calls++
@@ -32,12 +32,12 @@ func TestFanOutCallsEachShardOnceAndPreservesOrder(t *testing.T) {
 			for i, name := range part {
 				resps[i] = "found " + name
 			}
-			return Answered(resps, nil)
+			return CompletedCall(resps, nil)
 		},
 		Failed: func(name string, e *kerr.Error) string { return e.Message + " " + name },
 	})
 	got := make([]string, items)
-	calls.Each(t.Context(), func(at int, resp string) { got[at] = resp })
+	calls.ForEach(t.Context(), func(at int, resp string) { got[at] = resp })
 	for i, name := range names {
 		want := "found " + name
 		if shards.PartitionFor(name) == 2 {

@@ -11,7 +11,7 @@ import (
 // this shard is the only writer.
 func (s *Shard[M]) load() error {
 	if s.o.Log.LogStartOffset() < s.o.Log.LogEndOffset() {
-		if err := s.o.Log.Admit(); err != nil {
+		if err := s.o.Log.CheckWritable(); err != nil {
 			s.o.Logger.Warn("loading coordinator partition that is not writable", "error", err)
 		}
 	}
@@ -47,7 +47,7 @@ func (s *Shard[M]) load() error {
 	if skipped > 0 {
 		s.o.Logger.Warn("skipped unrecognized records while loading coordinator state", "count", skipped)
 	}
-	if err := s.applyResult(s.machine.Loaded(now), now); err != nil {
+	if err := s.applyResult(s.machine.OnLoaded(now), now); err != nil {
 		return err
 	}
 	if s.builder.Count() > 0 {
@@ -82,7 +82,7 @@ func (s *Shard[M]) replayBatches(b []byte, offset, end int64) (next int64, skipp
 
 func (s *Shard[M]) replayBatch(batch protocol.Batch, from int64) (skipped int, err error) {
 	if batch.IsControl() {
-		marker, ok, err := protocol.MarkerOf(batch)
+		marker, ok, err := protocol.ParseMarker(batch)
 		if err == nil && ok && batch.BaseOffset() >= from {
 			s.machine.ReplayMarker(batch.ProducerID(), marker.Commit)
 		}

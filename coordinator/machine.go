@@ -32,23 +32,23 @@ type Record struct{ Key, Value []byte }
 
 // Reply is the response to a request. The state machine and the caller agree on its type.
 type Reply struct {
-	Token  Token
-	Answer any
+	Token    Token
+	Response any
 }
 
 // LogEvent is a log message with slog attributes, emitted by the shard on behalf of the state
 // machine.
-type Event struct {
+type LogEvent struct {
 	Message string
 	Args    []any
 }
 
 // Result is the output of a state machine step. Its records are appended atomically in one batch,
 // unless they exceed the maximum batch size.
-type Outcome struct {
+type Result struct {
 	Records []Record
 	Replies []Reply
-	Events  []Event
+	Events  []LogEvent
 	// Actions are passed to Options.RunAction, in order, once the records are committed.
 	// Uncommitted actions are dropped when the shard stops; the state machine must recreate them in
 	// OnLoaded.
@@ -65,18 +65,18 @@ type Machine interface {
 	// ReplayMarker commits or aborts a producer's transaction.
 	ReplayMarker(producerID int64, commit bool)
 	// OnLoaded is called once, after the log has been replayed.
-	Loaded(now time.Time) Outcome
+	OnLoaded(now time.Time) Result
 	// Tick processes expired timers.
-	Tick(now time.Time) Outcome
+	Tick(now time.Time) Result
 	// NextDeadline returns when Tick must be called next, or the zero time for never.
-	Wake() time.Time
+	NextDeadline() time.Time
 }
 
 // Log is the leader's view of the partition that stores a shard's state.
 type Log interface {
 	// CheckWritable returns nil if a write can succeed now. Its error is passed to callers
 	// unchanged.
-	Admit() error
+	CheckWritable() error
 	// Append writes one batch and returns the offset of its first record.
 	Append(batch []byte) (firstOffset int64, err error)
 	// CheckProducer validates a transactional batch header or marker against the producer state.

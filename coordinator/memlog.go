@@ -24,7 +24,7 @@ type MemLog struct {
 }
 
 // CheckWritable implements Log.
-func (l *MemLog) Admit() error {
+func (l *MemLog) CheckWritable() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.writableErr
@@ -112,10 +112,10 @@ func (l *MemLog) MaxBatchBytes() int {
 }
 
 // RejectWrites makes CheckWritable return err. A nil error allows writes again.
-func (l *MemLog) RefuseWrites(err error) { l.update(func() { l.writableErr = err }) }
+func (l *MemLog) RejectWrites(err error) { l.update(func() { l.writableErr = err }) }
 
 // SetMaxBatchBytes makes Append fail for batches larger than size.
-func (l *MemLog) LimitBatches(size int) { l.update(func() { l.batchSize = size }) }
+func (l *MemLog) SetMaxBatchBytes(size int) { l.update(func() { l.batchSize = size }) }
 
 // update runs change under the lock and wakes the watchers.
 func (l *MemLog) update(change func()) {

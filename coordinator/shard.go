@@ -43,14 +43,14 @@ type Options[M Machine] struct {
 	LoadBufferBytes int32
 	// RunAction executes a committed action. It runs on the event loop and must not block. It may
 	// be nil if the state machine emits no actions.
-	Act func(action any)
+	RunAction func(action any)
 	// SimDriver, if not nil, runs the event loop instead of a goroutine.
-	Steps Steps
+	SimDriver SimDriver
 }
 
 // Step runs one request on the state machine. The reply must carry the token, in this Result or a
 // later one.
-type Step[M Machine] func(m M, now time.Time, from Token) Outcome
+type Step[M Machine] func(m M, now time.Time, from Token) Result
 
 // Shard runs the state machine of one partition on an event loop. It is safe for concurrent use.
 type Shard[M Machine] struct {
@@ -117,18 +117,18 @@ func Start[M Machine](o Options[M]) *Shard[M] {
 	if o.Log.LogStartOffset() == o.Log.LogEndOffset() {
 		loaded = s.load() == nil
 	}
-	if o.Steps != nil {
-		o.Steps.Started(newSimLoop(s, loaded))
+	if o.SimDriver != nil {
+		o.SimDriver.AddLoop(newSimLoop(s, loaded))
 		return s
 	}
 	go s.run(loaded)
 	return s
 }
 
-// Stop stops the shard and fails pending calls with ErrNotCoordinator.
-func (s *Shard[M]) Stop() {
+// BeginControlledShutdown stops the shard and fails pending calls with ErrNotCoordinator.
+func (s *Shard[M]) BeginControlledShutdown() {
 	close(s.stop)
-	if s.o.Steps == nil {
+	if s.o.SimDriver == nil {
 		<-s.done
 	}
 }
@@ -163,7 +163,7 @@ func (s *Shard[M]) ReadMany(items int, step Step[M]) *Call {
 
 // Notify is like Read for an event that must not be dropped. It bypasses the queue limit and,
 // during loading, waits to run before any later request.
-func (s *Shard[M]) Tell(step Step[M]) *Call {
+func (s *Shard[M]) Notify(step Step[M]) *Call {
 	return s.submit(queuedRequest[M]{step: step, read: true, mustDeliver: true})
 }
 
@@ -178,7 +178,7 @@ func (s *Shard[M]) submit(o queuedRequest[M]) *Call {
 	}
 	if err != nil {
 		s.mu.Unlock()
-		return Answered(nil, err)
+		return CompletedCall(nil, err)
 	}
 	o.call = newCall()
 	s.queue, s.queuedItems = append(s.queue, o), s.queuedItems+o.items
@@ -250,7 +250,7 @@ func (s *Shard[M]) processQueue() (retry bool, err error) {
 	ops := s.queue
 	s.queue, s.queuedItems, s.spare = s.spare[:0], 0, nil
 	s.mu.Unlock()
-	startTime := clock.Steady(s.o.Clock).Now()
+	startTime := clock.WithoutOffset(s.o.Clock).Now()
 	if retry, err = s.runRound(ops); err != nil {
 		return false, err
 	}
@@ -262,7 +262,7 @@ func (s *Shard[M]) processQueue() (retry bool, err error) {
 
 // detectStall starts the expiry grace period if the loop is more than stallThreshold past due.
 func (s *Shard[M]) detectStall(due time.Time) {
-	if clock.Steady(s.o.Clock).Now().Sub(due) > stallThreshold {
+	if clock.WithoutOffset(s.o.Clock).Now().Sub(due) > stallThreshold {
 		s.graceStart = s.o.Clock.Now()
 	}
 }
@@ -271,10 +271,10 @@ func (s *Shard[M]) detectStall(due time.Time) {
 // postponed, because the log is not writable or the grace period is active.
 func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	now := s.o.Clock.Now()
-	tick := isDue(s.machine.Wake(), now)
+	tick := isDue(s.machine.NextDeadline(), now)
 	var writableErr error
 	if len(ops) > 0 || tick {
-		if writableErr = s.o.Log.Admit(); writableErr != nil {
+		if writableErr = s.o.Log.CheckWritable(); writableErr != nil {
 			s.graceStart = now
 		}
 	}
@@ -313,7 +313,7 @@ func isDue(wake, now time.Time) bool { return !wake.IsZero() && !wake.After(now)
 
 // applyResult replays a step's records, adds them to the pending batch and defers its replies and
 // actions.
-func (s *Shard[M]) applyResult(o Outcome, now time.Time) error {
+func (s *Shard[M]) applyResult(o Result, now time.Time) error {
 	if len(o.Records) > 0 {
 		if err := s.stageRecords(o.Records, now.UnixMilli()); err != nil {
 			return err
@@ -325,7 +325,7 @@ func (s *Shard[M]) applyResult(o Outcome, now time.Time) error {
 			continue
 		}
 		delete(s.waiting, r.Token)
-		s.deferred = append(s.deferred, deferredReply{s.endOffset, now.Add(s.o.CommitTimeout), call, r.Answer})
+		s.deferred = append(s.deferred, deferredReply{s.endOffset, now.Add(s.o.CommitTimeout), call, r.Response})
 	}
 	for _, a := range o.Actions {
 		s.actions = append(s.actions, pendingAction{s.endOffset, a})
@@ -375,7 +375,7 @@ func RecordSize(r Record) int { return len(r.Key) + len(r.Value) + recordOverhea
 
 // BatchCapacity returns a function that reports the total RecordSize that currently fits in one
 // batch.
-func RoomForRecords(l Log) func() int {
+func BatchCapacity(l Log) func() int {
 	return func() int { return l.MaxBatchBytes() - protocol.BatchHeaderSize }
 }
 
@@ -408,7 +408,7 @@ func (s *Shard[M]) flush() error {
 func (s *Shard[M]) completeDeferred(now time.Time) {
 	highWatermark := s.o.Log.HighWatermark()
 	for len(s.actions) > 0 && s.actions[0].endOffset <= highWatermark {
-		s.o.Act(s.actions[0].action)
+		s.o.RunAction(s.actions[0].action)
 		s.actions = s.actions[1:]
 	}
 	n := 0
@@ -430,7 +430,7 @@ func (s *Shard[M]) completeDeferred(now time.Time) {
 
 // nextTimeout returns the time until the next deadline, or false if there is none.
 func (s *Shard[M]) nextTimeout(retry bool) (time.Duration, bool) {
-	at := s.machine.Wake()
+	at := s.machine.NextDeadline()
 	if len(s.deferred) > 0 && (at.IsZero() || s.deferred[0].deadline.Before(at)) {
 		at = s.deferred[0].deadline
 	}
@@ -459,7 +459,7 @@ func (s *Shard[M]) waitForWork(retry bool) {
 		}
 		return
 	}
-	defer s.detectStall(clock.Steady(s.o.Clock).Now().Add(wait))
+	defer s.detectStall(clock.WithoutOffset(s.o.Clock).Now().Add(wait))
 	timer := s.o.Clock.NewTimer(wait)
 	defer timer.Stop()
 	select {

@@ -43,33 +43,33 @@ func (c *counterMachine) ReplayMarker(_ int64, commit bool) {
 	}
 }
 
-func (c *counterMachine) Loaded(time.Time) Outcome { c.loaded = true; return Outcome{} }
-func (c *counterMachine) Wake() time.Time          { return c.wake }
+func (c *counterMachine) OnLoaded(time.Time) Result { c.loaded = true; return Result{} }
+func (c *counterMachine) NextDeadline() time.Time   { return c.wake }
 
-func (c *counterMachine) Tick(time.Time) Outcome {
+func (c *counterMachine) Tick(time.Time) Result {
 	c.ticks++
 	c.wake = time.Time{}
-	return Outcome{Records: []Record{{Key: []byte("tick"), Value: []byte{0}}}}
+	return Result{Records: []Record{{Key: []byte("tick"), Value: []byte{0}}}}
 }
 
 // addStep returns a step that adds n and replies with the new total.
 func addStep(n int) Step[*counterMachine] {
-	return func(c *counterMachine, _ time.Time, from Token) Outcome {
-		return Outcome{
+	return func(c *counterMachine, _ time.Time, from Token) Result {
+		return Result{
 			Records: []Record{{Key: []byte("add"), Value: make([]byte, n)}},
 			Replies: []Reply{{from, c.total + n}},
 		}
 	}
 }
 
-func readTotal(c *counterMachine, _ time.Time, from Token) Outcome {
-	return Outcome{Replies: []Reply{{from, c.total}}}
+func readTotal(c *counterMachine, _ time.Time, from Token) Result {
+	return Result{Replies: []Reply{{from, c.total}}}
 }
 
 func startShard(t *testing.T, l *MemLog) *Shard[*counterMachine] {
 	t.Helper()
 	s := Start(testOptions(l))
-	t.Cleanup(s.Stop)
+	t.Cleanup(s.BeginControlledShutdown)
 	return s
 }
 
@@ -96,7 +96,7 @@ func TestShardRestoresStateFromLog(t *testing.T) {
 		require.Equal(t, sum, mustWait(t, s.Write(addStep(n))))
 	}
 	reloaded := Start(testOptions(l))
-	defer reloaded.Stop()
+	defer reloaded.BeginControlledShutdown()
 	require.Eventually(t, func() bool {
 		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == sum
@@ -107,7 +107,7 @@ func TestQueuedWritesShareOneAppend(t *testing.T) {
 	l := &MemLog{}
 	s := startShard(t, l)
 	block := make(chan struct{})
-	s.Read(func(*counterMachine, time.Time, Token) Outcome { <-block; return Outcome{} })
+	s.Read(func(*counterMachine, time.Time, Token) Result { <-block; return Result{} })
 	var calls []*Call
 	for range 100 {
 		calls = append(calls, s.Write(addStep(1)))
@@ -123,12 +123,12 @@ func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{holdHW: true}
 		s := Start(testOptions(l))
-		defer s.Stop()
+		defer s.BeginControlledShutdown()
 		write, read := s.Write(addStep(7)), s.Read(readTotal)
 		synctest.Wait()
-		_, _, ready := write.Ready()
+		_, _, ready := write.Poll()
 		require.False(t, ready)
-		_, _, ready = read.Ready()
+		_, _, ready = read.Poll()
 		require.False(t, ready, "a read must not expose uncommitted state")
 		l.update(func() { l.hw = l.end })
 		require.Equal(t, 7, mustWait(t, write))
@@ -139,7 +139,7 @@ func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 func TestUncommittedWriteTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Start(testOptions(&MemLog{holdHW: true}))
-		defer s.Stop()
+		defer s.BeginControlledShutdown()
 		startTime := time.Now()
 		_, err := s.Write(addStep(1)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrTimedOut)
@@ -165,11 +165,11 @@ func TestTickRunsAtNextDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.Stop()
-		s.Read(func(c *counterMachine, now time.Time, _ Token) Outcome { c.wake = now.Add(time.Hour); return Outcome{} })
+		defer s.BeginControlledShutdown()
+		s.Read(func(c *counterMachine, now time.Time, _ Token) Result { c.wake = now.Add(time.Hour); return Result{} })
 		time.Sleep(time.Hour + time.Second)
-		ticks := func(c *counterMachine, _ time.Time, from Token) Outcome {
-			return Outcome{Replies: []Reply{{from, c.ticks}}}
+		ticks := func(c *counterMachine, _ time.Time, from Token) Result {
+			return Result{Replies: []Reply{{from, c.ticks}}}
 		}
 		require.Equal(t, 1, mustWait(t, s.Read(ticks)))
 		require.Equal(t, int64(1), l.LogEndOffset())
@@ -180,10 +180,10 @@ func TestTickWaitsUntilLogIsWritable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.Stop()
-		s.Read(func(c *counterMachine, now time.Time, _ Token) Outcome {
+		defer s.BeginControlledShutdown()
+		s.Read(func(c *counterMachine, now time.Time, _ Token) Result {
 			c.wake = now.Add(time.Second)
-			return Outcome{}
+			return Result{}
 		})
 		l.update(func() { l.writableErr = ErrUnavailable })
 		time.Sleep(time.Minute)
@@ -215,14 +215,14 @@ func TestTickIsPostponedAfterEventLoopStall(t *testing.T) {
 		o := testOptions(l.MemLog)
 		o.Log = l
 		s := Start(o)
-		defer s.Stop()
-		s.Read(func(c *counterMachine, now time.Time, _ Token) Outcome {
+		defer s.BeginControlledShutdown()
+		s.Read(func(c *counterMachine, now time.Time, _ Token) Result {
 			c.wake = now.Add(10 * time.Second)
-			return Outcome{}
+			return Result{}
 		})
 		mustWait(t, s.Write(addStep(1)))
-		ticks := func(c *counterMachine, _ time.Time, from Token) Outcome {
-			return Outcome{Replies: []Reply{{from, c.ticks}}}
+		ticks := func(c *counterMachine, _ time.Time, from Token) Result {
+			return Result{Replies: []Reply{{from, c.ticks}}}
 		}
 		time.Sleep(expiryGracePeriod / 2)
 		require.Zero(t, mustWait(t, s.Read(ticks)))
@@ -234,9 +234,9 @@ func TestTickIsPostponedAfterEventLoopStall(t *testing.T) {
 func TestQueueLimitsRequestsAndItems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Start(testOptions(&MemLog{}))
-		defer s.Stop()
+		defer s.BeginControlledShutdown()
 		started, resume := make(chan struct{}), make(chan struct{})
-		busy := s.Read(func(*counterMachine, time.Time, Token) Outcome { close(started); <-resume; return Outcome{} })
+		busy := s.Read(func(*counterMachine, time.Time, Token) Result { close(started); <-resume; return Result{} })
 		<-started
 		large := s.ReadMany(maxQueued, readTotal)
 		_, err := s.ReadMany(maxSmallRequestItems+1, readTotal).Wait(t.Context())
@@ -247,13 +247,13 @@ func TestQueueLimitsRequestsAndItems(t *testing.T) {
 		}
 		_, err = s.Read(readTotal).Wait(t.Context())
 		require.ErrorIs(t, err, ErrBusy)
-		notified := s.Tell(readTotal)
+		notified := s.Notify(readTotal)
 		close(resume)
 		require.Equal(t, 0, mustWait(t, large))
 		require.Equal(t, 0, mustWait(t, small), "small requests must be exempt from the item limit")
 		require.Equal(t, 0, mustWait(t, notified), "Notify must bypass the queue limit")
 		require.Equal(t, 0, mustWait(t, s.ReadMany(maxSmallRequestItems+1, readTotal)), "the drained queue must accept large requests")
-		_, _, ready := busy.Ready()
+		_, _, ready := busy.Poll()
 		require.False(t, ready)
 	})
 }
@@ -262,9 +262,9 @@ func TestShardReloadsAfterFailedAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.Stop()
+		defer s.BeginControlledShutdown()
 		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
-		parked := s.Read(func(*counterMachine, time.Time, Token) Outcome { return Outcome{} })
+		parked := s.Read(func(*counterMachine, time.Time, Token) Result { return Result{} })
 		l.update(func() { l.appendErr = errors.New("broken disk") })
 		_, err := s.Write(addStep(4)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)
@@ -280,7 +280,7 @@ func TestShardReloadsAfterExternalAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.Stop()
+		defer s.BeginControlledShutdown()
 		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
 		var b protocol.Builder
 		b.Reset(protocol.NoProducer())
@@ -299,8 +299,8 @@ func TestShardReloadsAfterExternalAppend(t *testing.T) {
 func TestShardRecoversFromStepPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Start(testOptions(&MemLog{}))
-		defer s.Stop()
-		bad := s.Write(func(*counterMachine, time.Time, Token) Outcome { panic("a bug") })
+		defer s.BeginControlledShutdown()
+		bad := s.Write(func(*counterMachine, time.Time, Token) Result { panic("a bug") })
 		behind := s.Write(addStep(2))
 		_, err := bad.Wait(t.Context())
 		require.ErrorIs(t, err, ErrFailed)
@@ -317,8 +317,8 @@ func TestShardRecoversFromStepPanic(t *testing.T) {
 func TestOversizedResultIsSplitIntoBatches(t *testing.T) {
 	l := &MemLog{batchSize: 1000}
 	s := startShard(t, l)
-	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Outcome {
-		o := Outcome{Replies: []Reply{{from, 0}}}
+	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Result {
+		o := Result{Replies: []Reply{{from, 0}}}
 		for i := range 50 {
 			o.Records = append(o.Records, Record{Key: fmt.Append(nil, i), Value: make([]byte, 100)})
 		}
@@ -343,8 +343,8 @@ func TestLoadSkipsUnrecognizedRecords(t *testing.T) {
 	require.NoError(t, err)
 	s := startShard(t, l)
 	require.Eventually(t, func() bool {
-		got, err := s.Read(func(c *counterMachine, _ time.Time, from Token) Outcome {
-			return Outcome{Replies: []Reply{{from, c.total + 100*c.aborts}}}
+		got, err := s.Read(func(c *counterMachine, _ time.Time, from Token) Result {
+			return Result{Replies: []Reply{{from, c.total + 100*c.aborts}}}
 		}).Wait(t.Context())
 		return err == nil && got == 104
 	}, time.Second, time.Millisecond)
@@ -369,9 +369,9 @@ func TestLoadHandlesCompactionGaps(t *testing.T) {
 func TestStopFailsPendingCalls(t *testing.T) {
 	l := &MemLog{holdHW: true}
 	s := Start(testOptions(l))
-	never := s.Read(func(*counterMachine, time.Time, Token) Outcome { return Outcome{} })
+	never := s.Read(func(*counterMachine, time.Time, Token) Result { return Result{} })
 	uncommitted := s.Write(addStep(1))
-	s.Stop()
+	s.BeginControlledShutdown()
 	for _, c := range []*Call{never, uncommitted, s.Write(addStep(1))} {
 		_, err := c.Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)

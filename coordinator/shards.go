@@ -8,10 +8,10 @@ import (
 )
 
 // NotLeaderEpoch stands in for the leader epoch of a partition that this broker does not lead.
-const NotLed int32 = -1
+const NotLeaderEpoch int32 = -1
 
 // Stopper is a shard, possibly with associated resources, that can be stopped.
-type Stopper interface{ Stop() }
+type Stopper interface{ BeginControlledShutdown() }
 
 // Handle is a *Shard[M], or a struct that embeds one.
 type Handle[M Machine] interface {
@@ -27,7 +27,7 @@ type ShardsOptions[S Stopper] struct {
 	// Start starts the shard for a partition. It returns false if the partition is unusable.
 	Start func(partition, leaderEpoch int32) (S, bool)
 	// SimDriver, if not nil, stops replaced shards instead of goroutines.
-	Steps Steps
+	SimDriver SimDriver
 }
 
 // Shards holds one shard for each partition of an internal topic that this broker leads. It is safe
@@ -59,10 +59,10 @@ func NewShards[S Handle[M], M Machine](o ShardsOptions[S]) *Shards[S, M] {
 func (s *Shards[S, M]) PartitionFor(key string) int32 { return PartitionFor(key, s.partitions.Load()) }
 
 // ForKey returns the shard that owns key, or false if this broker is not its coordinator.
-func (s *Shards[S, M]) For(key string) (S, bool) { return s.Of(s.PartitionFor(key)) }
+func (s *Shards[S, M]) ForKey(key string) (S, bool) { return s.ForPartition(s.PartitionFor(key)) }
 
 // ForPartition returns a partition's shard, or false if it has none on this broker.
-func (s *Shards[S, M]) Of(partition int32) (S, bool) {
+func (s *Shards[S, M]) ForPartition(partition int32) (S, bool) {
 	l, ok := (*s.active.Load())[partition]
 	return l.shard, ok
 }
@@ -70,19 +70,19 @@ func (s *Shards[S, M]) Of(partition int32) (S, bool) {
 // Write calls Shard.Write on the shard that owns key. The call fails with ErrNotCoordinator if
 // this broker does not lead that partition.
 func (s *Shards[S, M]) Write(key string, step Step[M]) *Call {
-	if shard, ok := s.For(key); ok {
+	if shard, ok := s.ForKey(key); ok {
 		return shard.Write(step)
 	}
-	return Answered(nil, ErrNotCoordinator)
+	return CompletedCall(nil, ErrNotCoordinator)
 }
 
 // Read calls Shard.Read on the shard that owns key. The call fails with ErrNotCoordinator if
 // this broker does not lead that partition.
 func (s *Shards[S, M]) Read(key string, step Step[M]) *Call {
-	if shard, ok := s.For(key); ok {
+	if shard, ok := s.ForKey(key); ok {
 		return shard.Read(step)
 	}
-	return Answered(nil, ErrNotCoordinator)
+	return CompletedCall(nil, ErrNotCoordinator)
 }
 
 // All returns the active shards, keyed by partition.
@@ -102,7 +102,7 @@ func (s *Shards[S, M]) All() map[int32]S {
 // A new leader epoch always restarts the shard, because another broker may have led and written in
 // a missed epoch. The old shard stops asynchronously, as it may be blocked on disk; the log rejects
 // its stale-epoch writes.
-func (s *Shards[S, M]) Lead(epochs []int32) {
+func (s *Shards[S, M]) UpdateLeadership(epochs []int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -120,18 +120,18 @@ func (s *Shards[S, M]) Lead(epochs []int32) {
 	retained := maps.Clone(next)
 	s.active.Store(&retained)
 	stopAsync := s.stopping.Go
-	if s.o.Steps != nil {
-		stopAsync = s.o.Steps.Beside
+	if s.o.SimDriver != nil {
+		stopAsync = s.o.SimDriver.StopAsync
 	}
 	// Sorted so that simulations are deterministic.
 	for _, p := range slices.Sorted(maps.Keys(current)) {
 		if _, ok := retained[p]; !ok {
-			stopAsync(current[p].shard.Stop)
+			stopAsync(current[p].shard.BeginControlledShutdown)
 		}
 	}
 	for i, epoch := range epochs {
 		p := int32(i)
-		if _, ok := retained[p]; ok || epoch == NotLed {
+		if _, ok := retained[p]; ok || epoch == NotLeaderEpoch {
 			continue
 		}
 		if shard, ok := s.o.Start(p, epoch); ok {
@@ -146,6 +146,6 @@ func (s *Shards[S, M]) Close() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	s.Lead(nil)
+	s.UpdateLeadership(nil)
 	s.stopping.Wait()
 }

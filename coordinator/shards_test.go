@@ -14,7 +14,7 @@ type fakeShard struct {
 	stopped          atomic.Bool
 }
 
-func (l *fakeShard) Stop() { l.stopped.Store(true) }
+func (l *fakeShard) BeginControlledShutdown() { l.stopped.Store(true) }
 
 // newFakeShards returns a Shards and a function that lists its running shards by partition.
 func newFakeShards(t *testing.T) (s *Shards[*fakeShard, Machine], running func() map[int32]*fakeShard) {
@@ -48,29 +48,29 @@ func newFakeShards(t *testing.T) (s *Shards[*fakeShard, Machine], running func()
 func TestShardsFollowPartitionLeadership(t *testing.T) {
 	s, running := newFakeShards(t)
 	require.Equal(t, PartitionFor("key", 7), s.PartitionFor("key"), "the configured partition count applies until the topic exists")
-	s.Lead([]int32{5, NotLed, 5, 5})
+	s.UpdateLeadership([]int32{5, NotLeaderEpoch, 5, 5})
 	require.Equal(t, running(), s.All())
 	require.Len(t, running(), 2)
 	require.Equal(t, PartitionFor("key", 4), s.PartitionFor("key"))
-	_, ok := s.Of(1)
+	_, ok := s.ForPartition(1)
 	require.False(t, ok)
 	zero := running()[0]
-	s.Lead([]int32{5, 6, NotLed, 5})
+	s.UpdateLeadership([]int32{5, 6, NotLeaderEpoch, 5})
 	require.Equal(t, running(), s.All())
 	require.Len(t, running(), 2)
 	require.Same(t, zero, running()[0], "a shard with an unchanged epoch must not restart")
-	s.Lead(nil)
+	s.UpdateLeadership(nil)
 	require.Empty(t, running())
 	require.Equal(t, PartitionFor("key", 4), s.PartitionFor("key"), "the number of partitions is remembered")
 }
 
 func TestNewLeaderEpochRestartsShard(t *testing.T) {
 	s, running := newFakeShards(t)
-	s.Lead([]int32{5})
+	s.UpdateLeadership([]int32{5})
 	before := running()[0]
-	s.Lead([]int32{5})
+	s.UpdateLeadership([]int32{5})
 	require.Same(t, before, running()[0])
-	s.Lead([]int32{6})
+	s.UpdateLeadership([]int32{6})
 	require.NotSame(t, before, running()[0])
 	require.EqualValues(t, 6, running()[0].epoch)
 }
@@ -81,13 +81,13 @@ type blockingShard struct {
 	unblock chan struct{}
 }
 
-func (l blockingShard) Stop() { <-l.unblock }
+func (l blockingShard) BeginControlledShutdown() { <-l.unblock }
 
 func TestSlowShardStopDoesNotBlockLeadershipUpdate(t *testing.T) {
 	shard := blockingShard{unblock: make(chan struct{})}
 	s := NewShards(ShardsOptions[blockingShard]{Start: func(int32, int32) (blockingShard, bool) { return shard, true }})
-	s.Lead([]int32{5, 5})
-	s.Lead([]int32{6, NotLed})
+	s.UpdateLeadership([]int32{5, 5})
+	s.UpdateLeadership([]int32{6, NotLeaderEpoch})
 	require.Len(t, s.All(), 1)
 	close(shard.unblock)
 	s.Close()
@@ -95,8 +95,8 @@ func TestSlowShardStopDoesNotBlockLeadershipUpdate(t *testing.T) {
 
 func TestClosedShardsStayClosed(t *testing.T) {
 	s, running := newFakeShards(t)
-	s.Lead([]int32{0})
+	s.UpdateLeadership([]int32{0})
 	s.Close()
-	s.Lead([]int32{0})
+	s.UpdateLeadership([]int32{0})
 	require.Empty(t, running())
 }

@@ -4,11 +4,11 @@ import "time"
 
 // SimDriver schedules shard work in place of goroutines. It lets devtools/sim run many brokers
 // deterministically on one goroutine.
-type Steps interface {
+type SimDriver interface {
 	// AddLoop receives the event loop of a new shard.
-	Started(Loop)
+	AddLoop(Loop)
 	// StopAsync calls stop, immediately or later, to stop a replaced shard.
-	Beside(stop func())
+	StopAsync(stop func())
 }
 
 // Loop is a shard's event loop, driven step by step by a SimDriver.
@@ -19,7 +19,7 @@ type Loop interface {
 	Loaded() bool
 	// HasWork reports whether Step has work now. If not, next is its next deadline, or zero if
 	// none.
-	Due() (now bool, next time.Time)
+	HasWork() (now bool, next time.Time)
 	// Step loads the log or runs one round. It returns false once the shard has stopped. It does
 	// not recover panics, so that simulations expose them.
 	Step() bool
@@ -41,7 +41,7 @@ func newSimLoop[M Machine](s *Shard[M], loaded bool) *simLoop[M] {
 func (l *simLoop[M]) Log() Log     { return l.s.o.Log }
 func (l *simLoop[M]) Loaded() bool { return l.loaded }
 
-func (l *simLoop[M]) Due() (now bool, next time.Time) {
+func (l *simLoop[M]) HasWork() (now bool, next time.Time) {
 	return l.s.stopped() || !l.failed && len(l.s.wake) > 0 || isDue(l.next, l.s.o.Clock.Now()), l.next
 }
 
@@ -93,9 +93,9 @@ func (l *simLoop[M]) runRound() error {
 }
 
 // Ready reports whether all calls have completed, so that ForEach would not block.
-func (a *Asked[T, A]) Ready() bool {
+func (a *FanOutCalls[T, A]) Ready() bool {
 	for i := range a.parts {
-		if _, _, ready := a.parts[i].call.Ready(); !ready {
+		if _, _, ready := a.parts[i].call.Poll(); !ready {
 			return false
 		}
 	}

@@ -12,12 +12,12 @@ import (
 // manualDriver is a SimDriver for one shard.
 type manualDriver struct{ Loop }
 
-func (h *manualDriver) Started(l Loop)     { h.Loop = l }
-func (h *manualDriver) Beside(stop func()) { stop() }
+func (h *manualDriver) AddLoop(l Loop)        { h.Loop = l }
+func (h *manualDriver) StopAsync(stop func()) { stop() }
 
 // runUntilIdle steps the shard while it has work. It returns false if the shard has stopped.
 func (h *manualDriver) runUntilIdle() bool {
-	for now, _ := h.Due(); now; now, _ = h.Due() {
+	for now, _ := h.HasWork(); now; now, _ = h.HasWork() {
 		if !h.Step() {
 			return false
 		}
@@ -30,11 +30,11 @@ func TestSimulatedShardReloadsAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, driver := &MemLog{}, &manualDriver{}
 		o := testOptions(l)
-		o.Steps = driver
+		o.SimDriver = driver
 		s := Start(o)
 		result := func(c *Call) (any, error) {
 			driver.runUntilIdle()
-			resp, err, ready := c.Ready()
+			resp, err, ready := c.Poll()
 			require.True(t, ready)
 			return resp, err
 		}
@@ -56,9 +56,9 @@ func TestSimulatedShardReloadsAfterFailure(t *testing.T) {
 		require.Equal(t, 2, got)
 
 		pending := s.Read(readTotal)
-		s.Stop()
+		s.BeginControlledShutdown()
 		require.False(t, driver.runUntilIdle())
-		_, err, _ = pending.Ready()
+		_, err, _ = pending.Poll()
 		require.ErrorIs(t, err, ErrNotCoordinator)
 	})
 }

@@ -33,7 +33,7 @@ type ProducerRules struct {
 
 // WriteTransactional submits a request whose records are part of p's transaction. If the producer
 // state rejects the write, the step does not run and the call fails with the log's error.
-func (s *Shard[M]) Transact(p Producer, step Step[M]) *Call {
+func (s *Shard[M]) WriteTransactional(p Producer, step Step[M]) *Call {
 	return s.submit(queuedRequest[M]{producer: &p, step: step})
 }
 
@@ -102,7 +102,7 @@ func (s *Shard[M]) appendMarker(o queuedRequest[M], now time.Time) (rejected, er
 	}
 	s.endOffset++
 	s.machine.ReplayMarker(m.ProducerID, m.Commit)
-	return nil, s.applyResult(Outcome{Replies: []Reply{{Token: s.lastToken}}}, now)
+	return nil, s.applyResult(Result{Replies: []Reply{{Token: s.lastToken}}}, now)
 }
 
 // batchOptions returns the builder options for the pending batch.

@@ -14,7 +14,7 @@ func TestTransactionalWriteUsesSeparateBatch(t *testing.T) {
 	l := &MemLog{}
 	s := startShard(t, l)
 	require.Equal(t, 2, mustWait(t, s.Write(addStep(2))))
-	require.Equal(t, 5, mustWait(t, s.Transact(Producer{ID: 7, Epoch: 3}, addStep(3))))
+	require.Equal(t, 5, mustWait(t, s.WriteTransactional(Producer{ID: 7, Epoch: 3}, addStep(3))))
 	require.Equal(t, 6, mustWait(t, s.Write(addStep(4))), "uncommitted transactional records must not be visible")
 	_, err := s.EndTransaction(Marker{ProducerID: 7, ProducerEpoch: 4, CoordinatorEpoch: 9}).Wait(t.Context())
 	require.NoError(t, err)
@@ -27,7 +27,7 @@ func TestTransactionalWriteUsesSeparateBatch(t *testing.T) {
 		require.Equal(t, b.ProducerID() == 7, b.IsTransactional())
 	}
 	require.Equal(t, []int64{-1, 7, -1, 7, -1}, producers)
-	marker, ok, err := protocol.MarkerOf(l.batches[3])
+	marker, ok, err := protocol.ParseMarker(l.batches[3])
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.Equal(t, protocol.Marker{CoordinatorEpoch: 9}, marker)
@@ -37,7 +37,7 @@ func TestFencedProducerIsRejectedWithoutFailingShard(t *testing.T) {
 	fenced := errors.New("fenced")
 	l := &MemLog{producerErr: fenced}
 	s := startShard(t, l)
-	_, err := s.Transact(Producer{ID: 7}, addStep(3)).Wait(t.Context())
+	_, err := s.WriteTransactional(Producer{ID: 7}, addStep(3)).Wait(t.Context())
 	require.ErrorIs(t, err, fenced)
 	_, err = s.EndTransaction(Marker{ProducerID: 7}).Wait(t.Context())
 	require.ErrorIs(t, err, fenced)
@@ -49,11 +49,11 @@ func TestActionsWaitForTheHighWatermark(t *testing.T) {
 	l := &MemLog{holdHW: true}
 	o := testOptions(l)
 	acted := make(chan any, 1)
-	o.Act = func(action any) { acted <- action }
+	o.RunAction = func(action any) { acted <- action }
 	s := Start(o)
-	defer s.Stop()
-	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Outcome {
-		return Outcome{Records: []Record{{Key: []byte("add")}}, Replies: []Reply{{from, 0}}, Actions: []any{"go"}}
+	defer s.BeginControlledShutdown()
+	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Result {
+		return Result{Records: []Record{{Key: []byte("add")}}, Replies: []Reply{{from, 0}}, Actions: []any{"go"}}
 	})
 	require.Eventually(t, func() bool { return l.LogEndOffset() == 1 }, 5*time.Second, time.Millisecond)
 	require.Empty(t, acted)

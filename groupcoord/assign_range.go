@@ -10,13 +10,13 @@ import (
 // RangeAssignor assigns each member a contiguous range of the partitions of each subscribed topic.
 // All topics use the same member order, so members with equal subscriptions get the same partitions
 // of co-partitioned topics. It ignores the previous assignment.
-type Range struct{}
+type RangeAssignor struct{}
 
 // Name returns "range".
-func (Range) Name() string { return "range" }
+func (RangeAssignor) Name() string { return "range" }
 
 // Assign implements Assignor.
-func (Range) Assign(spec *AssignSpec) []Assignment {
+func (RangeAssignor) Assign(spec *AssignSpec) []Assignment {
 	order := rangeMemberOrder(spec.Members)
 	subscribers := map[metadata.UUID]int32{}
 	for i := range spec.Members {

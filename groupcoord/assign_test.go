@@ -148,7 +148,7 @@ func requireValidAssignment(t *testing.T, spec *AssignSpec, assignments []Assign
 
 func TestUniformAssignorBalancesWithMinimalMoves(t *testing.T) {
 	spec := homogeneousSpec(newFixedTopics(7, 3, 12), 1)
-	assignments := Uniform{}.Assign(spec)
+	assignments := UniformAssignor{}.Assign(spec)
 	requireValidAssignment(t, spec, assignments)
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 400 {
@@ -164,7 +164,7 @@ func TestUniformAssignorBalancesWithMinimalMoves(t *testing.T) {
 				spec.Members = append(spec.Members, AssignMember{ID: fmt.Sprintf("m%06d", r.IntN(1e6)), Subscribed: shared})
 			}
 		}
-		assignments = Uniform{}.Assign(spec)
+		assignments = UniformAssignor{}.Assign(spec)
 		requireValidAssignment(t, spec, assignments)
 		share, extra, minMoves := 22/len(spec.Members), 22%len(spec.Members), 0
 		for i, a := range assignments {
@@ -183,10 +183,10 @@ func TestUniformAssignorBalancesWithMinimalMoves(t *testing.T) {
 
 func TestUniformAssignorSpreadsEachTopicAcrossMembers(t *testing.T) {
 	spec := homogeneousSpec(newFixedTopics(10, 10, 10), 1)
-	assignments := Uniform{}.Assign(spec)
+	assignments := UniformAssignor{}.Assign(spec)
 	setTargets(spec, assignments)
 	spec.Members = append(spec.Members, AssignMember{ID: "new", Subscribed: spec.Members[0].Subscribed})
-	for _, a := range (Uniform{}).Assign(spec) {
+	for _, a := range (UniformAssignor{}).Assign(spec) {
 		for topic := range 3 {
 			require.Len(t, a[topicID(topic)], 5, "each member must get half of each topic")
 		}
@@ -198,9 +198,9 @@ func TestUniformAssignorReusesUnchangedTarget(t *testing.T) {
 		spec := homogeneousSpec(newFixedTopics(5, 5), 3)
 		spec.Members[2].Subscribed = sortedTopicIDs(topics...)
 		spec.Homogeneous = len(topics) == 2
-		first := Uniform{}.Assign(spec)
+		first := UniformAssignor{}.Assign(spec)
 		setTargets(spec, first)
-		for i, a := range (Uniform{}).Assign(spec) {
+		for i, a := range (UniformAssignor{}).Assign(spec) {
 			a[metadata.UUID{}] = nil // visible through first[i] only if both are the same map
 			require.Contains(t, first[i], metadata.UUID{})
 		}
@@ -214,7 +214,7 @@ func TestUniformAssignorBalancesOverlappingSubscriptions(t *testing.T) {
 		{ID: "m2", Subscribed: sortedTopicIDs(0, 1), Target: Assignment{topicID(1): {0, 1, 2, 3, 4, 5}}},
 		{ID: "m3", Subscribed: sortedTopicIDs(1)},
 	}}
-	assignments := Uniform{}.Assign(spec)
+	assignments := UniformAssignor{}.Assign(spec)
 	requireValidAssignment(t, spec, assignments)
 	for _, a := range assignments {
 		require.Equal(t, 4, partitionCount(a))
@@ -233,7 +233,7 @@ func TestUniformAssignorScalesToThousandsOfTopics(t *testing.T) {
 	for i := 1; i < members; i++ {
 		spec.Members = append(spec.Members, AssignMember{ID: fmt.Sprint(i), Subscribed: spec.Members[0].Subscribed[i:]})
 	}
-	assignments := Uniform{}.Assign(spec)
+	assignments := UniformAssignor{}.Assign(spec)
 	requireValidAssignment(t, spec, assignments)
 	for _, a := range assignments {
 		require.InDelta(t, topics/members, partitionCount(a), 1)
@@ -242,7 +242,7 @@ func TestUniformAssignorScalesToThousandsOfTopics(t *testing.T) {
 }
 
 func TestAssignorsHandleEmptyGroupsAndMissingTopics(t *testing.T) {
-	for _, a := range []Assignor{Uniform{}, Range{}} {
+	for _, a := range []Assignor{UniformAssignor{}, RangeAssignor{}} {
 		require.Empty(t, a.Assign(&AssignSpec{Homogeneous: true, Topics: newFixedTopics()}))
 		spec := homogeneousSpec(newFixedTopics(), 2)
 		requireValidAssignment(t, spec, a.Assign(spec))
@@ -284,7 +284,7 @@ func randomAssignSpec(r *rand.Rand) *AssignSpec {
 		for i := range len(spec.Members) - len(earlier.Members) {
 			spec.Members[i].Target = nil
 		}
-		for i, a := range (Uniform{}).Assign(&earlier) {
+		for i, a := range (UniformAssignor{}).Assign(&earlier) {
 			spec.Members[len(spec.Members)-len(earlier.Members)+i].Target = a
 		}
 	}
@@ -342,12 +342,12 @@ func TestAssignorsAgainstKafka(t *testing.T) {
 		var hash string
 		_, err := fmt.Sscanf(kafkaResults[n], "%d %s %d %d", &number, &hash, &squares, &moves)
 		require.NoError(t, err)
-		ranged := Range{}.Assign(spec)
+		ranged := RangeAssignor{}.Assign(spec)
 		requireValidAssignment(t, spec, ranged)
 		require.Equal(t, hash, assignmentDigest(spec, ranged), "range, case %d", n)
-		uniform := Uniform{}.Assign(spec)
+		uniform := UniformAssignor{}.Assign(spec)
 		requireValidAssignment(t, spec, uniform)
-		require.Equal(t, uniform, Uniform{}.Assign(spec), "the assignor must be deterministic")
+		require.Equal(t, uniform, UniformAssignor{}.Assign(spec), "the assignor must be deterministic")
 		ours := 0
 		for _, a := range uniform {
 			ours += partitionCount(a) * partitionCount(a)
@@ -426,40 +426,40 @@ func benchmarkAssign(b *testing.B, a Assignor, change func(*AssignSpec, []Assign
 
 // The assignor benchmarks use 1,000 members and 100 topics with 100 partitions each.
 func BenchmarkUniformInitialAssignment(b *testing.B) {
-	benchmarkAssign(b, Uniform{}, func(*AssignSpec, []Assignment) {})
+	benchmarkAssign(b, UniformAssignor{}, func(*AssignSpec, []Assignment) {})
 }
 
 func BenchmarkUniformMemberLeaves(b *testing.B) {
-	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, as []Assignment) {
+	benchmarkAssign(b, UniformAssignor{}, func(spec *AssignSpec, as []Assignment) {
 		setTargets(spec, as)
 		spec.Members = spec.Members[1:]
 	})
 }
 
 func BenchmarkUniformHeterogeneousInitialAssignment(b *testing.B) {
-	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) { makeHeterogeneous(spec) })
+	benchmarkAssign(b, UniformAssignor{}, func(spec *AssignSpec, _ []Assignment) { makeHeterogeneous(spec) })
 }
 
 func BenchmarkUniformHeterogeneousMemberLeaves(b *testing.B) {
-	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) {
+	benchmarkAssign(b, UniformAssignor{}, func(spec *AssignSpec, _ []Assignment) {
 		makeHeterogeneous(spec)
-		setTargets(spec, Uniform{}.Assign(spec))
+		setTargets(spec, UniformAssignor{}.Assign(spec))
 		spec.Members = spec.Members[1:]
 	})
 }
 
 func BenchmarkUniformHeterogeneous100MembersJoin(b *testing.B) {
-	benchmarkAssign(b, Uniform{}, func(spec *AssignSpec, _ []Assignment) {
+	benchmarkAssign(b, UniformAssignor{}, func(spec *AssignSpec, _ []Assignment) {
 		makeHeterogeneous(spec)
 		allMembers := spec.Members
 		spec.Members = spec.Members[:900]
-		setTargets(spec, Uniform{}.Assign(spec))
+		setTargets(spec, UniformAssignor{}.Assign(spec))
 		spec.Members = allMembers
 	})
 }
 
 func BenchmarkRangeAssignor(b *testing.B) {
-	benchmarkAssign(b, Range{}, func(*AssignSpec, []Assignment) {})
+	benchmarkAssign(b, RangeAssignor{}, func(*AssignSpec, []Assignment) {})
 }
 
 // makeHeterogeneous subscribes each member to ten of the topics.

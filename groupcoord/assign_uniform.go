@@ -11,13 +11,13 @@ import (
 // possible. Revoked and newly assigned partitions are spread across topics, so that no member gets
 // all of a busy topic. See assign_uniform_heterogeneous.go for members with different
 // subscriptions.
-type Uniform struct{}
+type UniformAssignor struct{}
 
 // Name returns "uniform".
-func (Uniform) Name() string { return "uniform" }
+func (UniformAssignor) Name() string { return "uniform" }
 
 // Assign implements Assignor.
-func (Uniform) Assign(spec *AssignSpec) []Assignment {
+func (UniformAssignor) Assign(spec *AssignSpec) []Assignment {
 	if len(spec.Members) == 0 {
 		return nil
 	}

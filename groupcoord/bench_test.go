@@ -22,19 +22,19 @@ func newStableGroups(b *testing.B, groups int) (*machineHarness, [][]string) {
 			return &kmsg.JoinGroupRequest{Group: id, MemberID: member, ProtocolType: "consumer", SessionTimeoutMillis: 45000, RebalanceTimeoutMillis: 60000,
 				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: encodeSubscription("topic", "")}}}
 		}
-		send := func(req *kmsg.JoinGroupRequest) coordinator.Outcome {
+		send := func(req *kmsg.JoinGroupRequest) coordinator.Result {
 			s.token++
 			o := s.m.JoinGroup(s.now, s.token, Client{ID: "client", Host: "/127.0.0.1"}, req)
 			s.appendRecords(o)
 			return o
 		}
-		first := send(join("")).Replies[0].Answer.(*kmsg.JoinGroupResponse).MemberID
+		first := send(join("")).Replies[0].Response.(*kmsg.JoinGroupResponse).MemberID
 		for range 9 {
 			send(join(""))
 		}
 		var leader *kmsg.JoinGroupResponse
 		for _, r := range send(join(first)).Replies {
-			resp := r.Answer.(*kmsg.JoinGroupResponse)
+			resp := r.Response.(*kmsg.JoinGroupResponse)
 			members[i] = append(members[i], resp.MemberID)
 			if len(resp.Members) > 0 {
 				leader = resp
@@ -59,7 +59,7 @@ func BenchmarkHeartbeatOf10000Members(b *testing.B) {
 		group := i % 1000
 		req.Group, req.MemberID = fmt.Sprintf("group-%d", group), members[group][i/1000%10]
 		o := s.m.Heartbeat(s.now, 1, req)
-		if o.Replies[0].Answer.(*kmsg.HeartbeatResponse).ErrorCode != 0 {
+		if o.Replies[0].Response.(*kmsg.HeartbeatResponse).ErrorCode != 0 {
 			b.Fatal("heartbeat failed")
 		}
 		i++
@@ -82,7 +82,7 @@ func BenchmarkCommitOfFourPartitions(b *testing.B) {
 	req := fourPartitionCommit("group")
 	b.ReportAllocs()
 	for b.Loop() {
-		o := s.m.OffsetCommit(s.now, 1, CommitOf(req))
+		o := s.m.OffsetCommit(s.now, 1, NewCommit(req))
 		for _, r := range o.Records {
 			if err := s.m.Replay(0, -1, r); err != nil {
 				b.Fatal(err)
@@ -93,7 +93,7 @@ func BenchmarkCommitOfFourPartitions(b *testing.B) {
 
 func BenchmarkReplayOfOffset(b *testing.B) {
 	s := newMachineHarness()
-	o := s.m.OffsetCommit(s.now, 1, CommitOf(fourPartitionCommit("group")))
+	o := s.m.OffsetCommit(s.now, 1, NewCommit(fourPartitionCommit("group")))
 	s.m = NewMachine(s.settings)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -117,7 +117,7 @@ func BenchmarkAssignmentOf10000Members(b *testing.B) {
 		c.topics = slices.Clone(names)
 		g.putMember(c)
 	}
-	for _, a := range []Assignor{Range{}, Uniform{}} {
+	for _, a := range []Assignor{RangeAssignor{}, UniformAssignor{}} {
 		b.Run(a.Name(), func(b *testing.B) {
 			for b.Loop() {
 				a.Assign(g.buildAssignSpec(snapshot))

@@ -87,10 +87,10 @@ func (m *classicModel) restart() {
 	}
 	m.waiting = map[coordinator.Token]*modelClient{}
 	m.generation = map[string]int32{}
-	m.apply(m.m.Loaded(m.now))
+	m.apply(m.m.OnLoaded(m.now))
 }
 
-func (m *classicModel) apply(o coordinator.Outcome) {
+func (m *classicModel) apply(o coordinator.Result) {
 	for _, r := range o.Records {
 		require.NoError(m.t, m.m.Replay(m.offset, -1, r))
 		m.offset++
@@ -141,7 +141,7 @@ func (m *classicModel) handleResponse(c *modelClient, r coordinator.Reply) {
 	if c.pendingToken == r.Token {
 		c.pendingToken = 0
 	}
-	switch a := r.Answer.(type) {
+	switch a := r.Response.(type) {
 	case *kmsg.JoinGroupResponse:
 		m.counts["join "+errorCodeName(a.ErrorCode)]++
 		switch errorCodeName(a.ErrorCode) {
@@ -202,7 +202,7 @@ func (m *classicModel) randomOperation() {
 	default:
 		m.now = m.now.Add(time.Duration(m.rand.IntN(900)) * time.Millisecond)
 		for range 100 {
-			if wake := m.m.Wake(); wake.After(m.now) {
+			if wake := m.m.NextDeadline(); wake.After(m.now) {
 				break
 			}
 			m.apply(m.m.Tick(m.now))
@@ -250,9 +250,9 @@ func (m *classicModel) commit(c *modelClient) {
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 9, c.group, c.id, c.instance, c.gen
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: value}}}}
 	from := m.nextToken(c, false)
-	o := m.m.OffsetCommit(m.now, from, CommitOf(req))
+	o := m.m.OffsetCommit(m.now, from, NewCommit(req))
 	m.apply(o)
-	code := o.Replies[0].Answer.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+	code := o.Replies[0].Response.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 	m.counts["commit "+errorCodeName(code)]++
 	if code != 0 {
 		return
@@ -280,7 +280,7 @@ func (m *classicModel) checkCommittedOffsets(group string) {
 	m.token++
 	o := m.m.OffsetFetch(m.now, m.token, &Fetch{Group: group, All: true})
 	got := map[string]int64{}
-	for _, topic := range o.Replies[0].Answer.([]kmsg.OffsetFetchResponseGroup)[0].Topics {
+	for _, topic := range o.Replies[0].Response.([]kmsg.OffsetFetchResponseGroup)[0].Topics {
 		got[topic.Topic] = topic.Partitions[0].Offset
 	}
 	if len(got)+len(m.committed[group]) > 0 {
@@ -341,7 +341,7 @@ func (m *classicModel) toHarness() *machineHarness {
 func (m *classicModel) expireAllSessions() {
 	for range 2000 {
 		m.now = m.now.Add(time.Second)
-		if !m.m.Wake().After(m.now) {
+		if !m.m.NextDeadline().After(m.now) {
 			m.apply(m.m.Tick(m.now))
 		}
 	}

@@ -100,10 +100,10 @@ func (m *consumerModel) restart() {
 	for _, r := range m.log {
 		require.NoError(m.t, m.m.Replay(0, -1, r))
 	}
-	m.apply(m.m.Loaded(m.now))
+	m.apply(m.m.OnLoaded(m.now))
 }
 
-func (m *consumerModel) apply(o coordinator.Outcome) {
+func (m *consumerModel) apply(o coordinator.Result) {
 	for _, r := range o.Records {
 		require.NoError(m.t, m.m.Replay(0, -1, r))
 		if r.Value == nil {
@@ -127,7 +127,7 @@ func (m *consumerModel) apply(o coordinator.Outcome) {
 	for _, reply := range o.Replies {
 		if c := m.waiting[reply.Token]; c != nil {
 			delete(m.waiting, reply.Token)
-			m.handleClassicResponse(c, reply.Answer)
+			m.handleClassicResponse(c, reply.Response)
 		}
 	}
 	if len(o.Records) == 0 {
@@ -236,7 +236,7 @@ func (m *consumerModel) randomOperation() {
 func (m *consumerModel) advanceClock(d time.Duration) {
 	m.now = m.now.Add(d)
 	for range 100 {
-		if wake := m.m.Wake(); wake.After(m.now) {
+		if wake := m.m.NextDeadline(); wake.After(m.now) {
 			break
 		}
 		m.apply(m.m.Tick(m.now))
@@ -316,7 +316,7 @@ func (m *consumerModel) send(req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.Cons
 	m.apply(o)
 	i := slices.IndexFunc(o.Replies, func(r coordinator.Reply) bool { return r.Token == m.token })
 	require.GreaterOrEqual(m.t, i, 0)
-	resp := o.Replies[i].Answer.(*kmsg.ConsumerGroupHeartbeatResponse)
+	resp := o.Replies[i].Response.(*kmsg.ConsumerGroupHeartbeatResponse)
 	m.counts[errorCodeName(resp.ErrorCode)]++
 	if classic != nil && len(classic.members) > 0 && m.m.findConsumerGroup(req.Group) != nil {
 		m.counts["classic to consumer"]++

@@ -34,9 +34,9 @@ func parseSubscription(b []byte) (s subscription, ok bool) {
 	version := r.Int16()
 	s.topics = make([]string, r.Count(2))
 	for i := range s.topics {
-		s.topics[i] = r.Text()
+		s.topics[i] = r.NonNullString()
 	}
-	r.Opaque() // user data
+	r.RawBytes() // user data
 	if version >= 1 {
 		s.owned = readPartitions(r)
 	}
@@ -44,7 +44,7 @@ func parseSubscription(b []byte) (s subscription, ok bool) {
 		r.Int32() // generation
 	}
 	if version >= 3 {
-		s.rack = r.NullableText()
+		s.rack = r.NullableString()
 	}
 	return s, r.Err() == nil && version >= 0
 }
@@ -66,7 +66,7 @@ func addSubscribedTopics(topics map[string]bool, subscription []byte) bool {
 	r := wire.NewFieldReader(subscription)
 	version := r.Int16()
 	for range r.Count(2) {
-		topics[r.Text()] = true
+		topics[r.NonNullString()] = true
 	}
 	return r.Err() == nil && version >= 0
 }
@@ -83,7 +83,7 @@ func readPartitions(r *wire.FieldReader) []namedPartitions {
 	const minEntryBytes = 2 + 4 // an empty topic name and an empty partition list
 	list := make([]namedPartitions, r.Count(minEntryBytes))
 	for i := range list {
-		list[i].topic = r.Text()
+		list[i].topic = r.NonNullString()
 		list[i].partitions = make([]int32, r.Count(4))
 		for j := range list[i].partitions {
 			list[i].partitions[j] = r.Int32()
@@ -101,7 +101,7 @@ func parseAssignment(b []byte) (assigned []namedPartitions, custom, ok bool) {
 	r := wire.NewFieldReader(b)
 	version := r.Int16()
 	assigned = readPartitions(r)
-	custom = len(r.Opaque()) > 0
+	custom = len(r.RawBytes()) > 0
 	return assigned, custom, r.Err() == nil && version >= 0
 }
 

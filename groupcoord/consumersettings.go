@@ -11,7 +11,7 @@ import (
 // assignorsByName lists the valid values of group.consumer.assignors.
 //
 //nolint:gochecknoglobals // read-only lookup table
-var assignorsByName = map[string]Assignor{Uniform{}.Name(): Uniform{}, Range{}.Name(): Range{}}
+var assignorsByName = map[string]Assignor{UniformAssignor{}.Name(): UniformAssignor{}, RangeAssignor{}.Name(): RangeAssignor{}}
 
 // regexRefreshInterval is the default of Kafka's internal config
 // group.consumer.regex.refresh.interval.ms.
@@ -19,7 +19,7 @@ const regexRefreshInterval = 10 * time.Minute
 
 // NewConsumerSettings reads the consumer group configuration. values returns the broker's current
 // config. overrides returns a group's dynamic configs, or nil if it has none.
-func ConsumerSettingsOf(values func() *config.Values, overrides func(group string) map[string]string) ConsumerSettings {
+func NewConsumerSettings(values func() *config.Values, overrides func(group string) map[string]string) ConsumerSettings {
 	initial := values()
 	s := ConsumerSettings{
 		MaxSize:      int(config.Get(initial, config.GroupConsumerMaxSize)),
@@ -41,7 +41,7 @@ func ConsumerSettingsOf(values func() *config.Values, overrides func(group strin
 
 // ConsumerProtocolEnabled reports whether group.coordinator.rebalance.protocols includes
 // "consumer".
-func ServesConsumerGroups(v *config.Values) bool {
+func ConsumerProtocolEnabled(v *config.Values) bool {
 	return slices.Contains(config.Get(v, config.GroupCoordinatorRebalanceProtocols), "consumer")
 }
 

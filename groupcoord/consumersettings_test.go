@@ -12,7 +12,7 @@ import (
 func TestGroupConfigOverridesBrokerConfig(t *testing.T) {
 	broker := config.New(nil)
 	overrides := map[string]string{}
-	s := ConsumerSettingsOf(func() *config.Values { return broker }, func(string) map[string]string { return overrides })
+	s := NewConsumerSettings(func() *config.Values { return broker }, func(string) map[string]string { return overrides })
 	require.Equal(t, ConsumerConfig{45 * time.Second, 5 * time.Second, false, time.Second}, s.Config("g"))
 	broker = config.New(map[string]string{"group.consumer.heartbeat.interval.ms": "5000"})
 	require.True(t, s.Config("g").HeartbeatIntervalSet, "an explicit value counts as set even if it equals the default")
@@ -29,17 +29,17 @@ func TestGroupConfigOverridesBrokerConfig(t *testing.T) {
 
 func TestConsumerSettingsFromStaticConfig(t *testing.T) {
 	empty := func(string) map[string]string { return nil }
-	s := ConsumerSettingsOf(func() *config.Values { return config.New(nil) }, empty)
-	require.Equal(t, []Assignor{Uniform{}, Range{}}, s.Assignors)
+	s := NewConsumerSettings(func() *config.Values { return config.New(nil) }, empty)
+	require.Equal(t, []Assignor{UniformAssignor{}, RangeAssignor{}}, s.Assignors)
 	require.Equal(t, MigrationBidirectional, s.Migration)
-	require.True(t, ServesConsumerGroups(config.New(nil)))
+	require.True(t, ConsumerProtocolEnabled(config.New(nil)))
 	v := config.New(map[string]string{
 		"group.consumer.assignors": "org.apache.kafka.coordinator.group.assignor.RangeAssignor", "group.consumer.max.size": "7",
 		"group.consumer.migration.policy": "UpGrade", "group.coordinator.rebalance.protocols": "classic",
 	})
-	s = ConsumerSettingsOf(func() *config.Values { return v }, empty)
-	require.Equal(t, []Assignor{Range{}}, s.Assignors)
+	s = NewConsumerSettings(func() *config.Values { return v }, empty)
+	require.Equal(t, []Assignor{RangeAssignor{}}, s.Assignors)
 	require.Equal(t, MigrationUpgrade, s.Migration)
 	require.Equal(t, 7, s.MaxSize)
-	require.False(t, ServesConsumerGroups(v))
+	require.False(t, ConsumerProtocolEnabled(v))
 }

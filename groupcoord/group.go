@@ -69,5 +69,5 @@ func (m *Machine) dropGroup(id string) {
 }
 
 func (m *Machine) logEvent(g group, message string, args ...any) {
-	m.out.Events = append(m.out.Events, coordinator.Event{Message: message, Args: append(g.logAttrs(), args...)})
+	m.out.Events = append(m.out.Events, coordinator.LogEvent{Message: message, Args: append(g.logAttrs(), args...)})
 }

@@ -34,7 +34,7 @@ type Client struct {
 	ID, Host string
 	// CanDescribe reports whether the client is authorized to describe a topic. Regex subscriptions
 	// match only such topics. If nil, all topics are allowed.
-	Describes func(topic string) bool
+	CanDescribe func(topic string) bool
 }
 
 // Machine holds the groups and committed offsets of one partition of __consumer_offsets.
@@ -57,7 +57,7 @@ type Machine struct {
 	// Inputs and result of the event being processed.
 	now    time.Time
 	topics Topics
-	out    coordinator.Outcome
+	out    coordinator.Result
 }
 
 // NewMachine returns an empty state machine, ready to replay the log.
@@ -66,17 +66,17 @@ func NewMachine(s Settings) *Machine {
 }
 
 // runEvent runs handle at time now and returns the records, replies and actions that it generated.
-func (m *Machine) runEvent(now time.Time, handle func()) coordinator.Outcome {
+func (m *Machine) runEvent(now time.Time, handle func()) coordinator.Result {
 	m.now, m.topics = now, m.settings.Topics()
 	handle()
 	m.updateMemoryUsage()
 	out := m.out
-	m.out = coordinator.Outcome{} // do not retain responses while the shard is idle
+	m.out = coordinator.Result{} // do not retain responses while the shard is idle
 	return out
 }
 
 func (m *Machine) reply(to coordinator.Token, resp any) {
-	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Answer: resp})
+	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Response: resp})
 }
 
 func (m *Machine) appendRecord(r coordinator.Record) { m.out.Records = append(m.out.Records, r) }
@@ -84,7 +84,7 @@ func (m *Machine) appendRecord(r coordinator.Record) { m.out.Records = append(m.
 func (m *Machine) nowMs() int64 { return m.now.UnixMilli() }
 
 // OnLoaded starts the session and offset expiry timers once the log has been replayed.
-func (m *Machine) Loaded(now time.Time) coordinator.Outcome {
+func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.loaded = true
 		m.nextExpiryScan = now.Add(m.settings.ExpiryInterval)
@@ -96,7 +96,7 @@ func (m *Machine) Loaded(now time.Time) coordinator.Outcome {
 }
 
 // NextDeadline returns the time at which Tick must next be called.
-func (m *Machine) Wake() time.Time {
+func (m *Machine) NextDeadline() time.Time {
 	if len(m.scan.groups) > 0 || len(m.deletedTopics) > 0 {
 		return m.now
 	}
@@ -108,7 +108,7 @@ func (m *Machine) Wake() time.Time {
 }
 
 // Tick fires expired timers and continues the offset expiry scan.
-func (m *Machine) Tick(now time.Time) coordinator.Outcome {
+func (m *Machine) Tick(now time.Time) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.timers.Fire(now, m.lookupTimer)
 		m.continueExpiryScan()

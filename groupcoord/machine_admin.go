@@ -29,7 +29,7 @@ func NewFilter(names []string) Filter {
 func (f Filter) matches(name string) bool { return len(f) == 0 || f[strings.ToLower(name)] }
 
 // List handles ListGroups and replies with a []kmsg.ListGroupsResponseGroup.
-func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filter) coordinator.Outcome {
+func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filter) coordinator.Result {
 	return m.runEvent(now, func() {
 		list := []kmsg.ListGroupsResponseGroup{}
 		for id, g := range m.groups {
@@ -45,7 +45,7 @@ func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filt
 
 // Describe handles DescribeGroups and replies with a []kmsg.DescribeGroupsResponseGroup in the
 // order of ids.
-func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string, version int16) coordinator.Outcome {
+func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string, version int16) coordinator.Result {
 	return m.runEvent(now, func() {
 		list := make([]kmsg.DescribeGroupsResponseGroup, 0, len(ids))
 		for _, id := range ids {
@@ -95,7 +95,7 @@ func (m *Machine) groupNotFoundMessage(kind, id string) string {
 
 // Delete handles DeleteGroups and replies with a []kmsg.DeleteGroupsResponseGroup in the order of
 // ids. Only empty groups are deleted, together with their offsets.
-func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) coordinator.Outcome {
+func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runEvent(now, func() {
 		list := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
 		for _, id := range ids {

@@ -115,7 +115,7 @@ func (m *Machine) completeJoin(g *classicGroup) {
 
 // SyncGroup replies with a *kmsg.SyncGroupResponse, deferring the reply until the leader has sent
 // the assignment. It retains the request's byte slices.
-func (m *Machine) SyncGroup(now time.Time, from coordinator.Token, req *kmsg.SyncGroupRequest) coordinator.Outcome {
+func (m *Machine) SyncGroup(now time.Time, from coordinator.Token, req *kmsg.SyncGroupRequest) coordinator.Result {
 	return m.runEvent(now, func() { m.syncGroup(from, req) })
 }
 
@@ -310,7 +310,7 @@ func (m *Machine) rebalanceAfterExpiry(g *classicGroup, reason string) {
 }
 
 // Heartbeat renews a classic member's session and replies with a *kmsg.HeartbeatResponse.
-func (m *Machine) Heartbeat(now time.Time, from coordinator.Token, req *kmsg.HeartbeatRequest) coordinator.Outcome {
+func (m *Machine) Heartbeat(now time.Time, from coordinator.Token, req *kmsg.HeartbeatRequest) coordinator.Result {
 	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrHeartbeatResponse()
 		resp.ErrorCode = errorCode(m.handleClassicHeartbeat(req))
@@ -342,7 +342,7 @@ func (m *Machine) handleClassicHeartbeat(req *kmsg.HeartbeatRequest) *kerr.Error
 
 // LeaveGroup removes members and replies with a *kmsg.LeaveGroupResponse. The caller must fill
 // req.Members even for versions before v3.
-func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.LeaveGroupRequest) coordinator.Outcome {
+func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.LeaveGroupRequest) coordinator.Result {
 	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrLeaveGroupResponse()
 		if c := m.findConsumerGroup(req.Group); c != nil {

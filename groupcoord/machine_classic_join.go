@@ -26,7 +26,7 @@ type joinContext struct {
 
 // JoinGroup replies with a *kmsg.JoinGroupResponse, deferring the reply until the join phase
 // completes. It retains the request's byte slices.
-func (m *Machine) JoinGroup(now time.Time, from coordinator.Token, c Client, req *kmsg.JoinGroupRequest) coordinator.Outcome {
+func (m *Machine) JoinGroup(now time.Time, from coordinator.Token, c Client, req *kmsg.JoinGroupRequest) coordinator.Result {
 	return m.runEvent(now, func() { m.joinGroup(joinContext{from, c, req, uniqueProtocols(req)}) })
 }
 

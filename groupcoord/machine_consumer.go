@@ -18,7 +18,7 @@ import (
 // member IDs (KIP-1082).
 const clientMemberIDVersion = 1
 
-type apiError = protocol.Refusal
+type apiError = protocol.APIError
 
 // heartbeatRequest is the internal form of a ConsumerGroupHeartbeat, or of a classic JoinGroup sent
 // to a consumer group.
@@ -35,14 +35,14 @@ type heartbeatRequest struct {
 	rebalanceMs   int32    // -1 if unchanged
 	owned         []kmsg.ConsumerGroupHeartbeatRequestTopic
 	classic       *classicMemberValue // set only for a JoinGroup
-	match         Match               // topics that match regex
+	match         RegexMatch          // topics that match regex
 }
 
 // ConsumerGroupHeartbeat replies with a *kmsg.ConsumerGroupHeartbeatResponse. match is the
 // resolution of the request's SubscribedTopicRegex.
 func (m *Machine) ConsumerGroupHeartbeat(
-	now time.Time, from coordinator.Token, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, match Match,
-) coordinator.Outcome {
+	now time.Time, from coordinator.Token, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, match RegexMatch,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		hb := &heartbeatRequest{
 			group: req.Group, member: req.MemberID, epoch: req.MemberEpoch, joining: req.MemberEpoch == joinGroupEpoch, instanceID: req.InstanceID, rack: req.RackID,
@@ -183,13 +183,13 @@ func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup
 	switch {
 	case g != nil:
 	case existing == nil && hb.epoch != joinGroupEpoch:
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "Consumer group %s not found.", hb.group)
+		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", hb.group)
 	case hb.epoch != joinGroupEpoch:
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
+		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	case existing == nil || existing.isEmpty():
 		g = newConsumerGroup(hb.group)
 	case classic == nil:
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
+		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	default:
 		var apiErr *apiError
 		if upgrade, apiErr = m.planUpgrade(classic); apiErr != nil {
@@ -237,14 +237,14 @@ func (m *Machine) validateHeartbeat(g *consumerGroup, hb *heartbeatRequest) *api
 }
 
 func unknownMemberError(group, member string) *apiError {
-	return protocol.Refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", member, group)
+	return protocol.NewAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", member, group)
 }
 
 func (m *Machine) checkGroupMaxSize(g *consumerGroup, member string, instance *string) *apiError {
 	if instance != nil && g.staticMembers[*instance] != "" || g.members[member] != nil || len(g.members) < m.settings.Consumer.MaxSize {
 		return nil
 	}
-	return protocol.Refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.",
+	return protocol.NewAPIError(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.",
 		m.settings.Consumer.MaxSize)
 }
 
@@ -256,9 +256,9 @@ func (g *consumerGroup) validateStaticMember(hb *heartbeatRequest) (*consumerMem
 	case existing == nil && hb.joining:
 		return nil, nil
 	case existing == nil:
-		return nil, protocol.Refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *hb.instanceID)
+		return nil, protocol.NewAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *hb.instanceID)
 	case hb.joining && hb.classic == nil && existing.classic == nil && existing.epoch != staticLeaveEpoch:
-		return nil, protocol.Refuse(kerr.UnreleasedInstanceID,
+		return nil, protocol.NewAPIError(kerr.UnreleasedInstanceID,
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			hb.member, *hb.instanceID, existing.id)
 	case !hb.joining && existing.id != hb.member:
@@ -268,7 +268,7 @@ func (g *consumerGroup) validateStaticMember(hb *heartbeatRequest) (*consumerMem
 }
 
 func fencedInstanceError(member, instance, by string) *apiError {
-	return protocol.Refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", member, instance, by)
+	return protocol.NewAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", member, instance, by)
 }
 
 // validateEpoch checks a heartbeat's member epoch. The previous epoch is accepted, since a response
@@ -283,7 +283,7 @@ func (c *consumerMember) validateEpoch(epoch int32, owned []kmsg.ConsumerGroupHe
 	default:
 		return nil
 	}
-	return protocol.Refuse(kerr.FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the "+
+	return protocol.NewAPIError(kerr.FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the "+
 		"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison, epoch, c.epoch)
 }
 
@@ -308,7 +308,7 @@ func (c *consumerMember) isAssignedAll(owned []kmsg.ConsumerGroupHeartbeatReques
 func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, *apiError) {
 	g := m.findConsumerGroup(hb.group)
 	if g == nil {
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
+		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	}
 	c, apiErr := g.findMember(hb.member, hb.instanceID)
 	if apiErr != nil {
@@ -353,7 +353,7 @@ func (g *consumerGroup) findMember(member string, instance *string) (*consumerMe
 	c := g.members[g.staticMembers[*instance]]
 	switch {
 	case c == nil:
-		return nil, protocol.Refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *instance)
+		return nil, protocol.NewAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *instance)
 	case c.id != member:
 		return nil, fencedInstanceError(member, *instance, c.id)
 	}

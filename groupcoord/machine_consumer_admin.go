@@ -17,7 +17,7 @@ const (
 
 // ConsumerDescribe replies with a []kmsg.ConsumerGroupDescribeResponseGroup in the order of ids.
 // Assignments omit deleted topics because their names are unknown.
-func (m *Machine) ConsumerDescribe(now time.Time, from coordinator.Token, ids []string) coordinator.Outcome {
+func (m *Machine) ConsumerDescribe(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runEvent(now, func() {
 		list := make([]kmsg.ConsumerGroupDescribeResponseGroup, 0, len(ids))
 		for _, id := range ids {

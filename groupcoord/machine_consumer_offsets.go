@@ -16,11 +16,11 @@ func (g *consumerGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error 
 	switch {
 	case member == nil:
 		return kerr.UnknownMemberID
-	case !c.Transactional && member.classic == nil && !c.KnowsEpochs:
+	case !c.Transactional && member.classic == nil && !c.SupportsMemberEpoch:
 		return kerr.UnsupportedVersion
 	case c.Generation == member.epoch || c.Generation < member.epoch && m.ownedSinceEpoch(member, c.Generation, c.Topics):
 		return nil
-	case !c.KnowsEpochs:
+	case !c.SupportsMemberEpoch:
 		return kerr.IllegalGeneration
 	}
 	return member.staleEpochError()

@@ -13,7 +13,7 @@ import (
 
 // RegexMatch is the result of resolving a subscription regex. Client regexes can be expensive, so
 // they are evaluated outside the state machine.
-type Match struct {
+type RegexMatch struct {
 	Topics  []string // matching topic names, sorted
 	Version int64    // Topics.Version of the snapshot that was searched
 	Err     error    // set if the regex is invalid (RE2's message) or too expensive
@@ -21,7 +21,7 @@ type Match struct {
 
 // RefreshRegexAction requests that the Service resolve a group's regexes again and call
 // UpdateResolvedRegexes.
-type Stale struct {
+type RefreshRegexAction struct {
 	Group    string
 	Patterns []string
 	// Sender of the triggering heartbeat. As in Kafka, the group gets only the topics that this
@@ -42,7 +42,7 @@ func (m *Machine) validateRegex(g *consumerGroup, existing *consumerMember, hb *
 		return nil
 	}
 	if hb.match.Err != nil {
-		return protocol.Refuse(kerr.InvalidRegularExpression,
+		return protocol.NewAPIError(kerr.InvalidRegularExpression,
 			"SubscribedTopicRegex `%s` is not a valid regular expression: %s.", *hb.regex, hb.match.Err)
 	}
 	if !m.fitsInBatch(regexRecord(g.id, *hb.regex, resolvedRegex{topics: hb.match.Topics})) {
@@ -53,7 +53,7 @@ func (m *Machine) validateRegex(g *consumerGroup, existing *consumerMember, hb *
 
 // updateMemberRegex persists the topics of a new regex and drops an unused one. It reports whether
 // the member's regex changed. next must already be stored in the group.
-func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember, match Match) (changed bool) {
+func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember, match RegexMatch) (changed bool) {
 	oldRegex, newRegex := old.subscribedRegex(), next.subscribedRegex()
 	if oldRegex == newRegex {
 		return false
@@ -85,13 +85,13 @@ func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
 		return
 	}
 	g.regexVersion, g.regexRefreshedAt = m.topics.Version(), m.nowMs()
-	m.out.Actions = append(m.out.Actions, Stale{g.id, slices.Sorted(maps.Keys(g.byRegex)), c})
+	m.out.Actions = append(m.out.Actions, RefreshRegexAction{g.id, slices.Sorted(maps.Keys(g.byRegex)), c})
 }
 
 // UpdateResolvedRegexes applies the result of a RefreshRegexAction and replies with nil. If the
 // topics changed, it bumps the group epoch so that the next heartbeat recomputes the target
 // assignment.
-func (m *Machine) PatternsMatched(now time.Time, from coordinator.Token, group string, matches map[string]Match) coordinator.Outcome {
+func (m *Machine) UpdateResolvedRegexes(now time.Time, from coordinator.Token, group string, matches map[string]RegexMatch) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
 		g, changed := m.findConsumerGroup(group), false

@@ -58,7 +58,7 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 		}
 	}
 	if reason != "" {
-		return nil, protocol.Refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason)
+		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason)
 	}
 	g.setAssignmentEpoch(classic.generation, 0)
 	if g.allPartitionsAssigned(m.topics) {

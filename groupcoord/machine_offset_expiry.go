@@ -39,7 +39,7 @@ type offsetExpiryScan struct {
 
 // TopicsDeleted schedules the removal of offsets for deleted topics, given as name → topic ID. It
 // replies with nil; later Ticks write the tombstones.
-func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token, topics map[string]UUID) coordinator.Outcome {
+func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token, topics map[string]UUID) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
 		if m.deletedTopics == nil {

@@ -21,7 +21,7 @@ type Commit struct {
 	Topics      []kmsg.OffsetCommitRequestTopic
 	// SupportsMemberEpoch is true if the request version supports member epochs and their error
 	// codes (KIP-848).
-	KnowsEpochs bool
+	SupportsMemberEpoch bool
 	// Transactional offsets stay pending until the transaction marker. They are accepted in any
 	// group state, and the member is validated only if the request identifies one.
 	Transactional bool
@@ -32,15 +32,15 @@ type Commit struct {
 const commitMemberEpochVersion = 9
 
 // NewCommit converts an OffsetCommit request. The result aliases req.Topics.
-func CommitOf(req *kmsg.OffsetCommitRequest) *Commit {
+func NewCommit(req *kmsg.OffsetCommitRequest) *Commit {
 	return &Commit{
 		Group: req.Group, Generation: req.Generation, MemberID: req.MemberID, InstanceID: req.InstanceID,
-		RetentionMs: req.RetentionTimeMillis, Topics: req.Topics, KnowsEpochs: req.Version >= commitMemberEpochVersion,
+		RetentionMs: req.RetentionTimeMillis, Topics: req.Topics, SupportsMemberEpoch: req.Version >= commitMemberEpochVersion,
 	}
 }
 
 // ErrorResponse returns a response with the same error for every partition.
-func (c *Commit) Refused(e *kerr.Error) *kmsg.OffsetCommitResponse {
+func (c *Commit) ErrorResponse(e *kerr.Error) *kmsg.OffsetCommitResponse {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for i := range c.Topics {
 		t := &c.Topics[i]
@@ -54,10 +54,10 @@ func (c *Commit) Refused(e *kerr.Error) *kmsg.OffsetCommitResponse {
 }
 
 // OffsetCommit validates and writes offsets, and replies with a *kmsg.OffsetCommitResponse.
-func (m *Machine) OffsetCommit(now time.Time, from coordinator.Token, c *Commit) coordinator.Outcome {
+func (m *Machine) OffsetCommit(now time.Time, from coordinator.Token, c *Commit) coordinator.Result {
 	return m.runEvent(now, func() {
 		if e := m.validateOffsetCommit(c); e != nil {
-			m.reply(from, c.Refused(e))
+			m.reply(from, c.ErrorResponse(e))
 			return
 		}
 		m.commitOffsets(from, c)
@@ -70,7 +70,7 @@ func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
 		return g.validateOffsetCommit(m, c)
 	case c.Generation < 0:
 		return nil // the first commit by a non-member creates a simple group
-	case c.KnowsEpochs:
+	case c.SupportsMemberEpoch:
 		return kerr.GroupIDNotFound
 	}
 	return kerr.IllegalGeneration
@@ -129,7 +129,7 @@ func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 			}
 			if size > limit { // stop early: every record repeats the group ID, which may be long
 				m.out.Records = nil
-				m.reply(from, c.Refused(kerr.InvalidCommitOffsetSize))
+				m.reply(from, c.ErrorResponse(kerr.InvalidCommitOffsetSize))
 				return
 			}
 			rt.Partitions = append(rt.Partitions, rp)
@@ -181,7 +181,7 @@ type FetchTopic struct {
 
 // OffsetFetch replies with a []kmsg.OffsetFetchResponseGroup in the order of fetches. Topics have
 // names and, if the request has them, topic IDs.
-func (m *Machine) OffsetFetch(now time.Time, from coordinator.Token, fetches ...*Fetch) coordinator.Outcome {
+func (m *Machine) OffsetFetch(now time.Time, from coordinator.Token, fetches ...*Fetch) coordinator.Result {
 	return m.runEvent(now, func() {
 		resp := make([]kmsg.OffsetFetchResponseGroup, len(fetches))
 		for i, f := range fetches {
@@ -241,7 +241,7 @@ func (m *Machine) fetchOffset(f *Fetch, topic string, partition int32, id [16]by
 
 // OffsetDelete replies with a *kmsg.OffsetDeleteResponse. The caller must ensure that the requested
 // partitions exist.
-func (m *Machine) OffsetDelete(now time.Time, from coordinator.Token, req *kmsg.OffsetDeleteRequest) coordinator.Outcome {
+func (m *Machine) OffsetDelete(now time.Time, from coordinator.Token, req *kmsg.OffsetDeleteRequest) coordinator.Result {
 	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		switch g := m.groups[req.Group]; {

@@ -16,7 +16,7 @@ func (m *Machine) fitsInBatch(r coordinator.Record) bool {
 }
 
 func recordTooLargeError(subject, group string) *apiError {
-	return protocol.Refuse(kerr.UnknownServerError, "The record for %s in group %s would exceed max.message.bytes of %s.", subject, group, Topic)
+	return protocol.NewAPIError(kerr.UnknownServerError, "The record for %s in group %s would exceed max.message.bytes of %s.", subject, group, Topic)
 }
 
 // checkMemberSize rejects a heartbeat that would make the member's records too large or exceed the
@@ -40,7 +40,7 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 	}
 	if hb.classic == nil { // joinGroup has already reserved memory for a classic member
 		if e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id)); e != nil {
-			return protocol.Refuse(e, "The broker's memory limit for group member metadata has been reached.")
+			return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
 		}
 	}
 	return nil

@@ -53,11 +53,11 @@ func (s *Summary) addGroup(id, state string, members int, committed partitionMap
 }
 
 // LimitExceeded reports whether the groups and offsets exceeded the entry limit.
-func (s *Summary) Crowded() bool { return s.remaining < 0 }
+func (s *Summary) LimitExceeded() bool { return s.remaining < 0 }
 
 // Summarize replies with a *Summary of all groups, including groups that only have offsets.
 // maxEntries limits the total number of groups and offsets listed.
-func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries int) coordinator.Outcome {
+func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries int) coordinator.Result {
 	return m.runEvent(now, func() {
 		s := &Summary{States: map[string]int{}, remaining: maxEntries}
 		for id, g := range m.groups {

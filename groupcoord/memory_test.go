@@ -28,7 +28,7 @@ func largeJoinRequest(group, member string, bytes int) *kmsg.JoinGroupRequest {
 func TestMemberMemoryLimitIsSharedAcrossShards(t *testing.T) {
 	fx := newServiceFixture(t, nil)
 	for _, l := range fx.logs {
-		l.LimitBatches(8 * mebibyte)
+		l.SetMaxBatchBytes(8 * mebibyte)
 	}
 	fx.leadPartitions(0, 1, 2, 3)
 	join := func(group, member string, bytes int) (string, *kerr.Error) {
@@ -86,7 +86,7 @@ func TestMemberMemoryIncludesProtocolNamesAndTopics(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
 		s.appendRecords(s.m.JoinGroup(s.now, 1, Client{}, req))
-		s.advanceClock(time.Second, func(coordinator.Outcome) {})
+		s.advanceClock(time.Second, func(coordinator.Result) {})
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		require.NotNil(t, s.m.findClassicGroup("g").protocol, "the join phase must have completed")
@@ -111,7 +111,7 @@ func TestMemberMemoryTracksMembershipChanges(t *testing.T) {
 	for i := range 10_000 {
 		heartbeat.SubscribedTopicNames = append(heartbeat.SubscribedTopicNames, fmt.Sprint(i))
 	}
-	s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, Match{}))
+	s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, RegexMatch{}))
 	consumer := all.used.Load() - mebibyte/2
 	require.Greater(t, consumer, int64(300_000))
 
@@ -119,6 +119,6 @@ func TestMemberMemoryTracksMembershipChanges(t *testing.T) {
 	s.settings.memory.setUsed(0)
 	s.restart()
 	require.Equal(t, consumer, all.used.Load(), "the classic member was never persisted and must not be charged after a reload")
-	s.advanceClock(time.Hour, func(coordinator.Outcome) {})
+	s.advanceClock(time.Hour, func(coordinator.Result) {})
 	require.Zero(t, all.used.Load(), "expired members must release their memory")
 }

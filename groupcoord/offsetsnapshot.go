@@ -12,25 +12,25 @@ import (
 )
 
 // CommittedOffset is an opaque copy of a committed offset, which OffsetBatches can restore.
-type Committed struct {
+type CommittedOffset struct {
 	group, topic string
 	partition    int32
 	offset       offsetAndMetadata
 }
 
 // Size returns the approximate memory usage in bytes.
-func (c *Committed) Size() int {
+func (c *CommittedOffset) Size() int {
 	// 128 covers the fixed-size fields.
 	return len(c.group) + len(c.topic) + len(c.offset.metadata) + 128
 }
 
 // CommittedOffsets returns the offsets of all groups that this broker coordinates. It fails if any
 // shard fails to respond.
-func (s *Service) Committed(ctx context.Context) ([]Committed, *kerr.Error) {
-	var all []Committed
+func (s *Service) CommittedOffsets(ctx context.Context) ([]CommittedOffset, *kerr.Error) {
+	var all []CommittedOffset
 	for _, sh := range s.shards.All() {
-		part, apiErr := Wait[[]Committed](ctx, sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
-			return m.Committed(now, t)
+		part, apiErr := Wait[[]CommittedOffset](ctx, sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.CommittedOffsets(now, t)
 		}))
 		if apiErr != nil {
 			return nil, apiErr
@@ -41,13 +41,13 @@ func (s *Service) Committed(ctx context.Context) ([]Committed, *kerr.Error) {
 }
 
 // CommittedOffsets replies with the shard's offsets as a []CommittedOffset.
-func (m *Machine) Committed(now time.Time, from coordinator.Token) coordinator.Outcome {
+func (m *Machine) CommittedOffsets(now time.Time, from coordinator.Token) coordinator.Result {
 	return m.runEvent(now, func() {
-		var all []Committed
+		var all []CommittedOffset
 		for group, topics := range m.offsets.byGroup {
 			for topic, partitions := range topics {
 				for partition, o := range partitions {
-					all = append(all, Committed{group, topic, partition, o})
+					all = append(all, CommittedOffset{group, topic, partition, o})
 				}
 			}
 		}
@@ -61,7 +61,7 @@ const offsetsPerBatch = 1000
 // OffsetBatches returns the record batches, by partition, that seed an empty __consumer_offsets
 // topic with the given offsets, as if committed at now. The consumed topics are assumed to be
 // recreated too, so topic IDs are dropped and leader epochs are reset to 0.
-func Batches(all []Committed, partitions int32, now time.Time) (map[int32][][]byte, error) {
+func OffsetBatches(all []CommittedOffset, partitions int32, now time.Time) (map[int32][][]byte, error) {
 	records := map[int32][]coordinator.Record{}
 	for _, c := range all {
 		o := c.offset

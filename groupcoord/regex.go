@@ -20,7 +20,7 @@ func MatchTopics(pattern string, topics Topics) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	release, err := regex.Begin(context.Background(), "")
+	release, err := regex.AcquirePermit(context.Background(), "")
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (p *Pattern) matchingTopics(topics Topics) ([]string, error) {
 			names = append(names, t.Name)
 		}
 		if time.Since(start) > maxRegexMatchTime {
-			return nil, config.ErrCostlyPattern
+			return nil, config.ErrRegexTooCostly
 		}
 	}
 	slices.Sort(names)
@@ -68,7 +68,7 @@ func ParsePattern(pattern string) (*Pattern, error) {
 // AcquirePermit must be called before the first match, and release after the last. An expensive
 // regex blocks until a permit is available or ctx is done, in which case the context's error is
 // returned. host is the client's host, used for fairness.
-func (p *Pattern) Begin(ctx context.Context, host string) (release func(), err error) {
+func (p *Pattern) AcquirePermit(ctx context.Context, host string) (release func(), err error) {
 	if p.instructions < expensiveRegexInstructions {
 		return func() {}, nil
 	}
@@ -103,12 +103,12 @@ const (
 )
 
 func checkRegexSize(pattern string) (size int, err error) {
-	tree, err := config.ReadPattern(pattern)
+	tree, err := config.ParseRegex(pattern)
 	if err != nil {
 		return 0, regexSyntaxError(err)
 	}
 	if size = estimateInstructions(tree); size > maxRegexInstructions {
-		return 0, config.ErrCostlyPattern
+		return 0, config.ErrRegexTooCostly
 	}
 	return size, nil
 }
@@ -142,7 +142,7 @@ func regexSyntaxError(err error) error {
 type regexCache struct {
 	mu      sync.Mutex
 	version int64 // Topics.Version of the cached entries
-	entries map[string]Match
+	entries map[string]RegexMatch
 	size    int // approximate size of the entries in bytes
 }
 
@@ -150,26 +150,26 @@ type regexCache struct {
 const maxRegexCacheBytes = 4 << 20
 
 // filterAuthorized returns the match without the topics that the client may not describe.
-func (m Match) filterAuthorized(c Client) Match {
-	if c.Describes != nil {
-		m.Topics = slices.DeleteFunc(slices.Clone(m.Topics), func(topic string) bool { return !c.Describes(topic) })
+func (m RegexMatch) filterAuthorized(c Client) RegexMatch {
+	if c.CanDescribe != nil {
+		m.Topics = slices.DeleteFunc(slices.Clone(m.Topics), func(topic string) bool { return !c.CanDescribe(topic) })
 	}
 	return m
 }
 
 // resolve returns the topics that match a regex. It fails only if ctx is done while waiting for a
 // permit; regex errors are reported in the result.
-func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics Topics) (Match, error) {
+func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics Topics) (RegexMatch, error) {
 	if match, known := p.get(pattern, topics.Version()); known {
 		return match, nil
 	}
-	match := Match{Version: topics.Version()}
+	match := RegexMatch{Version: topics.Version()}
 	if regex, err := ParsePattern(pattern); err != nil {
 		match.Err = err
 	} else {
-		release, err := regex.Begin(ctx, host)
+		release, err := regex.AcquirePermit(ctx, host)
 		if err != nil {
-			return Match{}, err
+			return RegexMatch{}, err
 		}
 		defer release()
 		// Another request may have resolved the regex while this one waited.
@@ -183,18 +183,18 @@ func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics T
 }
 
 // get returns the cached resolution of a regex for a Topics version, if there is one.
-func (p *regexCache) get(pattern string, version int64) (Match, bool) {
+func (p *regexCache) get(pattern string, version int64) (RegexMatch, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	match, known := p.entries[pattern]
 	return match, known && p.version == version
 }
 
-func (p *regexCache) put(pattern string, match Match) {
+func (p *regexCache) put(pattern string, match RegexMatch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.entries == nil || p.version != match.Version || p.size > maxRegexCacheBytes {
-		p.entries, p.version, p.size = map[string]Match{}, match.Version, 0
+		p.entries, p.version, p.size = map[string]RegexMatch{}, match.Version, 0
 	}
 	p.entries[pattern] = match
 	p.size += 100 + len(pattern) + 16*len(match.Topics)

@@ -46,7 +46,7 @@ func TestRegexMatchesEntireTopicName(t *testing.T) {
 // A short regex can compile to millions of instructions.
 func TestOversizedRegexIsRejected(t *testing.T) {
 	_, err := MatchTopics(strings.Repeat("a{1000}", 100), fixedTopics{{Name: "a"}})
-	require.ErrorIs(t, err, config.ErrCostlyPattern)
+	require.ErrorIs(t, err, config.ErrRegexTooCostly)
 	names := make([]string, 1000)
 	for i := range names {
 		names[i] = fmt.Sprintf("a-topic-%d", i)
@@ -88,7 +88,7 @@ func holdRegexPermit(t *testing.T, host string) (release func()) {
 	t.Helper()
 	costly, err := ParsePattern("(.?){999}")
 	require.NoError(t, err)
-	release, err = costly.Begin(t.Context(), host)
+	release, err = costly.AcquirePermit(t.Context(), host)
 	require.NoError(t, err)
 	return release
 }
@@ -109,7 +109,7 @@ func TestRegexPermitWaitHonorsTimeoutAndCancellation(t *testing.T) {
 	cancel()
 	start := time.Now()
 	require.Equal(t, kerr.CoordinatorLoadInProgress, send(canceled))
-	require.Less(t, time.Since(start), PatternPatience, "a canceled request must not wait for the permit timeout")
+	require.Less(t, time.Since(start), RegexPermitTimeout, "a canceled request must not wait for the permit timeout")
 	require.Equal(t, kerr.CoordinatorLoadInProgress, send(t.Context()), "a permit timeout must return a retriable error")
 	release()
 	require.Nil(t, send(t.Context()))
@@ -146,16 +146,16 @@ func TestRegexLimiterIsFairAcrossHosts(t *testing.T) {
 func TestRegexCacheReusesResultUntilTopicsChange(t *testing.T) {
 	var p regexCache
 	topics := newFakeTopics(1, map[string]int32{"t1": 1, "u": 1})
-	match := func() Match {
+	match := func() RegexMatch {
 		match, err := p.resolve(t.Context(), "", "t.*", topics)
 		require.NoError(t, err)
 		return match
 	}
 	first, second := match(), match()
-	require.Equal(t, Match{Topics: []string{"t1"}, Version: 1}, first)
+	require.Equal(t, RegexMatch{Topics: []string{"t1"}, Version: 1}, first)
 	require.Same(t, &first.Topics[0], &second.Topics[0])
 	topics = newFakeTopics(2, map[string]int32{"t1": 1, "t2": 1})
-	require.Equal(t, Match{Topics: []string{"t1", "t2"}, Version: 2}, match())
+	require.Equal(t, RegexMatch{Topics: []string{"t1", "t2"}, Version: 2}, match())
 }
 
 // The expected messages were recorded from Kafka 4.4.0 with compat-tests/wirediff.
@@ -175,14 +175,14 @@ func TestRegexSyntaxErrorsMatchKafka(t *testing.T) {
 func TestStaleRegexResolutionTriggersRefresh(t *testing.T) {
 	s := newMachineHarness()
 	before, after := newFakeTopics(1, map[string]int32{"a1": 1}), newFakeTopics(2, map[string]int32{"a1": 1, "a2": 1})
-	heartbeat := func(member, pattern string, epoch int32, matched Topics) coordinator.Outcome {
+	heartbeat := func(member, pattern string, epoch int32, matched Topics) coordinator.Result {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.MemberEpoch = "g", member, epoch
 		if epoch == joinGroupEpoch {
 			req.SubscribedTopicRegex, req.RebalanceTimeoutMillis = &pattern, 1000
 		}
 		o := s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, req, resolveUncached(pattern, matched))
-		require.Zero(t, o.Replies[0].Answer.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode)
+		require.Zero(t, o.Replies[0].Response.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode)
 		s.appendRecords(o)
 		return o
 	}
@@ -190,5 +190,5 @@ func TestStaleRegexResolutionTriggersRefresh(t *testing.T) {
 	heartbeat("x", "x.*", joinGroupEpoch, after)
 	heartbeat("a", "a.*", joinGroupEpoch, before)
 	s.now = s.now.Add(2 * time.Second)
-	require.Equal(t, []any{Stale{"g", []string{"a.*", "x.*"}, Client{}}}, heartbeat("x", "", 2, after).Actions)
+	require.Equal(t, []any{RefreshRegexAction{"g", []string{"a.*", "x.*"}, Client{}}}, heartbeat("x", "", 2, after).Actions)
 }

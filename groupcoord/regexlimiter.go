@@ -12,7 +12,7 @@ const (
 	expensiveRegexInstructions = 500
 	// RegexPermitTimeout limits how long a request waits for a regex permit before it fails with a
 	// retriable error. It slightly exceeds the maximum time that one regex can take.
-	PatternPatience = 1500 * time.Millisecond
+	RegexPermitTimeout = 1500 * time.Millisecond
 )
 
 // regexLimiter allows one expensive regex to be matched at a time. It is keyed by client host, so a

@@ -38,7 +38,7 @@ func TestJoinGroupDeduplicatesManyProtocols(t *testing.T) {
 	}
 	s := newMachineHarness()
 	o := s.m.JoinGroup(s.now, 1, Client{}, req)
-	require.Zero(t, o.Replies[0].Answer.(*kmsg.JoinGroupResponse).ErrorCode)
+	require.Zero(t, o.Replies[0].Response.(*kmsg.JoinGroupResponse).ErrorCode)
 	require.Len(t, s.m.findClassicGroup("g").members[0].protocols, protocols-1)
 }
 
@@ -68,9 +68,9 @@ func TestOversizedOffsetCommitIsRejectedEarly(t *testing.T) {
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, partitions)}}
 	s := newMachineHarness()
 	require.Less(t, allocatedBytes(func() {
-		o := s.m.OffsetCommit(s.now, 1, CommitOf(req))
+		o := s.m.OffsetCommit(s.now, 1, NewCommit(req))
 		require.Empty(t, o.Records)
-		resp := o.Replies[0].Answer.(*kmsg.OffsetCommitResponse).Topics[0].Partitions
+		resp := o.Replies[0].Response.(*kmsg.OffsetCommitResponse).Topics[0].Partitions
 		require.Len(t, resp, partitions)
 		require.Equal(t, kerr.InvalidCommitOffsetSize.Code, resp[partitions-1].ErrorCode)
 	}), uint64(32<<20))
@@ -86,14 +86,14 @@ func TestMemberRecordsStayWithinBatchLimit(t *testing.T) {
 		s.restart()
 		heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		heartbeat.Group, heartbeat.RebalanceTimeoutMillis, heartbeat.SubscribedTopicNames = "g", 1000, []string{}
-		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, heartbeat, Match{}))
+		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, heartbeat, RegexMatch{}))
 		topic := strings.Repeat("t", size)
 		s.appendRecords(s.m.JoinGroup(s.now, 2, Client{}, &kmsg.JoinGroupRequest{
 			Version: 3, Group: "g", ProtocolType: consumerProtocolType,
 			Protocols: []kmsg.JoinGroupRequestProtocol{{Metadata: append([]byte{0, 0, 0, 0, 0, 1, byte(size >> 8), byte(size)}, topic+"\x00\x00\x00\x00"...)}},
 		}))
 		heartbeat.SubscribedTopicNames = []string{topic}
-		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, Match{}))
+		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, RegexMatch{}))
 		for _, r := range s.log {
 			require.LessOrEqual(t, coordinator.RecordSize(r), 400, formatRecord(r))
 		}
@@ -102,7 +102,7 @@ func TestMemberRecordsStayWithinBatchLimit(t *testing.T) {
 
 func TestOffsetDeleteDeduplicatesPartitions(t *testing.T) {
 	s := newMachineHarness()
-	s.appendRecords(s.m.OffsetCommit(s.now, 1, CommitOf(fourPartitionCommit("g"))))
+	s.appendRecords(s.m.OffsetCommit(s.now, 1, NewCommit(fourPartitionCommit("g"))))
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = "g"
 	req.Topics = make([]kmsg.OffsetDeleteRequestTopic, 3)
@@ -130,7 +130,7 @@ func TestMassSessionExpiryBoundsTopicLookups(t *testing.T) {
 	}
 	require.Len(t, s.m.findConsumerGroup("g").members, members)
 	s.topics.lookups = 0
-	s.advanceClock(time.Minute, func(o coordinator.Outcome) {})
+	s.advanceClock(time.Minute, func(o coordinator.Result) {})
 	require.Empty(t, s.m.findConsumerGroup("g").members)
 	require.LessOrEqual(t, s.topics.lookups, 2*topics)
 }
@@ -146,12 +146,12 @@ func TestReconciliationDoesNotInvalidateMetadataHash(t *testing.T) {
 	s.topics = newFakeTopics(1, partitions)
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.SubscribedTopicNames, req.RebalanceTimeoutMillis = "g", "m", slices.Collect(maps.Keys(partitions)), 1000
-	o := s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, req, Match{})
+	o := s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, req, RegexMatch{})
 	s.appendRecords(o)
 	require.Len(t, s.m.findConsumerGroup("g").members["m"].assigned, topics)
 	s.topics.lookups = 0
-	req.MemberEpoch, req.SubscribedTopicNames = o.Replies[0].Answer.(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch, nil
-	s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 2, Client{}, req, Match{}))
+	req.MemberEpoch, req.SubscribedTopicNames = o.Replies[0].Response.(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch, nil
+	s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 2, Client{}, req, RegexMatch{}))
 	require.Zero(t, s.topics.lookups)
 }
 
@@ -167,7 +167,7 @@ func TestOffsetExpiryScanIsIncremental(t *testing.T) {
 				Topic: fmt.Sprint(topic), Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1),
 			})
 		}
-		s.appendRecords(s.m.OffsetCommit(s.now, 1, CommitOf(req)))
+		s.appendRecords(s.m.OffsetCommit(s.now, 1, NewCommit(req)))
 	}
 	s.m.TopicsDeleted(s.now, 1, map[string]UUID{"7": {7}, "unconsumed": {8}})
 	o := s.m.Tick(s.now)
@@ -175,9 +175,9 @@ func TestOffsetExpiryScanIsIncremental(t *testing.T) {
 	require.Len(t, o.Records, groups)
 	require.Empty(t, s.m.scan.groups, "a scan for two deleted topics must finish in one tick")
 
-	s.now = s.m.Wake()
+	s.now = s.m.NextDeadline()
 	ticks := 0
-	for ; !s.m.Wake().After(s.now); ticks++ {
+	for ; !s.m.NextDeadline().After(s.now); ticks++ {
 		require.Empty(t, s.m.Tick(s.now).Records)
 	}
 	require.Greater(t, ticks, 10, "a full expiry scan must be spread over many ticks")
@@ -187,7 +187,7 @@ func TestOffsetExpiryScanIsIncremental(t *testing.T) {
 		deleted[fmt.Sprint(topic)] = UUID{}
 	}
 	s.m.TopicsDeleted(s.now, 1, deleted)
-	s.advanceClock(0, func(o coordinator.Outcome) { records += len(o.Records) })
+	s.advanceClock(0, func(o coordinator.Result) { records += len(o.Records) })
 	require.Equal(t, groups, records, "offsets must also be removed if more topics were deleted than the group has")
 }
 
@@ -209,14 +209,14 @@ func TestGroupMigrationRecordsStayWithinBatchLimit(t *testing.T) {
 
 		heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis, heartbeat.SubscribedTopicNames = "g", "m", 1000, []string{"t"}
-		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 2, Client{}, heartbeat, Match{}))
+		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 2, Client{}, heartbeat, RegexMatch{}))
 		if s.m.findConsumerGroup("g") == nil {
 			rejected++
 			continue
 		}
 		upgraded++
 		heartbeat.MemberEpoch = leaveGroupEpoch
-		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, Match{}))
+		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, RegexMatch{}))
 	}
 	require.Positive(t, upgraded)
 	require.Positive(t, rejected)

@@ -45,7 +45,7 @@ func (f *fakeTopics) All() iter.Seq[TopicInfo]       { return maps.Values(f.topi
 
 func consumerTestSettings(interval func() time.Duration) ConsumerSettings {
 	return ConsumerSettings{
-		Assignors: []Assignor{Uniform{}, Range{}}, MaxSize: 1000,
+		Assignors: []Assignor{UniformAssignor{}, RangeAssignor{}}, MaxSize: 1000,
 		Migration: MigrationBidirectional, RegexRefresh: 10 * time.Minute,
 		Config: func(string) ConsumerConfig {
 			return ConsumerConfig{
@@ -70,33 +70,33 @@ func (s *machineHarness) setTopics(d *datadriven.TestData) {
 }
 
 // runConsumerCommand runs a consumer group script command. It returns false for other commands.
-func (s *machineHarness) runConsumerCommand(d *datadriven.TestData, a scriptArgs) (coordinator.Outcome, bool) {
+func (s *machineHarness) runConsumerCommand(d *datadriven.TestData, a scriptArgs) (coordinator.Result, bool) {
 	switch d.Cmd {
 	case "topics":
 		s.setTopics(d)
-		return coordinator.Outcome{}, true
+		return coordinator.Result{}, true
 	case "consumer-heartbeat":
 		req := consumerHeartbeatFromArgs(a)
 		s.senders[s.token] = a.stringArg("from", req.MemberID)
 		if apiErr := s.settings.CheckConsumerHeartbeat(req); apiErr != nil {
-			return coordinator.Outcome{Replies: []coordinator.Reply{{Token: s.token, Answer: apiErr}}}, true
+			return coordinator.Result{Replies: []coordinator.Reply{{Token: s.token, Response: apiErr}}}, true
 		}
 		return s.m.ConsumerGroupHeartbeat(s.now, s.token, Client{ID: a.stringArg("client", "c"), Host: "/1.2.3.4"}, req, resolveRequestRegex(req, s.topics)), true
 	case "consumer-describe":
 		return s.m.ConsumerDescribe(s.now, s.token, []string{a.stringArg("group", "g")}), true
 	}
-	return coordinator.Outcome{}, false
+	return coordinator.Result{}, false
 }
 
 // resolveRequestRegex resolves a heartbeat's regex as the Service would.
-func resolveRequestRegex(req *kmsg.ConsumerGroupHeartbeatRequest, topics Topics) Match {
+func resolveRequestRegex(req *kmsg.ConsumerGroupHeartbeatRequest, topics Topics) RegexMatch {
 	if req.SubscribedTopicRegex == nil {
-		return Match{}
+		return RegexMatch{}
 	}
 	return resolveUncached(*req.SubscribedTopicRegex, topics)
 }
 
-func resolveUncached(pattern string, topics Topics) Match {
+func resolveUncached(pattern string, topics Topics) RegexMatch {
 	match, err := new(regexCache).resolve(context.Background(), "", pattern, topics)
 	if err != nil {
 		panic(err) // unreachable: the context is never canceled
@@ -106,13 +106,13 @@ func resolveUncached(pattern string, topics Topics) Match {
 
 // runRegexRefreshes executes the regex refresh actions in a result and returns the follow-up
 // results.
-func runRegexRefreshes(m *Machine, now time.Time, topics Topics, result coordinator.Outcome) (results []coordinator.Outcome) {
+func runRegexRefreshes(m *Machine, now time.Time, topics Topics, result coordinator.Result) (results []coordinator.Result) {
 	for _, action := range result.Actions {
-		refresh, matches := action.(Stale), map[string]Match{}
+		refresh, matches := action.(RefreshRegexAction), map[string]RegexMatch{}
 		for _, pattern := range refresh.Patterns {
 			matches[pattern] = resolveUncached(pattern, topics)
 		}
-		results = append(results, m.PatternsMatched(now, 0, refresh.Group, matches))
+		results = append(results, m.UpdateResolvedRegexes(now, 0, refresh.Group, matches))
 	}
 	return results
 }

@@ -46,19 +46,19 @@ func newMachineHarness() *machineHarness {
 }
 
 // restart replaces the Machine with a new one loaded from the log.
-func (s *machineHarness) restart() coordinator.Outcome {
+func (s *machineHarness) restart() coordinator.Result {
 	s.m = NewMachine(s.settings)
 	for i, r := range s.log {
 		if err := s.m.Replay(int64(i), -1, r); err != nil {
 			panic(err)
 		}
 	}
-	return s.m.Loaded(s.now)
+	return s.m.OnLoaded(s.now)
 }
 
 // appendRecords replays a result's records and appends them to the log. It panics on an oversized
 // record.
-func (s *machineHarness) appendRecords(o coordinator.Outcome) {
+func (s *machineHarness) appendRecords(o coordinator.Result) {
 	for _, r := range o.Records {
 		if size := coordinator.RecordSize(r); size > s.settings.MaxBatchBytes() {
 			panic(fmt.Sprintf("record of %d bytes exceeds the batch limit and would force a shard reload", size))
@@ -71,10 +71,10 @@ func (s *machineHarness) appendRecords(o coordinator.Outcome) {
 }
 
 // advanceClock advances time by d, calling Tick at every deadline on the way.
-func (s *machineHarness) advanceClock(d time.Duration, each func(coordinator.Outcome)) {
+func (s *machineHarness) advanceClock(d time.Duration, each func(coordinator.Result)) {
 	end := s.now.Add(d)
 	for {
-		wake := s.m.Wake()
+		wake := s.m.NextDeadline()
 		if wake.IsZero() || wake.After(end) {
 			break
 		}
@@ -88,7 +88,7 @@ func (s *machineHarness) advanceClock(d time.Duration, each func(coordinator.Out
 	s.now = end
 }
 
-func (s *machineHarness) formatResult(o coordinator.Outcome) string {
+func (s *machineHarness) formatResult(o coordinator.Result) string {
 	var b strings.Builder
 	for _, e := range o.Events {
 		fmt.Fprintf(&b, "event: %s", e.Message)
@@ -101,8 +101,8 @@ func (s *machineHarness) formatResult(o coordinator.Outcome) string {
 		fmt.Fprintf(&b, "record: %s\n", formatRecord(r))
 	}
 	for _, r := range o.Replies {
-		if r.Answer != nil {
-			fmt.Fprintf(&b, "%s: %s\n", s.senders[r.Token], formatResponse(r.Answer))
+		if r.Response != nil {
+			fmt.Fprintf(&b, "%s: %s\n", s.senders[r.Token], formatResponse(r.Response))
 		}
 	}
 	return b.String()
@@ -287,7 +287,7 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 	a := scriptArgs{d}
 	s.token++
 	s.senders[s.token] = a.stringArg("from", d.Cmd)
-	var o coordinator.Outcome
+	var o coordinator.Result
 	switch d.Cmd {
 	case "settings":
 		s.settings.InitialRebalanceDelay = a.duration("delay", "0s")
@@ -303,7 +303,7 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 	case "advance":
 		var b strings.Builder
 		start := s.now
-		s.advanceClock(a.duration("time", "1s"), func(o coordinator.Outcome) {
+		s.advanceClock(a.duration("time", "1s"), func(o coordinator.Result) {
 			if text := s.formatResult(o); text != "" {
 				fmt.Fprintf(&b, "after %v:\n%s", s.now.Sub(start), text)
 			}
@@ -379,11 +379,11 @@ func encodeSubscription(topics, owned string) []byte {
 	return append(b, 0, 0, 0, 0)
 }
 
-func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scriptArgs) coordinator.Outcome {
+func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scriptArgs) coordinator.Result {
 	group := a.stringArg("group", "g")
 	switch d.Cmd {
 	case "commit":
-		return s.m.OffsetCommit(s.now, s.token, CommitOf(commitRequest(a)))
+		return s.m.OffsetCommit(s.now, s.token, NewCommit(commitRequest(a)))
 	case "fetch":
 		f := &Fetch{Group: group, All: a.stringArg("topic", "") == "", MemberID: a.optionalArg("member"), MemberEpoch: int32(a.intArg("epoch", -1))}
 		if !f.All {

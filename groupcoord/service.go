@@ -34,7 +34,7 @@ type ServiceOptions struct {
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
 	// SimDriver lets the simulator schedule the shards. If nil, they run on goroutines.
-	Steps coordinator.Steps
+	SimDriver coordinator.SimDriver
 }
 
 // Service is the group coordinator. It routes each request to its group's shard and is safe for
@@ -55,9 +55,9 @@ type shard struct {
 	memory *shardMemory
 }
 
-// Stop stops the shard and releases its members' memory reservation.
-func (sh *shard) Stop() {
-	sh.Shard.Stop()
+// BeginControlledShutdown stops the shard and releases its members' memory reservation.
+func (sh *shard) BeginControlledShutdown() {
+	sh.Shard.BeginControlledShutdown()
 	sh.memory.setUsed(0)
 }
 
@@ -83,7 +83,7 @@ func NewService(o ServiceOptions) *Service {
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),
 		Start:      s.startShard,
-		Steps:      o.Steps,
+		SimDriver:  o.SimDriver,
 	})
 	return s
 }
@@ -96,20 +96,20 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	deleted := map[string]UUID{}
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
-			s.shards.Lead(nil)
+			s.shards.UpdateLeadership(nil)
 			continue
 		}
 		deleted[t.Name] = t.ID
 	}
 	for _, t := range delta.Topics {
 		if t.Name == Topic {
-			s.shards.Lead(t.LeaderEpochs(s.opts.NodeID))
+			s.shards.UpdateLeadership(t.LeaderEpochs(s.opts.NodeID))
 		}
 	}
 	if len(deleted) > 0 {
 		for _, sh := range s.shards.All() {
 			// The shard writes the tombstones later, once its log is writable.
-			sh.Tell(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+			sh.Notify(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 				return m.TopicsDeleted(now, t, deleted)
 			})
 		}
@@ -122,11 +122,11 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 		return nil, false
 	}
 	settings := s.settings
-	settings.MaxBatchBytes = coordinator.RoomForRecords(log)
+	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
 	reservation := &shardMemory{total: &s.memory}
 	settings.memory = reservation
 	return &shard{memory: reservation, Shard: coordinator.Start(coordinator.Options[*Machine]{
-		Log: log, Clock: s.opts.Clock, Steps: s.opts.Steps,
+		Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
 		NewMachine: func() *Machine {
 			reservation.setUsed(0)
 			return NewMachine(settings)
@@ -134,7 +134,7 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 		Logger:          s.opts.Logger.With("topic", Topic, "partition", partition),
 		CommitTimeout:   config.Get(s.opts.Config, config.OffsetsCommitTimeoutMs),
 		LoadBufferBytes: config.Get(s.opts.Config, config.OffsetsLoadBufferSize),
-		Act:             func(action any) { go s.refreshRegexes(action.(Stale)) },
+		RunAction:       func(action any) { go s.refreshRegexes(action.(RefreshRegexAction)) },
 	})}, true
 }
 
@@ -155,7 +155,7 @@ func (s *Service) JoinGroup(c Client, req *kmsg.JoinGroupRequest) *Call {
 	for i := range req.Protocols {
 		req.Protocols[i].Metadata = slices.Clone(req.Protocols[i].Metadata)
 	}
-	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.JoinGroup(now, t, c, req)
 	})
 }
@@ -166,35 +166,35 @@ func (s *Service) SyncGroup(req *kmsg.SyncGroupRequest) *Call {
 	for i := range req.GroupAssignment {
 		req.GroupAssignment[i].MemberAssignment = slices.Clone(req.GroupAssignment[i].MemberAssignment)
 	}
-	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.SyncGroup(now, t, req)
 	})
 }
 
 // Heartbeat submits [Machine.Heartbeat] to the group's shard.
 func (s *Service) Heartbeat(req *kmsg.HeartbeatRequest) *Call {
-	return s.shards.Read(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Read(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.Heartbeat(now, t, req)
 	})
 }
 
 // LeaveGroup submits [Machine.LeaveGroup] to the group's shard.
 func (s *Service) LeaveGroup(req *kmsg.LeaveGroupRequest) *Call {
-	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.LeaveGroup(now, t, req)
 	})
 }
 
 // OffsetCommit submits [Machine.OffsetCommit] to the group's shard.
 func (s *Service) OffsetCommit(c *Commit) *Call {
-	return s.shards.Write(c.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(c.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.OffsetCommit(now, t, c)
 	})
 }
 
 // OffsetDelete submits [Machine.OffsetDelete] to the group's shard.
 func (s *Service) OffsetDelete(req *kmsg.OffsetDeleteRequest) *Call {
-	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.OffsetDelete(now, t, req)
 	})
 }
@@ -205,7 +205,7 @@ func (s *Service) List(states, types []string) []*Call {
 	shards := s.shards.All()
 	calls := make([]*Call, 0, len(shards))
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
-		calls = append(calls, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+		calls = append(calls, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 			return m.List(now, t, byState, byType)
 		}))
 	}

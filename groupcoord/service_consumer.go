@@ -25,8 +25,8 @@ const groupVersionFeature = "group.version"
 
 // ConsumerProtocolEnabled reports whether both group.version and the broker config enable the
 // KIP-848 protocol.
-func (s *Service) ServesConsumerGroups() bool {
-	return s.topics.Load().image.Features()[groupVersionFeature] > 0 && ServesConsumerGroups(s.opts.Config)
+func (s *Service) ConsumerProtocolEnabled() bool {
+	return s.topics.Load().image.Features()[groupVersionFeature] > 0 && ConsumerProtocolEnabled(s.opts.Config)
 }
 
 // CheckConsumerHeartbeat validates the fields that do not depend on group state. It returns an
@@ -39,24 +39,24 @@ func (s *Service) CheckConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest
 // An expensive, uncached regex waits for a permit until RegexPermitTimeout passes or ctx is done;
 // the call then fails with a retriable error.
 func (s *Service) ConsumerGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest) *Call {
-	var match Match
+	var match RegexMatch
 	if pattern := req.SubscribedTopicRegex; pattern != nil && *pattern != "" {
-		ctx, cancel := context.WithTimeout(ctx, PatternPatience)
+		ctx, cancel := context.WithTimeout(ctx, RegexPermitTimeout)
 		defer cancel()
 		found, err := s.regexes.resolve(ctx, c.Host, *pattern, s.settings.Topics())
 		if err != nil {
-			return coordinator.Answered(nil, coordinator.ErrBusy)
+			return coordinator.CompletedCall(nil, coordinator.ErrBusy)
 		}
 		match = found.filterAuthorized(c)
 	}
-	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.ConsumerGroupHeartbeat(now, t, c, req, match)
 	})
 }
 
 // refreshRegexes resolves a group's regexes and retries until the shard accepts the result, because
 // the shard requests each refresh only once. No client waits for it, so it has no timeout.
-func (s *Service) refreshRegexes(action Stale) {
+func (s *Service) refreshRegexes(action RefreshRegexAction) {
 	for {
 		_, err := s.resolveAndSubmitRegexes(action).Wait(context.Background())
 		if !errors.Is(err, coordinator.ErrUnavailable) && !errors.Is(err, coordinator.ErrBusy) {
@@ -66,17 +66,17 @@ func (s *Service) refreshRegexes(action Stale) {
 	}
 }
 
-func (s *Service) resolveAndSubmitRegexes(action Stale) *Call {
+func (s *Service) resolveAndSubmitRegexes(action RefreshRegexAction) *Call {
 	s.refreshMu.Lock()
 	defer s.refreshMu.Unlock()
-	topics, matches := s.settings.Topics(), map[string]Match{}
+	topics, matches := s.settings.Topics(), map[string]RegexMatch{}
 	for _, pattern := range action.Patterns {
 		if match, err := s.regexes.resolve(context.Background(), "", pattern, topics); err == nil {
 			matches[pattern] = match.filterAuthorized(action.Client)
 		}
 	}
-	return s.shards.Write(action.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
-		return m.PatternsMatched(now, t, action.Group, matches)
+	return s.shards.Write(action.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.UpdateResolvedRegexes(now, t, action.Group, matches)
 	})
 }
 
@@ -86,5 +86,5 @@ func (s *Service) consumerSettings() ConsumerSettings {
 	if values == nil {
 		values = func() *config.Values { return s.opts.Config }
 	}
-	return ConsumerSettingsOf(values, s.groupConfigOverrides)
+	return NewConsumerSettings(values, s.groupConfigOverrides)
 }

@@ -17,7 +17,7 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 	all := &Summary{States: map[string]int{}, remaining: maxEntries}
 	shards := s.shards.All()
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
-		part, apiErr := Wait[*Summary](ctx, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+		part, apiErr := Wait[*Summary](ctx, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 			return m.Summarize(now, t, all.remaining)
 		}))
 		if apiErr != nil {
@@ -28,7 +28,7 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 		}
 		all.remaining, all.Groups = part.remaining, append(all.Groups, part.Groups...)
 	}
-	if all.Crowded() {
+	if all.LimitExceeded() {
 		all.Groups = nil
 	}
 	slices.SortFunc(all.Groups, func(a, b GroupSummary) int { return cmp.Compare(a.Group, b.Group) })

@@ -58,7 +58,7 @@ func (fx *serviceFixture) commit(t *testing.T, group, topic string, committed in
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}}}}
-	resp, e := Wait[*kmsg.OffsetCommitResponse](t.Context(), fx.s.OffsetCommit(CommitOf(req)))
+	resp, e := Wait[*kmsg.OffsetCommitResponse](t.Context(), fx.s.OffsetCommit(NewCommit(req)))
 	if e == nil {
 		require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
 	}
@@ -69,7 +69,7 @@ func (fx *serviceFixture) fetch(t *testing.T, group, topic string) (int64, *kerr
 	t.Helper()
 	f := &Fetch{Group: group, Topics: []FetchTopic{{Topic: topic, Partitions: []int32{0}}}}
 	var resp kmsg.OffsetFetchResponseGroup
-	fx.s.OffsetFetch([]*Fetch{f}).Each(t.Context(), func(_ int, g kmsg.OffsetFetchResponseGroup) { resp = g })
+	fx.s.OffsetFetch([]*Fetch{f}).ForEach(t.Context(), func(_ int, g kmsg.OffsetFetchResponseGroup) { resp = g })
 	if e := kerr.TypedErrorForCode(resp.ErrorCode); e != nil {
 		return 0, e
 	}
@@ -141,7 +141,7 @@ func TestOversizedSubscriptionDoesNotAffectOtherGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fx := newServiceFixture(t, nil)
 		fx.leadPartitions(0)
-		fx.logs[0].LimitBatches(1000)
+		fx.logs[0].SetMaxBatchBytes(1000)
 		join := kmsg.NewPtrJoinGroupRequest()
 		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 4, fx.groupForPartition(0), "consumer", 6000, 60000
 		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
@@ -186,7 +186,7 @@ func TestPendingJoinFailsOnLeadershipLoss(t *testing.T) {
 		require.EqualValues(t, 1, first.Generation)
 		second := join("")
 		synctest.Wait()
-		_, _, ready := second.Ready()
+		_, _, ready := second.Poll()
 		require.False(t, ready, "the second join must wait for the first member to rejoin")
 		fx.leadPartitions()
 		_, e = Wait[*kmsg.JoinGroupResponse](t.Context(), second)
@@ -228,7 +228,7 @@ func TestTopicDeletionRemovesOffsetsAfterShardRecovers(t *testing.T) {
 			require.Nil(t, fx.commit(t, group, "t", 5))
 			require.Nil(t, fx.commit(t, group, "again", 5))
 			if underMinISR {
-				fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+				fx.logs[0].RejectWrites(coordinator.ErrUnavailable)
 			} else { // delete the topics while the shard is loading
 				fx.leadPartitions()
 				fx.leadPartitions(0)
@@ -237,7 +237,7 @@ func TestTopicDeletionRemovesOffsetsAfterShardRecovers(t *testing.T) {
 				{9}: {ID: metadata.UUID{9}, Name: "t"}, {10}: {ID: metadata.UUID{10}, Name: "again"},
 			}})
 			synctest.Wait()
-			fx.logs[0].RefuseWrites(nil)
+			fx.logs[0].RejectWrites(nil)
 			require.Nil(t, fx.commit(t, group, "again", 7), "commit for the recreated topic")
 			time.Sleep(time.Minute)
 			for topic, want := range map[string]int64{"t": -1, "again": 7} {
@@ -280,10 +280,10 @@ func TestRegexRefreshRetriesWhileUnderMinISR(t *testing.T) {
 		topics = newFakeTopics(2, map[string]int32{"a1": 1, "a2": 1})
 		fx.s.refreshMu.Lock() // simulate another group's refresh in progress
 		heartbeat()
-		fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+		fx.logs[0].RejectWrites(coordinator.ErrUnavailable)
 		fx.s.refreshMu.Unlock()
 		synctest.Wait()
-		fx.logs[0].RefuseWrites(nil)
+		fx.logs[0].RejectWrites(nil)
 		heartbeat()
 		heartbeat()
 		require.Equal(t, 2, assignedTopics)
@@ -296,7 +296,7 @@ func TestUnderMinISRRejectsCommitsButServesFetches(t *testing.T) {
 	fx.leadPartitions(0)
 	group := fx.groupForPartition(0)
 	require.Nil(t, fx.commit(t, group, "t", 5))
-	fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+	fx.logs[0].RejectWrites(coordinator.ErrUnavailable)
 	require.Equal(t, kerr.CoordinatorNotAvailable, fx.commit(t, group, "t", 6))
 	committed, e := fx.fetch(t, group, "t")
 	require.Nil(t, e)
@@ -320,12 +320,12 @@ func TestSessionsDoNotExpireWhileUnderMinISR(t *testing.T) {
 			return e
 		}
 		require.Nil(t, heartbeat())
-		fx.logs[0].RefuseWrites(coordinator.ErrUnavailable)
+		fx.logs[0].RejectWrites(coordinator.ErrUnavailable)
 		for range 12 {
 			time.Sleep(5 * time.Second)
 			require.Equal(t, kerr.CoordinatorNotAvailable, heartbeat())
 		}
-		fx.logs[0].RefuseWrites(nil)
+		fx.logs[0].RejectWrites(nil)
 		time.Sleep(time.Second)
 		require.Nil(t, heartbeat())
 		fx.s.Close()

@@ -17,7 +17,7 @@ func TestSummaryOmitsGroupsAboveEntryLimit(t *testing.T) {
 
 	const entriesPerGroup = 2 // one entry for the group and one for its offset
 	s := fx.s.Summary(t.Context(), 3*entriesPerGroup+1)
-	require.False(t, s.Crowded())
+	require.False(t, s.LimitExceeded())
 	require.Equal(t, map[string]int{"Empty": 3}, s.States)
 	require.Len(t, s.Groups, 3)
 	for _, g := range s.Groups {
@@ -29,7 +29,7 @@ func TestSummaryOmitsGroupsAboveEntryLimit(t *testing.T) {
 	}
 
 	s = fx.s.Summary(t.Context(), 3*entriesPerGroup)
-	require.True(t, s.Crowded())
+	require.True(t, s.LimitExceeded())
 	require.Equal(t, map[string]int{"Empty": 3}, s.States)
 	require.Empty(t, s.Groups)
 }

@@ -11,11 +11,11 @@ import (
 // Each version bump makes every consumer group rehash its topics, so irrelevant changes must not
 // cause one.
 func TestTopicsVersionIgnoresLeaderAndISRChanges(t *testing.T) {
-	fx, replay, metadataOffset := newServiceFixture(t, nil), metadata.NewReplay(metadata.Empty("")), int64(0)
+	fx, replay, metadataOffset := newServiceFixture(t, nil), metadata.NewReplayer(metadata.Empty("")), int64(0)
 	bumpsVersion := func(records ...metadata.Record) bool {
 		t.Helper()
 		metadataOffset++
-		image, delta, err := replay.Batch(records, metadata.Position{Offset: metadataOffset})
+		image, delta, err := replay.ApplyBatch(records, metadata.Position{Offset: metadataOffset})
 		require.NoError(t, err)
 		before := fx.s.settings.Topics().Version()
 		fx.s.Apply(image, delta)

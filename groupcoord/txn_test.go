@@ -31,7 +31,7 @@ func (fx *txnFixture) commitInTxn(producer, committed int64, member string, gene
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.MemberID, req.Generation = fx.group, member, generation
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}}}}
-	c := CommitOf(req)
+	c := NewCommit(req)
 	c.Transactional = true
 	resp, e := Wait[*kmsg.OffsetCommitResponse](fx.t.Context(), fx.s.TxnOffsetCommit(Producer{ID: producer}, c))
 	require.Nil(fx.t, e)

@@ -20,20 +20,20 @@ const noAuthorizerMessage = "No Authorizer is configured."
 // errUnknownACLField closes the connection, because Apache Kafka fails to parse such a request.
 var errUnknownACLField = errors.New("ACL has an UNKNOWN resource type, pattern type, operation or permission type")
 
-func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.DescribeACLsRequest) Answer {
+func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.DescribeACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	resp.ErrorMessage, resp.Resources = new(string), []kmsg.DescribeACLsResponseResource{}
 	if h.Authorizer == nil {
 		text := "No Authorizer is configured on the broker"
 		resp.ErrorCode, resp.ErrorMessage = kerr.SecurityDisabled.Code, &text
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	filter := metadata.ACLFilter{
 		ResourceType: int8(req.ResourceType), PatternType: int8(req.ResourcePatternType), ResourceName: req.ResourceName,
 		Principal: req.Principal, Host: req.Host, Operation: int8(req.Operation), PermissionType: int8(req.PermissionType),
 	}
 	if hasUnknownACLCode(filter.ResourceType, filter.PatternType, filter.Operation, filter.PermissionType) {
-		return Answer{Close: errUnknownACLField}
+		return Result{CloseErr: errUnknownACLField}
 	}
 	type pattern struct {
 		kind, match int8
@@ -60,27 +60,27 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 	slices.SortFunc(resp.Resources, func(a, b kmsg.DescribeACLsResponseResource) int {
 		return cmp.Or(cmp.Compare(a.ResourceType, b.ResourceType), cmp.Compare(a.ResourceName, b.ResourceName))
 	})
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func hasUnknownACLCode(codes ...int8) bool { return slices.Contains(codes, 0) }
 
 // handleCreateACLs serves CreateAcls. Like Kafka, it rejects the whole request if an ACL uses ANY
 // or MATCH, which are valid only in filters.
-func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.CreateACLsRequest) Answer {
+func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.CreateACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
-	reject := func(rejected *apiError) Answer {
+	reject := func(rejected *apiError) Result {
 		resp.Results = make([]kmsg.CreateACLsResponseResult, len(req.Creations))
 		for i := range resp.Results {
 			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = rejected.Code.Code, rejected.Message()
 		}
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	filters := false
 	for i := range req.Creations {
 		c := &req.Creations[i]
 		if hasUnknownACLCode(int8(c.ResourceType), int8(c.ResourcePatternType), int8(c.Operation), int8(c.PermissionType)) {
-			return Answer{Close: errUnknownACLField}
+			return Result{CloseErr: errUnknownACLField}
 		}
 		filters = filters || c.ResourceType == kmsg.ACLResourceTypeAny || c.Operation == kmsg.ACLOperationAny || c.PermissionType == kmsg.ACLPermissionTypeAny ||
 			c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
@@ -99,28 +99,28 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	}
 	for i := range controllerResp.Results {
 		if c := &req.Creations[i]; controllerResp.Results[i].ErrorCode == 0 {
-			r.auth.audit.ChangedACL(&r.auth.client, "ACL created", &metadata.AccessControlEntryRecord{
+			r.auth.audit.LogACLChange(&r.auth.client, "ACL created", &metadata.AccessControlEntryRecord{
 				ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
 				Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
 			})
 		}
 	}
-	return Answer{Now: controllerResp}
+	return Result{Response: controllerResp}
 }
 
-func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteACLsRequest) Answer {
+func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
-	reject := func(rejected *apiError) Answer {
+	reject := func(rejected *apiError) Result {
 		resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 		for i := range resp.Results {
 			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = rejected.Code.Code, rejected.Message()
 		}
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	for i := range req.Filters {
 		f := &req.Filters[i]
 		if hasUnknownACLCode(int8(f.ResourceType), int8(f.ResourcePatternType), int8(f.Operation), int8(f.PermissionType)) {
-			return Answer{Close: errUnknownACLField}
+			return Result{CloseErr: errUnknownACLField}
 		}
 	}
 	switch {
@@ -135,11 +135,11 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 	}
 	for i := range controllerResp.Results {
 		for _, m := range controllerResp.Results[i].MatchingACLs {
-			r.auth.audit.ChangedACL(&r.auth.client, "ACL deleted", &metadata.AccessControlEntryRecord{
+			r.auth.audit.LogACLChange(&r.auth.client, "ACL deleted", &metadata.AccessControlEntryRecord{
 				ResourceType: int8(m.ResourceType), ResourceName: m.ResourceName, PatternType: int8(m.ResourcePatternType),
 				Principal: m.Principal, Host: m.Host, Operation: int8(m.Operation), PermissionType: int8(m.PermissionType),
 			})
 		}
 	}
-	return Answer{Now: controllerResp}
+	return Result{Response: controllerResp}
 }

@@ -21,7 +21,7 @@ type addPartitionsResults []kmsg.AddPartitionsToTxnResponseTransactionTopic
 
 // handleAddPartitionsToTxn serves AddPartitionsToTxn v0-v5. If any partition of a transaction does
 // not exist, none is added.
-func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *kmsg.AddPartitionsToTxnRequest) Answer {
+func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *kmsg.AddPartitionsToTxnRequest) Result {
 	version, image := req.Version, h.Image()
 	transactions := req.Transactions
 	if version < addPartitionsBatchVersion {
@@ -36,13 +36,13 @@ func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *
 	if version >= addPartitionsBatchVersion && !r.authorizeCluster(opClusterAction) {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	results := make([]func(context.Context) addPartitionsResults, 0, len(transactions))
 	for i := range transactions {
 		results = append(results, h.submitAddPartitions(r, &transactions[i], version, image))
 	}
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 		if version >= addPartitionsBatchVersion {
 			resp.Transactions = []kmsg.AddPartitionsToTxnResponseTransaction{}
@@ -68,14 +68,14 @@ func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *
 // submitAddPartitions submits one transaction and returns a function that awaits the result. Its
 // strings are copies, because an async response outlives the request buffer.
 func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image) func(context.Context) addPartitionsResults {
-	add := txncoord.Add{
+	add := txncoord.AddPartitionsRequest{
 		TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, VerifyOnly: t.VerifyOnly,
 	}
 	if version >= addPartitionsBatchVersion {
-		add.Version, add.AtOnce = transactionV2, true
+		add.Version, add.NoWait = transactionV2, true
 	}
 	rejected := map[txncoord.TopicPartition]*kerr.Error{}
-	denied := version < addPartitionsBatchVersion && !r.Allow(opWrite, resourceTransactionalID, t.TransactionalID)
+	denied := version < addPartitionsBatchVersion && !r.Authorize(opWrite, resourceTransactionalID, t.TransactionalID)
 	for _, topic := range t.Topics {
 		known, err := findTopic(image, topic.Topic)
 		// In batched versions, the sending broker has already authorized its client.
@@ -109,7 +109,7 @@ func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnReq
 	}
 	call := h.Transactions.AddPartitions(add)
 	return func(ctx context.Context) addPartitionsResults {
-		added, e := txncoord.Wait[txncoord.Added](ctx, call)
+		added, e := txncoord.Wait[txncoord.AddPartitionsResult](ctx, call)
 		if e == nil {
 			e = added.Code
 		}
@@ -142,25 +142,25 @@ func buildAddPartitionsResults(partitions []txncoord.TopicPartition, code func(t
 
 // handleAddOffsetsToTxn serves AddOffsetsToTxn v0-v4. It adds the group's __consumer_offsets
 // partition to the transaction.
-func (h *Handlers) handleAddOffsetsToTxn(_ context.Context, r *Request, req *kmsg.AddOffsetsToTxnRequest) Answer {
+func (h *Handlers) handleAddOffsetsToTxn(_ context.Context, r *Request, req *kmsg.AddOffsetsToTxnRequest) Result {
 	version := req.Version
-	reject := func(e *kerr.Error) Answer {
+	reject := func(e *kerr.Error) Result {
 		resp := kmsg.NewPtrAddOffsetsToTxnResponse()
 		resp.ErrorCode = e.Code
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	switch {
-	case !r.Allow(opWrite, resourceTransactionalID, req.TransactionalID):
+	case !r.Authorize(opWrite, resourceTransactionalID, req.TransactionalID):
 		return reject(kerr.TransactionalIDAuthorizationFailed)
-	case !r.Allow(opRead, resourceGroup, req.Group):
+	case !r.Authorize(opRead, resourceGroup, req.Group):
 		return reject(kerr.GroupAuthorizationFailed)
 	}
-	call := h.Transactions.AddPartitions(txncoord.Add{
+	call := h.Transactions.AddPartitions(txncoord.AddPartitionsRequest{
 		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
 		Partitions: []txncoord.TopicPartition{{Topic: groupcoord.Topic, Partition: h.Groups.PartitionFor(req.Group)}},
 	})
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
-		added, e := txncoord.Wait[txncoord.Added](ctx, call)
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		added, e := txncoord.Wait[txncoord.AddPartitionsResult](ctx, call)
 		if e == nil {
 			e = added.Code
 		}

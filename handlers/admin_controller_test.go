@@ -22,7 +22,7 @@ import (
 func newHandlersWithController(t *testing.T) *Handlers {
 	t.Helper()
 	ctx := t.Context()
-	static, err := config.Static(config.Dev("/data"))
+	static, err := config.FromProperties(config.DevDefaults("/data"))
 	require.NoError(t, err)
 	fsys := vfs.NewMem()
 	require.NoError(t, fsys.MkdirAll("/data", 0o755))
@@ -68,7 +68,7 @@ func (h *Handlers) createTestTopics(t *testing.T, version int16, validate bool, 
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis, req.ValidateOnly, req.Topics = version, 5000, validate, topics
-	result := h.handleCreateTopics(context.Background(), &Request{}, req).Now
+	result := h.handleCreateTopics(context.Background(), &Request{}, req).Response
 	return result.(*kmsg.CreateTopicsResponse)
 }
 
@@ -86,7 +86,7 @@ func (h *Handlers) describeTestConfigs(t *testing.T, kind kmsg.ConfigResourceTyp
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Version = 4
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: keys}}
-	result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Response
 	r := decodeDescribeConfigs(t, result).Resources[0]
 	require.Zero(t, r.ErrorCode)
 	values := map[string]string{}
@@ -101,7 +101,7 @@ func (h *Handlers) alterTestConfigs(t *testing.T, validate bool, resource string
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = validate
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, resource, changes)}
-	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Response
 	r := result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
 	return errorName(r.ErrorCode) + " " + stringOrNull(r.ErrorMessage)
 }
@@ -114,7 +114,7 @@ func TestCreateTopicsReturnsConfigsWithSources(t *testing.T) {
 	require.NotZero(t, created.TopicID)
 	require.EqualValues(t, 3, created.NumPartitions)
 	require.EqualValues(t, 1, created.ReplicationFactor)
-	require.Len(t, created.Configs, len(config.Rows(config.TopicScope)))
+	require.Len(t, created.Configs, len(config.Definitions(config.TopicScope)))
 	index := slices.IndexFunc(created.Configs, func(c kmsg.CreateTopicsResponseTopicConfig) bool { return c.Name == "segment.bytes" })
 	require.Equal(t, "2000000", *created.Configs[index].Value)
 	require.EqualValues(t, config.TopicSource, created.Configs[index].Source)
@@ -168,7 +168,7 @@ func TestAlterConfigsReplacesAllOverrides(t *testing.T) {
 	req := kmsg.NewPtrAlterConfigsRequest()
 	req.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: 2, ResourceName: "t1", Configs: []kmsg.AlterConfigsRequestResourceConfig{
 		{Name: "retention.ms", Value: ptrTo("7")}}}}
-	result := h.handleAlterConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleAlterConfigs(context.Background(), &Request{}, req).Response
 	require.Zero(t, result.(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
 	require.Equal(t, map[string]string{"retention.ms": "7"}, h.Image().Configs(metadata.Resource{Type: 2, Name: "t1"}))
 }
@@ -179,7 +179,7 @@ func TestCreatePartitionsAndDeleteTopics(t *testing.T) {
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.TimeoutMillis = 5000
 	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "cc", Count: 3}, {Topic: "aa", Count: 1}, {Topic: "bb", Count: 0}, {Topic: "nope", Count: 3}}
-	result := h.handleCreatePartitions(context.Background(), &Request{}, grow).Now
+	result := h.handleCreatePartitions(context.Background(), &Request{}, grow).Response
 	var got []string
 	for _, r := range result.(*kmsg.CreatePartitionsResponse).Topics {
 		got = append(got, r.Topic+" "+errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage))
@@ -198,7 +198,7 @@ func TestCreatePartitionsAndDeleteTopics(t *testing.T) {
 	drop.Topics = []kmsg.DeleteTopicsRequestTopic{
 		{Topic: ptrTo("aa")}, {TopicID: created.Topics[1].TopicID}, {Topic: ptrTo("nope")}, {TopicID: [16]byte{1}},
 	}
-	result = h.handleDeleteTopics(context.Background(), &Request{}, drop).Now
+	result = h.handleDeleteTopics(context.Background(), &Request{}, drop).Response
 	got = nil
 	for _, r := range result.(*kmsg.DeleteTopicsResponse).Topics {
 		got = append(got, stringOrNull(r.Topic)+" "+errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage))
@@ -214,7 +214,7 @@ func TestCreatePartitionsAndDeleteTopics(t *testing.T) {
 
 	drop = kmsg.NewPtrDeleteTopicsRequest()
 	drop.Version, drop.TimeoutMillis, drop.TopicNames = 1, 5000, []string{"cc"}
-	result = h.handleDeleteTopics(context.Background(), &Request{}, drop).Now
+	result = h.handleDeleteTopics(context.Background(), &Request{}, drop).Response
 	require.Zero(t, result.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode)
 	require.Equal(t, "cc", *result.(*kmsg.DeleteTopicsResponse).Topics[0].Topic)
 }
@@ -244,7 +244,7 @@ func TestAdminRequestsSucceedInEveryVersion(t *testing.T) {
 			return r
 		}, func(r kmsg.Response) (int16, *string) {
 			resource := decodeDescribeConfigs(t, r).Resources[0]
-			require.Len(t, resource.Configs, len(config.Rows(config.TopicScope)))
+			require.Len(t, resource.Configs, len(config.Definitions(config.TopicScope)))
 			return resource.ErrorCode, nil
 		}},
 		{kmsg.AlterConfigs, func(int16) kmsg.Request {
@@ -290,7 +290,7 @@ func TestAdminRequestsSucceedInEveryVersion(t *testing.T) {
 			decoded := kmsg.RequestForKey(int16(sample.key))
 			decoded.SetVersion(version)
 			require.NoError(t, decoded.ReadFrom(req.AppendTo(nil)))
-			result := h.Serve(t.Context(), entry, &Request{}, decoded).Now
+			result := h.Serve(t.Context(), entry, &Request{}, decoded).Response
 			require.Equal(t, version, result.GetVersion())
 			resp := decoded.ResponseKind()
 			require.NoError(t, resp.ReadFrom(result.AppendTo(nil)), "%s v%d", sample.key.Name(), version)

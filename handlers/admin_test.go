@@ -34,11 +34,11 @@ func newAdminHandlers(t *testing.T, props map[string]string) *Handlers {
 		&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: "1", Name: "log.cleanup.policy", Value: ptrTo("delete")},
 	}, metadata.Position{Offset: 3, Epoch: 1})
 	require.NoError(t, err)
-	static := config.Dev("/data")
+	static := config.DevDefaults("/data")
 	for name, value := range props {
 		static[name] = value
 	}
-	values, err := config.Static(static)
+	values, err := config.FromProperties(static)
 	require.NoError(t, err)
 	values = values.WithDynamic(map[string]string{"log.cleanup.policy": "delete"}, map[string]string{"message.max.bytes": "999999"})
 	level := &slog.LevelVar{}
@@ -76,7 +76,7 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 		{ResourceType: kmsg.ConfigResourceTypeClientMetrics, ResourceName: "m"},
 		{ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: "1"},
 	}
-	result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Response
 	resp := decodeDescribeConfigs(t, result)
 	require.EqualValues(t, 4, resp.Version)
 	counts := make([]int, 0, len(resp.Resources))
@@ -85,7 +85,7 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 		require.Empty(t, *r.ErrorMessage)
 		counts = append(counts, len(r.Configs))
 	}
-	require.Equal(t, []int{2, len(config.Rows(config.BrokerScope)), 1, 21, 3, 1}, counts)
+	require.Equal(t, []int{2, len(config.Definitions(config.BrokerScope)), 1, 21, 3, 1}, counts)
 	segment := resp.Resources[0].Configs[1]
 	require.Equal(t, "segment.bytes", segment.Name)
 	require.Equal(t, "2000000", *segment.Value)
@@ -97,7 +97,7 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 	require.Equal(t, "INFO", *resp.Resources[5].Configs[0].Value)
 
 	req.IncludeSynonyms, req.IncludeDocumentation = false, false
-	result = h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+	result = h.handleDescribeConfigs(context.Background(), &Request{}, req).Response
 	segment = decodeDescribeConfigs(t, result).Resources[0].Configs[1]
 	require.Empty(t, segment.ConfigSynonyms)
 	require.Nil(t, segment.Documentation)
@@ -118,7 +118,7 @@ func TestDescribeConfigsErrors(t *testing.T) {
 	describe := func(resources ...kmsg.DescribeConfigsRequestResource) (lines []string) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version, req.Resources = 4, resources
-		result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Now
+		result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Response
 		for _, r := range decodeDescribeConfigs(t, result).Resources {
 			require.Empty(t, r.Configs)
 			lines = append(lines, fmt.Sprintf("%d %q %s %s", r.ResourceType, r.ResourceName, errorName(r.ErrorCode), stringOrNull(r.ErrorMessage)))
@@ -177,7 +177,7 @@ func TestInvalidConfigChangesAreRejectedBeforeForwarding(t *testing.T) {
 	} {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, c.resource, c.changes)}
-		result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Now
+		result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Response
 		r := result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
 		require.Equal(t, c.want, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage), "%s %v", c.resource, c.changes)
 		require.Equal(t, req.Resources[0].ResourceName, r.ResourceName)
@@ -212,7 +212,7 @@ func TestValidateOnlyDoesNotChangeLogLevel(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = true
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, "8:1", []string{"0 root ERROR"})}
-	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Response
 	require.Zero(t, result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 	require.Equal(t, slog.LevelInfo, h.LogLevel.Level())
 }
@@ -229,7 +229,7 @@ func TestAlterConfigsRejectsDuplicateResources(t *testing.T) {
 		{ResourceType: 2, ResourceName: "t1", Configs: set("retention.ms", "2")},
 		{ResourceType: 4, ResourceName: "1", Configs: set("node.id", "2")},
 	}
-	result := h.handleAlterConfigs(context.Background(), &Request{}, req).Now
+	result := h.handleAlterConfigs(context.Background(), &Request{}, req).Response
 	var got []string
 	for _, r := range result.(*kmsg.AlterConfigsResponse).Resources {
 		got = append(got, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage))
@@ -250,7 +250,7 @@ func TestCreateTopicsRejectsDuplicatesReservedNameAndZeroTimeout(t *testing.T) {
 		for _, n := range names {
 			req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: n})
 		}
-		result := h.handleCreateTopics(context.Background(), &Request{}, req).Now
+		result := h.handleCreateTopics(context.Background(), &Request{}, req).Response
 		resp := result.(*kmsg.CreateTopicsResponse)
 		require.NotNil(t, resp.Topics)
 		for _, r := range resp.Topics {
@@ -306,7 +306,7 @@ func TestDeleteTopicsFailsAllTopicsWhenDisabledOrTimedOut(t *testing.T) {
 		h := newAdminHandlers(t, map[string]string{"delete.topic.enable": c.enabled})
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Version, req.TimeoutMillis, req.TopicNames = c.version, 0, []string{"aa", "bb"}
-		result := h.handleDeleteTopics(context.Background(), &Request{}, req).Now
+		result := h.handleDeleteTopics(context.Background(), &Request{}, req).Response
 		topics := result.(*kmsg.DeleteTopicsResponse).Topics
 		require.Len(t, topics, 2)
 		for i, name := range req.TopicNames {
@@ -322,7 +322,7 @@ func TestCreatePartitionsRejectsDuplicatesFirst(t *testing.T) {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.TimeoutMillis = 0
 	req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "gg", Count: 2}, {Topic: "t1", Count: 3}, {Topic: "t1", Count: 4}}
-	result := h.handleCreatePartitions(context.Background(), &Request{}, req).Now
+	result := h.handleCreatePartitions(context.Background(), &Request{}, req).Response
 	var got []string
 	for _, r := range result.(*kmsg.CreatePartitionsResponse).Topics {
 		got = append(got, r.Topic+" "+errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage))

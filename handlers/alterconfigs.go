@@ -46,7 +46,7 @@ type preprocessResult struct {
 
 func (h *Handlers) handleIncrementalAlterConfigs(
 	ctx context.Context, r *Request, req *kmsg.IncrementalAlterConfigsRequest,
-) Answer {
+) Result {
 	all := make([]configAlteration, 0, len(req.Resources))
 	for _, requested := range req.Resources {
 		a := configAlteration{kind: requested.ResourceType, name: requested.ResourceName, incremental: true}
@@ -65,10 +65,10 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		}
 		return controllerResp.Resources, nil
 	})
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
-func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg.AlterConfigsRequest) Answer {
+func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg.AlterConfigsRequest) Result {
 	all := make([]configAlteration, 0, len(req.Resources))
 	for _, requested := range req.Resources {
 		a := configAlteration{kind: requested.ResourceType, name: requested.ResourceName}
@@ -93,7 +93,7 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 	for _, entry := range entries {
 		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(entry))
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // alterConfigResult is the response entry for one resource. AlterConfigs entries have the same

@@ -15,7 +15,7 @@ import (
 // handleAlterReplicaLogDirs serves AlterReplicaLogDirs v1-v2. It starts moving local replicas
 // between log directories without waiting for completion. For a replica that does not exist yet, it
 // records the preferred directory.
-func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest) Answer {
+func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest) Result {
 	// Topics are numbered so that a long name is hashed only once.
 	type replicaKey struct{ topic, partition int32 }
 	// For duplicate partitions, the last entry wins.
@@ -50,7 +50,7 @@ func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req 
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // maxMovablePartitionNameLen leaves space for the future log suffix in a 255-byte file name.
@@ -71,7 +71,7 @@ func (h *Handlers) alterLogDir(tp logstore.TopicPartition, path string, dirs []l
 	if p := h.Partitions.Partition(tp.Topic, tp.Partition); p != nil {
 		return h.errorCodeFor(h.Partitions.AlterLogDir(p, dirs[index].Path), kmsg.AlterReplicaLogDirs, version)
 	}
-	h.Store.Want(tp, dirs[index].Path)
+	h.Store.SetPreferredDir(tp, dirs[index].Path)
 	if t, err := findTopic(h.Image(), tp.Topic); checkPartitionExists(t, err, tp.Partition) == nil {
 		// The partition exists but has no replica on this broker yet.
 		return kerr.ReplicaNotAvailable.Code

@@ -15,13 +15,13 @@ import (
 // clientSoftwarePattern matches a valid client software name or version (KIP-511).
 var clientSoftwarePattern = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
-func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.ApiVersionsRequest) Answer {
+func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.ApiVersionsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	if resp.ErrorCode = h.validateAPIVersionsRequest(req); resp.ErrorCode != 0 {
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	if r.Software != nil && req.Version >= 3 {
-		*r.Software = Software{req.ClientSoftwareName, req.ClientSoftwareVersion}
+		*r.Software = ClientSoftware{req.ClientSoftwareName, req.ClientSoftwareVersion}
 	}
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(h.APIs))
 	for _, a := range h.APIs {
@@ -32,7 +32,7 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 	if req.Version >= 3 {
 		addFeatures(resp, h.Image())
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // validateAPIVersionsRequest returns the error code for an invalid software name or a mismatched

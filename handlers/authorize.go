@@ -44,27 +44,27 @@ const (
 )
 
 // RequiredACL is an operation and resource type that an API's handler may check.
-type Need struct {
-	Operation kmsg.ACLOperation
-	On        kmsg.ACLResourceType
+type RequiredACL struct {
+	Operation    kmsg.ACLOperation
+	ResourceType kmsg.ACLResourceType
 }
 
-func requireACLs(resourceType kmsg.ACLResourceType, operations ...kmsg.ACLOperation) []Need {
-	list := make([]Need, 0, len(operations))
+func requireACLs(resourceType kmsg.ACLResourceType, operations ...kmsg.ACLOperation) []RequiredACL {
+	list := make([]RequiredACL, 0, len(operations))
 	for _, op := range operations {
-		list = append(list, Need{op, resourceType})
+		list = append(list, RequiredACL{op, resourceType})
 	}
 	return list
 }
 
 // requireConfigACLs declares op on topics, groups and the cluster, which covers all other config
 // resources.
-func requireConfigACLs(op kmsg.ACLOperation) []Need {
+func requireConfigACLs(op kmsg.ACLOperation) []RequiredACL {
 	return slices.Concat(requireACLs(resourceTopic, op), requireACLs(resourceGroup, op), requireACLs(resourceCluster, op))
 }
 
 // noACLRequired marks APIs that need no authorization.
-var noACLRequired = []Need{{}} //nolint:gochecknoglobals // immutable
+var noACLRequired = []RequiredACL{{}} //nolint:gochecknoglobals // immutable
 
 // errNoRequiredACLs rejects every request to an API that does not declare its ACLs.
 var errNoRequiredACLs = errors.New("API does not declare its required ACLs")
@@ -73,7 +73,7 @@ var errNoRequiredACLs = errors.New("API does not declare its required ACLs")
 // no authorizer is configured.
 type authContext struct {
 	authorizer *security.Authorizer
-	audit      *security.Audit
+	audit      *security.AuditLogger
 	client     security.Client
 	api        API
 }
@@ -87,25 +87,25 @@ func (h *Handlers) newAuthContext(a API, r *Request) *authContext {
 
 // Authorize reports whether the client may perform op on a resource, and audits the decision. It
 // denies ACLs that the API does not declare.
-func (r *Request) Allow(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) bool {
+func (r *Request) Authorize(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) bool {
 	if r.auth == nil {
 		return true
 	}
 	d, declared := r.auth.authorize(op, resourceType, name)
-	r.auth.audit.Decided(&r.auth.client, r.auth.auditAction(op, resourceType, name), d)
+	r.auth.audit.LogDecision(&r.auth.client, r.auth.auditAction(op, resourceType, name), d)
 	return d.Allowed && declared
 }
 
 // authorizeCluster calls Authorize for the cluster resource.
 func (r *Request) authorizeCluster(op kmsg.ACLOperation) bool {
-	return r.Allow(op, resourceCluster, clusterResourceName)
+	return r.Authorize(op, resourceCluster, clusterResourceName)
 }
 
 // authorizeClusterAny reports whether the client has any of the cluster permissions. A denial is
 // audited under the first.
-func (r *Request) authorizeClusterAny(acls []Need) bool {
+func (r *Request) authorizeClusterAny(acls []RequiredACL) bool {
 	for _, n := range acls[1:] {
-		if r.authorizeUnaudited(n.Operation, n.On, clusterResourceName) {
+		if r.authorizeUnaudited(n.Operation, n.ResourceType, clusterResourceName) {
 			return true
 		}
 	}
@@ -156,11 +156,11 @@ func (r *Request) authorizeUnaudited(op kmsg.ACLOperation, resourceType kmsg.ACL
 }
 
 func (g *authContext) authorize(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) (d security.Decision, declared bool) {
-	return g.authorizer.Authorize(&g.client, op, resourceType, name), slices.Contains(g.api.Needs, Need{op, resourceType})
+	return g.authorizer.Authorize(&g.client, op, resourceType, name), slices.Contains(g.api.RequiredACLs, RequiredACL{op, resourceType})
 }
 
-func (g *authContext) auditAction(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) security.Question {
-	return security.Question{Operation: op, On: resourceType, Name: name, API: kmsg.NameForKey(g.api.Key)}
+func (g *authContext) auditAction(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) security.Action {
+	return security.Action{Operation: op, ResourceType: resourceType, Name: name, API: kmsg.NameForKey(g.api.Key)}
 }
 
 // splitByAuthorization splits resource names into allowed and denied, preserving their order.
@@ -169,7 +169,7 @@ func (r *Request) splitByAuthorization(op kmsg.ACLOperation, resourceType kmsg.A
 		return names, nil
 	}
 	for _, name := range names {
-		if r.Allow(op, resourceType, name) {
+		if r.Authorize(op, resourceType, name) {
 			allowed = append(allowed, name)
 		} else {
 			denied = append(denied, name)
@@ -180,7 +180,7 @@ func (r *Request) splitByAuthorization(op kmsg.ACLOperation, resourceType kmsg.A
 
 // authorizeWriteAnyTopic reports whether the client may write to at least one topic.
 func (r *Request) authorizeWriteAnyTopic() bool {
-	return r.auth == nil || r.auth.authorizer.AuthorizeAnywhere(&r.auth.client, opWrite, resourceTopic)
+	return r.auth == nil || r.auth.authorizer.AuthorizeByResourceType(&r.auth.client, opWrite, resourceTopic)
 }
 
 // authorizeTopicOrCluster reports whether op is allowed on the cluster or on the topic.
@@ -189,10 +189,10 @@ func (r *Request) authorizeTopicOrCluster(op kmsg.ACLOperation, topic string) bo
 		return true
 	}
 	if d, declared := r.auth.authorize(op, resourceCluster, clusterResourceName); d.Allowed && declared {
-		r.auth.audit.Decided(&r.auth.client, r.auth.auditAction(op, resourceTopic, topic), d)
+		r.auth.audit.LogDecision(&r.auth.client, r.auth.auditAction(op, resourceTopic, topic), d)
 		return true
 	}
-	return r.Allow(op, resourceTopic, topic)
+	return r.Authorize(op, resourceTopic, topic)
 }
 
 // authorizedClusterOperations returns the client's cluster operations as a bit field, or 0 if it
@@ -207,10 +207,10 @@ func (r *Request) authorizedClusterOperations() int32 {
 // controllerContext returns a context that carries the client's principal and mutation quota to the
 // controller.
 func (r *Request) controllerContext(ctx context.Context) context.Context {
-	r.mutations = r.quotas.Mutations(r.Principal, r.ClientID, r.hasStrictMutationQuota(), r.now)
-	return controller.OnBehalfOf(ctx, controller.Asker{
-		Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/"), ClientID: r.ClientID, Spend: r.mutations.Spend,
-		ByToken: r.Proof == security.TokenProof,
+	r.mutations = r.quotas.NewMutationQuota(r.Principal, r.ClientID, r.hasStrictMutationQuota(), r.now)
+	return controller.OnBehalfOf(ctx, controller.ForwardedPrincipal{
+		Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/"), ClientID: r.ClientID, ChargeMutations: r.mutations.Spend,
+		TokenAuthenticated: r.AuthMethod == security.AuthDelegationToken,
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 func TestEveryAPIDeclaresRequiredACLs(t *testing.T) {
 	for _, table := range [][]API{Table, ControllerTable} {
 		for _, a := range table {
-			require.NotEmpty(t, a.Needs, kmsg.NameForKey(a.Key))
+			require.NotEmpty(t, a.RequiredACLs, kmsg.NameForKey(a.Key))
 		}
 	}
 }
@@ -26,8 +26,8 @@ func TestEveryAPIDeclaresRequiredACLs(t *testing.T) {
 func TestServeRejectsAPIWithoutDeclaredACLs(t *testing.T) {
 	entry := newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions)
 	result := (&Handlers{}).Serve(context.Background(), entry, &Request{}, kmsg.NewPtrApiVersionsRequest())
-	require.Nil(t, result.Now)
-	require.ErrorIs(t, result.Close, errNoRequiredACLs)
+	require.Nil(t, result.Response)
+	require.ErrorIs(t, result.CloseErr, errNoRequiredACLs)
 }
 
 // A client with an invalid topic name retries indefinitely and could flood the audit log.
@@ -36,14 +36,14 @@ func TestAutoCreateOfInvalidTopicIsNotAudited(t *testing.T) {
 	authorizer, err := security.NewAuthorizer(config.New(map[string]string{"authorizer.class.name": security.StandardAuthorizer, "super.users": "User:a"}))
 	require.NoError(t, err)
 	var log strings.Builder
-	h.Authorizer, h.Audit = authorizer, security.NewAudit(slog.New(slog.NewTextHandler(&log, nil)), time.Now)
+	h.Authorizer, h.Audit = authorizer, security.NewAuditLogger(slog.New(slog.NewTextHandler(&log, nil)), time.Now)
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version, req.AllowAutoTopicCreation = 9, true
 	name := "no topic"
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 	entry, _ := Lookup(kmsg.Metadata.Int16())
 	for user, code := range map[string]*kerr.Error{"User:a": kerr.InvalidTopicException, "User:b": kerr.TopicAuthorizationFailed} {
-		result := h.Serve(t.Context(), entry, &Request{Principal: user}, req).Now.(*kmsg.MetadataResponse)
+		result := h.Serve(t.Context(), entry, &Request{Principal: user}, req).Response.(*kmsg.MetadataResponse)
 		require.Equal(t, code.Code, result.Topics[0].ErrorCode, user)
 	}
 	require.NotContains(t, log.String(), "msg=Allowed")

@@ -17,16 +17,16 @@ import (
 )
 
 // handleDescribeClientQuotas serves DescribeClientQuotas v0-v1.
-func (h *Handlers) handleDescribeClientQuotas(_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest) Answer {
+func (h *Handlers) handleDescribeClientQuotas(_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	if apiErr := checkQuotaFilter(req.Components); apiErr != nil {
 		resp.ErrorCode, resp.ErrorMessage = apiErr.Code.Code, apiErr.Message()
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	none := "" // Kafka returns an empty message on success.
 	resp.ErrorMessage, resp.Entries = &none, []kmsg.DescribeClientQuotasResponseEntry{}
 	if req.Strict && len(req.Components) == 0 {
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	indexes := map[string]int{}
 	for quota := range h.Image().ClientQuotas() {
@@ -44,7 +44,7 @@ func (h *Handlers) handleDescribeClientQuotas(_ context.Context, _ *Request, req
 	for i := range resp.Entries {
 		slices.SortFunc(resp.Entries[i].Values, func(a, b kmsg.DescribeClientQuotasResponseEntryValue) int { return cmp.Compare(a.Key, b.Key) })
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func newQuotaResponseEntry(entity []metadata.QuotaEntity) (entry kmsg.DescribeClientQuotasResponseEntry) {
@@ -104,7 +104,7 @@ func matchesQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent, 
 
 // handleAlterClientQuotas serves AlterClientQuotas v0-v1. The broker resolves IP entity names; the
 // controller validates the rest.
-func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req *kmsg.AlterClientQuotasRequest) Answer {
+func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req *kmsg.AlterClientQuotasRequest) Result {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
 	reject := func(e *kmsg.AlterClientQuotasRequestEntry, apiErr *apiError) {
@@ -131,7 +131,7 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 		}
 	}
 	if len(forwarded.Entries) == 0 {
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	controllerResp, err := callController[*kmsg.AlterClientQuotasResponse](r.controllerContext(ctx), h.Controller, &forwarded)
 	if err != nil {
@@ -139,10 +139,10 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 		for i := range forwarded.Entries {
 			reject(&forwarded.Entries[i], apiErr)
 		}
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	resp.Entries = append(resp.Entries, controllerResp.Entries...)
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // quotaHost returns the host of an IP-only entity, or "" for the default IP entity and all other

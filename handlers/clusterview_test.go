@@ -47,9 +47,9 @@ func newClusterHandlers(t *testing.T) *Handlers {
 	}
 	image, _, err := metadata.Apply(metadata.Empty("c"), records, metadata.Position{Offset: 77, Epoch: 1})
 	require.NoError(t, err)
-	static := config.Dev("/data")
+	static := config.DevDefaults("/data")
 	static["auto.create.topics.enable"] = "false"
-	values, err := config.Static(static)
+	values, err := config.FromProperties(static)
 	require.NoError(t, err)
 	return &Handlers{
 		NodeID: 1, ClusterID: "c", APIs: Table, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
@@ -65,7 +65,7 @@ func requestMetadata(t *testing.T, version int16, listener string, change func(*
 	if change != nil {
 		change(req)
 	}
-	resp := newClusterHandlers(t).handleMetadata(t.Context(), &Request{Listener: listener}, req).Now
+	resp := newClusterHandlers(t).handleMetadata(t.Context(), &Request{Listener: listener}, req).Response
 	return resp.(*kmsg.MetadataResponse)
 }
 
@@ -100,7 +100,7 @@ func TestMetadataShowsThisBrokerWhenAllAreFenced(t *testing.T) {
 	}, metadata.Position{Offset: 79, Epoch: 1})
 	require.NoError(t, err)
 	h.Image = func() *metadata.Image { return image }
-	resp := h.handleMetadata(t.Context(), &Request{Listener: "CLIENT"}, kmsg.NewPtrMetadataRequest()).Now.(*kmsg.MetadataResponse)
+	resp := h.handleMetadata(t.Context(), &Request{Listener: "CLIENT"}, kmsg.NewPtrMetadataRequest()).Response.(*kmsg.MetadataResponse)
 	require.Len(t, resp.Brokers, 1)
 	require.EqualValues(t, 1, resp.Brokers[0].NodeID)
 }
@@ -180,8 +180,8 @@ func TestApiVersionsListsAPIsAndFeatures(t *testing.T) {
 		if change != nil {
 			change(req)
 		}
-		var s Software
-		resp := h.handleAPIVersions(t.Context(), &Request{Software: &s}, req).Now
+		var s ClientSoftware
+		resp := h.handleAPIVersions(t.Context(), &Request{Software: &s}, req).Response
 		return resp.(*kmsg.ApiVersionsResponse)
 	}
 	resp := send(4, nil)
@@ -214,7 +214,7 @@ func TestDescribeClusterIncludesFencedBrokersOnRequest(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.IncludeFencedBrokers = 2, fenced
-		r := h.handleDescribeCluster(t.Context(), &Request{Listener: "CLIENT"}, req).Now
+		r := h.handleDescribeCluster(t.Context(), &Request{Listener: "CLIENT"}, req).Response
 		resp := r.(*kmsg.DescribeClusterResponse)
 		require.Equal(t, "c", resp.ClusterID)
 		if !fenced {
@@ -233,7 +233,7 @@ func TestDescribeTopicPartitionsPagination(t *testing.T) {
 	for page := range 10 {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit, req.Cursor = 2, next
-		r := h.handleDescribeTopicPartitions(t.Context(), &Request{Listener: "CLIENT"}, req).Now
+		r := h.handleDescribeTopicPartitions(t.Context(), &Request{Listener: "CLIENT"}, req).Response
 		resp := r.(*kmsg.DescribeTopicPartitionsResponse)
 		for _, topic := range resp.Topics {
 			for _, p := range topic.Partitions {

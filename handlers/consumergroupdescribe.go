@@ -12,19 +12,19 @@ import (
 
 // handleConsumerGroupDescribe serves ConsumerGroupDescribe v0-v1 for consumer protocol groups
 // (KIP-848). v1 adds each member's protocol type.
-func (h *Handlers) handleConsumerGroupDescribe(_ context.Context, r *Request, req *kmsg.ConsumerGroupDescribeRequest) Answer {
+func (h *Handlers) handleConsumerGroupDescribe(_ context.Context, r *Request, req *kmsg.ConsumerGroupDescribeRequest) Result {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	req.Groups = limitDuplicates(req.Groups, identityKey)
-	if !h.Groups.ServesConsumerGroups() {
-		resp.Groups = appendGroupErrors(resp.Groups, req.Groups, groupcoord.ConsumersNotDescribed, kerr.UnsupportedVersion)
-		return Answer{Now: resp}
+	if !h.Groups.ConsumerProtocolEnabled() {
+		resp.Groups = appendGroupErrors(resp.Groups, req.Groups, groupcoord.ConsumerDescribeError, kerr.UnsupportedVersion)
+		return Result{Response: resp}
 	}
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.Groups)
-	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.ConsumersNotDescribed, kerr.GroupAuthorizationFailed)
+	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.ConsumerDescribeError, kerr.GroupAuthorizationFailed)
 	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ConsumersNotDescribed, kerr.InvalidGroupID)
+	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ConsumerDescribeError, kerr.InvalidGroupID)
 	calls := h.Groups.ConsumerDescribe(named)
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
@@ -36,7 +36,7 @@ func (h *Handlers) handleConsumerGroupDescribe(_ context.Context, r *Request, re
 			}
 			if r.auth != nil && !r.canDescribeAssignedTopics(g) {
 				text := "The group has described topic(s) that the client is not authorized to describe."
-				*g = groupcoord.ConsumersNotDescribed(g.Group, kerr.TopicAuthorizationFailed)
+				*g = groupcoord.ConsumerDescribeError(g.Group, kerr.TopicAuthorizationFailed)
 				g.ErrorMessage = &text
 			}
 		}

@@ -84,12 +84,12 @@ func isForwardable(key int16) bool {
 }
 
 // handleMetadataLogFetch long-polls the metadata log off the connection's goroutine.
-func (h *Handlers) handleMetadataLogFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Answer {
+func (h *Handlers) handleMetadataLogFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Result {
 	// Copy the request: its buffer is reused after this returns. Only the cluster ID refers to it.
 	reqCopy := *req
 	reqCopy.Topics = slices.Clone(req.Topics)
 	listener := r.Listener
-	return Answer{Later: func(ctx context.Context) kmsg.Response { return h.Quorum.Fetch(ctx, &reqCopy, listener) }}
+	return Result{Async: func(ctx context.Context) kmsg.Response { return h.Quorum.Fetch(ctx, &reqCopy, listener) }}
 }
 
 // containsErrorCode reports whether a response has the error code at any nesting level.
@@ -120,13 +120,13 @@ func containsErrorCode(v reflect.Value, code int16) bool {
 }
 
 // handleDescribeControllers serves DescribeCluster with endpoint type 2 on a controller (KIP-919).
-func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Answer {
+func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
 	if req.EndpointType != 2 {
 		text := "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER"
 		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, &text
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	active, all := h.Quorum.Controllers()
 	resp.ClusterID, resp.ControllerID, resp.EndpointType = h.ClusterID, active, 2
@@ -137,30 +137,30 @@ func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req 
 			}
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
-func (h *Handlers) handleFetchSnapshot(_ context.Context, r *Request, req *kmsg.FetchSnapshotRequest) Answer {
-	return Answer{Now: h.Quorum.FetchSnapshot(req, r.Listener)}
+func (h *Handlers) handleFetchSnapshot(_ context.Context, r *Request, req *kmsg.FetchSnapshotRequest) Result {
+	return Result{Response: h.Quorum.FetchSnapshot(req, r.Listener)}
 }
 
 // handleControllerRequest passes a broker's request to the active controller unchanged.
-func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Answer { //nolint:revive // h comes first because methods cannot be generic
+func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Result { //nolint:revive // h comes first because methods cannot be generic
 	resp, err := h.Controller.Request(ctx, req)
 	if errors.Is(err, kerr.NotController) { // The broker retries at another controller.
-		return Answer{Now: topLevelErrorResponse(req, kerr.NotController, "")}
+		return Result{Response: topLevelErrorResponse(req, kerr.NotController, "")}
 	}
 	if err != nil {
-		return Answer{Close: err}
+		return Result{CloseErr: err}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
-func (h *Handlers) handleBrokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Answer {
-	h.Quorum.Heard(ctx, req.BrokerID, req.BrokerEpoch)
+func (h *Handlers) handleBrokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Result {
+	h.Quorum.WatchHeartbeatConn(ctx, req.BrokerID, req.BrokerEpoch)
 	result := handleControllerRequest(h, ctx, r, req)
 	// With metadata older than this offset, the broker may not know that it was fenced.
-	if resp, ok := result.Now.(*kmsg.BrokerHeartbeatResponse); ok {
+	if resp, ok := result.Response.(*kmsg.BrokerHeartbeatResponse); ok {
 		h.setAppliedOffsetTag(&resp.UnknownTags)
 	}
 	return result
@@ -168,28 +168,28 @@ func (h *Handlers) handleBrokerHeartbeat(ctx context.Context, r *Request, req *k
 
 // handleControllerCreateTopics serves CreateTopics on a controller listener. Brokers use it for
 // internal topics.
-func (h *Handlers) handleControllerCreateTopics(ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest) Answer {
+func (h *Handlers) handleControllerCreateTopics(ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest) Result {
 	result := h.handleCreateTopics(ctx, r, req)
-	h.setAppliedOffsetTag(&result.Now.(*kmsg.CreateTopicsResponse).UnknownTags)
+	h.setAppliedOffsetTag(&result.Response.(*kmsg.CreateTopicsResponse).UnknownTags)
 	return result
 }
 
 // handleEnvelope serves a client request forwarded by a broker (KIP-590), with checks in Kafka's
 // order.
-func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.EnvelopeRequest) Answer {
+func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.EnvelopeRequest) Result {
 	resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
-	reject := func(code *kerr.Error) Answer {
+	reject := func(code *kerr.Error) Result {
 		resp.ErrorCode = code.Code
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
-	if controller.FromPeer(req.RequestData) {
-		data, err := h.Quorum.Hear(ctx, req.RequestData)
+	if controller.IsPeerMessage(req.RequestData) {
+		data, err := h.Quorum.HandlePeerMessage(ctx, req.RequestData)
 		if err != nil {
 			h.Logger.Warn("rejected message from peer controller", "address", r.ClientHost, "error", err)
 			return reject(kerr.InvalidRequest)
 		}
 		resp.ResponseData = data
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	if len(req.ClientHostAddress) != net.IPv4len && len(req.ClientHostAddress) != net.IPv6len {
 		return reject(kerr.InvalidRequest)
@@ -206,7 +206,7 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	if !ok {
 		return reject(kerr.InvalidRequest)
 	}
-	if _, err := protocol.CheckRequest(header.Key, header.Version, body, api.MostElements); err != nil || header.Version < api.Min || header.Version > api.Max {
+	if _, err := protocol.CheckRequest(header.Key, header.Version, body, api.MaxElements); err != nil || header.Version < api.Min || header.Version > api.Max {
 		return reject(kerr.UnsupportedVersion)
 	}
 	inner := kmsg.RequestForKey(header.Key)
@@ -216,18 +216,18 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	}
 	forwarded := *r
 	// The forwarding broker has checked the authentication method.
-	forwarded.Header, forwarded.Principal, forwarded.Proof = header, principal, security.OwnProof
+	forwarded.Header, forwarded.Principal, forwarded.AuthMethod = header, principal, security.AuthCredential
 	if byToken {
-		forwarded.Proof = security.TokenProof
+		forwarded.AuthMethod = security.AuthDelegationToken
 	}
-	forwarded.ClientHost = "/" + security.HostText(net.IP(req.ClientHostAddress).String())
+	forwarded.ClientHost = "/" + security.FormatACLHost(net.IP(req.ClientHostAddress).String())
 	if active, _ := h.Quorum.Controllers(); active != h.NodeID {
 		return reject(kerr.NotController)
 	}
 	result := h.Serve(ctx, api, &forwarded, inner)
-	innerResp := result.Now
-	if result.Later != nil {
-		innerResp = result.Later(ctx)
+	innerResp := result.Response
+	if result.Async != nil {
+		innerResp = result.Async(ctx)
 	}
 	if innerResp == nil {
 		return reject(kerr.UnknownServerError)
@@ -239,10 +239,10 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	innerResp.SetVersion(header.Version)
 	resp.ResponseData = innerResp.AppendTo(protocol.AppendResponseHeader(nil, header))
 	h.setAppliedOffsetTag(&resp.UnknownTags)
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // setAppliedOffsetTag adds the metadata offset at which the request's changes are visible.
 func (h *Handlers) setAppliedOffsetTag(tags *kmsg.Tags) {
-	tags.Set(controller.AppliedTag, binary.BigEndian.AppendUint64(nil, uint64(h.Image().Offset)))
+	tags.Set(controller.AppliedOffsetTag, binary.BigEndian.AppendUint64(nil, uint64(h.Image().Offset)))
 }

@@ -22,7 +22,7 @@ func TestEnvelopeReturnsNotControllerWhenInactive(t *testing.T) {
 		req := kmsg.NewPtrEnvelopeRequest()
 		req.RequestData = kmsg.NewRequestFormatter().AppendRequest(nil, create, 1)[4:]
 		req.RequestPrincipal, req.ClientHostAddress = []byte("\x00\x00\x05User\x06alice\x00\x00"), []byte{127, 0, 0, 1}
-		return h.handleEnvelope(t.Context(), &Request{}, req).Now.(*kmsg.EnvelopeResponse)
+		return h.handleEnvelope(t.Context(), &Request{}, req).Response.(*kmsg.EnvelopeResponse)
 	}
 	first := forward()
 	require.Zero(t, first.ErrorCode)
@@ -43,9 +43,9 @@ func TestControllerListenerIsExemptFromRequestQuota(t *testing.T) {
 		Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaUser}}, QuotaKey: "request_percentage", Value: 1e-9,
 	}}, metadata.Position{})
 	require.NoError(t, err)
-	h.Quotas.Published(image, delta)
+	h.Quotas.OnMetadataUpdate(image, delta)
 	for _, req := range []kmsg.Request{kmsg.NewPtrEnvelopeRequest(), kmsg.NewPtrBrokerHeartbeatRequest(), kmsg.NewPtrAlterPartitionRequest()} {
 		api, _ := LookupController(req.Key())
-		require.Zero(t, h.Serve(t.Context(), api, &Request{Principal: security.Anonymous}, req).Wait, "%T", req)
+		require.Zero(t, h.Serve(t.Context(), api, &Request{Principal: security.Anonymous}, req).Throttle, "%T", req)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // first; the controller validates counts and assignments.
 func (h *Handlers) handleCreatePartitions(
 	ctx context.Context, r *Request, req *kmsg.CreatePartitionsRequest,
-) Answer {
+) Result {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	wanted, duplicates := splitDuplicateTopics(req.Topics)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
@@ -20,14 +20,14 @@ func (h *Handlers) handleCreatePartitions(
 		resp.Topics = append(resp.Topics, createPartitionsError(name, invalidRequest(duplicateTopicMessage)))
 	}
 	wanted = slices.DeleteFunc(wanted, func(t kmsg.CreatePartitionsRequestTopic) bool {
-		denied := !r.Allow(opAlter, resourceTopic, t.Topic)
+		denied := !r.Authorize(opAlter, resourceTopic, t.Topic)
 		if denied {
 			resp.Topics = append(resp.Topics, createPartitionsError(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed}))
 		}
 		return denied
 	})
 	if len(wanted) == 0 {
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	forwarded := *req
 	forwarded.Topics = wanted
@@ -40,11 +40,11 @@ func (h *Handlers) handleCreatePartitions(
 		for _, t := range wanted {
 			resp.Topics = append(resp.Topics, createPartitionsError(t.Topic, h.controllerError("CreatePartitions", err)))
 		}
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	resp.Topics = append(resp.Topics, controllerResp.Topics...)
 	resp.ThrottleMillis = controllerResp.ThrottleMillis
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // splitDuplicateTopics separates the topics that appear once from the duplicated names.

@@ -20,7 +20,7 @@ const duplicateTopicMessage = "Duplicate topic name."
 
 func (h *Handlers) handleCreateTopics(
 	ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest,
-) Answer {
+) Result {
 	wanted, rejected := validateTopicCreations(req.Topics)
 	wanted, rejected = r.authorizeTopicCreations(wanted, rejected)
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
@@ -52,7 +52,7 @@ func (h *Handlers) handleCreateTopics(
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // authorizeTopicCreations moves the topics that the client may not create to the rejected list.

@@ -14,13 +14,13 @@ import (
 // DelayedResponse is a response that waits for appends or fetches on other connections, like an
 // operation in Kafka's purgatory. No goroutine blocks on it: partition changes trigger completion
 // attempts.
-type Delayed interface {
+type DelayedResponse interface {
 	// Start begins the wait. run is then called serially, on any goroutine, with a function that
 	// returns the response or nil if it is not ready. The calls stop after a response or a panic.
-	Begin(run func(tryComplete func() kmsg.Response))
+	Start(run func(tryComplete func() kmsg.Response))
 	// ForceComplete completes the response with the data available now, for example when the
 	// connection closes.
-	End()
+	ForceComplete()
 }
 
 // delayedCompleter is the API-specific part of a delayed operation.
@@ -40,7 +40,7 @@ type delayedOperation struct {
 	timeout     time.Duration
 	run         func(tryComplete func() kmsg.Response)
 	attemptFunc func() kmsg.Response // d.attempt, bound once to avoid allocations.
-	watches     *replication.Await
+	watches     *replication.WatchSet
 	timer       clock.Timer
 
 	expired       atomic.Bool  // The timeout expired or the connection closed.
@@ -51,24 +51,24 @@ type delayedOperation struct {
 // prepare initializes d for the given number of partitions. Call it before registering watchers: it
 // blocks completion checks until startWaiting.
 func (d *delayedOperation) prepare(run func(tryComplete func() kmsg.Response), partitions int) {
-	d.run, d.attemptFunc, d.watches = run, d.attempt, replication.NewAwait(partitions)
+	d.run, d.attemptFunc, d.watches = run, d.attempt, replication.NewWatchSet(partitions)
 	d.pendingChecks.Store(1)
 }
 
 // startWaiting arms the timeout and runs the first completion check.
 func (d *delayedOperation) startWaiting() {
-	d.timer = d.clock.AfterFunc(d.timeout, d.End)
+	d.timer = d.clock.AfterFunc(d.timeout, d.ForceComplete)
 	d.runCompletionChecks()
 }
 
 // ForceComplete implements DelayedResponse.
-func (d *delayedOperation) End() {
+func (d *delayedOperation) ForceComplete() {
 	d.expired.Store(true)
-	d.Look()
+	d.TryComplete()
 }
 
 // MayComplete implements replication.DelayedOperation.
-func (d *delayedOperation) Due() bool { return d.completer.mayComplete() }
+func (d *delayedOperation) MayComplete() bool { return d.completer.mayComplete() }
 
 // Wake implements replication.Waiter.
 func (d *delayedOperation) Wake() {
@@ -83,7 +83,7 @@ func (d *delayedOperation) Wake() {
 
 // TryComplete implements replication.DelayedOperation. If another goroutine is checking, that
 // goroutine checks again.
-func (d *delayedOperation) Look() {
+func (d *delayedOperation) TryComplete() {
 	if d.pendingChecks.Add(1) == 1 {
 		d.runCompletionChecks()
 	}
@@ -126,13 +126,13 @@ type delayedProduce struct {
 }
 
 func (c *produceCall) newDelayedProduce(wait time.Duration) *delayedProduce {
-	d := &delayedProduce{delayedOperation: delayedOperation{clock: clock.Steady(c.h.Clock), runAsync: c.h.Beside, timeout: wait}, call: *c}
+	d := &delayedProduce{delayedOperation: delayedOperation{clock: clock.WithoutOffset(c.h.Clock), runAsync: c.h.RunAsync, timeout: wait}, call: *c}
 	d.completer = d
 	return d
 }
 
 // Start implements DelayedResponse.
-func (d *delayedProduce) Begin(run func(tryComplete func() kmsg.Response)) {
+func (d *delayedProduce) Start(run func(tryComplete func() kmsg.Response)) {
 	d.prepare(run, len(d.call.pending))
 	for i := range d.call.pending {
 		d.watches.Add(d.call.pending[i].partition, &d.delayedOperation)
@@ -149,7 +149,7 @@ func (d *delayedProduce) tryRespond(expired bool) kmsg.Response {
 	c := &d.call
 	for i := int(d.committed.Load()); i < len(c.pending); i++ {
 		p := &c.pending[i]
-		done, err := p.partition.Committed(p.lastOffset, p.leaderEpoch)
+		done, err := p.partition.CheckCommitted(p.lastOffset, p.leaderEpoch)
 		switch {
 		case !done && !expired:
 			d.committed.Store(int32(i))

@@ -16,7 +16,7 @@ type delayedFetch struct {
 }
 
 func (c *fetchCall) newDelayedFetch(wait time.Duration) *delayedFetch {
-	return &delayedFetch{delayedOperation{completer: c, clock: c.h.Clock, runAsync: c.h.Beside, timeout: wait}, c}
+	return &delayedFetch{delayedOperation{completer: c, clock: c.h.Clock, runAsync: c.h.RunAsync, timeout: wait}, c}
 }
 
 // maxInlineFetchPartitions is the largest fetch that an appending goroutine completes inline. Each
@@ -24,7 +24,7 @@ func (c *fetchCall) newDelayedFetch(wait time.Duration) *delayedFetch {
 const maxInlineFetchPartitions = 16
 
 // Start implements DelayedResponse.
-func (d *delayedFetch) Begin(run func(tryComplete func() kmsg.Response)) {
+func (d *delayedFetch) Start(run func(tryComplete func() kmsg.Response)) {
 	c := d.call
 	switch {
 	case c.idle != nil:
@@ -59,7 +59,7 @@ func (c *fetchCall) limitedPartitionCount() int {
 // mayComplete reports whether any partition has data, which avoids needless reads.
 func (c *fetchCall) mayComplete() bool {
 	for i := range c.targets {
-		if t := &c.targets[i]; t.partition.Ready(&t.read) {
+		if t := &c.targets[i]; t.partition.ReadyToRead(&t.read) {
 			return true
 		}
 	}
@@ -129,7 +129,7 @@ func (f *largeDelayedFetch) mayComplete() (due bool) {
 }
 
 func (f *largeDelayedFetch) availableBytes(t *fetchTarget) (size int32, mustRespond bool) {
-	if !t.partition.Ready(&t.read) {
+	if !t.partition.ReadyToRead(&t.read) {
 		return 0, false
 	}
 	n, mustRespond := f.call.readUpTo(t, f.call.maxBytes, true)

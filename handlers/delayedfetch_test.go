@@ -27,8 +27,8 @@ func TestLargeDelayedFetchRereadsOnlyChangedPartitions(t *testing.T) {
 		require.Zero(t, n.produceOne(produceRequest(9, 1, "many", partition, newTestBatch(t, false))).ErrorCode)
 	}
 	reads := func() int64 {
-		all, _ := n.Partitions.Totals()
-		return all[replication.Fetches]
+		all, _ := n.Partitions.Stats()
+		return all[replication.FetchRequests]
 	}
 	req := fetchRequest(0, 60_000)
 	req.MinBytes = int32((partitions + appends) * len(newTestBatch(t, false)))

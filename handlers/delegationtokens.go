@@ -19,19 +19,19 @@ import (
 // one.
 
 // handleCreateDelegationToken serves CreateDelegationToken v1-v3. The controller creates the token.
-func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest) Answer {
+func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest) Result {
 	owner := fsm.TokenOwner(req, r.Principal)
 	code := kerr.DelegationTokenRequestNotAllowed
 	switch {
-	case r.Proof != security.OwnProof:
-	case owner != r.Principal && !r.Allow(opCreateTokens, resourceUser, owner):
+	case r.AuthMethod != security.AuthCredential:
+	case owner != r.Principal && !r.Authorize(opCreateTokens, resourceUser, owner):
 		code = kerr.DelegationTokenAuthorizationFailed
 	case slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }):
 		code = kerr.InvalidPrincipalType
 	default:
 		controllerResp, err := callController[*kmsg.CreateDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
-			return Answer{Now: controllerResp}
+			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("CreateDelegationToken", err).Code
 	}
@@ -40,52 +40,52 @@ func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, 
 	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = -1, -1, -1
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(r.Principal, ":")
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // handleRenewDelegationToken serves RenewDelegationToken v1-v2.
-func (h *Handlers) handleRenewDelegationToken(ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest) Answer {
+func (h *Handlers) handleRenewDelegationToken(ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
-	if r.Proof == security.OwnProof {
+	if r.AuthMethod == security.AuthCredential {
 		controllerResp, err := callController[*kmsg.RenewDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
-			return Answer{Now: controllerResp}
+			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("RenewDelegationToken", err).Code
 	}
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	resp.ErrorCode, resp.ExpiryTimestamp = code.Code, -1
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // handleExpireDelegationToken serves ExpireDelegationToken v1-v2.
-func (h *Handlers) handleExpireDelegationToken(ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest) Answer {
+func (h *Handlers) handleExpireDelegationToken(ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
-	if r.Proof == security.OwnProof {
+	if r.AuthMethod == security.AuthCredential {
 		controllerResp, err := callController[*kmsg.ExpireDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
-			return Answer{Now: controllerResp}
+			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("ExpireDelegationToken", err).Code
 	}
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	resp.ErrorCode, resp.ExpiryTimestamp = code.Code, -1
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // handleDescribeDelegationToken serves DescribeDelegationToken v1-v3. It returns the tokens that
 // the client may describe, including their HMACs.
-func (h *Handlers) handleDescribeDelegationToken(_ context.Context, r *Request, req *kmsg.DescribeDelegationTokenRequest) Answer {
+func (h *Handlers) handleDescribeDelegationToken(_ context.Context, r *Request, req *kmsg.DescribeDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
 	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}
 	secret := config.Get(h.Config(), config.DelegationTokenSecretKey)
 	switch {
-	case r.Proof != security.OwnProof:
+	case r.AuthMethod != security.AuthCredential:
 		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	case secret == "":
 		resp.ErrorCode = kerr.DelegationTokenAuthDisabled.Code
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	owners := map[string]bool{}
 	for _, o := range req.Owners {
@@ -96,7 +96,7 @@ func (h *Handlers) handleDescribeDelegationToken(_ context.Context, r *Request, 
 			resp.TokenDetails = append(resp.TokenDetails, toTokenDetail(token, metadata.TokenHMAC(string(secret), token.TokenID)))
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func tokenHasPrincipal(token *metadata.DelegationTokenRecord, match func(principal string) bool) bool {

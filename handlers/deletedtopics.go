@@ -18,7 +18,7 @@ type recentlyDeletedTopics struct {
 }
 
 // OnMetadataUpdate is a metadata.Subscriber that records deleted topics.
-func (h *Handlers) Published(_ *metadata.Image, delta *metadata.Delta) {
+func (h *Handlers) OnMetadataUpdate(_ *metadata.Image, delta *metadata.Delta) {
 	for _, t := range delta.DeletedTopics {
 		h.deleted.add(t.Name)
 	}
@@ -26,7 +26,7 @@ func (h *Handlers) Published(_ *metadata.Image, delta *metadata.Delta) {
 
 // ClearDeletedTopics forgets recent topic deletions, so that auto-creation behaves as on a fresh
 // broker.
-func (h *Handlers) ForgetDeletions() {
+func (h *Handlers) ClearDeletedTopics() {
 	h.deleted.mu.Lock()
 	defer h.deleted.mu.Unlock()
 	clear(h.deleted.names)

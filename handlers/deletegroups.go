@@ -11,11 +11,11 @@ import (
 
 // handleDeleteGroups serves DeleteGroups v0-v3. Only empty groups can be deleted; duplicate IDs are
 // ignored.
-func (h *Handlers) handleDeleteGroups(_ context.Context, r *Request, req *kmsg.DeleteGroupsRequest) Answer {
+func (h *Handlers) handleDeleteGroups(_ context.Context, r *Request, req *kmsg.DeleteGroupsRequest) Result {
 	allowed, denied := r.splitByAuthorization(opDelete, resourceGroup, distinct(req.Groups))
-	rejected := appendGroupErrors(nil, denied, groupcoord.NotDeleted, kerr.GroupAuthorizationFailed)
+	rejected := appendGroupErrors(nil, denied, groupcoord.DeleteError, kerr.GroupAuthorizationFailed)
 	calls := h.Groups.Delete(allowed)
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrDeleteGroupsResponse()
 		resp.Groups = appendGroupResults(ctx, rejected, calls, len(allowed))
 		return resp
@@ -31,9 +31,9 @@ func appendGroupErrors[A any](results []A, groups []string, failed func(string, 
 }
 
 // appendGroupResults waits for the coordinator calls and appends their results in request order.
-func appendGroupResults[A any](ctx context.Context, results []A, calls *groupcoord.Groups[A], groups int) []A {
+func appendGroupResults[A any](ctx context.Context, results []A, calls *groupcoord.GroupCalls[A], groups int) []A {
 	base := len(results)
 	results = append(results, make([]A, groups)...)
-	calls.Each(ctx, func(index int, result A) { results[base+index] = result })
+	calls.ForEach(ctx, func(index int, result A) { results[base+index] = result })
 	return results
 }

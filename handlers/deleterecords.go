@@ -15,7 +15,7 @@ import (
 
 // handleDeleteRecords serves DeleteRecords v0-v2. It advances the log start offset and waits, up to
 // the request timeout, for all live replicas to follow.
-func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Answer {
+func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Result {
 	image := h.Image()
 	req.Topics = mergeDeleteRecordsTopics(req.Topics)
 	resp := &kmsg.DeleteRecordsResponse{Version: req.Version, Topics: make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))}
@@ -46,10 +46,10 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 		}
 	}
 	if len(pending) == 0 {
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		h.awaitLowWatermarks(ctx, pending, resp.Version, timeout)
 		return resp
 	}}
@@ -78,13 +78,13 @@ func (d *pendingDeleteRecords) tryComplete(h *Handlers, version int16) bool {
 }
 
 func (h *Handlers) awaitLowWatermarks(ctx context.Context, pending []pendingDeleteRecords, version int16, timeout time.Duration) {
-	timer := clock.Steady(h.Clock).NewTimer(timeout)
+	timer := clock.WithoutOffset(h.Clock).NewTimer(timeout)
 	defer timer.Stop()
 	changed := make(chan struct{}, 1)
-	watches := replication.NewAwait(len(pending))
+	watches := replication.NewWatchSet(len(pending))
 	defer watches.Close()
 	for i := range pending {
-		watches.Add(pending[i].partition, replication.Signal(changed))
+		watches.Add(pending[i].partition, replication.ChanWaiter(changed))
 	}
 	for {
 		pending = slices.DeleteFunc(pending, func(d pendingDeleteRecords) bool { return d.tryComplete(h, version) })

@@ -17,14 +17,14 @@ import (
 
 func (h *Handlers) handleDeleteTopics(
 	ctx context.Context, r *Request, req *kmsg.DeleteTopicsRequest,
-) Answer {
+) Result {
 	topics := topicsToDelete(req)
 	if !config.Get(h.Config(), config.DeleteTopicEnable) {
 		code := kerr.TopicDeletionDisabled
 		if req.Version < 3 {
 			code = kerr.InvalidRequest
 		}
-		return Answer{Now: deleteTopicsErrorResponse(req, topics, &apiError{Code: code})}
+		return Result{Response: deleteTopicsErrorResponse(req, topics, &apiError{Code: code})}
 	}
 	wanted, rejected := validateTopicDeletions(topics, h.Image())
 	wanted, rejected = r.authorizeTopicDeletions(wanted, rejected, h.Image())
@@ -36,14 +36,14 @@ func (h *Handlers) handleDeleteTopics(
 		controllerResp, err = callController[*kmsg.DeleteTopicsResponse](r.controllerContext(ctx), h.Controller, forwarded)
 	}
 	if err != nil {
-		return Answer{Now: deleteTopicsErrorResponse(req, topics, h.controllerError("DeleteTopics", err))}
+		return Result{Response: deleteTopicsErrorResponse(req, topics, h.controllerError("DeleteTopics", err))}
 	}
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.ThrottleMillis = controllerResp.ThrottleMillis
 	resp.Topics = append(rejected, controllerResp.Topics...)
 	//nolint:gosec // the shuffle does not need cryptographic randomness
 	rand.Shuffle(len(resp.Topics), func(i, j int) { resp.Topics[i], resp.Topics[j] = resp.Topics[j], resp.Topics[i] })
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // buildDeleteTopicsRequest builds the controller request as v6. Versions before 5 are preserved,
@@ -127,7 +127,7 @@ func (r *Request) authorizeTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic
 			known = image.TopicByName(*t.Topic)
 		}
 		switch {
-		case t.Topic != nil && !all && !r.Allow(opDescribe, resourceTopic, *t.Topic):
+		case t.Topic != nil && !all && !r.Authorize(opDescribe, resourceTopic, *t.Topic):
 			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, denied))
 		case known == nil && (all || t.Topic != nil && r.authorizeUnaudited(opDelete, resourceTopic, *t.Topic)):
 			// The controller reports whether the topic exists.

@@ -13,7 +13,7 @@ import (
 // handleDescribeCluster serves DescribeCluster v0-v2 on a broker listener. Endpoint type 1 means
 // brokers and 2 means controllers.
 
-func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Answer {
+func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
 	if req.Version >= 1 && req.EndpointType != 1 {
@@ -24,7 +24,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 			resp.ErrorCode = kerr.MismatchedEndpointType.Code
 		}
 		resp.ErrorMessage = &text
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	v := h.newClusterView(r)
 	if req.IncludeClusterAuthorizedOperations {
@@ -41,5 +41,5 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		resp.Brokers = append(resp.Brokers, m)
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }

@@ -90,18 +90,18 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 	return append(dst, make([]byte, after)...)
 }
 
-type apiError = protocol.Refusal
+type apiError = protocol.APIError
 
 func invalidRequest(text string) *apiError { return &apiError{Code: kerr.InvalidRequest, Text: text} }
 
 func (h *Handlers) handleDescribeConfigs(
 	_ context.Context, r *Request, req *kmsg.DescribeConfigsRequest,
-) Answer {
+) Result {
 	known := !slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
 		return !isConfigResourceType(r.ResourceType)
 	})
 	req.Resources = limitDuplicates(req.Resources, toConfigResource)
-	return Answer{Now: &lazyDescribeConfigsResponse{
+	return Result{Response: &lazyDescribeConfigsResponse{
 		DescribeConfigsResponse: req.ResponseKind().(*kmsg.DescribeConfigsResponse),
 		requested:               req.Resources,
 		sizeHint:                estimateDescribeConfigsBytes(req),
@@ -141,11 +141,11 @@ func newDescribeConfigsResult(r *kmsg.DescribeConfigsRequestResource, err error)
 func (r *Request) authorizeConfigResource(op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *apiError {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic:
-		if !r.Allow(op, resourceTopic, name) {
+		if !r.Authorize(op, resourceTopic, name) {
 			return authorizationError(resourceTopic)
 		}
 	case kind == kmsg.ConfigResourceTypeGroupConfig:
-		if !r.Allow(op, resourceGroup, name) {
+		if !r.Authorize(op, resourceGroup, name) {
 			return authorizationError(resourceGroup)
 		}
 	case !r.authorizeCluster(op): // Brokers, broker loggers and client metrics use the cluster ACL.

@@ -11,12 +11,12 @@ import (
 
 // handleDescribeGroups serves DescribeGroups v0-v6. Groups other than classic groups are reported
 // as not found.
-func (h *Handlers) handleDescribeGroups(_ context.Context, r *Request, req *kmsg.DescribeGroupsRequest) Answer {
+func (h *Handlers) handleDescribeGroups(_ context.Context, r *Request, req *kmsg.DescribeGroupsRequest) Result {
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, limitDuplicates(req.Groups, identityKey))
-	rejected := appendGroupErrors(nil, denied, groupcoord.NotDescribed, kerr.GroupAuthorizationFailed)
+	rejected := appendGroupErrors(nil, denied, groupcoord.DescribeError, kerr.GroupAuthorizationFailed)
 	calls := h.Groups.Describe(allowed, req.Version)
 	operations := req.IncludeAuthorizedOperations
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrDescribeGroupsResponse()
 		resp.Groups = appendGroupResults(ctx, rejected, calls, len(allowed))
 		for i := range resp.Groups {

@@ -11,7 +11,7 @@ import (
 )
 
 // handleDescribeLogDirs serves DescribeLogDirs v1-v5. A null topic list selects all topics.
-func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Answer {
+func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Result {
 	logs := map[string][]*logstore.Log{}
 	for _, l := range h.requestedLogs(ctx, req) {
 		logs[l.Dir()] = append(logs[l.Dir()], l)
@@ -29,15 +29,15 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 		}
 		resp.Dirs = append(resp.Dirs, dir)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // requestedLogs returns the current and future logs of the requested partitions.
 func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) []*logstore.Log {
 	if req.Topics == nil {
-		h.Partitions.Settle(ctx, nil)
+		h.Partitions.OpenAndWait(ctx, nil)
 		_ = h.Store.LoadAll(ctx) // Fails only if ctx is canceled.
-		return append(h.Store.Logs(), h.Store.Copies()...)
+		return append(h.Store.Logs(), h.Store.FutureLogs()...)
 	}
 	wanted := map[logstore.TopicPartition]bool{}
 	for _, t := range req.Topics {
@@ -45,7 +45,7 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 			wanted[logstore.TopicPartition{Topic: t.Topic, Partition: p}] = true
 		}
 	}
-	h.Partitions.Settle(ctx, wanted)
+	h.Partitions.OpenAndWait(ctx, wanted)
 	var logs []*logstore.Log
 	for tp := range wanted {
 		if ctx.Err() != nil {
@@ -57,7 +57,7 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 	}
 	// List future logs last. Otherwise a future log promoted in between would appear twice in one
 	// directory.
-	futureLogs := slices.DeleteFunc(h.Store.Copies(), func(l *logstore.Log) bool { return !wanted[l.TopicPartition()] })
+	futureLogs := slices.DeleteFunc(h.Store.FutureLogs(), func(l *logstore.Log) bool { return !wanted[l.TopicPartition()] })
 	return append(logs, futureLogs...)
 }
 

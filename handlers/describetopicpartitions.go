@@ -15,11 +15,11 @@ import (
 
 func (h *Handlers) handleDescribeTopicPartitions(
 	_ context.Context, r *Request, req *kmsg.DescribeTopicPartitionsRequest,
-) Answer {
+) Result {
 	v := h.newClusterView(r)
 	names, code := topicNamesFromCursor(v.image, req)
 	if code != 0 {
-		return Answer{Now: describeTopicPartitionsError(req, code)}
+		return Result{Response: describeTopicPartitionsError(req, code)}
 	}
 	names, denied := r.filterDescribableTopics(names, len(req.Topics) > 0)
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
@@ -57,7 +57,7 @@ func (h *Handlers) handleDescribeTopicPartitions(
 			d.AuthorizedOperations = r.authorizedOperations(resourceTopic, *d.Topic, allTopicOperations)
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // filterDescribableTopics splits names by DESCRIBE permission. Denied topics are returned only if

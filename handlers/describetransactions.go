@@ -14,7 +14,7 @@ import (
 )
 
 // handleDescribeTransactions serves DescribeTransactions v0.
-func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest) Answer {
+func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest) Result {
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	ids := limitDuplicates(req.TransactionalIDs, identityKey)
 	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, len(ids))
@@ -22,17 +22,17 @@ func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req
 	var indexes []int // Response index of each wanted ID.
 	for i, id := range ids {
 		switch {
-		case !r.Allow(opDescribe, resourceTransactionalID, id):
-			resp.TransactionStates[i] = txncoord.NotDescribed(id, kerr.TransactionalIDAuthorizationFailed)
+		case !r.Authorize(opDescribe, resourceTransactionalID, id):
+			resp.TransactionStates[i] = txncoord.DescribeError(id, kerr.TransactionalIDAuthorizationFailed)
 		case id == "":
-			resp.TransactionStates[i] = txncoord.NotDescribed(id, kerr.InvalidRequest)
+			resp.TransactionStates[i] = txncoord.DescribeError(id, kerr.InvalidRequest)
 		default:
 			wanted, indexes = append(wanted, id), append(indexes, i)
 		}
 	}
 	calls := h.Transactions.Describe(wanted)
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
-		calls.Each(ctx, func(index int, found kmsg.DescribeTransactionsResponseTransactionState) {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		calls.ForEach(ctx, func(index int, found kmsg.DescribeTransactionsResponseTransactionState) {
 			if r.auth != nil {
 				found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
 					return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)
@@ -46,10 +46,10 @@ func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req
 
 // handleListTransactions serves ListTransactions v0-v2 for the transactions that this broker
 // coordinates. A loading shard fails the whole request.
-func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *kmsg.ListTransactionsRequest) Answer {
+func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *kmsg.ListTransactionsRequest) Result {
 	resp := kmsg.NewPtrListTransactionsResponse()
 	resp.UnknownStateFilters, resp.TransactionStates = []string{}, []kmsg.ListTransactionsResponseTransactionState{}
-	filter := txncoord.Filter{ProducerIDs: req.ProducerIDFilters, Duration: -1}
+	filter := txncoord.ListFilter{ProducerIDs: req.ProducerIDFilters, Duration: -1}
 	states, unknown := txncoord.ParseStates(req.StateFilters)
 	resp.UnknownStateFilters = append(resp.UnknownStateFilters, unknown...)
 	filter.States = states
@@ -61,14 +61,14 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 		var err error
 		if pattern, err = groupcoord.ParsePattern(*text); err != nil {
 			resp.ErrorCode = kerr.InvalidRegularExpression.Code
-			return Answer{Now: resp}
+			return Result{Response: resp}
 		}
 	}
 	if len(states) == 0 && len(unknown) > 0 {
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	calls := h.Transactions.List(filter)
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		for _, c := range calls {
 			entries, e := txncoord.Wait[[]kmsg.ListTransactionsResponseTransactionState](ctx, c)
 			switch {
@@ -110,9 +110,9 @@ func filterTransactionsByRegex(ctx context.Context, host string, resp *kmsg.List
 		reject(kerr.InvalidRegularExpression)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, groupcoord.PatternPatience)
+	ctx, cancel := context.WithTimeout(ctx, groupcoord.RegexPermitTimeout)
 	defer cancel()
-	release, err := pattern.Begin(ctx, host)
+	release, err := pattern.AcquirePermit(ctx, host)
 	if err != nil {
 		reject(kerr.CoordinatorLoadInProgress)
 		return
@@ -127,7 +127,7 @@ func filterTransactionsByRegex(ctx context.Context, host string, resp *kmsg.List
 const unknownTopicMessage = "This server does not host this topic-partition."
 
 // handleDescribeProducers serves DescribeProducers v0 from the partition leader's producer state.
-func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *kmsg.DescribeProducersRequest) Answer {
+func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *kmsg.DescribeProducersRequest) Result {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	resp.Topics = []kmsg.DescribeProducersResponseTopic{}
 	image := h.Image()
@@ -155,7 +155,7 @@ func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *k
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.DescribeProducersResponseTopicPartition) error {

@@ -36,7 +36,7 @@ func TestListTransactionsLimitsRegexCost(t *testing.T) {
 
 	other, err := groupcoord.ParsePattern("(.?){999}")
 	require.NoError(t, err)
-	end, err := other.Begin(t.Context(), "")
+	end, err := other.AcquirePermit(t.Context(), "")
 	require.NoError(t, err)
 	defer end()
 	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, match("(a?){999}", "aa").ErrorCode, "a permit timeout must be retriable")

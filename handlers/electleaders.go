@@ -8,21 +8,21 @@ import (
 )
 
 // handleElectLeaders serves ElectLeaders v0-v2. The controller validates the partitions.
-func (h *Handlers) handleElectLeaders(ctx context.Context, r *Request, req *kmsg.ElectLeadersRequest) Answer {
+func (h *Handlers) handleElectLeaders(ctx context.Context, r *Request, req *kmsg.ElectLeadersRequest) Result {
 	if !r.authorizeCluster(opAlter) {
-		return Answer{Now: electLeadersErrorResponse(req, authorizationError(resourceCluster))}
+		return Result{Response: electLeadersErrorResponse(req, authorizationError(resourceCluster))}
 	}
 	if req.ElectionType != 0 && req.ElectionType != 1 {
-		return Answer{Now: electLeadersErrorResponse(req, invalidRequest(fmt.Sprintf("Unknown election type %d", req.ElectionType)))}
+		return Result{Response: electLeadersErrorResponse(req, invalidRequest(fmt.Sprintf("Unknown election type %d", req.ElectionType)))}
 	}
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
 		var controllerResp *kmsg.ElectLeadersResponse
 		if controllerResp, err = callController[*kmsg.ElectLeadersResponse](r.controllerContext(ctx), h.Controller, req); err == nil {
-			return Answer{Now: controllerResp}
+			return Result{Response: controllerResp}
 		}
 	}
-	return Answer{Now: electLeadersErrorResponse(req, h.controllerError("ElectLeaders", err))}
+	return Result{Response: electLeadersErrorResponse(req, h.controllerError("ElectLeaders", err))}
 }
 
 // electLeadersErrorResponse sets the error at the top level and on each partition, because v0 has

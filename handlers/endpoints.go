@@ -4,7 +4,7 @@ import "minikafka/metadata"
 
 // AutoAdvertisedAddress is this broker's address as derived from a client's connection, used if no
 // advertised listener is configured.
-type OwnAddress struct {
+type AutoAdvertisedAddress struct {
 	NodeID int32
 	Host   string
 	Port   uint16
@@ -13,10 +13,12 @@ type OwnAddress struct {
 // endpointResolver selects the broker endpoints to advertise to a client.
 type endpointResolver struct {
 	listener    string
-	autoAddress *OwnAddress // If nil, the registered endpoint is used.
+	autoAddress *AutoAdvertisedAddress // If nil, the registered endpoint is used.
 }
 
-func (r *Request) endpointResolver() endpointResolver { return endpointResolver{r.Listener, r.Own} }
+func (r *Request) endpointResolver() endpointResolver {
+	return endpointResolver{r.Listener, r.AutoAddress}
+}
 
 // resolve returns b's endpoint for the client's listener. Multi-broker clusters always use the
 // registered endpoint, so that all brokers agree.

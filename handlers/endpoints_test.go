@@ -18,7 +18,7 @@ func TestAutoAdvertisedAddressAppliesOnlyToSingleBroker(t *testing.T) {
 	register := func(id int32) metadata.Record {
 		return &metadata.RegisterBrokerRecord{BrokerID: id, EndPoints: []metadata.BrokerEndpoint{{Name: "L", Host: "registered", Port: 1}}}
 	}
-	p := endpointResolver{"L", &OwnAddress{NodeID: 1, Host: "localhost", Port: 9092}}
+	p := endpointResolver{"L", &AutoAdvertisedAddress{NodeID: 1, Host: "localhost", Port: 9092}}
 	image := brokersImage(t, register(1))
 	e, ok := p.resolve(image, image.Broker(1))
 	require.True(t, ok)

@@ -14,18 +14,18 @@ const endTxnEpochBumpVersion = 5
 
 // handleEndTxn serves EndTxn v0-v5. It responds once the prepare record is committed; the markers
 // are written afterward.
-func (h *Handlers) handleEndTxn(_ context.Context, r *Request, req *kmsg.EndTxnRequest) Answer {
+func (h *Handlers) handleEndTxn(_ context.Context, r *Request, req *kmsg.EndTxnRequest) Result {
 	version := req.Version
-	if !r.Allow(opWrite, resourceTransactionalID, req.TransactionalID) {
+	if !r.Authorize(opWrite, resourceTransactionalID, req.TransactionalID) {
 		resp := kmsg.NewPtrEndTxnResponse()
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
-	end := txncoord.End{
+	end := txncoord.EndTxnRequest{
 		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
-		Commit: req.Commit, VersionTwo: version >= endTxnEpochBumpVersion,
+		Commit: req.Commit, TransactionV2: version >= endTxnEpochBumpVersion,
 	}
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		next := h.Transactions.EndTxn(ctx, end)
 		resp := kmsg.NewPtrEndTxnResponse()
 		resp.ErrorCode = errorCode(downgradeProducerFenced(next.Code, version, 2))

@@ -10,15 +10,15 @@ import (
 // TooManyElementsResponse returns the INVALID_REQUEST response for a request that exceeds
 // MaxElements. The request was not decoded, so any nested entries are unnamed. It returns nil for
 // Produce, which may have acks=0.
-func (a API) TooMany(version int16) kmsg.Response {
+func (a API) TooManyElementsResponse(version int16) kmsg.Response {
 	if a.Key == kmsg.Produce.Int16() {
 		return nil
 	}
-	return a.Refused(version, kerr.InvalidRequest)
+	return a.ErrorResponse(version, kerr.InvalidRequest)
 }
 
 // ErrorResponse returns a response with code in every error code field.
-func (a API) Refused(version int16, code *kerr.Error) kmsg.Response {
+func (a API) ErrorResponse(version int16, code *kerr.Error) kmsg.Response {
 	resp := kmsg.ResponseForKey(a.Key)
 	resp.SetVersion(version)
 	setAllErrorCodes(reflect.ValueOf(resp).Elem(), code)

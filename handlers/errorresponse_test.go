@@ -14,7 +14,7 @@ import (
 func TestTooManyElementsResponseEncodesInEveryVersion(t *testing.T) {
 	for _, a := range Table {
 		for version := a.Min; version <= a.Max; version++ {
-			rejected := a.TooMany(version)
+			rejected := a.TooManyElementsResponse(version)
 			if a.Key == kmsg.Produce.Int16() {
 				require.Nil(t, rejected, "a Produce request may have acks=0")
 				continue
@@ -43,7 +43,7 @@ func TestDuplicateEntriesDoNotAmplifyResponse(t *testing.T) {
 	for _, name := range append(slices.Repeat([]string{"1"}, 50), "2") {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name})
 	}
-	resources := decodeDescribeConfigs(t, h.handleDescribeConfigs(t.Context(), &Request{}, req).Now).Resources
+	resources := decodeDescribeConfigs(t, h.handleDescribeConfigs(t.Context(), &Request{}, req).Response).Resources
 	require.Len(t, resources, 1+maxDuplicates+1)
 	require.Equal(t, "2", resources[len(resources)-1].ResourceName)
 }
@@ -53,7 +53,7 @@ func TestErrorCodesAreCountedForEveryAPI(t *testing.T) {
 	for _, a := range slices.Concat(Table, ControllerTable) {
 		for version := a.Min; version <= a.Max; version++ {
 			codes := map[int16]bool{}
-			successes := protocol.EachErrorCode(a.Refused(version, kerr.InvalidRequest), version, func(code int16) { codes[code] = true })
+			successes := protocol.EachErrorCode(a.ErrorResponse(version, kerr.InvalidRequest), version, func(code int16) { codes[code] = true })
 			require.Equal(t, map[int16]bool{kerr.InvalidRequest.Code: true}, codes, "%s v%d", protocol.APIName(a.Key), version)
 			require.Zero(t, successes)
 		}

@@ -22,8 +22,8 @@ var (
 	ErrInvalidAcks         = errors.New("acks must be -1, 0 or 1")
 	// ErrTransactionalIDAuthorization means that transactional records have a missing or
 	// unauthorized transactional ID.
-	ErrTransactionalID = errors.New("transactional id is not authorized")
-	ErrDuplicate       = errors.New("duplicate partition in request")
+	ErrTransactionalIDAuthorization = errors.New("transactional id is not authorized")
+	ErrDuplicatePartition           = errors.New("duplicate partition in request")
 )
 
 // errorTable is the single mapping from Go errors to Kafka error codes. The first errors.Is match
@@ -34,7 +34,7 @@ var errorTable = []struct {
 }{
 	{logstore.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 	{logstore.ErrStorage, kerr.KafkaStorageError},
-	{logstore.ErrNoRoom, kerr.KafkaStorageError},
+	{logstore.ErrDiskFull, kerr.KafkaStorageError},
 	{logstore.ErrCorruptFile, kerr.KafkaStorageError},
 	{logstore.ErrRecordListTooBig, kerr.RecordListTooLarge},
 	{logstore.ErrOutOfOrderSeq, kerr.OutOfOrderSequenceNumber},
@@ -48,7 +48,7 @@ var errorTable = []struct {
 	{replication.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
 	{replication.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
 	{replication.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
-	{replication.ErrNotEnoughAfter, kerr.NotEnoughReplicasAfterAppend},
+	{replication.ErrNotEnoughReplicasAfterAppend, kerr.NotEnoughReplicasAfterAppend},
 	{replication.ErrPolicyViolation, kerr.PolicyViolation},
 	{replication.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replication.ErrUnsupportedTimestamp, kerr.UnsupportedVersion},
@@ -69,8 +69,8 @@ var errorTable = []struct {
 	{ErrUnknownTopic, kerr.UnknownTopicOrPartition},
 	{ErrTopicAuthorization, kerr.TopicAuthorizationFailed},
 	{ErrInvalidAcks, kerr.InvalidRequiredAcks},
-	{ErrTransactionalID, kerr.TransactionalIDAuthorizationFailed},
-	{ErrDuplicate, kerr.InvalidRequest},
+	{ErrTransactionalIDAuthorization, kerr.TransactionalIDAuthorizationFailed},
+	{ErrDuplicatePartition, kerr.InvalidRequest},
 
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 	// The connection or broker is closing; the operation may still take effect.

@@ -61,7 +61,7 @@ type fetchCall struct {
 	image     *metadata.Image
 	endpoints endpointResolver
 	version   int16
-	quota     *security.Share // The consumer's fetch quota; nil if unlimited.
+	quota     *security.ClientQuota // The consumer's fetch quota; nil if unlimited.
 	fetchOptions
 	denied bool // A follower fetch without CLUSTER_ACTION.
 	// The session's idle partitions, excluded from targets. Nil if not tracked.
@@ -93,7 +93,7 @@ type fetchOptions struct {
 	minBytes, maxBytes int
 }
 
-func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Answer {
+func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Result {
 	var fetchContext fetchContext
 	rejected := kerr.UnknownServerError // Returned for an invalid isolation level.
 	if req.IsolationLevel == 0 || req.IsolationLevel == 1 || req.Version < 7 {
@@ -104,7 +104,7 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 	}
 	if superseded := fetchContext.superseded; superseded != nil {
 		fetchContext.superseded = nil
-		superseded.End() // The superseded fetch fails with INVALID_FETCH_SESSION_EPOCH.
+		superseded.ForceComplete() // The superseded fetch fails with INVALID_FETCH_SESSION_EPOCH.
 	}
 	c := &fetchCall{
 		h: h, request: r, context: fetchContext, image: h.Image(), endpoints: r.endpointResolver(), version: req.Version,
@@ -120,22 +120,22 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 		return fetchErrorResult(req, kerr.FetchSessionIDNotFound)
 	}
 	done := c.readAll()
-	if c.replica >= 0 && r.Woken.Any() {
+	if c.replica >= 0 && r.Actions.HasPending() {
 		// Complete delayed produces first, because the follower's response may be large.
-		r.Woken.Look()
+		r.Actions.TryCompleteAll()
 	}
 	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && c.idle == nil {
-		return Answer{Now: c.buildResponse()}
+		return Result{Response: c.buildResponse()}
 	}
 	c.releaseRecords()
-	return Answer{Delayed: c.newDelayedFetch(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
+	return Result{Delayed: c.newDelayedFetch(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
 }
 
 // fetchErrorResult returns a Fetch response with only a top-level error.
-func fetchErrorResult(req *kmsg.FetchRequest, code *kerr.Error) Answer {
+func fetchErrorResult(req *kmsg.FetchRequest, code *kerr.Error) Result {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version, resp.ErrorCode, resp.Topics = req.Version, code.Code, []kmsg.FetchResponseTopic{}
-	return Answer{Now: &protocol.FetchResponse{FetchResponse: resp}}
+	return Result{Response: &protocol.FetchResponse{FetchResponse: resp}}
 }
 
 func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
@@ -303,12 +303,12 @@ func (c *fetchCall) readAll() (done bool) {
 // readUpTo reads up to limit bytes into t. mustRespond is true if the result must be sent
 // regardless of minBytes.
 func (c *fetchCall) readUpTo(t *fetchTarget, limit int, minOne bool) (size int, mustRespond bool) {
-	t.read.MaxBytes, t.read.MinOne = min(t.maxBytes, int32(limit)), minOne
+	t.read.MaxBytes, t.read.MinOneBatch = min(t.maxBytes, int32(limit)), minOne
 	t.result, t.err = c.readTarget(t)
 	if t.result.Records != nil {
 		size = t.result.Records.Size()
 	}
-	return size, t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0 || t.read.HasNews(t.result.LogStartOffset, t.result.HighWatermark)
+	return size, t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0 || t.read.HasOffsetUpdate(t.result.LogStartOffset, t.result.HighWatermark)
 }
 
 func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
@@ -330,9 +330,9 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		}
 		return none, kerr.UnknownServerError // Kafka fails a negative partition limit the same way.
 	}
-	if t.preferred = c.preferredReplica(t); t.preferred >= 0 || c.replica >= 0 && t.partition.HoldsBack(c.replica) {
+	if t.preferred = c.preferredReplica(t); t.preferred >= 0 || c.replica >= 0 && t.partition.ShouldThrottleFollower(c.replica) {
 		read := t.read
-		read.OnlyEnds = true
+		read.OffsetsOnly = true
 		return t.partition.Read(read)
 	}
 	result, err := t.partition.Read(t.read)
@@ -393,10 +393,10 @@ func (c *fetchCall) isRegisteredFollower() bool {
 // reportFollowerProgress passes the follower's offsets to the partition.
 func (c *fetchCall) reportFollowerProgress(t *fetchTarget) error {
 	b := c.image.Broker(c.replica)
-	return t.partition.Fetched(replication.FollowerFetch{
+	return t.partition.UpdateFollowerState(replication.FollowerFetch{
 		Replica: c.replica, BrokerEpoch: c.brokerEpoch, Offset: t.read.Offset, LastEpoch: t.read.LastFetchedEpoch, LogStart: t.followerLogStart,
 		Eligible: b != nil && b.Active() && (c.brokerEpoch == -1 || c.brokerEpoch == b.Epoch),
-		Woken:    c.request.Woken,
+		Actions:  c.request.Actions,
 	}, t.read.CurrentLeaderEpoch)
 }
 

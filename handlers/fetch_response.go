@@ -96,9 +96,9 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 	if t.result.Records != nil {
 		source = t.result.Records
 		if c.replica >= 0 {
-			t.partition.Sent(size)
+			t.partition.RecordReplicationBytesOut(size)
 		} else {
-			t.partition.Count(replication.BytesOut, int64(size))
+			t.partition.AddStat(replication.BytesOut, int64(size))
 		}
 		t.result.Records = nil
 	}
@@ -120,11 +120,11 @@ func (c *fetchCall) addRejectedPartitions(resp *protocol.FetchResponse) {
 	if len(c.rejected) == 0 {
 		return
 	}
-	resp.Refused = make([]protocol.RefusedPartition, len(c.rejected))
+	resp.Rejected = make([]protocol.RejectedPartition, len(c.rejected))
 	for i := range c.rejected {
 		r := &c.rejected[i]
 		ensureResponseTopic(resp, r.key)
-		resp.Refused[i] = protocol.RefusedPartition{Topic: int32(len(resp.Topics) - 1), Partition: r.key.partition, ErrorCode: r.code}
+		resp.Rejected[i] = protocol.RejectedPartition{Topic: int32(len(resp.Topics) - 1), Partition: r.key.partition, ErrorCode: r.code}
 	}
 }
 

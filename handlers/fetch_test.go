@@ -38,18 +38,18 @@ func decodeFetchResponse(t testing.TB, resp kmsg.Response) *kmsg.FetchResponse {
 }
 
 // startDelayedFetch starts a fetch that must be delayed and returns a channel for its response.
-func (n *testBroker) startDelayedFetch(req *kmsg.FetchRequest) (Delayed, <-chan kmsg.Response) {
+func (n *testBroker) startDelayedFetch(req *kmsg.FetchRequest) (DelayedResponse, <-chan kmsg.Response) {
 	n.t.Helper()
 	result := n.handleFetch(context.Background(), &Request{}, req)
 	return result.Delayed, n.startDelayed(result)
 }
 
 // startDelayed starts a delayed result and returns a channel for its response.
-func (n *testBroker) startDelayed(result Answer) <-chan kmsg.Response {
+func (n *testBroker) startDelayed(result Result) <-chan kmsg.Response {
 	n.t.Helper()
 	respCh := make(chan kmsg.Response, 2)
 	require.NotNil(n.t, result.Delayed)
-	result.Delayed.Begin(func(tryComplete func() kmsg.Response) {
+	result.Delayed.Start(func(tryComplete func() kmsg.Response) {
 		if resp := tryComplete(); resp != nil {
 			respCh <- resp
 		}
@@ -81,7 +81,7 @@ func TestFetchWaitsForRecordsButReturnsErrorsImmediately(t *testing.T) {
 	} {
 		req := fetchRequest(1, 60000)
 		c.change(req)
-		resp := n.handleFetch(context.Background(), &Request{}, req).Now
+		resp := n.handleFetch(context.Background(), &Request{}, req).Response
 		entry := decodeFetchResponse(t, resp).Topics[0].Partitions[0]
 		require.Equal(t, c.want.Code, entry.ErrorCode, name)
 		require.Equal(t, []int64{-1, -1, -1}, []int64{entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset}, name)
@@ -105,7 +105,7 @@ func TestLargeFetchWaitIsShortenedOverPartitionLimit(t *testing.T) {
 		t.Fatal("the first fetch is within the limit and must keep waiting")
 	default:
 	}
-	first.End()
+	first.ForceComplete()
 	<-respCh
 	require.Eventually(t, func() bool { return n.largeFetches.partitions.Load() == 0 }, time.Minute, time.Millisecond)
 }
@@ -123,7 +123,7 @@ func TestNewSessionRequestSupersedesDelayedFetch(t *testing.T) {
 	n := newTestBroker(t)
 	first := fetchRequest(0, 0)
 	first.SessionEpoch = 0
-	id := n.handleFetch(context.Background(), &Request{}, first).Now.(*protocol.FetchResponse).SessionID
+	id := n.handleFetch(context.Background(), &Request{}, first).Response.(*protocol.FetchResponse).SessionID
 	require.NotZero(t, id)
 	next := func(epoch int32) *kmsg.FetchRequest {
 		req := fetchRequest(0, math.MaxInt32)
@@ -133,7 +133,7 @@ func TestNewSessionRequestSupersedesDelayedFetch(t *testing.T) {
 	startedLate := n.handleFetch(context.Background(), &Request{}, next(1)).Delayed
 	_, second := n.startDelayedFetch(next(2))
 	respCh := make(chan kmsg.Response, 1)
-	startedLate.Begin(func(tryComplete func() kmsg.Response) { respCh <- tryComplete() })
+	startedLate.Start(func(tryComplete func() kmsg.Response) { respCh <- tryComplete() })
 	_, third := n.startDelayedFetch(next(3))
 	for _, old := range []<-chan kmsg.Response{respCh, second} {
 		select {
@@ -154,12 +154,12 @@ func TestNewSessionRequestSupersedesDelayedFetch(t *testing.T) {
 func TestActionQueueCompletesDelayedFetch(t *testing.T) {
 	n := newTestBroker(t)
 	_, respCh := n.startDelayedFetch(fetchRequest(0, 60000))
-	var actions replication.Woken
-	require.NotNil(t, n.handleProduce(context.Background(), &Request{Woken: &actions}, produceRequest(9, -1, "t", 0, newTestBatch(t, false))).Now)
-	require.True(t, actions.Any())
+	var actions replication.ActionQueue
+	require.NotNil(t, n.handleProduce(context.Background(), &Request{Actions: &actions}, produceRequest(9, -1, "t", 0, newTestBatch(t, false))).Response)
+	require.True(t, actions.HasPending())
 	require.Empty(t, respCh)
-	actions.Look()
-	require.False(t, actions.Any())
+	actions.TryCompleteAll()
+	require.False(t, actions.HasPending())
 	got := (<-respCh).(*protocol.FetchResponse)
 	require.Len(t, got.Sources, 1)
 	got.Sources[0].Release()
@@ -176,12 +176,12 @@ func TestDelayedFetchCompletesOnceUnderConcurrentWakeups(t *testing.T) {
 		for i := range 4 {
 			wg.Go(func() {
 				if i == 0 {
-					d.End()
+					d.ForceComplete()
 					return
 				}
-				var actions replication.Woken
-				n.handleProduce(context.Background(), &Request{Woken: &actions}, produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
-				actions.Look()
+				var actions replication.ActionQueue
+				n.handleProduce(context.Background(), &Request{Actions: &actions}, produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
+				actions.TryCompleteAll()
 			})
 		}
 		wg.Wait()
@@ -198,14 +198,14 @@ func TestIncrementalFetchOmitsUnchangedPartitions(t *testing.T) {
 	n := newTestBroker(t)
 	full := fetchRequest(0, 0)
 	full.SessionEpoch = 0
-	resp := n.handleFetch(context.Background(), &Request{}, full).Now
+	resp := n.handleFetch(context.Background(), &Request{}, full).Response
 	first := resp.(*protocol.FetchResponse)
 	require.Positive(t, first.SessionID)
 	require.Len(t, first.Topics, 1)
 	next := func(epoch int32) *protocol.FetchResponse {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version, req.MinBytes, req.MaxBytes, req.SessionID, req.SessionEpoch = 12, 1, 1<<20, first.SessionID, epoch
-		resp := n.handleFetch(context.Background(), &Request{}, req).Now
+		resp := n.handleFetch(context.Background(), &Request{}, req).Response
 		return resp.(*protocol.FetchResponse)
 	}
 	require.Empty(t, next(1).Topics)
@@ -228,7 +228,7 @@ func TestFetchSessionLimitsUnknownPartitions(t *testing.T) {
 			topic.Topic = "u" + strconv.Itoa(i)
 			req.Topics = append(req.Topics, topic)
 		}
-		return decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Now)
+		return decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Response)
 	}
 	first := send(0, 0, maxRejectedPerSession)
 	require.Len(t, first.Topics, 1+maxRejectedPerSession)
@@ -275,7 +275,7 @@ func TestListOffsetsEnforcesDecompressionBudget(t *testing.T) {
 		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}})
 	}
 	for _, last := range [][]int64{{int64(kerr.LeaderNotAvailable.Code), -1}, {0, 1}} {
-		resp := n.handleListOffsets(context.Background(), &Request{}, req).Now.(*kmsg.ListOffsetsResponse)
+		resp := n.handleListOffsets(context.Background(), &Request{}, req).Response.(*kmsg.ListOffsetsResponse)
 		for i, want := range [][]int64{{0, 1}, {0, 1}, last} {
 			entry := resp.Topics[i].Partitions[0]
 			require.Equal(t, want, []int64{int64(entry.ErrorCode), entry.Offset}, "topic %d", i)
@@ -294,7 +294,7 @@ func TestListOffsetsAndDeleteRecords(t *testing.T) {
 		entry := kmsg.NewListOffsetsRequestTopicPartition()
 		entry.Timestamp = timestamp
 		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}}}
-		resp := n.handleListOffsets(context.Background(), &Request{}, req).Now
+		resp := n.handleListOffsets(context.Background(), &Request{}, req).Response
 		got := resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 		return got.ErrorCode, got.Offset
 	}
@@ -315,7 +315,7 @@ func TestListOffsetsAndDeleteRecords(t *testing.T) {
 		// The last duplicate wins.
 		duplicate := []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 99}, {Offset: c[0]}}
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: duplicate}}
-		resp := n.handleDeleteRecords(context.Background(), &Request{}, req).Now
+		resp := n.handleDeleteRecords(context.Background(), &Request{}, req).Response
 		entries := resp.(*kmsg.DeleteRecordsResponse).Topics[0].Partitions
 		require.Len(t, entries, 1)
 		require.Equal(t, c[1:], []int64{int64(entries[0].ErrorCode), entries[0].LowWatermark})
@@ -331,7 +331,7 @@ func TestDeleteRecordsWaitsForTheLiveReplicas(t *testing.T) {
 		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
 	n.produceOne(produceRequest(9, 1, "r", 0, newTestBatch(t, false)))
 	p := n.Partitions.Partition("r", 0)
-	send := func(timeout int32) Answer {
+	send := func(timeout int32) Result {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = timeout
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "r", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}}
@@ -343,18 +343,18 @@ func TestDeleteRecordsWaitsForTheLiveReplicas(t *testing.T) {
 	}
 	fetched := func(logStart int64) {
 		f := replication.FollowerFetch{Replica: 2, BrokerEpoch: 5, Offset: 1, LastEpoch: 0, LogStart: logStart, Eligible: true}
-		require.NoError(t, p.Fetched(f, 0))
+		require.NoError(t, p.UpdateFollowerState(f, 0))
 	}
 	fetched(0)
-	require.Equal(t, []int64{int64(kerr.RequestTimedOut.Code), 0}, outcome(send(10).Later(context.Background())))
-	waiting := send(60_000).Later
+	require.Equal(t, []int64{int64(kerr.RequestTimedOut.Code), 0}, outcome(send(10).Async(context.Background())))
+	waiting := send(60_000).Async
 	done := make(chan kmsg.Response, 1)
 	go func() { done <- waiting(context.Background()) }()
 	fetched(0)
 	require.Empty(t, done)
 	fetched(1)
 	require.Equal(t, []int64{0, 1}, outcome(<-done))
-	require.Equal(t, []int64{0, 1}, outcome(send(10).Now))
+	require.Equal(t, []int64{0, 1}, outcome(send(10).Response))
 }
 
 func BenchmarkProduceHandler(b *testing.B) {
@@ -364,7 +364,7 @@ func BenchmarkProduceHandler(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		protocol.Batch(batch).SetBaseOffset(0)
-		if resp := n.handleProduce(ctx, r, req).Now; resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
+		if resp := n.handleProduce(ctx, r, req).Response; resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
 			b.Fatal("produce failed")
 		}
 	}
@@ -376,7 +376,7 @@ func BenchmarkFetchHandler(b *testing.B) {
 	req, r, ctx := fetchRequest(0, 0), &Request{}, context.Background()
 	b.ReportAllocs()
 	for b.Loop() {
-		resp := n.handleFetch(ctx, r, req).Now
+		resp := n.handleFetch(ctx, r, req).Response
 		resp.(*protocol.FetchResponse).Sources[0].Release()
 	}
 }

@@ -54,7 +54,7 @@ type partitionWatch struct {
 	owner     *idlePartitions
 	cached    *cachedPartition
 	partition *replication.Partition
-	watches   *replication.Await
+	watches   *replication.WatchSet
 	idle      bool
 
 	onStack atomic.Bool // The goroutine that sets onStack may write next.
@@ -101,16 +101,16 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	// Small sessions are faster when the appending goroutine completes them inline. A fetch with a
 	// larger minBytes would reread its active partitions on every append.
-	trackIdle := (len(s.partitions) > maxInlineFetchPartitions || c.h.AlwaysQuiet) && c.minBytes <= 1
+	trackIdle := (len(s.partitions) > maxInlineFetchPartitions || c.h.AlwaysTrackIdle) && c.minBytes <= 1
 	if !trackIdle || !s.privileged || !c.isRegisteredFollower() || s.epoch != c.context.epoch {
 		s.stopWatching()
 		return
 	}
-	q, now := s.idle, clock.Steady(c.h.Clock).Now()
+	q, now := s.idle, clock.WithoutOffset(c.h.Clock).Now()
 	if q == nil {
 		q = &idlePartitions{}
 		q.ring.next, q.ring.prev = &q.ring, &q.ring
-		q.expiry = clock.Steady(c.h.Clock).AfterFunc(idleWatchTimeout, func() { s.expireWatch(q) })
+		q.expiry = clock.WithoutOffset(c.h.Clock).AfterFunc(idleWatchTimeout, func() { s.expireWatch(q) })
 		s.idle = q
 	}
 	c.idle = q
@@ -175,7 +175,7 @@ func (q *idlePartitions) watchTarget(t *fetchTarget) {
 	}
 	t.cached.unwatch()
 	if t.partition != nil {
-		w := &partitionWatch{owner: q, cached: t.cached, partition: t.partition, watches: replication.NewAwait(1)}
+		w := &partitionWatch{owner: q, cached: t.cached, partition: t.partition, watches: replication.NewWatchSet(1)}
 		t.cached.watch = w
 		w.watches.Add(t.partition, w)
 	}
@@ -193,7 +193,7 @@ func (c *cachedPartition) unwatch() {
 func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
 	c, r := t.cached, &t.result
 	if c.watch == nil || t.wasIdle || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark || r.LogStartOffset != c.logStart ||
-		t.partition.Ready(&t.read) {
+		t.partition.ReadyToRead(&t.read) {
 		return false
 	}
 	c.watch.idle = true

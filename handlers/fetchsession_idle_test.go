@@ -78,7 +78,7 @@ func (f *sessionFollower) applyResponse(result kmsg.Response) (entries []kmsg.Fe
 }
 
 func (f *sessionFollower) fetchOnce() []kmsg.FetchResponseTopicPartition {
-	return f.applyResponse(f.handleFetch(f.t.Context(), &Request{}, f.buildRequest(0)).Now)
+	return f.applyResponse(f.handleFetch(f.t.Context(), &Request{}, f.buildRequest(0)).Response)
 }
 
 func (f *sessionFollower) appendOnLeader(partition int32) {
@@ -86,8 +86,8 @@ func (f *sessionFollower) appendOnLeader(partition int32) {
 }
 
 func (f *sessionFollower) leaderReadCount() int64 {
-	all, _ := f.Partitions.Totals()
-	return all[replication.Fetches]
+	all, _ := f.Partitions.Stats()
+	return all[replication.FetchRequests]
 }
 
 func TestFollowerFetchSkipsIdlePartitions(t *testing.T) {
@@ -126,7 +126,7 @@ func TestPartitionWithUnfetchedRecordsStaysActive(t *testing.T) {
 	full := f.buildRequest(0)
 	f.appendOnLeader(8)
 	full.MaxBytes = 1
-	require.Len(t, f.applyResponse(f.handleFetch(t.Context(), &Request{}, full).Now), 1)
+	require.Len(t, f.applyResponse(f.handleFetch(t.Context(), &Request{}, full).Response), 1)
 	f.fetchOnce()
 	require.Equal(t, []int64{1, 1}, f.logEnds[7:9])
 
@@ -173,14 +173,14 @@ func TestAppendToIdlePartitionAlwaysWakesFetch(t *testing.T) {
 	}
 	for have := int64(0); have < producers*each; {
 		result := f.handleFetch(t.Context(), &Request{}, f.buildRequest(500))
-		if result.Now == nil {
+		if result.Response == nil {
 			select {
-			case result.Now = <-f.startDelayed(result):
+			case result.Response = <-f.startDelayed(result):
 			case <-time.After(time.Minute):
 				require.FailNow(t, "the follower's fetch was not woken", "replicated %d records", have)
 			}
 		}
-		f.applyResponse(result.Now)
+		f.applyResponse(result.Response)
 		have = 0
 		for _, end := range f.logEnds {
 			have += end
@@ -206,7 +206,7 @@ func TestReactivatedPartitionIsServedBeforeBacklog(t *testing.T) {
 	fetchOneBatch := func() int32 {
 		req := f.buildRequest(0)
 		req.MaxBytes = 1
-		f.applyResponse(f.handleFetch(t.Context(), &Request{}, req).Now)
+		f.applyResponse(f.handleFetch(t.Context(), &Request{}, req).Response)
 		return f.dirty[0]
 	}
 	for i := range int32(10) {
@@ -230,7 +230,7 @@ func TestReactivatedPartitionsDoNotStarveOversizedBatch(t *testing.T) {
 		for j := range req.Topics[0].Partitions {
 			req.Topics[0].Partitions[j].PartitionMaxBytes = 1
 		}
-		f.applyResponse(f.handleFetch(t.Context(), &Request{}, req).Now)
+		f.applyResponse(f.handleFetch(t.Context(), &Request{}, req).Response)
 	}
 	require.Equal(t, []int64{1, 1}, f.logEnds[:2])
 }

@@ -248,12 +248,12 @@ func TestFetchSessionRejectsOverlongTopicNames(t *testing.T) {
 	send := func(id, epoch int32, name string) *protocol.FetchResponse {
 		req := sessionRequest(12, id, epoch, 0)
 		req.Topics[0].Topic = name
-		return n.handleFetch(t.Context(), &Request{}, req).Now.(*protocol.FetchResponse)
+		return n.handleFetch(t.Context(), &Request{}, req).Response.(*protocol.FetchResponse)
 	}
 	long := strings.Repeat("x", 30_000)
 	resp := send(0, 0, long)
 	require.Zero(t, resp.SessionID)
-	require.Len(t, resp.Refused, 1)
+	require.Len(t, resp.Rejected, 1)
 	id := send(0, 0, "unknown").SessionID
 	require.NotZero(t, id)
 	require.Equal(t, kerr.FetchSessionIDNotFound.Code, send(id, 1, long).ErrorCode)
@@ -276,7 +276,7 @@ func TestPrivilegedFetchSessionRequiresClusterAction(t *testing.T) {
 	n.apply(second.Registration())
 	authorizer, err := security.NewAuthorizer(config.New(map[string]string{"authorizer.class.name": security.StandardAuthorizer, "super.users": "User:broker"}))
 	require.NoError(t, err)
-	n.Authorizer, n.Audit = authorizer, security.NewAudit(n.Logger, time.Now)
+	n.Authorizer, n.Audit = authorizer, security.NewAuditLogger(n.Logger, time.Now)
 	req := fetchRequest(0, 0)
 	req.Version, req.SessionEpoch, req.ReplicaState.ID, req.ReplicaState.Epoch = 17, 0, 2, 5
 	for i := range maxRejectedPerSession + 1 {
@@ -286,7 +286,7 @@ func TestPrivilegedFetchSessionRequiresClusterAction(t *testing.T) {
 	}
 	entry, _ := Lookup(kmsg.Fetch.Int16())
 	for user, code := range map[string]*kerr.Error{"User:broker": kerr.UnknownTopicID, "User:client": kerr.TopicAuthorizationFailed} {
-		resp := decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{Principal: user}, req).Now)
+		resp := decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{Principal: user}, req).Response)
 		require.Equal(t, user == "User:broker", resp.SessionID != 0, user)
 		require.Equal(t, code.Code, resp.Topics[1].Partitions[0].ErrorCode, user)
 	}
@@ -299,7 +299,7 @@ func TestFollowerGetsPrivilegedSessionAfterRegistration(t *testing.T) {
 		req := fetchRequest(0, 0)
 		req.Version, req.SessionID, req.SessionEpoch, req.ReplicaState.ID, req.ReplicaState.Epoch = 17, id, epoch, 2, 5
 		req.Topics[0].TopicID = n.Image().TopicByName("t").ID
-		return decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{}, req).Now)
+		return decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{}, req).Response)
 	}
 	early := fetch(0, 0).SessionID
 	require.Zero(t, fetch(early, 1).ErrorCode)

@@ -42,11 +42,11 @@ func coordinatorError(e *kerr.Error) coordinatorResult {
 // handleFindCoordinator serves FindCoordinator v0-v6. Kafka returns COORDINATOR_NOT_AVAILABLE while
 // it creates the internal topic; this handler waits for the topic instead, which saves the client a
 // backoff.
-func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest) Answer {
+func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest) Result {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < findCoordinatorBatchVersion {
 		h.findSingleCoordinator(ctx, r, req, resp)
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	resp.Coordinators = make([]kmsg.FindCoordinatorResponseCoordinator, 0, len(req.CoordinatorKeys))
 	tried := false
@@ -58,7 +58,7 @@ func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *k
 		}
 		resp.Coordinators = append(resp.Coordinators, c)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // findSingleCoordinator serves v0-v3. As in Kafka, the error message is "NONE" rather than null on
@@ -83,11 +83,11 @@ func (h *Handlers) lookupCoordinator(ctx context.Context, r *Request, req *kmsg.
 	name, partitionFor := groupcoord.Topic, h.Groups.PartitionFor
 	switch req.CoordinatorType {
 	case keyTypeGroup:
-		if !r.Allow(opDescribe, resourceGroup, key) {
+		if !r.Authorize(opDescribe, resourceGroup, key) {
 			return coordinatorError(kerr.GroupAuthorizationFailed)
 		}
 	case keyTypeTransaction:
-		if !r.Allow(opDescribe, resourceTransactionalID, key) {
+		if !r.Authorize(opDescribe, resourceTransactionalID, key) {
 			return coordinatorError(kerr.TransactionalIDAuthorizationFailed)
 		}
 		name, partitionFor = txncoord.Topic, h.Transactions.PartitionFor

@@ -33,7 +33,7 @@ func TestFindCoordinatorCreatesInternalTopicOncePerRequest(t *testing.T) {
 	for i, kind := range []int8{keyTypeGroup, keyTypeTransaction} {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorType, req.CoordinatorKeys = 4, kind, []string{"a", "b", "c"}
-		resp := h.handleFindCoordinator(t.Context(), &Request{}, req).Now.(*kmsg.FindCoordinatorResponse)
+		resp := h.handleFindCoordinator(t.Context(), &Request{}, req).Response.(*kmsg.FindCoordinatorResponse)
 		require.Len(t, resp.Coordinators, 3)
 		for _, c := range resp.Coordinators {
 			require.Equal(t, kerr.CoordinatorNotAvailable.Code, c.ErrorCode)

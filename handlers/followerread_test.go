@@ -22,7 +22,7 @@ func TestFollowerServesConsumerWithRack(t *testing.T) {
 	send := func(rack string, epoch int32) *protocol.FetchResponse {
 		req := fetchRequest(0, 0)
 		req.Rack, req.Topics[0].Partitions[0].CurrentLeaderEpoch = rack, epoch
-		return n.handleFetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse)
+		return n.handleFetch(context.Background(), &Request{}, req).Response.(*protocol.FetchResponse)
 	}
 	got := send("here", 1)
 	require.Zero(t, got.Topics[0].Partitions[0].ErrorCode)
@@ -51,7 +51,7 @@ func TestFollowerReturnsNotLeaderForOutOfRangeOffset(t *testing.T) {
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{2, 1}, ISR: []int32{2, 1}, Leader: new(int32(2)), Directories: make([]metadata.UUID, 2)})
 	req := fetchRequest(5, 0)
 	req.Rack = "here"
-	got := n.handleFetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse)
+	got := n.handleFetch(context.Background(), &Request{}, req).Response.(*protocol.FetchResponse)
 	require.Equal(t, kerr.NotLeaderForPartition.Code, got.Topics[0].Partitions[0].ErrorCode)
 }
 
@@ -69,12 +69,12 @@ func TestFetchReturnsPreferredReplicaInConsumerRack(t *testing.T) {
 	for _, replica := range []int32{2, 3} {
 		req := fetchRequest(1, 0)
 		req.ReplicaID = replica
-		require.Zero(t, decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Now).Topics[0].Partitions[0].ErrorCode)
+		require.Zero(t, decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Response).Topics[0].Partitions[0].ErrorCode)
 	}
 	send := func(rack string, wait int32) kmsg.FetchResponseTopicPartition {
 		req := fetchRequest(0, wait)
 		req.Rack, req.IsolationLevel = rack, 1
-		return decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{Listener: "L"}, req).Now).Topics[0].Partitions[0]
+		return decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{Listener: "L"}, req).Response).Topics[0].Partitions[0]
 	}
 	require.EqualValues(t, -1, send("b", 0).PreferredReadReplica, "without replica.selector.class")
 
@@ -92,9 +92,9 @@ func TestFetchReturnsPreferredReplicaInConsumerRack(t *testing.T) {
 
 func (n *testBroker) enableRackAwareSelector() {
 	n.t.Helper()
-	properties := config.Dev("/d")
+	properties := config.DevDefaults("/d")
 	properties["replica.selector.class"] = config.RackAwareReplicaSelector
-	values, err := config.Static(properties)
+	values, err := config.FromProperties(properties)
 	require.NoError(n.t, err)
 	n.Config = func() *config.Values { return values }
 }
@@ -111,12 +111,12 @@ func TestHighWatermarkChangeCompletesFollowerFetch(t *testing.T) {
 		req.ReplicaID, req.SessionEpoch = replica, 0
 		return req
 	}
-	first := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, follower(2, 0)).Now)
+	first := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, follower(2, 0)).Response)
 	require.Zero(t, first.Topics[0].Partitions[0].HighWatermark, "replica 3 does not have the record")
 	next := follower(2, 60000)
 	next.SessionID, next.SessionEpoch, next.Topics = first.SessionID, 1, nil
 	_, respCh := n.startDelayedFetch(next)
 	require.Empty(t, respCh)
-	require.Zero(t, decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, follower(3, 0)).Now).Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, follower(3, 0)).Response).Topics[0].Partitions[0].ErrorCode)
 	require.EqualValues(t, 1, decodeFetchResponse(t, <-respCh).Topics[0].Partitions[0].HighWatermark)
 }

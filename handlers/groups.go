@@ -18,7 +18,7 @@ const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 // groupCallResult converts a coordinator call to a Result. It first waits briefly inline, as the
 // connection handles no other request in the meantime anyway. reject builds the response for a
 // failed call.
-func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.Error) R) Answer {
+func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.Error) R) Result {
 	finish := func(ctx context.Context) kmsg.Response {
 		resp, e := groupcoord.Wait[R](ctx, call)
 		if e != nil {
@@ -26,8 +26,8 @@ func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.E
 		}
 		return resp
 	}
-	if _, _, ready := call.Soon(); ready {
-		return Answer{Now: finish(context.Background())}
+	if _, _, ready := call.WaitBriefly(); ready {
+		return Result{Response: finish(context.Background())}
 	}
-	return Answer{Later: finish}
+	return Result{Async: finish}
 }

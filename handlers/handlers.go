@@ -28,25 +28,25 @@ type Controller interface {
 type Quorum interface {
 	Fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse
 	FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener string) *kmsg.FetchSnapshotResponse
-	// Heard records the connection of a broker's heartbeat. conn is canceled when the connection
+	// WatchHeartbeatConn records the connection of a broker's heartbeat. conn is canceled when the connection
 	// closes.
-	Heard(conn context.Context, id int32, epoch int64)
-	// Hear handles a message from another controller, carried in an Envelope, and returns the
+	WatchHeartbeatConn(conn context.Context, id int32, epoch int64)
+	// HandlePeerMessage handles a message from another controller, carried in an Envelope, and returns the
 	// response.
-	Hear(conn context.Context, request []byte) ([]byte, error)
+	HandlePeerMessage(conn context.Context, request []byte) ([]byte, error)
 	// Controllers returns the active controller's ID, or -1 if unknown, and all voters.
 	Controllers() (active int32, all []metadata.KRaftVoter)
 }
 
 // TxnPartitionAdder adds partitions to a transaction, or verifies them, at its local or remote
 // coordinator. It returns an error for each partition that must not be written.
-type Adding interface {
-	AddPartitions(ctx context.Context, r txncoord.Add) map[txncoord.TopicPartition]*kerr.Error
+type TxnPartitionAdder interface {
+	AddPartitions(ctx context.Context, r txncoord.AddPartitionsRequest) map[txncoord.TopicPartition]*kerr.Error
 }
 
 // TxnMarkerWriter asynchronously writes a transaction marker to a locally led partition and calls
 // done once.
-type Markers interface {
+type TxnMarkerWriter interface {
 	WriteMarker(ctx context.Context, tp txncoord.TopicPartition, m txncoord.Marker, done func(error))
 }
 
@@ -75,7 +75,7 @@ type Handlers struct {
 	// Authorizer checks ACLs and Audit logs its decisions. If Authorizer is nil, all requests are
 	// allowed.
 	Authorizer *security.Authorizer
-	Audit      *security.Audit
+	Audit      *security.AuditLogger
 	// Quotas enforces client quotas. If nil, clients are not throttled.
 	Quotas *security.Quotas
 	// Quorum is set only for a controller listener.
@@ -83,18 +83,18 @@ type Handlers struct {
 	Groups       *groupcoord.Service
 	Transactions *txncoord.Service
 	// TxnPartitionAdder reaches local and remote transaction coordinators.
-	Adding Adding
+	TxnPartitionAdder TxnPartitionAdder
 	// Markers writes transaction markers on this broker's partitions.
-	Markers Markers
+	Markers TxnMarkerWriter
 	// MayBeFenced reports whether the controller may have fenced this broker and elected other
 	// leaders. A nil function means never.
-	CutOff func() bool
+	MayBeFenced func() bool
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
-	Beside func(func())
+	RunAsync func(func())
 	// AlwaysTrackIdle enables idle partition tracking for small follower sessions too, so that
 	// simulations cover it.
-	AlwaysQuiet bool
+	AlwaysTrackIdle bool
 	// ProducerIDs allocates producer IDs for InitProducerId.
 	ProducerIDs interface {
 		Next(ctx context.Context) (int64, error)

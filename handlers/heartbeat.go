@@ -9,7 +9,7 @@ import (
 
 // handleHeartbeat serves Heartbeat v0-v4. It succeeds while the coordinator is loading, because
 // session timeouts start only after the load.
-func (h *Handlers) handleHeartbeat(_ context.Context, r *Request, req *kmsg.HeartbeatRequest) Answer {
+func (h *Handlers) handleHeartbeat(_ context.Context, r *Request, req *kmsg.HeartbeatRequest) Result {
 	reject := func(e *kerr.Error) *kmsg.HeartbeatResponse {
 		resp := kmsg.NewPtrHeartbeatResponse()
 		if e != kerr.CoordinatorLoadInProgress {
@@ -17,11 +17,11 @@ func (h *Handlers) handleHeartbeat(_ context.Context, r *Request, req *kmsg.Hear
 		}
 		return resp
 	}
-	if !r.Allow(opRead, resourceGroup, req.Group) {
-		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
+	if !r.Authorize(opRead, resourceGroup, req.Group) {
+		return Result{Response: reject(kerr.GroupAuthorizationFailed)}
 	}
 	if req.Group == "" {
-		return Answer{Now: reject(kerr.InvalidGroupID)}
+		return Result{Response: reject(kerr.InvalidGroupID)}
 	}
 	return groupCallResult(h.Groups.Heartbeat(req), reject)
 }

@@ -19,11 +19,11 @@ const producerIDTimeout = 10 * time.Second
 
 func (h *Handlers) handleInitProducerID(
 	ctx context.Context, r *Request, req *kmsg.InitProducerIDRequest,
-) Answer {
+) Result {
 	version := req.Version
 	resp := &kmsg.InitProducerIDResponse{Version: req.Version, ProducerID: -1, ProducerEpoch: -1}
 	switch {
-	case req.TransactionalID != nil && !r.Allow(opWrite, resourceTransactionalID, *req.TransactionalID):
+	case req.TransactionalID != nil && !r.Authorize(opWrite, resourceTransactionalID, *req.TransactionalID):
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 	case req.TransactionalID == nil && !r.authorizeUnaudited(opIdempotentWrite, resourceCluster, clusterResourceName) && !r.authorizeWriteAnyTopic():
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
@@ -32,15 +32,15 @@ func (h *Handlers) handleInitProducerID(
 	case (req.ProducerID == -1) != (req.ProducerEpoch == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code // The producer ID and epoch must be set together.
 	case req.TransactionalID != nil:
-		if e := h.Transactions.CheckInit(req.TransactionTimeoutMillis); e != nil {
+		if e := h.Transactions.ValidateTimeout(req.TransactionTimeoutMillis); e != nil {
 			resp.ErrorCode = e.Code
-			return Answer{Now: resp}
+			return Result{Response: resp}
 		}
-		init := txncoord.Init{
+		init := txncoord.InitProducerIDRequest{
 			TransactionalID: *req.TransactionalID, TimeoutMs: req.TransactionTimeoutMillis,
 			ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
 		}
-		return Answer{Later: func(ctx context.Context) kmsg.Response {
+		return Result{Async: func(ctx context.Context) kmsg.Response {
 			identity := h.Transactions.InitProducerID(ctx, init)
 			resp.ErrorCode = errorCode(downgradeProducerFenced(identity.Code, version, 4))
 			resp.ProducerID, resp.ProducerEpoch = identity.ProducerID, identity.Epoch
@@ -49,7 +49,7 @@ func (h *Handlers) handleInitProducerID(
 	default:
 		h.newProducerID(ctx, resp)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func (h *Handlers) newProducerID(ctx context.Context, resp *kmsg.InitProducerIDResponse) {

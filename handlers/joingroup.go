@@ -11,12 +11,12 @@ import (
 
 // handleJoinGroup serves JoinGroup v0-v9. The rebalance logic is in package groupcoord.
 
-func (h *Handlers) handleJoinGroup(_ context.Context, r *Request, req *kmsg.JoinGroupRequest) Answer {
-	if !r.Allow(opRead, resourceGroup, req.Group) {
-		return Answer{Now: groupcoord.JoinError("", kerr.GroupAuthorizationFailed)}
+func (h *Handlers) handleJoinGroup(_ context.Context, r *Request, req *kmsg.JoinGroupRequest) Result {
+	if !r.Authorize(opRead, resourceGroup, req.Group) {
+		return Result{Response: groupcoord.JoinError("", kerr.GroupAuthorizationFailed)}
 	}
 	if e := h.Groups.CheckJoin(req); e != nil {
-		return Answer{Now: groupcoord.JoinError(req.MemberID, e)}
+		return Result{Response: groupcoord.JoinError(req.MemberID, e)}
 	}
 	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
 	return groupCallResult(h.Groups.JoinGroup(client, req), func(e *kerr.Error) *kmsg.JoinGroupResponse {

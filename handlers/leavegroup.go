@@ -11,17 +11,17 @@ import (
 const leaveGroupBatchVersion = 3
 
 // handleLeaveGroup serves LeaveGroup v0-v5.
-func (h *Handlers) handleLeaveGroup(_ context.Context, r *Request, req *kmsg.LeaveGroupRequest) Answer {
+func (h *Handlers) handleLeaveGroup(_ context.Context, r *Request, req *kmsg.LeaveGroupRequest) Result {
 	reject := func(e *kerr.Error) *kmsg.LeaveGroupResponse {
 		resp := kmsg.NewPtrLeaveGroupResponse()
 		resp.ErrorCode = e.Code
 		return resp
 	}
-	if !r.Allow(opRead, resourceGroup, req.Group) {
-		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
+	if !r.Authorize(opRead, resourceGroup, req.Group) {
+		return Result{Response: reject(kerr.GroupAuthorizationFailed)}
 	}
 	if req.Group == "" {
-		return Answer{Now: reject(kerr.InvalidGroupID)}
+		return Result{Response: reject(kerr.InvalidGroupID)}
 	}
 	if req.Version < leaveGroupBatchVersion {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}

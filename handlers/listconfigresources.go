@@ -13,7 +13,7 @@ import (
 
 // handleListConfigResources serves ListConfigResources v0-v1, which lists the resources for
 // DescribeConfigs. v0 lists only client metrics.
-func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req *kmsg.ListConfigResourcesRequest) Answer {
+func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req *kmsg.ListConfigResourcesRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
 	resp.ConfigResources = []kmsg.ListConfigResourcesResponseConfigResource{}
 	all := []kmsg.ConfigResourceType{
@@ -23,7 +23,7 @@ func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req 
 	for _, kind := range req.ResourceTypes {
 		if !slices.Contains(all, kmsg.ConfigResourceType(kind)) {
 			resp.ErrorCode = kerr.UnsupportedVersion.Code
-			return Answer{Now: resp}
+			return Result{Response: resp}
 		}
 	}
 	image := h.Image()
@@ -39,7 +39,7 @@ func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req 
 			resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // configResourceNames returns the sorted resource names of a type. Groups and client metrics are
@@ -57,7 +57,7 @@ func configResourceNames(image *metadata.Image, kind kmsg.ConfigResourceType) (n
 			}
 		}
 	default:
-		for r := range image.Configured() {
+		for r := range image.ConfigResources() {
 			if r.Type == int8(kind) {
 				names = append(names, r.Name)
 			}

@@ -11,10 +11,10 @@ import (
 
 // handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates. A loading
 // shard fails the whole request.
-func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Answer {
+func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Result {
 	all := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
 	calls := h.Groups.List(req.StatesFilter, req.TypesFilter)
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrListGroupsResponse()
 		resp.Groups = []kmsg.ListGroupsResponseGroup{}
 		for _, c := range calls {

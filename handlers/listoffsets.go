@@ -20,8 +20,8 @@ var sentinelTimestampMinVersion = map[int64]int16{ //nolint:gochecknoglobals // 
 	replication.TimestampEarliestLocal: 8, replication.TimestampLatestTiered: 9, replication.TimestampEarliestToUpload: 11,
 }
 
-func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.ListOffsetsRequest) Answer {
-	image, count, decompression := h.Image(), countPartitions(req), protocol.NewDecompression(0)
+func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.ListOffsetsRequest) Result {
+	image, count, decompression := h.Image(), countPartitions(req), protocol.NewDecompressionBudget(0)
 	resp := &kmsg.ListOffsetsResponse{Version: req.Version, Topics: make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))}
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
@@ -37,7 +37,7 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 			case n == 0:
 				continue // This duplicate has already been rejected.
 			case n > 1:
-				err, count[tp] = ErrDuplicate, 0
+				err, count[tp] = ErrDuplicatePartition, 0
 			case err == nil:
 				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
@@ -45,7 +45,7 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 			to.Partitions = append(to.Partitions, entry)
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]int {
@@ -60,7 +60,7 @@ func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]i
 
 func (h *Handlers) listOffset(
 	req *kmsg.ListOffsetsRequest, topic string,
-	requested *kmsg.ListOffsetsRequestTopicPartition, decompression *protocol.Decompression, entry *kmsg.ListOffsetsResponseTopicPartition,
+	requested *kmsg.ListOffsetsRequestTopicPartition, decompression *protocol.DecompressionBudget, entry *kmsg.ListOffsetsResponseTopicPartition,
 ) error {
 	if req.IsolationLevel != 0 && req.IsolationLevel != 1 {
 		return kerr.UnknownServerError // Kafka fails an invalid isolation level the same way.

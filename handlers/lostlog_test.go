@@ -21,6 +21,6 @@ func TestFetchFromLostLogReturnsStorageError(t *testing.T) {
 		&metadata.PartitionRecord{TopicID: metadata.UUID{8}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{9}}})
 	req := fetchRequest(0, 60000)
 	req.Topics[0].Topic = "u"
-	entry := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Now).Topics[0].Partitions[0]
+	entry := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Response).Topics[0].Partitions[0]
 	require.Equal(t, kerr.KafkaStorageError.Code, entry.ErrorCode)
 }

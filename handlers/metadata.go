@@ -38,9 +38,9 @@ func isInternalTopic(topic string) bool {
 	return topic == offsetsTopic || topic == transactionTopic || topic == shareTopic
 }
 
-func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest) Answer {
+func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest) Result {
 	if code := validateMetadataRequest(req); code != 0 {
-		return Answer{Now: metadataErrorResponse(req, code)}
+		return Result{Response: metadataErrorResponse(req, code)}
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	resp.AuthorizedOperations = authorizedOperationsOmitted
@@ -73,7 +73,7 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 	}
 	id := h.ClusterID
 	resp.Brokers, resp.ClusterID, resp.ControllerID = view.visibleBrokers(), &id, view.advertisedControllerID()
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func isAllTopicsRequest(req *kmsg.MetadataRequest) bool {

@@ -16,17 +16,17 @@ const offsetTopicIDVersion = 10
 
 // handleOffsetCommit serves OffsetCommit v2-v10. It rejects unknown topics and partitions and
 // passes the rest to the coordinator.
-func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.OffsetCommitRequest) Answer {
-	if !r.Allow(opRead, resourceGroup, req.Group) {
-		return Answer{Now: groupcoord.CommitOf(req).Refused(kerr.GroupAuthorizationFailed)}
+func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.OffsetCommitRequest) Result {
+	if !r.Authorize(opRead, resourceGroup, req.Group) {
+		return Result{Response: groupcoord.NewCommit(req).ErrorResponse(kerr.GroupAuthorizationFailed)}
 	}
 	rejected, known := validateCommitTopics(r, req.Topics, req.Version >= offsetTopicIDVersion, h.Image())
 	if len(known) == 0 {
-		return Answer{Now: rejected}
+		return Result{Response: rejected}
 	}
-	commit := groupcoord.CommitOf(req)
+	commit := groupcoord.NewCommit(req)
 	commit.Topics = known
-	return groupCallResult(h.Groups.OffsetCommit(commit), commit.Refused).
+	return groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse).
 		mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
 }
 

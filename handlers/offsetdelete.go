@@ -11,17 +11,17 @@ import (
 
 // handleOffsetDelete serves OffsetDelete v0. It rejects unknown topics and partitions before
 // calling the coordinator.
-func (h *Handlers) handleOffsetDelete(_ context.Context, r *Request, req *kmsg.OffsetDeleteRequest) Answer {
+func (h *Handlers) handleOffsetDelete(_ context.Context, r *Request, req *kmsg.OffsetDeleteRequest) Result {
 	reject := func(e *kerr.Error) *kmsg.OffsetDeleteResponse {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		resp.ErrorCode, resp.Topics = e.Code, []kmsg.OffsetDeleteResponseTopic{}
 		return resp
 	}
-	if !r.Allow(opDelete, resourceGroup, req.Group) {
-		return Answer{Now: reject(kerr.GroupAuthorizationFailed)}
+	if !r.Authorize(opDelete, resourceGroup, req.Group) {
+		return Result{Response: reject(kerr.GroupAuthorizationFailed)}
 	}
 	if req.Group == "" {
-		return Answer{Now: reject(kerr.InvalidGroupID)}
+		return Result{Response: reject(kerr.InvalidGroupID)}
 	}
 	rejected, known := validateOffsetDeletes(r, req, h.Image())
 	part := *req

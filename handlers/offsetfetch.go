@@ -26,7 +26,7 @@ type groupOffsetFetch struct {
 
 // handleOffsetFetch serves OffsetFetch v1-v10. v8 adds multiple groups and v10 topic IDs. An
 // unknown topic name is not an error; it has no offsets.
-func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.OffsetFetchRequest) Answer {
+func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.OffsetFetchRequest) Result {
 	groups := mergeBy(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group }, mergeOffsetFetchGroups)
 	if req.Version < offsetFetchBatchVersion {
 		groups = []kmsg.OffsetFetchRequestGroup{fromLegacyOffsetFetch(req)}
@@ -36,16 +36,16 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 	var indexes []int // Response index of each authorized group.
 	for i := range groups {
 		f := &fetches[i]
-		f.req, f.denied = &groups[i], !r.Allow(opDescribe, resourceGroup, groups[i].Group)
+		f.req, f.denied = &groups[i], !r.Authorize(opDescribe, resourceGroup, groups[i].Group)
 		if !f.denied {
 			wanted, indexes = append(wanted, h.buildCoordinatorFetch(r, req, f)), append(indexes, i)
 		}
 	}
 	calls, version, image := h.Groups.OffsetFetch(wanted), req.Version, h.Image
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrOffsetFetchResponse()
 		resp.Topics, resp.Groups = []kmsg.OffsetFetchResponseTopic{}, make([]kmsg.OffsetFetchResponseGroup, len(fetches))
-		calls.Each(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) { resp.Groups[indexes[index]] = found })
+		calls.ForEach(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) { resp.Groups[indexes[index]] = found })
 		for i := range fetches {
 			fetches[i].finishResponse(r, &resp.Groups[i], version, image())
 		}

@@ -12,7 +12,7 @@ import (
 // without an error.
 func (h *Handlers) handleOffsetForLeaderEpoch(
 	_ context.Context, r *Request, req *kmsg.OffsetForLeaderEpochRequest,
-) Answer {
+) Result {
 	image := h.Image()
 	resp := &kmsg.OffsetForLeaderEpochResponse{
 		Version: req.Version, Topics: make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics)),
@@ -37,7 +37,7 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.OffsetForLeaderEpoch, req.Version)
 		}
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 func (h *Handlers) endOffsetForEpoch(topic string, requested *kmsg.OffsetForLeaderEpochRequestTopicPartition) (int32, int64, error) {
@@ -56,7 +56,7 @@ func (h *Handlers) endOffsetForEpoch(topic string, requested *kmsg.OffsetForLead
 // used when a client is ahead of the local log. A consumer coming from a newer leader would
 // otherwise conclude that its records were lost and reset its offset.
 func (h *Handlers) notLeaderIfFenced(err error) error {
-	if h.CutOff != nil && h.CutOff() {
+	if h.MayBeFenced != nil && h.MayBeFenced() {
 		return replication.ErrNotLeader
 	}
 	return err

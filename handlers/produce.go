@@ -41,7 +41,7 @@ type produceCall struct {
 	version       int16
 	acks          int16
 	endpoints     endpointResolver
-	actions       *replication.Woken
+	actions       *replication.ActionQueue
 	image         *metadata.Image
 	allowInternal bool // The client may produce to internal topics.
 	pending       []pendingCommit
@@ -51,18 +51,18 @@ type produceCall struct {
 	// Set for transactional requests.
 	verified map[txncoord.TopicPartition]txnVerificationResult
 	// Created at the first compressed batch.
-	decompression *protocol.Decompression
+	decompression *protocol.DecompressionBudget
 }
 
-func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Answer {
+func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Result {
 	c := produceCall{
 		h: h, request: r, resp: newProduceResponse(req), version: req.Version, acks: req.Acks,
-		endpoints: r.endpointResolver(), actions: r.Woken, image: h.Image(), allowInternal: r.ClientID == adminClientID,
+		endpoints: r.endpointResolver(), actions: r.Actions, image: h.Image(), allowInternal: r.ClientID == adminClientID,
 	}
 	switch {
 	case req.TransactionID == nil && hasTransactionalRecords(req),
-		req.TransactionID != nil && r.auth != nil && hasTransactionalRecords(req) && !r.Allow(opWrite, resourceTransactionalID, *req.TransactionID):
-		c.requestErr = ErrTransactionalID
+		req.TransactionID != nil && r.auth != nil && hasTransactionalRecords(req) && !r.Authorize(opWrite, resourceTransactionalID, *req.TransactionID):
+		c.requestErr = ErrTransactionalIDAuthorization
 	case req.TransactionID != nil:
 		c.verifyTransaction(ctx, req)
 	}
@@ -86,13 +86,13 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 	wait := r.chargeProduceQuota()
 	switch {
 	case req.Acks == 0 && c.firstErr != nil:
-		return Answer{Close: c.firstErr}
+		return Result{CloseErr: c.firstErr}
 	case req.Acks == 0:
-		return Answer{Wait: wait}
+		return Result{Throttle: wait}
 	case len(c.pending) > 0:
-		return Answer{Delayed: c.newDelayedProduce(time.Duration(req.TimeoutMillis) * time.Millisecond), Wait: wait}
+		return Result{Delayed: c.newDelayedProduce(time.Duration(req.TimeoutMillis) * time.Millisecond), Throttle: wait}
 	}
-	return Answer{Now: c.resp, Wait: wait}
+	return Result{Response: c.resp, Throttle: wait}
 }
 
 // newProduceResponse returns a response with Kafka's default values for each requested partition,
@@ -150,7 +150,7 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 		return err
 	}
 	name := topic.Name
-	batch, err := protocol.OnlyBatch(records, c.version)
+	batch, err := protocol.ParseProduceBatch(records, c.version)
 	switch {
 	case err != nil:
 		entry.ErrorMessage = framingErrorMessage(err)
@@ -168,9 +168,9 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 		return ErrUnknownTopicID
 	}
 	if c.decompression == nil && batch.Codec() != protocol.CodecNone {
-		c.decompression = protocol.NewDecompression(c.request.Size)
+		c.decompression = protocol.NewDecompressionBudget(c.request.Size)
 	}
-	r := replication.AppendRequest{Batch: records, Acks: c.acks, ProduceVersion: c.version, Woken: c.actions, Decompression: c.decompression}
+	r := replication.AppendRequest{Batch: records, Acks: c.acks, ProduceVersion: c.version, Actions: c.actions, Decompression: c.decompression}
 	if batch.IsTransactional() {
 		verified := c.verificationResult(txncoord.TopicPartition{Topic: name, Partition: entry.Partition}, partition)
 		if errors.Is(verified.err, errPartitionNotInTxn) {
@@ -186,10 +186,10 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 		if errorIncludesLogStart(err) {
 			entry.LogStartOffset, _, _, _ = partition.Offsets()
 			// Like Kafka, count only these unexpected errors as failed requests.
-			partition.Count(replication.FailedProduces, 1)
+			partition.AddStat(replication.FailedProduceRequests, 1)
 		}
 		if errors.Is(err, protocol.ErrTooLarge) {
-			partition.Count(replication.BytesRejected, int64(len(records)))
+			partition.AddStat(replication.BytesRejected, int64(len(records)))
 		}
 		return err
 	}
@@ -197,7 +197,7 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 	if c.acks != -1 {
 		return nil
 	}
-	done, err := partition.Committed(result.LastOffset, result.LeaderEpoch)
+	done, err := partition.CheckCommitted(result.LastOffset, result.LeaderEpoch)
 	if !done {
 		c.pending = append(c.pending, pendingCommit{partition, entry, result.LastOffset, result.LeaderEpoch})
 	}
@@ -219,7 +219,7 @@ func framingErrorMessage(err error) *string {
 func errorIncludesLogStart(err error) bool {
 	for _, known := range []error{
 		protocol.ErrCorrupt, protocol.ErrTooLarge, protocol.ErrUnsupportedCodec, logstore.ErrRecordListTooBig,
-		logstore.ErrStorage, logstore.ErrNoRoom, replication.ErrNotLeader, replication.ErrUnknownPartition,
+		logstore.ErrStorage, logstore.ErrDiskFull, replication.ErrNotLeader, replication.ErrUnknownPartition,
 	} {
 		if errors.Is(err, known) {
 			return false

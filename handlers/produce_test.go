@@ -24,21 +24,21 @@ import (
 type testBroker struct {
 	*Handlers
 	t      testing.TB
-	replay *metadata.Replay
+	replay *metadata.Replayer
 }
 
 func newTestBroker(t testing.TB) *testBroker {
 	t.Helper()
-	properties := config.Dev("/d")
+	properties := config.DevDefaults("/d")
 	// Prevent ISR shrinks, because the test has no controller.
 	properties["replica.lag.time.max.ms"] = "86400000"
-	values, err := config.Static(properties)
+	values, err := config.FromProperties(properties)
 	require.NoError(t, err)
 	log := slog.New(slog.DiscardHandler)
 	store, err := logstore.Open(context.Background(), logstore.Options{FS: vfs.NewMem(), Clock: clock.Real(), Logger: log, Dirs: []string{"/d"}, NodeID: 1})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = store.Close(-1) })
-	n := &testBroker{t: t, replay: metadata.NewReplay(metadata.Empty("c"))}
+	n := &testBroker{t: t, replay: metadata.NewReplayer(metadata.Empty("c"))}
 	get := func() *config.Values { return values }
 	n.Handlers = &Handlers{
 		NodeID: 1, Logger: log, Clock: clock.Real(), Config: get, Image: func() *metadata.Image { return n.replay.Image() }, Store: store,
@@ -51,7 +51,7 @@ func newTestBroker(t testing.TB) *testBroker {
 
 func (n *testBroker) apply(records ...metadata.Record) {
 	n.t.Helper()
-	image, delta, err := n.replay.Batch(records, metadata.Position{Offset: n.replay.Image().Offset + int64(len(records)), Epoch: 1})
+	image, delta, err := n.replay.ApplyBatch(records, metadata.Position{Offset: n.replay.Image().Offset + int64(len(records)), Epoch: 1})
 	require.NoError(n.t, err)
 	n.Partitions.Apply(image, delta)
 }
@@ -84,7 +84,7 @@ func produceRequest(version, acks int16, topic string, partition int32, records 
 
 func (n *testBroker) produceOne(req *kmsg.ProduceRequest) kmsg.ProduceResponseTopicPartition {
 	n.t.Helper()
-	resp := n.handleProduce(context.Background(), &Request{}, req).Now
+	resp := n.handleProduce(context.Background(), &Request{}, req).Response
 	return resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }
 
@@ -132,7 +132,7 @@ func TestProduceRejectsStaleTopicIDAfterRecreation(t *testing.T) {
 // rejectingTxnAdder fails every partition with a fixed error.
 type rejectingTxnAdder struct{ code *kerr.Error }
 
-func (r rejectingTxnAdder) AddPartitions(_ context.Context, add txncoord.Add) map[txncoord.TopicPartition]*kerr.Error {
+func (r rejectingTxnAdder) AddPartitions(_ context.Context, add txncoord.AddPartitionsRequest) map[txncoord.TopicPartition]*kerr.Error {
 	rejected := map[txncoord.TopicPartition]*kerr.Error{}
 	for _, tp := range add.Partitions {
 		rejected[tp] = r.code
@@ -152,7 +152,7 @@ func TestProduceMapsTxnCoordinatorErrorsByVersion(t *testing.T) {
 		{kerr.TransactionAbortable, kerr.InvalidTxnState, kerr.TransactionAbortable, kerr.TransactionAbortable},
 		{kerr.InvalidProducerIDMapping, kerr.InvalidProducerIDMapping, kerr.InvalidProducerIDMapping, kerr.InvalidProducerIDMapping},
 	} {
-		n.Adding = rejectingTxnAdder{c.coordinatorErr}
+		n.TxnPartitionAdder = rejectingTxnAdder{c.coordinatorErr}
 		for version, want := range map[int16]*kerr.Error{10: c.v10, 11: c.v11, 12: c.v12} {
 			req, id := produceRequest(version, 1, "t", 0, newTestBatch(t, true)), "x"
 			req.TransactionID = &id
@@ -167,7 +167,7 @@ func TestOnlyTheAdminClientProducesToInternalTopics(t *testing.T) {
 		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{1}}})
 	for client, want := range map[string]int16{"": kerr.InvalidTopicException.Code, adminClientID: 0} {
 		req := produceRequest(9, 1, offsetsTopic, 0, newTestBatch(t, false))
-		resp := n.handleProduce(context.Background(), &Request{Header: protocol.Header{ClientID: client}}, req).Now
+		resp := n.handleProduce(context.Background(), &Request{Header: protocol.Header{ClientID: client}}, req).Response
 		require.Equal(t, want, resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, "client id %q", client)
 	}
 }
@@ -176,7 +176,7 @@ func TestProduceWithAcksZeroHasNoResponse(t *testing.T) {
 	n := newTestBroker(t)
 	require.Zero(t, n.handleProduce(context.Background(), &Request{}, produceRequest(9, 0, "t", 0, newTestBatch(t, false))))
 	result := n.handleProduce(context.Background(), &Request{}, produceRequest(9, 0, "u", 0, newTestBatch(t, false)))
-	require.ErrorIs(t, result.Close, ErrUnknownTopic)
+	require.ErrorIs(t, result.CloseErr, ErrUnknownTopic)
 }
 
 func TestProduceTimesOutWhenFollowersDoNotFetch(t *testing.T) {
@@ -213,9 +213,9 @@ func TestFollowerFetchCompletesDelayedProduce(t *testing.T) {
 		require.Empty(t, respCh, "before replica %d has the record", replica)
 		req := fetchRequest(1, 60000)
 		req.Topics[0].Topic, req.ReplicaID = "r", replica
-		var actions replication.Woken
-		require.NotNil(t, n.handleFetch(context.Background(), &Request{Woken: &actions}, req).Delayed)
-		require.False(t, actions.Any(), "delayed produces must complete before the fetch returns")
+		var actions replication.ActionQueue
+		require.NotNil(t, n.handleFetch(context.Background(), &Request{Actions: &actions}, req).Delayed)
+		require.False(t, actions.HasPending(), "delayed produces must complete before the fetch returns")
 	}
 	require.Len(t, respCh, 1)
 	require.Zero(t, (<-respCh).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
@@ -231,7 +231,7 @@ func TestUnknownBrokerEpochDoesNotAdvanceHighWatermark(t *testing.T) {
 	for _, c := range []struct{ epoch, highWatermark int64 }{{99, 0}, {5, 1}} {
 		req := fetchRequest(1, 0)
 		req.Version, req.ReplicaState.ID, req.ReplicaState.Epoch, req.Topics[0].TopicID = 17, 2, c.epoch, [16]byte{9}
-		entry := n.handleFetch(context.Background(), &Request{}, req).Now.(*protocol.FetchResponse).Topics[0].Partitions[0]
+		entry := n.handleFetch(context.Background(), &Request{}, req).Response.(*protocol.FetchResponse).Topics[0].Partitions[0]
 		require.Zero(t, entry.ErrorCode, "epoch %d", c.epoch)
 		require.Equal(t, c.highWatermark, entry.HighWatermark, "epoch %d", c.epoch)
 	}

@@ -8,27 +8,27 @@ import (
 
 // handleAlterPartitionReassignments serves AlterPartitionReassignments v0-v1. The controller
 // validates the partitions.
-func (h *Handlers) handleAlterPartitionReassignments(ctx context.Context, r *Request, req *kmsg.AlterPartitionAssignmentsRequest) Answer {
+func (h *Handlers) handleAlterPartitionReassignments(ctx context.Context, r *Request, req *kmsg.AlterPartitionAssignmentsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{}
 	if !r.authorizeCluster(opAlter) {
 		rejectReassignments(req, resp, authorizationError(resourceCluster))
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	if len(req.Topics) == 0 {
 		// Kafka returns an empty message in this case and null otherwise.
 		resp.ErrorMessage = new(string)
-		return Answer{Now: resp}
+		return Result{Response: resp}
 	}
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
 		var controllerResp *kmsg.AlterPartitionAssignmentsResponse
 		if controllerResp, err = callController[*kmsg.AlterPartitionAssignmentsResponse](r.controllerContext(ctx), h.Controller, req); err == nil {
-			return Answer{Now: controllerResp}
+			return Result{Response: controllerResp}
 		}
 	}
 	rejectReassignments(req, resp, h.controllerError("AlterPartitionReassignments", err))
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // rejectReassignments sets the error at the top level and on each partition.
@@ -47,12 +47,12 @@ func rejectReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.
 }
 
 // handleListPartitionReassignments serves ListPartitionReassignments v0.
-func (h *Handlers) handleListPartitionReassignments(ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest) Answer {
+func (h *Handlers) handleListPartitionReassignments(ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest) Result {
 	controllerResp, err := callController[*kmsg.ListPartitionReassignmentsResponse](r.controllerContext(ctx), h.Controller, req)
 	if err != nil {
 		rejected := h.controllerError("ListPartitionReassignments", err)
 		controllerResp = req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 		controllerResp.ErrorCode, controllerResp.ErrorMessage = rejected.Code.Code, rejected.Message()
 	}
-	return Answer{Now: controllerResp}
+	return Result{Response: controllerResp}
 }

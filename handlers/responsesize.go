@@ -21,7 +21,7 @@ const (
 
 // EstimateResponseBytes estimates the response memory that is not proportional to the request size:
 // a tiny request can list every topic. The broker reserves this amount before it runs the handler.
-func (h *Handlers) AnswerMemory(body kmsg.Request) (bytes int) {
+func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 	switch req := body.(type) {
 	case *kmsg.MetadataRequest:
 		return responseEntryBytes * countMetadataEntries(h.Image(), req)

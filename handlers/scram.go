@@ -13,21 +13,21 @@ import (
 // if the connection has no SASL or cannot reauthenticate; the network layer performs the actual
 // authentication.
 
-func (*Handlers) handleSASLHandshake(_ context.Context, _ *Request, req *kmsg.SASLHandshakeRequest) Answer {
+func (*Handlers) handleSASLHandshake(_ context.Context, _ *Request, req *kmsg.SASLHandshakeRequest) Result {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.ErrorCode, resp.SupportedMechanisms = kerr.IllegalSaslState.Code, []string{}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
-func (*Handlers) handleSASLAuthenticate(_ context.Context, _ *Request, req *kmsg.SASLAuthenticateRequest) Answer {
+func (*Handlers) handleSASLAuthenticate(_ context.Context, _ *Request, req *kmsg.SASLAuthenticateRequest) Result {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	text := "SaslAuthenticate request received after successful authentication"
 	resp.ErrorCode, resp.ErrorMessage, resp.SASLAuthBytes = kerr.IllegalSaslState.Code, &text, []byte{}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // handleDescribeUserScramCredentials serves DescribeUserScramCredentials v0.
-func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) Answer {
+func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
 	none := "" // Kafka returns an empty message on success.
 	resp.ErrorMessage, resp.Results = &none, []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
@@ -64,17 +64,17 @@ func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Requ
 		result.ErrorMessage = &text
 		resp.Results = append(resp.Results, result)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }
 
 // handleAlterUserScramCredentials serves AlterUserScramCredentials v0 by forwarding it to the
 // controller.
-func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest) Answer {
+func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest) Result {
 	apiErr := authorizationError(resourceCluster)
 	if r.authorizeCluster(opAlter) {
 		controllerResp, err := callController[*kmsg.AlterUserSCRAMCredentialsResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
-			return Answer{Now: controllerResp}
+			return Result{Response: controllerResp}
 		}
 		apiErr = h.controllerError("AlterUserScramCredentials", err)
 	}
@@ -89,5 +89,5 @@ func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Reque
 	for _, u := range req.Upsertions {
 		reject(u.Name)
 	}
-	return Answer{Now: resp}
+	return Result{Response: resp}
 }

@@ -13,14 +13,14 @@ import (
 const syncGroupProtocolVersion = 5
 
 // handleSyncGroup serves SyncGroup v0-v5.
-func (h *Handlers) handleSyncGroup(_ context.Context, r *Request, req *kmsg.SyncGroupRequest) Answer {
+func (h *Handlers) handleSyncGroup(_ context.Context, r *Request, req *kmsg.SyncGroupRequest) Result {
 	switch {
 	case req.Version >= syncGroupProtocolVersion && (req.ProtocolType == nil || req.Protocol == nil):
-		return Answer{Now: groupcoord.SyncError(kerr.InconsistentGroupProtocol)}
-	case !r.Allow(opRead, resourceGroup, req.Group):
-		return Answer{Now: groupcoord.SyncError(kerr.GroupAuthorizationFailed)}
+		return Result{Response: groupcoord.SyncError(kerr.InconsistentGroupProtocol)}
+	case !r.Authorize(opRead, resourceGroup, req.Group):
+		return Result{Response: groupcoord.SyncError(kerr.GroupAuthorizationFailed)}
 	case req.Group == "":
-		return Answer{Now: groupcoord.SyncError(kerr.InvalidGroupID)}
+		return Result{Response: groupcoord.SyncError(kerr.InvalidGroupID)}
 	}
 	return groupCallResult(h.Groups.SyncGroup(req), groupcoord.SyncError)
 }

@@ -15,50 +15,50 @@ import (
 // Request holds a request's header and connection context.
 type Request struct {
 	protocol.Header
-	Listener   string // Listener name; responses advertise this listener's endpoints.
-	ClientHost string // In Kafka's format, such as "/127.0.0.1".
-	Own        *OwnAddress
-	Principal  string // For example, "User:ANONYMOUS".
-	Proof      security.Proof
-	Stranger   bool         // The client has not completed authentication.
-	auth       *authContext // Set by Serve; nil if there is no authorizer.
-	Software   *Software
+	Listener        string // Listener name; responses advertise this listener's endpoints.
+	ClientHost      string // In Kafka's format, such as "/127.0.0.1".
+	AutoAddress     *AutoAdvertisedAddress
+	Principal       string // For example, "User:ANONYMOUS".
+	AuthMethod      security.AuthMethod
+	Unauthenticated bool         // The client has not completed authentication.
+	auth            *authContext // Set by Serve; nil if there is no authorizer.
+	Software        *ClientSoftware
 	// Actions collects the delayed operations that the request unblocks; the connection completes
 	// them after responding. If nil, they complete asynchronously.
-	Woken *replication.Woken
-	Size  int // Request size in bytes.
+	Actions *replication.ActionQueue
+	Size    int // Request size in bytes.
 	// quotas is set by Serve. It is nil if no quotas are configured.
 	quotas    *security.Quotas
-	now       func() time.Time    // Set only if quotas is not nil.
-	mutations *security.Mutations // Controller mutation quota usage; nil if unlimited.
+	now       func() time.Time        // Set only if quotas is not nil.
+	mutations *security.MutationQuota // Controller mutation quota usage; nil if unlimited.
 }
 
 // ClientSoftware is the name and version that a connection's client sent in ApiVersions.
-type Software struct{ Name, Version string }
+type ClientSoftware struct{ Name, Version string }
 
 // Result is a handler's outcome. At most one of Response, Async, Delayed and CloseErr is set; none
 // is set for Produce with acks=0.
-type Answer struct {
+type Result struct {
 	// Response is the immediate response.
-	Now kmsg.Response
+	Response kmsg.Response
 	// Async builds the response on its own goroutine. It must not access the request buffer, which
 	// is reused once the handler returns. ctx is canceled when the connection closes.
-	Later func(ctx context.Context) kmsg.Response
+	Async func(ctx context.Context) kmsg.Response
 	// Delayed is a response that waits for appends or fetches on other connections.
-	Delayed Delayed
+	Delayed DelayedResponse
 	// CloseErr closes the connection, for errors that no response can carry.
-	Close error
+	CloseErr error
 	// Throttle is how long to stop reading from the connection after responding, because the client
 	// exceeded a quota.
-	Wait time.Duration
+	Throttle time.Duration
 }
 
 // mapResponse returns a Result that applies change to the immediate or async response.
-func (a Answer) mapResponse(change func(kmsg.Response) kmsg.Response) Answer {
-	if a.Now != nil {
-		return Answer{Now: change(a.Now)}
+func (a Result) mapResponse(change func(kmsg.Response) kmsg.Response) Result {
+	if a.Response != nil {
+		return Result{Response: change(a.Response)}
 	}
-	return Answer{Later: func(ctx context.Context) kmsg.Response { return change(a.Later(ctx)) }}
+	return Result{Async: func(ctx context.Context) kmsg.Response { return change(a.Async(ctx)) }}
 }
 
 // API describes one Kafka API: its key, supported versions, limits, ACLs and handler.
@@ -67,14 +67,14 @@ type API struct {
 	// AdvertisedMin differs from Min only for Produce (KAFKA-18659).
 	AdvertisedMin int16
 	// MaxElements limits the total number of array elements in a request.
-	MostElements int
+	MaxElements int
 	// Pool selects the memory pools that large requests and responses reserve from.
 	Pool PoolClass
 	// RequiredACLs lists the permissions that the handler may check. All others are denied.
-	Needs []Need
+	RequiredACLs []RequiredACL
 	// preauthorize makes Serve return a top-level error unless the client has one of RequiredACLs.
 	preauthorize bool
-	handle       func(*Handlers, context.Context, *Request, kmsg.Request) Answer
+	handle       func(*Handlers, context.Context, *Request, kmsg.Request) Result
 }
 
 // Values for API.MaxElements, sized for large clients. Larger requests fail with INVALID_REQUEST
@@ -90,9 +90,9 @@ const (
 	maxPartitions = 100_000
 )
 
-func newAPI[R kmsg.Request](key kmsg.Key, lo, hi int16, limit int, fn func(*Handlers, context.Context, *Request, R) Answer, acls ...[]Need) API {
-	return API{Key: int16(key), Min: lo, Max: hi, AdvertisedMin: lo, MostElements: limit, Needs: slices.Concat(acls...),
-		handle: func(h *Handlers, ctx context.Context, r *Request, body kmsg.Request) Answer {
+func newAPI[R kmsg.Request](key kmsg.Key, lo, hi int16, limit int, fn func(*Handlers, context.Context, *Request, R) Result, acls ...[]RequiredACL) API {
+	return API{Key: int16(key), Min: lo, Max: hi, AdvertisedMin: lo, MaxElements: limit, RequiredACLs: slices.Concat(acls...),
+		handle: func(h *Handlers, ctx context.Context, r *Request, body kmsg.Request) Result {
 			return fn(h, ctx, r, body.(R))
 		}}
 }
@@ -126,7 +126,7 @@ func inPool(class PoolClass, a API) API {
 
 // withClusterACL returns a restricted to clients that have one of the given cluster permissions.
 func withClusterACL(a API, anyOf ...kmsg.ACLOperation) API {
-	a.Needs, a.preauthorize = requireACLs(resourceCluster, anyOf...), true
+	a.RequiredACLs, a.preauthorize = requireACLs(resourceCluster, anyOf...), true
 	return a
 }
 
@@ -143,19 +143,19 @@ func findAPI(table []API, key int16) (API, bool) {
 }
 
 // Serve runs a's handler with authorization and quotas. It rejects APIs that declare no ACLs.
-func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Request) Answer {
-	if len(a.Needs) == 0 {
-		return Answer{Close: errNoRequiredACLs}
+func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
+	if len(a.RequiredACLs) == 0 {
+		return Result{CloseErr: errNoRequiredACLs}
 	}
-	if r.auth = h.newAuthContext(a, r); a.preauthorize && !r.authorizeClusterAny(a.Needs) {
-		return Answer{Now: clusterAuthFailedResponse(body)}
+	if r.auth = h.newAuthContext(a, r); a.preauthorize && !r.authorizeClusterAny(a.RequiredACLs) {
+		return Result{Response: clusterAuthFailedResponse(body)}
 	}
 	// Skip quotas, or an unauthenticated client could exhaust the quota of a client ID that it
 	// spoofs.
-	if r.Stranger {
+	if r.Unauthenticated {
 		return a.handle(h, ctx, r, body)
 	}
-	if r.quotas = h.Quotas.Any(); r.quotas != nil {
+	if r.quotas = h.Quotas.IfEnabled(); r.quotas != nil {
 		return h.serveWithQuotas(ctx, a, r, body)
 	}
 	return a.handle(h, ctx, r, body)

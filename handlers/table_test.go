@@ -28,7 +28,7 @@ func renderAPIDocs() string {
 	b.WriteString("| Key | API | Supported | Advertised | Max elements | ACLs |\n|---|---|---|---|---|---|\n")
 	for _, a := range Table {
 		fmt.Fprintf(&b, "| %d | %s | %d-%d | %d-%d | %d | %s |\n",
-			a.Key, kmsg.NameForKey(a.Key), a.Min, a.Max, a.AdvertisedMin, a.Max, a.MostElements, formatRequiredACLs(a))
+			a.Key, kmsg.NameForKey(a.Key), a.Min, a.Max, a.AdvertisedMin, a.Max, a.MaxElements, formatRequiredACLs(a))
 	}
 	return b.String()
 }
@@ -36,9 +36,9 @@ func renderAPIDocs() string {
 // formatRequiredACLs returns an API's ACLs as a comma-separated list.
 func formatRequiredACLs(a API) string {
 	words := []string{}
-	for _, n := range a.Needs {
-		if n.On != 0 {
-			words = append(words, n.Operation.String()+" "+strings.ToLower(strings.ReplaceAll(n.On.String(), "_", " ")))
+	for _, n := range a.RequiredACLs {
+		if n.ResourceType != 0 {
+			words = append(words, n.Operation.String()+" "+strings.ToLower(strings.ReplaceAll(n.ResourceType.String(), "_", " ")))
 		}
 	}
 	return strings.Join(words, ", ")
@@ -72,7 +72,7 @@ func TestAPITableIsSortedAndMatchesKafkaVersions(t *testing.T) {
 		last = a.Key
 		require.Equal(t, kafka[a.Key], [2]int16{a.AdvertisedMin, a.Max}, kmsg.NameForKey(a.Key))
 		require.GreaterOrEqual(t, a.Min, a.AdvertisedMin)
-		require.Positive(t, a.MostElements)
+		require.Positive(t, a.MaxElements)
 		require.GreaterOrEqual(t, kmsg.RequestForKey(a.Key).MaxVersion(), a.Max)
 	}
 }

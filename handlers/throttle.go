@@ -9,25 +9,25 @@ import (
 
 // serveWithQuotas runs the handler, charges its time to the request quota and sets the throttle
 // time.
-func (h *Handlers) serveWithQuotas(ctx context.Context, a API, r *Request, body kmsg.Request) Answer {
+func (h *Handlers) serveWithQuotas(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
 	r.now = h.Clock.Now
 	// Controller listeners carry inter-node traffic and are exempt from the request quota.
-	timed, start := h.Quorum == nil && r.quotas.LimitWork() && countsTowardRequestQuota(body), time.Time{}
+	timed, start := h.Quorum == nil && r.quotas.HasRequestQuota() && countsTowardRequestQuota(body), time.Time{}
 	if timed {
 		start = r.now()
 	}
 	result := a.handle(h, ctx, r, body)
-	wait := max(result.Wait, r.mutations.Wait())
+	wait := max(result.Throttle, r.mutations.ThrottleTime())
 	if timed {
 		now := r.now()
-		wait = max(wait, r.quotas.Worked(r.Principal, r.ClientID, now.Sub(start), now))
+		wait = max(wait, r.quotas.RecordRequestTime(r.Principal, r.ClientID, now.Sub(start), now))
 	}
-	result.Wait = Throttled(result.Now, wait)
+	result.Throttle = ApplyThrottleTime(result.Response, wait)
 	return result
 }
 
 // ApplyThrottleTime raises resp's throttle time to at least wait and returns the result.
-func Throttled(resp kmsg.Response, wait time.Duration) time.Duration {
+func ApplyThrottleTime(resp kmsg.Response, wait time.Duration) time.Duration {
 	throttled, ok := resp.(kmsg.ThrottleResponse)
 	if !ok {
 		return wait
@@ -74,11 +74,11 @@ func (r *Request) chargeProduceQuota() time.Duration {
 	if r.quotas == nil {
 		return 0
 	}
-	quota := r.quotas.Produce.Share(r.Principal, r.ClientID)
+	quota := r.quotas.Produce.QuotaFor(r.Principal, r.ClientID)
 	if quota == nil {
 		return 0
 	}
-	return quota.Use(float64(r.Size), r.now())
+	return quota.Record(float64(r.Size), r.now())
 }
 
 // limitByQuota caps a consumer's fetch size at its quota window. Followers are exempt.
@@ -86,8 +86,8 @@ func (c *fetchCall) limitByQuota() {
 	if c.replica >= 0 || c.request.quotas == nil {
 		return
 	}
-	if c.quota = c.request.quotas.Fetch.Share(c.request.Principal, c.request.ClientID); c.quota != nil {
-		c.maxBytes = int(min(float64(c.maxBytes), c.quota.Most()))
+	if c.quota = c.request.quotas.Fetch.QuotaFor(c.request.Principal, c.request.ClientID); c.quota != nil {
+		c.maxBytes = int(min(float64(c.maxBytes), c.quota.MaxInWindow()))
 		c.minBytes = min(c.minBytes, c.maxBytes)
 	}
 }
@@ -104,5 +104,5 @@ func (c *fetchCall) chargeFetchQuota() (wait time.Duration, allowed bool) {
 			size += records.Size()
 		}
 	}
-	return c.quota.Offer(float64(size), c.h.Clock.Now())
+	return c.quota.TryRecord(float64(size), c.h.Clock.Now())
 }

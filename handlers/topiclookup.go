@@ -13,7 +13,7 @@ import (
 // authorizedTopic authorizes op on the named topic and returns it. It fails with
 // ErrTopicAuthorization or ErrUnknownTopic.
 func (r *Request) authorizedTopic(op kmsg.ACLOperation, image *metadata.Image, name string) (*metadata.Topic, error) {
-	if !r.Allow(op, resourceTopic, name) {
+	if !r.Authorize(op, resourceTopic, name) {
 		return nil, ErrTopicAuthorization
 	}
 	return findTopic(image, name)
@@ -34,7 +34,7 @@ func (r *Request) authorizedTopicByID(op kmsg.ACLOperation, image *metadata.Imag
 	switch {
 	case t == nil:
 		return nil, ErrUnknownTopicID
-	case !r.Allow(op, resourceTopic, t.Name):
+	case !r.Authorize(op, resourceTopic, t.Name):
 		return nil, ErrTopicAuthorization
 	}
 	return t, nil

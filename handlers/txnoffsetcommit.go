@@ -18,30 +18,30 @@ const txnCommitTopicIDVersion = 6
 
 // handleTxnOffsetCommit serves TxnOffsetCommit v0-v6. It validates the offsets like OffsetCommit
 // and verifies the transaction like Produce.
-func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest) Answer {
+func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest) Result {
 	version := req.Version
 	commit := newTxnCommit(req)
 	switch {
-	case !r.Allow(opWrite, resourceTransactionalID, req.TransactionalID):
-		return Answer{Now: toTxnCommitResponse(commit.Refused(kerr.TransactionalIDAuthorizationFailed))}
-	case !r.Allow(opRead, resourceGroup, req.Group):
-		return Answer{Now: toTxnCommitResponse(commit.Refused(kerr.GroupAuthorizationFailed))}
+	case !r.Authorize(opWrite, resourceTransactionalID, req.TransactionalID):
+		return Result{Response: toTxnCommitResponse(commit.ErrorResponse(kerr.TransactionalIDAuthorizationFailed))}
+	case !r.Authorize(opRead, resourceGroup, req.Group):
+		return Result{Response: toTxnCommitResponse(commit.ErrorResponse(kerr.GroupAuthorizationFailed))}
 	case req.Group == "":
-		return Answer{Now: toTxnCommitResponse(commit.Refused(kerr.InvalidGroupID))}
+		return Result{Response: toTxnCommitResponse(commit.ErrorResponse(kerr.InvalidGroupID))}
 	}
 	rejected, known := validateCommitTopics(r, commit.Topics, version >= txnCommitTopicIDVersion, h.Image())
 	if len(known) == 0 {
-		return Answer{Now: toTxnCommitResponse(rejected)}
+		return Result{Response: toTxnCommitResponse(rejected)}
 	}
 	commit.Topics = known
 	txn := txnVerification{
 		transactionalID: req.TransactionalID, producerID: req.ProducerID, epoch: req.ProducerEpoch,
 		implicitAdd: version >= txnCommitImplicitAddVersion, supportsAbortable: version >= txnCommitAbortableVersion,
 	}
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp, e := h.commitInTxn(ctx, txn, commit)
 		if e != nil {
-			resp = commit.Refused(txnCommitError(e, version, txn))
+			resp = commit.ErrorResponse(txnCommitError(e, version, txn))
 		}
 		return toTxnCommitResponse(mergeCommitResponses(rejected, resp))
 	}}
@@ -64,7 +64,7 @@ func (h *Handlers) commitInTxn(ctx context.Context, txn txnVerification, commit 
 	if e == nil {
 		return resp, nil
 	}
-	if _, err, ready := call.Ready(); ready && (errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrTxnState)) {
+	if _, err, ready := call.Poll(); ready && (errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrTxnState)) {
 		return nil, err
 	}
 	return nil, e
@@ -98,7 +98,7 @@ const txnCommitMemberVersion = 3
 func newTxnCommit(req *kmsg.TxnOffsetCommitRequest) *groupcoord.Commit {
 	c := &groupcoord.Commit{
 		Group: req.Group, Generation: -1, MemberID: req.MemberID, InstanceID: req.InstanceID, RetentionMs: -1,
-		KnowsEpochs: req.Version >= txnCommitTopicIDVersion, Transactional: true,
+		SupportsMemberEpoch: req.Version >= txnCommitTopicIDVersion, Transactional: true,
 	}
 	if req.Version >= txnCommitMemberVersion {
 		c.Generation = req.Generation

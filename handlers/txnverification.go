@@ -107,7 +107,7 @@ func (h *Handlers) verifyTxnPartitions(ctx context.Context, txn txnVerification,
 	if txn.implicitAdd {
 		version = transactionV2
 	}
-	for tp, code := range h.Adding.AddPartitions(ctx, txncoord.Add{
+	for tp, code := range h.TxnPartitionAdder.AddPartitions(ctx, txncoord.AddPartitionsRequest{
 		TransactionalID: txn.transactionalID, ProducerID: txn.producerID, Epoch: txn.epoch,
 		VerifyOnly: !txn.implicitAdd, Version: version, Partitions: unverified,
 	}) {

@@ -18,10 +18,10 @@ const markersTimeout = 30 * time.Second
 
 // handleWriteTxnMarkers serves WriteTxnMarkers v1-v2, sent by a remote coordinator or by an
 // operator aborting a hanging transaction. Partitions are written concurrently.
-func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kmsg.WriteTxnMarkersRequest) Answer {
+func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kmsg.WriteTxnMarkersRequest) Result {
 	markers := req.Markers
 	allowed := r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) || r.authorizeCluster(opClusterAction)
-	return Answer{Later: func(ctx context.Context) kmsg.Response {
+	return Result{Async: func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, markersTimeout)
 		defer cancel()
 		var wg sync.WaitGroup

@@ -38,7 +38,7 @@ func TestWriteTxnMarkersWritesPartitionsConcurrently(t *testing.T) {
 	topics := []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "three", Partitions: []int32{0, 1, 7}}}
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: 5, Topics: topics}, {ProducerID: 6, Topics: topics}}
-	resp := h.handleWriteTxnMarkers(t.Context(), &Request{}, req).Later(t.Context()).(*kmsg.WriteTxnMarkersResponse)
+	resp := h.handleWriteTxnMarkers(t.Context(), &Request{}, req).Async(t.Context()).(*kmsg.WriteTxnMarkersResponse)
 	require.Len(t, resp.Markers, 2)
 	for i, m := range resp.Markers {
 		require.EqualValues(t, 5+i, m.ProducerID)

@@ -45,11 +45,11 @@ type preparedAppend struct {
 // offsets and the leader epoch. logAppendTime is -1 for CreateTime topics. If flush.messages is
 // reached, Append returns after the records are flushed.
 func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppendTime int64) (AppendInfo, error) {
-	return l.AppendBy(AppendRules{Origin: origin}, batches, leaderEpoch, logAppendTime)
+	return l.AppendWithOptions(AppendOptions{Origin: origin}, batches, leaderEpoch, logAppendTime)
 }
 
 // AppendWithOptions is like Append but also takes options for transaction validation.
-func (l *Log) AppendBy(opts AppendRules, batches []byte, leaderEpoch int32, logAppendTime int64) (AppendInfo, error) {
+func (l *Log) AppendWithOptions(opts AppendOptions, batches []byte, leaderEpoch int32, logAppendTime int64) (AppendInfo, error) {
 	info, flush, err := l.append(batches, leaderEpoch, opts)
 	if errors.Is(err, errLogStartInsideBatch) {
 		if err = l.resetToBatchBase(batches); err == nil {
@@ -66,7 +66,7 @@ func (l *Log) AppendBy(opts AppendRules, batches []byte, leaderEpoch int32, logA
 	return info, err
 }
 
-func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendRules) (info AppendInfo, flush bool, err error) {
+func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (info AppendInfo, flush bool, err error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.checkOnline(); err != nil {

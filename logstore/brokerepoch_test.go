@@ -19,7 +19,7 @@ func TestBrokerEpochSurvivesKillButNotPowerFailure(t *testing.T) {
 	require.EqualValues(t, -1, s.PreviousBrokerEpoch())
 	s.scheduler.stop()
 	s.createRunningMarkers()
-	s.Registered(7)
+	s.SetBrokerEpoch(7)
 	s.refreshRunningMarkers()
 	epochAfter := func(unsynced vfs.Unsynced, change func(*vfs.Mem)) int64 {
 		clone := fs.CrashClone(vfs.CrashOptions{Unsynced: unsynced})
@@ -33,11 +33,11 @@ func TestBrokerEpochSurvivesKillButNotPowerFailure(t *testing.T) {
 	require.EqualValues(t, 7, epochAfter(vfs.KeepAll, same), "after a process kill")
 	require.EqualValues(t, -1, epochAfter(vfs.KeepNone, same), "after a power failure")
 	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningMarkerFile)) }), "one directory has no running marker")
-	s.Registered(9) // Register again without a restart.
+	s.SetBrokerEpoch(9) // Register again without a restart.
 	s.refreshRunningMarkers()
 	require.EqualValues(t, 9, epochAfter(vfs.KeepAll, same))
 	s.dirs[0].invalidateRunningMarker()
-	s.Registered(11)
+	s.SetBrokerEpoch(11)
 	s.refreshRunningMarkers()
 	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, same), "an invalidated marker must not be rewritten")
 }
@@ -55,7 +55,7 @@ func TestRunningMarkerWriteFailureKeepsDirOnline(t *testing.T) {
 	s.scheduler.stop()
 	s.createRunningMarkers()
 	full = true
-	s.Registered(7)
+	s.SetBrokerEpoch(7)
 	s.refreshRunningMarkers()
 	for _, d := range s.dirs {
 		require.NoError(t, d.checkOnline())
@@ -72,7 +72,7 @@ func TestStartupWithoutRegistrationKeepsBrokerEpoch(t *testing.T) {
 		return s
 	}
 	s := open(fs)
-	s.Registered(7)
+	s.SetBrokerEpoch(7)
 	require.NoError(t, s.Close(7))
 	for _, dir := range []string{"/a/", "/b/"} { // Simulate a host reboot.
 		require.NoError(t, fs.Remove(dir+runningMarkerFile))

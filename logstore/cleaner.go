@@ -223,7 +223,7 @@ func (l *Log) handleCompactionError(err error) error {
 	switch {
 	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved), errors.Is(err, ErrStorage), isContentError(err):
 		return err
-	case vfs.NoDescriptors(err), errors.Is(err, syscall.ENOSPC):
+	case vfs.IsTooManyOpenFiles(err), errors.Is(err, syscall.ENOSPC):
 		// Only temporary files were being written, so compaction can be retried.
 		return fmt.Errorf("%w: %w", errCompactionAborted, err)
 	}
@@ -252,7 +252,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 	}
 	r := run.result
 	l.logger.Info("compacted", "from", r.From, "to", r.To, "keys", r.Keys, "bytesBefore", r.BytesBefore,
-		"bytesAfter", r.BytesAfter, "took", r.Took)
+		"bytesAfter", r.BytesAfter, "took", r.Elapsed)
 	return r, nil
 }
 

@@ -24,7 +24,7 @@ type CleanResult struct {
 	From, To                int64 // The dirty offset range that was processed. To is exclusive.
 	BytesBefore, BytesAfter int64
 	Keys                    int
-	Took                    time.Duration
+	Elapsed                 time.Duration
 }
 
 // compaction holds the state of one compaction pass over one log.
@@ -86,7 +86,7 @@ func (c *compaction) run() error {
 	if err := c.log.setCleanedTo(end, c.target.truncationSeq); err != nil {
 		return err
 	}
-	c.result.To, c.result.Took = end, c.log.clock.Now().Sub(start)
+	c.result.To, c.result.Elapsed = end, c.log.clock.Now().Sub(start)
 	return c.checkpoint()
 }
 
@@ -141,7 +141,7 @@ func (c *compaction) addBatchToOffsetMap(b protocol.Batch, txns *cleanedTxnMetad
 			return false, err
 		}
 	} else if !txns.onDataBatch(b) {
-		it := b.IterateWithin(c.log.config.Load().MaxDecompressedMessageBytes)
+		it := b.IterateWithLimit(c.log.config.Load().MaxDecompressedMessageBytes)
 		defer it.Close()
 		var r protocol.Record
 		for it.Next(&r) {
@@ -200,7 +200,7 @@ func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch)
 			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
 			return wrapWithPosition(err, f.Name(), h.position)
 		case h.magic != 2: // Retained legacy messages are rewritten as a v2 batch.
-			if c.converted, err = protocol.AppendConverted(c.converted[:0], b, c.log.config.Load().MaxDecompressedMessageBytes); err != nil {
+			if c.converted, err = protocol.AppendUpconverted(c.converted[:0], b, c.log.config.Load().MaxDecompressedMessageBytes); err != nil {
 				return wrapWithPosition(err, f.Name(), h.position)
 			}
 			b = c.converted

@@ -202,7 +202,7 @@ func (w *compactionHarness) readCommitted(l *Log, upTo int64) (found []compactRe
 			aborted = aborted[1:]
 		}
 		if b.IsControl() {
-			if m, ok, err := protocol.MarkerOf(b); err == nil && ok && !m.Commit {
+			if m, ok, err := protocol.ParseMarker(b); err == nil && ok && !m.Commit {
 				delete(dropping, b.ProducerID())
 			}
 			continue

@@ -162,7 +162,7 @@ func (w *batchRewriter) filterRecords(b protocol.Batch, v batchFilterResult) (re
 	if v.dropRecords {
 		return 0, false, nil
 	}
-	it := b.IterateWithin(w.maxRecordBytes)
+	it := b.IterateWithLimit(w.maxRecordBytes)
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {

@@ -73,7 +73,7 @@ func (t *cleanedTxnMetadata) onControlBatch(b protocol.Batch) (empty bool, err e
 	if b.Count() == 0 {
 		return true, nil // An earlier compaction emptied this batch.
 	}
-	m, ok, err := protocol.MarkerOf(b)
+	m, ok, err := protocol.ParseMarker(b)
 	if err != nil || !ok {
 		return false, err
 	}

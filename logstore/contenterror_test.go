@@ -72,7 +72,7 @@ func requireCompactionFails(t *testing.T, w *compactionHarness, wantUncleanable 
 	t.Helper()
 	before := w.l.segments()
 	w.s.cleaner.cleanDirtiest()
-	require.NoError(t, w.l.Usable())
+	require.NoError(t, w.l.CheckOnline())
 	require.True(t, slices.Equal(before, w.l.segments()), "segments must not be replaced")
 	require.Equal(t, wantUncleanable, w.s.UncleanablePartitions()[w.l.Dir()])
 	entries, err := w.fs.ReadDir(w.l.path().get())
@@ -132,7 +132,7 @@ func TestCorruptSegmentMakesPartitionUncleanable(t *testing.T) {
 			requireCompactionFails(t, w, 1)
 
 			_ = w.l.Batches(2, 3, func(protocol.Batch) error { return nil })
-			require.NoError(t, w.l.Usable(), "reading corrupt data must not fail the log directory")
+			require.NoError(t, w.l.CheckOnline(), "reading corrupt data must not fail the log directory")
 		})
 	}
 }
@@ -140,7 +140,7 @@ func TestCorruptSegmentMakesPartitionUncleanable(t *testing.T) {
 func TestCompactionIsRetriedAfterResourceExhaustion(t *testing.T) {
 	for failingOp, cause := range map[vfs.Op]error{vfs.OpWrite: syscall.ENOSPC, vfs.OpOpen: syscall.EMFILE} {
 		t.Run(string(failingOp), func(t *testing.T) {
-			if failingOp == vfs.OpOpen && !vfs.NoDescriptors(cause) {
+			if failingOp == vfs.OpOpen && !vfs.IsTooManyOpenFiles(cause) {
 				t.Skip("this platform does not use EMFILE")
 			}
 			w := newDirtyLog(t, nil, "a", "a")
@@ -160,5 +160,5 @@ func TestCorruptSwapFileTakesOnlyItsPartitionOffline(t *testing.T) {
 	require.NoError(t, overwrite(w.fs, path, []byte(strings.Repeat("x", 100)), true))
 	w.openStore(w.fs)
 	require.NoError(t, w.s.dirs[0].checkOnline())
-	require.ErrorIs(t, w.l.Usable(), ErrStorage)
+	require.ErrorIs(t, w.l.CheckOnline(), ErrStorage)
 }

@@ -44,7 +44,7 @@ func (l *Log) Copy(end int64) (*Copy, error) {
 
 // RestoreCopy populates a newly created log from c, preserving offsets and timestamps. It clears
 // the producer state, so the original producers can continue with any sequence number.
-func (l *Log) Fill(c *Copy) error {
+func (l *Log) RestoreCopy(c *Copy) error {
 	if c.Start > 0 {
 		if err := l.TruncateFullyAndStartAt(c.Start); err != nil {
 			return err

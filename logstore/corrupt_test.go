@@ -257,7 +257,7 @@ func TestPeriodicTasksTolerateCorruptLog(t *testing.T) {
 	writeTestFile(t, fs, firstSegmentPath, data)
 	s, err := testStore(t, fs, Options{DefaultConfig: Config{IndexIntervalBytes: 100}})
 	require.NoError(t, err)
-	require.Error(t, s.Log(crashTP).Usable())
+	require.Error(t, s.Log(crashTP).CheckOnline())
 	s.scheduler.stop()
 	for i := range s.scheduler.tasks {
 		s.scheduler.tasks[i].fn(s.opts.Clock.Now())

@@ -165,7 +165,7 @@ func TestCorruptBatchDuringTruncationKeepsDirOnline(t *testing.T) {
 	writeTestFile(t, mem, path, data)
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()-1), ErrStorage)
 	var corrupt *CorruptError
-	require.ErrorAs(t, l.Usable(), &corrupt)
+	require.ErrorAs(t, l.CheckOnline(), &corrupt)
 	require.NoError(t, l.logDir().checkOnline())
 	require.NoError(t, s.Close(1))
 }

@@ -105,7 +105,7 @@ const maxPreferredDirs = 100_000
 
 // SetPreferredDir selects the log directory for a partition whose log does not exist yet. dir is a
 // path from Dirs.
-func (s *Store) Want(tp TopicPartition, dir string) {
+func (s *Store) SetPreferredDir(tp TopicPartition, dir string) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
 	if len(s.preferredDirs) < maxPreferredDirs {

@@ -48,7 +48,7 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 		}
 	}
 	if full && client {
-		return fmt.Errorf("%w: %s", ErrNoRoom, d.path)
+		return fmt.Errorf("%w: %s", ErrDiskFull, d.path)
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (d *logDir) availableBytes() (int64, error) {
 
 // HasDiskSpace reports whether a coordinator may write, which it may until half of the reserve is
 // used.
-func (l *Log) HasRoom() bool {
+func (l *Log) HasDiskSpace() bool {
 	if !l.logDir().space.full.Load() {
 		return true
 	}

@@ -36,15 +36,15 @@ func TestFullDiskRejectsClientAppendsUntilSpaceIsFreed(t *testing.T) {
 	}
 	require.NoError(t, send(OriginClient))
 	disk.free.Store(diskReserveBytes)
-	require.ErrorIs(t, send(OriginClient), ErrNoRoom)
+	require.ErrorIs(t, send(OriginClient), ErrDiskFull)
 	require.NoError(t, send(OriginCoordinator))
-	require.True(t, l.HasRoom())
+	require.True(t, l.HasDiskSpace())
 	disk.free.Store(diskReserveBytes / 3)
-	require.False(t, l.HasRoom())
+	require.False(t, l.HasDiskSpace())
 
 	disk.free.Store(diskReserveBytes + 2*spaceCheckIntervalBytes)
 	require.NoError(t, send(OriginClient))
-	require.True(t, l.HasRoom())
+	require.True(t, l.HasDiskSpace())
 	require.EqualValues(t, 3, l.LogEndOffset())
 	readAll(t, l)
 	require.NoError(t, s.Close(1))
@@ -63,7 +63,7 @@ func TestFullDiskDetectedWithinCheckInterval(t *testing.T) {
 		disk.free.Store(diskReserveBytes)
 		_, err = l.Append(batch, 0, OriginClient, -1)
 	}
-	require.ErrorIs(t, err, ErrNoRoom)
+	require.ErrorIs(t, err, ErrDiskFull)
 	require.LessOrEqual(t, sent, spaceCheckIntervalBytes>>20+1)
 	require.NoError(t, s.Close(1))
 }

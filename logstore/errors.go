@@ -12,7 +12,7 @@ import (
 var (
 	ErrOffsetOutOfRange = errors.New("offset out of range")
 	ErrStorage          = errors.New("log directory is offline") // Wrapped together with its cause.
-	ErrNoRoom           = errors.New("the disk is full")         // Only the reserved space is left.
+	ErrDiskFull         = errors.New("the disk is full")         // Only the reserved space is left.
 	ErrRecordListTooBig = errors.New("batch is larger than segment.bytes")
 	ErrOutOfOrderSeq    = errors.New("out of order sequence number")
 	ErrProducerEpoch    = errors.New("stale producer epoch")

@@ -38,7 +38,7 @@ func newFileCache(fs vfs.FS, limit int) *fileCache {
 
 func defaultOpenFiles() int {
 	const minFiles, maxFiles = 32, 8192
-	return min(max(vfs.MostDescriptors()/2, minFiles), maxFiles)
+	return min(max(vfs.MaxOpenFiles()/2, minFiles), maxFiles)
 }
 
 // dirPath is the path of a partition directory. All of its files share one dirPath, so a rename
@@ -88,7 +88,7 @@ func (c *cachedFile) acquire(create bool) (vfs.File, error) {
 		flag |= os.O_CREATE
 	}
 	f, err := c.cache.fs.OpenFile(c.path(), flag, 0o644)
-	if vfs.NoDescriptors(err) && c.cache.closeIdle() {
+	if vfs.IsTooManyOpenFiles(err) && c.cache.closeIdle() {
 		f, err = c.cache.fs.OpenFile(c.path(), flag, 0o644)
 	}
 	if err != nil && c.isRemoved() { // The partition directory was renamed concurrently.

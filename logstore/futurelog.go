@@ -61,7 +61,7 @@ func (s *Store) recoverInterruptedMove(tp TopicPartition, logs ...*unloadedLog) 
 }
 
 // FutureLogs returns the future logs that are loaded.
-func (s *Store) Copies() (list []*Log) {
+func (s *Store) FutureLogs() (list []*Log) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, f := range s.futures {
@@ -73,7 +73,7 @@ func (s *Store) Copies() (list []*Log) {
 }
 
 // FutureDirIDs returns the directory ID of each future log.
-func (s *Store) Futures() map[TopicPartition]UUID {
+func (s *Store) FutureDirIDs() map[TopicPartition]UUID {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	ids := make(map[TopicPartition]UUID, len(s.futures))
@@ -91,7 +91,7 @@ func (s *Store) lookupFuture(tp TopicPartition) *futureLog {
 
 // FutureLog returns the partition's future log, or nil if there is none or its directory is
 // offline. The first call loads the log, which may be corrupt.
-func (s *Store) Future(tp TopicPartition) *Log {
+func (s *Store) FutureLog(tp TopicPartition) *Log {
 	f := s.lookupFuture(tp)
 	if f == nil {
 		return nil
@@ -164,7 +164,7 @@ func (s *Store) PromoteFuture(tp TopicPartition) error {
 }
 
 // MarkFutureStray renames the partition's future log, if any, with the -stray suffix.
-func (s *Store) PutFutureAside(tp TopicPartition) error {
+func (s *Store) MarkFutureStray(tp TopicPartition) error {
 	f := s.unregisterFuture(tp)
 	if f == nil {
 		return nil
@@ -274,7 +274,7 @@ func removeFutureMarker(l *Log) error {
 //
 // A crash at any step leaves a current log with every record. The marked future log is renamed
 // first, then the old directory, and only then is the marker removed and appending resumed.
-func (s *Store) MakeCurrent(tp TopicPartition) error {
+func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	if err := s.PrepareMove(tp); err != nil {
 		return err
 	}

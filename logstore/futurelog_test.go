@@ -77,7 +77,7 @@ func (m *moveHarness) move(to string) {
 	require.NoError(m.t, m.s.PrepareMove(movedTP))
 	m.append(2)
 	catchUpFuture(m.t, m.l, next)
-	require.NoError(m.t, m.s.MakeCurrent(movedTP))
+	require.NoError(m.t, m.s.ReplaceCurrentWithFuture(movedTP))
 	require.Equal(m.t, to, m.l.Dir())
 }
 
@@ -87,7 +87,7 @@ func (m *moveHarness) checkRecovery(fs *vfs.Mem, minOffset int64) {
 	require.NoError(m.t, err)
 	l := s.Log(movedTP)
 	require.NotNil(m.t, l)
-	if corrupt := (*CorruptError)(nil); errors.As(l.Usable(), &corrupt) {
+	if corrupt := (*CorruptError)(nil); errors.As(l.CheckOnline(), &corrupt) {
 		require.Less(m.t, minOffset, m.acked, "a process kill must not corrupt the log")
 		// Unsynced data may be torn in the middle.
 		require.GreaterOrEqual(m.t, corrupt.Offset, minOffset)
@@ -96,8 +96,8 @@ func (m *moveHarness) checkRecovery(fs *vfs.Mem, minOffset int64) {
 	}
 	m.checkRecords(l, minOffset)
 	require.Len(m.t, partitionDirs(m.t, fs, movedTP.dirName()), 1, "the log is in one directory")
-	if next := s.Future(movedTP); next != nil { // Resume the interrupted move.
-		if next.Usable() != nil {
+	if next := s.FutureLog(movedTP); next != nil { // Resume the interrupted move.
+		if next.CheckOnline() != nil {
 			require.NoError(m.t, s.DeleteFuture(movedTP))
 			next, err = s.CreateFuture(l, next.Dir())
 			require.NoError(m.t, err)
@@ -107,7 +107,7 @@ func (m *moveHarness) checkRecovery(fs *vfs.Mem, minOffset int64) {
 		}
 		end, from := l.LogEndOffset(), l.Dir()
 		catchUpFuture(m.t, l, next)
-		require.NoError(m.t, s.MakeCurrent(movedTP))
+		require.NoError(m.t, s.ReplaceCurrentWithFuture(movedTP))
 		require.NotEqual(m.t, from, l.Dir())
 		require.Equal(m.t, end, l.LogEndOffset())
 	}
@@ -119,7 +119,7 @@ func (m *moveHarness) checkRecovery(fs *vfs.Mem, minOffset int64) {
 }
 
 func (m *moveHarness) checkRecords(l *Log, minOffset int64) {
-	require.NoError(m.t, l.Usable())
+	require.NoError(m.t, l.CheckOnline())
 	require.GreaterOrEqual(m.t, l.LogEndOffset(), minOffset, "records are lost")
 	require.LessOrEqual(m.t, l.LogStartOffset(), m.start)
 	next := l.LogStartOffset()
@@ -302,7 +302,7 @@ func TestLogDirMovePreservesLogStartOffset(t *testing.T) {
 	m, _ := newCaughtUpFuture(t, s)
 	require.NoError(t, m.l.IncrementLogStartOffset(5))
 	require.NoError(t, s.checkpointAll(logStartFile))
-	require.NoError(t, s.MakeCurrent(movedTP))
+	require.NoError(t, s.ReplaceCurrentWithFuture(movedTP))
 
 	s, err = openTwoDirStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 	require.NoError(t, err)
@@ -324,7 +324,7 @@ func TestDestinationDirFailureKeepsSourceLogOnline(t *testing.T) {
 	m, next := newCaughtUpFuture(t, s)
 	require.NoError(t, s.PrepareMove(movedTP))
 	failingDir = next.Dir()
-	require.ErrorIs(t, s.MakeCurrent(movedTP), ErrStorage)
+	require.ErrorIs(t, s.ReplaceCurrentWithFuture(movedTP), ErrStorage)
 	require.ErrorIs(t, s.DeleteFuture(movedTP), ErrStorage)
 	m.append(3)
 	m.flush()
@@ -341,7 +341,7 @@ func TestCreateHonorsPreferredAndCordonedDirs(t *testing.T) {
 	}
 	require.Len(t, s.Cordon([]string{"/a"}), 1)
 	require.Equal(t, []string{"/b", "/b"}, []string{createLog(0), createLog(1)})
-	s.Want(TopicPartition{"t", 2}, "/a")
+	s.SetPreferredDir(TopicPartition{"t", 2}, "/a")
 	require.Equal(t, "/a", createLog(2))
 	require.Len(t, s.Cordon([]string{"*"}), 2)
 	require.Equal(t, "/a", createLog(3), "a cordoned directory is used if all are cordoned")
@@ -369,12 +369,12 @@ func TestRepeatedCrashDuringMoveLeavesOneCurrentLog(t *testing.T) {
 
 	s, err = openTwoDirStore(t, mem)
 	require.NoError(t, err)
-	require.NotNil(t, s.Future(movedTP))
+	require.NotNil(t, s.FutureLog(movedTP))
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
 
 	s, err = openTwoDirStore(t, mem)
 	require.NoError(t, err)
-	require.NotNil(t, s.Future(movedTP))
+	require.NotNil(t, s.FutureLog(movedTP))
 	require.Equal(t, l.Dir(), s.Log(movedTP).Dir())
 	require.NoError(t, s.Close(1))
 }

@@ -117,7 +117,7 @@ func TestSequenceLessons(t *testing.T) {
 		{nil, 7, 5, false, true, "The producer has no state, and this batch begins with 5", "Retention may have deleted the producer's earlier records and state. " + stopped},
 		{nil, 7, 5, true, false, "The producer has no state, this batch begins with 5, and r.TransactionV2 is set", "The first five records are still in flight, and the gap would go undetected."},
 	} {
-		err := checkSequence(producerBatch(t, 1, c.epoch, c.sequence, false), c.known, AppendRules{TransactionV2: c.v2})
+		err := checkSequence(producerBatch(t, 1, c.epoch, c.sequence, false), c.known, AppendOptions{TransactionV2: c.v2})
 		switch {
 		case c.good && err != nil:
 			t.Fatalf("%s. The batch is valid but was rejected: %v.\n%s", c.scenario, err, c.cost)

@@ -101,7 +101,7 @@ func (l *Log) checkOnline() error {
 }
 
 // CheckOnline returns an ErrStorage if the log is closed or corrupt or its directory is offline.
-func (l *Log) Usable() error { return l.checkOnline() }
+func (l *Log) CheckOnline() error { return l.checkOnline() }
 
 // handleIOError takes the log directory offline, or only this log for a content error, and returns
 // an ErrStorage. A missing file in a concurrently deleted log does not count as a failure.
@@ -148,7 +148,7 @@ func (l *Log) SetConfig(c Config) {
 func (l *Log) Config() Config { return *l.config.Load() }
 
 // CopyConfigFrom applies the current configuration of another log.
-func (l *Log) ShareConfig(other *Log) { l.config.Store(other.config.Load()) }
+func (l *Log) CopyConfigFrom(other *Log) { l.config.Store(other.config.Load()) }
 
 // LogStartOffset returns the first readable offset.
 func (l *Log) LogStartOffset() int64 { return l.logStart.Load() }

@@ -17,7 +17,7 @@ import (
 func TestAdvancingClockDoesNotAgeLaterRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
-		clk := clock.NewMovable()
+		clk := clock.NewOffsetClock()
 		s, err := testStore(t, vfs.NewMem(), Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{

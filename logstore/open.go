@@ -67,7 +67,7 @@ func newLog(tp TopicPartition, dir string, disk *logDir, fs vfs.FS, files *fileC
 }
 
 // toClockTime converts a record timestamp to the log's clock, which tests may have advanced.
-func (l *Log) toClockTime(ms int64) int64 { return clock.Shown(l.clock, ms) }
+func (l *Log) toClockTime(ms int64) int64 { return clock.FromSystemTime(l.clock, ms) }
 
 var errClosed = errors.New("the log is closed")
 

@@ -15,7 +15,7 @@ import (
 
 // CheckProducers validates batches against the producer state without appending them. The result is
 // valid until the next append, so the caller must be the log's only writer.
-func (l *Log) CheckProducers(opts AppendRules, batches []byte) error {
+func (l *Log) CheckProducers(opts AppendOptions, batches []byte) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	_, _, err := l.checkProducers(batches, opts)
@@ -42,7 +42,7 @@ func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ong
 
 // checkProducers validates batches against the producer state. A duplicate is reported without an
 // error.
-func (l *Log) checkProducers(batches []byte, opts AppendRules) (dup batchMetadata, duplicate bool, err error) {
+func (l *Log) checkProducers(batches []byte, opts AppendOptions) (dup batchMetadata, duplicate bool, err error) {
 	if opts.Origin == OriginReplication || opts.Origin == OriginRaft {
 		return dup, false, nil
 	}

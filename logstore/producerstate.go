@@ -104,7 +104,7 @@ func newProducerState(expiration time.Duration) *producerState {
 }
 
 // AppendOptions specifies the origin of an append and how its producer state is validated.
-type AppendRules struct {
+type AppendOptions struct {
 	Origin Origin
 	// TransactionV2 is set if the producer adds partitions implicitly (Produce v12+). Without
 	// existing state, its first sequence number must be 0.
@@ -144,7 +144,7 @@ func (s *producerState) findDuplicate(b protocol.Batch) (batchMetadata, bool) {
 // ErrProducerEpoch, ErrOutOfOrderSeq, ErrTxnState or ErrCoordinatorEpoch, or
 // protocol.ErrInvalidRecord for a malformed marker. The base offset is used only in error messages.
 // Replication and raft appends always pass.
-func (s *producerState) validateBatch(b protocol.Batch, r AppendRules) error {
+func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 	if !b.HasProducerID() || r.Origin == OriginReplication || r.Origin == OriginRaft {
 		return nil
 	}
@@ -190,7 +190,7 @@ func epochError(b protocol.Batch, currentEpoch int16) error {
 		ErrProducerEpoch, b.ProducerID(), b.BaseOffset(), b.ProducerEpoch(), currentEpoch)
 }
 
-func checkSequence(b protocol.Batch, p *producerEntry, r AppendRules) error {
+func checkSequence(b protocol.Batch, p *producerEntry, r AppendOptions) error {
 	first := b.BaseSequence()
 	switch {
 	case p == nil || p.Epoch == protocol.NoProducerEpoch:
@@ -213,8 +213,8 @@ func checkSequence(b protocol.Batch, p *producerEntry, r AppendRules) error {
 		ErrOutOfOrderSeq, b.ProducerID(), b.BaseOffset(), first, last)
 }
 
-func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r AppendRules) error {
-	m, ok, err := protocol.MarkerOf(b)
+func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r AppendOptions) error {
+	m, ok, err := protocol.ParseMarker(b)
 	if err != nil || !ok || p == nil {
 		return err
 	}
@@ -278,7 +278,7 @@ func (s *producerState) getOrCreateEntry(id int64) *producerEntry {
 // applyMarker applies a transaction marker. It ignores markers emptied by compaction and other
 // control records.
 func (s *producerState) applyMarker(b protocol.Batch) *txnMetadata {
-	m, ok, err := protocol.MarkerOf(b)
+	m, ok, err := protocol.ParseMarker(b)
 	if err != nil || !ok {
 		return nil
 	}

@@ -90,7 +90,7 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 	} {
 		d.MaybeScanArgs(t, name, dest)
 	}
-	opts := AppendRules{TransactionV2: d.HasArg("tv2"), MarkerVersion: int8(version)}
+	opts := AppendOptions{TransactionV2: d.HasArg("tv2"), MarkerVersion: int8(version)}
 	opts.Origin = map[string]Origin{"client": OriginClient, "coordinator": OriginCoordinator, "replication": OriginReplication}[origin]
 	switch d.Cmd {
 	case "produce":
@@ -123,7 +123,7 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 	return p.formatState()
 }
 
-func (p *producerScript) append(b protocol.Batch, opts AppendRules) string {
+func (p *producerScript) append(b protocol.Batch, opts AppendOptions) string {
 	if old, ok := p.s.findDuplicate(b); ok && opts.Origin == OriginClient {
 		return fmt.Sprintf("duplicate of %d-%d\n", old.FirstOffset(), old.LastOffset)
 	}
@@ -188,7 +188,7 @@ func TestReplicatedBatchesSkipProducerValidation(t *testing.T) {
 	for _, b := range []protocol.Batch{
 		producerBatch(t, 1, 5, 10, true), producerBatch(t, 1, 4, 3, false), protocol.AppendMarker(nil, 1, 0, protocol.Marker{CoordinatorEpoch: -5}, 0),
 	} {
-		require.NoError(t, s.validateBatch(b, AppendRules{Origin: OriginReplication}))
+		require.NoError(t, s.validateBatch(b, AppendOptions{Origin: OriginReplication}))
 		s.apply(b)
 	}
 	require.Empty(t, s.open)

@@ -70,7 +70,7 @@ func parseMetaProperties(text string) (metaProperties, error) {
 
 // ReadDirIdentity returns the cluster.id, node.id and directory.id of a log directory, or
 // fs.ErrNotExist if it is not formatted.
-func Owner(fsys vfs.FS, dir string) (clusterID string, nodeID int32, directoryID UUID, err error) {
+func ReadDirIdentity(fsys vfs.FS, dir string) (clusterID string, nodeID int32, directoryID UUID, err error) {
 	m, err := readMetaProperties(fsys, dir)
 	return m.ClusterID, m.NodeID, m.DirectoryID, err
 }

@@ -23,15 +23,15 @@ type Slice struct {
 }
 
 var (
-	_ protocol.RecordSource = (*Slice)(nil)
-	_ protocol.ReadFailer   = (*Slice)(nil)
-	_ protocol.PieceReader  = (*Slice)(nil)
+	_ protocol.RecordSource      = (*Slice)(nil)
+	_ protocol.ReadErrorReporter = (*Slice)(nil)
+	_ protocol.ChunkReader       = (*Slice)(nil)
 )
 
 // ReadFailed takes the log directory offline if err is a disk failure. It ignores a short read,
 // which a concurrent truncation can cause, and errors from a directory that the log has since left.
 func (s *Slice) ReadFailed(err error) {
-	if vfs.DiskFailed(err) && s.file.dir == s.log.path() {
+	if vfs.IsDiskFailure(err) && s.file.dir == s.log.path() {
 		_ = s.log.handleIOError("reading", err)
 	}
 }
@@ -53,8 +53,8 @@ func (s *Slice) AppendTo(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// ReadPiece fills b with the bytes at pos, relative to the start of the slice.
-func (s *Slice) ReadPiece(b []byte, pos int) error {
+// ReadChunk fills b with the bytes at pos, relative to the start of the slice.
+func (s *Slice) ReadChunk(b []byte, pos int) error {
 	if s.f == nil {
 		copy(b, s.data[pos:pos+len(b)])
 		return nil
@@ -213,7 +213,7 @@ func (l *Log) handleReadError(err error) error {
 		return err
 	case isContentError(err):
 		return fmt.Errorf("%w: %s: %w", protocol.ErrCorrupt, l.tp, err)
-	case vfs.NoDescriptors(err):
+	case vfs.IsTooManyOpenFiles(err):
 		l.logger.Error("failed to read log: too many open files; raise the limit (ulimit -n)", "error", err)
 		return fmt.Errorf("%w: reading %s: %w", ErrStorage, l.tp, err)
 	}

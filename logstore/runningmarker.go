@@ -33,7 +33,7 @@ func (s *Store) readRunningMarker(d *logDir) (intact bool, epoch int64, err erro
 		return false, -1, err
 	}
 	bootMountID, epochLine, _ := strings.Cut(string(data), "\n")
-	if bootMountID == "" || bootMountID != s.opts.FS.Lifetime(path) {
+	if bootMountID == "" || bootMountID != s.opts.FS.BootMountID(path) {
 		return false, -1, s.opts.FS.Remove(path)
 	}
 	if epoch, err = strconv.ParseInt(epochLine, 10, 64); err != nil {
@@ -45,7 +45,7 @@ func (s *Store) readRunningMarker(d *logDir) (intact bool, epoch int64, err erro
 
 // SetBrokerEpoch records the broker epoch after each registration. The marker files are updated in
 // the background so that a stalled disk cannot block heartbeats.
-func (s *Store) Registered(brokerEpoch int64) {
+func (s *Store) SetBrokerEpoch(brokerEpoch int64) {
 	s.brokerEpoch.Store(brokerEpoch)
 	s.brokerEpochDirty.Store(true)
 	s.scheduler.wake()
@@ -70,7 +70,7 @@ func (s *Store) writeRunningMarker(d *logDir) {
 	}
 	path := filepath.Join(d.path, runningMarkerFile)
 	err := writeInPlace(s.opts.FS, path, nil, false)
-	if bootMountID := s.opts.FS.Lifetime(path); err == nil && bootMountID != "" {
+	if bootMountID := s.opts.FS.BootMountID(path); err == nil && bootMountID != "" {
 		err = writeInPlace(s.opts.FS, path, fmt.Appendf(nil, "%s\n%d", bootMountID, s.brokerEpoch.Load()), false)
 	}
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 
 // RunOnce is the interval of a task that runs only once after startup, like an interval of 0 in
 // Kafka's scheduler.
-const Never time.Duration = -1
+const RunOnce time.Duration = -1
 
 // flushCheckInterval is how often logs are checked against flush.ms.
 const flushCheckInterval = 5 * time.Second
@@ -98,7 +98,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 	for i := range list {
 		t := &list[i]
 		t.due = now.Add(t.interval)
-		if t.interval == Never {
+		if t.interval == RunOnce {
 			t.due = now.Add(o.InitialTaskDelay)
 		}
 	}
@@ -129,7 +129,7 @@ func (b *scheduler) run() {
 }
 
 // RunDueTasks runs the background tasks that are due and returns the next due time.
-func (s *Store) Tend() (next time.Time) { return s.scheduler.runDueTasks() }
+func (s *Store) RunDueTasks() (next time.Time) { return s.scheduler.runDueTasks() }
 
 func (b *scheduler) runDueTasks() (next time.Time) {
 	if b.store.brokerEpochDirty.Swap(false) {
@@ -153,7 +153,7 @@ func (t *periodicTask) runIfDue(now time.Time) time.Time {
 	}
 	t.fn(now)
 	t.due = now.Add(t.interval)
-	if t.interval == Never {
+	if t.interval == RunOnce {
 		t.due = time.Time{}
 	}
 	return t.due

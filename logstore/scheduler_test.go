@@ -62,7 +62,7 @@ func TestEachCheckpointHasItsOwnInterval(t *testing.T) {
 func TestCheckpointWithIntervalZeroIsWrittenOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
-		s, err := testStore(t, mem, Options{HighWatermarkInterval: Never, RecoveryPointInterval: Never, LogStartInterval: Never})
+		s, err := testStore(t, mem, Options{HighWatermarkInterval: RunOnce, RecoveryPointInterval: RunOnce, LogStartInterval: RunOnce})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{RetentionMs: -1, RetentionBytes: -1})
 		require.NoError(t, err)

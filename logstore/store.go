@@ -46,9 +46,9 @@ type Options struct {
 	// Lazy defers loading each log until Log or LoadAll is called.
 	Lazy bool
 	// RequireAllDirs makes Open fail, before formatting anything, if any directory is unusable.
-	AllDirs bool
+	RequireAllDirs bool
 	// ManualScheduling disables the scheduler goroutine. The caller must call RunDueTasks.
-	Untended bool
+	ManualScheduling bool
 	// OnDirFailure is called once for each directory that went offline.
 	OnDirFailure func(dir string, cause error)
 	// Metadata verifies and formats the metadata log. It is nil if the node stores none.
@@ -62,7 +62,7 @@ type Options struct {
 type MetadataLog interface {
 	// Verify checks the metadata directory before anything is modified, and returns the IDs of the
 	// log directories registered for this node. An error makes Open fail.
-	Admit(dir string) ([]UUID, error)
+	Verify(dir string) ([]UUID, error)
 	// Format writes the bootstrap metadata of a new cluster unless it already exists. id is the
 	// directory ID.
 	Format(dir string, id UUID) error
@@ -157,7 +157,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		return nil, err
 	}
 	s.scheduler.tasks = s.scheduler.periodicTasks(o.Clock.Now())
-	if !o.Untended {
+	if !o.ManualScheduling {
 		s.scheduler.started = true
 		go s.scheduler.run()
 	}
@@ -240,10 +240,10 @@ func (s *Store) PreviousBrokerEpoch() int64 {
 
 // Log returns the partition's log, loading it if necessary. It returns nil if the log does not
 // exist or cannot be loaded because its directory is offline.
-func (s *Store) Log(tp TopicPartition) *Log { return s.LogOf(tp, s.opts.DefaultConfig) }
+func (s *Store) Log(tp TopicPartition) *Log { return s.LogWithConfig(tp, s.opts.DefaultConfig) }
 
 // LogWithConfig is like Log but uses the topic configuration c if the log has to be loaded.
-func (s *Store) LogOf(tp TopicPartition, c Config) *Log {
+func (s *Store) LogWithConfig(tp TopicPartition, c Config) *Log {
 	s.mu.RLock()
 	l, u := s.logs[tp], s.unloaded[tp]
 	s.mu.RUnlock()

@@ -408,7 +408,7 @@ func TestSeparateMetadataDirHasStableID(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, s.Dirs(), 1)
 		require.NotContains(t, []UUID{{}, s.Dirs()[0].ID}, s.MetadataDirID())
-		_, _, id, err := Owner(mem, "/m")
+		_, _, id, err := ReadDirIdentity(mem, "/m")
 		require.NoError(t, err)
 		require.Equal(t, id, s.MetadataDirID())
 		if before != (UUID{}) {

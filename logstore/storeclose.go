@@ -60,7 +60,7 @@ const syncFSThreshold = 64
 // closeLogs closes all logs and returns an error for each directory where closing failed.
 func (s *Store) closeLogs() map[*logDir]error {
 	byDir := map[*logDir][]*Log{}
-	for _, l := range append(s.Logs(), s.Copies()...) {
+	for _, l := range append(s.Logs(), s.FutureLogs()...) {
 		byDir[l.logDir()] = append(byDir[l.logDir()], l)
 	}
 	failed := map[*logDir]error{}

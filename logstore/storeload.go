@@ -162,7 +162,7 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 // Delete renames the log's directory immediately, so that the partition can be recreated, and
 // deletes the files in the background.
 func (s *Store) Delete(tp TopicPartition) error {
-	s.Forget(tp)
+	s.ClearMissing(tp)
 	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
 	removed, err := s.removeAndRename(tp, deleteDirSuffix)
 	if err == nil && removed.logDir != nil {

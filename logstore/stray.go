@@ -94,7 +94,7 @@ func (s *Store) logSizeOnDisk(dir string) (size int64, err error) {
 
 // RestoreStray restores a stray log with the given topic ID if the partition's current log is
 // missing or empty.
-func (s *Store) TakeBack(tp TopicPartition, topicID UUID) error {
+func (s *Store) RestoreStray(tp TopicPartition, topicID UUID) error {
 	s.mu.RLock()
 	strays := s.strays[tp]
 	s.mu.RUnlock()
@@ -189,14 +189,14 @@ func (s *Store) detectMissingLogs() {
 }
 
 // MissingLogs returns the partitions that are checkpointed but have no log on disk.
-func (s *Store) Missing() []TopicPartition {
+func (s *Store) MissingLogs() []TopicPartition {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.Collect(maps.Keys(s.missing))
 }
 
 // MissingLogPath returns the expected path of a missing log, or "" if the log is not missing.
-func (s *Store) MissingFrom(tp TopicPartition) string {
+func (s *Store) MissingLogPath(tp TopicPartition) string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if d := s.missing[tp]; d != nil {
@@ -206,14 +206,14 @@ func (s *Store) MissingFrom(tp TopicPartition) string {
 }
 
 // ClearMissing stops tracking a missing log, for example because its partition was deleted.
-func (s *Store) Forget(tp TopicPartition) {
+func (s *Store) ClearMissing(tp TopicPartition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.missing, tp)
 }
 
 // PartitionDirID returns the directory ID of a partition's log without loading it.
-func (s *Store) DirOf(tp TopicPartition) (id UUID, found bool) {
+func (s *Store) PartitionDirID(tp TopicPartition) (id UUID, found bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if l := s.logs[tp]; l != nil {

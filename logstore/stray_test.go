@@ -22,7 +22,7 @@ func TestCompactedLogOpensWithoutCleanerCheckpoint(t *testing.T) {
 			require.NoError(t, w.s.Close(1))
 			w.openStore(w.fs)
 			require.Nil(t, w.l)
-			require.NoError(t, w.s.TakeBack(compactTP, UUID{1}))
+			require.NoError(t, w.s.RestoreStray(compactTP, UUID{1}))
 		},
 		"file removed": func(w *compactionHarness) {
 			w.fs = w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
@@ -79,7 +79,7 @@ func TestRestoreStrayPreservesLogStartOffset(t *testing.T) {
 	s := open("/old", "/new")
 	require.Equal(t, UUID{1}, s.Log(crashTP).TopicID())
 	require.NoError(t, s.MarkStray(crashTP))
-	require.NoError(t, s.TakeBack(crashTP, UUID{2}))
+	require.NoError(t, s.RestoreStray(crashTP, UUID{2}))
 	require.Equal(t, UUID{2}, s.Log(crashTP).TopicID())
 	require.EqualValues(t, 7, s.Log(crashTP).LogStartOffset())
 	require.NoError(t, s.Close(1))
@@ -148,7 +148,7 @@ func TestLogDeletionIsDurableBeforeRecreationInOtherDir(t *testing.T) {
 	require.NoError(t, err)
 	for i, dir := range []string{"/old", "/new"} {
 		require.NoError(t, s.Delete(crashTP))
-		s.Want(crashTP, dir)
+		s.SetPreferredDir(crashTP, dir)
 		l, err := s.Create(crashTP, UUID{byte(1 + i)}, Config{FileDeleteDelay: time.Hour})
 		require.NoError(t, err)
 		_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
@@ -190,7 +190,7 @@ func TestRestoreStrayClearsStaleCheckpoints(t *testing.T) {
 	s, err := testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
-	require.NoError(t, s.TakeBack(crashTP, UUID{1}))
+	require.NoError(t, s.RestoreStray(crashTP, UUID{1}))
 	after := mem.CrashClone(vfs.CrashOptions{})
 	require.NoError(t, s.Close(1))
 
@@ -215,14 +215,14 @@ func TestRestoreStrayFailsIfLogIsUnreadable(t *testing.T) {
 	})
 	s, err := testStore(t, faultyFS, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
-	require.NoError(t, s.TakeBack(crashTP, UUID{2}), "stray logs are ignored if the current log has records")
+	require.NoError(t, s.RestoreStray(crashTP, UUID{2}), "stray logs are ignored if the current log has records")
 	require.NoError(t, s.Close(1))
 
 	s, err = testStore(t, faultyFS, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
 	for range 2 {
-		require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), syscall.EIO)
+		require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), syscall.EIO)
 	}
 	require.NoError(t, s.Close(1))
 }
@@ -232,8 +232,8 @@ func TestRestoreStrayFailsIfDirIsOffline(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
 	s.dirByPath("/d").markOffline(syscall.EIO)
-	require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
-	require.NoError(t, s.TakeBack(crashTP, UUID{3}), "no stray log has this topic ID")
+	require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)
+	require.NoError(t, s.RestoreStray(crashTP, UUID{3}), "no stray log has this topic ID")
 	_ = s.Close(1)
 }
 
@@ -248,9 +248,9 @@ func TestRestoreStrayFailsIfDiskIsUnmounted(t *testing.T) {
 		require.NoError(t, mem.RemoveAll(s.strays[crashTP][0].path))
 		if failed {
 			s.dirByPath("/d").markOffline(fs.ErrNotExist)
-			require.ErrorIs(t, s.TakeBack(crashTP, UUID{1}), ErrStorage)
+			require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)
 		} else {
-			require.NoError(t, s.TakeBack(crashTP, UUID{1}))
+			require.NoError(t, s.RestoreStray(crashTP, UUID{1}))
 		}
 		_ = s.Close(1)
 	}
@@ -267,7 +267,7 @@ func TestRestoreStrayDisablesFastRecovery(t *testing.T) {
 	}
 	require.NoError(t, s.MarkStray(crashTP))
 	require.True(t, trusted())
-	require.NoError(t, s.TakeBack(crashTP, UUID{1}))
+	require.NoError(t, s.RestoreStray(crashTP, UUID{1}))
 	require.False(t, trusted())
 	require.NoError(t, s.Close(1))
 }

@@ -23,13 +23,13 @@ func noOffset() TimestampedOffset {
 
 // lookupLimits bounds the decompression done by a timestamp lookup.
 type lookupLimits struct {
-	maxRecordBytes int32                   // max.decompressed.message.bytes
-	budget         *protocol.Decompression // Decompression budget of the request. May be nil.
-	exhausted      bool                    // The budget was exhausted before this lookup started.
+	maxRecordBytes int32                         // max.decompressed.message.bytes
+	budget         *protocol.DecompressionBudget // Decompression budget of the request. May be nil.
+	exhausted      bool                          // The budget was exhausted before this lookup started.
 }
 
-func (l *Log) newLookupLimits(budget *protocol.Decompression) lookupLimits {
-	return lookupLimits{l.config.Load().MaxDecompressedMessageBytes, budget, budget.Over()}
+func (l *Log) newLookupLimits(budget *protocol.DecompressionBudget) lookupLimits {
+	return lookupLimits{l.config.Load().MaxDecompressedMessageBytes, budget, budget.Exhausted()}
 }
 
 // cachedLookup caches a result of findRecordInBatch. When a client retries after ErrLookupLimit,
@@ -43,7 +43,7 @@ type cachedLookup struct {
 // OffsetForTimestamp returns the first record with timestamp >= ts between the log start offset and
 // upTo. It returns ErrLookupLimit if the request's decompression budget, which may be nil, is
 // exhausted.
-func (l *Log) OffsetForTimestamp(ts, upTo int64, budget *protocol.Decompression) (TimestampedOffset, error) {
+func (l *Log) OffsetForTimestamp(ts, upTo int64, budget *protocol.DecompressionBudget) (TimestampedOffset, error) {
 	limits := l.newLookupLimits(budget)
 	for {
 		found, err := l.lookupTimestamp(ts, upTo, limits)
@@ -153,7 +153,7 @@ func eachRecord(f vfs.File, h *batchHeader, limits lookupLimits, fn func(r Times
 	if limits.exhausted && b.Codec() != protocol.CodecNone {
 		return ErrLookupLimit
 	}
-	it := b.SkimWithin(limits.maxRecordBytes, limits.budget)
+	it := b.IterateSkippingPayloads(limits.maxRecordBytes, limits.budget)
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
@@ -175,7 +175,7 @@ func eachRecord(f vfs.File, h *batchHeader, limits lookupLimits, fn func(r Times
 
 // MaxTimestamp returns the first record with the largest timestamp. See OffsetForTimestamp for
 // budget.
-func (l *Log) MaxTimestamp(budget *protocol.Decompression) (TimestampedOffset, error) {
+func (l *Log) MaxTimestamp(budget *protocol.DecompressionBudget) (TimestampedOffset, error) {
 	limits := l.newLookupLimits(budget)
 	for {
 		found, err := l.lookupMaxTimestamp(limits)

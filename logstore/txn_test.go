@@ -170,27 +170,27 @@ func TestAppendRejectedIfTxnEndsAfterVerification(t *testing.T) {
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
 	require.NoError(t, err)
-	verify := func() AppendRules {
+	verify := func() AppendOptions {
 		since, _, err := l.VerificationPoint(7, 0)
 		require.NoError(t, err)
-		return AppendRules{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
+		return AppendOptions{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
 	}
 	first := verify()
 	late := first
-	_, err = l.AppendBy(first, txnBatch(t, 7, 0), 0, -1)
+	_, err = l.AppendWithOptions(first, txnBatch(t, 7, 0), 0, -1)
 	require.NoError(t, err)
 	_, ongoing, err := l.VerificationPoint(7, 0)
 	require.NoError(t, err)
 	require.True(t, ongoing)
-	_, err = l.AppendBy(late, txnBatch(t, 7, 1), 0, -1)
+	_, err = l.AppendWithOptions(late, txnBatch(t, 7, 1), 0, -1)
 	require.NoError(t, err, "the transaction is still open")
 	_, err = l.Append(protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 1000), 0, OriginCoordinator, -1)
 	require.NoError(t, err)
-	_, err = l.AppendBy(late, txnBatch(t, 7, 2), 0, -1)
+	_, err = l.AppendWithOptions(late, txnBatch(t, 7, 2), 0, -1)
 	require.ErrorIs(t, err, ErrTxnState)
 	require.ErrorIs(t, l.CheckProducers(late, txnBatch(t, 7, 2)), ErrTxnState)
 	require.EqualValues(t, 3, l.LogEndOffset())
-	_, err = l.AppendBy(verify(), txnBatch(t, 7, 2), 0, -1)
+	_, err = l.AppendWithOptions(verify(), txnBatch(t, 7, 2), 0, -1)
 	require.NoError(t, err)
 	_, _, err = l.VerificationPoint(7, -1)
 	require.ErrorIs(t, err, ErrProducerEpoch)
@@ -214,7 +214,7 @@ func TestReplicatedMarkerInvalidatesTxnVerification(t *testing.T) {
 	marker.SetBaseOffset(1)
 	_, err = l.Append(marker, 1, OriginReplication, -1)
 	require.NoError(t, err)
-	late := AppendRules{Origin: OriginCoordinator, Verification: Verification{Needed: true, Since: since}}
+	late := AppendOptions{Origin: OriginCoordinator, Verification: Verification{Needed: true, Since: since}}
 	require.ErrorIs(t, l.CheckProducers(late, txnBatch(t, 7, 1)), ErrTxnState)
 }
 
@@ -229,8 +229,8 @@ func TestMarkerAtVerificationPointInvalidatesVerification(t *testing.T) {
 	require.NoError(t, err)
 	_, err = l.Append(protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 1000), 0, OriginCoordinator, -1)
 	require.NoError(t, err)
-	late := AppendRules{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
-	_, err = l.AppendBy(late, txnBatch(t, 7, 1), 0, -1)
+	late := AppendOptions{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
+	_, err = l.AppendWithOptions(late, txnBatch(t, 7, 1), 0, -1)
 	require.ErrorIs(t, err, ErrTxnState, "the marker must invalidate the earlier verification")
 }
 
@@ -239,18 +239,18 @@ func TestTransactionV2RequiresInitialSequenceZero(t *testing.T) {
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1 << 20})
 	require.NoError(t, err)
-	opts := AppendRules{Origin: OriginClient, TransactionV2: true}
-	_, err = l.AppendBy(opts, txnBatch(t, 7, 1), 0, -1)
+	opts := AppendOptions{Origin: OriginClient, TransactionV2: true}
+	_, err = l.AppendWithOptions(opts, txnBatch(t, 7, 1), 0, -1)
 	require.ErrorIs(t, err, ErrOutOfOrderSeq)
-	_, err = l.AppendBy(opts, txnBatch(t, 7, 0), 0, -1)
+	_, err = l.AppendWithOptions(opts, txnBatch(t, 7, 0), 0, -1)
 	require.NoError(t, err)
 	marker := protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: true}, 1000)
-	_, err = l.AppendBy(AppendRules{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
+	_, err = l.AppendWithOptions(AppendOptions{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
 	require.ErrorIs(t, err, ErrProducerEpoch, "a version 2 marker must have a higher epoch than the data")
 	marker = protocol.AppendMarker(nil, 7, 1, protocol.Marker{Commit: true}, 1000)
-	_, err = l.AppendBy(AppendRules{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
+	_, err = l.AppendWithOptions(AppendOptions{Origin: OriginCoordinator, MarkerVersion: 2}, marker, 0, -1)
 	require.NoError(t, err)
-	_, err = l.AppendBy(opts, txnBatch(t, 7, 1), 0, -1)
+	_, err = l.AppendWithOptions(opts, txnBatch(t, 7, 1), 0, -1)
 	require.ErrorIs(t, err, ErrProducerEpoch)
 }
 
@@ -306,7 +306,7 @@ func TestReadCommittedListsAbortedTxnsUpToNextIndexEntry(t *testing.T) {
 		}
 		info, err := l.Append(b, 0, OriginCoordinator, -1)
 		require.NoError(t, err)
-		switch marker, _, _ := protocol.MarkerOf(b); {
+		switch marker, _, _ := protocol.ParseMarker(b); {
 		case !ends && !isOpen:
 			open[producer] = info.LastOffset
 			next[producer]++

@@ -45,7 +45,7 @@ func (s *Store) verifyAndFormatDirs() error {
 		return err
 	}
 	if s.opts.Metadata != nil {
-		known, err := s.opts.Metadata.Admit(s.opts.MetadataDir)
+		known, err := s.opts.Metadata.Verify(s.opts.MetadataDir)
 		if err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (s *Store) partialFormatError() (err error) {
 
 // checkRequiredDirs returns the errors of all offline directories if Options.RequireAllDirs is set.
 func (s *Store) checkRequiredDirs() (err error) {
-	if !s.opts.AllDirs {
+	if !s.opts.RequireAllDirs {
 		return nil
 	}
 	for _, d := range s.dirs {
@@ -329,7 +329,7 @@ func (s *Store) checkMissingDirs(known []UUID) error {
 // directories of the broker's previous registration, while one of those is missing. Such logs may
 // be stale: while their disk was unmounted, newer records may have been written to a directory at
 // its mount point. An operator overrides the check by removing directory.id from meta.properties.
-func (s *Store) Stale(known []UUID) error {
+func (s *Store) CheckStaleDirs(known []UUID) error {
 	stale, unreadable := (*logDir)(nil), 0
 	missing := slices.Clone(known)
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {

@@ -19,7 +19,7 @@ func TestPartialFormatErrorListsDirsToClean(t *testing.T) {
 	require.NoError(t, WriteAtomic(mem, "/shared/notes", []byte("unrelated file")))
 
 	failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, "/b/"+metaPropertiesFile, 1, true, errInjected))
-	_, err = testStore(t, failing, Options{Dirs: []string{"/old", "/a", "/shared", "/b"}, AllDirs: true})
+	_, err = testStore(t, failing, Options{Dirs: []string{"/old", "/a", "/shared", "/b"}, RequireAllDirs: true})
 	require.ErrorIs(t, err, errInjected)
 	require.ErrorContains(t, err, "before retrying, empty /a, /b (empty before this attempt)")
 	require.ErrorContains(t, err, "before retrying, remove /shared/meta.properties")
@@ -29,8 +29,8 @@ func TestPartialFormatErrorListsDirsToClean(t *testing.T) {
 // noopMetadataLog is a MetadataLog that accepts every directory.
 type noopMetadataLog struct{}
 
-func (noopMetadataLog) Admit(string) ([]UUID, error) { return nil, nil }
-func (noopMetadataLog) Format(string, UUID) error    { return nil }
+func (noopMetadataLog) Verify(string) ([]UUID, error) { return nil, nil }
+func (noopMetadataLog) Format(string, UUID) error     { return nil }
 
 // The new metadata log refers to a voter directory ID that a retry would not reuse.
 func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {
@@ -39,7 +39,7 @@ func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {
 		require.NoError(t, mem.MkdirAll("/shared", 0o755))
 		require.NoError(t, WriteAtomic(mem, "/shared/notes", []byte("unrelated file")))
 		failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, fails+"/"+metaPropertiesFile, 1, true, errors.New("broken")))
-		_, err := testStore(t, failing, Options{Dirs: []string{"/shared", "/b"}, MetadataDir: "/shared", Metadata: noopMetadataLog{}, AllDirs: true})
+		_, err := testStore(t, failing, Options{Dirs: []string{"/shared", "/b"}, MetadataDir: "/shared", Metadata: noopMetadataLog{}, RequireAllDirs: true})
 		require.ErrorContains(t, err, "before retrying, remove /shared/__cluster_metadata-0, which this attempt created", fails)
 	}
 }

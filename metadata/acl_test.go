@@ -19,7 +19,7 @@ func TestDeltaTracksAddedAndDeletedACLs(t *testing.T) {
 	a, b := newTestACL(1, PatternLiteral, "a"), newTestACL(2, PatternLiteral, "b")
 	one, delta := mustApply(t, Empty("c"), 1, a, b)
 	require.Equal(t, map[UUID]*AccessControlEntryRecord{a.ID: a, b.ID: b}, delta.ACLs)
-	require.Equal(t, delta.ACLs, Everything(one).ACLs)
+	require.Equal(t, delta.ACLs, FullDelta(one).ACLs)
 
 	c := newTestACL(3, PatternLiteral, "c")
 	two, delta := mustApply(t, one, 4, &RemoveAccessControlEntryRecord{ID: a.ID}, c, &RemoveAccessControlEntryRecord{ID: c.ID})
@@ -27,9 +27,9 @@ func TestDeltaTracksAddedAndDeletedACLs(t *testing.T) {
 	require.Equal(t, map[UUID]*AccessControlEntryRecord{a.ID: a}, delta.DeletedACLs)
 	require.Equal(t, []*AccessControlEntryRecord{b}, slices.Collect(two.ACLs()))
 
-	back := Between(two, one)
+	back := Diff(two, one)
 	require.Equal(t, []UUID{a.ID}, slices.Collect(maps.Keys(back.ACLs)))
-	require.Equal(t, []UUID{a.ID}, slices.Collect(maps.Keys(Between(one, two).DeletedACLs)))
+	require.Equal(t, []UUID{a.ID}, slices.Collect(maps.Keys(Diff(one, two).DeletedACLs)))
 }
 
 func TestACLFilterMatchesLikeKafka(t *testing.T) {

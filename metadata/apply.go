@@ -172,13 +172,13 @@ func (b *imageBuilder) changePartition(r *PartitionChangeRecord) error {
 	if r.PartitionID < 0 || int(r.PartitionID) >= len(t.Partitions) {
 		return fmt.Errorf("invalid partition %d of topic %s (partition count %d)", r.PartitionID, t.Name, len(t.Partitions))
 	}
-	t.Partitions[r.PartitionID] = t.Partitions[r.PartitionID].Changed(r)
+	t.Partitions[r.PartitionID] = t.Partitions[r.PartitionID].WithChange(r)
 	return nil
 }
 
 // WithChange returns the partition with r applied. Every change bumps the partition epoch. Setting
 // a leader, even the same one, also bumps the leader epoch.
-func (p Partition) Changed(r *PartitionChangeRecord) Partition {
+func (p Partition) WithChange(r *PartitionChangeRecord) Partition {
 	p.PartitionEpoch++
 	if r.Leader != nil {
 		p.Leader = *r.Leader

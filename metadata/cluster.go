@@ -42,7 +42,7 @@ type Partition struct {
 }
 
 // ReplicaDirectory returns the directory ID of the broker's replica, or UnassignedDirectory.
-func (p *Partition) DirectoryOf(broker int32) UUID {
+func (p *Partition) ReplicaDirectory(broker int32) UUID {
 	if i := slices.Index(p.Replicas, broker); i >= 0 && i < len(p.Directories) {
 		return p.Directories[i]
 	}

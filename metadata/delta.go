@@ -28,7 +28,7 @@ func newDelta() *Delta {
 }
 
 // FullDelta returns the delta from the empty image to i.
-func Everything(i *Image) *Delta {
+func FullDelta(i *Image) *Delta {
 	d := newDelta()
 	for t := range i.Topics() {
 		d.Topics[t.ID] = t
@@ -57,7 +57,7 @@ type Position struct {
 // Replayer builds images from metadata batches in log order. Records between a
 // BeginTransactionRecord and an EndTransactionRecord are applied atomically, even across batches.
 // An AbortTransactionRecord discards them.
-type Replay struct {
+type Replayer struct {
 	image    *Image
 	pending  []Record // Records buffered while a transaction is open.
 	txnStart int      // Index in pending of the transaction's first record.
@@ -65,18 +65,18 @@ type Replay struct {
 }
 
 // NewReplayer returns a Replayer that starts from the given image.
-func NewReplay(from *Image) *Replay { return &Replay{image: from} }
+func NewReplayer(from *Image) *Replayer { return &Replayer{image: from} }
 
 // Image returns the latest image, which excludes any open transaction.
-func (r *Replay) Image() *Image { return r.image }
+func (r *Replayer) Image() *Image { return r.image }
 
 // InTransaction reports whether a metadata transaction is open, in which case the image lags the
 // log.
-func (r *Replay) Open() bool { return r.inTxn }
+func (r *Replayer) InTransaction() bool { return r.inTxn }
 
 // ApplyBatch applies one batch. While a transaction is open it returns the previous image and a nil
 // delta. On error the Replayer is unchanged.
-func (r *Replay) Batch(records []Record, pos Position) (*Image, *Delta, error) {
+func (r *Replayer) ApplyBatch(records []Record, pos Position) (*Image, *Delta, error) {
 	next, err := r.bufferRecords(records)
 	if err != nil {
 		return nil, nil, fmt.Errorf("batch that ends at offset %d: %w", pos.Offset, err)
@@ -89,15 +89,15 @@ func (r *Replay) Batch(records []Record, pos Position) (*Image, *Delta, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	*r = Replay{image: image}
+	*r = Replayer{image: image}
 	return image, delta, nil
 }
 
 // bufferRecords returns a copy of the Replayer with records buffered and transaction boundaries
 // processed.
-func (r *Replay) bufferRecords(records []Record) (Replay, error) {
+func (r *Replayer) bufferRecords(records []Record) (Replayer, error) {
 	if !r.inTxn && !slices.ContainsFunc(records, isTransactionRecord) {
-		return Replay{image: r.image, pending: records}, nil
+		return Replayer{image: r.image, pending: records}, nil
 	}
 	next := *r
 	next.pending = slices.Clone(r.pending)

@@ -57,7 +57,7 @@ func TestApplyDoesNotModifyPreviousImage(t *testing.T) {
 	require.Contains(t, delta.Configs, Resource{ResourceTopic, "a.b"})
 	require.Contains(t, delta.Brokers, int32(1))
 	require.True(t, delta.Features)
-	name, found := two.Collision("a_b")
+	name, found := two.CollidingTopic("a_b")
 	require.True(t, found)
 	require.Equal(t, "a.b", name)
 
@@ -65,7 +65,7 @@ func TestApplyDoesNotModifyPreviousImage(t *testing.T) {
 	require.Nil(t, three.Configs(Resource{ResourceTopic, "a.b"}))
 	require.Same(t, two.TopicByID(topicID(1)), deletion.DeletedTopics[topicID(1)])
 	require.Contains(t, deletion.Configs, Resource{ResourceTopic, "a.b"})
-	_, found = three.Collision("a_b")
+	_, found = three.CollidingTopic("a_b")
 	require.False(t, found)
 	require.Equal(t, int64(6), three.Offset)
 }
@@ -106,33 +106,33 @@ func TestApplyRejectsRecordsInconsistentWithImage(t *testing.T) {
 }
 
 func TestMetadataTransactionAppliesAtomically(t *testing.T) {
-	r := NewReplay(Empty("c"))
-	image, delta, err := r.Batch([]Record{&NoOpRecord{}, &BeginTransactionRecord{}, newTopic(1, "a")[0]}, positionAt(2))
+	r := NewReplayer(Empty("c"))
+	image, delta, err := r.ApplyBatch([]Record{&NoOpRecord{}, &BeginTransactionRecord{}, newTopic(1, "a")[0]}, positionAt(2))
 	require.NoError(t, err)
 	require.Nil(t, delta)
 	require.Equal(t, int64(-1), image.Offset, "the image must not advance during a transaction")
-	require.True(t, r.Open())
+	require.True(t, r.InTransaction())
 
-	_, _, err = r.Batch([]Record{&BeginTransactionRecord{}}, positionAt(3))
+	_, _, err = r.ApplyBatch([]Record{&BeginTransactionRecord{}}, positionAt(3))
 	require.Error(t, err, "nested transactions must be rejected")
 
-	image, delta, err = r.Batch([]Record{newTopic(1, "a")[2], &EndTransactionRecord{}, newTopic(2, "b")[0]}, positionAt(5))
+	image, delta, err = r.ApplyBatch([]Record{newTopic(1, "a")[2], &EndTransactionRecord{}, newTopic(2, "b")[0]}, positionAt(5))
 	require.NoError(t, err)
 	require.Len(t, delta.Topics, 2)
 	require.Equal(t, int64(5), image.Offset)
-	require.False(t, r.Open())
+	require.False(t, r.InTransaction())
 }
 
 func TestAbortedTransactionDropsOnlyItsRecords(t *testing.T) {
-	r := NewReplay(Empty("c"))
-	_, _, err := r.Batch([]Record{newTopic(1, "kept")[0], &BeginTransactionRecord{}, newTopic(2, "dropped")[0]}, positionAt(2))
+	r := NewReplayer(Empty("c"))
+	_, _, err := r.ApplyBatch([]Record{newTopic(1, "kept")[0], &BeginTransactionRecord{}, newTopic(2, "dropped")[0]}, positionAt(2))
 	require.NoError(t, err)
-	image, _, err := r.Batch([]Record{&AbortTransactionRecord{}, newTopic(3, "after")[0]}, positionAt(4))
+	image, _, err := r.ApplyBatch([]Record{&AbortTransactionRecord{}, newTopic(3, "after")[0]}, positionAt(4))
 	require.NoError(t, err)
 	require.NotNil(t, image.TopicByName("kept"))
 	require.NotNil(t, image.TopicByName("after"))
 	require.Nil(t, image.TopicByName("dropped"))
-	_, _, err = r.Batch([]Record{&EndTransactionRecord{}}, positionAt(5))
+	_, _, err = r.ApplyBatch([]Record{&EndTransactionRecord{}}, positionAt(5))
 	require.Error(t, err)
 }
 

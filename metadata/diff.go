@@ -8,7 +8,7 @@ import (
 
 // Diff returns the delta between two images. It is used when a node loads a snapshot instead of
 // replaying records.
-func Between(from, to *Image) *Delta {
+func Diff(from, to *Image) *Delta {
 	d := newDelta()
 	for t := range to.Topics() {
 		if old, ok := from.byID.get(t.ID); !ok || old != t && !samePartitionEpochs(old, t) {

@@ -31,7 +31,7 @@ func TestDiffMatchesDeltaFromApply(t *testing.T) {
 		&ClientQuotaRecord{Entity: []QuotaEntity{{EntityType: QuotaUser}}, QuotaKey: "producer_byte_rate", Value: 2},
 	}, Position{Offset: 20})
 	require.NoError(t, err)
-	require.Equal(t, want, Between(from, to))
-	require.Equal(t, newDelta(), Between(to, to))
-	require.Equal(t, Everything(to), Between(Empty("c"), to))
+	require.Equal(t, want, Diff(from, to))
+	require.Equal(t, newDelta(), Diff(to, to))
+	require.Equal(t, FullDelta(to), Diff(Empty("c"), to))
 }

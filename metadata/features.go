@@ -43,7 +43,7 @@ func (e *UnsupportedFeatureError) Error() string {
 
 // CheckControllerFeature is like CheckFeature but also requires a metadata.version at which the
 // controller can write records.
-func CheckWritten(name string, level int16) error {
+func CheckControllerFeature(name string, level int16) error {
 	if err := CheckFeature(name, level); err != nil || name != MetadataVersion || level >= MinWriteLevel {
 		return err
 	}

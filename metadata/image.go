@@ -56,7 +56,7 @@ func (i *Image) TopicByID(id UUID) *Topic {
 }
 
 // CollidingTopic returns an existing topic whose name differs from name only in '.' and '_'.
-func (i *Image) Collision(name string) (existing string, found bool) {
+func (i *Image) CollidingTopic(name string) (existing string, found bool) {
 	return i.byNormalizedName.get(normalizeTopicName(name))
 }
 
@@ -98,7 +98,7 @@ func (i *Image) Configs(r Resource) map[string]string {
 }
 
 // ConfigResources iterates over the resources that have dynamic configs, in unspecified order.
-func (i *Image) Configured() iter.Seq[Resource] {
+func (i *Image) ConfigResources() iter.Seq[Resource] {
 	return func(yield func(Resource) bool) {
 		for r := range i.configs.all() {
 			if !yield(r) {

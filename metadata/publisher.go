@@ -32,7 +32,7 @@ func (p *Publisher) Image() *Image { return p.current.Load() }
 func (p *Publisher) Subscribe(name string, s Subscriber) {
 	p.subscribers = append(p.subscribers, namedSubscriber{name, s})
 	image := p.Image()
-	s(image, Everything(image))
+	s(image, FullDelta(image))
 }
 
 // Publish stores the image and then calls the subscribers in order. A nil delta means that only the

@@ -17,7 +17,7 @@ func (i *Image) WithQuorum(records []ControlRecord) *Image {
 
 // QuorumRecords returns the control records that store KRaftVersion and Voters in a snapshot, or
 // nil for a static quorum.
-func (i *Image) Quorum() []ControlRecord {
+func (i *Image) QuorumRecords() []ControlRecord {
 	if i.KRaftVersion == 0 {
 		return nil
 	}
@@ -26,4 +26,4 @@ func (i *Image) Quorum() []ControlRecord {
 
 // ApplyControl applies a batch's control records. Call ApplyBatch with no records to advance the
 // image's offset.
-func (r *Replay) Control(records []ControlRecord) { r.image = r.image.WithQuorum(records) }
+func (r *Replayer) ApplyControl(records []ControlRecord) { r.image = r.image.WithQuorum(records) }

@@ -29,7 +29,7 @@ func TokenHMAC(secret, id string) []byte {
 }
 
 // TokenByHMAC returns the delegation token with the given HMAC, or nil. It scans all tokens.
-func (i *Image) TokenOf(secret string, mac []byte) *DelegationTokenRecord {
+func (i *Image) TokenByHMAC(secret string, mac []byte) *DelegationTokenRecord {
 	h := hmac.New(sha512.New, []byte(secret))
 	var sum [sha512.Size]byte
 	for token := range i.DelegationTokens() {

@@ -8,21 +8,21 @@ import (
 
 // APIError is the Kafka error code and message for a rejected request, or for one topic, resource
 // or member in it. It corresponds to Kafka's ApiError.
-type Refusal struct {
+type APIError struct {
 	Code *kerr.Error
 	Text string // Empty if the response has no error message.
 }
 
 // NewAPIError returns an APIError with a message formatted by fmt.Sprintf.
-func Refuse(code *kerr.Error, format string, args ...any) *Refusal {
-	return &Refusal{code, fmt.Sprintf(format, args...)}
+func NewAPIError(code *kerr.Error, format string, args ...any) *APIError {
+	return &APIError{code, fmt.Sprintf(format, args...)}
 }
 
 // Error returns the error code's name and the message.
-func (r *Refusal) Error() string { return r.Code.Message + ": " + r.Text }
+func (r *APIError) Error() string { return r.Code.Message + ": " + r.Text }
 
 // Message returns the value for a nullable error_message field: nil if Text is empty.
-func (r *Refusal) Message() *string {
+func (r *APIError) Message() *string {
 	if r.Text == "" {
 		return nil
 	}

@@ -98,12 +98,12 @@ func TestTxnMarkerEncodingMatchesKafka(t *testing.T) {
 	// Apache Kafka 4.4.0's encoding: length 16, attributes 0, zero deltas, 4-byte key, 6-byte
 	// value, no headers.
 	require.Equal(t, "20000000"+"08"+"00000001"+"0c"+"000000000009"+"00", hex.EncodeToString(b.Body()))
-	m, ok, err := MarkerOf(b)
+	m, ok, err := ParseMarker(b)
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.Equal(t, Marker{true, 9}, m)
 
-	abort, _, err := MarkerOf(AppendMarker(nil, 1, 0, Marker{CoordinatorEpoch: 2}, 0))
+	abort, _, err := ParseMarker(AppendMarker(nil, 1, 0, Marker{CoordinatorEpoch: 2}, 0))
 	require.NoError(t, err)
 	require.Equal(t, Marker{false, 2}, abort)
 }
@@ -115,7 +115,7 @@ func TestRaftControlBatchHasNoProducer(t *testing.T) {
 	require.Equal(t, NoProducerID, b.ProducerID())
 	require.Equal(t, int64(10), b.BaseOffset())
 	require.True(t, b.CheckCRC())
-	_, ok, err := MarkerOf(b)
+	_, ok, err := ParseMarker(b)
 	require.NoError(t, err)
 	require.False(t, ok, "a leader change is not a transaction marker")
 }

@@ -25,7 +25,7 @@ type Client struct {
 	// NegotiateVersions sends ApiVersions on each new connection and downgrades requests to the
 	// highest version that the peer supports. Replica fetchers do not need it, because they derive
 	// versions from the cluster metadata.
-	AskVersions bool
+	NegotiateVersions bool
 	// Timeout limits each request and each dial. The dial timeout doubles each time it expires, up
 	// to maxDialTimeout. With a Timeout, callers can reuse one context for all requests and avoid
 	// the cost of per-request deadlines. If zero, only the context applies.
@@ -118,7 +118,7 @@ func (c *Client) connect(ctx context.Context) error {
 		return err //nolint:wrapcheck // wrapped by Do
 	}
 	c.conn, c.versions = conn, nil
-	if !c.AskVersions {
+	if !c.NegotiateVersions {
 		return nil
 	}
 	return c.fetchAPIVersions(ctx)

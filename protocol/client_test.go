@@ -63,7 +63,7 @@ func apiVersionsResponse(highest int16) kmsg.Response {
 
 func TestClientNegotiatesHighestCommonVersion(t *testing.T) {
 	var seen []Header
-	c := &Client{ID: "7", AskVersions: true, Dial: fakePeerDialer(t, func(h Header, body []byte) kmsg.Response {
+	c := &Client{ID: "7", NegotiateVersions: true, Dial: fakePeerDialer(t, func(h Header, body []byte) kmsg.Response {
 		seen = append(seen, h)
 		if h.Key == 18 {
 			return apiVersionsResponse(1)
@@ -256,7 +256,7 @@ func TestClientRequestFailsIfCanceledDuringVersionNegotiation(t *testing.T) {
 		cancel()
 		return apiVersionsResponse(1)
 	})
-	c := &Client{AskVersions: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+	c := &Client{NegotiateVersions: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		return &delayedDeadlineConn{Conn: conn, responseRead: make(chan struct{})}, err
 	}}

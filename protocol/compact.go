@@ -20,7 +20,7 @@ const NoDeleteHorizon int64 = -1
 // maxRecordBytes is passed to IterateWithLimit. AppendRetained returns iterator errors, compressor
 // errors and ErrTooLarge.
 func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, maxRecordBytes int32, scratch []byte) (out, scratchOut []byte, err error) {
-	it := b.IterateWithin(maxRecordBytes)
+	it := b.IterateWithLimit(maxRecordBytes)
 	defer it.Close()
 	var (
 		r            Record

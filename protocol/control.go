@@ -32,7 +32,7 @@ type Marker struct {
 
 // ParseControlType decodes a control record's key, ignoring any extra bytes from newer versions. It
 // returns ErrInvalidRecord if the key is too short or its version is negative.
-func ControlTypeOf(key []byte) (ControlType, error) {
+func ParseControlType(key []byte) (ControlType, error) {
 	if len(key) < controlKeySize || int16(binary.BigEndian.Uint16(key)) < 0 {
 		return 0, fmt.Errorf("%w: control record key % x", ErrInvalidRecord, key)
 	}
@@ -41,7 +41,7 @@ func ControlTypeOf(key []byte) (ControlType, error) {
 
 // ParseMarker decodes the transaction marker in a control batch. ok is false if compaction emptied
 // the batch or it has another control type. A malformed marker returns ErrInvalidRecord.
-func MarkerOf(b Batch) (m Marker, ok bool, err error) {
+func ParseMarker(b Batch) (m Marker, ok bool, err error) {
 	if b.Count() == 0 {
 		return Marker{}, false, nil
 	}
@@ -51,7 +51,7 @@ func MarkerOf(b Batch) (m Marker, ok bool, err error) {
 	if !it.Next(&r) {
 		return Marker{}, false, it.Err()
 	}
-	kind, err := ControlTypeOf(r.Key)
+	kind, err := ParseControlType(r.Key)
 	if err != nil {
 		return Marker{}, false, err
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // LazyResponse is a response whose entries are generated during encoding.
-type MadeWhileEncoded interface {
+type LazyResponse interface {
 	// ErrorCodes returns the number of entries per error code, including 0, in the most recent
 	// encoding.
 	ErrorCodes() map[int16]int
@@ -18,11 +18,11 @@ type MadeWhileEncoded interface {
 func EachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (successes int) {
 	switch r := resp.(type) {
 	case *FetchResponse:
-		for i := range r.Refused {
-			failed(r.Refused[i].ErrorCode)
+		for i := range r.Rejected {
+			failed(r.Rejected[i].ErrorCode)
 		}
 		return eachErrorCode(r.FetchResponse, version, failed)
-	case MadeWhileEncoded:
+	case LazyResponse:
 		for code, count := range r.ErrorCodes() {
 			if code == 0 {
 				successes += count

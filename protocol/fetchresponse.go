@@ -16,19 +16,19 @@ type FetchResponse struct {
 	Sources []RecordSource
 	// Rejected lists additional error-only partitions, sorted by topic index. They are encoded
 	// after each topic's Partitions.
-	Refused []RefusedPartition
+	Rejected []RejectedPartition
 }
 
 // RejectedPartition is a compact partition response that holds only an error code. A request can
 // list tens of thousands of partitions, and the full kmsg struct is many times larger.
-type RefusedPartition struct {
+type RejectedPartition struct {
 	Topic     int32 // Index into FetchResponse.Topics.
 	Partition int32
 	ErrorCode int16
 }
 
 // ResponsePart is a fragment of an encoded response: either bytes or a record source.
-type Part struct {
+type ResponsePart struct {
 	Bytes  []byte
 	Source RecordSource
 }
@@ -49,7 +49,7 @@ const (
 //
 // AppendParts supports versions 4 to 18. Its output matches kmsg, except that, as in Kafka, node
 // endpoints are omitted before version 16 and records are never null.
-func (r *FetchResponse) AppendParts(parts []Part) (out []Part, size int) {
+func (r *FetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePart, size int) {
 	e := fetchEncoder{version: r.Version, parts: parts, sources: r.Sources}
 	if n := len(parts); n > 0 && parts[n-1].Source == nil {
 		e.dst = parts[n-1].Bytes
@@ -107,7 +107,7 @@ type fetchEncoder struct {
 	dst     []byte
 	start   int
 	size    int // Total bytes in completed parts.
-	parts   []Part
+	parts   []ResponsePart
 	sources []RecordSource // Sources of the partitions not yet encoded.
 }
 
@@ -154,7 +154,7 @@ func (e *fetchEncoder) writeTagSection(t *kmsg.Tags) {
 // flush emits the bytes appended since the previous flush as a part.
 func (e *fetchEncoder) flush() {
 	if n := len(e.dst); n > e.start {
-		e.parts = append(e.parts, Part{Bytes: e.dst[e.start:n:n]})
+		e.parts = append(e.parts, ResponsePart{Bytes: e.dst[e.start:n:n]})
 		e.size += n - e.start
 		e.start = n
 	}
@@ -167,7 +167,7 @@ func (e *fetchEncoder) writeResponse(r *FetchResponse) {
 		e.writeInt32(r.SessionID)
 	}
 	e.writeLength(len(r.Topics))
-	rejected := r.Refused
+	rejected := r.Rejected
 	for i := range r.Topics {
 		t, n := &r.Topics[i], 0
 		for n < len(rejected) && rejected[n].Topic == int32(i) {
@@ -191,7 +191,7 @@ func (e *fetchEncoder) writeResponse(r *FetchResponse) {
 	}
 }
 
-func (e *fetchEncoder) writeRejectedPartitions(partitions []RefusedPartition) {
+func (e *fetchEncoder) writeRejectedPartitions(partitions []RejectedPartition) {
 	if len(partitions) == 0 {
 		return
 	}
@@ -272,7 +272,7 @@ func (e *fetchEncoder) writeRecords() {
 	}
 	e.writeLength(source.Size())
 	e.flush()
-	e.parts = append(e.parts, Part{Source: source})
+	e.parts = append(e.parts, ResponsePart{Source: source})
 	e.size += source.Size()
 }
 
@@ -323,7 +323,7 @@ func tagsSize(t *kmsg.Tags) int {
 // estimateFetchResponseSize estimates the body size excluding records, so that the buffer grows
 // only once.
 func estimateFetchResponseSize(r *FetchResponse) int {
-	n := 32 + 64*len(r.Brokers) + rejectedPartitionSizeEstimate*len(r.Refused)
+	n := 32 + 64*len(r.Brokers) + rejectedPartitionSizeEstimate*len(r.Rejected)
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		n += 24 + len(t.Topic) + partitionSizeEstimate*len(t.Partitions)

@@ -66,7 +66,7 @@ func randomFetchResponse(rng *rand.Rand, version int16) *FetchResponse {
 	return r
 }
 
-func concatParts(parts []Part) (all []byte) {
+func concatParts(parts []ResponsePart) (all []byte) {
 	for _, p := range parts {
 		if p.Source != nil {
 			all, _ = p.Source.AppendTo(all)
@@ -93,10 +93,10 @@ func TestFetchResponsePartsMatchKmsgEncoding(t *testing.T) {
 			}
 
 			head := append(make([]byte, 0, 4096), "header"...)
-			parts, size = r.AppendParts([]Part{{Bytes: head}})
+			parts, size = r.AppendParts([]ResponsePart{{Bytes: head}})
 			require.Equal(t, append([]byte("header"), want...), concatParts(parts))
 			require.Equal(t, len(want), size)
-			parts, _ = r.AppendParts([]Part{{Bytes: []byte("before")}, {Source: memoryRecordSource("source")}})
+			parts, _ = r.AppendParts([]ResponsePart{{Bytes: []byte("before")}, {Source: memoryRecordSource("source")}})
 			require.Equal(t, append([]byte("beforesource"), want...), concatParts(parts))
 
 			require.Equal(t, append([]byte("x"), want...), r.AppendTo([]byte("x")))
@@ -118,7 +118,7 @@ func TestRejectedPartitionsEncodeAsErrorOnlyEntries(t *testing.T) {
 				entry.Partition, entry.ErrorCode, entry.HighWatermark, entry.LastStableOffset = 100+p, 3, -1, -1
 				entry.AbortedTransactions, entry.RecordBatches = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}, []byte{}
 				full.Topics[i].Partitions = append(slices.Clip(full.Topics[i].Partitions), entry)
-				compact.Refused = append(compact.Refused, RefusedPartition{Topic: int32(i), Partition: 100 + p, ErrorCode: 3})
+				compact.Rejected = append(compact.Rejected, RejectedPartition{Topic: int32(i), Partition: 100 + p, ErrorCode: 3})
 			}
 		}
 		parts, _ := compact.AppendParts(nil)
@@ -138,9 +138,9 @@ func TestSmallFetchResponseReusesHeaderBuffer(t *testing.T) {
 	r.Version = 12
 	r.Topics = []kmsg.FetchResponseTopic{{Topic: "t", Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()}}}
 	buffer := make([]byte, 9, 512)
-	in := make([]Part, 1, 4)
+	in := make([]ResponsePart, 1, 4)
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		in[0] = Part{Bytes: buffer}
+		in[0] = ResponsePart{Bytes: buffer}
 		parts, _ := r.AppendParts(in)
 		if len(parts) != 1 || &parts[0].Bytes[0] != &buffer[0] {
 			t.Fatal("header buffer was not reused")

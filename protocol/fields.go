@@ -176,7 +176,7 @@ func (r *FieldReader) Count(elementMin int) int {
 }
 
 // NonNullString reads a string with an int16 length prefix.
-func (r *FieldReader) Text() string {
+func (r *FieldReader) NonNullString() string {
 	n := r.Int16()
 	if n < 0 {
 		r.fail("null in non-nullable field")
@@ -186,7 +186,7 @@ func (r *FieldReader) Text() string {
 
 // NullableString reads a string with an int16 length prefix and returns nil if the length is
 // negative.
-func (r *FieldReader) NullableText() *string {
+func (r *FieldReader) NullableString() *string {
 	n := r.Int16()
 	if n < 0 || r.err != nil {
 		return nil
@@ -196,7 +196,7 @@ func (r *FieldReader) NullableText() *string {
 }
 
 // RawBytes reads bytes with an int32 length prefix, without copying. Null is returned as empty.
-func (r *FieldReader) Opaque() []byte { return r.readBytes(uint64(max(r.Int32(), 0))) }
+func (r *FieldReader) RawBytes() []byte { return r.readBytes(uint64(max(r.Int32(), 0))) }
 
 // SkipCompact skips a nullable compact string or bytes field.
 func (r *FieldReader) SkipCompact() {

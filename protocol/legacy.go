@@ -30,7 +30,7 @@ type legacyMessage struct {
 //
 // It returns ErrInvalidRecord, ErrUndecodable, ErrTooLarge, or ErrRecordSize if a message exceeds
 // maxRecordBytes (max.decompressed.message.bytes).
-func AppendConverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
+func AppendUpconverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
 	wrapper, err := parseLegacyMessage(set)
 	if err != nil {
 		return dst, err

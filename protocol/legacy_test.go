@@ -53,7 +53,7 @@ func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 			}
 			return n
 		}
-		plain, err := AppendConverted(nil, encodeLegacyMessage(magic, 0, 41, 1000, []byte("k"), nil), 0)
+		plain, err := AppendUpconverted(nil, encodeLegacyMessage(magic, 0, 41, 1000, []byte("k"), nil), 0)
 		require.NoError(t, err)
 		require.Equal(t, []string{fmt.Sprintf("41 %d %q %q true", ts(1000), "k", "")}, list(plain))
 		require.EqualValues(t, 41, Batch(plain).LastOffset())
@@ -72,7 +72,7 @@ func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 			value, err := AppendCompressed(nil, codec, 0, inner)
 			require.NoError(t, err)
 			set := encodeLegacyMessage(magic, byte(codec), 104, 1004, nil, value)
-			out, err := AppendConverted([]byte("before"), set, 0)
+			out, err := AppendUpconverted([]byte("before"), set, 0)
 			require.NoError(t, err)
 			b := Batch(out[6:])
 			require.Equal(t, codec, b.Codec())
@@ -81,10 +81,10 @@ func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 				fmt.Sprintf("100 %d %q %q false", ts(1000), "", "v0"), fmt.Sprintf("102 %d %q %q false", ts(1002), "", "v2"),
 				fmt.Sprintf("104 %d %q %q false", ts(1004), "", "v4"),
 			}, list(b))
-			_, err = AppendConverted(nil, set, 10)
+			_, err = AppendUpconverted(nil, set, 10)
 			require.ErrorIs(t, err, ErrRecordSize)
 			if magic == 1 {
-				out, err := AppendConverted(nil, encodeLegacyMessage(1, byte(codec)|attrLogAppendTime, 104, 5555, nil, value), 0)
+				out, err := AppendUpconverted(nil, encodeLegacyMessage(1, byte(codec)|attrLogAppendTime, 104, 5555, nil, value), 0)
 				require.NoError(t, err)
 				require.Equal(t, "100 5555", list(out)[0][:8])
 			}
@@ -95,15 +95,15 @@ func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 func TestLegacyUpconversionRejectsMalformedMessageSets(t *testing.T) {
 	valid := encodeLegacyMessage(1, 0, 1, 2, []byte("key"), []byte("value"))
 	for n := range valid {
-		_, err := AppendConverted(nil, valid[:n], 0)
+		_, err := AppendUpconverted(nil, valid[:n], 0)
 		require.ErrorIs(t, err, ErrInvalidRecord, "truncated to %d bytes", n)
 	}
 	for _, inner := range [][]byte{nil, valid[:20], valid[:len(valid)-1], append(append([]byte(nil), valid...), 0), make([]byte, 40)} {
 		value, err := AppendCompressed(nil, CodecGzip, 0, inner)
 		require.NoError(t, err)
-		_, err = AppendConverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, value), 0)
+		_, err = AppendUpconverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, value), 0)
 		require.Error(t, err)
 	}
-	_, err := AppendConverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, []byte("no gzip")), 0)
+	_, err := AppendUpconverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, []byte("no gzip")), 0)
 	require.ErrorIs(t, err, ErrUndecodable)
 }

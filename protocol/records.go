@@ -33,21 +33,21 @@ const itemCostBytes = 64
 // MaxDecompressedBytes plus 1,000 times the request size, gzip's maximum ratio. zstd reaches
 // 30,000:1, so a 1 MB request could otherwise take seconds. The first batch is charged but never
 // rejected by the budget. It is not safe for concurrent use.
-type Decompression struct {
+type DecompressionBudget struct {
 	remaining      int64
 	seenFirstBatch bool // Set once the first batch has been seen.
 }
 
 // NewDecompressionBudget returns the budget for a request with requestBytes of record data.
-func NewDecompression(requestBytes int) *Decompression {
-	return &Decompression{remaining: MaxDecompressedBytes + 1000*int64(requestBytes)}
+func NewDecompressionBudget(requestBytes int) *DecompressionBudget {
+	return &DecompressionBudget{remaining: MaxDecompressedBytes + 1000*int64(requestBytes)}
 }
 
 // Exhausted reports whether the budget is used up. A nil budget is unlimited.
-func (d *Decompression) Over() bool { return d != nil && d.remaining <= 0 }
+func (d *DecompressionBudget) Exhausted() bool { return d != nil && d.remaining <= 0 }
 
 // limitStream caps a stream's output at the remaining budget, except for the first batch.
-func (d *Decompression) limitStream(s *decompressStream) {
+func (d *DecompressionBudget) limitStream(s *decompressStream) {
 	if d.seenFirstBatch {
 		s.remaining = min(s.remaining, max(d.remaining, 0))
 	}
@@ -56,7 +56,7 @@ func (d *Decompression) limitStream(s *decompressStream) {
 
 // UnlimitedRecordSize is Kafka's default for max.decompressed.message.bytes, meaning no per-record
 // limit.
-const AnyRecordSize = math.MaxInt32 - 8
+const UnlimitedRecordSize = math.MaxInt32 - 8
 
 // Record is a decoded record. Its key, value and headers alias the iterator's buffer and are valid
 // until the next call to Next or Close.
@@ -107,26 +107,26 @@ type RecordIterator struct {
 	stream         *decompressStream // Nil for uncompressed batches.
 	// Do not buffer large records: their Key and Value are empty or nil, and headers are omitted.
 	skipPayloads bool
-	budget       *Decompression // Charged for decompressed data on Close; may be nil.
-	release      func()         // Releases the decompression permit and memory; may be nil.
+	budget       *DecompressionBudget // Charged for decompressed data on Close; may be nil.
+	release      func()               // Releases the decompression permit and memory; may be nil.
 	finished     bool
 	err          error
 }
 
 // Iterate returns an iterator over the batch's records. The caller must close it to return its
 // decoder to the pool. An unknown codec is reported by Err.
-func (b Batch) Iterate() RecordIterator { return b.IterateWithin(AnyRecordSize) }
+func (b Batch) Iterate() RecordIterator { return b.IterateWithLimit(UnlimitedRecordSize) }
 
 // IterateWithLimit is like Iterate, but fails with ErrRecordSize if a record of a compressed batch
 // exceeds maxRecordBytes (max.decompressed.message.bytes). 0 means unlimited.
-func (b Batch) IterateWithin(maxRecordBytes int32) RecordIterator {
+func (b Batch) IterateWithLimit(maxRecordBytes int32) RecordIterator {
 	if maxRecordBytes <= 0 {
-		maxRecordBytes = AnyRecordSize
+		maxRecordBytes = UnlimitedRecordSize
 	}
 	it := RecordIterator{remaining: b.Count(), body: b.Body(), maxRecordBytes: int64(maxRecordBytes)}
 	if b.Codec() != CodecNone && it.remaining > 0 {
 		maxTotalBytes := int64(MaxDecompressedBytes)
-		if maxRecordBytes < AnyRecordSize {
+		if maxRecordBytes < UnlimitedRecordSize {
 			maxTotalBytes = max(maxTotalBytes, int64(maxRecordBytes)+binary.MaxVarintLen32)
 		}
 		it.stream, it.err = openDecompressStream(b.Codec(), b.Body(), maxTotalBytes)
@@ -167,9 +167,9 @@ func decompressBody(codec Codec, body []byte, maxBytes int) ([]byte, error) {
 // timestamps: large keys and values are not buffered. It may wait for decoder memory, so the caller
 // must not block until it closes the iterator. budget, if not nil, is charged for the decompressed
 // data.
-func (b Batch) SkimWithin(maxRecordBytes int32, budget *Decompression) RecordIterator {
+func (b Batch) IterateSkippingPayloads(maxRecordBytes int32, budget *DecompressionBudget) RecordIterator {
 	release := acquireDecompression(b)
-	it := b.IterateWithin(maxRecordBytes)
+	it := b.IterateWithLimit(maxRecordBytes)
 	it.skipPayloads, it.release, it.budget = true, release, budget
 	return it
 }

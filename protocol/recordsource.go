@@ -17,11 +17,11 @@ type RecordSource interface {
 
 // ReadErrorReporter is implemented by a RecordSource that must be notified when sendfile fails to
 // read its file.
-type ReadFailer interface{ ReadFailed(err error) }
+type ReadErrorReporter interface{ ReadFailed(err error) }
 
 // ChunkReader is implemented by a RecordSource that can be copied in chunks, as TLS connections
 // require.
-type PieceReader interface {
+type ChunkReader interface {
 	// ReadChunk fills b starting at position pos, relative to the start of the source.
-	ReadPiece(b []byte, pos int) error
+	ReadChunk(b []byte, pos int) error
 }

@@ -75,9 +75,9 @@ func BenchmarkFetchResponseParts(b *testing.B) {
 		r.Sources = append(r.Sources, memoryRecordSource("records"))
 	}
 	r.Topics = []kmsg.FetchResponseTopic{topic}
-	buffer, parts := make([]byte, 9, 64<<10), make([]Part, 0, 256)
+	buffer, parts := make([]byte, 9, 64<<10), make([]ResponsePart, 0, 256)
 	b.ReportAllocs()
 	for b.Loop() {
-		r.AppendParts(append(parts[:0], Part{Bytes: buffer}))
+		r.AppendParts(append(parts[:0], ResponsePart{Bytes: buffer}))
 	}
 }

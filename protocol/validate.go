@@ -21,7 +21,7 @@ type ValidateOptions struct {
 	// Per-record limit (max.decompressed.message.bytes); 0 means unlimited.
 	MaxDecompressedBytes int32
 	// Budget shared by the request's batches; nil means no shared limit.
-	Decompression *Decompression
+	Decompression *DecompressionBudget
 	NowMs         int64
 	// The broker built the batches, so control record and sequence checks are skipped.
 	Internal bool
@@ -192,7 +192,7 @@ type recordsSummary struct {
 // cause no allocations.
 func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 	res := recordsSummary{NoTimestamp, true}
-	it := b.IterateWithin(o.MaxDecompressedBytes)
+	it := b.IterateWithLimit(o.MaxDecompressedBytes)
 	defer it.Close()
 	it.skipPayloads, it.budget = true, o.Decompression
 	if it.stream != nil {

@@ -283,12 +283,12 @@ func TestDecompressionBudgetIsSharedAcrossBatches(t *testing.T) {
 	testtier.Slow(t)
 	b := zstdBomb(t, 200<<20, zstd.WithWindowSize(1<<20))
 	o := defaultValidateOptions()
-	o.Decompression = NewDecompression(len(b))
+	o.Decompression = NewDecompressionBudget(len(b))
 	_, err := Validate(b, o)
 	require.NoError(t, err)
 	_, err = Validate(b, o)
 	require.ErrorIs(t, err, ErrTooLarge)
-	o.Decompression = NewDecompression(1 << 20)
+	o.Decompression = NewDecompressionBudget(1 << 20)
 	for range 5 {
 		_, err := Validate(b, o)
 		require.NoError(t, err, "a larger request gets a larger budget")
@@ -321,8 +321,8 @@ func TestValidateLimitsRecordAndHeaderCount(t *testing.T) {
 		} else {
 			require.ErrorIs(t, err, ErrTooLarge, name)
 		}
-		all := NewDecompression(0)
-		it := b.SkimWithin(0, all)
+		all := NewDecompressionBudget(0)
+		it := b.IterateSkippingPayloads(0, all)
 		var r Record
 		for it.Next(&r) { // Iterate only to charge the budget.
 		}

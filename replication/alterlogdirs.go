@@ -49,7 +49,7 @@ func (m *Manager) AlterLogDir(p *Partition, dir string) error {
 	if r := p.role.Load(); r.offlineErr != nil {
 		return r.offlineErr
 	}
-	if err := p.log.Usable(); err != nil {
+	if err := p.log.CheckOnline(); err != nil {
 		return err
 	}
 	s := m.o.Store
@@ -141,8 +141,8 @@ func (m *Manager) moveThrottleDelay() time.Duration {
 // whether the move is finished.
 func (m *Manager) advanceMove(move *logDirMove) (finished bool) {
 	m.openPartition(move.p)
-	future := m.o.Store.Future(move.p.tp)
-	if future == nil || move.p.isOffline() || move.p.log.Usable() != nil {
+	future := m.o.Store.FutureLog(move.p.tp)
+	if future == nil || move.p.isOffline() || move.p.log.CheckOnline() != nil {
 		return true // The move was canceled or a directory is offline.
 	}
 	// The future log belongs to a same-named topic deleted while this broker was down.
@@ -152,7 +152,7 @@ func (m *Manager) advanceMove(move *logDirMove) (finished bool) {
 		}
 		return true
 	}
-	future.ShareConfig(move.p.log) // Retention configs may have changed since the move started.
+	future.CopyConfigFrom(move.p.log) // Retention configs may have changed since the move started.
 	err := m.copyChunk(move, future)
 	if errors.Is(err, errFutureLogCaughtUp) {
 		err = m.o.Store.PrepareMove(move.p.tp)
@@ -174,7 +174,7 @@ func (m *Manager) advanceMove(move *logDirMove) (finished bool) {
 		move.resetBackoff()
 		return false
 	}
-	if future.Usable() != nil {
+	if future.CheckOnline() != nil {
 		return m.resetFutureLog(move.p, future)
 	}
 	m.o.Logger.Warn("failed to copy log to target log directory; retrying", "topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "to", future.Dir(), "error", err)
@@ -191,7 +191,7 @@ const maxCatchUpChunks = 100
 func (m *Manager) resetFutureLog(p *Partition, future *logstore.Log) (finished bool) {
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
-	if m.o.Store.Future(p.tp) != future {
+	if m.o.Store.FutureLog(p.tp) != future {
 		return false // The future log was deleted concurrently and may have been replaced.
 	}
 	err := m.o.Store.DeleteFuture(p.tp)
@@ -227,7 +227,7 @@ func (m *Manager) promoteFutureLog(move *logDirMove, future *logstore.Log) error
 	for {
 		action, offset, err := m.readMoveChunk(move, future)
 		if errors.Is(err, errFutureLogCaughtUp) {
-			return m.o.Store.MakeCurrent(move.p.tp)
+			return m.o.Store.ReplaceCurrentWithFuture(move.p.tp)
 		}
 		if err == nil {
 			err = m.writeMoveChunk(move, future, action, offset)

@@ -18,7 +18,7 @@ import (
 // newTwoDirNode returns a node with log directories /a and /b, and its partition t-0.
 func newTwoDirNode(t *testing.T, records ...metadata.Record) (*testNode, *Partition) {
 	t.Helper()
-	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
 	n.startLazily(n.fs, "/a", "/b")
 	t.Cleanup(func() { _ = n.store.Close(1) })
 	n.applyStartupImage()
@@ -107,7 +107,7 @@ func TestFutureLogIsTruncatedWithCurrentLog(t *testing.T) {
 	replicate(epoch, 10)
 	move := n.startManualMove(p)
 	require.False(t, n.advanceMove(&logDirMove{p: p}))
-	future := n.store.Future(p.tp)
+	future := n.store.FutureLog(p.tp)
 	require.EqualValues(t, 10, future.LogEndOffset())
 
 	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(epoch), 4, false))
@@ -117,7 +117,7 @@ func TestFutureLogIsTruncatedWithCurrentLog(t *testing.T) {
 	want, from := readAllBatches(t, p.log), p.log.Dir()
 	require.Len(t, want, 13)
 	for !n.advanceMove(move) {
-		require.NoError(t, future.Usable())
+		require.NoError(t, future.CheckOnline())
 	}
 	require.NotEqual(t, from, p.log.Dir())
 	require.Equal(t, want, readAllBatches(t, p.log))
@@ -164,12 +164,12 @@ func TestRecreatedTopicIgnoresStaleFutureLog(t *testing.T) {
 	n.Close()
 	require.NoError(t, n.store.Close(1))
 
-	restarted := &testNode{t: t, fs: n.fs, replay: metadata.NewReplay(metadata.Empty("c")), values: n.values}
+	restarted := &testNode{t: t, fs: n.fs, replay: metadata.NewReplayer(metadata.Empty("c")), values: n.values}
 	restarted.startLazily(n.fs, "/a", "/b")
 	defer func() { require.NoError(t, restarted.store.Close(1)) }()
 	defer restarted.Close()
 	restarted.simulated = true
-	_, _, err := restarted.replay.Batch(topicRecords("t", 8, 1, 1), metadata.Position{Offset: 2, Epoch: 1})
+	_, _, err := restarted.replay.ApplyBatch(topicRecords("t", 8, 1, 1), metadata.Position{Offset: 2, Epoch: 1})
 	require.NoError(t, err)
 	restarted.applyStartupImage()
 	p = restarted.Partition("t", 0)
@@ -192,13 +192,13 @@ func TestFutureLogTracksTopicConfigChanges(t *testing.T) {
 	mustAppend(t, p, 5)
 	move := n.startManualMove(p)
 	require.False(t, n.advanceMove(move))
-	before := n.store.Future(p.tp).Config()
+	before := n.store.FutureLog(p.tp).Config()
 	hours := "1234567"
 	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "retention.ms", Value: &hours})
 	mustAppend(t, p, 1)
-	future := n.store.Future(p.tp)
+	future := n.store.FutureLog(p.tp)
 	for !n.advanceMove(move) {
-		require.NoError(t, future.Usable())
+		require.NoError(t, future.CheckOnline())
 	}
 	require.NotEqual(t, before, future.Config())
 	require.Equal(t, p.Log().Config(), future.Config())

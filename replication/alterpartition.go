@@ -31,7 +31,7 @@ type alterPartitionManager struct {
 	mu      sync.Mutex
 	pending map[*Partition]struct{}
 	wake    chan struct{} // Wakes the send loop; capacity 1.
-	changes Changes
+	changes ISRChangeCounts
 }
 
 // alterPartitionRetryBackoff is the delay before unresolved ISR proposals are sent again.

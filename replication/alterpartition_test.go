@@ -19,7 +19,7 @@ func TestISRProposalKeepsBrokerEpochWhenFollowerRestarts(t *testing.T) {
 	mustAppend(t, p, 5)
 	proposedAfter := func(f FollowerFetch) (brokerEpoch int64, proposal int) {
 		f.Replica, f.Eligible = 2, true
-		require.NoError(t, p.Fetched(f, 0))
+		require.NoError(t, p.UpdateFollowerState(f, 0))
 		q, proposal, ok := p.pendingISRProposal()
 		require.True(t, ok)
 		return q.NewEpochISR[1].BrokerEpoch, proposal

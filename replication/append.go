@@ -13,7 +13,7 @@ import (
 // returns only after the records are flushed. It fails with ErrNotLeader, ErrNotEnoughReplicas,
 // *protocol.RecordErrors, or another protocol or logstore error.
 func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
-	p.Count(Produces, 1)
+	p.AddStat(ProduceRequests, 1)
 	role := p.role.Load()
 	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
@@ -56,7 +56,7 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	o.Decompression = r.Decompression
 	o.NowMs = p.clock.Now().UnixMilli()
 	// Tests can advance the broker's clock, but client clocks do not advance with it.
-	o.BeforeMaxMs += min(clock.Ahead(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs)
+	o.BeforeMaxMs += min(clock.Offset(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs)
 	v := validatedBatch{appendTime: -1}
 	if o.LogAppendTime {
 		v.appendTime = o.NowMs
@@ -74,10 +74,10 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	if result, err = p.appendToLog(p.role.Load(), r, v); err != nil {
 		return result, err
 	}
-	p.Count(Messages, result.LastOffset-result.FirstOffset+1)
-	p.Count(BytesIn, int64(len(v.batch)))
+	p.AddStat(MessagesIn, result.LastOffset-result.FirstOffset+1)
+	p.AddStat(BytesIn, int64(len(v.batch)))
 	// Do not use the log end offset: a concurrent append may not be flushed yet.
-	p.onLeaderAppend(result.LastOffset+1, result.LeaderEpoch, r.Woken)
+	p.onLeaderAppend(result.LastOffset+1, result.LeaderEpoch, r.Actions)
 	if current := p.role.Load(); !current.isLeader {
 		// Leadership was lost. The new leader lacks these records, so they will be truncated.
 		return result, current.checkLeader(-1)
@@ -101,20 +101,20 @@ func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedB
 	if v.err != nil {
 		return result, v.err
 	}
-	rules := logstore.AppendRules{
+	rules := logstore.AppendOptions{
 		Origin: logstore.OriginClient, TransactionV2: r.TransactionV2, MarkerVersion: r.MarkerVersion, Verification: r.Verification,
 	}
 	if r.Internal {
 		rules.Origin = logstore.OriginCoordinator
 	}
 	var err error
-	result.AppendInfo, err = p.log.AppendBy(rules, v.batch, role.leaderEpoch, v.appendTime)
+	result.AppendInfo, err = p.log.AppendWithOptions(rules, v.batch, role.leaderEpoch, v.appendTime)
 	return result, err
 }
 
 // onLeaderAppend reports a new log end offset to the ISR tracker and wakes follower fetches. If the
 // leader epoch has changed, the next epoch accounts for the records when it starts.
-func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *Woken) {
+func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *ActionQueue) {
 	if p.commitIfSoleReplica(logEnd, leaderEpoch, actions) {
 		return
 	}
@@ -130,7 +130,7 @@ func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *Wok
 
 // commitIfSoleReplica advances the high watermark to logEnd if this leader is the only replica, and
 // reports whether it is. It takes only the read lock, so appends do not serialize.
-func (p *Partition) commitIfSoleReplica(logEnd int64, leaderEpoch int32, actions *Woken) bool {
+func (p *Partition) commitIfSoleReplica(logEnd int64, leaderEpoch int32, actions *ActionQueue) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	role := p.role.Load()

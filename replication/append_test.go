@@ -119,7 +119,7 @@ func TestTimestampValidationAllowsForAdvancedBrokerClock(t *testing.T) {
 	hour := "3600000"
 	n.apply(append(topicRecords("t", 7, 1, 1),
 		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "message.timestamp.before.max.ms", Value: &hour})...)
-	p, moved := n.Partition("t", 0), clock.NewMovable()
+	p, moved := n.Partition("t", 0), clock.NewOffsetClock()
 	p.clock = moved
 	moved.Advance(24 * time.Hour)
 	for age, good := range map[time.Duration]bool{0: true, 2 * time.Hour: false, -24 * time.Hour: true} {

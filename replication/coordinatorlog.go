@@ -3,7 +3,7 @@ package replication
 // This file holds the Partition methods that coordinators use on their state partitions.
 
 // CheckWritable returns nil if an acks=all write in leaderEpoch would be accepted now.
-func (p *Partition) Writable(leaderEpoch int32) error {
+func (p *Partition) CheckWritable(leaderEpoch int32) error {
 	role := p.role.Load()
 	if err := role.checkLeader(leaderEpoch); err != nil || role.soleReplica {
 		return err
@@ -16,7 +16,7 @@ func (p *Partition) Writable(leaderEpoch int32) error {
 
 // HighWatermarkInEpoch returns the high watermark, or -1 if this broker no longer leads in
 // leaderEpoch: another leader's records may then occupy the same offsets.
-func (p *Partition) HighWatermarkOf(leaderEpoch int32) int64 {
+func (p *Partition) HighWatermarkInEpoch(leaderEpoch int32) int64 {
 	highWatermark := p.highWatermark.Load() // Load before the role, which may change concurrently.
 	if p.role.Load().checkLeader(leaderEpoch) != nil {
 		return -1

@@ -15,7 +15,7 @@ import (
 // creates an empty log in both cases and so loses the records.
 
 // DirAssignment maps a local replica to the ID of its log directory.
-type Place struct {
+type DirAssignment struct {
 	Topic     metadata.UUID
 	Partition int32
 	Directory metadata.UUID
@@ -30,10 +30,10 @@ func isDirAssigned(directory metadata.UUID) bool {
 // empty.
 func (m *Manager) checkLogNotLost(p *Partition, state *metadata.Partition) error {
 	name := p.tp.String()
-	if path := m.o.Store.MissingFrom(p.tp); path != "" {
+	if path := m.o.Store.MissingLogPath(p.tp); path != "" {
 		return fmt.Errorf("%w: log is missing: restore %s, or create an empty directory there to continue without its records", logstore.ErrStorage, path)
 	}
-	directory := state.DirectoryOf(m.o.NodeID)
+	directory := state.ReplicaDirectory(m.o.NodeID)
 	if !isDirAssigned(directory) || slices.Contains(m.onlineDirIDs(), directory) {
 		return nil
 	}
@@ -63,7 +63,7 @@ var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", lo
 
 func isCorrupt(log *logstore.Log) bool {
 	var corrupt *logstore.CorruptError
-	return errors.As(log.Usable(), &corrupt)
+	return errors.As(log.CheckOnline(), &corrupt)
 }
 
 // isLogLost reports whether an opened partition's log is missing or corrupt.
@@ -71,7 +71,7 @@ func (p *Partition) isLogLost() bool { return p.log == nil || isCorrupt(p.log) }
 
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {
-	return !p.Unopened() && (p.log == nil || p.log.Usable() != nil)
+	return !p.Unopened() && (p.log == nil || p.log.CheckOnline() != nil)
 }
 
 // canRecoverFromPeers reports whether another replica has all committed records and no directory,
@@ -85,8 +85,8 @@ func (m *Manager) canRecoverFromPeers(state *metadata.Partition) bool {
 // and the ISR. planReplicaUpdate then recreates the log.
 func (m *Manager) reportLogLost(p *Partition) {
 	m.o.Logger.Warn("local log is lost; recovering from other replicas", "topic", p.tp.Topic, "partition", p.tp.Partition)
-	if m.o.Placed != nil {
-		m.o.Placed(m.closing, []Place{{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.LostDirectory}})
+	if m.o.AssignDirs != nil {
+		m.o.AssignDirs(m.closing, []DirAssignment{{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.LostDirectory}})
 	}
 }
 
@@ -115,7 +115,7 @@ func (m *Manager) onlineDirIDs() (ids []metadata.UUID) {
 // metadata. last is this broker's previous registration. An unassigned replica without a log is
 // reported as lost if a directory of that registration is missing; otherwise its log was never
 // created.
-func (m *Manager) Places(last *metadata.Broker, image *metadata.Image) (assignments []Place) {
+func (m *Manager) MismatchedDirAssignments(last *metadata.Broker, image *metadata.Image) (assignments []DirAssignment) {
 	online := m.onlineDirIDs()
 	dirMissing := slices.ContainsFunc(last.Directories, func(id metadata.UUID) bool { return !slices.Contains(online, id) })
 	for t := range image.Topics() {
@@ -123,8 +123,8 @@ func (m *Manager) Places(last *metadata.Broker, image *metadata.Image) (assignme
 			if !m.hasReplica(t, int32(i)) {
 				continue
 			}
-			assigned := t.Partitions[i].DirectoryOf(m.o.NodeID)
-			dirID, found := m.o.Store.DirOf(logstore.TopicPartition{Topic: t.Name, Partition: int32(i)})
+			assigned := t.Partitions[i].ReplicaDirectory(m.o.NodeID)
+			dirID, found := m.o.Store.PartitionDirID(logstore.TopicPartition{Topic: t.Name, Partition: int32(i)})
 			actual := metadata.UUID(dirID)
 			if !found {
 				if isDirAssigned(assigned) || !dirMissing {
@@ -133,7 +133,7 @@ func (m *Manager) Places(last *metadata.Broker, image *metadata.Image) (assignme
 				actual = metadata.LostDirectory
 			}
 			if actual != assigned {
-				assignments = append(assignments, Place{Topic: t.ID, Partition: int32(i), Directory: actual})
+				assignments = append(assignments, DirAssignment{Topic: t.ID, Partition: int32(i), Directory: actual})
 			}
 		}
 	}
@@ -142,13 +142,13 @@ func (m *Manager) Places(last *metadata.Broker, image *metadata.Image) (assignme
 
 // reportDirAssignments reports the log directories of the given open partitions.
 func (m *Manager) reportDirAssignments(partitions []*Partition) {
-	var assignments []Place
+	var assignments []DirAssignment
 	for _, p := range partitions {
 		if !p.Unopened() && p.log != nil {
-			assignments = append(assignments, Place{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.UUID(p.log.DirID())})
+			assignments = append(assignments, DirAssignment{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.UUID(p.log.DirID())})
 		}
 	}
-	if len(assignments) > 0 && m.o.Placed != nil {
-		m.o.Placed(m.closing, assignments)
+	if len(assignments) > 0 && m.o.AssignDirs != nil {
+		m.o.AssignDirs(m.closing, assignments)
 	}
 }

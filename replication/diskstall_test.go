@@ -167,7 +167,7 @@ func TestLeaderEpochStartsAfterInflightAppends(t *testing.T) {
 	p.diskMu.RLock() // Simulate an in-flight append.
 	n.apply(leaderChangeRecord(0, 1))
 	time.Sleep(30 * time.Millisecond) // A short wait can miss a bug but cannot cause a flake.
-	require.False(t, p.Settled())
+	require.False(t, p.IsInitialized())
 	_, err := p.log.Append(testBatch(t, 1), 0, logstore.OriginClient, -1)
 	require.NoError(t, err)
 	p.diskMu.RUnlock()

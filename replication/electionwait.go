@@ -25,7 +25,7 @@ type disconnectedLeaders struct {
 // fetcherCtx is canceled because no partition follows it, or after maxElectionWait.
 func (l *disconnectedLeaders) add(fetcherCtx context.Context, c clock.Clock) (reconnected func()) {
 	waitCtx, cancel := context.WithCancel(fetcherCtx)
-	timer := clock.Steady(c).AfterFunc(maxElectionWait, cancel)
+	timer := clock.WithoutOffset(c).AfterFunc(maxElectionWait, cancel)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.waits = append(slices.DeleteFunc(slices.Clone(l.waits), func(old context.Context) bool { return old.Err() != nil }), waitCtx)

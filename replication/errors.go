@@ -4,13 +4,13 @@ import "errors"
 
 // Errors that the request handlers map to Kafka error codes.
 var (
-	ErrUnknownPartition   = errors.New("unknown partition")
-	ErrNotLeader          = errors.New("not the leader of the partition")
-	ErrFencedLeaderEpoch  = errors.New("leader epoch is older than the current leader epoch")
-	ErrUnknownLeaderEpoch = errors.New("leader epoch is newer than the current leader epoch")
-	ErrNotEnoughReplicas  = errors.New("fewer in-sync replicas than min.insync.replicas")
-	ErrNotEnoughAfter     = errors.New("fewer in-sync replicas than min.insync.replicas after the append")
-	ErrPolicyViolation    = errors.New("records of a compacted topic cannot be deleted")
+	ErrUnknownPartition             = errors.New("unknown partition")
+	ErrNotLeader                    = errors.New("not the leader of the partition")
+	ErrFencedLeaderEpoch            = errors.New("leader epoch is older than the current leader epoch")
+	ErrUnknownLeaderEpoch           = errors.New("leader epoch is newer than the current leader epoch")
+	ErrNotEnoughReplicas            = errors.New("fewer in-sync replicas than min.insync.replicas")
+	ErrNotEnoughReplicasAfterAppend = errors.New("fewer in-sync replicas than min.insync.replicas after the append")
+	ErrPolicyViolation              = errors.New("records of a compacted topic cannot be deleted")
 	// ErrOffsetNotAvailable means that a new leader's high watermark has not yet reached the start
 	// offset of its leader epoch.
 	ErrOffsetNotAvailable = errors.New("high watermark is below the leader epoch start offset")

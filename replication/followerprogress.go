@@ -12,13 +12,13 @@ type FollowerFetch struct {
 	// Eligible is true if the broker is registered with BrokerEpoch, unfenced and not shutting
 	// down.
 	Eligible bool
-	Woken    *Woken // Collects unblocked delayed operations; may be nil.
+	Actions  *ActionQueue // Collects unblocked delayed operations; may be nil.
 }
 
 // UpdateFollowerState records a follower's progress, which may advance the high watermark or expand
 // the ISR. It returns the errors of CheckEpoch, which it also uses for an unassigned replica or a
 // stale broker epoch.
-func (p *Partition) Fetched(f FollowerFetch, currentLeaderEpoch int32) error {
+func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.role.Load().checkLeader(currentLeaderEpoch); err != nil {
@@ -42,7 +42,7 @@ func (p *Partition) Fetched(f FollowerFetch, currentLeaderEpoch int32) error {
 		p.alterPartition.changes.Expands.Add(1)
 		p.alterPartition.enqueue(p)
 	}
-	p.publishHighWatermark(p.isr.highWatermark, f.Woken)
+	p.publishHighWatermark(p.isr.highWatermark, f.Actions)
 	if p.isr.lowWatermark(math.MaxInt64) > before {
 		p.watchers.wake(nil) // Delayed DeleteRecords requests wait for the low watermark.
 	}

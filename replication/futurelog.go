@@ -10,7 +10,7 @@ import (
 // Otherwise, as in Kafka, the future log is promoted if the metadata assigns the replica to its
 // directory.
 func (m *Manager) recoverFutureLogs(image *metadata.Image) {
-	futures := m.o.Store.Futures()
+	futures := m.o.Store.FutureDirIDs()
 	if len(futures) == 0 {
 		return
 	}
@@ -19,7 +19,7 @@ func (m *Manager) recoverFutureLogs(image *metadata.Image) {
 		present[tp] = true
 	}
 	for tp, dir := range futures {
-		resolve, action := m.o.Store.PutFutureAside, "marked stray"
+		resolve, action := m.o.Store.MarkFutureStray, "marked stray"
 		switch {
 		case !m.hasReplicaInImage(image, tp):
 		case !present[tp] && m.isAssignedToDir(image, tp, dir):
@@ -37,7 +37,7 @@ func (m *Manager) recoverFutureLogs(image *metadata.Image) {
 
 // resumeLogDirMoves restarts the moves whose future logs remain after recoverFutureLogs.
 func (m *Manager) resumeLogDirMoves() {
-	for tp := range m.o.Store.Futures() {
+	for tp := range m.o.Store.FutureDirIDs() {
 		if p := m.findPartition(tp.Topic, tp.Partition); p != nil {
 			m.scheduleLogDirMove(p)
 		}
@@ -51,5 +51,5 @@ func (m *Manager) hasReplicaInImage(image *metadata.Image, tp logstore.TopicPart
 
 // isAssignedToDir reports whether the metadata assigns this broker's replica to dir.
 func (m *Manager) isAssignedToDir(image *metadata.Image, tp logstore.TopicPartition, dir logstore.UUID) bool {
-	return image.TopicByName(tp.Topic).Partitions[tp.Partition].DirectoryOf(m.o.NodeID) == metadata.UUID(dir)
+	return image.TopicByName(tp.Topic).Partitions[tp.Partition].ReplicaDirectory(m.o.NodeID) == metadata.UUID(dir)
 }

@@ -16,7 +16,7 @@ const futureName = "t-0.0123456789abcdef0123456789abcdef-future"
 // /b, with three records in each log, and the ID of /b.
 func interruptedMoveFS(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
 	t.Helper()
-	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
 	n.startLazily(n.fs, "/a", "/b")
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 3)
@@ -69,7 +69,7 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 		{"topic deleted", false, false, false, "", "t-0-stray", 0},
 	} {
 		fs, target := interruptedMoveFS(t, c.current)
-		n := &testNode{t: t, replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
+		n := &testNode{t: t, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
 		n.startLazily(fs, "/a", "/b")
 		records := topicRecords("other", 9, 1, 1)
 		if c.known {
@@ -78,7 +78,7 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 				records[1].(*metadata.PartitionRecord).Directories = []metadata.UUID{target}
 			}
 		}
-		_, _, err := n.replay.Batch(records, metadata.Position{Offset: 10, Epoch: 1})
+		_, _, err := n.replay.ApplyBatch(records, metadata.Position{Offset: 10, Epoch: 1})
 		require.NoError(t, err)
 		n.applyStartupImage()
 		n.background.Wait()

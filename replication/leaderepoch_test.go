@@ -29,7 +29,7 @@ func TestAppendFromLostLeadershipIsNotCommitted(t *testing.T) {
 	result, err := p.Append(AppendRequest{Batch: testBatch(t, 5), Acks: 1})
 	require.NoError(t, err)
 	require.EqualValues(t, 4, result.LastOffset)
-	require.Zero(t, p.HighWatermarkOf(epoch))
+	require.Zero(t, p.HighWatermarkInEpoch(epoch))
 
 	// Broker 2 becomes leader with different records at these offsets.
 	n.apply(electionRecord(2, 2))
@@ -37,7 +37,7 @@ func TestAppendFromLostLeadershipIsNotCommitted(t *testing.T) {
 	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(followerEpoch), 0, false))
 	others := testBatch(t, 7)
 	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(followerEpoch), others, 7, 0))
-	require.EqualValues(t, -1, p.HighWatermarkOf(epoch), "a coordinator would treat its truncated records as committed")
+	require.EqualValues(t, -1, p.HighWatermarkInEpoch(epoch), "a coordinator would treat its truncated records as committed")
 	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(followerEpoch), 2, false))
 
 	n.apply(electionRecord(1, 1))
@@ -45,7 +45,7 @@ func TestAppendFromLostLeadershipIsNotCommitted(t *testing.T) {
 	p.onLeaderAppend(result.LastOffset+1, epoch, nil)
 	_, highWatermark, _, logEnd := p.Offsets()
 	require.LessOrEqual(t, highWatermark, logEnd, "high watermark exceeds the log end offset")
-	done, err := p.Committed(result.LastOffset, epoch)
+	done, err := p.CheckCommitted(result.LastOffset, epoch)
 	require.True(t, done)
 	require.ErrorIs(t, err, ErrNotLeader)
 }
@@ -59,18 +59,18 @@ func TestAppendCommitsAcrossEpochBumpWithSameLeader(t *testing.T) {
 	result, err := p.Append(AppendRequest{Batch: testBatch(t, 5), Acks: 1})
 	require.NoError(t, err)
 	n.apply(electionRecord(1, 1, 2))
-	done, err := p.Committed(result.LastOffset, result.LeaderEpoch)
+	done, err := p.CheckCommitted(result.LastOffset, result.LeaderEpoch)
 	require.False(t, done, "%v", err)
 	n.apply(electionRecord(1, 1))
 	require.NoError(t, p.startLeaderEpoch())
 	require.True(t, p.MayBeCommitted(result.LastOffset, result.LeaderEpoch))
-	done, err = p.Committed(result.LastOffset, result.LeaderEpoch)
+	done, err = p.CheckCommitted(result.LastOffset, result.LeaderEpoch)
 	require.True(t, done)
 	require.NoError(t, err)
 
 	// Two epochs in one delta: another broker could have led in between.
 	n.apply(electionRecord(-1, 1), electionRecord(1, 1))
-	done, err = p.Committed(result.LastOffset, result.LeaderEpoch)
+	done, err = p.CheckCommitted(result.LastOffset, result.LeaderEpoch)
 	require.True(t, done)
 	require.ErrorIs(t, err, ErrNotLeader)
 }

@@ -22,7 +22,7 @@ type ListOffsetsRequest struct {
 	CurrentLeaderEpoch int32 // -1 skips the leader epoch check.
 	// Decompression is the request's decompression budget. Exceeding it yields
 	// logstore.ErrLookupLimit.
-	Decompression *protocol.Decompression
+	Decompression *protocol.DecompressionBudget
 }
 
 // ListOffset returns the offset for a real or sentinel timestamp. Offset is -1 if no record

@@ -25,7 +25,7 @@ type pendingOpen struct {
 
 // IsInitialized reports whether the log is open and, on a leader, the leader epoch has started. The
 // next append then lands at the log end offset.
-func (p *Partition) Settled() bool { return !p.Unopened() && !p.role.Load().needsEpochStart() }
+func (p *Partition) IsInitialized() bool { return !p.Unopened() && !p.role.Load().needsEpochStart() }
 
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
 // no disk I/O.
@@ -67,7 +67,7 @@ func (m *Manager) handleEpochStartError(p *Partition, err error) {
 
 // Lookup is like Partition but does not open the log. isNew reports that the log has not been
 // created yet and has never had records.
-func (m *Manager) Hosted(name string, partition int32) (p *Partition, isNew bool) {
+func (m *Manager) Lookup(name string, partition int32) (p *Partition, isNew bool) {
 	p = m.findPartition(name, partition)
 	if p == nil {
 		return nil, false
@@ -154,7 +154,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	p.mu.RLock()
 	state, c := u.state, p.config.Load().log
 	p.mu.RUnlock()
-	log := m.o.Store.LogOf(p.tp, c)
+	log := m.o.Store.LogWithConfig(p.tp, c)
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID {
 		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {
 			return err
@@ -170,11 +170,11 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	// An out-of-sync follower must not restore a stray log: in a compacted topic it could resurrect
 	// keys whose tombstones have been removed.
 	if !m.isOutOfSyncFollower(state) {
-		if err := m.o.Store.TakeBack(p.tp, logstore.UUID(p.topicID)); err != nil {
+		if err := m.o.Store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
 			return err
 		}
 	}
-	if log = m.o.Store.LogOf(p.tp, c); log != nil {
+	if log = m.o.Store.LogWithConfig(p.tp, c); log != nil {
 		p.log = log
 		p.highWatermark.Store(log.HighWatermark())
 		return nil
@@ -185,14 +185,14 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 				return err
 			}
 			m.o.Logger.Warn("log is missing; replicating it again from the leader", "topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
-			m.o.Store.Forget(p.tp)
+			m.o.Store.ClearMissing(p.tp)
 			u.refetch = true
 		}
 	}
 	log, err := m.o.Store.Create(p.tp, p.topicID, c)
 	p.log = log
 	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
-		err = log.Fill(copied)
+		err = log.RestoreCopy(copied)
 		p.highWatermark.Store(log.HighWatermark())
 	}
 	return err
@@ -200,7 +200,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 
 // SetInitialLogs sets the contents of logs created from now on. A log is filled completely before
 // its first use. With nil, new logs start empty again.
-func (m *Manager) Fill(copies map[logstore.TopicPartition]*logstore.Copy) {
+func (m *Manager) SetInitialLogs(copies map[logstore.TopicPartition]*logstore.Copy) {
 	m.initialLogs.Store(&copies)
 }
 
@@ -242,7 +242,7 @@ const logOpenConcurrency = 8
 
 // OpenAndWait opens the logs of the given partitions, or of all partitions if only is nil. It
 // returns when they are open or ctx is done.
-func (m *Manager) Settle(ctx context.Context, only map[logstore.TopicPartition]bool) {
+func (m *Manager) OpenAndWait(ctx context.Context, only map[logstore.TopicPartition]bool) {
 	var pending []*Partition
 	for tp := range only {
 		if p := m.findPartition(tp.Topic, tp.Partition); p != nil && p.Unopened() {
@@ -313,7 +313,7 @@ func (m *Manager) unopenedPartitions() []*Partition {
 
 // LoadProgress returns the number of local partitions and how many of them are loaded. New
 // partitions count as loaded, because only logs that existed at startup are slow to open.
-func (m *Manager) Opened() (total, opened int) {
+func (m *Manager) LoadProgress() (total, opened int) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, t := range m.topics {

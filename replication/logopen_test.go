@@ -36,7 +36,7 @@ func (n *testNode) startLazily(fs vfs.FS, dirs ...string) {
 
 // applyStartupImage applies the full metadata image, as a starting broker does.
 func (n *testNode) applyStartupImage() {
-	n.Apply(n.replay.Image(), metadata.Everything(n.replay.Image()))
+	n.Apply(n.replay.Image(), metadata.FullDelta(n.replay.Image()))
 }
 
 func TestPartitionIsOpenedOnItsFirstUse(t *testing.T) {
@@ -75,9 +75,9 @@ func TestOpenMarksLogWithWrongTopicIDStray(t *testing.T) {
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 2)
 	require.NoError(t, n.store.Close(1))
-	n.replay = metadata.NewReplay(metadata.Empty("c"))
+	n.replay = metadata.NewReplayer(metadata.Empty("c"))
 	n.startLazily(n.fs, "/d")
-	_, _, err := n.replay.Batch(topicRecords("t", 8, 1, 1), metadata.Position{Offset: 10, Epoch: 1})
+	_, _, err := n.replay.ApplyBatch(topicRecords("t", 8, 1, 1), metadata.Position{Offset: 10, Epoch: 1})
 	require.NoError(t, err)
 	n.applyStartupImage()
 	p := n.Partition("t", 0)

@@ -26,7 +26,7 @@ type Options struct {
 	Logger *slog.Logger
 	Config func() *config.Values
 	// AssignDirs reports to the controller the log directories of created, moved or lost replicas.
-	Placed func(context.Context, []Place)
+	AssignDirs func(context.Context, []DirAssignment)
 
 	// Controller receives AlterPartition requests.
 	Controller Controller
@@ -57,7 +57,7 @@ type Manager struct {
 	// Set by SetInitialLogs.
 	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy]
 	deletions      pendingDeletions
-	removedStats   Totals // Stats of removed topics; guarded by mu.
+	removedStats   Stats // Stats of removed topics; guarded by mu.
 	mover          logDirMover
 	fetchers       *fetcherManager
 	alterPartition *alterPartitionManager
@@ -72,7 +72,7 @@ type hostedTopic struct {
 	// partitions is indexed by partition ID, with nil for partitions hosted elsewhere.
 	// Copy-on-write.
 	partitions   atomic.Pointer[[]*Partition]
-	removedStats Totals // Stats of removed partitions; guarded by Manager.mu.
+	removedStats Stats // Stats of removed partitions; guarded by Manager.mu.
 }
 
 // logCreationDelay postpones creating the logs of unused new partitions. The client that created
@@ -174,9 +174,9 @@ func (m *Manager) markStrayLogs(image *metadata.Image) {
 			m.markLogStray(tp)
 		}
 	}
-	for _, tp := range m.o.Store.Missing() {
+	for _, tp := range m.o.Store.MissingLogs() {
 		if !m.hasReplicaInImage(image, tp) {
-			m.o.Store.Forget(tp)
+			m.o.Store.ClearMissing(tp)
 		}
 	}
 }
@@ -261,7 +261,7 @@ func (m *Manager) createdPartitions(updates []replicaUpdate) (list []*Partition,
 	for _, w := range updates {
 		if w.partition == nil {
 			list = append(list, *w.slot)
-			unassigned = unassigned || !isDirAssigned(w.state.DirectoryOf(m.o.NodeID))
+			unassigned = unassigned || !isDirAssigned(w.state.ReplicaDirectory(m.o.NodeID))
 		}
 	}
 	return list, unassigned

@@ -24,7 +24,7 @@ type testNode struct {
 	disk  vfs.FS // fs, possibly wrapped for fault injection.
 	store *logstore.Store
 	*Manager
-	replay *metadata.Replay
+	replay *metadata.Replayer
 	offset int64
 	values *config.Values
 }
@@ -37,9 +37,9 @@ func newTestNode(t testing.TB) *testNode {
 // newTestNodeWithFS is like newTestNode but wraps the in-memory file system with disk.
 func newTestNodeWithFS(t testing.TB, disk func(*vfs.Mem) vfs.FS) *testNode {
 	t.Helper()
-	values, err := config.Static(config.Dev("/d"))
+	values, err := config.FromProperties(config.DevDefaults("/d"))
 	require.NoError(t, err)
-	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplay(metadata.Empty("c")), values: values}
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c")), values: values}
 	n.disk = disk(n.fs)
 	n.start()
 	t.Cleanup(func() { _ = n.store.Close(-1) })
@@ -63,7 +63,7 @@ func (n *testNode) start() {
 func (n *testNode) apply(records ...metadata.Record) {
 	n.t.Helper()
 	n.offset += int64(len(records))
-	image, delta, err := n.replay.Batch(records, metadata.Position{Offset: n.offset, Epoch: 1})
+	image, delta, err := n.replay.ApplyBatch(records, metadata.Position{Offset: n.offset, Epoch: 1})
 	require.NoError(n.t, err)
 	n.Apply(image, delta)
 }
@@ -110,7 +110,7 @@ func TestPartitionIsUsableImmediatelyAfterApply(t *testing.T) {
 	r := mustAppend(t, p, 3)
 	require.EqualValues(t, 0, r.FirstOffset)
 	require.EqualValues(t, 2, r.LastOffset)
-	done, err := p.Committed(r.LastOffset, r.LeaderEpoch)
+	done, err := p.CheckCommitted(r.LastOffset, r.LeaderEpoch)
 	require.True(t, done)
 	require.NoError(t, err)
 	start, hw, lso, end := p.Offsets()
@@ -156,10 +156,10 @@ func TestAppendRejectsStaleLeaderEpoch(t *testing.T) {
 	}
 	_, err := p.Append(requestInEpoch(1))
 	require.ErrorIs(t, err, ErrFencedLeaderEpoch)
-	require.ErrorIs(t, p.Writable(1), ErrFencedLeaderEpoch)
+	require.ErrorIs(t, p.CheckWritable(1), ErrFencedLeaderEpoch)
 	_, err = p.Append(requestInEpoch(2))
 	require.NoError(t, err)
-	require.NoError(t, p.Writable(2))
+	require.NoError(t, p.CheckWritable(2))
 }
 
 func ptr[T any](v T) *T { return &v }
@@ -218,7 +218,7 @@ func TestRestartKeepsRecordsAndMarksUnassignedLogsStray(t *testing.T) {
 		mustAppend(t, n.Partition(name, 0), 5)
 	}
 	require.NoError(t, n.store.Close(1))
-	n.replay = metadata.NewReplay(metadata.Empty("c"))
+	n.replay = metadata.NewReplayer(metadata.Empty("c"))
 	n.start()
 	n.apply(append(topicRecords("kept", 7, 1, 1), topicRecords("again", 10, 1, 1)...)...)
 	_, hw, _, _ := n.Partition("kept", 0).Offsets()
@@ -264,7 +264,7 @@ func TestHighWatermarkWaitsForFollowers(t *testing.T) {
 		&metadata.PartitionRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
 	p := n.Partition("t", 0)
 	r := mustAppend(t, p, 2)
-	done, _ := p.Committed(r.LastOffset, r.LeaderEpoch)
+	done, _ := p.CheckCommitted(r.LastOffset, r.LeaderEpoch)
 	require.False(t, done)
 	read, err := p.Read(ReadRequest{MaxBytes: 1 << 20, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
 	require.NoError(t, err)

@@ -99,7 +99,7 @@ func (p *Partition) Leader() (id, epoch int32, isLeader bool) {
 }
 
 // now returns the steady-clock time used to measure follower lag.
-func (p *Partition) now() time.Time { return clock.Steady(p.clock).Now() }
+func (p *Partition) now() time.Time { return clock.WithoutOffset(p.clock).Now() }
 
 // TopicPartition returns the topic name and partition index.
 func (p *Partition) TopicPartition() logstore.TopicPartition { return p.tp }
@@ -124,7 +124,7 @@ func (p *Partition) lastStableOffset() int64 {
 }
 
 // publishHighWatermark raises the high watermark and wakes the waiters, or queues them in actions.
-func (p *Partition) publishHighWatermark(highWatermark int64, actions *Woken) {
+func (p *Partition) publishHighWatermark(highWatermark int64, actions *ActionQueue) {
 	if p.raiseHighWatermark(highWatermark) {
 		p.watchers.wake(actions)
 	}
@@ -150,11 +150,11 @@ type AppendRequest struct {
 	Internal       bool // The batch was written by a coordinator.
 	// LeaderEpoch, if not nil, makes the append fail in any other leader epoch.
 	LeaderEpoch   *int32
-	TransactionV2 bool // For this and the next two fields, see logstore.AppendRules.
+	TransactionV2 bool // For this and the next two fields, see logstore.AppendOptions.
 	MarkerVersion int8
 	Verification  logstore.Verification
-	Woken         *Woken                  // Collects unblocked delayed operations; may be nil.
-	Decompression *protocol.Decompression // The request's decompression budget; may be nil.
+	Actions       *ActionQueue                  // Collects unblocked delayed operations; may be nil.
+	Decompression *protocol.DecompressionBudget // The request's decompression budget; may be nil.
 }
 
 // AppendResult describes a completed append. With acks=all, the high watermark must reach

@@ -56,7 +56,7 @@ func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, hi
 		if _, err := p.log.Append(batches, requested.leaderEpoch, logstore.OriginReplication, -1); err != nil {
 			return fmt.Errorf("replicating %v: %w", p.tp, err)
 		}
-		p.Count(ReplicaBytesIn, int64(len(batches)))
+		p.AddStat(ReplicaBytesIn, int64(len(batches)))
 	}
 	p.lag.Store(max(0, highWatermark-p.log.LogEndOffset()))
 	p.publishHighWatermark(min(highWatermark, p.log.LogEndOffset()), nil)

@@ -21,14 +21,14 @@ const (
 type ReadRequest struct {
 	Offset             int64
 	MaxBytes           int32
-	MinOne             bool
+	MinOneBatch        bool
 	Isolation          Isolation
 	CurrentLeaderEpoch int32 // -1 skips the leader epoch check.
 	LastFetchedEpoch   int32 // -1 skips the divergence check.
 	// KnownLogStart and KnownHighWatermark are the offsets last sent to a follower. Newer values
 	// complete its fetch even without records.
 	KnownLogStart, KnownHighWatermark int64
-	OnlyEnds                          bool // Return offsets but no records.
+	OffsetsOnly                       bool // Return offsets but no records.
 	// AnyReplica lets a follower serve the read, up to its own high watermark (KIP-392).
 	AnyReplica bool
 }
@@ -43,7 +43,7 @@ func (r *replicaRole) checkRead(q *ReadRequest) error {
 }
 
 // HasOffsetUpdate reports whether a follower has yet to receive logStart or highWatermark.
-func (r *ReadRequest) HasNews(logStart, highWatermark int64) bool {
+func (r *ReadRequest) HasOffsetUpdate(logStart, highWatermark int64) bool {
 	return r.Isolation == ReadLogEnd && (r.KnownLogStart < logStart || r.KnownHighWatermark < highWatermark)
 }
 
@@ -72,18 +72,18 @@ func (p *Partition) readLimit(i Isolation) int64 {
 
 // ReadyToRead reports whether Read may return records, new offsets or an error. It costs only a few
 // atomic loads, so a delayed fetch can poll many partitions before reading them.
-func (p *Partition) Ready(r *ReadRequest) bool {
+func (p *Partition) ReadyToRead(r *ReadRequest) bool {
 	if p.role.Load().checkRead(r) != nil {
 		return true
 	}
 	start := p.log.LogStartOffset()
-	return r.Offset < p.readLimit(r.Isolation) || r.Offset < start || r.HasNews(start, p.highWatermark.Load())
+	return r.Offset < p.readLimit(r.Isolation) || r.Offset < start || r.HasOffsetUpdate(start, p.highWatermark.Load())
 }
 
 // Read reads from the leader's log, or from a follower's if r.AnyReplica is set. The caller must
 // release the records.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
-	p.Count(Fetches, 1)
+	p.AddStat(FetchRequests, 1)
 	if err := p.role.Load().checkRead(&r); err != nil {
 		return ReadResult{}, err
 	}
@@ -104,17 +104,17 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			return result, err
 		}
 	}
-	if r.OnlyEnds {
+	if r.OffsetsOnly {
 		end = min(end, r.Offset)
 	}
 	readLog := p.log.Read
 	if r.Isolation == ReadCommitted {
 		readLog = p.log.ReadCommitted
 	}
-	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOne)
+	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOneBatch)
 	if err != nil {
 		if !errors.Is(err, logstore.ErrOffsetOutOfRange) {
-			p.Count(FailedFetches, 1)
+			p.AddStat(FailedFetchRequests, 1)
 		}
 		return ReadResult{}, err
 	}

@@ -16,7 +16,7 @@ import (
 // SimDriver runs a Manager's background work (replica fetches, AlterPartition requests, ISR
 // shrinking) step by step without goroutines. It lets devtools/sim run many brokers
 // deterministically on one goroutine.
-type Steps struct {
+type SimDriver struct {
 	*Manager
 	fetches       map[*fetcher]*simFetcherState
 	alterInflight bool      // An AlterPartition request is in flight.
@@ -33,13 +33,13 @@ type simFetcherState struct {
 }
 
 // SimRequest is an outgoing request and its response callback.
-type Exchange struct {
+type SimRequest struct {
 	Leader  int32 // Destination broker ID, or ToController.
 	Request kmsg.Request
 	Timeout time.Duration
 	// OnResponse must be called once with the response or error. It returns a follow-up request or
 	// nil.
-	Answer func(kmsg.Response, error) *Exchange
+	OnResponse func(kmsg.Response, error) *SimRequest
 }
 
 // ToController is the SimRequest.Leader value that addresses the active controller.
@@ -51,14 +51,14 @@ const alterPartitionTimeout = 2 * time.Second
 var errInterrupted = errors.New("fetch interrupted")
 
 // NewSimDriver returns a driver for a new Manager that starts no goroutines.
-func NewSteps(o Options) *Steps {
+func NewSimDriver(o Options) *SimDriver {
 	m := NewManager(o)
 	m.simulated, m.fetchers.simulated = true, true
-	return &Steps{Manager: m, fetches: map[*fetcher]*simFetcherState{}}
+	return &SimDriver{Manager: m, fetches: map[*fetcher]*simFetcherState{}}
 }
 
 // Poll returns the requests to send now and the time of the next timer-driven work.
-func (s *Steps) Due() (due []*Exchange, next time.Time) {
+func (s *SimDriver) Poll() (due []*SimRequest, next time.Time) {
 	now := s.o.Clock.Now()
 	if !s.nextISRCheck.After(now) {
 		if !s.nextISRCheck.IsZero() {
@@ -89,10 +89,10 @@ func (s *Steps) Due() (due []*Exchange, next time.Time) {
 }
 
 // startLeaderEpochs starts the leader epoch of each open partition that just became leader.
-func (s *Steps) startLeaderEpochs() {
+func (s *SimDriver) startLeaderEpochs() {
 	for _, t := range s.topics {
 		for _, p := range *t.partitions.Load() {
-			if p != nil && !p.Settled() && !p.Unopened() {
+			if p != nil && !p.IsInitialized() && !p.Unopened() {
 				s.startLeaderEpoch(p)
 			}
 		}
@@ -112,7 +112,7 @@ func minTime(a, b time.Time) time.Time {
 
 // nextFetch returns a fetcher's next request, or nil if one is in flight or the fetcher sleeps
 // until next.
-func (s *Steps) nextFetch(f *fetcher, now time.Time) (x *Exchange, next time.Time) {
+func (s *SimDriver) nextFetch(f *fetcher, now time.Time) (x *SimRequest, next time.Time) {
 	step := s.fetches[f]
 	if step == nil {
 		step = &simFetcherState{}
@@ -142,7 +142,7 @@ func (s *Steps) nextFetch(f *fetcher, now time.Time) (x *Exchange, next time.Tim
 	step.inflight = true
 	step.seq++
 	seq := step.seq
-	return &Exchange{Leader: f.leader, Request: req, Timeout: replicaFetchTimeout, Answer: func(resp kmsg.Response, err error) *Exchange {
+	return &SimRequest{Leader: f.leader, Request: req, Timeout: replicaFetchTimeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
 		if step.seq != seq || !step.inflight || step.interrupted {
 			return nil
 		}
@@ -157,8 +157,8 @@ func (s *Steps) nextFetch(f *fetcher, now time.Time) (x *Exchange, next time.Tim
 }
 
 // nextListOffsets returns the request for the leader's log start or end offsets.
-func (s *Steps) nextListOffsets(f *fetcher, step *simFetcherState, l *outOfRangePartitions, timestamp int64) *Exchange {
-	return &Exchange{Leader: f.leader, Request: l.buildRequest(timestamp), Timeout: replicaFetchTimeout, Answer: func(resp kmsg.Response, err error) *Exchange {
+func (s *SimDriver) nextListOffsets(f *fetcher, step *simFetcherState, l *outOfRangePartitions, timestamp int64) *SimRequest {
+	return &SimRequest{Leader: f.leader, Request: l.buildRequest(timestamp), Timeout: replicaFetchTimeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
 		if l.handleResponse(timestamp, resp, err) {
 			return s.nextListOffsets(f, step, l, latestTimestamp)
 		}
@@ -168,7 +168,7 @@ func (s *Steps) nextListOffsets(f *fetcher, step *simFetcherState, l *outOfRange
 }
 
 // nextAlterPartition returns the request for the pending ISR changes, or nil if there are none.
-func (s *Steps) nextAlterPartition() *Exchange {
+func (s *SimDriver) nextAlterPartition() *SimRequest {
 	req, inflight := s.alterPartition.buildRequest()
 	if req == nil {
 		return nil
@@ -178,7 +178,7 @@ func (s *Steps) nextAlterPartition() *Exchange {
 		slices.SortFunc(req.Topics[i].Partitions, func(a, b kmsg.AlterPartitionRequestTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
 	}
 	s.alterInflight = true
-	return &Exchange{Leader: ToController, Request: req, Timeout: alterPartitionTimeout, Answer: func(resp kmsg.Response, err error) *Exchange {
+	return &SimRequest{Leader: ToController, Request: req, Timeout: alterPartitionTimeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
 		s.alterInflight = false
 		if !s.alterPartition.handleResponse(resp, err, inflight) {
 			s.alterRetryAt = s.o.Clock.Now().Add(alterPartitionRetryBackoff)

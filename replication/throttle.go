@@ -114,7 +114,7 @@ func (p *Partition) isLeaderThrottled() bool {
 
 // ShouldThrottleFollower reports whether a fetch by follower must omit records: the leader's
 // throttle is exceeded and the follower is not in sync.
-func (p *Partition) HoldsBack(follower int32) bool {
+func (p *Partition) ShouldThrottleFollower(follower int32) bool {
 	if !p.isLeaderThrottled() || p.throttles.leader.throttledUntil().IsZero() {
 		return false
 	}
@@ -124,8 +124,8 @@ func (p *Partition) HoldsBack(follower int32) bool {
 }
 
 // RecordReplicationBytesOut adds bytes sent to a follower to the stats and the leader throttle.
-func (p *Partition) Sent(bytes int) {
-	p.Count(ReplicaBytesOut, int64(bytes))
+func (p *Partition) RecordReplicationBytesOut(bytes int) {
+	p.AddStat(ReplicaBytesOut, int64(bytes))
 	if p.isLeaderThrottled() {
 		p.throttles.leader.recordBytes(bytes)
 	}

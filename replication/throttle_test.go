@@ -56,5 +56,5 @@ func TestThrottledReplicaLookupDoesNotAllocate(t *testing.T) {
 	})...)
 	// Strconv formats numbers below 100 without allocating, which would hide a regression.
 	p := n.Partition("t", 100)
-	require.Zero(t, testing.AllocsPerRun(10, func() { p.HoldsBack(2) }))
+	require.Zero(t, testing.AllocsPerRun(10, func() { p.ShouldThrottleFollower(2) }))
 }

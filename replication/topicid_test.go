@@ -16,9 +16,9 @@ import (
 // restartAfterCrash starts a node on fs with metadata that contains topic t.
 func restartAfterCrash(t *testing.T, fs vfs.FS, topicID byte) *testNode {
 	t.Helper()
-	n := &testNode{t: t, fs: nil, replay: metadata.NewReplay(metadata.Empty("c")), values: newTestNode(t).values}
+	n := &testNode{t: t, fs: nil, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
 	n.startLazily(fs, "/d")
-	_, _, err := n.replay.Batch(topicRecords("t", topicID, 2, 1), metadata.Position{Offset: 10, Epoch: 1})
+	_, _, err := n.replay.ApplyBatch(topicRecords("t", topicID, 2, 1), metadata.Position{Offset: 10, Epoch: 1})
 	require.NoError(t, err)
 	n.applyStartupImage()
 	return n

@@ -10,20 +10,20 @@ import (
 )
 
 // Stat identifies a per-partition counter, as in Kafka's BrokerTopicStats.
-type Count int
+type Stat int
 
 // The write counters come first, then the read counters.
 const (
-	Produces        Count = iota // Attempted appends.
-	FailedProduces               // Appends rejected as invalid or under min ISR.
-	Messages                     // Records appended as leader.
-	BytesIn                      // Bytes appended as leader.
-	BytesRejected                // Bytes of oversized batches.
-	ReplicaBytesIn               // Bytes appended as follower.
-	Fetches                      // Attempted reads.
-	FailedFetches                // Reads that failed with a storage error.
-	BytesOut                     // Bytes sent to consumers.
-	ReplicaBytesOut              // Bytes sent to followers.
+	ProduceRequests       Stat = iota // Attempted appends.
+	FailedProduceRequests             // Appends rejected as invalid or under min ISR.
+	MessagesIn                        // Records appended as leader.
+	BytesIn                           // Bytes appended as leader.
+	BytesRejected                     // Bytes of oversized batches.
+	ReplicaBytesIn                    // Bytes appended as follower.
+	FetchRequests                     // Attempted reads.
+	FailedFetchRequests               // Reads that failed with a storage error.
+	BytesOut                          // Bytes sent to consumers.
+	ReplicaBytesOut                   // Bytes sent to followers.
 	numStats
 )
 
@@ -31,26 +31,26 @@ const (
 // on separate cache lines.
 type partitionStats struct{ written, _, read [8]atomic.Int64 }
 
-func (t *partitionStats) counter(c Count) *atomic.Int64 {
-	if c < Fetches {
+func (t *partitionStats) counter(c Stat) *atomic.Int64 {
+	if c < FetchRequests {
 		return &t.written[c]
 	}
-	return &t.read[c-Fetches]
+	return &t.read[c-FetchRequests]
 }
 
 // AddStat adds n to one of the partition's counters.
-func (p *Partition) Count(c Count, n int64) { p.stats.counter(c).Add(n) }
+func (p *Partition) AddStat(c Stat, n int64) { p.stats.counter(c).Add(n) }
 
 // Stats holds counter sums, indexed by Stat. Removing a partition does not decrease them.
-type Totals [numStats]int64
+type Stats [numStats]int64
 
-func (t *Totals) addPartition(p *Partition) {
+func (t *Stats) addPartition(p *Partition) {
 	for c := range numStats {
 		t[c] += p.stats.counter(c).Load()
 	}
 }
 
-func (t *Totals) merge(other *Totals) {
+func (t *Stats) merge(other *Stats) {
 	for c := range t {
 		t[c] += other[c]
 	}
@@ -68,7 +68,7 @@ func (t *hostedTopic) setPartitions(list []*Partition) {
 }
 
 // sumStats returns the topic's counters. The caller holds Manager.mu.
-func (t *hostedTopic) sumStats() Totals {
+func (t *hostedTopic) sumStats() Stats {
 	sum := t.removedStats
 	for _, p := range *t.partitions.Load() {
 		if p != nil {
@@ -79,40 +79,40 @@ func (t *hostedTopic) sumStats() Totals {
 }
 
 // TopicStats holds the counters of one topic.
-type TopicTotals struct {
+type TopicStats struct {
 	Topic string
-	Totals
+	Stats
 }
 
 // Stats returns the broker-wide counters, including removed topics, and the counters of each hosted
 // topic, sorted by name.
-func (m *Manager) Totals() (all Totals, topics []TopicTotals) {
+func (m *Manager) Stats() (all Stats, topics []TopicStats) {
 	m.mu.RLock()
 	all = m.removedStats
-	topics = make([]TopicTotals, 0, len(m.topics))
+	topics = make([]TopicStats, 0, len(m.topics))
 	for name, t := range m.topics {
-		topics = append(topics, TopicTotals{name, t.sumStats()})
+		topics = append(topics, TopicStats{name, t.sumStats()})
 	}
 	m.mu.RUnlock()
 	for i := range topics {
-		all.merge(&topics[i].Totals)
+		all.merge(&topics[i].Stats)
 	}
-	slices.SortFunc(topics, func(a, b TopicTotals) int { return cmp.Compare(a.Topic, b.Topic) })
+	slices.SortFunc(topics, func(a, b TopicStats) int { return cmp.Compare(a.Topic, b.Topic) })
 	return all, topics
 }
 
 // MinISR returns the topic's min.insync.replicas.
-func (p *Partition) MinInSync() int { return int(p.config.Load().minInsync) }
+func (p *Partition) MinISR() int { return int(p.config.Load().minInsync) }
 
 // Lag returns how many records this follower was behind the leader's high watermark at its last
 // fetch.
 func (p *Partition) Lag() int64 { return p.lag.Load() }
 
 // ISRChangeCounts counts the ISR shrinks and expansions proposed by this broker.
-type Changes struct{ Shrinks, Expands atomic.Int64 }
+type ISRChangeCounts struct{ Shrinks, Expands atomic.Int64 }
 
 // ISRChanges returns the ISR change counters for all partitions.
-func (m *Manager) Changes() *Changes { return &m.alterPartition.changes }
+func (m *Manager) ISRChanges() *ISRChangeCounts { return &m.alterPartition.changes }
 
 // Partitions returns all local partitions, sorted by topic and index, without opening their logs.
 func (m *Manager) Partitions() (list []*Partition) {

@@ -15,12 +15,12 @@ func TestTopicStatsAreMonotonic(t *testing.T) {
 	mustAppend(t, n.Partition("t", 0), 3)
 	mustAppend(t, n.Partition("t", 1), 2)
 	messages := func() (all int64, topics map[string]int64) {
-		sum, perTopic := n.Totals()
+		sum, perTopic := n.Stats()
 		topics = map[string]int64{}
 		for i := range perTopic {
-			topics[perTopic[i].Topic] = perTopic[i].Totals[Messages]
+			topics[perTopic[i].Topic] = perTopic[i].Stats[MessagesIn]
 		}
-		return sum[Messages], topics
+		return sum[MessagesIn], topics
 	}
 	requireMessages := func(want int64, wantTopics map[string]int64) {
 		t.Helper()

@@ -18,10 +18,10 @@ type Waiter interface {
 
 // ChanWaiter is a Waiter that wakes a goroutine through a channel of capacity 1. Wake-ups are
 // coalesced while the channel is full.
-type Signal chan struct{}
+type ChanWaiter chan struct{}
 
 // Wake implements Waiter.
-func (s Signal) Wake() {
+func (s ChanWaiter) Wake() {
 	select {
 	case s <- struct{}{}:
 	default:
@@ -30,30 +30,30 @@ func (s Signal) Wake() {
 
 // DelayedOperation is a Waiter without its own goroutine. The goroutine that changed the partition
 // may complete it.
-type Operation interface {
+type DelayedOperation interface {
 	Waiter
 	// MayComplete reports whether TryComplete could succeed. Like Wake, it is called with locks
 	// held.
-	Due() bool
+	MayComplete() bool
 	// TryComplete completes the operation if its condition is met. It never blocks on a peer.
-	Look()
+	TryComplete()
 }
 
 // ActionQueue collects the delayed operations unblocked by an append or a follower fetch. The
 // connection's goroutine completes them after releasing its locks, which saves a context switch per
 // response. It corresponds to Kafka's ActionQueue.
-type Woken struct{ operations []Operation }
+type ActionQueue struct{ operations []DelayedOperation }
 
 // maxQueuedActions limits the size of an ActionQueue. Further operations complete asynchronously.
 const maxQueuedActions = 4
 
 // tryEnqueue queues w if possible. It returns false if the caller must call w.Wake instead.
-func (o *Woken) tryEnqueue(w Waiter) bool {
-	operation, ok := w.(Operation)
+func (o *ActionQueue) tryEnqueue(w Waiter) bool {
+	operation, ok := w.(DelayedOperation)
 	switch {
 	case !ok:
 		return false
-	case !operation.Due():
+	case !operation.MayComplete():
 		return true
 	case o == nil:
 		return false
@@ -67,13 +67,13 @@ func (o *Woken) tryEnqueue(w Waiter) bool {
 }
 
 // HasPending reports whether any operation is queued. The receiver may be nil.
-func (o *Woken) Any() bool { return o != nil && len(o.operations) > 0 }
+func (o *ActionQueue) HasPending() bool { return o != nil && len(o.operations) > 0 }
 
 // TryCompleteAll calls TryComplete on each queued operation and empties the queue.
-func (o *Woken) Look() {
+func (o *ActionQueue) TryCompleteAll() {
 	for i, operation := range o.operations {
 		o.operations[i] = nil
-		operation.Look()
+		operation.TryComplete()
 	}
 	o.operations = o.operations[:0]
 }
@@ -127,7 +127,7 @@ func (r *registration) unregister() {
 const maxRetainedWatcherCap = 64
 
 // wake wakes every waiter that is not queued in actions, which may be nil.
-func (w *watchers) wake(actions *Woken) {
+func (w *watchers) wake(actions *ActionQueue) {
 	if w.count.Load() == 0 {
 		return
 	}
@@ -144,19 +144,19 @@ func (w *watchers) wake(actions *Woken) {
 // start offset or leadership may have changed. Call Watch before checking the condition, and cancel
 // to unregister.
 func (p *Partition) Watch(c chan struct{}) (cancel func()) {
-	r := &registration{watchers: &p.watchers, waiter: Signal(c)}
+	r := &registration{watchers: &p.watchers, waiter: ChanWaiter(c)}
 	r.register()
 	return r.unregister
 }
 
 // WatchSet holds waiter registrations on several partitions so they can be removed together.
-type Await struct{ registrations []registration }
+type WatchSet struct{ registrations []registration }
 
 // NewWatchSet returns an empty set. Add may be called at most n times.
-func NewAwait(n int) *Await { return &Await{make([]registration, 0, n)} }
+func NewWatchSet(n int) *WatchSet { return &WatchSet{make([]registration, 0, n)} }
 
 // Add registers w on p. The caller must check its condition after the last Add.
-func (a *Await) Add(p *Partition, w Waiter) {
+func (a *WatchSet) Add(p *Partition, w Waiter) {
 	n := len(a.registrations)
 	// Must not reallocate: the watcher lists point into this slice.
 	a.registrations = a.registrations[:n+1]
@@ -165,7 +165,7 @@ func (a *Await) Add(p *Partition, w Waiter) {
 }
 
 // Close unregisters all waiters. It is idempotent.
-func (a *Await) Close() {
+func (a *WatchSet) Close() {
 	for i := range a.registrations {
 		a.registrations[i].unregister()
 	}
@@ -176,7 +176,7 @@ func (a *Await) Close() {
 // ctx's error. It blocks no goroutine, because transaction markers may wait on thousands of
 // partitions.
 func (p *Partition) OnCommit(ctx context.Context, lastOffset int64, leaderEpoch int32, done func(error)) {
-	if finished, err := p.Committed(lastOffset, leaderEpoch); finished {
+	if finished, err := p.CheckCommitted(lastOffset, leaderEpoch); finished {
 		done(err)
 		return
 	}
@@ -209,7 +209,7 @@ func (w *commitWaiter) Wake() {
 }
 
 func (w *commitWaiter) tryComplete() {
-	if finished, err := w.p.Committed(w.lastOffset, w.leaderEpoch); finished {
+	if finished, err := w.p.CheckCommitted(w.lastOffset, w.leaderEpoch); finished {
 		w.stopAfterFunc()
 		w.complete(err)
 	}
@@ -229,7 +229,7 @@ func (p *Partition) MayBeCommitted(lastOffset int64, leaderEpoch int32) bool {
 
 // CheckCommitted reports whether the wait for lastOffset, appended in leaderEpoch, is done. When
 // done, err is nil if the high watermark passed the offset with enough in-sync replicas.
-func (p *Partition) Committed(lastOffset int64, leaderEpoch int32) (done bool, err error) {
+func (p *Partition) CheckCommitted(lastOffset int64, leaderEpoch int32) (done bool, err error) {
 	// Load before the role: a later value could belong to another epoch with different records.
 	highWatermark := p.highWatermark.Load()
 	r := p.role.Load()
@@ -243,7 +243,7 @@ func (p *Partition) Committed(lastOffset int64, leaderEpoch int32) (done bool, e
 		return false, nil
 	}
 	if !r.soleReplica && p.underMinISR() {
-		return true, ErrNotEnoughAfter
+		return true, ErrNotEnoughReplicasAfterAppend
 	}
 	return true, nil
 }

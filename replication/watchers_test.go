@@ -18,9 +18,9 @@ func TestWaiterUnregistersWithoutScanningList(t *testing.T) {
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	var woken, want [5]int
-	var waiting [5]*Await
+	var waiting [5]*WatchSet
 	for i := range waiting {
-		waiting[i] = NewAwait(2)
+		waiting[i] = NewWatchSet(2)
 		for range 2 { // A Fetch request may list a partition twice.
 			waiting[i].Add(p, funcWaiter(func() { woken[i]++ }))
 		}

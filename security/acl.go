@@ -13,9 +13,9 @@ import (
 
 // Wildcards in access control entries.
 const (
-	EveryName      = "*"      // As a literal resource name, matches every resource of the type.
-	EveryHost      = "*"      // Matches every client address.
-	EveryPrincipal = "User:*" // Matches every principal of any type.
+	WildcardResource  = "*"      // As a literal resource name, matches every resource of the type.
+	WildcardHost      = "*"      // Matches every client address.
+	WildcardPrincipal = "User:*" // Matches every principal of any type.
 )
 
 // Client identifies the sender of a request by its principal ("User:alice") and its IP address in
@@ -24,7 +24,7 @@ type Client struct{ Principal, Host string }
 
 // ACLIndex is an immutable index of the access control entries in a metadata image. WithDelta
 // returns an updated copy.
-type ACLs struct {
+type ACLIndex struct {
 	types [kmsg.ACLResourceTypeUser + 1]resourceTypeACLs
 }
 
@@ -52,7 +52,7 @@ type prefixedPattern struct {
 
 // WithDelta returns the index with a metadata delta applied. Unchanged parts are shared with the
 // receiver.
-func (a *ACLs) With(d *metadata.Delta) *ACLs {
+func (a *ACLIndex) WithDelta(d *metadata.Delta) *ACLIndex {
 	if len(d.ACLs)+len(d.DeletedACLs) == 0 {
 		return a
 	}
@@ -85,7 +85,7 @@ func newResourcePattern(acl *metadata.AccessControlEntryRecord) resourcePattern 
 	return resourcePattern{acl.ResourceType, acl.PatternType, acl.ResourceName}
 }
 
-func (a *ACLs) isKnownResourceType(resourceType int8) bool {
+func (a *ACLIndex) isKnownResourceType(resourceType int8) bool {
 	return resourceType >= 0 && int(resourceType) < len(a.types)
 }
 
@@ -96,7 +96,7 @@ func newACLEntry(acl *metadata.AccessControlEntryRecord) aclEntry {
 }
 
 // copyOnWrite returns a mutable copy of the ACLs of pattern p and records it in changes.
-func (a *ACLs) copyOnWrite(changes map[resourcePattern]aclsByPrincipal, p resourcePattern) aclsByPrincipal {
+func (a *ACLIndex) copyOnWrite(changes map[resourcePattern]aclsByPrincipal, p resourcePattern) aclsByPrincipal {
 	if g, ok := changes[p]; ok {
 		return g
 	}
@@ -194,12 +194,12 @@ func sortedPrefixes(m map[string]aclsByPrincipal) []prefixedPattern {
 }
 
 // match returns the allow and deny ACLs that apply to a client's operation on a resource.
-func (a *ACLs) match(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) aclMatch {
+func (a *ACLIndex) match(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) aclMatch {
 	f := aclMatch{client: c, op: int8(op)}
 	t := &a.types[resourceType]
 	f.scanPattern(t.literal[name])
-	if name != EveryName {
-		f.scanPattern(t.literal[EveryName])
+	if name != WildcardResource {
+		f.scanPattern(t.literal[WildcardResource])
 	}
 	if len(t.prefixed) > 0 {
 		i, found := slices.BinarySearchFunc(t.prefixed, name, comparePrefix)
@@ -230,8 +230,8 @@ func (f *aclMatch) scanPattern(g aclsByPrincipal) {
 	}
 	f.resourceHasACLs = true
 	f.scanEntries(g[f.client.Principal])
-	if f.client.Principal != EveryPrincipal {
-		f.scanEntries(g[EveryPrincipal])
+	if f.client.Principal != WildcardPrincipal {
+		f.scanEntries(g[WildcardPrincipal])
 	}
 }
 
@@ -250,7 +250,7 @@ func (f *aclMatch) scanEntries(entries []aclEntry) {
 
 // matchesHost reports whether the ACL applies to the client's host.
 func (f *aclMatch) matchesHost(e *aclEntry) bool {
-	if e.Host == EveryHost || e.Host == f.client.Host {
+	if e.Host == WildcardHost || e.Host == f.client.Host {
 		return true
 	}
 	if !e.network.IsValid() {
@@ -288,14 +288,14 @@ func operationImplies(granted, requested int8) bool {
 // allowsAnyResource reports whether the ACLs allow op on at least one resource of a type, that is,
 // whether some allowed pattern is not fully covered by a deny ACL. op must not be an implied
 // operation.
-func (a *ACLs) allowsAnyResource(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
+func (a *ACLIndex) allowsAnyResource(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
 	t := &a.types[resourceType]
 	matchPattern := func(g aclsByPrincipal) aclMatch {
 		f := aclMatch{client: c, op: int8(op)}
 		f.scanPattern(g)
 		return f
 	}
-	if all := matchPattern(t.literal[EveryName]); all.deny != nil || all.allow != nil {
+	if all := matchPattern(t.literal[WildcardResource]); all.deny != nil || all.allow != nil {
 		return all.deny == nil
 	}
 	denied := make([]bool, len(t.prefixed)) // A parent prefix sorts before its children.

@@ -54,7 +54,7 @@ func newTestAuthorizer(t testing.TB, properties map[string]string, acls ...*meta
 	}
 	a, err := NewAuthorizer(config.New(values))
 	require.NoError(t, err)
-	a.Published(nil, aclDelta(acls...))
+	a.OnMetadataUpdate(nil, aclDelta(acls...))
 	return a
 }
 
@@ -110,10 +110,10 @@ func TestAuthorizeMatchesKafka(t *testing.T) {
 func TestACLHostMatchesIPv6ByJavaFormatAndCIDR(t *testing.T) {
 	for host, matches := range map[string]bool{"0:0:0:0:0:0:0:1": true, "::1": false, "::1/128": true, "::/0": true, "0.0.0.0/0": false} {
 		a := newTestAuthorizer(t, nil, parseTestACL(t, "ALLOW READ literal foo User:a "+host))
-		require.Equal(t, matches, a.Authorize(&Client{"User:a", HostText("::1")}, opRead, resourceTopic, "foo").Allowed, host)
+		require.Equal(t, matches, a.Authorize(&Client{"User:a", FormatACLHost("::1")}, opRead, resourceTopic, "foo").Allowed, host)
 	}
-	require.Equal(t, "10.0.0.1", HostText("::ffff:10.0.0.1"))
-	require.Equal(t, "2001:db8:0:0:0:0:0:a", HostText("2001:db8::a"))
+	require.Equal(t, "10.0.0.1", FormatACLHost("::ffff:10.0.0.1"))
+	require.Equal(t, "2001:db8:0:0:0:0:0:a", FormatACLHost("2001:db8::a"))
 }
 
 func TestSuperUsersBypassDenyACLs(t *testing.T) {
@@ -132,9 +132,9 @@ func TestAuthorizerAllowsOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 	for range 2 {
 		require.True(t, a.Authorize(&Client{"User:root", "h"}, opWrite, resourceTopic, "foo").Allowed)
 		require.False(t, a.Authorize(&Client{"User:a", "h"}, opWrite, resourceTopic, "foo").Allowed)
-		require.False(t, a.AuthorizeAnywhere(&Client{"User:a", "h"}, opWrite, resourceTopic))
+		require.False(t, a.AuthorizeByResourceType(&Client{"User:a", "h"}, opWrite, resourceTopic))
 	}
-	a.Published(nil, aclDelta())
+	a.OnMetadataUpdate(nil, aclDelta())
 	require.True(t, a.Authorize(&Client{"User:a", "h"}, opWrite, resourceTopic, "foo").Allowed)
 }
 
@@ -145,7 +145,7 @@ func TestAllowEveryoneAppliesOnlyToResourcesWithoutACLs(t *testing.T) {
 	client := &Client{"User:a", "h"}
 	require.Equal(t, "DefaultDeny", a.Authorize(client, opRead, resourceTopic, "foobar").Rule())
 	require.Equal(t, "DefaultAllow", a.Authorize(client, opRead, resourceTopic, "bar").Rule())
-	a.Published(nil, &metadata.Delta{DeletedACLs: aclDelta(other).ACLs})
+	a.OnMetadataUpdate(nil, &metadata.Delta{DeletedACLs: aclDelta(other).ACLs})
 	require.Equal(t, "DefaultAllow", a.Authorize(client, opRead, resourceTopic, "foobar").Rule())
 }
 
@@ -170,7 +170,7 @@ func TestAuthorizeByResourceTypeMatchesKafka(t *testing.T) {
 		for text := range strings.SplitSeq(acls, "; ") {
 			records = append(records, parseTestACL(t, text))
 		}
-		require.Equal(t, want, newTestAuthorizer(t, nil, records...).AuthorizeAnywhere(&Client{"User:a", "h"}, opWrite, resourceTopic), acls)
+		require.Equal(t, want, newTestAuthorizer(t, nil, records...).AuthorizeByResourceType(&Client{"User:a", "h"}, opWrite, resourceTopic), acls)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestACLIndexMatchesLinearScan(t *testing.T) {
 		}
 		return n
 	}
-	current, index := map[metadata.UUID]*metadata.AccessControlEntryRecord{}, &ACLs{}
+	current, index := map[metadata.UUID]*metadata.AccessControlEntryRecord{}, &ACLIndex{}
 	for range 600 {
 		d := aclDelta()
 		d.DeletedACLs = map[metadata.UUID]*metadata.AccessControlEntryRecord{}
@@ -234,7 +234,7 @@ func TestACLIndexMatchesLinearScan(t *testing.T) {
 				pick("literal", "prefixed"), name(), pick("User:a", "User:b", "User:*"), pick("*", "h", "i")}, " "))
 			d.ACLs[e.ID], current[e.ID] = e, e
 		}
-		index = index.With(d)
+		index = index.WithDelta(d)
 		for range 20 {
 			c, op, resource := &Client{pick("User:a", "User:b"), pick("h", "i")}, []kmsg.ACLOperation{opRead, opWrite, kmsg.ACLOperationDescribe}[r.IntN(3)], name()
 			f := index.match(c, op, resourceTopic, resource)

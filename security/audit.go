@@ -14,15 +14,15 @@ import (
 
 // Action is an operation on a resource that needs authorization, with the API that requested it. It
 // corresponds to Kafka's Action.
-type Question struct {
-	Operation kmsg.ACLOperation
-	On        kmsg.ACLResourceType
-	Name, API string
+type Action struct {
+	Operation    kmsg.ACLOperation
+	ResourceType kmsg.ACLResourceType
+	Name, API    string
 }
 
 // AuditLogger logs denied actions and allowed mutations. So that logging cannot slow requests down,
 // it logs each distinct denial once per denialLogInterval, up to maxDistinctDenials.
-type Audit struct {
+type AuditLogger struct {
 	log *slog.Logger
 	now func() time.Time
 
@@ -35,7 +35,7 @@ type Audit struct {
 // denialKey identifies duplicate denials.
 type denialKey struct {
 	client Client
-	Question
+	Action
 }
 
 const (
@@ -45,10 +45,12 @@ const (
 )
 
 // NewAuditLogger returns an AuditLogger that writes to log and uses now for rate limiting.
-func NewAudit(log *slog.Logger, now func() time.Time) *Audit { return &Audit{log: log, now: now} }
+func NewAuditLogger(log *slog.Logger, now func() time.Time) *AuditLogger {
+	return &AuditLogger{log: log, now: now}
+}
 
 // LogDecision logs an authorization decision if it is a denial or an allowed mutation.
-func (a *Audit) Decided(c *Client, action Question, d Decision) {
+func (a *AuditLogger) LogDecision(c *Client, action Action, d Decision) {
 	// Truncate the client-supplied name.
 	action.Name = action.Name[:min(len(action.Name), maxLoggedNameBytes)]
 	switch {
@@ -62,8 +64,8 @@ func (a *Audit) Decided(c *Client, action Question, d Decision) {
 }
 
 // LogACLChange logs the creation or deletion of an ACL.
-func (a *Audit) ChangedACL(c *Client, message string, e *metadata.AccessControlEntryRecord) {
-	a.log.Info(message, "principal", c.Principal, "host", c.Host, "acl", EntryText(e))
+func (a *AuditLogger) LogACLChange(c *Client, message string, e *metadata.AccessControlEntryRecord) {
+	a.log.Info(message, "principal", c.Principal, "host", c.Host, "acl", FormatACL(e))
 }
 
 func isMutation(op kmsg.ACLOperation) bool {
@@ -74,16 +76,16 @@ func isMutation(op kmsg.ACLOperation) bool {
 	return false
 }
 
-func (a *Audit) write(decision string, c *Client, action Question, d Decision) {
+func (a *AuditLogger) write(decision string, c *Client, action Action, d Decision) {
 	if a.log.Enabled(context.Background(), slog.LevelInfo) {
 		a.log.Info(decision, "principal", c.Principal, "host", c.Host, "operation", action.Operation.String(),
-			"resource", action.On.String()+":"+action.Name, "request", action.API, "rule", d.Rule())
+			"resource", action.ResourceType.String()+":"+action.Name, "request", action.API, "rule", d.Rule())
 	}
 }
 
 // shouldLogDenial applies the rate limit to a denial. When a new interval starts, it logs the
 // number of denials suppressed in the previous interval.
-func (a *Audit) shouldLogDenial(r denialKey) bool {
+func (a *AuditLogger) shouldLogDenial(r denialKey) bool {
 	a.mu.Lock()
 	now, suppressed := a.now(), 0
 	if a.logged == nil || now.Sub(a.intervalStart) >= denialLogInterval {

@@ -16,44 +16,44 @@ import (
 func TestAuditLoggerRateLimitsDenials(t *testing.T) {
 	var log bytes.Buffer
 	now := time.Unix(0, 0)
-	a := NewAudit(slog.New(slog.NewTextHandler(&log, nil)), func() time.Time { return now })
+	a := NewAuditLogger(slog.New(slog.NewTextHandler(&log, nil)), func() time.Time { return now })
 	lines := func() []string {
 		text := strings.Split(strings.TrimSpace(log.String()), "\n")
 		log.Reset()
 		return text
 	}
-	client, action := &Client{"User:a", "10.0.0.1"}, Question{opRead, resourceTopic, "foo", "Fetch"}
+	client, action := &Client{"User:a", "10.0.0.1"}, Action{opRead, resourceTopic, "foo", "Fetch"}
 	entry := parseTestACL(t, "DENY READ literal foo")
 	for range 5 {
-		a.Decided(client, action, Decision{Entry: entry})
+		a.LogDecision(client, action, Decision{Entry: entry})
 	}
-	a.Decided(client, action, Decision{Allowed: true}) // Allowed reads are not logged.
+	a.LogDecision(client, action, Decision{Allowed: true}) // Allowed reads are not logged.
 	only := lines()
 	require.Len(t, only, 1)
 	require.Contains(t, only[0], `msg=Denied principal=User:a host=10.0.0.1 operation=READ resource=TOPIC:foo request=Fetch rule="MatchingAcl(acl=StandardAcl[`+
 		`resourceType=TOPIC, resourceName=foo, patternType=LITERAL, principal=User:a, host=*, operation=READ, permissionType=DENY])"`)
 
-	a.Decided(client, Question{opWrite, resourceTopic, "foo", "Produce"}, Decision{})
+	a.LogDecision(client, Action{opWrite, resourceTopic, "foo", "Produce"}, Decision{})
 	require.Contains(t, lines()[0], "operation=WRITE")
 
 	now = now.Add(denialLogInterval)
-	a.Decided(client, action, Decision{})
+	a.LogDecision(client, action, Decision{})
 	after := lines()
 	require.Len(t, after, 2)
 	require.Contains(t, after[0], "suppressed=4")
 
 	for i := range 5 * maxDistinctDenials {
-		a.Decided(client, Question{opRead, resourceTopic, fmt.Sprint(i), "Fetch"}, Decision{})
+		a.LogDecision(client, Action{opRead, resourceTopic, fmt.Sprint(i), "Fetch"}, Decision{})
 	}
 	require.LessOrEqual(t, len(lines()), maxDistinctDenials)
 }
 
 // The deduplication map must retain only the truncated resource names.
 func TestAuditLoggerDoesNotRetainLongResourceNames(t *testing.T) {
-	a := NewAudit(slog.New(slog.DiscardHandler), time.Now)
+	a := NewAuditLogger(slog.New(slog.DiscardHandler), time.Now)
 	const names = 50
 	for i := range names {
-		a.Decided(&Client{"User:a", "h"}, Question{opRead, resourceTopic, fmt.Sprint(i) + strings.Repeat("x", 1<<20), "Fetch"}, Decision{})
+		a.LogDecision(&Client{"User:a", "h"}, Action{opRead, resourceTopic, fmt.Sprint(i) + strings.Repeat("x", 1<<20), "Fetch"}, Decision{})
 	}
 	var memory runtime.MemStats
 	runtime.GC()
@@ -64,11 +64,11 @@ func TestAuditLoggerDoesNotRetainLongResourceNames(t *testing.T) {
 
 func TestAuditLoggerLogsEveryMutation(t *testing.T) {
 	var log bytes.Buffer
-	a := NewAudit(slog.New(slog.NewTextHandler(&log, nil)), time.Now)
+	a := NewAuditLogger(slog.New(slog.NewTextHandler(&log, nil)), time.Now)
 	for range 2 {
-		a.Decided(&Client{"User:a", "h"}, Question{kmsg.ACLOperationDelete, resourceTopic, "foo", "DeleteTopics"}, Decision{Allowed: true, Super: true})
+		a.LogDecision(&Client{"User:a", "h"}, Action{kmsg.ACLOperationDelete, resourceTopic, "foo", "DeleteTopics"}, Decision{Allowed: true, SuperUser: true})
 	}
-	a.ChangedACL(&Client{"User:a", "h"}, "ACL created", parseTestACL(t, "ALLOW READ literal foo"))
+	a.LogACLChange(&Client{"User:a", "h"}, "ACL created", parseTestACL(t, "ALLOW READ literal foo"))
 	require.Equal(t, 2, strings.Count(log.String(), "msg=Allowed principal=User:a host=h operation=DELETE resource=TOPIC:foo request=DeleteTopics rule=SuperUser"))
 	require.Contains(t, log.String(), `msg="ACL created" principal=User:a host=h acl="StandardAcl[`)
 }

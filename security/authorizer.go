@@ -24,7 +24,7 @@ type Authorizer struct {
 	superUsers   map[string]bool
 	allowIfNoACL bool
 	// Nil until the ACLs are loaded; until then only super users are authorized.
-	acls atomic.Pointer[ACLs]
+	acls atomic.Pointer[ACLIndex]
 }
 
 // NewAuthorizer returns the configured authorizer, or nil if authorization is disabled. It fails on
@@ -39,7 +39,7 @@ func NewAuthorizer(v *config.Values) (*Authorizer, error) {
 			class, StandardAuthorizer)
 	}
 	a := &Authorizer{superUsers: map[string]bool{}}
-	everyone, _ := v.Static(config.AllowEveryone)
+	everyone, _ := v.Static(config.AllowEveryoneIfNoACLFound)
 	a.allowIfNoACL = strings.EqualFold(strings.TrimSpace(everyone), "true")
 	users, _ := v.Static(config.SuperUsers)
 	for user := range strings.SplitSeq(users, ";") {
@@ -55,25 +55,25 @@ func NewAuthorizer(v *config.Values) (*Authorizer, error) {
 }
 
 // OnMetadataUpdate applies the ACL changes in a metadata delta. It is a metadata.Subscriber.
-func (a *Authorizer) Published(_ *metadata.Image, delta *metadata.Delta) {
+func (a *Authorizer) OnMetadataUpdate(_ *metadata.Image, delta *metadata.Delta) {
 	current := a.acls.Load()
 	if current == nil {
-		current = &ACLs{}
+		current = &ACLIndex{}
 	}
-	a.acls.Store(current.With(delta))
+	a.acls.Store(current.WithDelta(delta))
 }
 
 // Decision is the result of an authorization check and its reason.
 type Decision struct {
-	Allowed bool
-	Entry   *metadata.AccessControlEntryRecord // The matching ACL, or nil.
-	Super   bool
+	Allowed   bool
+	Entry     *metadata.AccessControlEntryRecord // The matching ACL, or nil.
+	SuperUser bool
 }
 
 // Authorize checks whether a client may perform an operation on a resource.
 func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) Decision {
 	if a.superUsers[c.Principal] {
-		return Decision{Allowed: true, Super: true}
+		return Decision{Allowed: true, SuperUser: true}
 	}
 	acls := a.acls.Load()
 	if acls == nil {
@@ -91,7 +91,7 @@ func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, resourceType kms
 
 // AuthorizeByResourceType reports whether a client may perform op on at least one resource of a
 // type. op must not be an implied operation, such as DESCRIBE.
-func (a *Authorizer) AuthorizeAnywhere(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
+func (a *Authorizer) AuthorizeByResourceType(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
 	const anyName = "hardcode" // Kafka probes this name to represent resources without ACLs.
 	if a.Authorize(c, op, resourceType, anyName).Allowed {
 		return true
@@ -103,10 +103,10 @@ func (a *Authorizer) AuthorizeAnywhere(c *Client, op kmsg.ACLOperation, resource
 // Rule returns the reason for the decision in the format of Kafka's authorizer log.
 func (d Decision) Rule() string {
 	switch {
-	case d.Super:
+	case d.SuperUser:
 		return "SuperUser"
 	case d.Entry != nil:
-		return "MatchingAcl(acl=" + EntryText(d.Entry) + ")"
+		return "MatchingAcl(acl=" + FormatACL(d.Entry) + ")"
 	case d.Allowed:
 		return "DefaultAllow"
 	}
@@ -114,7 +114,7 @@ func (d Decision) Rule() string {
 }
 
 // FormatACL formats an ACL like Kafka's StandardAcl.toString.
-func EntryText(e *metadata.AccessControlEntryRecord) string {
+func FormatACL(e *metadata.AccessControlEntryRecord) string {
 	return fmt.Sprintf("StandardAcl[resourceType=%s, resourceName=%s, patternType=%s, principal=%s, host=%s, operation=%s, permissionType=%s]",
 		kmsg.ACLResourceType(e.ResourceType), e.ResourceName, kmsg.ACLResourcePatternType(e.PatternType), e.Principal, e.Host,
 		kmsg.ACLOperation(e.Operation), kmsg.ACLPermissionType(e.PermissionType))
@@ -122,7 +122,7 @@ func EntryText(e *metadata.AccessControlEntryRecord) string {
 
 // FormatACLHost converts an IP address to Java's format, which ACL hosts are compared with:
 // "0:0:0:0:0:0:0:1" instead of "::1".
-func HostText(address string) string {
+func FormatACLHost(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil {
 		return address

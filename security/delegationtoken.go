@@ -24,13 +24,13 @@ func delegationTokenCredential(mechanism string, tokens func(string) (*metadata.
 		return c, nil
 	}
 	salt := []byte(rand.Text())
-	mechanismID, salted, err := saltPassword(mechanism, base64.StdEncoding.EncodeToString(secret), salt, LeastIterations)
+	mechanismID, salted, err := saltPassword(mechanism, base64.StdEncoding.EncodeToString(secret), salt, MinScramIterations)
 	if err != nil {
 		return c, nil
 	}
-	r := metadata.NewScramCredential(id, mechanismID, salt, salted, LeastIterations)
-	return ScramCredential{Salt: salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: LeastIterations}, &Identity{
-		Name: name, ByToken: true,
+	r := metadata.NewScramCredential(id, mechanismID, salt, salted, MinScramIterations)
+	return ScramCredential{Salt: salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: MinScramIterations}, &Identity{
+		Name: name, TokenAuthenticated: true,
 		Expires: time.UnixMilli(min(token.ExpirationTimestamp, token.MaxTimestamp)),
 	}
 }

@@ -16,13 +16,13 @@ var ErrInvalidResolvedJAAS = errors.New("invalid JAAS configuration after resolv
 
 // JAASEntry is one JAAS login module with its options. The module's class name is only a label; no
 // class is loaded.
-type Login struct {
+type JAASEntry struct {
 	Module  string
 	Options map[string]string
 }
 
 // plainUsers returns the SASL/PLAIN passwords by username, from the user_NAME="password" options.
-func (l Login) plainUsers() map[string]string {
+func (l JAASEntry) plainUsers() map[string]string {
 	users := map[string]string{}
 	for option, value := range l.Options {
 		if name, ok := strings.CutPrefix(option, "user_"); ok {
@@ -33,7 +33,7 @@ func (l Login) plainUsers() map[string]string {
 }
 
 // hasOptionPrefix reports whether any option name starts with prefix.
-func (l Login) hasOptionPrefix(prefix string) bool {
+func (l JAASEntry) hasOptionPrefix(prefix string) bool {
 	for option := range l.Options {
 		if strings.HasPrefix(option, prefix) {
 			return true
@@ -43,7 +43,7 @@ func (l Login) hasOptionPrefix(prefix string) bool {
 }
 
 // String returns the entry in sasl.jaas.config syntax, including its passwords.
-func (l Login) String() string {
+func (l JAASEntry) String() string {
 	text := quoteJAAS(l.Module) + " required"
 	for _, option := range slices.Sorted(maps.Keys(l.Options)) {
 		text += " " + quoteJAAS(option) + `="` + jaasEscaper.Replace(l.Options[option]) + `"`
@@ -71,10 +71,10 @@ func (t jaasToken) isSymbol(symbol string) bool { return !t.quoted && t.text == 
 
 // ParseJAASConfig parses a sasl.jaas.config value: one login module, its control flag, options and
 // a semicolon. Errors do not include option values.
-func ParseLogin(text string) (Login, error) {
+func ParseJAASConfig(text string) (JAASEntry, error) {
 	tokens, err := tokenizeJAAS(text, wordCharacters)
 	if err != nil {
-		return Login{}, err
+		return JAASEntry{}, err
 	}
 	jaas, rest, err := parseLoginModule(tokens)
 	if err == nil && len(rest) > 0 {
@@ -85,8 +85,8 @@ func ParseLogin(text string) (Login, error) {
 
 // ParseJAASFile parses a JAAS file into its sections. A section has the form NAME { MODULE FLAG
 // OPTION="VALUE" ...; ... };
-func ParseLoginFile(text string) (sections map[string][]Login, err error) {
-	sections = map[string][]Login{}
+func ParseJAASFile(text string) (sections map[string][]JAASEntry, err error) {
+	sections = map[string][]JAASEntry{}
 	tokens, err := tokenizeJAAS(text, wordCharacters+"*")
 	for err == nil && len(tokens) > 0 {
 		name := tokens[0].text
@@ -94,7 +94,7 @@ func ParseLoginFile(text string) (sections map[string][]Login, err error) {
 			return nil, fmt.Errorf("invalid JAAS file: expected { after %s", name)
 		}
 		for tokens = tokens[2:]; err == nil && len(tokens) > 0 && !tokens[0].isSymbol("}"); {
-			var jaas Login
+			var jaas JAASEntry
 			jaas, tokens, err = parseLoginModule(tokens)
 			sections[name] = append(sections[name], jaas)
 		}
@@ -106,11 +106,11 @@ func ParseLoginFile(text string) (sections map[string][]Login, err error) {
 	return sections, err
 }
 
-func parseLoginModule(tokens []jaasToken) (jaas Login, rest []jaasToken, err error) {
+func parseLoginModule(tokens []jaasToken) (jaas JAASEntry, rest []jaasToken, err error) {
 	if len(tokens) < 2 || tokens[0].isSymbol(";") {
 		return jaas, nil, errors.New("Login module not specified in JAAS config")
 	}
-	jaas = Login{Module: tokens[0].text, Options: map[string]string{}}
+	jaas = JAASEntry{Module: tokens[0].text, Options: map[string]string{}}
 	switch strings.ToLower(tokens[1].text) {
 	case "required", "requisite", "sufficient", "optional":
 	default:

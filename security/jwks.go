@@ -16,7 +16,7 @@ import (
 
 // JWKSFetcher downloads the key set at address and must enforce its own timeout. For HTTPS, trust
 // holds the same ssl.truststore.* configs as a listener.
-type Fetch func(address *url.URL, trust *config.Values) ([]byte, error)
+type JWKSFetcher func(address *url.URL, trust *config.Values) ([]byte, error)
 
 // jwksCache caches the public keys that verify token signatures. Issuers rotate keys, so
 // authentication refreshes the cache when it is stale or lacks the token's key. Stale keys stay in

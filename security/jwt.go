@@ -26,7 +26,7 @@ const (
 // newTokenValidator returns a listener's configured token validator. Unsigned tokens allow
 // impersonation, so unlike in Kafka they must be enabled explicitly, by the handler class or by an
 // "unsecured..." JAAS option.
-func newTokenValidator(v *config.Values, class string, jaas Login, fetch Fetch) (tokenValidator, error) {
+func newTokenValidator(v *config.Values, class string, jaas JAASEntry, fetch JWKSFetcher) (tokenValidator, error) {
 	class = class[strings.LastIndexByte(class, '.')+1:]
 	switch {
 	case class == signedValidatorClass, class == "" && config.Get(v, config.OAuthJwksEndpointURL) != "":
@@ -60,16 +60,16 @@ var signatureAlgorithms = []jose.SignatureAlgorithm{ //nolint:gochecknoglobals /
 // costs far more than verification.
 const maxJWTHeaderBytes = 4 << 10
 
-func newSignedJWTValidator(v *config.Values, jaas Login, fetch Fetch) (tokenValidator, error) {
+func newSignedJWTValidator(v *config.Values, jaas JAASEntry, fetch JWKSFetcher) (tokenValidator, error) {
 	s := &signedJWTValidator{
 		issuer: config.Get(v, config.OAuthExpectedIssuer), audience: config.Get(v, config.OAuthExpectedAudience), skew: config.Get(v, config.OAuthClockSkew),
 		scopeClaim: config.Get(v, config.OAuthScopeClaimName), subjectClaim: config.Get(v, config.OAuthSubClaimName),
 	}
 	switch {
-	case s.issuer == "" && !config.Get(v, config.OAuthAnyIssuer):
-		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedIssuer.Name(), config.OAuthAnyIssuer.Name())
-	case len(s.audience) == 0 && !config.Get(v, config.OAuthAnyAudience):
-		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedAudience.Name(), config.OAuthAnyAudience.Name())
+	case s.issuer == "" && !config.Get(v, config.OAuthAllowUnverifiedIssuer):
+		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedIssuer.Name(), config.OAuthAllowUnverifiedIssuer.Name())
+	case len(s.audience) == 0 && !config.Get(v, config.OAuthAllowUnverifiedAudience):
+		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedAudience.Name(), config.OAuthAllowUnverifiedAudience.Name())
 	}
 	text := config.Get(v, config.OAuthJwksEndpointURL)
 	address, err := url.Parse(text)
@@ -173,7 +173,7 @@ type unsecuredJWTValidator struct {
 	skew                       time.Duration
 }
 
-func newUnsecuredJWTValidator(jaas Login) (tokenValidator, error) {
+func newUnsecuredJWTValidator(jaas JAASEntry) (tokenValidator, error) {
 	option := func(name, fallback string) string {
 		return cmp.Or(jaas.Options["unsecuredValidator"+name], fallback)
 	}

@@ -39,10 +39,10 @@ func TestLoadKeyStoreSupportsAllFormats(t *testing.T) {
 		require.Equal(t, "CN="+kind+",O=Test", DistinguishedName(server.Certificates[0].Leaf))
 		client, err := ClientTLS(v, "", os.ReadFile)
 		require.NoError(t, err, kind)
-		require.NoError(t, VerifyOwn(server, client), kind)
+		require.NoError(t, VerifyOwnCertificate(server, client), kind)
 		other, err := ClientTLS(keystoreConfig(map[string]string{"JKS": "PEM", "PEM": "PKCS12", "PKCS12": "JKS"}[kind], nil), "", os.ReadFile)
 		require.NoError(t, err)
-		require.ErrorContains(t, VerifyOwn(server, other), "not trusted by its own trust store")
+		require.ErrorContains(t, VerifyOwnCertificate(server, other), "not trusted by its own trust store")
 	}
 }
 
@@ -132,6 +132,6 @@ func TestClientTLSVerifiesDialedIPAddress(t *testing.T) {
 	for host, ok := range map[string]bool{"": true, "10.0.0.9": false} {
 		client, err := ClientTLS(keystoreConfig("PEM", nil), host, os.ReadFile)
 		require.NoError(t, err)
-		require.Equal(t, ok, VerifyOwn(server, client) == nil, host)
+		require.Equal(t, ok, VerifyOwnCertificate(server, client) == nil, host)
 	}
 }

@@ -135,7 +135,7 @@ var errNoMapping = errors.New("no rule of ssl.principal.mapping.rules matches th
 
 // Username applies the first rule that matches the distinguished name dn. It fails if no rule
 // matches.
-func (r MappingRules) Name(dn string) (string, error) {
+func (r MappingRules) Username(dn string) (string, error) {
 	for _, rule := range r {
 		if name, ok := rule.apply(dn); ok {
 			return name, nil

@@ -38,7 +38,7 @@ func TestPrincipalMappingRulesMatchKafka(t *testing.T) {
 	} {
 		rules, err := ParseMappingRules(c.rules)
 		require.NoError(t, err, c.rules)
-		name, err := rules.Name(c.dn)
+		name, err := rules.Username(c.dn)
 		require.NoError(t, err)
 		require.Equal(t, c.name, name, c.rules)
 	}
@@ -55,7 +55,7 @@ func TestPrincipalMappingFailsWhenNoRuleMatches(t *testing.T) {
 	for _, text := range []string{"", "RULE:^CN=x$/y/"} {
 		rules, err := ParseMappingRules(text)
 		require.NoError(t, err)
-		_, err = rules.Name("CN=Foo")
+		_, err = rules.Username("CN=Foo")
 		require.ErrorIs(t, err, errNoMapping)
 	}
 }
@@ -66,7 +66,7 @@ func FuzzMappingRules(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, dn string) {
 		rules, err := ParseMappingRules(text)
 		if err == nil {
-			_, _ = rules.Name(dn)
+			_, _ = rules.Username(dn)
 		}
 	})
 }

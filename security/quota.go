@@ -15,14 +15,14 @@ import (
 type Quotas struct {
 	enabled atomic.Bool
 
-	Produce *Meter // Produce request bytes.
-	Fetch   *Meter // Record bytes fetched by consumers.
+	Produce *QuotaManager // Produce request bytes.
+	Fetch   *QuotaManager // Record bytes fetched by consumers.
 	// Handler time in seconds × 100, because the quota is a percentage of one thread.
-	requestTime *Meter
+	requestTime *QuotaManager
 
 	mutations         *mutationBuckets // Partitions created and deleted.
-	ipConnections     *Meter           // New connections per IP address.
-	brokerConnections *Meter           // New connections from all addresses.
+	ipConnections     *QuotaManager    // New connections per IP address.
+	brokerConnections *QuotaManager    // New connections from all addresses.
 
 	window time.Duration
 }
@@ -32,15 +32,15 @@ func NewQuotas(v *config.Values) *Quotas {
 	num, window := int(config.Get(v, config.QuotaWindowNum)), config.Get(v, config.QuotaWindowSizeSeconds)
 	burstWindow := time.Duration(config.Get(v, config.ControllerQuotaWindowNum)) * config.Get(v, config.ControllerQuotaWindowSizeSeconds)
 	return &Quotas{
-		Produce: NewMeter("producer_byte_rate", num, window), Fetch: NewMeter("consumer_byte_rate", num, window),
-		requestTime: NewMeter("request_percentage", num, window), ipConnections: NewMeter("connection_creation_rate", num, window),
-		brokerConnections: NewMeter("", num, window),
+		Produce: NewQuotaManager("producer_byte_rate", num, window), Fetch: NewQuotaManager("consumer_byte_rate", num, window),
+		requestTime: NewQuotaManager("request_percentage", num, window), ipConnections: NewQuotaManager("connection_creation_rate", num, window),
+		brokerConnections: NewQuotaManager("", num, window),
 		mutations:         newMutationBuckets(burstWindow), window: window,
 	}
 }
 
 // OnMetadataUpdate reloads the quota limits if they changed. It is a metadata.Subscriber.
-func (q *Quotas) Published(image *metadata.Image, delta *metadata.Delta) {
+func (q *Quotas) OnMetadataUpdate(image *metadata.Image, delta *metadata.Delta) {
 	if !delta.Quotas {
 		return
 	}
@@ -53,7 +53,7 @@ func (q *Quotas) Published(image *metadata.Image, delta *metadata.Delta) {
 }
 
 // IfEnabled returns q if any quota is configured and nil otherwise, at the cost of one atomic load.
-func (q *Quotas) Any() *Quotas {
+func (q *Quotas) IfEnabled() *Quotas {
 	if q == nil || !q.enabled.Load() {
 		return nil
 	}
@@ -62,26 +62,26 @@ func (q *Quotas) Any() *Quotas {
 
 // HasRequestQuota reports whether any request_percentage quota exists. If not, callers can skip
 // timing requests.
-func (q *Quotas) LimitWork() bool { return q.requestTime.byEntity.Load() != nil }
+func (q *Quotas) HasRequestQuota() bool { return q.requestTime.byEntity.Load() != nil }
 
 // RecordRequestTime records a request's processing time and returns the throttle time, capped at
 // one quota window.
-func (q *Quotas) Worked(principal, clientID string, elapsed time.Duration, now time.Time) (throttle time.Duration) {
-	quota := q.requestTime.Share(principal, clientID)
+func (q *Quotas) RecordRequestTime(principal, clientID string, elapsed time.Duration, now time.Time) (throttle time.Duration) {
+	quota := q.requestTime.QuotaFor(principal, clientID)
 	if quota == nil {
 		return 0
 	}
-	return min(quota.Use(elapsed.Seconds()*100, now), q.window)
+	return min(quota.Record(elapsed.Seconds()*100, now), q.window)
 }
 
 // RecordIPConnection records a new connection from address. A positive throttle time means that the
 // address exceeded its connection rate; the connection is not counted and must not be admitted.
-func (q *Quotas) Connected(address string, now time.Time) (throttle time.Duration) {
+func (q *Quotas) RecordIPConnection(address string, now time.Time) (throttle time.Duration) {
 	entity, limit, ok := q.ipConnections.lookupAddress(address)
 	if !ok {
 		return 0
 	}
-	if throttle, granted := (&Share{q.ipConnections, entity, limit}).Offer(1, now); !granted {
+	if throttle, granted := (&ClientQuota{q.ipConnections, entity, limit}).TryRecord(1, now); !granted {
 		return min(throttle, q.window)
 	}
 	return 0
@@ -89,14 +89,14 @@ func (q *Quotas) Connected(address string, now time.Time) (throttle time.Duratio
 
 // RecordBrokerConnection records a new connection against the broker-wide limit of perSecond
 // (max.connection.creation.rate) and returns the throttle time.
-func (q *Quotas) Accepted(perSecond int, now time.Time) (throttle time.Duration) {
-	quota := Share{manager: q.brokerConnections, limit: float64(max(perSecond, 1))}
-	return min(quota.Use(1, now), q.window)
+func (q *Quotas) RecordBrokerConnection(perSecond int, now time.Time) (throttle time.Duration) {
+	quota := ClientQuota{manager: q.brokerConnections, limit: float64(max(perSecond, 1))}
+	return min(quota.Record(1, now), q.window)
 }
 
 // QuotaManager holds the limits and usage rates for one quota type. It corresponds to Kafka's
 // ClientQuotaManager.
-type Meter struct {
+type QuotaManager struct {
 	quotaLimits
 
 	windows int
@@ -106,8 +106,8 @@ type Meter struct {
 
 // NewQuotaManager returns a manager for a quota key, such as producer_byte_rate. It measures rates
 // over the given number of windows, including the current window.
-func NewMeter(key string, windows int, window time.Duration) *Meter {
-	m := &Meter{quotaLimits: quotaLimits{key: key}, windows: windows, window: window}
+func NewQuotaManager(key string, windows int, window time.Duration) *QuotaManager {
+	m := &QuotaManager{quotaLimits: quotaLimits{key: key}, windows: windows, window: window}
 	m.rates.evictionInterval = window
 	m.rates.idle = func(r *sampledRate, now time.Time) bool {
 		used, _ := r.measure(now, windows, window)
@@ -117,27 +117,27 @@ func NewMeter(key string, windows int, window time.Duration) *Meter {
 }
 
 // ClientQuota is the quota that applies to a client. All clients of the same quota entity share it.
-type Share struct {
-	manager *Meter
+type ClientQuota struct {
+	manager *QuotaManager
 	entity  quotaEntity
 	limit   float64 // Units per second.
 }
 
 // QuotaFor returns the quota that applies to a client, or nil if the client is unlimited.
-func (m *Meter) Share(principal, clientID string) *Share {
+func (m *QuotaManager) QuotaFor(principal, clientID string) *ClientQuota {
 	if entity, limit, ok := m.lookupClient(principal, clientID); ok {
-		return &Share{m, entity, limit}
+		return &ClientQuota{m, entity, limit}
 	}
 	return nil
 }
 
 // MaxInWindow returns the largest burst that an idle client can use without being throttled.
-func (s *Share) Most() float64 {
+func (s *ClientQuota) MaxInWindow() float64 {
 	return s.limit * float64(max(1, s.manager.windows-1)) * s.manager.window.Seconds()
 }
 
 // Record adds amount to the client's usage and returns the throttle time.
-func (s *Share) Use(amount float64, now time.Time) (throttle time.Duration) {
+func (s *ClientQuota) Record(amount float64, now time.Time) (throttle time.Duration) {
 	s.manager.rates.update(s.entity, now, func(r *sampledRate) {
 		r.add(amount, now, s.manager.window)
 		throttle = s.throttleTime(r, 0, now)
@@ -148,10 +148,10 @@ func (s *Share) Use(amount float64, now time.Time) (throttle time.Duration) {
 // TryRecord records amount only if that would not exceed the quota, and returns the throttle time.
 // An amount above MaxInWindow could never pass, so it is granted if the client is currently within
 // its quota, and the client is throttled afterward. Apache Kafka never grants such an amount.
-func (s *Share) Offer(amount float64, now time.Time) (throttle time.Duration, granted bool) {
+func (s *ClientQuota) TryRecord(amount float64, now time.Time) (throttle time.Duration, granted bool) {
 	s.manager.rates.update(s.entity, now, func(r *sampledRate) {
 		pending := amount
-		if amount > s.Most() {
+		if amount > s.MaxInWindow() {
 			pending = 0
 		}
 		if throttle = s.throttleTime(r, pending, now); throttle > 0 {
@@ -165,7 +165,7 @@ func (s *Share) Offer(amount float64, now time.Time) (throttle time.Duration, gr
 
 // throttleTime returns the delay that brings the rate, including the pending amount, down to the
 // limit. The formula is Kafka's.
-func (s *Share) throttleTime(r *sampledRate, pending float64, now time.Time) time.Duration {
+func (s *ClientQuota) throttleTime(r *sampledRate, pending float64, now time.Time) time.Duration {
 	used, elapsed := r.measure(now, s.manager.windows, s.manager.window)
 	excess := (used+pending)/elapsed.Seconds() - s.limit
 	if excess <= 0 {

@@ -16,7 +16,7 @@ var quotaStart = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // newTestQuotaManager returns a manager with the given limits, keyed by entities such as
 // "user=alice,client-id=". An empty name selects the default entity.
-func newTestQuotaManager(t *testing.T, quotas map[string]float64) *Meter {
+func newTestQuotaManager(t *testing.T, quotas map[string]float64) *QuotaManager {
 	t.Helper()
 	var records []metadata.Record
 	for entity, value := range quotas {
@@ -34,7 +34,7 @@ func newTestQuotaManager(t *testing.T, quotas map[string]float64) *Meter {
 	image, delta, err := metadata.Apply(metadata.Empty("c"), records, metadata.Position{})
 	require.NoError(t, err)
 	require.Equal(t, len(quotas) > 0, delta.Quotas)
-	m := NewMeter("producer_byte_rate", 11, time.Second)
+	m := NewQuotaManager("producer_byte_rate", 11, time.Second)
 	m.reload(image)
 	return m
 }
@@ -49,12 +49,12 @@ func TestMostSpecificQuotaTakesPrecedence(t *testing.T) {
 		for i, entity := range levels[first:] {
 			quotas[entity] = float64(first + i + 1)
 		}
-		quota := newTestQuotaManager(t, quotas).Share("User:alice", "web")
+		quota := newTestQuotaManager(t, quotas).QuotaFor("User:alice", "web")
 		require.InDelta(t, first+1, quota.limit, 0, levels[first])
 	}
 	others := newTestQuotaManager(t, map[string]float64{"user=bob": 1, "user=alice,client-id=app": 2, "ip=": 3})
-	require.Nil(t, others.Share("User:alice", "web"))
-	require.Nil(t, newTestQuotaManager(t, nil).Share("User:alice", "web"))
+	require.Nil(t, others.QuotaFor("User:alice", "web"))
+	require.Nil(t, newTestQuotaManager(t, nil).QuotaFor("User:alice", "web"))
 }
 
 func TestQuotaIsSharedByClientsOfSameEntity(t *testing.T) {
@@ -67,10 +67,10 @@ func TestQuotaIsSharedByClientsOfSameEntity(t *testing.T) {
 		{"user=alice,client-id=web", false, false}, {"user=,client-id=", false, false},
 	} {
 		m := newTestQuotaManager(t, map[string]float64{c.quota: 100})
-		require.Positive(t, m.Share("User:alice", "web").Use(2000, quotaStart))
+		require.Positive(t, m.QuotaFor("User:alice", "web").Record(2000, quotaStart))
 		isThrottled := func(user, client string) bool {
-			quota := m.Share(user, client)
-			return quota != nil && quota.Use(1, quotaStart) > 0
+			quota := m.QuotaFor(user, client)
+			return quota != nil && quota.Record(1, quotaStart) > 0
 		}
 		require.Equal(t, c.sameUser, isThrottled("User:alice", "app"), c.quota)
 		require.Equal(t, c.sameClientID, isThrottled("User:bob", "web"), c.quota)
@@ -80,11 +80,11 @@ func TestQuotaIsSharedByClientsOfSameEntity(t *testing.T) {
 
 // Apache Kafka 4.4.0 throttles a 60 kB batch at 5 kB/s for 2025 ms, including the request overhead.
 func TestThrottleTimeMatchesKafka(t *testing.T) {
-	quota := newTestQuotaManager(t, map[string]float64{"user=": 5000}).Share("User:alice", "web")
-	require.Equal(t, 2025*time.Millisecond, quota.Use(60125, quotaStart))
-	require.Equal(t, 2025*time.Millisecond, quota.Use(0, quotaStart.Add(time.Second)), "missing windows must count as empty")
-	require.Equal(t, 1525*time.Millisecond, quota.Use(0, quotaStart.Add(1500*time.Millisecond)))
-	require.Zero(t, quota.Use(0, quotaStart.Add(11*time.Second)))
+	quota := newTestQuotaManager(t, map[string]float64{"user=": 5000}).QuotaFor("User:alice", "web")
+	require.Equal(t, 2025*time.Millisecond, quota.Record(60125, quotaStart))
+	require.Equal(t, 2025*time.Millisecond, quota.Record(0, quotaStart.Add(time.Second)), "missing windows must count as empty")
+	require.Equal(t, 1525*time.Millisecond, quota.Record(0, quotaStart.Add(1500*time.Millisecond)))
+	require.Zero(t, quota.Record(0, quotaStart.Add(11*time.Second)))
 }
 
 // Throughput converges to the 1 MB/s quota for any request size. As in Apache Kafka, a client may
@@ -93,17 +93,17 @@ func TestThroughputConvergesToQuota(t *testing.T) {
 	// Quota in bytes per second; unthrottled request latency.
 	const rate, latency = 1e6, 500 * time.Microsecond
 	for _, size := range []float64{16e3, 100e3} {
-		for name, use := range map[string]func(*Share, time.Time) (time.Duration, float64){
-			"produce": func(s *Share, now time.Time) (time.Duration, float64) { return s.Use(size, now), size },
-			"fetch": func(s *Share, now time.Time) (time.Duration, float64) {
-				throttle, granted := s.Offer(size, now)
+		for name, use := range map[string]func(*ClientQuota, time.Time) (time.Duration, float64){
+			"produce": func(s *ClientQuota, now time.Time) (time.Duration, float64) { return s.Record(size, now), size },
+			"fetch": func(s *ClientQuota, now time.Time) (time.Duration, float64) {
+				throttle, granted := s.TryRecord(size, now)
 				if !granted {
 					return throttle, 0
 				}
 				return throttle, size
 			},
 		} {
-			quota := newTestQuotaManager(t, map[string]float64{"client-id=slow": rate}).Share("User:alice", "slow")
+			quota := newTestQuotaManager(t, map[string]float64{"client-id=slow": rate}).QuotaFor("User:alice", "slow")
 			done, now := 0.0, quotaStart
 			until := func(seconds float64) float64 {
 				for now.Sub(quotaStart).Seconds() < seconds {
@@ -121,10 +121,10 @@ func TestThroughputConvergesToQuota(t *testing.T) {
 
 // A batch larger than the quota of all windows must not be withheld forever.
 func TestFetchQuotaAllowsBatchLargerThanBurst(t *testing.T) {
-	quota := newTestQuotaManager(t, map[string]float64{"user=": 10e3}).Share("User:alice", "web")
+	quota := newTestQuotaManager(t, map[string]float64{"user=": 10e3}).QuotaFor("User:alice", "web")
 	now, got := quotaStart, 0
 	for now.Sub(quotaStart) < 1000*time.Second {
-		throttle, granted := quota.Offer(1e6, now)
+		throttle, granted := quota.TryRecord(1e6, now)
 		if granted {
 			got++
 		}
@@ -137,10 +137,10 @@ func TestFetchQuotaAllowsBatchLargerThanBurst(t *testing.T) {
 func TestQuotaManagerBoundsTrackedEntities(t *testing.T) {
 	m := newTestQuotaManager(t, map[string]float64{"client-id=": 1e3})
 	for i := range maxTrackedEntities + 1000 {
-		m.Share("User:alice", fmt.Sprint(i)).Use(1, quotaStart)
+		m.QuotaFor("User:alice", fmt.Sprint(i)).Record(1, quotaStart)
 	}
 	require.LessOrEqual(t, len(m.rates.entries), maxTrackedEntities+1)
-	m.Share("User:alice", "later").Use(1, quotaStart.Add(time.Minute))
+	m.QuotaFor("User:alice", "later").Record(1, quotaStart.Add(time.Minute))
 	require.Len(t, m.rates.entries, 1, "idle entities must be evicted")
 }
 
@@ -148,10 +148,10 @@ func TestQuotaManagerBoundsTrackedEntities(t *testing.T) {
 func TestQuotaClientIDFloodDoesNotThrottleOtherUsers(t *testing.T) {
 	m := newTestQuotaManager(t, map[string]float64{"client-id=": 1e3})
 	for i := range maxTrackedEntities {
-		m.Share("User:mallory", fmt.Sprint(i)).Use(1, quotaStart)
+		m.QuotaFor("User:mallory", fmt.Sprint(i)).Record(1, quotaStart)
 	}
-	require.Positive(t, m.Share("User:mallory", "one more").Use(1e9, quotaStart))
-	require.Zero(t, m.Share("User:alice", "web").Use(1, quotaStart))
+	require.Positive(t, m.QuotaFor("User:mallory", "one more").Record(1e9, quotaStart))
+	require.Zero(t, m.QuotaFor("User:alice", "web").Record(1, quotaStart))
 }
 
 // newTestQuotas returns Quotas with one limit set. It also checks that removing the limit disables
@@ -161,15 +161,15 @@ func newTestQuotas(t *testing.T, key string, value float64, entity ...metadata.Q
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{Entity: entity, QuotaKey: key, Value: value}}, metadata.Position{})
 	require.NoError(t, err)
 	q := NewQuotas(config.New(nil))
-	require.Nil(t, q.Any())
-	q.Published(image, delta)
-	require.NotNil(t, q.Any())
+	require.Nil(t, q.IfEnabled())
+	q.OnMetadataUpdate(image, delta)
+	require.NotNil(t, q.IfEnabled())
 	image, delta, err = metadata.Apply(image, []metadata.Record{&metadata.ClientQuotaRecord{Entity: entity, QuotaKey: key, Remove: true}}, metadata.Position{})
 	require.NoError(t, err)
 	without := NewQuotas(config.New(nil))
 	without.enabled.Store(true)
-	without.Published(image, delta)
-	require.Nil(t, without.Any())
+	without.OnMetadataUpdate(image, delta)
+	require.Nil(t, without.IfEnabled())
 	return q
 }
 
@@ -178,19 +178,19 @@ func newTestQuotas(t *testing.T, key string, value float64, entity ...metadata.Q
 func TestMutationQuotaStrictRejectsAndPermissiveThrottles(t *testing.T) {
 	now := quotaStart
 	q := newTestQuotas(t, "controller_mutation_rate", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser})
-	newRequest := func(user string, strict bool) *Mutations {
-		return q.Mutations("User:"+user, "web", strict, func() time.Time { return now })
+	newRequest := func(user string, strict bool) *MutationQuota {
+		return q.NewMutationQuota("User:"+user, "web", strict, func() time.Time { return now })
 	}
 	strict := newRequest("alice", true)
 	require.True(t, strict.Spend(6))
 	require.True(t, strict.Spend(7))
-	require.Zero(t, strict.Wait())
+	require.Zero(t, strict.ThrottleTime())
 	require.False(t, strict.Spend(1))
-	require.Equal(t, 2*time.Second, strict.Wait())
+	require.Equal(t, 2*time.Second, strict.ThrottleTime())
 	now = now.Add(500 * time.Millisecond)
 	permissive := newRequest("alice", false)
 	require.True(t, permissive.Spend(1))
-	require.Equal(t, 2500*time.Millisecond, permissive.Wait())
+	require.Equal(t, 2500*time.Millisecond, permissive.ThrottleTime())
 	require.True(t, newRequest("bob", true).Spend(1))
 	now = now.Add(2500 * time.Millisecond)
 	require.True(t, newRequest("alice", true).Spend(1))
@@ -199,15 +199,15 @@ func TestMutationQuotaStrictRejectsAndPermissiveThrottles(t *testing.T) {
 	require.True(t, full.Spend(11), "bucket capacity is 11 s of quota")
 	require.True(t, full.Spend(1))
 	require.False(t, full.Spend(1))
-	require.Nil(t, newTestQuotas(t, "request_percentage", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser}).Mutations("User:alice", "web", true, nil))
+	require.Nil(t, newTestQuotas(t, "request_percentage", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser}).NewMutationQuota("User:alice", "web", true, nil))
 }
 
 func TestRequestQuotaIsPercentageOfOneThread(t *testing.T) {
 	q := newTestQuotas(t, "request_percentage", 10, metadata.QuotaEntity{EntityType: metadata.QuotaClientID})
-	require.Zero(t, q.Worked("User:alice", "web", time.Second, quotaStart), "10 % of ten seconds")
-	require.Equal(t, 100*time.Millisecond, q.Worked("User:alice", "web", 10*time.Millisecond, quotaStart))
-	require.Equal(t, time.Second, q.Worked("User:alice", "web", time.Minute, quotaStart), "throttle time must be capped at one window")
-	require.Zero(t, q.Worked("User:alice", "app", time.Second, quotaStart))
+	require.Zero(t, q.RecordRequestTime("User:alice", "web", time.Second, quotaStart), "10 % of ten seconds")
+	require.Equal(t, 100*time.Millisecond, q.RecordRequestTime("User:alice", "web", 10*time.Millisecond, quotaStart))
+	require.Equal(t, time.Second, q.RecordRequestTime("User:alice", "web", time.Minute, quotaStart), "throttle time must be capped at one window")
+	require.Zero(t, q.RecordRequestTime("User:alice", "app", time.Second, quotaStart))
 }
 
 func TestConnectionRateQuotaThrottlesPerIP(t *testing.T) {
@@ -215,20 +215,20 @@ func TestConnectionRateQuotaThrottlesPerIP(t *testing.T) {
 	for _, entity := range []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}, {EntityType: metadata.QuotaIP, EntityName: &address}} {
 		q := newTestQuotas(t, "connection_creation_rate", 1, entity)
 		for range 10 {
-			require.Zero(t, q.Connected(address, quotaStart))
+			require.Zero(t, q.RecordIPConnection(address, quotaStart))
 		}
 		for range 100 { // Rejected connections do not count toward the rate.
-			require.Equal(t, time.Second, q.Connected("::ffff:10.0.0.1", quotaStart))
+			require.Equal(t, time.Second, q.RecordIPConnection("::ffff:10.0.0.1", quotaStart))
 		}
-		require.Zero(t, q.Connected("10.0.0.2", quotaStart))
-		require.Zero(t, q.Connected(address, quotaStart.Add(11*time.Second)))
+		require.Zero(t, q.RecordIPConnection("10.0.0.2", quotaStart))
+		require.Zero(t, q.RecordIPConnection(address, quotaStart.Add(11*time.Second)))
 	}
 }
 
 func BenchmarkNoQuotas(b *testing.B) {
 	q := NewQuotas(config.New(nil))
 	for b.Loop() {
-		if q.Any() != nil {
+		if q.IfEnabled() != nil {
 			b.Fatal("expected quotas to be disabled")
 		}
 	}

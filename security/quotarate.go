@@ -130,7 +130,7 @@ func (b *tokenBucket) refill(now time.Time) float64 {
 
 // MutationQuota charges the partition mutations of one request to the client's
 // controller_mutation_rate quota.
-type Mutations struct {
+type MutationQuota struct {
 	buckets  *mutationBuckets
 	entity   quotaEntity
 	limit    float64 // Partitions per second.
@@ -141,7 +141,7 @@ type Mutations struct {
 
 // NewMutationQuota returns the mutation quota for one request, or nil if the client is unlimited. A
 // strict quota rejects excess mutations; a permissive quota allows them and throttles the client.
-func (q *Quotas) Mutations(principal, clientID string, strict bool, now func() time.Time) *Mutations {
+func (q *Quotas) NewMutationQuota(principal, clientID string, strict bool, now func() time.Time) *MutationQuota {
 	if q == nil {
 		return nil
 	}
@@ -149,12 +149,12 @@ func (q *Quotas) Mutations(principal, clientID string, strict bool, now func() t
 	if !ok {
 		return nil
 	}
-	return &Mutations{buckets: q.mutations, entity: entity, limit: limit, strict: strict, now: now}
+	return &MutationQuota{buckets: q.mutations, entity: entity, limit: limit, strict: strict, now: now}
 }
 
 // Spend consumes one token per created or deleted partition and reports whether the mutation is
 // allowed. A bucket that is not yet overdrawn allows a mutation of any size.
-func (m *Mutations) Spend(partitions int) (allowed bool) {
+func (m *MutationQuota) Spend(partitions int) (allowed bool) {
 	if m == nil {
 		return true
 	}
@@ -174,7 +174,7 @@ func (m *Mutations) Spend(partitions int) (allowed bool) {
 }
 
 // ThrottleTime returns how long the client must wait after the request.
-func (m *Mutations) Wait() time.Duration {
+func (m *MutationQuota) ThrottleTime() time.Duration {
 	if m == nil {
 		return 0
 	}

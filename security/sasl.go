@@ -13,7 +13,7 @@ import (
 )
 
 // SASLServer is the server side of one SASL authentication exchange.
-type Exchange interface {
+type SASLServer interface {
 	// Next processes a client message and returns the response. identity is nil until
 	// authentication succeeds. An error terminates the exchange; the Message of an
 	// *AuthenticationError is safe to send to the client.
@@ -22,33 +22,33 @@ type Exchange interface {
 
 // Identity describes an authenticated user.
 type Identity struct {
-	Name    string    // Username without the "User:" prefix.
-	Expires time.Time // Credential expiry; zero if it never expires.
-	ByToken bool      // Authenticated with a delegation token.
+	Name               string    // Username without the "User:" prefix.
+	Expires            time.Time // Credential expiry; zero if it never expires.
+	TokenAuthenticated bool      // Authenticated with a delegation token.
 }
 
 // AuthMethod is the kind of credential that a client authenticated with.
-type Proof int8
+type AuthMethod int8
 
 // Authentication methods.
 const (
-	NoProof    Proof = iota // The client is unauthenticated.
-	OwnProof                // The user's own credential, such as a password or certificate.
-	TokenProof              // A delegation token (KIP-48).
+	AuthNone            AuthMethod = iota // The client is unauthenticated.
+	AuthCredential                        // The user's own credential, such as a password or certificate.
+	AuthDelegationToken                   // A delegation token (KIP-48).
 )
 
 // AuthenticationError is an authentication failure whose client-facing message matches Kafka's.
 type AuthenticationError struct {
-	Text   string
-	Reason string // Optional detail for the broker log; not sent to the client.
+	Message string
+	Reason  string // Optional detail for the broker log; not sent to the client.
 }
 
 // Error returns Reason if it is set and Message otherwise.
-func (e *AuthenticationError) Error() string { return cmp.Or(e.Reason, e.Text) }
+func (e *AuthenticationError) Error() string { return cmp.Or(e.Reason, e.Message) }
 
 // errAuthzIDMismatch rejects an authorization ID that differs from the username; impersonation is
 // not supported.
-var errAuthzIDMismatch = &AuthenticationError{Text: "Authentication failed: Client requested an authorization id that is different from username"}
+var errAuthzIDMismatch = &AuthenticationError{Message: "Authentication failed: Client requested an authorization id that is different from username"}
 
 // Supported SASL mechanisms.
 const (
@@ -61,11 +61,11 @@ const (
 // Mechanisms holds the SASL mechanisms enabled on a listener.
 type Mechanisms struct {
 	Names     []string
-	factories map[string]func() Exchange
+	factories map[string]func() SASLServer
 }
 
 // NewServer starts a SASL exchange. It returns nil if the mechanism is not enabled.
-func (m *Mechanisms) Begin(mechanism string) Exchange {
+func (m *Mechanisms) NewServer(mechanism string) SASLServer {
 	if factory := m.factories[mechanism]; factory != nil {
 		return factory()
 	}
@@ -74,8 +74,8 @@ func (m *Mechanisms) Begin(mechanism string) Exchange {
 
 // AcceptsUnsignedTokens reports whether OAUTHBEARER accepts unsigned tokens, which lets a client
 // authenticate as any user.
-func (m *Mechanisms) Unsecured() bool {
-	o, ok := m.Begin(OAuthBearer).(*oauthBearerServer)
+func (m *Mechanisms) AcceptsUnsignedTokens() bool {
+	o, ok := m.NewServer(OAuthBearer).(*oauthBearerServer)
 	if !ok {
 		return false
 	}
@@ -84,21 +84,21 @@ func (m *Mechanisms) Unsecured() bool {
 }
 
 // ScramCredentialLookup returns a user's credential for a SCRAM mechanism.
-type Credentials func(mechanism, user string) (c ScramCredential, ok bool)
+type ScramCredentialLookup func(mechanism, user string) (c ScramCredential, ok bool)
 
 // CredentialSources supplies the credentials and keys that SASL mechanisms verify clients against.
-type Sources struct {
-	Users Credentials
+type CredentialSources struct {
+	Users ScramCredentialLookup
 	// Token returns the delegation token with the given ID and its HMAC, or nil if it does not
 	// exist.
-	Token func(id string) (token *metadata.DelegationTokenRecord, secret []byte)
-	Fetch Fetch // Downloads the OAUTHBEARER signing keys.
+	Token     func(id string) (token *metadata.DelegationTokenRecord, secret []byte)
+	FetchJWKS JWKSFetcher // Downloads the OAUTHBEARER signing keys.
 }
 
 // NewMechanisms returns the SASL mechanisms enabled on a listener. It fails if a mechanism is
 // unsupported or misconfigured.
-func NewMechanisms(v *config.Values, listener string, sources Sources) (*Mechanisms, error) {
-	m := &Mechanisms{Names: config.Get(v.Listener(listener, ""), config.SaslEnabledMechanisms), factories: map[string]func() Exchange{}}
+func NewMechanisms(v *config.Values, listener string, sources CredentialSources) (*Mechanisms, error) {
+	m := &Mechanisms{Names: config.Get(v.Listener(listener, ""), config.SaslEnabledMechanisms), factories: map[string]func() SASLServer{}}
 	if len(m.Names) == 0 {
 		return nil, errors.New("sasl.enabled.mechanisms is empty")
 	}
@@ -113,7 +113,7 @@ func NewMechanisms(v *config.Values, listener string, sources Sources) (*Mechani
 	return m, nil
 }
 
-func newSASLServerFactory(v *config.Values, listener, name string, sources Sources) (func() Exchange, error) {
+func newSASLServerFactory(v *config.Values, listener, name string, sources CredentialSources) (func() SASLServer, error) {
 	handler := mechanismConfigName(listener, name, config.SaslServerCallbackHandlerClass.Name())
 	class, _ := v.Raw(handler)
 	if class != "" && name != OAuthBearer {
@@ -121,21 +121,21 @@ func newSASLServerFactory(v *config.Values, listener, name string, sources Sourc
 	}
 	switch name {
 	case Plain:
-		jaas, err := FindLogin(v, listener, name)
+		jaas, err := FindJAASEntry(v, listener, name)
 		if err != nil {
 			return nil, err
 		}
 		passwords := jaas.plainUsers()
-		return func() Exchange { return &plainServer{passwords: passwords} }, nil
+		return func() SASLServer { return &plainServer{passwords: passwords} }, nil
 	case ScramSHA256, ScramSHA512:
 		return newScramServerFactory(name, sources), nil
 	case OAuthBearer:
-		jaas, err := FindLogin(v, listener, name)
+		jaas, err := FindJAASEntry(v, listener, name)
 		if err != nil {
 			return nil, err
 		}
-		validator, err := newTokenValidator(v.Listener(listener, name), class, jaas, sources.Fetch)
-		return func() Exchange { return &oauthBearerServer{validator: validator} }, err
+		validator, err := newTokenValidator(v.Listener(listener, name), class, jaas, sources.FetchJWKS)
+		return func() SASLServer { return &oauthBearerServer{validator: validator} }, err
 	}
 	return nil, fmt.Errorf("sasl.enabled.mechanisms: %s is not supported; use one of %s", name,
 		strings.Join([]string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}, ", "))
@@ -148,30 +148,30 @@ func mechanismConfigName(listener, mechanism, name string) string {
 
 // FindJAASEntry returns the JAAS configuration of a mechanism on a listener. Package cli/server
 // converts JAAS files to these properties at startup.
-func FindLogin(v *config.Values, listener, mechanism string) (Login, error) {
+func FindJAASEntry(v *config.Values, listener, mechanism string) (JAASEntry, error) {
 	name := mechanismConfigName(listener, mechanism, "sasl.jaas.config")
 	text, ok := v.Raw(name)
 	if !ok {
-		return Login{}, fmt.Errorf("%s requires %s, or a JAAS file with a KafkaServer section (KAFKA_OPTS=-Djava.security.auth.login.config=FILE)",
+		return JAASEntry{}, fmt.Errorf("%s requires %s, or a JAAS file with a KafkaServer section (KAFKA_OPTS=-Djava.security.auth.login.config=FILE)",
 			mechanism, name)
 	}
-	jaas, err := ParseLogin(text)
+	jaas, err := ParseJAASConfig(text)
 	if err != nil && v.FromProvider(name) {
 		err = ErrInvalidResolvedJAAS
 	}
 	if err != nil {
-		return Login{}, fmt.Errorf("%s: %w", name, err)
+		return JAASEntry{}, fmt.Errorf("%s: %w", name, err)
 	}
 	return jaas, nil
 }
 
 // SASLClient is the client side of a SASL exchange between nodes. Call it with an empty message to
 // get the initial response.
-type ClientExchange func(message []byte) (response []byte, err error)
+type SASLClient func(message []byte) (response []byte, err error)
 
 // NewSASLClient returns a PLAIN or SCRAM client that uses the username and password options of a
 // JAAS entry.
-func NewClient(mechanism string, jaas Login) (ClientExchange, error) {
+func NewSASLClient(mechanism string, jaas JAASEntry) (SASLClient, error) {
 	user, password := jaas.Options["username"], jaas.Options["password"]
 	if cmp.Or(user, password) == "" {
 		return nil, fmt.Errorf("the JAAS configuration for %s has no username and password, which are required to authenticate to other nodes", mechanism)

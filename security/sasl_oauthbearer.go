@@ -47,7 +47,7 @@ func (e *tokenError) challengeJSON() string {
 // TokenRejection returns the reason an OAUTHBEARER exchange rejected its token. It returns nil if
 // no token was rejected or e uses another mechanism. Many clients disconnect on the error challenge
 // without finishing the exchange, so Next never returns the reason.
-func Refusal(e Exchange) error {
+func TokenRejection(e SASLServer) error {
 	if o, ok := e.(*oauthBearerServer); ok && o.rejection != nil {
 		return o.rejection
 	}
@@ -57,7 +57,7 @@ func Refusal(e Exchange) error {
 func (o *oauthBearerServer) Next(message []byte) ([]byte, *Identity, error) {
 	// Any message acknowledges the error: the RFC specifies 0x01, but Sarama sends other bytes.
 	if o.rejection != nil {
-		return nil, nil, &AuthenticationError{Text: o.rejection.challengeJSON(), Reason: o.rejection.Error()}
+		return nil, nil, &AuthenticationError{Message: o.rejection.challengeJSON(), Reason: o.rejection.Error()}
 	}
 	authzID, token, err := parseBearerMessage(string(message))
 	if err != nil {
@@ -71,7 +71,7 @@ func (o *oauthBearerServer) Next(message []byte) ([]byte, *Identity, error) {
 		return nil, nil, err
 	}
 	if authzID != "" && authzID != identity.Name {
-		return nil, nil, &AuthenticationError{Text: fmt.Sprintf(
+		return nil, nil, &AuthenticationError{Message: fmt.Sprintf(
 			"Authentication failed: Client requested an authorization id (%s) that is different from the token's principal name (%s)", authzID, identity.Name)}
 	}
 	return []byte{}, identity, nil

@@ -66,12 +66,12 @@ func unsignedToken(c jwtClaims) string {
 }
 
 // newOAuthMechanisms returns the SASL mechanisms of a listener with OAUTHBEARER enabled.
-func newOAuthMechanisms(jaas string, settings map[string]string, fetch Fetch) (*Mechanisms, error) {
+func newOAuthMechanisms(jaas string, settings map[string]string, fetch JWKSFetcher) (*Mechanisms, error) {
 	props := map[string]string{
 		"sasl.enabled.mechanisms": OAuthBearer, "listener.name.ext.oauthbearer.sasl.jaas.config": "x.OAuthBearerLoginModule required " + jaas + ";",
 	}
 	maps.Copy(props, settings)
-	return NewMechanisms(config.New(props), "EXT", Sources{Fetch: fetch})
+	return NewMechanisms(config.New(props), "EXT", CredentialSources{FetchJWKS: fetch})
 }
 
 var signedJWTConfig = map[string]string{
@@ -93,7 +93,7 @@ func (s jwtSigner) signWithEmbeddedKey(id string) string {
 // authenticateBearer runs an OAUTHBEARER exchange and returns the username or the error challenge.
 func authenticateBearer(t testing.TB, m *Mechanisms, token string) (identity string, response string) {
 	t.Helper()
-	e := m.Begin(OAuthBearer)
+	e := m.NewServer(OAuthBearer)
 	text, id, err := e.Next([]byte("n,,\x01auth=Bearer " + token + "\x01\x01"))
 	require.NoError(t, err)
 	if id != nil {
@@ -104,9 +104,9 @@ func authenticateBearer(t testing.TB, m *Mechanisms, token string) (identity str
 	require.Nil(t, id)
 	var authErr *AuthenticationError
 	require.ErrorAs(t, err, &authErr)
-	require.Equal(t, string(text), authErr.Text)
-	require.Equal(t, authErr.Reason, Refusal(e).Error())
-	return "", authErr.Text
+	require.Equal(t, string(text), authErr.Message)
+	require.Equal(t, authErr.Reason, TokenRejection(e).Error())
+	return "", authErr.Message
 }
 
 // The expected results were recorded from Apache Kafka 4.4.0.
@@ -155,13 +155,13 @@ func TestJWTValidationMatchesKafka(t *testing.T) {
 		require.Empty(t, identity, name)
 		require.JSONEq(t, `{"status":"invalid_token"}`, errText, name)
 	}
-	e := m.Begin(OAuthBearer)
+	e := m.NewServer(OAuthBearer)
 	_, _, err = e.Next([]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, strings.Repeat("k", 2900), validClaims(nil)) + "\x01\x01"))
 	require.NoError(t, err)
-	require.Less(t, len(Refusal(e).Error()), 400, "the logged reason must be truncated")
+	require.Less(t, len(TokenRejection(e).Error()), 400, "the logged reason must be truncated")
 	_, _, err = e.Next([]byte(`\x01`)) // Sarama sends this escape sequence literally.
-	require.EqualError(t, err, Refusal(e).Error())
-	_, _, err = m.Begin(OAuthBearer).Next([]byte("n,a=bob,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"))
+	require.EqualError(t, err, TokenRejection(e).Error())
+	_, _, err = m.NewServer(OAuthBearer).Next([]byte("n,a=bob,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"))
 	require.EqualError(t, err, "Authentication failed: Client requested an authorization id (bob) that is different from the token's principal name (alice)")
 }
 
@@ -171,12 +171,12 @@ func TestOAuthBearerRejectsSecondTokenInExchange(t *testing.T) {
 	s := newSigner(t)
 	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) { return s.jwks("k1"), nil })
 	require.NoError(t, err)
-	e := m.Begin(OAuthBearer)
+	e := m.NewServer(OAuthBearer)
 	_, _, err = e.Next([]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k2", validClaims(nil)) + "\x01\x01"))
 	require.NoError(t, err)
 	_, identity, err := e.Next([]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"))
 	require.Nil(t, identity)
-	require.EqualError(t, err, Refusal(e).Error())
+	require.EqualError(t, err, TokenRejection(e).Error())
 }
 
 // The JWT header is unauthenticated input that is parsed before signature verification.
@@ -201,13 +201,13 @@ func TestUnknownKeyIDsTriggerSingleJWKSFetch(t *testing.T) {
 		return s.jwks("k1"), nil
 	})
 	require.NoError(t, err)
-	require.False(t, m.Unsecured())
+	require.False(t, m.AcceptsUnsignedTokens())
 	unknown, known := s.sign(jose.RS256, s.key, "k2", validClaims(nil)), s.sign(jose.RS256, s.key, "k1", validClaims(nil))
 	var wg sync.WaitGroup
 	for range 10 {
 		wg.Go(func() {
 			for range 100 {
-				_, id, err := m.Begin(OAuthBearer).Next([]byte("n,,\x01auth=Bearer " + unknown + "\x01\x01"))
+				_, id, err := m.NewServer(OAuthBearer).Next([]byte("n,,\x01auth=Bearer " + unknown + "\x01\x01"))
 				if id != nil || err != nil {
 					t.Errorf("%v %v", id, err)
 				}
@@ -281,7 +281,7 @@ func TestUnsignedTokensRequireOptIn(t *testing.T) {
 	now := time.Now().Unix()
 	identity, _ := authenticateBearer(t, m, unsignedToken(jwtClaims{"sub": "bob", "exp": now + 60}))
 	require.Equal(t, "bob", identity)
-	require.True(t, m.Unsecured())
+	require.True(t, m.AcceptsUnsignedTokens())
 	s := newSigner(t)
 	for name, token := range map[string]string{
 		"signed": s.sign(jose.RS256, s.key, "", validClaims(nil)), "missing exp": unsignedToken(jwtClaims{"sub": "bob"}), "expired": unsignedToken(jwtClaims{"sub": "bob", "exp": now - 1}),
@@ -315,7 +315,7 @@ func TestNewMechanismsRejectsInvalidOAuthConfig(t *testing.T) {
 	}
 	_, err := NewMechanisms(config.New(map[string]string{
 		"sasl.enabled.mechanisms": Plain, "listener.name.ext.plain.sasl.server.callback.handler.class": "x.Y",
-	}), "EXT", Sources{})
+	}), "EXT", CredentialSources{})
 	require.ErrorContains(t, err, "x.Y is not supported")
 }
 
@@ -339,11 +339,11 @@ func FuzzBearerMessages(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, first, second string) {
 		for _, m := range []*Mechanisms{signed, unsecured} {
-			e := m.Begin(OAuthBearer)
+			e := m.NewServer(OAuthBearer)
 			response, identity, err := e.Next([]byte(first))
 			if err == nil && identity == nil {
 				require.True(t, json.Valid(response))
-				require.Error(t, Refusal(e))
+				require.Error(t, TokenRejection(e))
 				_, identity, _ = e.Next([]byte(second))
 			}
 			if identity == nil {

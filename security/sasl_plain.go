@@ -14,7 +14,7 @@ type plainServer struct{ passwords map[string]string }
 func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	parts := strings.SplitN(string(message), "\x00", 4)
 	if len(parts) != 3 {
-		return nil, nil, &AuthenticationError{Text: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))}
+		return nil, nil, &AuthenticationError{Message: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))}
 	}
 	authzID, user, password := parts[0], parts[1], parts[2]
 	expected, known := p.passwords[user]
@@ -24,11 +24,11 @@ func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	matches := subtle.ConstantTimeCompare(gotHash[:], wantHash[:]) == 1
 	switch {
 	case user == "":
-		return nil, nil, &AuthenticationError{Text: "Authentication failed: username not specified"}
+		return nil, nil, &AuthenticationError{Message: "Authentication failed: username not specified"}
 	case password == "":
-		return nil, nil, &AuthenticationError{Text: "Authentication failed: password not specified"}
+		return nil, nil, &AuthenticationError{Message: "Authentication failed: password not specified"}
 	case !known || !matches:
-		return nil, nil, &AuthenticationError{Text: "Authentication failed: Invalid username or password"}
+		return nil, nil, &AuthenticationError{Message: "Authentication failed: Invalid username or password"}
 	case authzID != "" && authzID != user:
 		return nil, nil, errAuthzIDMismatch
 	}

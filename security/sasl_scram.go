@@ -22,8 +22,8 @@ type ScramCredential struct {
 
 // Bounds of the SCRAM iteration count. The minimum is also the default.
 const (
-	LeastIterations = 4096
-	MostIterations  = 16384
+	MinScramIterations = 4096
+	MaxScramIterations = 16384
 )
 
 var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, ScramSHA512: scram.SHA512} //nolint:gochecknoglobals // read-only table
@@ -46,22 +46,22 @@ type scramServer struct {
 // errInvalidCredentials is deliberately vague, so that it does not reveal whether a user exists.
 var errInvalidCredentials = errors.New("unknown user, wrong password, or malformed SCRAM message")
 
-func newScramServerFactory(mechanism string, sources Sources) func() Exchange {
+func newScramServerFactory(mechanism string, sources CredentialSources) func() SASLServer {
 	// To hinder username enumeration, an unknown user gets a stable fake salt and fails at the same
 	// step as a wrong password.
 	var secret [32]byte
 	_, _ = rand.Read(secret[:])                                   // crypto/rand.Read never fails.
 	users := func(name string) (scram.StoredCredentials, error) { //nolint:unparam // signature required by the scram library
 		c, ok := sources.Users(mechanism, name)
-		if !ok || c.Iterations < LeastIterations {
+		if !ok || c.Iterations < MinScramIterations {
 			h := hmac.New(sha256.New, secret[:])
 			h.Write([]byte(name))
 			sum := h.Sum(nil)
-			c = ScramCredential{Salt: kafkaStyleSalt(sum), StoredKey: sum, ServerKey: sum, Iterations: LeastIterations}
+			c = ScramCredential{Salt: kafkaStyleSalt(sum), StoredKey: sum, ServerKey: sum, Iterations: MinScramIterations}
 		}
 		return c.toStoredCredentials(), nil
 	}
-	return func() Exchange {
+	return func() SASLServer {
 		nonce := rand.Text()
 		return &scramServer{
 			users: users,
@@ -150,7 +150,7 @@ func (s *scramServer) tokenLookup() scram.CredentialLookup {
 	}
 }
 
-func newScramClient(mechanism, user, password string) (ClientExchange, error) {
+func newScramClient(mechanism, user, password string) (SASLClient, error) {
 	// Like Kafka, skip SASLprep.
 	client, err := scramHashes[mechanism].NewClientUnprepped(user, password, "")
 	if err != nil {

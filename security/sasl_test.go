@@ -13,7 +13,7 @@ import (
 
 // The syntax and error messages follow Kafka's JaasConfig.
 func TestParseJAASConfigMatchesKafka(t *testing.T) {
-	jaas, err := ParseLogin(`org.apache.kafka.common.security.plain.PlainLoginModule required // accounts
+	jaas, err := ParseJAASConfig(`org.apache.kafka.common.security.plain.PlainLoginModule required // accounts
 		username=node  /* one word */ password="se;c\"r=\145t" "user_*"='p"w' user_a.b="" é="\t";`)
 	require.NoError(t, err)
 	require.Equal(t, "org.apache.kafka.common.security.plain.PlainLoginModule", jaas.Module)
@@ -28,16 +28,16 @@ func TestParseJAASConfigMatchesKafka(t *testing.T) {
 		"Module required; Module required;":  "more than one login module",
 		"Module required password=s3cret b;": "Value not specified for key 'b'",
 	} {
-		_, err := ParseLogin(text)
+		_, err := ParseJAASConfig(text)
 		require.ErrorContains(t, err, wantErr, text)
 		require.NotContains(t, err.Error(), "s3cret")
 	}
 }
 
-func scramUsers(t testing.TB) Credentials {
+func scramUsers(t testing.TB) ScramCredentialLookup {
 	users := map[string]*metadata.UserScramCredentialRecord{}
 	for _, text := range []string{"SCRAM-SHA-256=[name=alice,password=alice-secret]", `SCRAM-SHA-512=[name="a,b",password="x,y",iterations=8192]`} {
-		c, err := NewUser(text)
+		c, err := ParseScramUser(text)
 		require.NoError(t, err)
 		users[text[:13]+c.Name] = c
 	}
@@ -54,7 +54,7 @@ func newTestMechanisms(t testing.TB) *Mechanisms {
 	m, err := NewMechanisms(config.New(map[string]string{
 		"sasl.enabled.mechanisms":                  "SCRAM-SHA-256,SCRAM-SHA-512,PLAIN",
 		"listener.name.ext.plain.sasl.jaas.config": `x.PlainLoginModule required user_alice="alice-secret";`,
-	}), "EXT", Sources{Users: scramUsers(t)})
+	}), "EXT", CredentialSources{Users: scramUsers(t)})
 	require.NoError(t, err)
 	return m
 }
@@ -62,9 +62,9 @@ func newTestMechanisms(t testing.TB) *Mechanisms {
 // runSASLExchange authenticates this package's SASL client against its server.
 func runSASLExchange(t *testing.T, m *Mechanisms, mechanism, user, password string) (identity *Identity, steps int, err error) {
 	t.Helper()
-	client, err := NewClient(mechanism, Login{Options: map[string]string{"username": user, "password": password}})
+	client, err := NewSASLClient(mechanism, JAASEntry{Options: map[string]string{"username": user, "password": password}})
 	require.NoError(t, err)
-	server := m.Begin(mechanism)
+	server := m.NewServer(mechanism)
 	var response []byte
 	for identity == nil {
 		message, err := client(response)
@@ -89,7 +89,7 @@ func TestSASLClientAuthenticatesWithPlainAndScram(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c[1], identity.Name)
 	}
-	require.Nil(t, m.Begin("plain"), "mechanism names are case-sensitive")
+	require.Nil(t, m.NewServer("plain"), "mechanism names are case-sensitive")
 }
 
 // Neither the error message nor the failing step may reveal whether a user exists.
@@ -103,7 +103,7 @@ func TestUnknownUserIsIndistinguishableFromWrongPassword(t *testing.T) {
 		require.Equal(t, steps, same)
 	}
 	salt := func() string {
-		response, _, err := m.Begin(ScramSHA256).Next([]byte("n,,n=mallory,r=x"))
+		response, _, err := m.NewServer(ScramSHA256).Next([]byte("n,,n=mallory,r=x"))
 		require.NoError(t, err)
 		return string(response[strings.Index(string(response), ",s="):])
 	}
@@ -118,12 +118,12 @@ func TestInvalidSASLMechanismsAndScramUsersAreRejected(t *testing.T) {
 	for settings, wantErr := range map[string]string{
 		"GSSAPI": "GSSAPI is not supported; use one of PLAIN", "PLAIN": "listener.name.ext.plain.sasl.jaas.config", "": "is empty",
 	} {
-		_, err := NewMechanisms(config.New(map[string]string{"sasl.enabled.mechanisms": settings}), "EXT", Sources{Users: scramUsers(t)})
+		_, err := NewMechanisms(config.New(map[string]string{"sasl.enabled.mechanisms": settings}), "EXT", CredentialSources{Users: scramUsers(t)})
 		require.ErrorContains(t, err, wantErr)
 	}
 	for _, text := range []string{"", "SCRAM-SHA-1=[name=a,password=s3cret]", "SCRAM-SHA-256=[password=s3cret]", "SCRAM-SHA-256=[name=a]",
 		"SCRAM-SHA-256=[name=a,password=s3cret,iterations=4095]", "SCRAM-SHA-256=[name=a,password=s3cret,saltedpassword=s3cret]"} {
-		_, err := NewUser(text)
+		_, err := ParseScramUser(text)
 		require.Error(t, err, text)
 		require.NotContains(t, err.Error(), "s3cret")
 	}
@@ -134,9 +134,9 @@ func FuzzJAAS(f *testing.F) {
 	f.Add(`a required 'b'='\'\12"' "*"="\\";`)
 	f.Add(`KafkaServer { a required user_*="b"; c optional; }; x.KafkaServer {};`)
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = ParseLoginFile(text)
-		if jaas, err := ParseLogin(text); err == nil {
-			again, err := ParseLogin(jaas.String())
+		_, _ = ParseJAASFile(text)
+		if jaas, err := ParseJAASConfig(text); err == nil {
+			again, err := ParseJAASConfig(jaas.String())
 			require.NoError(t, err)
 			require.Equal(t, jaas, again)
 		}
@@ -149,7 +149,7 @@ func FuzzSASL(f *testing.F) {
 	f.Add(uint8(0), []byte("\x00alice\x00x"), []byte{})
 	f.Add(uint8(1), []byte("n,a=alice,n=alice,r=abc,tokenauth=true"), []byte("c=biws,r=abc,p=AAAA"))
 	f.Fuzz(func(t *testing.T, mechanism uint8, first, second []byte) {
-		e := m.Begin(m.Names[int(mechanism)%len(m.Names)])
+		e := m.NewServer(m.Names[int(mechanism)%len(m.Names)])
 		_, identity, err := e.Next(first)
 		if err == nil && identity == nil {
 			_, identity, _ = e.Next(second)

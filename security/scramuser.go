@@ -25,12 +25,12 @@ var (
 // ParseScramUser parses an --add-scram argument, such as
 // SCRAM-SHA-256=[name=alice,password=pw,iterations=8192]. Base64 salt and saltedpassword options
 // may replace password. Errors never include the password.
-func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
+func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	m := addScramPattern().FindStringSubmatch(text)
 	if m == nil {
 		return nil, errors.New("invalid SCRAM user: expected SCRAM-SHA-256=[name=alice,password=…]")
 	}
-	options := map[string]string{"iterations": strconv.Itoa(LeastIterations)}
+	options := map[string]string{"iterations": strconv.Itoa(MinScramIterations)}
 	for _, o := range addScramOptionPattern().FindAllStringSubmatch(m[2], -1) {
 		options[o[1]] = o[2] + o[3]
 	}
@@ -39,8 +39,8 @@ func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
 		return nil, errors.New("You must supply 'name' to add-scram") //nolint:staticcheck // matches Kafka's message
 	}
 	iterations, err := strconv.ParseInt(options["iterations"], 10, 32)
-	if err != nil || iterations < LeastIterations || iterations > MostIterations {
-		return nil, fmt.Errorf("user %s: iterations must be from %d to %d", name, LeastIterations, MostIterations)
+	if err != nil || iterations < MinScramIterations || iterations > MaxScramIterations {
+		return nil, fmt.Errorf("user %s: iterations must be from %d to %d", name, MinScramIterations, MaxScramIterations)
 	}
 	salt, err := base64.StdEncoding.DecodeString(options["salt"])
 	if err != nil {
@@ -68,16 +68,16 @@ func NewUser(text string) (*metadata.UserScramCredentialRecord, error) {
 
 // ScramCredentialFromJAAS derives a credential from the username and password of a JAAS entry. It
 // returns nil if mechanism is not SCRAM.
-func UserOf(mechanism string, l Login) *metadata.UserScramCredentialRecord {
+func ScramCredentialFromJAAS(mechanism string, l JAASEntry) *metadata.UserScramCredentialRecord {
 	if mechanism != ScramSHA256 && mechanism != ScramSHA512 {
 		return nil
 	}
 	salt := []byte(rand.Text())
-	id, salted, err := saltPassword(mechanism, l.Options["password"], salt, LeastIterations)
+	id, salted, err := saltPassword(mechanism, l.Options["password"], salt, MinScramIterations)
 	if err != nil {
 		return nil
 	}
-	return metadata.NewScramCredential(l.Options["username"], id, salt, salted, LeastIterations)
+	return metadata.NewScramCredential(l.Options["username"], id, salt, salted, MinScramIterations)
 }
 
 // saltPassword runs PBKDF2, which is deliberately slow. It also returns the mechanism's ID in

@@ -54,7 +54,7 @@ func ClientTLS(v *config.Values, host string, read ReadFile) (*tls.Config, error
 
 // VerifyOwnCertificate returns an error if the broker's truststore rejects the broker's own
 // certificate, which would break inter-broker connections.
-func VerifyOwn(server, client *tls.Config) error {
+func VerifyOwnCertificate(server, client *tls.Config) error {
 	for _, c := range server.Certificates {
 		chain, err := parseCertificateChain(c)
 		if err != nil {
@@ -163,7 +163,7 @@ func setCipherSuites(c *tls.Config, names []string) error {
 
 // CertificateIdentityChange describes a disallowed DN or SAN change between two certificates, or
 // returns "" if there is none. As in Kafka, such a change must prevent the certificate reload.
-func Renamed(v *config.Values, old, updated *tls.Config) string {
+func CertificateIdentityChange(v *config.Values, old, updated *tls.Config) string {
 	oldLeaf, newLeaf := old.Certificates[0].Leaf, updated.Certificates[0].Leaf
 	if !config.Get(v, config.SSLAllowDNChanges) && DistinguishedName(oldLeaf) != DistinguishedName(newLeaf) {
 		return fmt.Sprintf("distinguished name changed to %s from %s (ssl.allow.dn.changes)", DistinguishedName(newLeaf), DistinguishedName(oldLeaf))

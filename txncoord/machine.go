@@ -34,9 +34,9 @@ type TopicPartition struct {
 type Settings struct {
 	Expiration, ExpiryInterval time.Duration
 	// TransactionVersion returns the finalized transaction.version feature level.
-	Level func() int16
+	TransactionVersion func() int16
 	// NextProducerID returns an unused producer ID, or false while a block is being allocated.
-	ProducerID func() (id int64, ok bool)
+	NextProducerID func() (id int64, ok bool)
 	// MaxBatchBytes returns the maximum size of a transaction log record.
 	MaxBatchBytes func() int
 }
@@ -95,7 +95,7 @@ type Machine struct {
 
 	// Time and accumulated result of the current step.
 	now time.Time
-	out coordinator.Outcome
+	out coordinator.Result
 }
 
 // NewMachine returns an empty state machine, ready to replay the log.
@@ -103,16 +103,16 @@ func NewMachine(s Settings) *Machine {
 	return &Machine{settings: s, byID: map[string]*transaction{}}
 }
 
-func (m *Machine) runStep(now time.Time, decide func()) coordinator.Outcome {
+func (m *Machine) runStep(now time.Time, decide func()) coordinator.Result {
 	m.now = now
 	decide()
 	out := m.out
-	m.out = coordinator.Outcome{} // Do not retain responses while idle.
+	m.out = coordinator.Result{} // Do not retain responses while idle.
 	return out
 }
 
 func (m *Machine) reply(to coordinator.Token, resp any) {
-	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Answer: resp})
+	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Response: resp})
 }
 
 // persist stores next in memory and emits the matching log record.
@@ -127,7 +127,7 @@ func (m *Machine) persist(next transaction) *transaction {
 	}
 	next.waiting, next.timer = t.waiting, t.timer
 	*t = next
-	m.out.Records = append(m.out.Records, t.toRecord(m.settings.Level()))
+	m.out.Records = append(m.out.Records, t.toRecord(m.settings.TransactionVersion()))
 	return t
 }
 
@@ -175,7 +175,7 @@ func (m *Machine) sendMarkers(t *transaction) {
 func (m *Machine) fenceAndAbort(t *transaction) bool {
 	next := *t
 	next.state = next.state.transitionTo(PrepareEpochFence)
-	if m.settings.Level() < transactionV2 {
+	if m.settings.TransactionVersion() < transactionV2 {
 		next.version, next.epoch, next.lastEpoch = 0, nextEpoch(t.epoch), noEpoch
 	} else if !m.bumpEpochV2(&next) {
 		return false
@@ -188,7 +188,7 @@ func (m *Machine) fenceAndAbort(t *transaction) bool {
 // reserves a new producer ID, and returns false if none is available.
 func (m *Machine) bumpEpochV2(next *transaction) bool {
 	if next.epoch >= exhaustedEpoch {
-		id, ok := m.settings.ProducerID()
+		id, ok := m.settings.NextProducerID()
 		if !ok {
 			return false
 		}
@@ -202,7 +202,7 @@ func nextEpoch(epoch int16) int16 { return min(epoch, math.MaxInt16-1) + 1 }
 
 // OnMarkersWritten completes a prepared transaction whose markers are all committed, and resumes
 // the waiting requests. The response is nil.
-func (m *Machine) Completed(now time.Time, from coordinator.Token, action writeMarkersAction) coordinator.Outcome {
+func (m *Machine) OnMarkersWritten(now time.Time, from coordinator.Token, action writeMarkersAction) coordinator.Result {
 	return m.runStep(now, func() {
 		m.reply(from, nil)
 		t := m.byID[action.id]
@@ -234,7 +234,7 @@ func (m *Machine) Completed(now time.Time, from coordinator.Token, action writeM
 
 // OnLoaded resends the markers of prepared transactions and arms the timeouts of ongoing
 // transactions.
-func (m *Machine) Loaded(now time.Time) coordinator.Outcome {
+func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 	return m.runStep(now, func() {
 		m.loaded = true
 		m.expireAt = now.Add(m.settings.ExpiryInterval)
@@ -267,7 +267,7 @@ func (t *transaction) deadline() time.Time {
 }
 
 // NextDeadline returns when Tick must be called next.
-func (m *Machine) Wake() time.Time {
+func (m *Machine) NextDeadline() time.Time {
 	if next := m.timers.Next(); !next.IsZero() && next.Before(m.expireAt) {
 		return next
 	}
@@ -276,7 +276,7 @@ func (m *Machine) Wake() time.Time {
 
 // Tick aborts timed-out transactions, rejects requests that waited too long for markers, and
 // expires idle transactional IDs.
-func (m *Machine) Tick(now time.Time) coordinator.Outcome {
+func (m *Machine) Tick(now time.Time) coordinator.Result {
 	return m.runStep(now, func() {
 		m.timers.Fire(now, func(id string) (*coordinator.Deadline, func()) {
 			t := m.byID[id]
@@ -326,7 +326,7 @@ func (m *Machine) abortTimedOut(t *transaction) {
 		m.armTimer(t, m.now.Add(producerIDRetryBackoff))
 		return
 	}
-	m.out.Events = append(m.out.Events, coordinator.Event{Message: "transaction timed out", Args: args})
+	m.out.Events = append(m.out.Events, coordinator.LogEvent{Message: "transaction timed out", Args: args})
 }
 
 // Replay applies a record during loading. Afterward it is a no-op, because steps update memory

@@ -12,7 +12,7 @@ import (
 
 // Describe implements DescribeTransactions. The response is a
 // []kmsg.DescribeTransactionsResponseTransactionState.
-func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string) coordinator.Outcome {
+func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runStep(now, func() {
 		list := make([]kmsg.DescribeTransactionsResponseTransactionState, 0, len(ids))
 		for _, id := range ids {
@@ -25,7 +25,7 @@ func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string) 
 func (m *Machine) describe(id string) kmsg.DescribeTransactionsResponseTransactionState {
 	t := m.byID[id]
 	if t == nil {
-		return NotDescribed(id, kerr.TransactionalIDNotFound)
+		return DescribeError(id, kerr.TransactionalIDNotFound)
 	}
 	d := kmsg.DescribeTransactionsResponseTransactionState{
 		TransactionalID: id, State: t.state.String(), TimeoutMillis: t.timeoutMs, StartTimestamp: t.startedMs,
@@ -43,14 +43,14 @@ func (m *Machine) describe(id string) kmsg.DescribeTransactionsResponseTransacti
 }
 
 // DescribeError returns the DescribeTransactions entry that reports e for id.
-func NotDescribed(id string, e *kerr.Error) kmsg.DescribeTransactionsResponseTransactionState {
+func DescribeError(id string, e *kerr.Error) kmsg.DescribeTransactionsResponseTransactionState {
 	return kmsg.DescribeTransactionsResponseTransactionState{
 		TransactionalID: id, ErrorCode: e.Code, Topics: []kmsg.DescribeTransactionsResponseTransactionStateTopic{},
 	}
 }
 
 // ListFilter selects the transactions that List returns. Empty slices match everything.
-type Filter struct {
+type ListFilter struct {
 	States      []State
 	ProducerIDs []int64
 	Duration    time.Duration // Matches transactions older than this; negative matches all.
@@ -70,7 +70,7 @@ func ParseStates(names []string) (states []State, unknown []string) {
 
 // List implements ListTransactions. The response is a
 // []kmsg.ListTransactionsResponseTransactionState.
-func (m *Machine) List(now time.Time, from coordinator.Token, f Filter) coordinator.Outcome {
+func (m *Machine) List(now time.Time, from coordinator.Token, f ListFilter) coordinator.Result {
 	return m.runStep(now, func() {
 		list := []kmsg.ListTransactionsResponseTransactionState{}
 		for id, t := range m.byID {
@@ -84,7 +84,7 @@ func (m *Machine) List(now time.Time, from coordinator.Token, f Filter) coordina
 	})
 }
 
-func (f *Filter) matches(t *transaction, now time.Time) bool {
+func (f *ListFilter) matches(t *transaction, now time.Time) bool {
 	switch {
 	case len(f.States) > 0 && !slices.Contains(f.States, t.state),
 		len(f.ProducerIDs) > 0 && !slices.Contains(f.ProducerIDs, t.producerID),

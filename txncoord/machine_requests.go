@@ -10,7 +10,7 @@ import (
 
 // ProducerIDAndEpoch is the result of InitProducerID and EndTxn: the ID and epoch for the
 // producer's next writes.
-type Identity struct {
+type ProducerIDAndEpoch struct {
 	Code       *kerr.Error // Nil on success.
 	ProducerID int64
 	Epoch      int16
@@ -19,12 +19,12 @@ type Identity struct {
 	needsID bool
 }
 
-func errorResult(e *kerr.Error) Identity {
-	return Identity{Code: e, ProducerID: noProducerID, Epoch: noEpoch}
+func errorResult(e *kerr.Error) ProducerIDAndEpoch {
+	return ProducerIDAndEpoch{Code: e, ProducerID: noProducerID, Epoch: noEpoch}
 }
 
 // InitProducerIDRequest is an InitProducerId request with a transactional ID.
-type Init struct {
+type InitProducerIDRequest struct {
 	TransactionalID string
 	TimeoutMs       int32
 	// ProducerID and Epoch are the producer's current values (KIP-360), or -1 for a new producer.
@@ -34,18 +34,18 @@ type Init struct {
 
 // InitProducerID fences earlier producers, aborts their open transaction and assigns a new epoch.
 // The response is a ProducerIDAndEpoch.
-func (m *Machine) InitProducerID(now time.Time, from coordinator.Token, r Init) coordinator.Outcome {
+func (m *Machine) InitProducerID(now time.Time, from coordinator.Token, r InitProducerIDRequest) coordinator.Result {
 	return m.runStep(now, func() { m.initProducerID(from, r, now.Add(maxMarkerWait)) })
 }
 
-func (m *Machine) initProducerID(from coordinator.Token, r Init, deadline time.Time) {
+func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest, deadline time.Time) {
 	t := m.byID[r.TransactionalID]
 	retry, onTimeout := func() { m.initProducerID(from, r, deadline) }, func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
 	case t == nil:
-		id, ok := m.settings.ProducerID()
+		id, ok := m.settings.NextProducerID()
 		if !ok {
-			m.reply(from, Identity{needsID: true})
+			m.reply(from, ProducerIDAndEpoch{needsID: true})
 			return
 		}
 		m.assignEpoch(from, r, transaction{
@@ -55,7 +55,7 @@ func (m *Machine) initProducerID(from coordinator.Token, r Init, deadline time.T
 	case !t.isValidInitProducerID(r):
 		m.reply(from, errorResult(kerr.ProducerFenced))
 	case t.state == Ongoing && !m.fenceAndAbort(t):
-		m.reply(from, Identity{needsID: true})
+		m.reply(from, ProducerIDAndEpoch{needsID: true})
 	case t.state.isPreparing(): // This includes an abort started by the previous case.
 		m.awaitMarkers(t, markerWaiter{deadline: deadline, retry: retry, onTimeout: onTimeout})
 	default:
@@ -63,19 +63,19 @@ func (m *Machine) initProducerID(from coordinator.Token, r Init, deadline time.T
 	}
 }
 
-func (t *transaction) isValidInitProducerID(r Init) bool {
+func (t *transaction) isValidInitProducerID(r InitProducerIDRequest) bool {
 	return r.ProducerID == noProducerID || t.epoch == noEpoch || r.ProducerID == t.producerID ||
 		r.ProducerID == t.previousProducerID && r.Epoch >= exhaustedEpoch
 }
 
 // assignEpoch bumps the epoch of an idle transactional ID and replies.
-func (m *Machine) assignEpoch(from coordinator.Token, r Init, next transaction) {
+func (m *Machine) assignEpoch(from coordinator.Token, r InitProducerIDRequest, next transaction) {
 	known := r.Epoch != noEpoch
 	switch {
 	case next.epoch >= exhaustedEpoch && (!known || r.Epoch == next.epoch):
-		id, ok := m.settings.ProducerID()
+		id, ok := m.settings.NextProducerID()
 		if !ok {
-			m.reply(from, Identity{needsID: true})
+			m.reply(from, ProducerIDAndEpoch{needsID: true})
 			return
 		}
 		last := noEpoch
@@ -94,12 +94,12 @@ func (m *Machine) assignEpoch(from coordinator.Token, r Init, next transaction) 
 	}
 	next.state, next.timeoutMs, next.startedMs, next.partitions = next.state.transitionTo(Empty), r.TimeoutMs, -1, nil
 	t := m.persist(next)
-	m.reply(from, Identity{ProducerID: t.producerID, Epoch: t.epoch})
+	m.reply(from, ProducerIDAndEpoch{ProducerID: t.producerID, Epoch: t.epoch})
 }
 
 // AddPartitionsRequest adds partitions to a transaction or, with VerifyOnly, checks that it
 // contains them.
-type Add struct {
+type AddPartitionsRequest struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
@@ -107,61 +107,61 @@ type Add struct {
 	Version         int16 // The client's transaction version.
 	// NoWait fails the request instead of waiting for the previous transaction's markers. It is set
 	// when other transactions share the response.
-	AtOnce     bool
+	NoWait     bool
 	Partitions []TopicPartition
 }
 
 // AddPartitionsResult is the result of AddPartitions. Code applies to all partitions. With
 // VerifyOnly, Missing holds the partitions that are not in the transaction.
-type Added struct {
+type AddPartitionsResult struct {
 	Code    *kerr.Error
 	Missing map[TopicPartition]bool
 }
 
 // AddPartitions implements AddPartitionsToTxn. The response is an AddPartitionsResult.
-func (m *Machine) AddPartitions(now time.Time, from coordinator.Token, r Add) coordinator.Outcome {
+func (m *Machine) AddPartitions(now time.Time, from coordinator.Token, r AddPartitionsRequest) coordinator.Result {
 	return m.runStep(now, func() {
 		if r.VerifyOnly {
 			m.reply(from, m.verifyPartitions(r))
 			return
 		}
 		deadline := now
-		if !r.AtOnce {
+		if !r.NoWait {
 			deadline = now.Add(maxMarkerWait)
 		}
 		m.addPartitions(from, r, deadline)
 	})
 }
 
-func (m *Machine) addPartitions(from coordinator.Token, r Add, deadline time.Time) {
+func (m *Machine) addPartitions(from coordinator.Token, r AddPartitionsRequest, deadline time.Time) {
 	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
 	switch {
 	case e != nil && (t == nil || !t.isNextProducerID(r.ProducerID, r.Epoch)):
-		m.reply(from, Added{Code: e})
+		m.reply(from, AddPartitionsResult{Code: e})
 		return
 	case e == nil && t.epoch != r.Epoch:
-		m.reply(from, Added{Code: kerr.ProducerFenced})
+		m.reply(from, AddPartitionsResult{Code: kerr.ProducerFenced})
 		return
 	case t.state.isPreparing():
 		m.awaitMarkers(t, markerWaiter{
 			deadline:  deadline,
 			retry:     func() { m.addPartitions(from, r, deadline) },
-			onTimeout: func() { m.reply(from, Added{Code: kerr.ConcurrentTransactions}) },
+			onTimeout: func() { m.reply(from, AddPartitionsResult{Code: kerr.ConcurrentTransactions}) },
 		})
 		return
 	}
 	next := *t
 	next.partitions = t.mergePartitions(r.Partitions)
 	if t.state == Ongoing && len(next.partitions) == len(t.partitions) {
-		m.reply(from, Added{})
+		m.reply(from, AddPartitionsResult{})
 		return
 	}
 	if t.state != Ongoing {
 		next.startedMs = m.now.UnixMilli()
 	}
 	next.state, next.version = next.state.transitionTo(Ongoing), r.Version
-	if coordinator.RecordSize(next.toRecord(m.settings.Level())) > m.settings.MaxBatchBytes() {
-		m.reply(from, Added{Code: kerr.UnknownServerError})
+	if coordinator.RecordSize(next.toRecord(m.settings.TransactionVersion())) > m.settings.MaxBatchBytes() {
+		m.reply(from, AddPartitionsResult{Code: kerr.UnknownServerError})
 		return
 	}
 	isNew := t.state != Ongoing
@@ -169,7 +169,7 @@ func (m *Machine) addPartitions(from coordinator.Token, r Add, deadline time.Tim
 	if isNew {
 		m.armTimer(t, t.deadline())
 	}
-	m.reply(from, Added{})
+	m.reply(from, AddPartitionsResult{})
 }
 
 // isNextProducerID reports whether the client already uses its rotated producer ID while the
@@ -178,15 +178,15 @@ func (t *transaction) isNextProducerID(producerID int64, epoch int16) bool {
 	return t.state.isPreparing() && t.nextProducerID != noProducerID && producerID == t.nextProducerID && epoch == 0
 }
 
-func (m *Machine) verifyPartitions(r Add) Added {
+func (m *Machine) verifyPartitions(r AddPartitionsRequest) AddPartitionsResult {
 	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
 	switch {
 	case e != nil:
-		return Added{Code: e}
+		return AddPartitionsResult{Code: e}
 	case t.epoch != r.Epoch:
-		return Added{Code: kerr.ProducerFenced}
+		return AddPartitionsResult{Code: kerr.ProducerFenced}
 	case t.state.isPreparing():
-		return Added{Code: kerr.ConcurrentTransactions}
+		return AddPartitionsResult{Code: kerr.ConcurrentTransactions}
 	}
 	missing := map[TopicPartition]bool{}
 	for _, p := range r.Partitions {
@@ -194,32 +194,32 @@ func (m *Machine) verifyPartitions(r Add) Added {
 			missing[p] = true
 		}
 	}
-	return Added{Missing: missing}
+	return AddPartitionsResult{Missing: missing}
 }
 
 // EndTxnRequest is an EndTxn request. TransactionV2 is set for request version 5 and later.
-type End struct {
+type EndTxnRequest struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 	Commit          bool
-	VersionTwo      bool
+	TransactionV2   bool
 }
 
 // EndTxn commits or aborts a transaction. The response is a ProducerIDAndEpoch, which in
 // transaction version 2 applies to the next transaction.
-func (m *Machine) EndTxn(now time.Time, from coordinator.Token, r End) coordinator.Outcome {
+func (m *Machine) EndTxn(now time.Time, from coordinator.Token, r EndTxnRequest) coordinator.Result {
 	return m.runStep(now, func() { m.endTxn(from, r, now.Add(maxMarkerWait)) })
 }
 
-func (m *Machine) endTxn(from coordinator.Token, r End, deadline time.Time) {
+func (m *Machine) endTxn(from coordinator.Token, r EndTxnRequest, deadline time.Time) {
 	outcome, e := m.validateEndTxn(r)
 	t := m.byID[r.TransactionalID]
 	switch {
 	case e != nil:
 		m.reply(from, errorResult(e))
 	case outcome == endCompleted:
-		m.reply(from, Identity{ProducerID: t.producerID, Epoch: t.epoch})
+		m.reply(from, ProducerIDAndEpoch{ProducerID: t.producerID, Epoch: t.epoch})
 	case outcome == endInProgress, outcome == endPremature:
 		m.awaitMarkers(t, markerWaiter{
 			deadline: deadline, isEndRetry: outcome == endInProgress,
@@ -231,11 +231,11 @@ func (m *Machine) endTxn(from coordinator.Token, r End, deadline time.Time) {
 	}
 }
 
-func (m *Machine) applyEndTxn(from coordinator.Token, r End, t *transaction) {
+func (m *Machine) applyEndTxn(from coordinator.Token, r EndTxnRequest, t *transaction) {
 	next := *t
 	next.version = 0
-	if r.VersionTwo && !m.bumpEpochV2(&next) {
-		m.reply(from, Identity{needsID: true})
+	if r.TransactionV2 && !m.bumpEpochV2(&next) {
+		m.reply(from, ProducerIDAndEpoch{needsID: true})
 		return
 	}
 	if t.state != Ongoing { // Version 2 allows aborting an empty transaction.
@@ -243,10 +243,10 @@ func (m *Machine) applyEndTxn(from coordinator.Token, r End, t *transaction) {
 	}
 	t = m.prepareEnd(next, r.Commit)
 	if t.nextProducerID != noProducerID {
-		m.reply(from, Identity{ProducerID: t.nextProducerID})
+		m.reply(from, ProducerIDAndEpoch{ProducerID: t.nextProducerID})
 		return
 	}
-	m.reply(from, Identity{ProducerID: t.producerID, Epoch: t.epoch})
+	m.reply(from, ProducerIDAndEpoch{ProducerID: t.producerID, Epoch: t.epoch})
 }
 
 // endTxnOutcome classifies an EndTxn request against the transaction state.
@@ -303,19 +303,19 @@ var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{ //n
 }
 
 // validateEndTxn classifies r and returns the error to respond with, if any.
-func (m *Machine) validateEndTxn(r End) (endTxnOutcome, *kerr.Error) {
+func (m *Machine) validateEndTxn(r EndTxnRequest) (endTxnOutcome, *kerr.Error) {
 	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
-	newID := t != nil && r.VersionTwo && t.previousProducerID == r.ProducerID && r.Epoch == exhaustedEpoch && t.epoch == 0
+	newID := t != nil && r.TransactionV2 && t.previousProducerID == r.ProducerID && r.Epoch == exhaustedEpoch && t.epoch == 0
 	if e != nil && !newID {
 		return endInvalidState, e
 	}
 	transitions := endTxnTransitions{endFenced, endFenced}
 	switch entry := &endTxnTable[t.state]; {
-	case t.epoch == r.Epoch && !r.VersionTwo:
+	case t.epoch == r.Epoch && !r.TransactionV2:
 		transitions = entry.v1
 	case t.epoch == r.Epoch:
 		transitions = entry.v2
-	case r.VersionTwo && int32(t.epoch) == int32(r.Epoch)+1, newID && !t.state.isPreparing():
+	case r.TransactionV2 && int32(t.epoch) == int32(r.Epoch)+1, newID && !t.state.isPreparing():
 		transitions = entry.v2PreviousEpoch
 	}
 	outcome := transitions.abort

@@ -27,26 +27,26 @@ type machineHarness struct {
 func newMachineHarness(t *testing.T) *machineHarness {
 	b := &machineHarness{t: t, level: 2, now: time.UnixMilli(1_000_000), responses: map[coordinator.Token]any{}}
 	b.m = NewMachine(b.settings())
-	b.applyResult(b.m.Loaded(b.now))
+	b.applyResult(b.m.OnLoaded(b.now))
 	return b
 }
 
 func (b *machineHarness) settings() Settings {
 	return Settings{
 		Expiration: time.Hour, ExpiryInterval: time.Minute, MaxBatchBytes: func() int { return 1 << 20 },
-		Level:      func() int16 { return b.level },
-		ProducerID: func() (int64, bool) { b.nextID++; return b.nextID - 1, true },
+		TransactionVersion: func() int16 { return b.level },
+		NextProducerID:     func() (int64, bool) { b.nextID++; return b.nextID - 1, true },
 	}
 }
 
 // applyResult processes a step's result as a shard would.
-func (b *machineHarness) applyResult(o coordinator.Outcome) {
+func (b *machineHarness) applyResult(o coordinator.Result) {
 	for _, r := range o.Records {
 		require.NoError(b.t, b.m.Replay(int64(len(b.log)), -1, r))
 		b.log = append(b.log, r)
 	}
 	for _, r := range o.Replies {
-		b.responses[r.Token] = r.Answer
+		b.responses[r.Token] = r.Response
 	}
 	for _, a := range o.Actions {
 		b.actions = append(b.actions, a.(writeMarkersAction))
@@ -71,22 +71,22 @@ func (b *machineHarness) crash() {
 		}
 		require.Equal(b.t, want, have, "replaying the log must reproduce the in-memory state")
 	}
-	b.applyResult(b.m.Loaded(b.now))
+	b.applyResult(b.m.OnLoaded(b.now))
 }
 
-func (b *machineHarness) initProducerID(r Init) any {
+func (b *machineHarness) initProducerID(r InitProducerIDRequest) any {
 	b.token++
 	b.applyResult(b.m.InitProducerID(b.now, b.token, r))
 	return b.responses[b.token]
 }
 
-func (b *machineHarness) addPartitions(r Add) any {
+func (b *machineHarness) addPartitions(r AddPartitionsRequest) any {
 	b.token++
 	b.applyResult(b.m.AddPartitions(b.now, b.token, r))
 	return b.responses[b.token]
 }
 
-func (b *machineHarness) endTxn(r End) any {
+func (b *machineHarness) endTxn(r EndTxnRequest) any {
 	b.token++
 	b.applyResult(b.m.EndTxn(b.now, b.token, r))
 	return b.responses[b.token]
@@ -97,46 +97,46 @@ func (b *machineHarness) completeMarkers() {
 	a := b.actions[0]
 	b.actions = b.actions[1:]
 	b.token++
-	b.applyResult(b.m.Completed(b.now, b.token, a))
+	b.applyResult(b.m.OnMarkersWritten(b.now, b.token, a))
 }
 
 func (b *machineHarness) advanceToNextDeadline() {
-	b.now = b.m.Wake()
+	b.now = b.m.NextDeadline()
 	b.applyResult(b.m.Tick(b.now))
 }
 
 var (
-	newProducerRequest = Init{TransactionalID: "t", TimeoutMs: 60000, ProducerID: -1, Epoch: -1}
+	newProducerRequest = InitProducerIDRequest{TransactionalID: "t", TimeoutMs: 60000, ProducerID: -1, Epoch: -1}
 	testPartitions     = []TopicPartition{{"a", 0}, {"b", 3}}
 )
 
 func TestAddPartitionsWaitsForPreviousMarkers(t *testing.T) {
 	b := newMachineHarness(t)
-	require.Equal(t, Identity{}, b.initProducerID(newProducerRequest))
-	require.Equal(t, Added{}, b.addPartitions(Add{TransactionalID: "t", Version: 2, Partitions: testPartitions}))
-	require.Equal(t, Identity{Epoch: 1}, b.endTxn(End{TransactionalID: "t", Commit: true, VersionTwo: true}))
+	require.Equal(t, ProducerIDAndEpoch{}, b.initProducerID(newProducerRequest))
+	require.Equal(t, AddPartitionsResult{}, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions}))
+	require.Equal(t, ProducerIDAndEpoch{Epoch: 1}, b.endTxn(EndTxnRequest{TransactionalID: "t", Commit: true, TransactionV2: true}))
 	require.Equal(t, []writeMarkersAction{{id: "t", epoch: 1, commit: true, version: 2, startedMs: b.now.UnixMilli(), partitions: testPartitions}}, b.actions)
-	require.Nil(t, b.addPartitions(Add{TransactionalID: "t", Epoch: 1, Version: 2, Partitions: testPartitions[:1]}), "the request must wait for the markers")
+	require.Nil(t, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: 1, Version: 2, Partitions: testPartitions[:1]}), "the request must wait for the markers")
 	waiting := b.token
 	b.completeMarkers()
-	require.Equal(t, Added{}, b.responses[waiting])
+	require.Equal(t, AddPartitionsResult{}, b.responses[waiting])
 	require.Equal(t, Ongoing, b.m.byID["t"].state)
-	require.Equal(t, Identity{Epoch: 2}, b.endTxn(End{TransactionalID: "t", Epoch: 1, VersionTwo: true}))
-	require.Nil(t, b.addPartitions(Add{TransactionalID: "t", Epoch: 2, Version: 2, Partitions: testPartitions}))
+	require.Equal(t, ProducerIDAndEpoch{Epoch: 2}, b.endTxn(EndTxnRequest{TransactionalID: "t", Epoch: 1, TransactionV2: true}))
+	require.Nil(t, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: 2, Version: 2, Partitions: testPartitions}))
 	b.advanceToNextDeadline()
-	require.Equal(t, Added{Code: kerr.ConcurrentTransactions}, b.responses[b.token], "the wait must time out")
+	require.Equal(t, AddPartitionsResult{Code: kerr.ConcurrentTransactions}, b.responses[b.token], "the wait must time out")
 }
 
 func TestStaleMarkerCompletionIsIgnored(t *testing.T) {
 	b := newMachineHarness(t)
 	b.initProducerID(newProducerRequest)
-	b.addPartitions(Add{TransactionalID: "t", Version: 2, Partitions: testPartitions})
-	b.endTxn(End{TransactionalID: "t", Commit: true, VersionTwo: true})
+	b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions})
+	b.endTxn(EndTxnRequest{TransactionalID: "t", Commit: true, TransactionV2: true})
 	before := b.actions[0]
 	before.epoch--
-	b.applyResult(b.m.Completed(b.now, 99, before))
+	b.applyResult(b.m.OnMarkersWritten(b.now, 99, before))
 	require.Equal(t, PrepareCommit, b.m.byID["t"].state)
-	b.applyResult(b.m.Completed(b.now, 99, b.actions[0]))
+	b.applyResult(b.m.OnMarkersWritten(b.now, 99, b.actions[0]))
 	require.Equal(t, CompleteCommit, b.m.byID["t"].state)
 }
 
@@ -145,7 +145,7 @@ func TestTransactionAbortsOnTimeout(t *testing.T) {
 		b := newMachineHarness(t)
 		b.initProducerID(newProducerRequest)
 		start := b.now
-		b.addPartitions(Add{TransactionalID: "t", Version: version, Partitions: testPartitions})
+		b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: version, Partitions: testPartitions})
 		b.crash()
 		b.advanceToNextDeadline()
 		require.Equal(t, start.Add(time.Minute), b.now)
@@ -153,7 +153,7 @@ func TestTransactionAbortsOnTimeout(t *testing.T) {
 		require.False(t, b.actions[0].commit)
 		require.EqualValues(t, 1, b.actions[0].epoch)
 		code := map[int16]*kerr.Error{0: kerr.ProducerFenced, 2: kerr.InvalidTxnState}[version]
-		require.Equal(t, errorResult(code), b.endTxn(End{TransactionalID: "t", Commit: true, VersionTwo: version == 2}))
+		require.Equal(t, errorResult(code), b.endTxn(EndTxnRequest{TransactionalID: "t", Commit: true, TransactionV2: version == 2}))
 		b.completeMarkers()
 		require.Equal(t, CompleteAbort, b.m.byID["t"].state)
 	}
@@ -162,30 +162,30 @@ func TestTransactionAbortsOnTimeout(t *testing.T) {
 func TestInitProducerIDAbortsOngoingTransaction(t *testing.T) {
 	b := newMachineHarness(t)
 	b.initProducerID(newProducerRequest)
-	b.addPartitions(Add{TransactionalID: "t", Version: 2, Partitions: testPartitions})
+	b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions})
 	require.Nil(t, b.initProducerID(newProducerRequest), "InitProducerId must wait for the abort")
 	second := b.token
 	b.completeMarkers()
-	require.Equal(t, Identity{Epoch: 2}, b.responses[second])
-	require.Equal(t, Added{Code: kerr.ProducerFenced}, b.addPartitions(Add{TransactionalID: "t", Version: 2, Partitions: testPartitions}))
+	require.Equal(t, ProducerIDAndEpoch{Epoch: 2}, b.responses[second])
+	require.Equal(t, AddPartitionsResult{Code: kerr.ProducerFenced}, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions}))
 }
 
 func TestExhaustedEpochRotatesProducerID(t *testing.T) {
 	b := newMachineHarness(t)
 	b.initProducerID(newProducerRequest)
 	b.m.byID["t"].epoch = exhaustedEpoch
-	b.addPartitions(Add{TransactionalID: "t", Epoch: exhaustedEpoch, Version: 2, Partitions: testPartitions})
-	request := End{TransactionalID: "t", Epoch: exhaustedEpoch, Commit: true, VersionTwo: true}
+	b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: exhaustedEpoch, Version: 2, Partitions: testPartitions})
+	request := EndTxnRequest{TransactionalID: "t", Epoch: exhaustedEpoch, Commit: true, TransactionV2: true}
 	b.nextID = 77
-	require.Equal(t, Identity{ProducerID: 77}, b.endTxn(request))
+	require.Equal(t, ProducerIDAndEpoch{ProducerID: 77}, b.endTxn(request))
 	require.Equal(t, int16(32767), b.actions[0].epoch)
-	require.Nil(t, b.addPartitions(Add{TransactionalID: "t", ProducerID: 77, Version: 2, Partitions: testPartitions}), "the next transaction waits")
+	require.Nil(t, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", ProducerID: 77, Version: 2, Partitions: testPartitions}), "the next transaction waits")
 	waiting := b.token
 	b.crash()
 	b.completeMarkers()
 	require.Nil(t, b.responses[waiting], "waiting requests must not survive a reload")
-	require.Equal(t, Identity{ProducerID: 77}, b.endTxn(request), "a retry must return the same result")
-	require.Equal(t, errorResult(kerr.InvalidTxnState), b.endTxn(End{TransactionalID: "t", Epoch: exhaustedEpoch, VersionTwo: true}))
+	require.Equal(t, ProducerIDAndEpoch{ProducerID: 77}, b.endTxn(request), "a retry must return the same result")
+	require.Equal(t, errorResult(kerr.InvalidTxnState), b.endTxn(EndTxnRequest{TransactionalID: "t", Epoch: exhaustedEpoch, TransactionV2: true}))
 }
 
 func TestIdleTransactionalIDExpires(t *testing.T) {
@@ -198,7 +198,7 @@ func TestIdleTransactionalIDExpires(t *testing.T) {
 	require.Empty(t, b.m.byID)
 	require.Nil(t, b.log[len(b.log)-1].Value)
 	b.crash()
-	require.Equal(t, errorResult(kerr.InvalidProducerIDMapping), b.endTxn(End{TransactionalID: "t", VersionTwo: true}))
+	require.Equal(t, errorResult(kerr.InvalidProducerIDMapping), b.endTxn(EndTxnRequest{TransactionalID: "t", TransactionV2: true}))
 }
 
 // Random producers run against a state machine that crashes at random. All markers for an epoch
@@ -222,18 +222,18 @@ func TestTransactionOutcomeSurvivesCrashes(t *testing.T) {
 			}
 			seen = len(b.actions)
 		}
-		have := Identity{ProducerID: -1, Epoch: -1}
+		have := ProducerIDAndEpoch{ProducerID: -1, Epoch: -1}
 		for range 200 {
 			switch rng.IntN(8) {
 			case 0:
-				if got, ok := b.initProducerID(newProducerRequest).(Identity); ok && got.Code == nil {
+				if got, ok := b.initProducerID(newProducerRequest).(ProducerIDAndEpoch); ok && got.Code == nil {
 					have = got
 				}
 			case 1, 2, 3:
-				b.addPartitions(Add{TransactionalID: "t", ProducerID: have.ProducerID, Epoch: have.Epoch, Version: 2, Partitions: testPartitions[:1+rng.IntN(2)]})
+				b.addPartitions(AddPartitionsRequest{TransactionalID: "t", ProducerID: have.ProducerID, Epoch: have.Epoch, Version: 2, Partitions: testPartitions[:1+rng.IntN(2)]})
 			case 4:
 				commit := rng.IntN(2) == 0
-				got, ok := b.endTxn(End{TransactionalID: "t", ProducerID: have.ProducerID, Epoch: have.Epoch, Commit: commit, VersionTwo: true}).(Identity)
+				got, ok := b.endTxn(EndTxnRequest{TransactionalID: "t", ProducerID: have.ProducerID, Epoch: have.Epoch, Commit: commit, TransactionV2: true}).(ProducerIDAndEpoch)
 				if ok && got.Code == nil {
 					checkMarkers()
 					have = got
@@ -281,14 +281,14 @@ func TestTransactionsReuseOneTimer(t *testing.T) {
 	b := newMachineHarness(t)
 	b.initProducerID(newProducerRequest)
 	for n := range int16(1000) {
-		b.addPartitions(Add{TransactionalID: "t", Epoch: n, Version: 2, Partitions: testPartitions})
-		b.endTxn(End{TransactionalID: "t", Epoch: n, Commit: true, VersionTwo: true})
+		b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: n, Version: 2, Partitions: testPartitions})
+		b.endTxn(EndTxnRequest{TransactionalID: "t", Epoch: n, Commit: true, TransactionV2: true})
 		b.completeMarkers()
 	}
 	require.Equal(t, b.m.byID["t"].timer.At(), b.m.timers.Next())
 	start := b.now.Add(time.Second)
 	b.now = start
-	b.addPartitions(Add{TransactionalID: "t", Epoch: 1000, Version: 2, Partitions: testPartitions})
+	b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: 1000, Version: 2, Partitions: testPartitions})
 	for len(b.actions) == 0 {
 		b.advanceToNextDeadline()
 	}
@@ -301,7 +301,7 @@ func BenchmarkPartitionsAddedOneByOne(b *testing.B) {
 		m := newMachineHarness(&testing.T{})
 		m.initProducerID(newProducerRequest)
 		for p := range int32(10_000) {
-			if got := m.addPartitions(Add{TransactionalID: "t", Version: 1, Partitions: []TopicPartition{{"a", p}}}).(Added); got.Code != nil {
+			if got := m.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 1, Partitions: []TopicPartition{{"a", p}}}).(AddPartitionsResult); got.Code != nil {
 				b.Fatal(got)
 			}
 			m.log = m.log[:0]

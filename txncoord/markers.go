@@ -162,8 +162,8 @@ func (s *markerSenders) handleMarkerResult(m writeMarkersAction, tp TopicPartiti
 // completeTransaction notifies the state machine that all markers are written.
 func (s *markerSenders) completeTransaction(ctx context.Context, m writeMarkersAction) {
 	for {
-		_, err := s.shard.Write(func(machine *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
-			return machine.Completed(now, t, m)
+		_, err := s.shard.Write(func(machine *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return machine.OnMarkersWritten(now, t, m)
 		}).Wait(ctx)
 		if err == nil || errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrFailed) {
 			return // After a failure, the reloaded shard resends the markers.

@@ -13,7 +13,7 @@ const allocateTimeout = 10 * time.Second
 // ProducerIDManager assigns producer IDs from blocks allocated by the controller. Like Apache
 // Kafka, it prefetches the next block at 90% usage, so producers can start while the controller is
 // unavailable. IDs are never reused: unused IDs are discarded when the process exits.
-type ProducerIDs struct {
+type ProducerIDManager struct {
 	alloc func(ctx context.Context) (first int64, count int32, err error)
 
 	mu        sync.Mutex
@@ -35,28 +35,28 @@ type blockAllocation struct {
 }
 
 // NewProducerIDManager returns a manager that calls alloc to obtain cluster-unique ID blocks.
-func NewProducerIDs(alloc func(ctx context.Context) (first int64, count int32, err error)) *ProducerIDs {
-	return &ProducerIDs{alloc: alloc}
+func NewProducerIDManager(alloc func(ctx context.Context) (first int64, count int32, err error)) *ProducerIDManager {
+	return &ProducerIDManager{alloc: alloc}
 }
 
 // TryNext returns an unused producer ID, or false if it would have to wait for a block.
-func (p *ProducerIDs) Take() (int64, bool) {
+func (p *ProducerIDManager) TryNext() (int64, bool) {
 	id, wait := p.tryAcquire(1)
 	return id, wait == nil
 }
 
 // Next returns an unused producer ID, waiting for a block if necessary. Concurrent callers share
 // one allocation.
-func (p *ProducerIDs) Next(ctx context.Context) (int64, error) { return p.acquire(ctx, 1) }
+func (p *ProducerIDManager) Next(ctx context.Context) (int64, error) { return p.acquire(ctx, 1) }
 
 // AwaitAvailable blocks until an ID is available. It does not reserve the ID, so TryNext may still
 // fail.
-func (p *ProducerIDs) Await(ctx context.Context) error {
+func (p *ProducerIDManager) AwaitAvailable(ctx context.Context) error {
 	_, err := p.acquire(ctx, 0)
 	return err
 }
 
-func (p *ProducerIDs) acquire(ctx context.Context, n int64) (int64, error) {
+func (p *ProducerIDManager) acquire(ctx context.Context, n int64) (int64, error) {
 	for {
 		id, wait := p.tryAcquire(n)
 		if wait == nil {
@@ -74,7 +74,7 @@ func (p *ProducerIDs) acquire(ctx context.Context, n int64) (int64, error) {
 }
 
 // tryAcquire consumes n IDs (0 or 1) and returns the first, or returns the allocation to wait for.
-func (p *ProducerIDs) tryAcquire(n int64) (int64, *blockAllocation) {
+func (p *ProducerIDManager) tryAcquire(n int64) (int64, *blockAllocation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.block.remaining() == 0 && p.nextBlock.remaining() > 0 {
@@ -95,7 +95,7 @@ func (p *ProducerIDs) tryAcquire(n int64) (int64, *blockAllocation) {
 }
 
 // fetchBlock allocates the next block. After an error, the next caller triggers a retry.
-func (p *ProducerIDs) fetchBlock(a *blockAllocation) {
+func (p *ProducerIDManager) fetchBlock(a *blockAllocation) {
 	ctx, cancel := context.WithTimeout(context.Background(), allocateTimeout)
 	defer cancel()
 	first, count, err := p.alloc(ctx)

@@ -13,7 +13,7 @@ import (
 
 func TestProducerIDsAreUniqueAndBlocksFullyUsed(t *testing.T) {
 	var next atomic.Int64
-	p := NewProducerIDs(func(context.Context) (int64, int32, error) { return next.Add(10) - 10, 10, nil })
+	p := NewProducerIDManager(func(context.Context) (int64, int32, error) { return next.Add(10) - 10, 10, nil })
 	const callers, each = 8, 100
 	var mu sync.Mutex
 	seen := map[int64]bool{}
@@ -39,7 +39,7 @@ func TestProducerIDsAreUniqueAndBlocksFullyUsed(t *testing.T) {
 func TestPrefetchedProducerIDsSurviveControllerOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		blocks := 0
-		p := NewProducerIDs(func(context.Context) (int64, int32, error) {
+		p := NewProducerIDManager(func(context.Context) (int64, int32, error) {
 			if blocks == 2 {
 				return 0, 0, errors.New("controller unavailable")
 			}
@@ -54,7 +54,7 @@ func TestPrefetchedProducerIDsSurviveControllerOutage(t *testing.T) {
 			require.Equal(t, 1+int(want/1899), blocks, "the next block must be prefetched at 90 percent usage")
 		}
 		for want := int64(1900); want < 3000; want++ {
-			id, available := p.Take()
+			id, available := p.TryNext()
 			require.True(t, available)
 			require.Equal(t, want, id)
 			synctest.Wait()
@@ -67,7 +67,7 @@ func TestPrefetchedProducerIDsSurviveControllerOutage(t *testing.T) {
 func TestFailedBlockAllocationIsRetried(t *testing.T) {
 	boom := errors.New("boom")
 	fail := true
-	p := NewProducerIDs(func(context.Context) (int64, int32, error) {
+	p := NewProducerIDManager(func(context.Context) (int64, int32, error) {
 		if fail {
 			return 0, 0, boom
 		}
@@ -82,7 +82,7 @@ func TestFailedBlockAllocationIsRetried(t *testing.T) {
 }
 
 func TestOverlappingProducerIDBlockIsRejected(t *testing.T) {
-	p := NewProducerIDs(func(context.Context) (int64, int32, error) { return 0, 1, nil })
+	p := NewProducerIDManager(func(context.Context) (int64, int32, error) { return 0, 1, nil })
 	_, err := p.Next(t.Context())
 	require.NoError(t, err)
 	_, err = p.Next(t.Context())
@@ -91,7 +91,7 @@ func TestOverlappingProducerIDBlockIsRejected(t *testing.T) {
 
 func TestNextProducerIDHonorsContextCancellation(t *testing.T) {
 	started, release := make(chan struct{}), make(chan struct{})
-	p := NewProducerIDs(func(context.Context) (int64, int32, error) {
+	p := NewProducerIDManager(func(context.Context) (int64, int32, error) {
 		close(started)
 		<-release
 		return 0, 10, nil

@@ -47,8 +47,8 @@ func newScenarioRunner() *scenarioRunner {
 func (s *scenarioRunner) load() {
 	s.m = NewMachine(Settings{
 		Expiration: s.expires, ExpiryInterval: 10 * time.Minute,
-		Level: func() int16 { return s.level }, MaxBatchBytes: func() int { return s.batch },
-		ProducerID: func() (int64, bool) {
+		TransactionVersion: func() int16 { return s.level }, MaxBatchBytes: func() int { return s.batch },
+		NextProducerID: func() (int64, bool) {
 			if s.noIDs {
 				return 0, false
 			}
@@ -63,11 +63,11 @@ func (s *scenarioRunner) load() {
 			panic(err)
 		}
 	}
-	s.applyResult(s.m.Loaded(s.now))
+	s.applyResult(s.m.OnLoaded(s.now))
 }
 
 // applyResult records a step's result and prints it.
-func (s *scenarioRunner) applyResult(o coordinator.Outcome) {
+func (s *scenarioRunner) applyResult(o coordinator.Result) {
 	for _, e := range o.Events {
 		fmt.Fprintf(&s.text, "event: %s %v\n", e.Message, e.Args)
 	}
@@ -82,7 +82,7 @@ func (s *scenarioRunner) applyResult(o coordinator.Outcome) {
 	}
 	for _, r := range o.Replies {
 		if client, ok := s.clients[r.Token]; ok {
-			fmt.Fprintf(&s.text, "%s: %s\n", client, formatResponse(r.Answer))
+			fmt.Fprintf(&s.text, "%s: %s\n", client, formatResponse(r.Response))
 			delete(s.clients, r.Token)
 		}
 	}
@@ -135,7 +135,7 @@ func formatErrorCode(e *kerr.Error) string {
 
 func formatResponse(a any) string {
 	switch r := a.(type) {
-	case Identity:
+	case ProducerIDAndEpoch:
 		switch {
 		case r.needsID:
 			return "needs a producer id"
@@ -143,7 +143,7 @@ func formatResponse(a any) string {
 			return formatErrorCode(r.Code)
 		}
 		return fmt.Sprintf("ok, producer %d/%d", r.ProducerID, r.Epoch)
-	case Added:
+	case AddPartitionsResult:
 		if r.Code == nil && len(r.Missing) > 0 {
 			missing := slices.SortedFunc(maps.Keys(r.Missing), comparePartitions)
 			return fmt.Sprintf("not in the transaction: %v", formatPartitions(missing))
@@ -223,19 +223,19 @@ func (s *scenarioRunner) run(d *datadriven.TestData) string {
 	id, producer, epoch := strings.Trim(l.str("id", "t"), "'"), int64(l.num("producer", 100)), int16(l.num("epoch", 0))
 	switch d.Cmd {
 	case "init": // Without producer=, the request comes from a new producer.
-		r := Init{TransactionalID: id, TimeoutMs: int32(l.duration("timeout", "1m").Milliseconds()), ProducerID: -1, Epoch: -1}
+		r := InitProducerIDRequest{TransactionalID: id, TimeoutMs: int32(l.duration("timeout", "1m").Milliseconds()), ProducerID: -1, Epoch: -1}
 		if l.str("producer", "") != "" {
 			r.ProducerID, r.Epoch = producer, epoch
 		}
 		s.applyResult(s.m.InitProducerID(s.now, s.token, r))
 	case "add", "verify":
-		s.applyResult(s.m.AddPartitions(s.now, s.token, Add{
+		s.applyResult(s.m.AddPartitions(s.now, s.token, AddPartitionsRequest{
 			TransactionalID: id, ProducerID: producer, Epoch: epoch, VerifyOnly: d.Cmd == "verify",
 			Version: int16(l.num("version", 2)), Partitions: l.partitions(),
 		}))
 	case "commit", "abort":
-		s.applyResult(s.m.EndTxn(s.now, s.token, End{
-			TransactionalID: id, ProducerID: producer, Epoch: epoch, Commit: d.Cmd == "commit", VersionTwo: l.num("version", 2) == 2,
+		s.applyResult(s.m.EndTxn(s.now, s.token, EndTxnRequest{
+			TransactionalID: id, ProducerID: producer, Epoch: epoch, Commit: d.Cmd == "commit", TransactionV2: l.num("version", 2) == 2,
 		}))
 	case "describe":
 		s.applyResult(s.m.Describe(s.now, s.token, []string{id}))
@@ -251,8 +251,8 @@ func (s *scenarioRunner) run(d *datadriven.TestData) string {
 	return s.text.String()
 }
 
-func (s *scenarioRunner) filter(l commandArgs) Filter {
-	f := Filter{Duration: l.duration("older-than", "-1ms")}
+func (s *scenarioRunner) filter(l commandArgs) ListFilter {
+	f := ListFilter{Duration: l.duration("older-than", "-1ms")}
 	f.States, _ = ParseStates(l.list("states", ""))
 	for _, p := range l.list("producers", "") {
 		n, err := strconv.ParseInt(p, 10, 64)
@@ -276,10 +276,10 @@ func (s *scenarioRunner) runControlCommand(kind string, l commandArgs) {
 		a := s.pendingMarkers[0]
 		s.pendingMarkers = s.pendingMarkers[1:]
 		s.written = a
-		s.applyResult(s.m.Completed(s.now, s.token, a))
+		s.applyResult(s.m.OnMarkersWritten(s.now, s.token, a))
 	case "markers-written-again":
 		// Repeats the last completion, as a retrying or stale sender would.
-		s.applyResult(s.m.Completed(s.now, s.token, s.written))
+		s.applyResult(s.m.OnMarkersWritten(s.now, s.token, s.written))
 	case "exhaust-epoch": // Writes a record with an exhausted epoch and reloads.
 		t := *s.m.byID[l.str("id", "t")]
 		t.epoch = int16(l.num("epoch", int(exhaustedEpoch)))
@@ -288,7 +288,7 @@ func (s *scenarioRunner) runControlCommand(kind string, l commandArgs) {
 	case "advance":
 		start := s.now
 		for end := s.now.Add(l.duration("time", "1s")); ; {
-			wake := s.m.Wake()
+			wake := s.m.NextDeadline()
 			if wake.After(end) {
 				s.now = end
 				return
@@ -302,7 +302,7 @@ func (s *scenarioRunner) runControlCommand(kind string, l commandArgs) {
 				fmt.Fprintf(&s.text, "after %v:\n", s.now.Sub(start))
 			}
 			s.applyResult(o)
-			if s.text.Len() == before && !s.m.Wake().After(s.now) {
+			if s.text.Len() == before && !s.m.NextDeadline().After(s.now) {
 				panic("Tick did not advance the next deadline")
 			}
 		}

@@ -28,10 +28,10 @@ type ServiceOptions struct {
 	Logger *slog.Logger
 	Config *config.Values // Startup config; no transaction config is dynamic.
 	// TransactionVersion returns the finalized transaction.version feature level.
-	Level func() int16
+	TransactionVersion func() int16
 	// OpenLog returns the log of a locally led partition of Topic, or nil if it is unusable.
 	OpenLog     func(partition, leaderEpoch int32) coordinator.Log
-	ProducerIDs *ProducerIDs
+	ProducerIDs *ProducerIDManager
 	Markers     MarkerWriter
 }
 
@@ -49,9 +49,9 @@ type shard struct {
 	senders *markerSenders
 }
 
-// Stop stops the shard and then its marker senders.
-func (sh *shard) Stop() {
-	sh.Shard.Stop()
+// BeginControlledShutdown stops the shard and then its marker senders.
+func (sh *shard) BeginControlledShutdown() {
+	sh.Shard.BeginControlledShutdown()
 	sh.senders.stop()
 }
 
@@ -61,10 +61,10 @@ type Call = coordinator.Call
 // NewService returns a Service with no shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
 	s := &Service{o: o, settings: Settings{
-		Expiration:     config.Get(o.Config, config.TransactionalIDExpirationMs),
-		ExpiryInterval: config.Get(o.Config, config.TransactionRemoveExpiredIntervalMs),
-		Level:          o.Level,
-		ProducerID:     o.ProducerIDs.Take,
+		Expiration:         config.Get(o.Config, config.TransactionalIDExpirationMs),
+		ExpiryInterval:     config.Get(o.Config, config.TransactionRemoveExpiredIntervalMs),
+		TransactionVersion: o.TransactionVersion,
+		NextProducerID:     o.ProducerIDs.TryNext,
 	}}
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.TransactionStateLogNumPartitions),
@@ -78,12 +78,12 @@ func NewService(o ServiceOptions) *Service {
 func (s *Service) Apply(_ *metadata.Image, delta *metadata.Delta) {
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
-			s.shards.Lead(nil)
+			s.shards.UpdateLeadership(nil)
 		}
 	}
 	for _, t := range delta.Topics {
 		if t.Name == Topic {
-			s.shards.Lead(t.LeaderEpochs(s.o.NodeID))
+			s.shards.UpdateLeadership(t.LeaderEpochs(s.o.NodeID))
 		}
 	}
 }
@@ -94,7 +94,7 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 		return nil, false
 	}
 	settings := s.settings
-	settings.MaxBatchBytes = coordinator.RoomForRecords(log)
+	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
 	sh := &shard{epoch: leaderEpoch}
 	logger := s.o.Logger.With("topic", Topic, "partition", partition)
 	sh.senders = newMarkerSenders(s.o.Markers, s.o.Clock, logger, sh)
@@ -103,7 +103,7 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 		Log: log, NewMachine: func() *Machine { return NewMachine(settings) }, Clock: s.o.Clock, Logger: logger,
 		CommitTimeout:   commitTimeout,
 		LoadBufferBytes: config.Get(s.o.Config, config.TransactionStateLogLoadBufferSize),
-		Act:             func(action any) { sh.senders.send(action.(writeMarkersAction)) },
+		RunAction:       func(action any) { sh.senders.send(action.(writeMarkersAction)) },
 	})
 	sh.senders.started.Done()
 	return sh, true
@@ -119,7 +119,7 @@ type step = coordinator.Step[*Machine]
 
 // ValidateTimeout returns INVALID_TRANSACTION_TIMEOUT unless timeoutMs is positive and at most
 // transaction.max.timeout.ms.
-func (s *Service) CheckInit(timeoutMs int32) *kerr.Error {
+func (s *Service) ValidateTimeout(timeoutMs int32) *kerr.Error {
 	if timeoutMs <= 0 || time.Duration(timeoutMs)*time.Millisecond > config.Get(s.o.Config, config.TransactionMaxTimeoutMs) {
 		return kerr.InvalidTransactionTimeout
 	}
@@ -127,31 +127,31 @@ func (s *Service) CheckInit(timeoutMs int32) *kerr.Error {
 }
 
 // InitProducerID runs Machine.InitProducerID on the owning shard and waits for the result.
-func (s *Service) InitProducerID(ctx context.Context, r Init) Identity {
-	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+func (s *Service) InitProducerID(ctx context.Context, r InitProducerIDRequest) ProducerIDAndEpoch {
+	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.InitProducerID(now, t, r)
 	})
 }
 
 // EndTxn runs Machine.EndTxn on the owning shard and waits for the result.
-func (s *Service) EndTxn(ctx context.Context, r End) Identity {
-	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+func (s *Service) EndTxn(ctx context.Context, r EndTxnRequest) ProducerIDAndEpoch {
+	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.EndTxn(now, t, r)
 	})
 }
 
 // writeWithProducerID runs a step and, if it needs a new producer ID, retries it once an ID is
 // available.
-func (s *Service) writeWithProducerID(ctx context.Context, id string, do step) Identity {
+func (s *Service) writeWithProducerID(ctx context.Context, id string, do step) ProducerIDAndEpoch {
 	for {
-		result, e := Wait[Identity](ctx, s.shards.Write(id, do))
+		result, e := Wait[ProducerIDAndEpoch](ctx, s.shards.Write(id, do))
 		switch {
 		case e != nil:
 			return errorResult(e)
 		case !result.needsID:
 			return result
 		}
-		if err := s.o.ProducerIDs.Await(ctx); err != nil {
+		if err := s.o.ProducerIDs.AwaitAvailable(ctx); err != nil {
 			s.o.Logger.Warn("failed to allocate a producer ID", "transactionalId", id, "error", err)
 			return errorResult(kerr.CoordinatorLoadInProgress)
 		}
@@ -161,35 +161,35 @@ func (s *Service) writeWithProducerID(ctx context.Context, id string, do step) I
 // AddPartitions submits Machine.AddPartitions; the response is an AddPartitionsResult. Verification
 // works even while the log is not writable, so producers can keep writing to partitions they have
 // already added.
-func (s *Service) AddPartitions(r Add) *Call {
+func (s *Service) AddPartitions(r AddPartitionsRequest) *Call {
 	submit := s.shards.Write
 	if r.VerifyOnly {
 		submit = s.shards.Read
 	}
-	return submit(r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+	return submit(r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.AddPartitions(now, t, r)
 	})
 }
 
 // Describe submits Machine.Describe to each shard that owns one of ids.
-func (s *Service) Describe(ids []string) *coordinator.Asked[string, kmsg.DescribeTransactionsResponseTransactionState] {
-	return coordinator.Ask(s.shards, ids, coordinator.Asking[*shard, string, kmsg.DescribeTransactionsResponseTransactionState]{
+func (s *Service) Describe(ids []string) *coordinator.FanOutCalls[string, kmsg.DescribeTransactionsResponseTransactionState] {
+	return coordinator.FanOut(s.shards, ids, coordinator.FanOutSpec[*shard, string, kmsg.DescribeTransactionsResponseTransactionState]{
 		Key: func(id string) string { return id },
 		Call: func(sh *shard, part []string) *Call {
-			return sh.ReadMany(len(part), func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+			return sh.ReadMany(len(part), func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 				return m.Describe(now, t, part)
 			})
 		},
-		Failed: NotDescribed,
+		Failed: DescribeError,
 	})
 }
 
 // List submits Machine.List to every shard on this broker.
-func (s *Service) List(f Filter) []*Call {
+func (s *Service) List(f ListFilter) []*Call {
 	shards := s.shards.All()
 	calls := make([]*Call, 0, len(shards))
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
-		calls = append(calls, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Outcome {
+		calls = append(calls, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 			return m.List(now, t, f)
 		}))
 	}

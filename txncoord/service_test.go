@@ -65,10 +65,10 @@ func newTestService(t *testing.T, w *fakeMarkerWriter) (s *Service, lead func(ep
 	log := &coordinator.MemLog{}
 	s = NewService(ServiceOptions{
 		NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Config: config.New(map[string]string{}),
-		Level:       func() int16 { return 2 },
-		OpenLog:     func(int32, int32) coordinator.Log { return log },
-		ProducerIDs: NewProducerIDs(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }),
-		Markers:     w,
+		TransactionVersion: func() int16 { return 2 },
+		OpenLog:            func(int32, int32) coordinator.Log { return log },
+		ProducerIDs:        NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }),
+		Markers:            w,
 	})
 	t.Cleanup(s.Close)
 	lead = func(epoch int32) {
@@ -78,30 +78,30 @@ func newTestService(t *testing.T, w *fakeMarkerWriter) (s *Service, lead func(ep
 	return s, lead
 }
 
-func beginTransaction(t *testing.T, s *Service, on ...TopicPartition) End {
+func beginTransaction(t *testing.T, s *Service, on ...TopicPartition) EndTxnRequest {
 	t.Helper()
-	got := s.InitProducerID(t.Context(), Init{TransactionalID: "t", TimeoutMs: 60000, ProducerID: -1, Epoch: -1})
-	require.Equal(t, Identity{ProducerID: 1000}, got)
+	got := s.InitProducerID(t.Context(), InitProducerIDRequest{TransactionalID: "t", TimeoutMs: 60000, ProducerID: -1, Epoch: -1})
+	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000}, got)
 	if len(on) == 0 {
 		on = testPartitions
 	}
-	added, e := Wait[Added](t.Context(), s.AddPartitions(Add{TransactionalID: "t", ProducerID: 1000, Version: 2, Partitions: on}))
+	added, e := Wait[AddPartitionsResult](t.Context(), s.AddPartitions(AddPartitionsRequest{TransactionalID: "t", ProducerID: 1000, Version: 2, Partitions: on}))
 	require.Nil(t, e)
 	require.Nil(t, added.Code)
-	return End{TransactionalID: "t", ProducerID: 1000, Commit: true, VersionTwo: true}
+	return EndTxnRequest{TransactionalID: "t", ProducerID: 1000, Commit: true, TransactionV2: true}
 }
 
 func TestMarkerWritesAreRetried(t *testing.T) {
 	w := &fakeMarkerWriter{}
 	s, lead := newTestService(t, w)
-	require.Equal(t, kerr.NotCoordinator, s.EndTxn(t.Context(), End{TransactionalID: "t"}).Code)
+	require.Equal(t, kerr.NotCoordinator, s.EndTxn(t.Context(), EndTxnRequest{TransactionalID: "t"}).Code)
 	lead(4)
 	end := beginTransaction(t, s)
 	w.setFaults(errors.New("no leader"), nil)
-	require.Equal(t, Identity{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end))
+	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end))
 	time.Sleep(2 * markerRetryDelay)
 	w.setFaults(nil, nil)
-	require.Equal(t, Identity{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end), "a retry waits for the markers")
+	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end), "a retry waits for the markers")
 	marker := coordinator.Marker{ProducerID: 1000, ProducerEpoch: 1, Commit: true, CoordinatorEpoch: 4, Version: 2}
 	require.Equal(t, []coordinator.Marker{marker, marker}, w.written)
 }
@@ -147,12 +147,12 @@ func TestVerifyOnlySucceedsWhenLogIsUnwritable(t *testing.T) {
 	s, lead := newTestService(t, &fakeMarkerWriter{})
 	lead(4)
 	beginTransaction(t, s)
-	s.o.OpenLog(0, 4).(*coordinator.MemLog).RefuseWrites(coordinator.ErrUnavailable)
-	r := Add{TransactionalID: "t", ProducerID: 1000, VerifyOnly: true, Partitions: testPartitions}
-	added, e := Wait[Added](t.Context(), s.AddPartitions(r))
+	s.o.OpenLog(0, 4).(*coordinator.MemLog).RejectWrites(coordinator.ErrUnavailable)
+	r := AddPartitionsRequest{TransactionalID: "t", ProducerID: 1000, VerifyOnly: true, Partitions: testPartitions}
+	added, e := Wait[AddPartitionsResult](t.Context(), s.AddPartitions(r))
 	require.Nil(t, e)
-	require.Equal(t, Added{Missing: map[TopicPartition]bool{}}, added)
+	require.Equal(t, AddPartitionsResult{Missing: map[TopicPartition]bool{}}, added)
 	r.VerifyOnly = false
-	_, e = Wait[Added](t.Context(), s.AddPartitions(r))
+	_, e = Wait[AddPartitionsResult](t.Context(), s.AddPartitions(r))
 	require.Equal(t, kerr.CoordinatorNotAvailable, e)
 }

@@ -11,26 +11,26 @@ import (
 )
 
 type aclsResponse struct {
-	listResponse[admin.Rule]
-	Off string `json:"disabledReason,omitempty"` // Set if the cluster has no authorizer.
+	listResponse[admin.ACL]
+	DisabledReason string `json:"disabledReason,omitempty"` // Set if the cluster has no authorizer.
 }
 
 // handleListACLs lists ACLs. The filter parameter matches a substring of the principal or resource
 // name.
 func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	all, err := c.Rules(ctx)
+	all, err := c.ACLs(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {
-		return aclsResponse{listResponse[admin.Rule]{Items: []admin.Rule{}}, "ACLs are disabled because authorizer.class.name is not set. All clients have full access."}, nil
+		return aclsResponse{listResponse[admin.ACL]{Items: []admin.ACL{}}, "ACLs are disabled because authorizer.class.name is not set. All clients have full access."}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	found, err := filterAndPaginate(r, all, func(acl admin.Rule) string { return acl.Principal + "\n" + acl.ResourceName })
+	found, err := filterAndPaginate(r, all, func(acl admin.ACL) string { return acl.Principal + "\n" + acl.ResourceName })
 	return aclsResponse{listResponse: found}, err
 }
 
 func handleCreateACL(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	var acl admin.Rule
+	var acl admin.ACL
 	if err := decodeJSONBody(r, &acl); err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func handleCreateACL(ctx context.Context, c *clusterClient, r *http.Request) (an
 }
 
 func handleDeleteACL(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	var acl admin.Rule
+	var acl admin.ACL
 	if err := decodeJSONBody(r, &acl); err != nil {
 		return nil, err
 	}

@@ -16,15 +16,15 @@ import (
 // Connection describes an open client connection to the broker that serves the console. The Kafka
 // protocol cannot list connections, so they come from Options.Connections.
 type Connection struct {
-	Client string `json:"clientId"`
+	ClientID string `json:"clientId"`
 	// Client library name and version, or empty if not reported.
 	Software string `json:"software"`
 	Address  string `json:"address"` // Remote host:port.
 	// For example User:alice. Empty until the client authenticates.
-	User     string    `json:"principal"`
-	Listener string    `json:"listener"`
-	Since    time.Time `json:"since"`
-	Requests int64     `json:"requests"`
+	Principal string    `json:"principal"`
+	Listener  string    `json:"listener"`
+	Since     time.Time `json:"since"`
+	Requests  int64     `json:"requests"`
 }
 
 // maxClientNameBytes truncates client IDs and software names, which can each be 32 KiB long.
@@ -41,7 +41,7 @@ func (c *Console) handleListConnections(ctx context.Context, cluster *clusterCli
 		all = c.opts.Connections()
 	}
 	order := map[string]func(a, b Connection) int{
-		"client":   func(a, b Connection) int { return strings.Compare(a.Client, b.Client) },
+		"client":   func(a, b Connection) int { return strings.Compare(a.ClientID, b.ClientID) },
 		"requests": func(a, b Connection) int { return cmp.Compare(b.Requests, a.Requests) },
 		"since":    func(a, b Connection) int { return a.Since.Compare(b.Since) },
 	}[cmp.Or(r.URL.Query().Get("sort"), "client")]
@@ -50,10 +50,10 @@ func (c *Console) handleListConnections(ctx context.Context, cluster *clusterCli
 	}
 	slices.SortFunc(all, func(a, b Connection) int { return cmp.Or(order(a, b), strings.Compare(a.Address, b.Address)) })
 	found, err := filterAndPaginate(r, all, func(c Connection) string {
-		return fmt.Sprint(c.Client, "\n", c.Software, "\n", c.Address, "\n", c.User)
+		return fmt.Sprint(c.ClientID, "\n", c.Software, "\n", c.Address, "\n", c.Principal)
 	})
 	for i := range found.Items {
-		for _, name := range []*string{&found.Items[i].Client, &found.Items[i].Software} {
+		for _, name := range []*string{&found.Items[i].ClientID, &found.Items[i].Software} {
 			*name = strings.ToValidUTF8((*name)[:min(len(*name), maxClientNameBytes)], "�")
 		}
 	}

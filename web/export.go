@@ -210,7 +210,7 @@ func (x *exporter) writeRecord(m *recordView) bool {
 		return true
 	case x.format == "json":
 		r := admin.Record{
-			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time,
+			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Timestamp: m.Timestamp,
 			Key: m.source.Key, Value: m.source.Value, Headers: m.source.AllHeaders(),
 		}
 		x.err = r.WriteJSON(x.out)

@@ -54,7 +54,7 @@ func TestProduceHandlerReturnsOnCancelWhenBrokerHangs(t *testing.T) {
 	b := brokertest.Start(t)
 	sent := make(chan struct{})
 	c := New(Options{
-		Broker: func() string { return b.Addr }, Change: func(*http.Request) error { return nil },
+		Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := new(net.Dialer).DialContext(ctx, network, address)
 			return &hangingProduceConn{nc, sent}, err
@@ -209,7 +209,7 @@ func TestOffsetResetFailsWhenListOffsetsFails(t *testing.T) {
 	b := brokertest.Start(t)
 	when := time.UnixMilli(1e12)
 	c, client := newConsoleWithTopic(t, Options{
-		Broker: func() string { return b.Addr }, Change: func(*http.Request) error { return nil },
+		Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := new(net.Dialer).DialContext(ctx, network, address)
 			return &failingConn{nc, binary.BigEndian.AppendUint64(nil, uint64(when.UnixMilli()))}, err

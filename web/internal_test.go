@@ -164,8 +164,8 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	t.Cleanup(payments.Close)
 	require.NoError(t, payments.BeginTransaction())
 	require.NoError(t, payments.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
-	console := New(Options{Broker: func() string { return b.Addr }, Change: func(*http.Request) error { return nil },
-		Connections: func() []Connection { return []Connection{{Client: "billing-1"}} }})
+	console := New(Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
+		Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
 	t.Cleanup(console.Close)
 	for _, change := range regexp.MustCompile("(?m)^\\| `POST /api/v1/(users|acls|quotas)` \\| `([^`]*)`").FindAllStringSubmatch(string(doc), -1) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/"+change[1], strings.NewReader(change[2]))
@@ -245,12 +245,12 @@ func TestRecordWithMillionsOfHeadersUsesBoundedMemory(t *testing.T) {
 	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool { view = newRecordView(0, batch, r, 100); return true }))
 	runtime.ReadMemStats(&after)
 	require.Len(t, view.Headers, maxHeaders)
-	require.Greater(t, view.Skipped, 8<<20-100)
+	require.Greater(t, view.SkippedHeaders, 8<<20-100)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
 }
 
 func TestSessionLRUEvictionAndExpiry(t *testing.T) {
-	c := New(Options{Login: &Login{}})
+	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
 	from := func(id string) *http.Request {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost:8080/", nil)
@@ -278,7 +278,7 @@ func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 }
 
 func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
-	c := New(Options{Login: &Login{}})
+	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
 	newSession := func(user string) string {
 		return c.createSession(user, &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
@@ -310,7 +310,7 @@ func TestLoginDisconnectDoesNotBypassFailedAuthDelay(t *testing.T) {
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n";`)
 	ctx, disconnect := context.WithCancel(t.Context())
 	var tried atomic.Int32
-	c := New(Options{Login: &Login{Mechanisms: []string{"SCRAM-SHA-256", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+	c := New(Options{Login: &LoginOptions{Mechanisms: []string{"SCRAM-SHA-256", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err == nil {
 			tried.Add(1)
@@ -335,7 +335,7 @@ func TestLoginAttemptsAreLimitedPerAddress(t *testing.T) {
 		{"several clients behind a proxy", "127.0.0.1:%d", []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, []int{wait, wait, wait}},
 		{"one client behind a proxy with spoofed X-Forwarded-For", "127.0.0.1:%d", []string{"1.1.1.1, 192.0.2.1", "2.2.2.2, 192.0.2.1", "192.0.2.1"}, []int{rejected, wait, wait}},
 	} {
-		c := New(Options{Login: &Login{}})
+		c := New(Options{Login: &LoginOptions{}})
 		for range maxConcurrentLogins {
 			c.loginPermits <- struct{}{} // Exhaust the login permits.
 		}
@@ -356,7 +356,7 @@ func TestLoginAttemptsAreLimitedPerAddress(t *testing.T) {
 }
 
 func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
-	c := New(Options{Login: &Login{}})
+	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
 	client := &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}
 	id := c.createSession("alice", client)

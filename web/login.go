@@ -41,15 +41,15 @@ const (
 
 // LoginOptions configures console login. A SASL listener of the broker verifies the username and
 // password, and the console then acts as that principal.
-type Login struct {
+type LoginOptions struct {
 	// Mechanisms lists the SASL mechanisms to try, in order: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN.
 	Mechanisms []string
 	Broker     func() string // Returns the host:port of the SASL listener.
 	Dial       dialFunc      // Must perform the TLS handshake if the listener requires it.
 	// CheckTransport returns an error if the request's transport is not secure enough for a
 	// password. If nil, any transport is accepted.
-	Refuse func(*http.Request) error
-	Logger *slog.Logger // Logs failed logins. May be nil.
+	CheckTransport func(*http.Request) error
+	Logger         *slog.Logger // Logs failed logins. May be nil.
 }
 
 // sessionStore holds the sessions of logged-in users.
@@ -149,9 +149,9 @@ type sessionResponse struct {
 	// Login reports whether console login is enabled.
 	Login bool `json:"login"`
 	// DeniedReason explains why the caller has no read access. It is empty if access is allowed.
-	Refused string `json:"deniedReason"`
+	DeniedReason string `json:"deniedReason"`
 	// ReadOnlyReason explains why the caller cannot make changes. It is empty if the caller can.
-	ReadOnly string `json:"readOnlyReason"`
+	ReadOnlyReason string `json:"readOnlyReason"`
 }
 
 // handleGetSession returns the caller's identity and access level. It requires no login, because
@@ -160,9 +160,9 @@ func (c *Console) handleGetSession(w http.ResponseWriter, r *http.Request) {
 	v := sessionResponse{Login: c.opts.Login != nil}
 	caller, err := c.identifyCaller(r)
 	if err != nil {
-		v.Refused = err.Error()
+		v.DeniedReason = err.Error()
 	} else {
-		v.User, v.ReadOnly = caller.user, admin.ErrorMessage(caller.readOnlyErr)
+		v.User, v.ReadOnlyReason = caller.user, admin.ErrorMessage(caller.readOnlyErr)
 	}
 	writeJSON(w, http.StatusOK, v)
 }
@@ -261,11 +261,11 @@ func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ e
 }
 
 // requireSecureTransport returns a 403 error if a password in the request could be intercepted.
-func (l *Login) requireSecureTransport(r *http.Request) error {
-	if l == nil || l.Refuse == nil {
+func (l *LoginOptions) requireSecureTransport(r *http.Request) error {
+	if l == nil || l.CheckTransport == nil {
 		return nil
 	}
-	if err := l.Refuse(r); err != nil {
+	if err := l.CheckTransport(r); err != nil {
 		return &httpError{http.StatusForbidden, err.Error()}
 	}
 	return nil

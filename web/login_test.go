@@ -34,14 +34,14 @@ func startSecuredConsole(t *testing.T) (_ *testConsole, disconnect func()) {
 	var mu sync.Mutex
 	var connected []net.Conn
 	console := web.New(web.Options{
-		Admit: func(*http.Request) error { return errors.New("log in") },
-		Login: &web.Login{Mechanisms: []string{"SCRAM-SHA-512", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+		AuthorizeRead: func(*http.Request) error { return errors.New("log in") },
+		Login: &web.LoginOptions{Mechanisms: []string{"SCRAM-SHA-512", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := new(net.Dialer).DialContext(ctx, network, address)
 			mu.Lock()
 			defer mu.Unlock()
 			connected = append(connected, nc)
 			return nc, err
-		}, Refuse: func(r *http.Request) error {
+		}, CheckTransport: func(r *http.Request) error {
 			if r.Header.Get("Referer") == "plaintext" {
 				return errors.New("insecure transport")
 			}

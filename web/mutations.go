@@ -59,8 +59,8 @@ type topicSpec struct {
 	Name       string `json:"name"`
 	Partitions int32  `json:"partitions"` // 0 selects the broker's num.partitions.
 	// 0 selects the broker's default.replication.factor.
-	Replicas int16              `json:"replicationFactor"`
-	Configs  map[string]*string `json:"configs"`
+	ReplicationFactor int16              `json:"replicationFactor"`
+	Configs           map[string]*string `json:"configs"`
 }
 
 func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -71,10 +71,10 @@ func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 	if t.Partitions == 0 {
 		t.Partitions = -1
 	}
-	if t.Replicas == 0 {
-		t.Replicas = -1
+	if t.ReplicationFactor == 0 {
+		t.ReplicationFactor = -1
 	}
-	created, err := c.CreateTopic(ctx, t.Partitions, t.Replicas, t.Configs, t.Name)
+	created, err := c.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, t.Configs, t.Name)
 	if err != nil {
 		return nil, admin.MutationError(err, created.ErrMessage)
 	}
@@ -134,15 +134,15 @@ func nullableBytes(s *string) []byte {
 }
 
 type resetOffsetsResponse struct {
-	Offsets []admin.Move `json:"offsets"`
-	Done    bool         `json:"done"`
+	Offsets []admin.OffsetChange `json:"offsets"`
+	Done    bool                 `json:"done"`
 }
 
 func handleResetOffsets(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	var reset admin.Reset
+	var reset admin.OffsetReset
 	if err := decodeJSONBody(r, &reset); err != nil {
 		return nil, err
 	}
-	changes, err := c.ResetGroup(ctx, r.PathValue("group"), reset)
+	changes, err := c.ResetGroupOffsets(ctx, r.PathValue("group"), reset)
 	return resetOffsetsResponse{changes, !reset.DryRun}, err
 }

@@ -86,7 +86,7 @@ func newDiagnosticsResponse(all []admin.Finding) diagnosticsResponse {
 }
 
 func handleTopicDiagnostics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	all, err := c.WhyTopic(ctx, r.PathValue("topic"))
+	all, err := c.DiagnoseTopic(ctx, r.PathValue("topic"))
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +98,6 @@ func handleGroupDiagnostics(ctx context.Context, c *clusterClient, r *http.Reque
 	if err != nil {
 		return nil, err
 	}
-	all, err := c.WhyGroup(ctx, g)
+	all, err := c.DiagnoseGroup(ctx, g)
 	return newDiagnosticsResponse(all), err
 }

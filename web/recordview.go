@@ -19,18 +19,18 @@ const maxHeaders = 50
 type recordView struct {
 	Partition int32         `json:"partition"`
 	Offset    int64         `json:"offset"`
-	Time      time.Time     `json:"timestamp"`
+	Timestamp time.Time     `json:"timestamp"`
 	Key       *bytesPreview `json:"key"`   // Nil for a null key.
 	Value     *bytesPreview `json:"value"` // Nil for a null value (tombstone).
 	Headers   []headerView  `json:"headers"`
 	// Number of headers omitted from Headers.
-	Skipped int `json:"skippedHeaders,omitempty"`
+	SkippedHeaders int `json:"skippedHeaders,omitempty"`
 	// Transaction is "committed", "aborted" or "open". Open records are not visible to
 	// read_committed consumers yet.
 	Transaction string `json:"transaction,omitempty"`
 	// Control is the type of a control record: "commit", "abort" or "other".
-	Control  string `json:"control,omitempty"`
-	Producer int64  `json:"producerId"` // -1 if the producer is not idempotent.
+	Control    string `json:"control,omitempty"`
+	ProducerID int64  `json:"producerId"` // -1 if the producer is not idempotent.
 	// Error is set if this entry is a placeholder for an unreadable batch that starts at Offset.
 	Error string `json:"error,omitempty"`
 
@@ -82,8 +82,8 @@ func newBytesPreview(b []byte, limit int) *bytesPreview {
 // unreadableBatchView returns the placeholder entry for a batch that cannot be decoded.
 func unreadableBatchView(partition int32, batch protocol.Batch, err error) *recordView {
 	return &recordView{
-		Partition: partition, Offset: batch.BaseOffset(), Time: timestampToTime(batch.MaxTimestamp()), sortKey: batch.MaxTimestamp(),
-		Headers: []headerView{}, Producer: batch.ProducerID(), Error: err.Error(),
+		Partition: partition, Offset: batch.BaseOffset(), Timestamp: timestampToTime(batch.MaxTimestamp()), sortKey: batch.MaxTimestamp(),
+		Headers: []headerView{}, ProducerID: batch.ProducerID(), Error: err.Error(),
 	}
 }
 
@@ -105,8 +105,8 @@ func newRecordView(partition int32, batch protocol.Batch, r *protocol.Record, li
 		ms = batch.MaxTimestamp()
 	}
 	v := &recordView{
-		Partition: partition, Offset: batch.BaseOffset() + int64(r.OffsetDelta), Time: timestampToTime(ms), sortKey: ms,
-		Headers: []headerView{}, Producer: batch.ProducerID(), source: r,
+		Partition: partition, Offset: batch.BaseOffset() + int64(r.OffsetDelta), Timestamp: timestampToTime(ms), sortKey: ms,
+		Headers: []headerView{}, ProducerID: batch.ProducerID(), source: r,
 	}
 	if batch.IsControl() {
 		v.Control = controlRecordType(r.Key)
@@ -123,7 +123,7 @@ func newRecordView(partition int32, batch protocol.Batch, r *protocol.Record, li
 		v.Headers = append(v.Headers, headerView{name, newBytesPreview(value, max(remaining, 0))})
 		remaining -= len(value)
 	}
-	v.Skipped = r.HeaderCount - len(v.Headers)
+	v.SkippedHeaders = r.HeaderCount - len(v.Headers)
 	return v
 }
 

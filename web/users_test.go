@@ -16,9 +16,9 @@ const xssPayload = `</script><img src=x onerror=alert(1)>`
 
 // testConnections is the connection list that Options.Connections returns in tests.
 var testConnections = []web.Connection{
-	{Client: "b", Software: "franz-go 1.22", Address: "192.0.2.1:5", User: "User:alice", Requests: 7, Since: time.UnixMilli(2)},
-	{Client: xssPayload, Address: "192.0.2.2:5", Requests: 9, Since: time.UnixMilli(1)},
-	{Client: strings.Repeat("ö", 16000), Software: strings.Repeat("x", 32000), Address: "192.0.2.3:5"},
+	{ClientID: "b", Software: "franz-go 1.22", Address: "192.0.2.1:5", Principal: "User:alice", Requests: 7, Since: time.UnixMilli(2)},
+	{ClientID: xssPayload, Address: "192.0.2.2:5", Requests: 9, Since: time.UnixMilli(1)},
+	{ClientID: strings.Repeat("ö", 16000), Software: strings.Repeat("x", 32000), Address: "192.0.2.3:5"},
 }
 
 func TestListConnectionsFiltersAndSorts(t *testing.T) {

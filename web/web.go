@@ -44,10 +44,10 @@ const (
 type Options struct {
 	// AuthorizeRead returns an error, which is shown to the caller, if an anonymous request may not
 	// use the console. If nil, all requests are allowed.
-	Admit func(*http.Request) error
+	AuthorizeRead func(*http.Request) error
 	// AuthorizeWrite returns an error if an anonymous request may not modify the cluster. If nil,
 	// anonymous access is read-only.
-	Change func(*http.Request) error
+	AuthorizeWrite func(*http.Request) error
 	// Broker returns the host:port of a listener that requires no authentication. It is called
 	// whenever the anonymous client is created.
 	Broker func() string
@@ -58,7 +58,7 @@ type Options struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Login enables console login if it is not nil. Logged-in users are subject to ACLs instead of
 	// AuthorizeRead and AuthorizeWrite.
-	Login *Login
+	Login *LoginOptions
 }
 
 // Console is the http.Handler that serves the UI and /api/v1. Mount it at "/".
@@ -139,8 +139,8 @@ func (c *Console) identifyCaller(r *http.Request) (*caller, error) {
 	if s := c.touchSession(r); s != nil {
 		return &caller{s.lazyClient, s.user, nil}, nil
 	}
-	if c.opts.Admit != nil {
-		if err := c.opts.Admit(r); err != nil {
+	if c.opts.AuthorizeRead != nil {
+		if err := c.opts.AuthorizeRead(r); err != nil {
 			status := http.StatusForbidden
 			if c.opts.Login != nil {
 				status = http.StatusUnauthorized
@@ -149,8 +149,8 @@ func (c *Console) identifyCaller(r *http.Request) (*caller, error) {
 		}
 	}
 	v := &caller{lazyClient: c.anonymous, readOnlyErr: errReadOnly}
-	if c.opts.Change != nil {
-		v.readOnlyErr = c.opts.Change(r)
+	if c.opts.AuthorizeWrite != nil {
+		v.readOnlyErr = c.opts.AuthorizeWrite(r)
 	}
 	return v, nil
 }

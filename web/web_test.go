@@ -38,7 +38,7 @@ func startConsole(t *testing.T, properties ...string) *testConsole {
 
 func startConsoleForBroker(t *testing.T, addr string) *testConsole {
 	t.Helper()
-	console := web.New(web.Options{Broker: func() string { return addr }, Change: func(r *http.Request) error {
+	console := web.New(web.Options{Broker: func() string { return addr }, AuthorizeWrite: func(r *http.Request) error {
 		if r.Header.Get("Referer") == "read-only-caller" {
 			return errors.New("write access denied")
 		}

@@ -83,7 +83,7 @@ func (m *Machine) Epoch() int64 { return m.epoch }
 func (m *Machine) CaughtUp() bool { return m.caughtUp }
 
 // NextRequestTime returns when the next request is due. The zero time means immediately.
-func (m *Machine) Due() time.Time {
+func (m *Machine) NextRequestTime() time.Time {
 	if m.dirty {
 		return time.Time{}
 	}
@@ -91,10 +91,10 @@ func (m *Machine) Due() time.Time {
 }
 
 // SetReadyToUnfence makes subsequent heartbeats ask the controller to unfence the broker.
-func (m *Machine) Ready() { m.ready, m.dirty = true, true }
+func (m *Machine) SetReadyToUnfence() { m.ready, m.dirty = true, true }
 
 // BeginControlledShutdown makes subsequent heartbeats request controlled shutdown.
-func (m *Machine) Stop() {
+func (m *Machine) BeginControlledShutdown() {
 	m.stopping, m.dirty = true, true
 	if m.epoch < 0 || m.unregistered {
 		m.state = BrokerShuttingDown // An unregistered broker has no leaderships to move.
@@ -102,10 +102,10 @@ func (m *Machine) Stop() {
 }
 
 // SetOfflineDirs sets the failed log directories to report in heartbeats.
-func (m *Machine) Offline(dirs []metadata.UUID) { m.offline, m.dirty = dirs, true }
+func (m *Machine) SetOfflineDirs(dirs []metadata.UUID) { m.offline, m.dirty = dirs, true }
 
 // SetCordonedDirs sets the log directories to report as accepting no new partitions.
-func (m *Machine) Cordoned(dirs [][16]byte) { m.cordoned, m.dirty = dirs, true }
+func (m *Machine) SetCordonedDirs(dirs [][16]byte) { m.cordoned, m.dirty = dirs, true }
 
 // Replaced reports whether another process has registered with this broker's ID. The broker must
 // then stop, or both processes would act as partition leader.
@@ -113,19 +113,19 @@ func (m *Machine) Replaced() bool { return m.replaced }
 
 // ControlledShutdownAborted reports whether the broker is stopping without having moved its
 // leaderships, because no controller was reachable.
-func (m *Machine) Abandoned() bool { return m.shutdownAborted }
+func (m *Machine) ControlledShutdownAborted() bool { return m.shutdownAborted }
 
 // Unregistered reports whether the broker was unregistered while running.
 func (m *Machine) Unregistered() bool { return m.unregistered }
 
 // IsUnfenced reports whether the broker is unfenced according to both the controller and the local
 // metadata image that its clients see.
-func (m *Machine) Serves() bool { return m.state == BrokerRunning && m.unfencedInImage }
+func (m *Machine) IsUnfenced() bool { return m.state == BrokerRunning && m.unfencedInImage }
 
 // ApplyImage processes a new metadata image. If the broker's registration in it lists no log
 // directories, the broker registers again without restarting; that is how a new controller requests
 // a full registration.
-func (m *Machine) Published(image *metadata.Image) {
+func (m *Machine) ApplyImage(image *metadata.Image) {
 	m.offset = image.Offset
 	if m.epoch < 0 || image.Offset < m.epoch {
 		return
@@ -148,7 +148,7 @@ func (m *Machine) Published(image *metadata.Image) {
 }
 
 // NextRequest returns the BrokerRegistration or BrokerHeartbeat request to send now.
-func (m *Machine) Next() kmsg.Request {
+func (m *Machine) NextRequest() kmsg.Request {
 	m.dirty = false
 	if m.epoch < 0 {
 		req := m.registration
@@ -169,7 +169,7 @@ func (m *Machine) Next() kmsg.Request {
 
 // HandleResponse processes the result of the last request and schedules the next one. It returns
 // err, or the error in resp.
-func (m *Machine) Answer(now time.Time, resp kmsg.Response, err error) error {
+func (m *Machine) HandleResponse(now time.Time, resp kmsg.Response, err error) error {
 	if err == nil {
 		switch r := resp.(type) {
 		case *kmsg.BrokerRegistrationResponse:

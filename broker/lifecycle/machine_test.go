@@ -26,16 +26,16 @@ func newRunningMachine(t *testing.T) *Machine {
 	registration := kmsg.NewBrokerRegistrationRequest()
 	registration.BrokerID, registration.IncarnationID = 2, [16]byte{1}
 	m := NewMachine(registration, 2*time.Second)
-	require.IsType(t, &kmsg.BrokerRegistrationRequest{}, m.Next())
-	require.NoError(t, m.Answer(timeAt(0), &kmsg.BrokerRegistrationResponse{BrokerEpoch: 5}, nil))
-	m.Published(imageWithRegistration(t, 5, 1))
-	m.Ready()
-	heartbeat := m.Next().(*kmsg.BrokerHeartbeatRequest)
+	require.IsType(t, &kmsg.BrokerRegistrationRequest{}, m.NextRequest())
+	require.NoError(t, m.HandleResponse(timeAt(0), &kmsg.BrokerRegistrationResponse{BrokerEpoch: 5}, nil))
+	m.ApplyImage(imageWithRegistration(t, 5, 1))
+	m.SetReadyToUnfence()
+	heartbeat := m.NextRequest().(*kmsg.BrokerHeartbeatRequest)
 	require.EqualValues(t, 5, heartbeat.CurrentMetadataOffset)
 	require.False(t, heartbeat.WantFence)
-	require.NoError(t, m.Answer(timeAt(0), &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}, nil))
+	require.NoError(t, m.HandleResponse(timeAt(0), &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}, nil))
 	require.Equal(t, BrokerRunning, m.State())
-	require.Equal(t, timeAt(2), m.Due())
+	require.Equal(t, timeAt(2), m.NextRequestTime())
 	return m
 }
 
@@ -43,16 +43,16 @@ func timeAt(seconds int) time.Time { return time.Unix(1000+int64(seconds), 0) }
 
 func TestBrokerKeepsRunningAfterHeartbeatTimeout(t *testing.T) {
 	m := newRunningMachine(t)
-	m.Next()
-	require.Error(t, m.Answer(timeAt(2), nil, kerr.RequestTimedOut))
+	m.NextRequest()
+	require.Error(t, m.HandleResponse(timeAt(2), nil, kerr.RequestTimedOut))
 	require.Equal(t, BrokerRunning, m.State())
-	require.Equal(t, timeAt(4), m.Due())
-	m.Stop()
-	require.True(t, m.Next().(*kmsg.BrokerHeartbeatRequest).WantShutdown)
-	require.NoError(t, m.Answer(timeAt(2), &kmsg.BrokerHeartbeatResponse{}, nil))
+	require.Equal(t, timeAt(4), m.NextRequestTime())
+	m.BeginControlledShutdown()
+	require.True(t, m.NextRequest().(*kmsg.BrokerHeartbeatRequest).WantShutdown)
+	require.NoError(t, m.HandleResponse(timeAt(2), &kmsg.BrokerHeartbeatResponse{}, nil))
 	require.Equal(t, BrokerControlledShutdown, m.State())
-	m.Next()
-	require.NoError(t, m.Answer(timeAt(3), &kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}, nil))
+	m.NextRequest()
+	require.NoError(t, m.HandleResponse(timeAt(3), &kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}, nil))
 	require.Equal(t, BrokerShuttingDown, m.State())
 	require.False(t, m.Replaced())
 }
@@ -60,30 +60,30 @@ func TestBrokerKeepsRunningAfterHeartbeatTimeout(t *testing.T) {
 // When a whole cluster is stopped, the controller may exit before the brokers.
 func TestControlledShutdownAbortsWhenControllerIsUnreachable(t *testing.T) {
 	m := newRunningMachine(t)
-	m.Stop()
+	m.BeginControlledShutdown()
 	for _, second := range []int{10, 11} {
-		m.Next()
-		require.Error(t, m.Answer(timeAt(second), nil, kerr.RequestTimedOut))
+		m.NextRequest()
+		require.Error(t, m.HandleResponse(timeAt(second), nil, kerr.RequestTimedOut))
 		require.Equal(t, BrokerRunning, m.State(), "broker must keep retrying within the timeout")
 	}
-	m.Next()
-	require.NoError(t, m.Answer(timeAt(12), &kmsg.BrokerHeartbeatResponse{}, nil))
+	m.NextRequest()
+	require.NoError(t, m.HandleResponse(timeAt(12), &kmsg.BrokerHeartbeatResponse{}, nil))
 	for _, second := range []int{13, 14} {
-		m.Next()
-		require.Error(t, m.Answer(timeAt(second), nil, kerr.RequestTimedOut))
+		m.NextRequest()
+		require.Error(t, m.HandleResponse(timeAt(second), nil, kerr.RequestTimedOut))
 		require.Equal(t, BrokerControlledShutdown, m.State())
 	}
-	m.Next()
-	require.Error(t, m.Answer(timeAt(15), nil, kerr.RequestTimedOut))
+	m.NextRequest()
+	require.Error(t, m.HandleResponse(timeAt(15), nil, kerr.RequestTimedOut))
 	require.Equal(t, BrokerShuttingDown, m.State())
-	require.True(t, m.Abandoned())
+	require.True(t, m.ControlledShutdownAborted())
 }
 
 // A long-paused process resumes after another process has registered with its ID. If it kept
 // running, both would act as partition leader.
 func TestBrokerShutsDownWhenAnotherIncarnationRegisters(t *testing.T) {
 	m := newRunningMachine(t)
-	m.Published(imageWithRegistration(t, 9, 2))
+	m.ApplyImage(imageWithRegistration(t, 9, 2))
 	require.True(t, m.Replaced())
 	require.Equal(t, BrokerShuttingDown, m.State(), "replaced broker must skip controlled shutdown")
 }
@@ -94,15 +94,15 @@ func TestUnregisteredBrokerDoesNotReregister(t *testing.T) {
 	unregistered, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.UnregisterBrokerRecord{BrokerID: 2, BrokerEpoch: 5}}, metadata.Position{Offset: 9, Epoch: 1})
 	require.NoError(t, err)
 	m := newRunningMachine(t)
-	m.Published(unregistered)
+	m.ApplyImage(unregistered)
 	require.True(t, m.Unregistered())
-	require.IsType(t, &kmsg.BrokerHeartbeatRequest{}, m.Next(), "broker must not register again")
-	m.Stop()
+	require.IsType(t, &kmsg.BrokerHeartbeatRequest{}, m.NextRequest(), "broker must not register again")
+	m.BeginControlledShutdown()
 	require.Equal(t, BrokerShuttingDown, m.State(), "unregistered broker must skip controlled shutdown")
 
 	m = newRunningMachine(t)
-	m.Stop()
-	m.Published(unregistered)
+	m.BeginControlledShutdown()
+	m.ApplyImage(unregistered)
 	require.Equal(t, BrokerShuttingDown, m.State())
 }
 
@@ -111,7 +111,7 @@ func TestBrokerIsUnfencedOnlyOnceLocalImageAgrees(t *testing.T) {
 	for offset, fenced := range map[int64]int8{6: 1, 7: -1} {
 		image, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 5, Fenced: fenced}}, metadata.Position{Offset: offset, Epoch: 1})
 		require.NoError(t, err)
-		m.Published(image)
-		require.Equal(t, fenced < 0, m.Serves())
+		m.ApplyImage(image)
+		require.Equal(t, fenced < 0, m.IsUnfenced())
 	}
 }

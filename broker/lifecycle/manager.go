@@ -66,10 +66,10 @@ func New(registration kmsg.BrokerRegistrationRequest, opts Options) *Manager {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	mgr := &Manager{
-		opts: opts, clock: clock.Steady(opts.Clock), cancel: cancel, done: make(chan struct{}),
+		opts: opts, clock: clock.WithoutOffset(opts.Clock), cancel: cancel, done: make(chan struct{}),
 		machine: NewMachine(registration, interval), lease: lease{session: session}, changed: make(chan struct{}),
 	}
-	mgr.machine.Cordoned(opts.CordonDirs())
+	mgr.machine.SetCordonedDirs(opts.CordonDirs())
 	go mgr.run(ctx)
 	return mgr
 }
@@ -79,12 +79,12 @@ func (mgr *Manager) Done() <-chan struct{} { return mgr.done }
 
 // SetOfflineDirs reports the IDs of all failed log directories to the controller.
 func (mgr *Manager) SetOfflineDirs(dirs []metadata.UUID) {
-	mgr.updateMachine(func(m *Machine) { m.Offline(dirs) })
+	mgr.updateMachine(func(m *Machine) { m.SetOfflineDirs(dirs) })
 }
 
 // RefreshCordonedDirs calls Options.CordonDirs and reports the result to the controller.
 func (mgr *Manager) RefreshCordonedDirs() {
-	mgr.updateMachine(func(m *Machine) { m.Cordoned(mgr.opts.CordonDirs()) })
+	mgr.updateMachine(func(m *Machine) { m.SetCordonedDirs(mgr.opts.CordonDirs()) })
 }
 
 // run sends requests until the state is BrokerShuttingDown or ctx is canceled.
@@ -94,7 +94,7 @@ func (mgr *Manager) run(ctx context.Context) {
 	defer timer.Stop()
 	for {
 		mgr.mu.Lock()
-		state, due, changed := mgr.machine.State(), mgr.machine.Due(), mgr.changed
+		state, due, changed := mgr.machine.State(), mgr.machine.NextRequestTime(), mgr.changed
 		mgr.mu.Unlock()
 		if state == BrokerShuttingDown {
 			return
@@ -110,7 +110,7 @@ func (mgr *Manager) run(ctx context.Context) {
 			continue
 		}
 		mgr.mu.Lock()
-		req := mgr.machine.Next()
+		req := mgr.machine.NextRequest()
 		mgr.mu.Unlock()
 		sentAt := mgr.clock.Now()
 		resp, err := mgr.opts.Controller.Request(ctx, req)
@@ -118,8 +118,8 @@ func (mgr *Manager) run(ctx context.Context) {
 			mgr.opts.OnRegistered(r.BrokerEpoch)
 		}
 		mgr.updateMachine(func(m *Machine) {
-			if mgr.err = m.Answer(mgr.clock.Now(), resp, err); mgr.err == nil {
-				mgr.lease.addRenewal(renewal{sentAt, controller.Applied(resp)}, mgr.opts.Controller.Image().Offset)
+			if mgr.err = m.HandleResponse(mgr.clock.Now(), resp, err); mgr.err == nil {
+				mgr.lease.addRenewal(renewal{sentAt, controller.AppliedOffset(resp)}, mgr.opts.Controller.Image().Offset)
 			}
 		})
 		if ctx.Err() != nil {
@@ -202,8 +202,8 @@ func (mgr *Manager) AwaitRegistration(ctx context.Context) error {
 
 // Unfence asks the controller to unfence the broker and blocks until it has done so.
 func (mgr *Manager) Unfence(ctx context.Context) error {
-	mgr.updateMachine((*Machine).Ready)
-	if err := mgr.awaitCondition(ctx, (*Machine).Serves); err != nil {
+	mgr.updateMachine((*Machine).SetReadyToUnfence)
+	if err := mgr.awaitCondition(ctx, (*Machine).IsUnfenced); err != nil {
 		return fmt.Errorf("failed to unfence broker: %w", err)
 	}
 	return nil
@@ -212,11 +212,11 @@ func (mgr *Manager) Unfence(ctx context.Context) error {
 // Shutdown performs a controlled shutdown, which moves partition leaderships to other brokers. It
 // stops the manager even if it returns an error.
 func (mgr *Manager) Shutdown(ctx context.Context) error {
-	mgr.updateMachine((*Machine).Stop)
+	mgr.updateMachine((*Machine).BeginControlledShutdown)
 	err := mgr.awaitCondition(ctx, func(m *Machine) bool { return m.State() == BrokerShuttingDown })
 	mgr.cancel()
 	<-mgr.done
-	if mgr.machine.Abandoned() {
+	if mgr.machine.ControlledShutdownAborted() {
 		mgr.opts.Logger.Warn("controller unreachable; stopping without controlled shutdown")
 	}
 	if err != nil {
@@ -233,7 +233,7 @@ var errReplaced = errors.New("another process has registered with this node.id")
 func (mgr *Manager) Apply(image *metadata.Image, _ *metadata.Delta) {
 	mgr.updateMachine(func(m *Machine) {
 		wasUnregistered := m.Unregistered()
-		m.Published(image)
+		m.ApplyImage(image)
 		if m.Replaced() {
 			mgr.opts.Fatal(errReplaced)
 		}

@@ -138,7 +138,7 @@ var controlRecordSchemas = map[protocol.ControlType]struct{ title, schema string
 }
 
 func (d *dumper) printControlRecord(r *protocol.Record) {
-	kind, err := protocol.ControlTypeOf(r.Key)
+	kind, err := protocol.ParseControlType(r.Key)
 	if err != nil {
 		d.reportError("%v\n", err)
 		return

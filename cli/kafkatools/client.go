@@ -119,7 +119,7 @@ func (l *commandLine) connect(file, servers string) (*adminClient, error) {
 		return nil, err
 	}
 	timeout := props.Millis("default.api.timeout.ms", time.Minute)
-	client, err := props.Client(kgo.RetryTimeout(timeout))
+	client, err := props.NewClient(kgo.RetryTimeout(timeout))
 	if err != nil {
 		return nil, fmt.Errorf("Failed to create new KafkaAdminClient\n%w", err)
 	}
@@ -231,7 +231,7 @@ func asJavaException(err error) error {
 // NewClient returns a franz-go client configured from bootstrap.servers, client.id,
 // retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
 // precedence. The caller must close the client.
-func (p Properties) Client(opts ...kgo.Opt) (*kgo.Client, error) {
+func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	servers := strings.Split(p["bootstrap.servers"], ",")
 	for i, server := range servers {
 		servers[i] = strings.TrimSpace(server)
@@ -264,7 +264,7 @@ func (p Properties) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 func (p Properties) saslMechanism() (sasl.Mechanism, error) {
-	login, err := security.ParseLogin(p["sasl.jaas.config"])
+	login, err := security.ParseJAASConfig(p["sasl.jaas.config"])
 	if err != nil {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
 	}

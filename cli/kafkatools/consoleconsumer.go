@@ -66,7 +66,7 @@ func runConsoleConsumer(l *commandLine) error {
 	if err != nil {
 		return err
 	}
-	client, err := props.Client(opts...)
+	client, err := props.NewClient(opts...)
 	if err != nil {
 		return err
 	}

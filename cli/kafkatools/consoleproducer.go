@@ -113,16 +113,16 @@ func (l *commandLine) newProducer() (*kgo.Client, error) {
 	if props["client.id"] == "" {
 		props["client.id"] = "console-producer"
 	}
-	opts, err := props.Producer()
+	opts, err := props.ProducerOpts()
 	if err != nil {
 		return nil, err
 	}
-	return props.Client(opts...)
+	return props.NewClient(opts...)
 }
 
 // ProducerOpts translates Java producer properties to franz-go options. An empty compression.type
 // means gzip. It returns an error if acks or compression.type is invalid.
-func (p Properties) Producer() ([]kgo.Opt, error) {
+func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(p.Millis("linger.ms", 0)),
 		kgo.ProduceRequestTimeout(p.Millis("request.timeout.ms", 30*time.Second)),

@@ -150,7 +150,7 @@ func newPerfConsumer(l *commandLine, onAssigned func()) (*kgo.Client, Properties
 	if err != nil {
 		return nil, nil, err
 	}
-	client, err := props.Client(append(opts, kgo.FetchMaxPartitionBytes(int32(l.intFlag("fetch-size"))),
+	client, err := props.NewClient(append(opts, kgo.FetchMaxPartitionBytes(int32(l.intFlag("fetch-size"))),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { onAssigned() }))...)
 	return client, props, err
 }

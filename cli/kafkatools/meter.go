@@ -48,13 +48,13 @@ func (m *Meter) meanLatencyMillis() float64 {
 }
 
 // LatencyPercentile returns the latency at a percentile from 0 to 100. 100 returns the maximum.
-func (m *Meter) Took(percent float64) time.Duration {
+func (m *Meter) LatencyPercentile(percent float64) time.Duration {
 	return time.Duration(m.latencies.ValueAtPercentile(percent)) * time.Microsecond
 }
 
 // ThrottleRate sleeps until sending sent records since start no longer exceeds rate records per
 // second, or until ctx is done. A rate of 0 or less means unlimited.
-func KeepPace(ctx context.Context, start time.Time, sent int64, rate float64) {
+func ThrottleRate(ctx context.Context, start time.Time, sent int64, rate float64) {
 	if rate <= 0 {
 		return
 	}

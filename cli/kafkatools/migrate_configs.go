@@ -196,7 +196,7 @@ func (s brokerConfigs) authWarningsForNode(node string) (lines []string) {
 
 // CheckMigrationAuth returns an error if Apache Kafka would accept unsigned OAUTHBEARER tokens with
 // the given node configuration. file names the configuration in the error message.
-func MigrateDoubts(file string, values *config.Values) error {
+func CheckMigrationAuth(file string, values *config.Values) error {
 	s := brokerConfigs{values: map[string]string{}}
 	for _, e := range values.DescribeBroker() {
 		if e.Value != nil {

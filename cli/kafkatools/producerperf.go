@@ -162,7 +162,7 @@ func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, er
 	if id == "" && l.hasFlag("transaction-duration-ms") {
 		id = fmt.Sprintf("performance-producer-%016x", rand.Uint64()) //nolint:gosec // not security-sensitive
 	}
-	opts, err := props.Producer()
+	opts, err := props.ProducerOpts()
 	if err != nil {
 		return nil, "", err
 	}
@@ -177,7 +177,7 @@ func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, er
 	if id != "" {
 		opts = append(opts, kgo.TransactionalID(id), kgo.TransactionTimeout(props.Millis("transaction.timeout.ms", time.Minute)))
 	}
-	client, err := props.Client(opts...)
+	client, err := props.NewClient(opts...)
 	return client, id, err
 }
 
@@ -267,7 +267,7 @@ func runProducerPerf(l *commandLine) error {
 			}
 			txnStart = time.Time{}
 		}
-		KeepPace(l.ctx, start, i+1, rate)
+		ThrottleRate(l.ctx, start, i+1, rate)
 	}
 	if err := client.Flush(l.ctx); err != nil {
 		return err
@@ -333,7 +333,7 @@ func (s *producerPerfStats) recordResult(sentAt time.Time, bytes int, steady boo
 	if now, r := sentAt.Add(latency), s.window; now.Sub(r.Start) >= s.reportInterval {
 		records, bytes := r.Rates(now)
 		s.l.printf("%d records sent, %.1f records/sec (%.2f MB/sec), %.1f ms avg latency, %.1f ms max latency.\n",
-			r.Records, records, bytes/(1<<20), r.meanLatencyMillis(), float64(r.Took(100).Milliseconds()))
+			r.Records, records, bytes/(1<<20), r.meanLatencyMillis(), float64(r.LatencyPercentile(100).Milliseconds()))
 		_ = s.l.out.Flush()
 		s.window = NewMeter()
 	}
@@ -347,7 +347,7 @@ func (s *producerPerfStats) printSummary() {
 			continue
 		}
 		records, bytes := m.Rates(time.Now())
-		percentile := func(percent float64) int64 { return m.Took(percent).Milliseconds() }
+		percentile := func(percent float64) int64 { return m.LatencyPercentile(percent).Milliseconds() }
 		s.l.printf("%d%s records sent, %f records/sec (%.2f MB/sec), %.2f ms avg latency, %.2f ms max latency, %d ms 50th, %d ms 95th, %d ms 99th, %d ms 99.9th.\n",
 			m.Records, []string{"", " steady state"}[i], records, bytes/(1<<20), m.meanLatencyMillis(), float64(percentile(100)), percentile(50), percentile(95), percentile(99), percentile(99.9))
 	}

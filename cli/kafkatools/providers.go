@@ -17,7 +17,7 @@ func (p Properties) ResolveReferences() error {
 	}
 	const jaas = "sasl.jaas.config"
 	if resolved[jaas] != p[jaas] {
-		if _, err := security.ParseLogin(resolved[jaas]); err != nil {
+		if _, err := security.ParseJAASConfig(resolved[jaas]); err != nil {
 			return fmt.Errorf("%s: %w", jaas, security.ErrInvalidResolvedJAAS)
 		}
 	}

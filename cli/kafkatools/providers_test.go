@@ -28,7 +28,7 @@ func TestProviderPasswordAuthenticatesAndPlaceholderDoesNot(t *testing.T) {
 	props := envProviderClientProperties()
 	props["bootstrap.servers"] = b.Endpoints()[0].Address()
 	ping := func() error {
-		client, err := props.Client()
+		client, err := props.NewClient()
 		require.NoError(t, err)
 		defer client.Close()
 		return client.Ping(t.Context())
@@ -43,12 +43,12 @@ func TestJAASSyntaxErrorDoesNotLeakResolvedSecret(t *testing.T) {
 	props := envProviderClientProperties()
 	require.ErrorIs(t, props.ResolveReferences(), security.ErrInvalidResolvedJAAS)
 
-	sources := config.Sources{Defaults: config.Dev("data")}
+	sources := config.Sources{Defaults: config.DevDefaults("data")}
 	for name, value := range props {
 		sources.Defaults[strings.Replace(name, "sasl.jaas", "listener.name.ext.plain.sasl.jaas", 1)] = value
 	}
 	values, _, err := config.Load(sources)
 	require.NoError(t, err)
-	_, err = security.FindLogin(values, "EXT", "PLAIN")
+	_, err = security.FindJAASEntry(values, "EXT", "PLAIN")
 	require.ErrorIs(t, err, security.ErrInvalidResolvedJAAS)
 }

@@ -72,7 +72,7 @@ func describeQuorum(l *commandLine, a *adminClient) error {
 
 // DescribeQuorum returns the leader, voters and observers of the metadata log with their log end
 // offsets. It retries dial errors until ctx is done.
-func Quorum(ctx context.Context, client *kgo.Client) (kmsg.DescribeQuorumResponseTopicPartition, error) {
+func DescribeQuorum(ctx context.Context, client *kgo.Client) (kmsg.DescribeQuorumResponseTopicPartition, error) {
 	p, _, err := (&adminClient{Client: client, ctx: ctx}).describeQuorum()
 	return p, err
 }

@@ -27,10 +27,10 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 		l, err := consoleListener(v)
 		login := consoleLogin(v, b, log)
 		return web.New(web.Options{
-			Admit: func(r *http.Request) error { return cmp.Or(err, authorizeAnonymous(v, b.BoundAddress(l.Name), r)) },
-			Change: func(r *http.Request) error {
+			AuthorizeRead: func(r *http.Request) error { return cmp.Or(err, authorizeAnonymous(v, b.BoundAddress(l.Name), r)) },
+			AuthorizeWrite: func(r *http.Request) error {
 				switch {
-				case broker.FromThisMachine(r):
+				case broker.IsLocalRequest(r):
 					return nil
 				case login != nil:
 					return errors.New("log in to make changes")
@@ -90,13 +90,13 @@ func consoleTLSConfig(v *config.Values, l config.Listener, host string) (*tls.Co
 // consoleLogin selects a SCRAM or PLAIN listener to authenticate console users against, using the
 // inter-broker listener only as a last resort. It returns nil if login is disabled or no listener
 // qualifies.
-func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Login {
+func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.LoginOptions {
 	if !config.Get(v, config.HTTPLogin) {
 		return nil
 	}
 	all, _ := config.Listeners(v) // The broker reports invalid listeners at startup.
 	interBroker, _ := config.InterBrokerListener(v)
-	var interBrokerLogin *web.Login
+	var interBrokerLogin *web.LoginOptions
 	for _, l := range all {
 		if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
 			continue
@@ -106,7 +106,7 @@ func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Log
 		if len(mechanisms) == 0 {
 			continue
 		}
-		login := &web.Login{Mechanisms: mechanisms, Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(v, b, l), Refuse: requireSecureTransport, Logger: log}
+		login := &web.LoginOptions{Mechanisms: mechanisms, Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(v, b, l), CheckTransport: requireSecureTransport, Logger: log}
 		if l.Name != interBroker {
 			return login
 		}
@@ -118,7 +118,7 @@ func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Log
 // requireSecureTransport rejects login requests that would send a password over the network in
 // cleartext.
 func requireSecureTransport(r *http.Request) error {
-	if broker.FromThisMachine(r) || web.OverTLS(r) {
+	if broker.IsLocalRequest(r) || web.OverTLS(r) {
 		return nil
 	}
 	return errors.New("login over unencrypted HTTP would expose your password: use HTTPS through a proxy that sets X-Forwarded-Proto, " +
@@ -129,8 +129,8 @@ func requireSecureTransport(r *http.Request) error {
 func consoleConnections(b *broker.Broker) []web.Connection {
 	var all []web.Connection
 	for _, c := range b.Connections() {
-		all = append(all, web.Connection{Client: c.ClientID, Software: strings.TrimSpace(c.Software + " " + c.Version),
-			Address: c.Remote, User: c.Principal, Listener: c.Listener, Since: c.Since.UTC(), Requests: c.Requests})
+		all = append(all, web.Connection{ClientID: c.ClientID, Software: strings.TrimSpace(c.Software + " " + c.Version),
+			Address: c.Remote, Principal: c.Principal, Listener: c.Listener, Since: c.Since.UTC(), Requests: c.Requests})
 	}
 	return all
 }
@@ -163,7 +163,7 @@ func consoleListener(v *config.Values) (config.Listener, error) {
 // listener is bound to the address that received the request.
 func authorizeAnonymous(v *config.Values, listenerAddr net.Addr, r *http.Request) error {
 	all, err := config.Listeners(v)
-	if err != nil || broker.FromThisMachine(r) {
+	if err != nil || broker.IsLocalRequest(r) {
 		return err
 	}
 	secured := slices.ContainsFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })

@@ -70,7 +70,7 @@ func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
 }
 
 func TestConsoleIsServedOnHTTPListener(t *testing.T) {
-	v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0", "minikafka.http.listeners=127.0.0.1:0"}})
+	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0", "minikafka.http.listeners=127.0.0.1:0"}})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Config: v, HTTP: consoleHandler(v, slog.New(slog.DiscardHandler))})
 	require.NoError(t, err)
@@ -90,7 +90,7 @@ func TestConsoleIsServedOnHTTPListener(t *testing.T) {
 
 func TestConsoleLoginCanBeDisabled(t *testing.T) {
 	for login, want := range map[string]bool{"true": true, "false": false} {
-		v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2",
+		v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2",
 			"sasl.enabled.mechanisms=SCRAM-SHA-256", "minikafka.http.login=" + login}})
 		require.NoError(t, err)
 		require.Equal(t, want, consoleLogin(v, nil, nil) != nil, login)
@@ -108,7 +108,7 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 	store := filepath.Join(t.TempDir(), "broker.pem")
 	require.NoError(t, os.WriteFile(store, slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})), 0o600))
-	v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{
+	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "advertised.listeners=PLAINTEXT://localhost:0,SASL_SSL://kafka.example.org:9093", "minikafka.http.listeners=127.0.0.1:0",
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "sasl.enabled.mechanisms=PLAIN",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`}})
@@ -151,7 +151,7 @@ func TestConsoleLoginPrefersClientOverInterBrokerListener(t *testing.T) {
 		"O://:2,C://:3,B://:1": {security.ScramSHA256},
 		"O://:2,B://:1":        {security.Plain},
 	} {
-		v, _, err := config.Load(config.Sources{Defaults: config.Dev(t.TempDir()), Overrides: []string{"listeners=" + listeners,
+		v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{"listeners=" + listeners,
 			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,B:SASL_PLAINTEXT,O:SASL_PLAINTEXT,C:SASL_PLAINTEXT", "inter.broker.listener.name=B",
 			"listener.name.b.sasl.enabled.mechanisms=PLAIN", "listener.name.o.sasl.enabled.mechanisms=OAUTHBEARER", "listener.name.c.sasl.enabled.mechanisms=SCRAM-SHA-256"}})
 		require.NoError(t, err)

@@ -71,7 +71,7 @@ KafkaServer {
 };
 other.KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="y"; };
 KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required user_eve="z"; };`)
-	v, err := config.Static(map[string]string{
+	v, err := config.FromProperties(map[string]string{
 		"node.id": "1", "process.roles": "broker,controller", "listeners": "SASL_PLAINTEXT://:1,PLAINTEXT://:2,OTHER://:3",
 		"listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,OTHER:SASL_PLAINTEXT",
 	})

@@ -104,7 +104,7 @@ func (s *serverFlags) runDevCluster(ctx context.Context, out io.Writer, nodes, p
 
 func (s *serverFlags) nodeProperties(id, nodes, port int) map[string]string {
 	address := func(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
-	p := config.Dev(filepath.Join(s.dataDir, "node"+strconv.Itoa(id)))
+	p := config.DevDefaults(filepath.Join(s.dataDir, "node"+strconv.Itoa(id)))
 	delete(p, "advertised.listeners")
 	replicas := strconv.Itoa(min(nodes, 3))
 	for name, value := range map[string]string{

@@ -42,7 +42,7 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 			environ = append(environ, m[1]+"="+m[2])
 		}
 		require.Len(t, environ, c.variables, c.args)
-		values, warnings, err := config.Load(config.Sources{Defaults: config.Dev("/d"), Environ: environ})
+		values, warnings, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), Environ: environ})
 		require.NoError(t, err, c.args)
 		require.Empty(t, warnings)
 		if len(c.args) > 1 {
@@ -58,7 +58,7 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 func TestGeneratedPropertiesMatchConfigDefaults(t *testing.T) {
 	text := runGenerate(t, "properties")
 	broker := func(file string) map[string]string {
-		v, warnings, err := config.Load(config.Sources{Defaults: config.Dev("/var/lib/minikafka"), File: []byte(file)})
+		v, warnings, err := config.Load(config.Sources{Defaults: config.DevDefaults("/var/lib/minikafka"), File: []byte(file)})
 		require.NoError(t, err)
 		require.Empty(t, warnings)
 		values := map[string]string{}

@@ -38,7 +38,7 @@ func jaasProperties(options string, v *config.Values) (map[string]string, error)
 	if err != nil {
 		return nil, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
 	}
-	sections, err := security.ParseLoginFile(string(text))
+	sections, err := security.ParseJAASFile(string(text))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", m[1], err)
 	}

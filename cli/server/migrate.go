@@ -20,7 +20,7 @@ func migrateCommand() *cobra.Command {
 		Use:   "migrate",
 		Short: "Migrate a running cluster from Apache Kafka to Mini Kafka, or back, without stopping clients",
 	}
-	cmd.AddCommand(kafkatools.MigrateCheck(metadata.CheckWritten), kafkatools.MigratePlan(), migrateControllerCommand())
+	cmd.AddCommand(kafkatools.MigrateCheck(metadata.CheckControllerFeature), kafkatools.MigratePlan(), migrateControllerCommand())
 	return cmd
 }
 
@@ -40,14 +40,14 @@ func migrateControllerCommand() *cobra.Command {
 				return err
 			}
 			const unsetDir = "not set"
-			values, _, err := config.Load(config.Sources{Defaults: config.Dev(unsetDir), File: text, Environ: os.Environ()})
+			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(unsetDir), File: text, Environ: os.Environ()})
 			if err != nil {
 				return err
 			}
 			if !config.IsController(values) {
 				return fmt.Errorf("%s is not a controller configuration: process.roles must include controller", file)
 			}
-			if err := kafkatools.MigrateDoubts(file, values); err != nil {
+			if err := kafkatools.CheckMigrationAuth(file, values); err != nil {
 				return err
 			}
 			dirs := config.Get(values, config.LogDirs)

@@ -85,7 +85,7 @@ func requireComposeClusterServes(t *testing.T, text string) {
 	require.NoError(t, err)
 	properties["bootstrap.servers"] = "localhost:9092"
 	client := func() *kgo.Client {
-		c, err := properties.Client(kgo.Dialer(network.clientDialer(properties)), kgo.AllowAutoTopicCreation())
+		c, err := properties.NewClient(kgo.Dialer(network.clientDialer(properties)), kgo.AllowAutoTopicCreation())
 		require.NoError(t, err)
 		t.Cleanup(c.Close)
 		return c

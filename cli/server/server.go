@@ -49,7 +49,7 @@ type serverFlags struct {
 	http      string
 
 	version  string            // build version, logged at startup
-	defaults map[string]string // config defaults, applied on top of config.Dev
+	defaults map[string]string // config defaults, applied on top of config.DevDefaults
 	environ  []string          // environment in os.Environ format
 	// defaultClusterID is the ID of a new cluster. If empty, a random ID is generated.
 	defaultClusterID string
@@ -276,7 +276,7 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 }
 
 func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
-	sources := config.Sources{Defaults: config.Dev(s.dataDir), Environ: s.environ, Overrides: s.overrides}
+	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")
 	}

@@ -77,7 +77,7 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	values, _, err := config.Load(config.Sources{Defaults: config.Dev(containerDataDir), File: file, Environ: os.Environ()})
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(containerDataDir), File: file, Environ: os.Environ()})
 	if err != nil {
 		return err
 	}

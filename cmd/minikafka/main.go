@@ -35,7 +35,7 @@ func main() {
 		if err.Error() != "" { // The message is empty if the tool already printed the error.
 			fmt.Fprintln(os.Stderr, err)
 		}
-		os.Exit(cli.Status(err))
+		os.Exit(cli.ExitCode(err))
 	}
 }
 
@@ -87,7 +87,7 @@ func commandForProgram(name string) *cobra.Command {
 func rootCommand() *cobra.Command {
 	cmd := server.RootCommand(version)
 	cmd.AddCommand(dumplog.Command(), versionCommand(), toolsCommand())
-	cli.Add(cmd)
+	cli.AddCommands(cmd)
 	return cmd
 }
 

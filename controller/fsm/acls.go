@@ -68,7 +68,7 @@ func (m *Machine) createACLs(v View, req *kmsg.CreateACLsRequest) (records []met
 // validateACL validates a new ACL with the same checks, in the same order, as Apache Kafka.
 func validateACL(image *metadata.Image, c *kmsg.CreateACLsRequestCreation) *apiError {
 	invalid := func(format string, args ...any) *apiError {
-		return protocol.Refuse(kerr.InvalidRequest, format, args...)
+		return protocol.NewAPIError(kerr.InvalidRequest, format, args...)
 	}
 	switch {
 	case c.ResourceType == kmsg.ACLResourceTypeCluster && c.ResourceName != clusterResourceName:
@@ -88,7 +88,7 @@ func validateACL(image *metadata.Image, c *kmsg.CreateACLsRequestCreation) *apiE
 	case c.Host == "":
 		return invalid("Host pattern cannot be null or empty")
 	case strings.Contains(c.Host, "/") && image.MetadataVersion() < minMetadataVersionForCIDR:
-		return protocol.Refuse(kerr.UnsupportedVersion, "CIDR hosts require metadata.version 4.4-IV1 (%d); the cluster has %d.", minMetadataVersionForCIDR, image.MetadataVersion())
+		return protocol.NewAPIError(kerr.UnsupportedVersion, "CIDR hosts require metadata.version 4.4-IV1 (%d); the cluster has %d.", minMetadataVersionForCIDR, image.MetadataVersion())
 	case strings.Contains(c.Host, "/"):
 		if reason := validateCIDR(c.Host); reason != "" {
 			return invalid("Invalid CIDR notation '%s': %s", c.Host, reason)
@@ -190,9 +190,9 @@ func validateACLFilter(f *kmsg.DeleteACLsRequestFilter) *apiError {
 	inRange := func(code, maxCode int8) bool { return code >= 1 && code <= maxCode }
 	switch {
 	case !inRange(int8(f.ResourceType), int8(kmsg.ACLResourceTypeUser)), !inRange(int8(f.ResourcePatternType), metadata.PatternPrefixed):
-		return protocol.Refuse(kerr.InvalidRequest, "Unknown patternFilter.")
+		return protocol.NewAPIError(kerr.InvalidRequest, "Unknown patternFilter.")
 	case !inRange(int8(f.Operation), int8(maxACLOperation)), !inRange(int8(f.PermissionType), int8(kmsg.ACLPermissionTypeAllow)):
-		return protocol.Refuse(kerr.InvalidRequest, "Unknown entryFilter.")
+		return protocol.NewAPIError(kerr.InvalidRequest, "Unknown entryFilter.")
 	}
 	return nil
 }

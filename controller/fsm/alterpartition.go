@@ -36,7 +36,7 @@ func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]met
 			} else {
 				after := topic.Partitions[p.Partition]
 				if change != nil {
-					after = after.Changed(change)
+					after = after.WithChange(change)
 				}
 				result.LeaderID, result.LeaderEpoch, result.PartitionEpoch = after.Leader, after.LeaderEpoch, after.PartitionEpoch
 				result.ISR, result.LeaderRecoveryState = after.ISR, after.LeaderRecoveryState

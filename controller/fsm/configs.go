@@ -108,7 +108,7 @@ func applyConfigOps(v View, resource metadata.Resource, ops []kmsg.IncrementalAl
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
 			def := config.Lookup(configScope(resource.Type), op.Name)
 			if def == nil || def.Type != config.List {
-				return nil, nil, protocol.Refuse(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", op.Op, op.Name)
+				return nil, nil, protocol.NewAPIError(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", op.Op, op.Name)
 			}
 			current, ok := next[op.Name]
 			if !ok {
@@ -120,7 +120,7 @@ func applyConfigOps(v View, resource metadata.Resource, ops []kmsg.IncrementalAl
 				next[op.Name] = config.SubtractFromList(current, value)
 			}
 		default:
-			return nil, nil, protocol.Refuse(kerr.InvalidRequest, "Unknown operations type %d", op.Op)
+			return nil, nil, protocol.NewAPIError(kerr.InvalidRequest, "Unknown operations type %d", op.Op)
 		}
 	}
 	return next, touched, nil
@@ -242,22 +242,22 @@ func validateConfigResource(r metadata.Resource) *apiError {
 	switch r.Type {
 	case metadata.ResourceTopic:
 		if r.Name == "" {
-			return protocol.Refuse(kerr.InvalidRequest, "Default topic resources are not allowed.")
+			return protocol.NewAPIError(kerr.InvalidRequest, "Default topic resources are not allowed.")
 		}
 	case metadata.ResourceBroker:
 		if _, err := strconv.ParseInt(r.Name, 10, 32); err != nil && r.Name != "" {
-			return protocol.Refuse(kerr.InvalidRequest, "Invalid broker name %s", r.Name)
+			return protocol.NewAPIError(kerr.InvalidRequest, "Invalid broker name %s", r.Name)
 		}
 	case resourceGroup:
 		if r.Name == "" {
-			return protocol.Refuse(kerr.InvalidRequest, "Default group resources are not allowed.")
+			return protocol.NewAPIError(kerr.InvalidRequest, "Default group resources are not allowed.")
 		}
 	case resourceClientMetrics:
 		if r.Name == "" {
-			return protocol.Refuse(kerr.InvalidRequest, "Subscription name can't be empty")
+			return protocol.NewAPIError(kerr.InvalidRequest, "Subscription name can't be empty")
 		}
 	default:
-		return protocol.Refuse(kerr.InvalidRequest, "Unsupported resource type %d", r.Type)
+		return protocol.NewAPIError(kerr.InvalidRequest, "Unsupported resource type %d", r.Type)
 	}
 	return nil
 }
@@ -268,12 +268,12 @@ func checkResourceExists(v View, r metadata.Resource) *apiError {
 	switch r.Type {
 	case metadata.ResourceTopic:
 		if v.Image.TopicByName(r.Name) == nil {
-			return protocol.Refuse(kerr.UnknownTopicOrPartition, "The topic '%s' does not exist.", r.Name)
+			return protocol.NewAPIError(kerr.UnknownTopicOrPartition, "The topic '%s' does not exist.", r.Name)
 		}
 	case metadata.ResourceBroker:
 		id, err := strconv.ParseInt(r.Name, 10, 32)
 		if err == nil && v.Image.Broker(int32(id)) == nil {
-			return protocol.Refuse(kerr.BrokerIDNotRegistered, "No broker with id %d found.", id)
+			return protocol.NewAPIError(kerr.BrokerIDNotRegistered, "No broker with id %d found.", id)
 		}
 	}
 	return nil
@@ -286,10 +286,10 @@ func validateMinISRChange(image *metadata.Image, r metadata.Resource, current, n
 		return nil
 	}
 	if r.Name != "" {
-		return protocol.Refuse(kerr.InvalidConfig, "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+		return protocol.NewAPIError(kerr.InvalidConfig, "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
 	}
 	if next[configMinISR] == "" {
-		return protocol.Refuse(kerr.InvalidConfig, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
+		return protocol.NewAPIError(kerr.InvalidConfig, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
 	}
 	return nil
 }
@@ -298,7 +298,7 @@ func validateMinISRChange(image *metadata.Image, r metadata.Resource, current, n
 func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiError {
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		if len(next[name]) > maxConfigValueBytes {
-			return protocol.Refuse(kerr.InvalidConfig, "The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValueBytes)
+			return protocol.NewAPIError(kerr.InvalidConfig, "The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValueBytes)
 		}
 	}
 	var err error
@@ -314,10 +314,10 @@ func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiEr
 		return nil
 	}
 	var configErr *config.Error
-	if errors.As(err, &configErr) && configErr.Request {
-		return protocol.Refuse(kerr.InvalidRequest, "%s", err)
+	if errors.As(err, &configErr) && configErr.InvalidRequest {
+		return protocol.NewAPIError(kerr.InvalidRequest, "%s", err)
 	}
-	return protocol.Refuse(kerr.InvalidConfig, "%s", err)
+	return protocol.NewAPIError(kerr.InvalidConfig, "%s", err)
 }
 
 // validateTopicConfigs validates the configs of a topic that is being created.

@@ -39,17 +39,17 @@ func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, li
 	current := len(topic.Partitions)
 	switch {
 	case int(t.Count) == current:
-		return nil, protocol.Refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", current)
+		return nil, protocol.NewAPIError(kerr.InvalidPartitions, "Topic already has %d partition(s).", current)
 	case int(t.Count) < current:
-		return nil, protocol.Refuse(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, current, t.Count)
+		return nil, protocol.NewAPIError(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, current, t.Count)
 	}
 	additional := int(t.Count) - current
 	if t.Assignment != nil && len(t.Assignment) != additional {
-		return nil, protocol.Refuse(kerr.InvalidReplicaAssignment,
+		return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment,
 			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", additional, len(t.Assignment))
 	}
 	if additional > limit {
-		return nil, protocol.Refuse(kerr.PolicyViolation, "Excessively large number of additional partitions per request.")
+		return nil, protocol.NewAPIError(kerr.PolicyViolation, "Excessively large number of additional partitions per request.")
 	}
 	if r := v.chargeMutationQuota(additional); r != nil {
 		return nil, r

@@ -19,7 +19,7 @@ const (
 	maxTopicNameLength      = 249
 )
 
-type apiError = protocol.Refusal
+type apiError = protocol.APIError
 
 // createTopics handles CreateTopics, validating each topic in the same order as Kafka. The records
 // of all topics form one batch.
@@ -62,7 +62,7 @@ func checkPartitionLimit(v View, topics []kmsg.CreateTopicsRequestTopic) *apiErr
 		}
 	}
 	if total > maxPartitionsPerRequest {
-		return protocol.Refuse(kerr.PolicyViolation, "Excessively large number of partitions per request.")
+		return protocol.NewAPIError(kerr.PolicyViolation, "Excessively large number of partitions per request.")
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (c *topicConfigDescriber) describe(configs map[string]string) []kmsg.Create
 	if len(configs) == 0 && c.defaults != nil {
 		return c.defaults
 	}
-	entries := c.values.CreatedTopic(configs)
+	entries := c.values.DescribeCreatedTopic(configs)
 	out := make([]kmsg.CreateTopicsResponseTopicConfig, len(entries))
 	for i, e := range entries {
 		out[i].Name, out[i].Value, out[i].ReadOnly, out[i].Source, out[i].IsSensitive = e.Name, e.Value, e.ReadOnly, int8(e.Source), e.Sensitive
@@ -121,13 +121,13 @@ func (c *topicConfigDescriber) describe(configs map[string]string) []kmsg.Create
 // precedence over other errors.
 func validateNewTopicName(image *metadata.Image, name string) *apiError {
 	if image.TopicByName(name) != nil {
-		return protocol.Refuse(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
+		return protocol.NewAPIError(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
 	}
 	if reason := invalidTopicNameReason(name); reason != "" {
-		return protocol.Refuse(kerr.InvalidTopicException, "Topic name is invalid: %s", reason)
+		return protocol.NewAPIError(kerr.InvalidTopicException, "Topic name is invalid: %s", reason)
 	}
-	if other, found := image.Collision(name); found {
-		return protocol.Refuse(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other)
+	if other, found := image.CollidingTopic(name); found {
+		return protocol.NewAPIError(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[stri
 		configs[c.Name] = *c.Value
 	}
 	if len(null) > 0 {
-		return nil, nil, protocol.Refuse(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
+		return nil, nil, protocol.NewAPIError(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
 	}
 	return configs, diffConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs), validateTopicConfigs(v, configs)
 }
@@ -173,15 +173,15 @@ func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[stri
 func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *apiError) {
 	switch {
 	case len(t.ReplicaAssignment) > 0 && t.ReplicationFactor != -1:
-		return nil, protocol.Refuse(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
+		return nil, protocol.NewAPIError(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
 	case len(t.ReplicaAssignment) > 0 && t.NumPartitions != -1:
-		return nil, protocol.Refuse(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
+		return nil, protocol.NewAPIError(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
 	case len(t.ReplicaAssignment) > 0:
 		return manualAssignment(v.Image, t.ReplicaAssignment)
 	case t.ReplicationFactor < -1 || t.ReplicationFactor == 0:
-		return nil, protocol.Refuse(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	case t.NumPartitions < -1 || t.NumPartitions == 0:
-		return nil, protocol.Refuse(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return nil, protocol.NewAPIError(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
 	partitions, replicas := t.NumPartitions, t.ReplicationFactor
 	if partitions == -1 {
@@ -201,7 +201,7 @@ func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas in
 		problem = "All brokers are currently fenced or in controlled shutdown."
 	}
 	if problem != "" {
-		return nil, protocol.Refuse(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", replicas, problem)
+		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", replicas, problem)
 	}
 	return assignments, nil
 }
@@ -211,7 +211,7 @@ func manualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsReques
 	factor := -1
 	for _, a := range requested {
 		if _, duplicate := byPartition[a.Partition]; duplicate {
-			return nil, protocol.Refuse(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
+			return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
 		if r := validateManualAssignment(image, a.Partition, a.Replicas, factor); r != nil {
 			return nil, r
@@ -223,7 +223,7 @@ func manualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsReques
 	for i := range out {
 		replicas, ok := byPartition[int32(i)]
 		if !ok {
-			return nil, protocol.Refuse(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
+			return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
 		}
 		out[i] = replicas
 	}
@@ -237,7 +237,7 @@ func validateManualAssignment(image *metadata.Image, partition int32, replicas [
 		return r
 	}
 	if len(activeReplicas(image, replicas)) == 0 {
-		return protocol.Refuse(kerr.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d "+
+		return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d "+
 			"are fenced or in controlled shutdown.", partition)
 	}
 	return nil
@@ -247,19 +247,19 @@ func validateManualAssignment(image *metadata.Image, partition int32, replicas [
 // any replication factor.
 func validateReplicas(image *metadata.Image, replicas []int32, factor int) *apiError {
 	if len(replicas) == 0 {
-		return protocol.Refuse(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+		return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
 	}
 	sorted := slices.Sorted(slices.Values(replicas))
 	for i, id := range sorted {
 		if image.Broker(id) == nil {
-			return protocol.Refuse(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
+			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
 		}
 		if i > 0 && sorted[i-1] == id {
-			return protocol.Refuse(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
+			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
 		}
 	}
 	if factor >= 0 && len(replicas) != factor {
-		return protocol.Refuse(kerr.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), "+
+		return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), "+
 			"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), factor)
 	}
 	return nil

@@ -19,7 +19,7 @@ func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadat
 		result.Topic, result.TopicID = t.Topic, t.TopicID
 		topic, apiErr := findTopic(v.Image, t)
 		if apiErr == nil && deleted[topic.ID] {
-			apiErr = protocol.Refuse(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
+			apiErr = protocol.NewAPIError(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
 		}
 		if apiErr == nil {
 			apiErr = v.chargeMutationQuota(len(topic.Partitions))
@@ -53,10 +53,10 @@ func findTopic(image *metadata.Image, t kmsg.DeleteTopicsRequestTopic) (*metadat
 		if topic := image.TopicByName(*t.Topic); topic != nil {
 			return topic, nil
 		}
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "%s", kerr.UnknownTopicOrPartition.Description)
+		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "%s", kerr.UnknownTopicOrPartition.Description)
 	}
 	if topic := image.TopicByID(t.TopicID); topic != nil {
 		return topic, nil
 	}
-	return nil, protocol.Refuse(kerr.UnknownTopicID, "%s", kerr.UnknownTopicID.Description)
+	return nil, protocol.NewAPIError(kerr.UnknownTopicID, "%s", kerr.UnknownTopicID.Description)
 }

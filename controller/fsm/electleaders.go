@@ -57,20 +57,20 @@ func allPartitions(t *metadata.Topic) []int32 {
 func electLeader(v View, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *apiError) {
 	switch {
 	case t == nil:
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", truncateTopicName(name))
+		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "No such topic as %s", truncateTopicName(name))
 	case partition < 0 || int(partition) >= len(t.Partitions):
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, partition)
+		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, partition)
 	}
 	p := &t.Partitions[partition]
 	if unclean && p.Leader != metadata.NoLeader || !unclean && p.Leader == p.Replicas[0] {
-		return nil, protocol.Refuse(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
+		return nil, protocol.NewAPIError(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
 	c := newPartitionChange(v, t, partition, func(id int32) bool { return canLead(v.Image, p, id) })
 	c.election = electPreferred
-	errUnavailable := protocol.Refuse(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
+	errUnavailable := protocol.NewAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	if unclean {
 		c.election = electUnclean
-		errUnavailable = protocol.Refuse(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+		errUnavailable = protocol.NewAPIError(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
 	}
 	if change := c.buildRecord(); change != nil {
 		return change, nil

@@ -63,7 +63,7 @@ func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (recor
 // every registered broker must support the new level.
 func (m *Machine) validateFeatureUpdate(image *metadata.Image, u kmsg.UpdateFeaturesRequestFeatureUpdate) *apiError {
 	invalid := func(format string, args ...any) *apiError {
-		return protocol.Refuse(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, fmt.Sprintf(format, args...))
+		return protocol.NewAPIError(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, fmt.Sprintf(format, args...))
 	}
 	if u.UpgradeType < featureUpgrade || u.UpgradeType > featureUnsafeDowngrade {
 		return invalid("The controller does not support the given upgrade type.")
@@ -95,7 +95,7 @@ func (m *Machine) validateFeatureUpdate(image *metadata.Image, u kmsg.UpdateFeat
 		if u.UpgradeType == featureUnsafeDowngrade {
 			reason = "Unsafe metadata downgrade is not supported in this version."
 		}
-		return protocol.Refuse(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", level, u.MaxVersionLevel, reason)
+		return protocol.NewAPIError(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", level, u.MaxVersionLevel, reason)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (*Machine) alterClientQuotas(v View, req *kmsg.AlterClientQuotasRequest) (r
 		apiErr := validateQuotaEntity(entity)
 		switch {
 		case duplicate, hasDuplicateQuotaKey(operations):
-			apiErr = protocol.Refuse(kerr.InvalidRequest, "Ignoring duplicate entity ClientQuotaEntity(entries=%s)", formatQuotaEntity(entity))
+			apiErr = protocol.NewAPIError(kerr.InvalidRequest, "Ignoring duplicate entity ClientQuotaEntity(entries=%s)", formatQuotaEntity(entity))
 		case apiErr == nil:
 			changes, apiErr = quotaChangeRecords(v.Image, entity, operations)
 		}
@@ -114,17 +114,17 @@ func validateQuotaEntity(entity []metadata.QuotaEntity) *apiError {
 		switch e.EntityType {
 		case metadata.QuotaUser, metadata.QuotaClientID, metadata.QuotaIP:
 		default:
-			return protocol.Refuse(kerr.InvalidRequest, "Unhandled client quota entity type: %s", e.EntityType)
+			return protocol.NewAPIError(kerr.InvalidRequest, "Unhandled client quota entity type: %s", e.EntityType)
 		}
 		if e.EntityName != nil && *e.EntityName == "" {
-			return protocol.Refuse(kerr.InvalidRequest, "Empty %s not supported", e.EntityType)
+			return protocol.NewAPIError(kerr.InvalidRequest, "Empty %s not supported", e.EntityType)
 		}
 	}
 	switch {
 	case len(entity) == 0:
-		return protocol.Refuse(kerr.InvalidRequest, "Invalid empty client quota entity")
+		return protocol.NewAPIError(kerr.InvalidRequest, "Invalid empty client quota entity")
 	case len(entity) > 1 && slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool { return e.EntityType == metadata.QuotaIP }):
-		return protocol.Refuse(kerr.InvalidRequest, "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // the typo is in Kafka's message
+		return protocol.NewAPIError(kerr.InvalidRequest, "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // the typo is in Kafka's message
 	}
 	return nil
 }
@@ -157,17 +157,17 @@ func validateQuotaValue(valueTypes map[string]quotaValueType, key string, value 
 	kind, ok := valueTypes[key]
 	switch {
 	case !ok:
-		return protocol.Refuse(kerr.InvalidRequest, "Invalid configuration key %s", key)
+		return protocol.NewAPIError(kerr.InvalidRequest, "Invalid configuration key %s", key)
 	case math.IsNaN(value), math.IsInf(value, 0):
-		return protocol.Refuse(kerr.InvalidRequest, "Quota %s must be a finite number", key)
+		return protocol.NewAPIError(kerr.InvalidRequest, "Quota %s must be a finite number", key)
 	case value <= 0:
-		return protocol.Refuse(kerr.InvalidRequest, "Quota %s must be greater than 0", key)
+		return protocol.NewAPIError(kerr.InvalidRequest, "Quota %s must be greater than 0", key)
 	case kind.maxValue == 0:
 		return nil
 	case value > kind.maxValue:
-		return protocol.Refuse(kerr.InvalidRequest, "Proposed value for %s is too large for %s.", key, kind.name)
+		return protocol.NewAPIError(kerr.InvalidRequest, "Proposed value for %s is too large for %s.", key, kind.name)
 	case math.Mod(value, 1) > 1e-6:
-		return protocol.Refuse(kerr.InvalidRequest, "%s cannot be a fractional value.", key)
+		return protocol.NewAPIError(kerr.InvalidRequest, "%s cannot be a fractional value.", key)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func TestRandomRequestsPreservePartitionInvariants(t *testing.T) {
 				}
 				position := metadata.Position{Offset: s.image.Offset + int64(len(records)), Epoch: 1}
 				// The active controller rejects records that fail to apply.
-				if image, _, err := metadata.NewReplay(s.image).Batch(records, position); err == nil {
+				if image, _, err := metadata.NewReplayer(s.image).ApplyBatch(records, position); err == nil {
 					s.image = image
 				}
 			}, description)

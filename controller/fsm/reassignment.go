@@ -29,7 +29,7 @@ func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAs
 			result.Partition = p.Partition
 			change, apiErr := reassignPartition(v, t.Topic, p, req.AllowReplicationFactorChange)
 			if change != nil && changed[partition{t.Topic, p.Partition}] {
-				change, apiErr = nil, protocol.Refuse(kerr.InvalidRequest, "Duplicate partition in the request.")
+				change, apiErr = nil, protocol.NewAPIError(kerr.InvalidRequest, "Duplicate partition in the request.")
 			}
 			if change != nil {
 				changed[partition{t.Topic, p.Partition}] = true
@@ -49,9 +49,9 @@ func reassignPartition(v View, topic string, req kmsg.AlterPartitionAssignmentsR
 	t := v.Image.TopicByName(topic)
 	switch {
 	case t == nil:
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", truncateTopicName(topic))
+		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", truncateTopicName(topic))
 	case req.Partition < 0 || int(req.Partition) >= len(t.Partitions):
-		return nil, protocol.Refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
+		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
 	}
 	p := &t.Partitions[req.Partition]
 	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
@@ -62,7 +62,7 @@ func reassignPartition(v View, topic string, req kmsg.AlterPartitionAssignmentsR
 		return nil, r
 	}
 	if current := len(p.Replicas) - len(p.Removing); !allowFactorChange && current != len(req.Replicas) {
-		return nil, protocol.Refuse(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", current, len(req.Replicas))
+		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", current, len(req.Replicas))
 	}
 	c.target.Adding, c.target.Removing = subtractReplicas(req.Replicas, p.Replicas), subtractReplicas(p.Replicas, req.Replicas)
 	// The request may be a retry. Keep the adding replicas so that a cancellation still removes
@@ -90,7 +90,7 @@ func cancelReassignment(c *partitionChange, p *metadata.Partition) (*metadata.Pa
 	}
 	c.target.Replicas, c.target.ISR = subtractReplicas(p.Replicas, p.Adding), subtractReplicas(p.ISR, p.Adding)
 	if len(c.target.ISR) == 0 && c.election != electUnclean {
-		return nil, protocol.Refuse(kerr.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
+		return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 			c.topic.Name, c.partition)
 	}
 	c.target.Adding, c.target.Removing = nil, nil

@@ -55,10 +55,10 @@ func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 // same order.
 func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.ClusterID != v.Image.ClusterID {
-		return protocol.Refuse(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", v.Image.ClusterID, req.ClusterID)
+		return protocol.NewAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", v.Image.ClusterID, req.ClusterID)
 	}
 	if old != nil && old.IncarnationID != req.IncarnationID && v.Heartbeats.blocksRegistration(old.ID, old.Epoch, v.Now) {
-		return protocol.Refuse(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
+		return protocol.NewAPIError(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
 	}
 	if r := validateLogDirs(v.Image, req); r != nil {
 		return r
@@ -75,18 +75,18 @@ func validateLogDirs(image *metadata.Image, req *kmsg.BrokerRegistrationRequest)
 		return nil
 	}
 	if len(req.LogDirs) == 0 {
-		return protocol.Refuse(kerr.InvalidRegistration, "No directories specified in request")
+		return protocol.NewAPIError(kerr.InvalidRegistration, "No directories specified in request")
 	}
 	seen := map[metadata.UUID]bool{}
 	for _, d := range req.LogDirs {
 		if seen[d] || isReservedDirectoryID(d) {
-			return protocol.Refuse(kerr.InvalidRegistration, "Directory %s is reserved or duplicated", metadata.UUID(d))
+			return protocol.NewAPIError(kerr.InvalidRegistration, "Directory %s is reserved or duplicated", metadata.UUID(d))
 		}
 		seen[d] = true
 	}
 	for b := range image.Brokers() {
 		if b.ID != req.BrokerID && slices.ContainsFunc(b.Directories, func(d metadata.UUID) bool { return seen[d] }) {
-			return protocol.Refuse(kerr.InvalidRegistration, "Broker %d cannot register a directory that belongs to broker %d", req.BrokerID, b.ID)
+			return protocol.NewAPIError(kerr.InvalidRegistration, "Broker %d cannot register a directory that belongs to broker %d", req.BrokerID, b.ID)
 		}
 	}
 	return nil
@@ -103,11 +103,11 @@ func validateBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationR
 		ranges[f.Name] = f
 	}
 	if _, ok := ranges[metadata.MetadataVersion]; !ok {
-		return protocol.Refuse(kerr.InvalidRegistration, "Request features do not contain 'metadata.version'")
+		return protocol.NewAPIError(kerr.InvalidRegistration, "Request features do not contain 'metadata.version'")
 	}
 	for name, level := range image.Features() {
 		if f := ranges[name]; level < f.MinSupportedVersion || level > f.MaxSupportedVersion {
-			return protocol.Refuse(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
+			return protocol.NewAPIError(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
 				"The broker wants a version between %d and %d, inclusive.", level, name, f.MinSupportedVersion, f.MaxSupportedVersion)
 		}
 	}
@@ -130,7 +130,7 @@ func (m *Machine) unregisterBroker(v View, req *kmsg.UnregisterBrokerRequest) ([
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b := v.Image.Broker(req.BrokerID)
 	if b == nil {
-		r := protocol.Refuse(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
+		r := protocol.NewAPIError(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}

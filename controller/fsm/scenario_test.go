@@ -68,8 +68,8 @@ func (s *scenario) apply(t *testing.T, records []metadata.Record) {
 	if len(records) == 0 {
 		return
 	}
-	r := metadata.NewReplay(s.image)
-	image, _, err := r.Batch(records, metadata.Position{Offset: s.image.Offset + int64(len(records)), Epoch: 1})
+	r := metadata.NewReplayer(s.image)
+	image, _, err := r.ApplyBatch(records, metadata.Position{Offset: s.image.Offset + int64(len(records)), Epoch: 1})
 	require.NoError(t, err)
 	s.image = image
 }

@@ -33,7 +33,7 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 		}
 		hasResult[name] = true
 		if occurrences[name] > 1 {
-			apiErr = protocol.Refuse(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
+			apiErr = protocol.NewAPIError(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
 		}
 		result := kmsg.AlterUserSCRAMCredentialsResponseResult{User: name}
 		if apiErr != nil {
@@ -46,7 +46,7 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 	for _, d := range req.Deletions {
 		apiErr := validateScramUser(d.Name, d.Mechanism)
 		if apiErr == nil && v.Image.ScramCredential(d.Mechanism, d.Name) == nil {
-			apiErr = protocol.Refuse(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+			apiErr = protocol.NewAPIError(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		addResult(d.Name, apiErr, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism})
 	}
@@ -55,9 +55,9 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 		switch {
 		case apiErr != nil:
 		case u.Iterations < minScramIterations:
-			apiErr = protocol.Refuse(kerr.UnacceptableCredential, "Too few iterations")
+			apiErr = protocol.NewAPIError(kerr.UnacceptableCredential, "Too few iterations")
 		case u.Iterations > maxScramIterations:
-			apiErr = protocol.Refuse(kerr.UnacceptableCredential, "Too many iterations")
+			apiErr = protocol.NewAPIError(kerr.UnacceptableCredential, "Too many iterations")
 		}
 		addResult(u.Name, apiErr, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations))
 	}
@@ -67,9 +67,9 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 func validateScramUser(name string, mechanism int8) *apiError {
 	switch {
 	case name == "":
-		return protocol.Refuse(kerr.UnacceptableCredential, "Username must not be empty")
+		return protocol.NewAPIError(kerr.UnacceptableCredential, "Username must not be empty")
 	case mechanism != metadata.ScramSHA256 && mechanism != metadata.ScramSHA512:
-		return protocol.Refuse(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism")
+		return protocol.NewAPIError(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism")
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (v View) chargeMutationQuota(partitions int) *apiError {
 	if v.Caller.ChargeMutations == nil || v.Caller.ChargeMutations(partitions) {
 		return nil
 	}
-	return protocol.Refuse(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
+	return protocol.NewAPIError(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 }
 
 // Caller identifies the client on whose behalf a request is handled.

@@ -22,9 +22,9 @@ import (
 func validateVoterRequest(image *metadata.Image, clusterID *string, voter int32, directory metadata.UUID, operation string) *apiError {
 	switch {
 	case clusterID != nil && *clusterID != image.ClusterID:
-		return protocol.Refuse(kerr.InconsistentClusterID, "The given id \"%s\" doesn't match the cluster id \"%s\"", *clusterID, image.ClusterID)
+		return protocol.NewAPIError(kerr.InconsistentClusterID, "The given id \"%s\" doesn't match the cluster id \"%s\"", *clusterID, image.ClusterID)
 	case voter < 0 || directory == metadata.UUID{}:
-		return protocol.Refuse(kerr.InvalidRequest, "%s voter request didn't include a valid voter", operation)
+		return protocol.NewAPIError(kerr.InvalidRequest, "%s voter request didn't include a valid voter", operation)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func endpointsWithinLimit(endpoints []metadata.KRaftVoterEndpoint) bool {
 
 // ValidateAddVoter returns the error for an invalid AddRaftVoter request, or nil. The checks run in
 // Kafka's order. The caller must also check that the new voter has caught up.
-func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoterRequest) *protocol.Refusal {
+func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoterRequest) *protocol.APIError {
 	if r := validateVoterRequest(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Add"); r != nil {
 		return r
 	}
@@ -50,14 +50,14 @@ func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoter
 		names, endpoints = append(names, l.Name), append(endpoints, fmt.Sprintf("ListenerName(%s)=%s/<unresolved>:%d", l.Name, l.Host, l.Port))
 	}
 	if required := defaultListener(voters, m.nodeID); !slices.Contains(names, required) {
-		return protocol.Refuse(kerr.InvalidRequest, "Add voter request didn't include the endpoint (Endpoints(endpoints={%s})) for the default listener ListenerName(%s)",
+		return protocol.NewAPIError(kerr.InvalidRequest, "Add voter request didn't include the endpoint (Endpoints(endpoints={%s})) for the default listener ListenerName(%s)",
 			strings.Join(endpoints, ", "), required)
 	}
 	if image.KRaftVersion == 0 {
-		return protocol.Refuse(kerr.UnsupportedVersion, "Cluster doesn't support adding voter because the kraft.version feature is 0")
+		return protocol.NewAPIError(kerr.UnsupportedVersion, "Cluster doesn't support adding voter because the kraft.version feature is 0")
 	}
 	if voters.ByNodeID(req.VoterID) != nil {
-		return protocol.Refuse(kerr.DuplicateVoter, "The voter id for %s is already part of the set of voters %s.", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), voters.ReplicaKeys())
+		return protocol.NewAPIError(kerr.DuplicateVoter, "The voter id for %s is already part of the set of voters %s.", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), voters.ReplicaKeys())
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadat
 		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
 	}
 	if !endpointsWithinLimit(added.Endpoints) {
-		r := protocol.Refuse(kerr.InvalidRequest, "The voter's listeners exceed the limit of %d bytes; use fewer or shorter listeners", maxVoterEndpointBytes)
+		r := protocol.NewAPIError(kerr.InvalidRequest, "The voter's listeners exceed the limit of %d bytes; use fewer or shorter listeners", maxVoterEndpointBytes)
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}
@@ -83,19 +83,19 @@ func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadat
 
 // ValidateRemoveVoter returns the error for an invalid RemoveRaftVoter request, or nil. The caller
 // must also check that a majority of the remaining voters is reachable.
-func (m *Machine) ValidateRemoveVoter(image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *protocol.Refusal {
+func (m *Machine) ValidateRemoveVoter(image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *protocol.APIError {
 	voters := metadata.VoterSet(image.Voters)
 	r := validateVoterRequest(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Remove")
 	switch {
 	case r != nil:
 	case image.KRaftVersion == 0:
-		r = protocol.Refuse(kerr.UnsupportedVersion, "Cluster doesn't support removing voter because the kraft.version feature is 0")
+		r = protocol.NewAPIError(kerr.UnsupportedVersion, "Cluster doesn't support removing voter because the kraft.version feature is 0")
 	case voters.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID)) == nil:
-		r = protocol.Refuse(kerr.VoterNotFound, "Cannot remove voter %s from the set of voters %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), voters.ReplicaKeys())
+		r = protocol.NewAPIError(kerr.VoterNotFound, "Cannot remove voter %s from the set of voters %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), voters.ReplicaKeys())
 	case len(voters) == 1:
-		r = protocol.Refuse(kerr.InvalidRequest, "Controller %d is the only voter; add another voter before removing it", req.VoterID)
+		r = protocol.NewAPIError(kerr.InvalidRequest, "Controller %d is the only voter; add another voter before removing it", req.VoterID)
 	case req.VoterID == m.nodeID:
-		r = protocol.Refuse(kerr.NotController, "Controller %d is the active controller and can only be removed by the next leader", req.VoterID)
+		r = protocol.NewAPIError(kerr.NotController, "Controller %d is the active controller and can only be removed by the next leader", req.VoterID)
 	}
 	return r
 }
@@ -124,13 +124,13 @@ func (m *Machine) updateRaftVoter(v View, req *kmsg.UpdateRaftVoterRequest) ([]m
 	switch r = validateVoterRequest(v.Image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Update"); {
 	case r != nil:
 	case supported.MinSupportedVersion < 0 || supported.MaxSupportedVersion < supported.MinSupportedVersion || !slices.Contains(names, defaultListener(voters, m.nodeID)):
-		r = protocol.Refuse(kerr.InvalidRequest, "")
+		r = protocol.NewAPIError(kerr.InvalidRequest, "")
 	case v.Image.KRaftVersion == 0:
-		r = protocol.Refuse(kerr.UnsupportedVersion, "")
+		r = protocol.NewAPIError(kerr.UnsupportedVersion, "")
 	case supported.MinSupportedVersion > v.Image.KRaftVersion || supported.MaxSupportedVersion < v.Image.KRaftVersion:
-		r = protocol.Refuse(kerr.InvalidRequest, "")
+		r = protocol.NewAPIError(kerr.InvalidRequest, "")
 	case voter == nil:
-		r = protocol.Refuse(kerr.VoterNotFound, "")
+		r = protocol.NewAPIError(kerr.VoterNotFound, "")
 	}
 	if r != nil {
 		resp.ErrorCode = r.Code.Code
@@ -173,7 +173,7 @@ func (m *Machine) unregisterController(v View, req *kmsg.UnregisterControllerReq
 			return []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: req.ControllerID}}, resp
 		}
 	}
-	r := protocol.Refuse(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", req.ControllerID)
+	r := protocol.NewAPIError(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", req.ControllerID)
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return nil, resp
 }

@@ -37,9 +37,9 @@ type brokerNode struct {
 // running is what one process of a broker has in memory.
 type running struct {
 	store         *logstore.Store
-	copy          *controller.ObserverSteps // of the metadata log
+	copy          *controller.ObserverSimDriver // of the metadata log
 	lifecycle     *lifecycle.Machine
-	replicas      *replication.Steps // nil until the first image is complete
+	replicas      *replication.SimDriver // nil until the first image is complete
 	handlers      *handlers.Handlers
 	*coordinators // nil until it serves
 
@@ -63,14 +63,14 @@ func (b *brokerNode) start() {
 	store, err := logstore.Open(context.Background(), logstore.Options{
 		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dirs: []string{"/data"}, NodeID: b.id, ClusterID: clusterID,
 		DefaultConfig: logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1}, RecoveryThreads: 1,
-		Cleaner: logstore.CleanerConfig{Disabled: true}, Lazy: true, Untended: true, OpenFiles: 1000,
+		Cleaner: logstore.CleanerConfig{Disabled: true}, Lazy: true, ManualScheduling: true, OpenFiles: 1000,
 	})
 	if err != nil {
 		b.story.fail("broker %d cannot open its logs: %v", b.id, err)
 		return
 	}
 	b.store = store
-	b.copy, err = controller.ObserveSteps(controller.Options{
+	b.copy, err = controller.OpenObserverSimDriver(controller.Options{
 		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dir: store.MetadataDir(), NodeID: b.id, ClusterID: clusterID,
 		DirectoryID: metadata.UUID(store.MetadataDirID()), Config: b.config,
 	}, b.story.controllerAddresses(), b.story.askNow(b.id))
@@ -96,7 +96,7 @@ func (b *brokerNode) kill(unsynced vfs.Unsynced) {
 const tendEvery = 5 * time.Second
 
 func (b *brokerNode) tend() {
-	b.store.Tend()
+	b.store.RunDueTasks()
 	b.process.in(tendEvery, b.tend)
 }
 
@@ -121,16 +121,16 @@ const metadataTimeout = 2 * time.Second
 
 // follow fetches the metadata log, for as long as the process lives.
 func (b *brokerNode) follow() {
-	to, request := b.copy.Request()
+	to, request := b.copy.NextFetch()
 	b.story.ask(b.process, b.story.controllerAt(to).id, request, metadataTimeout, func(answer any, err error) {
 		resp, _ := answer.(*kmsg.FetchResponse)
-		again, err := b.copy.Answer(resp, err)
+		again, err := b.copy.HandleFetchResponse(resp, err)
 		if err != nil {
 			b.story.fail("broker %d cannot follow the metadata: %v", b.id, err)
 			return
 		}
-		b.story.check.sameMetadata(fmt.Sprint("broker ", b.id), b.copy, b.copy.Committed(), &b.checked)
-		if b.replicas == nil && b.copy.Complete() {
+		b.story.check.sameMetadata(fmt.Sprint("broker ", b.id), b.copy, b.copy.HighWatermark(), &b.checked)
+		if b.replicas == nil && b.copy.CaughtUp() {
 			b.serveReplicas()
 		}
 		b.process.in(again, b.follow)
@@ -140,19 +140,19 @@ func (b *brokerNode) follow() {
 // serveReplicas begins when the metadata is up to date: an old image would call live logs strays.
 func (b *brokerNode) serveReplicas() {
 	values := func() *config.Values { return b.config }
-	b.replicas = replication.NewSteps(replication.Options{
+	b.replicas = replication.NewSimDriver(replication.Options{
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
 		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener,
 	})
 	b.handlers = &handlers.Handlers{
 		NodeID: b.id, ClusterID: clusterID, APIs: handlers.Table, Logger: slog.New(slog.DiscardHandler), Clock: b.clock, Config: values,
-		Image: b.copy.Image, Partitions: b.replicas.Manager, Store: b.store, Beside: func(f func()) { b.beside = append(b.beside, f) },
-		AlwaysQuiet: b.id%2 == 0,
+		Image: b.copy.Image, Partitions: b.replicas.Manager, Store: b.store, RunAsync: func(f func()) { b.beside = append(b.beside, f) },
+		AlwaysTrackIdle: b.id%2 == 0,
 	}
 	b.copy.Subscribe("partitions", b.replicas.Apply)
-	b.copy.Subscribe("life", func(image *metadata.Image, _ *metadata.Delta) { b.lifecycle.Published(image) })
+	b.copy.Subscribe("life", func(image *metadata.Image, _ *metadata.Delta) { b.lifecycle.ApplyImage(image) })
 	b.copy.Subscribe("check", func(image *metadata.Image, _ *metadata.Delta) { b.story.check.host(b, image) })
-	b.lifecycle.Ready()
+	b.lifecycle.SetReadyToUnfence()
 }
 
 // serve answers other brokers as any of our brokers does, and clients.
@@ -172,10 +172,10 @@ func (b *brokerNode) serve(request any, reply func(any)) {
 	api, _ := handlers.Lookup(body.Key())
 	answer := b.handlers.Serve(context.Background(), api, &handlers.Request{Listener: brokerListener}, body)
 	switch {
-	case answer.Now != nil:
-		reply(sent(answer.Now))
+	case answer.Response != nil:
+		reply(sent(answer.Response))
 	case answer.Delayed != nil:
-		answer.Delayed.Begin(func(look func() kmsg.Response) {
+		answer.Delayed.Start(func(look func() kmsg.Response) {
 			if resp := look(); resp != nil {
 				reply(sent(resp))
 			}
@@ -205,7 +205,7 @@ func (b *brokerNode) settle() {
 	}
 	if b.replicas != nil {
 		for {
-			due, again := b.replicas.Due()
+			due, again := b.replicas.Poll()
 			for _, x := range due {
 				b.exchange(x)
 			}
@@ -236,19 +236,19 @@ func (b *brokerNode) settle() {
 
 // askController sends a request to the active controller, as far as the broker knows it.
 func (b *brokerNode) askController(request any, timeout time.Duration, done func(answer any, err error)) {
-	if to := b.story.controllerAt(b.copy.Active()); to != nil {
+	if to := b.story.controllerAt(b.copy.LeaderAddress()); to != nil {
 		b.story.ask(b.process, to.id, request, timeout, done)
 		return
 	}
 	b.process.in(50*time.Millisecond, func() { done(nil, errNotActive) })
 }
 
-func (b *brokerNode) exchange(x *replication.Exchange) {
+func (b *brokerNode) exchange(x *replication.SimRequest) {
 	life := b.running
 	done := func(answer any, err error) {
 		resp, _ := answer.(kmsg.Response)
 		take := func() {
-			if next := x.Answer(resp, err); next != nil {
+			if next := x.OnResponse(resp, err); next != nil {
 				b.exchange(next)
 			}
 		}
@@ -274,18 +274,18 @@ func (b *brokerNode) live() (next time.Time) {
 	if b.beating || b.replicas == nil {
 		return next
 	}
-	if due := b.lifecycle.Due(); due.After(b.clock.Now()) {
+	if due := b.lifecycle.NextRequestTime(); due.After(b.clock.Now()) {
 		return due
 	}
 	b.beating = true
-	b.askController(b.lifecycle.Next(), metadataTimeout, func(answer any, err error) {
+	b.askController(b.lifecycle.NextRequest(), metadataTimeout, func(answer any, err error) {
 		b.beating = false
 		resp, _ := answer.(kmsg.Response)
 		if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok && err == nil && r.ErrorCode == 0 {
-			b.store.Registered(r.BrokerEpoch)
-			b.store.Tend()
+			b.store.SetBrokerEpoch(r.BrokerEpoch)
+			b.store.RunDueTasks()
 		}
-		_ = b.lifecycle.Answer(b.clock.Now(), resp, err) // it is tried again
+		_ = b.lifecycle.HandleResponse(b.clock.Now(), resp, err) // it is tried again
 		b.listens = b.listens || b.lifecycle.State() == lifecycle.BrokerRunning
 	})
 	return next
@@ -295,7 +295,7 @@ func (b *brokerNode) live() (next time.Time) {
 // all the same.
 func (b *brokerNode) stop() {
 	b.leaving = true
-	b.process.do(b.lifecycle.Stop)
+	b.process.do(b.lifecycle.BeginControlledShutdown)
 	if b.process != nil {
 		b.process.in(5*time.Second, b.leave)
 	}

@@ -99,8 +99,8 @@ func (c *checker) host(b *brokerNode, image *metadata.Image) {
 // broker looks at the replicas of a broker that something happened to.
 func (c *checker) broker(b *brokerNode) {
 	for _, h := range b.hosted {
-		p, _ := b.replicas.Hosted(h.id.name, h.id.partition)
-		if p == nil || p.Unopened() || p.TopicID() != h.id.topic || p.Log() == nil || p.Log().Usable() != nil {
+		p, _ := b.replicas.Lookup(h.id.name, h.id.partition)
+		if p == nil || p.Unopened() || p.TopicID() != h.id.topic || p.Log() == nil || p.Log().CheckOnline() != nil {
 			continue // a power failure may keep what came later, and that log is offline until it is fetched again
 		}
 		if p != h.replica {
@@ -230,14 +230,14 @@ func (c *checker) refused(b *brokerNode, w *write, epoch int32, why error) {
 func (c *checker) reigns(n *controllerNode) {
 	other, twice := c.active[n.stands.Epoch]
 	if !twice {
-		c.tell("controller %d is active in epoch %d: metadata to %d", n.id, n.stands.Epoch, n.stands.Committed)
+		c.tell("controller %d is active in epoch %d: metadata to %d", n.id, n.stands.Epoch, n.stands.HighWatermark)
 	}
 	if twice && other != n.id {
 		c.fail("controllers %d and %d are both active in epoch %d", other, n.id, n.stands.Epoch)
 	}
 	c.active[n.stands.Epoch] = n.id
-	if n.stands.Committed < c.logEnd && n.stands.Epoch >= c.newest {
-		c.fail("controller %d is active in epoch %d with metadata to %d: up to %d it was committed", n.id, n.stands.Epoch, n.stands.Committed, c.logEnd)
+	if n.stands.HighWatermark < c.logEnd && n.stands.Epoch >= c.newest {
+		c.fail("controller %d is active in epoch %d with metadata to %d: up to %d it was committed", n.id, n.stands.Epoch, n.stands.HighWatermark, c.logEnd)
 	}
 	c.newest = max(c.newest, n.stands.Epoch)
 }
@@ -325,7 +325,7 @@ func (c *checker) complete(image *metadata.Image, id partitionID, member int32) 
 	if r := image.Broker(member); r == nil || r.Epoch != b.lifecycle.Epoch() {
 		return // the controller does not know this life of the broker yet
 	}
-	p, _ := b.replicas.Hosted(id.name, id.partition)
+	p, _ := b.replicas.Lookup(id.name, id.partition)
 	if p == nil || p.Unopened() || p.TopicID() != id.topic {
 		return
 	}

@@ -64,7 +64,7 @@ func (b *brokerNode) write(asked *write, reply func(any)) {
 func (b *brokerNode) completeWrites() {
 	open := b.writes[:0]
 	for _, w := range b.writes {
-		done, err := w.at.Committed(w.last, w.epoch)
+		done, err := w.at.CheckCommitted(w.last, w.epoch)
 		switch {
 		case !done && b.story.now < w.until:
 			open = append(open, w)

@@ -30,11 +30,11 @@ type controllerNode struct {
 	config  *config.Values
 	process *process // nil: it is down
 
-	steps   *controller.Steps
+	steps   *controller.SimDriver
 	storing bool
 	waiting []*waitingFetch
 	wake    time.Duration // when it looks at the sessions next; 0: never
-	stands  controller.Standing
+	stands  controller.QuorumStatus
 	checked int64 // up to where its log was found to be that of the others
 
 	// writes is after how many more changes of its disk its power fails; 0: it does not.
@@ -69,20 +69,20 @@ func (c *controllerNode) start() {
 	}
 	var err error
 	if c.story.several() {
-		c.steps, err = controller.JoinSteps(o, c.story.random, directoryOf, c.story.askNow(c.id))
+		c.steps, err = controller.JoinSimDriver(o, c.story.random, directoryOf, c.story.askNow(c.id))
 	} else {
-		c.steps, err = controller.OpenSteps(o, c.story.random)
+		c.steps, err = controller.OpenSimDriver(o, c.story.random)
 	}
 	if err != nil {
 		c.story.fail("controller %d cannot start: %v", c.id, err)
 		return
 	}
 	c.process = p
-	c.stands = controller.Standing{}
+	c.stands = controller.QuorumStatus{}
 	c.story.tell("controller %d is up: metadata to offset %d", c.id, c.steps.Image().Offset)
 	p.do(func() {})
 	if c.story.several() {
-		p.in(c.story.between(0, controller.TickEvery), c.tick)
+		p.in(c.story.between(0, controller.TickInterval), c.tick)
 	}
 }
 
@@ -92,7 +92,7 @@ func (c *controllerNode) tick() {
 		c.must(c.steps.Tick())
 	}
 	if c.process != nil {
-		c.process.in(time.Duration(float64(controller.TickEvery)/c.clock.rate), c.tick)
+		c.process.in(time.Duration(float64(controller.TickInterval)/c.clock.rate), c.tick)
 	}
 }
 
@@ -109,7 +109,7 @@ func (c *controllerNode) must(err error) {
 	}
 }
 
-// mayWrite is a vfs.Rule.
+// mayWrite is a vfs.FaultRule.
 func (c *controllerNode) mayWrite(op vfs.Op, name string, _ int) error {
 	if c.left != nil {
 		return fs.ErrClosed
@@ -139,12 +139,12 @@ type said []byte
 func (c *controllerNode) serve(request any, reply func(any)) {
 	switch r := request.(type) {
 	case said:
-		c.must(c.steps.Hear(r))
+		c.must(c.steps.Deliver(r))
 	case *kmsg.FetchRequest:
 		own := *r
 		c.fetch(&waitingFetch{request: &own, reply: reply})
 	case kmsg.Request:
-		c.steps.Ask(r, func(resp kmsg.Response) { reply(resp) })
+		c.steps.Submit(r, func(resp kmsg.Response) { reply(resp) })
 	}
 }
 
@@ -190,27 +190,27 @@ func (c *controllerNode) settle() {
 		c.must(nil)
 		return
 	}
-	for _, s := range c.steps.Said() {
+	for _, s := range c.steps.DrainMessages() {
 		c.story.tellController(c, s)
 	}
-	if c.steps.Waiting() && !c.storing {
+	if c.steps.CanFlush() && !c.storing {
 		c.storing = true
 		c.process.in(c.diskTime(), func() {
 			c.storing = false
-			c.must(c.steps.Store())
+			c.must(c.steps.Flush())
 		})
 	}
-	if next := c.steps.Expire(); !next.IsZero() {
+	if next := c.steps.FenceExpiredBrokers(); !next.IsZero() {
 		if at := c.story.now + c.clock.until(next); c.wake <= c.story.now || at < c.wake {
 			c.wake = at
 			c.process.in(at-c.story.now, func() {})
 		}
 	}
-	if stands := c.steps.Standing(); stands != c.stands {
-		if c.stands = stands; stands.Decides && stands.Leader == c.id {
+	if stands := c.steps.QuorumStatus(); stands != c.stands {
+		if c.stands = stands; stands.Active && stands.Leader == c.id {
 			c.story.check.reigns(c)
 		}
-		c.story.check.sameMetadata(fmt.Sprint("controller ", c.id), c.steps, stands.Committed, &c.checked)
+		c.story.check.sameMetadata(fmt.Sprint("controller ", c.id), c.steps, stands.HighWatermark, &c.checked)
 		c.tryWaiting()
 	}
 	if image := c.steps.Image(); c.story.seen == nil || image.Offset > c.story.seen.Offset {
@@ -248,7 +248,7 @@ func (s *story) controllerAt(address string) *controllerNode {
 func (s *story) activeController() *controllerNode {
 	found := s.someController()
 	for _, c := range s.controllers {
-		if c.process != nil && c.stands.Decides && (!found.stands.Decides || found.process == nil || c.stands.Epoch > found.stands.Epoch) {
+		if c.process != nil && c.stands.Active && (!found.stands.Active || found.process == nil || c.stands.Epoch > found.stands.Epoch) {
 			found = c
 		}
 	}
@@ -256,7 +256,7 @@ func (s *story) activeController() *controllerNode {
 }
 
 // tellController brings what one controller says to another, whose disk it needs.
-func (s *story) tellController(from *controllerNode, words controller.Saying) {
+func (s *story) tellController(from *controllerNode, words controller.PeerMessage) {
 	to := s.controllerAt(words.To)
 	s.carry(way{from.id, to.id}, func() {
 		if to.process != nil {
@@ -285,7 +285,7 @@ func (s *story) vanished(id int32, epoch int64, ended bool) {
 	for _, c := range s.controllers {
 		s.carry(way{id, c.id}, func() {
 			if c.process != nil {
-				c.process.do(func() { c.steps.Vanished(id, epoch, ended) })
+				c.process.do(func() { c.steps.NotifyBrokerDisconnect(id, epoch, ended) })
 			}
 		}, func() {})
 	}
@@ -297,7 +297,7 @@ func (s *story) bereave(gone *controllerNode) {
 		if c != gone {
 			s.carry(way{gone.id, c.id}, func() {
 				if c.process != nil {
-					c.process.do(func() { c.must(c.steps.Bereave(gone.id)) })
+					c.process.do(func() { c.must(c.steps.NotifyVoterExit(gone.id)) })
 				}
 			}, func() {})
 		}
@@ -306,7 +306,7 @@ func (s *story) bereave(gone *controllerNode) {
 
 // quorumConfig names all controllers.
 func quorumConfig(id int32, count int) *config.Values {
-	p := config.Dev("/data")
+	p := config.DevDefaults("/data")
 	var voters []string
 	for i := range int32(count) {
 		voters = append(voters, fmt.Sprintf("%d@%s", firstController+i, addressOf(firstController+i)))

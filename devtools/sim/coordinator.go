@@ -44,15 +44,15 @@ type owner struct {
 func (b *brokerNode) startCoordinators() {
 	b.coordinators = &coordinators{}
 	b.groups = groupcoord.NewService(groupcoord.ServiceOptions{
-		NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: b.config, Steps: b,
+		NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: b.config, SimDriver: b,
 		OpenLog: func(partition, epoch int32) coordinator.Log { return b.openLog(groupcoord.Topic, partition, epoch) },
 	})
-	b.transactions = coordinator.NewShards(coordinator.ShardsOptions[*txnShard]{Partitions: 1, Start: b.startTransactions, Steps: b})
+	b.transactions = coordinator.NewShards(coordinator.ShardsOptions[*txnShard]{Partitions: 1, Start: b.startTransactions, SimDriver: b})
 	b.copy.Subscribe("owners", func(image *metadata.Image, _ *metadata.Delta) { b.story.check.appointed(image) })
 	b.copy.Subscribe("groups", b.groups.Apply)
 	b.copy.Subscribe("transactions", func(image *metadata.Image, _ *metadata.Delta) {
 		if t := image.TopicByName(txncoord.Topic); t != nil {
-			b.transactions.Lead(t.LeaderEpochs(b.id))
+			b.transactions.UpdateLeadership(t.LeaderEpochs(b.id))
 		}
 	})
 }
@@ -72,25 +72,25 @@ func (b *brokerNode) startTransactions(partition, epoch int32) (*txnShard, bool)
 		return nil, false
 	}
 	settings := txncoord.Settings{
-		Expiration: 24 * time.Hour, ExpiryInterval: time.Minute, MaxBatchBytes: coordinator.RoomForRecords(log),
-		Level:      func() int16 { return 2 },
-		ProducerID: func() (int64, bool) { b.story.producers++; return b.story.producers, true },
+		Expiration: 24 * time.Hour, ExpiryInterval: time.Minute, MaxBatchBytes: coordinator.BatchCapacity(log),
+		TransactionVersion: func() int16 { return 2 },
+		NextProducerID:     func() (int64, bool) { b.story.producers++; return b.story.producers, true },
 	}
 	return coordinator.Start(coordinator.Options[*txncoord.Machine]{
-		Log: log, NewMachine: func() *txncoord.Machine { return txncoord.NewMachine(settings) }, Clock: b.clock, Steps: b,
+		Log: log, NewMachine: func() *txncoord.Machine { return txncoord.NewMachine(settings) }, Clock: b.clock, SimDriver: b,
 		Logger: slog.New(slog.DiscardHandler), CommitTimeout: 5 * time.Second, LoadBufferBytes: 1 << 20,
 	}), true
 }
 
-// Started implements coordinator.Steps.
-func (b *brokerNode) Started(loop coordinator.Loop) {
+// AddLoop implements coordinator.SimDriver.
+func (b *brokerNode) AddLoop(loop coordinator.Loop) {
 	o := loop.Log().(*owner)
 	o.loop = loop
 	b.owners = append(b.owners, o)
 }
 
-// Beside implements coordinator.Steps. An old shard often lives on for a while: then only its epoch keeps it from doing harm.
-func (b *brokerNode) Beside(stop func()) {
+// StopAsync implements coordinator.SimDriver. An old shard often lives on for a while: then only its epoch keeps it from doing harm.
+func (b *brokerNode) StopAsync(stop func()) {
 	var late time.Duration
 	if b.story.happens(500) {
 		late = b.story.between(0, 5*time.Second)
@@ -102,7 +102,7 @@ func (b *brokerNode) Beside(stop func()) {
 // again: at next, or sooner.
 func (b *brokerNode) coordinate(next time.Time) time.Time {
 	if b.coordinators == nil {
-		if !b.lifecycle.Serves() {
+		if !b.lifecycle.IsUnfenced() {
 			return next
 		}
 		b.startCoordinators()
@@ -115,7 +115,7 @@ func (b *brokerNode) coordinate(next time.Time) time.Time {
 		if o.busy {
 			continue
 		}
-		if now, at := o.loop.Due(); now {
+		if now, at := o.loop.HasWork(); now {
 			b.step(o)
 		} else if !at.IsZero() && at.Before(next) {
 			next = at
@@ -189,7 +189,7 @@ func (b *brokerNode) commit(q question, t *metadata.Topic) func() (*value, bool)
 		Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: q.offset, LeaderEpoch: -1, Metadata: &number}},
 	}}})
 	return func() (*value, bool) {
-		answer, _, ready := call.Ready()
+		answer, _, ready := call.Poll()
 		if resp, ok := answer.(*kmsg.OffsetCommitResponse); ok && resp.Topics[0].Partitions[0].ErrorCode == 0 {
 			return v, true
 		}
@@ -205,7 +205,7 @@ func (b *brokerNode) fetch(q question, t *metadata.Topic) func() (*value, bool) 
 		if !asked.Ready() {
 			return nil, false
 		}
-		asked.Each(context.Background(), func(_ int, g kmsg.OffsetFetchResponseGroup) {
+		asked.ForEach(context.Background(), func(_ int, g kmsg.OffsetFetchResponseGroup) {
 			if g.ErrorCode == 0 && g.Topics[0].Partitions[0].ErrorCode == 0 {
 				p := g.Topics[0].Partitions[0]
 				v = new(offsetValue(q.key, p.Offset, *p.Metadata))
@@ -216,15 +216,15 @@ func (b *brokerNode) fetch(q question, t *metadata.Topic) func() (*value, bool) 
 }
 
 func (b *brokerNode) initProducer(q question) func() (*value, bool) {
-	call := coordinator.Answered(nil, coordinator.ErrNotCoordinator)
-	if shard, ok := b.transactions.For(q.key); ok {
-		call = shard.Write(func(m *txncoord.Machine, now time.Time, from coordinator.Token) coordinator.Outcome {
-			return m.InitProducerID(now, from, txncoord.Init{TransactionalID: q.key, TimeoutMs: 60_000, ProducerID: -1, Epoch: -1})
+	call := coordinator.CompletedCall(nil, coordinator.ErrNotCoordinator)
+	if shard, ok := b.transactions.ForKey(q.key); ok {
+		call = shard.Write(func(m *txncoord.Machine, now time.Time, from coordinator.Token) coordinator.Result {
+			return m.InitProducerID(now, from, txncoord.InitProducerIDRequest{TransactionalID: q.key, TimeoutMs: 60_000, ProducerID: -1, Epoch: -1})
 		})
 	}
 	return func() (*value, bool) {
-		answer, _, ready := call.Ready()
-		if id, ok := answer.(txncoord.Identity); ok && id.Code == nil {
+		answer, _, ready := call.Poll()
+		if id, ok := answer.(txncoord.ProducerIDAndEpoch); ok && id.Code == nil {
 			return &value{q.key, int64(id.Epoch), id.ProducerID}, true
 		}
 		return nil, ready

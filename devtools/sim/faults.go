@@ -195,7 +195,7 @@ func (s *story) restartController() {
 	}
 	if s.several() && s.happens(300) {
 		s.tell("controller %d shall end: another one takes its place", c.id)
-		c.process.do(func() { c.must(c.steps.HandOver()) })
+		c.process.do(func() { c.must(c.steps.TransferLeadership()) })
 		s.after(s.between(0, 300*time.Millisecond), func() { s.endController(c) })
 		return
 	}
@@ -343,7 +343,7 @@ func (s *story) deleteRecords() {
 func (s *story) balance() {
 	if c := s.activeController(); c.process != nil {
 		s.tell("the preferred replicas shall lead")
-		c.process.do(c.steps.Balance)
+		c.process.do(c.steps.BalanceLeaders)
 	}
 }
 

@@ -169,7 +169,7 @@ func newMachine(w *world, id int32) *machine {
 
 // configOf is a node's configuration; lag is how far a replica may be behind, in ms.
 func configOf(id int32, lag int) *config.Values {
-	p := config.Dev("/data")
+	p := config.DevDefaults("/data")
 	p["node.id"], p["min.insync.replicas"], p["replica.lag.time.max.ms"] = fmt.Sprint(id), "2", fmt.Sprint(lag)
 	p["offsets.load.buffer.size"] = "4096" // so that a log is loaded in parts
 	return config.New(p)
@@ -371,7 +371,7 @@ func (s *story) equal(id partitionID, p *metadata.Partition) bool {
 		if b.process == nil || b.replicas == nil { // it starts again, and the controller does not know that yet
 			return false
 		}
-		r, _ := b.replicas.Hosted(id.name, id.partition)
+		r, _ := b.replicas.Lookup(id.name, id.partition)
 		if r == nil || r.Unopened() || r.TopicID() != id.topic {
 			return false
 		}

@@ -35,7 +35,7 @@ func TestEventsKeepTheirOrder(t *testing.T) {
 }
 
 func TestEventsOutliveTheirLeader(t *testing.T) {
-	cluster := brokertest.Apart(t, 3) // three brokers, and a controller beside them
+	cluster := brokertest.StartWithDedicatedController(t, 3) // three brokers, and a controller beside them
 	client := connect(t, 3, cluster.Addrs()...)
 	check(t, publish(t.Context(), client, "before"))
 	topics, err := kadm.NewClient(client).ListTopics(t.Context(), events)

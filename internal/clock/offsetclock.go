@@ -8,7 +8,7 @@ import (
 
 // OffsetClock follows the system clock plus an offset that Advance increases. It is safe for
 // concurrent use.
-type Movable struct {
+type OffsetClock struct {
 	mu      sync.Mutex
 	changes []offsetChange
 	timers  map[*offsetTimer]bool // Timers that have not fired or been stopped.
@@ -21,20 +21,20 @@ type offsetChange struct {
 }
 
 // NewOffsetClock returns an OffsetClock with a zero offset.
-func NewMovable() *Movable { return &Movable{timers: map[*offsetTimer]bool{}} }
+func NewOffsetClock() *OffsetClock { return &OffsetClock{timers: map[*offsetTimer]bool{}} }
 
 // WithoutOffset returns the system clock if c is an OffsetClock, and c otherwise. Use it for
 // session and request timeouts, which must not expire when a test advances time.
-func Steady(c Clock) Clock {
-	if _, ok := c.(*Movable); ok {
+func WithoutOffset(c Clock) Clock {
+	if _, ok := c.(*OffsetClock); ok {
 		return Real()
 	}
 	return c
 }
 
 // Offset returns how far c has been advanced, or 0 if c is not an OffsetClock.
-func Ahead(c Clock) time.Duration {
-	offsetClock, ok := c.(*Movable)
+func Offset(c Clock) time.Duration {
+	offsetClock, ok := c.(*OffsetClock)
 	if !ok {
 		return 0
 	}
@@ -46,8 +46,8 @@ func Ahead(c Clock) time.Duration {
 // FromSystemTime converts a system timestamp to the time that c reported at that moment, both in
 // Unix ms. Clients timestamp records with the system clock, so this keeps earlier advances from
 // aging new records. A future timestamp is assumed to come from c and is returned unchanged.
-func Shown(c Clock, ms int64) int64 {
-	offsetClock, ok := c.(*Movable)
+func FromSystemTime(c Clock, ms int64) int64 {
+	offsetClock, ok := c.(*OffsetClock)
 	if !ok || ms > time.Now().UnixMilli() {
 		return ms
 	}
@@ -62,21 +62,21 @@ func Shown(c Clock, ms int64) int64 {
 }
 
 // OffsetHistory is a snapshot of the offset changes that FromSystemTime uses.
-type Era struct{ changes []offsetChange }
+type OffsetHistory struct{ changes []offsetChange }
 
 // History returns the clock's offset changes so far.
-func (c *Movable) Era() Era {
+func (c *OffsetClock) History() OffsetHistory {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return Era{c.changes}
+	return OffsetHistory{c.changes}
 }
 
 // RestoreHistory makes timestamps as old as they would be had the clock not been advanced since e
 // was captured. Now is unaffected, so the clock never moves backward.
-func (c *Movable) Relive(e Era) {
+func (c *OffsetClock) RestoreHistory(e OffsetHistory) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	since := c.offset() - (&Movable{changes: e.changes}).offset()
+	since := c.offset() - (&OffsetClock{changes: e.changes}).offset()
 	changes := []offsetChange{{0, since}}
 	for _, m := range e.changes {
 		changes = append(changes, offsetChange{m.since, m.offset + since})
@@ -85,15 +85,15 @@ func (c *Movable) Relive(e Era) {
 }
 
 // Now implements Clock.
-func (c *Movable) Now() time.Time {
+func (c *OffsetClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now()
 }
 
-func (c *Movable) now() time.Time { return time.Now().Add(c.offset()) }
+func (c *OffsetClock) now() time.Time { return time.Now().Add(c.offset()) }
 
-func (c *Movable) offset() time.Duration {
+func (c *OffsetClock) offset() time.Duration {
 	if len(c.changes) == 0 {
 		return 0
 	}
@@ -101,7 +101,7 @@ func (c *Movable) offset() time.Duration {
 }
 
 // Advance moves the clock forward by d. Timers that expire as a result fire immediately.
-func (c *Movable) Advance(d time.Duration) {
+func (c *OffsetClock) Advance(d time.Duration) {
 	time.Sleep(time.Millisecond) // Ensure that timestamps taken before and after the call differ.
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,21 +112,21 @@ func (c *Movable) Advance(d time.Duration) {
 }
 
 // NewTimer implements Clock.
-func (c *Movable) NewTimer(d time.Duration) Timer {
+func (c *OffsetClock) NewTimer(d time.Duration) Timer {
 	t := &offsetTimer{clock: c, c: make(chan time.Time, 1)}
 	t.start(d)
 	return t
 }
 
 // AfterFunc implements Clock.
-func (c *Movable) AfterFunc(d time.Duration, f func()) Timer {
+func (c *OffsetClock) AfterFunc(d time.Duration, f func()) Timer {
 	t := &offsetTimer{clock: c, f: f}
 	t.start(d)
 	return t
 }
 
 type offsetTimer struct {
-	clock       *Movable
+	clock       *OffsetClock
 	c           chan time.Time // Nil for AfterFunc timers.
 	f           func()
 	deadline    time.Time

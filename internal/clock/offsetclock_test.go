@@ -11,7 +11,7 @@ import (
 
 func TestOffsetClockFollowsRealTimeAndAdvance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, start := NewMovable(), time.Now()
+		c, start := NewOffsetClock(), time.Now()
 		soon, late, stopped := c.NewTimer(time.Second), c.NewTimer(time.Hour), c.NewTimer(time.Minute)
 		var called atomic.Int32
 		c.AfterFunc(time.Minute, func() { called.Add(1) })
@@ -21,13 +21,13 @@ func TestOffsetClockFollowsRealTimeAndAdvance(t *testing.T) {
 		require.False(t, hasFired(late))
 		require.True(t, stopped.Stop())
 
-		require.Zero(t, Ahead(c))
+		require.Zero(t, Offset(c))
 		c.Advance(time.Hour - time.Second)
 		synctest.Wait()
 		require.True(t, hasFired(late))
 		require.False(t, hasFired(stopped))
-		require.Equal(t, time.Hour-time.Second, Ahead(c))
-		require.Equal(t, time.Now().Add(Ahead(c)), c.Now())
+		require.Equal(t, time.Hour-time.Second, Offset(c))
+		require.Equal(t, time.Now().Add(Offset(c)), c.Now())
 		require.EqualValues(t, 1, called.Load())
 		c.Advance(time.Hour)
 		synctest.Wait()
@@ -40,17 +40,19 @@ func TestOffsetClockFollowsRealTimeAndAdvance(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		require.True(t, hasFired(late))
-		require.Equal(t, Real(), Steady(c), "timeouts must ignore the offset")
+		require.Equal(t, Real(), WithoutOffset(c), "timeouts must ignore the offset")
 		manual := NewManual(start)
-		require.Equal(t, Clock(manual), Steady(manual))
-		require.Zero(t, Ahead(manual))
+		require.Equal(t, Clock(manual), WithoutOffset(manual))
+		require.Zero(t, Offset(manual))
 	})
 }
 
 func TestFromSystemTimePreservesTimestampAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, systemNow := NewMovable(), func() int64 { return time.Now().UnixMilli() }
-		age := func(ms int64) time.Duration { return c.Now().Sub(time.UnixMilli(Shown(c, ms))).Truncate(time.Second) }
+		c, systemNow := NewOffsetClock(), func() int64 { return time.Now().UnixMilli() }
+		age := func(ms int64) time.Duration {
+			return c.Now().Sub(time.UnixMilli(FromSystemTime(c, ms))).Truncate(time.Second)
+		}
 		first := systemNow()
 		c.Advance(24 * time.Hour)
 		second := systemNow()
@@ -62,23 +64,25 @@ func TestFromSystemTimePreservesTimestampAge(t *testing.T) {
 		require.Equal(t, time.Hour+time.Minute, age(second))
 		require.Equal(t, time.Hour+time.Minute, age(fromClock), "a timestamp taken from the clock must not be shifted again")
 		require.Equal(t, time.Minute, age(third))
-		require.Equal(t, first, Shown(Real(), first))
+		require.Equal(t, first, FromSystemTime(Real(), first))
 	})
 }
 
 func TestRestoreHistoryResetsTimestampAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewMovable()
-		age := func(ms int64) time.Duration { return c.Now().Sub(time.UnixMilli(Shown(c, ms))).Truncate(time.Second) }
+		c := NewOffsetClock()
+		age := func(ms int64) time.Duration {
+			return c.Now().Sub(time.UnixMilli(FromSystemTime(c, ms))).Truncate(time.Second)
+		}
 		first := time.Now().UnixMilli()
 		c.Advance(time.Hour)
 		second := time.Now().UnixMilli()
-		history := c.Era()
+		history := c.History()
 		time.Sleep(time.Minute)
 		for range 2 {
 			c.Advance(24 * time.Hour)
 			now := c.Now()
-			c.Relive(history)
+			c.RestoreHistory(history)
 			require.Equal(t, now, c.Now(), "restoring history must not change the current time")
 			require.Equal(t, time.Hour+time.Minute, age(first))
 			require.Equal(t, time.Minute, age(second))

@@ -11,7 +11,7 @@ import (
 
 // BootMountID combines the boot ID, mount ID, device and inode. The mount ID detects a disk that
 // lost unsynced writes and was remounted without a reboot.
-func (osFS) Lifetime(name string) string {
+func (osFS) BootMountID(name string) string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return ""

@@ -3,4 +3,4 @@
 package vfs
 
 // BootMountID returns "" because the ID is available only on Linux.
-func (osFS) Lifetime(string) string { return "" }
+func (osFS) BootMountID(string) string { return "" }

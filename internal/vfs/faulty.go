@@ -32,16 +32,16 @@ var ErrTorn = errors.New("torn write")
 // FaultRule is called before each operation, never concurrently. n counts operations of this kind,
 // starting at 1. If it returns an error, the operation fails without running. Crash tests clone the
 // file system in the rule to capture the state just before the operation.
-type Rule func(op Op, name string, n int) error
+type FaultRule func(op Op, name string, n int) error
 
 // Faulty wraps a file system to inject the errors that rule returns.
-func Faulty(inner FS, rule Rule) FS {
+func Faulty(inner FS, rule FaultRule) FS {
 	return &faultyFS{FS: inner, rule: rule, counts: map[Op]int{}}
 }
 
 // FailNth returns a rule that fails the nth op whose path contains part. If sticky is set, all
 // later matching operations fail too.
-func FailNth(op Op, part string, nth int, sticky bool, err error) Rule {
+func FailNth(op Op, part string, nth int, sticky bool, err error) FaultRule {
 	seen := 0
 	return func(o Op, name string, _ int) error {
 		if o != op || !strings.Contains(name, part) {
@@ -57,7 +57,7 @@ func FailNth(op Op, part string, nth int, sticky bool, err error) Rule {
 
 type faultyFS struct {
 	FS
-	rule   Rule
+	rule   FaultRule
 	mu     sync.Mutex
 	counts map[Op]int
 }

@@ -346,7 +346,7 @@ func (m *Mem) SyncDir(name string) error {
 }
 
 // BootMountID implements FS. The ID survives a simulated kill but not a power failure.
-func (m *Mem) Lifetime(name string) string {
+func (m *Mem) BootMountID(name string) string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	n := m.find(name)

@@ -70,10 +70,10 @@ func (osFS) Lock(name string) (Lock, error) {
 type osLock struct{ *os.File }
 
 // IsDiskFailure reports whether err indicates a device failure or file system corruption.
-func DiskFailed(err error) bool { return isOneOf(err, diskErrors) }
+func IsDiskFailure(err error) bool { return isOneOf(err, diskErrors) }
 
 // IsTooManyOpenFiles reports whether err indicates file descriptor exhaustion.
-func NoDescriptors(err error) bool { return isOneOf(err, descriptorErrors) }
+func IsTooManyOpenFiles(err error) bool { return isOneOf(err, descriptorErrors) }
 
 func isOneOf(err error, errnos []error) bool {
 	return slices.ContainsFunc(errnos, func(e error) bool { return errors.Is(err, e) })

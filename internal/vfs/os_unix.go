@@ -24,7 +24,7 @@ func syncDir(name string) error {
 }
 
 // MaxOpenFiles returns the process's limit on open files and sockets (RLIMIT_NOFILE).
-func MostDescriptors() int {
+func MaxOpenFiles() int {
 	const fallback, maxLimit = 1024, 1 << 30
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {

@@ -96,4 +96,4 @@ func lock(f *os.File) error {
 
 // MaxOpenFiles returns a fixed limit on open files and sockets, because Windows has no equivalent
 // of RLIMIT_NOFILE.
-func MostDescriptors() int { return 1 << 16 }
+func MaxOpenFiles() int { return 1 << 16 }

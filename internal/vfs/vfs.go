@@ -63,7 +63,7 @@ type FS interface {
 	// unknown. While the ID is unchanged, all completed writes to the file system have survived,
 	// barring disk failure. It changes after a reboot or remount and differs for a copy of the
 	// file.
-	Lifetime(name string) string
+	BootMountID(name string) string
 	// SyncDir makes creations, renames and removals in a directory durable.
 	SyncDir(name string) error
 	// Lock creates and exclusively locks a file. It returns ErrLocked if another process holds the

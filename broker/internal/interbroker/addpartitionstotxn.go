@@ -42,7 +42,7 @@ type partitionErrors = map[txncoord.TopicPartition]*kerr.Error
 
 // pendingAdd is a request that is queued for, or in flight to, a remote coordinator.
 type pendingAdd struct {
-	txncoord.Add
+	txncoord.AddPartitionsRequest
 	result chan partitionErrors // Buffered, so that the sender never blocks.
 }
 
@@ -53,7 +53,7 @@ const initialAddBackoff = 2 * time.Millisecond
 // partition. A remote coordinator does not wait for the producer's previous transaction to
 // complete, since that would delay the other producers in the batch. CONCURRENT_TRANSACTIONS is
 // therefore retried here, with backoff.
-func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.Add) partitionErrors {
+func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.AddPartitionsRequest) partitionErrors {
 	image := a.opts.Image()
 	t, partition := image.TopicByName(txncoord.Topic), a.transactions.PartitionFor(r.TransactionalID)
 	if t == nil || int(partition) >= len(t.Partitions) || t.Partitions[partition].Leader == -1 {
@@ -80,8 +80,8 @@ func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.Add) part
 	}
 }
 
-func (a *PartitionAdder) addLocal(ctx context.Context, r txncoord.Add) partitionErrors {
-	added, e := txncoord.Wait[txncoord.Added](ctx, a.transactions.AddPartitions(r))
+func (a *PartitionAdder) addLocal(ctx context.Context, r txncoord.AddPartitionsRequest) partitionErrors {
+	added, e := txncoord.Wait[txncoord.AddPartitionsResult](ctx, a.transactions.AddPartitions(r))
 	if e == nil {
 		e = added.Code
 	}
@@ -91,7 +91,7 @@ func (a *PartitionAdder) addLocal(ctx context.Context, r txncoord.Add) partition
 	return errorForAll(slices.Collect(maps.Keys(added.Missing)), kerr.TransactionAbortable)
 }
 
-func (a *PartitionAdder) addRemote(ctx context.Context, coordinator int32, r txncoord.Add) partitionErrors {
+func (a *PartitionAdder) addRemote(ctx context.Context, coordinator int32, r txncoord.AddPartitionsRequest) partitionErrors {
 	sent := &pendingAdd{r, make(chan partitionErrors, 1)}
 	if err := a.sender.enqueue(coordinator, sent); err != nil {
 		return errorForAll(r.Partitions, kerr.CoordinatorNotAvailable)

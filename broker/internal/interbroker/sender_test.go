@@ -66,7 +66,7 @@ func codeOrNone(e *kerr.Error) int16 {
 
 func TestAddPartitionsToTxnSendsEachTransactionalIDOncePerBatch(t *testing.T) {
 	add := func(id string, partitions ...int32) *pendingAdd {
-		pending := &pendingAdd{txncoord.Add{TransactionalID: id}, make(chan partitionErrors, 1)}
+		pending := &pendingAdd{txncoord.AddPartitionsRequest{TransactionalID: id}, make(chan partitionErrors, 1)}
 		for _, p := range partitions {
 			pending.Partitions = append(pending.Partitions, txncoord.TopicPartition{Topic: "t", Partition: p})
 		}

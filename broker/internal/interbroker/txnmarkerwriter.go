@@ -60,7 +60,7 @@ func (w *MarkerWriter) writeOffsetsTopicMarker(ctx context.Context, partition in
 		switch {
 		case errors.Is(err, coordinator.ErrTimedOut):
 			err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
-		case coordinator.Passes(err):
+		case coordinator.IsRetriable(err):
 			err = fmt.Errorf("%w: %w", replication.ErrNotLeader, err)
 		}
 		done(err)

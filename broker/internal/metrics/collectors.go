@@ -19,19 +19,19 @@ import (
 // A collector is a function that writes the series of one entry in the metric table.
 
 // topicCounter returns a collector for a counter with a broker total and one series per topic.
-func topicCounter(c replication.Count) func(*scrape) {
+func topicCounter(c replication.Stat) func(*scrape) {
 	return func(s *scrape) {
 		brokerCounter(c)(s)
 		for i := range s.topics {
 			if s.detailed {
-				s.writeInt(`{topic="`+s.topics[i].Topic+`"} `, s.topics[i].Totals[c])
+				s.writeInt(`{topic="`+s.topics[i].Topic+`"} `, s.topics[i].Stats[c])
 			}
 		}
 	}
 }
 
 // brokerCounter returns a collector for a counter with only a broker total.
-func brokerCounter(c replication.Count) func(*scrape) {
+func brokerCounter(c replication.Stat) func(*scrape) {
 	return brokerValue(func(s *scrape) int64 { return s.totals[c] })
 }
 
@@ -188,7 +188,7 @@ func (s *scrape) committedOffset(p groupcoord.Position) (n int64, ok bool) { ret
 // consumerLag returns the distance from p to the high watermark. ok is false if this broker has no
 // open replica of the partition.
 func (s *scrape) consumerLag(p groupcoord.Position) (n int64, ok bool) {
-	hosted, _ := s.Partitions.Hosted(p.Topic, p.Partition)
+	hosted, _ := s.Partitions.Lookup(p.Topic, p.Partition)
 	if hosted == nil || hosted.Unopened() || hosted.Log() == nil {
 		return 0, false
 	}
@@ -343,7 +343,7 @@ func (s *scrape) collectIdleRatio() {
 }
 
 // quorumRate returns a collector for the per-second rate of a raft counter.
-func quorumRate(value func(*controller.Counts) int64) func(*scrape) {
+func quorumRate(value func(*controller.Metrics) int64) func(*scrape) {
 	return func(s *scrape) {
 		if s.Controller != nil {
 			s.writeFloat(" ", float64(value(&s.now.quorum)-value(&s.baseline.quorum))/s.now.takenAt.Sub(s.baseline.takenAt).Seconds())
@@ -359,7 +359,7 @@ func (s *scrape) collectQuorumState() {
 
 func (s *scrape) collectCommitLatency() {
 	if commits := s.now.quorum.Commits - s.baseline.quorum.Commits; commits > 0 {
-		s.writeFloat(" ", millis((s.now.quorum.Committing-s.baseline.quorum.Committing)/time.Duration(commits)))
+		s.writeFloat(" ", millis((s.now.quorum.TotalCommitLatency-s.baseline.quorum.TotalCommitLatency)/time.Duration(commits)))
 	}
 }
 

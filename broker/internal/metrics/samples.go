@@ -14,7 +14,7 @@ type sample struct {
 	takenAt  time.Time
 	cpu      float64 // CPU seconds used by the process.
 	requests []network.APIStats
-	quorum   controller.Counts
+	quorum   controller.Metrics
 }
 
 // minSampleAge is the minimum age of the baseline sample, once the node has run that long.

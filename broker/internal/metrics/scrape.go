@@ -38,8 +38,8 @@ type scrape struct {
 	Sources
 
 	replicas []replica
-	totals   replication.Totals
-	topics   []replication.TopicTotals
+	totals   replication.Stats
+	topics   []replication.TopicStats
 	detailed bool // The partition count is within maxCardinality.
 	groups   *groupcoord.Summary
 	// now and baseline hold the cumulative counters at present and one to two minutes ago.
@@ -65,13 +65,15 @@ func (r *replica) underReplicated() bool {
 	return r.isLeader() && len(r.state.ISR) < len(r.state.Replicas)-len(r.state.Adding)
 }
 
-func (r *replica) effectiveMinISR() int { return min(r.p.MinInSync(), len(r.state.Replicas)) }
+func (r *replica) effectiveMinISR() int { return min(r.p.MinISR(), len(r.state.Replicas)) }
 
 func (r *replica) underMinISR() bool { return r.isLeader() && len(r.state.ISR) < r.effectiveMinISR() }
 
 func (r *replica) atMinISR() bool { return r.isLeader() && len(r.state.ISR) == r.effectiveMinISR() }
 
-func (r *replica) offline() bool { return r.opened && (r.p.Log() == nil || r.p.Log().Usable() != nil) }
+func (r *replica) offline() bool {
+	return r.opened && (r.p.Log() == nil || r.p.Log().CheckOnline() != nil)
+}
 
 func boolToInt(b bool) int64 {
 	if b {
@@ -86,13 +88,13 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 	s.now = sample{takenAt: time.Now(), cpu: cpu, requests: s.Network.Requests}
 	defer func() { s.baseline = e.samples.baseline(&s.now) }()
 	if s.Controller != nil {
-		s.now.quorum = s.Controller.Counts()
+		s.now.quorum = s.Controller.Metrics()
 	}
 	if s.Partitions == nil {
 		return s
 	}
 	partitions := s.Partitions.Partitions()
-	s.totals, s.topics = s.Partitions.Totals()
+	s.totals, s.topics = s.Partitions.Stats()
 	if s.detailed = len(partitions) <= maxCardinality; !s.detailed {
 		e.warnTooManyPartitions.Do(func() {
 			e.log.Warn("too many partitions; omitting per-topic and per-partition metrics", "partitions", len(partitions), "limit", maxCardinality)
@@ -121,7 +123,7 @@ func (e *exporter) gatherGroups(ctx context.Context, s *scrape) {
 	ctx, cancel := context.WithTimeout(ctx, groupSummaryTimeout)
 	defer cancel()
 	s.groups = s.Groups.Summary(ctx, maxCardinality)
-	if s.groups.Crowded() {
+	if s.groups.LimitExceeded() {
 		e.warnTooManyGroups.Do(func() {
 			e.log.Warn("too many groups and committed offsets; omitting per-group metrics", "limit", maxCardinality)
 		})

@@ -22,8 +22,8 @@ import (
 
 // newAutoAdvertiser returns a function that picks the address to advertise on a connection. It
 // returns nil if the listener advertises its registered endpoint.
-func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers.OwnAddress {
-	if !l.AnyAddress {
+func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers.AutoAdvertisedAddress {
+	if !l.AutoAdvertise {
 		return nil
 	}
 	type cachedSubnet struct {
@@ -43,17 +43,17 @@ func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers
 		}
 		return cached.network
 	}
-	return func(nc net.Conn) *handlers.OwnAddress { return advertisedAddress(nodeID, nc, network) }
+	return func(nc net.Conn) *handlers.AutoAdvertisedAddress { return advertisedAddress(nodeID, nc, network) }
 }
 
-func advertisedAddress(nodeID int32, nc net.Conn, subnetFor func(netip.Addr) netip.Prefix) *handlers.OwnAddress {
+func advertisedAddress(nodeID int32, nc net.Conn, subnetFor func(netip.Addr) netip.Prefix) *handlers.AutoAdvertisedAddress {
 	local, ok := nc.LocalAddr().(*net.TCPAddr)
 	remote, isTCP := nc.RemoteAddr().(*net.TCPAddr)
 	if !ok || !isTCP {
 		return nil
 	}
 	to, from := local.AddrPort().Addr().Unmap(), remote.AddrPort().Addr().Unmap()
-	return &handlers.OwnAddress{NodeID: nodeID, Host: advertisedHost(to, from, subnetFor(to)), Port: uint16(local.Port)}
+	return &handlers.AutoAdvertisedAddress{NodeID: nodeID, Host: advertisedHost(to, from, subnetFor(to)), Port: uint16(local.Port)}
 }
 
 // advertisedHost returns the host name to advertise to a client at address from that connected to

@@ -26,9 +26,9 @@ func benchServer(b *testing.B, h handlerFunc) net.Conn {
 	group := &ListenerGroup{
 		dispatch: Dispatch{
 			Lookup: func(key int16) (handlers.API, bool) {
-				return handlers.API{Key: key, Max: 18, MostElements: 1 << 20}, true
+				return handlers.API{Key: key, Max: 18, MaxElements: 1 << 20}, true
 			},
-			Serve: func(ctx context.Context, _ handlers.API, r *handlers.Request, body kmsg.Request) handlers.Answer {
+			Serve: func(ctx context.Context, _ handlers.API, r *handlers.Request, body kmsg.Request) handlers.Result {
 				return h(ctx, r, body)
 			},
 			ResponseMemory: func(kmsg.Request) int { return 0 },
@@ -113,13 +113,13 @@ func BenchmarkFetch4MiB(b *testing.B) {
 	require.NoError(b, err)
 	defer func() { _ = f.Close() }()
 	var released atomic.Int32
-	nc := benchServer(b, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	nc := benchServer(b, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := &protocol.FetchResponse{FetchResponse: body.ResponseKind().(*kmsg.FetchResponse)}
 		t := kmsg.NewFetchResponseTopic()
 		t.Partitions = append(t.Partitions, kmsg.NewFetchResponseTopicPartition())
 		resp.Topics = append(resp.Topics, t)
 		resp.Sources = []protocol.RecordSource{&fileRecords{f: f, n: size, released: &released}}
-		return handlers.Answer{Now: resp}
+		return handlers.Result{Response: resp}
 	})
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = 12

@@ -114,7 +114,7 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 		return
 	}
 	old := sec.currentTLS.Load()
-	if reason := security.Renamed(view, old, next); reason != "" {
+	if reason := security.CertificateIdentityChange(view, old, next); reason != "" {
 		sec.log.Warn("rejected new TLS certificate; keeping the current certificate", "reason", reason)
 		return
 	}

@@ -33,8 +33,8 @@ type conn struct {
 	security        *listenerSecurity // Nil on PLAINTEXT listeners.
 	remote          string            // Client address as host:port.
 	host            string            // Client host in Kafka's "/host" format.
-	software        handlers.Software
-	advertised      *handlers.OwnAddress
+	software        handlers.ClientSoftware
+	advertised      *handlers.AutoAdvertisedAddress
 	pastApiVersions bool // A request other than ApiVersions was received.
 	bootstrapped    bool // A request other than ApiVersions, SASL or Metadata was handled.
 	// principal is the client's principal, in the form "User:name".
@@ -50,9 +50,9 @@ type conn struct {
 	cancel         context.CancelFunc
 	frames         *frameReader
 	responses      *responseQueue
-	clientID       string            // Client ID of the most recent request.
-	delayedActions replication.Woken // Delayed operations unblocked by this connection's appends.
-	throttled      bool              // The most recent request exceeded a quota.
+	clientID       string                  // Client ID of the most recent request.
+	delayedActions replication.ActionQueue // Delayed operations unblocked by this connection's appends.
+	throttled      bool                    // The most recent request exceeded a quota.
 
 	stopOnce sync.Once
 	stopped  chan struct{} // Closed when a graceful stop is requested.
@@ -71,7 +71,7 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 	if err != nil {
 		host = c.remote
 	}
-	c.host = "/" + security.HostText(host)
+	c.host = "/" + security.FormatACLHost(host)
 	c.ctx, c.cancel = context.WithCancel(parent)
 	c.responses = newResponseQueue(c.ctx, newResponseWriter(nc, group.timeouts.write), c.fail)
 	c.responses.catchPanic, c.responses.slowReaders, c.responses.counts = c.catchPanic, &group.slowReaders, group.counts.requests.nextStripe()
@@ -93,7 +93,7 @@ func (c *conn) run() {
 			reason = c.serve()
 		}
 	})
-	c.delayedActions.Look() // Complete any delayed operations that are still queued.
+	c.delayedActions.TryCompleteAll() // Complete any delayed operations that are still queued.
 	if err != nil {
 		reason = err
 	}
@@ -210,11 +210,11 @@ func (c *conn) flushBeforeBlocking() error {
 // completeDelayedOps completes the delayed operations that recent requests unblocked. It first
 // flushes this connection's own responses, if that does not block.
 func (c *conn) completeDelayedOps() error {
-	if !c.delayedActions.Any() {
+	if !c.delayedActions.HasPending() {
 		return nil
 	}
 	err := c.responses.flushNonblocking()
-	c.delayedActions.Look()
+	c.delayedActions.TryCompleteAll()
 	return err
 }
 
@@ -251,19 +251,19 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 	if version < api.Min || version > api.Max {
 		if key == kmsg.ApiVersions.Int16() {
 			c.responses.counts.recordRequest(&c.responses.timing)
-			return c.responses.add(protocol.Header{Key: key, CorrelationID: h.CorrelationID}, handlers.Answer{Now: unsupportedApiVersionsResponse(api)})
+			return c.responses.add(protocol.Header{Key: key, CorrelationID: h.CorrelationID}, handlers.Result{Response: unsupportedApiVersionsResponse(api)})
 		}
 		return &invalidRequestError{fmt.Errorf("%s request has unsupported version %d (supported: %d to %d)", kmsg.NameForKey(key), version, api.Min, api.Max)}
 	}
 	c.responses.timing.version = version
-	elements, err := protocol.CheckRequest(key, version, body, api.MostElements)
+	elements, err := protocol.CheckRequest(key, version, body, api.MaxElements)
 	if err != nil {
-		if errorResp := api.TooMany(version); errorResp != nil && protocol.IsTooManyElements(err) {
+		if errorResp := api.TooManyElementsResponse(version); errorResp != nil && protocol.IsTooManyElements(err) {
 			c.responses.counts.recordRequest(&c.responses.timing)
 			if suppressed, ok := c.group.rejectedRequestLog.allow(time.Now()); ok {
 				c.group.log.Warn("request rejected", "remote", c.remote, "listener", c.listener, "clientId", c.clientID, "reason", err, "suppressed", suppressed)
 			}
-			return c.responses.add(h, handlers.Answer{Now: errorResp})
+			return c.responses.add(h, handlers.Result{Response: errorResp})
 		}
 		return &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(key), version, err)}
 	}
@@ -295,7 +295,7 @@ func (c *conn) awaitElection(key int16) {
 
 // decodeAndServe reserves memory for a request and its response, decodes the request and calls its
 // handler.
-func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, elements int) (handlers.Answer, error) {
+func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, elements int) (handlers.Result, error) {
 	memory := &c.responses.memory
 	if bytes := elements * bytesPerElement; bytes >= largeBuffer {
 		policy := &poolPolicies[api.Pool]
@@ -304,41 +304,41 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		}
 		var err error
 		if memory.request, err = c.reserveMemory(bytes, policy.request); err != nil {
-			return handlers.Answer{}, err
+			return handlers.Result{}, err
 		}
 	}
 	req := kmsg.RequestForKey(h.Key)
 	req.SetVersion(h.Version)
 	if err := req.ReadFrom(body); err != nil {
-		return handlers.Answer{}, &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
+		return handlers.Result{}, &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
 	}
 	if fetch, ok := req.(*kmsg.FetchRequest); ok && max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
 		c.responses.timing.api = fetchFollowerSlot
 	}
 	c.responses.counts.recordRequest(&c.responses.timing)
 	if err := c.reserveResponseMemory(api, req); err != nil {
-		return handlers.Answer{}, err
+		return handlers.Result{}, err
 	}
 	ctx := c.ctx
 	if *memory != (requestMemory{}) {
 		ctx = context.WithValue(ctx, requestMemoryKey{}, memory)
 	}
 	if c.sasl != nil && (h.Key == saslHandshake || h.Key == saslAuthenticate) {
-		return handlers.Answer{Now: c.handleSASLRequest(req)}, nil
+		return handlers.Result{Response: c.handleSASLRequest(req)}, nil
 	}
 	result := c.group.dispatch.Serve(ctx, api, &handlers.Request{
-		Header: h, Listener: c.listener, ClientHost: c.host, Own: c.advertised, Principal: c.principal, Proof: c.authMethod(), Stranger: c.sasl != nil && !c.sasl.authenticated,
-		Software: &c.software, Woken: &c.delayedActions, Size: c.frames.frameLen - frameSizeBytes,
+		Header: h, Listener: c.listener, ClientHost: c.host, AutoAddress: c.advertised, Principal: c.principal, AuthMethod: c.authMethod(), Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
+		Software: &c.software, Actions: &c.delayedActions, Size: c.frames.frameLen - frameSizeBytes,
 	}, req)
-	if result.Wait > 0 {
+	if result.Throttle > 0 {
 		c.throttled = true
-		c.responses.throttle(result.Wait)
+		c.responses.throttle(result.Throttle)
 	}
 	if !c.bootstrapped {
-		c.checkAdvertisedAddress(req, result.Now)
+		c.checkAdvertisedAddress(req, result.Response)
 	}
-	if result.Close != nil {
-		return result, &invalidRequestError{fmt.Errorf("%s v%d failed without a response: %w", kmsg.NameForKey(h.Key), h.Version, result.Close)}
+	if result.CloseErr != nil {
+		return result, &invalidRequestError{fmt.Errorf("%s v%d failed without a response: %w", kmsg.NameForKey(h.Key), h.Version, result.CloseErr)}
 	}
 	return result, nil
 }

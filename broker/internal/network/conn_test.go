@@ -43,7 +43,7 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-type handlerFunc func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer
+type handlerFunc func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Result
 
 // testServer is a loopback listener with a request handler supplied by the test.
 type testServer struct {
@@ -70,9 +70,9 @@ func startServerWithSecurity(t *testing.T, d *listenerSecurity, h handlerFunc, c
 				if req == nil {
 					return handlers.API{}, false
 				}
-				return handlers.API{Key: key, Max: req.MaxVersion(), MostElements: 1 << 20}, true
+				return handlers.API{Key: key, Max: req.MaxVersion(), MaxElements: 1 << 20}, true
 			},
-			Serve: func(ctx context.Context, _ handlers.API, r *handlers.Request, body kmsg.Request) handlers.Answer {
+			Serve: func(ctx context.Context, _ handlers.API, r *handlers.Request, body kmsg.Request) handlers.Result {
 				return h(ctx, r, body)
 			},
 			ResponseMemory: func(kmsg.Request) int { return 0 },
@@ -148,13 +148,13 @@ func requireClosed(t *testing.T, nc net.Conn) {
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
-func emptyResponseHandler(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
-	return handlers.Answer{Now: body.ResponseKind()}
+func emptyResponseHandler(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
+	return handlers.Result{Response: body.ResponseKind()}
 }
 
 func TestOnlySmallMetadataAndFindCoordinatorRequestsAwaitElection(t *testing.T) {
 	var waits, seen atomic.Int32
-	nc := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	nc := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		seen.Store(waits.Swap(0)) // Request quota accounting starts in the handler.
 		return emptyResponseHandler(ctx, r, body)
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
@@ -178,13 +178,13 @@ func TestOnlySmallMetadataAndFindCoordinatorRequestsAwaitElection(t *testing.T) 
 func TestResponsesAreSentInRequestOrder(t *testing.T) {
 	gates := []chan struct{}{make(chan struct{}), make(chan struct{}), make(chan struct{})}
 	var seen atomic.Int32
-	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		seen.Add(1)
 		resp := body.ResponseKind()
 		if i := r.CorrelationID; i%2 == 0 {
-			return handlers.Answer{Later: func(context.Context) kmsg.Response { <-gates[i/2]; return resp }}
+			return handlers.Result{Async: func(context.Context) kmsg.Response { <-gates[i/2]; return resp }}
 		}
-		return handlers.Answer{Now: resp}
+		return handlers.Result{Response: resp}
 	})
 	nc := h.dial()
 	var all []byte
@@ -206,13 +206,13 @@ func TestResponsesAreSentInRequestOrder(t *testing.T) {
 func TestOnlyProduceRequestsArePipelined(t *testing.T) {
 	release := make(chan struct{})
 	var seen atomic.Int32
-	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		seen.Add(1)
 		resp := body.ResponseKind()
 		if r.CorrelationID < 3 {
-			return handlers.Answer{Later: func(context.Context) kmsg.Response { <-release; return resp }}
+			return handlers.Result{Async: func(context.Context) kmsg.Response { <-release; return resp }}
 		}
-		return handlers.Answer{Now: resp}
+		return handlers.Result{Response: resp}
 	})
 	nc := h.dial()
 	for i, req := range []kmsg.Request{produceRequest(), produceRequest(), metadataRequest(), produceRequest(), metadataRequest()} {
@@ -237,10 +237,10 @@ func TestOnlyProduceRequestsArePipelined(t *testing.T) {
 func TestInFlightRequestsPerConnectionAreLimited(t *testing.T) {
 	release := make(chan struct{})
 	var seen atomic.Int32
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		seen.Add(1)
 		resp := body.ResponseKind()
-		return handlers.Answer{Later: func(context.Context) kmsg.Response { <-release; return resp }}
+		return handlers.Result{Async: func(context.Context) kmsg.Response { <-release; return resp }}
 	})
 	nc := h.dial()
 	const n = 3 * maxInFlight
@@ -260,11 +260,11 @@ func TestInFlightRequestsPerConnectionAreLimited(t *testing.T) {
 }
 
 func TestAcksZeroSendsNoResponse(t *testing.T) {
-	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		if r.CorrelationID == 1 {
-			return handlers.Answer{}
+			return handlers.Result{}
 		}
-		return handlers.Answer{Now: body.ResponseKind()}
+		return handlers.Result{Response: body.ResponseKind()}
 	})
 	nc := h.dial()
 	_, err := nc.Write(append(encodeRequest(1, metadataRequest()), encodeRequest(2, metadataRequest())...))
@@ -303,12 +303,12 @@ func TestMalformedRequestClosesConnectionAndLogsOnce(t *testing.T) {
 }
 
 func TestRequestsBeforeMalformedRequestGetResponses(t *testing.T) {
-	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
 		if r.CorrelationID == 1 {
-			return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(50 * time.Millisecond); return resp }}
+			return handlers.Result{Async: func(context.Context) kmsg.Response { time.Sleep(50 * time.Millisecond); return resp }}
 		}
-		return handlers.Answer{Now: resp}
+		return handlers.Result{Response: resp}
 	})
 	nc := h.dial()
 	all := append(encodeRequest(1, produceRequest()), encodeRequest(2, produceRequest())...)
@@ -336,14 +336,14 @@ func TestUnsupportedApiVersionsVersionGetsV0Response(t *testing.T) {
 }
 
 func TestHandlerPanicClosesOnlyItsConnection(t *testing.T) {
-	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		switch r.CorrelationID {
 		case 1:
 			panic("now")
 		case 2:
-			return handlers.Answer{Later: func(context.Context) kmsg.Response { panic("later") }}
+			return handlers.Result{Async: func(context.Context) kmsg.Response { panic("later") }}
 		}
-		return handlers.Answer{Now: body.ResponseKind()}
+		return handlers.Result{Response: body.ResponseKind()}
 	})
 	bystander := h.dial()
 	for i, text := range []string{"panic: now", "panic: later"} {
@@ -363,7 +363,7 @@ func TestHandlerPanicClosesOnlyItsConnection(t *testing.T) {
 func TestFragmentedFramesAreReassembled(t *testing.T) {
 	var mu sync.Mutex
 	var got []int
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		records := body.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
 		for _, b := range records {
 			if b != byte(len(records)) {
@@ -373,7 +373,7 @@ func TestFragmentedFramesAreReassembled(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		got = append(got, len(records))
-		return handlers.Answer{Now: body.ResponseKind()}
+		return handlers.Result{Response: body.ResponseKind()}
 	})
 	var all []byte
 	sizes := []int{1, 4000, 4096, 5000, 65000, 65500, 65536, 70000, 1 << 20, 3 << 20, 20 << 20, 17, 100_000, 9}
@@ -447,9 +447,9 @@ func TestNegativeMaxIdleDisablesIdleTimeout(t *testing.T) {
 
 func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
 	t.Parallel()
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
-		return handlers.Answer{Later: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}
+		return handlers.Result{Async: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts.idle, s.timeouts.firstByte = 500*time.Millisecond, 500*time.Millisecond
 	})
@@ -461,14 +461,14 @@ func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
 }
 
 func TestWriteTimeoutClosesConnection(t *testing.T) {
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind().(*kmsg.MetadataResponse)
 		name := strings.Repeat("x", 30_000)
 		resp.Topics = make([]kmsg.MetadataResponseTopic, 100)
 		for i := range resp.Topics {
 			resp.Topics[i].Topic = &name
 		}
-		return handlers.Answer{Now: resp}
+		return handlers.Result{Response: resp}
 	}, func(s *ListenerGroup, _ *connectionQuotas) { s.timeouts.write = 100 * time.Millisecond })
 	nc := h.dial()
 	for range 10 {
@@ -480,9 +480,9 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 
 func TestDeferredResponseIsCanceledOnDisconnect(t *testing.T) {
 	ended := make(chan struct{})
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
-		return handlers.Answer{Later: func(ctx context.Context) kmsg.Response { <-ctx.Done(); close(ended); return resp }}
+		return handlers.Result{Async: func(ctx context.Context) kmsg.Response { <-ctx.Done(); close(ended); return resp }}
 	})
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(1, metadataRequest()))
@@ -493,9 +493,9 @@ func TestDeferredResponseIsCanceledOnDisconnect(t *testing.T) {
 }
 
 func TestShutdownCompletesInFlightRequests(t *testing.T) {
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
-		return handlers.Answer{Later: func(ctx context.Context) kmsg.Response { <-ctx.Done(); return resp }}
+		return handlers.Result{Async: func(ctx context.Context) kmsg.Response { <-ctx.Done(); return resp }}
 	})
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(5, metadataRequest()))
@@ -558,7 +558,7 @@ func TestFetchSendsRecordsViaSendfileAndCopy(t *testing.T) {
 	defer func() { _ = f.Close() }()
 	var released atomic.Int32
 	ranges := [][2]int{{100, 8 << 20}, {7, 1}, {1 << 20, 65536}}
-	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := &protocol.FetchResponse{FetchResponse: body.ResponseKind().(*kmsg.FetchResponse)}
 		topic := kmsg.NewFetchResponseTopic()
 		for i, rg := range ranges {
@@ -569,9 +569,9 @@ func TestFetchSendsRecordsViaSendfileAndCopy(t *testing.T) {
 		}
 		resp.Topics = append(resp.Topics, topic)
 		if r.CorrelationID >= 2 {
-			return handlers.Answer{Later: func(context.Context) kmsg.Response { return resp }}
+			return handlers.Result{Async: func(context.Context) kmsg.Response { return resp }}
 		}
-		return handlers.Answer{Now: resp}
+		return handlers.Result{Response: resp}
 	})
 	for id := range int32(4) {
 		nc := h.dial()

@@ -21,7 +21,7 @@ type Connection struct {
 // clientInfo is an immutable snapshot of a client's identity that other goroutines may read.
 type clientInfo struct {
 	clientID, principal string
-	software            handlers.Software
+	software            handlers.ClientSoftware
 }
 
 // publishClientInfo stores a new snapshot after the client ID, software or principal has changed.

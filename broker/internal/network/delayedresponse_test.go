@@ -26,12 +26,12 @@ func newFakeDelayedOp() *fakeDelayedOp {
 	return &fakeDelayedOp{started: make(chan struct{}), ended: make(chan struct{})}
 }
 
-func (d *fakeDelayedOp) Begin(run func(tryComplete func() kmsg.Response)) {
+func (d *fakeDelayedOp) Start(run func(tryComplete func() kmsg.Response)) {
 	d.run = run
 	close(d.started)
 }
 
-func (d *fakeDelayedOp) End() {
+func (d *fakeDelayedOp) ForceComplete() {
 	close(d.ended)
 	if d.panicked {
 		return
@@ -50,8 +50,8 @@ func responseWithClusterID(name string) kmsg.Response {
 func startDelayedRequest(t *testing.T) (*testServer, *fakeDelayedOp, net.Conn) {
 	t.Helper()
 	d := newFakeDelayedOp()
-	h := startServer(t, func(context.Context, *handlers.Request, kmsg.Request) handlers.Answer {
-		return handlers.Answer{Delayed: d}
+	h := startServer(t, func(context.Context, *handlers.Request, kmsg.Request) handlers.Result {
+		return handlers.Result{Delayed: d}
 	})
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(7, metadataRequest()))

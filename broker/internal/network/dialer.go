@@ -25,7 +25,7 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 // and SASL authentication that the listener's security protocol requires. NewDialer returns an
 // error if the TLS or JAAS configuration is invalid.
 func (s *Server) NewDialer(listener string) (DialFunc, error) {
-	protocol, err := config.ProtocolOf(s.opts.StaticConfig, listener)
+	protocol, err := config.ListenerSecurityProtocol(s.opts.StaticConfig, listener)
 	if err != nil || protocol == config.Plaintext {
 		return s.opts.Dial, err
 	}
@@ -40,8 +40,8 @@ func (s *Server) NewDialer(listener string) (DialFunc, error) {
 		if listener == config.ControllerListener(s.opts.StaticConfig) {
 			p.mechanism = config.Get(s.opts.StaticConfig, config.SaslMechanismControllerProtocol)
 		}
-		if p.jaas, err = security.FindLogin(s.opts.StaticConfig, listener, p.mechanism); err == nil {
-			_, err = security.NewClient(p.mechanism, p.jaas)
+		if p.jaas, err = security.FindJAASEntry(s.opts.StaticConfig, listener, p.mechanism); err == nil {
+			_, err = security.NewSASLClient(p.mechanism, p.jaas)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("invalid SASL client configuration for listener %s: %w", listener, err)
@@ -54,9 +54,9 @@ func (s *Server) NewDialer(listener string) (DialFunc, error) {
 type secureDialer struct {
 	server    *Server
 	listener  string
-	protocol  config.Protocol
+	protocol  config.SecurityProtocol
 	mechanism string
-	jaas      security.Login
+	jaas      security.JAASEntry
 }
 
 func (p secureDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -104,7 +104,7 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 	if err := kerr.ErrorForCode(resp.(*kmsg.SASLHandshakeResponse).ErrorCode); err != nil {
 		return nil, fmt.Errorf("SASL %s handshake failed: %w", p.mechanism, err)
 	}
-	next, err := security.NewClient(p.mechanism, p.jaas)
+	next, err := security.NewSASLClient(p.mechanism, p.jaas)
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func (s *Server) VerifyCertificate(listener string) error {
 		if err != nil {
 			return err
 		}
-		return security.VerifyOwn(l.security.currentTLS.Load(), client)
+		return security.VerifyOwnCertificate(l.security.currentTLS.Load(), client)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func TestDialerRejectsSCRAMServerWithoutSignature(t *testing.T) {
 			}
 		}
 	}()
-	p := secureDialer{server: &Server{}, mechanism: security.ScramSHA256, jaas: security.Login{Options: map[string]string{"username": "node", "password": "x"}}}
+	p := secureDialer{server: &Server{}, mechanism: security.ScramSHA256, jaas: security.JAASEntry{Options: map[string]string{"username": "node", "password": "x"}}}
 	_, err := p.authenticate(t.Context(), node)
 	require.ErrorContains(t, err, "did not prove")
 }

@@ -7,7 +7,7 @@ import "minikafka/internal/vfs"
 // could prevent the broker from opening its logs and force it to stop.
 func FileDescriptorLimits() (files, connections int) {
 	const maxSegmentFiles = 8192
-	limit := vfs.MostDescriptors()
+	limit := vfs.MaxOpenFiles()
 	files = min(limit/2, maxSegmentFiles)
 	return files, limit - files - limit/8
 }

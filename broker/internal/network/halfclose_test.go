@@ -25,12 +25,12 @@ func fetchRequest() kmsg.Request {
 // delayedFetchHandler returns a handler that responds to Fetch after d, and to other requests
 // immediately.
 func delayedFetchHandler(d time.Duration) handlerFunc {
-	return func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	return func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
 		if body.Key() != kmsg.Fetch.Int16() {
-			return handlers.Answer{Now: resp}
+			return handlers.Result{Response: resp}
 		}
-		return handlers.Answer{Later: func(ctx context.Context) kmsg.Response {
+		return handlers.Result{Async: func(ctx context.Context) kmsg.Response {
 			select {
 			case <-time.After(d):
 			case <-ctx.Done():

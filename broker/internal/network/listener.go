@@ -20,7 +20,7 @@ const acceptBackoff = 50 * time.Millisecond
 type listener struct {
 	name string
 	// Picks a connection's advertised address; nil to use the registered endpoint.
-	autoAdvertise func(net.Conn) *handlers.OwnAddress
+	autoAdvertise func(net.Conn) *handlers.AutoAdvertisedAddress
 	ln            net.Listener
 	// resumeListening undoes refuseConnections. It is nil if the port never refused connections.
 	resumeListening func() error
@@ -81,11 +81,11 @@ func (l *listener) admitConn(nc net.Conn) {
 	}
 	if l.group.maxConnectionRate != nil && !l.clusterInternal {
 		if limit := l.group.maxConnectionRate(); limit < math.MaxInt32 {
-			l.throttleAccept(l.group.quotas.Accepted(limit, l.group.clock.Now()))
+			l.throttleAccept(l.group.quotas.RecordBrokerConnection(limit, l.group.clock.Now()))
 		}
 	}
-	if quotas := l.group.quotas.Any(); quotas != nil {
-		if wait := quotas.Connected(ip, l.group.clock.Now()); wait > 0 {
+	if quotas := l.group.quotas.IfEnabled(); quotas != nil {
+		if wait := quotas.RecordIPConnection(ip, l.group.clock.Now()); wait > 0 {
 			l.closeAfterThrottle(nc, wait)
 			return
 		}

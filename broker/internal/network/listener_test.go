@@ -86,7 +86,7 @@ func memoryInUse() uint64 {
 
 func TestIdleConnectionsUseLittleMemory(t *testing.T) {
 	testtier.Slow(t)
-	require.GreaterOrEqual(t, vfs.MostDescriptors(), 10_300, "file descriptor limit is too low for both ends of 5,000 connections")
+	require.GreaterOrEqual(t, vfs.MaxOpenFiles(), 10_300, "file descriptor limit is too low for both ends of 5,000 connections")
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts.idle, s.timeouts.firstByte = 5*time.Minute, 5*time.Minute
 	})

@@ -26,7 +26,7 @@ type Dispatch struct {
 	// Lookup returns the API table entry for an API key, or false if the API is not supported.
 	Lookup func(key int16) (handlers.API, bool)
 	// Serve handles a decoded request.
-	Serve func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Answer
+	Serve func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Result
 	// ResponseMemory estimates the bytes a response needs beyond the entries listed in the request.
 	ResponseMemory func(kmsg.Request) int
 	// AwaitElection is called before Metadata and FindCoordinator requests. It blocks while a

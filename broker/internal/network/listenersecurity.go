@@ -48,7 +48,7 @@ func (s *Server) newListenerSecurity(l config.Listener) (sec *listenerSecurity, 
 	}
 	sec = &listenerSecurity{listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
 	if l.Protocol != config.SSL {
-		if sec.mechanisms, err = security.NewMechanisms(s.opts.StaticConfig, l.Name, security.Sources{Users: s.scramCredential, Token: s.delegationToken, Fetch: fetchJWKS}); err != nil {
+		if sec.mechanisms, err = security.NewMechanisms(s.opts.StaticConfig, l.Name, security.CredentialSources{Users: s.scramCredential, Token: s.delegationToken, FetchJWKS: fetchJWKS}); err != nil {
 			return nil, err
 		}
 	}
@@ -99,7 +99,7 @@ func (c *conn) handshakeTLS(tlsConn *tls.Conn) error {
 		return &authError{fmt.Errorf("SSL handshake failed: %w", err)}
 	}
 	if peer := tlsConn.ConnectionState().PeerCertificates; len(peer) > 0 && c.security.listener.Protocol == config.SSL {
-		name, err := c.security.principalRules.Name(security.DistinguishedName(peer[0]))
+		name, err := c.security.principalRules.Username(security.DistinguishedName(peer[0]))
 		if err != nil {
 			return &authError{err}
 		}
@@ -121,5 +121,5 @@ func (c *conn) closeSocket() {
 func allowsUnauthenticatedRemoteAccess(l config.Listener, sec *listenerSecurity, ln net.Listener, clientAuth string) bool {
 	address, ok := ln.Addr().(*net.TCPAddr)
 	return ok && !address.IP.IsLoopback() && (l.Protocol == config.Plaintext || l.Protocol == config.SSL && clientAuth != "required" ||
-		sec != nil && sec.mechanisms != nil && sec.mechanisms.Unsecured())
+		sec != nil && sec.mechanisms != nil && sec.mechanisms.AcceptsUnsignedTokens())
 }

@@ -20,12 +20,12 @@ import (
 )
 
 // startSecureServer starts a TLS or SASL listener, using a test certificate from package security.
-func startSecureServer(t *testing.T, protocol config.Protocol, configure ...func(*ListenerGroup, *connectionQuotas)) *testServer {
+func startSecureServer(t *testing.T, protocol config.SecurityProtocol, configure ...func(*ListenerGroup, *connectionQuotas)) *testServer {
 	t.Helper()
 	return startServerWithSecurity(t, newTestListenerSecurity(t, protocol, io.Discard, "none"), emptyResponseHandler, configure...)
 }
 
-func newTestListenerSecurity(t *testing.T, protocol config.Protocol, log io.Writer, clientAuth string) *listenerSecurity {
+func newTestListenerSecurity(t *testing.T, protocol config.SecurityProtocol, log io.Writer, clientAuth string) *listenerSecurity {
 	t.Helper()
 	v := config.New(map[string]string{
 		"ssl.keystore.type": "PEM", "ssl.keystore.location": "../../../security/testdata/PEM.keystore", "ssl.key.password": "keypass1",
@@ -102,7 +102,7 @@ func TestUnauthenticatedConnectionTimesOut(t *testing.T) {
 // send many.
 func TestTooManyElementsWarningIsRateLimited(t *testing.T) {
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.dispatch.Lookup = func(key int16) (handlers.API, bool) { return handlers.API{Key: key, Max: 4, MostElements: 1}, true }
+		s.dispatch.Lookup = func(key int16) (handlers.API, bool) { return handlers.API{Key: key, Max: 4, MaxElements: 1}, true }
 	})
 	list := kmsg.NewPtrListGroupsRequest()
 	list.Version, list.StatesFilter = 4, make([]string, 2)
@@ -142,7 +142,7 @@ func TestUnsecuredOAuthListenerCountsAsUnauthenticated(t *testing.T) {
 			"listener.name.x.oauthbearer.sasl.jaas.config": "O required " + options + ";",
 			"sasl.oauthbearer.jwks.endpoint.url":           map[bool]string{false: "https://id.example/keys"}[isOpen],
 			"sasl.oauthbearer.expected.issuer":             "i", "sasl.oauthbearer.expected.audience": "a",
-		}), "X", security.Sources{})
+		}), "X", security.CredentialSources{})
 		require.NoError(t, err)
 		l := config.Listener{Name: "X", Protocol: config.SASLSSL}
 		require.Equal(t, isOpen, allowsUnauthenticatedRemoteAccess(l, &listenerSecurity{listener: l, mechanisms: m}, wildcardListener{}, "none"), options)

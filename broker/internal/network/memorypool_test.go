@@ -42,15 +42,15 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 		"request whose response is not read":            unreadRequest,
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+			h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 				if body.Key() == fetch.Key() {
-					return handlers.Answer{Later: func(ctx context.Context) kmsg.Response { <-ctx.Done(); return nil }}
+					return handlers.Result{Async: func(ctx context.Context) kmsg.Response { <-ctx.Done(); return nil }}
 				}
 				resp := body.ResponseKind()
 				if r.CorrelationID == unread {
 					resp.(*kmsg.MetadataResponse).ClusterID = kmsg.StringPtr(string(make([]byte, 32<<20)))
 				}
-				return handlers.Answer{Now: resp}
+				return handlers.Result{Response: resp}
 			}, func(s *ListenerGroup, _ *connectionQuotas) {
 				s.pools[framePool].limit, s.timeouts.frame, s.slowReaders.limit = 2*largeBuffer, 8*time.Second, 1<<30
 			})
@@ -78,8 +78,8 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 // Very large requests without records queue in their own pool and do not block Produce or smaller
 // requests.
 func TestLargeNonProduceRequestsUseSeparatePool(t *testing.T) {
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
-		return handlers.Answer{Now: body.ResponseKind()}
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
+		return handlers.Result{Response: body.ResponseKind()}
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.pools[nonRecordFramePool] = &memoryPool{limit: 4 * largeBuffer}
 	})

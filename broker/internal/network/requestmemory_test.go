@@ -35,13 +35,13 @@ func TestRequestWaitingForControllerDoesNotBlockOtherRequests(t *testing.T) {
 	unresponsive := &unresponsiveController{make(chan struct{}, 1)}
 	tracking := &memoryTrackingController{Controller: unresponsive, pool: &memoryPool{limit: requestPoolBytes}}
 	refused := make(chan error, 1)
-	h := startServer(t, func(ctx context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(ctx context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		if create, ok := body.(*kmsg.CreateTopicsRequest); ok {
 			if _, err := tracking.Request(ctx, create); ctx.Err() == nil {
 				refused <- err
 			}
 		}
-		return handlers.Answer{Now: body.ResponseKind()}
+		return handlers.Result{Response: body.ResponseKind()}
 	}, func(group *ListenerGroup, _ *connectionQuotas) { group.pools[requestPool].limit = requestPoolBytes })
 
 	create, metadataReq := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrMetadataRequest()
@@ -77,7 +77,7 @@ func TestOversizedResponseBufferIsFlushedAndTracked(t *testing.T) {
 	a.slowReaders, a.memory.sizeHint = u, largeBuffer
 	ended := make(chan error, 1)
 	go func() {
-		ended <- a.add(protocol.Header{Key: int16(kmsg.Metadata)}, handlers.Answer{Now: kmsg.NewPtrMetadataResponse()})
+		ended <- a.add(protocol.Header{Key: int16(kmsg.Metadata)}, handlers.Result{Response: kmsg.NewPtrMetadataResponse()})
 	}()
 	require.Eventually(t, func() bool {
 		u.mu.Lock()
@@ -100,7 +100,7 @@ func TestCoordinatorTimeoutReleasesRequestMemory(t *testing.T) {
 		allocation, err := allocateFromPool(t.Context(), pool, requestPoolBytes, time.Second)
 		require.NoError(t, err)
 		a.memory = requestMemory{request: allocation, retainRequest: true, sizeHint: largeBuffer}
-		require.NoError(t, a.add(protocol.Header{Key: int16(kmsg.DescribeGroups)}, handlers.Answer{Later: func(ctx context.Context) kmsg.Response {
+		require.NoError(t, a.add(protocol.Header{Key: int16(kmsg.DescribeGroups)}, handlers.Result{Async: func(ctx context.Context) kmsg.Response {
 			<-ctx.Done()
 			return kmsg.NewPtrDescribeGroupsResponse()
 		}}))
@@ -124,12 +124,12 @@ func TestLargeResponsesAreBuiltSequentiallyUnlessStalled(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	started := make(chan time.Time, 2)
-	h := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		started <- time.Now()
 		if r.CorrelationID == 1 {
 			<-ctx.Done()
 		}
-		return handlers.Answer{Now: body.ResponseKind()}
+		return handlers.Result{Response: body.ResponseKind()}
 	}, func(group *ListenerGroup, _ *connectionQuotas) {
 		group.responseLimiter, group.pools[responsePool].limit = newLargeFrameLimiter(2), responsePoolBytes
 		group.dispatch.ResponseMemory = func(kmsg.Request) int { return largeBuffer }

@@ -77,11 +77,11 @@ type pendingResponse struct {
 	ready  bool
 	// delayed is the delayed operation to end if the connection closes. It is nil once the response
 	// is ready, and for responses that are completed on their own goroutine.
-	delayed  handlers.Delayed
-	throttle time.Duration   // Throttle time to report in the response.
-	parts    []protocol.Part // The encoded response; empty if there is nothing to send.
-	pooled   []byte          // Pooled buffer that backs parts.
-	memory   requestMemory   // Held until the response is encoded.
+	delayed  handlers.DelayedResponse
+	throttle time.Duration           // Throttle time to report in the response.
+	parts    []protocol.ResponsePart // The encoded response; empty if there is nothing to send.
+	pooled   []byte                  // Pooled buffer that backs parts.
+	memory   requestMemory           // Held until the response is encoded.
 }
 
 func newResponseQueue(ctx context.Context, s *responseWriter, fail func(error)) *responseQueue {
@@ -179,17 +179,17 @@ func (q *responseQueue) mustWait(key int16) bool {
 }
 
 // add buffers or queues a handler's result. Only the connection's goroutine may call it.
-func (q *responseQueue) add(h protocol.Header, result handlers.Answer) error {
-	resp := result.Now
+func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
+	resp := result.Response
 	switch {
-	case result.Later != nil:
+	case result.Async != nil:
 		q.timing.handled = q.counts.now()
-		w := &pendingResponse{header: h, timing: q.timing, throttle: result.Wait, memory: q.memory.detachForDeferred()}
-		return q.addDeferred(w, result.Later)
+		w := &pendingResponse{header: h, timing: q.timing, throttle: result.Throttle, memory: q.memory.detachForDeferred()}
+		return q.addDeferred(w, result.Async)
 	case result.Delayed != nil:
 		q.timing.handled = q.counts.now()
 		q.memory.release()
-		return q.addDelayed(&pendingResponse{header: h, timing: q.timing, throttle: result.Wait, delayed: result.Delayed})
+		return q.addDelayed(&pendingResponse{header: h, timing: q.timing, throttle: result.Throttle, delayed: result.Delayed})
 	}
 	if resp == nil {
 		q.counts.recordResponse(&q.timing, nil)
@@ -297,7 +297,7 @@ func (q *responseQueue) addDelayed(w *pendingResponse) error {
 		return err
 	}
 	q.deferred.Add(1)
-	d.Begin(func(tryComplete func() kmsg.Response) {
+	d.Start(func(tryComplete func() kmsg.Response) {
 		size := -1 // Stays negative if the operation cannot complete yet.
 		err := q.catchPanic(func() {
 			if resp := tryComplete(); resp != nil {
@@ -342,7 +342,7 @@ func (q *responseQueue) push(w *pendingResponse) error {
 // complete encodes resp into the queued entry w, marks it ready and returns its size in bytes.
 func (q *responseQueue) complete(w *pendingResponse, resp kmsg.Response) (size int) {
 	done := pendingResponse{header: w.header, timing: w.timing, ready: true, memory: w.memory}
-	if wait := handlers.Throttled(resp, w.throttle); wait > 0 {
+	if wait := handlers.ApplyThrottleTime(resp, w.throttle); wait > 0 {
 		q.throttle(wait)
 	}
 	if resp != nil {
@@ -419,7 +419,7 @@ func (q *responseQueue) writeBatch(batch []*pendingResponse, failed bool) (err e
 	return q.writeParts(batch[len(batch)-1].timing.api, parts)
 }
 
-func (q *responseQueue) writeParts(api int16, parts []protocol.Part) error {
+func (q *responseQueue) writeParts(api int16, parts []protocol.ResponsePart) error {
 	memory := 0 // File-backed records use no memory and are not counted.
 	for i := range parts {
 		memory += len(parts[i].Bytes)
@@ -439,7 +439,7 @@ func (q *responseQueue) close(drain bool) error {
 	q.mu.Lock()
 	q.monitor.waiting = false
 	q.failed = q.failed || !drain || err != nil
-	var delayed []handlers.Delayed
+	var delayed []handlers.DelayedResponse
 	for _, w := range q.queue {
 		if w.delayed != nil {
 			delayed = append(delayed, w.delayed)
@@ -447,7 +447,7 @@ func (q *responseQueue) close(drain bool) error {
 	}
 	q.mu.Unlock()
 	for _, d := range delayed {
-		d.End()
+		d.ForceComplete()
 	}
 	q.deferred.Wait()
 	q.writeReady()
@@ -488,12 +488,12 @@ func (w *pendingResponse) encode(resp kmsg.Response) {
 			w.pooled = slices.Clone(large)
 			putBuffer(large)
 		}
-		w.parts = []protocol.Part{{Bytes: w.pooled}}
+		w.parts = []protocol.ResponsePart{{Bytes: w.pooled}}
 		return
 	}
 	records.SetVersion(w.header.Version)
 	head := protocol.AppendResponseHeader(append(w.pooled, 0, 0, 0, 0), w.header)
-	parts, size := records.AppendParts([]protocol.Part{{Bytes: head}})
+	parts, size := records.AppendParts([]protocol.ResponsePart{{Bytes: head}})
 	// AppendParts may have reallocated head, so write the size prefix through the first part.
 	binary.BigEndian.PutUint32(parts[0].Bytes, uint32(len(head)-frameSizeBytes+size))
 	w.parts = parts

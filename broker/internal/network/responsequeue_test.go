@@ -16,11 +16,11 @@ import (
 // on the controller for ten seconds, and must not delay the Produce response.
 func TestResponseIsFlushedBeforeNextHandlerBlocks(t *testing.T) {
 	released, release := context.WithCancel(t.Context())
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		if body.Key() == kmsg.Metadata.Int16() {
 			<-released.Done()
 		}
-		return handlers.Answer{Now: body.ResponseKind()}
+		return handlers.Result{Response: body.ResponseKind()}
 	})
 	defer release()
 	nc := h.dial()
@@ -54,11 +54,11 @@ func TestResponseEncodeOrWritePanicClosesOnlyItsConnection(t *testing.T) {
 		1: panickingResponse{kmsg.NewPtrProduceResponse()},
 		2: &protocol.FetchResponse{FetchResponse: fetched, Sources: []protocol.RecordSource{panickingRecords{}}},
 	}
-	h := startServer(t, func(_ context.Context, r *handlers.Request, _ kmsg.Request) handlers.Answer {
+	h := startServer(t, func(_ context.Context, r *handlers.Request, _ kmsg.Request) handlers.Result {
 		if r.CorrelationID == 7 {
-			return handlers.Answer{Now: responseWithClusterID("others")}
+			return handlers.Result{Response: responseWithClusterID("others")}
 		}
-		return handlers.Answer{Later: func(context.Context) kmsg.Response { return responses[r.CorrelationID] }}
+		return handlers.Result{Async: func(context.Context) kmsg.Response { return responses[r.CorrelationID] }}
 	})
 	other := h.dial()
 	for id := range responses {

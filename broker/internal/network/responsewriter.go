@@ -54,7 +54,7 @@ const maxCoalescedPart = 4 << 10
 func (w *responseWriter) writeBytes(b []byte) error { return w.send(b, false) }
 
 // writeParts writes parts in order. The caller releases their record sources.
-func (w *responseWriter) writeParts(parts []protocol.Part) error {
+func (w *responseWriter) writeParts(parts []protocol.ResponsePart) error {
 	if len(parts) == 1 && parts[0].Source == nil {
 		return w.send(parts[0].Bytes, false)
 	}
@@ -95,7 +95,7 @@ func (w *responseWriter) writeParts(parts []protocol.Part) error {
 	return w.send(b, false)
 }
 
-func partSize(p protocol.Part) int {
+func partSize(p protocol.ResponsePart) int {
 	if p.Source != nil {
 		return p.Source.Size()
 	}

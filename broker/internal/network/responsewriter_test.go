@@ -64,16 +64,16 @@ func TestResponseWriterPreservesPartOrder(t *testing.T) {
 	s := newResponseWriter(server, 10*time.Second)
 	sizes := []int{0, 1, 61, 200, maxCoalescedPart - 1, maxCoalescedPart, maxCoalescedPart + 1, 30_000, 200_000}
 	for range 200 {
-		var parts []protocol.Part
+		var parts []protocol.ResponsePart
 		var want []byte
 		for range 1 + rng.IntN(40) {
 			n := sizes[rng.IntN(len(sizes))]
 			from := rng.IntN(len(content) - n + 1)
 			want = append(want, content[from:from+n]...)
 			if rng.IntN(2) == 0 {
-				parts = append(parts, protocol.Part{Bytes: content[from : from+n]})
+				parts = append(parts, protocol.ResponsePart{Bytes: content[from : from+n]})
 			} else {
-				parts = append(parts, protocol.Part{Source: &fileSource{f, int64(from), n}})
+				parts = append(parts, protocol.ResponsePart{Source: &fileSource{f, int64(from), n}})
 			}
 		}
 		sent := make(chan error, 1)

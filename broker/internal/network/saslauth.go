@@ -28,7 +28,7 @@ const minReauthInterval = time.Second
 // Only the connection's goroutine uses it.
 type saslAuthenticator struct {
 	mechanism string
-	exchange  security.Exchange // Non-nil from SaslHandshake until the SASL exchange completes.
+	exchange  security.SASLServer // Non-nil from SaslHandshake until the SASL exchange completes.
 	startedAt time.Time
 	byToken   bool // The client authenticated with a delegation token.
 	// rawTokens means that SASL tokens are not wrapped in SaslAuthenticate requests (SaslHandshake
@@ -58,8 +58,8 @@ func (c *conn) authenticateSASL() error {
 		case errors.As(err, &bad):
 			c.delayAuthFailure()
 			return &authError{err}
-		case err != nil && security.Refusal(c.sasl.exchange) != nil:
-			return &authError{security.Refusal(c.sasl.exchange)}
+		case err != nil && security.TokenRejection(c.sasl.exchange) != nil:
+			return &authError{security.TokenRejection(c.sasl.exchange)}
 		case err != nil:
 			return err
 		case time.Now().After(deadline):
@@ -100,8 +100,8 @@ func (c *conn) rejectIllegalSASLState(key int16, frame []byte) error {
 	if err != nil || !ok || h.Version < api.Min || h.Version > api.Max {
 		return reason
 	}
-	if resp := api.Refused(h.Version, kerr.IllegalSaslState); resp != nil {
-		return errors.Join(reason, c.responses.add(h, handlers.Answer{Now: resp}), c.responses.flush())
+	if resp := api.ErrorResponse(h.Version, kerr.IllegalSaslState); resp != nil {
+		return errors.Join(reason, c.responses.add(h, handlers.Result{Response: resp}), c.responses.flush())
 	}
 	return reason
 }
@@ -143,7 +143,7 @@ func (c *conn) handleSASLRequest(req kmsg.Request) kmsg.Response {
 		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
 		message = "Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " + c.sasl.mechanism
 		if authErr := (*security.AuthenticationError)(nil); errors.As(err, &authErr) {
-			message = authErr.Text
+			message = authErr.Message
 		}
 		c.sasl.failure = &authError{err}
 		c.delayAuthFailure()
@@ -168,7 +168,7 @@ func (c *conn) handleSASLHandshake(req *kmsg.SASLHandshakeRequest) kmsg.Response
 		return resp
 	}
 	resp.SupportedMechanisms = c.security.mechanisms.Names
-	exchange := c.security.mechanisms.Begin(req.Mechanism)
+	exchange := c.security.mechanisms.NewServer(req.Mechanism)
 	if exchange == nil {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		auth.failure = &authError{errors.New("client requested a SASL mechanism that is not enabled (sasl.enabled.mechanisms)")}
@@ -204,31 +204,31 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 		// Match the format of Apache Kafka's message.
 		dotted := strings.NewReplacer("User:", "User.")
 		return nil, &security.AuthenticationError{
-			Text: "Cannot change principals during re-authentication from " + dotted.Replace(c.principal) + ": " + dotted.Replace(principal)}
+			Message: "Cannot change principals during re-authentication from " + dotted.Replace(c.principal) + ": " + dotted.Replace(principal)}
 	case identity.Name == "*":
 		return nil, errors.New("user name * is reserved as the ACL wildcard")
 	}
 	lifetime := config.Get(c.security.config().Listener(c.listener, auth.mechanism), config.ConnectionsMaxReauthMs)
 	// The issuer uses real time, so add the offset of the broker's test clock.
-	if auth.expires = identity.Expires; !identity.ByToken && !identity.Expires.IsZero() {
-		auth.expires = auth.expires.Add(clock.Ahead(c.group.clock))
+	if auth.expires = identity.Expires; !identity.TokenAuthenticated && !identity.Expires.IsZero() {
+		auth.expires = auth.expires.Add(clock.Offset(c.group.clock))
 	}
 	if deadline := auth.startedAt.Add(lifetime); lifetime > 0 && (auth.expires.IsZero() || deadline.Before(auth.expires)) {
 		auth.expires = deadline
 	}
-	c.principal, auth.exchange, auth.rawTokens, auth.authenticated, auth.byToken = principal, nil, false, true, identity.ByToken
+	c.principal, auth.exchange, auth.rawTokens, auth.authenticated, auth.byToken = principal, nil, false, true, identity.TokenAuthenticated
 	return challenge, nil
 }
 
 // authMethod returns how the client authenticated.
-func (c *conn) authMethod() security.Proof {
+func (c *conn) authMethod() security.AuthMethod {
 	switch {
 	case c.sasl != nil && c.sasl.byToken:
-		return security.TokenProof
+		return security.AuthDelegationToken
 	case c.sasl != nil && c.sasl.authenticated, c.principal != security.Anonymous:
-		return security.OwnProof
+		return security.AuthCredential
 	}
-	return security.NoProof
+	return security.AuthNone
 }
 
 // checkSASLSession returns an error if the client must complete re-authentication before it sends

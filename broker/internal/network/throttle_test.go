@@ -17,17 +17,17 @@ import (
 
 // KIP-219: the response is sent first, then the connection is muted for the throttle time.
 func TestThrottledConnectionIsMutedAfterResponse(t *testing.T) {
-	for name, makeResult := range map[string]func(kmsg.Response) handlers.Answer{
-		"now": func(resp kmsg.Response) handlers.Answer {
-			return handlers.Answer{Now: resp, Wait: handlers.Throttled(resp, time.Hour)}
+	for name, makeResult := range map[string]func(kmsg.Response) handlers.Result{
+		"now": func(resp kmsg.Response) handlers.Result {
+			return handlers.Result{Response: resp, Throttle: handlers.ApplyThrottleTime(resp, time.Hour)}
 		},
-		"later": func(resp kmsg.Response) handlers.Answer {
-			return handlers.Answer{Wait: time.Minute, Later: func(context.Context) kmsg.Response { return resp }}
+		"later": func(resp kmsg.Response) handlers.Result {
+			return handlers.Result{Throttle: time.Minute, Async: func(context.Context) kmsg.Response { return resp }}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			manualClock, handled := clock.NewManual(time.Unix(0, 0)), make(chan time.Time, 3)
-			h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
+			h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 				handled <- manualClock.Now()
 				return makeResult(body.ResponseKind())
 			}, func(s *ListenerGroup, _ *connectionQuotas) { s.clock, s.timeouts.idle = manualClock, time.Minute })
@@ -49,8 +49,8 @@ func TestThrottleTimeDoesNotCountTowardFrameTimeout(t *testing.T) {
 	t.Parallel()
 	const frame = time.Second
 	manualClock := clock.NewManual(time.Unix(0, 0))
-	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Answer {
-		return handlers.Answer{Now: body.ResponseKind(), Wait: time.Minute}
+	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
+		return handlers.Result{Response: body.ResponseKind(), Throttle: time.Minute}
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.clock, s.timeouts.idle, s.timeouts.frame = manualClock, time.Minute, frame
 	})
@@ -75,7 +75,7 @@ func TestConnectionCreationRateQuotaRejectsConnections(t *testing.T) {
 		&metadata.ClientQuotaRecord{Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}}, QuotaKey: "connection_creation_rate", Value: 1},
 	}, metadata.Position{})
 	require.NoError(t, err)
-	quotas.Published(image, delta)
+	quotas.OnMetadataUpdate(image, delta)
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) { s.clock, s.quotas = manualClock, quotas })
 	for range 10 {
 		nc := h.dial()

@@ -80,7 +80,7 @@ func (t *socketTransport) sendSource(s *responseWriter, src protocol.RecordSourc
 	}
 	s.bytes, s.file, s.offset, s.remaining = nil, int(fd), position, src.Size()
 	err := s.writePending(t.raw)
-	if f, ok := src.(protocol.ReadFailer); ok && err != nil {
+	if f, ok := src.(protocol.ReadErrorReporter); ok && err != nil {
 		f.ReadFailed(err) // The source reacts only to disk errors and ignores socket errors.
 	}
 	return err
@@ -189,7 +189,7 @@ func (b *tlsRecordBatcher) flushBatch() error {
 
 // sendSource copies records in chunks, so that a large response is never held in memory in full.
 func (t *streamTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
-	reader, ok := src.(protocol.PieceReader)
+	reader, ok := src.(protocol.ChunkReader)
 	if !ok {
 		return s.sendCopy(src)
 	}
@@ -197,7 +197,7 @@ func (t *streamTransport) sendSource(s *responseWriter, src protocol.RecordSourc
 	defer putBuffer(b)
 	for offset, size := 0, src.Size(); offset < size; {
 		chunk := b[:min(len(b), size-offset)]
-		if err := reader.ReadPiece(chunk, offset); err != nil {
+		if err := reader.ReadChunk(chunk, offset); err != nil {
 			return err
 		}
 		if err := s.send(chunk, true); err != nil {

@@ -84,11 +84,11 @@ type faultInjector struct {
 }
 
 // ServeFunc handles a decoded Kafka request.
-type ServeFunc = func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Answer
+type ServeFunc = func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Result
 
 // wrapHandler returns serve with the faults applied. Fetches from followers are never affected.
 func (f *faultInjector) wrapHandler(serve ServeFunc, topicName func(id [16]byte) string) ServeFunc {
-	return func(ctx context.Context, api handlers.API, r *handlers.Request, body kmsg.Request) handlers.Answer {
+	return func(ctx context.Context, api handlers.API, r *handlers.Request, body kmsg.Request) handlers.Result {
 		if fetch, ok := body.(*kmsg.FetchRequest); ok {
 			if max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
 				return serve(ctx, api, r, body)
@@ -106,7 +106,7 @@ func (f *faultInjector) wrapHandler(serve ServeFunc, topicName func(id [16]byte)
 		case <-time.After(time.Duration(hit.DelayMs) * time.Millisecond):
 		case <-ctx.Done():
 		}
-		return hit.inject(ctx, api, body, func() handlers.Answer { return serve(ctx, api, r, body) })
+		return hit.inject(ctx, api, body, func() handlers.Result { return serve(ctx, api, r, body) })
 	}
 }
 
@@ -134,23 +134,23 @@ func (f *fault) matches(r *handlers.Request, resources requestResources) bool {
 }
 
 // inject applies the fault's error, disconnect or leader override and returns the result.
-func (f *fault) inject(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Answer) handlers.Answer {
+func (f *fault) inject(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Result) handlers.Result {
 	produce, ok := body.(*kmsg.ProduceRequest)
 	acksZero := ok && produce.Acks == 0
 	switch {
 	case f.Disconnect == disconnectBefore, f.Error != "" && acksZero:
-		return handlers.Answer{Close: errInjectedDisconnect}
+		return handlers.Result{CloseErr: errInjectedDisconnect}
 	case f.Error != "":
-		return handlers.Answer{Now: buildErrorResponse(api, body, f.code)}
+		return handlers.Result{Response: buildErrorResponse(api, body, f.code)}
 	}
 	result := serve()
 	if f.Disconnect == disconnectAfter {
 		if resp := awaitResponse(ctx, result); resp != nil {
 			resp.AppendTo(nil) // Encoding releases the record sources.
 		}
-		return handlers.Answer{Close: errInjectedDisconnect}
+		return handlers.Result{CloseErr: errInjectedDisconnect}
 	}
-	if resp, ok := result.Now.(*kmsg.MetadataResponse); ok && f.Leader != nil {
+	if resp, ok := result.Response.(*kmsg.MetadataResponse); ok && f.Leader != nil {
 		f.overrideLeader(resp)
 	}
 	return result
@@ -172,15 +172,15 @@ func (f *fault) overrideLeader(resp *kmsg.MetadataResponse) {
 
 // awaitResponse blocks until a handler's result is complete. It returns nil if the request has no
 // response, and may return nil if the connection has closed.
-func awaitResponse(ctx context.Context, a handlers.Answer) kmsg.Response {
+func awaitResponse(ctx context.Context, a handlers.Result) kmsg.Response {
 	switch {
-	case a.Later != nil:
-		return a.Later(ctx)
+	case a.Async != nil:
+		return a.Async(ctx)
 	case a.Delayed == nil:
-		return a.Now
+		return a.Response
 	}
 	completed := make(chan kmsg.Response, 1)
-	a.Delayed.Begin(func(tryComplete func() kmsg.Response) {
+	a.Delayed.Start(func(tryComplete func() kmsg.Response) {
 		if resp := tryComplete(); resp != nil {
 			completed <- resp
 		}
@@ -189,7 +189,7 @@ func awaitResponse(ctx context.Context, a handlers.Answer) kmsg.Response {
 	case resp := <-completed:
 		return resp
 	case <-ctx.Done():
-		a.Delayed.End()
+		a.Delayed.ForceComplete()
 		return <-completed
 	}
 }

@@ -95,7 +95,7 @@ func buildErrorResponse(api handlers.API, body kmsg.Request, code int16) kmsg.Re
 	hasError := false
 	protocol.EachErrorCode(resp, body.GetVersion(), func(int16) { hasError = true })
 	if !hasError { // The response's structure does not mirror the request's.
-		return api.Refused(body.GetVersion(), kerr.TypedErrorForCode(code))
+		return api.ErrorResponse(body.GetVersion(), kerr.TypedErrorForCode(code))
 	}
 	return resp
 }

@@ -25,8 +25,8 @@ import (
 type snapshot struct {
 	topics  []kmsg.CreateTopicsRequestTopic
 	logs    map[logstore.TopicPartition]*logstore.Copy
-	offsets []groupcoord.Committed
-	era     clock.Era
+	offsets []groupcoord.CommittedOffset
+	era     clock.OffsetHistory
 	bytes   int64
 }
 
@@ -97,8 +97,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 		return nil, err
 	}
 	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Copy{}, bytes: snapshotOverheadBytes}
-	if offsetClock, ok := a.opts.Clock.(*clock.Movable); ok {
-		s.era = offsetClock.Era()
+	if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
+		s.era = offsetClock.History()
 	}
 	partitions, err := a.collectTopics(ctx, image, s)
 	if err != nil {
@@ -155,7 +155,7 @@ func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snaps
 		}
 		s.topics = append(s.topics, topic)
 		for i := range t.Partitions {
-			if _, isNew := a.node.Partitions.Hosted(t.Name, int32(i)); isNew {
+			if _, isNew := a.node.Partitions.Lookup(t.Name, int32(i)); isNew {
 				continue
 			}
 			p := a.node.Partitions.Partition(t.Name, int32(i))
@@ -193,9 +193,9 @@ func awaitNoOpenTransactions(ctx context.Context, p *replication.Partition) erro
 }
 
 // committedOffsets returns the offsets of all groups, retrying while the coordinator is loading.
-func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.Committed, error) {
+func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffset, error) {
 	for {
-		all, failure := a.node.Groups.Committed(ctx)
+		all, failure := a.node.Groups.CommittedOffsets(ctx)
 		if failure == nil {
 			return all, nil
 		}
@@ -217,7 +217,7 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 		if t.Topic != groupcoord.Topic {
 			continue
 		}
-		batches, err := groupcoord.Batches(s.offsets, t.NumPartitions, a.opts.Clock.Now())
+		batches, err := groupcoord.OffsetBatches(s.offsets, t.NumPartitions, a.opts.Clock.Now())
 		if err != nil {
 			return err
 		}
@@ -226,16 +226,16 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 		}
 	}
 	a.faults.clear()
-	defer a.node.Partitions.Fill(nil)
+	defer a.node.Partitions.SetInitialLogs(nil)
 	for attempt := 1; ; attempt++ {
-		a.node.Partitions.Fill(nil)
+		a.node.Partitions.SetInitialLogs(nil)
 		if err := a.deleteAllTopics(ctx); err != nil {
 			return err
 		}
-		if offsetClock, ok := a.opts.Clock.(*clock.Movable); ok {
-			offsetClock.Relive(s.era)
+		if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
+			offsetClock.RestoreHistory(s.era)
 		}
-		a.node.Partitions.Fill(copies)
+		a.node.Partitions.SetInitialLogs(copies)
 		err := a.createTopics(ctx, s.topics)
 		if err == nil {
 			break

@@ -113,7 +113,7 @@ const maxClockOffset = 100 * 365 * 24 * time.Hour
 
 // serveClock implements /clock: GET returns the broker's time and POST advances it.
 func (a *API) serveClock(w http.ResponseWriter, r *http.Request) {
-	offsetClock, ok := a.opts.Clock.(*clock.Movable)
+	offsetClock, ok := a.opts.Clock.(*clock.OffsetClock)
 	if !ok {
 		http.Error(w, "cannot advance a custom clock supplied by the embedding program", http.StatusNotImplemented)
 		return
@@ -125,7 +125,7 @@ func (a *API) serveClock(w http.ResponseWriter, r *http.Request) {
 			AdvanceMs int64 `json:"advanceMs"`
 		}
 		err := readJSON(w, r, &req)
-		if maxAdvance := (maxClockOffset - clock.Ahead(offsetClock)).Milliseconds(); err == nil && (req.AdvanceMs <= 0 || req.AdvanceMs > maxAdvance) {
+		if maxAdvance := (maxClockOffset - clock.Offset(offsetClock)).Milliseconds(); err == nil && (req.AdvanceMs <= 0 || req.AdvanceMs > maxAdvance) {
 			err = fmt.Errorf("advanceMs must be between 1 and %d", maxAdvance)
 		}
 		if err != nil {
@@ -137,7 +137,7 @@ func (a *API) serveClock(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "method must be GET or POST", http.StatusMethodNotAllowed)
 		return
 	}
-	httpserver.WriteJSON(w, http.StatusOK, map[string]any{"now": offsetClock.Now().UTC().Truncate(time.Millisecond), "aheadMs": clock.Ahead(offsetClock).Milliseconds()})
+	httpserver.WriteJSON(w, http.StatusOK, map[string]any{"now": offsetClock.Now().UTC().Truncate(time.Millisecond), "aheadMs": clock.Offset(offsetClock).Milliseconds()})
 }
 
 func (a *API) serveReset(w http.ResponseWriter, r *http.Request) {
@@ -220,7 +220,7 @@ func (a *API) deleteAllTopics(ctx context.Context) error {
 		}
 	}
 	if a.node.Handlers != nil {
-		a.node.Handlers.ForgetDeletions()
+		a.node.Handlers.ClearDeletedTopics()
 	}
 	return nil
 }
