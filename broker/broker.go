@@ -89,8 +89,8 @@ func New(o Options) (*Broker, error) {
 		DelayListening: !b.isSoleController(),
 		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: o.Logger,
 	})
-	if config.Get(o.Config, config.HTTPFaults) {
-		o.Logger.Warn("test API is enabled; any client of the HTTP port can inject faults and delete all topics", "config", config.HTTPFaults.Name())
+	if config.Get(o.Config, config.HTTPTestAPIEnable) {
+		o.Logger.Warn("test API is enabled; any client of the HTTP port can inject faults and delete all topics", "config", config.HTTPTestAPIEnable.Name())
 		b.testAPI = b.newTestAPI()
 	}
 	return b, nil

@@ -100,7 +100,7 @@ func TestStopCancelsStreamingHTTPRequests(t *testing.T) {
 
 // The only cross-origin request allowed is top-level navigation.
 func TestHTTPRejectsCrossOriginAndUnknownHostRequests(t *testing.T) {
-	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.hosts=kafka.example.org")
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.allowed.hosts=kafka.example.org")
 	const get, post = http.MethodGet, http.MethodPost
 	for _, c := range []struct {
 		method  string

@@ -99,7 +99,7 @@ func (o Options) validate() (Options, error) {
 	}
 	if o.Clock == nil {
 		o.Clock = clock.Real()
-		if config.Get(o.Config, config.HTTPFaults) {
+		if config.Get(o.Config, config.HTTPTestAPIEnable) {
 			o.Clock = clock.NewOffsetClock()
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"minikafka/brokertest"
 )
 
-const enableTestAPI = "minikafka.http.faults=true"
+const enableTestAPI = "minikafka.http.test.api.enable=true"
 
 func TestClockEndpointAdvancesBrokerTime(t *testing.T) {
 	t.Parallel()

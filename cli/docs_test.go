@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+//go:generate go test -count=1 -vet=off -run AreCurrent . -update
+
 var update = flag.Bool("update", false, "rewrite docs/reference/cli.md")
 
 // TestDocsAreCurrent checks that the generated part of docs/reference/cli.md matches the commands'

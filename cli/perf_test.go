@@ -49,7 +49,7 @@ func TestPerfRejectsCountExceedingFreeDiskSpace(t *testing.T) {
 }
 
 func TestPerfCountsProduceErrors(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.faults=true")
+	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
 	s := newTestCLI(t, b.Addr)
 	s.run("", "topic", "create", "load")
 	// With this seed, the first Produce request succeeds and the second fails.

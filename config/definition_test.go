@@ -19,6 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+//go:generate go test -count=1 -vet=off -run AreCurrent . -update
+
 var update = flag.Bool("update", false, "regenerate noeffect_gen.go and docs/reference/configs.md")
 
 // kafkaDefinition is one line of testdata/configs-4.4.0.tsv.

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+//go:generate go test -count=1 -vet=off -run AreCurrent . -update
+
 var update = flag.Bool("update", false, "regenerate docs/reference/apis.md")
 
 const docsPath = "../docs/reference/apis.md"

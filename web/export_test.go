@@ -179,7 +179,7 @@ func TestExportAbortsConnectionOnMidStreamError(t *testing.T) {
 }
 
 func TestExportRetriesAfterLeaderChange(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.http.faults=true", "minikafka.http.listeners=127.0.0.1:0")
+	b := brokertest.Start(t, "minikafka.http.test.api.enable=true", "minikafka.http.listeners=127.0.0.1:0")
 	s := startConsoleForBroker(t, b.Addr)
 	s.createTopic("t", 1)
 	s.produce(&kgo.Record{Topic: "t", Value: []byte("tea")})

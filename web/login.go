@@ -213,7 +213,7 @@ func OverTLS(r *http.Request) bool {
 func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ error) {
 	l := c.opts.Login
 	if l == nil {
-		return "", nil, httpErrorf(http.StatusNotFound, "login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login is false")
+		return "", nil, httpErrorf(http.StatusNotFound, "login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login.enable is false")
 	}
 	if err := l.requireSecureTransport(r); err != nil {
 		return "", nil, err

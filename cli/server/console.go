@@ -91,7 +91,7 @@ func consoleTLSConfig(v *config.Values, l config.Listener, host string) (*tls.Co
 // inter-broker listener only as a last resort. It returns nil if login is disabled or no listener
 // qualifies.
 func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.LoginOptions {
-	if !config.Get(v, config.HTTPLogin) {
+	if !config.Get(v, config.HTTPLoginEnable) {
 		return nil
 	}
 	all, _ := config.Listeners(v) // The broker reports invalid listeners at startup.

@@ -76,7 +76,7 @@ func TestConsoleIsServedOnHTTPListener(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
-	for path, want := range map[string]string{"/": "<title>Mini Kafka</title>", "/api/v1/cluster": `"id":"` + b.ClusterID(), "/api/v1/connections": `"client":"minikafka-console","software":"kgo `} {
+	for path, want := range map[string]string{"/": "<title>Mini Kafka</title>", "/api/v1/cluster": `"id":"` + b.ClusterID(), "/api/v1/connections": `"clientId":"minikafka-console","software":"kgo `} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+path, nil)
 		require.NoError(t, err)
 		resp, err := http.DefaultClient.Do(req)
@@ -91,7 +91,7 @@ func TestConsoleIsServedOnHTTPListener(t *testing.T) {
 func TestConsoleLoginCanBeDisabled(t *testing.T) {
 	for login, want := range map[string]bool{"true": true, "false": false} {
 		v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2",
-			"sasl.enabled.mechanisms=SCRAM-SHA-256", "minikafka.http.login=" + login}})
+			"sasl.enabled.mechanisms=SCRAM-SHA-256", "minikafka.http.login.enable=" + login}})
 		require.NoError(t, err)
 		require.Equal(t, want, consoleLogin(v, nil, nil) != nil, login)
 	}
@@ -139,7 +139,7 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 	require.Contains(t, send(http.MethodPost, "session", alice, "X-Forwarded-For", "192.0.2.7"), "start it with --network host", "the hint must cover docker run -p, where localhost counts as remote")
 	require.Contains(t, send(http.MethodPost, "session", alice, "Origin", "http://example.org"), "403 ")
 	require.Contains(t, send(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
-	require.Contains(t, send(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"refused":"anonymous remote access is disabled`)
+	require.Contains(t, send(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"deniedReason":"anonymous remote access is disabled`)
 	require.Contains(t, send(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
 	require.Contains(t, send(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"user":"User:alice","listener":"SASL_SSL"`)
 	require.Contains(t, send(http.MethodPost, "topics", `{"name":"orders"}`, "X-Forwarded-For", "192.0.2.7"), `200 {"name":"orders"`)

@@ -75,7 +75,7 @@ func prepare(t *testing.T, n, controllers, replicas int, apacheKafka bool, prope
 			"listeners=PLAINTEXT://" + x.ip + ":9092,CONTROLLER://" + x.ip + ":9093", "advertised.listeners=PLAINTEXT://" + x.ip + ":9092",
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "log.dirs=" + filepath.Join(x.disk.Dir, "data"),
 			"broker.rack=" + rackOf(id), "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
-			"minikafka.http.listeners=" + x.ip + ":8080", "minikafka.http.faults=true",
+			"minikafka.http.listeners=" + x.ip + ":8080", "minikafka.http.test.api.enable=true",
 			fmt.Sprint("offsets.topic.replication.factor=", replicas), fmt.Sprint("transaction.state.log.replication.factor=", replicas),
 			fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
 		}, properties...)

@@ -40,9 +40,9 @@ func TestMetadataThatWeDoNotKnowStopsTheStartAndNothingIsChanged(t *testing.T) {
 		{message: "metadata record of unknown key 99, version 0", value: []byte{1, 99, 0}},
 		{message: "(key 2) of unknown version 7", value: []byte{1, 2, 7}},
 		{message: "unknown frame version 3", value: []byte{3, 2, 0}},
-		{message: "feature mirror.version has level 1, and this server does not know it", value: feature("mirror.version", 1)},
-		{message: "feature metadata.version has level 34, and this server knows 7 to 33", value: feature("metadata.version", 34)},
-		{message: "feature share.version has level 3, and this server knows 0 to 2", value: feature("share.version", 3)},
+		{message: "feature mirror.version has level 1, but this server does not support the feature", value: feature("mirror.version", 1)},
+		{message: "feature metadata.version has level 34, but this server supports 7 to 33", value: feature("metadata.version", 34)},
+		{message: "feature share.version has level 3, but this server supports 0 to 2", value: feature("share.version", 3)},
 		{message: "unknown control record: type 42", key: []byte{0, 0, 0, 42}, value: []byte{0, 0}, control: true},
 	} {
 		require.NoError(t, os.WriteFile(log, append(original[:len(original):len(original)], batchAfter(t, original, c.key, c.value, c.control)...), 0o600))

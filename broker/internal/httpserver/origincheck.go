@@ -38,7 +38,7 @@ func rejectCrossOrigin(next http.Handler) http.Handler {
 // requireAllowedHost rejects requests whose Host header is not a name of this broker. This prevents
 // DNS rebinding, where a remote page points its own name at the broker to become same-origin.
 func requireAllowedHost(opts Options, next http.Handler) http.Handler {
-	names := slices.Clone(config.Get(opts.Config, config.HTTPHosts))
+	names := slices.Clone(config.Get(opts.Config, config.HTTPAllowedHosts))
 	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
 		host, _, _ := net.SplitHostPort(address)
 		names = append(names, host)
@@ -50,7 +50,7 @@ func requireAllowedHost(opts Options, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostname(r.Host)
 		if !isRebindingSafeHost(host) && !slices.ContainsFunc(names, func(allowed string) bool { return strings.EqualFold(allowed, host) }) {
-			http.Error(w, fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s", host, config.HTTPHosts.Name()), http.StatusMisdirectedRequest)
+			http.Error(w, fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s", host, config.HTTPAllowedHosts.Name()), http.StatusMisdirectedRequest)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+//go:generate go test -count=1 -vet=off -run AreCurrent . -update
+
 var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")
 
 // strimziDashboards documents the results of TestDashboardsFill for the Strimzi 1.2 dashboards

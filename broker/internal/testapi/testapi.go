@@ -93,7 +93,7 @@ func (a *API) Mount(mux *http.ServeMux) {
 	} {
 		if a == nil {
 			serve = func(w http.ResponseWriter, _ *http.Request) {
-				http.Error(w, "test API is disabled; set "+config.HTTPFaults.Name()+"=true to enable it", http.StatusForbidden)
+				http.Error(w, "test API is disabled; set "+config.HTTPTestAPIEnable.Name()+"=true to enable it", http.StatusForbidden)
 			}
 		}
 		mux.HandleFunc(path, serve)
