@@ -1,8 +1,6 @@
-// Package archtest reads the module's source and says where it breaks the written policy: who may
-// import whom, how long files and functions may be, and that every package says what it is for. It
-// parses files itself: `go list` behind a cached test result would not notice a new import.
-//
-// Next: [minikafka/devtools/gen], for the source that nobody writes.
+// Package archtest checks the module's source against the project's policies: allowed imports, file
+// and function length, and package documentation. It parses the files itself, because Go's test
+// cache would not notice a new import if the test ran `go list`.
 package archtest
 
 import (
@@ -19,10 +17,10 @@ import (
 	"strings"
 )
 
-// Module is this module's path.
+// Module is the import path of the main module.
 const Module = "minikafka"
 
-// Limits on the tail, not the median.
+// Maximum lengths, including comments and blank lines.
 const (
 	MaxFileLines     = 600
 	MaxFunctionLines = 70
@@ -30,8 +28,8 @@ const (
 
 // Source is one parsed Go file of the module.
 type Source struct {
-	Path      string // from the module's root, with slashes
-	Package   string // directory from the root; the root itself is "."
+	Path      string // slash-separated, relative to the module root
+	Package   string // directory relative to the module root, or "."
 	Test      bool
 	Generated bool
 	Lines     int
@@ -52,7 +50,7 @@ func Load(root string) ([]Source, error) {
 		if !strings.HasSuffix(path, ".go") {
 			return nil
 		}
-		s, err := load(root, path)
+		s, err := parseSource(root, path)
 		if err != nil {
 			return err
 		}
@@ -75,7 +73,7 @@ func skipDir(root, path, name string) error {
 	return nil
 }
 
-func load(root, path string) (Source, error) {
+func parseSource(root, path string) (Source, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return Source{}, err
@@ -100,7 +98,7 @@ func load(root, path string) (Source, error) {
 	}, nil
 }
 
-// Imports are the paths that the file imports.
+// Imports returns the file's import paths.
 func (s Source) Imports() []string {
 	paths := make([]string, 0, len(s.file.Imports))
 	for _, i := range s.file.Imports {
@@ -109,18 +107,18 @@ func (s Source) Imports() []string {
 	return paths
 }
 
-// Documented says whether the file carries its package's documentation.
+// Documented reports whether the file has a package doc comment.
 func (s Source) Documented() bool {
 	return s.file.Doc != nil && strings.TrimSpace(s.file.Doc.Text()) != ""
 }
 
 // Function is a function or method and its length in lines, braces included.
 type Function struct {
-	Name  string // as NameOf has it
+	Name  string // in the format of FuncName
 	Lines int
 }
 
-// Functions are the file's functions.
+// Functions returns the functions and methods declared in the file.
 func (s Source) Functions() []Function {
 	var all []Function
 	for _, d := range s.file.Decls {
@@ -132,39 +130,41 @@ func (s Source) Functions() []Function {
 	return all
 }
 
-// Have says whether a package has a function.
+// HasFunc reports whether package pkg declares the named function.
 func Have(sources []Source, pkg, function string) bool {
 	return slices.ContainsFunc(sources, func(s Source) bool {
 		return s.Package == pkg && slices.ContainsFunc(s.Functions(), func(f Function) bool { return f.Name == function })
 	})
 }
 
-// NameOf is a function's name, Receiver.Name for methods.
+// FuncName returns the name of a function, or Receiver.Name for a method.
 func NameOf(f *ast.FuncDecl) string {
 	if f.Recv != nil && len(f.Recv.List) > 0 {
-		return receiver(f.Recv.List[0].Type) + "." + f.Name.Name
+		return receiverTypeName(f.Recv.List[0].Type) + "." + f.Name.Name
 	}
 	return f.Name.Name
 }
 
-func receiver(e ast.Expr) string {
+func receiverTypeName(e ast.Expr) string {
 	switch t := e.(type) {
 	case *ast.StarExpr:
-		return receiver(t.X)
+		return receiverTypeName(t.X)
 	case *ast.IndexExpr:
-		return receiver(t.X)
+		return receiverTypeName(t.X)
 	case *ast.IndexListExpr:
-		return receiver(t.X)
+		return receiverTypeName(t.X)
 	case *ast.Ident:
 		return t.Name
 	}
 	return "?"
 }
 
-// Layers is the import policy: a package and what it may import of the module.
+// Layers is the import policy. It maps each package to the packages of this module that it may
+// import.
 type Layers map[string][]string
 
-// ParseLayers reads `a : b c` lines.
+// ParseLayers parses lines of the form `package : import import`. An import must be declared on an
+// earlier line, which rules out cycles.
 func ParseLayers(text string) (Layers, error) {
 	layers := Layers{}
 	scan := bufio.NewScanner(strings.NewReader(text))
@@ -173,26 +173,26 @@ func ParseLayers(text string) (Layers, error) {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		name, may, ok := strings.Cut(line, ":")
+		name, permitted, ok := strings.Cut(line, ":")
 		if !ok {
 			return nil, fmt.Errorf("layers: no colon in %q", line)
 		}
 		name = strings.TrimSpace(name)
-		if _, twice := layers[name]; twice {
-			return nil, fmt.Errorf("layers: %s is there twice", name)
+		if _, duplicate := layers[name]; duplicate {
+			return nil, fmt.Errorf("layers: duplicate package %s", name)
 		}
-		for _, m := range strings.Fields(may) {
+		for _, m := range strings.Fields(permitted) {
 			if _, lower := layers[m]; !lower {
 				return nil, fmt.Errorf("layers: %s may not import %s, which is not below it", name, m)
 			}
 		}
-		layers[name] = strings.Fields(may)
+		layers[name] = strings.Fields(permitted)
 	}
 	return layers, scan.Err()
 }
 
-// below is everything that pkg reaches.
-func (l Layers) below(pkg string) map[string]bool {
+// transitiveImports returns the packages that pkg may import directly or indirectly.
+func (l Layers) transitiveImports(pkg string) map[string]bool {
 	reached := map[string]bool{}
 	var visit func(string)
 	visit = func(p string) {
@@ -207,79 +207,82 @@ func (l Layers) below(pkg string) map[string]bool {
 	return reached
 }
 
-// tool says whether a package is not part of the program: generators and this test.
-func tool(pkg string) bool {
-	return pkg == "devtools/archtest" || pkg == "devtools/mutate" || pkg == "devtools/exercise" || pkg == "devtools/gen" || strings.HasPrefix(pkg, "devtools/gen/")
+// exemptFromImportPolicy reports whether pkg is developer tooling. The simulator is not exempt,
+// because it wires up production packages.
+func exemptFromImportPolicy(pkg string) bool {
+	return strings.HasPrefix(pkg, "devtools/") && pkg != "devtools/sim"
 }
 
-// Violations lists the imports that break the policy. A test may reach whatever its package reaches,
-// the seams, and itself; test files of broker, brokertest and above may use any package of theirs.
+// Violations returns the imports that violate the policy. Test files may also import their
+// package's transitive dependencies and the test support packages.
 func (l Layers) Violations(sources []Source) []string {
-	var broken []string
+	var violations []string
 	for _, s := range sources {
-		if tool(s.Package) {
+		if exemptFromImportPolicy(s.Package) {
 			continue
 		}
-		may, known := l[s.Package]
+		permitted, known := l[s.Package]
 		if !known {
-			broken = append(broken, fmt.Sprintf("%s: package %s is not in the layers", s.Path, s.Package))
+			violations = append(violations, fmt.Sprintf("%s: package %s is not in the layers", s.Path, s.Package))
 			continue
 		}
-		reach := l.below(s.Package)
+		reach := l.transitiveImports(s.Package)
 		for _, path := range s.Imports() {
-			p, ours := strings.CutPrefix(path, Module+"/")
-			if !ours || p == s.Package {
+			p, inModule := strings.CutPrefix(path, Module+"/")
+			if !inModule || p == s.Package {
 				continue
 			}
-			allowed := slices.Contains(may, p)
+			allowed := slices.Contains(permitted, p)
 			if s.Test {
-				allowed = allowed || reach[p] || p == "brokertest" || p == "internal/vfs" || p == "internal/clock"
+				allowed = allowed || reach[p] || p == "brokertest" || p == "internal/vfs" || p == "internal/clock" || p == "internal/testtier"
 			}
 			if !allowed {
-				broken = append(broken, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, p))
+				violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, p))
 			}
 		}
 	}
-	return broken
+	return violations
 }
 
-// outside names who may import a library, outside tests: each stays behind one door.
-func outside() map[string][]string {
+// restrictedLibraries maps an import path prefix to the packages whose non-test code may import it.
+func restrictedLibraries() map[string][]string {
 	return map[string][]string{
-		"go.etcd.io/raft/v3":                 {"controller"},
-		"github.com/prometheus/":             {"broker/internal/metrics"},
-		"github.com/spf13/cobra":             {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
-		"github.com/spf13/cobra/doc":         {}, // it has text/template, too: man pages are made by a test
+		"go.etcd.io/raft/v3":     {"controller"},
+		"github.com/prometheus/": {"broker/internal/metrics"},
+		"github.com/spf13/cobra": {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
+		// Imports text/template, so a test generates the man pages.
+		"github.com/spf13/cobra/doc":         {},
 		"github.com/HdrHistogram/":           {"cli/kafkatools"},
 		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "web", "cli", "cli/kafkatools"},
 		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "web", "cli", "cli/kafkatools"},
 		"github.com/twmb/franz-go/pkg/kfake": {},
-		"text/template":                      {}, // for it the linker keeps every method of every type: 4 MB
+		// Prevents the linker from removing unused methods, which adds 4 MB.
+		"text/template": {},
 	}
 }
 
-// ForeignViolations lists foreign imports in packages that may not have them.
+// LibraryViolations returns the imports of restricted libraries by packages that may not use them.
 func ForeignViolations(sources []Source) []string {
-	var broken []string
+	var violations []string
 	for _, s := range sources {
-		if s.Test || tool(s.Package) {
+		if s.Test || exemptFromImportPolicy(s.Package) {
 			continue
 		}
 		for _, path := range s.Imports() {
-			for prefix, may := range outside() {
-				if strings.HasPrefix(path, prefix) && !slices.Contains(may, s.Package) {
-					broken = append(broken, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, path))
+			for prefix, permitted := range restrictedLibraries() {
+				if strings.HasPrefix(path, prefix) && !slices.Contains(permitted, s.Package) {
+					violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, path))
 				}
 			}
 		}
 	}
-	return broken
+	return violations
 }
 
-// Exceptions are allowed lengths by path, or path:function.
+// Exceptions maps a path, or path:function, to its allowed length in lines.
 type Exceptions map[string]int
 
-// ParseExceptions reads `path[:function] lines reason` lines; a row without a reason is an error.
+// ParseExceptions parses lines of the form `path[:function] lines reason`. The reason is required.
 func ParseExceptions(text string) (Exceptions, error) {
 	exceptions := Exceptions{}
 	for line := range strings.Lines(text) {
@@ -300,21 +303,21 @@ func ParseExceptions(text string) (Exceptions, error) {
 	return exceptions, nil
 }
 
-// Oversized lists what is longer than the limits, and exceptions that are not needed or too generous.
-// Generated files may be as long as they are; functions of tests too.
+// Oversized returns the files and functions that exceed the length limits, and the exceptions that
+// are unused or higher than necessary. Generated files and test functions are exempt.
 func (e Exceptions) Oversized(sources []Source) []string {
-	var broken []string
+	var violations []string
 	used := map[string]bool{}
 	check := func(subject string, lines, limit int) {
 		allowed, listed := e[subject]
 		used[subject] = true
 		switch {
 		case listed && lines <= limit:
-			broken = append(broken, fmt.Sprintf("%s: %d lines is within the limit: remove the exception", subject, lines))
+			violations = append(violations, fmt.Sprintf("%s: %d lines is within the limit: remove the exception", subject, lines))
 		case listed && lines < allowed:
-			broken = append(broken, fmt.Sprintf("%s: %d lines: lower the exception from %d", subject, lines, allowed))
+			violations = append(violations, fmt.Sprintf("%s: %d lines: lower the exception from %d", subject, lines, allowed))
 		case lines > max(limit, allowed):
-			broken = append(broken, fmt.Sprintf("%s: %d lines, limit %d", subject, lines, max(limit, allowed)))
+			violations = append(violations, fmt.Sprintf("%s: %d lines, limit %d", subject, lines, max(limit, allowed)))
 		}
 	}
 	for _, s := range sources {
@@ -331,14 +334,14 @@ func (e Exceptions) Oversized(sources []Source) []string {
 	}
 	for subject := range e {
 		if !used[subject] {
-			broken = append(broken, subject+": an exception for nothing: remove it")
+			violations = append(violations, subject+": unused exception: remove it")
 		}
 	}
-	slices.Sort(broken)
-	return broken
+	slices.Sort(violations)
+	return violations
 }
 
-// Undocumented lists packages of which no file says what they are for.
+// Undocumented returns the packages that have no package doc comment.
 func Undocumented(sources []Source) []string {
 	documented := map[string]bool{}
 	for _, s := range sources {

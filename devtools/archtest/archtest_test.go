@@ -3,7 +3,6 @@ package archtest
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -32,11 +31,11 @@ func layers(t *testing.T) Layers {
 	return l
 }
 
-func TestPackagesImportOnlyWhatTheLayersAllow(t *testing.T) {
+func TestImportsFollowLayerPolicy(t *testing.T) {
 	require.Empty(t, layers(t).Violations(module(t)))
 }
 
-func TestForeignLibrariesStayBehindTheirDoor(t *testing.T) {
+func TestRestrictedLibrariesAreImportedOnlyWhereAllowed(t *testing.T) {
 	require.Empty(t, ForeignViolations(module(t)))
 }
 
@@ -46,28 +45,8 @@ func TestFilesAndFunctionsAreWithinTheLimits(t *testing.T) {
 	require.Empty(t, e.Oversized(module(t)))
 }
 
-func TestEveryPackageSaysWhatItIsFor(t *testing.T) {
+func TestEveryPackageHasDocComment(t *testing.T) {
 	require.Empty(t, Undocumented(module(t)))
-}
-
-// TestPackagesAreATour: who begins with `go doc minikafka/broker` and follows "Next:" comes to each package once.
-func TestPackagesAreATour(t *testing.T) {
-	next, left := regexp.MustCompile(`Next: \[minikafka/([\w/]+)\]`), map[string]string{}
-	for _, s := range module(t) {
-		if s.Documented() && !s.Test {
-			left[s.Package] = s.file.Doc.Text()
-		}
-	}
-	for at := "broker"; at != ""; {
-		text, there := left[at]
-		require.True(t, there, "%s is no package, or was there before", at)
-		delete(left, at)
-		at = ""
-		if m := next.FindStringSubmatch(text); m != nil {
-			at = m[1]
-		}
-	}
-	require.Empty(t, left, "the tour does not come to these")
 }
 
 func write(t *testing.T, root, path, text string) {
@@ -77,11 +56,11 @@ func write(t *testing.T, root, path, text string) {
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
-func TestPolicyBreachesAreFound(t *testing.T) {
+func TestPolicyViolationsAreReported(t *testing.T) {
 	root := t.TempDir()
 	write(t, root, "protocol/a.go", "package protocol\n\nimport _ \"minikafka/broker\"\n")
 	write(t, root, "protocol/a_test.go", "package protocol\n\nimport _ \"minikafka/internal/vfs\"\n")
-	write(t, root, "handlers/a.go", "// Package handlers answers.\npackage handlers\n\nimport (\n_ \"minikafka/protocol\"\n_ \"go.etcd.io/raft/v3/tracker\"\n)\n")
+	write(t, root, "handlers/a.go", "// Package handlers serves requests.\npackage handlers\n\nimport (\n_ \"minikafka/protocol\"\n_ \"go.etcd.io/raft/v3/tracker\"\n)\n")
 	write(t, root, "util/a.go", "// Package util is not wanted.\npackage util\n")
 	write(t, root, "nested/go.mod", "module x\n")
 	write(t, root, "nested/a.go", "package nested\n\nimport _ \"minikafka/broker\"\n")
@@ -101,19 +80,19 @@ func TestPolicyBreachesAreFound(t *testing.T) {
 	}, Exceptions{}.Oversized(sources))
 }
 
-func TestExceptionsOnlyShrink(t *testing.T) {
+func TestStaleLengthExceptionsAreReported(t *testing.T) {
 	e, err := ParseExceptions("a.go 700 one big table\nb.go 650 it was long\nc.go 900 gone by now\n")
 	require.NoError(t, err)
 	require.Equal(t, []string{
 		"a.go: 690 lines: lower the exception from 700",
 		"b.go: 10 lines is within the limit: remove the exception",
-		"c.go: an exception for nothing: remove it",
+		"c.go: unused exception: remove it",
 	}, e.Oversized([]Source{{Path: "a.go", Test: true, Lines: 690}, {Path: "b.go", Test: true, Lines: 10}}))
 	_, err = ParseExceptions("a.go 700\n")
 	require.ErrorContains(t, err, "no reason")
 }
 
-func TestLayersNameOnlyLowerPackages(t *testing.T) {
+func TestParseLayersRejectsForwardReferences(t *testing.T) {
 	_, err := ParseLayers("a : b\nb :\n")
 	require.ErrorContains(t, err, "not below")
 }

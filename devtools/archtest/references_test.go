@@ -1,0 +1,73 @@
+package archtest
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// repositoryFiles returns the content of the files with the given extensions, by path. It includes
+// nested modules but not build output or recorded benchmark results.
+func repositoryFiles(t *testing.T, extensions ...string) map[string]string {
+	t.Helper()
+	skipped := []string{".git", ".cache", ".data", "bin", "minikafka-data", "node_modules", "results", "testdata"}
+	files := map[string]string{}
+	require.NoError(t, filepath.WalkDir(filepath.Join("..", ".."), func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains(skipped, d.Name()):
+			return filepath.SkipDir
+		case d.Type().IsRegular() && slices.Contains(extensions, filepath.Ext(path)):
+			files[path] = read(t, path)
+		}
+		return nil
+	}))
+	require.NotEmpty(t, files)
+	return files
+}
+
+func TestArchitecturePageListsEveryPackage(t *testing.T) {
+	page := read(t, "../../docs/architecture.md")
+	for _, s := range module(t) {
+		if s.Documented() {
+			assert.True(t, strings.Contains(page, s.Package), "add %s to the package map", s.Package)
+		}
+	}
+}
+
+// A stale -run pattern selects no test and passes silently.
+func TestScriptsSelectExistingTests(t *testing.T) {
+	var declared strings.Builder
+	for path, text := range repositoryFiles(t, ".go") {
+		if strings.HasSuffix(path, "_test.go") {
+			declared.WriteString(text)
+		}
+	}
+	flag, name := regexp.MustCompile(`-(?:test\.)?(?:run|skip)[ =]\S+`), regexp.MustCompile(`Test[A-Z]\w*`)
+	for path, text := range repositoryFiles(t, "", ".sh", ".md") {
+		if strings.HasSuffix(filepath.Dir(path), "suites") {
+			continue // These scripts run the tests of other projects.
+		}
+		for _, test := range name.FindAllString(strings.Join(flag.FindAllString(text, -1), " "), -1) {
+			assert.True(t, strings.Contains(declared.String(), "\nfunc "+test), "%s: no test matches %s", path, test)
+		}
+	}
+}
+
+func TestMarkdownLinksPointToExistingFiles(t *testing.T) {
+	link := regexp.MustCompile(`\]\(([\w./-]+)[)#]`)
+	for path, text := range repositoryFiles(t, ".md") {
+		for _, match := range link.FindAllStringSubmatch(text, -1) {
+			_, err := os.Stat(filepath.Join(filepath.Dir(path), match[1]))
+			assert.NoError(t, err, "broken link in %s", path)
+		}
+	}
+}
