@@ -141,7 +141,7 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 	require.Contains(t, send(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
 	require.Contains(t, send(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"deniedReason":"anonymous remote access is disabled`)
 	require.Contains(t, send(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
-	require.Contains(t, send(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"user":"User:alice","listener":"SASL_SSL"`)
+	require.Contains(t, send(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"principal":"User:alice","listener":"SASL_SSL"`)
 	require.Contains(t, send(http.MethodPost, "topics", `{"name":"orders"}`, "X-Forwarded-For", "192.0.2.7"), `200 {"name":"orders"`)
 }
 
