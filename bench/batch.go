@@ -10,33 +10,34 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-const batchHeader = 61
+const batchHeaderSize = 61
 
-// recordBatch is a batch of version 2 without producer id: count records with values of size bytes.
+// recordBatch returns a non-idempotent v2 record batch of count records, each with a value of size
+// bytes.
 func recordBatch(count, size int) []byte {
 	value := payload(size)
 	records := make([]byte, 0, count*(size+16))
 	for i := range count {
 		var body []byte
-		body = append(body, 0)                     // attributes
+		body = append(body, 0)                     // record attributes
 		body = binary.AppendVarint(body, 0)        // timestamp delta
 		body = binary.AppendVarint(body, int64(i)) // offset delta
-		body = binary.AppendVarint(body, -1)       // no key
+		body = binary.AppendVarint(body, -1)       // null key
 		body = binary.AppendVarint(body, int64(size))
 		body = append(body, value...)
-		body = binary.AppendVarint(body, 0) // headers
+		body = binary.AppendVarint(body, 0) // header count
 		records = binary.AppendVarint(records, int64(len(body)))
 		records = append(records, body...)
 	}
-	b := make([]byte, batchHeader, batchHeader+len(records))
+	b := make([]byte, batchHeaderSize, batchHeaderSize+len(records))
 	now := uint64(time.Now().UnixMilli())
-	binary.BigEndian.PutUint32(b[8:], uint32(batchHeader+len(records)-12))
-	binary.BigEndian.PutUint32(b[12:], ^uint32(0)) // leader epoch: the broker's business
+	binary.BigEndian.PutUint32(b[8:], uint32(batchHeaderSize+len(records)-12))
+	binary.BigEndian.PutUint32(b[12:], ^uint32(0)) // partition leader epoch, set by the broker
 	b[16] = 2
 	binary.BigEndian.PutUint32(b[23:], uint32(count-1))
 	binary.BigEndian.PutUint64(b[27:], now)
 	binary.BigEndian.PutUint64(b[35:], now)
-	binary.BigEndian.PutUint64(b[43:], ^uint64(0)) // producer id, epoch and sequence: none
+	binary.BigEndian.PutUint64(b[43:], ^uint64(0)) // no producer ID, epoch or base sequence
 	binary.BigEndian.PutUint16(b[51:], ^uint16(0))
 	binary.BigEndian.PutUint32(b[53:], ^uint32(0))
 	binary.BigEndian.PutUint32(b[57:], uint32(count))
@@ -45,7 +46,7 @@ func recordBatch(count, size int) []byte {
 	return b
 }
 
-// payload is text that a compressor makes something of, but not everything.
+// payload returns size bytes of pseudorandom, partly compressible text.
 func payload(size int) []byte {
 	value := make([]byte, size)
 	x := uint32(2463534242)
@@ -58,17 +59,17 @@ func payload(size int) []byte {
 	return value
 }
 
-// frame is a whole request as it goes over the wire.
-func frame(req kmsg.Request, version int16) []byte {
+// encodeRequest returns the wire encoding of req, including the size prefix and header.
+func encodeRequest(req kmsg.Request, version int16) []byte {
 	req.SetVersion(version)
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench")).AppendRequest(nil, req, 1)
 }
 
-// produceFrame asks for one batch with acks=all. Version 8 is the last with fixed-width fields, where the
-// error code has a place that needs no parser.
-func produceFrame(topic string, batch []byte) []byte { return produceFrameTo(topic, 0, batch) }
+// produceFrame encodes an acks=all Produce request for partition 0. It uses version 8, the last
+// non-flexible version, so the error code is at a fixed position in the response.
+func produceFrame(topic string, batch []byte) []byte { return partitionProduceFrame(topic, 0, batch) }
 
-func produceFrameTo(topic string, partition int32, batch []byte) []byte {
+func partitionProduceFrame(topic string, partition int32, batch []byte) []byte {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 30_000
 	p := kmsg.NewProduceRequestTopicPartition()
@@ -76,10 +77,10 @@ func produceFrameTo(topic string, partition int32, batch []byte) []byte {
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic, t.Partitions = topic, []kmsg.ProduceRequestTopicPartition{p}
 	req.Topics = []kmsg.ProduceRequestTopic{t}
-	return frame(req, 8)
+	return encodeRequest(req, 8)
 }
 
-// fetchFrame asks for up to size bytes from offset on, without a session.
+// fetchFrame encodes a sessionless Fetch request for up to size bytes starting at offset.
 func fetchFrame(topic string, offset int64, size int32) []byte {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = -1, 1000, 1, size, -1
@@ -88,7 +89,7 @@ func fetchFrame(topic string, offset int64, size int32) []byte {
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic, t.Partitions = topic, []kmsg.FetchRequestTopicPartition{p}
 	req.Topics = []kmsg.FetchRequestTopic{t}
-	return frame(req, 11)
+	return encodeRequest(req, 11)
 }
 
 func metadataFrame(topic string) []byte {
@@ -96,5 +97,5 @@ func metadataFrame(topic string) []byte {
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = &topic
 	req.Topics = []kmsg.MetadataRequestTopic{t}
-	return frame(req, 8)
+	return encodeRequest(req, 8)
 }

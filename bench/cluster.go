@@ -14,29 +14,29 @@ import (
 )
 
 const (
-	nodesOfCluster = 3
-	portsOfNode    = 10 // between the ports of two nodes
+	clusterSize  = 3
+	portsPerNode = 10 // port distance between consecutive nodes
 )
 
-// clusterCells are for three nodes: every partition is on each of them, and two have to have a record before it is
-// acknowledged. CPU and memory are those of all nodes together.
-func clusterCells() []cell {
-	list := []cell{
+// clusterWorkloads returns the three-node workloads, which use replication factor 3 and
+// min.insync.replicas=2. CPU and memory are summed over the nodes.
+func clusterWorkloads() []workload {
+	list := []workload{
 		{name: "three replicas: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, 3*gb/10, 5),
 			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
 		{name: "three replicas: raw produce, 16 KB batches", bytes: gb / 2, run: rawProduce(16, 1000, gb/10, 5)},
 		{name: "three replicas: franz-go produce 1 KB, acks=all, idempotent", bytes: gb, run: franzProduce(1024, 300_000),
 			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: raw produce, 1 MB batches, 1 GB a run", long: true, bytes: 3 * gb, run: rawProduce(1000, 1024, gb, 5),
+		{name: "three replicas: raw produce, 1 MB batches, 1 GB a run", fullOnly: true, bytes: 3 * gb, run: rawProduce(1000, 1024, gb, 5),
 			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: franz-go produce 1 KB, 1 GB a run", long: true, bytes: 3 * gb, run: franzProduce(1024, 1_000_000),
+		{name: "three replicas: franz-go produce 1 KB, 1 GB a run", fullOnly: true, bytes: 3 * gb, run: franzProduce(1024, 1_000_000),
 			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: one-record produce, 1 connection", bytes: 50_000_000, run: oneRecord(1, 5_000, nil)},
-		{name: "three replicas: one-record produce, 64 connections", bytes: 50_000_000, run: oneRecord(64, 32_000, nil)},
-		{name: "three replicas: acknowledged at 1,000 records/s", bytes: 50_000_000, run: acknowledged(1000, 5*time.Second),
+		{name: "three replicas: one-record produce, 1 connection", bytes: 50_000_000, run: singleRecordProduce(1, 5_000, nil)},
+		{name: "three replicas: one-record produce, 64 connections", bytes: 50_000_000, run: singleRecordProduce(64, 32_000, nil)},
+		{name: "three replicas: acknowledged at 1,000 records/s", bytes: 50_000_000, run: produceLatency(1000, 5*time.Second),
 			goals: []goal{{p50, 0.5, 0, 0}}},
-		{name: "three nodes: exec to a whole cluster", fresh: true, run: startup, goals: []goal{{startMs, 0, 1000, 0}}},
-		{name: "three nodes: idle", fresh: true, run: idleCluster, goals: []goal{{memoryInAll, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
+		{name: "three nodes: exec to a whole cluster", fresh: true, run: measureStartup, goals: []goal{{startupMs, 0, 1000, 0}}},
+		{name: "three nodes: idle", fresh: true, run: measureIdleCluster, goals: []goal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
 	}
 	for i := range list {
 		list[i].cluster = true
@@ -44,19 +44,19 @@ func clusterCells() []cell {
 	return list
 }
 
-// clusterHeat is the load that a cluster gets before it is measured: some of each cell.
-func clusterHeat() []func(*contender, *environment) (values, usage, error) {
-	return []func(*contender, *environment) (values, usage, error){
-		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000), oneRecord(64, 3_200, nil),
-		oneRecord(1, 500, nil), acknowledged(1000, time.Second),
+// clusterWarmup returns shortened cluster workloads to run before measuring.
+func clusterWarmup() []runFunc {
+	return []runFunc{
+		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000), singleRecordProduce(64, 3_200, nil),
+		singleRecordProduce(1, 500, nil), produceLatency(1000, time.Second),
 	}
 }
 
-// newCluster is the first of its nodes.
-func newCluster(name string, o options) (*contender, error) {
-	var nodes []*contender
-	for id := range nodesOfCluster {
-		c, err := newContender(name, o)
+// newCluster returns the first node of a new cluster, with the other nodes as its peers.
+func newCluster(name string, o options) (*target, error) {
+	var nodes []*target
+	for id := range clusterSize {
+		c, err := newTarget(name, o)
 		if err != nil {
 			return nil, err
 		}
@@ -67,8 +67,9 @@ func newCluster(name string, o options) (*contender, error) {
 	return nodes[0], nil
 }
 
-// clusterProperties are what a node of a cluster has beside the others; of a property that comes twice the last one counts.
-func (c *contender) clusterProperties(port int) string {
+// clusterProperties returns the node's overrides of the common properties. The last occurrence of a
+// key wins.
+func (c *target) clusterProperties(port int) string {
 	if c.node == 0 {
 		return ""
 	}
@@ -80,7 +81,7 @@ func (c *contender) clusterProperties(port int) string {
 		"listeners=PLAINTEXT://127.0.0.1:%[2]d\nadvertised.listeners=PLAINTEXT://127.0.0.1:%[2]d\n", ports[c.name]+1, port)
 }
 
-func (c *contender) eachPeer(f func(*contender) error) error {
+func (c *target) eachPeer(f func(*target) error) error {
 	var all error
 	for _, p := range c.peers {
 		all = errors.Join(all, f(p))
@@ -88,35 +89,37 @@ func (c *contender) eachPeer(f func(*contender) error) error {
 	return all
 }
 
-// launchCluster starts all nodes at once, and returns when each knows all others.
-func (c *contender) launchCluster(parent string, port int) (time.Duration, error) {
-	nodes, at := append([]*contender{c}, c.peers...), []int{port}
+// launchCluster starts all nodes concurrently and waits until each lists every broker in its
+// metadata.
+func (c *target) launchCluster(parent string, port int) (time.Duration, error) {
+	nodes, nodePorts := append([]*target{c}, c.peers...), []int{port}
 	for _, p := range c.peers {
-		own, err := p.create(parent)
+		peerPort, err := p.createDataDir(parent)
 		if err != nil {
 			return 0, err
 		}
-		at = append(at, own)
+		nodePorts = append(nodePorts, peerPort)
 	}
-	errs, began := make([]error, len(nodes)), time.Now()
+	errs, startTime := make([]error, len(nodes)), time.Now()
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
-			if _, errs[i] = n.launch(at[i]); errs[i] == nil {
+			if _, errs[i] = n.launch(nodePorts[i]); errs[i] == nil {
 				errs[i] = n.awaitNodes(len(nodes))
 			}
 		})
 	}
 	wg.Wait()
-	return time.Since(began), errors.Join(errs...)
+	return time.Since(startTime), errors.Join(errs...)
 }
 
-// awaitNodes waits until this node names so many brokers.
-func (c *contender) awaitNodes(count int) error {
+// awaitNodes waits until this node's Metadata response lists count brokers.
+func (c *target) awaitNodes(count int) error {
 	for range 60_000 {
 		known := 0
-		err := exchangeOn(c.addr, 1, 1, 1, metadataFrame("none"), func(answer []byte) error {
-			known = int(binary.BigEndian.Uint32(answer[8:])) // behind correlation id and throttle time
+		err := sendRequests(c.addr, 1, 1, 1, metadataFrame("none"), func(resp []byte) error {
+			// Skip correlation ID and throttle time.
+			known = int(binary.BigEndian.Uint32(resp[8:]))
 			return nil
 		})
 		if err == nil && known == count {
@@ -124,11 +127,11 @@ func (c *contender) awaitNodes(count int) error {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	return fmt.Errorf("%s does not know %d brokers after a minute", c.addr, count)
+	return fmt.Errorf("timed out waiting for %s to list %d brokers", c.addr, count)
 }
 
-// everywhere places partitions on all nodes, led by this one.
-func (c *contender) everywhere(partitions int32) []kmsg.CreateTopicsRequestTopicReplicaAssignment {
+// replicaAssignment assigns every partition to all nodes, with c as the preferred leader.
+func (c *target) replicaAssignment(partitions int32) []kmsg.CreateTopicsRequestTopicReplicaAssignment {
 	replicas := []int32{int32(c.node)}
 	for _, p := range c.peers {
 		replicas = append(replicas, int32(p.node))
@@ -140,29 +143,29 @@ func (c *contender) everywhere(partitions int32) []kmsg.CreateTopicsRequestTopic
 	return list
 }
 
-// cpu is what all nodes have used, in seconds.
-func (c *contender) cpu() (float64, error) { return c.sum(cpuSeconds) }
+// cpuSeconds returns the CPU time used by all nodes.
+func (c *target) cpuSeconds() (float64, error) { return c.sumOverNodes(cpuSeconds) }
 
-// memory is what all nodes have resident, in MiB.
-func (c *contender) memory() (float64, error) { return c.sum(rss) }
+// residentMiB returns the total RSS of all nodes.
+func (c *target) residentMiB() (float64, error) { return c.sumOverNodes(rss) }
 
-func (c *contender) sum(of func(pid int) (float64, error)) (total float64, err error) {
-	for _, n := range append([]*contender{c}, c.peers...) {
+func (c *target) sumOverNodes(read func(pid int) (float64, error)) (total float64, err error) {
+	for _, n := range append([]*target{c}, c.peers...) {
 		if n.cmd == nil {
-			return 0, fmt.Errorf("%s does not run", n.name)
+			return 0, fmt.Errorf("%s is not running", n.name)
 		}
-		one, err := of(n.cmd.Process.Pid)
+		value, err := read(n.cmd.Process.Pid)
 		if err != nil {
 			return 0, err
 		}
-		total += one
+		total += value
 	}
 	return total, nil
 }
 
-func idleCluster(c *contender, e *environment) (values, usage, error) {
-	return freshBroker(c, e, func(time.Duration) (values, error) {
-		topic := e.topic() // followers have something to ask for
+func measureIdleCluster(c *target, e *environment) (metricValues, resourceUsage, error) {
+	return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
+		topic := e.newTopicName() // gives the followers partitions to fetch
 		if err := c.createTopic(topic, 10); err != nil {
 			return nil, err
 		}
@@ -172,34 +175,34 @@ func idleCluster(c *contender, e *environment) (values, usage, error) {
 		if err != nil {
 			return nil, err
 		}
-		m, err := c.memory()
-		inAll, errInAll := c.sum(pss)
-		return values{memory: m, memoryInAll: inAll, idleCPU: u.broker / window * 1e3}, errors.Join(err, errInAll)
+		m, err := c.residentMiB()
+		totalPSS, pssErr := c.sumOverNodes(pss)
+		return metricValues{memoryRSS: m, memoryPSS: totalPSS, idleCPU: u.brokerCPU / window * 1e3}, errors.Join(err, pssErr)
 	})
 }
 
-// acknowledged produces rate records a second, each by itself, and takes the time from when one was due until it is
-// acknowledged.
-func acknowledged(rate int, duration time.Duration) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, e *environment) (values, usage, error) {
-		topic := e.topic()
+// produceLatency produces rate records per second without lingering and measures the latency from
+// each record's scheduled send time to its acknowledgment.
+func produceLatency(rate int, duration time.Duration) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
-			return nil, usage{}, err
+			return nil, resourceUsage{}, err
 		}
-		warm, count := rate, rate+int(float64(rate)*duration.Seconds())
-		late := make([]float64, 0, count)
-		var u usage
+		warmupCount, count := rate, rate+int(float64(rate)*duration.Seconds())
+		latenciesMs := make([]float64, 0, count)
+		var u resourceUsage
 		err := withClient(c, func(cl *kgo.Client) error {
-			began := time.Now().Add(50 * time.Millisecond)
+			startTime := time.Now().Add(50 * time.Millisecond)
 			var failed error
-			acked := func(r *kgo.Record, err error) { // one at a time
+			acked := func(r *kgo.Record, err error) { // kgo runs callbacks serially
 				failed = cmp.Or(failed, err)
-				late = append(late, float64(time.Since(began)-time.Duration(binary.BigEndian.Uint64(r.Value)))/1e6)
+				latenciesMs = append(latenciesMs, float64(time.Since(startTime)-time.Duration(binary.BigEndian.Uint64(r.Value)))/1e6)
 			}
-			sendAtRate(cl, began, rate, warm, 0, acked)
+			sendAtRate(cl, startTime, rate, warmupCount, 0, acked)
 			var err error
 			u, err = measure(c, func() error {
-				sendAtRate(cl, began, rate, count, warm, acked)
+				sendAtRate(cl, startTime, rate, count, warmupCount, acked)
 				return cl.Flush(context.Background())
 			})
 			return errors.Join(err, failed)
@@ -207,6 +210,6 @@ func acknowledged(rate int, duration time.Duration) func(*contender, *environmen
 		if err != nil {
 			return nil, u, err
 		}
-		return latencyValues(late[warm:], u), u, c.deleteTopic(topic)
+		return latencyValues(latenciesMs[warmupCount:], u), u, c.deleteTopic(topic)
 	}
 }

@@ -7,85 +7,88 @@ import (
 	"time"
 )
 
-// physical: no broker, but the bound of one.
-func (c *contender) physical() bool { return c.name == streamBound || c.name == requestBound }
+// isBaseline reports whether c is a baseline server rather than a broker.
+func (c *target) isBaseline() bool { return c.name == streamBaseline || c.name == requestBaseline }
 
-// label is its name in the tables.
-func (c *contender) label() string {
-	if c.physical() {
+// label returns the target's name in reports. Both baselines are labeled "bound".
+func (c *target) label() string {
+	if c.isBaseline() {
 		return "bound"
 	}
 	return c.name
 }
 
-// makeTopic is createTopic where there is a metadata: the bound has none.
-func (c *contender) makeTopic(name string, partitions int32, configs ...string) error {
-	if c.physical() {
+// setUpTopic calls createTopic, except on baselines, which have no topics.
+func (c *target) setUpTopic(name string, partitions int32, configs ...string) error {
+	if c.isBaseline() {
 		return nil
 	}
 	return c.createTopic(name, partitions, configs...)
 }
 
-func (c *contender) dropTopic(name string) error {
-	if c.physical() {
+func (c *target) tearDownTopic(name string) error {
+	if c.isBaseline() {
 		return nil
 	}
 	return c.deleteTopic(name)
 }
 
-// outputOf runs a command that dies with us.
-func outputOf(cmd *exec.Cmd) ([]byte, error) {
+// combinedOutput is like cmd.CombinedOutput, but the child is killed if this process exits.
+func combinedOutput(cmd *exec.Cmd) ([]byte, error) {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := startBound(cmd); err != nil {
+	if err := startChild(cmd); err != nil {
 		return nil, err
 	}
 	err := cmd.Wait()
 	return out.Bytes(), err
 }
 
-// freshBroker starts a broker on an empty directory for one measurement.
-func freshBroker(c *contender, e *environment, f func(ready time.Duration) (values, error)) (values, usage, error) {
-	own := *c
-	own.cmd = nil
-	busy, cpu, began := busySeconds(), ownCPU(), time.Now()
-	ready, err := own.start(e.dir)
+// withFreshBroker starts a broker on an empty directory, calls f with its startup time, and removes
+// the broker.
+func withFreshBroker(c *target, e *environment, f func(ready time.Duration) (metricValues, error)) (metricValues, resourceUsage, error) {
+	instance := *c
+	instance.cmd = nil
+	busy, cpu, startTime := hostCPUSeconds(), harnessCPUSeconds(), time.Now()
+	ready, err := instance.start(e.dir)
 	if err != nil {
-		return nil, usage{}, err
+		return nil, resourceUsage{}, err
 	}
-	*c = own
+	*c = instance
 	v, err := f(ready)
-	used, cpuErr := c.cpu() // f may have started it again
-	u := usage{seconds: time.Since(began).Seconds(), broker: used}
-	u.foreign = max(0, (busySeconds()-busy-used-(ownCPU()-cpu))/u.seconds/e.processors)
-	err = errors.Join(err, cpuErr, c.stop(), c.remove())
+	used, cpuErr := c.cpuSeconds() // f may have restarted the broker
+	u := resourceUsage{seconds: time.Since(startTime).Seconds(), brokerCPU: used}
+	u.backgroundLoad = max(0, (hostCPUSeconds()-busy-used-(harnessCPUSeconds()-cpu))/u.seconds/e.numCPU)
+	err = errors.Join(err, cpuErr, c.stop(), c.removeData())
 	return v, u, err
 }
 
-func startup(c *contender, e *environment) (values, usage, error) {
-	return freshBroker(c, e, func(ready time.Duration) (values, error) {
-		return values{startMs: float64(ready) / 1e6}, nil
+func measureStartup(c *target, e *environment) (metricValues, resourceUsage, error) {
+	return withFreshBroker(c, e, func(ready time.Duration) (metricValues, error) {
+		return metricValues{startupMs: float64(ready) / 1e6}, nil
 	})
 }
 
-func idleMemory(c *contender, e *environment) (values, usage, error) {
-	return freshBroker(c, e, func(time.Duration) (values, error) {
+func idleMemory(c *target, e *environment) (metricValues, resourceUsage, error) {
+	return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 		time.Sleep(2 * time.Second)
-		m, err := c.memory()
-		return values{memory: m}, err
+		m, err := c.residentMiB()
+		return metricValues{memoryRSS: m}, err
 	})
 }
 
-// idleConnections is what each of count connections costs that has asked one thing.
-func idleConnections(count int) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, e *environment) (values, usage, error) {
-		return freshBroker(c, e, func(time.Duration) (values, error) {
+// idleConnections measures the memory and CPU cost of count connections that are idle after one
+// request.
+func idleConnections(count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 			request, check := metadataFrame("none"), func([]byte) error { return nil }
-			if err := exchangeOn(c.addr, 64, 6400, 1, request, check); err != nil { // not what the first requests cost
+			// Warm up, so that one-time allocations are not attributed to the connections.
+			if err := sendRequests(c.addr, 64, 6400, 1, request, check); err != nil {
 				return nil, err
 			}
 			time.Sleep(time.Second)
-			before, err := c.memory()
+			before, err := c.residentMiB()
 			if err != nil {
 				return nil, err
 			}
@@ -95,70 +98,71 @@ func idleConnections(count int) func(*contender, *environment) (values, usage, e
 					return nil, err
 				}
 				defer conn.Close()
-				if err := conn.exchange(request, 1, 1, check); err != nil {
+				if err := conn.sendPipelined(request, 1, 1, check); err != nil {
 					return nil, err
 				}
 			}
 			time.Sleep(2 * time.Second)
-			after, err := c.memory()
+			after, err := c.residentMiB()
 			if err != nil {
 				return nil, err
 			}
 			const window = 10
 			u, err := measure(c, func() error { time.Sleep(window * time.Second); return nil })
-			return values{perConn: (after - before) * 1024 / float64(count), idleCPU: u.broker / window * 1e3}, err
+			return metricValues{memoryPerConn: (after - before) * 1024 / float64(count), idleCPU: u.brokerCPU / window * 1e3}, err
 		})
 	}
 }
 
-// idleCPU is what a broker uses that nobody asks anything.
+// idleCPU is the metric for the CPU usage of a broker that receives no client requests.
 const idleCPU = "idle CPU ms/s"
 
-// memoryAfter is what is resident after so many bytes were written and read.
-func memoryAfter(total int64) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, e *environment) (values, usage, error) {
-		return freshBroker(c, e, func(time.Duration) (values, error) {
-			topic := e.topic()
-			batchBytes, records, err := fill(c, topic, 1024, total)
+// memoryAfterTransfer measures RSS after producing and fetching total bytes.
+func memoryAfterTransfer(total int64) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
+			topic := e.newTopicName()
+			batchBytes, records, err := fillTopic(c, topic, 1024, total)
 			if err != nil {
 				return nil, err
 			}
 			if _, _, err := fetchAll(c.addr, topic, batchBytes, records, 4*mib, total-8*mib); err != nil {
 				return nil, err
 			}
-			m, err := c.memory()
-			return values{memory: m}, err
+			m, err := c.residentMiB()
+			return metricValues{memoryRSS: m}, err
 		})
 	}
 }
 
-// memoryWithPartitions is what is resident with so many partitions that each have a record.
-func memoryWithPartitions(count int) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, e *environment) (values, usage, error) {
-		return freshBroker(c, e, func(time.Duration) (values, error) {
-			began := time.Now()
-			topics, err := createMany(c, e, count)
+// memoryWithPartitions measures RSS with count partitions of one record each.
+func memoryWithPartitions(count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
+			startTime := time.Now()
+			topics, err := createTopics(c, e, count)
 			if err != nil {
 				return nil, err
 			}
-			created := time.Since(began)
-			if err := spread(c, topics, count); err != nil {
+			created := time.Since(startTime)
+			if err := produceToAllPartitions(c, topics, count); err != nil {
 				return nil, err
 			}
-			m, err := c.memory()
-			return values{memory: m, createTime: created.Seconds(), spreadTime: time.Since(began).Seconds() - created.Seconds()}, err
+			m, err := c.residentMiB()
+			return metricValues{memoryRSS: m, createTime: created.Seconds(), firstProduceTime: time.Since(startTime).Seconds() - created.Seconds()}, err
 		})
 	}
 }
 
-// mostAtOnce partitions are created by one request: Kafka refuses 10,000 (POLICY_VIOLATION).
-const mostAtOnce = 5000
+// maxPartitionsPerTopic limits one CreateTopics request, because Apache Kafka rejects 10,000
+// partitions with POLICY_VIOLATION.
+const maxPartitionsPerTopic = 5000
 
-// createMany makes topics of count partitions in all.
-func createMany(c *contender, e *environment, count int) (topics []string, err error) {
-	for ; count > 0; count -= mostAtOnce {
-		topics = append(topics, e.topic())
-		if err := c.createTopic(topics[len(topics)-1], int32(min(count, mostAtOnce))); err != nil {
+// createTopics creates topics with a total of count partitions.
+func createTopics(c *target, e *environment, count int) (topics []string, err error) {
+	for ; count > 0; count -= maxPartitionsPerTopic {
+		topics = append(topics, e.newTopicName())
+		if err := c.createTopic(topics[len(topics)-1], int32(min(count, maxPartitionsPerTopic))); err != nil {
 			return nil, err
 		}
 	}
@@ -166,6 +170,6 @@ func createMany(c *contender, e *environment, count int) (topics []string, err e
 }
 
 const (
-	createTime = "create s"
-	spreadTime = "first record in each s"
+	createTime       = "create s"
+	firstProduceTime = "first record in each s"
 )

@@ -1,11 +1,12 @@
-// Command bench measures Mini Kafka beside Apache Kafka: in a network namespace of its own, with one
-// congestion control for all, on one device, with the same properties, with memory warmed before every run,
-// in turn A B A B. README.md says what a cell is and how to read the table.
+// Command bench compares the performance of Mini Kafka and Apache Kafka. The brokers run in a
+// private network namespace with the same congestion control, disk and configs. Runs alternate
+// between them, and memory is prefaulted before each run. README.md describes the workloads and
+// reports.
 //
-//	bench [-pairs 5] [-cells REGEXP] [-full] [-contenders minikafka,kafka] [-out results/NAME]
-//	bench report FILE.json     print the table of an earlier run
+//	bench [-runs 5] [-workloads REGEXP] [-full] [-targets minikafka,kafka] [-out results/NAME]
+//	bench report FILE.json     regenerate the table and charts from stored results
 //
-// Three more commands are for itself: "bound", "loop" and "kfake" are brokers that it starts.
+// The internal subcommands "bound", "loop" and "kfake" run the two baseline servers and kfake.
 package main
 
 import (
@@ -30,21 +31,21 @@ func run(args []string) error {
 	if len(args) > 0 {
 		switch args[0] {
 		case "bound":
-			return serveBound(args[1:])
+			return serveStreamBaseline(args[1:])
 		case "loop":
-			return serveLoop(args[1:])
+			return serveRequestBaseline(args[1:])
 		case "kfake":
 			return serveKfake(args[1:])
 		case "report":
-			return reprint(args[1:])
+			return regenerateReport(args[1:])
 		}
 	}
-	o, err := parse(args)
+	o, err := parseFlags(args)
 	if err != nil {
 		return err
 	}
-	if os.Getenv(insideEnv) == "" {
-		if err := fetchKafka(o); err != nil { // there is no network inside
+	if os.Getenv(inNamespaceEnv) == "" {
+		if err := fetchKafka(o); err != nil { // the namespace has no external network
 			return err
 		}
 		buildRdkafka(o)
@@ -54,61 +55,61 @@ func run(args []string) error {
 		return err
 	}
 	if o.tls {
-		trusted = &tls.Config{MinVersion: tls.VersionTLS12}
+		clientTLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
 	return benchmark(o)
 }
 
-// options are the flags of a run.
+// options holds the command-line flags.
 type options struct {
-	pairs      int
-	cells      *regexp.Regexp
-	full       bool
-	cluster    bool
-	tls        bool
-	contenders []string
-	binary     string // of minikafka
-	root       string // of the repository
-	cache      string // Kafka's jars
-	dir        string // data of the brokers
-	out        string // results without suffix
-	heat       time.Duration
-	quietWait  time.Duration
-	profile    string // directory for profiles of minikafka; "" for none
+	runs      int
+	workloads *regexp.Regexp
+	full      bool
+	cluster   bool
+	tls       bool
+	targets   []string
+	binary    string // path of the minikafka executable
+	root      string // repository root
+	cache     string // directory of Apache Kafka's jars
+	dir       string // parent of the brokers' data directories
+	out       string // result path without extension
+	warmup    time.Duration
+	quietWait time.Duration
+	profile   string // pprof output directory; empty disables profiling
 }
 
-func parse(args []string) (options, error) {
+func parseFlags(args []string) (options, error) {
 	o := options{}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.IntVar(&o.pairs, "pairs", 5, "runs of each cell and contender")
-	cells := f.String("cells", ".", "`regexp` of the cells to run")
-	f.BoolVar(&o.full, "full", false, "the long form: growth curves, more clients")
-	f.BoolVar(&o.cluster, "cluster", false, "three nodes of each, and the cells for them")
-	f.BoolVar(&o.tls, "tls", false, "clients speak TLS, and the cells for that")
-	contenders := f.String("contenders", "minikafka,kafka", "who runs, in turn (also: kfake, which the long form adds)")
-	f.StringVar(&o.root, "root", "..", "the repository")
-	f.StringVar(&o.binary, "binary", "", "minikafka (default ROOT/bin/minikafka)")
-	f.StringVar(&o.cache, "cache", "", "Apache Kafka's jars (default $KAFKA_CACHE or ROOT/compat-tests/.cache)")
-	f.StringVar(&o.dir, "dir", "", "data of the brokers, on the disk to measure (default ROOT/bench/.data)")
-	f.StringVar(&o.out, "out", "", "results without suffix (default ROOT/bench/results/DATE-COMMIT)")
-	f.DurationVar(&o.heat, "heat", 30*time.Second, "mixed load for Apache Kafka's compiler before the first run")
-	f.DurationVar(&o.quietWait, "quiet-wait", 20*time.Second, "how long a run waits for a quiet machine at most")
-	f.StringVar(&o.profile, "profile", "", "`directory` for CPU, heap, mutex and block profiles of minikafka under each cell's load; nothing is compared then")
+	f.IntVar(&o.runs, "runs", 5, "number of runs per workload and target")
+	workloads := f.String("workloads", ".", "`regexp` that selects the workloads")
+	f.BoolVar(&o.full, "full", false, "include the scaling and long-running workloads")
+	f.BoolVar(&o.cluster, "cluster", false, "run the three-node workloads")
+	f.BoolVar(&o.tls, "tls", false, "run the TLS workloads")
+	targets := f.String("targets", "minikafka,kafka", "comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default)")
+	f.StringVar(&o.root, "root", "..", "repository root")
+	f.StringVar(&o.binary, "binary", "", "path of the minikafka executable (default ROOT/bin/minikafka)")
+	f.StringVar(&o.cache, "cache", "", "directory of Apache Kafka's jars (default $KAFKA_CACHE or ROOT/compat-tests/.cache)")
+	f.StringVar(&o.dir, "dir", "", "directory for broker data, on the disk to measure (default ROOT/bench/.data)")
+	f.StringVar(&o.out, "out", "", "result path without extension (default ROOT/bench/results/DATE-COMMIT)")
+	f.DurationVar(&o.warmup, "warmup", 30*time.Second, "duration of Apache Kafka's JIT warm-up; other brokers get a tenth")
+	f.DurationVar(&o.quietWait, "quiet-wait", 20*time.Second, "maximum wait for an idle host before each run")
+	f.StringVar(&o.profile, "profile", "", "write CPU, heap, mutex and block profiles of minikafka to `directory` instead of comparing targets")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
 	var err error
-	if o.cells, err = regexp.Compile(*cells); err != nil {
+	if o.workloads, err = regexp.Compile(*workloads); err != nil {
 		return o, err
 	}
-	o.contenders = strings.Split(*contenders, ",")
-	chosen := false
-	f.Visit(func(set *flag.Flag) { chosen = chosen || set.Name == "contenders" })
-	if o.full && !chosen {
-		o.contenders = append(o.contenders, "kfake")
+	o.targets = strings.Split(*targets, ",")
+	targetsSet := false
+	f.Visit(func(set *flag.Flag) { targetsSet = targetsSet || set.Name == "targets" })
+	if o.full && !targetsSet {
+		o.targets = append(o.targets, "kfake")
 	}
 	if o.profile != "" {
-		o.contenders = []string{"minikafka"}
+		o.targets = []string{"minikafka"}
 	}
 	if o.root, err = filepath.Abs(o.root); err != nil {
 		return o, err
@@ -123,7 +124,7 @@ func parse(args []string) (options, error) {
 	fallback(&o.binary, filepath.Join(o.root, "bin", "minikafka"))
 	fallback(&o.cache, os.Getenv("KAFKA_CACHE"), filepath.Join(o.root, "compat-tests", ".cache"))
 	fallback(&o.dir, filepath.Join(o.root, "bench", ".data"))
-	fallback(&o.out, filepath.Join(o.root, "bench", "results", time.Now().Format("2006-01-02")+"-"+commit(o.root)))
+	fallback(&o.out, filepath.Join(o.root, "bench", "results", time.Now().Format("2006-01-02")+"-"+gitRevision(o.root)))
 	for _, p := range []*string{&o.binary, &o.cache, &o.dir, &o.out, &o.profile} {
 		if *p == "" {
 			continue

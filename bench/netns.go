@@ -10,18 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// insideEnv is set for the process that runs in the namespace.
-const insideEnv = "MINIKAFKA_BENCH_INSIDE"
+// inNamespaceEnv marks the child process that runs inside the network namespace.
+const inNamespaceEnv = "MINIKAFKA_BENCH_INSIDE"
 
-// enterNamespace runs this program again in a network namespace that ends with it, and ends as it does.
-// Without root the namespace comes with a user namespace, in which we are root.
+// enterNamespace re-executes this program in a new network namespace and propagates its exit
+// status. For non-root users it also creates a user namespace that maps them to root.
 func enterNamespace() error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	cmd := exec.Command(self, os.Args[1:]...)
-	cmd.Env = append(os.Environ(), insideEnv+"=1")
+	cmd.Env = append(os.Environ(), inNamespaceEnv+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	if os.Geteuid() != 0 {
@@ -29,21 +29,21 @@ func enterNamespace() error {
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}}
 	}
-	err = startBound(cmd)
+	err = startChild(cmd)
 	if err != nil {
 		return fmt.Errorf("starting in a network namespace: %w", err)
 	}
 	err = cmd.Wait()
-	var ended *exec.ExitError
-	if errors.As(err, &ended) {
-		os.Exit(max(1, ended.ExitCode()))
+	var exitErr *exec.ExitError
+	if errors.As(err, &exitErr) {
+		os.Exit(max(1, exitErr.ExitCode()))
 	}
 	return err
 }
 
 const congestionControl = "reno"
 
-// prepareNamespace brings the loopback device up and sets one congestion control for all: the kernel's
+// prepareNamespace brings up the loopback interface and sets the TCP congestion control. The host's
 // default may be BBR, which makes loopback several times slower.
 func prepareNamespace() error {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
@@ -57,17 +57,19 @@ func prepareNamespace() error {
 	}
 	lo.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
 	if err := unix.IoctlIfreq(s, unix.SIOCSIFFLAGS, lo); err != nil {
-		return fmt.Errorf("bringing lo up: %w", err)
+		return fmt.Errorf("bringing up the loopback interface: %w", err)
 	}
 	if err := os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0o600); err != nil {
 		return fmt.Errorf("setting the congestion control: %w", err)
 	}
-	// 5,000 connections from one address to one port, and the last run's are in TIME_WAIT.
+	// Widen the ephemeral port range: a run opens 5,000 connections while the previous run's are
+	// still in TIME_WAIT.
 	if err := os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("10000 65000"), 0o600); err != nil {
 		return err
 	}
 	limit := syscall.Rlimit{Cur: 200_000, Max: 200_000}
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil { // without root: what there is
+	// Without root, fall back to the hard limit.
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
 		limit.Cur = limit.Max
 		return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)

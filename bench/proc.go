@@ -15,8 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// starter runs on one thread for ever: Pdeathsig is sent when the thread that forked ends.
-var starter = sync.OnceValue(func() chan<- func() {
+// forkThread runs functions on an OS thread that never exits, because Linux sends Pdeathsig when
+// the forking thread exits.
+var forkThread = sync.OnceValue(func() chan<- func() {
 	work := make(chan func())
 	go func() {
 		runtime.LockOSThread()
@@ -27,47 +28,47 @@ var starter = sync.OnceValue(func() chan<- func() {
 	return work
 })
 
-// startBound starts a process that the kernel kills when this one ends, however it ends.
-func startBound(cmd *exec.Cmd) error {
+// startChild starts a process that the kernel kills when this process exits for any reason.
+func startChild(cmd *exec.Cmd) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	done := make(chan error)
-	starter() <- func() { done <- cmd.Start() }
+	forkThread() <- func() { done <- cmd.Start() }
 	return <-done
 }
 
-// cpuSeconds is all the CPU that a process has used, of threads that ended too, exact to the nanosecond: the
-// kernel's CPU clock of that process.
+// cpuSeconds reads a process's CPU-time clock, which has nanosecond resolution and includes exited
+// threads.
 func cpuSeconds(pid int) (float64, error) {
 	const schedClock = 2
 	var ts unix.Timespec
 	if err := unix.ClockGettime(int32(^pid<<3|schedClock), &ts); err != nil {
-		return 0, fmt.Errorf("CPU clock of process %d: %w", pid, err)
+		return 0, fmt.Errorf("reading the CPU clock of process %d: %w", pid, err)
 	}
 	return float64(ts.Nano()) / 1e9, nil
 }
 
-// ownCPU is that of this process and of children that have ended and were waited for.
-func ownCPU() float64 {
-	own, err := cpuSeconds(os.Getpid())
+// harnessCPUSeconds returns the CPU time of this process and its reaped children.
+func harnessCPUSeconds() float64 {
+	selfCPU, err := cpuSeconds(os.Getpid())
 	if err != nil {
 		return 0
 	}
 	var children syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &children)
-	return own + float64(children.Utime.Nano()+children.Stime.Nano())/1e9
+	return selfCPU + float64(children.Utime.Nano()+children.Stime.Nano())/1e9
 }
 
-// busySeconds is what all processors of the machine have worked, sampled by the kernel's tick.
-func busySeconds() float64 {
+// hostCPUSeconds returns the non-idle time of all CPUs from /proc/stat, at clock tick resolution.
+func hostCPUSeconds() float64 {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0
 	}
 	fields := strings.Fields(strings.SplitN(string(text), "\n", 2)[0])
-	const idle, iowait, guest = 4, 5, 9 // columns after the name, from 1
+	const idle, iowait, guest = 4, 5, 9 // 1-based columns of the cpu line in /proc/stat
 	total := 0.0
 	for i, f := range fields[1:] {
 		if column := i + 1; column == idle || column == iowait || column >= guest {
@@ -79,14 +80,15 @@ func busySeconds() float64 {
 	return total / 100
 }
 
-// rss is the resident memory of a process in MiB.
-func rss(pid int) (float64, error) { return mibOf(pid, "status", "VmRSS:") }
+// rss returns the resident set size of a process in MiB.
+func rss(pid int) (float64, error) { return readProcMiB(pid, "status", "VmRSS:") }
 
-// pss is the same, but a page that several processes have is divided among them. So a sum has each page once.
-func pss(pid int) (float64, error) { return mibOf(pid, "smaps_rollup", "Pss:") }
+// pss returns the proportional set size of a process in MiB. A sum of PSS values counts each shared
+// page once.
+func pss(pid int) (float64, error) { return readProcMiB(pid, "smaps_rollup", "Pss:") }
 
-// mibOf reads a line of one of the files that Linux has about a process.
-func mibOf(pid int, file, line string) (float64, error) {
+// readProcMiB returns a memory field of /proc/PID/file, converted to MiB.
+func readProcMiB(pid int, file, field string) (float64, error) {
 	f, err := os.Open(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, err
@@ -94,53 +96,53 @@ func mibOf(pid int, file, line string) (float64, error) {
 	defer f.Close()
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {
-		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == line {
+		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == field {
 			kib, err := strconv.ParseFloat(fields[1], 64)
 			return kib / 1024, err
 		}
 	}
-	return 0, fmt.Errorf("no %q in %s", line, f.Name())
+	return 0, fmt.Errorf("field %q not found in %s", field, f.Name())
 }
 
-// awaitQuiet waits until other processes use less than a tenth of the machine. What it waits for may never
-// come: then the run is marked by its own measurement.
-func awaitQuiet(most time.Duration) {
-	for end := time.Now().Add(most); time.Now().Before(end); {
+// awaitIdleHost waits until other processes use less than 10% of the host's CPU. After timeout the
+// run proceeds anyway, and the report marks it if it was noisy.
+func awaitIdleHost(timeout time.Duration) {
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
 		const window = 200 * time.Millisecond
-		busy, own, began := busySeconds(), ownCPU(), time.Now()
+		busy, selfCPU, startTime := hostCPUSeconds(), harnessCPUSeconds(), time.Now()
 		time.Sleep(window)
-		used := busySeconds() - busy - (ownCPU() - own)
-		if used < 0.1*time.Since(began).Seconds()*float64(runtime.NumCPU()) {
+		used := hostCPUSeconds() - busy - (harnessCPUSeconds() - selfCPU)
+		if used < 0.1*time.Since(startTime).Seconds()*float64(runtime.NumCPU()) {
 			return
 		}
 	}
 }
 
-// usage is what a measured stretch took.
-type usage struct {
-	seconds float64 // of wall time
-	broker  float64 // CPU seconds
-	client  float64
-	foreign float64 // share of the machine's CPU that others used
+// resourceUsage holds the time and CPU consumed during a measurement.
+type resourceUsage struct {
+	seconds        float64 // wall-clock time
+	brokerCPU      float64 // CPU seconds used by the broker
+	clientCPU      float64
+	backgroundLoad float64 // fraction of the host's CPU used by other processes
 }
 
-// measure runs f and says what it took of whom.
-func measure(c *contender, f func() error) (usage, error) {
-	broker, err := c.cpu()
+// measure runs f and returns the CPU used by the broker, the client and other processes.
+func measure(c *target, f func() error) (resourceUsage, error) {
+	broker, err := c.cpuSeconds()
 	if err != nil {
-		return usage{}, err
+		return resourceUsage{}, err
 	}
-	own, busy, began := ownCPU(), busySeconds(), time.Now()
+	selfCPU, busy, startTime := harnessCPUSeconds(), hostCPUSeconds(), time.Now()
 	if err := f(); err != nil {
-		return usage{}, err
+		return resourceUsage{}, err
 	}
-	u := usage{seconds: time.Since(began).Seconds()}
-	after, err := c.cpu()
+	u := resourceUsage{seconds: time.Since(startTime).Seconds()}
+	after, err := c.cpuSeconds()
 	if err != nil {
-		return usage{}, err
+		return resourceUsage{}, err
 	}
-	u.broker, u.client = after-broker, ownCPU()-own
-	foreign := busySeconds() - busy - u.broker - u.client
-	u.foreign = max(0, foreign/u.seconds/float64(runtime.NumCPU()))
+	u.brokerCPU, u.clientCPU = after-broker, harnessCPUSeconds()-selfCPU
+	otherCPU := hostCPUSeconds() - busy - u.brokerCPU - u.clientCPU
+	u.backgroundLoad = max(0, otherCPU/u.seconds/float64(runtime.NumCPU()))
 	return u, nil
 }

@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// adminAddress is where minikafka has its profiles when they are wanted.
-func (c *contender) adminAddress() string { return "127.0.0.1:" + strconv.Itoa(9500+c.node) }
+// pprofAddress returns the HTTP address on which minikafka serves profiles.
+func (c *target) pprofAddress() string { return "127.0.0.1:" + strconv.Itoa(9500+c.node) }
 
-// profiled runs f while a CPU profile is taken of minikafka, and takes the other profiles after it. The
-// figures of such a run are not kept.
-func (e *environment) profiled(c *contender, cell string, f func() error) error {
+// profileWorkload runs f repeatedly while it collects CPU, mutex and block profiles, then collects
+// a heap profile. The workload's measurements are discarded.
+func (e *environment) profileWorkload(c *target, workloadName string, f func() error) error {
 	if err := os.MkdirAll(e.profile, 0o755); err != nil {
 		return err
 	}
@@ -25,42 +25,42 @@ func (e *environment) profiled(c *contender, cell string, f func() error) error 
 			return r
 		}
 		return '-'
-	}, cell)
+	}, workloadName)
 	path := func(kind string) string { return filepath.Join(e.profile, name+"."+kind+".prof") }
-	taken := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		follower := make(chan error, 1)
 		go func() {
-			follower <- c.eachPeer(func(p *contender) error {
-				if p.node > 2 { // as the second
+			follower <- c.eachPeer(func(p *target) error {
+				if p.node > 2 { // profiling one follower is enough
 					return nil
 				}
-				return download(p, "profile?seconds=4", path("follower.cpu"))
+				return downloadProfile(p, "profile?seconds=4", path("follower.cpu"))
 			})
 		}()
-		taken <- errors.Join(download(c, "profile?seconds=4", path("cpu")), <-follower,
-			download(c, "mutex?seconds=2", path("mutex")), download(c, "block?seconds=2", path("block")))
+		done <- errors.Join(downloadProfile(c, "profile?seconds=4", path("cpu")), <-follower,
+			downloadProfile(c, "mutex?seconds=2", path("mutex")), downloadProfile(c, "block?seconds=2", path("block")))
 	}()
 	for {
 		if err := f(); err != nil {
 			return err
 		}
 		select {
-		case err := <-taken:
-			return errors.Join(err, download(c, "heap", path("heap")))
-		default: // the profile goes on: so does the load
+		case err := <-done:
+			return errors.Join(err, downloadProfile(c, "heap", path("heap")))
+		default: // keep the load running until profiling finishes
 		}
 	}
 }
 
-func download(from *contender, what, path string) error {
-	resp, err := http.Get("http://" + from.adminAddress() + "/debug/pprof/" + what)
+func downloadProfile(from *target, endpoint, path string) error {
+	resp, err := http.Get("http://" + from.pprofAddress() + "/debug/pprof/" + endpoint)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", what, resp.Status)
+		return fmt.Errorf("%s: %s", endpoint, resp.Status)
 	}
 	f, err := os.Create(path)
 	if err != nil {
@@ -72,11 +72,11 @@ func download(from *contender, what, path string) error {
 	return f.Close()
 }
 
-// profileAll takes profiles of minikafka under each cell's load.
-func (e *environment) profileAll(list []cell, c *contender) error {
+// profileAll profiles minikafka under each workload.
+func (e *environment) profileAll(list []workload, c *target) error {
 	for i := range list {
-		fmt.Fprintf(os.Stderr, "profile of: %s\n", list[i].name)
-		err := e.profiled(c, list[i].name, func() error {
+		fmt.Fprintf(os.Stderr, "profiling workload: %s\n", list[i].name)
+		err := e.profileWorkload(c, list[i].name, func() error {
 			_, _, err := list[i].run(c, e)
 			return err
 		})

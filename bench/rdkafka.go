@@ -8,21 +8,21 @@ import (
 	"strconv"
 )
 
-// rdkafkaClient is where the client on librdkafka is built.
-func rdkafkaClient(o options) string { return filepath.Join(o.dir, "rdkafka-client") }
+// rdkafkaClientPath returns the path of the compiled librdkafka client.
+func rdkafkaClientPath(o options) string { return filepath.Join(o.dir, "rdkafka-client") }
 
-// buildRdkafka builds the client where there is a compiler and librdkafka, which is installed when it can be.
-// Without it its cells are left out, and the run says so.
+// buildRdkafka compiles the librdkafka client, installing gcc and librdkafka with apt-get if
+// necessary. On failure it prints a warning, and the librdkafka workloads are skipped.
 func buildRdkafka(o options) {
 	build := func() error {
 		source := filepath.Join(o.root, "bench", "rdkafka", "client.c")
-		out, err := exec.Command("cc", "-O2", "-Wall", "-o", rdkafkaClient(o), source, "-lrdkafka").CombinedOutput()
+		out, err := exec.Command("cc", "-O2", "-Wall", "-o", rdkafkaClientPath(o), source, "-lrdkafka").CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w\n%s", err, out)
 		}
 		return nil
 	}
-	_ = os.Remove(rdkafkaClient(o))
+	_ = os.Remove(rdkafkaClientPath(o))
 	err := os.MkdirAll(o.dir, 0o755)
 	if err == nil {
 		err = build()
@@ -33,51 +33,51 @@ func buildRdkafka(o options) {
 		}
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "bench: the cells of librdkafka are left out:", err)
+		fmt.Fprintln(os.Stderr, "bench: failed to build the librdkafka client; skipping its workloads:", err)
 	}
 }
 
 func (e *environment) hasRdkafka() bool {
-	_, err := os.Stat(rdkafkaClient(e.options))
+	_, err := os.Stat(rdkafkaClientPath(e.options))
 	return err == nil
 }
 
-func (e *environment) rdkafka(c *contender, what, topic string, count, size int) error {
-	out, err := outputOf(exec.Command(rdkafkaClient(e.options), what, c.addr, topic, strconv.Itoa(count), strconv.Itoa(size)))
+func (e *environment) runRdkafka(c *target, mode, topic string, count, size int) error {
+	out, err := combinedOutput(exec.Command(rdkafkaClientPath(e.options), mode, c.addr, topic, strconv.Itoa(count), strconv.Itoa(size)))
 	if err != nil {
-		return fmt.Errorf("librdkafka %s: %w\n%s", what, err, out)
+		return fmt.Errorf("librdkafka %s: %w\n%s", mode, err, out)
 	}
 	return nil
 }
 
-// rdkafkaProduce is librdkafka, idempotent with acks=all.
-func rdkafkaProduce(size, count int) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, e *environment) (values, usage, error) {
-		topic := e.topic()
+// rdkafkaProduce produces with librdkafka, using idempotence and acks=all.
+func rdkafkaProduce(size, count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
-			return nil, usage{}, err
+			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error { return e.rdkafka(c, "produce", topic, count, size) })
+		u, err := measure(c, func() error { return e.runRdkafka(c, "produce", topic, count, size) })
 		if err != nil {
 			return nil, u, err
 		}
-		v := perByte(u, int64(size)*int64(count))
+		v := transferMetrics(u, int64(size)*int64(count))
 		v[recordRate] = float64(count) / u.seconds / 1e3
 		return v, u, c.deleteTopic(topic)
 	}
 }
 
-func rdkafkaConsume(size, count int) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, e *environment) (values, usage, error) {
-		topic := e.topic()
-		if _, _, err := fill(c, topic, size, int64(count)*int64(size+12)); err != nil {
-			return nil, usage{}, err
+func rdkafkaConsume(size, count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
+		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
+			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error { return e.rdkafka(c, "consume", topic, count, size) })
+		u, err := measure(c, func() error { return e.runRdkafka(c, "consume", topic, count, size) })
 		if err != nil {
 			return nil, u, err
 		}
-		v := perByte(u, int64(size)*int64(count))
+		v := transferMetrics(u, int64(size)*int64(count))
 		v[recordRate] = float64(count) / u.seconds / 1e3
 		return v, u, c.deleteTopic(topic)
 	}

@@ -16,44 +16,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// report is what a run keeps, as JSON.
+// report holds the results of one invocation. Its JSON keys must match the files in results/.
 type report struct {
-	Date       string   `json:"date"`
-	Commit     string   `json:"commit"`
-	Machine    string   `json:"machine"`
-	Java       string   `json:"java,omitempty"`
-	Contenders []string `json:"contenders"`
-	Seconds    int      `json:"seconds"`
-	Rows       []*row   `json:"rows"`
+	Date    string            `json:"date"`
+	Commit  string            `json:"commit"`
+	Machine string            `json:"machine"`
+	Java    string            `json:"java,omitempty"`
+	Targets []string          `json:"contenders"`
+	Seconds int               `json:"seconds"`
+	Results []*workloadResult `json:"rows"`
 }
 
-// row is a cell's runs.
-type row struct {
-	Cell  string `json:"cell"`
-	Goals []goal `json:"-"`
-	Runs  []run1 `json:"runs"`
-	Error string `json:"error,omitempty"` // why it has fewer runs than it should
+// workloadResult holds all runs of one workload.
+type workloadResult struct {
+	Workload string      `json:"cell"`
+	Goals    []goal      `json:"-"`
+	Runs     []runResult `json:"runs"`
+	Error    string      `json:"error,omitempty"` // the error that aborted the remaining runs
 }
 
-// run1 is one run of one contender.
-type run1 struct {
-	Contender string  `json:"contender"`
-	Values    values  `json:"values"`
-	Foreign   float64 `json:"foreign"` // share of the machine's CPU
+// runResult holds the measurements of one run against one target.
+type runResult struct {
+	Target         string       `json:"contender"`
+	Values         metricValues `json:"values"`
+	BackgroundLoad float64      `json:"foreign"` // fraction of the host's CPU used by other processes
 }
 
-// disturbed marks runs in which others took more than this share of the machine.
-const disturbed = 0.2
+// noiseThreshold is the fraction of the host's CPU that other processes may use before a run is
+// marked as noisy.
+const noiseThreshold = 0.2
 
 func newReport(e *environment) *report {
 	var u unix.Utsname
 	_ = unix.Uname(&u)
 	r := &report{
-		Date: time.Now().UTC().Format(time.RFC3339), Commit: commit(e.root), Contenders: e.contenders,
-		Machine: fmt.Sprintf("%s %s, %d processors, %s, %s", unix.ByteSliceToString(u.Sysname[:]), unix.ByteSliceToString(u.Release[:]),
+		Date: time.Now().UTC().Format(time.RFC3339), Commit: gitRevision(e.root), Targets: e.targets,
+		Machine: fmt.Sprintf("%s %s, %d CPUs, %s, %s", unix.ByteSliceToString(u.Sysname[:]), unix.ByteSliceToString(u.Release[:]),
 			runtime.NumCPU(), congestionControl, runtime.Version()),
 	}
-	if slices.Contains(e.contenders, "kafka") {
+	if slices.Contains(e.targets, "kafka") {
 		if out, err := exec.Command("java", "-version").CombinedOutput(); err == nil {
 			r.Java = strings.SplitN(string(out), "\n", 2)[0] + ", Apache Kafka 4.4.0, -Xms1g -Xmx1g, G1"
 		}
@@ -61,21 +62,21 @@ func newReport(e *environment) *report {
 	return r
 }
 
-func (r *report) row(c *cell) *row {
-	w := &row{Cell: c.name, Goals: c.goals}
-	r.Rows = append(r.Rows, w)
+func (r *report) addWorkload(c *workload) *workloadResult {
+	w := &workloadResult{Workload: c.name, Goals: c.goals}
+	r.Results = append(r.Results, w)
 	return w
 }
 
-func (w *row) add(contender string, v values, u usage) {
-	w.Runs = append(w.Runs, run1{contender, v, u.foreign})
+func (w *workloadResult) addRun(targetName string, v metricValues, u resourceUsage) {
+	w.Runs = append(w.Runs, runResult{targetName, v, u.backgroundLoad})
 }
 
-// of are a contender's values of a metric, in the order of the runs.
-func (w *row) of(contender, metric string) []float64 {
+// samples returns a target's values for a metric in run order.
+func (w *workloadResult) samples(targetName, metric string) []float64 {
 	var list []float64
 	for _, r := range w.Runs {
-		if v, ok := r.Values[metric]; ok && r.Contender == contender {
+		if v, ok := r.Values[metric]; ok && r.Target == targetName {
 			list = append(list, v)
 		}
 	}
@@ -93,8 +94,8 @@ func median(list []float64) float64 {
 	return s[len(s)/2]
 }
 
-// ratio is the median of the paired ratios.
-func ratio(ours, theirs []float64) float64 {
+// medianRatio returns the median of the ratios of paired runs.
+func medianRatio(ours, theirs []float64) float64 {
 	var list []float64
 	for i := range min(len(ours), len(theirs)) {
 		if theirs[i] != 0 {
@@ -104,9 +105,9 @@ func ratio(ours, theirs []float64) float64 {
 	return median(list)
 }
 
-// metricsOf in the order of the table: what is compared first.
-func metricsOf(v values) []string {
-	order := []string{cpuPerGB, connectionRate, perRequest, throughput, recordRate, requestRate, p50, p99, p999, perRecord, startMs, memoryInAll, memory, perConn, idleCPU, createTime, spreadTime, restartMs, killedMs, clientCPU}
+// orderedMetrics returns the metric names of v in report order, primary metrics first.
+func orderedMetrics(v metricValues) []string {
+	order := []string{cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord, startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, createTime, firstProduceTime, cleanRestartMs, uncleanRestartMs, clientCPU}
 	var list []string
 	for _, m := range order {
 		if _, ok := v[m]; ok {
@@ -116,7 +117,7 @@ func metricsOf(v values) []string {
 	return list
 }
 
-func short(x float64) string {
+func formatNumber(x float64) string {
 	switch {
 	case x == 0:
 		return "0"
@@ -130,20 +131,20 @@ func short(x float64) string {
 	return fmt.Sprintf("%.3f", x)
 }
 
-func spreadOf(list []float64) string {
+func formatMedianAndRange(list []float64) string {
 	if len(list) == 0 {
 		return "–"
 	}
 	if len(list) == 1 {
-		return short(list[0])
+		return formatNumber(list[0])
 	}
-	return fmt.Sprintf("%s (%s–%s)", short(median(list)), short(slices.Min(list)), short(slices.Max(list)))
+	return fmt.Sprintf("%s (%s–%s)", formatNumber(median(list)), formatNumber(slices.Min(list)), formatNumber(slices.Max(list)))
 }
 
-// failed names the cells that did.
-func (r *report) failed() error {
+// workloadErrors returns the joined errors of all failed workloads.
+func (r *report) workloadErrors() error {
 	var all error
-	for _, w := range r.Rows {
+	for _, w := range r.Results {
 		if w.Error != "" {
 			all = errors.Join(all, errors.New(w.Error))
 		}
@@ -151,17 +152,17 @@ func (r *report) failed() error {
 	return all
 }
 
-// save prints the table, and keeps it.
-func (r *report) save(path string) error {
-	if len(r.Rows) == 0 {
+// printAndSave prints the result table and writes the report files.
+func (r *report) printAndSave(path string) error {
+	if len(r.Results) == 0 {
 		return nil
 	}
 	fmt.Print(r.markdown())
-	return r.keep(path)
+	return r.writeFiles(path)
 }
 
-// keep writes the JSON, the table and the plots.
-func (r *report) keep(path string) error {
+// writeFiles writes the JSON results, the Markdown table and the SVG charts.
+func (r *report) writeFiles(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -170,17 +171,17 @@ func (r *report) keep(path string) error {
 		return err
 	}
 	err = errors.Join(os.WriteFile(path+".json", append(text, '\n'), 0o644),
-		os.WriteFile(path+".md", []byte(r.markdown()), 0o644), os.WriteFile(path+".svg", []byte(r.plot()), 0o644))
-	if growth := r.growthPlot(); growth != "" {
-		err = errors.Join(err, os.WriteFile(path+"-growth.svg", []byte(growth), 0o644))
+		os.WriteFile(path+".md", []byte(r.markdown()), 0o644), os.WriteFile(path+".svg", []byte(r.ratioPlot()), 0o644))
+	if scaling := r.scalingPlot(); scaling != "" {
+		err = errors.Join(err, os.WriteFile(path+"-growth.svg", []byte(scaling), 0o644))
 	}
 	return err
 }
 
-// reprint makes table and plot anew from a kept run.
-func reprint(args []string) error {
+// regenerateReport rebuilds the table and charts from stored JSON results.
+func regenerateReport(args []string) error {
 	if len(args) != 1 {
-		return errors.New("report FILE.json")
+		return errors.New("usage: bench report FILE.json")
 	}
 	text, err := os.ReadFile(args[0])
 	if err != nil {
@@ -190,65 +191,65 @@ func reprint(args []string) error {
 	if err := json.Unmarshal(text, r); err != nil {
 		return err
 	}
-	for _, c := range allCells() {
-		for _, w := range r.Rows {
-			if w.Cell == c.name {
+	for _, c := range allWorkloads() {
+		for _, w := range r.Results {
+			if w.Workload == c.name {
 				w.Goals = c.goals
 			}
 		}
 	}
-	return r.save(strings.TrimSuffix(args[0], ".json"))
+	return r.printAndSave(strings.TrimSuffix(args[0], ".json"))
 }
 
-// markdown is the table: a line for each cell and metric, ours first.
+// markdown returns the result table, with one line per workload and metric.
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. %d s in all.\n\n", r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
-	b.WriteString("Median (least–most) of the runs; the ratio is the median of the pairs' ratios, first contender to second. ")
-	fmt.Fprintf(&b, "✗n: in n runs others used more than %.0f %% of the machine.\n\n", disturbed*100)
-	names, versus := slices.Clone(r.Contenders), ""
+	fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. Total time: %d s.\n\n", r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
+	b.WriteString("Values are median (min–max). The ratio is the median over paired runs of the first target to the second. ")
+	fmt.Fprintf(&b, "✗n: other processes used more than %.0f %% of the host's CPU in n runs.\n\n", noiseThreshold*100)
+	names, versus := slices.Clone(r.Targets), ""
 	if len(names) > 1 {
 		versus = names[1]
 	}
-	if slices.ContainsFunc(r.Rows, func(w *row) bool {
-		return slices.ContainsFunc(w.Runs, func(one run1) bool { return one.Contender == "bound" })
+	if slices.ContainsFunc(r.Results, func(w *workloadResult) bool {
+		return slices.ContainsFunc(w.Runs, func(result runResult) bool { return result.Target == "bound" })
 	}) {
 		names = append(names, "bound")
 	}
-	fmt.Fprintf(&b, "| cell | metric | %s | ratio | target | |\n|---|---|%s---|---|---|\n", strings.Join(names, " | "), strings.Repeat("---|", len(names)))
-	for _, w := range r.Rows {
-		w.lines(&b, names, versus)
+	fmt.Fprintf(&b, "| workload | metric | %s | ratio | goal | |\n|---|---|%s---|---|---|\n", strings.Join(names, " | "), strings.Repeat("---|", len(names)))
+	for _, w := range r.Results {
+		w.writeTableRows(&b, names, versus)
 	}
-	b.WriteString(r.growthTable())
+	b.WriteString(r.scalingTable())
 	return b.String()
 }
 
-func (w *row) lines(b io.Writer, names []string, versus string) {
+func (w *workloadResult) writeTableRows(b io.Writer, names []string, versus string) {
 	if len(w.Runs) == 0 {
 		return
 	}
-	for i, m := range metricsOf(w.Runs[0].Values) {
+	for i, m := range orderedMetrics(w.Runs[0].Values) {
 		label := ""
 		if i == 0 {
-			label = w.Cell + w.disturbedRuns()
+			label = w.Workload + w.noisyRunsMarker()
 		}
 		fmt.Fprintf(b, "| %s | %s |", label, m)
 		for _, n := range names {
-			fmt.Fprintf(b, " %s |", spreadOf(w.of(n, m)))
+			fmt.Fprintf(b, " %s |", formatMedianAndRange(w.samples(n, m)))
 		}
 		x := "–"
-		if r := ratio(w.of(names[0], m), w.of(versus, m)); r != 0 {
-			x = short(r)
+		if r := medianRatio(w.samples(names[0], m), w.samples(versus, m)); r != 0 {
+			x = formatNumber(r)
 		}
-		target, verdict := w.verdict(names[0], m)
-		fmt.Fprintf(b, " %s | %s | %s |\n", x, target, verdict)
+		limits, verdict := w.checkGoal(names[0], m)
+		fmt.Fprintf(b, " %s | %s | %s |\n", x, limits, verdict)
 	}
 }
 
-func (w *row) disturbedRuns() string {
+func (w *workloadResult) noisyRunsMarker() string {
 	n := 0
 	for _, r := range w.Runs {
-		if r.Foreign > disturbed {
+		if r.BackgroundLoad > noiseThreshold {
 			n++
 		}
 	}
@@ -258,15 +259,15 @@ func (w *row) disturbedRuns() string {
 	return fmt.Sprintf(" ✗%d", n)
 }
 
-// verdict holds a metric against its goal.
-func (w *row) verdict(name, metric string) (target, verdict string) {
+// checkGoal returns the formatted limits for a metric and whether the named target met them.
+func (w *workloadResult) checkGoal(name, metric string) (limits, verdict string) {
 	for _, g := range w.Goals {
 		if g.metric != metric {
 			continue
 		}
-		ours, kafka := w.of(name, metric), w.of("kafka", metric)
+		ours, kafka := w.samples(name, metric), w.samples("kafka", metric)
 		sign, met := "≤ ", true
-		holds := func(x, limit float64) {
+		checkLimit := func(x, limit float64) {
 			if higherIsBetter[metric] {
 				met = met && x >= limit
 			} else {
@@ -278,16 +279,16 @@ func (w *row) verdict(name, metric string) (target, verdict string) {
 		}
 		var parts []string
 		if g.ratio != 0 && len(kafka) > 0 {
-			parts = append(parts, "ratio "+sign+short(g.ratio))
-			holds(ratio(ours, kafka), g.ratio)
+			parts = append(parts, "ratio "+sign+formatNumber(g.ratio))
+			checkLimit(medianRatio(ours, kafka), g.ratio)
 		}
 		if g.absolute != 0 {
-			parts = append(parts, sign+short(g.absolute))
-			holds(median(ours), g.absolute)
+			parts = append(parts, sign+formatNumber(g.absolute))
+			checkLimit(median(ours), g.absolute)
 		}
-		if limit := w.of("bound", metric); g.ofBound != 0 && len(limit) > 0 {
-			parts = append(parts, fmt.Sprintf("%s%s × bound", sign, short(g.ofBound)))
-			holds(ratio(ours, limit), g.ofBound)
+		if limit := w.samples("bound", metric); g.baselineRatio != 0 && len(limit) > 0 {
+			parts = append(parts, fmt.Sprintf("%s%s × bound", sign, formatNumber(g.baselineRatio)))
+			checkLimit(medianRatio(ours, limit), g.baselineRatio)
 		}
 		if len(parts) == 0 {
 			return "", ""

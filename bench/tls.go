@@ -21,22 +21,23 @@ import (
 	"time"
 )
 
-// trusted is what this program wants of brokers that speak TLS; nil: they do not.
-var trusted *tls.Config
+// clientTLSConfig is the TLS configuration of all clients. It is nil unless -tls is set.
+var clientTLSConfig *tls.Config
 
-// connectionRate is how many connections a second one processor of the broker would accept.
+// connectionRate is the metric for new connections per second of broker CPU time.
 const connectionRate = "connections/s per core"
 
-// tlsCells are for brokers that speak TLS. A new connection is a whole handshake, one request, and its end.
-func tlsCells() []cell {
+// tlsWorkloads returns the workloads for -tls. A new connection consists of a full handshake, one
+// request and a close.
+func tlsWorkloads() []workload {
 	half := []goal{{cpuPerGB, 0.5, 0, 0}}
-	list := []cell{
+	list := []workload{
 		{name: "TLS: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, gb, 5), goals: half},
 		{name: "TLS: raw fetch, 4 MB", bytes: gb, run: rawFetch(4*mib, 2*gb), goals: half},
 		{name: "TLS: franz-go produce 1 KB, acks=all, idempotent", bytes: gb, run: franzProduce(1024, 600_000), goals: half},
 		{name: "TLS: franz-go consume 1 KB", bytes: gb, run: franzConsume(1024, 600_000), goals: half},
 		{name: "TLS: new connections, ECDSA P-256", run: newConnections(0, 4000), goals: []goal{{connectionRate, 1, 0, 0}}},
-		{name: "TLS: new connections, RSA 2048", run: newConnections(rsaPort, 4000), goals: []goal{{connectionRate, 1, 0, 0}}},
+		{name: "TLS: new connections, RSA 2048", run: newConnections(rsaPortOffset, 4000), goals: []goal{{connectionRate, 1, 0, 0}}},
 	}
 	for i := range list {
 		list[i].tls = true
@@ -44,55 +45,58 @@ func tlsCells() []cell {
 	return list
 }
 
-func tlsHeat() []func(*contender, *environment) (values, usage, error) {
-	return []func(*contender, *environment) (values, usage, error){
+func tlsWarmup() []runFunc {
+	return []runFunc{
 		rawProduce(1000, 1024, 3*gb/10, 5), rawFetch(4*mib, gb), franzProduce(1024, 200_000), franzConsume(1024, 200_000),
-		newConnections(0, 1000), newConnections(rsaPort, 1000),
+		newConnections(0, 1000), newConnections(rsaPortOffset, 1000),
 	}
 }
 
-// rsaPort is where a broker shows its other certificate: so far from its first port.
-const rsaPort = 2
+// rsaPortOffset locates the listener with the RSA certificate, relative to the broker's client
+// port.
+const rsaPortOffset = 2
 
-// newConnections makes count connections, eight at a time, to the port that is so far from the broker's first.
-func newConnections(port, count int) func(*contender, *environment) (values, usage, error) {
-	return func(c *contender, _ *environment) (values, usage, error) {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[c.name]+port))
+// newConnections opens count connections, eight at a time, to the broker's client port plus
+// portOffset.
+func newConnections(portOffset, count int) runFunc {
+	return func(c *target, _ *environment) (metricValues, resourceUsage, error) {
+		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[c.name]+portOffset))
 		request := metadataFrame("none")
-		const atOnce = 8
+		const concurrency = 8
 		var wg sync.WaitGroup
-		errs := make([]error, atOnce)
+		errs := make([]error, concurrency)
 		u, err := measure(c, func() error {
 			for i := range errs {
 				wg.Go(func() {
-					for n := 0; n < count/atOnce && errs[i] == nil; n++ {
-						errs[i] = exchangeOn(addr, 1, 1, 1, request, func([]byte) error { return nil })
+					for n := 0; n < count/concurrency && errs[i] == nil; n++ {
+						errs[i] = sendRequests(addr, 1, 1, 1, request, func([]byte) error { return nil })
 					}
 				})
 			}
 			wg.Wait()
 			return errors.Join(errs...)
 		})
-		each := u.broker / float64(count/atOnce*atOnce)
-		return values{perRequest: each * 1e6, connectionRate: 1 / each}, u, err
+		cpuPerConn := u.brokerCPU / float64(count/concurrency*concurrency)
+		return metricValues{cpuPerRequest: cpuPerConn * 1e6, connectionRate: 1 / cpuPerConn}, u, err
 	}
 }
 
-// secure writes two certificates into the broker's directory and returns the properties with which clients of all its listeners speak TLS.
-func (c *contender) secure(port int) (string, error) {
-	elliptical, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+// configureTLS writes an ECDSA and an RSA certificate to the broker's directory and returns the
+// properties that enable TLS on its client listeners.
+func (c *target) configureTLS(port int) (string, error) {
+	ecdsaKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", err
 	}
-	common, err := rsa.GenerateKey(rand.Reader, 2048)
+	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return "", err
 	}
-	if trusted.RootCAs == nil {
-		trusted.RootCAs = x509.NewCertPool()
+	if clientTLSConfig.RootCAs == nil {
+		clientTLSConfig.RootCAs = x509.NewCertPool()
 	}
 	ec, rsa := filepath.Join(c.dir, "ecdsa.pem"), filepath.Join(c.dir, "rsa.pem")
-	if err := errors.Join(certify(ec, elliptical), certify(rsa, common)); err != nil {
+	if err := errors.Join(writeCertificate(ec, ecdsaKey), writeCertificate(rsa, rsaKey)); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf(`listeners=PLAINTEXT://127.0.0.1:%[1]d,RSA://127.0.0.1:%[2]d,CONTROLLER://127.0.0.1:%[3]d
@@ -105,11 +109,12 @@ ssl.truststore.type=PEM
 ssl.truststore.location=%[4]s.trusted
 listener.name.rsa.ssl.keystore.location=%[5]s
 listener.name.rsa.ssl.truststore.location=%[5]s.trusted
-`, port, port+rsaPort, port+1, ec, rsa), nil
+`, port, port+rsaPortOffset, port+1, ec, rsa), nil
 }
 
-// certify writes a key and its certificate for 127.0.0.1, which this program trusts from now on, to a file, and the certificate to another.
-func certify(store string, key crypto.Signer) error {
+// writeCertificate writes key and a self-signed certificate for 127.0.0.1 to store, writes the
+// certificate to store+".trusted", and adds it to clientTLSConfig's root CAs.
+func writeCertificate(store string, key crypto.Signer) error {
 	node := &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: filepath.Base(store)}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true,
@@ -124,7 +129,7 @@ func certify(store string, key crypto.Signer) error {
 		return err
 	}
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed})
-	trusted.RootCAs.AppendCertsFromPEM(certificate)
+	clientTLSConfig.RootCAs.AppendCertsFromPEM(certificate)
 	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), certificate...)
 	return errors.Join(os.WriteFile(store, text, 0o600), os.WriteFile(store+".trusted", certificate, 0o600))
 }

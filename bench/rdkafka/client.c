@@ -1,6 +1,6 @@
-/* A client on librdkafka for bench: client produce|consume BOOTSTRAP TOPIC COUNT SIZE
+/* librdkafka benchmark client: client produce|consume BOOTSTRAP TOPIC COUNT SIZE
  * It sends COUNT records of SIZE bytes to partition 0 and waits until all are acknowledged by acks=all, or reads COUNT
- * records from the beginning. Exit status 0 says that nothing went wrong. */
+ * records from the beginning. Exit status 0 means success. */
 #include <librdkafka/rdkafka.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,8 +8,8 @@
 
 static long failed;
 
-static void fail(const char *what, const char *why) {
-    fprintf(stderr, "%s: %s\n", what, why);
+static void fail(const char *operation, const char *errstr) {
+    fprintf(stderr, "%s: %s\n", operation, errstr);
     exit(1);
 }
 
@@ -20,22 +20,22 @@ static void delivered(rd_kafka_t *rk, const rd_kafka_message_t *m, void *opaque)
 }
 
 static void set(rd_kafka_conf_t *conf, const char *name, const char *value) {
-    char why[256];
-    if (rd_kafka_conf_set(conf, name, value, why, sizeof why) != RD_KAFKA_CONF_OK)
-        fail(name, why);
+    char errstr[256];
+    if (rd_kafka_conf_set(conf, name, value, errstr, sizeof errstr) != RD_KAFKA_CONF_OK)
+        fail(name, errstr);
 }
 
 static void produce(rd_kafka_conf_t *conf, const char *topic, long count, size_t size) {
-    char why[256];
+    char errstr[256];
     set(conf, "linger.ms", "5");
     set(conf, "batch.size", "1000000");
     set(conf, "batch.num.messages", "100000");
     set(conf, "queue.buffering.max.messages", "500000");
     set(conf, "enable.idempotence", "true");
     rd_kafka_conf_set_dr_msg_cb(conf, delivered);
-    rd_kafka_t *rk = rd_kafka_new(RD_KAFKA_PRODUCER, conf, why, sizeof why);
+    rd_kafka_t *rk = rd_kafka_new(RD_KAFKA_PRODUCER, conf, errstr, sizeof errstr);
     if (!rk)
-        fail("producer", why);
+        fail("producer", errstr);
     rd_kafka_topic_t *t = rd_kafka_topic_new(rk, topic, NULL);
     char *value = malloc(size);
     memset(value, 'x', size);
@@ -55,11 +55,11 @@ static void produce(rd_kafka_conf_t *conf, const char *topic, long count, size_t
 }
 
 static void consume(rd_kafka_conf_t *conf, const char *topic, long count) {
-    char why[256];
+    char errstr[256];
     set(conf, "queued.min.messages", "1000000");
-    rd_kafka_t *rk = rd_kafka_new(RD_KAFKA_CONSUMER, conf, why, sizeof why);
+    rd_kafka_t *rk = rd_kafka_new(RD_KAFKA_CONSUMER, conf, errstr, sizeof errstr);
     if (!rk)
-        fail("consumer", why);
+        fail("consumer", errstr);
     rd_kafka_topic_t *t = rd_kafka_topic_new(rk, topic, NULL);
     if (rd_kafka_consume_start(t, 0, RD_KAFKA_OFFSET_BEGINNING) != 0)
         fail("consume", rd_kafka_err2str(rd_kafka_last_error()));
@@ -67,7 +67,7 @@ static void consume(rd_kafka_conf_t *conf, const char *topic, long count) {
     for (long n = 0; n < count;) {
         ssize_t got = rd_kafka_consume_batch(t, 0, 60000, batch, 1000);
         if (got <= 0)
-            fail("consume", "nothing came within a minute");
+            fail("consume", "no records received within a minute");
         for (ssize_t i = 0; i < got; i++) {
             if (batch[i]->err)
                 fail("consume", rd_kafka_message_errstr(batch[i]));

@@ -15,35 +15,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The bound of small requests: one thread with an epoll of its own that reads what is there, computes the checksum
-// of each produce request, writes it to a file, and answers all of a connection's with one write. Its system calls
-// are raw: Go's scheduler has nothing to do. It understands Produce and Metadata.
+// The request baseline measures the minimum cost of small Produce and Metadata requests. A
+// single-threaded epoll loop reads the available requests, checksums each Produce and writes it to
+// a file, and sends a connection's responses in one write. Raw system calls bypass the Go
+// scheduler.
 
 const (
-	loopBuffer = 128 << 10
-	loopEvents = 256
-	// Answers as long as a broker's to the same requests, without their size field.
-	loopProduceAnswer  = 80
-	loopMetadataAnswer = 112
+	connBufferSize = 128 << 10
+	maxEpollEvents = 256
+	// Response sizes match a real broker's, excluding the size prefix.
+	produceResponseSize  = 80
+	metadataResponseSize = 112
 )
 
-type loop struct {
+type epollServer struct {
 	epoll, listener int
 	file            int
-	size            int64 // of the file
-	conns           map[int32]*loopConn
+	size            int64 // bytes written to file
+	conns           map[int32]*epollConn
 	out             []byte
 }
 
-// loopConn is what was read of a connection and not answered yet.
-type loopConn struct {
+// epollConn buffers the unprocessed request bytes of a connection.
+type epollConn struct {
 	buf []byte
 	end int
 }
 
-func serveLoop(args []string) error {
+func serveRequestBaseline(args []string) error {
 	if len(args) != 2 {
-		return errors.New("loop PORT DIR")
+		return errors.New("usage: bench loop PORT DIR")
 	}
 	runtime.LockOSThread()
 	port, err := strconv.Atoi(args[0])
@@ -55,7 +56,7 @@ func serveLoop(args []string) error {
 		return err
 	}
 	defer file.Close()
-	l := &loop{conns: map[int32]*loopConn{}, file: int(file.Fd()), out: make([]byte, 0, loopBuffer)}
+	l := &epollServer{conns: map[int32]*epollConn{}, file: int(file.Fd()), out: make([]byte, 0, connBufferSize)}
 	if l.listener, err = listenRaw(port); err != nil {
 		return err
 	}
@@ -82,14 +83,14 @@ func listenRaw(port int) (int, error) {
 	return fd, unix.Listen(fd, 1024)
 }
 
-func (l *loop) watch(fd int) error {
+func (l *epollServer) watch(fd int) error {
 	return unix.EpollCtl(l.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
 }
 
-func (l *loop) run() error {
-	events := make([]unix.EpollEvent, loopEvents)
+func (l *epollServer) run() error {
+	events := make([]unix.EpollEvent, maxEpollEvents)
 	for {
-		n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(l.epoll), uintptr(unsafe.Pointer(&events[0])), loopEvents, ^uintptr(0), 0, 0)
+		n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(l.epoll), uintptr(unsafe.Pointer(&events[0])), maxEpollEvents, ^uintptr(0), 0, 0)
 		if errno == unix.EINTR {
 			continue
 		}
@@ -111,7 +112,7 @@ func (l *loop) run() error {
 	}
 }
 
-func (l *loop) accept() error {
+func (l *epollServer) accept() error {
 	fd, _, err := unix.Accept4(l.listener, unix.SOCK_NONBLOCK)
 	if errors.Is(err, unix.EAGAIN) {
 		return nil
@@ -122,12 +123,12 @@ func (l *loop) accept() error {
 	if err := unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1); err != nil {
 		return err
 	}
-	l.conns[int32(fd)] = &loopConn{buf: make([]byte, loopBuffer)}
+	l.conns[int32(fd)] = &epollConn{buf: make([]byte, connBufferSize)}
 	return l.watch(fd)
 }
 
-// serve reads once and answers every complete request in it.
-func (l *loop) serve(fd int32) error {
+// serve reads from fd once and responds to every complete request.
+func (l *epollServer) serve(fd int32) error {
 	c := l.conns[fd]
 	n, _, errno := syscall.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&c.buf[c.end])), uintptr(len(c.buf)-c.end))
 	if errno == unix.EAGAIN {
@@ -140,22 +141,22 @@ func (l *loop) serve(fd int32) error {
 		return errors.New("end of stream")
 	}
 	c.end += int(n)
-	at := 0
+	pos := 0
 	l.out = l.out[:0]
-	for c.end-at >= 4 {
-		end := at + 4 + int(binary.BigEndian.Uint32(c.buf[at:]))
-		if end-at > len(c.buf) {
+	for c.end-pos >= 4 {
+		end := pos + 4 + int(binary.BigEndian.Uint32(c.buf[pos:]))
+		if end-pos > len(c.buf) {
 			return errors.New("request too large")
 		}
 		if end > c.end {
 			break
 		}
-		if err := l.answer(c.buf[at+4 : end]); err != nil {
+		if err := l.handleRequest(c.buf[pos+4 : end]); err != nil {
 			return err
 		}
-		at = end
+		pos = end
 	}
-	c.end = copy(c.buf, c.buf[at:c.end])
+	c.end = copy(c.buf, c.buf[pos:c.end])
 	if len(l.out) == 0 {
 		return nil
 	}
@@ -164,18 +165,18 @@ func (l *loop) serve(fd int32) error {
 		return errno
 	}
 	if int(n) < len(l.out) {
-		return errors.New("the client does not read")
+		return errors.New("short write: the client is not reading responses")
 	}
 	return nil
 }
 
-func (l *loop) answer(request []byte) error {
+func (l *epollServer) handleRequest(request []byte) error {
 	const produce, metadata = 0, 3
-	size := loopMetadataAnswer
+	size := metadataResponseSize
 	var sum uint32
 	switch key := binary.BigEndian.Uint16(request); key {
 	case produce:
-		size = loopProduceAnswer
+		size = produceResponseSize
 		sum = crc32.Checksum(request, castagnoli)
 		n, _, errno := syscall.RawSyscall6(unix.SYS_PWRITE64, uintptr(l.file), uintptr(unsafe.Pointer(&request[0])), uintptr(len(request)), uintptr(l.size), 0, 0)
 		if errno != 0 {
@@ -184,13 +185,13 @@ func (l *loop) answer(request []byte) error {
 		l.size += int64(n)
 	case metadata:
 	default:
-		return fmt.Errorf("API %d is not served", key)
+		return fmt.Errorf("unsupported API key %d", key)
 	}
-	at := len(l.out)
-	l.out = l.out[:at+4+size]
-	clear(l.out[at:])
-	binary.BigEndian.PutUint32(l.out[at:], uint32(size))
-	copy(l.out[at+4:], request[4:8]) // correlation id; zeros are what the client looks for
-	binary.BigEndian.PutUint32(l.out[at+size:], sum)
+	pos := len(l.out)
+	l.out = l.out[:pos+4+size]
+	clear(l.out[pos:])
+	binary.BigEndian.PutUint32(l.out[pos:], uint32(size))
+	copy(l.out[pos+4:], request[4:8]) // correlation ID; the zero bytes decode as error code NONE
+	binary.BigEndian.PutUint32(l.out[pos+size:], sum)
 	return nil
 }

@@ -18,26 +18,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// contender is a broker that is measured: a name, how to start it, and its process.
-type contender struct {
+// target is a broker under test: its name, start command and running process.
+type target struct {
 	name    string
-	prepare func(dir, properties string) error // makes a fresh data directory usable; may be nil
+	prepare func(dir, properties string) error // formats a new data directory; may be nil
 	command func(dir, properties string, port int) *exec.Cmd
 
-	// Of a cluster this is the first node, which is the controller, too, and leads what is measured.
-	node  int          // its id; 0: it is alone
-	peers []*contender // the other nodes
+	// A cluster is represented by its first node, which is the controller and leads all measured
+	// partitions.
+	node  int       // node ID; 0 for a single-node broker
+	peers []*target // the other nodes of the cluster
 
 	dir  string
 	addr string
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
+	done chan struct{} // closed when the process exits
 	log  *os.File
 }
 
-// properties are the same for all. Files of deleted topics go soon, so that a run does not pay for the one
-// before it; all else is Kafka's default.
-const properties = `process.roles=broker,controller
+// propertiesTemplate is the server.properties shared by all targets. The short segment delete delay
+// keeps one run's cleanup out of the next run. Unlisted configs have Kafka's defaults.
+const propertiesTemplate = `process.roles=broker,controller
 node.id=1
 controller.quorum.bootstrap.servers=127.0.0.1:%[2]d
 listeners=PLAINTEXT://127.0.0.1:%[1]d,CONTROLLER://127.0.0.1:%[2]d
@@ -55,17 +56,18 @@ log.segment.delete.delay.ms=1000
 log.retention.check.interval.ms=300000
 `
 
-// ports in a namespace that is ours alone; the next one is a controller's.
-var ports = map[string]int{"minikafka": 9092, "kafka": 9192, "kfake": 9292, streamBound: 9392, requestBound: 9492}
+// ports maps each target to its client port; its controller listens on port+1. Fixed ports are safe
+// in the private network namespace.
+var ports = map[string]int{"minikafka": 9092, "kafka": 9192, "kfake": 9292, streamBaseline: 9392, requestBaseline: 9492}
 
-func newContender(name string, o options) (*contender, error) {
-	c := &contender{name: name}
+func newTarget(name string, o options) (*target, error) {
+	c := &target{name: name}
 	switch name {
 	case "minikafka":
 		c.command = func(_, file string, _ int) *exec.Cmd {
 			args := []string{"server", "--config", file}
 			if o.profile != "" {
-				args = append(args, "--http", c.adminAddress())
+				args = append(args, "--http", c.pprofAddress())
 			}
 			return exec.Command(o.binary, args...)
 		}
@@ -82,7 +84,7 @@ func newContender(name string, o options) (*contender, error) {
 			return nil
 		}
 		c.command = func(_, file string, _ int) *exec.Cmd { return kafkaJava(o, "kafka.Kafka", file) }
-	case "kfake", streamBound, requestBound:
+	case "kfake", streamBaseline, requestBaseline:
 		self, err := os.Executable()
 		if err != nil {
 			return nil, err
@@ -91,12 +93,13 @@ func newContender(name string, o options) (*contender, error) {
 			return exec.Command(self, name, strconv.Itoa(port), filepath.Join(dir, "data"))
 		}
 	default:
-		return nil, fmt.Errorf("no contender %q: minikafka, kafka or kfake", name)
+		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka or kfake", name)
 	}
 	return c, nil
 }
 
-// kafkaJava runs a class of the broker's jars with the flags of Kafka's own start script and its default heap.
+// kafkaJava returns a command that runs an Apache Kafka class with the JVM flags and default heap
+// of kafka-server-start.sh.
 func kafkaJava(o options, class string, args ...string) *exec.Cmd {
 	java := []string{
 		"-Xms1g", "-Xmx1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
@@ -107,9 +110,9 @@ func kafkaJava(o options, class string, args ...string) *exec.Cmd {
 	return exec.Command("java", append(java, args...)...)
 }
 
-// fetchKafka gets the jars while there is a network.
+// fetchKafka downloads Apache Kafka's jars. It must run before entering the network namespace.
 func fetchKafka(o options) error {
-	if !strings.Contains(strings.Join(o.contenders, ","), "kafka") {
+	if !strings.Contains(strings.Join(o.targets, ","), "kafka") {
 		return nil
 	}
 	cmd := exec.Command(filepath.Join(o.root, "compat-tests", "apache-kafka"), "fetch")
@@ -118,8 +121,8 @@ func fetchKafka(o options) error {
 	return cmd.Run()
 }
 
-// create makes an empty data directory below parent.
-func (c *contender) create(parent string) (port int, err error) {
+// createDataDir creates an empty data directory and server.properties under parent.
+func (c *target) createDataDir(parent string) (port int, err error) {
 	c.dir = filepath.Join(parent, c.name+strings.Repeat("+", c.node))
 	if err := os.RemoveAll(c.dir); err != nil {
 		return 0, err
@@ -127,31 +130,31 @@ func (c *contender) create(parent string) (port int, err error) {
 	if err := os.MkdirAll(filepath.Join(c.dir, "data"), 0o755); err != nil {
 		return 0, err
 	}
-	port = ports[c.name] + portsOfNode*max(0, c.node-1)
+	port = ports[c.name] + portsPerNode*max(0, c.node-1)
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	text := fmt.Sprintf(properties, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port)
-	if trusted != nil {
-		secured, err := c.secure(port)
+	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port)
+	if clientTLSConfig != nil {
+		secured, err := c.configureTLS(port)
 		if err != nil {
 			return 0, err
 		}
 		text += secured
 	}
-	if err := os.WriteFile(c.properties(), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(c.propertiesPath(), []byte(text), 0o600); err != nil {
 		return 0, err
 	}
 	if c.prepare != nil {
-		return port, c.prepare(c.dir, c.properties())
+		return port, c.prepare(c.dir, c.propertiesPath())
 	}
 	return port, nil
 }
 
-func (c *contender) properties() string { return filepath.Join(c.dir, "server.properties") }
+func (c *target) propertiesPath() string { return filepath.Join(c.dir, "server.properties") }
 
-// start makes a fresh broker below parent and returns when it answers Metadata, and how long that took
-// from exec on.
-func (c *contender) start(parent string) (time.Duration, error) {
-	port, err := c.create(parent)
+// start starts a new broker under parent and returns the time from exec to its first Metadata
+// response.
+func (c *target) start(parent string) (time.Duration, error) {
+	port, err := c.createDataDir(parent)
 	if err != nil {
 		return 0, err
 	}
@@ -161,18 +164,19 @@ func (c *contender) start(parent string) (time.Duration, error) {
 	return c.launch(port)
 }
 
-// slowestStart is how long a broker may take: Kafka takes minutes with 10,000 partitions that a kill left.
-const slowestStart = 10 * time.Minute
+// startTimeout is long because Apache Kafka takes minutes to recover 10,000 partitions after
+// SIGKILL.
+const startTimeout = 10 * time.Minute
 
-func (c *contender) launch(port int) (time.Duration, error) {
+func (c *target) launch(port int) (time.Duration, error) {
 	var err error
 	if c.log, err = os.OpenFile(filepath.Join(c.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 		return 0, err
 	}
-	c.cmd = c.command(c.dir, c.properties(), port)
+	c.cmd = c.command(c.dir, c.propertiesPath(), port)
 	c.cmd.Stdout, c.cmd.Stderr = c.log, c.log
-	began := time.Now()
-	if err := startBound(c.cmd); err != nil {
+	startTime := time.Now()
+	if err := startChild(c.cmd); err != nil {
 		return 0, err
 	}
 	done := make(chan struct{})
@@ -181,29 +185,29 @@ func (c *contender) launch(port int) (time.Duration, error) {
 		_ = cmd.Wait()
 		close(done)
 	}(c.cmd)
-	for time.Since(began) < slowestStart {
-		if c.physical() {
+	for time.Since(startTime) < startTimeout {
+		if c.isBaseline() {
 			if conn, err := net.Dial("tcp", c.addr); err == nil {
-				return time.Since(began), conn.Close()
+				return time.Since(startTime), conn.Close()
 			}
-		} else if exchangeOn(c.addr, 1, 1, 1, metadataFrame("none"), func([]byte) error { return nil }) == nil {
-			return time.Since(began), nil
+		} else if sendRequests(c.addr, 1, 1, 1, metadataFrame("none"), func([]byte) error { return nil }) == nil {
+			return time.Since(startTime), nil
 		}
 		select {
 		case <-done:
-			return 0, fmt.Errorf("%s ended before it answered, see %s", c.name, c.log.Name())
+			return 0, fmt.Errorf("%s exited during startup; see %s", c.name, c.log.Name())
 		case <-time.After(time.Millisecond):
 		}
 	}
-	return 0, errors.Join(fmt.Errorf("%s did not answer within %s, see %s", c.name, slowestStart, c.log.Name()), c.stop())
+	return 0, errors.Join(fmt.Errorf("%s did not respond within %s; see %s", c.name, startTimeout, c.log.Name()), c.stop())
 }
 
-// stop ends the process, cleanly if it will.
-func (c *contender) stop() error {
+// stop sends SIGTERM to each node, followed by SIGKILL if it has not exited after a minute.
+func (c *target) stop() error {
 	if c.cmd == nil {
 		return nil
 	}
-	if err := c.eachPeer((*contender).stop); err != nil {
+	if err := c.eachPeer((*target).stop); err != nil {
 		return err
 	}
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
@@ -217,22 +221,22 @@ func (c *contender) stop() error {
 	return c.log.Close()
 }
 
-// kill ends it with SIGKILL.
-func (c *contender) kill() error {
+// kill sends SIGKILL to the process and waits for it to exit.
+func (c *target) kill() error {
 	_ = c.cmd.Process.Kill()
 	<-c.done
 	c.cmd = nil
 	return c.log.Close()
 }
 
-// remove deletes the data of a stopped broker.
-func (c *contender) remove() error {
-	return errors.Join(c.eachPeer((*contender).remove), os.RemoveAll(c.dir))
+// removeData deletes the data directories of a stopped target.
+func (c *target) removeData() error {
+	return errors.Join(c.eachPeer((*target).removeData), os.RemoveAll(c.dir))
 }
 
-// ask sends one request through a client of its own.
-func (c *contender) ask(req kmsg.Request) (kmsg.Response, error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(trusted))
+// sendRequest sends req through a temporary client.
+func (c *target) sendRequest(req kmsg.Request) (kmsg.Response, error) {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(clientTLSConfig))
 	if err != nil {
 		return nil, err
 	}
@@ -242,17 +246,17 @@ func (c *contender) ask(req kmsg.Request) (kmsg.Response, error) {
 	return cl.Request(ctx, req)
 }
 
-// createTopic makes a topic and returns when it can be used.
-func (c *contender) createTopic(name string, partitions int32, configs ...string) error {
+// createTopic creates a topic and waits until it is ready.
+func (c *target) createTopic(name string, partitions int32, configs ...string) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 120_000
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, 1
 	if len(c.peers) > 0 {
-		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = -1, -1, c.everywhere(partitions)
+		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = -1, -1, c.replicaAssignment(partitions)
 		configs = append([]string{"min.insync.replicas=2"}, configs...)
 	}
-	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{} // null makes Kafka's own tools fail
+	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{} // a null array makes Kafka's tools fail
 	for _, kv := range configs {
 		key, value, _ := strings.Cut(kv, "=")
 		conf := kmsg.NewCreateTopicsRequestTopicConfig()
@@ -260,11 +264,11 @@ func (c *contender) createTopic(name string, partitions int32, configs ...string
 		t.Configs = append(t.Configs, conf)
 	}
 	req.Topics = append(req.Topics, t)
-	resp, err := c.ask(req)
+	resp, err := c.sendRequest(req)
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w", name, err)
 	}
-	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics { //nolint:errcheck,forcetypeassert // the answer to that request
+	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics { //nolint:errcheck,forcetypeassert // the request determines the response type
 		if t.ErrorCode != 0 {
 			return fmt.Errorf("creating topic %s: error code %d", name, t.ErrorCode)
 		}
@@ -272,15 +276,16 @@ func (c *contender) createTopic(name string, partitions int32, configs ...string
 	return c.awaitTopic(name)
 }
 
-// awaitTopic produces to a topic of Kafka's only when its leader knows it: creation is acknowledged before.
-func (c *contender) awaitTopic(name string) error {
+// awaitTopic polls with Fetch until partition 0 is available. Apache Kafka acknowledges
+// CreateTopics before the leader has the partition.
+func (c *target) awaitTopic(name string) error {
 	request := fetchFrame(name, 0, 1)
-	binary.BigEndian.PutUint32(request[14+len("bench")+4:], 0) // no wait for records
-	at := 4 + 4 + 2 + 4 + 4 + 2 + len(name) + 4 + 4
+	binary.BigEndian.PutUint32(request[14+len("bench")+4:], 0) // set MaxWaitMs to 0
+	errorCodePos := 4 + 4 + 2 + 4 + 4 + 2 + len(name) + 4 + 4
 	for range 3000 {
-		err := exchangeOn(c.addr, 1, 1, 1, request, func(answer []byte) error {
-			if len(answer) < at+2 || answer[at] != 0 || answer[at+1] != 0 {
-				return errors.New("not there yet")
+		err := sendRequests(c.addr, 1, 1, 1, request, func(resp []byte) error {
+			if len(resp) < errorCodePos+2 || resp[errorCodePos] != 0 || resp[errorCodePos+1] != 0 {
+				return errors.New("partition is not available yet")
 			}
 			return nil
 		})
@@ -289,23 +294,23 @@ func (c *contender) awaitTopic(name string) error {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	return fmt.Errorf("topic %s cannot be used 30 s after its creation", name)
+	return fmt.Errorf("topic %s is still unavailable 30 s after creation", name)
 }
 
 // deleteTopic removes a topic and waits until its files are gone.
-func (c *contender) deleteTopic(name string) error {
+func (c *target) deleteTopic(name string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis = 120_000
 	t := kmsg.NewDeleteTopicsRequestTopic()
 	t.Topic = &name
 	req.Topics = append(req.Topics, t)
 	req.TopicNames = []string{name}
-	if _, err := c.ask(req); err != nil {
+	if _, err := c.sendRequest(req); err != nil {
 		return fmt.Errorf("deleting topic %s: %w", name, err)
 	}
-	for range 1500 { // brokers rename the directories first
-		left, err := filepath.Glob(filepath.Join(strings.TrimRight(c.dir, "+")+"*", "data", name+`[.\-]*`))
-		if err != nil || len(left) == 0 {
+	for range 1500 { // brokers rename directories before deleting them
+		remaining, err := filepath.Glob(filepath.Join(strings.TrimRight(c.dir, "+")+"*", "data", name+`[.\-]*`))
+		if err != nil || len(remaining) == 0 {
 			return err
 		}
 		time.Sleep(20 * time.Millisecond)

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 )
 
-// rawConn sends requests that were built before, and reads of the answers only what says whether they are
-// good: what is left of the machine is the broker's.
+// rawConn sends pre-encoded requests and checks only the start of each response, which leaves as
+// much CPU as possible to the broker.
 type rawConn struct {
 	net.Conn
 	r *bufio.Reader
@@ -22,10 +22,10 @@ type rawConn struct {
 func dialRaw(addr string, readBuffer int) (*rawConn, error) {
 	var c net.Conn
 	var err error
-	if trusted == nil {
+	if clientTLSConfig == nil {
 		c, err = net.Dial("tcp", addr)
 	} else {
-		c, err = tls.Dial("tcp", addr, trusted)
+		c, err = tls.Dial("tcp", addr, clientTLSConfig)
 	}
 	if err != nil {
 		return nil, err
@@ -33,8 +33,9 @@ func dialRaw(addr string, readBuffer int) (*rawConn, error) {
 	return &rawConn{c, bufio.NewReaderSize(c, readBuffer)}, nil
 }
 
-// answer reads one response and returns its first bytes, after the size, and how long it was.
-func (c *rawConn) answer(head []byte) (n, size int, err error) {
+// readResponse reads the start of one response into head and discards the rest. It returns the
+// number of bytes stored and the response size.
+func (c *rawConn) readResponse(head []byte) (n, size int, err error) {
 	var length [4]byte
 	if _, err := io.ReadFull(c.r, length[:]); err != nil {
 		return 0, 0, err
@@ -48,29 +49,29 @@ func (c *rawConn) answer(head []byte) (n, size int, err error) {
 	return n, size, err
 }
 
-// produceError is the error code in an answer to a produceFrame; topic is its name.
-func produceError(answer []byte, topic string) error {
-	at := 4 + 4 + 2 + len(topic) + 4 + 4
-	if len(answer) < at+2 {
-		return fmt.Errorf("produce answer of %d bytes", len(answer))
+// produceError returns the error, if any, in the response to a produceFrame for topic.
+func produceError(resp []byte, topic string) error {
+	errorCodePos := 4 + 4 + 2 + len(topic) + 4 + 4
+	if len(resp) < errorCodePos+2 {
+		return fmt.Errorf("short Produce response: %d bytes", len(resp))
 	}
-	if code := int16(binary.BigEndian.Uint16(answer[at:])); code != 0 {
+	if code := int16(binary.BigEndian.Uint16(resp[errorCodePos:])); code != 0 {
 		return fmt.Errorf("produce: error code %d", code)
 	}
 	return nil
 }
 
-// exchange sends the same request count times on one connection with at most window of them unanswered.
-func (c *rawConn) exchange(request []byte, count, window int, check func(answer []byte) error) error {
+// sendPipelined sends request count times, with at most window requests in flight.
+func (c *rawConn) sendPipelined(request []byte, count, window int, check func(resp []byte) error) error {
 	if window == 1 {
-		return c.lockstep(request, count, check)
+		return c.sendSequential(request, count, check)
 	}
 	slots := make(chan struct{}, window)
 	failed := make(chan error, 1)
 	go func() {
 		head := make([]byte, 256)
 		for range count {
-			n, _, err := c.answer(head)
+			n, _, err := c.readResponse(head)
 			if err == nil {
 				err = check(head[:n])
 			}
@@ -95,13 +96,13 @@ func (c *rawConn) exchange(request []byte, count, window int, check func(answer 
 	return <-failed
 }
 
-func (c *rawConn) lockstep(request []byte, count int, check func(answer []byte) error) error {
+func (c *rawConn) sendSequential(request []byte, count int, check func(resp []byte) error) error {
 	head := make([]byte, 256)
 	for range count {
 		if _, err := c.Write(request); err != nil {
 			return err
 		}
-		n, _, err := c.answer(head)
+		n, _, err := c.readResponse(head)
 		if err == nil {
 			err = check(head[:n])
 		}
@@ -112,8 +113,8 @@ func (c *rawConn) lockstep(request []byte, count int, check func(answer []byte) 
 	return nil
 }
 
-// exchangeOn shares count requests between connections.
-func exchangeOn(addr string, connections, count, window int, request []byte, check func([]byte) error) error {
+// sendRequests opens the given number of connections and divides count requests among them.
+func sendRequests(addr string, connections, count, window int, request []byte, check func([]byte) error) error {
 	conns := make([]*rawConn, connections)
 	for i := range conns {
 		c, err := dialRaw(addr, 16<<10)
@@ -129,7 +130,7 @@ func exchangeOn(addr string, connections, count, window int, request []byte, che
 	)
 	for _, c := range conns {
 		wg.Go(func() {
-			if err := c.exchange(request, count/connections, window, check); err != nil {
+			if err := c.sendPipelined(request, count/connections, window, check); err != nil {
 				first.CompareAndSwap(nil, &err)
 			}
 		})
@@ -141,7 +142,8 @@ func exchangeOn(addr string, connections, count, window int, request []byte, che
 	return nil
 }
 
-// fetchAll reads at least total bytes of records of a topic's partition 0 that holds batches of one size.
+// fetchAll fetches at least total bytes from partition 0 of topic. All batches must have the same
+// size.
 func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, total int64) (requests int, read int64, err error) {
 	c, err := dialRaw(addr, 256<<10)
 	if err != nil {
@@ -157,28 +159,28 @@ func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, tota
 		if _, err := c.Write(request); err != nil {
 			return requests, read, err
 		}
-		n, _, err := c.answer(head)
+		n, _, err := c.readResponse(head)
 		if err != nil {
 			return requests, read, err
 		}
 		if n < recordsAt+4 {
-			return requests, read, fmt.Errorf("fetch answer of %d bytes", n)
+			return requests, read, fmt.Errorf("short Fetch response: %d bytes", n)
 		}
 		if code := int16(binary.BigEndian.Uint16(head[recordsAt-34:])); code != 0 {
 			return requests, read, fmt.Errorf("fetch: error code %d", code)
 		}
 		records := int(binary.BigEndian.Uint32(head[recordsAt:]))
-		whole := records / batchBytes
-		if whole == 0 {
-			return requests, read, fmt.Errorf("fetch at offset %d: %d bytes of records", offset, records)
+		completeBatches := records / batchBytes
+		if completeBatches == 0 {
+			return requests, read, fmt.Errorf("fetch at offset %d returned no complete batch (%d bytes)", offset, records)
 		}
-		offset += int64(whole * batchRecords)
+		offset += int64(completeBatches * batchRecords)
 		read += int64(records)
 	}
 	return requests, read, nil
 }
 
-// offsetPosition is where a fetchFrame has its offset: size 4, header 8 + client id, then the body.
+// offsetPosition returns the byte position of the fetch offset in a fetchFrame.
 func offsetPosition(request []byte, topic string) int {
 	client := int(binary.BigEndian.Uint16(request[12:]))
 	return 14 + client + 4 + 4 + 4 + 4 + 1 + 4 + 4 + 4 + 2 + len(topic) + 4 + 4 + 4

@@ -1,0 +1,238 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
+)
+
+// franzProduce produces count records of size bytes with franz-go's defaults of idempotence and
+// acks=all.
+func franzProduce(size, count int, opts ...kgo.Opt) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
+		if err := c.createTopic(topic, 1); err != nil {
+			return nil, resourceUsage{}, err
+		}
+		var u resourceUsage
+		err := withClient(c, func(cl *kgo.Client) (err error) {
+			u, err = measure(c, func() error { return produceAll(cl, size, count) })
+			return err
+		}, append(opts, kgo.DefaultProduceTopic(topic))...)
+		if err != nil {
+			return nil, u, err
+		}
+		v := transferMetrics(u, int64(size)*int64(count))
+		v[recordRate] = float64(count) / u.seconds / 1e3
+		return v, u, c.deleteTopic(topic)
+	}
+}
+
+func withClient(c *target, f func(*kgo.Client) error, opts ...kgo.Opt) error {
+	opts = append([]kgo.Opt{kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(clientTLSConfig), kgo.ProducerBatchCompression(kgo.NoCompression())}, opts...)
+	cl, err := kgo.NewClient(opts...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	return f(cl)
+}
+
+func produceAll(cl *kgo.Client, size, count int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	value := payload(size)
+	var failed atomic.Pointer[error]
+	done := func(_ *kgo.Record, err error) {
+		if err != nil {
+			failed.CompareAndSwap(nil, &err)
+		}
+	}
+	for range count {
+		cl.Produce(ctx, &kgo.Record{Value: value}, done)
+	}
+	if err := cl.Flush(ctx); err != nil {
+		return err
+	}
+	if err := failed.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// franzConsume consumes count records of size bytes from the earliest offset with franz-go.
+func franzConsume(size, count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
+		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
+			return nil, resourceUsage{}, err
+		}
+		var u resourceUsage
+		err := withClient(c, func(cl *kgo.Client) (err error) {
+			u, err = measure(c, func() error { return consume(cl, count) })
+			return err
+		}, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		if err != nil {
+			return nil, u, err
+		}
+		v := transferMetrics(u, int64(size)*int64(count))
+		v[recordRate] = float64(count) / u.seconds / 1e3
+		return v, u, c.tearDownTopic(topic)
+	}
+}
+
+func consume(cl *kgo.Client, count int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	for n := 0; n < count; {
+		fetches := cl.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("fetch failed after %d of %d records: %w", n, count, err)
+		}
+		n += fetches.NumRecords()
+	}
+	return nil
+}
+
+// endToEndLatency produces rate records per second without lingering and measures the latency until
+// the consumer receives each. Latency starts at the scheduled send time, which avoids coordinated
+// omission.
+func endToEndLatency(rate int, duration time.Duration) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
+		if err := c.createTopic(topic, 1); err != nil {
+			return nil, resourceUsage{}, err
+		}
+		const warm = time.Second
+		count := int(float64(rate) * (duration + warm).Seconds())
+		latenciesMs := make([]float64, 0, count)
+		var u resourceUsage
+		err := withClient(c, func(consumer *kgo.Client) error {
+			return withClient(c, func(producer *kgo.Client) error {
+				received := make(chan error, 1)
+				startTime := time.Now().Add(50 * time.Millisecond)
+				go func() { received <- collectLatencies(consumer, startTime, count, &latenciesMs) }()
+				sendAtRate(producer, startTime, rate, int(float64(rate)*warm.Seconds()), 0, nil)
+				var err error
+				u, err = measure(c, func() error {
+					sendAtRate(producer, startTime, rate, count, int(float64(rate)*warm.Seconds()), nil)
+					return <-received
+				})
+				return err
+			}, kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0))
+		}, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		if err != nil {
+			return nil, u, err
+		}
+		latenciesMs = latenciesMs[int(float64(rate)*warm.Seconds()):]
+		return latencyValues(latenciesMs, u), u, c.deleteTopic(topic)
+	}
+}
+
+// latencyValues sorts latenciesMs in place and returns its percentiles and the broker CPU time per
+// record.
+func latencyValues(latenciesMs []float64, u resourceUsage) metricValues {
+	slices.Sort(latenciesMs)
+	quantile := func(q float64) float64 { return latenciesMs[min(len(latenciesMs)-1, int(q*float64(len(latenciesMs))))] }
+	return metricValues{p50: quantile(0.5), p99: quantile(0.99), p999: quantile(0.999), cpuPerRecord: u.brokerCPU / float64(len(latenciesMs)) * 1e6}
+}
+
+// sendAtRate sends records first through count-1 at their scheduled times. It calls nanosleep on a
+// locked thread because timers in an idle Go process fire up to 1 ms late, which would dominate the
+// measurement.
+func sendAtRate(cl *kgo.Client, startTime time.Time, rate, count, first int, acked func(*kgo.Record, error)) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
+	for i := first; i < count; i++ {
+		due := startTime.Add(time.Duration(i) * time.Second / time.Duration(rate))
+		// A signal can interrupt the sleep.
+		for wait := time.Until(due); wait > 0; wait = time.Until(due) {
+			ts := unix.NsecToTimespec(int64(wait))
+			_ = unix.Nanosleep(&ts, nil)
+		}
+		value := make([]byte, 1024)
+		binary.BigEndian.PutUint64(value, uint64(due.Sub(startTime)))
+		cl.Produce(context.Background(), &kgo.Record{Value: value}, acked)
+	}
+}
+
+// collectLatencies consumes count records and appends the latency of each to latenciesMs.
+func collectLatencies(cl *kgo.Client, startTime time.Time, count int, latenciesMs *[]float64) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	for len(*latenciesMs) < count {
+		fetches := cl.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("fetch failed after %d of %d records: %w", len(*latenciesMs), count, err)
+		}
+		now := time.Since(startTime)
+		fetches.EachRecord(func(r *kgo.Record) {
+			due := time.Duration(binary.BigEndian.Uint64(r.Value))
+			*latenciesMs = append(*latenciesMs, float64(now-due)/1e6)
+		})
+	}
+	return nil
+}
+
+// perfProduce runs kafka-producer-perf-test, the most widely quoted Kafka benchmark.
+func perfProduce(size, count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
+		if err := c.createTopic(topic, 1); err != nil {
+			return nil, resourceUsage{}, err
+		}
+		u, err := measure(c, func() error {
+			return e.runKafkaTool("org.apache.kafka.tools.ProducerPerformance", "--topic", topic, "--num-records", strconv.Itoa(count),
+				"--record-size", strconv.Itoa(size), "--throughput", "-1", "--bootstrap-server", c.addr)
+		})
+		if err != nil {
+			return nil, u, err
+		}
+		v := transferMetrics(u, int64(size)*int64(count))
+		v[recordRate] = float64(count) / u.seconds / 1e3
+		return v, u, c.deleteTopic(topic)
+	}
+}
+
+// perfConsume runs kafka-consumer-perf-test.
+func perfConsume(size, count int) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		topic := e.newTopicName()
+		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
+			return nil, resourceUsage{}, err
+		}
+		u, err := measure(c, func() error {
+			return e.runKafkaTool("org.apache.kafka.tools.ConsumerPerformance", "--topic", topic, "--num-records", strconv.Itoa(count),
+				"--group", topic, "--bootstrap-server", c.addr)
+		})
+		if err != nil {
+			return nil, u, err
+		}
+		v := transferMetrics(u, int64(size)*int64(count))
+		v[recordRate] = float64(count) / u.seconds / 1e3
+		return v, u, c.deleteTopic(topic)
+	}
+}
+
+// runKafkaTool runs an Apache Kafka tool and waits for it to exit.
+func (e *environment) runKafkaTool(class string, args ...string) error {
+	java := []string{"-Xmx512m", "-XX:+UseG1GC", "-Dlog4j2.configurationFile=" + filepath.Join(e.root, "compat-tests", "kafka", "log4j2.properties"),
+		"-cp", filepath.Join(e.cache, "tools-4.3.1", "*"), class}
+	cmd := exec.Command("java", append(java, args...)...)
+	out, err := combinedOutput(cmd)
+	if err != nil {
+		return fmt.Errorf("%s: %w\n%s", class, err, out)
+	}
+	return nil
+}
