@@ -1,4 +1,4 @@
-# The rules of the broker (../.golangci.yml), less what is about its inside: these are programs that test it.
+# The linters of ../.golangci.yml, without the rules that apply only to broker code.
 version: "2"
 linters:
   default: none

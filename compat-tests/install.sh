@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# What scripts install that tests need. To be sourced; $cache is the directory that all goes to.
+# Helpers that install test dependencies. Source this file with $cache set to the install directory.
 
-# need COMMAND… -- PACKAGE…: install Debian's packages when the command fails.
+# need COMMAND... -- PACKAGE...: installs the Debian packages if the command fails.
 need() {
   local command=()
   while [ "$1" != -- ]; do command+=("$1"); shift; done
@@ -11,7 +11,8 @@ need() {
   { apt-get install -y -q "$@" || { apt-get update -q && apt-get install -y -q "$@"; }; } >&2
 }
 
-# once NAME FILE… -- COMMAND…: run the command, with an empty directory $cache/NAME, unless it ran for the same files.
+# once NAME FILE... -- COMMAND...: empties $cache/NAME and runs the command, unless the files are
+# unchanged since its last successful run.
 once() {
   local name=$1 files=()
   shift

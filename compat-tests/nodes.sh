@@ -1,10 +1,10 @@
-# Brokers of a cluster as processes, for scripts: sourced with $binary, $ports (the first of twenty free ports) and $nodes (an
-# empty directory) set.
+# Helpers that run a cluster of broker processes. Source this file with $binary, $ports (the first
+# of twenty free ports) and $nodes (an empty directory) set.
 
 stop_nodes() { for stop in "$nodes"/[0-9]/stop; do [ ! -e "$stop" ] || "$stop"; done; }
 
-# node N ADDRESS key=value …: starts a broker whose clients are sent to ADDRESS. The first one is the controller. Its folder
-# has `start` and `stop`, for tests that stop brokers.
+# node N ADDRESS [key=value...]: starts broker N, which advertises ADDRESS to clients. Node 1 is the
+# controller. Each node's directory has `start` and `stop` scripts for tests that restart brokers.
 node() {
   local dir=$nodes/$1 address=$2 internal=127.0.0.1:$((ports + $1)) clients=127.0.0.1:$((ports + 10 + $1)) roles=broker controller=
   [ "$1" = 1 ] && roles=broker,controller controller=,CONTROLLER://127.0.0.1:$ports
@@ -17,7 +17,7 @@ node() {
     transaction.state.log.min.isr=2 "${@:3}" >"$dir/server.properties"
   cat >"$dir/start" <<END
 #!/usr/bin/env bash
-[ ! -e "$dir/pid" ] || exit 0 # sarama starts one twice
+[ ! -e "$dir/pid" ] || exit 0 # sarama's tests may start a running broker
 setsid "$binary" server --config "$dir/server.properties" >>"$dir/log" 2>&1 </dev/null &
 echo \$! >"$dir/pid"
 until (: <>"/dev/tcp/${clients/://}") 2>/dev/null; do kill -0 "\$(<"$dir/pid")" && sleep 0.05 || exit 1; done

@@ -19,21 +19,21 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// broker is one of the two, running.
+// broker is a running Mini Kafka or Apache Kafka process.
 type broker struct {
 	name, addr string
 	pid        int
 }
 
-// quick lets a group rebalance at once.
-const quick = "group.initial.rebalance.delay.ms=0"
+// noRebalanceDelay lets a new group rebalance immediately.
+const noRebalanceDelay = "group.initial.rebalance.delay.ms=0"
 
-func startOurs(t *testing.T, properties ...string) *broker {
-	b := brokerproc.Start(t, append([]string{quick}, properties...)...)
+func startMiniKafka(t *testing.T, properties ...string) *broker {
+	b := brokerproc.Start(t, append([]string{noRebalanceDelay}, properties...)...)
 	return &broker{"minikafka", b.Addr, b.Pid()}
 }
 
-// startKafka starts Apache Kafka as it is run: with its second compiler and a gigabyte.
+// startKafka starts Apache Kafka with the C2 JIT compiler and a 1 GB heap, as in production.
 func startKafka(t *testing.T) *broker {
 	_, file, _, _ := runtime.Caller(0)
 	script, dir := filepath.Join(filepath.Dir(file), "..", "apache-kafka"), t.TempDir()
@@ -41,7 +41,7 @@ func startKafka(t *testing.T) *broker {
 	if port == "" {
 		port = "21096"
 	}
-	start := exec.Command(script, "start", port, dir, quick)
+	start := exec.Command(script, "start", port, dir, noRebalanceDelay)
 	start.Env = append(os.Environ(), "KAFKA_TIER=4", "KAFKA_HEAP=1g")
 	out, err := start.CombinedOutput()
 	require.NoError(t, err, string(out))
@@ -53,8 +53,8 @@ func startKafka(t *testing.T) *broker {
 	return &broker{"Apache Kafka", "127.0.0.1:" + port, pid}
 }
 
-// cpu is the CPU time of the process so far.
-func (b *broker) cpu(t testing.TB) time.Duration {
+// cpuTime returns the user and system CPU time of the process.
+func (b *broker) cpuTime(t testing.TB) time.Duration {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.pid))
 	require.NoError(t, err)
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
@@ -65,8 +65,8 @@ func (b *broker) cpu(t testing.TB) time.Duration {
 	return time.Duration(user+system) * 10 * time.Millisecond
 }
 
-// memory is the resident memory in MiB.
-func (b *broker) memory(t testing.TB) int {
+// residentMiB returns the resident set size of the process.
+func (b *broker) residentMiB(t testing.TB) int {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.pid))
 	require.NoError(t, err)
 	for line := range strings.Lines(string(text)) {
@@ -76,36 +76,36 @@ func (b *broker) memory(t testing.TB) int {
 			return kib >> 10
 		}
 	}
-	t.Fatal("no VmRSS")
+	t.Fatal("VmRSS not found in /proc/PID/status")
 	return 0
 }
 
-// topic makes a topic and returns its id once a consumer group sees all of it.
-func (b *broker) topic(t testing.TB, name string, partitions int32) [16]byte {
+// createTopic creates a topic, waits for the group coordinator, and returns the topic ID.
+func (b *broker) createTopic(t testing.TB, name string, partitions int32) [16]byte {
 	c, err := dial(b.addr)
 	require.NoError(t, err)
 	defer c.Close()
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 30_000
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: partitions, ReplicationFactor: 1}}
-	resp, err := c.do(create, 7)
+	resp, err := c.roundTrip(create, 7)
 	require.NoError(t, err)
-	made := resp.(*kmsg.CreateTopicsResponse).Topics[0]
-	require.Zero(t, made.ErrorCode, "CreateTopics %s", name)
+	created := resp.(*kmsg.CreateTopicsResponse).Topics[0]
+	require.Zero(t, created.ErrorCode, "CreateTopics %s", name)
 	b.awaitCoordinators(t, c)
-	return made.TopicID
+	return created.TopicID
 }
 
-// awaitCoordinators waits until every group can be served.
+// awaitCoordinators waits until all group coordinator partitions are loaded.
 func (b *broker) awaitCoordinators(t testing.TB, c *conn) {
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{"any"}
 	require.Eventually(t, func() bool {
-		resp, err := c.do(find, 4)
+		resp, err := c.roundTrip(find, 4)
 		if err != nil || resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode != 0 {
 			return false
 		}
-		resp, err = c.do(kmsg.NewPtrListGroupsRequest(), 4)
+		resp, err = c.roundTrip(kmsg.NewPtrListGroupsRequest(), 4)
 		return err == nil && resp.(*kmsg.ListGroupsResponse).ErrorCode == 0
 	}, time.Minute, 50*time.Millisecond)
 }

@@ -1,6 +1,8 @@
-// Package benchgroups measures group coordination: ours beside Apache Kafka in one run (`make bench-groups`), and
-// ours under thousands of groups and members (`make load-groups`). Members of consumer groups are simulated over real
-// sockets: each follows the heartbeat interval of its answers, as the Java client does, gives up what it is to give
-// up at once, and says so at once.
-// The tests have the build tag kafka and are in no CI: figures of a busy machine say little, but for their ratios.
+// Package benchgroups benchmarks the group coordinator against Apache Kafka's (`make bench
+// NAME=groups`) and with thousands of groups and members (`make bench NAME=load-groups`). Members
+// are simulated over real sockets. Like the Java client, each follows the heartbeat interval in its
+// responses; it revokes partitions and acknowledges assignments immediately.
+//
+// The tests need the build tag kafka. They do not run in CI because absolute timings are unreliable
+// on a busy host.
 package benchgroups

@@ -18,152 +18,155 @@ import (
 )
 
 var (
-	loadGroups = flag.Int("groups", 1000, "groups of the load tests")
-	loadSize   = flag.Int("members", 10, "members of each")
-	sharing    = flag.Int("sharing", 1, "consumer members of one connection, where ulimit -n is low")
-	quiet      = flag.Duration("quiet", 30*time.Second, "how long the quiet groups are measured")
-	onKafka    = flag.Bool("kafka", false, "the load tests run against Apache Kafka, to compare")
+	loadGroups          = flag.Int("groups", 1000, "number of groups in the load tests")
+	membersPerGroup     = flag.Int("members", 10, "members per group")
+	membersPerConn      = flag.Int("sharing", 1, "KIP-848 members per connection; raise it if ulimit -n is low")
+	steadyStateDuration = flag.Duration("quiet", 30*time.Second, "duration of the steady-state measurement")
+	onKafka             = flag.Bool("kafka", false, "run the load tests against Apache Kafka")
 )
 
-// loaded is a broker that may have a connection for each member.
-func loaded(t *testing.T) *broker {
+// startLoadBroker raises the open file limit to allow a connection per member, then starts the
+// broker.
+func startLoadBroker(t *testing.T) *broker {
 	var limit syscall.Rlimit
 	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
-	if want := uint64(3 * *loadGroups * *loadSize / *sharing); limit.Cur < want {
+	if want := uint64(3 * *loadGroups * *membersPerGroup / *membersPerConn); limit.Cur < want {
 		raised := syscall.Rlimit{Cur: want, Max: max(limit.Max, want)}
 		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &raised); err != nil {
-			t.Logf("ulimit -n stays %d (%v): the broker keeps 8192 for segment files, and an eighth", limit.Cur, err)
+			t.Logf("failed to raise ulimit -n from %d (%v); the broker reserves part of the limit for segment files", limit.Cur, err)
 		}
 	}
 	if *onKafka {
 		return startKafka(t)
 	}
-	return startOurs(t)
+	return startMiniKafka(t)
 }
 
-// latencies collects how long answers took.
+// latencies collects response times.
 type latencies struct {
-	mu   sync.Mutex
-	took []time.Duration
+	mu      sync.Mutex
+	samples []time.Duration
 }
 
 func (l *latencies) add(d time.Duration) {
 	l.mu.Lock()
-	l.took = append(l.took, d)
+	l.samples = append(l.samples, d)
 	l.mu.Unlock()
 }
 
-// quantiles sorts them and forgets them.
-func (l *latencies) quantiles() string {
+// drainQuantiles formats the p50, p99 and maximum latency and discards the samples.
+func (l *latencies) drainQuantiles() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.took) == 0 {
+	if len(l.samples) == 0 {
 		return "none"
 	}
-	slices.Sort(l.took)
-	at := func(q float64) time.Duration {
-		return l.took[min(int(q*float64(len(l.took))), len(l.took)-1)].Round(10 * time.Microsecond)
+	slices.Sort(l.samples)
+	quantile := func(q float64) time.Duration {
+		return l.samples[min(int(q*float64(len(l.samples))), len(l.samples)-1)].Round(10 * time.Microsecond)
 	}
-	text := fmt.Sprintf("p50 %v, p99 %v, max %v", at(0.5), at(0.99), at(1))
-	l.took = nil
+	text := fmt.Sprintf("p50 %v, p99 %v, max %v", quantile(0.5), quantile(0.99), quantile(1))
+	l.samples = nil
 	return text
 }
 
-// measure watches quiet groups, whose heartbeats are counted.
-func measure(t *testing.T, b *broker, heartbeats func() int64, l *latencies) (cores float64) {
-	l.quantiles()
-	cpu, beats, began := b.cpu(t), heartbeats(), time.Now()
-	time.Sleep(*quiet)
-	took := time.Since(began).Seconds()
-	cores = (b.cpu(t) - cpu).Seconds() / took
-	n := heartbeats() - beats
-	t.Logf("quiet: %.0f heartbeats/s, %.1f %% of a core (%.0f us each), %d MiB, heartbeat %s", float64(n)/took, 100*cores,
-		1e6*cores*took/float64(max(n, 1)), b.memory(t), l.quantiles())
+// measureSteadyState logs the heartbeat rate and cost of stable groups and returns the broker's CPU
+// usage in cores.
+func measureSteadyState(t *testing.T, b *broker, heartbeats func() int64, l *latencies) (cores float64) {
+	l.drainQuantiles()
+	cpu, heartbeatCount, startTime := b.cpuTime(t), heartbeats(), time.Now()
+	time.Sleep(*steadyStateDuration)
+	elapsed := time.Since(startTime).Seconds()
+	cores = (b.cpuTime(t) - cpu).Seconds() / elapsed
+	n := heartbeats() - heartbeatCount
+	t.Logf("steady state: %.0f heartbeats/s, %.1f %% of a core (%.0f us each), %d MiB, heartbeat latency %s", float64(n)/elapsed, 100*cores,
+		1e6*cores*elapsed/float64(max(n, 1)), b.residentMiB(t), l.drainQuantiles())
 	return cores
 }
 
-// TestThousandsOfClassicMembers: they join at once, and are then quiet.
-func TestThousandsOfClassicMembers(t *testing.T) {
-	b := loaded(t)
-	b.topic(t, "load", int32(*loadSize))
-	base := b.memory(t)
-	var heartbeats, synced, lost atomic.Int64
+// All members join together and then send only heartbeats.
+func TestThousandsOfClassicMembersStayWithinCPUBudget(t *testing.T) {
+	b := startLoadBroker(t)
+	b.createTopic(t, "load", int32(*membersPerGroup))
+	base := b.residentMiB(t)
+	var heartbeats, synced, evictions atomic.Int64
 	var l latencies
 	var running sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	defer running.Wait()
 	defer stop()
-	cpu, began := b.cpu(t), time.Now()
-	for i := range *loadGroups * *loadSize {
+	cpu, startTime := b.cpuTime(t), time.Now()
+	for i := range *loadGroups * *membersPerGroup {
 		c, err := dial(b.addr)
 		require.NoError(t, err)
-		t.Cleanup(func() { _ = c.Close() }) // after the members have ended
-		m := &classicMember{conn: c, group: fmt.Sprintf("classic-%d", i%*loadGroups), topic: "load", heartbeats: &heartbeats, synced: &synced, lost: &lost, latency: l.add}
+		t.Cleanup(func() { _ = c.Close() }) // runs after the members have stopped
+		m := &classicMember{conn: c, group: fmt.Sprintf("classic-%d", i%*loadGroups), topic: "load", heartbeats: &heartbeats, synced: &synced, evictions: &evictions, latency: l.add}
 		running.Go(func() {
-			if err := m.live(ctx); err != nil {
-				t.Errorf("member of %s: %v", m.group, err)
+			if err := m.run(ctx); err != nil {
+				t.Errorf("member of group %s failed: %v", m.group, err)
 			}
 		})
 	}
-	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**loadSize) }, 3*time.Minute, 10*time.Millisecond)
-	time.Sleep(2 * classicInterval) // the last to join may have begun one more rebalance
-	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**loadSize) }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**membersPerGroup) }, 3*time.Minute, 10*time.Millisecond)
+	time.Sleep(2 * classicHeartbeatInterval) // the last join may have triggered another rebalance
+	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**membersPerGroup) }, time.Minute, 10*time.Millisecond)
 	t.Logf("%d classic members in %d groups have their assignments within %v, %v of CPU; memory %d MiB before, %d after",
-		*loadGroups**loadSize, *loadGroups, time.Since(began).Round(time.Millisecond), b.cpu(t)-cpu, base, b.memory(t))
-	profile(t, b)
-	require.Less(t, measure(t, b, heartbeats.Load, &l), 0.6)
-	require.Zero(t, lost.Load(), "members that were not known any more")
+		*loadGroups**membersPerGroup, *loadGroups, time.Since(startTime).Round(time.Millisecond), b.cpuTime(t)-cpu, base, b.residentMiB(t))
+	pauseForProfiling(t, b)
+	require.Less(t, measureSteadyState(t, b, heartbeats.Load, &l), 0.6)
+	require.Zero(t, evictions.Load(), "UNKNOWN_MEMBER_ID errors")
 }
 
-// TestThousandsOfConsumerMembers: the same by KIP-848.
-func TestThousandsOfConsumerMembers(t *testing.T) {
-	b := loaded(t)
-	id := b.topic(t, "load", int32(*loadSize))
-	base := b.memory(t)
+// This is the KIP-848 equivalent of the classic group load test.
+func TestThousandsOfConsumerMembersStayWithinCPUBudget(t *testing.T) {
+	b := startLoadBroker(t)
+	id := b.createTopic(t, "load", int32(*membersPerGroup))
+	base := b.residentMiB(t)
 	var l latencies
 	groups := make([]*group, *loadGroups)
 	for i := range groups {
-		groups[i] = newGroup(b, fmt.Sprintf("consumer-%d", i), "load", id, *loadSize)
+		groups[i] = newGroup(b, fmt.Sprintf("consumer-%d", i), "load", id, *membersPerGroup)
 		groups[i].latency = l.add
 	}
 	var c *conn
-	cpu, began := b.cpu(t), time.Now()
-	for i := range *loadGroups * *loadSize {
-		if i%*sharing == 0 {
+	cpu, startTime := b.cpuTime(t), time.Now()
+	for i := range *loadGroups * *membersPerGroup {
+		if i%*membersPerConn == 0 {
 			var err error
 			c, err = dial(b.addr)
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = c.Close() })
 		}
-		m := groups[i%*loadGroups].enter(fmt.Sprintf("member-%d", i), c)
+		m := groups[i%*loadGroups].startMember(fmt.Sprintf("member-%d", i), c)
 		defer m.stop()
 	}
 	for _, g := range groups {
-		_, err := g.awaitSettled(*loadSize, 3*time.Minute)
+		_, err := g.awaitStable(*membersPerGroup, 3*time.Minute)
 		require.NoError(t, err)
 	}
 	t.Logf("%d consumer members in %d groups are stable after %v, %v of CPU; memory %d MiB before, %d after",
-		*loadGroups**loadSize, *loadGroups, time.Since(began).Round(time.Millisecond), b.cpu(t)-cpu, base, b.memory(t))
-	beats := func() (n int64) {
+		*loadGroups**membersPerGroup, *loadGroups, time.Since(startTime).Round(time.Millisecond), b.cpuTime(t)-cpu, base, b.residentMiB(t))
+	heartbeatCount := func() (n int64) {
 		for _, g := range groups {
 			n += g.heartbeats.Load()
 		}
 		return n
 	}
 	time.Sleep(5 * time.Second)
-	profile(t, b)
-	cores := measure(t, b, beats, &l)
+	pauseForProfiling(t, b)
+	cores := measureSteadyState(t, b, heartbeatCount, &l)
 	for _, g := range groups {
-		_, err := g.settled(*loadSize)
+		_, err := g.stableTime(*membersPerGroup)
 		require.NoError(t, err)
 	}
 	require.Less(t, cores, 0.6)
 }
 
-// profile waits for who wants to look at the process: BENCH_HOLD is how long.
-func profile(t *testing.T, b *broker) {
+// pauseForProfiling sleeps for the duration in BENCH_HOLD so that a profiler can be attached to the
+// broker.
+func pauseForProfiling(t *testing.T, b *broker) {
 	if hold, err := time.ParseDuration(os.Getenv("BENCH_HOLD")); err == nil {
-		t.Logf("pid %d at %s", b.pid, b.addr)
+		t.Logf("pausing for profiling: broker pid %d, address %s", b.pid, b.addr)
 		time.Sleep(hold)
 	}
 }

@@ -15,78 +15,78 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// group is a simulated consumer group and what its members know.
+// group holds the client-side state of a simulated KIP-848 consumer group.
 type group struct {
 	broker     *broker
 	id, topic  string
 	topicID    [16]byte
 	partitions int
 	heartbeats atomic.Int64
-	latency    func(time.Duration) // nil: nobody asks
+	latency    func(time.Duration) // records heartbeat latency; may be nil
 
-	mu      sync.Mutex
-	members map[*member]bool
-	stable  time.Time // since when it has been; zero: it is not
-	failed  error
+	mu          sync.Mutex
+	members     map[*member]bool
+	stableSince time.Time // zero while the group is rebalancing
+	err         error
 }
 
-// member of the group; what others read of it is under the group's mutex.
+// member is a simulated consumer. Fields read by other goroutines are guarded by group.mu.
 type member struct {
-	group *group
-	id    string
-	conn  *conn
-	epoch int32
-	owned []int32 // ascending
-	acks  bool    // the next heartbeat says what it has
-	stop  context.CancelFunc
-	ended chan struct{}
+	group      *group
+	id         string
+	conn       *conn
+	epoch      int32
+	owned      []int32 // assigned partitions, sorted
+	ackPending bool    // the next heartbeat must acknowledge the assignment
+	stop       context.CancelFunc
+	done       chan struct{}
 }
 
 func newGroup(b *broker, id, topic string, topicID [16]byte, partitions int) *group {
 	return &group{broker: b, id: id, topic: topic, topicID: topicID, partitions: partitions, members: map[*member]bool{}}
 }
 
-// join adds a member, which lives until it leaves.
+// join starts a member on a new connection.
 func (g *group) join(id string) (*member, error) {
 	c, err := dial(g.broker.addr)
 	if err != nil {
 		return nil, err
 	}
-	return g.enter(id, c), nil
+	return g.startMember(id, c), nil
 }
 
-// enter adds a member that uses a connection, perhaps with others.
-func (g *group) enter(id string, c *conn) *member {
+// startMember starts a member on c, which may be shared with other members.
+func (g *group) startMember(id string, c *conn) *member {
 	ctx, stop := context.WithCancel(context.Background())
-	m := &member{group: g, id: id, conn: c, stop: stop, ended: make(chan struct{})}
+	m := &member{group: g, id: id, conn: c, stop: stop, done: make(chan struct{})}
 	g.mu.Lock()
-	g.members[m], g.stable = true, time.Time{}
+	g.members[m], g.stableSince = true, time.Time{}
 	g.mu.Unlock()
-	go m.live(ctx)
+	go m.heartbeatLoop(ctx)
 	return m
 }
 
-// leave says goodbye, and forgets the member at the moment before.
+// leave removes the member from the local state, then sends the leave heartbeat (epoch -1).
 func (m *member) leave() {
 	m.stop()
-	<-m.ended
-	m.group.forget(m)
+	<-m.done
+	m.group.removeMember(m)
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = m.group.id, m.id, -1, -1
-	_, _ = m.conn.do(req, 1)
+	_, _ = m.conn.roundTrip(req, 1)
 	_ = m.conn.Close()
 }
 
-func (g *group) forget(m *member) {
+func (g *group) removeMember(m *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.members, m)
-	g.stable = time.Time{}
+	g.stableSince = time.Time{}
 }
 
-// live sends heartbeats: when its interval is over, and at once after it has taken up or given up partitions.
-func (m *member) live(ctx context.Context) {
-	defer close(m.ended)
+// heartbeatLoop sends a heartbeat at each interval, and immediately after an assignment change.
+func (m *member) heartbeatLoop(ctx context.Context) {
+	defer close(m.done)
 	timer := time.NewTimer(0)
 	full := true
 	for {
@@ -100,7 +100,7 @@ func (m *member) live(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			m.group.fail(fmt.Errorf("heartbeat of %s: %w", m.id, err))
+			m.group.fail(fmt.Errorf("heartbeat of member %s failed: %w", m.id, err))
 			return
 		}
 		full = false
@@ -109,9 +109,9 @@ func (m *member) live(ctx context.Context) {
 		case errors.Is(e, kerr.CoordinatorLoadInProgress), errors.Is(e, kerr.CoordinatorNotAvailable), errors.Is(e, kerr.NotCoordinator):
 			full, interval = m.epoch == 0, 50*time.Millisecond
 		case e != nil:
-			m.group.fail(fmt.Errorf("heartbeat of %s: %w", m.id, e))
+			m.group.fail(fmt.Errorf("heartbeat of member %s failed: %w", m.id, e))
 			return
-		case m.take(resp):
+		case m.applyHeartbeatResponse(resp):
 			interval = 0
 		}
 		timer.Reset(interval)
@@ -126,93 +126,96 @@ func (m *member) heartbeat(full bool) (*kmsg.ConsumerGroupHeartbeatResponse, err
 		req.RebalanceTimeoutMillis = 300_000
 		req.SubscribedTopicNames = []string{m.group.topic}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	} else if m.acks {
+	} else if m.ackPending {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: m.group.topicID, Partitions: m.owned}}
 	}
 	m.group.heartbeats.Add(1)
-	began := time.Now()
-	resp, err := m.conn.do(req, 1)
+	startTime := time.Now()
+	resp, err := m.conn.roundTrip(req, 1)
 	if err != nil {
 		return nil, err
 	}
 	if m.group.latency != nil {
-		m.group.latency(time.Since(began))
+		m.group.latency(time.Since(startTime))
 	}
 	return resp.(*kmsg.ConsumerGroupHeartbeatResponse), nil
 }
 
-// take makes the answer the member's state; true: it has to acknowledge an assignment.
-func (m *member) take(resp *kmsg.ConsumerGroupHeartbeatResponse) bool {
+// applyHeartbeatResponse updates the member's epoch and assignment. It reports whether the
+// assignment changed and must be acknowledged.
+func (m *member) applyHeartbeatResponse(resp *kmsg.ConsumerGroupHeartbeatResponse) bool {
 	g := m.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m.epoch, m.acks = resp.MemberEpoch, false
+	m.epoch, m.ackPending = resp.MemberEpoch, false
 	if resp.Assignment != nil {
 		next := []int32{}
 		for _, t := range resp.Assignment.Topics {
 			next = append(next, t.Partitions...)
 		}
 		slices.Sort(next)
-		m.acks = !slices.Equal(next, m.owned)
+		m.ackPending = !slices.Equal(next, m.owned)
 		m.owned = next
 	}
-	g.look()
-	return m.acks
+	g.updateStability()
+	return m.ackPending
 }
 
-// look notes since when the group is stable: all members have one epoch and each partition one owner, evenly.
-func (g *group) look() {
-	owned, epoch, least, most := make([]bool, g.partitions), int32(0), g.partitions, 0
+// updateStability records when the group became stable: all members have the same epoch, every
+// partition has one owner, and the assignment is balanced.
+func (g *group) updateStability() {
+	owned, epoch, minOwned, maxOwned := make([]bool, g.partitions), int32(0), g.partitions, 0
 	total := 0
 	for m := range g.members {
 		if epoch == 0 {
 			epoch = m.epoch
 		}
 		if m.epoch != epoch || epoch <= 0 {
-			g.stable = time.Time{}
+			g.stableSince = time.Time{}
 			return
 		}
-		least, most = min(least, len(m.owned)), max(most, len(m.owned))
+		minOwned, maxOwned = min(minOwned, len(m.owned)), max(maxOwned, len(m.owned))
 		for _, p := range m.owned {
 			if owned[p] {
-				g.failed = fmt.Errorf("partition %d of group %s has two owners", p, g.id)
+				g.err = fmt.Errorf("partition %d of group %s has two owners", p, g.id)
 			}
 			owned[p] = true
 			total++
 		}
 	}
 	switch {
-	case total < g.partitions || most-least > 1:
-		g.stable = time.Time{}
-	case g.stable.IsZero():
-		g.stable = time.Now()
+	case total < g.partitions || maxOwned-minOwned > 1:
+		g.stableSince = time.Time{}
+	case g.stableSince.IsZero():
+		g.stableSince = time.Now()
 	}
 }
 
 func (g *group) fail(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.failed == nil {
-		g.failed = err
+	if g.err == nil {
+		g.err = err
 	}
 }
 
-// settled says since when the group is stable with that many members; zero: it is not.
-func (g *group) settled(members int) (time.Time, error) {
+// stableTime returns when the group became stable with the given member count, or the zero time if
+// it is not stable.
+func (g *group) stableTime(members int) (time.Time, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.members) != members {
-		return time.Time{}, g.failed
+		return time.Time{}, g.err
 	}
-	return g.stable, g.failed
+	return g.stableSince, g.err
 }
 
-// awaitSettled waits until the group is stable.
-func (g *group) awaitSettled(members int, within time.Duration) (time.Time, error) {
-	for began := time.Now(); time.Since(began) < within; time.Sleep(2 * time.Millisecond) {
-		if at, err := g.settled(members); err != nil || !at.IsZero() {
-			return at, err
+// awaitStable waits until the group is stable with the given member count.
+func (g *group) awaitStable(members int, timeout time.Duration) (time.Time, error) {
+	for startTime := time.Now(); time.Since(startTime) < timeout; time.Sleep(2 * time.Millisecond) {
+		if stableAt, err := g.stableTime(members); err != nil || !stableAt.IsZero() {
+			return stableAt, err
 		}
 	}
-	return time.Time{}, fmt.Errorf("group %s is not stable with %d members after %v", g.id, members, within)
+	return time.Time{}, fmt.Errorf("group %s is not stable with %d members after %v", g.id, members, timeout)
 }

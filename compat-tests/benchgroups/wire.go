@@ -14,13 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// conn is a connection that has one request in flight.
+// conn is a Kafka protocol connection with at most one request in flight.
 type conn struct {
 	net.Conn
-	mu   sync.Mutex // held while a request is in flight
-	in   *bufio.Reader
-	out  []byte
-	corr int32
+	mu            sync.Mutex // held while a request is in flight
+	in            *bufio.Reader
+	out           []byte
+	correlationID int32
 }
 
 func dial(addr string) (*conn, error) {
@@ -31,16 +31,16 @@ func dial(addr string) (*conn, error) {
 	return &conn{Conn: c, in: bufio.NewReaderSize(c, 1024)}, nil
 }
 
-// do sends a request at a version and reads its answer.
-func (c *conn) do(req kmsg.Request, version int16) (kmsg.Response, error) {
+// roundTrip sends req at the given version and reads the response.
+func (c *conn) roundTrip(req kmsg.Request, version int16) (kmsg.Response, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.corr++
+	c.correlationID++
 	req.SetVersion(version)
 	dst := append(c.out[:0], 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint16(dst, uint16(req.Key()))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(version))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(c.corr))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(c.correlationID))
 	dst = append(dst, 0, 5, 'b', 'e', 'n', 'c', 'h')
 	if req.IsFlexible() {
 		dst = append(dst, 0)
@@ -54,10 +54,10 @@ func (c *conn) do(req kmsg.Request, version int16) (kmsg.Response, error) {
 	if _, err := c.Write(dst); err != nil {
 		return nil, err
 	}
-	return c.answer(req, version)
+	return c.readResponse(req, version)
 }
 
-func (c *conn) answer(req kmsg.Request, version int16) (kmsg.Response, error) {
+func (c *conn) readResponse(req kmsg.Request, version int16) (kmsg.Response, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
 		return nil, err
@@ -66,8 +66,8 @@ func (c *conn) answer(req kmsg.Request, version int16) (kmsg.Response, error) {
 	if _, err := io.ReadFull(c.in, body); err != nil {
 		return nil, err
 	}
-	if got := int32(binary.BigEndian.Uint32(body)); got != c.corr {
-		return nil, fmt.Errorf("correlation id %d, want %d", got, c.corr)
+	if got := int32(binary.BigEndian.Uint32(body)); got != c.correlationID {
+		return nil, fmt.Errorf("correlation id %d, want %d", got, c.correlationID)
 	}
 	body = body[4:]
 	if req.IsFlexible() && req.Key() != 18 {

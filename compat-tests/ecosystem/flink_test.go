@@ -8,12 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestFlink: a job copies a topic exactly once, by checkpoints.
-func TestFlink(t *testing.T) {
-	s := begin(t)
-	create(t, s.broker.Addr, 3, "in", "out")
-	start(t, "flink", java(t, "700m", "flink/classes:flink/jars/*", "shop.Copier", s.broker.Addr)...)
-	total := s.work(into(t, s.broker.Addr, "in"), outOf(t, s.broker.Addr, "out"))
-	require.Zero(t, s.read(s.broker.Addr, "out", total, value).again, "records copied twice")
-	s.result(jarVersion(t, "flink/jars", "flink-runtime"), "%d records copied, each once", total)
+// The Flink job copies a topic and commits a transaction at each checkpoint.
+func TestFlinkCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	s := newScenario(t)
+	createTopics(t, s.broker.Addr, 3, "in", "out")
+	startProcess(t, "flink", javaCommand(t, "700m", "flink/classes:flink/jars/*", "shop.Copier", s.broker.Addr)...)
+	total := s.runWithBrokerCrash(sequenceProducer(t, s.broker.Addr, "in"), recordCounter(t, s.broker.Addr, "out"))
+	require.Zero(t, s.consumeAndVerify(s.broker.Addr, "out", total, parseSequence).duplicates, "records copied twice")
+	s.printResult(jarVersion(t, "flink/jars", "flink-runtime"), "%d records copied exactly once", total)
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMirrorMaker: each of two clusters has a copy of the other's topic, with exactly-once support. One of them is killed.
-func TestMirrorMaker(t *testing.T) {
-	s := begin(t)
-	west, east := s.broker.Addr, broker(t).Addr
-	create(t, west, 3, "orders")
-	create(t, east, 3, "prices")
+// Two clusters mirror each other's topic with exactly-once support, and one of them is killed.
+func TestMirrorMakerCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	s := newScenario(t)
+	west, east := s.broker.Addr, startBroker(t).Addr
+	createTopics(t, west, 3, "orders")
+	createTopics(t, east, 3, "prices")
 	t.Setenv("WEST", west)
 	t.Setenv("EAST", east)
-	start(t, "mirrormaker", java(t, "400m", "connect/*", "org.apache.kafka.connect.mirror.MirrorMaker", "connect/mirror.properties")...)
-	order, price := into(t, west, "orders"), into(t, east, "prices")
-	orders, prices := outOf(t, east, "west.orders"), outOf(t, west, "east.prices")
-	total := s.work(
+	startProcess(t, "mirrormaker", javaCommand(t, "400m", "connect/*", "org.apache.kafka.connect.mirror.MirrorMaker", "connect/mirror.properties")...)
+	order, price := sequenceProducer(t, west, "orders"), sequenceProducer(t, east, "prices")
+	orders, prices := recordCounter(t, east, "west.orders"), recordCounter(t, west, "east.prices")
+	total := s.runWithBrokerCrash(
 		func(n int) error { return errors.Join(order(n), price(n)) },
 		func() int { return min(orders(), prices()) },
 	)
-	require.Zero(t, s.read(east, "west.orders", total, value).again, "orders copied twice")
-	require.Zero(t, s.read(west, "east.prices", total, value).again, "prices copied twice")
-	require.Greater(t, orders(), total, "without transactions, whose ends have offsets of their own, this is not exactly once")
-	s.result(jarVersion(t, "connect", "connect-mirror"), "%d records copied each way, each once", total)
+	require.Zero(t, s.consumeAndVerify(east, "west.orders", total, parseSequence).duplicates, "orders copied twice")
+	require.Zero(t, s.consumeAndVerify(west, "east.prices", total, parseSequence).duplicates, "prices copied twice")
+	require.Greater(t, orders(), total, "the end offset must include transaction markers; otherwise exactly-once support is off")
+	s.printResult(jarVersion(t, "connect", "connect-mirror"), "%d records copied each way exactly once", total)
 }

@@ -14,10 +14,10 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestRsyslog: omkafka writes what comes by TCP.
-func TestRsyslog(t *testing.T) {
-	s := begin(t)
-	create(t, s.broker.Addr, 3, "logs")
+// rsyslog receives messages over TCP and produces them with omkafka.
+func TestRsyslogLosesNoMessagesAcrossBrokerCrash(t *testing.T) {
+	s := newScenario(t)
+	createTopics(t, s.broker.Addr, 3, "logs")
 	addr, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	_, port, err := net.SplitHostPort(addr)
@@ -26,15 +26,15 @@ func TestRsyslog(t *testing.T) {
 	t.Setenv("PORT", port)
 	config, err := filepath.Abs("rsyslog/rsyslog.conf")
 	require.NoError(t, err)
-	start(t, "rsyslogd", "rsyslogd", "-n", "-f", config, "-i", filepath.Join(t.TempDir(), "pid"))
+	startProcess(t, "rsyslogd", "rsyslogd", "-n", "-f", config, "-i", filepath.Join(t.TempDir(), "pid"))
 	var conn net.Conn
-	s.until("rsyslog listens", func() bool { conn, err = net.Dial("tcp", addr); return err == nil })
-	defer conn.Close() //nolint:errcheck // nothing is lost by it
-	give := func(n int) error {
+	s.waitFor("rsyslog is listening", func() bool { conn, err = net.Dial("tcp", addr); return err == nil })
+	defer conn.Close() //nolint:errcheck // delivery is verified before the close
+	send := func(n int) error {
 		_, err := fmt.Fprintf(conn, "<13>%s host orders: %d\n", time.Now().Format(time.Stamp), n)
 		return err
 	}
-	total := s.work(give, outOf(t, s.broker.Addr, "logs"))
-	c := s.read(s.broker.Addr, "logs", total, value)
-	s.result(version(t, `rsyslogd +(\S+)`, "rsyslogd", "-v"), "%d messages written, %d of them again", total, c.again)
+	total := s.runWithBrokerCrash(send, recordCounter(t, s.broker.Addr, "logs"))
+	c := s.consumeAndVerify(s.broker.Addr, "logs", total, parseSequence)
+	s.printResult(commandVersion(t, `rsyslogd +(\S+)`, "rsyslogd", "-v"), "%d messages produced, %d duplicates", total, c.duplicates)
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// TestSpring: an application of Spring Boot makes its topics, and its listener copies one to the other in transactions.
-func TestSpring(t *testing.T) {
-	s := begin(t)
+// The Spring Boot application creates two topics and copies one to the other in transactions.
+func TestSpringCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	s := newScenario(t)
 	t.Setenv("BROKER", s.broker.Addr)
-	start(t, "spring", java(t, "300m", "spring/classes:spring/jars/*", "shop.Copier", "--spring.config.location=spring/application.properties")...)
-	admin := kadm.NewClient(client(t, s.broker.Addr))
-	s.until("the application has made its topics", func() bool {
+	startProcess(t, "spring", javaCommand(t, "300m", "spring/classes:spring/jars/*", "shop.Copier", "--spring.config.location=spring/application.properties")...)
+	admin := kadm.NewClient(newClient(t, s.broker.Addr))
+	s.waitFor("application has created its topics", func() bool {
 		topics, err := admin.ListTopics(t.Context())
 		return err == nil && len(topics["in"].Partitions) == 3 && len(topics["out"].Partitions) == 3
 	})
-	total := s.work(into(t, s.broker.Addr, "in"), outOf(t, s.broker.Addr, "out"))
-	require.Zero(t, s.read(s.broker.Addr, "out", total, value).again, "records copied twice")
-	s.result(jarVersion(t, "spring/jars", "spring-kafka"), "%d records copied, each once", total)
+	total := s.runWithBrokerCrash(sequenceProducer(t, s.broker.Addr, "in"), recordCounter(t, s.broker.Addr, "out"))
+	require.Zero(t, s.consumeAndVerify(s.broker.Addr, "out", total, parseSequence).duplicates, "records copied twice")
+	s.printResult(jarVersion(t, "spring/jars", "spring-kafka"), "%d records copied exactly once", total)
 }

@@ -15,20 +15,20 @@ import java.util.List;
 import org.apache.kafka.common.utils.internals.Exit;
 
 /**
- * Runs Apache Kafka's tools one after the other in one process: a start of Java for each command line takes seconds.
- * Standard input has command lines: int32 count of strings, each int32 size and UTF-8: the class, what its standard
- * input is, its arguments. For each, standard output gets int32 exit status, int32 size and standard output, int32 size
- * and standard error.
+ * Runs Apache Kafka's tools sequentially in one JVM, because starting a JVM takes seconds.
+ * Each request on stdin is an int32 count followed by int32-length-prefixed UTF-8 strings: the
+ * class, its standard input and its arguments. Each response on stdout is an int32 exit status
+ * followed by the tool's length-prefixed standard output and standard error.
  */
 public final class Tools {
-    /** Ends the tool where it would have ended the process. */
-    private static final class Exited extends Error {
+    /** Thrown to unwind a tool that tries to exit the JVM. */
+    private static final class ExitError extends Error {
         private static final long serialVersionUID = 1L;
     }
 
-    /** Hears of System.exit, which argparse4j calls. */
+    /** Intercepts System.exit, which argparse4j calls. */
     @SuppressWarnings("removal")
-    private static final class Guard extends SecurityManager {
+    private static final class ExitInterceptor extends SecurityManager {
         @Override
         public void checkExit(int code) {
             exit(code);
@@ -39,9 +39,9 @@ public final class Tools {
         }
     }
 
-    /** Allows the rest: JMX asks it, not the guard. */
+    /** Grants all permissions. JMX consults the policy rather than the security manager. */
     @SuppressWarnings("removal")
-    private static final class Everything extends Policy {
+    private static final class AllowAllPolicy extends Policy {
         @Override
         public boolean implies(ProtectionDomain domain, Permission permission) {
             return true;
@@ -59,7 +59,7 @@ public final class Tools {
             System.setOut(nothing);
             System.setErr(nothing);
         }
-        throw new Exited();
+        throw new ExitError();
     }
 
     private static String string(DataInputStream in) throws IOException {
@@ -75,8 +75,8 @@ public final class Tools {
     public static void main(String[] unused) throws Exception {
         DataInputStream in = new DataInputStream(System.in);
         DataOutputStream out = new DataOutputStream(System.out);
-        Policy.setPolicy(new Everything());
-        System.setSecurityManager(new Guard());
+        Policy.setPolicy(new AllowAllPolicy());
+        System.setSecurityManager(new ExitInterceptor());
         Exit.setExitProcedure((code, message) -> exit(code));
         Exit.setHaltProcedure((code, message) -> exit(code));
         List<Runnable> hooks = new ArrayList<>();

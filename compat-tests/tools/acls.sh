@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# kafka-acls against a broker with an authorizer, and what it prints: acls.sh HOST:PORT. acls.txt is what Apache Kafka 4.4.0 had it print.
+# acls.sh HOST:PORT: runs kafka-acls against a broker with an authorizer and prints the normalized
+# output. acls.txt is the output recorded with Apache Kafka 4.4.0.
 broker=${1:?usage: acls.sh HOST:PORT}
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 acls() {

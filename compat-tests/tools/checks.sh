@@ -1,5 +1,5 @@
-# What the checks with Kafka's own tools share; sourced with $broker set. A check runs its command itself: a tool that fails passes
-# no check, whatever it prints.
+# Assertions for the scripts that run Apache Kafka's tools. Source this file with $broker set. Each
+# assertion runs its command itself, so it checks the exit status as well as the output.
 set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 work=$(mktemp -d)
@@ -7,14 +7,14 @@ tools=org.apache.kafka.tools
 failed=0 passed=0
 topic=tools-$RANDOM$RANDOM
 
-# tool CLASS ARGUMENT …: with the broker's address, at most 60 s
+# tool CLASS [ARGUMENT...]: runs a tool against $broker with a 60 s timeout.
 tool() {
   local class=$1
   shift
   timeout 60 "$here/apache-kafka" tool "$class" --bootstrap-server "$broker" "$@" 2>"$work/err"
 }
 
-result() { # NAME STATUS WHAT
+result() { # NAME STATUS MESSAGE
   if [ "$2" = 0 ]; then
     passed=$((passed + 1))
     echo "ok      $1"
@@ -26,7 +26,8 @@ result() { # NAME STATUS WHAT
   fi
 }
 
-# expect NAME PATTERN COMMAND …: the command succeeds and prints the pattern; "" is no output at all.
+# expect NAME PATTERN COMMAND...: asserts that the command succeeds and its output matches PATTERN.
+# An empty pattern requires empty output.
 expect() {
   local name=$1 pattern=$2
   shift 2
@@ -36,16 +37,17 @@ expect() {
   result "$name" $((status + $?)) "status $status, wanted /$pattern/ in"
 }
 
-# refused NAME PATTERN COMMAND …: the command fails and says why.
-refused() {
+# expect_error NAME PATTERN COMMAND...: asserts that the command fails with output matching PATTERN.
+expect_error() {
   local name=$1 pattern=$2
   shift 2
   "$@" >"$work/out"
   local status=$?
   [ $status != 0 ] && grep -qE -- "$pattern" "$work/out" "$work/err"
-  result "$name" $? "status $status, wanted a refusal with /$pattern/"
+  result "$name" $? "status $status, wanted an error matching /$pattern/"
 }
 
-# without TEXT COMMAND …: what the command prints, less the lines with TEXT. It fails when the command does.
+# without PATTERN COMMAND...: runs the command and drops matching lines. It fails if the command
+# does.
 without() { "${@:2}" | { grep -vE -- "$1" || true; }; }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Apache Kafka's own tools against a cluster of three, of which one is stopped and started again:
+# Runs Apache Kafka's tools against three brokers, one of which is stopped and restarted. Usage:
 # MINIKAFKA_TEST_BINARY=PATH cluster.sh. PORTS is the first of twenty free ports.
 binary=$(realpath "${MINIKAFKA_TEST_BINARY:?}")
 ports=${PORTS:-24540}
@@ -26,10 +26,10 @@ expect "kafka-topics --at-min-isr-partitions" "Topic: $topic\s.*Partition: 1" to
 expect "kafka-topics --under-min-isr-partitions" "" without "$topic-one" topics --describe --under-min-isr-partitions
 expect "kafka-topics --unavailable-partitions" "Topic: $topic-one\s.*Leader: none" topics --describe --unavailable-partitions
 expect "kafka-topics --unavailable-partitions, no others" "" without "$topic-one" topics --describe --unavailable-partitions
-refused "kafka-leader-election, the preferred leader is stopped" "not available|PreferredLeaderNotAvailable" elect --topic "$topic" --partition 0
+expect_error "kafka-leader-election, the preferred leader is stopped" "not available|PreferredLeaderNotAvailable" elect --topic "$topic" --partition 0
 "$nodes/3/start"
-back() { for _ in $(seq 20); do [ -z "$(topics --describe --under-replicated-partitions)" ] && return; sleep 0.3; done; false; }
-expect "kafka-topics --under-replicated-partitions, all are back" "" back
+await_full_isr() { for _ in $(seq 20); do [ -z "$(topics --describe --under-replicated-partitions)" ] && return; sleep 0.3; done; false; }
+expect "kafka-topics --under-replicated-partitions: none after the restart" "" await_full_isr
 expect "kafka-leader-election" "Successfully completed leader election \(PREFERRED\) for partitions.*$topic-0" elect --topic "$topic" --partition 0
 expect "kafka-topics --describe after the election" "Partition: 0\s.*Leader: 3\s" topics --describe --topic "$topic"
 expect "kafka-log-dirs of all brokers" '"broker":1.*"broker":2.*"broker":3|"broker":[123].*"broker":[123].*"broker":[123]' tool $tools.LogDirsCommand --describe
@@ -39,14 +39,14 @@ expect "kafka-metadata-quorum --status" "CurrentObservers:.*2.*3" quorum --statu
 expect "kafka-metadata-quorum --replication" "^3\s.*Observer" quorum --replication
 echo "{\"version\":1,\"partitions\":[{\"topic\":\"$topic-one\",\"partition\":0,\"replicas\":[1,2]}]}" >"$work/reassign.json"
 expect "kafka-reassign-partitions --execute" "Successfully started partition reassignment for $topic-one-0" reassign --execute --reassignment-json-file "$work/reassign.json"
-moved() { for _ in $(seq 20); do reassign --verify --reassignment-json-file "$work/reassign.json" | grep "is completed" && return; sleep 0.3; done; false; }
-expect "kafka-reassign-partitions --verify" "Reassignment of partition $topic-one-0 is completed" moved
-expect "kafka-topics --describe after the move" "Replicas: 1,2\s.*Isr: (1,2|2,1)" topics --describe --topic "$topic-one"
+await_reassignment() { for _ in $(seq 20); do reassign --verify --reassignment-json-file "$work/reassign.json" | grep "is completed" && return; sleep 0.3; done; false; }
+expect "kafka-reassign-partitions --verify" "Reassignment of partition $topic-one-0 is completed" await_reassignment
+expect "kafka-topics --describe after the reassignment" "Replicas: 1,2\s.*Isr: (1,2|2,1)" topics --describe --topic "$topic-one"
 expect "kafka-cluster list-endpoints" "^3 +127.0.0.1 +$((ports + 13)) +3 +unfenced" cluster list-endpoints
 "$nodes/3/stop"
 expect "kafka-cluster list-endpoints --include-fenced-brokers" "^3 .* fenced" cluster list-endpoints --include-fenced-brokers
 expect "kafka-cluster unregister" "Broker 3 is no longer registered" cluster unregister --id 3
-expect "kafka-cluster list-endpoints without it" "" without "^(ID|[12]) " cluster list-endpoints --include-fenced-brokers
+expect "kafka-cluster list-endpoints omits the unregistered broker" "" without "^(ID|[12]) " cluster list-endpoints --include-fenced-brokers
 
 echo "tools on a cluster: $passed ok, $failed failed"
 [ $failed = 0 ]

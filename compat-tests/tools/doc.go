@@ -1,3 +1,4 @@
-// Package tools holds Apache Kafka's tools against our broker (run.sh, cluster.sh), and our tools by Kafka's names against
-// Kafka's own: the stories in testdata are told by each to the same broker, and must be answered alike.
+// Package tools tests command-line tool compatibility. The shell scripts run Apache Kafka's tools
+// against Mini Kafka. The Go test runs the scenarios in testdata with both Apache Kafka's tools and
+// Mini Kafka's kafka-* commands against one broker and compares the output.
 package tools

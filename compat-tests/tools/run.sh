@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Apache Kafka's own tools and its Java clients against a broker: run.sh HOST:PORT.
+# run.sh HOST:PORT: runs Apache Kafka's tools and Java clients against a broker.
 broker=${1:?usage: run.sh HOST:PORT}
 . "$(dirname "${BASH_SOURCE[0]}")/checks.sh"
 trap 'rm -rf "$work"' EXIT
 
 expect "kafka-topics --create" "Created topic $topic" tool $tools.TopicCommand --create --topic "$topic" --partitions 3 --config retention.ms=3600000
-refused "kafka-topics --create again" "already exists" tool $tools.TopicCommand --create --topic "$topic"
+expect_error "kafka-topics --create again" "already exists" tool $tools.TopicCommand --create --topic "$topic"
 expect "kafka-topics --describe" "PartitionCount: 3.*ReplicationFactor: 1.*retention.ms=3600000" tool $tools.TopicCommand --describe --topic "$topic"
 expect "kafka-topics --list" "^$topic$" tool $tools.TopicCommand --list
 tool $tools.TopicCommand --alter --topic "$topic" --partitions 5
@@ -40,44 +40,44 @@ expect "kafka-features upgrade" "transaction.version was upgraded to 2" tool $to
 cluster_id() { timeout 60 "$here/apache-kafka" tool $tools.ClusterTool cluster-id --bootstrap-server "$broker" 2>"$work/err"; }
 expect "kafka-cluster cluster-id" "Cluster ID: ." cluster_id
 unregister() { timeout 60 "$here/apache-kafka" tool $tools.ClusterTool unregister --bootstrap-server "$broker" --id 77 2>"$work/err"; }
-refused "kafka-cluster unregister" "77 is not (currently )?registered" unregister
+expect_error "kafka-cluster unregister" "77 is not (currently )?registered" unregister
 expect "kafka-producer-perf-test --transactional-id" "20000 records sent" tool $tools.ProducerPerformance --topic "$topic" --num-records 20000 --record-size 100 --throughput -1 --transactional-id "$topic-txn" --transaction-duration-ms 20
 expect "kafka-transactions list" "$topic-txn.*Complete(Commit|Abort)" tool $tools.TransactionsCommand list
 expect "kafka-transactions describe" "$topic-txn.*CompleteCommit" tool $tools.TransactionsCommand describe --transactional-id "$topic-txn"
 expect "kafka-transactions describe-producers" "ProducerId" tool $tools.TransactionsCommand describe-producers --topic "$topic" --partition 0
 
-# A producer dies with its transaction open, and an operator ends it. "$@" are filters of list.
+# Kill a producer during a transaction, then abort the transaction with kafka-transactions.
 transactions() { tool $tools.TransactionsCommand "$@"; }
-left=$topic-left
-tool $tools.TopicCommand --create --topic "$left" --partitions 1 >/dev/null
+txn_topic=$topic-left
+tool $tools.TopicCommand --create --topic "$txn_topic" --partitions 1 >/dev/null
 leave_open() {
-  "$here/apache-kafka" tool $tools.ProducerPerformance --bootstrap-server "$broker" --topic "$left" --num-records 100000 --record-size 10 --throughput 200 \
-    --transactional-id "$left-$1" --transaction-duration-ms 500000 --command-property transaction.timeout.ms=600000 >/dev/null 2>&1 &
+  "$here/apache-kafka" tool $tools.ProducerPerformance --bootstrap-server "$broker" --topic "$txn_topic" --num-records 100000 --record-size 10 --throughput 200 \
+    --transactional-id "$txn_topic-$1" --transaction-duration-ms 500000 --command-property transaction.timeout.ms=600000 >/dev/null 2>&1 &
   local producer=$!
   for _ in $(seq 30); do
-    transactions list --transactional-id-pattern "$left-$1" | grep -q Ongoing && break
+    transactions list --transactional-id-pattern "$txn_topic-$1" | grep -q Ongoing && break
     sleep 0.3
   done
   kill -9 $producer
   wait $producer 2>/dev/null
 }
 leave_open a
-expect "kafka-transactions list --transactional-id-pattern" "$left-a.*Ongoing" transactions list --transactional-id-pattern "$left-."
-expect "kafka-transactions list, nothing else" "" without "^TransactionalId|^$left-a" transactions list --transactional-id-pattern "$left-."
-expect "kafka-transactions list --duration-filter" "$left-a.*Ongoing" transactions list --duration-filter 1
-expect "kafka-transactions list --duration-filter, not so long" "" without "^TransactionalId|^$left.*Empty" transactions list --duration-filter 3600000 --transactional-id-pattern "$left-a"
-expect "kafka-transactions describe of an open one" "$left-a.*Ongoing.*600000.*$left-0" transactions describe --transactional-id "$left-a"
-expect "kafka-transactions describe-producers of an open one" "[0-9]+\s*$" without "^ProducerId" transactions describe-producers --topic "$left" --partition 0
+expect "kafka-transactions list --transactional-id-pattern" "$txn_topic-a.*Ongoing" transactions list --transactional-id-pattern "$txn_topic-."
+expect "kafka-transactions list, other IDs omitted" "" without "^TransactionalId|^$txn_topic-a" transactions list --transactional-id-pattern "$txn_topic-."
+expect "kafka-transactions list --duration-filter" "$txn_topic-a.*Ongoing" transactions list --duration-filter 1
+expect "kafka-transactions list --duration-filter, shorter transactions omitted" "" without "^TransactionalId|^$txn_topic.*Empty" transactions list --duration-filter 3600000 --transactional-id-pattern "$txn_topic-a"
+expect "kafka-transactions describe of an open transaction" "$txn_topic-a.*Ongoing.*600000.*$txn_topic-0" transactions describe --transactional-id "$txn_topic-a"
+expect "kafka-transactions describe-producers of an open transaction" "[0-9]+\s*$" without "^ProducerId" transactions describe-producers --topic "$txn_topic" --partition 0
 offset=$(awk '{ print $NF }' "$work/out")
-expect "kafka-transactions find-hanging: its coordinator knows of it" "" without "^Topic" transactions find-hanging --broker-id 1 --max-transaction-timeout 0
-refused "kafka-transactions abort, a wrong offset" "Could not find any open transactions" transactions abort --topic "$left" --partition 0 --start-offset 77777777
-expect "kafka-transactions abort" "" transactions abort --topic "$left" --partition 0 --start-offset "$offset"
-expect "kafka-transactions describe-producers after the abort" "None\s*$" transactions describe-producers --topic "$left" --partition 0
+expect "kafka-transactions find-hanging: omits a transaction known to the coordinator" "" without "^Topic" transactions find-hanging --broker-id 1 --max-transaction-timeout 0
+expect_error "kafka-transactions abort, a wrong offset" "Could not find any open transactions" transactions abort --topic "$txn_topic" --partition 0 --start-offset 77777777
+expect "kafka-transactions abort" "" transactions abort --topic "$txn_topic" --partition 0 --start-offset "$offset"
+expect "kafka-transactions describe-producers after the abort" "None\s*$" transactions describe-producers --topic "$txn_topic" --partition 0
 leave_open b
-expect "kafka-transactions forceTerminateTransaction" "" transactions forceTerminateTransaction --transactionalId "$left-b"
-ended() { for _ in $(seq 10); do transactions list --transactional-id-pattern "$left-b" | grep -E "CompleteAbort|Empty" && return; sleep 0.5; done; false; }
-expect "kafka-transactions list after forceTerminateTransaction" "$left-b" ended
-expect "kafka-console-consumer of read_committed" "" tool $tools.consumer.ConsoleConsumer --topic "$left" --from-beginning --isolation-level read_committed --timeout-ms 3000
+expect "kafka-transactions forceTerminateTransaction" "" transactions forceTerminateTransaction --transactionalId "$txn_topic-b"
+await_abort() { for _ in $(seq 10); do transactions list --transactional-id-pattern "$txn_topic-b" | grep -E "CompleteAbort|Empty" && return; sleep 0.5; done; false; }
+expect "kafka-transactions list after forceTerminateTransaction" "$txn_topic-b" await_abort
+expect "kafka-console-consumer of read_committed" "" tool $tools.consumer.ConsoleConsumer --topic "$txn_topic" --from-beginning --isolation-level read_committed --timeout-ms 3000
 
 groups=$tools.consumer.group.ConsumerGroupCommand
 tool $tools.consumer.ConsoleConsumer --topic "$topic-con" --group "$topic-group" --from-beginning --max-messages 1 --command-property enable.auto.commit=true >/dev/null
@@ -88,7 +88,7 @@ expect "kafka-consumer-groups --reset-offsets" "$topic-con +0 +1" tool $groups -
 expect "kafka-consumer-groups --delete-offsets" "$topic-con +0 +Successful" tool $groups --delete-offsets --topic "$topic-con" --group "$topic-group"
 expect "kafka-consumer-groups --delete" "successful" tool $groups --delete --group "$topic-group"
 tool $tools.TopicCommand --delete --topic "$topic"
-refused "kafka-topics --delete" "does not exist" tool $tools.TopicCommand --describe --topic "$topic"
+expect_error "kafka-topics --delete" "does not exist" tool $tools.TopicCommand --describe --topic "$topic"
 
 echo "tools: $passed ok, $failed failed"
 [ $failed = 0 ]

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Apache Kafka's own tools and kcat on a broker where they must log in over TLS: security.sh MINIKAFKA PORT.
+# security.sh MINIKAFKA PORT: runs Apache Kafka's tools and kcat against a SASL_SSL listener.
 binary=${1:?usage: security.sh MINIKAFKA PORT} broker=localhost:${2:?}
 . "$(dirname "${BASH_SOURCE[0]}")/checks.sh"
 dir=$(mktemp -d)
@@ -30,8 +30,8 @@ END
 pid=$!
 for _ in $(seq 100); do grep -q "KafkaServer id=1] started" "$dir/log" && break; sleep 0.1; done
 
-# as MECHANISM MODULE USER PASSWORD: writes what a client of Java's needs
-as() {
+# use_credentials MECHANISM MODULE USER PASSWORD: writes the Java client's properties file.
+use_credentials() {
   printf '%s\n' security.protocol=SASL_SSL "sasl.mechanism=$1" "sasl.jaas.config=$login.$2 required username=\"$3\" password=\"$4\";" \
     "ssl.truststore.location=$dir/trust.p12" ssl.truststore.password=storepass >"$dir/client"
 }
@@ -40,44 +40,44 @@ topics() { tool $tools.TopicCommand --command-config "$dir/client" "$@"; }
 produce() { echo hello | tool $tools.ConsoleProducer --command-config "$dir/client" --topic greetings; }
 consume() { tool $tools.consumer.ConsoleConsumer --command-config "$dir/client" --topic greetings --from-beginning --max-messages 1; }
 
-as PLAIN plain.PlainLoginModule alice alice-secret
-expect "PLAIN: kafka-configs makes a SCRAM user" "Completed updating config" users --entity-name carol --alter --add-config 'SCRAM-SHA-512=[password=carol-secret]'
-as SCRAM-SHA-256 scram.ScramLoginModule bob bob-secret
+use_credentials PLAIN plain.PlainLoginModule alice alice-secret
+expect "PLAIN: kafka-configs creates a SCRAM user" "Completed updating config" users --entity-name carol --alter --add-config 'SCRAM-SHA-512=[password=carol-secret]'
+use_credentials SCRAM-SHA-256 scram.ScramLoginModule bob bob-secret
 expect "SCRAM-SHA-256: kafka-console-producer" "" produce
-as SCRAM-SHA-512 scram.ScramLoginModule carol carol-secret
+use_credentials SCRAM-SHA-512 scram.ScramLoginModule carol carol-secret
 expect "SCRAM-SHA-512: kafka-console-consumer" "^hello$" consume
-as SCRAM-SHA-512 scram.ScramLoginModule carol wrong
-refused "SCRAM-SHA-512: a wrong password" "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512" topics --list
-as PLAIN plain.PlainLoginModule alice wrong
-refused "PLAIN: a wrong password" "Authentication failed: Invalid username or password" topics --list
-as PLAIN plain.PlainLoginModule alice alice-secret
+use_credentials SCRAM-SHA-512 scram.ScramLoginModule carol wrong
+expect_error "SCRAM-SHA-512: a wrong password" "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512" topics --list
+use_credentials PLAIN plain.PlainLoginModule alice wrong
+expect_error "PLAIN: a wrong password" "Authentication failed: Invalid username or password" topics --list
+use_credentials PLAIN plain.PlainLoginModule alice alice-secret
 expect "PLAIN: kafka-configs deletes a SCRAM user" "Completed updating config" users --entity-name carol --alter --delete-config SCRAM-SHA-512
-as SCRAM-SHA-512 scram.ScramLoginModule carol carol-secret
-refused "SCRAM-SHA-512: a deleted user" "invalid credentials" topics --list
+use_credentials SCRAM-SHA-512 scram.ScramLoginModule carol carol-secret
+expect_error "SCRAM-SHA-512: a deleted user" "invalid credentials" topics --list
 
-# Delegation tokens: made with Kafka's tool, used by Kafka's consumer, shown and deleted with ours.
+# Delegation tokens must interoperate between Apache Kafka's tools and Mini Kafka's.
 ln -s "$binary" "$dir/kafka-delegation-tokens"
 tokens() { tool $tools.DelegationTokenCommand --command-config "$dir/client" "$@"; }
 our_tokens() { "$dir/kafka-delegation-tokens" --bootstrap-server "$broker" --command-config "$dir/client" "$@" 2>"$work/err"; }
-as PLAIN plain.PlainLoginModule alice alice-secret
-expect "kafka-delegation-tokens makes one" "Created delegation token with tokenId" tokens --create --max-life-time-period -1 --renewer-principal User:bob
+use_credentials PLAIN plain.PlainLoginModule alice alice-secret
+expect "kafka-delegation-tokens --create" "Created delegation token with tokenId" tokens --create --max-life-time-period -1 --renewer-principal User:bob
 read -r id secret _ < <(tail -n 1 "$work/out")
-expect "ours shows it" "^$id +[^ ]+ +User:alice +User:alice +\\[User:bob\\]" our_tokens --describe
-expect "kafka-delegation-tokens shows it" "^$id[[:space:]].*User:alice" tokens --describe --owner-principal User:alice
-expect "kafka-delegation-tokens renews it" "Completed renew operation" tokens --renew --renew-time-period 3600000 --hmac "$secret"
+expect "Mini Kafka's kafka-delegation-tokens --describe" "^$id +[^ ]+ +User:alice +User:alice +\\[User:bob\\]" our_tokens --describe
+expect "kafka-delegation-tokens --describe" "^$id[[:space:]].*User:alice" tokens --describe --owner-principal User:alice
+expect "kafka-delegation-tokens --renew" "Completed renew operation" tokens --renew --renew-time-period 3600000 --hmac "$secret"
 for hash in 256 512; do
-  as SCRAM-SHA-$hash scram.ScramLoginModule "$id" "$secret\" tokenauth=\"true"
+  use_credentials SCRAM-SHA-$hash scram.ScramLoginModule "$id" "$secret\" tokenauth=\"true"
   expect "SCRAM-SHA-$hash with the token: kafka-console-consumer" "^hello$" consume
 done
-refused "a token makes no other" "DelegationTokenDisabled|not allowed" tokens --create --max-life-time-period -1
-as PLAIN plain.PlainLoginModule alice alice-secret
-expect "ours deletes it" "Completed expire operation" our_tokens --expire --expiry-time-period -1 --hmac "$secret"
-expect "kafka-delegation-tokens makes one for another" "User:bob" tokens --create --max-life-time-period 3600000 --owner-principal User:bob --renewer-principal User:alice
+expect_error "a token-authenticated client cannot create tokens" "DelegationTokenDisabled|not allowed" tokens --create --max-life-time-period -1
+use_credentials PLAIN plain.PlainLoginModule alice alice-secret
+expect "Mini Kafka's kafka-delegation-tokens --expire" "Completed expire operation" our_tokens --expire --expiry-time-period -1 --hmac "$secret"
+expect "kafka-delegation-tokens --create for another owner" "User:bob" tokens --create --max-life-time-period 3600000 --owner-principal User:bob --renewer-principal User:alice
 read -r _ other _ < <(tail -n 1 "$work/out")
-expect "kafka-delegation-tokens ends it" "Completed expire operation" tokens --expire --expiry-time-period -1 --hmac "$other"
-refused "kafka-delegation-tokens finds it no more" "DelegationTokenNotFoundException" tokens --renew --renew-time-period -1 --hmac "$secret"
+expect "kafka-delegation-tokens --expire" "Completed expire operation" tokens --expire --expiry-time-period -1 --hmac "$other"
+expect_error "kafka-delegation-tokens --renew of an expired token" "DelegationTokenNotFoundException" tokens --renew --renew-time-period -1 --hmac "$secret"
 
-# Debian's kcat 1.7.1 fails SCRAM on Apache Kafka as well: its nonce is wrong.
+# Only PLAIN is tested: Debian's kcat 1.7.1 sends a SCRAM nonce that Apache Kafka rejects too.
 with_kcat() {
   timeout 30 kcat -b "$broker" -X security.protocol=SASL_SSL -X ssl.ca.location="$dir/ca.pem" -X sasl.mechanism=PLAIN -X sasl.username=alice \
     -X sasl.password="$1" -t greetings -C -o beginning -c 1 -e 2>"$work/err"

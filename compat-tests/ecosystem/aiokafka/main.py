@@ -1,4 +1,4 @@
-"""Numbers from standard input go to the topic `in`, and from there in transactions to `out`."""
+"""Produces numbers from standard input to topic `in` and copies them to `out` in transactions."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-# The parts of OpenTelemetry's Collector that the test needs, for the Collector's own builder.
+# OpenTelemetry Collector Builder manifest with the components that the test needs.
 dist: {name: collector, output_path: ., version: 0.165.0}
 receivers:
   - gomod: go.opentelemetry.io/collector/receiver/otlpreceiver v0.165.0

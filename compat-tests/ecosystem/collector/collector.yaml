@@ -1,4 +1,4 @@
-# Logs come by HTTP, go through Kafka, and end in a file.
+# Pipeline: OTLP over HTTP -> Kafka topic -> file.
 receivers:
   otlp: {protocols: {http: {endpoint: "${env:LISTEN}"}}}
   kafka:

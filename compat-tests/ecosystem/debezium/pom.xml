@@ -2,7 +2,7 @@
   <groupId>minikafka</groupId><artifactId>debezium</artifactId><version>1</version><packaging>pom</packaging>
   <dependencies>
     <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>3.7.1.Final</version></dependency>
-    <!-- Connect has this one itself. -->
+    <!-- Provided by the Kafka Connect runtime. -->
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-api</artifactId><version>4.3.1</version><scope>provided</scope></dependency>
   </dependencies>
 </project>

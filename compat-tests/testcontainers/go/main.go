@@ -1,4 +1,5 @@
-// Command testcontainers starts the image with the kafka module of testcontainers-go, unchanged, and produces and consumes.
+// Command testcontainers starts the image with the unmodified Kafka module of testcontainers-go,
+// then produces and consumes a record.
 package main
 
 import (
@@ -15,10 +16,10 @@ import (
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	began := time.Now()
+	startTime := time.Now()
 	container, err := kafka.Run(ctx, os.Getenv("IMAGE"), kafka.WithClusterID("test-cluster"))
 	must(err)
-	started := time.Since(began)
+	started := time.Since(startTime)
 	brokers, err := container.Brokers(ctx)
 	must(err)
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("greetings"))
@@ -28,11 +29,11 @@ func main() {
 	fetches := client.PollFetches(ctx)
 	must(fetches.Err())
 	if got := string(fetches.Records()[0].Value); got != "hello" {
-		log.Fatalf("consumed %q", got)
+		log.Fatalf("consumed %q, want hello", got)
 	}
-	began = time.Now()
+	startTime = time.Now()
 	must(container.Terminate(ctx))
-	fmt.Printf("RESULT go modules/kafka|%d|%d\n", started.Milliseconds(), time.Since(began).Milliseconds())
+	fmt.Printf("RESULT go modules/kafka|%d|%d\n", started.Milliseconds(), time.Since(startTime).Milliseconds())
 }
 
 func must(err error) {

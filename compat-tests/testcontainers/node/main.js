@@ -1,11 +1,11 @@
-// The kafka module for Node.js, unchanged, starts the image; kafkajs produces and consumes.
+// Starts the image with the unmodified Testcontainers Kafka module and tests it with kafkajs.
 const { KafkaContainer } = require("@testcontainers/kafka");
 const { Kafka, logLevel } = require("kafkajs");
 
 async function main() {
-  let began = Date.now();
+  let startTime = Date.now();
   const container = await new KafkaContainer(process.env.IMAGE).withKraft().withExposedPorts(9093).start();
-  const started = Date.now() - began;
+  const started = Date.now() - startTime;
   const kafka = new Kafka({ brokers: [`${container.getHost()}:${container.getMappedPort(9093)}`], logLevel: logLevel.ERROR });
   const producer = kafka.producer();
   await producer.connect();
@@ -18,9 +18,9 @@ async function main() {
     consumer.run({ eachMessage: async ({ message }) => resolve(message.value.toString()) }));
   await consumer.disconnect();
   if (value !== "hello") throw new Error(`consumed ${value}`);
-  began = Date.now();
+  startTime = Date.now();
   await container.stop();
-  console.log(`RESULT node @testcontainers/kafka|${started}|${Date.now() - began}`);
+  console.log(`RESULT node @testcontainers/kafka|${started}|${Date.now() - startTime}`);
 }
 
 main().then(() => process.exit(0), (error) => { console.error(error); process.exit(1); });

@@ -1,5 +1,6 @@
-// Command podshim stands between Docker's clients and podman 4.3's socket, and answers two things as Docker does: which address a
-// published port has on the host, and that a port which is not published has none. The kafka modules for Rust and Node.js need it.
+// Command podshim proxies the Docker API to podman 4.3 and makes container inspect responses match
+// Docker's: published ports get a host IP, and unpublished ports have no binding. The
+// Testcontainers Kafka modules for Rust and Node.js depend on both.
 //
 //	podshim podman.sock docker.sock
 package main
@@ -28,17 +29,18 @@ func main() {
 		return (&net.Dialer{}).DialContext(ctx, "unix", os.Args[1])
 	}
 	proxy := &httputil.ReverseProxy{
-		FlushInterval:  -1, // logs are streams
+		FlushInterval:  -1, // stream container logs without buffering
 		Rewrite:        func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "podman" },
 		Transport:      &http.Transport{DialContext: podman},
-		ModifyResponse: inspected,
+		ModifyResponse: rewriteInspectResponse,
 	}
 	server := http.Server{Handler: proxy, ReadHeaderTimeout: time.Minute}
 	log.Fatal(server.Serve(listener))
 }
 
-// inspected changes the answer to "inspect this container", and no other.
-func inspected(r *http.Response) error {
+// rewriteInspectResponse fixes the port bindings in a container inspect response. Other responses
+// pass through unchanged.
+func rewriteInspectResponse(r *http.Response) error {
 	path := r.Request.URL.Path
 	if r.Request.Method != http.MethodGet || !strings.Contains(path, "/containers/") || !strings.HasSuffix(path, "/json") {
 		return nil
@@ -47,12 +49,12 @@ func inspected(r *http.Response) error {
 	if err != nil {
 		return err
 	}
-	var answer any
+	var container any
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.UseNumber()
-	if decoder.Decode(&answer) == nil {
-		asDocker(answer)
-		if body, err = json.Marshal(answer); err != nil {
+	if decoder.Decode(&container) == nil {
+		fixPortBindings(container)
+		if body, err = json.Marshal(container); err != nil {
 			return err
 		}
 	}
@@ -61,7 +63,7 @@ func inspected(r *http.Response) error {
 	return nil
 }
 
-func asDocker(v any) {
+func fixPortBindings(v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		if v["HostIp"] == "" {
@@ -75,11 +77,11 @@ func asDocker(v any) {
 			}
 		}
 		for _, inner := range v {
-			asDocker(inner)
+			fixPortBindings(inner)
 		}
 	case []any:
 		for _, inner := range v {
-			asDocker(inner)
+			fixPortBindings(inner)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-"""The kafka module for Python, unchanged, starts the image; kafka-python produces and consumes."""
+"""Starts the image with the unmodified Testcontainers Kafka module and tests it with kafka-python."""
 import os
 import time
 
@@ -6,9 +6,9 @@ from kafka import KafkaConsumer, KafkaProducer
 from testcontainers.community.kafka import KafkaContainer
 
 for name, container in ("with_kraft()", KafkaContainer(os.environ["IMAGE"]).with_kraft()), ("", KafkaContainer(os.environ["IMAGE"])):
-    began = time.time()
+    start_time = time.time()
     container.start()
-    started = time.time() - began
+    started = time.time() - start_time
     server = container.get_bootstrap_server()
     producer = KafkaProducer(bootstrap_servers=server)
     producer.send("greetings", b"hello").get(timeout=20)
@@ -17,6 +17,6 @@ for name, container in ("with_kraft()", KafkaContainer(os.environ["IMAGE"]).with
     value = next(consumer).value
     consumer.close()
     assert value == b"hello", value
-    began = time.time()
+    start_time = time.time()
     container.stop()
-    print(f"RESULT python KafkaContainer {name}|{started * 1000:.0f}|{(time.time() - began) * 1000:.0f}", flush=True)
+    print(f"RESULT python KafkaContainer {name}|{started * 1000:.0f}|{(time.time() - start_time) * 1000:.0f}", flush=True)

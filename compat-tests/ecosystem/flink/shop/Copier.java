@@ -9,7 +9,7 @@ import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
-/** A job that copies one topic to another, exactly once: what a checkpoint has seen is committed with it. */
+/** Copies one topic to another exactly once, committing a transaction at each checkpoint. */
 public class Copier {
   public static void main(String[] args) throws Exception {
     var env = StreamExecutionEnvironment.getExecutionEnvironment();
@@ -29,7 +29,8 @@ public class Copier {
             .setTopic("out").setValueSerializationSchema(new SimpleStringSchema()).build())
         .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE)
         .setTransactionalIdPrefix("copier")
-        .setProperty("transaction.timeout.ms", "600000") // Flink's own hour is more than brokers allow
+        // Flink's default of one hour exceeds transaction.max.timeout.ms.
+        .setProperty("transaction.timeout.ms", "600000")
         .build();
     env.fromSource(source, WatermarkStrategy.noWatermarks(), "in").sinkTo(sink);
     env.execute("copier");

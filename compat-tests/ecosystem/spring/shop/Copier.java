@@ -9,7 +9,7 @@ import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.config.TopicBuilder;
 import org.springframework.kafka.core.KafkaTemplate;
 
-/** Makes two topics, and copies one to the other: each record and its offset in one transaction. */
+/** Creates two topics and copies one to the other, with one transaction per record. */
 @SpringBootApplication
 public class Copier {
   private final KafkaTemplate<String, String> template;

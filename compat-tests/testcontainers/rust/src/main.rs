@@ -1,4 +1,4 @@
-// The kafka module of testcontainers-modules, unchanged, starts the image; a Rust client produces and consumes.
+// Starts the image with the unmodified Testcontainers Kafka module and tests it with rskafka.
 use std::{collections::BTreeMap, env, time::Instant};
 
 use chrono::{TimeZone, Utc};
@@ -32,12 +32,12 @@ async fn produce_and_consume(address: String) -> Result<(), Failure> {
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let (name, tag) = (env::var("IMAGE_NAME")?, env::var("IMAGE_TAG")?);
-    let began = Instant::now();
+    let start_time = Instant::now();
     let node = apache::Kafka::default().with_name(&name).with_tag(&tag).start().await?;
-    let started = began.elapsed();
+    let started = start_time.elapsed();
     produce_and_consume(format!("127.0.0.1:{}", node.get_host_port_ipv4(apache::KAFKA_PORT).await?)).await?;
-    let began = Instant::now();
+    let start_time = Instant::now();
     node.stop().await?;
-    println!("RESULT rust kafka::apache|{}|{}", started.as_millis(), began.elapsed().as_millis());
+    println!("RESULT rust kafka::apache|{}|{}", started.as_millis(), start_time.elapsed().as_millis());
     Ok(())
 }

@@ -12,7 +12,7 @@ import org.testcontainers.kafka.ConfluentKafkaContainer;
 import org.testcontainers.kafka.KafkaContainer;
 import org.testcontainers.utility.DockerImageName;
 
-/** The three classes of the kafka module for Java, unchanged, start the image; Kafka's own client produces and consumes. */
+/** Starts the image with each unmodified Testcontainers Kafka class, then produces and consumes. */
 public class Main {
     static final DockerImageName IMAGE = DockerImageName.parse(System.getenv("IMAGE"));
 
@@ -29,9 +29,9 @@ public class Main {
     }
 
     static <C extends GenericContainer<?>> void run(String name, C container, Function<C, String> servers) throws Exception {
-        long began = System.currentTimeMillis();
+        long startTime = System.currentTimeMillis();
         container.start();
-        long started = System.currentTimeMillis() - began;
+        long started = System.currentTimeMillis() - startTime;
         String address = servers.apply(container);
         try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", address), new StringSerializer(), new StringSerializer())) {
             producer.send(new ProducerRecord<>("greetings", "hello")).get();
@@ -42,8 +42,8 @@ public class Main {
             String value = consumer.poll(Duration.ofSeconds(20)).iterator().next().value();
             if (!value.equals("hello")) throw new AssertionError("consumed " + value);
         }
-        began = System.currentTimeMillis();
+        startTime = System.currentTimeMillis();
         container.stop();
-        System.out.printf("RESULT java %s|%d|%d%n", name, started, System.currentTimeMillis() - began);
+        System.out.printf("RESULT java %s|%d|%d%n", name, started, System.currentTimeMillis() - startTime);
     }
 }

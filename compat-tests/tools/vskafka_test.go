@@ -27,16 +27,16 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// toolsVersion is the release that our tools are like.
+// toolsVersion is the Apache Kafka release whose tool output must be matched.
 const toolsVersion = "4.4.0"
 
 var (
-	stories = flag.String("stories", "*", "which of testdata/*.txt")
-	verbose = flag.Bool("outputs", false, "print what the tools print")
+	scenarios = flag.String("scenarios", "*", "glob that selects scenarios in testdata, without .txt")
+	verbose   = flag.Bool("outputs", false, "log the output of each tool")
 )
 
-// classes are Kafka's tools by the names of their scripts.
-var classes = map[string]string{
+// toolClasses maps Apache Kafka's script names to their Java classes.
+var toolClasses = map[string]string{
 	"kafka-acls":                "AclCommand",
 	"kafka-broker-api-versions": "BrokerApiVersionsCommand",
 	"kafka-cluster":             "ClusterTool",
@@ -58,25 +58,26 @@ var classes = map[string]string{
 	"kafka-transactions":        "TransactionsCommand",
 }
 
-// step is one command line of a story.
+// step is one command line of a scenario.
 type step struct {
-	line      string
-	anyOrder  bool // of the lines that are printed
-	free      bool // only the status and the form of the first line count: numbers are free
-	input     string
-	tool      string
-	arguments []string
+	line          string
+	anyOrder      bool // ignore the order of output lines
+	firstLineOnly bool // compare only the exit status and the first line, with numbers masked
+	input         string
+	tool          string
+	arguments     []string
 }
 
-// told is how a tool answered.
-type told struct {
+// toolResult holds the exit status and output of a tool.
+type toolResult struct {
 	status      int
 	out, errOut string
 }
 
-// readStory reads a file of command lines. `~` before one: in any order; `#` before one: numbers are free; <"text" is its
-// input. $B is the broker, $T a folder of the story's files.
-func readStory(t *testing.T, file, broker string) []step {
+// readScenario parses a file of command lines. The prefix ~ sets anyOrder, the prefix # sets
+// firstLineOnly, and <"text" supplies standard input. $B expands to the broker address and $T to
+// testdata/files.
+func readScenario(t *testing.T, file, broker string) []step {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
@@ -88,7 +89,7 @@ func readStory(t *testing.T, file, broker string) []step {
 		}
 		s := step{line: line}
 		line, s.anyOrder = strings.CutPrefix(line, "~")
-		line, s.free = strings.CutPrefix(line, "#")
+		line, s.firstLineOnly = strings.CutPrefix(line, "#")
 		line = strings.NewReplacer("$B", broker, "$T", filepath.Join(filepath.Dir(file), "files")).Replace(line)
 		for _, word := range regexp.MustCompile(`(?:[^\s'"]|'[^']*'|"[^"]*")+`).FindAllString(line, -1) {
 			s.arguments = append(s.arguments, strings.NewReplacer(`'`, "", `"`, "", `\n`, "\n", `\t`, "\t").Replace(word))
@@ -97,20 +98,20 @@ func readStory(t *testing.T, file, broker string) []step {
 			s.input, s.arguments = input, s.arguments[1:]
 		}
 		s.tool, s.arguments = s.arguments[0], s.arguments[1:]
-		require.Contains(t, classes, s.tool, s.line)
+		require.Contains(t, toolClasses, s.tool, s.line)
 		steps = append(steps, s)
 	}
 	require.NotEmpty(t, steps, file)
 	return steps
 }
 
-// java is Tools.java, which runs one of Kafka's tools after the other.
-type java struct {
+// javaToolRunner drives Tools.java, which runs Apache Kafka's tools sequentially in one JVM.
+type javaToolRunner struct {
 	in  io.Writer
 	out *bufio.Reader
 }
 
-func startJava(t *testing.T) *java {
+func startJava(t *testing.T) *javaToolRunner {
 	t.Helper()
 	t.Setenv("TOOLS_VERSION", toolsVersion)
 	require.NoError(t, brokerproc.FetchKafka())
@@ -130,13 +131,13 @@ func startJava(t *testing.T) *java {
 		_ = in.Close()
 		_ = cmd.Wait()
 	})
-	return &java{in, bufio.NewReader(stdout)}
+	return &javaToolRunner{in, bufio.NewReader(stdout)}
 }
 
-func (j *java) run(t *testing.T, s step) told {
+func (j *javaToolRunner) run(t *testing.T, s step) toolResult {
 	t.Helper()
 	var line []byte
-	words := append([]string{"org.apache.kafka.tools." + classes[s.tool], s.input}, s.arguments...)
+	words := append([]string{"org.apache.kafka.tools." + toolClasses[s.tool], s.input}, s.arguments...)
 	line = binary.BigEndian.AppendUint32(line, uint32(len(words)))
 	for _, word := range words {
 		line = append(binary.BigEndian.AppendUint32(line, uint32(len(word))), word...)
@@ -145,19 +146,19 @@ func (j *java) run(t *testing.T, s step) told {
 	require.NoError(t, err)
 	var n int32
 	require.NoError(t, binary.Read(j.out, binary.BigEndian, &n))
-	answer := told{status: int(n)}
-	for _, text := range []*string{&answer.out, &answer.errOut} {
+	result := toolResult{status: int(n)}
+	for _, text := range []*string{&result.out, &result.errOut} {
 		require.NoError(t, binary.Read(j.out, binary.BigEndian, &n))
 		data := make([]byte, n)
 		_, err := io.ReadFull(j.out, data)
 		require.NoError(t, err)
 		*text = string(data)
 	}
-	return answer
+	return result
 }
 
-// ours runs our tool by its name.
-func ours(t *testing.T, dir string, s step) told {
+// runMiniKafkaTool runs a step through the kafka-* symlink in dir.
+func runMiniKafkaTool(t *testing.T, dir string, s step) toolResult {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -168,22 +169,22 @@ func ours(t *testing.T, dir string, s step) told {
 	if exit := new(exec.ExitError); err != nil && !errors.As(err, &exit) {
 		require.NoError(t, err)
 	}
-	return told{cmd.ProcessState.ExitCode(), out.String(), errOut.String()}
+	return toolResult{cmd.ProcessState.ExitCode(), out.String(), errOut.String()}
 }
 
-func linked(t *testing.T) string {
+func createToolSymlinks(t *testing.T) string {
 	t.Helper()
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
-	for name := range classes {
+	for name := range toolClasses {
 		require.NoError(t, os.Symlink(binary, filepath.Join(dir, name)))
 	}
 	return dir
 }
 
-// empty makes the cluster as it was before a story.
-func empty(t *testing.T, broker string) {
+// resetCluster deletes all groups, ACLs and topics.
+func resetCluster(t *testing.T, broker string) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(broker))
 	require.NoError(t, err)
@@ -206,41 +207,46 @@ func empty(t *testing.T, broker string) {
 	}, 10*time.Second, 50*time.Millisecond)
 }
 
-// vary are what differs from run to run, and what stands for it.
-var vary = []struct {
-	pattern *regexp.Regexp
-	name    string
+// outputMasks replaces nondeterministic output with placeholders.
+var outputMasks = []struct {
+	pattern     *regexp.Regexp
+	replacement string
 }{
 	{regexp.MustCompile(`(TopicId: )[\w-]{22}`), "${1}ID"},
 	{regexp.MustCompile(`(Time:)\d{13}`), "${1}NOW"},
 	{regexp.MustCompile(`[\w.-]+-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`), "MEMBER"},
 	{regexp.MustCompile(`(HighWatermark: +)\d+`), "${1}N"},
 	{regexp.MustCompile(`(?m)^(\d+ +\t[\w-]{22}\t)\d+ *\t(\d+) *\t\d+ *\t\d+ *`), "${1}N\t${2}\tNOW\tNOW"}, // kafka-metadata-quorum --replication
-	{regexp.MustCompile(`(?m)^ \t`), "\t"},                                                                 // the first rule of a set that kafka-acls prints
-	{regexp.MustCompile(`(operations )\[.*\]`), "${1}LIST"},                                                // in the order of a Java set
+	// kafka-acls indents the first ACL of a set differently.
+	{regexp.MustCompile(`(?m)^ \t`), "\t"},
+	// Java's set order is unspecified.
+	{regexp.MustCompile(`(operations )\[.*\]`), "${1}LIST"},
 	{regexp.MustCompile(`(Epoch: )\d+`), "${1}N"},
 	{regexp.MustCompile(`\t\d{13}\b`), "\tNOW"},
-	{regexp.MustCompile(`(?m)^((?:\d+ +\ttx\w* +\t)?\d+ +\t)\d+( +\t)`), "${1}N${2}"}, // the producer's epoch that kafka-transactions prints
+	// Producer epoch in kafka-transactions output.
+	{regexp.MustCompile(`(?m)^((?:\d+ +\ttx\w* +\t)?\d+ +\t)\d+( +\t)`), "${1}N${2}"},
 	{regexp.MustCompile(`(\tNOW +\t)\d+ +`), "${1}TAKEN"},
 	{regexp.MustCompile(`(?m) +$`), ""},
 }
 
-// javaStack is what kafka-acls prints behind an error.
-var javaStack = regexp.MustCompile(`(?ms)^[\w.]+Exception(: [^\n]*)?\n\tat .*`)
+// javaStackTrace matches the stack trace that kafka-acls prints after an error.
+var javaStackTrace = regexp.MustCompile(`(?ms)^[\w.]+Exception(: [^\n]*)?\n\tat .*`)
 
-// alike is the part of an answer that both tools have in common: output, status, and the first line of an error.
-func alike(s step, a told) string {
-	a.out = javaStack.ReplaceAllString(a.out, "")
-	for _, v := range vary {
-		a.out, a.errOut = v.pattern.ReplaceAllString(a.out, v.name), v.pattern.ReplaceAllString(a.errOut, v.name)
+// normalizeResult returns the parts of a result that must match: exit status, standard output and
+// the first line of an error.
+func normalizeResult(s step, a toolResult) string {
+	a.out = javaStackTrace.ReplaceAllString(a.out, "")
+	for _, v := range outputMasks {
+		a.out, a.errOut = v.pattern.ReplaceAllString(a.out, v.replacement), v.pattern.ReplaceAllString(a.errOut, v.replacement)
 	}
-	a.out = regexp.MustCompile(`(?m)Configs: .*$`).ReplaceAllStringFunc(a.out, func(list string) string { // in the order of a Java map
+	// Java's map order is unspecified.
+	a.out = regexp.MustCompile(`(?m)Configs: .*$`).ReplaceAllStringFunc(a.out, func(list string) string {
 		configs := strings.Split(strings.TrimPrefix(list, "Configs: "), ",")
 		slices.Sort(configs)
 		return "Configs: " + strings.Join(configs, ",")
 	})
 	lines := strings.SplitAfter(a.out, "\n")
-	if s.free {
+	if s.firstLineOnly {
 		lines = lines[:1]
 		lines[0] = regexp.MustCompile(`[\d.,]+`).ReplaceAllString(lines[0], "N")
 	}
@@ -251,17 +257,17 @@ func alike(s step, a told) string {
 	if a.status == 0 || a.out != "" {
 		return text
 	}
-	if strings.HasPrefix(a.errOut, "usage:") { // argparse4j's, with spaces to fill lines
-		_, wrong, _ := strings.Cut(strings.Join(strings.Fields(a.errOut), ""), ":error:")
-		wrong, _, _ = strings.Cut(wrong, "Didyoumean")
-		return text + "error: " + wrong
+	if strings.HasPrefix(a.errOut, "usage:") { // argparse4j pads its messages with spaces
+		_, message, _ := strings.Cut(strings.Join(strings.Fields(a.errOut), ""), ":error:")
+		message, _, _ = strings.Cut(message, "Didyoumean")
+		return text + "error: " + message
 	}
 	first, _, _ := strings.Cut(a.errOut, "\n")
 	return text + "error: " + first
 }
 
-// difference is what only one of two texts has: - is Kafka's, + ours.
-func difference(want, got string) string {
+// diffLines lists the lines found only in want (-, Apache Kafka) or only in got (+, Mini Kafka).
+func diffLines(want, got string) string {
 	var text strings.Builder
 	lists := [2][]string{strings.Split(want, "\n"), strings.Split(got, "\n")}
 	for i, sign := range []string{"-", "+"} {
@@ -272,39 +278,39 @@ func difference(want, got string) string {
 		}
 	}
 	if text.Len() == 0 {
-		return "the same lines in another order, or not as often"
+		return "the lines differ only in order or count"
 	}
 	return text.String()
 }
 
-func TestToolsAnswerAsKafkas(t *testing.T) {
+func TestToolOutputMatchesApacheKafka(t *testing.T) {
 	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS").Addr
-	dir, kafka := linked(t), startJava(t)
-	files, err := filepath.Glob(filepath.Join("testdata", *stories+".txt"))
+	dir, kafka := createToolSymlinks(t), startJava(t)
+	files, err := filepath.Glob(filepath.Join("testdata", *scenarios+".txt"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			steps := readStory(t, file, broker)
-			empty(t, broker)
-			wanted := make([]told, len(steps))
+			steps := readScenario(t, file, broker)
+			resetCluster(t, broker)
+			wanted := make([]toolResult, len(steps))
 			start := time.Now()
 			for i, s := range steps {
 				wanted[i] = kafka.run(t, s)
 			}
-			theirs := time.Since(start)
-			empty(t, broker)
+			kafkaElapsed := time.Since(start)
+			resetCluster(t, broker)
 			start = time.Now()
 			for i, s := range steps {
-				got := ours(t, dir, s)
+				got := runMiniKafkaTool(t, dir, s)
 				if *verbose {
 					t.Logf("%s\n%s%s", s.line, got.out, got.errOut)
 				}
-				if want, got := alike(s, wanted[i]), alike(s, got); want != got {
-					t.Errorf("%s\n%s", s.line, difference(want, got))
+				if want, got := normalizeResult(s, wanted[i]), normalizeResult(s, got); want != got {
+					t.Errorf("%s\n%s", s.line, diffLines(want, got))
 				}
 			}
-			t.Logf("%d command lines: Kafka's tools %v, ours %v", len(steps), theirs.Round(time.Millisecond), time.Since(start).Round(time.Millisecond))
+			t.Logf("%d commands took %v with Apache Kafka's tools and %v with Mini Kafka's", len(steps), kafkaElapsed.Round(time.Millisecond), time.Since(start).Round(time.Millisecond))
 		})
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhatIsLostOrRepeatedIsSeen(t *testing.T) {
-	var c tally
+func TestDeliveryCounterDetectsLossAndDuplicates(t *testing.T) {
+	var c deliveryCounter
 	for _, n := range []int{0, 1, 3, 1, 3, 3, 7} {
 		c.add(n)
 	}
 	require.Equal(t, []int{2, 4}, c.missing(5))
-	require.Equal(t, []int{7}, c.strange(5))
-	require.Equal(t, 3, c.again)
+	require.Equal(t, []int{7}, c.unexpected(5))
+	require.Equal(t, 3, c.duplicates)
 }

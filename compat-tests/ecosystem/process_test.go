@@ -19,8 +19,8 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// A program is a product's process. What it writes goes to a file, whose end is shown when the test fails.
-type program struct {
+// process is a running product. Its output goes to a file, whose tail is logged if the test fails.
+type process struct {
 	t      *testing.T
 	name   string
 	stdin  io.WriteCloser
@@ -29,10 +29,10 @@ type program struct {
 	exited chan struct{}
 }
 
-// start runs a program until the test ends.
-func start(t *testing.T, name string, command ...string) *program {
+// startProcess runs a command until the test finishes.
+func startProcess(t *testing.T, name string, command ...string) *process {
 	t.Helper()
-	p := &program{t: t, name: name, log: filepath.Join(t.TempDir(), name+".log"), exited: make(chan struct{})}
+	p := &process{t: t, name: name, log: filepath.Join(t.TempDir(), name+".log"), exited: make(chan struct{})}
 	log, err := os.Create(p.log)
 	require.NoError(t, err)
 	p.cmd = exec.Command(command[0], command[1:]...)
@@ -48,29 +48,29 @@ func start(t *testing.T, name string, command ...string) *program {
 	t.Cleanup(func() {
 		p.stop()
 		if t.Failed() {
-			said := p.said()
-			t.Logf("end of what %s said:\n%s", name, said[max(0, len(said)-6000):])
+			output := p.output()
+			t.Logf("last output of %s:\n%s", name, output[max(0, len(output)-6000):])
 		}
 	})
 	return p
 }
 
-func (p *program) said() string {
+func (p *process) output() string {
 	text, err := os.ReadFile(p.log)
 	require.NoError(p.t, err)
 	return string(text)
 }
 
-// find is the first group of a pattern in what the program said.
-func (p *program) find(pattern string) string {
-	if m := regexp.MustCompile(pattern).FindStringSubmatch(p.said()); m != nil {
+// findInOutput returns the first capture group of pattern in the process's output, or "".
+func (p *process) findInOutput(pattern string) string {
+	if m := regexp.MustCompile(pattern).FindStringSubmatch(p.output()); m != nil {
 		return m[1]
 	}
 	return ""
 }
 
-// stop asks the program to end, and kills it when it does not.
-func (p *program) stop() {
+// stop sends SIGTERM, followed by SIGKILL after 20 seconds.
+func (p *process) stop() {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-p.exited:
@@ -80,22 +80,23 @@ func (p *program) stop() {
 	}
 }
 
-// version is the first group of a pattern in what a command prints.
-func version(t *testing.T, pattern string, command ...string) string {
+// commandVersion runs a command and returns the first capture group of pattern in its output.
+func commandVersion(t *testing.T, pattern string, command ...string) string {
 	t.Helper()
 	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	m := regexp.MustCompile(pattern).FindSubmatch(out)
-	require.NotNil(t, m, "%v says %s", command, out)
+	require.NotNil(t, m, "no version in the output of %v: %s", command, out)
 	return string(m[1])
 }
 
-// java is a class of what setup has installed. The class path is below the cache.
-func java(t *testing.T, heap, classPath, class string, args ...string) []string {
+// javaCommand returns the command line that runs a Java class. classPath is relative to the cache
+// directory.
+func javaCommand(t *testing.T, heap, classPath, class string, args ...string) []string {
 	t.Helper()
 	paths := strings.Split(classPath, ":")
 	for i, path := range paths {
-		paths[i] = cache(t, path)
+		paths[i] = cachePath(t, path)
 	}
 	config, err := filepath.Abs("../kafka/log4j2.properties")
 	require.NoError(t, err)
@@ -105,11 +106,11 @@ func java(t *testing.T, heap, classPath, class string, args ...string) []string 
 	}, args...)
 }
 
-// jarVersion is that of NAME-VERSION.jar.
+// jarVersion returns the version in the file name NAME-VERSION.jar.
 func jarVersion(t *testing.T, jars, name string) string {
 	t.Helper()
-	found, err := filepath.Glob(cache(t, jars, name+"-[0-9]*.jar"))
+	found, err := filepath.Glob(cachePath(t, jars, name+"-[0-9]*.jar"))
 	require.NoError(t, err)
-	require.Len(t, found, 1, "%s in %s", name, jars)
+	require.Len(t, found, 1, "expected one %s jar in %s", name, jars)
 	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(found[0]), name+"-"), ".jar")
 }
