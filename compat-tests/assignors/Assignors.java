@@ -26,17 +26,18 @@ import org.apache.kafka.coordinator.group.assignor.RangeAssignor;
 import org.apache.kafka.coordinator.group.assignor.UniformAssignor;
 
 /**
- * Gives the cases of groupcoord's TestAssignmentsBesideKafkas (standard input) to Apache Kafka's assignors and
- * prints a line for each: its number, a digest of range's assignment, and of uniform's the sum of the squares
- * of the loads and how many partitions members lost that they could have kept.
+ * Runs Apache Kafka's assignors on the cases of groupcoord's TestAssignorsAgainstKafka, read from
+ * stdin. For each case it prints the case number, a digest of the range assignment, and two
+ * measures of the uniform assignment: the sum of squared partition counts (balance) and the number
+ * of partitions moved away from still-subscribed members (stickiness).
  */
 public final class Assignors {
-    private record Member(String id, Optional<String> instance, Set<Uuid> topics, Map<Uuid, Set<Integer>> had)
+    private record Member(String id, Optional<String> instance, Set<Uuid> topics, Map<Uuid, Set<Integer>> previous)
         implements MemberSubscription, MemberAssignment {
         @Override public Optional<String> rackId() { return Optional.empty(); }
         @Override public Optional<String> instanceId() { return instance; }
         @Override public Set<Uuid> subscribedTopicIds() { return topics; }
-        @Override public Map<Uuid, Set<Integer>> partitions() { return had; }
+        @Override public Map<Uuid, Set<Integer>> partitions() { return previous; }
     }
 
     private static final class Case implements GroupSpec, SubscribedTopicDescriber {
@@ -54,7 +55,7 @@ public final class Assignors {
         @Override public Collection<String> memberIds() { return members.keySet(); }
         @Override public SubscriptionType subscriptionType() { return type; }
         @Override public boolean isPartitionAssigned(Uuid topic, int partition) {
-            return members.values().stream().anyMatch(m -> m.had.getOrDefault(topic, Set.of()).contains(partition));
+            return members.values().stream().anyMatch(m -> m.previous.getOrDefault(topic, Set.of()).contains(partition));
         }
         @Override public boolean isPartitionAssignable(Uuid topic, int partition) { return true; }
         @Override public MemberSubscription memberSubscription(String id) { return members.get(id); }
@@ -62,7 +63,7 @@ public final class Assignors {
         @Override public int numPartitions(Uuid topic) { return sizes.getOrDefault(topic, -1); }
         @Override public Set<String> racksForPartition(Uuid topic, int partition) { return Set.of(); }
 
-        /** A line of the file, split at blanks. */
+        /** Parses the fields of a topic or member line. */
         void read(String[] f) {
             if (f[0].equals("topic")) {
                 Uuid id = new Uuid(Long.parseLong(f[2]), Long.parseLong(f[1]));
@@ -72,7 +73,7 @@ public final class Assignors {
             }
             String instance = f[2].substring(1, f[2].length() - 1);
             Set<Uuid> subscribed = new HashSet<>();
-            Map<Uuid, Set<Integer>> had = new HashMap<>();
+            Map<Uuid, Set<Integer>> previous = new HashMap<>();
             int i = 4;
             for (; !f[i].equals("had"); i++) {
                 subscribed.add(topics.get(Integer.parseInt(f[i])));
@@ -83,10 +84,10 @@ public final class Assignors {
                 for (String p : parts[1].split(",")) {
                     partitions.add(Integer.parseInt(p));
                 }
-                had.put(topics.get(Integer.parseInt(parts[0])), partitions);
+                previous.put(topics.get(Integer.parseInt(parts[0])), partitions);
             }
             members.put(f[1], new Member(f[1], instance.isEmpty() ? Optional.empty() : Optional.of(instance),
-                subscribed, Collections.unmodifiableMap(had)));
+                subscribed, Collections.unmodifiableMap(previous)));
         }
 
         Map<String, Map<Uuid, Set<Integer>>> assign(ConsumerGroupPartitionAssignor assignor) {
@@ -98,7 +99,7 @@ public final class Assignors {
             return out;
         }
 
-        String answer() throws Exception {
+        String evaluate() throws Exception {
             StringBuilder text = new StringBuilder();
             assign(new RangeAssignor()).forEach((id, assignment) -> {
                 text.append(id);
@@ -122,12 +123,12 @@ public final class Assignors {
                 int load = e.getValue().values().stream().mapToInt(Set::size).sum();
                 squares += load * load;
                 Member m = members.get(e.getKey());
-                for (Map.Entry<Uuid, Set<Integer>> had : m.had.entrySet()) {
-                    if (!m.topics.contains(had.getKey())) {
+                for (Map.Entry<Uuid, Set<Integer>> previous : m.previous.entrySet()) {
+                    if (!m.topics.contains(previous.getKey())) {
                         continue;
                     }
-                    Set<Integer> has = e.getValue().getOrDefault(had.getKey(), Set.of());
-                    lost += (int) had.getValue().stream().filter(p -> p < sizes.get(had.getKey()) && !has.contains(p)).count();
+                    Set<Integer> assigned = e.getValue().getOrDefault(previous.getKey(), Set.of());
+                    lost += (int) previous.getValue().stream().filter(p -> p < sizes.get(previous.getKey()) && !assigned.contains(p)).count();
                 }
             }
             return number + " " + digest + " " + squares + " " + lost;
@@ -136,19 +137,19 @@ public final class Assignors {
 
     public static void main(String[] args) throws Exception {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        Case now = null;
+        Case current = null;
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             String[] f = line.split(" ");
             if (f[0].equals("case")) {
-                if (now != null) {
-                    System.out.println(now.answer());
+                if (current != null) {
+                    System.out.println(current.evaluate());
                 }
-                now = new Case(Integer.parseInt(f[1]), Boolean.parseBoolean(f[2]));
+                current = new Case(Integer.parseInt(f[1]), Boolean.parseBoolean(f[2]));
             } else {
-                now.read(f);
+                current.read(f);
             }
         }
-        System.out.println(now.answer());
+        System.out.println(current.evaluate());
     }
 
     private Assignors() { }

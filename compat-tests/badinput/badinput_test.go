@@ -1,6 +1,6 @@
-// Package badinput sends what no client should, and looks whether others are still served, within bounded memory,
-// and whether the broker said so once in its log. These tests need a process of ours: memory and log are read
-// from the outside.
+// Package badinput sends malformed and malicious input to a broker. It checks that other clients
+// are still served, memory stays bounded and each malformed frame is logged once. The broker runs
+// as a child process so that its memory and log can be inspected.
 package badinput
 
 import (
@@ -26,80 +26,82 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// maxGrowth is how much resident memory one test may add: far below what the attacks ask for.
-const maxGrowth = 64 << 20
+// maxRSSGrowth is the resident memory, in bytes, that one test may add. It is far below the sizes
+// that the malicious requests declare.
+const maxRSSGrowth = 64 << 20
 
-// attack is a broker, its memory before, and a client that must go on being served.
-type attack struct {
-	t      *testing.T
-	broker *brokerproc.Broker
-	other  *kgo.Client
-	rss    int64
-	logLen int
+// attackFixture holds a broker, its baseline memory use and a well-behaved client that must remain
+// unaffected.
+type attackFixture struct {
+	t           *testing.T
+	broker      *brokerproc.Broker
+	client      *kgo.Client
+	baselineRSS int64
+	logLen      int
 }
 
-func begin(t *testing.T) *attack {
+func newAttackFixture(t *testing.T) *attackFixture {
 	t.Helper()
-	a := &attack{t: t, broker: brokerproc.Start(t)}
-	other, err := kgo.NewClient(kgo.SeedBrokers(a.broker.Addr), kgo.DefaultProduceTopic("other"))
+	a := &attackFixture{t: t, broker: brokerproc.Start(t)}
+	client, err := kgo.NewClient(kgo.SeedBrokers(a.broker.Addr), kgo.DefaultProduceTopic("other"))
 	require.NoError(t, err)
-	t.Cleanup(other.Close)
-	a.other = other
-	_, err = kadm.NewClient(other).CreateTopic(t.Context(), 1, 1, nil, "other")
+	t.Cleanup(client.Close)
+	a.client = client
+	_, err = kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "other")
 	require.NoError(t, err)
-	a.serves()
-	a.rss, _, err = a.broker.RSS()
+	a.requireServing()
+	a.baselineRSS, _, err = a.broker.RSS()
 	require.NoError(t, err)
 	a.logLen = len(a.broker.Log())
 	return a
 }
 
-// serves: another client's record is acknowledged within 5 s.
-func (a *attack) serves() {
+// requireServing checks that the well-behaved client can produce a record within 5 seconds.
+func (a *attackFixture) requireServing() {
 	a.t.Helper()
 	done := make(chan error, 1)
-	a.other.Produce(a.t.Context(), kgo.StringRecord("x"), func(_ *kgo.Record, err error) { done <- err })
+	a.client.Produce(a.t.Context(), kgo.StringRecord("x"), func(_ *kgo.Record, err error) { done <- err })
 	select {
 	case err := <-done:
 		require.NoError(a.t, err)
 	case <-time.After(5 * time.Second):
-		require.FailNow(a.t, "another client is not served")
+		require.FailNow(a.t, "well-behaved client timed out")
 	}
 }
 
-func (a *attack) cpu() time.Duration {
+func (a *attackFixture) cpuTime() time.Duration {
 	a.t.Helper()
 	used, err := a.broker.CPU()
 	require.NoError(a.t, err)
 	return used
 }
 
-// logged are the lines that the broker wrote since the test began.
-func (a *attack) logged() []string {
+// newLogLines returns the broker log lines after byte position a.logLen.
+func (a *attackFixture) newLogLines() []string {
 	return strings.FieldsFunc(a.broker.Log()[a.logLen:], func(r rune) bool { return r == '\n' })
 }
 
-// oneLine waits for exactly one new line in the log and returns it.
-func (a *attack) oneLine() string {
+// requireOneLogLine waits for exactly one new broker log line and returns it.
+func (a *attackFixture) requireOneLogLine() string {
 	a.t.Helper()
-	require.Eventually(a.t, func() bool { return len(a.logged()) > 0 }, 3*time.Second, 5*time.Millisecond, "nothing was logged")
-	time.Sleep(30 * time.Millisecond) // for a second one
-	lines := a.logged()
+	require.Eventually(a.t, func() bool { return len(a.newLogLines()) > 0 }, 3*time.Second, 5*time.Millisecond, "nothing was logged")
+	time.Sleep(30 * time.Millisecond) // Allow time for an unexpected second line.
+	lines := a.newLogLines()
 	require.Len(a.t, lines, 1, "want one line in the log:\n%s", strings.Join(lines, "\n"))
 	a.logLen = len(a.broker.Log())
 	return lines[0]
 }
 
-// boundedMemory: neither now nor at its peak has the broker taken more than maxGrowth.
-func (a *attack) boundedMemory() {
+// requireBoundedMemory checks that peak RSS grew by less than maxRSSGrowth.
+func (a *attackFixture) requireBoundedMemory() {
 	a.t.Helper()
 	now, peak, err := a.broker.RSS()
 	require.NoError(a.t, err)
-	a.t.Logf("resident before %d MiB, now %d MiB, peak %d MiB", a.rss>>20, now>>20, peak>>20)
-	require.Less(a.t, peak, a.rss+maxGrowth, "peak of resident memory")
+	a.t.Logf("RSS: baseline %d MiB, current %d MiB, peak %d MiB", a.baselineRSS>>20, now>>20, peak>>20)
+	require.Less(a.t, peak, a.baselineRSS+maxRSSGrowth, "peak RSS")
 }
 
-func (a *attack) dial() net.Conn {
+func (a *attackFixture) dial() net.Conn {
 	a.t.Helper()
 	conn, err := net.DialTimeout("tcp", a.broker.Addr, 5*time.Second)
 	require.NoError(a.t, err)
@@ -108,13 +110,13 @@ func (a *attack) dial() net.Conn {
 	return conn
 }
 
-// closes sends bytes and wants the connection closed without an answer.
-func (a *attack) closes(b []byte) {
+// requireDisconnect sends b and checks that the broker closes the connection without responding.
+func (a *attackFixture) requireDisconnect(b []byte) {
 	a.t.Helper()
 	conn := a.dial()
 	_, _ = conn.Write(b)
 	rest, err := io.ReadAll(conn)
-	require.Empty(a.t, rest, "an answer")
+	require.Empty(a.t, rest, "unexpected response")
 	if err != nil {
 		require.ErrorIs(a.t, err, syscall.ECONNRESET, "the connection stayed open")
 	}
@@ -124,17 +126,17 @@ func frame(payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(payload))), payload...)
 }
 
-// request is a frame with a version 1 header.
-func request(key, version int16, body ...byte) []byte {
+// requestFrame returns a length-prefixed request with a v1 header.
+func requestFrame(key, version int16, body ...byte) []byte {
 	b := binary.BigEndian.AppendUint16(nil, uint16(key))
 	b = binary.BigEndian.AppendUint16(b, uint16(version))
 	b = append(b, 0, 0, 0, 1, 0, 1, 'x')
 	return frame(append(b, body...))
 }
 
-// TestBrokenFramesCloseTheirConnection: each closes, costs one line in the log and nobody else.
-func TestBrokenFramesCloseTheirConnection(t *testing.T) {
-	a := begin(t)
+// Each malformed frame closes its connection, is logged once and does not affect other clients.
+func TestMalformedFrameClosesConnection(t *testing.T) {
+	a := newAttackFixture(t)
 	for _, c := range []struct {
 		name  string
 		bytes []byte
@@ -143,54 +145,54 @@ func TestBrokenFramesCloseTheirConnection(t *testing.T) {
 		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")},
 		{"TLS", append([]byte{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}, make([]byte, 500)...)},
 		{"2 GB frame", []byte{0x7f, 0xff, 0xff, 0xff, 0, 18, 0, 0}},
-		{"negative frame", []byte{0xff, 0xff, 0xff, 0xff, 0, 18, 0, 0}},
+		{"negative frame size", []byte{0xff, 0xff, 0xff, 0xff, 0, 18, 0, 0}},
 		{"empty frame", []byte{0, 0, 0, 0}},
-		{"unknown key", request(999, 0, 0, 0, 0, 0)},
-		{"negative key", request(-5, 0, 0, 0, 0, 0)},
-		{"too-new version", request(3, 99, 0, 0, 0, 0)},
-		{"too-old version", request(0, 2, 0, 0, 0, 0)},
-		{"truncated body", request(3, 1, 0, 0, 0, 9, 0, 3, 'a')},
-		{"huge count", request(3, 1, 0x7f, 0xff, 0xff, 0xff)},
-		{"tag bomb", frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f})},
-		{"header's tag bomb", frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f})},
-		{"client id past the end", frame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0x7f, 0xff, 'x'})},
+		{"unknown API key", requestFrame(999, 0, 0, 0, 0, 0)},
+		{"negative API key", requestFrame(-5, 0, 0, 0, 0, 0)},
+		{"too-new version", requestFrame(3, 99, 0, 0, 0, 0)},
+		{"too-old version", requestFrame(0, 2, 0, 0, 0, 0)},
+		{"truncated body", requestFrame(3, 1, 0, 0, 0, 9, 0, 3, 'a')},
+		{"huge array length", requestFrame(3, 1, 0x7f, 0xff, 0xff, 0xff)},
+		{"huge tagged field count", frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f})},
+		{"huge tagged field count in header", frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f})},
+		{"truncated client ID", frame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0x7f, 0xff, 'x'})},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := *a
 			b.t = t
 			b.logLen = len(a.broker.Log())
-			before := b.cpu()
-			b.closes(c.bytes)
-			require.Less(t, b.cpu()-before, time.Second)
-			b.oneLine()
-			b.serves()
+			before := b.cpuTime()
+			b.requireDisconnect(c.bytes)
+			require.Less(t, b.cpuTime()-before, time.Second)
+			b.requireOneLogLine()
+			b.requireServing()
 		})
 	}
-	a.boundedMemory()
+	a.requireBoundedMemory()
 }
 
-// TestTruncatedFrameDoesNotHoldTheBroker: the rest of a frame never comes; the connection ends, or waits, alone.
-func TestTruncatedFrameDoesNotHoldTheBroker(t *testing.T) {
-	a := begin(t)
-	whole := request(3, 1, 0xff, 0xff, 0xff, 0xff)
-	for cut := 1; cut < len(whole); cut += 3 {
+// An incomplete frame must not affect other clients, whether its connection closes or stays open.
+func TestTruncatedFrameDoesNotBlockOtherClients(t *testing.T) {
+	a := newAttackFixture(t)
+	encoded := requestFrame(3, 1, 0xff, 0xff, 0xff, 0xff)
+	for length := 1; length < len(encoded); length += 3 {
 		conn := a.dial()
-		_, err := conn.Write(whole[:cut])
+		_, err := conn.Write(encoded[:length])
 		require.NoError(t, err)
-		if cut%2 == 0 {
+		if length%2 == 0 {
 			require.NoError(t, conn.Close())
 		}
 	}
-	a.serves()
-	a.boundedMemory()
+	a.requireServing()
+	a.requireBoundedMemory()
 }
 
-// zstdBomb is a zstd stream of some bytes and then n zeros: some kB a GB.
-func zstdBomb(t *testing.T, start []byte, n int) []byte {
+// zstdBomb returns a zstd stream that decompresses to prefix followed by n zero bytes.
+func zstdBomb(t *testing.T, prefix []byte, n int) []byte {
 	var out bytes.Buffer
 	w, err := zstd.NewWriter(&out, zstd.WithEncoderLevel(zstd.SpeedFastest))
 	require.NoError(t, err)
-	_, err = w.Write(start)
+	_, err = w.Write(prefix)
 	require.NoError(t, err)
 	zeros := make([]byte, 1<<20)
 	for range n >> 20 {
@@ -201,8 +203,8 @@ func zstdBomb(t *testing.T, start []byte, n int) []byte {
 	return out.Bytes()
 }
 
-// batch is a v2 batch of these record bytes, which may be compressed.
-func batch(attributes int16, count int32, records []byte) []byte {
+// encodeBatch wraps encoded, possibly compressed, records in a v2 record batch.
+func encodeBatch(attributes int16, count int32, records []byte) []byte {
 	b := make([]byte, 8, 61+len(records))
 	b = binary.BigEndian.AppendUint32(b, uint32(49+len(records)))
 	b = append(b, 0xff, 0xff, 0xff, 0xff, 2, 0, 0, 0, 0)
@@ -217,8 +219,9 @@ func batch(attributes int16, count int32, records []byte) []byte {
 	return b
 }
 
-// produce sends a record set to partition 0 of a topic and returns the error code of the answer.
-func (a *attack) produce(topic string, set []byte) *kerr.Error {
+// produce sends a record set to partition 0 of topic and returns the partition's error, or nil on
+// success.
+func (a *attackFixture) produce(topic string, set []byte) *kerr.Error {
 	a.t.Helper()
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
@@ -243,16 +246,16 @@ func (a *attack) produce(topic string, set []byte) *kerr.Error {
 	return kerr.TypedErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// record is one encoded record of n bytes of value.
-func record(n int) []byte {
+// encodeRecord returns an encoded record with an n-byte value.
+func encodeRecord(n int) []byte {
 	r := kmsg.Record{Value: make([]byte, n)}
 	r.Length = int32(len(r.AppendTo(nil)) - 1)
 	return r.AppendTo(nil)
 }
 
-func TestBadBatchesAreRefusedWithTheirError(t *testing.T) {
-	a := begin(t)
-	wrongCRC := batch(0, 1, record(10))
+func TestProduceRejectsInvalidBatches(t *testing.T) {
+	a := newAttackFixture(t)
+	wrongCRC := encodeBatch(0, 1, encodeRecord(10))
 	wrongCRC[17]++
 	for _, c := range []struct {
 		name  string
@@ -261,95 +264,96 @@ func TestBadBatchesAreRefusedWithTheirError(t *testing.T) {
 		want  *kerr.Error
 	}{
 		{"wrong CRC", wrongCRC, "other", kerr.CorruptMessage},
-		{"oversized", batch(0, 1, record(2_000_000)), "other", kerr.MessageTooLarge},
+		{"oversized", encodeBatch(0, 1, encodeRecord(2_000_000)), "other", kerr.MessageTooLarge},
 		{"garbage", bytes.Repeat([]byte("garbage!"), 20), "other", nil},
-		{"invalid topic name", batch(0, 1, record(10)), "no good name", kerr.UnknownTopicOrPartition},
+		{"invalid topic name", encodeBatch(0, 1, encodeRecord(10)), "invalid name", kerr.UnknownTopicOrPartition},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := *a
 			b.t = t
 			b.logLen = len(a.broker.Log())
 			got := b.produce(c.topic, c.set)
-			require.NotNil(t, got, "the batch was taken")
+			require.NotNil(t, got, "invalid batch was accepted")
 			if c.want != nil {
 				require.Equal(t, c.want.Message, got.Message)
 			}
-			b.serves()
+			b.requireServing()
 		})
 	}
-	a.boundedMemory()
+	a.requireBoundedMemory()
 }
 
-// TestZstdBombTakesNoMemory: 1 GB out of some 100 kB, as zeros that are no records and as one whole record, to a
-// topic that keeps batches as they come and to one that makes the broker compress them anew.
-func TestZstdBombTakesNoMemory(t *testing.T) {
-	a := begin(t)
+// About 100 kB of zstd data expand to 1 GiB, either of bare zeros or of one huge record. Each bomb
+// is sent to a topic that stores batches unchanged and to a topic that recompresses them.
+func TestZstdBombUsesBoundedMemory(t *testing.T) {
+	a := newAttackFixture(t)
 	const size = 1 << 30
 	recompressed := "gzip"
-	_, err := kadm.NewClient(a.other).CreateTopic(t.Context(), 1, 1, map[string]*string{"compression.type": &recompressed}, "gzipped")
+	_, err := kadm.NewClient(a.client).CreateTopic(t.Context(), 1, 1, map[string]*string{"compression.type": &recompressed}, "gzipped")
 	require.NoError(t, err)
-	body := []byte{0, 0, 0, 1} // attributes, deltas, null key
+	body := []byte{0, 0, 0, 1} // Attributes, timestamp delta, offset delta, null key.
 	body = binary.AppendVarint(body, size)
-	whole := binary.AppendVarint(nil, int64(len(body)+size+1)) // with the count of headers, which is a zero too
+	// The extra byte is the header count, also zero.
+	encoded := binary.AppendVarint(nil, int64(len(body)+size+1))
 	for _, c := range []struct {
 		name, topic string
 		start       []byte
 		zeros       int
-		mayKeep     bool
+		mayAccept   bool
 	}{
-		{"zeros, kept", "other", nil, size, false},
-		{"zeros, recompressed", "gzipped", nil, size, false},
-		{"a record, kept", "other", append(whole, body...), size + 1<<20, true},
-		{"a record, recompressed", "gzipped", append(whole, body...), size + 1<<20, false},
+		{"zeros without recompression", "other", nil, size, false},
+		{"zeros with recompression", "gzipped", nil, size, false},
+		{"huge record without recompression", "other", append(encoded, body...), size + 1<<20, true},
+		{"huge record with recompression", "gzipped", append(encoded, body...), size + 1<<20, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := *a
 			b.t = t
 			bomb := zstdBomb(t, c.start, c.zeros)
 			require.Less(t, len(bomb), 1<<20)
-			before := b.cpu()
-			got := b.produce(c.topic, batch(4, 1, bomb))
-			used := b.cpu() - before
-			t.Logf("%v after %s of processors", got, used)
-			if !c.mayKeep {
-				require.NotNil(t, got, "the bomb was taken")
+			before := b.cpuTime()
+			got := b.produce(c.topic, encodeBatch(4, 1, bomb))
+			used := b.cpuTime() - before
+			t.Logf("produce result: %v, CPU time: %s", got, used)
+			if !c.mayAccept {
+				require.NotNil(t, got, "decompression bomb was accepted")
 			}
 			require.Less(t, used, 5*time.Second)
-			b.serves()
+			b.requireServing()
 		})
 	}
-	a.boundedMemory()
+	a.requireBoundedMemory()
 }
 
-// TestAnnouncedFramesAreNotAllocated: 200 connections announce 100 MB each and send nothing. Kafka allocates them
-// all and stops serving.
-func TestAnnouncedFramesAreNotAllocated(t *testing.T) {
-	a := begin(t)
+// 200 connections each declare a 100 MB frame and never send it. Apache Kafka allocates all the
+// buffers and stops serving.
+func TestDeclaredFrameSizeIsNotPreallocated(t *testing.T) {
+	a := newAttackFixture(t)
 	for i := range 200 {
 		conn := a.dial()
-		announce := []byte{0x05, 0xf5, 0xe1, 0x00}
-		if i%2 == 0 { // half of them go on to a Produce header
-			announce = append(announce, 0, 0, 0, 9, 0, 0, 0, 1, 0, 1, 'x', 0)
+		sizePrefix := []byte{0x05, 0xf5, 0xe1, 0x00}
+		if i%2 == 0 { // Half of the connections also send a Produce header.
+			sizePrefix = append(sizePrefix, 0, 0, 0, 9, 0, 0, 0, 1, 0, 1, 'x', 0)
 		}
-		_, _ = conn.Write(announce)
+		_, _ = conn.Write(sizePrefix)
 	}
 	for range 20 {
-		a.serves()
+		a.requireServing()
 		time.Sleep(20 * time.Millisecond)
 	}
-	a.boundedMemory()
+	a.requireBoundedMemory()
 }
 
-// TestManyConnectionsAreServedOrRefused: 5,000 connections, each of which asks for ApiVersions. Each is answered or
-// closed; after them others are served.
-func TestManyConnectionsAreServedOrRefused(t *testing.T) {
+// 5,000 concurrent connections each send ApiVersions. All must get a response, and other clients
+// must still be served.
+func TestBrokerServes5000Connections(t *testing.T) {
 	const connections = 5000
 	raiseFileLimit(t, connections+500)
-	a := begin(t)
+	a := newAttackFixture(t)
 	conns := make(chan net.Conn, connections)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	answered, closed := 0, 0
+	served, closed := 0, 0
 	for worker := range 50 {
 		wg.Go(func() {
 			for range connections / 50 {
@@ -360,11 +364,11 @@ func TestManyConnectionsAreServedOrRefused(t *testing.T) {
 				}
 				conns <- conn
 				_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
-				_, _ = conn.Write(request(18, 0))
+				_, _ = conn.Write(requestFrame(18, 0))
 				_, err = io.ReadFull(conn, make([]byte, 10))
 				mu.Lock()
 				if err == nil {
-					answered++
+					served++
 				} else {
 					closed++
 				}
@@ -373,18 +377,18 @@ func TestManyConnectionsAreServedOrRefused(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d answered, %d closed", answered, closed)
-	require.Equal(t, connections, answered, "the default limits of a broker let 5,000 in")
-	a.serves()
+	t.Logf("%d connections served, %d closed", served, closed)
+	require.Equal(t, connections, served, "default limits must allow 5,000 connections")
+	a.requireServing()
 	now, peak, err := a.broker.RSS()
 	require.NoError(t, err)
-	t.Logf("resident before %d MiB, with %d connections %d MiB, peak %d MiB", a.rss>>20, connections, now>>20, peak>>20)
-	require.Less(t, peak, a.rss+int64(256<<20))
+	t.Logf("RSS: baseline %d MiB, with %d connections %d MiB, peak %d MiB", a.baselineRSS>>20, connections, now>>20, peak>>20)
+	require.Less(t, peak, a.baselineRSS+int64(256<<20))
 	close(conns)
 	for conn := range conns {
 		_ = conn.Close()
 	}
-	a.serves()
+	a.requireServing()
 }
 
 func raiseFileLimit(t *testing.T, n uint64) {

@@ -1,6 +1,9 @@
-// Package brokerproc starts a built minikafka as a process of its own, kills and restarts it, and looks at it from
-// the outside: its log, its memory. Tests that only need some broker call Bootstrap: it is the one that
-// MINIKAFKA_TEST_BOOTSTRAP names (Apache Kafka, to validate the tests themselves) or a fresh minikafka.
+// Package brokerproc runs the minikafka binary or Apache Kafka as a child process. Tests can kill
+// and restart the broker and inspect its log, CPU time and memory.
+//
+// Tests that only need a broker address call Bootstrap. It starts a new minikafka unless
+// MINIKAFKA_TEST_BOOTSTRAP points to an external broker, which is how the tests themselves are
+// validated against Apache Kafka.
 package brokerproc
 
 import (
@@ -25,33 +28,36 @@ import (
 	"time"
 )
 
-// BootstrapEnv names the environment variable with the host:port of a running broker to test instead of ours.
+// BootstrapEnv is the environment variable with the host:port of an external broker to test.
 const BootstrapEnv = "MINIKAFKA_TEST_BOOTSTRAP"
 
-// BinaryEnv names the environment variable with the path of a built minikafka; without it the tests build one.
+// BinaryEnv is the environment variable with the path of a prebuilt minikafka binary. If it is
+// unset, the tests build the binary.
 const BinaryEnv = "MINIKAFKA_TEST_BINARY"
 
-// readyWithin is generous: a test may have little of a busy machine, and a killed broker much to load.
-const readyWithin = time.Minute
+// defaultStartTimeout is long because the host may be busy and log recovery after a kill may be
+// slow.
+const defaultStartTimeout = time.Minute
 
-// Broker is one minikafka: a data directory and, unless stopped, a process.
+// Broker manages the data directory and the process of one broker.
 type Broker struct {
-	// Began is when its process was started last.
+	// StartTime is the time at which the process was last started.
 	Began time.Time
-	Addr  string // host:port
-	Dir   string // holds server.properties, the data directory and broker.log
-	// Patience is how long a start or a stop may take; 0: enough for a small broker.
+	Addr  string // Client listener address, as host:port.
+	Dir   string // Directory containing server.properties, data/ and broker.log.
+	// Timeout limits each startup and shutdown. Zero means 1 minute to start and 30 seconds to
+	// stop.
 	Patience time.Duration
-	// TLS is for calls to Addr; nil: they are in clear.
+	// TLS is the client TLS configuration for Addr, or nil for plaintext.
 	TLS *tls.Config
 
-	command []string // starts the server
+	command []string // Server command line.
 	cmd     *exec.Cmd
-	exited  chan struct{} // closed when the process of cmd has ended
+	exited  chan struct{} // Closed when the process exits.
 	log     *os.File
 }
 
-var build = sync.OnceValues(func() (string, error) {
+var buildBinary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv(BinaryEnv); path != "" {
 		return path, nil
 	}
@@ -70,11 +76,12 @@ var build = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// NodesEnv names the environment variable with the number of brokers in the cluster that Bootstrap starts; 1 without it.
+// NodesEnv is the environment variable with the number of brokers that Bootstrap starts. The
+// default is 1.
 const NodesEnv = "MINIKAFKA_TEST_NODES"
 
-// Bootstrap returns the host:port of a broker to test. Of a cluster it is any one. Topics that are made with -1 have a
-// replica on each of its brokers.
+// Bootstrap returns the host:port of a broker to test: the value of BootstrapEnv if set, otherwise
+// the result of BootstrapNew.
 func Bootstrap(t testing.TB) string {
 	t.Helper()
 	if addr := os.Getenv(BootstrapEnv); addr != "" {
@@ -83,7 +90,8 @@ func Bootstrap(t testing.TB) string {
 	return Fresh(t)
 }
 
-// Fresh is Bootstrap for a test that needs properties ("key=value") of its own: it always starts a broker or a cluster.
+// BootstrapNew starts NodeCount brokers with the given "key=value" properties and returns the
+// address of a random broker. The default replication factor equals the number of brokers.
 func Fresh(t testing.TB, properties ...string) string {
 	t.Helper()
 	if n := Nodes(t); n > 1 {
@@ -92,7 +100,7 @@ func Fresh(t testing.TB, properties ...string) string {
 	return Start(t, properties...).Addr
 }
 
-// Nodes is how many brokers Bootstrap's cluster has.
+// NodeCount returns the cluster size configured by NodesEnv.
 func Nodes(t testing.TB) int {
 	t.Helper()
 	n, err := strconv.Atoi(cmp.Or(os.Getenv(NodesEnv), "1"))
@@ -102,25 +110,25 @@ func Nodes(t testing.TB) int {
 	return n
 }
 
-// Start runs a fresh broker with the given server properties ("key=value") and returns when it answers.
-// The process ends with the test.
+// Start runs a new broker with the given "key=value" properties and waits until it serves requests.
+// The process is killed during test cleanup.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	b, err := New(t.TempDir(), properties...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, b)
+	runWithCleanup(t, b)
 	return b
 }
 
-// run is Run for as long as the test lasts.
-func run(t testing.TB, b *Broker) {
+// runWithCleanup starts b and kills it during test cleanup.
+func runWithCleanup(t testing.TB, b *Broker) {
 	t.Helper()
 	t.Cleanup(func() {
 		_ = b.Kill()
 		if t.Failed() {
-			t.Logf("end of the broker's log:\n%s", tail(b.Log(), 4000))
+			t.Logf("broker log tail:\n%s", tail(b.Log(), 4000))
 		}
 	})
 	if err := b.Run(); err != nil {
@@ -128,9 +136,9 @@ func run(t testing.TB, b *Broker) {
 	}
 }
 
-// New prepares a broker in dir without starting it.
+// New writes the configuration of a single-node broker to dir without starting the broker.
 func New(dir string, properties ...string) (*Broker, error) {
-	binary, err := build()
+	binary, err := buildBinary()
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +163,7 @@ func New(dir string, properties ...string) (*Broker, error) {
 	return b, b.Configure(lines...)
 }
 
-// Configure changes properties from the next start on.
+// Configure appends "key=value" lines to server.properties. They take effect at the next start.
 func (b *Broker) Configure(lines ...string) error {
 	f, err := os.OpenFile(filepath.Join(b.Dir, "server.properties"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -165,45 +173,47 @@ func (b *Broker) Configure(lines ...string) error {
 	return errors.Join(err, f.Close())
 }
 
-// The ports of the tests' brokers lie below those that the kernel gives to clients.
-const firstPort, ports = 24300, 200
+// Test brokers listen on ports below the kernel's ephemeral port range.
+const firstPort, portCount = 24300, 200
 
-// claims are kept until this process ends.
-var claims struct {
+// portReservations holds the UDP sockets that reserve ports until this process exits.
+var portReservations struct {
 	sync.Mutex
 	held []net.PacketConn
 }
 
-// FreeAddr finds a port for a broker, and keeps it for this process: while the broker is down, between a kill and a restart, no
-// broker of another test may take it. What keeps it is a UDP socket on the same port, which is in nobody's way.
+// FreeAddr returns an unused loopback address and reserves its port for this process, so that other
+// tests cannot take the port while the broker restarts. The reservation is a UDP socket on the same
+// port, which does not conflict with the TCP listener.
 func FreeAddr() (string, error) {
-	claims.Lock()
-	defer claims.Unlock()
-	start := rand.IntN(ports)
-	for i := range ports {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(firstPort+(start+i)%ports))
-		claim, err := net.ListenPacket("udp", addr)
+	portReservations.Lock()
+	defer portReservations.Unlock()
+	start := rand.IntN(portCount)
+	for i := range portCount {
+		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(firstPort+(start+i)%portCount))
+		reservation, err := net.ListenPacket("udp", addr)
 		if err != nil {
 			continue
 		}
 		if l, err := net.Listen("tcp", addr); err == nil {
-			claims.held = append(claims.held, claim)
+			portReservations.held = append(portReservations.held, reservation)
 			return addr, l.Close()
 		}
-		if err := claim.Close(); err != nil {
+		if err := reservation.Close(); err != nil {
 			return "", err
 		}
 	}
-	return "", fmt.Errorf("no free port among the %d from %d on", ports, firstPort)
+	return "", fmt.Errorf("no free port among the %d ports starting at %d", portCount, firstPort)
 }
 
-// Pid is that of the running process.
+// Pid returns the process ID of the running broker.
 func (b *Broker) Pid() int { return b.cmd.Process.Pid }
 
-// Run starts the process and returns when it answers an ApiVersions request.
+// Run starts the process and waits until it responds to an ApiVersions request.
 func (b *Broker) Run() error { return b.RunUnder() }
 
-// RunUnder is Run with a command before the broker's own, which must exec it ("nice", "-n", "5").
+// RunUnder is like Run but prefixes the command line with a wrapper, such as "nice", "-n", "5". The
+// wrapper must exec the broker.
 func (b *Broker) RunUnder(wrapper ...string) error {
 	log, err := os.OpenFile(filepath.Join(b.Dir, "broker.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -213,7 +223,7 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 	args := append(slices.Clone(wrapper), b.command...)
 	b.cmd = exec.Command(args[0], args[1:]...)
 	b.cmd.Stdout, b.cmd.Stderr = log, log
-	// Settings for Apache Kafka in the tester's shell are not for this broker.
+	// KAFKA_* variables in the developer's shell must not override this broker's configuration.
 	b.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := startOnLockedThread(b.cmd); err != nil {
@@ -225,8 +235,8 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 		_ = cmd.Wait()
 		close(exited)
 	}(b.cmd)
-	within := cmp.Or(b.Patience, readyWithin)
-	deadline := time.Now().Add(within)
+	timeout := cmp.Or(b.Patience, defaultStartTimeout)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := ping(b.Addr, time.Second, b.TLS)
 		if err == nil {
@@ -234,18 +244,19 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 		}
 		select {
 		case <-exited:
-			return fmt.Errorf("minikafka ended before it answered:\n%s", tail(b.Log(), 4000))
+			return fmt.Errorf("broker exited during startup:\n%s", tail(b.Log(), 4000))
 		case <-time.After(3 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
 			_ = b.Kill()
-			return fmt.Errorf("minikafka did not answer within %s: %w\n%s", within, err, tail(b.Log(), 4000))
+			return fmt.Errorf("broker did not respond within %s: %w\n%s", timeout, err, tail(b.Log(), 4000))
 		}
 	}
 }
 
-// starter runs on one thread for ever: Pdeathsig is sent when the *thread* that forked ends.
-var starter = sync.OnceValue(func() chan<- func() {
+// forkThread runs functions on an OS thread that never exits. The kernel sends Pdeathsig when the
+// forking thread exits, even if its process is still running.
+var forkThread = sync.OnceValue(func() chan<- func() {
 	work := make(chan func())
 	go func() {
 		runtime.LockOSThread()
@@ -258,34 +269,35 @@ var starter = sync.OnceValue(func() chan<- func() {
 
 func startOnLockedThread(cmd *exec.Cmd) error {
 	done := make(chan error)
-	starter() <- func() { done <- cmd.Start() }
+	forkThread() <- func() { done <- cmd.Start() }
 	return <-done
 }
 
-// Kill sends SIGKILL and waits for the end of the process.
-func (b *Broker) Kill() error { return b.end(syscall.SIGKILL) }
+// Kill sends SIGKILL and waits for the process to exit.
+func (b *Broker) Kill() error { return b.signalAndWait(syscall.SIGKILL) }
 
-// Stop sends SIGTERM and waits for the end of the process.
-func (b *Broker) Stop() error { return b.end(syscall.SIGTERM) }
+// Stop sends SIGTERM and waits for the process to exit. On timeout it kills the process and returns
+// an error.
+func (b *Broker) Stop() error { return b.signalAndWait(syscall.SIGTERM) }
 
-func (b *Broker) end(signal syscall.Signal) error {
+func (b *Broker) signalAndWait(signal syscall.Signal) error {
 	if b.cmd == nil {
 		return nil
 	}
 	_ = b.cmd.Process.Signal(signal)
-	within := cmp.Or(b.Patience, 30*time.Second)
+	timeout := cmp.Or(b.Patience, 30*time.Second)
 	select {
 	case <-b.exited:
-	case <-time.After(within):
+	case <-time.After(timeout):
 		_ = b.cmd.Process.Kill()
 		<-b.exited
-		return fmt.Errorf("minikafka still ran %s after %s", within, signal)
+		return fmt.Errorf("broker did not exit within %s of signal %q", timeout, signal)
 	}
 	b.cmd = nil
 	return b.log.Close()
 }
 
-// Running says whether the process lives.
+// Running reports whether the process is running.
 func (b *Broker) Running() bool {
 	if b.cmd == nil {
 		return false
@@ -298,7 +310,7 @@ func (b *Broker) Running() bool {
 	}
 }
 
-// Log returns all that the broker wrote, over its restarts.
+// Log returns the broker's stdout and stderr, accumulated across restarts.
 func (b *Broker) Log() string {
 	data, err := os.ReadFile(filepath.Join(b.Dir, "broker.log"))
 	if err != nil {
@@ -307,10 +319,12 @@ func (b *Broker) Log() string {
 	return string(data)
 }
 
-// CPU is the processor time that the process has used. Other programs do not count, so a busy machine changes little.
+// CPU returns the CPU time used by the broker. Unlike wall-clock time, it barely depends on host
+// load.
 func (b *Broker) CPU() (time.Duration, error) { return CPUOf(strconv.Itoa(b.Pid())) }
 
-// CPUOf is the processor time of any process, from /proc.
+// ProcessCPUTime returns the user plus system CPU time of a process, read from /proc with a
+// resolution of 10 ms.
 func CPUOf(pid string) (time.Duration, error) {
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
 	if err != nil {
@@ -323,7 +337,7 @@ func CPUOf(pid string) (time.Duration, error) {
 }
 
 // RSS returns the resident memory of the process and its peak, in bytes, from /proc.
-func (b *Broker) RSS() (now, peak int64, err error) {
+func (b *Broker) RSS() (current, peak int64, err error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.cmd.Process.Pid))
 	if err != nil {
 		return 0, 0, err
@@ -336,27 +350,28 @@ func (b *Broker) RSS() (now, peak int64, err error) {
 		n, _ := strconv.ParseInt(f[1], 10, 64)
 		switch f[0] {
 		case "VmRSS:":
-			now = n << 10
+			current = n << 10
 		case "VmHWM:":
 			peak = n << 10
 		}
 	}
-	return now, peak, nil
+	return current, peak, nil
 }
 
-// Ping sends ApiVersions v0 and reads the answer.
-func Ping(addr string, within time.Duration) error { return ping(addr, within, nil) }
+// Ping sends ApiVersions v0 to addr and checks that the response reports no error.
+func Ping(addr string, timeout time.Duration) error { return ping(addr, timeout, nil) }
 
-func ping(addr string, within time.Duration, secure *tls.Config) error {
-	conn, err := net.DialTimeout("tcp", addr, within)
+func ping(addr string, timeout time.Duration, tlsConfig *tls.Config) error {
+	conn, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
 		return err
 	}
-	if secure != nil {
-		conn, within = tls.Client(conn, secure), 10*within // Java's first handshake is slow
+	if tlsConfig != nil {
+		// The JVM's first TLS handshake is slow.
+		conn, timeout = tls.Client(conn, tlsConfig), 10*timeout
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(within)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
 	if _, err := conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff}); err != nil {
@@ -367,7 +382,7 @@ func ping(addr string, within time.Duration, secure *tls.Config) error {
 		return err
 	}
 	if id, code := binary.BigEndian.Uint32(head[4:]), binary.BigEndian.Uint16(head[8:]); id != 7 || code != 0 {
-		return fmt.Errorf("ApiVersions answered with correlation id %d, error %d", id, code)
+		return fmt.Errorf("unexpected ApiVersions response: correlation ID %d, error code %d", id, code)
 	}
 	return nil
 }
@@ -379,5 +394,5 @@ func tail(s string, n int) string {
 	return s
 }
 
-// PID is the process id of a running broker.
+// PID returns the process ID of the running broker.
 func (b *Broker) PID() int { return b.cmd.Process.Pid }

@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// StartCluster runs n fresh brokers, each a process, and returns when all answer. The first is their controller. The
-// processes end with the test.
+// StartCluster runs n broker processes and waits until all serve requests. The first node is also
+// the controller. The processes are killed during test cleanup.
 func StartCluster(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
 	return startCluster(t, n, properties, New)
 }
 
-// StartKafkaCluster is StartCluster with Apache Kafka's.
+// StartKafkaCluster is like StartCluster but runs Apache Kafka.
 func StartKafkaCluster(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
 	return startCluster(t, n, properties, func(dir string, properties ...string) (*Broker, error) {
@@ -31,29 +31,29 @@ func startCluster(t testing.TB, n int, properties []string, create func(dir stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := keptDir(t)
+	dir := tempDirKeptOnFailure(t)
 	nodes := make([]*Broker, n)
 	for i := range nodes {
-		of := append([]string{
+		nodeProperties := append([]string{
 			"node.id=" + strconv.Itoa(i+1), "controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=" + quorum,
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
 			"offsets.topic.replication.factor=3", "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
 		}, properties...)
-		own := ""
-		if i == 0 { // of a property that comes twice the last one counts
-			if own, err = FreeAddr(); err != nil {
+		brokerAddr := ""
+		if i == 0 { // Later properties override earlier ones.
+			if brokerAddr, err = FreeAddr(); err != nil {
 				t.Fatal(err)
 			}
-			of = append(of, "listeners=PLAINTEXT://"+own+",CONTROLLER://"+quorum, "advertised.listeners=PLAINTEXT://"+own)
+			nodeProperties = append(nodeProperties, "listeners=PLAINTEXT://"+brokerAddr+",CONTROLLER://"+quorum, "advertised.listeners=PLAINTEXT://"+brokerAddr)
 		} else {
-			of = append(of, "process.roles=broker")
+			nodeProperties = append(nodeProperties, "process.roles=broker")
 		}
-		b, err := create(filepath.Join(dir, "node"+strconv.Itoa(i+1)), of...)
+		b, err := create(filepath.Join(dir, "node"+strconv.Itoa(i+1)), nodeProperties...)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if own != "" {
-			b.Addr = own
+		if brokerAddr != "" {
+			b.Addr = brokerAddr
 		}
 		nodes[i] = b
 	}
@@ -61,8 +61,9 @@ func startCluster(t testing.TB, n int, properties []string, create func(dir stri
 	return nodes
 }
 
-// keptDir is a directory that goes with the test, but stays when the test fails: logs that differ are to be looked at.
-func keptDir(t testing.TB) string {
+// tempDirKeptOnFailure returns a temporary directory that is removed only if the test passes, so
+// that divergent replica logs can be inspected.
+func tempDirKeptOnFailure(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "cluster")
 	if err != nil {
@@ -70,7 +71,7 @@ func keptDir(t testing.TB) string {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the nodes' data is in %s", dir)
+			t.Logf("node data retained in %s", dir)
 		} else if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
@@ -78,13 +79,13 @@ func keptDir(t testing.TB) string {
 	return dir
 }
 
-// StartQuorum is StartCluster with a controller in every node.
+// StartQuorum is like StartCluster but every node is both a broker and a controller.
 func StartQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
 	return StartQuorumOf(t, n, properties, New)
 }
 
-// StartKafkaQuorum is StartQuorum with Apache Kafka's.
+// StartKafkaQuorum is like StartQuorum but runs Apache Kafka.
 func StartKafkaQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
 	return StartQuorumOf(t, n, properties, func(dir string, properties ...string) (*Broker, error) {
@@ -92,44 +93,45 @@ func StartKafkaQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	})
 }
 
-// StartQuorumOf is StartQuorum with nodes that create prepares, as New does.
+// StartCustomQuorum is like StartQuorum but calls create instead of New to prepare each node.
 func StartQuorumOf(t testing.TB, n int, properties []string, create func(dir string, properties ...string) (*Broker, error)) []*Broker {
 	t.Helper()
 	var voters []string
-	own, controller := make([]string, n), make([]string, n)
+	brokerAddrs, controllerAddrs := make([]string, n), make([]string, n)
 	for i := range n {
-		for _, to := range []*string{&own[i], &controller[i]} {
+		for _, to := range []*string{&brokerAddrs[i], &controllerAddrs[i]} {
 			addr, err := FreeAddr()
 			if err != nil {
 				t.Fatal(err)
 			}
 			*to = addr
 		}
-		voters = append(voters, strconv.Itoa(i+1)+"@"+controller[i])
+		voters = append(voters, strconv.Itoa(i+1)+"@"+controllerAddrs[i])
 	}
-	dir, nodes := keptDir(t), make([]*Broker, n)
+	dir, nodes := tempDirKeptOnFailure(t), make([]*Broker, n)
 	for i := range nodes {
 		b, err := create(filepath.Join(dir, "node"+strconv.Itoa(i+1)), append([]string{
 			"node.id=" + strconv.Itoa(i+1), "controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=PLAINTEXT://" + own[i] + ",CONTROLLER://" + controller[i], "advertised.listeners=PLAINTEXT://" + own[i],
+			"listeners=PLAINTEXT://" + brokerAddrs[i] + ",CONTROLLER://" + controllerAddrs[i], "advertised.listeners=PLAINTEXT://" + brokerAddrs[i],
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
 			"offsets.topic.replication.factor=3", "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
 		}, properties...)...)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.Addr = own[i]
+		b.Addr = brokerAddrs[i]
 		nodes[i] = b
 	}
 	runAll(t, nodes)
 	return nodes
 }
 
-// StartApart runs controllers, with the node ids from 1 on, and three brokers in processes of their own.
+// StartWithDedicatedControllers runs n controller-only nodes, with IDs 1 to n, and three
+// broker-only nodes.
 func StartApart(t testing.TB, n int) (controllers, brokers []*Broker) {
 	t.Helper()
 	var voters []string
-	dir, nodes := keptDir(t), make([]*Broker, n+3)
+	dir, nodes := tempDirKeptOnFailure(t), make([]*Broker, n+3)
 	for i := range nodes {
 		id := strconv.Itoa(i + 1)
 		b, err := New(filepath.Join(dir, "node"+id), "node.id="+id, "process.roles=broker", "controller.listener.names=CONTROLLER",
@@ -152,14 +154,14 @@ func StartApart(t testing.TB, n int) (controllers, brokers []*Broker) {
 	return nodes[:n], nodes[n:]
 }
 
-// runAll starts all nodes at once. They end with the test.
+// runAll starts the nodes concurrently and kills them during test cleanup.
 func runAll(t testing.TB, nodes []*Broker) {
 	t.Helper()
 	for i, b := range nodes {
 		t.Cleanup(func() {
 			_ = b.Kill()
 			if t.Failed() {
-				t.Logf("end of the log of node %d:\n%s", i+1, tail(b.Log(), 3000))
+				t.Logf("node %d log tail:\n%s", i+1, tail(b.Log(), 3000))
 			}
 		})
 	}
@@ -168,12 +170,12 @@ func runAll(t testing.TB, nodes []*Broker) {
 	}
 }
 
-// AtOnce does the same to all nodes at the same time.
-func AtOnce(nodes []*Broker, do func(*Broker) error) error {
+// ForEachConcurrently calls fn on all nodes concurrently and returns the joined errors.
+func AtOnce(nodes []*Broker, fn func(*Broker) error) error {
 	errs := make([]error, len(nodes))
 	var running sync.WaitGroup
 	for i, b := range nodes {
-		running.Go(func() { errs[i] = do(b) })
+		running.Go(func() { errs[i] = fn(b) })
 	}
 	running.Wait()
 	return errors.Join(errs...)

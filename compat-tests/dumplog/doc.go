@@ -1,6 +1,8 @@
-// Package dumplog holds `minikafka dump-log` against Apache Kafka's DumpLogSegments on the same files: those that
-// Kafka wrote and those that we wrote. The two must print the same, line for line, but for the listed
-// differences; and Kafka's tool must find nothing wrong with ours, after kills neither. The load has transactions
-// (committed, aborted, open, with offsets in them), all codecs, retention and compaction: a load of keys on our
-// broker is read back and compared before and after.
+// Package dumplog compares `minikafka dump-log` with Apache Kafka's DumpLogSegments on files
+// written by both brokers. The output must match line by line, except for the known differences.
+// DumpLogSegments must also find no corruption in Mini Kafka's files, even after SIGKILL.
+//
+// The workload covers committed, aborted and open transactions, transactional offset commits, all
+// codecs, retention and compaction. The compacted topic is read back to check the latest value of
+// each key.
 package dumplog

@@ -26,16 +26,16 @@ import (
 
 const kafkaPort = "21410"
 
-// differences are lines of Kafka's tool that ours does not have, and why.
-var differences = []struct {
+// knownDifferences lists the lines that DumpLogSegments prints and dump-log does not.
+var knownDifferences = []struct {
 	line   *regexp.Regexp
 	reason string
 }{
-	{regexp.MustCompile(`^Ignoring unknown file `), "Kafka's tool does not read checkpoints and partition.metadata; ours does"},
-	{regexp.MustCompile(`^  -1 is followed by \d+$`), "Kafka's tool calls the beginning of each segment but the first a gap"},
+	{regexp.MustCompile(`^Ignoring unknown file `), "DumpLogSegments does not read checkpoints and partition.metadata; dump-log does"},
+	{regexp.MustCompile(`^  -1 is followed by \d+$`), "DumpLogSegments reports an offset gap at the start of every segment after the first"},
 }
 
-// cleanerProperties make compaction quick.
+// cleanerProperties make compaction and retention run frequently.
 var cleanerProperties = []string{
 	"log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0.01", "log.segment.bytes=1048576", "log.index.interval.bytes=1024",
 	"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=500", "group.initial.rebalance.delay.ms=0",
@@ -46,7 +46,7 @@ var codecs = []kgo.CompressionCodec{
 	kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
 }
 
-func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
+func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
 	require.NoError(t, err)
@@ -54,25 +54,26 @@ func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-func create(ctx context.Context, t *testing.T, addr, topic string, configs map[string]string) {
+func createTopic(ctx context.Context, t *testing.T, addr, topic string, configs map[string]string) {
 	t.Helper()
 	set := map[string]*string{}
 	for k, v := range configs {
 		set[k] = &v
 	}
-	resp, err := kadm.NewClient(client(t, addr)).CreateTopic(ctx, 1, 1, set, topic)
+	resp, err := kadm.NewClient(newClient(t, addr)).CreateTopic(ctx, 1, 1, set, topic)
 	require.NoError(t, err)
 	require.NoError(t, resp.Err, resp.ErrMessage)
 }
 
-// loadKeys writes rounds of records of few keys with every codec, one in five a tombstone, then as many bytes of
-// other keys as close the segment, and returns the last value of each key.
-func loadKeys(ctx context.Context, t *testing.T, addr, topic string) (last map[string]string, count int) {
+// produceKeyedRecords produces records over a small key space with every codec; one in five is a
+// tombstone. It then produces enough unique keys to roll the segment. It returns the latest value
+// of each key and the record count.
+func produceKeyedRecords(ctx context.Context, t *testing.T, addr, topic string) (last map[string]string, count int) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(1, 2))
 	last = map[string]string{}
 	for _, codec := range codecs {
-		cl := client(t, addr, kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(60_000))
+		cl := newClient(t, addr, kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(60_000))
 		var records []*kgo.Record
 		for i := range 4000 {
 			rec := &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "key %d", r.IntN(700)), Value: fmt.Appendf(nil, "value %d %x", i, r.Uint64())}
@@ -90,7 +91,7 @@ func loadKeys(ctx context.Context, t *testing.T, addr, topic string) (last map[s
 		require.NoError(t, cl.ProduceSync(ctx, records...).FirstErr())
 		count += len(records)
 	}
-	cl := client(t, addr, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl := newClient(t, addr, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	noise := make([]byte, 1000)
 	for i := range noise {
 		noise[i] = byte(r.IntN(256))
@@ -104,21 +105,22 @@ func loadKeys(ctx context.Context, t *testing.T, addr, topic string) (last map[s
 	return last, count
 }
 
-// readAll reads the topic's only partition from its start to its present end.
+// readAll consumes partition 0 up to its current end offset and returns the latest value of each
+// key and the record count.
 func readAll(ctx context.Context, t *testing.T, addr, topic string) (last map[string]string, count int) {
 	t.Helper()
-	ends, err := kadm.NewClient(client(t, addr)).ListEndOffsets(ctx, topic)
+	ends, err := kadm.NewClient(newClient(t, addr)).ListEndOffsets(ctx, topic)
 	require.NoError(t, err)
 	end, ok := ends.Lookup(topic, 0)
 	require.True(t, ok)
-	cl := client(t, addr, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	cl := newClient(t, addr, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
 	last = map[string]string{}
-	for at := int64(0); at < end.Offset; {
+	for nextOffset := int64(0); nextOffset < end.Offset; {
 		fetches := cl.PollFetches(ctx)
 		require.NoError(t, fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) {
-			require.GreaterOrEqual(t, r.Offset, at)
-			at = r.Offset + 1
+			require.GreaterOrEqual(t, r.Offset, nextOffset)
+			nextOffset = r.Offset + 1
 			count++
 			if r.Value == nil {
 				delete(last, string(r.Key))
@@ -130,11 +132,11 @@ func readAll(ctx context.Context, t *testing.T, addr, topic string) (last map[st
 	return last, count
 }
 
-// loadTransactions commits and aborts, in all codecs.
-func loadTransactions(ctx context.Context, t *testing.T, addr, topic string) {
+// produceTransactions commits one transaction and aborts another with each codec.
+func produceTransactions(ctx context.Context, t *testing.T, addr, topic string) {
 	t.Helper()
 	for i, codec := range codecs {
-		cl := client(t, addr, kgo.TransactionalID("dumplog"), kgo.TransactionTimeout(time.Minute), kgo.ProducerBatchCompression(codec))
+		cl := newClient(t, addr, kgo.TransactionalID("dumplog"), kgo.TransactionTimeout(time.Minute), kgo.ProducerBatchCompression(codec))
 		for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
 			require.NoError(t, cl.BeginTransaction())
 			for j := range 5 {
@@ -147,9 +149,9 @@ func loadTransactions(ctx context.Context, t *testing.T, addr, topic string) {
 	}
 }
 
-// loadOffsetsInTransactions consumes and produces exactly once: the group's offsets belong to transactions that are
-// committed and aborted.
-func loadOffsetsInTransactions(ctx context.Context, t *testing.T, addr, from, to string) {
+// commitTransactionalOffsets runs a consume-transform-produce loop, so that group offsets are
+// written in both committed and aborted transactions.
+func commitTransactionalOffsets(ctx context.Context, t *testing.T, addr, from, to string) {
 	t.Helper()
 	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID("once"), kgo.TransactionTimeout(time.Minute),
 		kgo.ConsumerGroup("once"), kgo.ConsumeTopics(from), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -168,10 +170,10 @@ func loadOffsetsInTransactions(ctx context.Context, t *testing.T, addr, from, to
 	}
 }
 
-// leaveOpen begins a transaction that nobody ends, with an offset in it.
-func leaveOpen(ctx context.Context, t *testing.T, addr, topic string) {
+// leaveTransactionOpen starts a transaction with a record and an offset commit and never ends it.
+func leaveTransactionOpen(ctx context.Context, t *testing.T, addr, topic string) {
 	t.Helper()
-	cl := client(t, addr, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+	cl := newClient(t, addr, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
 	require.NoError(t, cl.BeginTransaction())
 	require.NoError(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("open")}).FirstErr())
 	id, epoch, err := cl.ProducerID(ctx)
@@ -191,52 +193,54 @@ func leaveOpen(ctx context.Context, t *testing.T, addr, topic string) {
 	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// loadShort writes more than retention keeps, and waits until something was deleted.
-func loadShort(ctx context.Context, t *testing.T, addr string) {
+// triggerRetention produces more than retention.bytes and waits for the log start offset to
+// advance.
+func triggerRetention(ctx context.Context, t *testing.T, addr string) {
 	t.Helper()
-	create(ctx, t, addr, "short", map[string]string{"retention.bytes": "1000000", "file.delete.delay.ms": "0"})
+	createTopic(ctx, t, addr, "short", map[string]string{"retention.bytes": "1000000", "file.delete.delay.ms": "0"})
 	for range 2 {
-		_, _ = loadKeys(ctx, t, addr, "short")
+		_, _ = produceKeyedRecords(ctx, t, addr, "short")
 	}
-	adm := kadm.NewClient(client(t, addr))
+	adm := kadm.NewClient(newClient(t, addr))
 	require.Eventually(t, func() bool {
 		starts, err := adm.ListStartOffsets(ctx, "short")
 		o, _ := starts.Lookup("short", 0)
 		return err == nil && o.Offset > 0
-	}, 30*time.Second, 100*time.Millisecond, "retention deletes something")
+	}, 30*time.Second, 100*time.Millisecond, "retention did not delete a segment")
 }
 
-// consumeAsGroup reads a little in a group, commits, and leaves; then the group's offsets are deleted.
+// consumeAsGroup commits offsets in two consumer groups and then deletes one of the groups.
 func consumeAsGroup(ctx context.Context, t *testing.T, addr, topic string) {
 	t.Helper()
 	for _, group := range []string{"stays", "goes"} {
-		cl := client(t, addr, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-		for cl.PollRecords(ctx, 100).NumRecords() == 0 { // errors of a coordinator that is loading come here, too
-			require.NoError(t, ctx.Err(), "a member of group %s reads nothing", group)
+		cl := newClient(t, addr, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		// Polls also return errors while the coordinator loads.
+		for cl.PollRecords(ctx, 100).NumRecords() == 0 {
+			require.NoError(t, ctx.Err(), "group %s consumed no records", group)
 		}
 		require.NoError(t, cl.CommitUncommittedOffsets(ctx))
 		cl.Close()
 	}
-	_, err := kadm.NewClient(client(t, addr)).DeleteGroup(ctx, "goes")
+	_, err := kadm.NewClient(newClient(t, addr)).DeleteGroup(ctx, "goes")
 	require.NoError(t, err)
 }
 
-func load(t *testing.T, addr, dataDir string) {
+func runWorkload(t *testing.T, addr, dataDir string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	create(ctx, t, addr, "plain", map[string]string{"message.timestamp.type": "LogAppendTime"})
-	_, _ = loadKeys(ctx, t, addr, "plain")
-	create(ctx, t, addr, "txn", nil)
-	loadTransactions(ctx, t, addr, "txn")
-	loadOffsetsInTransactions(ctx, t, addr, "plain", "txn")
-	loadShort(ctx, t, addr)
-	create(ctx, t, addr, "compacted", map[string]string{
+	createTopic(ctx, t, addr, "plain", map[string]string{"message.timestamp.type": "LogAppendTime"})
+	_, _ = produceKeyedRecords(ctx, t, addr, "plain")
+	createTopic(ctx, t, addr, "txn", nil)
+	produceTransactions(ctx, t, addr, "txn")
+	commitTransactionalOffsets(ctx, t, addr, "plain", "txn")
+	triggerRetention(ctx, t, addr)
+	createTopic(ctx, t, addr, "compacted", map[string]string{
 		"cleanup.policy": "compact", "delete.retention.ms": "500", "file.delete.delay.ms": "100", "min.cleanable.dirty.ratio": "0.01",
 	})
-	loadTransactions(ctx, t, addr, "compacted")
-	want, written := loadKeys(ctx, t, addr, "compacted")
+	produceTransactions(ctx, t, addr, "compacted")
+	want, written := produceKeyedRecords(ctx, t, addr, "compacted")
 	consumeAsGroup(ctx, t, addr, "plain")
-	leaveOpen(ctx, t, addr, "txn")
+	leaveTransactionOpen(ctx, t, addr, "txn")
 	var found map[string]string
 	count := written
 	require.Eventually(t, func() bool {
@@ -244,10 +248,10 @@ func load(t *testing.T, addr, dataDir string) {
 		return count < written/4
 	}, 40*time.Second, 200*time.Millisecond, "compaction did not run")
 	require.Equal(t, want, found)
-	t.Logf("%d records were written, %d are left, %d keys", written, count, len(want))
-	// Again with something dirty and the horizon over: tombstones and markers go.
+	t.Logf("%d records produced, %d remain after compaction, %d keys", written, count, len(want))
+	// Compact again after the delete horizon, which removes tombstones and transaction markers.
 	time.Sleep(700 * time.Millisecond)
-	want, written = loadKeys(ctx, t, addr, "compacted")
+	want, written = produceKeyedRecords(ctx, t, addr, "compacted")
 	require.Eventually(t, func() bool {
 		found, count = readAll(ctx, t, addr, "compacted")
 		return count < written/4
@@ -258,85 +262,87 @@ func load(t *testing.T, addr, dataDir string) {
 	require.Contains(t, string(checkpoint), "compacted 0 ")
 }
 
-// output runs a command; the two streams apart.
-func output(t *testing.T, name string, args ...string) (out, errOut string, code int) {
+// runCommand runs a command and returns its stdout, stderr and exit code.
+func runCommand(t *testing.T, name string, args ...string) (out, errOut string, code int) {
 	t.Helper()
 	cmd := exec.Command(name, args...)
 	var o, e bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &o, &e
-	_ = cmd.Run() // the exit status says it
+	_ = cmd.Run() // The exit code reports failure.
 	return o.String(), e.String(), cmd.ProcessState.ExitCode()
 }
 
-func kafkaTool(t *testing.T, args ...string) (out, errOut string) {
+func runDumpLogSegments(t *testing.T, args ...string) (out, errOut string) {
 	t.Helper()
-	out, errOut, code := output(t, "../apache-kafka", append([]string{"tool", "org.apache.kafka.tools.DumpLogSegments"}, args...)...)
+	out, errOut, code := runCommand(t, "../apache-kafka", append([]string{"tool", "org.apache.kafka.tools.DumpLogSegments"}, args...)...)
 	require.Zero(t, code, errOut)
 	return out, errOut
 }
 
-// writer says whose files they are. In ours Kafka's tool must find nothing, after a kill but for a last batch that
-// is not whole. Of Kafka's own compacted files it does: the cleaner's time index has entries of batches that it
+// logOrigin identifies the broker that wrote the files. DumpLogSegments must report no problems in
+// Mini Kafka's files, except for a partial last batch after a kill. It does report problems in
+// Kafka's own compacted segments, whose time indexes have entries for batches that the cleaner
 // emptied.
-type writer int
+type logOrigin int
 
 const (
-	byKafka writer = iota
-	byUs
-	byUsKilled
+	originKafka logOrigin = iota
+	originMiniKafka
+	originKilledMiniKafka
 )
 
-// comparer holds the tool under test.
-type comparer struct {
+// dumpComparer compares the output of dump-log with that of DumpLogSegments.
+type dumpComparer struct {
 	binary string
-	writer writer
+	origin logOrigin
 }
 
-// compare runs both tools with the flags on the files.
-func (c comparer) compare(t *testing.T, files []string, flags ...string) {
+// compare runs both tools with the same files and flags and requires equal output.
+func (c dumpComparer) compare(t *testing.T, files []string, flags ...string) {
 	t.Helper()
 	require.NotEmpty(t, files)
 	args := append([]string{"--files", strings.Join(files, ",")}, flags...)
-	theirs, theirErr := kafkaTool(t, args...)
-	ours, ourErr, code := output(t, c.binary, append([]string{"dump-log"}, args...)...)
-	require.Zero(t, code, "dump-log %s: %s", strings.Join(args, " "), ourErr)
-	require.Equal(t, lines(theirs), lines(ours), strings.Join(args, " "))
-	require.Equal(t, findings(theirErr), findings(ourErr), strings.Join(args, " "))
-	if c.writer == byKafka {
+	kafkaOut, kafkaErr := runDumpLogSegments(t, args...)
+	miniOut, miniErr, code := runCommand(t, c.binary, append([]string{"dump-log"}, args...)...)
+	require.Zero(t, code, "dump-log %s: %s", strings.Join(args, " "), miniErr)
+	require.Equal(t, normalizeLines(kafkaOut), normalizeLines(miniOut), strings.Join(args, " "))
+	require.Equal(t, countFindings(kafkaErr), countFindings(miniErr), strings.Join(args, " "))
+	if c.origin == originKafka {
 		return
 	}
-	require.NotContains(t, theirErr, "Mismatch")
-	require.NotContains(t, theirErr, "mismatch")
-	require.NotContains(t, theirErr, "out of order")
-	require.NotContains(t, theirErr, "not found")
-	if c.writer == byUs {
-		require.NotContains(t, theirs, "invalid bytes")
+	require.NotContains(t, kafkaErr, "Mismatch")
+	require.NotContains(t, kafkaErr, "mismatch")
+	require.NotContains(t, kafkaErr, "out of order")
+	require.NotContains(t, kafkaErr, "not found")
+	if c.origin == originMiniKafka {
+		require.NotContains(t, kafkaOut, "invalid bytes")
 	}
-	require.NotContains(t, theirs, "isvalid: false")
+	require.NotContains(t, kafkaOut, "isvalid: false")
 }
 
-// lines leaves out what is in the list of differences, and what is not ASCII (Java writes ? for it).
-func lines(text string) (kept []string) {
+// normalizeLines splits text into lines, drops knownDifferences and replaces non-ASCII text with
+// "?", as Java does.
+func normalizeLines(text string) (normalized []string) {
 	for line := range strings.Lines(text) {
 		line = nonASCII.ReplaceAllString(strings.TrimSuffix(line, "\n"), "?")
 		skip := false
-		for _, d := range differences {
+		for _, d := range knownDifferences {
 			skip = skip || d.line.MatchString(line)
 		}
 		if !skip {
-			kept = append(kept, line)
+			normalized = append(normalized, line)
 		}
 	}
-	return kept
+	return normalized
 }
 
 var nonASCII = regexp.MustCompile(`[^\x20-\x7e\t]+`)
 
-// findings are the lines of the error output, each with its heading: Kafka prints files and their lines in no
-// fixed order.
-func findings(text string) map[string]int {
+// countFindings counts the indented stderr lines, keyed by heading and line, because
+// DumpLogSegments prints them in no fixed order.
+func countFindings(text string) map[string]int {
 	count, heading := map[string]int{}, ""
-	for _, line := range lines(text) {
+	for _, line := range normalizeLines(text) {
 		if strings.HasPrefix(line, "  ") {
 			count[heading+line]++
 		} else {
@@ -356,10 +362,10 @@ func glob(t *testing.T, dir string, patterns ...string) (files []string) {
 	return files
 }
 
-func compareAll(t *testing.T, dataDir string, w writer) {
+func compareAll(t *testing.T, dataDir string, w logOrigin) {
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
-	c := comparer{binary, w}
+	c := dumpComparer{binary, w}
 	partitions := glob(t, dataDir, "plain-0", "txn-0", "short-0", "compacted-0", "__transaction_state-*")
 	var logs, indexes, rest []string
 	for _, p := range partitions {
@@ -380,32 +386,32 @@ func compareAll(t *testing.T, dataDir string, w writer) {
 	c.compare(t, glob(t, meta, "*.log", "*.checkpoint", "*.index", "*.timeindex"), "--cluster-metadata-decoder")
 	c.compare(t, glob(t, dataDir, "__consumer_offsets-*/*.log"), "--offsets-decoder")
 	c.compare(t, glob(t, dataDir, "__transaction_state-*/*.log"), "--transaction-log-decoder")
-	// Files that only ours reads.
-	only := append(glob(t, dataDir, "*-checkpoint"), glob(t, dataDir, "compacted-0/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
-	out, errOut, code := output(t, c.binary, "dump-log", "--files", strings.Join(only, ","))
+	// Only dump-log supports checkpoint and partition.metadata files.
+	metadataFiles := append(glob(t, dataDir, "*-checkpoint"), glob(t, dataDir, "compacted-0/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
+	out, errOut, code := runCommand(t, c.binary, "dump-log", "--files", strings.Join(metadataFiles, ","))
 	require.Zero(t, code, errOut)
 	require.Regexp(t, `topic: compacted partition: 0 offset: \d+\n`, out)
 	require.Regexp(t, `epoch: \d+ startOffset: 0\n`, out)
 	require.Regexp(t, `topicId: [A-Za-z0-9_-]{22}\n`, out)
 }
 
-func TestDumpLogPrintsWhatKafkasToolPrintsOfKafkasFiles(t *testing.T) {
+func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
 	dir := t.TempDir()
 	start := append([]string{"start", kafkaPort, dir}, cleanerProperties...)
-	_, errOut, code := output(t, "../apache-kafka", start...)
+	_, errOut, code := runCommand(t, "../apache-kafka", start...)
 	require.Zero(t, code, errOut)
-	stop := func() { _, _, _ = output(t, "../apache-kafka", "stop", dir) }
+	stop := func() { _, _, _ = runCommand(t, "../apache-kafka", "stop", dir) }
 	t.Cleanup(stop)
 	data := filepath.Join(dir, "data")
-	load(t, "127.0.0.1:"+kafkaPort, data)
+	runWorkload(t, "127.0.0.1:"+kafkaPort, data)
 	stop()
-	compareAll(t, data, byKafka)
+	compareAll(t, data, originKafka)
 }
 
-// TestKafkasLogCompactionTesterFindsNoMismatch runs Kafka's own test of compaction on our broker.
-func TestKafkasLogCompactionTesterFindsNoMismatch(t *testing.T) {
+// This test runs Apache Kafka's LogCompactionTester against Mini Kafka.
+func TestLogCompactionTesterFindsNoMismatch(t *testing.T) {
 	b := brokerproc.Start(t, cleanerProperties...)
-	out, errOut, code := output(t, "../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester", "--bootstrap-server", b.Addr,
+	out, errOut, code := runCommand(t, "../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester", "--bootstrap-server", b.Addr,
 		"--messages", "300000", "--topics", "1", "--duplicates", "5", "--percent-deletes", "10", "--sleep", "3")
 	require.Zero(t, code, out+errOut)
 	require.Regexp(t, `Validated \d+ values, 0 mismatches`, out)
@@ -417,10 +423,10 @@ func TestKafkasLogCompactionTesterFindsNoMismatch(t *testing.T) {
 	t.Logf("%s", reduction[0])
 }
 
-func TestKafkasToolFindsNothingWrongWithOurFiles(t *testing.T) {
+func TestDumpLogSegmentsAcceptsMiniKafkaSegments(t *testing.T) {
 	b := brokerproc.Start(t, cleanerProperties...)
 	data := filepath.Join(b.Dir, "data")
-	load(t, b.Addr, data)
+	runWorkload(t, b.Addr, data)
 	require.NoError(t, b.Stop())
-	compareAll(t, data, byUs)
+	compareAll(t, data, originMiniKafka)
 }

@@ -1,5 +1,6 @@
-// Package fresh measures what the first user of a broker waits for: the first record of its first group, for which
-// __consumer_offsets is made, and the creation of a topic with many partitions.
+// Package fresh measures first-use latency on a new broker: the first record of the first consumer
+// group, which includes creating __consumer_offsets, and the creation of a topic with many
+// partitions.
 package fresh
 
 import (
@@ -17,26 +18,26 @@ import (
 )
 
 var (
-	brokers     = flag.Int("brokers", 3, "fresh brokers to start one after the other")
-	bound       = flag.Duration("bound", 5*time.Second, "the longest that a first record may take")
-	partitions  = flag.Int("partitions", 100, "partitions of the topic that is created")
-	createBound = flag.Duration("create-bound", 20*time.Second, "the longest that the creation may take")
+	brokerCount           = flag.Int("brokers", 3, "number of new brokers to measure sequentially")
+	maxFirstRecordLatency = flag.Duration("bound", 5*time.Second, "maximum time for the first consumer group to receive a record")
+	partitions            = flag.Int("partitions", 100, "partition count of each created topic")
+	maxCreateLatency      = flag.Duration("create-bound", 20*time.Second, "maximum time to create a topic")
 )
 
-// TestFirstRecordOfTheFirstGroup starts fresh brokers with one record in a topic, and a group on each.
-func TestFirstRecordOfTheFirstGroup(t *testing.T) {
-	var took []time.Duration
-	for range *brokers {
-		took = append(took, firstRecord(t))
+// Each sample starts a new broker, produces one record and times a consumer group reading it.
+func TestFirstConsumerGroupLatency(t *testing.T) {
+	var elapsed []time.Duration
+	for range *brokerCount {
+		elapsed = append(elapsed, measureFirstRecordLatency(t))
 	}
-	slices.Sort(took)
-	t.Logf("first record of the first group of %d fresh brokers: p50 %s, max %s", len(took), took[len(took)/2], took[len(took)-1])
-	if longest := took[len(took)-1]; longest > *bound {
-		t.Errorf("the longest took %s, the bound is %s; all: %v", longest, *bound, took)
+	slices.Sort(elapsed)
+	t.Logf("time to first record over %d new brokers: p50 %s, max %s", len(elapsed), elapsed[len(elapsed)/2], elapsed[len(elapsed)-1])
+	if maxLatency := elapsed[len(elapsed)-1]; maxLatency > *maxFirstRecordLatency {
+		t.Errorf("maximum latency %s exceeds the limit of %s; samples: %v", maxLatency, *maxFirstRecordLatency, elapsed)
 	}
 }
 
-func firstRecord(t *testing.T) time.Duration {
+func measureFirstRecordLatency(t *testing.T) time.Duration {
 	b := brokerproc.Start(t, "group.initial.rebalance.delay.ms=0")
 	defer func() {
 		if err := b.Stop(); err != nil {
@@ -56,23 +57,23 @@ func firstRecord(t *testing.T) time.Duration {
 	if err := producer.ProduceSync(ctx, &kgo.Record{Topic: "first", Value: []byte("record")}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	begin := time.Now()
+	start := time.Now()
 	member, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("group"), kgo.ConsumeTopics("first"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	fetches := member.PollFetches(ctx)
-	took := time.Since(begin)
+	elapsed := time.Since(start)
 	if err := fetches.Err(); err != nil || fetches.NumRecords() != 1 {
-		t.Fatalf("%d records, %v", fetches.NumRecords(), err)
+		t.Fatalf("got %d records and error %v, want 1 record", fetches.NumRecords(), err)
 	}
 	member.Close()
-	return took
+	return elapsed
 }
 
-// TestCreationOfManyPartitions creates topics, one after the other.
-func TestCreationOfManyPartitions(t *testing.T) {
+// Three topics are created sequentially, and each creation must finish within -create-bound.
+func TestCreateTopicLatencyWithManyPartitions(t *testing.T) {
 	b := brokerproc.Start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
@@ -82,14 +83,14 @@ func TestCreationOfManyPartitions(t *testing.T) {
 	}
 	defer client.Close()
 	for i := range 3 {
-		begin := time.Now()
+		start := time.Now()
 		if _, err := kadm.NewClient(client).CreateTopic(ctx, int32(*partitions), 1, nil, fmt.Sprint("many-", i)); err != nil {
 			t.Fatal(err)
 		}
-		took := time.Since(begin)
-		t.Logf("created %d partitions in %s", *partitions, took)
-		if took > *createBound {
-			t.Errorf("that is more than %s", *createBound)
+		elapsed := time.Since(start)
+		t.Logf("created %d partitions in %s", *partitions, elapsed)
+		if elapsed > *maxCreateLatency {
+			t.Errorf("topic creation took longer than %s", *maxCreateLatency)
 		}
 	}
 }

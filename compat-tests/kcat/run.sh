@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# kcat against a broker: run.sh HOST:PORT. Each check prints ok or FAILED; the exit status is 1 when one failed.
+# Usage: run.sh HOST:PORT. Tests a broker with kcat. Each check prints ok or FAILED, and the exit
+# status is 1 if any check failed.
 set -uo pipefail
 broker=${1:?usage: run.sh HOST:PORT}
 work=$(mktemp -d)
@@ -8,17 +9,18 @@ cd "$work" || exit 1
 failed=0 passed=0
 run=$RANDOM$RANDOM
 
-# k OPTION …: kcat, at most 60 s. It notes when kcat fails: a substitution or a pipe would hide it.
-k() { timeout 60 kcat -b "$broker" "$@" || echo "kcat $*: status $?" >>"$work/failures"; }
+# run_kcat OPTION...: runs kcat with a 60 s timeout. Failures are recorded in a file because command
+# substitutions and pipes hide the exit status.
+run_kcat() { timeout 60 kcat -b "$broker" "$@" || echo "kcat $*: status $?" >>"$work/failures"; }
 
-# check NAME WANT GOT: no kcat has failed since the last check, whatever it printed.
+# check NAME WANT GOT: passes if GOT equals WANT and no kcat call failed since the last check.
 check() {
   touch "$work/failures"
   result "$1" "$2" "$3$(cat "$work/failures")"
 }
 
-# refused NAME WANT GOT: a kcat has failed.
-refused() { result "$1" "$2" "$([ -s "$work/failures" ] && echo "$3")"; }
+# check_fails NAME WANT GOT: passes if GOT equals WANT and a kcat call failed since the last check.
+check_fails() { result "$1" "$2" "$([ -s "$work/failures" ] && echo "$3")"; }
 
 result() {
   rm -f "$work/failures"
@@ -33,12 +35,12 @@ result() {
   fi
 }
 
-# A topic is made by asking for its metadata: kcat has no command for it.
+# Relies on automatic topic creation, because kcat cannot create topics.
 topic() {
   local name=kcat-$run-$1
   for _ in $(seq 100); do
-    k -L -t "$name" 2>/dev/null | grep -q "topic \"$name\" with 1 partitions" && break
-    echo -n | k -P -t "$name" -p 0 2>/dev/null
+    run_kcat -L -t "$name" 2>/dev/null | grep -q "topic \"$name\" with 1 partitions" && break
+    echo -n | run_kcat -P -t "$name" -p 0 2>/dev/null
     sleep 0.1
   done
   rm -f "$work/failures"
@@ -48,75 +50,75 @@ topic() {
 consume() { # TOPIC [kcat option …]
   local t=$1
   shift
-  k -C -t "$t" -p 0 -e -q "$@" 2>&1
+  run_kcat -C -t "$t" -p 0 -e -q "$@" 2>&1
 }
 
 t=$(topic basic)
-seq 1 10 | k -P -t "$t" -p 0
-check "-L lists the broker and the topic" 2 "$(k -L | grep -cE "^  broker 1 at 127.0.0.1:${broker##*:}( |$)|topic \"$t\" with 1 partitions")"
-check "-L -J is JSON" "$t" "$(k -L -J -t "$t" | tr ',{' '\n\n' | sed -n 's/.*"topic":"\([^"]*\)".*/\1/p' | head -1)"
+seq 1 10 | run_kcat -P -t "$t" -p 0
+check "-L lists the broker and the topic" 2 "$(run_kcat -L | grep -cE "^  broker 1 at 127.0.0.1:${broker##*:}( |$)|topic \"$t\" with 1 partitions")"
+check "-L -J is JSON" "$t" "$(run_kcat -L -J -t "$t" | tr ',{' '\n\n' | sed -n 's/.*"topic":"\([^"]*\)".*/\1/p' | head -1)"
 check "consume all" "$(seq 1 10)" "$(consume "$t" -o beginning)"
 check "-o 4" "$(seq 5 10)" "$(consume "$t" -o 4)"
 check "-o -3" "$(seq 8 10)" "$(consume "$t" -o -3)"
 check "-o end" "" "$(consume "$t" -o end)"
 check "-c 2" "$(seq 1 2)" "$(consume "$t" -o beginning -c 2)"
-check "-Q at -2" "$t [0] offset 0" "$(k -Q -t "$t:0:-2")"
-check "-Q at -1" "$t [0] offset 10" "$(k -Q -t "$t:0:-1")"
-check "-Q at a time to come" "$t [0] offset -1" "$(k -Q -t "$t:0:99999999999999")"
-check "-Q of an old time" "$t [0] offset 0" "$(k -Q -t "$t:0:1000")"
+check "-Q at -2" "$t [0] offset 0" "$(run_kcat -Q -t "$t:0:-2")"
+check "-Q at -1" "$t [0] offset 10" "$(run_kcat -Q -t "$t:0:-1")"
+check "-Q with a future timestamp" "$t [0] offset -1" "$(run_kcat -Q -t "$t:0:99999999999999")"
+check "-Q with an old timestamp" "$t [0] offset 0" "$(run_kcat -Q -t "$t:0:1000")"
 
 t=$(topic transactions)
-seq 1 5 | k -P -t "$t" -p 0 -X transactional.id="$t" 2>/dev/null
+seq 1 5 | run_kcat -P -t "$t" -p 0 -X transactional.id="$t" 2>/dev/null
 check "a transaction, read committed" "$(seq 1 5)" "$(consume "$t" -o beginning -X isolation.level=read_committed)"
 
 t=$(topic times)
-echo one | k -P -t "$t" -p 0
+echo one | run_kcat -P -t "$t" -p 0
 sleep 0.05
 ms=$(date +%s%3N)
 sleep 0.05
-printf 'two\nthree\n' | k -P -t "$t" -p 0
+printf 'two\nthree\n' | run_kcat -P -t "$t" -p 0
 check "-o s@ts" "$(printf 'two\nthree')" "$(consume "$t" -o "s@$ms")"
 check "-o s@ts and e@ts" "one" "$(consume "$t" -o s@1000 -o "e@$ms")"
-check "-Q at a timestamp" "$t [0] offset 1" "$(k -Q -t "$t:0:$ms")"
+check "-Q at a timestamp" "$t [0] offset 1" "$(run_kcat -Q -t "$t:0:$ms")"
 
 t=$(topic keys)
-printf 'k1:v1\nk2:\n:v3\nnokey\n' | k -P -t "$t" -p 0 -K: -Z
+printf 'k1:v1\nk2:\n:v3\nnokey\n' | run_kcat -P -t "$t" -p 0 -K: -Z
 check "-K and -Z: keys, null values and null keys" "$(printf 'k1=v1 2 2\nk2= 2 -1\n=v3 -1 2\n=nokey -1 5')" "$(consume "$t" -o beginning -f '%k=%s %K %S\n')"
 check "-J: nulls" "$(printf '"k1" "v1"\n"k2" null\nnull "v3"\nnull "nokey"')" \
   "$(consume "$t" -o beginning -J | sed 's/.*"key":\([^,]*\),.*"payload":\([^,}]*\)}/\1 \2/')"
 
 t=$(topic headers)
-echo v | k -P -t "$t" -p 0 -H a=1 -H b=two -H a=3 -k key
+echo v | run_kcat -P -t "$t" -p 0 -H a=1 -H b=two -H a=3 -k key
 check "-H and -f %h" "key v a=1,b=two,a=3 0 0" "$(consume "$t" -o beginning -f '%k %s %h %o %p\n')"
 
 for codec in none gzip snappy lz4 zstd; do
   t=$(topic "codec-$codec")
-  seq 1 5000 | k -P -t "$t" -p 0 -z $codec
+  seq 1 5000 | run_kcat -P -t "$t" -p 0 -z $codec
   check "codec $codec" "$(seq 1 5000 | sha256sum)" "$(consume "$t" -o beginning | sha256sum)"
 done
 for acks in 0 1 all; do
   t=$(topic "acks-$acks")
-  seq 1 1000 | k -P -t "$t" -p 0 -X acks=$acks
+  seq 1 1000 | run_kcat -P -t "$t" -p 0 -X acks=$acks
   [ $acks = 0 ] && sleep 0.5
   check "acks $acks" "$(seq 1 1000 | sha256sum)" "$(consume "$t" -o beginning | sha256sum)"
 done
 t=$(topic idempotent)
-seq 1 20000 | k -P -t "$t" -p 0 -X enable.idempotence=true -X linger.ms=1 -X batch.num.messages=50
+seq 1 20000 | run_kcat -P -t "$t" -p 0 -X enable.idempotence=true -X linger.ms=1 -X batch.num.messages=50
 check "idempotent, in order" "$(seq 1 20000 | sha256sum)" "$(consume "$t" -o beginning | sha256sum)"
 
 t=$(topic megabyte)
 head -c 750000 /dev/urandom | base64 -w0 >big
-k -P -t "$t" -p 0 -X message.max.bytes=1048588 big
+run_kcat -P -t "$t" -p 0 -X message.max.bytes=1048588 big
 check "a record of 1 MB" "$(sha256sum <big)" "$(consume "$t" -o beginning | head -c "$(stat -c %s big)" | sha256sum)"
 t=$(topic toobig)
 head -c 1500000 /dev/urandom | base64 -w0 >huge
-k -P -t "$t" -p 0 -X message.max.bytes=5000000 huge 2>err
-refused "a record of 2 MB is refused" "1 offset 0" "$(grep -ci 'message size too large' err) $(k -Q -t "$t:0:-1" | sed 's/.*\] //')"
+run_kcat -P -t "$t" -p 0 -X message.max.bytes=5000000 huge 2>err
+check_fails "a record of 2 MB is rejected" "1 offset 0" "$(grep -ci 'message size too large' err) $(run_kcat -Q -t "$t:0:-1" | sed 's/.*\] //')"
 
 t=$(topic offsets)
-seq 1 3 | k -P -t "$t" -p 0
-refused "an offset out of range is an error" 1 "$(consume "$t" -o 99 -X auto.offset.reset=error | grep -ci 'out of range')"
-check "a bad topic name is an error" 1 "$(k -L -t 'no good' 2>&1 | grep -ci 'invalid topic')"
+seq 1 3 | run_kcat -P -t "$t" -p 0
+check_fails "an offset out of range is an error" 1 "$(consume "$t" -o 99 -X auto.offset.reset=error | grep -ci 'out of range')"
+check "a bad topic name is an error" 1 "$(run_kcat -L -t 'invalid name' 2>&1 | grep -ci 'invalid topic')"
 for v in 0.10.0 1.0.0 2.0.0; do
   check "broker.version.fallback $v without ApiVersions" "$(seq 1 3)" "$(consume "$t" -o beginning -X api.version.request=false -X broker.version.fallback=$v 2>&1 | head -3)"
 done
@@ -129,8 +131,8 @@ timeout 300 kcat -b "$broker" -P -t "$t" -p 0 -l million 2>err || echo "producer
 produced=$(date +%s.%N)
 timeout 300 kcat -b "$broker" -C -t "$t" -p 0 -o beginning -e -q >back 2>>err || echo "consumer: status $?" >>err
 end=$(date +%s.%N)
-check "1,000,000 records of 100 bytes and back" "$(sha256sum <million)" "$(sha256sum <back)"
-check "no error of the client" "" "$(cat err)"
+check "round trip of 1,000,000 records of 100 bytes" "$(sha256sum <million)" "$(sha256sum <back)"
+check "no client errors" "" "$(cat err)"
 awk -v a="$start" -v b="$produced" -v c="$end" 'BEGIN { printf "        produced in %.2f s, consumed in %.2f s\n", b - a, c - b }'
 
 echo "kcat: $passed ok, $failed failed"

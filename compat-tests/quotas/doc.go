@@ -1,2 +1,3 @@
-// Package quotas measures what clients get that have a quota, and what the others get, beside Apache Kafka.
+// Package quotas measures the throughput of clients with and without quotas, on Mini Kafka and on
+// Apache Kafka.
 package quotas

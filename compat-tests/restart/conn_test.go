@@ -11,21 +11,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// conn speaks just enough of the protocol that no client library's start counts.
-type conn struct {
+// rawConn is a minimal Kafka client that keeps client library startup out of the measurements.
+type rawConn struct {
 	net.Conn
 	t *testing.T
 }
 
-func dial(t *testing.T, addr string) conn {
+func dial(t *testing.T, addr string) rawConn {
 	nc, err := net.Dial("tcp", addr)
 	require.NoError(t, err)
 	require.NoError(t, nc.SetDeadline(time.Now().Add(20*time.Second)))
-	return conn{nc, t}
+	return rawConn{nc, t}
 }
 
-// ask does one request of a version whose response header has no tags.
-func (c conn) ask(req kmsg.Request, resp kmsg.Response) {
+// roundTrip sends req and decodes the response into resp. Flexible versions are not supported.
+func (c rawConn) roundTrip(req kmsg.Request, resp kmsg.Response) {
 	c.t.Helper()
 	_, err := c.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 	require.NoError(c.t, err)
@@ -39,11 +39,11 @@ func (c conn) ask(req kmsg.Request, resp kmsg.Response) {
 	require.NoError(c.t, resp.ReadFrom(body))
 }
 
-// partitions counts those that have a leader.
-func (c conn) partitions() int {
+// countOnlinePartitions returns the number of partitions that have a leader.
+func (c rawConn) countOnlinePartitions() int {
 	req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
 	req.Version = 5
-	c.ask(req, resp)
+	c.roundTrip(req, resp)
 	n := 0
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -55,14 +55,14 @@ func (c conn) partitions() int {
 	return n
 }
 
-// fetch returns bytes from the beginning of a partition.
-func (c conn) fetch(topic string, partition int32) []byte {
+// fetch returns the record batches at offset 0 of a partition.
+func (c rawConn) fetch(topic string, partition int32) []byte {
 	req, resp := kmsg.NewPtrFetchRequest(), kmsg.NewPtrFetchResponse()
 	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 11, 1000, 1, 1<<20
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.PartitionMaxBytes = partition, 4096
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-	c.ask(req, resp)
+	c.roundTrip(req, resp)
 	require.Zero(c.t, resp.Topics[0].Partitions[0].ErrorCode, "%s-%d", topic, partition)
 	return resp.Topics[0].Partitions[0].RecordBatches
 }

@@ -1,5 +1,6 @@
-// Package restart measures how long a broker with many partitions takes from exec to the first answers, after a
-// clean stop and after kill -9, and what it needs: memory, descriptors.
+// Package restart measures the time from exec to the first responses for a broker with many
+// partitions, after a clean shutdown and after SIGKILL. It also reports memory and file descriptor
+// use.
 package restart
 
 import (
@@ -20,21 +21,22 @@ import (
 )
 
 var (
-	small   = flag.Int("small", 100, "partitions of the first topic")
-	large   = flag.Int("large", 500, "partitions of the second topic")
-	records = flag.Int("records", 200_000, "records in all")
-	dir     = flag.String("dir", "", "keep the broker's directory here, and use what an earlier run left")
-	size    = flag.Int("size", 100, "bytes of a record")
-	repeats = flag.Int("repeats", 3, "restarts of each kind; the median counts, for machines that do other work")
-	byClock = flag.Bool("by-clock", false, "the bounds are of the time that passes, too, not only of the broker's processor time: for an idle machine")
-	// make restart gives the bounds that the full size must meet; these are for machines that run all tests at once.
-	cleanBound = flag.Duration("clean-bound", time.Second, "exec to the last first Fetch after a clean stop")
-	killBound  = flag.Duration("kill-bound", 3*time.Second, "the same after kill -9")
+	smallPartitions = flag.Int("small", 100, "partition count of the small topic")
+	largePartitions = flag.Int("large", 500, "partition count of the large topic")
+	recordCount     = flag.Int("records", 200_000, "total number of records")
+	dir             = flag.String("dir", "", "persistent broker directory; data from a previous run is reused")
+	recordSize      = flag.Int("size", 100, "record size in bytes")
+	repeats         = flag.Int("repeats", 3, "restarts per shutdown type; the median is checked to tolerate host load")
+	checkWallClock  = flag.Bool("by-clock", false, "apply the limits to wall-clock time as well as CPU time; requires an idle host")
+	// These defaults tolerate a host that runs all tests concurrently. `make bench NAME=restart`
+	// sets stricter limits for the full-size run.
+	maxCleanRestart   = flag.Duration("clean-bound", time.Second, "maximum time from exec to the first Fetch responses after a clean shutdown")
+	maxUncleanRestart = flag.Duration("kill-bound", 3*time.Second, "maximum time from exec to the first Fetch responses after SIGKILL")
 )
 
-// TestRestartsFastWithManyPartitions produces, restarts after clean stops and kills, and looks at partitions of both
-// topics right after the first Metadata: each must serve its first record, and be as long as it was.
-func TestRestartsFastWithManyPartitions(t *testing.T) {
+// After each restart, sampled partitions of both topics must serve their first record right after
+// the first Metadata response, and the total record count must be unchanged.
+func TestRestartTimeWithManyPartitions(t *testing.T) {
 	if *dir == "" {
 		*dir = t.TempDir()
 	}
@@ -44,38 +46,38 @@ func TestRestartsFastWithManyPartitions(t *testing.T) {
 	t.Cleanup(func() { _ = b.Kill() })
 	require.NoError(t, b.Run())
 	if err != nil {
-		fill(t, b)
+		populateTopics(t, b)
 	}
-	want = total(t, b, "small") + total(t, b, "large")
-	logUse(t, b, "after the load")
+	wantRecords = sumEndOffsets(t, b, "small") + sumEndOffsets(t, b, "large")
+	logResourceUsage(t, b, "after producing")
 	for _, kind := range []struct {
 		name  string
-		end   func() error
+		stop  func() error
 		bound time.Duration
-	}{{"kill", b.Kill, *killBound}, {"clean", b.Stop, *cleanBound}} {
+	}{{"kill", b.Kill, *maxUncleanRestart}, {"clean", b.Stop, *maxCleanRestart}} {
 		t.Run(kind.name, func(t *testing.T) {
-			var took, used []time.Duration
+			var wallTimes, used []time.Duration
 			for range *repeats {
-				passed, cpu := restart(t, b, kind.end)
-				took, used = append(took, passed), append(used, cpu)
+				elapsed, cpu := measureRestart(t, b, kind.stop)
+				wallTimes, used = append(wallTimes, elapsed), append(used, cpu)
 				if kind.name == "kill" {
-					touch(t, b)
+					appendToAllPartitions(t, b)
 				}
 			}
-			slices.Sort(took)
+			slices.Sort(wallTimes)
 			slices.Sort(used)
-			require.Less(t, used[len(used)/2], kind.bound, "processor time")
-			require.Less(t, took[0], 3*kind.bound, "even the fastest start waited for something")
-			if *byClock {
-				require.Less(t, took[len(took)/2], kind.bound)
+			require.Less(t, used[len(used)/2], kind.bound, "median CPU time")
+			require.Less(t, wallTimes[0], 3*kind.bound, "wall-clock time of the fastest restart")
+			if *checkWallClock {
+				require.Less(t, wallTimes[len(wallTimes)/2], kind.bound)
 			}
-			logUse(t, b, "after a start after "+kind.name)
+			logResourceUsage(t, b, "after restart, shutdown type "+kind.name)
 		})
 	}
 }
 
-// TestServesMorePartitionsThanDescriptors runs the broker under ulimit -n 256.
-func TestServesMorePartitionsThanDescriptors(t *testing.T) {
+// The broker serves 1,000 partitions under ulimit -n 256.
+func TestPartitionCountCanExceedOpenFileLimit(t *testing.T) {
 	b, err := brokerproc.New(t.TempDir())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
@@ -88,82 +90,83 @@ func TestServesMorePartitionsThanDescriptors(t *testing.T) {
 			t.Log(b.Log())
 		}
 	})
-	create(t, cl, "many", 1000)
+	createTopic(t, cl, "many", 1000)
 	produce(t, b, map[string]int{"many": 1000}, 20_000)
-	logUse(t, b, "1,000 partitions, 256 descriptors")
-	n, err := descriptors(b)
+	logResourceUsage(t, b, "1,000 partitions, 256 descriptors")
+	n, err := countOpenFiles(b)
 	require.NoError(t, err)
 	require.LessOrEqual(t, n, 256)
-	for _, end := range []func() error{b.Kill, b.Stop} {
-		require.NoError(t, end())
+	for _, stop := range []func() error{b.Kill, b.Stop} {
+		require.NoError(t, stop())
 		require.NoError(t, b.RunUnder("sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"))
-		require.Equal(t, int64(20_000), total(t, b, "many"))
+		require.Equal(t, int64(20_000), sumEndOffsets(t, b, "many"))
 		require.Equal(t, 20_000, consume(t, b, "many", 20_000))
 	}
 }
 
-// restart ends the broker and returns the time from exec to the last of the first answers: by the clock, and of processors.
-func restart(t *testing.T, b *brokerproc.Broker, end func() error) (passed, cpu time.Duration) {
+// measureRestart stops and restarts the broker. It returns the wall-clock and CPU time from exec
+// until five sampled partitions have been fetched.
+func measureRestart(t *testing.T, b *brokerproc.Broker, stop func() error) (elapsed, cpu time.Duration) {
 	t.Helper()
-	began := time.Now()
-	require.NoError(t, end())
-	stopped := time.Since(began)
-	began = time.Now()
+	start := time.Now()
+	require.NoError(t, stop())
+	stopped := time.Since(start)
+	start = time.Now()
 	require.NoError(t, b.Run())
 	conn := dial(t, b.Addr)
 	defer func() { _ = conn.Close() }()
-	require.Equal(t, *small+*large, conn.partitions())
-	metadata := time.Since(began)
+	require.Equal(t, *smallPartitions+*largePartitions, conn.countOnlinePartitions())
+	metadata := time.Since(start)
 	for _, tp := range []struct {
 		topic     string
 		partition int
-	}{{"large", *large - 1}, {"small", 0}, {"small", *small / 2}, {"large", 0}, {"large", *large / 3}} {
+	}{{"large", *largePartitions - 1}, {"small", 0}, {"small", *smallPartitions / 2}, {"large", 0}, {"large", *largePartitions / 3}} {
 		require.NotEmpty(t, conn.fetch(tp.topic, int32(tp.partition)), "%s-%d", tp.topic, tp.partition)
 	}
-	fetched := time.Since(began)
+	fetched := time.Since(start)
 	used, err := b.CPU()
 	require.NoError(t, err)
-	require.Equal(t, want, total(t, b, "small")+total(t, b, "large"))
-	t.Logf("stop %v; exec → Metadata %v → Fetch of five partitions %v, %v of processors", stopped.Round(time.Millisecond),
+	require.Equal(t, wantRecords, sumEndOffsets(t, b, "small")+sumEndOffsets(t, b, "large"))
+	t.Logf("shutdown %v; exec to Metadata %v; exec to Fetch of five partitions %v; CPU time %v", stopped.Round(time.Millisecond),
 		metadata.Round(time.Millisecond), fetched.Round(time.Millisecond), used)
 	return fetched, used
 }
 
-// want is the number of records that are there.
-var want int64
+// wantRecords is the expected total record count of both topics.
+var wantRecords int64
 
-// touch appends to every partition, so that the next kill finds unflushed records everywhere again.
-func touch(t *testing.T, b *brokerproc.Broker) {
-	produce(t, b, map[string]int{"small": *small, "large": *large}, *small+*large)
-	want += int64(*small + *large)
+// appendToAllPartitions ensures that every partition has unflushed records at the next kill.
+func appendToAllPartitions(t *testing.T, b *brokerproc.Broker) {
+	produce(t, b, map[string]int{"small": *smallPartitions, "large": *largePartitions}, *smallPartitions+*largePartitions)
+	wantRecords += int64(*smallPartitions + *largePartitions)
 }
 
-func fill(t *testing.T, b *brokerproc.Broker) {
+func populateTopics(t *testing.T, b *brokerproc.Broker) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	defer cl.Close()
-	create(t, cl, "small", *small)
-	create(t, cl, "large", *large)
-	produce(t, b, map[string]int{"small": *small, "large": *large}, *records)
+	createTopic(t, cl, "small", *smallPartitions)
+	createTopic(t, cl, "large", *largePartitions)
+	produce(t, b, map[string]int{"small": *smallPartitions, "large": *largePartitions}, *recordCount)
 }
 
-func create(t *testing.T, cl *kgo.Client, topic string, partitions int) {
-	began := time.Now()
+func createTopic(t *testing.T, cl *kgo.Client, topic string, partitions int) {
+	start := time.Now()
 	admin := kadm.NewClient(cl)
 	admin.SetTimeoutMillis(60_000)
 	_, err := admin.CreateTopic(t.Context(), int32(partitions), 1, nil, topic)
 	require.NoError(t, err)
-	t.Logf("topic of %d partitions created in %v", partitions, time.Since(began).Round(time.Millisecond))
+	t.Logf("topic of %d partitions created in %v", partitions, time.Since(start).Round(time.Millisecond))
 }
 
-// produce spreads n records over the partitions.
+// produce distributes n records round-robin over the partitions of topics.
 func produce(t *testing.T, b *brokerproc.Broker, topics map[string]int, n int) {
-	began := time.Now()
+	start := time.Now()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(100*time.Millisecond), kgo.MaxBufferedRecords(min(n+1, 2_100_000)), kgo.MaxBufferedBytes(1<<30), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
 	defer cl.Close()
-	value := make([]byte, *size)
+	value := make([]byte, *recordSize)
 	for produced := 0; produced < n; {
 		for topic, partitions := range topics {
 			for p := 0; p < partitions && produced < n; p++ {
@@ -177,11 +180,11 @@ func produce(t *testing.T, b *brokerproc.Broker, topics map[string]int, n int) {
 		}
 	}
 	require.NoError(t, cl.Flush(t.Context()))
-	t.Logf("%d records produced in %v", n, time.Since(began).Round(time.Millisecond))
+	t.Logf("%d records produced in %v", n, time.Since(start).Round(time.Millisecond))
 }
 
-// total is the sum of a topic's end offsets.
-func total(t *testing.T, b *brokerproc.Broker, topic string) int64 {
+// sumEndOffsets returns the sum of a topic's end offsets.
+func sumEndOffsets(t *testing.T, b *brokerproc.Broker, topic string) int64 {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	defer cl.Close()
@@ -208,15 +211,15 @@ func consume(t *testing.T, b *brokerproc.Broker, topic string, want int) int {
 	return n
 }
 
-func logUse(t *testing.T, b *brokerproc.Broker, when string) {
+func logResourceUsage(t *testing.T, b *brokerproc.Broker, when string) {
 	now, peak, err := b.RSS()
 	require.NoError(t, err)
-	n, err := descriptors(b)
+	n, err := countOpenFiles(b)
 	require.NoError(t, err)
 	t.Logf("%s: RSS %d MiB (peak %d), %d descriptors", when, now>>20, peak>>20, n)
 }
 
-func descriptors(b *brokerproc.Broker) (int, error) {
+func countOpenFiles(b *brokerproc.Broker) (int, error) {
 	entries, err := os.ReadDir(filepath.Join("/proc", fmt.Sprint(b.Pid()), "fd"))
 	return len(entries), err
 }

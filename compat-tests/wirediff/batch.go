@@ -15,10 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// baseTimestamp is the timestamp of the first record of a batch that does not say otherwise, in ms: 2023-11-14.
+// baseTimestamp is the default timestamp of a batch's first record, in Unix milliseconds
+// (2023-11-14).
 const baseTimestamp = 1_700_000_000_000
 
-// codecs by their number in a batch's attributes.
+// Compression codec IDs, as stored in the batch attributes.
 const (
 	codecNone int16 = iota
 	codecGzip
@@ -34,25 +35,26 @@ const (
 	batchHeaderSize   = 61
 )
 
-// batch is a v2 record batch before it is encoded. The zero values of the fields after records mean "as it should be".
+// batch builds a v2 record batch. The fields from count onward corrupt the encoding; their zero
+// values produce a valid batch.
 type batch struct {
-	records    []kmsg.Record
-	attributes int16
-	timestamp  int64 // of the first record
-	producerID int64
-	epoch      int16
-	sequence   int32
-	baseOffset int64
-	magic      int8
-	count      int32 // stated number of records
-	lastDelta  int32 // stated last offset delta
-	lengthBy   int32 // added to the stated length
-	crcBy      uint32
-	maxTime    int64
-	rawRecords []byte // instead of the encoded (and compressed) records
+	records      []kmsg.Record
+	attributes   int16
+	timestamp    int64 // Timestamp of the first record.
+	producerID   int64
+	epoch        int16
+	sequence     int32
+	baseOffset   int64
+	magic        int8
+	count        int32 // Overrides the record count.
+	lastDelta    int32 // Overrides the last offset delta.
+	lengthDelta  int32 // Added to the batch length field.
+	crcDelta     uint32
+	maxTimestamp int64
+	rawRecords   []byte // Replaces the encoded and compressed records.
 }
 
-// newBatch is a batch of records with these values and no keys, without a producer id.
+// newBatch returns a non-idempotent batch with the given values and null keys.
 func newBatch(values ...string) *batch {
 	b := &batch{timestamp: baseTimestamp, producerID: -1, epoch: -1, sequence: -1, magic: 2}
 	for _, v := range values {
@@ -61,8 +63,8 @@ func newBatch(values ...string) *batch {
 	return b
 }
 
-// keyed is a batch of records with keys: key, value, key, value …; a nil is a null.
-func keyed(pairs ...any) *batch {
+// keyedBatch returns a batch built from alternating keys and values. Nil encodes as null.
+func keyedBatch(pairs ...any) *batch {
 	b := newBatch()
 	for i := 0; i < len(pairs); i += 2 {
 		var r kmsg.Record
@@ -77,12 +79,13 @@ func keyed(pairs ...any) *batch {
 	return b
 }
 
-func (b *batch) with(change func(*batch)) *batch {
-	change(b)
+func (b *batch) with(modify func(*batch)) *batch {
+	modify(b)
 	return b
 }
 
-// encode returns the bytes of the batch. Record i has offset delta i and timestamp delta 10*i ms unless it has its own.
+// encode serializes the batch. Record i has offset delta i and, by default, a timestamp delta of
+// 10*i ms.
 func (b *batch) encode() []byte {
 	var body []byte
 	last := b.timestamp
@@ -93,7 +96,7 @@ func (b *batch) encode() []byte {
 		}
 		last = max(last, b.timestamp+r.TimestampDelta64)
 		r.Length = 0
-		n := len(r.AppendTo(nil)) - 1 // a length of 0 takes one byte
+		n := len(r.AppendTo(nil)) - 1 // Exclude the one-byte length varint.
 		r.Length = int32(n)
 		body = r.AppendTo(body)
 	}
@@ -108,11 +111,11 @@ func (b *batch) encode() []byte {
 	if b.lastDelta != 0 {
 		lastDelta = b.lastDelta
 	}
-	if b.maxTime != 0 {
-		maxTime = b.maxTime
+	if b.maxTimestamp != 0 {
+		maxTime = b.maxTimestamp
 	}
 	out := binary.BigEndian.AppendUint64(nil, uint64(b.baseOffset))
-	out = binary.BigEndian.AppendUint32(out, uint32(int32(batchHeaderSize-12+len(body))+b.lengthBy))
+	out = binary.BigEndian.AppendUint32(out, uint32(int32(batchHeaderSize-12+len(body))+b.lengthDelta))
 	out = binary.BigEndian.AppendUint32(out, uint32(0xffffffff)) // partition leader epoch -1
 	out = append(out, byte(b.magic), 0, 0, 0, 0)
 	out = binary.BigEndian.AppendUint16(out, uint16(b.attributes))
@@ -124,12 +127,12 @@ func (b *batch) encode() []byte {
 	out = binary.BigEndian.AppendUint32(out, uint32(b.sequence))
 	out = binary.BigEndian.AppendUint32(out, uint32(count))
 	out = append(out, body...)
-	binary.BigEndian.PutUint32(out[17:], crc32.Checksum(out[21:], crc32.MakeTable(crc32.Castagnoli))+b.crcBy)
+	binary.BigEndian.PutUint32(out[17:], crc32.Checksum(out[21:], crc32.MakeTable(crc32.Castagnoli))+b.crcDelta)
 	return out
 }
 
-// oldMessage is a message set of one record in the format of magic 0 or 1.
-func oldMessage(magic byte, value string) []byte {
+// legacyMessageSet returns a single-message set in message format v0 or v1.
+func legacyMessageSet(magic byte, value string) []byte {
 	body := []byte{magic, 0}
 	if magic == 1 {
 		body = binary.BigEndian.AppendUint64(body, baseTimestamp)
@@ -185,10 +188,10 @@ func decompress(codec int16, body []byte) ([]byte, error) {
 		defer r.Close()
 		return io.ReadAll(r)
 	}
-	return nil, fmt.Errorf("codec %d", codec)
+	return nil, fmt.Errorf("unknown compression codec %d", codec)
 }
 
-// decompressSnappy reads snappy's block format, alone or in the frames of snappy-java.
+// decompressSnappy decodes a raw snappy block or snappy-java (xerial) framing.
 func decompressSnappy(body []byte) ([]byte, error) {
 	magic := []byte("\x82SNAPPY\x00")
 	if !bytes.HasPrefix(body, magic) {
@@ -209,9 +212,9 @@ func decompressSnappy(body []byte) ([]byte, error) {
 	return out, nil
 }
 
-// describeRecords lists what a record set holds: one string per batch and one per record; the bytes of a batch cut
-// off at the end are counted. Records are shown decompressed, so that a batch that the broker itself compressed
-// compares equal whatever encoder it has.
+// describeRecords formats a record set as one string per batch and per record. For a truncated last
+// batch it reports only the size. Records are decompressed so that the comparison does not depend
+// on the broker's compressor.
 func describeRecords(set []byte) []any {
 	out := []any{}
 	for len(set) > 0 {
@@ -236,36 +239,36 @@ func describeBatch(raw []byte) []any {
 	}
 	out := []any{fmt.Sprintf("batch offset=%d epoch=%d magic=%d crc=%s attributes=%#x last=%d time=%s..%s pid=%s/%d seq=%d count=%d",
 		b.FirstOffset, b.PartitionLeaderEpoch, b.Magic, crc, b.Attributes, b.LastOffsetDelta, maskTime(b.FirstTimestamp),
-		maskTime(b.MaxTimestamp), maskID(b.ProducerID), b.ProducerEpoch, b.FirstSequence, b.NumRecords)}
+		maskTime(b.MaxTimestamp), maskProducerID(b.ProducerID), b.ProducerEpoch, b.FirstSequence, b.NumRecords)}
 	body, err := decompress(b.Attributes&7, b.Records)
 	if err != nil {
-		return append(out, "records do not decompress: "+err.Error())
+		return append(out, "failed to decompress records: "+err.Error())
 	}
 	for range b.NumRecords {
 		length, n := binary.Varint(body)
 		if n <= 0 || length < 0 || int64(len(body)-n) < length {
-			return append(out, "records end early")
+			return append(out, "truncated records")
 		}
 		var r kmsg.Record
 		if err := r.ReadFrom(body[:n+int(length)]); err != nil {
 			return append(out, "undecodable record: "+err.Error())
 		}
 		body = body[n+int(length):]
-		out = append(out, fmt.Sprintf("record +%d time+%d %s=%s %s", r.OffsetDelta, r.TimestampDelta64, show(r.Key), show(r.Value),
-			showHeaders(r.Headers)))
+		out = append(out, fmt.Sprintf("record +%d time+%d %s=%s %s", r.OffsetDelta, r.TimestampDelta64, formatBytes(r.Key), formatBytes(r.Value),
+			formatHeaders(r.Headers)))
 	}
 	return out
 }
 
-func showHeaders(headers []kmsg.Header) string {
+func formatHeaders(headers []kmsg.Header) string {
 	s := ""
 	for _, h := range headers {
-		s += h.Key + ":" + show(h.Value) + " "
+		s += h.Key + ":" + formatBytes(h.Value) + " "
 	}
 	return s
 }
 
-func show(b []byte) string {
+func formatBytes(b []byte) string {
 	switch {
 	case b == nil:
 		return "null"

@@ -4,25 +4,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Settings of a broker with Kafka's own authorizer.
+// Broker properties for Kafka's StandardAuthorizer.
 const (
-	standardAuthorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-	everyoneAtFirst    = "allow.everyone.if.no.acl.found=true"
+	standardAuthorizer   = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+	allowEveryoneIfNoACL = "allow.everyone.if.no.acl.found=true"
 )
 
-// aclOn is ALLOW READ for User:a from everywhere on a literal topic; change makes another one.
-func aclOn(name string, change ...func(*kmsg.CreateACLsRequestCreation)) kmsg.CreateACLsRequestCreation {
+// newACL returns an ACL that allows User:a to READ the named topic from any host, with the modify
+// functions applied.
+func newACL(name string, modify ...func(*kmsg.CreateACLsRequestCreation)) kmsg.CreateACLsRequestCreation {
 	c := kmsg.CreateACLsRequestCreation{
 		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:a", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
 	}
-	for _, f := range change {
+	for _, f := range modify {
 		f(&c)
 	}
 	return c
 }
 
-func prefixed(c *kmsg.CreateACLsRequestCreation) {
+func withPrefixedPattern(c *kmsg.CreateACLsRequestCreation) {
 	c.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 }
 
@@ -30,7 +31,8 @@ func createACLs(acls ...kmsg.CreateACLsRequestCreation) *kmsg.CreateACLsRequest 
 	return &kmsg.CreateACLsRequest{Creations: acls}
 }
 
-// aclFilter finds what has this name on topics; name "" is any.
+// aclFilter returns a DescribeAcls request that matches by pattern type and resource name. An empty
+// name matches any resource.
 func aclFilter(pattern kmsg.ACLResourcePatternType, name string) *kmsg.DescribeACLsRequest {
 	f := &kmsg.DescribeACLsRequest{
 		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
@@ -52,33 +54,33 @@ func deleteACLs(filters ...*kmsg.DescribeACLsRequest) *kmsg.DeleteACLsRequest {
 	return req
 }
 
-// aclsOffScenario: a broker without an authorizer.
-func aclsOffScenario(s *script) {
-	s.each("describe", 1, 3, func(int16) kmsg.Request { return aclFilter(kmsg.ACLResourcePatternTypeAny, "") })
-	s.each("create", 1, 3, func(int16) kmsg.Request { return createACLs(aclOn("a"), aclOn("")) })
-	s.each("delete", 1, 3, func(int16) kmsg.Request {
+// aclsDisabledScenario covers the ACL APIs on a broker without an authorizer.
+func aclsDisabledScenario(s *script) {
+	s.sendVersions("describe", 1, 3, func(int16) kmsg.Request { return aclFilter(kmsg.ACLResourcePatternTypeAny, "") })
+	s.sendVersions("create", 1, 3, func(int16) kmsg.Request { return createACLs(newACL("a"), newACL("")) })
+	s.sendVersions("delete", 1, 3, func(int16) kmsg.Request {
 		return deleteACLs(aclFilter(kmsg.ACLResourcePatternTypeAny, ""), aclFilter(kmsg.ACLResourcePatternTypeAny, "a"))
 	})
 }
 
-// aclsScenario: what is taken, refused, found and deleted.
+// aclsScenario covers ACL creation, validation, filtering and deletion.
 func aclsScenario(s *script) {
 	const anyPattern, match = kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeMatch
 	s.send("nothing there", 3, aclFilter(anyPattern, ""))
-	s.each("create", 1, 3, func(int16) kmsg.Request {
-		return createACLs(aclOn("foo"), aclOn("foo"), aclOn("foo", prefixed), aclOn("*"), aclOn("f", prefixed))
+	s.sendVersions("create", 1, 3, func(int16) kmsg.Request {
+		return createACLs(newACL("foo"), newACL("foo"), newACL("foo", withPrefixedPattern), newACL("*"), newACL("f", withPrefixedPattern))
 	})
-	s.each("describe", 1, 3, func(int16) kmsg.Request { return aclFilter(anyPattern, "") })
-	s.refusedACLs()
+	s.sendVersions("describe", 1, 3, func(int16) kmsg.Request { return aclFilter(anyPattern, "") })
+	s.sendInvalidACLs()
 	patterns := map[string]kmsg.ACLResourcePatternType{"any": anyPattern, "match": match, "literal": 3, "prefixed": 4}
 	for _, name := range sortedKeys(patterns) {
 		for _, on := range []string{"foo", "foobar", "f", "*"} {
 			s.send("find "+name+" "+on, 3, aclFilter(patterns[name], on))
 		}
 	}
-	filter := func(change func(*kmsg.DescribeACLsRequest)) *kmsg.DescribeACLsRequest {
+	filter := func(modify func(*kmsg.DescribeACLsRequest)) *kmsg.DescribeACLsRequest {
 		f := aclFilter(anyPattern, "")
-		change(f)
+		modify(f)
 		return f
 	}
 	filters := map[string]*kmsg.DescribeACLsRequest{
@@ -101,16 +103,16 @@ func aclsScenario(s *script) {
 		}
 	}
 	s.send("delete by two filters", 3, deleteACLs(aclFilter(3, "foo"), aclFilter(anyPattern, "foo")))
-	s.each("delete", 1, 3, func(int16) kmsg.Request { return deleteACLs(aclFilter(anyPattern, "*"), aclFilter(anyPattern, "none")) })
+	s.sendVersions("delete", 1, 3, func(int16) kmsg.Request { return deleteACLs(aclFilter(anyPattern, "*"), aclFilter(anyPattern, "none")) })
 	s.send("left", 3, aclFilter(anyPattern, ""))
 	s.send("delete all", 3, deleteACLs(aclFilter(match, "")))
 	s.send("delete nothing", 3, deleteACLs())
 	s.send("create nothing", 3, createACLs())
 }
 
-func (s *script) refusedACLs() {
+func (s *script) sendInvalidACLs() {
 	type creation = kmsg.CreateACLsRequestCreation
-	wrong := map[string]func(*creation){
+	invalid := map[string]func(*creation){
 		"no name":           func(c *creation) { c.ResourceName = "" },
 		"cluster x":         func(c *creation) { c.ResourceType, c.ResourceName = kmsg.ACLResourceTypeCluster, "x" },
 		"cluster no name":   func(c *creation) { c.ResourceType, c.ResourceName = kmsg.ACLResourceTypeCluster, "" },
@@ -141,8 +143,8 @@ func (s *script) refusedACLs() {
 		"host name":           func(c *creation) { c.Host, c.ResourceName = "localhost", "odd" },
 		"no host, wrong name": func(c *creation) { c.Host, c.Principal, c.ResourceName = "", "x", "" },
 	}
-	for _, name := range sortedKeys(wrong) {
-		s.send("refuse "+name, 3, createACLs(aclOn("foo"), aclOn("refused", wrong[name])))
+	for _, name := range sortedKeys(invalid) {
+		s.send("refuse "+name, 3, createACLs(newACL("foo"), newACL("refused", invalid[name])))
 	}
 	s.send("odd ones", 3, aclFilter(kmsg.ACLResourcePatternTypeAny, "odd"))
 	s.send("delete odd ones", 3, deleteACLs(aclFilter(kmsg.ACLResourcePatternTypeAny, "odd")))

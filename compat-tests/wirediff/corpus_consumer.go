@@ -6,35 +6,37 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// beat is a ConsumerGroupHeartbeat in which nothing has changed.
-func beat(group, member string, epoch int32, change ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
+// consumerHeartbeat returns a ConsumerGroupHeartbeat request whose optional fields default to
+// "unchanged".
+func consumerHeartbeat(group, member string, epoch int32, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch = group, member, epoch
 	req.RebalanceTimeoutMillis = -1
 	req.SubscribedTopicNames, req.Topics = nil, nil
-	for _, c := range change {
+	for _, c := range modify {
 		c(req)
 	}
 	return req
 }
 
-// enter is a heartbeat that joins with a subscription.
-func enter(group, member string, topics []string, change ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
-	return beat(group, member, 0, append([]func(*kmsg.ConsumerGroupHeartbeatRequest){subscribed(topics...), timeout(300_000), owning(nil)}, change...)...)
+// consumerJoin returns a ConsumerGroupHeartbeat request that joins the group and subscribes to
+// topics.
+func consumerJoin(group, member string, topics []string, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
+	return consumerHeartbeat(group, member, 0, append([]func(*kmsg.ConsumerGroupHeartbeatRequest){withTopics(topics...), withRebalanceTimeout(300_000), withOwned(nil)}, modify...)...)
 }
 
-func subscribed(topics ...string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func withTopics(topics ...string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		req.SubscribedTopicNames = append([]string{}, topics...)
 	}
 }
 
-func timeout(ms int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func withRebalanceTimeout(ms int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.RebalanceTimeoutMillis = ms }
 }
 
-// owning says which partitions the member has; nil: none.
-func owning(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+// withOwned sets the member's owned partitions by topic ID. A nil map reports an empty assignment.
+func withOwned(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for id, partitions := range owned {
@@ -43,32 +45,32 @@ func owning(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHeartbeatRequest
 	}
 }
 
-// owns is owning of one topic.
-func (s *script) owns(topic string, partitions ...int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
-	return owning(map[[16]byte][]int32{s.id(topic): partitions})
+// withPartitions sets the member's owned partitions for a single topic.
+func (s *script) withPartitions(topic string, partitions ...int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+	return withOwned(map[[16]byte][]int32{s.topicID(topic): partitions})
 }
 
-func staticID(id string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func withInstanceID(id string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.InstanceID = &id }
 }
 
-func rack(id string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func withRack(id string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.RackID = &id }
 }
 
-func assignor(name string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func withAssignor(name string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.ServerAssignor = &name }
 }
 
-func matching(regex string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func withRegex(regex string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.SubscribedTopicRegex = &regex }
 }
 
-// unsubscribed: no names are given.
-func unsubscribed(req *kmsg.ConsumerGroupHeartbeatRequest) { req.SubscribedTopicNames = nil }
+// omitTopics sets the subscribed topic names to null.
+func omitTopics(req *kmsg.ConsumerGroupHeartbeatRequest) { req.SubscribedTopicNames = nil }
 
-// unowned: nothing is said of what the member has.
-func unowned(req *kmsg.ConsumerGroupHeartbeatRequest) { req.Topics = nil }
+// omitOwned sets the owned partitions to null.
+func omitOwned(req *kmsg.ConsumerGroupHeartbeatRequest) { req.Topics = nil }
 
 func describeConsumers(groups ...string) *kmsg.ConsumerGroupDescribeRequest {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
@@ -76,327 +78,335 @@ func describeConsumers(groups ...string) *kmsg.ConsumerGroupDescribeRequest {
 	return req
 }
 
-// beats sends a heartbeat, notes it, and returns the epoch of the answer.
-func (s *script) beats(step string, version int16, req *kmsg.ConsumerGroupHeartbeatRequest) int32 {
+// sendHeartbeat sends and records a heartbeat and returns the member epoch from the response.
+func (s *script) sendHeartbeat(step string, version int16, req *kmsg.ConsumerGroupHeartbeatRequest) int32 {
 	return s.send(step, version, req).(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch
 }
 
-// ready waits until the group's coordinator has seen the topics, which Kafka's does behind the broker's metadata.
-// The group must not be there, and is not there afterwards.
-func (s *script) ready(group string, topics ...string) {
+// awaitCoordinatorTopics waits until the group's coordinator knows the topics, because Kafka's
+// coordinator lags behind the broker's metadata. It creates and deletes the group, which must not
+// exist yet.
+func (s *script) awaitCoordinatorTopics(group string, topics ...string) {
 	s.await("the coordinator of "+group+" to see its topics", func() bool {
-		seen := s.quiet(1, enter(group, "probe", topics)).(*kmsg.ConsumerGroupHeartbeatResponse)
-		s.quiet(1, beat(group, "probe", -1))
-		s.quiet(2, deleteGroups(group))
+		seen := s.sendUnrecorded(1, consumerJoin(group, "probe", topics)).(*kmsg.ConsumerGroupHeartbeatResponse)
+		s.sendUnrecorded(1, consumerHeartbeat(group, "probe", -1))
+		s.sendUnrecorded(2, deleteGroups(group))
 		return seen.Assignment != nil && len(seen.Assignment.Topics) == len(topics)
 	})
 }
 
-// consumerRefusedScenario is what is wrong with a heartbeat whatever the group, and in which order it is looked at.
-func consumerRefusedScenario(s *script) {
+// consumerValidationScenario covers ConsumerGroupHeartbeat request validation and the order of the
+// checks.
+func consumerValidationScenario(s *script) {
 	s.awaitCoordinator()
-	t := []string{s.topic("t", 1)}
-	g, long := s.t("g"), s.t("none")
-	wrong := []struct {
-		what string
-		req  *kmsg.ConsumerGroupHeartbeatRequest
+	t := []string{s.createTopic("t", 1)}
+	g, unknownGroup := s.scoped("g"), s.scoped("none")
+	invalid := []struct {
+		label string
+		req   *kmsg.ConsumerGroupHeartbeatRequest
 	}{
-		{"no group id", enter("", "m", t)},
-		{"no member id", enter(g, "", t)},
-		{"no member id with an epoch", beat(g, "", 1)},
-		{"no member id and leaving", beat(g, "", -1)},
-		{"blank member id", beat(g, " ", 1)},
-		{"no instance id", enter(g, "m", t, staticID(""))},
-		{"no rack id", enter(g, "m", t, rack(""))},
-		{"joining without a rebalance timeout", enter(g, "m", t, timeout(-1))},
-		{"rebalance timeout 0", beat(g, "m", 5, timeout(0))},
-		{"joining without partitions", enter(g, "m", t, unowned)},
-		{"joining with partitions", enter(g, "m", t, s.owns(t[0], 0))},
-		{"joining without a subscription", enter(g, "m", t, unsubscribed)},
-		{"static leave without an instance", beat(g, "m", -2)},
-		{"epoch -3", beat(g, "m", -3)},
-		{"unknown assignor", enter(g, "m", t, assignor("sticky"))},
-		{"unknown assignor without joining", beat(g, "m", 3, assignor("sticky"))},
-		{"no assignor", enter(g, "m", t, assignor(""))},
-		{"no group", beat(long, "m", 1)},
-		{"no group to leave", beat(long, "m", -1)},
-		{"no group to leave for a while", beat(long, "m", -2, staticID("i"))},
-		{"topic that cannot be", enter(s.t("odd"), "m", []string{"a b", ""})},
-		// Two things are wrong: which one is said?
-		{"group id and member id", beat("", "", 1)},
-		{"member id and instance", enter(g, "", t, staticID(""))},
-		{"instance and rack", enter(g, "m", t, staticID(""), rack(""))},
-		{"rack and timeout", enter(g, "m", t, rack(""), timeout(-1))},
-		{"timeout and partitions", enter(g, "m", t, timeout(-1), unowned)},
-		{"partitions and subscription", enter(g, "m", t, unowned, unsubscribed)},
-		{"subscription and assignor", enter(g, "m", t, unsubscribed, assignor("sticky"))},
-		{"assignor and no group", beat(long, "m", 1, assignor("sticky"))},
-		{"static leave and rack", beat(g, "m", -2, rack(""))},
-		{"epoch and rack", beat(g, "m", -3, rack(""))},
-		{"epoch and assignor", beat(g, "m", -3, assignor("sticky"))},
-		{"leaving with an unknown assignor", beat(long, "m", -1, assignor("sticky"))},
+		{"no group id", consumerJoin("", "m", t)},
+		{"no member id", consumerJoin(g, "", t)},
+		{"no member id with an epoch", consumerHeartbeat(g, "", 1)},
+		{"no member id and leaving", consumerHeartbeat(g, "", -1)},
+		{"blank member id", consumerHeartbeat(g, " ", 1)},
+		{"no instance id", consumerJoin(g, "m", t, withInstanceID(""))},
+		{"no rack id", consumerJoin(g, "m", t, withRack(""))},
+		{"joining without a rebalance timeout", consumerJoin(g, "m", t, withRebalanceTimeout(-1))},
+		{"rebalance timeout 0", consumerHeartbeat(g, "m", 5, withRebalanceTimeout(0))},
+		{"joining without partitions", consumerJoin(g, "m", t, omitOwned)},
+		{"joining with partitions", consumerJoin(g, "m", t, s.withPartitions(t[0], 0))},
+		{"joining without a subscription", consumerJoin(g, "m", t, omitTopics)},
+		{"static leave without an instance", consumerHeartbeat(g, "m", -2)},
+		{"epoch -3", consumerHeartbeat(g, "m", -3)},
+		{"unknown assignor", consumerJoin(g, "m", t, withAssignor("sticky"))},
+		{"unknown assignor without joining", consumerHeartbeat(g, "m", 3, withAssignor("sticky"))},
+		{"no assignor", consumerJoin(g, "m", t, withAssignor(""))},
+		{"no group", consumerHeartbeat(unknownGroup, "m", 1)},
+		{"no group to leave", consumerHeartbeat(unknownGroup, "m", -1)},
+		{"no group to leave for a while", consumerHeartbeat(unknownGroup, "m", -2, withInstanceID("i"))},
+		{"topic that cannot be", consumerJoin(s.scoped("odd"), "m", []string{"a b", ""})},
+		// Requests with two errors reveal which check runs first.
+		{"group id and member id", consumerHeartbeat("", "", 1)},
+		{"member id and instance", consumerJoin(g, "", t, withInstanceID(""))},
+		{"instance and rack", consumerJoin(g, "m", t, withInstanceID(""), withRack(""))},
+		{"rack and timeout", consumerJoin(g, "m", t, withRack(""), withRebalanceTimeout(-1))},
+		{"timeout and partitions", consumerJoin(g, "m", t, withRebalanceTimeout(-1), omitOwned)},
+		{"partitions and subscription", consumerJoin(g, "m", t, omitOwned, omitTopics)},
+		{"subscription and assignor", consumerJoin(g, "m", t, omitTopics, withAssignor("sticky"))},
+		{"assignor and no group", consumerHeartbeat(unknownGroup, "m", 1, withAssignor("sticky"))},
+		{"static leave and rack", consumerHeartbeat(g, "m", -2, withRack(""))},
+		{"epoch and rack", consumerHeartbeat(g, "m", -3, withRack(""))},
+		{"epoch and assignor", consumerHeartbeat(g, "m", -3, withAssignor("sticky"))},
+		{"leaving with an unknown assignor", consumerHeartbeat(unknownGroup, "m", -1, withAssignor("sticky"))},
 	}
-	for _, w := range wrong {
-		s.each(w.what, 0, 1, func(v int16) kmsg.Request {
-			if w.what == "no member id" && v == 0 { // is given one: see consumer-life
-				return beat(g, "", 7)
+	for _, w := range invalid {
+		s.sendVersions(w.label, 0, 1, func(v int16) kmsg.Request {
+			// In v0 the broker generates the member ID; see consumerLifecycleScenario.
+			if w.label == "no member id" && v == 0 {
+				return consumerHeartbeat(g, "", 7)
 			}
 			return w.req
 		})
 	}
 	for _, regex := range []string{"[", "(?=x)", "a**", `\`, "(?P<n", "x{1001}"} {
-		s.send(fmt.Sprintf("regex %q", regex), 1, enter(s.t("r"), "m", nil, unsubscribed, matching(regex)))
+		s.send(fmt.Sprintf("regex %q", regex), 1, consumerJoin(s.scoped("r"), "m", nil, omitTopics, withRegex(regex)))
 	}
-	s.send("bad regex and unknown assignor", 1, enter(g, "m", nil, matching("["), assignor("sticky")))
-	s.send("bad regex without a group", 1, beat(long, "m", 1, matching("[")))
-	s.each("describe what is not there", 0, 1, func(int16) kmsg.Request { return describeConsumers(long, "", long) })
-	s.each("describe nothing", 0, 1, func(int16) kmsg.Request { return describeConsumers() })
-	s.each("describe with operations", 0, 1, func(int16) kmsg.Request {
-		req := describeConsumers(long)
+	s.send("bad regex and unknown assignor", 1, consumerJoin(g, "m", nil, withRegex("["), withAssignor("sticky")))
+	s.send("bad regex without a group", 1, consumerHeartbeat(unknownGroup, "m", 1, withRegex("[")))
+	s.sendVersions("describe what is not there", 0, 1, func(int16) kmsg.Request { return describeConsumers(unknownGroup, "", unknownGroup) })
+	s.sendVersions("describe nothing", 0, 1, func(int16) kmsg.Request { return describeConsumers() })
+	s.sendVersions("describe with operations", 0, 1, func(int16) kmsg.Request {
+		req := describeConsumers(unknownGroup)
 		req.IncludeAuthorizedOperations = true
 		return req
 	})
 }
 
-// consumerLifeScenario is the life of a group: a member joins, a second one, each step of their agreement, and the end.
-func consumerLifeScenario(s *script) {
+// consumerLifecycleScenario covers two members joining a KIP-848 group, each reconciliation step,
+// leaving and group deletion.
+func consumerLifecycleScenario(s *script) {
 	s.awaitCoordinator()
-	t := s.topic("t", 3)
+	t := s.createTopic("t", 3)
 	for v := range int16(2) {
-		g := s.t(fmt.Sprintf("g%d", v))
-		s.ready(g, t)
-		step := func(what string) string { return fmt.Sprintf("%s v%d", what, v) }
+		g := s.scoped(fmt.Sprintf("g%d", v))
+		s.awaitCoordinatorTopics(g, t)
+		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		describe := func(when string) { s.send(step("describe "+when), v, describeConsumers(g)) }
-		e := s.beats(step("first joins"), v, enter(g, "a", []string{t}, rack("r")))
+		e := s.sendHeartbeat(step("first joins"), v, consumerJoin(g, "a", []string{t}, withRack("r")))
 		describe("one")
-		s.beats(step("first says nothing new"), v, beat(g, "a", e))
-		s.beats(step("first says what it has"), v, beat(g, "a", e, s.owns(t, 0, 1, 2)))
-		s.beats(step("first says all"), v, beat(g, "a", e, s.owns(t, 0, 1, 2), subscribed(t), timeout(300_000)))
-		s.beats(step("first says all and has less"), v, beat(g, "a", e, s.owns(t, 1), subscribed(t), timeout(300_000)))
-		s.beats(step("first joins again"), v, enter(g, "a", []string{t}, rack("r")))
-		s.beats(step("first with an epoch ahead"), v, beat(g, "a", e+1))
-		s.beats(step("first with the epoch before"), v, beat(g, "a", e-1))
-		s.beats(step("first with the epoch before and what it has"), v, beat(g, "a", e-1, s.owns(t, 0, 1, 2)))
-		s.beats(step("first with the epoch before and something else"), v, beat(g, "a", e-1, s.owns(t, 7)))
-		s.beats(step("nobody with an epoch"), v, beat(g, "x", e))
-		s.beats(step("nobody leaves"), v, beat(g, "x", -1))
-		second := s.beats(step("second joins"), v, enter(g, "b", []string{t}))
+		s.sendHeartbeat(step("first says nothing new"), v, consumerHeartbeat(g, "a", e))
+		s.sendHeartbeat(step("first says what it has"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
+		s.sendHeartbeat(step("first says all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2), withTopics(t), withRebalanceTimeout(300_000)))
+		s.sendHeartbeat(step("first says all and has less"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 1), withTopics(t), withRebalanceTimeout(300_000)))
+		s.sendHeartbeat(step("first joins again"), v, consumerJoin(g, "a", []string{t}, withRack("r")))
+		s.sendHeartbeat(step("first with an epoch ahead"), v, consumerHeartbeat(g, "a", e+1))
+		s.sendHeartbeat(step("first with the epoch before"), v, consumerHeartbeat(g, "a", e-1))
+		s.sendHeartbeat(step("first with the epoch before and what it has"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 0, 1, 2)))
+		s.sendHeartbeat(step("first with the epoch before and something else"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 7)))
+		s.sendHeartbeat(step("nobody with an epoch"), v, consumerHeartbeat(g, "x", e))
+		s.sendHeartbeat(step("nobody leaves"), v, consumerHeartbeat(g, "x", -1))
+		second := s.sendHeartbeat(step("second joins"), v, consumerJoin(g, "b", []string{t}))
 		describe("two, nothing is given up")
-		s.beats(step("second waits"), v, beat(g, "b", second))
-		s.beats(step("first is asked to give up"), v, beat(g, "a", e, s.owns(t, 0, 1, 2)))
+		s.sendHeartbeat(step("second waits"), v, consumerHeartbeat(g, "b", second))
+		s.sendHeartbeat(step("first is asked to give up"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
 		describe("first is to give up")
-		s.beats(step("first has not given up"), v, beat(g, "a", e, s.owns(t, 0, 1, 2)))
-		s.beats(step("first says nothing of it"), v, beat(g, "a", e))
-		s.beats(step("second waits still"), v, beat(g, "b", second))
-		e = s.beats(step("first has given up"), v, beat(g, "a", e, s.owns(t, 0, 1)))
+		s.sendHeartbeat(step("first has not given up"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
+		s.sendHeartbeat(step("first says nothing of it"), v, consumerHeartbeat(g, "a", e))
+		s.sendHeartbeat(step("second waits still"), v, consumerHeartbeat(g, "b", second))
+		e = s.sendHeartbeat(step("first has given up"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1)))
 		describe("first has given up")
-		s.beats(step("second gets its share"), v, beat(g, "b", second))
+		s.sendHeartbeat(step("second gets its share"), v, consumerHeartbeat(g, "b", second))
 		describe("all agree")
-		s.beats(step("second has its share"), v, beat(g, "b", second, s.owns(t, 2)))
-		s.beats(step("first with the epoch before giving up"), v, beat(g, "a", e-1, s.owns(t, 0, 1)))
-		s.beats(step("first changes nothing"), v, beat(g, "a", e, subscribed(t)))
-		s.beats(step("first changes its rack"), v, beat(g, "a", e, rack("q")))
-		s.beats(step("first after its rack"), v, beat(g, "a", e))
+		s.sendHeartbeat(step("second has its share"), v, consumerHeartbeat(g, "b", second, s.withPartitions(t, 2)))
+		s.sendHeartbeat(step("first with the epoch before giving up"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 0, 1)))
+		s.sendHeartbeat(step("first changes nothing"), v, consumerHeartbeat(g, "a", e, withTopics(t)))
+		s.sendHeartbeat(step("first changes its rack"), v, consumerHeartbeat(g, "a", e, withRack("q")))
+		s.sendHeartbeat(step("first after its rack"), v, consumerHeartbeat(g, "a", e))
 		describe("another rack")
-		s.beats(step("second leaves"), v, beat(g, "b", -1))
+		s.sendHeartbeat(step("second leaves"), v, consumerHeartbeat(g, "b", -1))
 		describe("second has left")
-		s.beats(step("second after it left"), v, beat(g, "b", second))
-		e = s.beats(step("first gets all"), v, beat(g, "a", e))
-		s.beats(step("first has all"), v, beat(g, "a", e, s.owns(t, 0, 1, 2)))
-		e = s.beats(step("first subscribes to nothing"), v, beat(g, "a", e, subscribed(), s.owns(t, 0, 1, 2)))
-		e = s.beats(step("first gives up all"), v, beat(g, "a", e, s.owns(t)))
+		s.sendHeartbeat(step("second after it left"), v, consumerHeartbeat(g, "b", second))
+		e = s.sendHeartbeat(step("first gets all"), v, consumerHeartbeat(g, "a", e))
+		s.sendHeartbeat(step("first has all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
+		e = s.sendHeartbeat(step("first subscribes to nothing"), v, consumerHeartbeat(g, "a", e, withTopics(), s.withPartitions(t, 0, 1, 2)))
+		e = s.sendHeartbeat(step("first gives up all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t)))
 		describe("subscribed to nothing")
-		e = s.beats(step("first subscribes to what is not there"), v, beat(g, "a", e, subscribed(s.t("none"))))
+		e = s.sendHeartbeat(step("first subscribes to what is not there"), v, consumerHeartbeat(g, "a", e, withTopics(s.scoped("none"))))
 		describe("subscribed to what is not there")
-		s.beats(step("first says nothing"), v, beat(g, "a", e))
-		s.beats(step("first leaves"), v, beat(g, "a", -1))
+		s.sendHeartbeat(step("first says nothing"), v, consumerHeartbeat(g, "a", e))
+		s.sendHeartbeat(step("first leaves"), v, consumerHeartbeat(g, "a", -1))
 		describe("empty")
-		s.beats(step("first leaves again"), v, beat(g, "a", -1))
-		s.beats(step("first joins the empty group"), v, enter(g, "a", []string{t}))
-		s.beats(step("and leaves it"), v, beat(g, "a", -1))
+		s.sendHeartbeat(step("first leaves again"), v, consumerHeartbeat(g, "a", -1))
+		s.sendHeartbeat(step("first joins the empty group"), v, consumerJoin(g, "a", []string{t}))
+		s.sendHeartbeat(step("and leaves it"), v, consumerHeartbeat(g, "a", -1))
 		s.send(step("delete"), min(v+2, 3), deleteGroups(g))
 		describe("deleted")
 	}
-	s.ready(s.t("given"), t)
-	given := s.send("a member id is given", 0, enter(s.t("given"), "", []string{t})).(*kmsg.ConsumerGroupHeartbeatResponse)
-	if given.MemberID != nil {
-		s.beats("member with the id given", 0, beat(s.t("given"), *given.MemberID, given.MemberEpoch))
+	s.awaitCoordinatorTopics(s.scoped("given"), t)
+	joinResp := s.send("a member id is given", 0, consumerJoin(s.scoped("given"), "", []string{t})).(*kmsg.ConsumerGroupHeartbeatResponse)
+	if joinResp.MemberID != nil {
+		s.sendHeartbeat("member with the id given", 0, consumerHeartbeat(s.scoped("given"), *joinResp.MemberID, joinResp.MemberEpoch))
 	}
 	s.send("describe with operations", 1, func() kmsg.Request {
-		req := describeConsumers(s.t("given"), s.t("given"))
+		req := describeConsumers(s.scoped("given"), s.scoped("given"))
 		req.IncludeAuthorizedOperations = true
 		return req
 	}())
 }
 
-// consumerStaticScenario: members with instance ids leave for a while, come back, are replaced and fenced.
+// consumerStaticScenario covers static members that leave temporarily, rejoin, and are replaced or
+// fenced.
 func consumerStaticScenario(s *script) {
 	s.awaitCoordinator()
-	t := s.topic("t", 2)
+	t := s.createTopic("t", 2)
 	for v := range int16(2) {
-		g := s.t(fmt.Sprintf("g%d", v))
-		s.ready(g, t)
-		step := func(what string) string { return fmt.Sprintf("%s v%d", what, v) }
-		i := staticID("i")
-		e := s.beats(step("join"), v, enter(g, "a", []string{t}, i))
-		s.beats(step("other member while it is there"), v, enter(g, "b", []string{t}, i))
-		s.beats(step("heartbeat of another member"), v, beat(g, "b", e, i))
-		s.beats(step("heartbeat of an unknown instance"), v, beat(g, "a", e, staticID("j")))
-		s.beats(step("heartbeat without its instance"), v, beat(g, "a", e))
-		s.beats(step("unknown instance leaves for a while"), v, beat(g, "a", -2, staticID("j")))
-		s.beats(step("other member leaves for a while"), v, beat(g, "b", -2, i))
-		s.beats(step("leaves for a while"), v, beat(g, "a", -2, i))
+		g := s.scoped(fmt.Sprintf("g%d", v))
+		s.awaitCoordinatorTopics(g, t)
+		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
+		i := withInstanceID("i")
+		e := s.sendHeartbeat(step("join"), v, consumerJoin(g, "a", []string{t}, i))
+		s.sendHeartbeat(step("other member while it is there"), v, consumerJoin(g, "b", []string{t}, i))
+		s.sendHeartbeat(step("heartbeat of another member"), v, consumerHeartbeat(g, "b", e, i))
+		s.sendHeartbeat(step("heartbeat of an unknown instance"), v, consumerHeartbeat(g, "a", e, withInstanceID("j")))
+		s.sendHeartbeat(step("heartbeat without its instance"), v, consumerHeartbeat(g, "a", e))
+		s.sendHeartbeat(step("unknown instance leaves for a while"), v, consumerHeartbeat(g, "a", -2, withInstanceID("j")))
+		s.sendHeartbeat(step("other member leaves for a while"), v, consumerHeartbeat(g, "b", -2, i))
+		s.sendHeartbeat(step("leaves for a while"), v, consumerHeartbeat(g, "a", -2, i))
 		s.send(step("describe away"), v, describeConsumers(g))
-		s.beats(step("heartbeat while away"), v, beat(g, "a", e, i))
-		s.beats(step("leaves again"), v, beat(g, "a", -2, i))
-		e = s.beats(step("comes back as another"), v, enter(g, "b", []string{t}, i))
+		s.sendHeartbeat(step("heartbeat while away"), v, consumerHeartbeat(g, "a", e, i))
+		s.sendHeartbeat(step("leaves again"), v, consumerHeartbeat(g, "a", -2, i))
+		e = s.sendHeartbeat(step("comes back as another"), v, consumerJoin(g, "b", []string{t}, i))
 		s.send(step("describe back"), v, describeConsumers(g))
-		s.beats(step("heartbeat of the old"), v, beat(g, "a", e, i))
-		s.beats(step("heartbeat of the new"), v, beat(g, "b", e, i))
-		s.beats(step("leaves for a while again"), v, beat(g, "b", -2, i))
-		s.beats(step("comes back as itself"), v, enter(g, "b", []string{t}, i))
-		s.beats(step("leaves for the third time"), v, beat(g, "b", -2, i))
-		s.beats(step("another instance joins"), v, enter(g, "c", []string{t}, staticID("k")))
-		s.beats(step("comes back with another subscription"), v, enter(g, "d", []string{s.t("none")}, i))
+		s.sendHeartbeat(step("heartbeat of the old"), v, consumerHeartbeat(g, "a", e, i))
+		s.sendHeartbeat(step("heartbeat of the new"), v, consumerHeartbeat(g, "b", e, i))
+		s.sendHeartbeat(step("leaves for a while again"), v, consumerHeartbeat(g, "b", -2, i))
+		s.sendHeartbeat(step("comes back as itself"), v, consumerJoin(g, "b", []string{t}, i))
+		s.sendHeartbeat(step("leaves for the third time"), v, consumerHeartbeat(g, "b", -2, i))
+		s.sendHeartbeat(step("another instance joins"), v, consumerJoin(g, "c", []string{t}, withInstanceID("k")))
+		s.sendHeartbeat(step("comes back with another subscription"), v, consumerJoin(g, "d", []string{s.scoped("none")}, i))
 		s.send(step("describe both"), v, describeConsumers(g))
-		s.beats(step("leaves for good by another"), v, beat(g, "c", -1, i))
-		s.beats(step("leaves for good"), v, beat(g, "d", -1, i))
-		s.beats(step("leaves for good, unknown instance"), v, beat(g, "c", -1, staticID("z")))
-		s.beats(step("leaves for good without its instance"), v, beat(g, "c", -1))
+		s.sendHeartbeat(step("leaves for good by another"), v, consumerHeartbeat(g, "c", -1, i))
+		s.sendHeartbeat(step("leaves for good"), v, consumerHeartbeat(g, "d", -1, i))
+		s.sendHeartbeat(step("leaves for good, unknown instance"), v, consumerHeartbeat(g, "c", -1, withInstanceID("z")))
+		s.sendHeartbeat(step("leaves for good without its instance"), v, consumerHeartbeat(g, "c", -1))
 		s.send(step("describe after all left"), v, describeConsumers(g))
 	}
 }
 
-// consumerAssignorsScenario: what the members ask for, and what range gives them.
+// consumerAssignorsScenario covers server-side assignor selection and the resulting assignments.
 func consumerAssignorsScenario(s *script) {
 	s.awaitCoordinator()
-	t := s.topic("t", 5)
-	u := s.topic("u", 2)
-	g := s.t("range")
-	s.ready(g, t, u)
-	s.beats("first", 1, enter(g, "m2", []string{t, u}, assignor("range")))
-	e := s.beats("second", 1, enter(g, "m1", []string{t, u}, assignor("range")))
-	third := s.beats("third is static", 1, enter(g, "m3", []string{t}, assignor("range"), staticID("a")))
+	t := s.createTopic("t", 5)
+	u := s.createTopic("u", 2)
+	g := s.scoped("range")
+	s.awaitCoordinatorTopics(g, t, u)
+	s.sendHeartbeat("first", 1, consumerJoin(g, "m2", []string{t, u}, withAssignor("range")))
+	e := s.sendHeartbeat("second", 1, consumerJoin(g, "m1", []string{t, u}, withAssignor("range")))
+	third := s.sendHeartbeat("third is static", 1, consumerJoin(g, "m3", []string{t}, withAssignor("range"), withInstanceID("a")))
 	s.send("describe range", 1, describeConsumers(g))
-	s.beats("second has nothing yet", 1, beat(g, "m1", e, owning(nil)))
-	s.beats("second by its epoch before", 1, beat(g, "m1", e))
-	s.beats("third has nothing yet", 1, beat(g, "m3", third, owning(nil)))
-	s.beats("third asks for uniform", 1, beat(g, "m3", third, assignor("uniform")))
+	s.sendHeartbeat("second has nothing yet", 1, consumerHeartbeat(g, "m1", e, withOwned(nil)))
+	s.sendHeartbeat("second by its epoch before", 1, consumerHeartbeat(g, "m1", e))
+	s.sendHeartbeat("third has nothing yet", 1, consumerHeartbeat(g, "m3", third, withOwned(nil)))
+	s.sendHeartbeat("third asks for uniform", 1, consumerHeartbeat(g, "m3", third, withAssignor("uniform")))
 	s.send("describe two against one", 1, describeConsumers(g))
-	e = s.beats("second says what it has", 1, beat(g, "m1", e+1, owning(nil)))
-	s.beats("second asks for uniform", 1, beat(g, "m1", e, assignor("uniform")))
+	e = s.sendHeartbeat("second says what it has", 1, consumerHeartbeat(g, "m1", e+1, withOwned(nil)))
+	s.sendHeartbeat("second asks for uniform", 1, consumerHeartbeat(g, "m1", e, withAssignor("uniform")))
 	s.send("describe one against two", 1, describeConsumers(g))
-	g = s.t("copartitioned")
-	a := s.topic("a", 4)
-	b := s.topic("b", 4)
-	s.ready(g, a, b)
+	g = s.scoped("copartitioned")
+	a := s.createTopic("a", 4)
+	b := s.createTopic("b", 4)
+	s.awaitCoordinatorTopics(g, a, b)
 	for _, m := range []string{"m3", "m1", "m2"} {
-		s.beats("copartitioned "+m, 1, enter(g, m, []string{a, b}, assignor("range")))
+		s.sendHeartbeat("copartitioned "+m, 1, consumerJoin(g, m, []string{a, b}, withAssignor("range")))
 	}
 	s.send("describe copartitioned", 1, describeConsumers(g))
-	g = s.t("one")
-	s.ready(g, a, b)
-	s.beats("uniform of two topics", 1, enter(g, "m1", []string{a, b}))
+	g = s.scoped("one")
+	s.awaitCoordinatorTopics(g, a, b)
+	s.sendHeartbeat("uniform of two topics", 1, consumerJoin(g, "m1", []string{a, b}))
 	s.send("describe uniform", 1, describeConsumers(g))
 }
 
-// consumerRegexScenario: subscriptions by a pattern, resolved behind the heartbeat.
+// consumerRegexScenario covers regex subscriptions, which the coordinator resolves asynchronously.
 func consumerRegexScenario(s *script) {
 	s.awaitCoordinator()
-	t := s.topic("t", 2)
-	s.topic("tt", 1)
-	u := s.topic("u", 1)
-	g := s.t("g")
-	s.ready(g, t, u)
-	s.quiet(12, metadata("__consumer_offsets"))
-	s.beats("no names and no pattern", 1, enter(s.t("nothing"), "m", nil, unsubscribed, matching("")))
-	s.beats("empty names", 1, enter(s.t("names"), "m", nil))
-	e := s.resolved(enter(g, "m", nil, unsubscribed, matching(s.name+`\.t`)))
+	t := s.createTopic("t", 2)
+	s.createTopic("tt", 1)
+	u := s.createTopic("u", 1)
+	g := s.scoped("g")
+	s.awaitCoordinatorTopics(g, t, u)
+	s.sendUnrecorded(12, metadata("__consumer_offsets"))
+	s.sendHeartbeat("no names and no pattern", 1, consumerJoin(s.scoped("nothing"), "m", nil, omitTopics, withRegex("")))
+	s.sendHeartbeat("empty names", 1, consumerJoin(s.scoped("names"), "m", nil))
+	e := s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitTopics, withRegex(s.name+`\.t`)))
 	s.send("describe a pattern", 1, describeConsumers(g))
 	s.send("describe a pattern, older", 0, describeConsumers(g))
-	s.beats("the same pattern", 1, beat(g, "m", e, matching(s.name+`\.t`)))
-	s.beats("names beside it", 1, beat(g, "m", e, subscribed(u)))
-	e = s.resolved(beat(g, "m", e+1))
+	s.sendHeartbeat("the same pattern", 1, consumerHeartbeat(g, "m", e, withRegex(s.name+`\.t`)))
+	s.sendHeartbeat("names beside it", 1, consumerHeartbeat(g, "m", e, withTopics(u)))
+	e = s.heartbeatUntilAssigned(consumerHeartbeat(g, "m", e+1))
 	s.send("describe names and a pattern", 1, describeConsumers(g))
-	s.beats("older version", 0, beat(g, "m", e))
-	e = s.beats("no pattern any more", 1, beat(g, "m", e, matching("")))
+	s.sendHeartbeat("older version", 0, consumerHeartbeat(g, "m", e))
+	e = s.sendHeartbeat("no pattern any more", 1, consumerHeartbeat(g, "m", e, withRegex("")))
 	s.send("describe names alone", 1, describeConsumers(g))
-	s.beats("bad pattern of a member", 1, beat(g, "m", e, matching("(")))
-	g = s.t("internal")
-	s.ready(g, t)
-	s.resolved(enter(g, "m", nil, unsubscribed, matching(`__consumer_offsets|`+t)))
+	s.sendHeartbeat("bad pattern of a member", 1, consumerHeartbeat(g, "m", e, withRegex("(")))
+	g = s.scoped("internal")
+	s.awaitCoordinatorTopics(g, t)
+	s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitTopics, withRegex(`__consumer_offsets|`+t)))
 	s.send("describe internal topics", 1, describeConsumers(g))
-	g = s.t("named")
-	s.ready(g, t)
-	s.beats("internal topic by name", 1, enter(g, "m", []string{"__consumer_offsets_x", t}))
+	g = s.scoped("named")
+	s.awaitCoordinatorTopics(g, t)
+	s.sendHeartbeat("internal topic by name", 1, consumerJoin(g, "m", []string{"__consumer_offsets_x", t}))
 }
 
-// resolved sends a heartbeat, not noted, and more of them until the member has partitions; it returns its epoch.
-func (s *script) resolved(req *kmsg.ConsumerGroupHeartbeatRequest) int32 {
-	resp := s.quiet(1, req).(*kmsg.ConsumerGroupHeartbeatResponse)
+// heartbeatUntilAssigned sends req and further unrecorded heartbeats until the member has an
+// assignment. It returns the member epoch.
+func (s *script) heartbeatUntilAssigned(req *kmsg.ConsumerGroupHeartbeatRequest) int32 {
+	resp := s.sendUnrecorded(1, req).(*kmsg.ConsumerGroupHeartbeatResponse)
 	if resp.ErrorCode != 0 {
-		panic(fatal{fmt.Errorf("heartbeat of %s: error %d", req.Group, resp.ErrorCode)})
+		panic(setupFailure{fmt.Errorf("heartbeat of %s: error %d", req.Group, resp.ErrorCode)})
 	}
 	epoch := resp.MemberEpoch
-	s.await("the pattern of "+req.Group, func() bool {
-		resp = s.quiet(1, beat(req.Group, req.MemberID, epoch)).(*kmsg.ConsumerGroupHeartbeatResponse)
+	s.await("regex resolution in group "+req.Group, func() bool {
+		resp = s.sendUnrecorded(1, consumerHeartbeat(req.Group, req.MemberID, epoch)).(*kmsg.ConsumerGroupHeartbeatResponse)
 		epoch = resp.MemberEpoch
-		g := s.quiet(1, describeConsumers(req.Group)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
+		g := s.sendUnrecorded(1, describeConsumers(req.Group)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
 		return g.State == "Stable" && len(g.Members) > 0 && len(g.Members[0].TargetAssignment.TopicPartitions) > 0
 	})
 	return epoch
 }
 
-// consumerTopicsScenario: a topic of the group is made, grows, and is deleted.
+// consumerTopicsScenario covers assignment updates when subscribed topics are created, expanded and
+// deleted.
 func consumerTopicsScenario(s *script) {
 	s.awaitCoordinator()
-	t := s.topic("t", 1)
-	g, late := s.t("g"), s.t("late")
-	s.ready(g, t)
-	e := s.beats("join", 1, enter(g, "m", []string{t, late}))
-	settle := func(partitions int) {
+	t := s.createTopic("t", 1)
+	g, late := s.scoped("g"), s.scoped("late")
+	s.awaitCoordinatorTopics(g, t)
+	e := s.sendHeartbeat("join", 1, consumerJoin(g, "m", []string{t, late}))
+	awaitAssignment := func(partitions int) {
 		s.await("the assignment", func() bool {
-			resp := s.quiet(1, beat(g, "m", e)).(*kmsg.ConsumerGroupHeartbeatResponse)
+			resp := s.sendUnrecorded(1, consumerHeartbeat(g, "m", e)).(*kmsg.ConsumerGroupHeartbeatResponse)
 			e = resp.MemberEpoch
 			n := 0
-			for _, t := range s.quiet(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].Assignment.TopicPartitions {
+			for _, t := range s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].Assignment.TopicPartitions {
 				n += len(t.Partitions)
 			}
 			return n == partitions
 		})
 	}
-	s.topic("late", 2)
-	settle(3)
+	s.createTopic("late", 2)
+	awaitAssignment(3)
 	s.send("describe with the late topic", 1, describeConsumers(g))
-	s.quiet(3, createPartitions(grow(t, 3)))
+	s.sendUnrecorded(3, createPartitions(newPartitions(t, 3)))
 	s.awaitTopic(t, 3)
-	settle(5)
+	awaitAssignment(5)
 	s.send("describe grown", 1, describeConsumers(g))
-	s.beats("heartbeat grown", 1, beat(g, "m", e, owning(map[[16]byte][]int32{s.id(t): {0, 1, 2}, s.id(late): {0, 1}})))
-	s.quiet(6, deleteTopics(late))
-	s.awaitGone(late)
-	s.await("the end of its partitions", func() bool {
-		resp := s.quiet(1, beat(g, "m", e, s.owns(t, 0, 1, 2))).(*kmsg.ConsumerGroupHeartbeatResponse)
+	s.sendHeartbeat("heartbeat grown", 1, consumerHeartbeat(g, "m", e, withOwned(map[[16]byte][]int32{s.topicID(t): {0, 1, 2}, s.topicID(late): {0, 1}})))
+	s.sendUnrecorded(6, deleteTopics(late))
+	s.awaitTopicDeleted(late)
+	s.await("the deleted topic to be unassigned", func() bool {
+		resp := s.sendUnrecorded(1, consumerHeartbeat(g, "m", e, s.withPartitions(t, 0, 1, 2))).(*kmsg.ConsumerGroupHeartbeatResponse)
 		e = resp.MemberEpoch
-		return len(s.quiet(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].TargetAssignment.TopicPartitions) == 1
+		return len(s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].TargetAssignment.TopicPartitions) == 1
 	})
-	s.quiet(1, beat(g, "m", e, s.owns(t, 0, 1, 2)))
+	s.sendUnrecorded(1, consumerHeartbeat(g, "m", e, s.withPartitions(t, 0, 1, 2)))
 	s.send("describe without it", 1, describeConsumers(g))
 }
 
-// consumerTimeoutScenario: a member that does not give up within its rebalance timeout is out.
+// consumerTimeoutScenario covers fencing a member that does not revoke its partitions within the
+// rebalance timeout.
 func consumerTimeoutScenario(s *script) {
 	s.awaitCoordinator()
-	t := s.topic("t", 2)
-	g := s.t("g")
-	s.ready(g, t)
-	e := s.beats("first joins", 1, enter(g, "a", []string{t}, timeout(400)))
-	second := s.beats("second joins", 1, enter(g, "b", []string{t}))
-	s.beats("first is asked to give up", 1, beat(g, "a", e, s.owns(t, 0, 1)))
-	s.await("the end of the first", func() bool {
-		return len(s.quiet(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members) == 1
+	t := s.createTopic("t", 2)
+	g := s.scoped("g")
+	s.awaitCoordinatorTopics(g, t)
+	e := s.sendHeartbeat("first joins", 1, consumerJoin(g, "a", []string{t}, withRebalanceTimeout(400)))
+	second := s.sendHeartbeat("second joins", 1, consumerJoin(g, "b", []string{t}))
+	s.sendHeartbeat("first is asked to give up", 1, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1)))
+	s.await("the first member to be fenced", func() bool {
+		return len(s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members) == 1
 	})
-	s.beats("first is out", 1, beat(g, "a", e, s.owns(t, 0, 1)))
+	s.sendHeartbeat("first is out", 1, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1)))
 	s.send("describe without the first", 1, describeConsumers(g))
-	s.beats("second gets all", 1, beat(g, "b", second))
+	s.sendHeartbeat("second gets all", 1, consumerHeartbeat(g, "b", second))
 }

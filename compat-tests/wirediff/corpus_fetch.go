@@ -12,48 +12,48 @@ import (
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 func fetchScenario(s *script) {
-	t := s.topic("t", 2)
-	s.append(t, newBatch("a", "b", "c"), newBatch("d").with(func(b *batch) { b.attributes = codecGzip }), newBatch("e", "f"))
-	s.each("from 0", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 0) })
-	s.each("middle of a batch", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 1) })
-	s.each("last batch", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 5) })
-	s.each("at the end", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 6) })
-	s.each("beyond the end", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 7) })
-	s.each("negative offset", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, -1) })
-	s.each("read committed", 4, 18, func(v int16) kmsg.Request {
+	t := s.createTopic("t", 2)
+	s.appendBatches(t, newBatch("a", "b", "c"), newBatch("d").with(func(b *batch) { b.attributes = codecGzip }), newBatch("e", "f"))
+	s.sendVersions("from 0", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 0) })
+	s.sendVersions("middle of a batch", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 1) })
+	s.sendVersions("last batch", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 5) })
+	s.sendVersions("at the end", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 6) })
+	s.sendVersions("beyond the end", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 7) })
+	s.sendVersions("negative offset", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, -1) })
+	s.sendVersions("read committed", 4, 18, func(v int16) kmsg.Request {
 		req := s.fetch(v, t, 0)
 		req.IsolationLevel = 1
 		return req
 	})
-	s.each("isolation level 7", 4, 5, func(v int16) kmsg.Request {
+	s.sendVersions("isolation level 7", 4, 5, func(v int16) kmsg.Request {
 		req := s.fetch(v, t, 3)
 		req.IsolationLevel = 7
 		return req
 	})
-	s.each("empty partition and unknown partition", 4, 18, func(v int16) kmsg.Request {
+	s.sendVersions("empty partition and unknown partition", 4, 18, func(v int16) kmsg.Request {
 		req := s.fetch(v, t, 0)
 		req.Topics = []kmsg.FetchRequestTopic{s.fetchTopic(v, t, fetchPartition(1, 0), fetchPartition(9, 0), fetchPartition(-1, 0))}
 		return req
 	})
-	for _, name := range []string{s.t("none"), "a b", ""} {
-		s.each(fmt.Sprintf("topic %q", name), 4, 12, func(v int16) kmsg.Request { return s.fetch(v, name, 0) })
+	for _, name := range []string{s.scoped("none"), "a b", ""} {
+		s.sendVersions(fmt.Sprintf("topic %q", name), 4, 12, func(v int16) kmsg.Request { return s.fetch(v, name, 0) })
 	}
-	s.each("unknown id", 13, 18, func(v int16) kmsg.Request { return s.fetchID(v, t, unknownID) })
-	s.each("zero id", 13, 18, func(v int16) kmsg.Request { return s.fetchID(v, t, [16]byte{}) })
-	s.each("no topics", 4, 18, func(v int16) kmsg.Request {
+	s.sendVersions("unknown id", 13, 18, func(v int16) kmsg.Request { return s.fetchByTopicID(v, t, unknownTopicID) })
+	s.sendVersions("zero id", 13, 18, func(v int16) kmsg.Request { return s.fetchByTopicID(v, t, [16]byte{}) })
+	s.sendVersions("no topics", 4, 18, func(v int16) kmsg.Request {
 		req := s.fetch(v, t, 0)
 		req.Topics = nil
 		return req
 	})
 	for _, epoch := range []int32{0, 5, -2} {
-		s.each(fmt.Sprintf("current leader epoch %d", epoch), 9, 18, func(v int16) kmsg.Request {
+		s.sendVersions(fmt.Sprintf("current leader epoch %d", epoch), 9, 18, func(v int16) kmsg.Request {
 			req := s.fetch(v, t, 3)
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 			return req
 		})
 	}
 	for _, epoch := range []int32{0, 3} {
-		s.each(fmt.Sprintf("last fetched epoch %d", epoch), 12, 18, func(v int16) kmsg.Request {
+		s.sendVersions(fmt.Sprintf("last fetched epoch %d", epoch), 12, 18, func(v int16) kmsg.Request {
 			req := s.fetch(v, t, 3)
 			req.Topics[0].Partitions[0].LastFetchedEpoch = epoch
 			return req
@@ -64,7 +64,7 @@ func fetchScenario(s *script) {
 		req.Topics[0].Partitions[0].LastFetchedEpoch = 0
 		return req
 	}())
-	s.each("partition twice", 4, 18, func(v int16) kmsg.Request {
+	s.sendVersions("partition twice", 4, 18, func(v int16) kmsg.Request {
 		req := s.fetch(v, t, 3)
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, fetchPartition(0, 4))
 		return req
@@ -82,16 +82,17 @@ func fetchScenario(s *script) {
 	s.fetchAsReplica(t)
 }
 
-func (s *script) fetchID(version int16, topic string, id [16]byte) *kmsg.FetchRequest {
+func (s *script) fetchByTopicID(version int16, topic string, id [16]byte) *kmsg.FetchRequest {
 	req := s.fetch(version, topic, 0)
 	req.Topics[0].TopicID = id
 	return req
 }
 
-// fetchAsReplica asks as followers that are none, and as the special consumers of old.
+// fetchAsReplica fetches with the IDs of brokers that are not followers and with the special
+// replica IDs -2 and -3.
 func (s *script) fetchAsReplica(t string) {
 	for _, id := range []int32{-2, -3, 1, 9} {
-		s.each(fmt.Sprintf("as replica %d", id), 4, 18, func(v int16) kmsg.Request {
+		s.sendVersions(fmt.Sprintf("as replica %d", id), 4, 18, func(v int16) kmsg.Request {
 			req := s.fetch(v, t, 3)
 			if req.ReplicaID = id; v >= 15 {
 				req.ReplicaState.ID = id
@@ -102,14 +103,14 @@ func (s *script) fetchAsReplica(t string) {
 }
 
 func fetchLimitsScenario(s *script) {
-	t := s.topic("t", 2)
+	t := s.createTopic("t", 2)
 	size := 0
 	for i := range 4 {
 		b := newBatch(strings.Repeat(fmt.Sprint(i), 100))
 		size = len(b.encode())
-		s.append(t, b)
+		s.appendBatches(t, b)
 	}
-	s.quiet(9, s.produce(9, t, -1, newBatch("p0"), newBatch(strings.Repeat("p", 300))))
+	s.sendUnrecorded(9, s.produce(9, t, -1, newBatch("p0"), newBatch(strings.Repeat("p", 300))))
 	for _, limit := range []int32{0, 1, int32(size) - 1, int32(size), int32(size) + 1, int32(2*size) + 70, -1} {
 		for _, v := range []int16{4, 12, 18} {
 			s.send(fmt.Sprintf("partition limit %d v%d", limit, v), v, func() kmsg.Request {
@@ -141,17 +142,17 @@ func fetchLimitsScenario(s *script) {
 		req.MinBytes, req.MaxWaitMillis = minBytes, maxWait
 		return req
 	}
-	s.each("waits and gets nothing", 4, 18, func(v int16) kmsg.Request { return waits(v, 5, 1, 30) })
-	s.each("min bytes never reached", 4, 18, func(v int16) kmsg.Request { return waits(v, 4, 1<<20, 30) })
+	s.sendVersions("waits and gets nothing", 4, 18, func(v int16) kmsg.Request { return waits(v, 5, 1, 30) })
+	s.sendVersions("min bytes never reached", 4, 18, func(v int16) kmsg.Request { return waits(v, 4, 1<<20, 30) })
 	s.send("min bytes 0 v12", 12, waits(12, 5, 0, 5000))
 	s.send("negative wait v12", 12, waits(12, 5, 1, -1))
 	s.send("an error does not wait v12", 12, waits(12, 99, 1, 20000))
 }
 
 func fetchSessionsScenario(s *script) {
-	t := s.topic("t", 3)
-	u := s.topic("u", 1)
-	s.append(t, newBatch("a"))
+	t := s.createTopic("t", 3)
+	u := s.createTopic("u", 1)
+	s.appendBatches(t, newBatch("a"))
 	for v := int16(7); v <= 18; v++ {
 		req := s.fetch(v, t, 0)
 		req.SessionEpoch = 0
@@ -171,7 +172,7 @@ func fetchSessionsScenario(s *script) {
 		forget := incremental(4)
 		forgotten := kmsg.FetchRequestForgottenTopic{Topic: t, Partitions: []int32{1}}
 		if v >= 13 {
-			forgotten.TopicID = s.id(t)
+			forgotten.TopicID = s.topicID(t)
 		}
 		forget.ForgottenTopics = append(forget.ForgottenTopics, forgotten)
 		s.send(fmt.Sprintf("forget v%d", v), v, forget)
@@ -191,11 +192,11 @@ func fetchSessionsScenario(s *script) {
 			return req
 		}())
 	}
-	s.mixedSession(t)
+	s.mixNamesAndIDsInSession(t)
 }
 
-// mixedSession uses topic names and topic ids in one session.
-func (s *script) mixedSession(t string) {
+// mixNamesAndIDsInSession switches between topic names and topic IDs within one fetch session.
+func (s *script) mixNamesAndIDsInSession(t string) {
 	for _, versions := range [][2]int16{{12, 13}, {13, 12}} {
 		req := s.fetch(versions[0], t, 0)
 		req.SessionEpoch = 0

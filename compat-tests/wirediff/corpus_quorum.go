@@ -13,17 +13,18 @@ func describeQuorumScenario(s *script) {
 		req.Topics = append(req.Topics, t)
 		return req
 	}
-	t := s.topic("t", 1)
-	s.each("the quorum", 0, 2, func(int16) kmsg.Request { return quorum("__cluster_metadata", 0) })
-	s.each("another topic", 0, 2, func(int16) kmsg.Request { return quorum(t, 0) })
-	s.each("another partition", 0, 2, func(int16) kmsg.Request { return quorum("__cluster_metadata", 1) })
-	s.each("two partitions", 0, 2, func(int16) kmsg.Request { return quorum("__cluster_metadata", 0, 1) })
+	t := s.createTopic("t", 1)
+	s.sendVersions("the quorum", 0, 2, func(int16) kmsg.Request { return quorum("__cluster_metadata", 0) })
+	s.sendVersions("another topic", 0, 2, func(int16) kmsg.Request { return quorum(t, 0) })
+	s.sendVersions("another partition", 0, 2, func(int16) kmsg.Request { return quorum("__cluster_metadata", 1) })
+	s.sendVersions("two partitions", 0, 2, func(int16) kmsg.Request { return quorum("__cluster_metadata", 0, 1) })
 	none := kmsg.NewPtrDescribeQuorumRequest()
 	none.Topics = []kmsg.DescribeQuorumRequestTopic{}
-	s.each("no topics", 0, 2, func(int16) kmsg.Request { return none })
+	s.sendVersions("no topics", 0, 2, func(int16) kmsg.Request { return none })
 }
 
-// changeVotersScenario changes nothing: the controller that is named cannot be added or removed.
+// changeVotersScenario covers AddRaftVoter, RemoveRaftVoter and UnregisterController errors. It
+// leaves the voter set unchanged.
 func changeVotersScenario(s *script) {
 	foreign, directory := "AAAAAAAAQACEAAAAAAAAAB", [16]byte{7}
 	add := func(cluster *string, id int32, directory [16]byte, listeners ...string) *kmsg.AddRaftVoterRequest {
@@ -34,13 +35,13 @@ func changeVotersScenario(s *script) {
 		}
 		return req
 	}
-	s.each("add: another cluster", 0, 1, func(int16) kmsg.Request { return add(&foreign, -1, directory, "CONTROLLER") })
-	s.each("add: negative id", 0, 1, func(int16) kmsg.Request { return add(nil, -1, directory, "CONTROLLER") })
-	s.each("add: no directory", 0, 1, func(int16) kmsg.Request { return add(nil, 9, [16]byte{}, "CONTROLLER") })
-	s.each("add: no listener", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory) })
-	s.each("add: another listener", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory, "OTHER") })
-	s.each("add: the voter itself", 0, 1, func(int16) kmsg.Request { return add(nil, 1, directory, "CONTROLLER") })
-	s.each("add: nobody is there", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory, "CONTROLLER") })
+	s.sendVersions("add: another cluster", 0, 1, func(int16) kmsg.Request { return add(&foreign, -1, directory, "CONTROLLER") })
+	s.sendVersions("add: negative id", 0, 1, func(int16) kmsg.Request { return add(nil, -1, directory, "CONTROLLER") })
+	s.sendVersions("add: no directory", 0, 1, func(int16) kmsg.Request { return add(nil, 9, [16]byte{}, "CONTROLLER") })
+	s.sendVersions("add: no listener", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory) })
+	s.sendVersions("add: another listener", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory, "OTHER") })
+	s.sendVersions("add: the voter itself", 0, 1, func(int16) kmsg.Request { return add(nil, 1, directory, "CONTROLLER") })
+	s.sendVersions("add: nobody is there", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory, "CONTROLLER") })
 	remove := func(cluster *string, id int32, directory [16]byte) *kmsg.RemoveRaftVoterRequest {
 		req := kmsg.NewPtrRemoveRaftVoterRequest()
 		req.ClusterID, req.VoterID, req.VoterDirectoryID = cluster, id, directory
@@ -59,16 +60,17 @@ func changeVotersScenario(s *script) {
 }
 
 func configResourcesScenario(s *script) {
-	s.topic("t", 1)
+	s.createTopic("t", 1)
 	list := func(kinds ...int8) *kmsg.ListConfigResourcesRequest {
 		req := kmsg.NewPtrListConfigResourcesRequest()
 		req.ResourceTypes = kinds
 		return req
 	}
-	s.quiet(1, incremental(kmsg.ConfigResourceTypeGroupConfig, s.t("g"), op(opSet, "consumer.session.timeout.ms", "46000")))
-	s.quiet(1, incremental(kmsg.ConfigResourceTypeClientMetrics, s.t("m"), op(opSet, "interval.ms", "60000")))
-	s.await("the new configurations", func() bool { // Kafka's broker learns of them a moment after the answer
-		return len(s.quiet(0, list()).(*kmsg.ListConfigResourcesResponse).ConfigResources) > 0
+	s.sendUnrecorded(1, incrementalAlter(kmsg.ConfigResourceTypeGroupConfig, s.scoped("g"), configOp(opSet, "consumer.session.timeout.ms", "46000")))
+	s.sendUnrecorded(1, incrementalAlter(kmsg.ConfigResourceTypeClientMetrics, s.scoped("m"), configOp(opSet, "interval.ms", "60000")))
+	// Kafka applies the configs shortly after it responds.
+	s.await("the new configurations", func() bool {
+		return len(s.sendUnrecorded(0, list()).(*kmsg.ListConfigResourcesResponse).ConfigResources) > 0
 	})
 	s.send("client metrics v0", 0, list())
 	s.send("everything v1", 1, list())
@@ -98,35 +100,35 @@ func updateFeaturesScenario(s *script) {
 	feature := func(name string, level int16, upgrade int8) kmsg.UpdateFeaturesRequestFeatureUpdate {
 		return kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: level, UpgradeType: upgrade, AllowDowngrade: upgrade > 1}
 	}
-	s.each("as it is", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 1, 1)) })
-	s.each("two as they are", 0, 2, func(int16) kmsg.Request {
+	s.sendVersions("as it is", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 1, 1)) })
+	s.sendVersions("two as they are", 0, 2, func(int16) kmsg.Request {
 		return update(false, feature("transaction.version", 2, 1), feature("group.version", 1, 1))
 	})
-	s.each("nothing", 0, 2, func(int16) kmsg.Request { return update(false) })
-	s.each("unknown feature", 0, 2, func(int16) kmsg.Request { return update(false, feature("no.such", 1, 1)) })
-	s.each("too high", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 9, 1)) })
-	s.each("negative", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", -1, 1)) })
-	s.each("lower without leave", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 0, 1)) })
-	s.each("good and bad together", 0, 2, func(int16) kmsg.Request {
+	s.sendVersions("nothing", 0, 2, func(int16) kmsg.Request { return update(false) })
+	s.sendVersions("unknown feature", 0, 2, func(int16) kmsg.Request { return update(false, feature("no.such", 1, 1)) })
+	s.sendVersions("too high", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 9, 1)) })
+	s.sendVersions("negative", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", -1, 1)) })
+	s.sendVersions("lower without leave", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 0, 1)) })
+	s.sendVersions("good and bad together", 0, 2, func(int16) kmsg.Request {
 		return update(false, feature("group.version", 1, 1), feature("no.such", 1, 1))
 	})
-	s.each("a feature twice", 0, 2, func(int16) kmsg.Request {
+	s.sendVersions("a feature twice", 0, 2, func(int16) kmsg.Request {
 		return update(false, feature("group.version", 1, 1), feature("group.version", 0, 2))
 	})
-	s.each("unknown kind of change", 1, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 1, 7)) })
-	s.each("lower, validated", 1, 2, func(int16) kmsg.Request { return update(true, feature("transaction.version", 1, 2)) })
-	s.each("higher with leave to lower", 1, 2, func(int16) kmsg.Request { return update(true, feature("group.version", 1, 2)) })
-	s.each("metadata.version, lower without leave", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 1)) })
-	s.each("metadata.version, lower", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 2)) })
-	s.each("metadata.version, lower, unsafe", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 3)) })
-	s.each("metadata.version, unknown", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 99, 1)) })
-	s.each("metadata.version, too low", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 3, 2)) })
-	s.each("timeoutMs 0", 0, 2, func(int16) kmsg.Request {
+	s.sendVersions("unknown kind of change", 1, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 1, 7)) })
+	s.sendVersions("lower, validated", 1, 2, func(int16) kmsg.Request { return update(true, feature("transaction.version", 1, 2)) })
+	s.sendVersions("higher with leave to lower", 1, 2, func(int16) kmsg.Request { return update(true, feature("group.version", 1, 2)) })
+	s.sendVersions("metadata.version, lower without leave", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 1)) })
+	s.sendVersions("metadata.version, lower", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 2)) })
+	s.sendVersions("metadata.version, lower, unsafe", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 3)) })
+	s.sendVersions("metadata.version, unknown", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 99, 1)) })
+	s.sendVersions("metadata.version, too low", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 3, 2)) })
+	s.sendVersions("timeoutMs 0", 0, 2, func(int16) kmsg.Request {
 		req := update(false, feature("group.version", 1, 1))
 		req.TimeoutMillis = 0
 		return req
 	})
-	for _, level := range []int16{0, 1} { // down and up again
+	for _, level := range []int16{0, 1} { // Downgrade the feature, then restore it.
 		s.send([]string{"down v2", "up v2"}[level], 2, update(false, feature("transaction.version", 1+level, 2-int8(level))))
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// quotaEntity is an entity of pairs: a type and a name. The name "" is the default.
+// quotaEntity builds a quota entity from alternating types and names. An empty name selects the
+// default entity.
 func quotaEntity(pairs ...string) []kmsg.AlterClientQuotasRequestEntryEntity {
 	var out []kmsg.AlterClientQuotasRequestEntryEntity
 	for i := 0; i < len(pairs); i += 2 {
@@ -40,7 +41,8 @@ func alterQuotas(entries ...kmsg.AlterClientQuotasRequestEntry) *kmsg.AlterClien
 	return req
 }
 
-// describeQuotas asks by pairs: a type, and a name, "" for the default, or "*" for any.
+// describeQuotas builds a DescribeClientQuotas request from alternating entity types and names. An
+// empty name matches the default entity and "*" matches any entity.
 func describeQuotas(strict bool, pairs ...string) *kmsg.DescribeClientQuotasRequest {
 	req := kmsg.NewPtrDescribeClientQuotasRequest()
 	req.Strict = strict
@@ -61,10 +63,10 @@ func describeQuotas(strict bool, pairs ...string) *kmsg.DescribeClientQuotasRequ
 
 func quotasScenario(s *script) {
 	const produce, consume, request, mutations, connections = "producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"
-	// Nobody who sends requests here is under these.
+	// These entities do not match the test's own client.
 	alice, web, both := quotaEntity("user", "alice"), quotaEntity("client-id", "web"), quotaEntity("user", "alice", "client-id", "web")
-	s.each("nothing there", 0, 1, func(int16) kmsg.Request { return describeQuotas(false) })
-	s.each("set", 0, 1, func(int16) kmsg.Request {
+	s.sendVersions("nothing there", 0, 1, func(int16) kmsg.Request { return describeQuotas(false) })
+	s.sendVersions("set", 0, 1, func(int16) kmsg.Request {
 		return alterQuotas(quotaEntry(alice, setQuota(produce, 1e9), setQuota(consume, 2e9), setQuota(request, 12.5)), quotaEntry(web, setQuota(mutations, 0.5)))
 	})
 	s.send("set more", 1, alterQuotas(
@@ -72,7 +74,7 @@ func quotasScenario(s *script) {
 		quotaEntry(quotaEntity("user", "", "client-id", ""), setQuota(produce, 5e9)), quotaEntry(quotaEntity("user", "alice", "client-id", ""), setQuota(produce, 6e9)),
 		quotaEntry(quotaEntity("ip", "10.0.0.1"), setQuota(connections, 7)), quotaEntry(quotaEntity("ip", ""), setQuota(connections, 1e6)),
 		quotaEntry(quotaEntity("ip", "localhost"), setQuota(connections, 1e6)), quotaEntry(quotaEntity("ip", "::1"), setQuota(connections, 1e6))))
-	s.refusedQuotas()
+	s.sendInvalidQuotas()
 	for _, strict := range []bool{true, false} {
 		for _, filter := range []string{
 			"", "user alice", "user ", "user *", "client-id web", "client-id ", "client-id *", "user alice client-id web", "client-id * user *", "user * client-id ",
@@ -85,21 +87,21 @@ func quotasScenario(s *script) {
 			s.send(fmt.Sprintf("find %q strict %v", filter, strict), 1, describeQuotas(strict, pairs...))
 		}
 	}
-	odd := func(match kmsg.QuotasMatchType, name *string) *kmsg.DescribeClientQuotasRequest {
+	describeByMatch := func(match kmsg.QuotasMatchType, name *string) *kmsg.DescribeClientQuotasRequest {
 		req := kmsg.NewPtrDescribeClientQuotasRequest()
 		req.Components = []kmsg.DescribeClientQuotasRequestComponent{{EntityType: "user", MatchType: match, Match: name}}
 		return req
 	}
-	s.each("exact null", 0, 1, func(int16) kmsg.Request { return odd(0, nil) })
-	s.send("exact empty", 1, odd(0, kmsg.StringPtr("")))
-	s.send("default with a name", 1, odd(1, kmsg.StringPtr("x")))
-	s.send("any with a name", 1, odd(2, kmsg.StringPtr("x")))
-	s.send("match type 3", 1, odd(3, nil))
-	s.send("match type -1", 1, odd(-1, nil))
+	s.sendVersions("exact null", 0, 1, func(int16) kmsg.Request { return describeByMatch(0, nil) })
+	s.send("exact empty", 1, describeByMatch(0, kmsg.StringPtr("")))
+	s.send("default with a name", 1, describeByMatch(1, kmsg.StringPtr("x")))
+	s.send("any with a name", 1, describeByMatch(2, kmsg.StringPtr("x")))
+	s.send("match type 3", 1, describeByMatch(3, nil))
+	s.send("match type -1", 1, describeByMatch(-1, nil))
 
-	onlyCheck := alterQuotas(quotaEntry(alice, setQuota(produce, 1)), quotaEntry(web, setQuota("foo", 1)))
-	onlyCheck.ValidateOnly = true
-	s.send("only checked", 1, onlyCheck)
+	validateOnly := alterQuotas(quotaEntry(alice, setQuota(produce, 1)), quotaEntry(web, setQuota("foo", 1)))
+	validateOnly.ValidateOnly = true
+	s.send("only checked", 1, validateOnly)
 	s.send("remove", 1, alterQuotas(quotaEntry(alice, removeQuota(produce), removeQuota(mutations)), quotaEntry(quotaEntity("user", "nobody"), removeQuota(produce))))
 	s.awaitQuotas()
 	s.send("after it", 1, describeQuotas(false, "user", "alice"))
@@ -120,19 +122,19 @@ func quotasScenario(s *script) {
 		for _, key := range all {
 			ops = append(ops, removeQuota(key))
 		}
-		s.quiet(1, alterQuotas(quotaEntry(entity, ops...)))
+		s.sendUnrecorded(1, alterQuotas(quotaEntry(entity, ops...)))
 	}
 	for _, ip := range []string{"10.0.0.1", "", "localhost", "::1"} {
-		s.quiet(1, alterQuotas(quotaEntry(quotaEntity("ip", ip), removeQuota(connections))))
+		s.sendUnrecorded(1, alterQuotas(quotaEntry(quotaEntity("ip", ip), removeQuota(connections))))
 	}
 	s.awaitQuotas()
 	s.send("nothing left", 1, describeQuotas(false))
 }
 
-// refusedQuotas sends each wrong entry next to a good one.
-func (s *script) refusedQuotas() {
+// sendInvalidQuotas sends each invalid quota entry together with a valid entry.
+func (s *script) sendInvalidQuotas() {
 	empty := ""
-	wrong := map[string]kmsg.AlterClientQuotasRequestEntry{
+	invalid := map[string]kmsg.AlterClientQuotasRequestEntry{
 		"no entity":              quotaEntry(nil, setQuota("producer_byte_rate", 1)),
 		"an unknown type":        quotaEntry(quotaEntity("foo", "x"), setQuota("producer_byte_rate", 1)),
 		"a type in capitals":     quotaEntry(quotaEntity("User", "x"), setQuota("producer_byte_rate", 1)),
@@ -157,16 +159,16 @@ func (s *script) refusedQuotas() {
 		"a good and a wrong key": quotaEntry(quotaEntity("user", "x"), setQuota("producer_byte_rate", 1e9), setQuota("foo", 1)),
 		"removed with a number":  quotaEntry(quotaEntity("user", "x"), kmsg.AlterClientQuotasRequestEntryOp{Key: "producer_byte_rate", Value: -1, Remove: true}),
 	}
-	names := sortedKeys(wrong)
+	names := sortedKeys(invalid)
 	for _, name := range names {
-		s.send("set for "+name, 1, alterQuotas(wrong[name], quotaEntry(quotaEntity("user", "good"), setQuota("producer_byte_rate", 1e9))))
+		s.send("set for "+name, 1, alterQuotas(invalid[name], quotaEntry(quotaEntity("user", "good"), setQuota("producer_byte_rate", 1e9))))
 	}
-	s.send("set for the first and the last", 0, alterQuotas(wrong[names[0]], wrong[names[len(names)-1]]))
-	s.quiet(1, alterQuotas(quotaEntry(quotaEntity("user", "good"), removeQuota("producer_byte_rate")), quotaEntry(quotaEntity("user", "nearly"), removeQuota("consumer_byte_rate"))))
+	s.send("set for the first and the last", 0, alterQuotas(invalid[names[0]], invalid[names[len(names)-1]]))
+	s.sendUnrecorded(1, alterQuotas(quotaEntry(quotaEntity("user", "good"), removeQuota("producer_byte_rate")), quotaEntry(quotaEntity("user", "nearly"), removeQuota("consumer_byte_rate"))))
 	s.awaitQuotas()
 }
 
-// entityKey is what lists of quotas are sorted by.
+// entityKey returns the sort key of a quota entity.
 func entityKey[E any](entity []E, part func(E) (string, *string)) string {
 	var parts []string
 	for _, e := range entity {
@@ -181,13 +183,14 @@ func entityKey[E any](entity []E, part func(E) (string, *string)) string {
 	return strings.Join(parts, ",")
 }
 
-// awaitQuotas waits until the broker has all that was changed before: Apache Kafka's answers a change a moment earlier.
+// awaitQuotas waits until the broker has applied all earlier quota changes. Apache Kafka responds
+// before it applies them.
 func (s *script) awaitQuotas() {
 	last := quotaEntity("user", "last")
 	for i, op := range []kmsg.AlterClientQuotasRequestEntryOp{setQuota("producer_byte_rate", 1e9), removeQuota("producer_byte_rate")} {
-		s.quiet(1, alterQuotas(quotaEntry(last, op)))
+		s.sendUnrecorded(1, alterQuotas(quotaEntry(last, op)))
 		s.await("quotas", func() bool {
-			return len(s.quiet(1, describeQuotas(true, "user", "last")).(*kmsg.DescribeClientQuotasResponse).Entries) == 1-i
+			return len(s.sendUnrecorded(1, describeQuotas(true, "user", "last")).(*kmsg.DescribeClientQuotasResponse).Entries) == 1-i
 		})
 	}
 }

@@ -2,7 +2,8 @@ package wirediff
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// reassign gives partitions 0, 1, … of a topic new replicas; nil cancels.
+// reassign returns an AlterPartitionReassignments request that assigns replicas[i] to partition i.
+// A nil element cancels the reassignment.
 func reassign(topic string, replicas ...[]int32) *kmsg.AlterPartitionAssignmentsRequest {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.TimeoutMillis = adminTimeout
@@ -18,16 +19,16 @@ func reassign(topic string, replicas ...[]int32) *kmsg.AlterPartitionAssignments
 }
 
 func reassignScenario(s *script) {
-	t := s.topic("t", 2)
-	s.each("where it is", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}) })
-	s.each("cancel what does not run", 0, 1, func(int16) kmsg.Request { return reassign(t, nil, []int32{1}) })
-	s.each("unknown topic", 0, 1, func(int16) kmsg.Request { return reassign(s.t("none"), []int32{1}, nil) })
-	s.each("unknown partition", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}, []int32{1}, nil) })
+	t := s.createTopic("t", 2)
+	s.sendVersions("where it is", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}) })
+	s.sendVersions("cancel what does not run", 0, 1, func(int16) kmsg.Request { return reassign(t, nil, []int32{1}) })
+	s.sendVersions("unknown topic", 0, 1, func(int16) kmsg.Request { return reassign(s.scoped("none"), []int32{1}, nil) })
+	s.sendVersions("unknown partition", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}, []int32{1}, nil) })
 	for _, a := range []struct {
-		what     string
+		label    string
 		replicas []int32
 	}{{"unknown broker", []int32{9}}, {"one broker of two unknown", []int32{1, 9}}, {"same broker twice", []int32{1, 1}}, {"negative broker", []int32{-1}}, {"no replicas", []int32{}}} {
-		s.send(a.what+" v1", 1, reassign(t, a.replicas, []int32{1}))
+		s.send(a.label+" v1", 1, reassign(t, a.replicas, []int32{1}))
 	}
 	fixed := reassign(t, []int32{1}, []int32{1, 9})
 	fixed.AllowReplicationFactorChange = false
@@ -39,7 +40,7 @@ func reassignScenario(s *script) {
 	twice := reassign(t, []int32{1})
 	twice.Topics = append(twice.Topics, twice.Topics[0])
 	s.send("a topic twice v1", 1, twice)
-	s.each("timeoutMs 0", 0, 1, func(int16) kmsg.Request {
+	s.sendVersions("timeoutMs 0", 0, 1, func(int16) kmsg.Request {
 		req := reassign(t, []int32{1})
 		req.TimeoutMillis = 0
 		return req
@@ -52,7 +53,7 @@ func reassignScenario(s *script) {
 	}
 	s.send("list all v0", 0, list())
 	s.send("list one v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: t, Partitions: []int32{0, 1, 7}}))
-	s.send("list unknown v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: s.t("none"), Partitions: []int32{0}}))
+	s.send("list unknown v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: s.scoped("none"), Partitions: []int32{0}}))
 	s.send("list no topics v0", 0, list([]kmsg.ListPartitionReassignmentsRequestTopic{}...))
 	late := list()
 	late.TimeoutMillis = 0

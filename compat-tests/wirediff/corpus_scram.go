@@ -2,14 +2,14 @@ package wirediff
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// saslScenario is what a listener without SASL answers to a client that wants to log in.
-func saslScenario(s *script) {
-	s.each("handshake", 0, 1, func(int16) kmsg.Request {
+// saslDisabledScenario covers SASL requests on a listener without SASL.
+func saslDisabledScenario(s *script) {
+	s.sendVersions("handshake", 0, 1, func(int16) kmsg.Request {
 		req := kmsg.NewPtrSASLHandshakeRequest()
 		req.Mechanism = "PLAIN"
 		return req
 	})
-	s.each("authenticate", 0, 2, func(int16) kmsg.Request {
+	s.sendVersions("authenticate", 0, 2, func(int16) kmsg.Request {
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.SASLAuthBytes = []byte("\x00alice\x00secret")
 		return req
@@ -36,7 +36,8 @@ func describeScram(users ...string) kmsg.Request {
 	return req
 }
 
-// scramScenario has requests whose answers are about one user: Kafka orders several by their hashes.
+// scramScenario covers the SCRAM credential APIs. It uses one user at a time because Kafka returns
+// users in hash order.
 func scramScenario(s *script) {
 	s.send("describe nobody v0", 0, describeScram())
 	s.send("describe an unknown user v0", 0, describeScram("alice"))
@@ -63,16 +64,16 @@ func scramScenario(s *script) {
 	s.send("delete what is left v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: 2}}))
 }
 
-// awaitMechanisms waits until the broker knows of a change that it has answered: there is one user, with so many mechanisms.
+// awaitMechanisms waits until the broker reports exactly one SCRAM user with n mechanisms.
 func (s *script) awaitMechanisms(n int) {
-	s.await("a change of a user", func() bool {
-		resp := s.quiet(0, describeScram()).(*kmsg.DescribeUserSCRAMCredentialsResponse)
+	s.await("the SCRAM credential update", func() bool {
+		resp := s.sendUnrecorded(0, describeScram()).(*kmsg.DescribeUserSCRAMCredentialsResponse)
 		return len(resp.Results) == 1 && len(resp.Results[0].CredentialInfos) == n
 	})
 }
 
-// loginSettings make the clients' listener one where they must log in, whose name stays.
-func loginSettings() []string {
+// saslProperties returns broker properties that require SASL/PLAIN on the listener named PLAINTEXT.
+func saslProperties() []string {
 	return []string{
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
@@ -81,10 +82,10 @@ func loginSettings() []string {
 	}
 }
 
-// loginScenario logs in, rightly and wrongly, each time on a connection of its own.
-func loginScenario(s *script) {
+// saslAuthScenario covers successful and failed SASL authentication, each on a new connection.
+func saslAuthScenario(s *script) {
 	handshake := func(step string, version int16, mechanism string) {
-		s.wire.close()
+		s.client.close()
 		req := kmsg.NewPtrSASLHandshakeRequest()
 		req.Mechanism = mechanism
 		s.send(step, version, req)
@@ -104,14 +105,14 @@ func loginScenario(s *script) {
 	again.Mechanism = "PLAIN"
 	s.send("handshake once more", 1, again)
 	s.send("a request after both", 4, metadata("none"))
-	for _, wrong := range []struct{ what, message string }{
+	for _, invalid := range []struct{ label, message string }{
 		{"wrong password", "\x00alice\x00wrong"}, {"unknown user", "\x00mallory\x00wrong"}, {"no user", "\x00\x00wrong"},
 		{"no password", "\x00alice\x00"}, {"two tokens", "alice\x00alice-secret"}, {"five tokens", "a\x00b\x00c\x00d\x00e"}, {"nothing", ""},
 		{"for somebody else", "node\x00alice\x00alice-secret"}, {"for somebody else with a wrong password", "node\x00alice\x00wrong"},
 	} {
-		handshake("handshake: "+wrong.what, 1, "PLAIN")
-		authenticate(wrong.what, 2, wrong.message)
-		s.send("a request after "+wrong.what, 4, metadata("none"))
+		handshake("handshake: "+invalid.label, 1, "PLAIN")
+		authenticate(invalid.label, 2, invalid.message)
+		s.send("a request after "+invalid.label, 4, metadata("none"))
 	}
 	handshake("unknown mechanism", 1, "SCRAM-SHA-256")
 	handshake("no mechanism", 1, "")
@@ -121,8 +122,8 @@ func loginScenario(s *script) {
 		handshake("handshake before "+name, 1, "PLAIN")
 		s.send(name+" in the middle", 3, req)
 	}
-	s.wire.close()
+	s.client.close()
 	s.send("a request before the login", 4, metadata("none"))
-	s.wire.close()
+	s.client.close()
 	authenticate("authenticate without a handshake", 2, "\x00alice\x00alice-secret")
 }

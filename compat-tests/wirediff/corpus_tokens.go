@@ -6,18 +6,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// login begins a connection anew, as somebody of loginSettings.
-func (s *script) login(user string) {
-	s.wire.close()
-	hello := kmsg.NewPtrSASLHandshakeRequest()
-	hello.Mechanism = "PLAIN"
-	s.quiet(1, hello)
-	proof := kmsg.NewPtrSASLAuthenticateRequest()
-	proof.SASLAuthBytes = []byte("\x00" + user + "\x00" + map[string]string{"alice": "alice-secret", "node": "secret"}[user])
-	s.quiet(2, proof)
+// authenticateAs reconnects and authenticates as a user defined in saslProperties.
+func (s *script) authenticateAs(user string) {
+	s.client.close()
+	handshake := kmsg.NewPtrSASLHandshakeRequest()
+	handshake.Mechanism = "PLAIN"
+	s.sendUnrecorded(1, handshake)
+	auth := kmsg.NewPtrSASLAuthenticateRequest()
+	auth.SASLAuthBytes = []byte("\x00" + user + "\x00" + map[string]string{"alice": "alice-secret", "node": "secret"}[user])
+	s.sendUnrecorded(2, auth)
 }
 
-const anHour = 60 * 60 * 1000 // in milliseconds
+const hourMs = 60 * 60 * 1000
 
 func createToken(lifetime int64, renewers ...string) *kmsg.CreateDelegationTokenRequest {
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
@@ -54,91 +54,95 @@ func expireToken(secret []byte, period int64) *kmsg.ExpireDelegationTokenRequest
 	return req
 }
 
-// awaitTokens waits until the broker shows as many tokens, all of which are as they should be: Kafka answers before it knows of a change.
-func (s *script) awaitTokens(what string, many int, is func(*kmsg.DescribeDelegationTokenResponseTokenDetail) bool) {
-	s.await(what, func() bool {
-		list := s.quiet(3, describeTokens()).(*kmsg.DescribeDelegationTokenResponse).TokenDetails
+// awaitTokens waits until the broker lists count tokens that all satisfy the optional predicate.
+// Kafka responds before it applies token changes.
+func (s *script) awaitTokens(label string, count int, predicate func(*kmsg.DescribeDelegationTokenResponseTokenDetail) bool) {
+	s.await(label, func() bool {
+		list := s.sendUnrecorded(3, describeTokens()).(*kmsg.DescribeDelegationTokenResponse).TokenDetails
 		for i := range list {
-			if is != nil && !is(&list[i]) {
+			if predicate != nil && !predicate(&list[i]) {
 				return false
 			}
 		}
-		return len(list) == many
+		return len(list) == count
 	})
 }
 
-// tokensOffScenario: without a login nobody has a token; without a secret of the cluster (in a variant) there are none.
-func tokensOffScenario(s *script) {
-	s.each("create", 1, 3, func(int16) kmsg.Request { return createToken(-1) })
-	s.each("renew", 1, 2, func(int16) kmsg.Request { return renewToken([]byte("secret"), -1) })
-	s.each("expire", 1, 2, func(int16) kmsg.Request { return expireToken([]byte("secret"), -1) })
-	s.each("describe", 1, 3, func(int16) kmsg.Request { return describeTokens() })
-	wrong := createToken(-1, "node")
-	wrong.Renewers[0].PrincipalType = "Group"
-	s.send("create with a group as renewer v3", 3, wrong)
+// tokensUnavailableScenario covers the delegation token APIs when the client is unauthenticated or
+// the cluster has no secret key.
+func tokensUnavailableScenario(s *script) {
+	s.sendVersions("create", 1, 3, func(int16) kmsg.Request { return createToken(-1) })
+	s.sendVersions("renew", 1, 2, func(int16) kmsg.Request { return renewToken([]byte("secret"), -1) })
+	s.sendVersions("expire", 1, 2, func(int16) kmsg.Request { return expireToken([]byte("secret"), -1) })
+	s.sendVersions("describe", 1, 3, func(int16) kmsg.Request { return describeTokens() })
+	invalid := createToken(-1, "node")
+	invalid.Renewers[0].PrincipalType = "Group"
+	s.send("create with a group as renewer v3", 3, invalid)
 }
 
-// noSecretScenario is the same of a user who has logged in.
-func noSecretScenario(s *script) {
-	s.login("alice")
-	tokensOffScenario(s)
+// tokensNoSecretScenario covers an authenticated client on a cluster without
+// delegation.token.secret.key.
+func tokensNoSecretScenario(s *script) {
+	s.authenticateAs("alice")
+	tokensUnavailableScenario(s)
 }
 
-// tokensScenario makes, renews, shows and ends delegation tokens, as their owner and as others.
+// tokensScenario creates, renews, describes and expires delegation tokens as their owner and as
+// another principal.
 func tokensScenario(s *script) {
-	s.login("alice")
+	s.authenticateAs("alice")
 	s.send("describe none v3", 3, describeTokens())
-	made := s.send("create with a renewer v3", 3, createToken(-1, "node")).(*kmsg.CreateDelegationTokenResponse)
+	withRenewer := s.send("create with a renewer v3", 3, createToken(-1, "node")).(*kmsg.CreateDelegationTokenResponse)
 	s.awaitTokens("the first token", 1, nil)
-	s.each("describe", 1, 3, func(int16) kmsg.Request { return describeTokens() })
-	nobody := describeTokens()
-	nobody.Owners = []kmsg.DescribeDelegationTokenRequestOwner{}
-	s.send("describe those of nobody v3", 3, nobody)
+	s.sendVersions("describe", 1, 3, func(int16) kmsg.Request { return describeTokens() })
+	noOwners := describeTokens()
+	noOwners.Owners = []kmsg.DescribeDelegationTokenRequestOwner{}
+	s.send("describe those of nobody v3", 3, noOwners)
 
-	own := s.send("create v1", 1, createToken(anHour)).(*kmsg.CreateDelegationTokenResponse)
-	s.send("create v2", 2, createToken(5*anHour))
-	s.send("create for ever v3", 3, createToken(1000*24*anHour, "carol"))
+	ownerOnly := s.send("create v1", 1, createToken(hourMs)).(*kmsg.CreateDelegationTokenResponse)
+	s.send("create v2", 2, createToken(5*hourMs))
+	s.send("create for ever v3", 3, createToken(1000*24*hourMs, "carol"))
 	s.send("create for no time v3", 3, createToken(0))
-	wrong := createToken(-1, "node")
-	wrong.Renewers[0].PrincipalType = "Group"
-	s.send("create with a group as renewer v3", 3, wrong)
+	invalid := createToken(-1, "node")
+	invalid.Renewers[0].PrincipalType = "Group"
+	s.send("create with a group as renewer v3", 3, invalid)
 	s.send("create for somebody else v3", 3, createTokenFor("User", "bob"))
 	s.send("create for a group v3", 3, createTokenFor("Group", "admins"))
-	forNobody := createTokenFor("User", "")
-	forNobody.MaxLifetimeMillis = 3 * anHour
-	s.send("create for nobody v3", 3, forNobody)
+	emptyOwner := createTokenFor("User", "")
+	emptyOwner.MaxLifetimeMillis = 3 * hourMs
+	s.send("create for nobody v3", 3, emptyOwner)
 	s.awaitTokens("eight tokens", 8, nil)
 	s.send("describe bob's v3", 3, describeTokens("bob"))
 	s.send("describe the renewer's v3", 3, describeTokens("node"))
 	s.send("describe those of two v3", 3, describeTokens("node", "bob"))
 
-	s.each("renew", 1, 2, func(int16) kmsg.Request { return renewToken(made.HMAC, -1) })
-	s.send("renew for an hour v2", 2, renewToken(made.HMAC, anHour))
-	s.send("renew for no time v2", 2, renewToken(made.HMAC, 0))
-	s.send("renew for ever v2", 2, renewToken(made.HMAC, 1000*24*anHour))
-	s.send("renew one of an hour v2", 2, renewToken(own.HMAC, -1))
+	s.sendVersions("renew", 1, 2, func(int16) kmsg.Request { return renewToken(withRenewer.HMAC, -1) })
+	s.send("renew for an hour v2", 2, renewToken(withRenewer.HMAC, hourMs))
+	s.send("renew for no time v2", 2, renewToken(withRenewer.HMAC, 0))
+	s.send("renew for ever v2", 2, renewToken(withRenewer.HMAC, 1000*24*hourMs))
+	s.send("renew one of an hour v2", 2, renewToken(ownerOnly.HMAC, -1))
 	s.send("renew an unknown one v2", 2, renewToken([]byte("nobody's"), -1))
 	s.send("renew nothing v2", 2, renewToken(nil, -1))
-	s.login("node")
-	s.send("the renewer renews v2", 2, renewToken(made.HMAC, 2*anHour))
-	s.send("somebody else renews v2", 2, renewToken(own.HMAC, -1))
-	s.send("somebody else ends it v2", 2, expireToken(own.HMAC, -1))
+	s.authenticateAs("node")
+	s.send("the renewer renews v2", 2, renewToken(withRenewer.HMAC, 2*hourMs))
+	s.send("somebody else renews v2", 2, renewToken(ownerOnly.HMAC, -1))
+	s.send("somebody else ends it v2", 2, expireToken(ownerOnly.HMAC, -1))
 
-	s.login("alice")
-	s.each("expire", 1, 2, func(int16) kmsg.Request { return expireToken(made.HMAC, anHour) })
-	s.send("expire after its greatest age v2", 2, expireToken(own.HMAC, 3*anHour))
-	s.send("expire an unknown one v2", 2, expireToken([]byte("nobody's"), anHour))
-	s.send("expire now v2", 2, expireToken(own.HMAC, 0))
-	s.awaitTokens("the end of one", 8, func(t *kmsg.DescribeDelegationTokenResponseTokenDetail) bool {
-		return t.TokenID != own.TokenID || t.ExpiryTimestamp < time.Now().UnixMilli()
+	s.authenticateAs("alice")
+	s.sendVersions("expire", 1, 2, func(int16) kmsg.Request { return expireToken(withRenewer.HMAC, hourMs) })
+	s.send("expire after its greatest age v2", 2, expireToken(ownerOnly.HMAC, 3*hourMs))
+	s.send("expire an unknown one v2", 2, expireToken([]byte("nobody's"), hourMs))
+	s.send("expire now v2", 2, expireToken(ownerOnly.HMAC, 0))
+	s.awaitTokens("the token to expire", 8, func(t *kmsg.DescribeDelegationTokenResponseTokenDetail) bool {
+		return t.TokenID != ownerOnly.TokenID || t.ExpiryTimestamp < time.Now().UnixMilli()
 	})
 	s.send("describe after that v3", 3, describeTokens("alice"))
-	s.send("renew one that is over v2", 2, renewToken(own.HMAC, -1))
-	s.send("expire one that is over v2", 2, expireToken(own.HMAC, anHour))
-	s.send("delete one that is over v2", 2, expireToken(own.HMAC, -1))
+	s.send("renew one that is over v2", 2, renewToken(ownerOnly.HMAC, -1))
+	s.send("expire one that is over v2", 2, expireToken(ownerOnly.HMAC, hourMs))
+	s.send("delete one that is over v2", 2, expireToken(ownerOnly.HMAC, -1))
 	s.awaitTokens("seven tokens", 7, nil)
-	s.send("delete it again v2", 2, expireToken(own.HMAC, -1))
-	s.send("delete one that is good v2", 2, expireToken(made.HMAC, -1))
+	s.send("delete it again v2", 2, expireToken(ownerOnly.HMAC, -1))
+	s.send("delete one that is good v2", 2, expireToken(withRenewer.HMAC, -1))
 	s.awaitTokens("six tokens", 6, nil)
 	s.send("describe what is left v3", 3, describeTokens("alice"))
 }

@@ -6,26 +6,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// producer is a transactional producer of a script.
-type producer struct {
-	s     *script
-	id    string
-	pid   int64
-	epoch int16
-	next  map[string]int32 // sequence by topic
+// txnProducer holds the client state of a transactional producer.
+type txnProducer struct {
+	s            *script
+	id           string
+	pid          int64
+	epoch        int16
+	nextSequence map[string]int32 // Next sequence number by topic.
 }
 
-// awaitTransactions waits until the broker coordinates transactions.
-func (s *script) awaitTransactions(id string) {
+// awaitTxnCoordinator waits until the transaction coordinator for id has loaded.
+func (s *script) awaitTxnCoordinator(id string) {
 	s.awaitProducerIDs()
 	s.await("transaction coordinator of "+id, func() bool {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorType, find.CoordinatorKeys = 1, []string{id}
-		if s.quiet(4, find).(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode != 0 {
+		if s.sendUnrecorded(4, find).(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode != 0 {
 			return false
 		}
 		describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
-		return s.quiet(0, describe).(*kmsg.DescribeTransactionsResponse).TransactionStates[0].ErrorCode == 105
+		return s.sendUnrecorded(0, describe).(*kmsg.DescribeTransactionsResponse).TransactionStates[0].ErrorCode == 105
 	})
 }
 
@@ -33,61 +33,63 @@ func initTxn(id string, timeout int32, pid int64, epoch int16) *kmsg.InitProduce
 	return &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: timeout, ProducerID: pid, ProducerEpoch: epoch}
 }
 
-// producer begins with a new transactional id.
-func (s *script) producer(name string) *producer {
-	p := &producer{s: s, id: s.t(name)}
-	s.awaitTransactions(p.id)
-	p.init("", 4)
+// newTxnProducer initializes a producer with a new transactional ID.
+func (s *script) newTxnProducer(name string) *txnProducer {
+	p := &txnProducer{s: s, id: s.scoped(name)}
+	s.awaitTxnCoordinator(p.id)
+	p.initProducerID("", 4)
 	return p
 }
 
-// init asks for an epoch, as the step if it has a name.
-func (p *producer) init(step string, version int16) {
+// initProducerID obtains a new producer epoch and records it unless step is empty.
+func (p *txnProducer) initProducerID(step string, version int16) {
 	p.s.await("producer id of "+p.id, func() bool {
-		resp := p.s.quiet(version, initTxn(p.id, 60000, -1, -1)).(*kmsg.InitProducerIDResponse)
-		p.pid, p.epoch, p.next = resp.ProducerID, resp.ProducerEpoch, map[string]int32{}
+		resp := p.s.sendUnrecorded(version, initTxn(p.id, 60000, -1, -1)).(*kmsg.InitProducerIDResponse)
+		p.pid, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[string]int32{}
 		return resp.ErrorCode == 0
 	})
 	if step != "" {
-		p.s.out = append(p.s.out, Exchange{Step: step, Key: 22, Version: version, Outcome: fmt.Sprintf("epoch %d", p.epoch)})
+		p.s.exchanges = append(p.s.exchanges, Exchange{Step: step, Key: 22, Version: version, Outcome: fmt.Sprintf("epoch %d", p.epoch)})
 	}
 }
 
-// produce sends a record in the transaction, again while the markers of the last one are under way.
-func (p *producer) produce(step string, version int16, topic string) {
+// produce sends one transactional record, retrying while the previous transaction's markers are
+// being written.
+func (p *txnProducer) produce(step string, version int16, topic string) {
 	b := newBatch("x")
-	b.producerID, b.epoch, b.sequence, b.attributes = p.pid, p.epoch, p.next[topic], attrTransactional
+	b.producerID, b.epoch, b.sequence, b.attributes = p.pid, p.epoch, p.nextSequence[topic], attrTransactional
 	request := func() *kmsg.ProduceRequest {
 		req := p.s.produce(version, topic, -1, b)
 		req.TransactionID = &p.id
 		return req
 	}
-	p.s.retry(step, version, func() kmsg.Request { return request() }, func(resp kmsg.Response) int16 {
+	p.s.sendWithRetry(step, version, func() kmsg.Request { return request() }, func(resp kmsg.Response) int16 {
 		code := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
 		if code == 0 {
-			p.next[topic]++
+			p.nextSequence[topic]++
 		}
 		return code
 	})
 }
 
-// retry notes the first answer that is neither CONCURRENT_TRANSACTIONS nor NOT_ENOUGH_REPLICAS.
-func (s *script) retry(step string, version int16, request func() kmsg.Request, code func(kmsg.Response) int16) {
-	s.unused(step)
-	x := Exchange{Step: step, Version: version, Outcome: "answered"}
+// sendWithRetry retries on CONCURRENT_TRANSACTIONS and NOT_ENOUGH_REPLICAS and records the final
+// response.
+func (s *script) sendWithRetry(step string, version int16, request func() kmsg.Request, code func(kmsg.Response) int16) {
+	s.requireUniqueStep(step)
+	x := Exchange{Step: step, Version: version, Outcome: outcomeResponded}
 	s.await(step, func() bool {
 		req := request()
 		x.Key = req.Key()
-		resp, exact, err := s.exchange(req.Key(), version, s.wire.encode(req, version))
+		resp, exact, err := s.roundTrip(req.Key(), version, s.client.encode(req, version))
 		if err != nil {
 			x.Outcome = err.Error()
 			return true
 		}
-		x.Loose, x.Response = !exact, s.tree.of(resp)
+		x.Loose, x.Response = !exact, s.normalizer.normalize(resp)
 		c := code(resp)
 		return c != 51 && c != 19
 	})
-	s.out = append(s.out, x)
+	s.exchanges = append(s.exchanges, x)
 }
 
 func addPartitions(version int16, id string, pid int64, epoch int16, verify bool, topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
@@ -102,8 +104,8 @@ func addPartitions(version int16, id string, pid int64, epoch int16, verify bool
 	return req
 }
 
-func (p *producer) add(step string, version int16, topic string, partitions ...int32) {
-	p.s.retry(step, version, func() kmsg.Request { return addPartitions(version, p.id, p.pid, p.epoch, false, topic, partitions...) },
+func (p *txnProducer) addPartitions(step string, version int16, topic string, partitions ...int32) {
+	p.s.sendWithRetry(step, version, func() kmsg.Request { return addPartitions(version, p.id, p.pid, p.epoch, false, topic, partitions...) },
 		func(resp kmsg.Response) int16 {
 			r := resp.(*kmsg.AddPartitionsToTxnResponse)
 			if version < 4 {
@@ -113,95 +115,96 @@ func (p *producer) add(step string, version int16, topic string, partitions ...i
 		})
 }
 
-func (p *producer) end(step string, version int16, commit bool) {
+func (p *txnProducer) endTxn(step string, version int16, commit bool) {
 	req := &kmsg.EndTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch, Commit: commit}
-	p.s.retry(step, version, func() kmsg.Request { return req }, func(resp kmsg.Response) int16 {
+	p.s.sendWithRetry(step, version, func() kmsg.Request { return req }, func(resp kmsg.Response) int16 {
 		r := resp.(*kmsg.EndTxnResponse)
 		if version >= 5 && r.ErrorCode == 0 {
-			p.pid, p.epoch, p.next = r.ProducerID, r.ProducerEpoch, map[string]int32{}
+			p.pid, p.epoch, p.nextSequence = r.ProducerID, r.ProducerEpoch, map[string]int32{}
 		}
 		return r.ErrorCode
 	})
 }
 
-// settled waits until the transactional id is in the state.
-func (p *producer) settled(state string) {
+// awaitState waits until DescribeTransactions reports the given state.
+func (p *txnProducer) awaitState(state string) {
 	p.s.await(p.id+" in "+state, func() bool {
-		resp := p.s.quiet(0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id}}).(*kmsg.DescribeTransactionsResponse)
+		resp := p.s.sendUnrecorded(0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id}}).(*kmsg.DescribeTransactionsResponse)
 		return resp.TransactionStates[0].State == state
 	})
 }
 
-func txnLifeScenario(s *script) {
-	t := s.topic("t", 2, "segment.ms", "9223372036854775807") // the records are old, the markers new: one segment all the same
+func txnLifecycleScenario(s *script) {
+	// Prevent segment rolls between the old record timestamps and the current marker timestamps.
+	t := s.createTopic("t", 2, "segment.ms", "9223372036854775807")
 	for v := int16(0); v <= 5; v++ {
-		p := s.producer(fmt.Sprintf("p%d", v))
-		step := func(what string) string { return fmt.Sprintf("%s v%d", what, v) }
+		p := s.newTxnProducer(fmt.Sprintf("p%d", v))
+		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		produceVersion := int16(11)
 		if v == 5 {
 			produceVersion = 12
 		}
 		for _, commit := range []bool{true, false} {
-			what := map[bool]string{true: "commit", false: "abort"}[commit]
+			label := map[bool]string{true: "commit", false: "abort"}[commit]
 			if v < 5 {
-				p.add(step(what+": add"), min(v, 5), t, 0, 1)
-				p.add(step(what+": add again"), min(v, 5), t, 0)
+				p.addPartitions(step(label+": add"), min(v, 5), t, 0, 1)
+				p.addPartitions(step(label+": add again"), min(v, 5), t, 0)
 			}
-			p.produce(step(what+": produce"), produceVersion, t)
-			p.produce(step(what+": produce more"), produceVersion, t)
+			p.produce(step(label+": produce"), produceVersion, t)
+			p.produce(step(label+": produce more"), produceVersion, t)
 			before := *p
-			p.end(step(what+": end"), v, commit)
-			p.settled(map[bool]string{true: "CompleteCommit", false: "CompleteAbort"}[commit])
-			before.end(step(what+": end, again"), v, commit)
-			before.end(step(what+": end, the other way"), v, !commit)
+			p.endTxn(step(label+": end"), v, commit)
+			p.awaitState(map[bool]string{true: "CompleteCommit", false: "CompleteAbort"}[commit])
+			before.endTxn(step(label+": end, again"), v, commit)
+			before.endTxn(step(label+": end, the other way"), v, !commit)
 		}
-		p.end(step("commit of nothing"), v, true)
-		p.end(step("abort of nothing"), v, false)
-		p.init(step("begin anew"), min(v, 5))
+		p.endTxn(step("commit of nothing"), v, true)
+		p.endTxn(step("abort of nothing"), v, false)
+		p.initProducerID(step("begin anew"), min(v, 5))
 	}
-	p := s.producer("adds")
+	p := s.newTxnProducer("adds")
 	for v := int16(12); v <= 13; v++ {
 		p.produce(fmt.Sprintf("produce adds v%d", v), v, t)
-		p.end(fmt.Sprintf("produce adds, commit, v%d", v), 5, true)
+		p.endTxn(fmt.Sprintf("produce adds, commit, v%d", v), 5, true)
 	}
-	p.settled("CompleteCommit")
-	for isolation, what := range []string{"read uncommitted", "read committed"} {
+	p.awaitState("CompleteCommit")
+	for isolation, label := range []string{"read uncommitted", "read committed"} {
 		fetch := s.fetch(11, t, 0)
 		fetch.IsolationLevel = int8(isolation)
 		fetch.MaxBytes, fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1<<20
-		s.send(what, 11, fetch)
+		s.send(label, 11, fetch)
 	}
 }
 
-func txnRefusedScenario(s *script) {
-	t := s.topic("t", 2)
-	s.awaitTransactions(s.t("none"))
-	none := s.t("none")
-	s.each("init: no timeout", 0, 5, func(int16) kmsg.Request { return initTxn(none, 0, -1, -1) })
-	s.each("init: too long a timeout", 0, 5, func(int16) kmsg.Request { return initTxn(none, 900001, -1, -1) })
-	p := s.producer("p")
+func txnValidationScenario(s *script) {
+	t := s.createTopic("t", 2)
+	s.awaitTxnCoordinator(s.scoped("none"))
+	none := s.scoped("none")
+	s.sendVersions("init: no timeout", 0, 5, func(int16) kmsg.Request { return initTxn(none, 0, -1, -1) })
+	s.sendVersions("init: too long a timeout", 0, 5, func(int16) kmsg.Request { return initTxn(none, 900001, -1, -1) })
+	p := s.newTxnProducer("p")
 	for v := int16(3); v <= 5; v++ {
 		s.send(fmt.Sprintf("init: another producer id v%d", v), v, initTxn(p.id, 60000, p.pid+100, 0))
 		s.send(fmt.Sprintf("init: another epoch v%d", v), v, initTxn(p.id, 60000, p.pid, p.epoch+7))
 	}
-	s.each("add: unknown id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, none, 7, 0, false, t, 0) })
-	s.each("add: empty id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, "", 7, 0, false, t, 0) })
-	s.each("add: another producer id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid+100, p.epoch, false, t, 0) })
-	s.each("add: another epoch", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch+5, false, t, 0) })
-	s.each("add: unknown partition", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, false, t, 0, 9) })
-	s.each("verify: not in it", 4, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, true, t, 0) })
-	s.each("add offsets: unknown id", 0, 4, func(int16) kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: none, ProducerID: 7, Group: s.t("g")}
+	s.sendVersions("add: unknown id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, none, 7, 0, false, t, 0) })
+	s.sendVersions("add: empty id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, "", 7, 0, false, t, 0) })
+	s.sendVersions("add: another producer id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid+100, p.epoch, false, t, 0) })
+	s.sendVersions("add: another epoch", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch+5, false, t, 0) })
+	s.sendVersions("add: unknown partition", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, false, t, 0, 9) })
+	s.sendVersions("verify: not in it", 4, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, true, t, 0) })
+	s.sendVersions("add offsets: unknown id", 0, 4, func(int16) kmsg.Request {
+		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: none, ProducerID: 7, Group: s.scoped("g")}
 	})
-	s.each("add offsets: another epoch", 0, 4, func(int16) kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch + 5, Group: s.t("g")}
+	s.sendVersions("add offsets: another epoch", 0, 4, func(int16) kmsg.Request {
+		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch + 5, Group: s.scoped("g")}
 	})
-	s.each("end: unknown id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{TransactionalID: none, ProducerID: 7} })
-	s.each("end: empty id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{ProducerID: 7} })
-	s.each("end: another producer id", 0, 5, func(int16) kmsg.Request {
+	s.sendVersions("end: unknown id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{TransactionalID: none, ProducerID: 7} })
+	s.sendVersions("end: empty id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{ProducerID: 7} })
+	s.sendVersions("end: another producer id", 0, 5, func(int16) kmsg.Request {
 		return &kmsg.EndTxnRequest{TransactionalID: p.id, ProducerID: p.pid + 100, ProducerEpoch: p.epoch}
 	})
-	s.each("end: another epoch", 0, 5, func(int16) kmsg.Request {
+	s.sendVersions("end: another epoch", 0, 5, func(int16) kmsg.Request {
 		return &kmsg.EndTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch + 5}
 	})
 	for v := int16(3); v <= 11; v++ {
@@ -209,51 +212,51 @@ func txnRefusedScenario(s *script) {
 	}
 	p.produce("produce adds v12", 12, t)
 	old := *p
-	p.init("", 4)
+	p.initProducerID("", 4)
 	for v := int16(9); v <= 13; v++ {
 		old.produce(fmt.Sprintf("produce when fenced v%d", v), v, t)
 	}
 	for v := int16(0); v <= 5; v++ {
-		old.add(fmt.Sprintf("add when fenced v%d", v), v, t, 0)
-		old.end(fmt.Sprintf("end when fenced v%d", v), v, true)
+		old.addPartitions(fmt.Sprintf("add when fenced v%d", v), v, t, 0)
+		old.endTxn(fmt.Sprintf("end when fenced v%d", v), v, true)
 	}
 	for v := int16(3); v <= 5; v++ {
 		s.send(fmt.Sprintf("init when fenced v%d", v), v, initTxn(p.id, 60000, old.pid, old.epoch))
 	}
 }
 
-func (p *producer) commitOffset(step string, version int16, group, topic string, change func(*kmsg.TxnOffsetCommitRequest)) {
+func (p *txnProducer) commitOffset(step string, version int16, group, topic string, modify func(*kmsg.TxnOffsetCommitRequest)) {
 	request := func() kmsg.Request {
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = p.id, group, p.pid, p.epoch
 		c := kmsg.NewTxnOffsetCommitRequestTopic()
 		if c.Topic = topic; version >= 6 {
-			c.TopicID = p.s.id(topic)
+			c.TopicID = p.s.topicID(topic)
 		}
 		c.Partitions = []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 0, Offset: 3, LeaderEpoch: -1, Metadata: kmsg.StringPtr("m")}}
 		req.Topics = append(req.Topics, c)
-		if change != nil {
-			change(req)
+		if modify != nil {
+			modify(req)
 		}
 		return req
 	}
-	p.s.retry(step, version, request, func(resp kmsg.Response) int16 {
+	p.s.sendWithRetry(step, version, request, func(resp kmsg.Response) int16 {
 		return resp.(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 	})
 }
 
 func txnOffsetsScenario(s *script) {
-	t := s.topic("t", 1)
+	t := s.createTopic("t", 1)
 	s.awaitCoordinator()
 	for v := int16(0); v <= 6; v++ {
-		p, group := s.producer(fmt.Sprintf("p%d", v)), s.t(fmt.Sprintf("g%d", v))
-		step := func(what string) string { return fmt.Sprintf("%s v%d", what, v) }
-		end := int16(4)
+		p, group := s.newTxnProducer(fmt.Sprintf("p%d", v)), s.scoped(fmt.Sprintf("g%d", v))
+		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
+		endTxnVersion := int16(4)
 		if v < 5 {
 			p.commitOffset(step("not in the transaction"), v, group, t, nil)
 			s.send(step("add offsets"), min(v, 4), &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch, Group: group})
 		} else {
-			end = 5
+			endTxnVersion = 5
 		}
 		p.commitOffset(step("commit"), v, group, t, nil)
 		stable := offsetFetch(s, 9, group, t)
@@ -266,27 +269,27 @@ func txnOffsetsScenario(s *script) {
 		if v >= 3 {
 			p.commitOffset(step("a member"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) { req.MemberID, req.Generation = "x", 4 })
 		}
-		p.end(step("end"), end, true)
-		p.settled("CompleteCommit")
+		p.endTxn(step("end"), endTxnVersion, true)
+		p.awaitState("CompleteCommit")
 		s.send(step("committed"), 9, offsetFetch(s, 9, group, t))
 	}
 }
 
 func txnAdminScenario(s *script) {
-	t := s.topic("t", 2)
-	p := s.producer("p")
+	t := s.createTopic("t", 2)
+	p := s.newTxnProducer("p")
 	list := func(states ...string) *kmsg.ListTransactionsRequest {
 		pattern := ""
 		return &kmsg.ListTransactionsRequest{StateFilters: states, ProducerIDFilters: []int64{p.pid}, DurationFilterMillis: -1, TransactionalIDPattern: &pattern}
 	}
 	p.produce("produce", 12, t)
-	s.send("describe v0", 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id, s.t("none"), ""}})
-	s.each("list", 0, 2, func(int16) kmsg.Request { return list() })
-	s.each("list ongoing", 0, 2, func(int16) kmsg.Request { return list("Ongoing") })
-	s.each("list others", 0, 2, func(int16) kmsg.Request { return list("Empty", "CompleteCommit") })
-	s.each("list unknown", 0, 2, func(int16) kmsg.Request { return list("Bad") })
-	s.each("list unknown and ongoing", 0, 2, func(int16) kmsg.Request { return list("Ongoing", "Bad") })
-	s.each("list long ones", 1, 2, func(int16) kmsg.Request {
+	s.send("describe v0", 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id, s.scoped("none"), ""}})
+	s.sendVersions("list", 0, 2, func(int16) kmsg.Request { return list() })
+	s.sendVersions("list ongoing", 0, 2, func(int16) kmsg.Request { return list("Ongoing") })
+	s.sendVersions("list others", 0, 2, func(int16) kmsg.Request { return list("Empty", "CompleteCommit") })
+	s.sendVersions("list unknown", 0, 2, func(int16) kmsg.Request { return list("Bad") })
+	s.sendVersions("list unknown and ongoing", 0, 2, func(int16) kmsg.Request { return list("Ongoing", "Bad") })
+	s.sendVersions("list long ones", 1, 2, func(int16) kmsg.Request {
 		req := list()
 		req.DurationFilterMillis = 100_000
 		return req
@@ -297,7 +300,7 @@ func txnAdminScenario(s *script) {
 		s.send(fmt.Sprintf("list by pattern %s v2", pattern), 2, req)
 	}
 	producers := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{
-		{Topic: t, Partitions: []int32{0, 1, 7}}, {Topic: s.t("none"), Partitions: []int32{0}},
+		{Topic: t, Partitions: []int32{0, 1, 7}}, {Topic: s.scoped("none"), Partitions: []int32{0}},
 	}}
 	s.send("producers v0", 0, producers)
 	marker := func(pid int64, epoch int16, coordinator int32, version int8, topic string, partitions ...int32) *kmsg.WriteTxnMarkersRequest {
@@ -306,12 +309,12 @@ func txnAdminScenario(s *script) {
 			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: topic, Partitions: partitions}},
 		}}}
 	}
-	s.each("marker: unknown partition", 1, 2, func(int16) kmsg.Request { return marker(p.pid, 9, 0, 0, t, 9) })
+	s.sendVersions("marker: unknown partition", 1, 2, func(int16) kmsg.Request { return marker(p.pid, 9, 0, 0, t, 9) })
 	s.send("marker: version two, same epoch v2", 2, marker(p.pid, p.epoch, 0, 2, t, 0))
 	s.send("marker: abort of a hanging transaction v1", 1, marker(p.pid, p.epoch, 3, 0, t, 0))
 	s.send("producers after it v0", 0, producers)
-	s.each("marker: old coordinator", 1, 2, func(int16) kmsg.Request { return marker(p.pid, p.epoch, 1, 0, t, 0) })
-	s.each("marker: old epoch", 1, 2, func(int16) kmsg.Request { return marker(p.pid, p.epoch-1, 3, 0, t, 0) })
+	s.sendVersions("marker: old coordinator", 1, 2, func(int16) kmsg.Request { return marker(p.pid, p.epoch, 1, 0, t, 0) })
+	s.sendVersions("marker: old epoch", 1, 2, func(int16) kmsg.Request { return marker(p.pid, p.epoch-1, 3, 0, t, 0) })
 	s.send("marker: again v2", 2, marker(p.pid, p.epoch, 3, 2, t, 0))
 	s.send("list offsets v5", 5, listOffsets(t, -1))
 }

@@ -7,90 +7,91 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// opened is a producer with a transaction on a topic, which times out after a time.
-func (s *script) opened(name, topic string, timeoutMs int32, versionTwo bool) *producer {
-	p := s.producer(name)
-	p.reinit("", 4, timeoutMs, -1, -1)
-	if versionTwo {
+// openTransaction returns a new producer with an open transaction on topic.
+func (s *script) openTransaction(name, topic string, timeoutMs int32, txnV2 bool) *txnProducer {
+	p := s.newTxnProducer(name)
+	p.reinitProducerID("", 4, timeoutMs, -1, -1)
+	if txnV2 {
 		p.produce(name+": produce", 12, topic)
 	} else {
-		p.add(name+": add", 3, topic, 0)
+		p.addPartitions(name+": add", 3, topic, 0)
 		p.produce(name+": produce", 11, topic)
 	}
 	return p
 }
 
-// reinit asks for an epoch until no transaction is in the way; the producer has what the answer says.
-func (p *producer) reinit(step string, version int16, timeoutMs int32, pid int64, epoch int16) {
-	ask := func() kmsg.Request { return initTxn(p.id, timeoutMs, pid, epoch) }
-	take := func(resp kmsg.Response) int16 {
+// reinitProducerID retries InitProducerId until the previous transaction completes, and stores the
+// returned producer ID and epoch.
+func (p *txnProducer) reinitProducerID(step string, version int16, timeoutMs int32, pid int64, epoch int16) {
+	request := func() kmsg.Request { return initTxn(p.id, timeoutMs, pid, epoch) }
+	handleResponse := func(resp kmsg.Response) int16 {
 		r := resp.(*kmsg.InitProducerIDResponse)
 		if r.ErrorCode == 0 {
-			p.pid, p.epoch, p.next = r.ProducerID, r.ProducerEpoch, map[string]int32{}
+			p.pid, p.epoch, p.nextSequence = r.ProducerID, r.ProducerEpoch, map[string]int32{}
 		}
 		return r.ErrorCode
 	}
 	if step == "" {
-		p.s.await("producer id of "+p.id, func() bool { return take(p.s.quiet(version, ask())) == 0 })
+		p.s.await("producer id of "+p.id, func() bool { return handleResponse(p.s.sendUnrecorded(version, request())) == 0 })
 		return
 	}
-	p.s.retry(step, version, ask, take)
+	p.s.sendWithRetry(step, version, request, handleResponse)
 }
 
-func (p *producer) describe(step string) {
+func (p *txnProducer) describe(step string) {
 	p.s.send(step, 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id}})
 }
 
-// txnFenceScenario ends transactions from outside: by a new producer of the id, by the same one with its id and
-// epoch (KIP-360), and by the time-out.
+// txnFenceScenario covers transactions aborted by a new producer with the same transactional ID, by
+// an epoch bump (KIP-360) and by the transaction timeout.
 func txnFenceScenario(s *script) {
-	t := s.topic("t", 1)
-	for _, two := range []bool{false, true} {
-		name := func(what string) string { return fmt.Sprintf("%s, version two %t", what, two) }
-		end := int16(3)
-		if two {
-			end = 5
+	t := s.createTopic("t", 1)
+	for _, txnV2 := range []bool{false, true} {
+		name := func(label string) string { return fmt.Sprintf("%s, version two %t", label, txnV2) }
+		endTxnVersion := int16(3)
+		if txnV2 {
+			endTxnVersion = 5
 		}
-		fenced := func(old *producer, what string) {
-			old.end(name(what+": commit"), end, true)
-			old.end(name(what+": abort"), end, false)
-			old.add(name(what+": add"), 3, t, 0)
-			old.produce(name(what+": produce"), 11, t)
-			old.produce(name(what+": produce v2"), 12, t)
+		fenced := func(old *txnProducer, label string) {
+			old.endTxn(name(label+": commit"), endTxnVersion, true)
+			old.endTxn(name(label+": abort"), endTxnVersion, false)
+			old.addPartitions(name(label+": add"), 3, t, 0)
+			old.produce(name(label+": produce"), 11, t)
+			old.produce(name(label+": produce v2"), 12, t)
 		}
-		p := s.opened(name("anew"), t, 60000, two)
+		p := s.openTransaction(name("anew"), t, 60000, txnV2)
 		old := *p
-		p.reinit(name("anew: init"), 5, 60000, -1, -1)
+		p.reinitProducerID(name("anew: init"), 5, 60000, -1, -1)
 		p.describe(name("anew: describe"))
 		fenced(&old, "anew")
-		old.reinit(name("anew: init by the old"), 5, 60000, old.pid, old.epoch)
+		old.reinitProducerID(name("anew: init by the old"), 5, 60000, old.pid, old.epoch)
 
-		p = s.opened(name("own"), t, 60000, two)
+		p = s.openTransaction(name("own"), t, 60000, txnV2)
 		old = *p
-		p.reinit(name("own: init"), 5, 60000, p.pid, p.epoch)
+		p.reinitProducerID(name("own: init"), 5, 60000, p.pid, p.epoch)
 		p.describe(name("own: describe"))
-		old.reinit(name("own: init again"), 5, 60000, old.pid, old.epoch)
+		old.reinitProducerID(name("own: init again"), 5, 60000, old.pid, old.epoch)
 		fenced(&old, "own")
-		p.reinit(name("own: init with the new"), 5, 60000, p.pid, p.epoch)
+		p.reinitProducerID(name("own: init with the new"), 5, 60000, p.pid, p.epoch)
 
-		p = s.opened(name("late"), t, 300, two)
-		p.settled("CompleteAbort")
+		p = s.openTransaction(name("late"), t, 300, txnV2)
+		p.awaitState("CompleteAbort")
 		p.describe(name("late: describe"))
 		old = *p
 		fenced(&old, "late")
-		p.reinit(name("late: init"), 5, 60000, p.pid, p.epoch)
+		p.reinitProducerID(name("late: init"), 5, 60000, p.pid, p.epoch)
 		p.describe(name("late: describe after init"))
 	}
 }
 
-// abortedScenario reads aborted transactions over several segments: a marker is so much newer than the records
-// that each begins a segment.
-func abortedScenario(s *script) {
+// abortedTxnScenario fetches aborted transactions that span segments. Marker timestamps are much
+// newer than record timestamps, so each marker rolls a segment.
+func abortedTxnScenario(s *script) {
 	for _, interval := range []string{"4096", "0"} {
-		t := s.topic("interval-"+interval, 1, "segment.ms", "10", "index.interval.bytes", interval)
-		var producers []*producer
+		t := s.createTopic("interval-"+interval, 1, "segment.ms", "10", "index.interval.bytes", interval)
+		var producers []*txnProducer
 		for i := range 3 {
-			producers = append(producers, s.producer(fmt.Sprintf("p%d-%s", i, interval)))
+			producers = append(producers, s.newTxnProducer(fmt.Sprintf("p%d-%s", i, interval)))
 		}
 		for round := range 6 {
 			for i, p := range producers {
@@ -98,12 +99,12 @@ func abortedScenario(s *script) {
 					p.produce(fmt.Sprintf("interval %s, round %d: produce %d by %d", interval, round, n, i), 12, t)
 				}
 				if (round+i)%3 == 2 {
-					continue // stays open over the next round
+					continue // Leave the transaction open for the next round.
 				}
 				time.Sleep(30 * time.Millisecond)
 				commit := (round*i)%2 == 1
-				p.end(fmt.Sprintf("interval %s, round %d: end of %d", interval, round, i), 5, commit)
-				p.settled(map[bool]string{true: "CompleteCommit", false: "CompleteAbort"}[commit])
+				p.endTxn(fmt.Sprintf("interval %s, round %d: end of %d", interval, round, i), 5, commit)
+				p.awaitState(map[bool]string{true: "CompleteCommit", false: "CompleteAbort"}[commit])
 			}
 		}
 		for _, size := range []int32{1, 150, 400, 1 << 20} {
@@ -117,11 +118,12 @@ func abortedScenario(s *script) {
 	}
 }
 
-// versionOneScenario: a cluster that finalized transaction.version 1. Clients of version 2 do not ask it so, and
-// are served all the same; a tool that ends a transaction from outside does it by version 1.
-func versionOneScenario(s *script) {
-	s.each("features", 3, 4, func(int16) kmsg.Request { return apiVersionsRequest("wirediff", "1.0") })
-	txnLifeScenario(s)
+// txnV1Scenario covers a cluster finalized at transaction.version 1. Version 2 requests are still
+// served, although clients would not send them. Externally triggered aborts use version 1
+// semantics.
+func txnV1Scenario(s *script) {
+	s.sendVersions("features", 3, 4, func(int16) kmsg.Request { return apiVersionsRequest("wirediff", "1.0") })
+	txnLifecycleScenario(s)
 	s.name += "-fence"
 	txnFenceScenario(s)
 }

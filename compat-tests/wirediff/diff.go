@@ -11,25 +11,26 @@ import (
 )
 
 const (
-	recordings  = "testdata/kafka-4.4.0"
-	allowedFile = "differences.txt"
+	recordingsDir  = "testdata/kafka-4.4.0"
+	allowRulesFile = "differences.txt"
 )
 
-// rule is a line of differences.txt: a difference that is meant, and why.
-type rule struct {
-	step, path string // patterns: * is any text
+// allowRule is an entry of differences.txt that permits an intentional difference from Kafka.
+type allowRule struct {
+	step, path string // Glob patterns in which * matches any string.
 	reason     string
 	line       int
 	used       bool
 }
 
-// readRules reads lines of "scenario/step | path | reason"; a line that begins with # is a comment.
-func readRules(file string) ([]*rule, error) {
+// readAllowRules parses lines of the form "scenario/step | path | reason". Lines starting with #
+// are comments.
+func readAllowRules(file string) ([]*allowRule, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	var rules []*rule
+	var rules []*allowRule
 	n := 0
 	for line := range strings.Lines(string(data)) {
 		n++
@@ -41,13 +42,13 @@ func readRules(file string) ([]*rule, error) {
 		if len(f) != 3 || strings.TrimSpace(f[2]) == "" {
 			return nil, fmt.Errorf("%s:%d: want \"scenario/step | path | reason\"", file, n)
 		}
-		rules = append(rules, &rule{step: strings.TrimSpace(f[0]), path: strings.TrimSpace(f[1]), reason: f[2], line: n})
+		rules = append(rules, &allowRule{step: strings.TrimSpace(f[0]), path: strings.TrimSpace(f[1]), reason: f[2], line: n})
 	}
 	return rules, nil
 }
 
-// matches says whether text fits a pattern in which * is any text.
-func matches(pattern, text string) bool {
+// matchGlob reports whether all of text matches pattern, in which * matches any string.
+func matchGlob(pattern, text string) bool {
 	parts := strings.Split(pattern, "*")
 	if len(parts) == 1 {
 		return pattern == text
@@ -66,19 +67,20 @@ func matches(pattern, text string) bool {
 	return strings.HasSuffix(text, parts[len(parts)-1])
 }
 
-// A Difference is one leaf that two brokers disagree on.
+// Difference is a response field whose value differs from the Apache Kafka recording.
 type Difference struct{ Step, Path, Want, Got string }
 
+// String formats the step and path as in differences.txt, followed by both values.
 func (d Difference) String() string {
-	return fmt.Sprintf("%s | %s\n    Kafka %s\n    here  %s", d.Step, d.Path, d.Want, d.Got)
+	return fmt.Sprintf("%s | %s\n    Kafka: %s\n    got:   %s", d.Step, d.Path, d.Want, d.Got)
 }
 
-// compare lists the differences of two runs of a scenario that no rule allows.
-func compare(scenario string, want, got []Exchange, rules []*rule) []Difference {
+// compare returns the differences between two runs of a scenario that no rule allows.
+func compare(scenario string, want, got []Exchange, rules []*allowRule) []Difference {
 	var out []Difference
 	add := func(d Difference) {
 		for _, r := range rules {
-			if matches(r.step, d.Step) && matches(r.path, d.Path) {
+			if matchGlob(r.step, d.Step) && matchGlob(r.path, d.Path) {
 				r.used = true
 				return
 			}
@@ -107,7 +109,7 @@ func compare(scenario string, want, got []Exchange, rules []*rule) []Difference 
 
 func compareExchange(step string, want, got Exchange, add func(Difference)) {
 	if want.Outcome != got.Outcome {
-		add(Difference{step, "outcome", want.Outcome + summary(want), got.Outcome + summary(got)})
+		add(Difference{step, "outcome", want.Outcome + summarizeResponse(want), got.Outcome + summarizeResponse(got)})
 		return
 	}
 	if want.Loose != got.Loose {
@@ -124,12 +126,12 @@ func compareExchange(step string, want, got Exchange, add func(Difference)) {
 	}
 	for _, p := range paths {
 		if w[p] != g[p] {
-			add(Difference{step, p, leaf(w, p), leaf(g, p)})
+			add(Difference{step, p, valueAtPath(w, p), valueAtPath(g, p)})
 		}
 	}
 }
 
-func summary(x Exchange) string {
+func summarizeResponse(x Exchange) string {
 	if x.Response == nil {
 		return ""
 	}
@@ -137,15 +139,16 @@ func summary(x Exchange) string {
 	return " " + string(text[:min(len(text), 300)])
 }
 
-func leaf(m map[string]string, path string) string {
+func valueAtPath(m map[string]string, path string) string {
 	if v, ok := m[path]; ok {
 		return v
 	}
 	return "(default)"
 }
 
-// normal brings the exchanges of a run into the form that they have when they are read from a file.
-func normal(xs []Exchange) ([]byte, []Exchange, error) {
+// normalizeExchanges round-trips exchanges through JSON so that they can be compared with a
+// recording. It returns the file contents and the decoded exchanges.
+func normalizeExchanges(xs []Exchange) ([]byte, []Exchange, error) {
 	var buf bytes.Buffer
 	buf.WriteString("[\n")
 	for i, x := range xs {
@@ -171,10 +174,10 @@ func marshal(v any) ([]byte, error) {
 	return bytes.TrimSpace(buf.Bytes()), err
 }
 
-func recordingOf(scenario string) string { return filepath.Join(recordings, scenario+".json") }
+func recordingPath(scenario string) string { return filepath.Join(recordingsDir, scenario+".json") }
 
 func readRecording(scenario string) ([]Exchange, error) {
-	data, err := os.ReadFile(recordingOf(scenario))
+	data, err := os.ReadFile(recordingPath(scenario))
 	if err != nil {
 		return nil, err
 	}
@@ -182,9 +185,9 @@ func readRecording(scenario string) ([]Exchange, error) {
 	return out, json.Unmarshal(data, &out)
 }
 
-// good says that the request was served: an error code anywhere in the answer says that some of it was not. leaves is how
-// much there was to compare.
-func (x Exchange) good() (leaves int, good bool) {
+// succeeded reports whether the broker responded without any error code. leaves is the number of
+// response fields available for comparison.
+func (x Exchange) succeeded() (leaves int, good bool) {
 	all := map[string]string{}
 	flatten("", x.Response, all)
 	for path := range all {
@@ -192,38 +195,41 @@ func (x Exchange) good() (leaves int, good bool) {
 			return 0, false
 		}
 	}
-	return len(all), x.Outcome == "answered"
+	return len(all), x.Outcome == outcomeResponded
 }
 
-// driven lists one line per key and version that the recorded exchanges drive: key, version, test. Only a good answer
-// counts (an error would look the same if the rest of the API were missing), and the one with the most in it is named.
-func driven(runs map[string][]Exchange) string {
+// coverageTable returns the contents of driven.tsv: one line of API key, version and test for each
+// covered version. Only successful responses count, because an error response does not show that
+// the API is implemented. The step with the most response fields is listed.
+func coverageTable(runs map[string][]Exchange) string {
 	type kv struct{ key, version int16 }
-	type witness struct {
+	type coveringTest struct {
 		test   string
 		leaves int
 	}
-	tests := map[kv]witness{}
-	for k, test := range map[kv]string{ // a good answer takes a second controller, or one that has registered
+	tests := map[kv]coveringTest{}
+	// These APIs succeed only with a second or a registered controller.
+	for k, test := range map[kv]string{
 		{80, 0}: "brokertest.TestOneControllerGrowsToThreeAndShrinks", {80, 1}: "brokertest.TestOneControllerGrowsToThreeAndShrinks",
 		{81, 0}: "brokertest.TestOneControllerGrowsToThreeAndShrinks", {94, 0}: "brokertest.TestControllerOfApacheKafkaIsForgotten",
 	} {
-		tests[k] = witness{test: test}
+		tests[k] = coveringTest{test: test}
 	}
-	for i, sc := range recorded() {
-		test := "wirediff.TestAnswersAreKafkas/"
+	for i, sc := range allScenarios() {
+		test := "wirediff.TestResponsesMatchKafka/"
 		if i >= len(corpus()) {
-			test = "wirediff.TestVariantsAnswerAsKafka/"
+			test = "wirediff.TestConfigVariantsMatchKafka/"
 		}
 		for _, x := range runs[sc.name] {
-			k, w := kv{x.Key, x.Version}, witness{test: test + sc.name + ": " + x.Step}
+			k, w := kv{x.Key, x.Version}, coveringTest{test: test + sc.name + ": " + x.Step}
 			switch {
-			case x.Key == 0 && x.Version >= 0 && x.Version < 3 && x.Outcome == "closed": // advertised, and not served
+			case x.Key == 0 && x.Version >= 0 && x.Version < 3 && x.Outcome == "closed":
+				// Produce v0-v2 are advertised but not supported.
 				w.test += " (closed)"
-			case !x.isServed():
+			case !x.isSupportedVersion():
 				continue
 			default:
-				leaves, good := x.good()
+				leaves, good := x.succeeded()
 				if !good {
 					continue
 				}
@@ -246,6 +252,6 @@ func driven(runs map[string][]Exchange) string {
 	return out.String()
 }
 
-func (x Exchange) isServed() bool {
-	return slices.ContainsFunc(served, func(a api) bool { return a.key == x.Key && x.Version >= a.min && x.Version <= a.max })
+func (x Exchange) isSupportedVersion() bool {
+	return slices.ContainsFunc(supportedAPIs, func(a apiRange) bool { return a.key == x.Key && x.Version >= a.min && x.Version <= a.max })
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func TestDifferencesAreFoundUnlessARuleAllowsThem(t *testing.T) {
+func TestCompareReportsDifferencesUnlessAllowed(t *testing.T) {
 	want := []Exchange{
-		{Step: "a", Outcome: "answered", Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 3"}}}},
+		{Step: "a", Outcome: outcomeResponded, Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 3"}}}},
 		{Step: "b", Outcome: "closed"},
-		{Step: "c", Outcome: "answered", Response: map[string]any{"ErrorCode": "Y 1"}},
+		{Step: "c", Outcome: outcomeResponded, Response: map[string]any{"ErrorCode": "Y 1"}},
 	}
 	got := []Exchange{
-		{Step: "a", Outcome: "answered", Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 4"}}}},
-		{Step: "b", Outcome: "answered"},
-		{Step: "c", Outcome: "answered", Loose: true, Response: map[string]any{"ErrorCode": "Y 1", "ErrorMessage": "more"}},
+		{Step: "a", Outcome: outcomeResponded, Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 4"}}}},
+		{Step: "b", Outcome: outcomeResponded},
+		{Step: "c", Outcome: outcomeResponded, Loose: true, Response: map[string]any{"ErrorCode": "Y 1", "ErrorMessage": "more"}},
 		{Step: "d", Outcome: "closed"},
 	}
 	paths := func(ds []Difference) []string {
@@ -28,14 +28,14 @@ func TestDifferencesAreFoundUnlessARuleAllowsThem(t *testing.T) {
 	}
 	require.Empty(t, compare("s", want, want, nil))
 	require.Equal(t, []string{"s/a Topics[0].ErrorCode", "s/b outcome", "s/c encoding", "s/c ErrorMessage", "s/d step"}, paths(compare("s", want, got, nil)))
-	rules := []*rule{{step: "s/a", path: "Topics[*].ErrorCode"}, {step: "s/c", path: "*"}, {step: "s/e", path: "*"}}
+	rules := []*allowRule{{step: "s/a", path: "Topics[*].ErrorCode"}, {step: "s/c", path: "*"}, {step: "s/e", path: "*"}}
 	require.Equal(t, []string{"s/b outcome", "s/d step"}, paths(compare("s", want, got, rules)))
 	require.True(t, rules[0].used)
 	require.False(t, rules[2].used)
 	require.Equal(t, []string{"s/b step"}, paths(compare("s", want[1:2], nil, nil)))
 }
 
-func TestPatternsMatchWholeTexts(t *testing.T) {
+func TestGlobMatchesEntireString(t *testing.T) {
 	for _, c := range []struct {
 		pattern, text string
 		want          bool
@@ -43,19 +43,19 @@ func TestPatternsMatchWholeTexts(t *testing.T) {
 		{"a", "a", true}, {"a", "ab", false}, {"a*", "ab", true}, {"*b", "ab", true}, {"*", "", true}, {"a*c*e", "abcde", true},
 		{"a*c*e", "abde", false}, {"a*a", "a", false}, {"*[0].x", "T[0].x", true},
 	} {
-		require.Equal(t, c.want, matches(c.pattern, c.text), "%q %q", c.pattern, c.text)
+		require.Equal(t, c.want, matchGlob(c.pattern, c.text), "%q %q", c.pattern, c.text)
 	}
 }
 
 func TestVolatileFieldsAreMasked(t *testing.T) {
-	tr := &tree{ids: map[[16]byte]string{{1}: "s.t"}, port: 999, own: "s.", served: map[int16]bool{}}
+	tr := &normalizer{topicNames: map[[16]byte]string{{1}: "s.t"}, port: 999, prefix: "s.", apiKeys: map[int16]bool{}}
 	resp := kmsg.NewPtrMetadataResponse()
 	resp.ClusterID = kmsg.StringPtr("abc")
 	resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: 1, Host: "h", Port: 999})
 	resp.Topics = []kmsg.MetadataResponseTopic{
 		{Topic: kmsg.StringPtr("s.t"), TopicID: [16]byte{1}, ErrorCode: 3}, {Topic: kmsg.StringPtr("s.a")}, {Topic: kmsg.StringPtr("other.t")},
 	}
-	got := tr.of(resp)
+	got := tr.normalize(resp)
 	require.Equal(t, "<cluster>", got["ClusterID"])
 	require.Equal(t, "<port>", got["Brokers"].([]any)[0].(map[string]any)["Port"])
 	topics := got["Topics"].([]any)
@@ -65,10 +65,10 @@ func TestVolatileFieldsAreMasked(t *testing.T) {
 	require.Equal(t, "UNKNOWN_TOPIC_OR_PARTITION 3", topics[1].(map[string]any)["ErrorCode"])
 }
 
-// TestBatchesAreWhatKmsgReads: the corpus must send good batches when it means to.
-func TestBatchesAreWhatKmsgReads(t *testing.T) {
+// The batch builder must produce valid batches unless a scenario corrupts them deliberately.
+func TestEncodedBatchesDecodeWithKmsg(t *testing.T) {
 	for codec := codecNone; codec <= codecZstd; codec++ {
-		b := keyed("k", "v", nil, "w").with(func(b *batch) { b.attributes = codec })
+		b := keyedBatch("k", "v", nil, "w").with(func(b *batch) { b.attributes = codec })
 		out := describeRecords(append(b.encode(), 1, 2, 3))
 		require.Len(t, out, 4)
 		require.Contains(t, out[0], "crc=good")
@@ -78,12 +78,13 @@ func TestBatchesAreWhatKmsgReads(t *testing.T) {
 	}
 }
 
-func TestOrderIsComparedWhereKafkasHasAMeaning(t *testing.T) {
-	tr := &tree{ids: map[[16]byte]string{}, own: "s.", served: map[int16]bool{}}
+func TestCompareIgnoresOrderOnlyForUnorderedLists(t *testing.T) {
+	tr := &normalizer{topicNames: map[[16]byte]string{}, prefix: "s.", apiKeys: map[int16]bool{}}
 	config := func(first, second string) kmsg.DescribeConfigsResponseResourceConfig {
 		c := kmsg.NewDescribeConfigsResponseResourceConfig()
 		c.Name = "log.retention.ms"
-		for _, value := range []string{first, second} { // the same name: of the broker, and of the cluster
+		// Per-broker and cluster-wide synonyms share a name.
+		for _, value := range []string{first, second} {
 			synonym := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
 			synonym.Name, synonym.Value = "log.retention.ms", &value
 			c.ConfigSynonyms = append(c.ConfigSynonyms, synonym)
@@ -91,7 +92,7 @@ func TestOrderIsComparedWhereKafkasHasAMeaning(t *testing.T) {
 		return c
 	}
 	exchange := func(resp kmsg.Response) []Exchange {
-		_, xs, err := normal([]Exchange{{Step: "a", Outcome: "answered", Response: tr.of(resp)}})
+		_, xs, err := normalizeExchanges([]Exchange{{Step: "a", Outcome: outcomeResponded, Response: tr.normalize(resp)}})
 		require.NoError(t, err)
 		return xs
 	}
@@ -121,10 +122,10 @@ func TestOrderIsComparedWhereKafkasHasAMeaning(t *testing.T) {
 	require.Empty(t, compare("s", listed("s.a", "s.b"), listed("s.b", "s.a"), nil))
 }
 
-func TestOnlyGoodAnswersDriveAVersion(t *testing.T) {
-	heartbeat := Exchange{Step: "a", Key: 12, Version: 4, Outcome: "answered", Response: map[string]any{}}
-	refused := heartbeat
-	refused.Response = map[string]any{"ErrorCode": "UNKNOWN_MEMBER_ID 25"}
-	require.Contains(t, driven(map[string][]Exchange{"group-life": {refused, heartbeat}}), "12\t4\t")
-	require.NotContains(t, driven(map[string][]Exchange{"group-life": {refused}}), "12\t4\t")
+func TestCoverageCountsOnlySuccessfulResponses(t *testing.T) {
+	heartbeat := Exchange{Step: "a", Key: 12, Version: 4, Outcome: outcomeResponded, Response: map[string]any{}}
+	rejected := heartbeat
+	rejected.Response = map[string]any{"ErrorCode": "UNKNOWN_MEMBER_ID 25"}
+	require.Contains(t, coverageTable(map[string][]Exchange{"group-life": {rejected, heartbeat}}), "12\t4\t")
+	require.NotContains(t, coverageTable(map[string][]Exchange{"group-life": {rejected}}), "12\t4\t")
 }

@@ -2,20 +2,21 @@ package wirediff
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// An api is a key with the versions that are compared.
-type api struct{ key, min, max int16 }
+// apiRange is an API key with the range of versions to compare.
+type apiRange struct{ key, min, max int16 }
 
-// served lists the APIs of the corpus. Of an ApiVersions answer only these are compared.
-var served = []api{
+// supportedAPIs lists the APIs that the corpus covers. Other entries of ApiVersions responses are
+// ignored.
+var supportedAPIs = []apiRange{
 	{0, 3, 13}, {1, 4, 18}, {2, 1, 11}, {3, 0, 13}, {8, 2, 10}, {9, 1, 10}, {10, 0, 6}, {11, 0, 9}, {12, 0, 4}, {13, 0, 5},
 	{14, 0, 5}, {15, 0, 6}, {16, 0, 5}, {17, 0, 1}, {36, 0, 2}, {50, 0, 0}, {51, 0, 0}, {42, 0, 3}, {47, 0, 0}, {18, 0, 5}, {19, 2, 7}, {20, 1, 6}, {21, 0, 2}, {22, 0, 5},
 	{23, 2, 4}, {24, 0, 5}, {25, 0, 4}, {26, 0, 5}, {27, 1, 2}, {28, 0, 6}, {29, 1, 3}, {30, 1, 3}, {31, 1, 3}, {32, 1, 4}, {33, 0, 2}, {34, 1, 2}, {35, 1, 5}, {37, 0, 3}, {38, 1, 3}, {39, 1, 2}, {40, 1, 2}, {41, 1, 3}, {43, 0, 2}, {44, 0, 1}, {45, 0, 1}, {46, 0, 0}, {48, 0, 1}, {49, 0, 1}, {55, 0, 2}, {57, 0, 2}, {60, 0, 2}, {61, 0, 0}, {64, 0, 0}, {65, 0, 0}, {66, 0, 2}, {68, 0, 1}, {69, 0, 1}, {74, 0, 1}, {75, 0, 0}, {80, 0, 1}, {81, 0, 0}, {94, 0, 0},
 }
 
-// adminTimeout is the timeoutMs of admin requests that do not test it.
+// adminTimeout is the default timeout of admin requests, in milliseconds.
 const adminTimeout = 15_000
 
-var unknownID = [16]byte{0xde, 0xad, 0xbe, 0xef, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
+var unknownTopicID = [16]byte{0xde, 0xad, 0xbe, 0xef, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
 
 func metadata(names ...string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
@@ -39,8 +40,8 @@ func createTopic(name string, partitions int32, configs ...string) kmsg.CreateTo
 	return t
 }
 
-// assigned is a topic to create with the replicas of its partitions 0, 1, ….
-func assigned(name string, replicas ...[]int32) kmsg.CreateTopicsRequestTopic {
+// topicWithAssignment returns a CreateTopics entry that assigns replicas[i] to partition i.
+func topicWithAssignment(name string, replicas ...[]int32) kmsg.CreateTopicsRequestTopic {
 	t := createTopic(name, -1)
 	t.ReplicationFactor = -1
 	for i, r := range replicas {
@@ -57,7 +58,7 @@ func createTopics(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsReq
 	return req
 }
 
-// deleteTopics names the topics in the way of every version.
+// deleteTopics returns a DeleteTopics request that is valid at every version.
 func deleteTopics(names ...string) *kmsg.DeleteTopicsRequest {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis = adminTimeout
@@ -86,8 +87,9 @@ func createPartitions(topics ...kmsg.CreatePartitionsRequestTopic) *kmsg.CreateP
 	return req
 }
 
-// grow is a topic to give a number of partitions, with the replicas of the new ones if given.
-func grow(name string, count int32, replicas ...[]int32) kmsg.CreatePartitionsRequestTopic {
+// newPartitions returns a CreatePartitions entry with the new partition count and optional replica
+// assignments.
+func newPartitions(name string, count int32, replicas ...[]int32) kmsg.CreatePartitionsRequestTopic {
 	t := kmsg.NewCreatePartitionsRequestTopic()
 	t.Topic, t.Count = name, count
 	for _, r := range replicas {
@@ -104,18 +106,19 @@ func describeConfigs(synonyms, documentation bool, resources ...kmsg.DescribeCon
 	return req
 }
 
-// resource names what to describe: all its configs, or those given.
-func resource(kind kmsg.ConfigResourceType, name string, keys ...string) kmsg.DescribeConfigsRequestResource {
+// configResource returns a DescribeConfigs entry for the given keys, or for all configs if keys is
+// empty.
+func configResource(kind kmsg.ConfigResourceType, name string, keys ...string) kmsg.DescribeConfigsRequestResource {
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.ConfigNames = kind, name, keys
 	return r
 }
 
 func topicResource(name string, keys ...string) kmsg.DescribeConfigsRequestResource {
-	return resource(kmsg.ConfigResourceTypeTopic, name, keys...)
+	return configResource(kmsg.ConfigResourceTypeTopic, name, keys...)
 }
 
-// alterConfigs replaces all configs of a resource ("key", "value", …).
+// alterConfigs returns an AlterConfigs request. configs alternates keys and values.
 func alterConfigs(kind kmsg.ConfigResourceType, name string, configs ...string) *kmsg.AlterConfigsRequest {
 	req := kmsg.NewPtrAlterConfigsRequest()
 	r := kmsg.NewAlterConfigsRequestResource()
@@ -136,8 +139,8 @@ const (
 	opSubtract = kmsg.IncrementalAlterConfigOpSubtract
 )
 
-// op is one change of one config; a nil value is a null.
-func op(kind kmsg.IncrementalAlterConfigOp, name string, value any) kmsg.IncrementalAlterConfigsRequestResourceConfig {
+// configOp returns one IncrementalAlterConfigs operation. A nil value encodes as null.
+func configOp(kind kmsg.IncrementalAlterConfigOp, name string, value any) kmsg.IncrementalAlterConfigsRequestResourceConfig {
 	c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 	c.Op, c.Name = kind, name
 	if text, ok := value.(string); ok {
@@ -146,7 +149,7 @@ func op(kind kmsg.IncrementalAlterConfigOp, name string, value any) kmsg.Increme
 	return c
 }
 
-func incremental(kind kmsg.ConfigResourceType, name string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig) *kmsg.IncrementalAlterConfigsRequest {
+func incrementalAlter(kind kmsg.ConfigResourceType, name string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.Configs = kind, name, ops
@@ -160,7 +163,7 @@ func listPartition(partition int32, timestamp int64) kmsg.ListOffsetsRequestTopi
 	return p
 }
 
-// listOffsets asks partition 0 for a timestamp.
+// listOffsets returns a ListOffsets request for partition 0.
 func listOffsets(topic string, timestamp int64) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
@@ -171,7 +174,7 @@ func listOffsets(topic string, timestamp int64) *kmsg.ListOffsetsRequest {
 	return req
 }
 
-// fetch asks partition 0 for records from an offset, without a session, and does not wait.
+// fetch returns a sessionless Fetch request for partition 0 with no wait time.
 func (s *script) fetch(version int16, topic string, offset int64) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = -1, 0, 1, 1<<20
@@ -186,7 +189,7 @@ func (s *script) fetch(version int16, topic string, offset int64) *kmsg.FetchReq
 func (s *script) fetchTopic(version int16, topic string, partitions ...kmsg.FetchRequestTopicPartition) kmsg.FetchRequestTopic {
 	t := kmsg.NewFetchRequestTopic()
 	if t.Topic, t.Partitions = topic, partitions; version >= 13 {
-		t.TopicID = s.id(topic)
+		t.TopicID = s.topicID(topic)
 	}
 	return t
 }
@@ -198,8 +201,9 @@ func fetchPartition(partition int32, offset int64) kmsg.FetchRequestTopicPartiti
 	return p
 }
 
-// epochs asks partition 0 for the end of a leader epoch; current is the epoch that the client believes in.
-func epochs(topic string, current, epoch int32) *kmsg.OffsetForLeaderEpochRequest {
+// offsetForLeaderEpoch returns a request for the end offset of epoch in partition 0. current is the
+// leader epoch known to the client.
+func offsetForLeaderEpoch(topic string, current, epoch int32) *kmsg.OffsetForLeaderEpochRequest {
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	req.ReplicaID = -1
 	t := kmsg.NewOffsetForLeaderEpochRequestTopic()
@@ -211,7 +215,7 @@ func epochs(topic string, current, epoch int32) *kmsg.OffsetForLeaderEpochReques
 	return req
 }
 
-// deleteRecords asks to delete the records of partition 0 below an offset.
+// deleteRecords returns a request to delete the records of partition 0 before offset.
 func deleteRecords(topic string, offset int64) *kmsg.DeleteRecordsRequest {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = adminTimeout

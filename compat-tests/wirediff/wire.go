@@ -1,8 +1,10 @@
-// Package wirediff sends one corpus of requests to a broker and writes down what it answered, field by field, with
-// volatile fields masked. Apache Kafka's answers are recorded in testdata/kafka-4.4.0; ours are compared with them.
-// A difference is a line with a reason in differences.txt, or a failure.
+// Package wirediff sends a corpus of requests to a broker and compares the responses, field by
+// field, with Apache Kafka's responses recorded in testdata/kafka-4.4.0. Volatile fields are
+// masked. A difference fails the test unless differences.txt lists it with a reason.
 //
-// The corpus is a list of scenarios (corpus_*.go), each a sequential script with topics of its own.
+// The corpus is a list of scenarios (corpus_*.go), each a sequential script with its own topics.
+// Scenario names, step names, outcomes and mask placeholders are stored in the recordings, so
+// changing them requires recording again.
 package wirediff
 
 import (
@@ -17,30 +19,30 @@ import (
 )
 
 const (
-	answerWithin = 5 * time.Second
-	maxAnswer    = 64 << 20
-	apiVersions  = int16(18)
+	responseTimeout = 5 * time.Second
+	maxResponseSize = 64 << 20
+	apiVersionsKey  = int16(18)
 )
 
-// errClosed says that the broker closed the connection without an answer.
+// errClosed indicates that the broker closed the connection without responding.
 var errClosed = errors.New("closed")
 
-// errSilent says that no answer came in time, and the connection stayed open.
-var errSilent = errors.New("no answer")
+// errResponseTimeout indicates that the connection stayed open but no response arrived.
+var errResponseTimeout = errors.New("no answer")
 
-// wire is one connection that is dialled again after the broker closed it.
-type wire struct {
-	addr string
-	from string // the client's own address; "" is any
-	conn net.Conn
-	corr int32
+// rawClient is a single broker connection that reconnects after it is closed.
+type rawClient struct {
+	addr          string
+	localIP       string // Source IP address, or empty for the default.
+	conn          net.Conn
+	correlationID int32
 }
 
-// header is a request header: version 1, or 2 when flexible.
-func header(key, version int16, corr int32, clientID *string, flexible bool) []byte {
+// encodeHeader returns a v1 request header, or a v2 header if flexible is set.
+func encodeHeader(key, version int16, correlationID int32, clientID *string, flexible bool) []byte {
 	dst := binary.BigEndian.AppendUint16(nil, uint16(key))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(version))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(corr))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(correlationID))
 	if clientID == nil {
 		dst = append(dst, 0xff, 0xff)
 	} else {
@@ -53,17 +55,17 @@ func header(key, version int16, corr int32, clientID *string, flexible bool) []b
 	return dst
 }
 
-// frame puts the length before a request.
+// frame prefixes payload with its 4-byte length.
 func frame(payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(payload)), uint32(len(payload))), payload...)
 }
 
-// write sends bytes as they are, on a fresh connection if the last one was closed.
-func (w *wire) write(b []byte) error {
+// write sends b unchanged, connecting first if necessary.
+func (w *rawClient) write(b []byte) error {
 	if w.conn == nil {
 		dialer := net.Dialer{Timeout: 5 * time.Second}
-		if w.from != "" {
-			dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(w.from)}
+		if w.localIP != "" {
+			dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(w.localIP)}
 		}
 		conn, err := dialer.Dial("tcp", w.addr)
 		if err != nil {
@@ -71,79 +73,81 @@ func (w *wire) write(b []byte) error {
 		}
 		w.conn = conn
 	}
-	if err := w.conn.SetDeadline(time.Now().Add(answerWithin)); err != nil {
+	if err := w.conn.SetDeadline(time.Now().Add(responseTimeout)); err != nil {
 		return err
 	}
-	// A broker that has already refused the frame resets the connection while we write: the read tells.
+	// A broker that rejects the frame may reset the connection during the write. The next read
+	// reports that.
 	_, _ = w.conn.Write(b)
 	return nil
 }
 
-// read returns the next answer without its length: correlation id, header and body.
-func (w *wire) read(within time.Duration) ([]byte, error) {
-	if err := w.conn.SetReadDeadline(time.Now().Add(within)); err != nil {
+// read returns the next response frame without its length prefix.
+func (w *rawClient) read(readTimeout time.Duration) ([]byte, error) {
+	if err := w.conn.SetReadDeadline(time.Now().Add(readTimeout)); err != nil {
 		return nil, err
 	}
 	var size [4]byte
 	if _, err := io.ReadFull(w.conn, size[:]); err != nil {
-		return nil, w.failed(err)
+		return nil, w.handleReadError(err)
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n < 4 || n > maxAnswer {
+	if n < 4 || n > maxResponseSize {
 		w.close()
-		return nil, fmt.Errorf("an answer of %d bytes", n)
+		return nil, fmt.Errorf("invalid response size %d", n)
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(w.conn, body); err != nil {
-		return nil, w.failed(err)
+		return nil, w.handleReadError(err)
 	}
 	return body, nil
 }
 
-func (w *wire) failed(err error) error {
+func (w *rawClient) handleReadError(err error) error {
 	w.close()
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		return errSilent
+		return errResponseTimeout
 	}
 	return errClosed
 }
 
-func (w *wire) close() {
+func (w *rawClient) close() {
 	if w.conn != nil {
 		_ = w.conn.Close()
 		w.conn = nil
 	}
 }
 
-// encode makes a whole frame of req at version.
-func (w *wire) encode(req kmsg.Request, version int16) []byte {
-	w.corr++
+// encode returns the frame for req at the given version, using the next correlation ID.
+func (w *rawClient) encode(req kmsg.Request, version int16) []byte {
+	w.correlationID++
 	id := clientID
 	req.SetVersion(version)
-	return frame(req.AppendTo(header(req.Key(), version, w.corr, &id, req.IsFlexible())))
+	return frame(req.AppendTo(encodeHeader(req.Key(), version, w.correlationID, &id, req.IsFlexible())))
 }
 
-// decode reads an answer to a request of the key and version. The second result is false when the bytes are not
-// exactly what kmsg would write for what it read: trailing bytes, defaults written out, null for empty.
-func decode(answer []byte, key, version int16, corr int32) (kmsg.Response, bool, error) {
-	if got := int32(binary.BigEndian.Uint32(answer)); got != corr {
-		return nil, false, fmt.Errorf("correlation id %d, want %d", got, corr)
+// decodeResponse decodes a response for the given API key and version. The boolean is false if
+// re-encoding with kmsg gives different bytes, for example because of trailing bytes, explicit
+// defaults or null in place of empty.
+func decodeResponse(payload []byte, key, version int16, correlationID int32) (kmsg.Response, bool, error) {
+	if got := int32(binary.BigEndian.Uint32(payload)); got != correlationID {
+		return nil, false, fmt.Errorf("correlation id %d, want %d", got, correlationID)
 	}
-	answer = answer[4:]
+	payload = payload[4:]
 	resp := kmsg.ResponseForKey(key)
 	if resp == nil {
-		return nil, false, fmt.Errorf("an answer to unknown key %d", key)
+		return nil, false, fmt.Errorf("response to unknown API key %d", key)
 	}
 	resp.SetVersion(version)
-	if resp.IsFlexible() && key != apiVersions {
-		if len(answer) == 0 || answer[0] != 0 {
+	if resp.IsFlexible() && key != apiVersionsKey {
+		if len(payload) == 0 || payload[0] != 0 {
 			return nil, false, errors.New("response header has tags")
 		}
-		answer = answer[1:]
+		payload = payload[1:]
 	}
-	if err := resp.ReadFrom(answer); err != nil {
-		return nil, false, fmt.Errorf("answer to key %d version %d does not decode: %w (%x)", key, version, err, answer)
+	if err := resp.ReadFrom(payload); err != nil {
+		return nil, false, fmt.Errorf("failed to decode response for API key %d version %d: %w (%x)", key, version, err, payload)
 	}
-	return resp, string(resp.AppendTo(nil)) == string(answer), nil
+	return resp, string(resp.AppendTo(nil)) == string(payload), nil
 }

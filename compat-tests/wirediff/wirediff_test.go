@@ -13,24 +13,26 @@ import (
 )
 
 var (
-	record = flag.String("record", "", "host:port of a fresh Apache Kafka with the settings of unretained: write its answers to testdata")
-	verify = flag.String("verify", "", "the same: fail where testdata is not what it answers")
+	recordAddr = flag.String("record", "", "host:port of an empty Apache Kafka configured with baseProperties; records its responses in testdata")
+	verifyAddr = flag.String("verify", "", "like -record, but compares the responses with testdata")
 )
 
-var recordVariant = flag.String("variant", "", "with -record: the Kafka has the settings of this variant, record it alone")
+var recordVariant = flag.String("variant", "", "with -record or -verify, run only this config variant; Kafka must have its properties")
 
-const drivenFile = "../driven.tsv"
+const coverageFile = "../driven.tsv"
 
-// unretained keeps a broker, Kafka or ours, from deleting the corpus' records, which are of 2023, and Kafka from looking
-// for late transactions every 10 s alone.
-var unretained = []string{"group.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0", "group.consumer.heartbeat.interval.ms=5000", "log.initial.task.delay.ms=3600000", "log.retention.check.interval.ms=3600000", "transaction.abort.timed.out.transaction.cleanup.interval.ms=100"}
+// baseProperties apply to both brokers. They remove rebalance delays, keep retention from deleting
+// the corpus records (dated 2023), and make Kafka check transaction timeouts more often than every
+// 10 s.
+var baseProperties = []string{"group.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0", "group.consumer.heartbeat.interval.ms=5000", "log.initial.task.delay.ms=3600000", "log.retention.check.interval.ms=3600000", "transaction.abort.timed.out.transaction.cleanup.interval.ms=100"}
 
-// play runs scenarios against the broker at addr and gives each run to check, as a subtest.
-func play(t *testing.T, addr string, scenarios []scenario, check func(t *testing.T, name string, file []byte, got []Exchange)) {
+// runScenarios runs each scenario as a subtest against the broker at addr and passes the result to
+// check.
+func runScenarios(t *testing.T, addr string, scenarios []scenario, check func(t *testing.T, name string, file []byte, got []Exchange)) {
 	for _, sc := range scenarios {
 		t.Run(sc.name, func(t *testing.T) {
-			xs, err := run(sc, addr)
-			file, got, encodeErr := normal(xs)
+			xs, err := runScenario(sc, addr)
+			file, got, encodeErr := normalizeExchanges(xs)
 			require.NoError(t, encodeErr)
 			check(t, sc.name, file, got)
 			require.NoError(t, err)
@@ -38,16 +40,16 @@ func play(t *testing.T, addr string, scenarios []scenario, check func(t *testing
 	}
 }
 
-// TestAnswersAreKafkas compares every answer with what Apache Kafka 4.4.0 was recorded to answer.
-func TestAnswersAreKafkas(t *testing.T) {
-	if *record != "" || *verify != "" {
-		t.Log("a run against Apache Kafka: see TestRecordingsAreCurrent")
+// Every response must match the Apache Kafka 4.4.0 recording, except as allowed by differences.txt.
+func TestResponsesMatchKafka(t *testing.T) {
+	if *recordAddr != "" || *verifyAddr != "" {
+		t.Log("not run with -record or -verify; see TestRecordingsAreCurrent")
 		return
 	}
-	rules, err := readRules(allowedFile)
+	rules, err := readAllowRules(allowRulesFile)
 	require.NoError(t, err)
-	addr := brokerproc.Start(t, unretained...).Addr
-	play(t, addr, corpus(), func(t *testing.T, name string, _ []byte, got []Exchange) {
+	addr := brokerproc.Start(t, baseProperties...).Addr
+	runScenarios(t, addr, corpus(), func(t *testing.T, name string, _ []byte, got []Exchange) {
 		want, err := readRecording(name)
 		require.NoError(t, err)
 		for _, d := range compare(name, want, got, rules) {
@@ -56,37 +58,39 @@ func TestAnswersAreKafkas(t *testing.T) {
 	})
 	for _, r := range rules {
 		if !r.used && flag.Lookup("test.run").Value.String() == "" {
-			t.Errorf("%s:%d allows a difference that is not there (any more): %s | %s", allowedFile, r.line, r.step, r.path)
+			t.Errorf("%s:%d: unused rule: %s | %s", allowRulesFile, r.line, r.step, r.path)
 		}
 	}
 }
 
-// TestRecordingsAreCurrent records Apache Kafka's answers (-record) or compares them with the recordings (-verify).
-// Without a Kafka it checks that each scenario has a recording and that driven.tsv is made from them.
+// TestRecordingsAreCurrent records Apache Kafka's responses (-record) or compares them with the
+// recordings (-verify). Without either flag it checks that every scenario has a recording and that
+// driven.tsv is up to date.
 func TestRecordingsAreCurrent(t *testing.T) {
 	runs := map[string][]Exchange{}
-	everything := corpus()
-	for _, v := range variants() {
+	scenarios := corpus()
+	for _, v := range configVariants() {
 		if v.name == *recordVariant {
-			everything = []scenario{v.scenario}
+			scenarios = []scenario{v.scenario}
 		}
 	}
 	switch {
-	case *record != "":
-		play(t, *record, everything, func(t *testing.T, name string, file []byte, got []Exchange) {
-			require.NoError(t, os.WriteFile(recordingOf(name), file, 0o600))
+	case *recordAddr != "":
+		runScenarios(t, *recordAddr, scenarios, func(t *testing.T, name string, file []byte, got []Exchange) {
+			require.NoError(t, os.WriteFile(recordingPath(name), file, 0o600))
 			runs[name] = got
 		})
-		for _, sc := range recorded() { // with -run, only some were recorded
+		// With -run or -variant, only some scenarios were recorded.
+		for _, sc := range allScenarios() {
 			if runs[sc.name] == nil {
 				xs, err := readRecording(sc.name)
 				require.NoError(t, err)
 				runs[sc.name] = xs
 			}
 		}
-		require.NoError(t, os.WriteFile(drivenFile, []byte(driven(runs)), 0o600))
-	case *verify != "":
-		play(t, *verify, everything, func(t *testing.T, name string, _ []byte, got []Exchange) {
+		require.NoError(t, os.WriteFile(coverageFile, []byte(coverageTable(runs)), 0o600))
+	case *verifyAddr != "":
+		runScenarios(t, *verifyAddr, scenarios, func(t *testing.T, name string, _ []byte, got []Exchange) {
 			want, err := readRecording(name)
 			require.NoError(t, err)
 			for _, d := range compare(name, want, got, nil) {
@@ -94,45 +98,45 @@ func TestRecordingsAreCurrent(t *testing.T) {
 			}
 		})
 	default:
-		for _, sc := range recorded() {
+		for _, sc := range allScenarios() {
 			xs, err := readRecording(sc.name)
 			require.NoError(t, err)
 			runs[sc.name] = xs
 		}
-		want, err := os.ReadFile(drivenFile)
+		want, err := os.ReadFile(coverageFile)
 		require.NoError(t, err)
-		require.Equal(t, driven(runs), string(want), "driven.tsv is stale: record again")
+		require.Equal(t, coverageTable(runs), string(want), "driven.tsv is stale: record again")
 	}
 }
 
-// TestEveryServedVersionIsDriven: a key or version without a recorded answer is not compared with anything.
-func TestEveryServedVersionIsDriven(t *testing.T) {
+// Every supported API version needs a recorded successful response or a dedicated test.
+func TestEverySupportedAPIVersionIsCovered(t *testing.T) {
 	runs := map[string][]Exchange{}
-	for _, sc := range recorded() {
+	for _, sc := range allScenarios() {
 		xs, err := readRecording(sc.name)
 		require.NoError(t, err)
 		runs[sc.name] = xs
 	}
-	rows := strings.Count(driven(runs), "\n")
-	want := 3 // Produce 0-2
-	for _, a := range served {
+	rows := strings.Count(coverageTable(runs), "\n")
+	want := 3 // Produce v0-v2.
+	for _, a := range supportedAPIs {
 		want += int(a.max-a.min) + 1
 	}
 	require.Equal(t, want, rows)
 }
 
-// TestVariantsAnswerAsKafka compares brokers with other settings.
-func TestVariantsAnswerAsKafka(t *testing.T) {
-	if *record != "" || *verify != "" {
+// Brokers with non-default configurations must also match the Apache Kafka recordings.
+func TestConfigVariantsMatchKafka(t *testing.T) {
+	if *recordAddr != "" || *verifyAddr != "" {
 		return
 	}
-	rules, err := readRules(allowedFile)
+	rules, err := readAllowRules(allowRulesFile)
 	require.NoError(t, err)
-	for _, v := range variants() {
+	for _, v := range configVariants() {
 		t.Setenv("MINIKAFKA_FEATURES", v.features)
-		settings := strings.ReplaceAll(strings.Join(v.settings, "\n"), "DIR", t.TempDir())
-		addr := brokerproc.Start(t, append(slices.Clone(unretained), strings.Split(settings, "\n")...)...).Addr
-		play(t, addr, []scenario{v.scenario}, func(t *testing.T, name string, _ []byte, got []Exchange) {
+		settings := strings.ReplaceAll(strings.Join(v.properties, "\n"), "DIR", t.TempDir())
+		addr := brokerproc.Start(t, append(slices.Clone(baseProperties), strings.Split(settings, "\n")...)...).Addr
+		runScenarios(t, addr, []scenario{v.scenario}, func(t *testing.T, name string, _ []byte, got []Exchange) {
 			want, err := readRecording(name)
 			require.NoError(t, err)
 			for _, d := range compare(name, want, got, rules) {

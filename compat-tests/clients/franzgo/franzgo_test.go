@@ -1,4 +1,4 @@
-// Package franzgo drives the broker with franz-go, unmodified.
+// Package franzgo tests the broker with the unmodified franz-go client.
 package franzgo
 
 import (
@@ -17,9 +17,9 @@ import (
 	"minikafka/compat-tests/clients/sample"
 )
 
-const within = 60 * time.Second
+const testTimeout = 60 * time.Second
 
-func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
+func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
 	require.NoError(t, err)
@@ -27,36 +27,38 @@ func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-func contextOf(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), within)
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// create makes a topic with configs ("key", "value", …).
-func create(t *testing.T, addr string, partitions int32, configs ...string) string {
+// createTopic creates a uniquely named topic and returns its name. configs alternates keys and
+// values.
+func createTopic(t *testing.T, addr string, partitions int32, configs ...string) string {
 	t.Helper()
 	topic := sample.Topic(t)
 	byKey := map[string]*string{}
 	for i := 0; i < len(configs); i += 2 {
 		byKey[configs[i]] = &configs[i+1]
 	}
-	adm := kadm.NewClient(client(t, addr))
-	_, err := adm.CreateTopic(contextOf(t), partitions, -1, byKey, topic)
+	adm := kadm.NewClient(newClient(t, addr))
+	_, err := adm.CreateTopic(testContext(t), partitions, -1, byKey, topic)
 	require.NoError(t, err)
-	settle(t, adm, topic)
+	awaitTopicOnKafka(t, adm, topic)
 	return topic
 }
 
-// settle waits for a topic that Apache Kafka has acknowledged and does not serve yet. Ours is not given that time:
-// when it acknowledges a topic, it serves it.
-func settle(t *testing.T, adm *kadm.Client, topic string) {
+// awaitTopicOnKafka waits until an external broker serves a new topic, because Apache Kafka
+// acknowledges CreateTopics before that. It does not wait for Mini Kafka, which must serve the
+// topic immediately.
+func awaitTopicOnKafka(t *testing.T, adm *kadm.Client, topic string) {
 	t.Helper()
 	if os.Getenv(brokerproc.BootstrapEnv) == "" {
 		return
 	}
 	require.Eventually(t, func() bool {
-		ends, err := adm.ListEndOffsets(contextOf(t), topic)
+		ends, err := adm.ListEndOffsets(testContext(t), topic)
 		return err == nil && ends.Error() == nil && len(ends[topic]) > 0
 	}, 10*time.Second, 20*time.Millisecond)
 }
@@ -77,14 +79,14 @@ func fromRecord(r *kgo.Record) sample.Record {
 	return out
 }
 
-// consume reads n records of partition from an offset, and checks that offsets are consecutive.
+// consume reads n records from a partition and checks that their offsets are consecutive.
 func consume(t *testing.T, addr, topic string, partition int32, from kgo.Offset, n int, opts ...kgo.Opt) []*kgo.Record {
 	t.Helper()
 	opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: from}}), kgo.FetchMaxWait(100*time.Millisecond))
-	cl := client(t, addr, opts...)
+	cl := newClient(t, addr, opts...)
 	var out []*kgo.Record
 	for len(out) < n {
-		fetches := cl.PollFetches(contextOf(t))
+		fetches := cl.PollFetches(testContext(t))
 		require.NoError(t, fetches.Err())
 		out = append(out, fetches.Records()...)
 	}
@@ -95,19 +97,19 @@ func consume(t *testing.T, addr, topic string, partition int32, from kgo.Offset,
 	return out
 }
 
-// versions pins what a client speaks: nil is all that both sides know.
+// versions maps Kafka releases to their maximum API versions. Nil negotiates the newest versions.
 var versions = map[string]*kversion.Versions{
 	"newest": nil, "4.0": kversion.V4_0_0(), "3.0": kversion.V3_0_0(), "2.4": kversion.V2_4_0(), "2.1": kversion.V2_1_0(),
 }
 
-func pin(v *kversion.Versions) []kgo.Opt {
+func pinVersions(v *kversion.Versions) []kgo.Opt {
 	if v == nil {
 		return nil
 	}
 	return []kgo.Opt{kgo.MaxVersions(v)}
 }
 
-func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
+func TestProduceConsumeRoundTrip(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	codecs := map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
@@ -116,16 +118,16 @@ func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
 	for release, v := range versions {
 		for name, codec := range codecs {
 			t.Run(release+" "+name, func(t *testing.T) {
-				topic := create(t, addr, 1)
-				producer := client(t, addr, append(pin(v), kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(1_048_000), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+				topic := createTopic(t, addr, 1)
+				producer := newClient(t, addr, append(pinVersions(v), kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(1_048_000), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 				want := sample.Records()
 				var records []*kgo.Record
 				for _, r := range want {
 					records = append(records, toRecord(topic, 0, r))
 				}
-				require.NoError(t, producer.ProduceSync(contextOf(t), records...).FirstErr())
+				require.NoError(t, producer.ProduceSync(testContext(t), records...).FirstErr())
 				var got []sample.Record
-				for _, r := range consume(t, addr, topic, 0, kgo.NewOffset().AtStart(), len(want), pin(v)...) {
+				for _, r := range consume(t, addr, topic, 0, kgo.NewOffset().AtStart(), len(want), pinVersions(v)...) {
 					got = append(got, fromRecord(r))
 				}
 				sample.RequireEqual(t, want, got, true)
@@ -134,53 +136,53 @@ func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-func TestAcknowledgementLevels(t *testing.T) {
+func TestProduceWithEachAcksLevel(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for name, acks := range map[string]kgo.Acks{"none": kgo.NoAck(), "leader": kgo.LeaderAck(), "all": kgo.AllISRAcks()} {
 		t.Run(name, func(t *testing.T) {
-			topic := create(t, addr, 1)
-			producer := client(t, addr, kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.DefaultProduceTopic(topic))
+			topic := createTopic(t, addr, 1)
+			producer := newClient(t, addr, kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.DefaultProduceTopic(topic))
 			for range 50 {
-				require.NoError(t, producer.ProduceSync(contextOf(t), kgo.StringRecord("x")).FirstErr())
+				require.NoError(t, producer.ProduceSync(testContext(t), kgo.StringRecord("x")).FirstErr())
 			}
 			consume(t, addr, topic, 0, kgo.NewOffset().AtStart(), 50)
 		})
 	}
 }
 
-func TestConsumptionStartsWhereItIsAsked(t *testing.T) {
+func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for release, v := range versions {
 		t.Run(release, func(t *testing.T) {
-			topic := create(t, addr, 1)
-			producer := client(t, addr, append(pin(v), kgo.ProducerBatchMaxBytes(2000))...)
+			topic := createTopic(t, addr, 1)
+			producer := newClient(t, addr, append(pinVersions(v), kgo.ProducerBatchMaxBytes(2000))...)
 			var records []*kgo.Record
 			for i := range 300 {
 				r := kgo.StringRecord("0123456789")
 				r.Topic, r.Timestamp = topic, sample.Start.Add(time.Duration(i)*sample.Step)
 				records = append(records, r)
 			}
-			require.NoError(t, producer.ProduceSync(contextOf(t), records...).FirstErr())
-			at := func(o kgo.Offset, n int) int64 { return consume(t, addr, topic, 0, o, n, pin(v)...)[0].Offset }
-			require.EqualValues(t, 0, at(kgo.NewOffset().AtStart(), 300))
-			require.EqualValues(t, 123, at(kgo.NewOffset().At(123), 177))
-			require.EqualValues(t, 290, at(kgo.NewOffset().AtEnd().Relative(-10), 10))
-			require.EqualValues(t, 205, at(kgo.NewOffset().AfterMilli(sample.Start.Add(205*sample.Step).UnixMilli()), 95))
-			require.EqualValues(t, 206, at(kgo.NewOffset().AfterMilli(sample.Start.Add(205*sample.Step).UnixMilli()+1), 94))
-			require.EqualValues(t, 77, at(kgo.NewOffset().At(77), 223))
+			require.NoError(t, producer.ProduceSync(testContext(t), records...).FirstErr())
+			firstOffset := func(o kgo.Offset, n int) int64 { return consume(t, addr, topic, 0, o, n, pinVersions(v)...)[0].Offset }
+			require.EqualValues(t, 0, firstOffset(kgo.NewOffset().AtStart(), 300))
+			require.EqualValues(t, 123, firstOffset(kgo.NewOffset().At(123), 177))
+			require.EqualValues(t, 290, firstOffset(kgo.NewOffset().AtEnd().Relative(-10), 10))
+			require.EqualValues(t, 205, firstOffset(kgo.NewOffset().AfterMilli(sample.Start.Add(205*sample.Step).UnixMilli()), 95))
+			require.EqualValues(t, 206, firstOffset(kgo.NewOffset().AfterMilli(sample.Start.Add(205*sample.Step).UnixMilli()+1), 94))
+			require.EqualValues(t, 77, firstOffset(kgo.NewOffset().At(77), 223))
 		})
 	}
 }
 
-func TestPartitionsKeepTheirOwnOrder(t *testing.T) {
+func TestPerPartitionOrdering(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	topic := create(t, addr, 7)
-	producer := client(t, addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	topic := createTopic(t, addr, 7)
+	producer := newClient(t, addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	var records []*kgo.Record
 	for i := range 7000 {
 		records = append(records, &kgo.Record{Topic: topic, Partition: int32(i % 7), Value: []byte{byte(i >> 8), byte(i)}})
 	}
-	require.NoError(t, producer.ProduceSync(contextOf(t), records...).FirstErr())
+	require.NoError(t, producer.ProduceSync(testContext(t), records...).FirstErr())
 	for p := range int32(7) {
 		for i, r := range consume(t, addr, topic, p, kgo.NewOffset().AtStart(), 1000) {
 			require.Equal(t, 7*i+int(p), int(r.Value[0])<<8|int(r.Value[1]))
@@ -188,24 +190,24 @@ func TestPartitionsKeepTheirOwnOrder(t *testing.T) {
 	}
 }
 
-func TestAdministrationOfTopics(t *testing.T) {
+func TestTopicAdminAPIs(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for release, v := range versions {
 		t.Run(release, func(t *testing.T) {
-			ctx, adm := contextOf(t), kadm.NewClient(client(t, addr, pin(v)...))
+			ctx, adm := testContext(t), kadm.NewClient(newClient(t, addr, pinVersions(v)...))
 			topic := sample.Topic(t)
 			_, err := adm.CreateTopic(ctx, 2, -1, map[string]*string{"retention.ms": kadm.StringPtr("60000")}, topic)
 			require.NoError(t, err)
-			settle(t, adm, topic)
+			awaitTopicOnKafka(t, adm, topic)
 			_, err = adm.CreateTopic(ctx, 2, -1, nil, topic)
 			require.ErrorIs(t, err, kerr.TopicAlreadyExists)
-			_, err = adm.CreateTopic(ctx, 2, -1, nil, "no good name")
+			_, err = adm.CreateTopic(ctx, 2, -1, nil, "invalid name")
 			require.ErrorIs(t, err, kerr.InvalidTopicException)
 			details, err := adm.ListTopics(ctx, topic)
 			require.NoError(t, err)
 			require.Len(t, details[topic].Partitions, 2)
-			require.Equal(t, "60000", configOf(t, adm, topic, "retention.ms"))
-			require.Equal(t, "delete", configOf(t, adm, topic, "cleanup.policy"))
+			require.Equal(t, "60000", describeTopicConfig(t, adm, topic, "retention.ms"))
+			require.Equal(t, "delete", describeTopicConfig(t, adm, topic, "cleanup.policy"))
 			alter := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: kadm.StringPtr("70000")}}
 			if v == nil || v.HasKey(44) {
 				altered, err := adm.AlterTopicConfigs(ctx, alter, topic)
@@ -216,7 +218,7 @@ func TestAdministrationOfTopics(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, altered[0].Err)
 			}
-			require.Eventually(t, func() bool { return configOf(t, adm, topic, "retention.ms") == "70000" }, 5*time.Second, 10*time.Millisecond)
+			require.Eventually(t, func() bool { return describeTopicConfig(t, adm, topic, "retention.ms") == "70000" }, 5*time.Second, 10*time.Millisecond)
 			grown, err := adm.UpdatePartitions(ctx, 5, topic)
 			require.NoError(t, err)
 			require.NoError(t, grown.Error())
@@ -235,9 +237,9 @@ func TestAdministrationOfTopics(t *testing.T) {
 	}
 }
 
-func configOf(t *testing.T, adm *kadm.Client, topic, key string) string {
+func describeTopicConfig(t *testing.T, adm *kadm.Client, topic, key string) string {
 	t.Helper()
-	configs, err := adm.DescribeTopicConfigs(contextOf(t), topic)
+	configs, err := adm.DescribeTopicConfigs(testContext(t), topic)
 	require.NoError(t, err)
 	require.NoError(t, configs[0].Err)
 	for _, c := range configs[0].Configs {
@@ -248,11 +250,11 @@ func configOf(t *testing.T, adm *kadm.Client, topic, key string) string {
 	return ""
 }
 
-func TestOffsetsAndDeletedRecords(t *testing.T) {
+func TestListOffsetsAndDeleteRecords(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	ctx, cl := contextOf(t), client(t, addr)
+	ctx, cl := testContext(t), newClient(t, addr)
 	adm := kadm.NewClient(cl)
-	topic := create(t, addr, 1)
+	topic := createTopic(t, addr, 1)
 	for i := range 20 {
 		r := kgo.StringRecord("x")
 		r.Topic, r.Timestamp = topic, sample.Start.Add(time.Duration(i)*sample.Step)
@@ -279,29 +281,29 @@ func TestOffsetsAndDeletedRecords(t *testing.T) {
 	found := false
 	for _, d := range dirs[1] {
 		require.NoError(t, d.Err)
-		_, here := d.Topics.Lookup(topic, 0)
-		found = found || here
+		_, inDir := d.Topics.Lookup(topic, 0)
+		found = found || inDir
 	}
 	require.True(t, found)
 }
 
-func TestTopicsAreCreatedByTheirFirstRecord(t *testing.T) {
+func TestProducerAutoCreatesTopic(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for release, v := range versions {
 		t.Run(release, func(t *testing.T) {
 			topic := sample.Topic(t)
-			cl := client(t, addr, append(pin(v), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(100))...)
-			require.NoError(t, cl.ProduceSync(contextOf(t), &kgo.Record{Topic: topic, Value: []byte("x")}).FirstErr())
+			cl := newClient(t, addr, append(pinVersions(v), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(100))...)
+			require.NoError(t, cl.ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: []byte("x")}).FirstErr())
 			consume(t, addr, topic, 0, kgo.NewOffset().AtStart(), 1)
 		})
 	}
 }
 
-func TestRecordThatIsTooLargeIsRefused(t *testing.T) {
+func TestProduceRejectsOversizedRecord(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	topic := create(t, addr, 1, "max.message.bytes", "5000")
-	cl := client(t, addr, kgo.ProducerBatchCompression(kgo.NoCompression()))
-	err := cl.ProduceSync(contextOf(t), &kgo.Record{Topic: topic, Value: make([]byte, 6000)}).FirstErr()
+	topic := createTopic(t, addr, 1, "max.message.bytes", "5000")
+	cl := newClient(t, addr, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	err := cl.ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: make([]byte, 6000)}).FirstErr()
 	require.ErrorIs(t, err, kerr.MessageTooLarge)
-	require.NoError(t, cl.ProduceSync(contextOf(t), &kgo.Record{Topic: topic, Value: make([]byte, 4000)}).FirstErr())
+	require.NoError(t, cl.ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: make([]byte, 4000)}).FirstErr())
 }

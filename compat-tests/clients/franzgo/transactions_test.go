@@ -16,8 +16,8 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// versionOne keeps franz-go to the transaction protocol before KIP-890.
-func versionOne() []kgo.Opt {
+// transactionV1Opts restricts franz-go to the transaction protocol that predates KIP-890.
+func transactionV1Opts() []kgo.Opt {
 	v := kversion.Stable()
 	v.SetMaxKeyVersion(0, 11)
 	v.SetMaxKeyVersion(26, 4)
@@ -25,17 +25,17 @@ func versionOne() []kgo.Opt {
 	return []kgo.Opt{kgo.MaxVersions(v)}
 }
 
-func protocols(t *testing.T, test func(t *testing.T, opts []kgo.Opt)) {
+func forEachTransactionVersion(t *testing.T, test func(t *testing.T, opts []kgo.Opt)) {
 	t.Run("version 2", func(t *testing.T) { test(t, nil) })
-	t.Run("version 1", func(t *testing.T) { test(t, versionOne()) })
+	t.Run("version 1", func(t *testing.T) { test(t, transactionV1Opts()) })
 }
 
-func TestCommittedTransactionsAreReadAndAbortedOnesAreNot(t *testing.T) {
+func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	protocols(t, func(t *testing.T, opts []kgo.Opt) {
-		topic := create(t, addr, 3)
-		ctx := contextOf(t)
-		cl := client(t, addr, append(opts, kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	forEachTransactionVersion(t, func(t *testing.T, opts []kgo.Opt) {
+		topic := createTopic(t, addr, 3)
+		ctx := testContext(t)
+		cl := newClient(t, addr, append(opts, kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		want := map[string]bool{}
 		for n := range 30 {
 			require.NoError(t, cl.BeginTransaction())
@@ -51,12 +51,12 @@ func TestCommittedTransactionsAreReadAndAbortedOnesAreNot(t *testing.T) {
 			require.NoError(t, cl.EndTransaction(ctx, kgo.TransactionEndTry(commit)))
 		}
 		got := map[string]bool{}
-		reader := client(t, addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
+		reader := newClient(t, addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
 		for len(got) < len(want) {
 			fetches := reader.PollFetches(ctx)
 			require.NoError(t, fetches.Err())
 			fetches.EachRecord(func(r *kgo.Record) {
-				require.False(t, got[string(r.Value)], "%s twice", r.Value)
+				require.False(t, got[string(r.Value)], "duplicate record %s", r.Value)
 				got[string(r.Value)] = true
 			})
 		}
@@ -64,13 +64,13 @@ func TestCommittedTransactionsAreReadAndAbortedOnesAreNot(t *testing.T) {
 	})
 }
 
-func TestSecondProducerFencesTheFirst(t *testing.T) {
+func TestNewProducerFencesOldProducer(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	protocols(t, func(t *testing.T, opts []kgo.Opt) {
-		topic := create(t, addr, 1)
-		ctx := contextOf(t)
+	forEachTransactionVersion(t, func(t *testing.T, opts []kgo.Opt) {
+		topic := createTopic(t, addr, 1)
+		ctx := testContext(t)
 		opts = append(opts, kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic))
-		first, second := client(t, addr, opts...), client(t, addr, opts...)
+		first, second := newClient(t, addr, opts...), newClient(t, addr, opts...)
 		require.NoError(t, first.BeginTransaction())
 		require.NoError(t, first.ProduceSync(ctx, kgo.StringRecord("lost")).FirstErr())
 		require.NoError(t, second.BeginTransaction())
@@ -84,23 +84,24 @@ func TestSecondProducerFencesTheFirst(t *testing.T) {
 	})
 }
 
-func TestGroupTransactSessionCopiesEveryRecordOnce(t *testing.T) {
+func TestGroupTransactSessionIsExactlyOnce(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	protocols(t, func(t *testing.T, opts []kgo.Opt) {
-		from := create(t, addr, 2)
+	forEachTransactionVersion(t, func(t *testing.T, opts []kgo.Opt) {
+		from := createTopic(t, addr, 2)
 		to := from + "-copy"
-		ctx := contextOf(t)
-		feeder := client(t, addr, kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic(from))
+		ctx := testContext(t)
+		producer := newClient(t, addr, kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic(from))
 		const records = 500
 		for i := range records {
-			require.NoError(t, feeder.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(i))).FirstErr())
+			require.NoError(t, producer.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(i))).FirstErr())
 		}
 		copied := 0
-		for attempt := 0; copied < records; attempt++ { // a new session goes on where the last one committed
-			copied += copySome(ctx, t, addr, from, to, opts, attempt, records-copied)
+		// Each session resumes from the committed offsets.
+		for attempt := 0; copied < records; attempt++ {
+			copied += copyInTransactions(ctx, t, addr, from, to, opts, attempt, records-copied)
 		}
 		got := map[string]int{}
-		reader := client(t, addr, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
+		reader := newClient(t, addr, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
 		for len(got) < records {
 			fetches := reader.PollFetches(ctx)
 			require.NoError(t, fetches.Err())
@@ -112,8 +113,9 @@ func TestGroupTransactSessionCopiesEveryRecordOnce(t *testing.T) {
 	})
 }
 
-// copySome copies up to three polls of records, aborting one of them, and returns how many were committed.
-func copySome(ctx context.Context, t *testing.T, addr, from, to string, opts []kgo.Opt, attempt, left int) int {
+// copyInTransactions copies up to three polls of records, one transaction each, and returns the
+// number of records committed. Odd attempts abort the second transaction.
+func copyInTransactions(ctx context.Context, t *testing.T, addr, from, to string, opts []kgo.Opt, attempt, remaining int) int {
 	session, err := kgo.NewGroupTransactSession(append(opts, kgo.SeedBrokers(addr), kgo.TransactionalID(from+"-copier"), kgo.ConsumerGroup(from),
 		kgo.ConsumeTopics(from), kgo.DefaultProduceTopic(to), kgo.AllowAutoTopicCreation(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50*time.Millisecond))...)
@@ -133,7 +135,7 @@ func copySome(ctx context.Context, t *testing.T, addr, from, to string, opts []k
 		if committed {
 			copied += fetches.NumRecords()
 		}
-		if copied == left {
+		if copied == remaining {
 			break
 		}
 	}

@@ -18,23 +18,24 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestCommitRate measures commits of 4 partitions on 32 connections, each in a group of its own, and the broker's
-// CPU for each. MINIKAFKA_TEST_PID names the process of a broker that MINIKAFKA_TEST_BOOTSTRAP names.
-func TestCommitRate(t *testing.T) {
-	const connections, lasts = 32, 3 * time.Second
+// This test measures OffsetCommit throughput and broker CPU time per commit. Each of 32 connections
+// commits 4 partitions in its own group. For an external broker, MINIKAFKA_TEST_PID gives the
+// process ID.
+func TestOffsetCommitThroughput(t *testing.T) {
+	const connections, duration = 32, 3 * time.Second
 	addr, pid := os.Getenv(brokerproc.BootstrapEnv), os.Getenv("MINIKAFKA_TEST_PID")
 	if addr == "" {
 		b := brokerproc.Start(t)
 		addr, pid = b.Addr, strconv.Itoa(b.PID())
 	}
-	topic, cl := topicFor(t, addr)
+	topic, cl := createTopic(t, addr)
 	produce(t, cl, topic, partitions)
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{"any"}
 	require.Eventually(t, func() bool {
 		resp, err := find.RequestWith(t.Context(), cl)
 		return err == nil && resp.Coordinators[0].ErrorCode == 0
-	}, within, 50*time.Millisecond)
+	}, testTimeout, 50*time.Millisecond)
 	var conns [connections]net.Conn
 	var frames [connections][]byte
 	for i := range conns {
@@ -42,21 +43,21 @@ func TestCommitRate(t *testing.T) {
 		require.NoError(t, err)
 		defer conn.Close()
 		conns[i], frames[i] = conn, commitFrame(fmt.Sprintf("%s-%d", topic, i), topic)
-		require.Eventually(t, func() bool { // each coordinator is loaded
-			answer := make([]byte, 4096)
-			n, err := exchange(conn, frames[i], answer)
-			return err == nil && binary.BigEndian.Uint16(answer[n-2:]) == 0
-		}, within, 50*time.Millisecond)
+		require.Eventually(t, func() bool { // Wait for the group's coordinator to load.
+			respBuf := make([]byte, 4096)
+			n, err := roundTrip(conn, frames[i], respBuf)
+			return err == nil && binary.BigEndian.Uint16(respBuf[n-2:]) == 0
+		}, testTimeout, 50*time.Millisecond)
 	}
 	var commits atomic.Int64
 	var writers sync.WaitGroup
-	began, before := time.Now(), cpuOf(t, pid)
+	start, before := time.Now(), cpuTime(t, pid)
 	for i, conn := range conns {
 		writers.Go(func() {
-			frame, answer := frames[i], make([]byte, 4096)
-			for time.Since(began) < lasts {
-				if n, err := exchange(conn, frame, answer); err != nil || binary.BigEndian.Uint16(answer[n-2:]) != 0 {
-					t.Errorf("commit: %v, code %d", err, binary.BigEndian.Uint16(answer[max(n-2, 0):]))
+			frame, respBuf := frames[i], make([]byte, 4096)
+			for time.Since(start) < duration {
+				if n, err := roundTrip(conn, frame, respBuf); err != nil || binary.BigEndian.Uint16(respBuf[n-2:]) != 0 {
+					t.Errorf("commit: %v, code %d", err, binary.BigEndian.Uint16(respBuf[max(n-2, 0):]))
 					return
 				}
 				commits.Add(1)
@@ -64,12 +65,13 @@ func TestCommitRate(t *testing.T) {
 		})
 	}
 	writers.Wait()
-	took, cpu, n := time.Since(began), cpuOf(t, pid)-before, commits.Load()
+	elapsed, cpu, n := time.Since(start), cpuTime(t, pid)-before, commits.Load()
 	require.NotZero(t, n)
-	t.Logf("%.0f commits/s, %v of CPU each", float64(n)/took.Seconds(), (cpu / time.Duration(n)).Round(100*time.Nanosecond))
+	t.Logf("%.0f commits/s, %v of CPU each", float64(n)/elapsed.Seconds(), (cpu / time.Duration(n)).Round(100*time.Nanosecond))
 }
 
-// commitFrame is an OffsetCommit v7 of partitions 0 to 3: the last two bytes of its answer are a code.
+// commitFrame encodes an OffsetCommit v7 request for partitions 0 to 3. The last two bytes of the
+// response are an error code.
 func commitFrame(group, topic string) []byte {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version, req.Group, req.Generation = 7, group, -1
@@ -85,20 +87,20 @@ func commitFrame(group, topic string) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-func exchange(conn net.Conn, frame, answer []byte) (int, error) {
+func roundTrip(conn net.Conn, frame, respBuf []byte) (int, error) {
 	if _, err := conn.Write(frame); err != nil {
 		return 2, err
 	}
-	if _, err := io.ReadFull(conn, answer[:4]); err != nil {
+	if _, err := io.ReadFull(conn, respBuf[:4]); err != nil {
 		return 2, err
 	}
-	n := int(binary.BigEndian.Uint32(answer))
-	_, err := io.ReadFull(conn, answer[:n])
+	n := int(binary.BigEndian.Uint32(respBuf))
+	_, err := io.ReadFull(conn, respBuf[:n])
 	return n, err
 }
 
-// cpuOf is the CPU time of a process, of /proc/PID/stat in ticks of 10 ms.
-func cpuOf(t *testing.T, pid string) time.Duration {
+// cpuTime returns the CPU time of a process with a resolution of 10 ms, or 0 if pid is empty.
+func cpuTime(t *testing.T, pid string) time.Duration {
 	t.Helper()
 	if pid == "" {
 		return 0

@@ -16,9 +16,9 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestKcat is librdkafka: each member is a process, and prints what it has read.
-func TestKcat(t *testing.T) {
-	story(t, brokerproc.Bootstrap(t), false, func(t *testing.T, addr, topic, group, name string, l *ledger) member {
+// This test covers librdkafka. Each member is a kcat process that prints the offsets it consumes.
+func TestKcatGroupRebalance(t *testing.T) {
+	runRebalanceScenario(t, brokerproc.Bootstrap(t), false, func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
 		cmd := exec.Command("kcat", "-b", addr, "-G", group, "-u", "-q", "-f", "%p %o\\n", "-X", "auto.offset.reset=earliest",
 			"-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=200", "-X", "auto.commit.interval.ms=100",
 			"-X", "client.id="+name, topic)
@@ -34,13 +34,13 @@ func TestKcat(t *testing.T) {
 				partition, err1 := strconv.Atoi(p)
 				offset, err2 := strconv.ParseInt(o, 10, 64)
 				if err1 != nil || err2 != nil {
-					panic(fmt.Sprintf("kcat printed %q", lines.Text()))
+					panic(fmt.Sprintf("unexpected kcat output %q", lines.Text()))
 				}
-				l.processed(name, int32(partition), offset)
+				l.markProcessed(name, int32(partition), offset)
 			}
 			_ = cmd.Wait()
 		}()
-		end := func(kill bool) func() {
+		stop := func(kill bool) func() {
 			return func() {
 				if kill {
 					_ = cmd.Process.Kill()
@@ -50,7 +50,7 @@ func TestKcat(t *testing.T) {
 				<-done
 			}
 		}
-		t.Cleanup(end(true))
-		return member{leave: end(false), kill: end(true)}
+		t.Cleanup(stop(true))
+		return member{leave: stop(false), kill: stop(true)}
 	})
 }

@@ -15,11 +15,11 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestCommittedOffsetsSurviveKills commits rising offsets in four groups while the broker is killed and restarted:
-// what was acknowledged is there, and nothing goes back.
-func TestCommittedOffsetsSurviveKills(t *testing.T) {
+// Four groups commit increasing offsets while the broker is killed and restarted. No acknowledged
+// commit may be lost.
+func TestCommittedOffsetsSurviveBrokerKills(t *testing.T) {
 	b := brokerproc.Start(t)
-	topic, cl := topicFor(t, b.Addr)
+	topic, cl := createTopic(t, b.Addr)
 	adm := kadm.NewClient(cl)
 	const groups = 4
 	var acknowledged, attempted [groups]atomic.Int64
@@ -27,17 +27,17 @@ func TestCommittedOffsetsSurviveKills(t *testing.T) {
 	var writers sync.WaitGroup
 	for g := range groups {
 		writers.Go(func() {
-			for at := int64(1); ctx.Err() == nil; at++ {
-				attempted[g].Store(at)
+			for offset := int64(1); ctx.Err() == nil; offset++ {
+				attempted[g].Store(offset)
 				var offsets kadm.Offsets
 				for p := range int32(4) {
-					offsets.AddOffset(topic, p, at, 0)
+					offsets.AddOffset(topic, p, offset, 0)
 				}
-				limited, done := context.WithTimeout(ctx, 20*time.Second)
-				resp, err := adm.CommitOffsets(limited, fmt.Sprintf("kill-%d", g), offsets)
+				commitCtx, done := context.WithTimeout(ctx, 20*time.Second)
+				resp, err := adm.CommitOffsets(commitCtx, fmt.Sprintf("kill-%d", g), offsets)
 				done()
 				if err == nil && resp.Error() == nil {
-					acknowledged[g].Store(at)
+					acknowledged[g].Store(offset)
 				}
 			}
 		})
@@ -51,7 +51,7 @@ func TestCommittedOffsetsSurviveKills(t *testing.T) {
 		}
 		require.NoError(t, b.Run())
 		for g := range groups {
-			requireAtLeast(t, adm, topic, fmt.Sprintf("kill-%d", g), before[g], &attempted[g])
+			requireCommittedAtLeast(t, adm, topic, fmt.Sprintf("kill-%d", g), before[g], &attempted[g])
 		}
 	}
 	cancel()
@@ -61,74 +61,73 @@ func TestCommittedOffsetsSurviveKills(t *testing.T) {
 	for g := range groups {
 		require.Greater(t, acknowledged[g].Load(), int64(20))
 		t.Logf("group %d: %d commits", g, acknowledged[g].Load())
-		requireAtLeast(t, adm, topic, fmt.Sprintf("kill-%d", g), acknowledged[g].Load(), &attempted[g])
+		requireCommittedAtLeast(t, adm, topic, fmt.Sprintf("kill-%d", g), acknowledged[g].Load(), &attempted[g])
 	}
 }
 
-func requireAtLeast(t *testing.T, adm *kadm.Client, topic, group string, least int64, attempted *atomic.Int64) {
+func requireCommittedAtLeast(t *testing.T, adm *kadm.Client, topic, group string, minOffset int64, attempted *atomic.Int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	offsets, err := adm.FetchOffsets(ctx, group)
-	for err != nil && ctx.Err() == nil { // a connection of before the restart
+	for err != nil && ctx.Err() == nil { // The connection may be stale after the restart.
 		offsets, err = adm.FetchOffsets(ctx, group)
 	}
 	require.NoError(t, err)
 	for p := range int32(4) {
-		at, ok := offsets.Lookup(topic, p)
+		offset, ok := offsets.Lookup(topic, p)
 		require.True(t, ok)
-		require.GreaterOrEqual(t, at.At, least, "partition %d of %s went back", p, group)
-		require.LessOrEqual(t, at.At, attempted.Load())
+		require.GreaterOrEqual(t, offset.At, minOffset, "committed offset of partition %d in group %s regressed", p, group)
+		require.LessOrEqual(t, offset.At, attempted.Load())
 	}
 }
 
-// TestMembersGoOnAfterAKill: members keep their place over a restart of the broker, and no error reaches the
-// application.
-func TestMembersGoOnAfterAKill(t *testing.T) {
-	t.Run("classic", func(t *testing.T) { membersGoOn(t, franz(kgo.Balancers(kgo.RangeBalancer()))) })
-	t.Run("consumer", func(t *testing.T) { membersGoOn(t, consumerProtocol()) })
+// Group members keep their positions across broker crashes and process every record once.
+func TestMembersResumeAfterBrokerKill(t *testing.T) {
+	t.Run("classic", func(t *testing.T) { testMembersResume(t, joinWithFranzGo(kgo.Balancers(kgo.RangeBalancer()))) })
+	t.Run("consumer", func(t *testing.T) { testMembersResume(t, joinWithConsumerProtocol()) })
 }
 
-func membersGoOn(t *testing.T, join func(t *testing.T, addr, topic, group, name string, l *ledger) member) {
+func testMembersResume(t *testing.T, join func(t *testing.T, addr, topic, group, name string, l *recordTracker) member) {
 	t.Helper()
 	b := brokerproc.Start(t)
-	topic, cl := topicFor(t, b.Addr)
-	group, l := topic+"-group", newLedger()
+	topic, cl := createTopic(t, b.Addr)
+	group, l := topic+"-group", newRecordTracker()
 	join(t, b.Addr, topic, group, "a", l)
 	join(t, b.Addr, topic, group, "c", l)
 	total := 0
 	for range 3 {
 		produce(t, cl, topic, 600)
 		total += 600
-		require.Eventually(t, func() bool { return l.distinct() == total }, within, 20*time.Millisecond)
+		require.Eventually(t, func() bool { return l.distinctCount() == total }, testTimeout, 20*time.Millisecond)
 		require.NoError(t, b.Kill())
 		require.NoError(t, b.Run())
 	}
 	produce(t, cl, topic, 600)
-	require.Eventually(t, func() bool { return l.distinct() == total+600 }, within, 20*time.Millisecond)
-	require.Empty(t, l.again())
+	require.Eventually(t, func() bool { return l.distinctCount() == total+600 }, testTimeout, 20*time.Millisecond)
+	require.Empty(t, l.duplicates())
 	requireCommitted(t, cl, topic, group)
 }
 
-// TestFirstRecordOfAFreshGroup measures from the client's start to its first record, with delay 0.
-func TestFirstRecordOfAFreshGroup(t *testing.T) {
+// This test measures the time from client creation to the first record for new consumer groups.
+func TestNewGroupTimeToFirstRecord(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	topic, cl := topicFor(t, addr)
+	topic, cl := createTopic(t, addr)
 	produce(t, cl, topic, partitions)
 	const runs = 20
 	times := make([]time.Duration, 0, runs)
 	for i := range runs {
-		began := time.Now()
+		start := time.Now()
 		c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumerGroup(fmt.Sprintf("%s-%d", topic, i)), kgo.ConsumeTopics(topic),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		require.NoError(t, err)
-		ctx, cancel := context.WithTimeout(t.Context(), within)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		fetches := c.PollFetches(ctx)
 		cancel()
 		require.NoError(t, fetches.Err())
 		require.NotZero(t, fetches.NumRecords())
-		times = append(times, time.Since(began))
+		times = append(times, time.Since(start))
 		c.Close()
 	}
-	t.Logf("first: %v; others: %s", times[0], spread(times[1:]))
+	t.Logf("first group: %v; subsequent groups: %s", times[0], formatLatencies(times[1:]))
 }

@@ -1,4 +1,6 @@
-// Package langs holds the stories of README.md, told by clients of other languages: each is a program of ours (python,
-// node, java) that plays one role and says on standard output what it did; the tests here start brokers and programs,
-// kill both, and judge. `setup` installs the clients, and the build tag langs says that it has run.
+// Package langs runs the scenarios in README.md with Python, Node.js and Java clients. Each client
+// library has a worker program that runs one role and prints events to stdout. The tests start and
+// kill brokers and workers and verify the events.
+//
+// Run ./setup to install the clients, then test with the langs build tag.
 package langs

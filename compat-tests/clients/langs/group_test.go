@@ -15,27 +15,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A load produces records, round robin over the partitions, until it is stopped.
-type load struct {
+// backgroundProducer produces records until it is stopped.
+type backgroundProducer struct {
 	acknowledged atomic.Int64
 	failed       atomic.Pointer[error]
-	quit         func()
+	stopAndFlush func()
 }
 
-func produce(t *testing.T, addr, topic string, every time.Duration, burst int) *load {
-	return produceRecords(t, addr, every, burst, func(n int) []*kgo.Record {
+func startProducer(t *testing.T, addr, topic string, interval time.Duration, burst int) *backgroundProducer {
+	return startCustomProducer(t, addr, interval, burst, func(n int) []*kgo.Record {
 		return []*kgo.Record{{Topic: topic, Key: fmt.Appendf(nil, "k%d", n%50), Value: fmt.Appendf(nil, "%d", n)}}
 	}, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 }
 
-// produceRecords produces what content has for n = 0, 1, 2, ….
-func produceRecords(t *testing.T, addr string, every time.Duration, burst int, content func(n int) []*kgo.Record, opts ...kgo.Opt) *load {
-	cl := franz(t, addr, opts...)
-	l := &load{}
+// startCustomProducer produces content(n) for n = 0, 1, 2 and so on, with burst calls per interval.
+func startCustomProducer(t *testing.T, addr string, interval time.Duration, burst int, content func(n int) []*kgo.Record, opts ...kgo.Opt) *backgroundProducer {
+	cl := newFranzClient(t, addr, opts...)
+	l := &backgroundProducer{}
 	ctx, cancel := context.WithCancel(context.Background())
 	var loop sync.WaitGroup
 	loop.Go(func() {
-		tick := time.NewTicker(every)
+		tick := time.NewTicker(interval)
 		defer tick.Stop()
 		for n := 0; ctx.Err() == nil; n++ {
 			for _, r := range content(n) {
@@ -51,7 +51,7 @@ func produceRecords(t *testing.T, addr string, every time.Duration, burst int, c
 			}
 		}
 	})
-	l.quit = func() {
+	l.stopAndFlush = func() {
 		cancel()
 		loop.Wait()
 		_ = cl.Flush(context.Background())
@@ -60,89 +60,89 @@ func produceRecords(t *testing.T, addr string, every time.Duration, burst int, c
 	return l
 }
 
-// stop ends the load, and says how many records it has produced.
-func (l *load) stop(t *testing.T) int {
+// stop flushes the producer and returns the number of records produced.
+func (l *backgroundProducer) stop(t *testing.T) int {
 	t.Helper()
-	l.quit()
+	l.stopAndFlush()
 	if err := l.failed.Load(); err != nil {
-		t.Fatalf("the load: %v", *err)
+		t.Fatalf("background producer failed: %v", *err)
 	}
 	return int(l.acknowledged.Load())
 }
 
-// A record of the topic.
-type record struct {
+// recordID identifies a record by partition and offset.
+type recordID struct {
 	partition int32
 	offset    int64
 }
 
-func records(word string, members ...*process) map[record]int {
-	times := map[record]int{}
+func countRecords(event string, members ...*worker) map[recordID]int {
+	times := map[recordID]int{}
 	for _, m := range members {
-		m.spans(word, func(p int32, o int64) { times[record{p, o}]++ })
+		m.forEachRecord(event, func(p int32, o int64) { times[recordID{p, o}]++ })
 	}
 	return times
 }
 
-// groupStory: see README.md.
-func groupStory(t *testing.T, c client, again bool, extra ...string) {
-	s := start(t)
-	cl := franz(t, s.addr)
-	name := topic(t, cl, 6)
-	l := produce(t, s.addr, name, 50*time.Millisecond, 6)
-	var all []*process
-	join := func(as string) *process {
-		m := c.play(t, as, "member", append(extra, "bootstrap="+s.addr, "topic="+name, "group="+name)...)
+// runGroupScenario runs the consumer group scenario described in README.md.
+func runGroupScenario(t *testing.T, c clientProgram, mayRedeliver bool, extra ...string) {
+	s := startClusterParallel(t)
+	cl := newFranzClient(t, s.addr)
+	name := createUniqueTopic(t, cl, 6)
+	l := startProducer(t, s.addr, name, 50*time.Millisecond, 6)
+	var all []*worker
+	join := func(memberName string) *worker {
+		m := c.startWorker(t, memberName, "member", append(extra, "bootstrap="+s.addr, "topic="+name, "group="+name)...)
 		all = append(all, m)
 		return m
 	}
-	began := time.Now()
-	// busy waits until each of them has committed something that it was given after now.
-	busy := func(what string, members ...*process) {
+	startTime := time.Now()
+	// awaitProgress waits until each member has consumed and committed new records.
+	awaitProgress := func(phase string, members ...*worker) {
 		t.Helper()
-		before := map[*process]int{}
+		before := map[*worker]int{}
 		for _, m := range members {
-			before[m] = len(m.said("got"))
+			before[m] = len(m.events("got"))
 		}
 		require.Eventually(t, func() bool {
 			for _, m := range members {
-				if len(m.said("got")) <= before[m] || len(m.said("done")) <= before[m] {
+				if len(m.events("got")) <= before[m] || len(m.events("done")) <= before[m] {
 					return false
 				}
 			}
 			return true
-		}, within, 20*time.Millisecond, what)
-		t.Logf("%6.2f s: %s", time.Since(began).Seconds(), what)
+		}, testTimeout, 20*time.Millisecond, phase)
+		t.Logf("%6.2f s: %s", time.Since(startTime).Seconds(), phase)
 	}
 	a := join("a")
-	busy("one member", a)
+	awaitProgress("one member", a)
 	b, d := join("b"), join("d")
-	busy("three members", a, b, d)
-	s.killed(t, name)
-	busy("the coordinator was killed", a, b, d)
-	s.stopped(t, name)
-	busy("the coordinator was stopped", a, b, d)
+	awaitProgress("three members", a, b, d)
+	s.killAndRestartCoordinator(t, name)
+	awaitProgress("the coordinator was killed", a, b, d)
+	s.restartCoordinator(t, name)
+	awaitProgress("the coordinator was stopped", a, b, d)
 	b.kill()
-	allOf(t, "the killed member's partitions have new owners", began, 6, a, d)
-	grow(t, cl, name, 9)
-	allOf(t, "the topic has grown", began, 9, a, d)
-	a.leave()
-	allOf(t, "one has left", began, 9, d)
+	awaitRebalance(t, "killed member's partitions reassigned", startTime, 6, a, d)
+	increasePartitions(t, cl, name, 9)
+	awaitRebalance(t, "partitions added", startTime, 9, a, d)
+	a.stop()
+	awaitRebalance(t, "member left", startTime, 9, d)
 	total := l.stop(t)
-	await(t, total, all)
-	judge(t, total, again, len(s.own) > 1, b, a, d)
+	awaitProcessed(t, total, all)
+	verifyDelivery(t, total, mayRedeliver, len(s.brokers) > 1, b, a, d)
 	requireCommitted(t, cl, name)
-	d.leave()
-	t.Logf("%6.2f s: %d records", time.Since(began).Seconds(), total)
+	d.stop()
+	t.Logf("%6.2f s: %d records", time.Since(startTime).Seconds(), total)
 }
 
-// processed are the records whose commit a member has seen, or that a killed member was given: it may have died
-// between its commit and its word of it.
-func processed(members []*process) map[record]int {
-	times := records("done", members...)
+// processedRecords counts the records that were committed or were delivered to a killed member. A
+// killed member may have committed records without reporting it.
+func processedRecords(members []*worker) map[recordID]int {
+	times := countRecords("done", members...)
 	for _, m := range members {
 		if m.killed {
-			for r := range records("got", m) {
+			for r := range countRecords("got", m) {
 				times[r] = max(times[r], 1)
 			}
 		}
@@ -150,43 +150,44 @@ func processed(members []*process) map[record]int {
 	return times
 }
 
-// await waits until so many records were processed, or names those that nobody has.
-func await(t *testing.T, total int, members []*process) {
+// awaitProcessed waits until total records are processed. On timeout it reports the missing
+// offsets.
+func awaitProcessed(t *testing.T, total int, members []*worker) {
 	t.Helper()
-	for until := time.Now().Add(30 * time.Second); time.Now().Before(until); time.Sleep(20 * time.Millisecond) {
-		if len(processed(members)) >= total {
+	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if len(processedRecords(members)) >= total {
 			return
 		}
 	}
-	done, got, ends := processed(members), records("got", members...), map[int32]int64{}
+	done, got, ends := processedRecords(members), countRecords("got", members...), map[int32]int64{}
 	for r := range done {
 		ends[r.partition] = max(ends[r.partition], r.offset+1)
 	}
 	var missing []string
 	for p, end := range ends {
-		for at := range end {
-			if done[record{p, at}] == 0 {
-				missing = append(missing, fmt.Sprintf("%d/%d (given %d times)", p, at, got[record{p, at}]))
+		for offset := range end {
+			if done[recordID{p, offset}] == 0 {
+				missing = append(missing, fmt.Sprintf("%d/%d (delivered %d times)", p, offset, got[recordID{p, offset}]))
 			}
 		}
 	}
 	for _, m := range members {
-		t.Logf("%s: %v", m.name, m.said("error"))
+		t.Logf("%s: %v", m.name, m.events("error"))
 	}
-	t.Fatalf("%d of %d records are processed; missing before the last that is: %v, ends: %v", len(done), total, missing, ends)
+	t.Fatalf("%d of %d records processed; gaps: %v, next offsets: %v", len(done), total, missing, ends)
 }
 
-// allOf waits until these members have each partition among them, and each of them has some.
-func allOf(t *testing.T, what string, began time.Time, partitions int, members ...*process) {
+// awaitRebalance waits until every member and every partition has a new offset commit.
+func awaitRebalance(t *testing.T, phase string, startTime time.Time, partitions int, members ...*worker) {
 	t.Helper()
-	from := map[*process]int{}
+	from := map[*worker]int{}
 	for _, m := range members {
-		from[m] = len(m.said("done"))
+		from[m] = len(m.events("done"))
 	}
 	require.Eventually(t, func() bool {
 		have := map[int32]bool{}
 		for _, m := range members {
-			lines := m.said("done")[from[m]:]
+			lines := m.events("done")[from[m]:]
 			if len(lines) == 0 {
 				return false
 			}
@@ -198,45 +199,46 @@ func allOf(t *testing.T, what string, began time.Time, partitions int, members .
 			}
 		}
 		return len(have) == partitions
-	}, within, 20*time.Millisecond, what)
-	t.Logf("%6.2f s: %s", time.Since(began).Seconds(), what)
+	}, testTimeout, 20*time.Millisecond, phase)
+	t.Logf("%6.2f s: %s", time.Since(startTime).Seconds(), phase)
 }
 
-// judge: every record was processed; only what the killed member had been given and could not commit was processed by
-// another; no error reached an application.
+// verifyDelivery checks that every record was processed, that only the killed member's uncommitted
+// records were redelivered, and that no application saw an error.
 //
-// again says that the client gives a batch to its application again when the commit failed for a lost connection. In a cluster it commits
-// then, too, what another member has committed: see README.md.
-func judge(t *testing.T, total int, again, cluster bool, killed *process, others ...*process) {
+// Set mayRedeliver for clients that redeliver a batch when a lost connection fails its commit. In a
+// cluster, such a client may also commit records that another member has committed; see README.md.
+func verifyDelivery(t *testing.T, total int, mayRedeliver, cluster bool, killed *worker, others ...*worker) {
 	t.Helper()
 	all := append(others, killed)
 	for _, m := range all {
-		require.Empty(t, m.said("error"), "%s saw an error", m.name)
+		require.Empty(t, m.events("error"), "%s saw an error", m.name)
 	}
-	require.Len(t, records("got", all...), total, "records that nobody was given, or that nobody produced")
-	for r, times := range records("done", all...) {
-		require.True(t, times == 1 || again && cluster, "committed %d times: %v", times, r)
+	require.Len(t, countRecords("got", all...), total, "consumed and produced record counts differ")
+	for r, times := range countRecords("done", all...) {
+		require.True(t, times == 1 || mayRedeliver && cluster, "committed %d times: %v", times, r)
 	}
-	done := records("done", killed)
-	given := records("got", killed)
-	lost := records("lost", others...)
+	done := countRecords("done", killed)
+	delivered := countRecords("got", killed)
+	lost := countRecords("lost", others...)
 	repeated := 0
-	for r, times := range records("got", others...) {
-		require.True(t, times == 1 || again, "processed %d times by members that live: %v", times, r)
-		require.Zero(t, done[r], "processed again, though the killed member had committed it: %v (lost with its partition: %d times)", r, lost[r])
-		repeated += given[r] + times - 1
+	for r, times := range countRecords("got", others...) {
+		require.True(t, times == 1 || mayRedeliver, "record processed %d times by surviving members: %v", times, r)
+		require.Zero(t, done[r], "record %v redelivered after the killed member committed it (reported lost %d times)", r, lost[r])
+		repeated += delivered[r] + times - 1
 	}
-	t.Logf("processed again: %d of %d", repeated, total)
+	t.Logf("duplicates: %d of %d records", repeated, total)
 }
 
-func grow(t *testing.T, cl *kgo.Client, topic string, to int) {
+func increasePartitions(t *testing.T, cl *kgo.Client, topic string, to int) {
 	t.Helper()
-	answers, err := kadm.NewClient(cl).UpdatePartitions(t.Context(), to, topic)
+	resp, err := kadm.NewClient(cl).UpdatePartitions(t.Context(), to, topic)
 	require.NoError(t, err)
-	require.NoError(t, answers.Error())
+	require.NoError(t, resp.Error())
 }
 
-// requireCommitted: the group, of the topic's name, has committed the end of every partition.
+// requireCommitted waits until the group named after topic has committed the end offset of every
+// partition.
 func requireCommitted(t *testing.T, cl *kgo.Client, topic string) {
 	t.Helper()
 	adm := kadm.NewClient(cl)
@@ -251,9 +253,9 @@ func requireCommitted(t *testing.T, cl *kgo.Client, topic string) {
 		}
 		same := true
 		ends.Each(func(end kadm.ListedOffset) {
-			at, ok := committed.Lookup(topic, end.Partition)
-			same = same && ok && at.At == end.Offset
+			offset, ok := committed.Lookup(topic, end.Partition)
+			same = same && ok && offset.At == end.Offset
 		})
 		return same
-	}, within, 50*time.Millisecond, "committed offsets are not the end")
+	}, testTimeout, 50*time.Millisecond, "committed offsets did not reach the end offsets")
 }

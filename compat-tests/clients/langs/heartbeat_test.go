@@ -17,29 +17,30 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// A pacer stands between a client and the broker and writes its own heartbeat interval into the answers to
-// ConsumerGroupHeartbeat. It notes when heartbeats come.
-type pacer struct {
+// heartbeatProxy is a TCP proxy that overrides the interval in ConsumerGroupHeartbeat responses and
+// records the arrival time of each heartbeat.
+type heartbeatProxy struct {
 	listener net.Listener
 	broker   string
 
-	mu       sync.Mutex
-	interval time.Duration
-	beats    []time.Time
+	mu             sync.Mutex
+	interval       time.Duration
+	heartbeatTimes []time.Time
 }
 
 const heartbeatKey = 68
 
-// newPacer listens before its broker runs, as the broker must advertise it.
-func newPacer(t *testing.T) *pacer {
+// newHeartbeatProxy opens the listener before the broker starts, because the broker must advertise
+// the proxy's address.
+func newHeartbeatProxy(t *testing.T) *heartbeatProxy {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	p := &pacer{listener: l, interval: 300 * time.Millisecond}
+	p := &heartbeatProxy{listener: l, interval: 300 * time.Millisecond}
 	t.Cleanup(func() { _ = l.Close() })
 	return p
 }
 
-func (p *pacer) serve() {
+func (p *heartbeatProxy) serve() {
 	for {
 		client, err := p.listener.Accept()
 		if err != nil {
@@ -50,41 +51,42 @@ func (p *pacer) serve() {
 			_ = client.Close()
 			continue
 		}
-		var versions sync.Map // of heartbeats under way, by correlation id
-		go p.pipe(client, broker, func(frame []byte) []byte {
+		var versions sync.Map // API versions of in-flight heartbeats, by correlation ID.
+		go p.forwardFrames(client, broker, func(frame []byte) []byte {
 			if binary.BigEndian.Uint16(frame) == heartbeatKey {
 				versions.Store(binary.BigEndian.Uint32(frame[4:]), int16(binary.BigEndian.Uint16(frame[2:])))
 				p.mu.Lock()
-				p.beats = append(p.beats, time.Now())
+				p.heartbeatTimes = append(p.heartbeatTimes, time.Now())
 				p.mu.Unlock()
 			}
 			return frame
 		})
-		go p.pipe(broker, client, func(frame []byte) []byte {
+		go p.forwardFrames(broker, client, func(frame []byte) []byte {
 			version, ok := versions.LoadAndDelete(binary.BigEndian.Uint32(frame))
 			if !ok {
 				return frame
 			}
-			return p.rewrite(frame, version.(int16))
+			return p.rewriteInterval(frame, version.(int16))
 		})
 	}
 }
 
-// rewrite replaces the interval of an answer: correlation id, empty tags, body.
-func (p *pacer) rewrite(frame []byte, version int16) []byte {
-	answer := kmsg.NewConsumerGroupHeartbeatResponse()
-	answer.Version = version
-	if answer.ReadFrom(frame[5:]) != nil {
+// rewriteInterval replaces the heartbeat interval in a response frame, which consists of the
+// correlation ID, empty tagged fields and the body.
+func (p *heartbeatProxy) rewriteInterval(frame []byte, version int16) []byte {
+	resp := kmsg.NewConsumerGroupHeartbeatResponse()
+	resp.Version = version
+	if resp.ReadFrom(frame[5:]) != nil {
 		return frame
 	}
 	p.mu.Lock()
-	answer.HeartbeatIntervalMillis = int32(p.interval.Milliseconds())
+	resp.HeartbeatIntervalMillis = int32(p.interval.Milliseconds())
 	p.mu.Unlock()
-	return answer.AppendTo(frame[:5:5])
+	return resp.AppendTo(frame[:5:5])
 }
 
-// pipe passes frames on until an end closes.
-func (p *pacer) pipe(from, to net.Conn, change func([]byte) []byte) {
+// forwardFrames copies frames, transformed by change, until either connection closes.
+func (p *heartbeatProxy) forwardFrames(from, to net.Conn, change func([]byte) []byte) {
 	defer from.Close()
 	defer to.Close()
 	var size [4]byte
@@ -103,31 +105,33 @@ func (p *pacer) pipe(from, to net.Conn, change func([]byte) []byte) {
 	}
 }
 
-// pace sets the interval, and returns the mean time between heartbeats when the client has had one answer with it.
-func (p *pacer) pace(interval time.Duration, beats int) time.Duration {
+// measureInterval sets the heartbeat interval and returns the mean time between count heartbeats,
+// measured after the client has received the new interval.
+func (p *heartbeatProxy) measureInterval(interval time.Duration, count int) time.Duration {
 	p.mu.Lock()
 	p.interval = interval
-	from := len(p.beats) + 2 // one is due by the interval before
+	// The next heartbeat is still scheduled with the previous interval.
+	from := len(p.heartbeatTimes) + 2
 	p.mu.Unlock()
-	for until := time.Now().Add(within); time.Now().Before(until); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		p.mu.Lock()
-		n := len(p.beats)
+		n := len(p.heartbeatTimes)
 		p.mu.Unlock()
-		if n > from+beats {
+		if n > from+count {
 			break
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.beats) <= from+beats {
-		return within
+	if len(p.heartbeatTimes) <= from+count {
+		return testTimeout
 	}
-	return p.beats[from+beats].Sub(p.beats[from]) / time.Duration(beats)
+	return p.heartbeatTimes[from+count].Sub(p.heartbeatTimes[from]) / time.Duration(count)
 }
 
-// TestClientsFollowTheHeartbeatInterval: the interval that each answer carries is the time to the next heartbeat, up
-// and down, so that a broker can ask for more of them while a group reconciles.
-func TestClientsFollowTheHeartbeatInterval(t *testing.T) {
+// Clients must apply the heartbeat interval of each response, whether it increases or decreases, so
+// that the broker can speed up heartbeats while a group reconciles.
+func TestClientsFollowHeartbeatInterval(t *testing.T) {
 	t.Parallel()
 	clients := map[string]func(t *testing.T, addr, topic string){
 		"franz-go": func(t *testing.T, addr, topic string) {
@@ -141,23 +145,23 @@ func TestClientsFollowTheHeartbeatInterval(t *testing.T) {
 			}()
 		},
 	}
-	for _, c := range []client{java, confluent} {
+	for _, c := range []clientProgram{java, confluent} {
 		clients[c.name] = func(t *testing.T, addr, topic string) {
-			c.play(t, c.name, "member", "bootstrap="+addr, "topic="+topic, "group="+topic, "protocol=consumer")
+			c.startWorker(t, c.name, "member", "bootstrap="+addr, "topic="+topic, "group="+topic, "protocol=consumer")
 		}
 	}
 	for name, join := range clients {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newPacer(t)
-			b := brokerproc.Start(t, append(properties, "advertised.listeners=PLAINTEXT://"+p.listener.Addr().String())...)
+			p := newHeartbeatProxy(t)
+			b := brokerproc.Start(t, append(brokerProperties, "advertised.listeners=PLAINTEXT://"+p.listener.Addr().String())...)
 			p.broker = b.Addr
 			go p.serve()
 			addr := p.listener.Addr().String()
-			join(t, addr, topic(t, franz(t, addr), 3))
+			join(t, addr, createUniqueTopic(t, newFranzClient(t, addr), 3))
 			for _, interval := range []time.Duration{200 * time.Millisecond, time.Second, 300 * time.Millisecond} {
-				got := p.pace(interval, 3)
-				t.Logf("asked for %v, got %v", interval, got.Round(time.Millisecond))
+				got := p.measureInterval(interval, 3)
+				t.Logf("requested heartbeat interval %v, measured %v", interval, got.Round(time.Millisecond))
 				require.InDelta(t, interval.Seconds(), got.Seconds(), interval.Seconds()/2)
 			}
 		})

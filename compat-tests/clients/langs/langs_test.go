@@ -13,49 +13,50 @@ import (
 )
 
 var (
-	kafkaPython = python("kafka-python", "python/kafka_python.py")
-	confluent   = python("confluent-kafka-python", "python/confluent.py")
-	kafkajs     = client{"kafkajs", []string{"node", "node/kafkajs.js"}, []string{"NODE_PATH=" + filepath.Join(cache(), "node/node_modules")}}
-	java        = jvm("java", "Story")
-	streams     = jvm("streams", "Streams")
+	kafkaPython = pythonProgram("kafka-python", "python/kafka_python.py")
+	confluent   = pythonProgram("confluent-kafka-python", "python/confluent.py")
+	kafkajs     = clientProgram{"kafkajs", []string{"node", "node/kafkajs.js"}, []string{"NODE_PATH=" + filepath.Join(cacheDir(), "node/node_modules")}}
+	java        = javaProgram("java", "Worker")
+	streams     = javaProgram("streams", "Streams")
 )
 
-func TestRoundTrip(t *testing.T) {
+func TestProduceConsumeRoundTrip(t *testing.T) {
 	t.Parallel()
-	for _, c := range []client{kafkaPython, confluent, kafkajs, java} {
+	for _, c := range []clientProgram{kafkaPython, confluent, kafkajs, java} {
 		t.Run(c.name, func(t *testing.T) {
-			s := start(t)
-			name := topic(t, franz(t, s.addr), 3)
-			p := c.play(t, c.name, "roundtrip", "bootstrap="+s.addr, "topic="+name)
-			p.finish()
-			t.Log(p.said("compared"))
+			s := startClusterParallel(t)
+			name := createUniqueTopic(t, newFranzClient(t, s.addr), 3)
+			p := c.startWorker(t, c.name, "roundtrip", "bootstrap="+s.addr, "topic="+name)
+			p.awaitExit()
+			t.Log(p.events("compared"))
 		})
 	}
 }
 
-// Nobody logs in with a wrong password, and clients say so to their applications. TestLoginsEndUnderLoad has the right one.
-func TestWrongPasswordsAreRefused(t *testing.T) {
+// Authentication with a wrong password fails, and each client reports the failure to the
+// application. TestReauthenticationUnderLoad covers valid credentials.
+func TestClientsReportAuthenticationFailure(t *testing.T) {
 	t.Parallel()
 	b := brokerproc.StartGuarded(t)
-	cl := franz(t, b.Addr)
-	name := topic(t, cl, 1)
-	for _, c := range []client{kafkaPython, kafkajs, confluent} {
-		for _, way := range b.Logins() {
-			if way.Protocol != "SASL_SSL" || way.Mechanism == "OAUTHBEARER" {
+	cl := newFranzClient(t, b.Addr)
+	name := createUniqueTopic(t, cl, 1)
+	for _, c := range []clientProgram{kafkaPython, kafkajs, confluent} {
+		for _, method := range b.Logins() {
+			if method.Protocol != "SASL_SSL" || method.Mechanism == "OAUTHBEARER" {
 				continue
 			}
-			p := c.play(t, c.name+" "+way.Mechanism, "login", append(c.credentials(b, "wrong", way), "topic="+name)...)
-			p.finish()
-			require.Len(t, p.said("refused"), 1, "%s, %s", c.name, way.Mechanism)
+			p := c.startWorker(t, c.name+" "+method.Mechanism, "authenticate", append(c.authArgs(b, "wrong", method), "topic="+name)...)
+			p.awaitExit()
+			require.Len(t, p.events("rejected"), 1, "%s, %s", c.name, method.Mechanism)
 		}
 	}
-	require.Zero(t, end(t, cl, name))
+	require.Zero(t, sumEndOffsets(t, cl, name))
 }
 
-func TestGroups(t *testing.T) {
+func TestConsumerGroupsSurviveFailures(t *testing.T) {
 	t.Parallel()
-	stories := []struct {
-		client
+	cases := []struct {
+		clientProgram
 		args []string
 	}{
 		{kafkaPython, []string{"assignor=range"}},
@@ -67,30 +68,32 @@ func TestGroups(t *testing.T) {
 		{java, []string{"protocol=consumer"}},
 		{confluent, []string{"protocol=consumer"}},
 	}
-	for _, s := range stories {
-		t.Run(s.name+"-"+s.args[0], func(t *testing.T) { groupStory(t, s.client, s.name == kafkajs.name, s.args...) })
+	for _, s := range cases {
+		t.Run(s.name+"-"+s.args[0], func(t *testing.T) { runGroupScenario(t, s.clientProgram, s.name == kafkajs.name, s.args...) })
 	}
 }
 
-func TestCopies(t *testing.T) {
+func TestTransactionalCopyIsExactlyOnce(t *testing.T) {
 	t.Parallel()
-	stories := []struct {
-		client
+	cases := []struct {
+		clientProgram
 		copiers int
-	}{{kafkaPython, 2}, {confluent, 2}, {java, 2}, {kafkajs, 1}} // kafkajs sends no generation with the offsets: one copier at a time
-	for _, s := range stories {
-		t.Run(s.name, func(t *testing.T) { copyStory(t, s.client, s.copiers) })
+		// kafkajs sends no generation with transactional offsets, so only one copier may run at a
+		// time.
+	}{{kafkaPython, 2}, {confluent, 2}, {java, 2}, {kafkajs, 1}}
+	for _, s := range cases {
+		t.Run(s.name, func(t *testing.T) { runTransactionalCopyScenario(t, s.clientProgram, s.copiers) })
 	}
 }
 
-func TestAdmin(t *testing.T) {
+func TestAdminClientOperations(t *testing.T) {
 	t.Parallel()
-	for _, c := range []client{python(kafkaPython.name, "python/kafka_python_admin.py"), python(confluent.name, "python/confluent_admin.py"), kafkajs} {
+	for _, c := range []clientProgram{pythonProgram(kafkaPython.name, "python/kafka_python_admin.py"), pythonProgram(confluent.name, "python/confluent_admin.py"), kafkajs} {
 		t.Run(c.name, func(t *testing.T) {
-			s := start(t)
-			p := c.play(t, c.name, "admin", "bootstrap="+s.addr, "topic="+sample.Topic(t))
-			p.finish()
-			require.NotEmpty(t, p.said("compared"))
+			s := startClusterParallel(t)
+			p := c.startWorker(t, c.name, "admin", "bootstrap="+s.addr, "topic="+sample.Topic(t))
+			p.awaitExit()
+			require.NotEmpty(t, p.events("compared"))
 		})
 	}
 }

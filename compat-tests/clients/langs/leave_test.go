@@ -15,46 +15,50 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A slowLeader keeps its group in CompletingRebalance: once it is armed, it assigns nothing until goOn is closed.
-type slowLeader struct {
+// blockingBalancer keeps its group in CompletingRebalance. Once armed, it blocks partition
+// assignment until resume is closed.
+type blockingBalancer struct {
 	kgo.GroupBalancer
-	armed, holds atomic.Bool
-	goOn         chan struct{}
+	armed, blocked atomic.Bool
+	resume         chan struct{}
 }
 
-func (l *slowLeader) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
+func (l *blockingBalancer) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
 	if l.armed.Load() {
-		l.holds.Store(true)
-		<-l.goOn
+		l.blocked.Store(true)
+		<-l.resume
 	}
 	return l.GroupBalancer.MemberBalancer(members)
 }
 
-// A cooperative member reads on during a rebalance, but cannot commit. If it closes then, the next owner is given those records
-// again. The group's story meets this moment only by chance. librdkafka is not tried here: it loses its commit only when it leads the group itself.
-func TestAMemberCommitsBeforeItLeavesInARebalance(t *testing.T) {
-	s := start(t)
-	name := topic(t, franz(t, s.addr), 2)
-	produce(t, s.addr, name, 50*time.Millisecond, 6)
-	slow := &slowLeader{GroupBalancer: kgo.CooperativeStickyBalancer(), goOn: make(chan struct{})}
-	leader := franz(t, s.addr, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.Balancers(slow),
+// A cooperative member keeps consuming during a rebalance but cannot commit. If it closes at that
+// point, its records are redelivered to the next owner. runGroupScenario hits this window only by
+// chance. librdkafka is not tested here because it loses the commit only when it is the group
+// leader.
+func TestMemberCommitsBeforeLeavingDuringRebalance(t *testing.T) {
+	s := startClusterParallel(t)
+	name := createUniqueTopic(t, newFranzClient(t, s.addr), 2)
+	startProducer(t, s.addr, name, 50*time.Millisecond, 6)
+	slow := &blockingBalancer{GroupBalancer: kgo.CooperativeStickyBalancer(), resume: make(chan struct{})}
+	leader := newFranzClient(t, s.addr, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.Balancers(slow),
 		kgo.HeartbeatInterval(100*time.Millisecond), kgo.DisableAutoCommit())
-	ctx, cancel := context.WithTimeout(t.Context(), within)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	require.NoError(t, leader.PollFetches(ctx).Err())
-	m := java.play(t, java.name, "member", "assignor=CooperativeSticky", "bootstrap="+s.addr, "topic="+name, "group="+name)
-	require.Eventually(t, func() bool { return len(m.said("done")) > 0 }, within, 20*time.Millisecond, "the member commits nothing")
+	m := java.startWorker(t, java.name, "member", "assignor=CooperativeSticky", "bootstrap="+s.addr, "topic="+name, "group="+name)
+	require.Eventually(t, func() bool { return len(m.events("done")) > 0 }, testTimeout, 20*time.Millisecond, "member did not commit")
 
 	slow.armed.Store(true)
 	leader.ForceRebalance()
-	assert.Eventually(t, func() bool { return slow.holds.Load() && len(m.said("got")) > len(m.said("done")) },
-		within, 20*time.Millisecond, "the member does not read in a rebalance")
+	assert.Eventually(t, func() bool { return slow.blocked.Load() && len(m.events("got")) > len(m.events("done")) },
+		testTimeout, 20*time.Millisecond, "member did not consume during the rebalance")
 	_, err := io.WriteString(m.stdin, "leave\n")
 	assert.NoError(t, err)
-	time.Sleep(500 * time.Millisecond) // a member that does not wait closes now
-	close(slow.goOn)
-	m.finish()
-	require.Empty(t, m.said("error"))
-	require.Empty(t, m.said("lost"))
-	require.Equal(t, records("got", m), records("done", m))
+	// A member that does not wait for its commit closes during this sleep.
+	time.Sleep(500 * time.Millisecond)
+	close(slow.resume)
+	m.awaitExit()
+	require.Empty(t, m.events("error"))
+	require.Empty(t, m.events("lost"))
+	require.Equal(t, countRecords("got", m), countRecords("done", m))
 }

@@ -14,92 +14,95 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func line(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23) }
+func inputLine(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23) }
 
-// TestStreams: a word count and a join by Kafka Streams with exactly_once_v2 are killed and restarted under load, as
-// the broker is. What read_committed sees is the input's: each word's counts are 1, 2, 3, …, and each pair is joined once.
-func TestStreams(t *testing.T) {
-	s := startAlone(t) // beside the twenty programs of other stories, an instance needs a minute before its first request to the group
-	cl := franz(t, s.addr)
-	prefix := topic(t, cl, 1)
+// Kafka Streams runs a word count and a join with exactly_once_v2 while its instances and the
+// broker are killed and restarted under load. A read_committed consumer must see consecutive counts
+// for each word and each pair joined once.
+func TestStreamsExactlyOnceUnderFailures(t *testing.T) {
+	// Not parallel: competing with twenty other workers, an instance takes a minute to send its
+	// first group request.
+	s := startCluster(t)
+	cl := newFranzClient(t, s.addr)
+	prefix := createUniqueTopic(t, cl, 1)
 	for _, name := range []string{"lines", "counts", "left", "right", "joined"} {
-		create(t, cl, prefix+"-"+name, 3)
+		createTopic(t, cl, prefix+"-"+name, 3)
 	}
-	l := produceRecords(t, s.addr, 100*time.Millisecond, 15, func(n int) []*kgo.Record {
+	l := startCustomProducer(t, s.addr, 100*time.Millisecond, 15, func(n int) []*kgo.Record {
 		key := []byte(strconv.Itoa(n))
 		return []*kgo.Record{
-			{Topic: prefix + "-lines", Key: key, Value: []byte(line(n))},
+			{Topic: prefix + "-lines", Key: key, Value: []byte(inputLine(n))},
 			{Topic: prefix + "-left", Key: key, Value: []byte("l")},
 			{Topic: prefix + "-right", Key: key, Value: []byte("r")},
 		}
 	})
-	dir, began, lives := t.TempDir(), time.Now(), 0
-	run := func(n int) *process {
-		lives++
-		return streams.play(t, fmt.Sprintf("instance %d, life %d", n, lives), "streams", "bootstrap="+s.addr, "prefix="+prefix,
+	dir, startTime, incarnation := t.TempDir(), time.Now(), 0
+	run := func(n int) *worker {
+		incarnation++
+		return streams.startWorker(t, fmt.Sprintf("instance %d, incarnation %d", n, incarnation), "streams", "bootstrap="+s.addr, "prefix="+prefix,
 			"state="+filepath.Join(dir, strconv.Itoa(n)))
 	}
-	running := []*process{run(0), run(1)}
-	progress := func(what string) {
+	running := []*worker{run(0), run(1)}
+	progress := func(phase string) {
 		t.Helper()
-		counts, joined := end(t, cl, prefix+"-counts"), end(t, cl, prefix+"-joined")
+		counts, joined := sumEndOffsets(t, cl, prefix+"-counts"), sumEndOffsets(t, cl, prefix+"-joined")
 		require.Eventually(t, func() bool {
-			return end(t, cl, prefix+"-counts") > counts+300 && end(t, cl, prefix+"-joined") > joined+100
-		}, within, 50*time.Millisecond, what)
-		t.Logf("%6.2f s: %s", time.Since(began).Seconds(), what)
+			return sumEndOffsets(t, cl, prefix+"-counts") > counts+300 && sumEndOffsets(t, cl, prefix+"-joined") > joined+100
+		}, testTimeout, 50*time.Millisecond, phase)
+		t.Logf("%6.2f s: %s", time.Since(startTime).Seconds(), phase)
 	}
-	runs := func(n int) {
+	awaitRunning := func(n int) {
 		t.Helper()
-		require.Eventually(t, func() bool { return len(running[n].said("state RUNNING")) > 0 }, within, 50*time.Millisecond,
-			"%s does not run", running[n].name)
+		require.Eventually(t, func() bool { return len(running[n].events("state RUNNING")) > 0 }, testTimeout, 50*time.Millisecond,
+			"%s did not reach state RUNNING", running[n].name)
 	}
-	runs(0)
-	runs(1)
-	progress("both run")
+	awaitRunning(0)
+	awaitRunning(1)
+	progress("both instances running")
 	for n := range running {
 		running[n].kill()
 		progress(fmt.Sprintf("instance %d was killed", n))
 		running[n] = run(n)
-		runs(n)
-		progress("and runs again")
+		awaitRunning(n)
+		progress("instance restarted")
 	}
-	s.killed(t, prefix)
+	s.killAndRestartCoordinator(t, prefix)
 	progress("the broker was killed")
 	running[0].kill()
-	s.killed(t, prefix)
+	s.killAndRestartCoordinator(t, prefix)
 	running[0] = run(0)
-	progress("both were killed")
-	s.stopped(t, prefix)
+	progress("instance and broker killed")
+	s.restartCoordinator(t, prefix)
 	progress("the broker was stopped")
 	total := l.stop(t) / 3
-	requireCounted(t, s.addr, prefix, total)
+	verifyStreamsOutput(t, s.addr, prefix, total)
 	for _, p := range running {
-		require.Empty(t, p.said("error"), "%s saw an error", p.name)
-		p.leave()
+		require.Empty(t, p.events("error"), "%s saw an error", p.name)
+		p.stop()
 	}
-	t.Logf("%6.2f s: %d lines and pairs", time.Since(began).Seconds(), total)
+	t.Logf("%6.2f s: %d lines and pairs", time.Since(startTime).Seconds(), total)
 }
 
-func requireCounted(t *testing.T, addr, prefix string, total int) {
+func verifyStreamsOutput(t *testing.T, addr, prefix string, total int) {
 	t.Helper()
-	want, words := map[string]int{}, 0
+	want, wordCount := map[string]int{}, 0
 	for n := range total {
-		for word := range strings.FieldsSeq(line(n)) {
-			want[word]++
-			words++
+		for inputWord := range strings.FieldsSeq(inputLine(n)) {
+			want[inputWord]++
+			wordCount++
 		}
 	}
 	got := map[string]int{}
-	for _, records := range readRecords(t, addr, prefix+"-counts", words) {
+	for _, records := range readCommittedRecords(t, addr, prefix+"-counts", wordCount) {
 		for _, r := range records {
-			word := string(r.Key)
-			got[word]++
-			require.Equal(t, strconv.Itoa(got[word]), string(r.Value), "count of %s", word)
+			inputWord := string(r.Key)
+			got[inputWord]++
+			require.Equal(t, strconv.Itoa(got[inputWord]), string(r.Value), "count of %s", inputWord)
 		}
 	}
 	require.Equal(t, want, got)
 	pairs := map[string]int{}
-	for _, records := range readRecords(t, addr, prefix+"-joined", total) {
+	for _, records := range readCommittedRecords(t, addr, prefix+"-joined", total) {
 		for _, r := range records {
 			pairs[string(r.Key)]++
 			require.Equal(t, "lr", string(r.Value))

@@ -12,66 +12,66 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// copyStory: copiers of one group move the records of a topic to another in transactions, and are killed and started
-// again with their transactional ids, as the broker is. What read_committed sees of the output is the input, exactly
-// once and in order.
-func copyStory(t *testing.T, c client, copiers int, extra ...string) {
-	s := start(t)
-	cl := franz(t, s.addr)
-	in, out := topic(t, cl, 3), topic(t, cl, 3)
-	l := produce(t, s.addr, in, 20*time.Millisecond, 6)
-	began := time.Now()
-	lives := 0
-	run := func(n int) *process {
-		lives++
-		return c.play(t, fmt.Sprintf("copier %d, life %d", n, lives), "copy", append(extra,
+// runTransactionalCopyScenario runs workers that copy one topic to another in transactions. The
+// workers and the broker are killed and restarted, and the workers reuse their transactional IDs. A
+// read_committed consumer must see each input record in the output exactly once and in order.
+func runTransactionalCopyScenario(t *testing.T, c clientProgram, copiers int, extra ...string) {
+	s := startClusterParallel(t)
+	cl := newFranzClient(t, s.addr)
+	in, out := createUniqueTopic(t, cl, 3), createUniqueTopic(t, cl, 3)
+	l := startProducer(t, s.addr, in, 20*time.Millisecond, 6)
+	startTime := time.Now()
+	incarnation := 0
+	run := func(n int) *worker {
+		incarnation++
+		return c.startWorker(t, fmt.Sprintf("copier %d, incarnation %d", n, incarnation), "copy", append(extra,
 			"bootstrap="+s.addr, "topic="+in, "out="+out, "group="+in, fmt.Sprintf("txid=%s-%d", in, n))...)
 	}
-	running := make([]*process, copiers)
+	running := make([]*worker, copiers)
 	for n := range running {
 		running[n] = run(n)
 	}
-	progress := func(what string) {
+	progress := func(phase string) {
 		t.Helper()
-		before := map[*process]int{}
+		before := map[*worker]int{}
 		for _, p := range running {
-			before[p] = len(p.said("committed"))
+			before[p] = len(p.events("committed"))
 		}
 		require.Eventually(t, func() bool {
 			for p, n := range before {
-				if len(p.said("committed")) < n+3 {
+				if len(p.events("committed")) < n+3 {
 					return false
 				}
 			}
 			return true
-		}, within, 10*time.Millisecond, what)
-		t.Logf("%6.2f s: %s", time.Since(began).Seconds(), what)
+		}, testTimeout, 10*time.Millisecond, phase)
+		t.Logf("%6.2f s: %s", time.Since(startTime).Seconds(), phase)
 	}
-	progress("all copy")
+	progress("all copiers running")
 	for n := range running {
 		running[n].kill()
 		running[n] = run(n)
 		progress(fmt.Sprintf("copier %d was killed", n))
 	}
-	s.killed(t, in)
+	s.killAndRestartCoordinator(t, in)
 	progress("the broker was killed")
 	running[0].kill()
-	s.killed(t, in)
+	s.killAndRestartCoordinator(t, in)
 	running[0] = run(0)
-	progress("both were killed")
+	progress("copier and broker killed")
 	total := l.stop(t)
 	requireCopied(t, cl, s.addr, in, out, total)
 	for _, p := range running {
-		require.Empty(t, p.said("error"), "%s saw an error", p.name)
-		p.leave()
+		require.Empty(t, p.events("error"), "%s saw an error", p.name)
+		p.stop()
 	}
-	t.Logf("%6.2f s: %d records", time.Since(began).Seconds(), total)
+	t.Logf("%6.2f s: %d records", time.Since(startTime).Seconds(), total)
 }
 
-// requireCopied compares two topics as read_committed sees them.
+// requireCopied compares the committed records of the input and output topics.
 func requireCopied(t *testing.T, cl *kgo.Client, addr, in, out string, total int) {
 	t.Helper()
-	want, got := read(t, addr, in, total), read(t, addr, out, total)
+	want, got := readCommittedValues(t, addr, in, total), readCommittedValues(t, addr, out, total)
 	for p, values := range want {
 		for i := range values {
 			values[i] += "+"
@@ -81,11 +81,11 @@ func requireCopied(t *testing.T, cl *kgo.Client, addr, in, out string, total int
 	requireCommitted(t, cl, in)
 }
 
-// read returns the values of a topic by partition.
-func read(t *testing.T, addr, topic string, total int) map[int32][]string {
+// readCommittedValues returns the committed record values of a topic by partition.
+func readCommittedValues(t *testing.T, addr, topic string, total int) map[int32][]string {
 	t.Helper()
 	values := map[int32][]string{}
-	for p, records := range readRecords(t, addr, topic, total) {
+	for p, records := range readCommittedRecords(t, addr, topic, total) {
 		for _, r := range records {
 			values[p] = append(values[p], string(r.Value))
 		}
@@ -93,24 +93,24 @@ func read(t *testing.T, addr, topic string, total int) map[int32][]string {
 	return values
 }
 
-// readRecords returns what read_committed sees of a topic: as many records as there must be, and what follows
-// within a moment.
-func readRecords(t *testing.T, addr, topic string, total int) map[int32][]*kgo.Record {
+// readCommittedRecords consumes a topic with read_committed and requires exactly total records. It
+// polls for one more second to detect extra records.
+func readCommittedRecords(t *testing.T, addr, topic string, total int) map[int32][]*kgo.Record {
 	t.Helper()
-	cl := franz(t, addr, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	cl := newFranzClient(t, addr, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
 	list, n := map[int32][]*kgo.Record{}, 0
-	patience := 30 * time.Second
+	timeout := 30 * time.Second
 	for {
 		if n >= total {
-			patience = time.Second
+			timeout = time.Second
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		fetches := cl.PollFetches(ctx)
-		ended := ctx.Err() != nil
+		timedOut := ctx.Err() != nil
 		cancel()
-		if ended {
-			require.Equal(t, total, n, "records of %s", topic)
+		if timedOut {
+			require.Equal(t, total, n, "record count of topic %s", topic)
 			return list
 		}
 		require.NoError(t, fetches.Err())

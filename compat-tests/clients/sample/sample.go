@@ -1,5 +1,5 @@
-// Package sample has the records that every client writes and must read again: keys, headers, nulls, empties and
-// records of a megabyte.
+// Package sample provides the records for client round-trip tests. They cover keys, headers, null
+// and empty fields, and 1 MB values.
 package sample
 
 import (
@@ -12,29 +12,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Start is the timestamp of the first record; record i is i*100 ms later. Young enough for every retention.
+// BaseTimestamp is the timestamp of the first record. It is one hour old, so retention does not
+// delete the records.
 var Start = time.UnixMilli(time.Now().Add(-time.Hour).UnixMilli())
 
-// Step is the time between two records.
+// TimestampStep is the timestamp difference between consecutive records.
 const Step = 100 * time.Millisecond
 
-// Big is the size in bytes of the largest value: it fits into Kafka's default max.message.bytes with its key.
+// MaxValueSize is the size of the largest value in bytes. The record fits within Kafka's default
+// max.message.bytes.
 const Big = 1_000_000
 
-// A Header of a record. Value may be nil.
+// Header is a record header. Value may be nil.
 type Header struct {
 	Key   string
 	Value []byte
 }
 
-// A Record as it is written and as it must be read. Nil and empty are different.
+// Record is a client-independent Kafka record. Nil and empty byte slices are distinct.
 type Record struct {
 	Key, Value []byte
 	Headers    []Header
 	Time       time.Time
 }
 
-// Records returns the sample: always the same.
+// Records returns the same 100 sample records on every call.
 func Records() []Record {
 	noise := make([]byte, Big)
 	rng := rand.NewChaCha8([32]byte{7})
@@ -58,7 +60,8 @@ func Records() []Record {
 	return out
 }
 
-// RequireEqual fails unless got is want, record by record. Clients that show null and empty alike say strict=false.
+// RequireEqual fails the test unless got equals want. Pass strict=false for clients that do not
+// distinguish null from empty.
 func RequireEqual(t testing.TB, want, got []Record, strict bool) {
 	t.Helper()
 	require.Len(t, got, len(want))
@@ -79,7 +82,7 @@ func RequireEqual(t testing.TB, want, got []Record, strict bool) {
 	}
 }
 
-// Topic is a name that no other test of the run uses.
+// Topic returns a unique topic name derived from the test name.
 func Topic(t testing.TB) string {
 	t.Helper()
 	name := []byte(t.Name())

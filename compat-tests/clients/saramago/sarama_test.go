@@ -1,4 +1,4 @@
-// Package saramago drives the broker with sarama, unmodified.
+// Package saramago tests the broker with the unmodified sarama client.
 package saramago
 
 import (
@@ -12,12 +12,12 @@ import (
 	"minikafka/compat-tests/clients/sample"
 )
 
-const within = 60 * time.Second
+const testTimeout = 60 * time.Second
 
-// versions are what sarama may be told to speak, from the oldest that Kafka 4 still serves.
+// versions lists the protocol versions to test, starting with the oldest that Kafka 4 supports.
 var versions = []sarama.KafkaVersion{sarama.V2_1_0_0, sarama.V2_8_0_0, sarama.V3_6_0_0, sarama.V4_1_0_0, sarama.MaxVersion}
 
-func config(v sarama.KafkaVersion) *sarama.Config {
+func newConfig(v sarama.KafkaVersion) *sarama.Config {
 	c := sarama.NewConfig()
 	c.Version = v
 	c.Producer.Return.Successes = true
@@ -28,13 +28,13 @@ func config(v sarama.KafkaVersion) *sarama.Config {
 	return c
 }
 
-func idempotent(c *sarama.Config) *sarama.Config {
+func withIdempotence(c *sarama.Config) *sarama.Config {
 	c.Producer.Idempotent = true
 	c.Net.MaxOpenRequests = 1
 	return c
 }
 
-func client(t *testing.T, addr string, c *sarama.Config) sarama.Client {
+func newClient(t *testing.T, addr string, c *sarama.Config) sarama.Client {
 	t.Helper()
 	cl, err := sarama.NewClient([]string{addr}, c)
 	require.NoError(t, err)
@@ -42,8 +42,8 @@ func client(t *testing.T, addr string, c *sarama.Config) sarama.Client {
 	return cl
 }
 
-// create makes a topic and waits until this client sees its leaders.
-func create(t *testing.T, cl sarama.Client, partitions int32, configs map[string]*string) string {
+// createTopic creates a uniquely named topic and waits until cl can reach all partition leaders.
+func createTopic(t *testing.T, cl sarama.Client, partitions int32, configs map[string]*string) string {
 	t.Helper()
 	topic := sample.Topic(t)
 	admin, err := sarama.NewClusterAdminFromClient(cl)
@@ -61,7 +61,7 @@ func create(t *testing.T, cl sarama.Client, partitions int32, configs map[string
 	return topic
 }
 
-func message(topic string, partition int32, r sample.Record) *sarama.ProducerMessage {
+func toProducerMessage(topic string, partition int32, r sample.Record) *sarama.ProducerMessage {
 	m := &sarama.ProducerMessage{Topic: topic, Partition: partition, Timestamp: r.Time}
 	if r.Key != nil {
 		m.Key = sarama.ByteEncoder(r.Key)
@@ -75,7 +75,7 @@ func message(topic string, partition int32, r sample.Record) *sarama.ProducerMes
 	return m
 }
 
-// consume reads n records of a partition from an offset.
+// consume reads n records from a partition, starting at offset.
 func consume(t *testing.T, cl sarama.Client, topic string, partition int32, offset int64, n int) []*sarama.ConsumerMessage {
 	t.Helper()
 	consumer, err := sarama.NewConsumerFromClient(cl)
@@ -83,7 +83,7 @@ func consume(t *testing.T, cl sarama.Client, topic string, partition int32, offs
 	pc, err := consumer.ConsumePartition(topic, partition, offset)
 	require.NoError(t, err)
 	defer pc.Close()
-	timeout := time.After(within)
+	timeout := time.After(testTimeout)
 	var out []*sarama.ConsumerMessage
 	for len(out) < n {
 		select {
@@ -96,22 +96,22 @@ func consume(t *testing.T, cl sarama.Client, topic string, partition int32, offs
 	return out
 }
 
-func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
+func TestProduceConsumeRoundTrip(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	codecs := []sarama.CompressionCodec{sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4, sarama.CompressionZSTD}
 	for _, v := range versions {
 		for _, codec := range codecs {
 			t.Run(v.String()+" "+codec.String(), func(t *testing.T) {
-				c := idempotent(config(v))
+				c := withIdempotence(newConfig(v))
 				c.Producer.Compression = codec
-				cl := client(t, addr, c)
-				topic := create(t, cl, 1, nil)
+				cl := newClient(t, addr, c)
+				topic := createTopic(t, cl, 1, nil)
 				producer, err := sarama.NewSyncProducerFromClient(cl)
 				require.NoError(t, err)
 				want := sample.Records()
 				var messages []*sarama.ProducerMessage
 				for _, r := range want {
-					messages = append(messages, message(topic, 0, r))
+					messages = append(messages, toProducerMessage(topic, 0, r))
 				}
 				require.NoError(t, producer.SendMessages(messages))
 				var got []sample.Record
@@ -129,13 +129,13 @@ func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-func TestAcknowledgementLevels(t *testing.T) {
+func TestProduceWithEachAcksLevel(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for _, acks := range []sarama.RequiredAcks{sarama.NoResponse, sarama.WaitForLocal, sarama.WaitForAll} {
-		c := config(sarama.MaxVersion)
+		c := newConfig(sarama.MaxVersion)
 		c.Producer.RequiredAcks = acks
-		cl := client(t, addr, c)
-		topic := create(t, cl, 1, nil)
+		cl := newClient(t, addr, c)
+		topic := createTopic(t, cl, 1, nil)
 		producer, err := sarama.NewSyncProducerFromClient(cl)
 		require.NoError(t, err)
 		for range 50 {
@@ -146,12 +146,12 @@ func TestAcknowledgementLevels(t *testing.T) {
 	}
 }
 
-func TestConsumptionStartsWhereItIsAsked(t *testing.T) {
+func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for _, v := range versions {
 		t.Run(v.String(), func(t *testing.T) {
-			cl := client(t, addr, config(v))
-			topic := create(t, cl, 1, nil)
+			cl := newClient(t, addr, newConfig(v))
+			topic := createTopic(t, cl, 1, nil)
 			producer, err := sarama.NewSyncProducerFromClient(cl)
 			require.NoError(t, err)
 			for i := range 100 {
@@ -161,8 +161,8 @@ func TestConsumptionStartsWhereItIsAsked(t *testing.T) {
 				require.EqualValues(t, i, offset)
 			}
 			require.EqualValues(t, 33, consume(t, cl, topic, 0, 33, 67)[0].Offset)
-			offset := func(at int64) int64 {
-				o, err := cl.GetOffset(topic, 0, at)
+			offset := func(timestamp int64) int64 {
+				o, err := cl.GetOffset(topic, 0, timestamp)
 				require.NoError(t, err)
 				return o
 			}
@@ -178,10 +178,10 @@ func TestConsumptionStartsWhereItIsAsked(t *testing.T) {
 	}
 }
 
-func TestPartitionsKeepTheirOwnOrder(t *testing.T) {
+func TestPerPartitionOrdering(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	cl := client(t, addr, idempotent(config(sarama.V3_6_0_0)))
-	topic := create(t, cl, 5, nil)
+	cl := newClient(t, addr, withIdempotence(newConfig(sarama.V3_6_0_0)))
+	topic := createTopic(t, cl, 5, nil)
 	producer, err := sarama.NewSyncProducerFromClient(cl)
 	require.NoError(t, err)
 	var messages []*sarama.ProducerMessage
@@ -196,23 +196,23 @@ func TestPartitionsKeepTheirOwnOrder(t *testing.T) {
 	}
 }
 
-func TestAdministrationOfTopics(t *testing.T) {
+func TestTopicAdminAPIs(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for _, v := range versions {
 		t.Run(v.String(), func(t *testing.T) {
-			cl := client(t, addr, config(v))
+			cl := newClient(t, addr, newConfig(v))
 			admin, err := sarama.NewClusterAdminFromClient(cl)
 			require.NoError(t, err)
 			retention := "60000"
-			topic := create(t, cl, 2, map[string]*string{"retention.ms": &retention})
-			var refused *sarama.TopicError
-			require.ErrorAs(t, admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: -1}, false), &refused)
-			require.Equal(t, sarama.ErrTopicAlreadyExists, refused.Err)
+			topic := createTopic(t, cl, 2, map[string]*string{"retention.ms": &retention})
+			var topicErr *sarama.TopicError
+			require.ErrorAs(t, admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: -1}, false), &topicErr)
+			require.Equal(t, sarama.ErrTopicAlreadyExists, topicErr.Err)
 			listed, err := admin.ListTopics()
 			require.NoError(t, err)
 			require.EqualValues(t, 2, listed[topic].NumPartitions)
 			value := func(key string) string {
-				entries, err := admin.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{key}}) //nolint:staticcheck // the call that programs of today use
+				entries, err := admin.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{key}}) //nolint:staticcheck // deprecated, but existing applications use it
 				require.NoError(t, err)
 				require.Len(t, entries, 1)
 				return entries[0].Value

@@ -10,13 +10,13 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-func TestCommittedTransactionsAreReadAndAbortedOnesAreNot(t *testing.T) {
+func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for _, v := range versions {
 		t.Run(v.String(), func(t *testing.T) {
-			c := idempotent(config(v))
-			cl := client(t, addr, c)
-			topic := create(t, cl, 1, nil)
+			c := withIdempotence(newConfig(v))
+			cl := newClient(t, addr, c)
+			topic := createTopic(t, cl, 1, nil)
 			c.Producer.Transaction.ID = topic
 			producer, err := sarama.NewSyncProducer([]string{addr}, c)
 			require.NoError(t, err)
@@ -40,7 +40,7 @@ func TestCommittedTransactionsAreReadAndAbortedOnesAreNot(t *testing.T) {
 			}
 			c.Consumer.IsolationLevel = sarama.ReadCommitted
 			var got []string
-			for _, m := range consume(t, client(t, addr, c), topic, 0, sarama.OffsetOldest, len(want)) {
+			for _, m := range consume(t, newClient(t, addr, c), topic, 0, sarama.OffsetOldest, len(want)) {
 				got = append(got, string(m.Value))
 			}
 			require.Equal(t, want, got)

@@ -1,4 +1,4 @@
-// Package segmentio drives the broker with segmentio/kafka-go, unmodified.
+// Package segmentio tests the broker with the unmodified segmentio/kafka-go client.
 package segmentio
 
 import (
@@ -14,29 +14,30 @@ import (
 	"minikafka/compat-tests/clients/sample"
 )
 
-const within = 60 * time.Second
+const testTimeout = 60 * time.Second
 
-func contextOf(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), within)
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func client(addr string) *kafka.Client {
+func newClient(addr string) *kafka.Client {
 	return &kafka.Client{Addr: kafka.TCP(addr), Timeout: 20 * time.Second}
 }
 
-// create makes a topic and waits until each partition tells its offsets.
-func create(t *testing.T, addr string, partitions int, configs ...kafka.ConfigEntry) string {
+// createTopic creates a uniquely named topic and waits until ListOffsets succeeds for every
+// partition.
+func createTopic(t *testing.T, addr string, partitions int, configs ...kafka.ConfigEntry) string {
 	t.Helper()
 	topic := sample.Topic(t)
-	resp, err := client(addr).CreateTopics(contextOf(t), &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{
+	resp, err := newClient(addr).CreateTopics(testContext(t), &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{
 		Topic: topic, NumPartitions: partitions, ReplicationFactor: -1, ConfigEntries: configs}}})
 	require.NoError(t, err)
 	require.NoError(t, resp.Errors[topic])
 	require.Eventually(t, func() bool {
 		for p := range partitions {
-			conn, err := kafka.DialLeader(contextOf(t), "tcp", addr, topic, p)
+			conn, err := kafka.DialLeader(testContext(t), "tcp", addr, topic, p)
 			if err != nil {
 				return false
 			}
@@ -51,7 +52,7 @@ func create(t *testing.T, addr string, partitions int, configs ...kafka.ConfigEn
 	return topic
 }
 
-func message(r sample.Record) kafka.Message {
+func toMessage(r sample.Record) kafka.Message {
 	m := kafka.Message{Key: r.Key, Value: r.Value, Time: r.Time}
 	for _, h := range r.Headers {
 		m.Headers = append(m.Headers, kafka.Header{Key: h.Key, Value: h.Value})
@@ -59,38 +60,38 @@ func message(r sample.Record) kafka.Message {
 	return m
 }
 
-// consume reads n records of a partition with a Reader that has been set to its start by set.
-func consume(t *testing.T, addr, topic string, partition, n int, set func(*kafka.Reader) error) []kafka.Message {
+// consume reads n records from a partition after positioning the reader with seek.
+func consume(t *testing.T, addr, topic string, partition, n int, seek func(*kafka.Reader) error) []kafka.Message {
 	t.Helper()
 	r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{addr}, Topic: topic, Partition: partition, MaxBytes: 8 << 20, MaxWait: 100 * time.Millisecond})
 	defer r.Close()
-	require.NoError(t, set(r))
+	require.NoError(t, seek(r))
 	var out []kafka.Message
 	for range n {
-		m, err := r.ReadMessage(contextOf(t))
+		m, err := r.ReadMessage(testContext(t))
 		require.NoError(t, err)
 		out = append(out, m)
 	}
 	return out
 }
 
-func at(offset int64) func(*kafka.Reader) error {
+func seekTo(offset int64) func(*kafka.Reader) error {
 	return func(r *kafka.Reader) error { return r.SetOffset(offset) }
 }
 
-func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
+func TestProduceConsumeRoundTrip(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	for _, codec := range []kafka.Compression{0, kafka.Gzip, kafka.Snappy, kafka.Lz4, kafka.Zstd} {
 		t.Run(codec.String(), func(t *testing.T) {
-			topic := create(t, addr, 1)
+			topic := createTopic(t, addr, 1)
 			w := &kafka.Writer{Addr: kafka.TCP(addr), Topic: topic, Compression: codec, RequiredAcks: kafka.RequireAll, BatchTimeout: 5 * time.Millisecond, BatchBytes: 1_040_000}
 			defer w.Close()
 			want := sample.Records()
-			for i, r := range want { // kafka-go writes a nil value as null, and a nil key too
-				require.NoError(t, w.WriteMessages(contextOf(t), message(r)), "record %d", i)
+			for i, r := range want { // kafka-go encodes nil keys and values as null.
+				require.NoError(t, w.WriteMessages(testContext(t), toMessage(r)), "record %d", i)
 			}
 			var got []sample.Record
-			for i, m := range consume(t, addr, topic, 0, len(want), at(kafka.FirstOffset)) {
+			for i, m := range consume(t, addr, topic, 0, len(want), seekTo(kafka.FirstOffset)) {
 				require.EqualValues(t, i, m.Offset)
 				r := sample.Record{Key: m.Key, Value: m.Value, Time: m.Time}
 				for _, h := range m.Headers {
@@ -103,28 +104,28 @@ func TestRecordsComeBackAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-func TestConsumptionStartsWhereItIsAsked(t *testing.T) {
+func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	topic := create(t, addr, 1)
+	topic := createTopic(t, addr, 1)
 	w := &kafka.Writer{Addr: kafka.TCP(addr), Topic: topic, RequiredAcks: kafka.RequireAll, BatchTimeout: 5 * time.Millisecond}
 	defer w.Close()
 	var messages []kafka.Message
 	for i := range 200 {
 		messages = append(messages, kafka.Message{Value: []byte("x"), Time: sample.Start.Add(time.Duration(i) * sample.Step)})
 	}
-	require.NoError(t, w.WriteMessages(contextOf(t), messages...))
-	require.EqualValues(t, 0, consume(t, addr, topic, 0, 200, at(kafka.FirstOffset))[0].Offset)
-	require.EqualValues(t, 150, consume(t, addr, topic, 0, 50, at(150))[0].Offset)
-	byTime := func(r *kafka.Reader) error { return r.SetOffsetAt(contextOf(t), sample.Start.Add(60*sample.Step)) }
+	require.NoError(t, w.WriteMessages(testContext(t), messages...))
+	require.EqualValues(t, 0, consume(t, addr, topic, 0, 200, seekTo(kafka.FirstOffset))[0].Offset)
+	require.EqualValues(t, 150, consume(t, addr, topic, 0, 50, seekTo(150))[0].Offset)
+	byTime := func(r *kafka.Reader) error { return r.SetOffsetAt(testContext(t), sample.Start.Add(60*sample.Step)) }
 	require.EqualValues(t, 60, consume(t, addr, topic, 0, 140, byTime)[0].Offset)
 }
 
-// TestConnectionSpeaksOldVersions: kafka.Conn writes and reads with the lowest versions that the client has.
-func TestConnectionSpeaksOldVersions(t *testing.T) {
+// kafka.Conn produces and fetches with older API versions than the rest of kafka-go.
+func TestConnProducesAndFetchesWithOldAPIVersions(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	topic := create(t, addr, 2)
+	topic := createTopic(t, addr, 2)
 	for p := range 2 {
-		conn, err := kafka.DialLeader(contextOf(t), "tcp", addr, topic, p)
+		conn, err := kafka.DialLeader(testContext(t), "tcp", addr, topic, p)
 		require.NoError(t, err)
 		for range 3 {
 			_, err = conn.WriteMessages(kafka.Message{Key: []byte("k"), Value: []byte("a")}, kafka.Message{Value: []byte("b")})
@@ -136,7 +137,7 @@ func TestConnectionSpeaksOldVersions(t *testing.T) {
 		require.EqualValues(t, 6, last)
 		_, err = conn.Seek(4, kafka.SeekAbsolute)
 		require.NoError(t, err)
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(within)))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(testTimeout)))
 		batch := conn.ReadBatch(1, 1<<20)
 		m, err := batch.ReadMessage()
 		require.NoError(t, err)
@@ -150,13 +151,13 @@ func TestConnectionSpeaksOldVersions(t *testing.T) {
 	}
 }
 
-func TestAdministrationOfTopics(t *testing.T) {
+func TestTopicAdminAPIs(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	ctx, cl := contextOf(t), client(addr)
-	topic := create(t, addr, 1, kafka.ConfigEntry{ConfigName: "retention.ms", ConfigValue: "60000"})
-	again, err := cl.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{Topic: topic, NumPartitions: 1, ReplicationFactor: -1}}})
+	ctx, cl := testContext(t), newClient(addr)
+	topic := createTopic(t, addr, 1, kafka.ConfigEntry{ConfigName: "retention.ms", ConfigValue: "60000"})
+	duplicate, err := cl.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{Topic: topic, NumPartitions: 1, ReplicationFactor: -1}}})
 	require.NoError(t, err)
-	require.ErrorIs(t, again.Errors[topic], kafka.TopicAlreadyExists)
+	require.ErrorIs(t, duplicate.Errors[topic], kafka.TopicAlreadyExists)
 	value := func(key string) string {
 		resp, err := cl.DescribeConfigs(ctx, &kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{{
 			ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: []string{key}}}})
@@ -185,16 +186,16 @@ func TestAdministrationOfTopics(t *testing.T) {
 	require.Eventually(t, func() bool {
 		meta, err := cl.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic}})
 		return err == nil && len(meta.Topics[0].Partitions) == 3
-	}, 15*time.Second, 10*time.Millisecond) // kafka-go answers Metadata from what it keeps, for 6 s
+	}, 15*time.Second, 10*time.Millisecond) // kafka-go caches metadata for 6 s.
 	deleted, err := cl.DeleteTopics(ctx, &kafka.DeleteTopicsRequest{Topics: []string{topic}})
 	require.NoError(t, err)
 	require.NoError(t, deleted.Errors[topic])
 }
 
-// TestFirstContactOfAConnection: Brokers and Controller are what a Conn asks before anything else.
-func TestFirstContactOfAConnection(t *testing.T) {
+// Applications typically call Brokers and Controller first on a new kafka.Conn.
+func TestConnDiscoversBrokersAndController(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	conn, err := kafka.DialContext(contextOf(t), "tcp", addr)
+	conn, err := kafka.DialContext(testContext(t), "tcp", addr)
 	require.NoError(t, err)
 	defer conn.Close()
 	brokers, err := conn.Brokers()

@@ -20,8 +20,9 @@ import org.apache.kafka.streams.kstream.StreamJoined;
 import org.apache.kafka.streams.state.KeyValueStore;
 
 /**
- * A word count (topics PREFIX-lines, PREFIX-counts) and a join of two streams (PREFIX-left, PREFIX-right, PREFIX-joined) with
- * exactly_once_v2. Every change of a count is written, so that what read_committed sees of a word must be 1, 2, 3, ….
+ * Runs a word count (PREFIX-lines to PREFIX-counts) and a stream-stream join (PREFIX-left and
+ * PREFIX-right to PREFIX-joined) with exactly_once_v2. Every count update is written, so a
+ * read_committed consumer must see consecutive counts for each word.
  */
 public final class Streams {
     public static void main(String[] argv) throws Exception {
@@ -37,9 +38,9 @@ public final class Streams {
             "reconnect.backoff.max.ms", 200));
         config.putAll(Map.of("default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
         KafkaStreams streams = new KafkaStreams(topology(args.get("prefix")).build(), config);
-        streams.setStateListener((now, before) -> Story.say("state", now));
+        streams.setStateListener((now, before) -> Worker.emit("state", now));
         streams.setUncaughtExceptionHandler(e -> {
-            Story.say("error", e.toString().replace('\n', ' '));
+            Worker.emit("error", e.toString().replace('\n', ' '));
             e.printStackTrace();
             return StreamThreadExceptionResponse.REPLACE_THREAD;
         });
@@ -51,14 +52,14 @@ public final class Streams {
         if (!streams.close(Duration.ofSeconds(30))) {
             throw new IllegalStateException("close timed out");
         }
-        Story.say("left");
+        Worker.emit("left");
     }
 
     static StreamsBuilder topology(String prefix) {
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(prefix + "-lines", Consumed.with(Serdes.String(), Serdes.String()))
             .flatMapValues(line -> Arrays.asList(line.split(" ")))
-            .groupBy((key, word) -> word, Grouped.as("words"))
+            .groupBy((key, word) -> word, Grouped.as("fields"))
             .count(Materialized.<String, Long, KeyValueStore<Bytes, byte[]>>as("counts"))
             .toStream()
             .mapValues(String::valueOf)

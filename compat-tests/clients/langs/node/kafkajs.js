@@ -1,4 +1,4 @@
-// kafkajs in the roles of README.md.
+// Worker program for kafkajs. README.md describes the roles.
 const assert = require('node:assert')
 const { readFileSync } = require('node:fs')
 const path = require('node:path')
@@ -11,21 +11,22 @@ CompressionCodecs[CompressionTypes.Snappy] = require(path.join(modules, 'kafkajs
 
 const [role, ...rest] = process.argv.slice(2)
 const args = Object.fromEntries(rest.map((a) => [a.slice(0, a.indexOf('=')), a.slice(a.indexOf('=') + 1)]))
-const say = (...words) => process.stdout.write(words.join(' ') + '\n')
-const left = new Promise((resolve) => {
+const emit = (...fields) => process.stdout.write(fields.join(' ') + '\n')
+const stopRequested = new Promise((resolve) => {
   readline.createInterface({ input: process.stdin }).on('line', (line) => line.trim() === 'leave' && resolve())
 })
 
-const kafka = !args.logins && new Kafka({
+const kafka = !args.auth && new Kafka({
   clientId: 'kafkajs',
   brokers: args.bootstrap.split(","),
-  logLevel: process.env.LANGS_DEBUG ? logLevel.DEBUG : logLevel.WARN, // to the standard error, which a test that fails shows
+  logLevel: process.env.LANGS_DEBUG ? logLevel.DEBUG : logLevel.WARN, // Printed when a test fails.
   retry: { initialRetryTime: 50, maxRetryTime: 500, retries: 20 },
 })
 
-// A client for each login that the test wants. The library logs in anew ten seconds before it must, which would be all the time here.
-const clients = () => args.logins.split(',').map((way) => {
-  const [mechanism, protocol, address] = way.split('@')
+// Returns one client per authentication method. The default reauthenticationThreshold of ten
+// seconds exceeds the session lifetime and would reauthenticate before every request.
+const clients = () => args.auth.split(',').map((method) => {
+  const [mechanism, protocol, address] = method.split('@')
   const secret = mechanism === 'OAUTHBEARER' ? { oauthBearerProvider: async () => ({ value: args.token }) } : { username: args.user, password: args.password }
   return new Kafka({
     clientId: `${args.client} ${mechanism}@${protocol}`,
@@ -88,22 +89,22 @@ async function roundtrip() {
   })
   for (const run of Object.keys(sent)) {
     for (let p = 0; p < PARTITIONS; p++) {
-      const of = (list) => list.filter((r) => r.partition === p)
-      assert.deepStrictEqual(of(read[run]), of(sent[run]), run)
+      const inPartition = (list) => list.filter((r) => r.partition === p)
+      assert.deepStrictEqual(inPartition(read[run]), inPartition(sent[run]), run)
     }
   }
-  say('compared', runs.length * 60)
+  emit('compared', runs.length * 60)
   await consumer.disconnect()
   const admin = kafka.admin()
   await admin.connect()
-  const at = (list) => Object.fromEntries(list.map((o) => [o.partition, o.offset]))
-  assert.deepStrictEqual(at(await admin.fetchTopicOffsetsByTimestamp(args.topic, start + 30))[0], '10')
+  const byPartition = (list) => Object.fromEntries(list.map((o) => [o.partition, o.offset]))
+  assert.deepStrictEqual(byPartition(await admin.fetchTopicOffsetsByTimestamp(args.topic, start + 30))[0], '10')
   const end = String(20 * runs.length)
-  assert.deepStrictEqual(at(await admin.fetchTopicOffsets(args.topic)), { 0: end, 1: end, 2: end })
+  assert.deepStrictEqual(byPartition(await admin.fetchTopicOffsets(args.topic)), { 0: end, 1: end, 2: end })
   await admin.disconnect()
 }
 
-async function consumerOf(retry, crashed) {
+async function newConsumer(retry, crashed) {
   const consumer = kafka.consumer({
     retry,
     groupId: args.group, sessionTimeout: 5000, heartbeatInterval: 300, rebalanceTimeout: 10_000, metadataMaxAge: 1000, maxWaitTimeInMs: 100,
@@ -114,14 +115,15 @@ async function consumerOf(retry, crashed) {
   return consumer
 }
 
-// kafkajs has a fetcher for each broker. One that meets a new leader or a new partition joins the group anew, while the others go on with
-// their batches. So the application has to look whether a partition is still its own.
+// kafkajs runs one fetcher per broker. A fetcher that detects a new leader or partition rejoins the
+// group while the others keep processing their batches, so the application must check that each
+// partition is still assigned.
 async function member() {
-  const consumer = await consumerOf(undefined, (e) => say('error', e))
+  const consumer = await newConsumer(undefined, (e) => emit('error', e))
   const admin = kafka.admin()
   await admin.connect()
-  let own = []
-  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => { own = payload.memberAssignment[args.topic] ?? [] })
+  let assigned = []
+  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => { assigned = payload.memberAssignment[args.topic] ?? [] })
   const committed = (partition) => admin.fetchOffsets({ groupId: args.group, topics: [args.topic] }).then(
     ([{ partitions }]) => partitions.find((p) => p.partition === partition)?.offset,
     () => new Promise((resolve) => setTimeout(resolve, 50)).then(() => committed(partition)),
@@ -129,44 +131,45 @@ async function member() {
   await consumer.run({
     autoCommit: false,
     eachBatchAutoResolve: false,
-    // Not consumer.commitOffsets: that hides why it was refused, so that the consumer neither joins anew nor looks for the next coordinator.
+    // Avoid consumer.commitOffsets: it wraps the broker's error, so the consumer neither rejoins
+    // nor rediscovers the coordinator.
     eachBatch: async ({ batch, heartbeat, resolveOffset, commitOffsetsIfNecessary }) => {
       const { partition } = batch
-      if (!own.includes(partition)) return
+      if (!assigned.includes(partition)) return
       const [first, last] = [batch.firstOffset(), batch.lastOffset()]
       const offset = String(BigInt(last) + 1n)
       const done = () => {
-        resolveOffset(last) // else it is given again when the heartbeat finds the broker gone
-        say('done', partition, first, last)
+        resolveOffset(last) // Prevents redelivery if the next heartbeat fails.
+        emit('done', partition, first, last)
       }
-      say('got', partition, first, last)
+      emit('got', partition, first, last)
       try {
         await commitOffsetsIfNecessary({ topics: [{ topic: args.topic, partitions: [{ partition, offset }] }] })
       } catch (e) {
-        if (await committed(partition) === offset) done() // it was taken, and its coordinator could not say so any more
+        if (await committed(partition) === offset) done() // Committed despite the error.
         throw e
       }
       done()
       await heartbeat()
     },
   })
-  await left
+  await stopRequested
   await Promise.all([consumer.disconnect(), admin.disconnect()])
 }
 
-// kafkajs gives up when a connection breaks while it looks for a coordinator; then the application begins anew, as a
-// process that was killed does.
+// kafkajs crashes if a connection breaks during coordinator discovery. The application then
+// restarts its clients, as it would after being killed.
 async function copy() {
-  while (await copyUntilCrash()) say('crashed')
+  while (await copyUntilCrash()) emit('crashed')
 }
 
 async function copyUntilCrash() {
   const producer = kafka.producer({ transactionalId: args.txid, transactionTimeout: 20_000, maxInFlightRequests: 1, idempotent: true })
   await producer.connect()
-  await (await producer.transaction()).abort() // fences the one before, and its offsets are settled before ours are read
+  await (await producer.transaction()).abort() // Fence the old producer before fetching offsets.
   let crash
   const crashed = new Promise((resolve) => { crash = resolve })
-  const consumer = await consumerOf({ restartOnFailure: async () => false }, (e) => {
+  const consumer = await newConsumer({ restartOnFailure: async () => false }, (e) => {
     console.error(e)
     crash(true)
   })
@@ -186,48 +189,48 @@ async function copyUntilCrash() {
       }
       await transaction.commit()
       resolveOffset(batch.lastOffset())
-      say('committed', batch.messages.length)
+      emit('committed', batch.messages.length)
       await heartbeat()
     },
   })
-  const again = await Promise.race([left, crashed])
+  const restart = await Promise.race([stopRequested, crashed])
   await Promise.allSettled([consumer.disconnect(), producer.disconnect()])
-  return again === true
+  return restart === true
 }
 
-const refused = (type, call) => assert.rejects(call, (e) => {
+const requireError = (type, call) => assert.rejects(call, (e) => {
   const types = (e.errors ?? [e]).map((x) => x.type ?? x.cause?.type)
-  assert.ok(types.includes(type), `refused with ${types} ${e}`)
+  assert.ok(types.includes(type), `unexpected error ${types} ${e}`)
   return true
 })
 
-// Apache Kafka shows a change a moment after it has answered it.
+// Polls until read() returns want. Apache Kafka responds before a change is visible.
 async function eventually(read, want) {
-  for (const until = Date.now() + 10_000; ; await new Promise((resolve) => setTimeout(resolve, 20))) {
+  for (const deadline = Date.now() + 10_000; ; await new Promise((resolve) => setTimeout(resolve, 20))) {
     const got = await read()
     if (isDeepStrictEqual(got, want)) return
-    if (Date.now() > until) assert.deepStrictEqual(got, want)
+    if (Date.now() > deadline) assert.deepStrictEqual(got, want)
   }
 }
 
 async function adminTopics(client, topic) {
   const configEntries = [{ name: 'retention.ms', value: '1234567' }, { name: 'cleanup.policy', value: 'compact' }]
-  const make = (more) => client.createTopics({
-    waitForLeaders: false, // it gives up on the first answer that does not know the topic yet
-    topics: [{ topic, numPartitions: 2, replicationFactor: 1, configEntries, ...more }],
+  const createTopic = (overrides) => client.createTopics({
+    waitForLeaders: false, // kafkajs does not retry if Metadata does not list the topic yet.
+    topics: [{ topic, numPartitions: 2, replicationFactor: 1, configEntries, ...overrides }],
   })
   assert.ok(await client.createTopics({ validateOnly: true, waitForLeaders: false, topics: [{ topic, numPartitions: 2 }] }))
-  assert.ok(!(await client.listTopics()).includes(topic), 'made by validateOnly')
-  assert.ok(await make())
-  assert.strictEqual(await make(), false)
-  await refused('INVALID_TOPIC_EXCEPTION', () => make({ topic: 'a b' }))
-  await refused('INVALID_REPLICATION_FACTOR', () => make({ topic: topic + '3', replicationFactor: 3 }))
+  assert.ok(!(await client.listTopics()).includes(topic), 'topic was created despite validateOnly')
+  assert.ok(await createTopic())
+  assert.strictEqual(await createTopic(), false)
+  await requireError('INVALID_TOPIC_EXCEPTION', () => createTopic({ topic: 'a b' }))
+  await requireError('INVALID_REPLICATION_FACTOR', () => createTopic({ topic: topic + '3', replicationFactor: 3 }))
   await eventually(async () => {
     const described = await client.fetchTopicMetadata({ topics: [topic] }).then((m) => m.topics[0].partitions, () => [])
     return Object.fromEntries(described.map((p) => [p.partitionId, [p.leader, ...p.isr]]))
   }, { 0: [1, 1], 1: [1, 1] })
   await client.createPartitions({ topicPartitions: [{ topic, count: 5 }] })
-  await refused('INVALID_PARTITIONS', () => client.createPartitions({ topicPartitions: [{ topic, count: 3 }] }))
+  await requireError('INVALID_PARTITIONS', () => client.createPartitions({ topicPartitions: [{ topic, count: 3 }] }))
   await eventually(async () => (await client.fetchTopicMetadata({ topics: [topic] })).topics[0].partitions.length, 5)
 }
 
@@ -236,16 +239,16 @@ async function adminConfigs(client, topic) {
     const { resources } = await client.describeConfigs({ includeSynonyms: false, resources: [{ type, name }] })
     return Object.fromEntries(resources[0].configEntries.map((c) => [c.configName, c.configValue]))
   }
-  const both = async () => {
+  const topicConfigs = async () => {
     const c = await read(2, topic)
     return [c['retention.ms'], c['cleanup.policy']]
   }
-  await eventually(both, ['1234567', 'compact'])
+  await eventually(topicConfigs, ['1234567', 'compact'])
   const alter = (value) => client.alterConfigs({ resources: [{ type: 2, name: topic, configEntries: [{ name: 'retention.ms', value }] }] })
   await alter('7654321')
-  await eventually(both, ['7654321', 'delete']) // AlterConfigs replaces all
-  await refused('INVALID_CONFIG', () => alter('x'))
-  assert.ok((await read(4, '1'))['log.retention.hours'], 'configuration of the broker')
+  await eventually(topicConfigs, ['7654321', 'delete']) // AlterConfigs replaces all configs.
+  await requireError('INVALID_CONFIG', () => alter('x'))
+  assert.ok((await read(4, '1'))['log.retention.hours'], 'broker configs are incomplete')
 }
 
 async function adminOffsets(client, topic) {
@@ -254,22 +257,22 @@ async function adminOffsets(client, topic) {
   const messages = [...Array(10).keys()].map((i) => ({ value: String(i), partition: 0, timestamp: String(1_000_000 + i) }))
   await producer.send({ topic, messages })
   await producer.disconnect()
-  const zero = async () => {
+  const watermarks = async () => {
     const { low, high } = (await client.fetchTopicOffsets(topic)).find((p) => p.partition === 0)
     return [low, high]
   }
-  assert.deepStrictEqual(await zero(), ['0', '10'])
+  assert.deepStrictEqual(await watermarks(), ['0', '10'])
   await client.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '4' }] })
-  assert.deepStrictEqual(await zero(), ['4', '10'])
+  assert.deepStrictEqual(await watermarks(), ['4', '10'])
 }
 
 async function adminGroups(client, topic) {
   const groupId = topic + '-group'
   const listed = async () => (await client.listGroups()).groups.some((g) => g.groupId === groupId)
   await client.setOffsets({ groupId, topic, partitions: [{ partition: 0, offset: '7' }] })
-  assert.ok(await listed(), 'not listed')
-  const at = (await client.fetchOffsets({ groupId, topics: [topic] }))[0].partitions.find((p) => p.partition === 0)
-  assert.strictEqual(at.offset, '7')
+  assert.ok(await listed(), 'group is not listed')
+  const committed = (await client.fetchOffsets({ groupId, topics: [topic] }))[0].partitions.find((p) => p.partition === 0)
+  assert.strictEqual(committed.offset, '7')
   const consumer = kafka.consumer({ groupId, maxWaitTimeInMs: 100 })
   await consumer.connect()
   await consumer.subscribe({ topics: [topic] })
@@ -286,7 +289,7 @@ async function adminGroups(client, topic) {
   d = await describe()
   assert.strictEqual(d.state, 'Empty')
   await client.deleteGroups([groupId])
-  assert.ok(!(await listed()), 'still listed')
+  assert.ok(!(await listed()), 'deleted group is still listed')
 }
 
 async function admin() {
@@ -299,57 +302,58 @@ async function admin() {
   await adminGroups(client, args.topic)
   await client.deleteTopics({ topics: [args.topic] })
   await eventually(async () => (await client.listTopics()).includes(args.topic), false)
-  await refused('UNKNOWN_TOPIC_OR_PARTITION', () => client.deleteTopics({ topics: [args.topic] }))
+  await requireError('UNKNOWN_TOPIC_OR_PARTITION', () => client.deleteTopics({ topics: [args.topic] }))
   await client.disconnect()
-  say('compared', 1)
+  emit('compared', 1)
 }
 
-// Writes numbered records to every partition, those of one partition always by the same login.
+// Produces numbered records to every partition with the library's default configuration. Each
+// partition always uses the same producer.
 async function write() {
   const producers = clients().map((client) => client.producer())
   await Promise.all(producers.map((producer) => producer.connect()))
-  let leaving = false
-  left.then(() => { leaving = true })
+  let stopping = false
+  stopRequested.then(() => { stopping = true })
   let n = 0
-  for (; !leaving; n++) {
+  for (; !stopping; n++) {
     const messages = (i) => [...Array(Number(args.partitions)).keys()].filter((p) => p % producers.length === i).map((partition) => ({ partition, value: String(n) }))
-    await Promise.all(producers.map((producer, i) => producer.send({ topic: args.topic, messages: messages(i) }).catch((e) => say('error', e))))
+    await Promise.all(producers.map((producer, i) => producer.send({ topic: args.topic, messages: messages(i) }).catch((e) => emit('error', e))))
     await new Promise((resolve) => setTimeout(resolve, 10))
   }
   await Promise.all(producers.map((producer) => producer.disconnect()))
-  say('wrote', n)
+  emit('wrote', n)
 }
 
-// Reads in a group, which commits by itself: each login is a member.
+// Consumes in a group with auto-commit, using one member per authentication method.
 async function read() {
   const consumers = clients().map((client) => client.consumer({ groupId: args.group }))
   await Promise.all(consumers.map(async (consumer) => {
-    consumer.on(consumer.events.CRASH, ({ payload }) => say('error', payload.error))
+    consumer.on(consumer.events.CRASH, ({ payload }) => emit('error', payload.error))
     await consumer.connect()
     await consumer.subscribe({ topics: [args.topic], fromBeginning: true })
-    await consumer.run({ eachBatch: async ({ batch }) => say('got', batch.partition, batch.firstOffset(), batch.lastOffset()) })
+    await consumer.run({ eachBatch: async ({ batch }) => emit('got', batch.partition, batch.firstOffset(), batch.lastOffset()) })
   }))
-  await left
+  await stopRequested
   await Promise.all(consumers.map((consumer) => consumer.disconnect()))
 }
 
-async function login() {
+async function authenticate() {
   const producer = clients()[0].producer()
   try {
     await producer.connect()
   } catch (e) {
     if (e.name !== 'KafkaJSSASLAuthenticationError') throw e
-    say('refused', e.message)
+    emit('rejected', e.message)
     return
   }
   const [{ baseOffset }] = await producer.send({ topic: args.topic, messages: [{ value: 'hello' }] })
   await producer.disconnect()
-  say('wrote', baseOffset)
+  emit('wrote', baseOffset)
 }
 
-const roles = { roundtrip, member, copy, admin, login, write, read }
+const roles = { roundtrip, member, copy, admin, authenticate, write, read }
 roles[role]().then(() => {
-  say('left')
+  emit('left')
   process.exit(0)
 }, (e) => {
   console.error(e)

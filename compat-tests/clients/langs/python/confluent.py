@@ -1,18 +1,19 @@
-"""confluent-kafka-python (librdkafka) in the roles of README.md."""
+"""Worker program for confluent-kafka-python (librdkafka). README.md describes the roles."""
 
 import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka import TIMESTAMP_CREATE_TIME
 
-from worker import PARTITIONS, Worker, at_once, compare, now_ms, records, require, say, spans
+from worker import PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
 
-# librdkafka 2.16.0, after it bootstrapped anew because all brokers were down, waits for a broker that it has dropped: when it sends
-# offsets to a transaction it answers AddOffsetsToTxn's success with nothing.
+# After rebootstrapping because all brokers were down, librdkafka 2.16.0 waits for a broker that it
+# has removed. It then never sends TxnOffsetCommit after a successful AddOffsetsToTxn.
 NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"}
-# It waits so, too, when it has dropped its group's coordinator because one answer to Metadata left that broker out (librdkafka issues
-# 5511 and 5456). It looks again whenever another connection comes or goes: so idle ones are closed.
-LOOKS_AGAIN = {"connections.max.idle.ms": 2000}
+# librdkafka also hangs if it removed the group coordinator because a Metadata response omitted that
+# broker (librdkafka issues 5511 and 5456). It retries whenever another connection opens or closes,
+# so closing idle connections unblocks it.
+CLOSE_IDLE_CONNECTIONS = {"connections.max.idle.ms": 2000}
 
 REBALANCING = {KafkaError.REBALANCE_IN_PROGRESS, KafkaError.ILLEGAL_GENERATION, KafkaError.STALE_MEMBER_EPOCH}
 
@@ -27,40 +28,40 @@ def roundtrip(w):
                              "enable.idempotence": idempotent})
         sent[run] = records(run, start)
         reports = []
-        for p, key, value, headers, at in sent[run]:
-            producer.produce(w.topic, value, key=key, partition=p, timestamp=at, headers=headers,
+        for p, key, value, headers, timestamp in sent[run]:
+            producer.produce(w.topic, value, key=key, partition=p, timestamp=timestamp, headers=headers,
                              on_delivery=lambda err, m: reports.append((err, m.partition(), m.offset())))
-        require(producer.flush(20) == 0, "not all were delivered")
+        require(producer.flush(20) == 0, "flush timed out")
         last = {}
-        for err, p, at in reports:
+        for err, p, offset in reports:
             require(err is None, err)
             if acks != 0:
-                require(at > last.get(p, -1), "offsets do not rise")
-                last[p] = at
-        require(len(reports) == len(sent[run]), "reports are missing")
+                require(offset > last.get(p, -1), "offsets are not increasing")
+                last[p] = offset
+        require(len(reports) == len(sent[run]), "delivery reports are missing")
     consumer = Consumer({"bootstrap.servers": w.bootstrap, "group.id": "unused", "auto.offset.reset": "earliest",
                          "check.crcs": True})
     consumer.assign([TopicPartition(w.topic, p, 0) for p in range(PARTITIONS)])
     read, missing = {}, sum(len(r) for r in sent.values())
-    until = now_ms() + 20_000
-    while missing and now_ms() < until:
+    deadline = now_ms() + 20_000
+    while missing and now_ms() < deadline:
         for m in consumer.consume(500, 0.2):
             require(m.error() is None, m.error())
-            kind, at = m.timestamp()
+            kind, timestamp = m.timestamp()
             require(kind == TIMESTAMP_CREATE_TIME, f"timestamp type {kind}")
             run = dict(m.headers())["run"].decode()
-            read.setdefault(run, []).append((m.partition(), m.key(), m.value(), m.headers(), at))
+            read.setdefault(run, []).append((m.partition(), m.key(), m.value(), m.headers(), timestamp))
             missing -= 1
     compare(sent, read)
-    at = consumer.offsets_for_times([TopicPartition(w.topic, 0, start + 30)], 10)[0]
-    require(at.offset == 10, f"offsets_for_times gave {at}")
+    found = consumer.offsets_for_times([TopicPartition(w.topic, 0, start + 30)], 10)[0]
+    require(found.offset == 10, f"offsets_for_times returned {found}")
     for p in range(PARTITIONS):
         marks = consumer.get_watermark_offsets(TopicPartition(w.topic, p), 10)
         require(marks == (0, 20 * len(runs)), f"watermarks {marks}")
     consumer.close()
 
 
-def consumer_of(w, **more):
+def new_consumer(w, **overrides):
     conf = {"bootstrap.servers": w.bootstrap, "group.id": w.group, "enable.auto.commit": False,
             "auto.offset.reset": "earliest", "topic.metadata.refresh.interval.ms": 1000, "reconnect.backoff.max.ms": 200}
     if w.args.get("protocol") == "consumer":
@@ -68,134 +69,135 @@ def consumer_of(w, **more):
     else:
         conf |= {"session.timeout.ms": 5000, "heartbeat.interval.ms": 300,
                  "partition.assignment.strategy": w.args.get("assignor", "range")}
-    return Consumer(conf | more)
+    return Consumer(conf | overrides)
 
 
 def poll(consumer, count):
-    """What was read, as {partition: [message]}."""
+    """Returns the consumed messages as {partition: [message]}."""
     batches = {}
     for m in consumer.consume(count, 0.1):
         if m.error() is not None:
-            say("error", m.error())
+            emit("error", m.error())
             continue
         batches.setdefault(m.partition(), []).append(m)
     return batches
 
 
-class Commits:
-    """Commits what was processed, at the latest when its partitions go."""
+class OffsetCommitter:
+    """Commits processed offsets, at the latest when their partitions are revoked."""
 
     def __init__(self, consumer):
         self.consumer = consumer
-        self.got = []
+        self.uncommitted = []
 
     def processed(self, batches):
-        got = [(p, *span) for p, ms in batches.items() for span in spans(m.offset() for m in ms)]
+        got = [(p, *span) for p, ms in batches.items() for span in offset_ranges(m.offset() for m in ms)]
         for span in got:
-            say("got", *span)
-        self.got += got
+            emit("got", *span)
+        self.uncommitted += got
 
     def commit(self, topic):
-        if not self.got:
+        if not self.uncommitted:
             return
         ends = {}
-        for p, _, last in self.got:
+        for p, _, last in self.uncommitted:
             ends[p] = last + 1
         while True:
             try:
-                self.consumer.commit(offsets=[TopicPartition(topic, p, at) for p, at in ends.items()], asynchronous=False)
+                self.consumer.commit(offsets=[TopicPartition(topic, p, offset) for p, offset in ends.items()], asynchronous=False)
                 break
             except KafkaException as e:
-                # librdkafka gives a commit up when it has lost the coordinator and does not know the new one yet.
+                # librdkafka fails the commit while it is rediscovering the coordinator.
                 if e.args[0].code() == KafkaError._WAIT_COORD:
                     time.sleep(0.05)
                 elif e.args[0].code() in REBALANCING:
-                    return  # with the next commit, or for the partitions' next owner
+                    return  # Left to the next commit or the partitions' next owner.
                 else:
                     raise
-        for span in self.got:
-            say("done", *span)
-        self.got = []
+        for span in self.uncommitted:
+            emit("done", *span)
+        self.uncommitted = []
 
     def revoked(self, topic, partitions):
         self.commit(topic)
-        gone = {p.partition for p in partitions}
-        self.got = [span for span in self.got if span[0] not in gone]
+        revoked_ids = {p.partition for p in partitions}
+        self.uncommitted = [span for span in self.uncommitted if span[0] not in revoked_ids]
 
 
 def member(w):
-    consumer = consumer_of(w)
-    commits = Commits(consumer)
+    consumer = new_consumer(w)
+    commits = OffsetCommitter(consumer)
     consumer.subscribe([w.topic], on_revoke=lambda _, partitions: commits.revoked(w.topic, partitions))
-    while not w.leaving.is_set() or commits.got:  # a rebalance may have refused the last commit
+    while not w.stopping.is_set() or commits.uncommitted:  # A rebalance may have failed the last commit.
         try:
             commits.processed(poll(consumer, 50))
             commits.commit(w.topic)
-        except Exception as e:  # an application would see it
-            say("error", repr(e))
+        except Exception as e:  # This error would reach the application.
+            emit("error", repr(e))
     consumer.close()
 
 
-def settings(w):
-    """Those of each login that the test wants; without any nobody logs in."""
-    if "logins" not in w.args:
+def client_configs(w):
+    """Returns one client config per authentication method, or one unauthenticated config."""
+    if "auth" not in w.args:
         return [{"bootstrap.servers": w.bootstrap}]
     secret = {"sasl.username": w.user, "sasl.password": w.password}
     token = {"enable.sasl.oauthbearer.unsecure.jwt": True, "sasl.oauthbearer.config": f"principal={w.user}"}
     return [{"client.id": f"{w.client} {mechanism}@{protocol}", "bootstrap.servers": address, "security.protocol": protocol, "ssl.ca.location": w.ca,
-             "sasl.mechanism": mechanism} | (token if mechanism == "OAUTHBEARER" else secret) for mechanism, protocol, address in w.logins()]
+             "sasl.mechanism": mechanism} | (token if mechanism == "OAUTHBEARER" else secret) for mechanism, protocol, address in w.auth_methods()]
 
 
-def login(w):
-    """Writes a record, or is refused."""
-    said = []
-    producer = Producer(settings(w)[0] | {"error_cb": lambda e: e.code() == KafkaError._AUTHENTICATION and said.append(("refused", e))})
-    producer.produce(w.topic, b"hello", on_delivery=lambda err, m: said.append(("wrote", m.offset()) if err is None else ("error", err)))
-    while not said:
+def authenticate(w):
+    """Produces one record or reports the authentication failure."""
+    events = []
+    producer = Producer(client_configs(w)[0] | {"error_cb": lambda e: e.code() == KafkaError._AUTHENTICATION and events.append(("rejected", e))})
+    producer.produce(w.topic, b"hello", on_delivery=lambda err, m: events.append(("wrote", m.offset()) if err is None else ("error", err)))
+    while not events:
         producer.poll(0.1)
-    say(*said[0])
+    emit(*events[0])
     producer.purge()
 
 
 def write(w):
-    """Writes with the settings of the library: numbered records to every partition, those of one partition always by the same login."""
-    producers, n = [Producer(s) for s in settings(w)], 0
+    """Produces numbered records to every partition with the library's default configuration. Each
+    partition always uses the same producer."""
+    producers, n = [Producer(s) for s in client_configs(w)], 0
 
     def report(err, _):
         if err is not None:
-            say("error", err)
+            emit("error", err)
 
-    while not w.leaving.is_set():
+    while not w.stopping.is_set():
         for p in range(int(w.partitions)):
             producers[p % len(producers)].produce(w.topic, str(n), partition=p, on_delivery=report)
         for producer in producers:
             producer.poll(0)
         n += 1
-        w.leaving.wait(0.01)
+        w.stopping.wait(0.01)
     for producer in producers:
-        require(producer.flush(60) == 0, "not all were delivered")
-    say("wrote", n)
+        require(producer.flush(60) == 0, "flush timed out")
+    emit("wrote", n)
 
 
 def read(w):
-    """Reads in a group with the settings of the library, which commits by itself: each login is a member."""
-    def member_by(setting):
-        consumer = Consumer(setting | {"group.id": w.group, "auto.offset.reset": "earliest"})
+    """Consumes in a group with auto-commit, using one member per authentication method."""
+    def run_member(config):
+        consumer = Consumer(config | {"group.id": w.group, "auto.offset.reset": "earliest"})
         consumer.subscribe([w.topic])
-        while not w.leaving.is_set():
-            Commits(consumer).processed(poll(consumer, 500))
+        while not w.stopping.is_set():
+            OffsetCommitter(consumer).processed(poll(consumer, 500))
         consumer.close()
 
-    at_once(member_by, settings(w))
+    run_concurrently(run_member, client_configs(w))
 
 
 def copy(w):
-    consumer = consumer_of(w, **{"isolation.level": "read_committed"} | NO_REBOOTSTRAP)
+    consumer = new_consumer(w, **{"isolation.level": "read_committed"} | NO_REBOOTSTRAP)
     consumer.subscribe([w.topic])
     producer = Producer({"bootstrap.servers": w.bootstrap, "transactional.id": w.txid, "transaction.timeout.ms": 20_000,
-                         "linger.ms": 5} | NO_REBOOTSTRAP | LOOKS_AGAIN)
+                         "linger.ms": 5} | NO_REBOOTSTRAP | CLOSE_IDLE_CONNECTIONS)
     producer.init_transactions(30)
-    while not w.leaving.is_set():
+    while not w.stopping.is_set():
         batches = poll(consumer, 20)
         if not batches:
             continue
@@ -206,9 +208,9 @@ def copy(w):
         offsets = [TopicPartition(w.topic, p, ms[-1].offset() + 1) for p, ms in batches.items()]
         producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
         producer.commit_transaction(30)
-        say("committed", sum(len(ms) for ms in batches.values()))
+        emit("committed", sum(len(ms) for ms in batches.values()))
     consumer.close()
 
 
 if __name__ == "__main__":
-    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "login": login, "write": write, "read": read})
+    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read})

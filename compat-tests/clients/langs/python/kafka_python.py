@@ -1,4 +1,4 @@
-"""kafka-python (pure Python) in the roles of README.md."""
+"""Worker program for kafka-python. README.md describes the roles."""
 
 import logging
 import os
@@ -10,10 +10,10 @@ from kafka.errors import CommitFailedError, KafkaConnectionError, KafkaError, Ka
 from kafka.net.sasl.oauth import AbstractTokenProvider
 from kafka.structs import OffsetAndMetadata
 
-from worker import PARTITIONS, Worker, at_once, compare, now_ms, records, require, say, spans
+from worker import PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
 
-# kafka-python 3.0.12 loses its assignment for good when a poll times out just as the answer to SyncGroup comes, so
-# polls are long; records end them.
+# kafka-python 3.0.12 permanently loses its assignment if a poll times out just as the SyncGroup
+# response arrives. Use a long timeout; polls still return as soon as records are available.
 POLL_MS = 3000
 
 ASSIGNORS = {"range": RangePartitionAssignor, "cooperative-sticky": CooperativeStickyAssignor}
@@ -28,14 +28,14 @@ def roundtrip(w):
         producer = KafkaProducer(bootstrap_servers=w.bootstrap, acks=acks, compression_type=codec, linger_ms=20,
                                  enable_idempotence=idempotent)
         sent[run] = records(run, start)
-        futures = [producer.send(w.topic, value, key=key, headers=headers, partition=p, timestamp_ms=at)
-                   for p, key, value, headers, at in sent[run]]
+        futures = [producer.send(w.topic, value, key=key, headers=headers, partition=p, timestamp_ms=timestamp)
+                   for p, key, value, headers, timestamp in sent[run]]
         producer.flush()
         if acks != 0:
             last = {}
             for future in futures:
                 md = future.get(10)
-                require(md.offset > last.get(md.partition, -1), "offsets do not rise")
+                require(md.offset > last.get(md.partition, -1), "offsets are not increasing")
                 last[md.partition] = md.offset
         producer.close()
     consumer = KafkaConsumer(bootstrap_servers=w.bootstrap, auto_offset_reset="earliest", consumer_timeout_ms=20_000)
@@ -49,74 +49,77 @@ def roundtrip(w):
         if missing == 0:
             break
     compare(sent, read)
-    at = consumer.offsets_for_times({tps[0]: start + 30})[tps[0]]
-    require(at.timestamp == start + 30 and at.offset == 10, f"offsets_for_times gave {at}")
+    found = consumer.offsets_for_times({tps[0]: start + 30})[tps[0]]
+    require(found.timestamp == start + 30 and found.offset == 10, f"offsets_for_times returned {found}")
     require(consumer.end_offsets(tps) == {tp: 20 * len(runs) for tp in tps}, "end offsets")
     consumer.close()
 
 
-def consumer_of(w, listener=None, **more):
+def new_consumer(w, listener=None, **overrides):
     consumer = KafkaConsumer(bootstrap_servers=w.bootstrap, group_id=w.group, enable_auto_commit=False,
                          auto_offset_reset="earliest", session_timeout_ms=5000, heartbeat_interval_ms=300,
                          metadata_max_age_ms=1000, partition_assignment_strategy=[ASSIGNORS[w.args.get("assignor", "range")]],
-                         reconnect_backoff_max_ms=200, **more)
+                         reconnect_backoff_max_ms=200, **overrides)
     consumer.subscribe([w.topic], listener=listener)
     return consumer
 
 
-def repeatable(e):
-    """A rebalance is under way, or what the library calls retriable: a refused connection, which it does not hide."""
+def is_retriable(e):
+    """Reports whether e is a rebalance or a retriable error. The library surfaces refused
+    connections as retriable errors."""
     return isinstance(e, RebalanceInProgressError) or getattr(e, "retriable", False)
 
 
-class Commits(ConsumerRebalanceListener):
-    """Commits what was processed, at the latest when its partitions go."""
+class OffsetCommitter(ConsumerRebalanceListener):
+    """Commits processed offsets, at the latest when their partitions are revoked."""
 
     def __init__(self):
         self.consumer = None
-        self.got = []
+        self.uncommitted = []
 
     def commit(self):
-        if self.got:
+        if self.uncommitted:
             self.consumer.commit()
-            for span in self.got:
-                say("done", *span)
-            self.got = []
+            for span in self.uncommitted:
+                emit("done", *span)
+            self.uncommitted = []
 
     def on_partitions_revoked(self, revoked):
         try:
             self.commit()
         except KafkaError as e:
-            if not isinstance(e, CommitFailedError) and not repeatable(e):
+            if not isinstance(e, CommitFailedError) and not is_retriable(e):
                 raise
-            # the group went on without this member: the next owner gets them
-        self.got = []
+            # The group rebalanced without this member, so the next owner reprocesses the records.
+        self.uncommitted = []
 
     def on_partitions_assigned(self, assigned):
         pass
 
 
 def member(w):
-    commits = Commits()
-    commits.consumer = consumer = consumer_of(w, commits)
-    while not w.leaving.is_set() or commits.got:  # a rebalance may have refused the last commit
+    commits = OffsetCommitter()
+    commits.consumer = consumer = new_consumer(w, commits)
+    while not w.stopping.is_set() or commits.uncommitted:  # A rebalance may have failed the last commit.
         try:
             batches = consumer.poll(timeout_ms=POLL_MS, max_records=50)
-            got = [(tp.partition, *span) for tp, rs in batches.items() for span in spans(r.offset for r in rs)]
+            got = [(tp.partition, *span) for tp, rs in batches.items() for span in offset_ranges(r.offset for r in rs)]
             for span in got:
-                say("got", *span)
-            commits.got += got
+                emit("got", *span)
+            commits.uncommitted += got
             commits.commit()
         except Exception as e:
-            # Polling again is the answer to some: what was processed is committed then. Others an application would see.
-            if not repeatable(e):
-                say("error", repr(e))
+            # After a retriable error, the next iteration commits the offsets. Other errors would
+            # reach the application.
+            if not is_retriable(e):
+                emit("error", repr(e))
     consumer.close()
 
 
-def keep_requests(producer):
-    """kafka-python 3.0.12 forgets a transactional request whose coordinator refuses the connection, and then waits for its
-    answer for ever (README.md): its sender expects False where its client raises. Whoever uses transactions needs this."""
+def patch_await_ready(producer):
+    """Works around a kafka-python 3.0.12 bug that affects every transactional producer (see
+    README.md). If the coordinator refuses the connection, await_ready raises although the sender
+    expects False. The request is dropped and the caller blocks forever."""
     client = producer._sender._client
     await_ready = client.await_ready
 
@@ -130,11 +133,11 @@ def keep_requests(producer):
 
 
 def copy(w):
-    consumer = consumer_of(w, isolation_level="read_committed")
+    consumer = new_consumer(w, isolation_level="read_committed")
     producer = KafkaProducer(bootstrap_servers=w.bootstrap, transactional_id=w.txid, transaction_timeout_ms=20_000, linger_ms=5)
-    keep_requests(producer)
+    patch_await_ready(producer)
     producer.init_transactions()
-    while not w.leaving.is_set():
+    while not w.stopping.is_set():
         batches = consumer.poll(timeout_ms=POLL_MS, max_records=20)
         if not batches:
             continue
@@ -145,13 +148,13 @@ def copy(w):
         positions = {tp: OffsetAndMetadata(rs[-1].offset + 1, "", -1) for tp, rs in batches.items()}
         producer.send_offsets_to_transaction(positions, consumer.group_metadata())
         producer.commit_transaction()
-        say("committed", sum(len(rs) for rs in batches.values()))
+        emit("committed", sum(len(rs) for rs in batches.values()))
     consumer.close()
     producer.close()
 
 
-class Token(AbstractTokenProvider):
-    """The test has made it."""
+class StaticTokenProvider(AbstractTokenProvider):
+    """Supplies the OAUTHBEARER token passed on the command line."""
 
     def __init__(self, text):
         super().__init__()
@@ -161,59 +164,61 @@ class Token(AbstractTokenProvider):
         return self.text
 
 
-def settings(w):
-    """Those of each login that the test wants."""
+def client_configs(w):
+    """Returns one client config per authentication method."""
     return [{"client_id": f"{w.client} {mechanism}@{protocol}", "bootstrap_servers": address, "security_protocol": protocol, "ssl_cafile": w.ca,
              "sasl_mechanism": mechanism, "sasl_plain_username": w.user, "sasl_plain_password": w.password,
-             "sasl_oauth_token_provider": Token(w.token)} for mechanism, protocol, address in w.logins()]
+             "sasl_oauth_token_provider": StaticTokenProvider(w.token)} for mechanism, protocol, address in w.auth_methods()]
 
 
 def write(w):
-    """Writes with the settings of the library: numbered records to every partition, those of one partition always by the same login."""
-    producers, n = [KafkaProducer(**s) for s in settings(w)], 0
-    while not w.leaving.is_set():
+    """Produces numbered records to every partition with the library's default configuration. Each
+    partition always uses the same producer."""
+    producers, n = [KafkaProducer(**s) for s in client_configs(w)], 0
+    while not w.stopping.is_set():
         for p in range(int(w.partitions)):
-            producers[p % len(producers)].send(w.topic, str(n).encode(), partition=p).add_errback(lambda e: say("error", repr(e)))
+            producers[p % len(producers)].send(w.topic, str(n).encode(), partition=p).add_errback(lambda e: emit("error", repr(e)))
         n += 1
-        w.leaving.wait(0.05)
+        w.stopping.wait(0.05)
     for producer in producers:
         producer.close()
-    say("wrote", n)
+    emit("wrote", n)
 
 
 def read(w):
-    """Reads in a group with the settings of the library, which commits by itself: each login is a member."""
-    def member_by(setting):
-        consumer = KafkaConsumer(w.topic, group_id=w.group, auto_offset_reset="earliest", **setting)
-        while not w.leaving.is_set():
+    """Consumes in a group with auto-commit, using one member per authentication method."""
+    def run_member(config):
+        consumer = KafkaConsumer(w.topic, group_id=w.group, auto_offset_reset="earliest", **config)
+        while not w.stopping.is_set():
             for tp, rs in consumer.poll(timeout_ms=POLL_MS).items():
-                for span in spans(r.offset for r in rs):
-                    say("got", tp.partition, *span)
+                for span in offset_ranges(r.offset for r in rs):
+                    emit("got", tp.partition, *span)
         consumer.close()
 
-    at_once(member_by, settings(w))
+    run_concurrently(run_member, client_configs(w))
 
 
-class Refusals(logging.Handler):
-    """Ends the program when the log has a refused login. kafka-python goes on, and then has only a time-out for the application."""
+class AuthFailureHandler(logging.Handler):
+    """Exits when an authentication failure is logged. kafka-python would keep retrying and report
+    only a timeout to the application."""
 
     def emit(self, record):
         for e in record.args or ():
             if isinstance(e, SaslAuthenticationFailedError):
-                say("refused", e)
+                emit("rejected", e)
                 os._exit(0)
 
 
-def login(w):
-    logging.getLogger("kafka").addHandler(Refusals())
+def authenticate(w):
+    logging.getLogger("kafka").addHandler(AuthFailureHandler())
     try:
-        producer = KafkaProducer(**settings(w)[0], bootstrap_timeout_ms=5000)
-    except KafkaTimeoutError as e:  # it may see the end of the connection before the refusal that came with it
-        say("refused", e)
+        producer = KafkaProducer(**client_configs(w)[0], bootstrap_timeout_ms=5000)
+    except KafkaTimeoutError as e:  # The client may see the disconnect before the SASL error.
+        emit("rejected", e)
         return
-    say("wrote", producer.send(w.topic, b"hello").get(30).offset)
+    emit("wrote", producer.send(w.topic, b"hello").get(30).offset)
     producer.close()
 
 
 if __name__ == "__main__":
-    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "login": login, "write": write, "read": read})
+    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read})

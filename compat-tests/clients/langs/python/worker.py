@@ -1,4 +1,4 @@
-"""What the Python programs share: arguments, events on standard output, the records of the round trip."""
+"""Shared code of the Python workers: argument parsing, stdout events and sample records."""
 
 import sys
 import threading
@@ -7,52 +7,52 @@ from concurrent.futures import ThreadPoolExecutor
 
 
 class Worker:
-    """Runs one role: a function that gets the arguments."""
+    """Parses the command line and runs the function of the requested role."""
 
     def __init__(self):
         self.role = sys.argv[1]
         self.args = dict(a.split("=", 1) for a in sys.argv[2:])
-        self.leaving = threading.Event()
-        threading.Thread(target=self._listen, daemon=True).start()
+        self.stopping = threading.Event()
+        threading.Thread(target=self._watch_stdin, daemon=True).start()
 
-    def _listen(self):
+    def _watch_stdin(self):
         for line in sys.stdin:
             if line.strip() == "leave":
-                self.leaving.set()
+                self.stopping.set()
 
-    def logins(self):
-        """(mechanism, protocol, address) of each login that the test wants."""
-        return [way.split("@") for way in self.args["logins"].split(",")]
+    def auth_methods(self):
+        """Returns (mechanism, protocol, address) for each requested authentication method."""
+        return [method.split("@") for method in self.args["auth"].split(",")]
 
     def __getattr__(self, name):
         return self.args[name]
 
     def run(self, roles):
         roles[self.role](self)
-        say("left")
+        emit("left")
 
 
-def at_once(work, of):
-    """Does the work for each of a list, on threads. The first exception is raised here."""
-    with ThreadPoolExecutor(len(of)) as pool:
-        list(pool.map(work, of))
+def run_concurrently(work, items):
+    """Calls work on each item in its own thread and re-raises the first exception."""
+    with ThreadPoolExecutor(len(items)) as pool:
+        list(pool.map(work, items))
 
 
-def say(*words):
-    sys.stdout.write(" ".join(str(w) for w in words) + "\n")
+def emit(*fields):
+    sys.stdout.write(" ".join(str(w) for w in fields) + "\n")
     sys.stdout.flush()
 
 
-def spans(offsets):
-    """(first, last) of each run of consecutive offsets."""
+def offset_ranges(offsets):
+    """Yields (first, last) for each range of consecutive offsets."""
     first = last = None
-    for at in offsets:
-        if last is not None and at == last + 1:
-            last = at
+    for offset in offsets:
+        if last is not None and offset == last + 1:
+            last = offset
             continue
         if first is not None:
             yield first, last
-        first = last = at
+        first = last = offset
     if first is not None:
         yield first, last
 
@@ -61,7 +61,7 @@ PARTITIONS = 3
 
 
 def records(run, start, count=60):
-    """The records of one run: (partition, key, value, headers, timestamp)."""
+    """Returns the records of one run as (partition, key, value, headers, timestamp) tuples."""
     out = []
     for i in range(count):
         key = None if i % 5 == 0 else f"k{i}".encode()
@@ -72,7 +72,7 @@ def records(run, start, count=60):
 
 
 def compare(sent, read):
-    """Both map a run to its records; the order counts within a partition."""
+    """Compares two {run: records} dicts, including the order within each partition."""
     for run, want in sent.items():
         got = read.get(run, [])
         for p in range(PARTITIONS):
@@ -82,21 +82,21 @@ def compare(sent, read):
                                      f"{next(((a, b) for a, b in zip(w, g) if a != b), None)}")
     if set(read) != set(sent):
         raise AssertionError(f"read runs {set(read)}, wrote {set(sent)}")
-    say("compared", sum(len(r) for r in sent.values()))
+    emit("compared", sum(len(r) for r in sent.values()))
 
 
 def now_ms():
     return int(time.time() * 1000)
 
 
-def require(condition, what):
+def require(condition, message):
     if not condition:
-        raise AssertionError(what)
+        raise AssertionError(message)
 
 
-def eventually(what, read, want):
-    """Apache Kafka shows a change a moment after it has answered it."""
-    until = time.time() + 10
+def eventually(message, read, want):
+    """Polls until read() returns want. Apache Kafka responds before a change is visible."""
+    deadline = time.time() + 10
     while read() != want:
-        require(time.time() < until, f"{what}: {read()}, not {want}")
+        require(time.time() < deadline, f"{message}: {read()}, not {want}")
         time.sleep(0.02)

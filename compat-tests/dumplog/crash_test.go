@@ -16,30 +16,31 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestKafkasToolFindsNothingWrongAfterKills kills our broker while transactions, their offsets, idempotent records in
-// all codecs and keys of a compacted topic are written. Both tools look at what the kill left, before anything
-// recovered it; the next broker recovers, and goes on with the same.
-func TestKafkasToolFindsNothingWrongAfterKills(t *testing.T) {
+// The broker is killed while clients write transactions, transactional offsets, idempotent batches
+// in all codecs and a compacted topic. Both tools inspect the files before log recovery. The broker
+// then recovers and the workload resumes.
+func TestDumpLogSegmentsAcceptsSegmentsAfterKill(t *testing.T) {
 	b, err := brokerproc.New(t.TempDir(), append([]string{"log.flush.offset.checkpoint.interval.ms=300"}, cleanerProperties...)...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
 	data := filepath.Join(b.Dir, "data")
 	const kills = 2
-	for life := range kills + 1 {
+	for incarnation := range kills + 1 {
 		require.NoError(t, b.Run())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		if life == 0 {
-			create(ctx, t, b.Addr, "plain", nil)
-			create(ctx, t, b.Addr, "txn", nil)
-			create(ctx, t, b.Addr, "short", map[string]string{"retention.bytes": "1000000", "file.delete.delay.ms": "0"})
-			create(ctx, t, b.Addr, "compacted", map[string]string{
+		if incarnation == 0 {
+			createTopic(ctx, t, b.Addr, "plain", nil)
+			createTopic(ctx, t, b.Addr, "txn", nil)
+			createTopic(ctx, t, b.Addr, "short", map[string]string{"retention.bytes": "1000000", "file.delete.delay.ms": "0"})
+			createTopic(ctx, t, b.Addr, "compacted", map[string]string{
 				"cleanup.policy": "compact", "delete.retention.ms": "200", "file.delete.delay.ms": "100", "min.cleanable.dirty.ratio": "0.01",
 			})
-			_, _ = loadKeys(ctx, t, b.Addr, "plain")
+			_, _ = produceKeyedRecords(ctx, t, b.Addr, "plain")
 		}
-		stop := underLoad(ctx, t, b.Addr, fmt.Sprint("once-", life)) // the members of a dead one are waited for
+		// A new group avoids waiting for the previous run's members to expire.
+		stop := startLoad(ctx, t, b.Addr, fmt.Sprint("once-", incarnation))
 		time.Sleep(2 * time.Second)
-		if life < kills {
+		if incarnation < kills {
 			require.NoError(t, b.Kill())
 		}
 		written := stop()
@@ -47,50 +48,52 @@ func TestKafkasToolFindsNothingWrongAfterKills(t *testing.T) {
 		require.Greater(t, written["txn"], 20, "%v", written)
 		require.NotZero(t, written["offsets"], "%v", written)
 		require.Greater(t, written["compacted"], 200, "%v", written)
-		if life == kills {
+		if incarnation == kills {
 			require.NoError(t, b.Stop())
 		}
-		t.Logf("life %d: %v", life, written)
-		switch life {
-		case kills - 1: // a kill on what an earlier one left
-			compareAll(t, data, byUsKilled)
+		t.Logf("broker incarnation %d acknowledged %v", incarnation, written)
+		switch incarnation {
+		case kills - 1: // These files have been through a kill, a recovery and a second kill.
+			compareAll(t, data, originKilledMiniKafka)
 		case kills:
-			compareAll(t, data, byUs)
+			compareAll(t, data, originMiniKafka)
 		}
 	}
 }
 
-// pace is what a writer waits between its requests: Kafka's tool looks at a time index in quadratic time.
-const pace = 20 * time.Millisecond
+// produceInterval limits the log size, because DumpLogSegments verifies a time index in quadratic
+// time.
+const produceInterval = 20 * time.Millisecond
 
-// loader writes to all topics of a broker that may die.
-type loader struct {
+// loadGenerator produces to all test topics and tolerates broker crashes.
+type loadGenerator struct {
 	t       *testing.T
 	addr    string
 	ctx     context.Context
-	end     context.CancelFunc
+	cancel  context.CancelFunc
 	writers sync.WaitGroup
 
 	mu      sync.Mutex
 	clients []*kgo.Client
-	written map[string]int // acknowledged
+	written map[string]int // Acknowledged records per topic.
 }
 
-// underLoad writes until stop is called, which says how many records were acknowledged.
-func underLoad(ctx context.Context, t *testing.T, addr, group string) (stop func() map[string]int) {
+// startLoad produces in the background. The returned function stops the producers and returns the
+// acknowledged record counts.
+func startLoad(ctx context.Context, t *testing.T, addr, group string) (stop func() map[string]int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
-	l := &loader{t: t, addr: addr, ctx: ctx, end: cancel, written: map[string]int{}}
+	l := &loadGenerator{t: t, addr: addr, ctx: ctx, cancel: cancel, written: map[string]int{}}
 	for i, topic := range []string{"plain", "short", "compacted"} {
 		var producers []*kgo.Client
 		for _, codec := range codecs[i:] {
-			producers = append(producers, l.client(kgo.ProducerBatchCompression(codec)))
+			producers = append(producers, l.newClient(kgo.ProducerBatchCompression(codec)))
 		}
 		l.writers.Go(func() { l.writeKeys(topic, producers) })
 	}
 	for i := range 2 {
 		id := fmt.Sprint("dumplog-", i)
-		cl := l.client(kgo.TransactionalID(id), kgo.TransactionTimeout(30*time.Second))
+		cl := l.newClient(kgo.TransactionalID(id), kgo.TransactionTimeout(30*time.Second))
 		l.writers.Go(func() { l.writeTransactions(cl, id) })
 	}
 	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID("once"), kgo.TransactionTimeout(30*time.Second),
@@ -102,15 +105,16 @@ func underLoad(ctx context.Context, t *testing.T, addr, group string) (stop func
 	return l.stop
 }
 
-func (l *loader) client(opts ...kgo.Opt) *kgo.Client {
-	cl := client(l.t, l.addr, append(opts, kgo.RetryTimeout(2*time.Second))...)
+func (l *loadGenerator) newClient(opts ...kgo.Opt) *kgo.Client {
+	cl := newClient(l.t, l.addr, append(opts, kgo.RetryTimeout(2*time.Second))...)
 	l.clients = append(l.clients, cl)
 	return cl
 }
 
-// stop closes the clients: a producer with a sequence does not give up what it sent for less.
-func (l *loader) stop() map[string]int {
-	l.end()
+// stop closes the clients, because canceling the context does not abort the in-flight batches of an
+// idempotent producer.
+func (l *loadGenerator) stop() map[string]int {
+	l.cancel()
 	var closing sync.WaitGroup
 	for _, cl := range l.clients {
 		closing.Go(cl.Close)
@@ -120,13 +124,13 @@ func (l *loader) stop() map[string]int {
 	return l.written
 }
 
-func (l *loader) note(topic string, n int) {
+func (l *loadGenerator) countAcknowledged(topic string, n int) {
 	l.mu.Lock()
 	l.written[topic] += n
 	l.mu.Unlock()
 }
 
-func (l *loader) writeKeys(topic string, producers []*kgo.Client) {
+func (l *loadGenerator) writeKeys(topic string, producers []*kgo.Client) {
 	value := make([]byte, 2000)
 	for i := 0; l.ctx.Err() == nil; i++ {
 		records := make([]*kgo.Record, 30)
@@ -138,29 +142,30 @@ func (l *loader) writeKeys(topic string, producers []*kgo.Client) {
 			}
 		}
 		if producers[i%len(producers)].ProduceSync(l.ctx, records...).FirstErr() == nil {
-			l.note(topic, len(records))
+			l.countAcknowledged(topic, len(records))
 		}
-		time.Sleep(pace)
+		time.Sleep(produceInterval)
 	}
 }
 
-func (l *loader) writeTransactions(cl *kgo.Client, id string) {
+func (l *loadGenerator) writeTransactions(cl *kgo.Client, id string) {
 	for i := 0; l.ctx.Err() == nil; i++ {
 		if cl.BeginTransaction() != nil {
 			return
 		}
 		for _, topic := range []string{"txn", "compacted"} {
 			if cl.ProduceSync(l.ctx, &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "%s %d", id, i%9), Value: []byte(id)}).FirstErr() == nil {
-				l.note(topic, 1)
+				l.countAcknowledged(topic, 1)
 			}
 		}
-		_ = cl.EndTransaction(l.ctx, kgo.TransactionEndTry(i%3 != 0)) // the kill may come before its answer
-		time.Sleep(pace)
+		// The broker may be killed before it responds.
+		_ = cl.EndTransaction(l.ctx, kgo.TransactionEndTry(i%3 != 0))
+		time.Sleep(produceInterval)
 	}
 }
 
-// writeOffsets is a consumer with exactly-once: its offsets are in transactions.
-func (l *loader) writeOffsets(session *kgo.GroupTransactSession) {
+// writeOffsets runs an exactly-once consumer that commits its offsets in transactions.
+func (l *loadGenerator) writeOffsets(session *kgo.GroupTransactSession) {
 	for i := 0; l.ctx.Err() == nil; i++ {
 		if session.PollRecords(l.ctx, 20).NumRecords() == 0 || session.Begin() != nil {
 			continue
@@ -169,8 +174,8 @@ func (l *loader) writeOffsets(session *kgo.GroupTransactSession) {
 			return
 		}
 		if committed, err := session.End(l.ctx, kgo.TransactionEndTry(i%4 != 3)); err == nil && committed {
-			l.note("offsets", 1)
+			l.countAcknowledged("offsets", 1)
 		}
-		time.Sleep(pace)
+		time.Sleep(produceInterval)
 	}
 }

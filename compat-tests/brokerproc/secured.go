@@ -17,28 +17,28 @@ import (
 	"time"
 )
 
-// Who may log in to a Guarded broker, by PLAIN and by SCRAM.
+// User and Password are the PLAIN and SCRAM credentials that a SecuredBroker accepts.
 const (
 	User     = "alice"
 	Password = "open-sesame"
 )
 
-// Guarded is a broker with two more listeners, where clients log in.
+// SecuredBroker is a broker with additional SASL_SSL and SASL_PLAINTEXT listeners.
 type Guarded struct {
 	*Broker
-	Door  string // host:port of the one where they speak TLS
-	Clear string // of the one where they do not
-	CA    string // a file with the certificate that clients must trust
+	Door  string // Address of the SASL_SSL listener.
+	Clear string // Address of the SASL_PLAINTEXT listener.
+	CA    string // Path of the CA certificate that clients must trust.
 }
 
-// A Login is one of the ways to be let in by a Guarded broker.
+// AuthMethod combines a SASL mechanism with a listener of a SecuredBroker.
 type Login struct {
 	Mechanism string
 	Protocol  string // SASL_SSL or SASL_PLAINTEXT
-	Addr      string // host:port
+	Addr      string // Listener address, as host:port.
 }
 
-// Logins are all ways by which User is let in.
+// AuthMethods returns every combination of SASL mechanism and SASL listener.
 func (g *Guarded) Logins() (all []Login) {
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"} {
 		all = append(all, Login{mechanism, "SASL_SSL", g.Door}, Login{mechanism, "SASL_PLAINTEXT", g.Clear})
@@ -46,20 +46,21 @@ func (g *Guarded) Logins() (all []Login) {
 	return all
 }
 
-// Token is what User shows by OAUTHBEARER. Nobody has signed it.
+// UnsignedJWT returns an unsigned OAUTHBEARER token for User that expires in one hour.
 func Token() string {
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	now := time.Now().Unix()
 	return encode(`{"alg":"none"}`) + "." + encode(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, User, now, now+3600)) + "."
 }
 
-// StartGuarded is Start for a Guarded broker. Where tests are about other brokers, the one that is being tested has none to offer.
+// StartSecured is like Start but adds the SASL listeners. It skips the test if BootstrapEnv or
+// NodesEnv selects an external broker or a cluster.
 func StartGuarded(t testing.TB, properties ...string) *Guarded {
 	t.Helper()
 	if os.Getenv(BootstrapEnv) != "" || Nodes(t) > 1 {
-		t.Skip("logins are tested with one broker of ours")
+		t.Skip("authentication tests require a single Mini Kafka broker")
 	}
-	open, err := FreeAddr()
+	plaintextAddr, err := FreeAddr()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,58 +72,59 @@ func StartGuarded(t testing.TB, properties ...string) *Guarded {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	var store string
-	if g.CA, store, err = Certify(dir); err != nil {
+	var keystore string
+	if g.CA, keystore, err = Certify(dir); err != nil {
 		t.Fatal(err)
 	}
-	listeners := "PLAINTEXT://" + open + ",SASL_SSL://" + g.Door + ",SASL_PLAINTEXT://" + g.Clear
-	own := []string{ // of a property that comes twice the last one counts
+	listeners := "PLAINTEXT://" + plaintextAddr + ",SASL_SSL://" + g.Door + ",SASL_PLAINTEXT://" + g.Clear
+	securityProperties := []string{ // Later properties override earlier ones.
 		"listeners=" + listeners, "advertised.listeners=" + listeners,
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 	}
 	for _, listener := range []string{"sasl_ssl", "sasl_plaintext"} {
-		own = append(own, "listener.name."+listener+`.plain.sasl.jaas.config=PlainLoginModule required user_`+User+`="`+Password+`";`,
+		securityProperties = append(securityProperties, "listener.name."+listener+`.plain.sasl.jaas.config=PlainLoginModule required user_`+User+`="`+Password+`";`,
 			"listener.name."+listener+`.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName="sub";`)
 	}
-	g.Broker, err = New(dir, append(own, properties...)...)
+	g.Broker, err = New(dir, append(securityProperties, properties...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.Addr = open
+	g.Addr = plaintextAddr
 	for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		g.command = append(g.command, "--add-scram", mechanism+"=[name="+User+",password="+Password+"]")
 	}
-	run(t, g.Broker)
+	runWithCleanup(t, g.Broker)
 	return g
 }
 
-// Certify writes two PEM files: the certificate of an authority, and a store with one that it has signed for CN=node at 127.0.0.1.
-func Certify(dir string) (ca, store string, err error) {
-	authority := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "authority of a test"}, IsCA: true, BasicConstraintsValid: true,
+// WriteCertificates writes two PEM files to dir and returns their paths: a CA certificate, and a
+// keystore with a certificate for CN=node and 127.0.0.1 signed by that CA.
+func Certify(dir string) (ca, keystore string, err error) {
+	caCert := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test CA"}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 	}
-	signer, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	caKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", "", err
 	}
-	signed, err := x509.CreateCertificate(rand.Reader, authority, authority, &signer.PublicKey, signer)
+	signed, err := x509.CreateCertificate(rand.Reader, caCert, caCert, &caKey.PublicKey, caKey)
 	if err != nil {
 		return "", "", err
 	}
-	if authority, err = x509.ParseCertificate(signed); err != nil {
+	if caCert, err = x509.ParseCertificate(signed); err != nil {
 		return "", "", err
 	}
 	node := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		NotBefore: authority.NotBefore, NotAfter: authority.NotAfter,
+		NotBefore: caCert.NotBefore, NotAfter: caCert.NotAfter,
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", "", err
 	}
-	certificate, err := x509.CreateCertificate(rand.Reader, node, authority, &key.PublicKey, signer)
+	certificate, err := x509.CreateCertificate(rand.Reader, node, caCert, &key.PublicKey, caKey)
 	if err != nil {
 		return "", "", err
 	}
@@ -130,10 +132,10 @@ func Certify(dir string) (ca, store string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	ca, store = filepath.Join(dir, "ca.pem"), filepath.Join(dir, "node.pem")
+	ca, keystore = filepath.Join(dir, "ca.pem"), filepath.Join(dir, "node.pem")
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600); err != nil {
 		return "", "", err
 	}
 	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
-	return ca, store, os.WriteFile(store, text, 0o600)
+	return ca, keystore, os.WriteFile(keystore, text, 0o600)
 }

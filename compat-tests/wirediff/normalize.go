@@ -16,57 +16,60 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Everything from 2025 on is the broker's clock: the corpus sends older timestamps.
-const clockFrom = 1_735_689_600_000
+// minBrokerTimestamp is 2025-01-01 in Unix milliseconds. Later timestamps are assumed to come from
+// the broker's clock, because the corpus uses older ones.
+const minBrokerTimestamp = 1_735_689_600_000
 
-// clockRange is the part of an error message that holds the broker's clock.
-var clockRange = regexp.MustCompile(`within \[-?\d{13,}, -?\d{13,}\]`)
+// timestampRangePattern matches the clock-dependent part of an invalid timestamp error message.
+var timestampRangePattern = regexp.MustCompile(`within \[-?\d{13,}, -?\d{13,}\]`)
 
 func maskTime(ms int64) string {
-	if ms >= clockFrom {
+	if ms >= minBrokerTimestamp {
 		return "<now>"
 	}
 	return strconv.FormatInt(ms, 10)
 }
 
-func maskID(id int64) string {
+func maskProducerID(id int64) string {
 	if id < 0 {
 		return strconv.FormatInt(id, 10)
 	}
 	return "<pid>"
 }
 
-// volatile configs differ between any two brokers.
+// volatileConfigs lists the configs whose values differ between any two brokers.
 var volatileConfigs = map[string]bool{
 	"log.dirs": true, "log.dir": true, "listeners": true, "advertised.listeners": true, "metadata.log.dir": true,
 	"controller.quorum.bootstrap.servers": true, "controller.quorum.voters": true, "listener.security.protocol.map": true,
 	"controller.listener.names": true,
 }
 
-// quorumState is what of DescribeQuorum's answer differs between any two quorums, by the type it stands in.
-var quorumState = map[string][]string{
+// volatileQuorumFields lists, by struct type, the DescribeQuorum response fields that differ
+// between runs.
+var volatileQuorumFields = map[string][]string{
 	"DescribeQuorumResponseTopicPartition":             {"HighWatermark", "LeaderEpoch"},
 	"DescribeQuorumResponseTopicPartitionReplicaState": {"ReplicaDirectoryID", "LogEndOffset", "LastFetchTimestamp", "LastCaughtUpTimestamp"},
 }
 
-// tree turns a response into maps, lists and strings. Fields that hold their default are left out; volatile
-// fields are masked; lists without an order (see unordered) are sorted by their names.
-type tree struct {
-	ids     map[[16]byte]string // names of the topic ids that the script has met
-	port    int32               // of the broker
-	own     string              // prefix of the script's topics: others are left out
-	members map[string]int      // numbers of the member ids that the script has met
-	served  map[int16]bool      // the APIs that are compared in an ApiVersions answer
-	sorted  bool                // no list is compared in the order in which it comes
+// normalizer converts a response to maps, lists and strings. It omits fields with default values,
+// masks volatile fields and sorts the lists in unorderedTypes.
+type normalizer struct {
+	topicNames map[[16]byte]string // Topic names by topic ID.
+	port       int32               // Broker port to mask.
+	// Name prefix of this scenario's topics; other topics are omitted.
+	prefix  string
+	members map[string]int // Placeholder number of each member ID.
+	apiKeys map[int16]bool // API keys compared in ApiVersions responses.
+	sortAll bool           // Sort all lists, not only unorderedTypes.
 }
 
-func (t *tree) of(resp kmsg.Response) map[string]any {
-	return t.object(reflect.ValueOf(resp).Elem())
+func (t *normalizer) normalize(resp kmsg.Response) map[string]any {
+	return t.normalizeStruct(reflect.ValueOf(resp).Elem())
 }
 
-func (t *tree) object(v reflect.Value) map[string]any {
-	fresh := reflect.New(v.Type())
-	if d, ok := fresh.Interface().(interface{ Default() }); ok {
+func (t *normalizer) normalizeStruct(v reflect.Value) map[string]any {
+	defaults := reflect.New(v.Type())
+	if d, ok := defaults.Interface().(interface{ Default() }); ok {
 		d.Default()
 	}
 	out := map[string]any{}
@@ -82,12 +85,12 @@ func (t *tree) object(v reflect.Value) map[string]any {
 			}
 			continue
 		}
-		if reflect.DeepEqual(f.Interface(), fresh.Elem().Field(i).Interface()) {
+		if reflect.DeepEqual(f.Interface(), defaults.Elem().Field(i).Interface()) {
 			continue
 		}
-		out[name] = t.value(name, f)
+		out[name] = t.normalizeValue(name, f)
 	}
-	for _, name := range quorumState[v.Type().Name()] {
+	for _, name := range volatileQuorumFields[v.Type().Name()] {
 		if out[name] != nil {
 			out[name] = "<of this quorum>"
 		}
@@ -101,10 +104,10 @@ func (t *tree) object(v reflect.Value) map[string]any {
 	return out
 }
 
-func (t *tree) value(name string, v reflect.Value) any {
+func (t *normalizer) normalizeValue(name string, v reflect.Value) any {
 	switch x := v.Interface().(type) {
 	case [16]byte:
-		if topic, ok := t.ids[x]; ok {
+		if topic, ok := t.topicNames[x]; ok {
 			return "<id of " + topic + ">"
 		}
 		return "<id " + hex.EncodeToString(x[:]) + ">"
@@ -122,13 +125,13 @@ func (t *tree) value(name string, v reflect.Value) any {
 		if v.IsNil() {
 			return nil
 		}
-		return t.value(name, v.Elem())
+		return t.normalizeValue(name, v.Elem())
 	case reflect.Struct:
-		return t.object(v)
+		return t.normalizeStruct(v)
 	case reflect.Slice:
-		return t.list(name, v)
+		return t.normalizeList(name, v)
 	case reflect.String:
-		return t.text(name, v.String())
+		return t.normalizeString(name, v.String())
 	case reflect.Bool:
 		return v.Bool()
 	case reflect.Uint16:
@@ -139,57 +142,59 @@ func (t *tree) value(name string, v reflect.Value) any {
 	case reflect.Float64:
 		return strconv.FormatFloat(v.Float(), 'g', -1, 64)
 	default:
-		return t.number(name, v.Int())
+		return t.normalizeInt(name, v.Int())
 	}
 }
 
-func (t *tree) text(name, s string) string {
+func (t *normalizer) normalizeString(name, s string) string {
 	switch name {
 	case "ClusterID":
 		return "<cluster>"
 	case "Dir", "LogDir":
 		return "<dir>"
 	}
-	if (name == "MemberID" || name == "LeaderID" || name == "TokenID") && shortUUID.MatchString(s) {
-		return t.member(s)
+	if (name == "MemberID" || name == "LeaderID" || name == "TokenID") && base64UUIDPattern.MatchString(s) {
+		return t.maskMemberID(s)
 	}
-	if uuid.MatchString(s) {
-		return uuid.ReplaceAllStringFunc(s, t.member)
+	if uuidPattern.MatchString(s) {
+		return uuidPattern.ReplaceAllStringFunc(s, t.maskMemberID)
 	}
-	if javaRequest.MatchString(s) {
+	if clusterAuthErrorPattern.MatchString(s) {
 		return "Cluster authorization failed."
 	}
-	if silentVoter.MatchString(s) {
+	if unreachableVoterPattern.MatchString(s) {
 		return "The new voter does not answer."
 	}
-	s = voterDirectory.ReplaceAllString(s, "${1}<directory>")
-	return clockRange.ReplaceAllString(s, "within <now less x, now plus y>")
+	s = voterDirectoryPattern.ReplaceAllString(s, "${1}<directory>")
+	return timestampRangePattern.ReplaceAllString(s, "within <now less x, now plus y>")
 }
 
-// javaRequest is how Kafka says in some places that a right on the cluster is missing: with a dump of its request.
-var javaRequest = regexp.MustCompile(`^Request Request\(.* needs [A-Z_]+ permission\.$`)
+// clusterAuthErrorPattern matches Kafka's cluster authorization errors that include a dump of the
+// request.
+var clusterAuthErrorPattern = regexp.MustCompile(`^Request Request\(.* needs [A-Z_]+ permission\.$`)
 
-// silentVoter is what Kafka says of a voter that cannot be reached: the first time one thing, then the other.
-var silentVoter = regexp.MustCompile(`^Aborted add voter operation for|^New voter .* is not ready to receive requests$`)
+// unreachableVoterPattern matches Kafka's two errors for an unreachable voter; the message changes
+// after the first attempt.
+var unreachableVoterPattern = regexp.MustCompile(`^Aborted add voter operation for|^New voter .* is not ready to receive requests$`)
 
-// voterDirectory is a random id in Kafka's text about the voters that there are.
-var voterDirectory = regexp.MustCompile(`(set of voters \[ReplicaKey\(id=\d+, directoryId=)[A-Za-z0-9_-]{22}`)
+// voterDirectoryPattern matches the random directory ID in Kafka's description of the voter set.
+var voterDirectoryPattern = regexp.MustCompile(`(set of voters \[ReplicaKey\(id=\d+, directoryId=)[A-Za-z0-9_-]{22}`)
 
-// uuid is the random part of a member id.
-var uuid = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
+// uuidPattern matches the random part of a classic member ID.
+var uuidPattern = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
 
-// shortUUID is an id that a broker gives to a member of a consumer group.
-var shortUUID = regexp.MustCompile(`^[A-Za-z0-9_-]{22}$`)
+// base64UUIDPattern matches broker-generated KIP-848 member IDs and delegation token IDs.
+var base64UUIDPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{22}$`)
 
-// member numbers member ids in the order in which they are met.
-func (t *tree) member(id string) string {
+// maskMemberID replaces a member ID with a number assigned in order of first appearance.
+func (t *normalizer) maskMemberID(id string) string {
 	if t.members[id] == 0 {
 		t.members[id] = len(t.members) + 1
 	}
 	return fmt.Sprintf("<%d>", t.members[id])
 }
 
-func (t *tree) number(name string, n int64) any {
+func (t *normalizer) normalizeInt(name string, n int64) any {
 	switch {
 	case name == "ErrorCode":
 		text := strconv.FormatInt(n, 10)
@@ -204,18 +209,18 @@ func (t *tree) number(name string, n int64) any {
 	case name == "SessionID":
 		return "<session>"
 	case name == "ProducerID":
-		return maskID(n)
-	case (name == "ExpiryTimestamp" || name == "MaxTimestamp") && n >= clockFrom:
+		return maskProducerID(n)
+	case (name == "ExpiryTimestamp" || name == "MaxTimestamp") && n >= minBrokerTimestamp:
 		return fmt.Sprintf("<in %d min>", time.Until(time.UnixMilli(n)).Round(time.Minute)/time.Minute)
 	case name == "FinalizedFeaturesEpoch" && n >= 0:
 		return "<epoch>"
-	case (name == "LogAppendTime" || name == "Timestamp" || name == "LogAppendTimeMs" || name == "LastTimestamp" || name == "StartTimestamp" || name == "IssueTimestamp") && n >= clockFrom:
+	case (name == "LogAppendTime" || name == "Timestamp" || name == "LogAppendTimeMs" || name == "LastTimestamp" || name == "StartTimestamp" || name == "IssueTimestamp") && n >= minBrokerTimestamp:
 		return "<now>"
 	}
 	return strconv.FormatInt(n, 10)
 }
 
-func (t *tree) list(name string, v reflect.Value) any {
+func (t *normalizer) normalizeList(name string, v reflect.Value) any {
 	if v.IsNil() {
 		return nil
 	}
@@ -228,10 +233,10 @@ func (t *tree) list(name string, v reflect.Value) any {
 		e := v.Index(i)
 		key, keep := t.sortKey(name, e)
 		if keep {
-			entries = append(entries, entry{key, t.value(name, e)})
+			entries = append(entries, entry{key, t.normalizeValue(name, e)})
 		}
 	}
-	if t.sorted || unordered[v.Type().Elem().Name()] || name == "SubscribedTopics" {
+	if t.sortAll || unorderedTypes[v.Type().Elem().Name()] || name == "SubscribedTopics" {
 		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.key, b.key) })
 	}
 	out := make([]any, 0, len(entries))
@@ -241,9 +246,9 @@ func (t *tree) list(name string, v reflect.Value) any {
 	return out
 }
 
-// unordered are the elements of the lists that Kafka fills from a hash map. All other lists are compared in the order in
-// which they come.
-var unordered = map[string]bool{
+// unorderedTypes lists the element types of arrays that Kafka fills from a hash map. All other
+// arrays are compared in wire order.
+var unorderedTypes = map[string]bool{
 	"AddPartitionsToTxnResponseTopicPartition":            true,
 	"AddPartitionsToTxnResponseTransactionTopicPartition": true,
 	"AlterClientQuotasResponseEntry":                      true,
@@ -282,25 +287,25 @@ var unordered = map[string]bool{
 	"ProduceResponseTopicPartition":                       true,
 }
 
-// sortKey returns what elements of a list are ordered by, and whether the element is compared at all.
-func (t *tree) sortKey(list string, e reflect.Value) (string, bool) {
+// sortKey returns the sort key of a list element and reports whether the element is compared.
+func (t *normalizer) sortKey(list string, e reflect.Value) (string, bool) {
 	switch x := e.Interface().(type) {
 	case kmsg.ApiVersionsResponseApiKey:
-		return fmt.Sprintf("%05d", x.ApiKey), t.served[x.ApiKey]
+		return fmt.Sprintf("%05d", x.ApiKey), t.apiKeys[x.ApiKey]
 	case kmsg.MetadataResponseTopic:
 		return t.topicKey(x.Topic, x.TopicID)
 	case kmsg.DescribeTopicPartitionsResponseTopic:
 		return t.topicKey(x.Topic, x.TopicID)
 	case kmsg.ElectLeadersResponseTopic:
-		return x.Topic, strings.HasPrefix(x.Topic, t.own)
+		return x.Topic, strings.HasPrefix(x.Topic, t.prefix)
 	case kmsg.ListConfigResourcesResponseConfigResource:
 		kind := kmsg.ConfigResourceType(x.Type)
-		own := kind == kmsg.ConfigResourceTypeBroker || kind == kmsg.ConfigResourceTypeBrokerLogger || strings.HasPrefix(x.Name, t.own)
-		return kind.String() + x.Name, own
+		inScope := kind == kmsg.ConfigResourceTypeBroker || kind == kmsg.ConfigResourceTypeBrokerLogger || strings.HasPrefix(x.Name, t.prefix)
+		return kind.String() + x.Name, inScope
 	case kmsg.ListGroupsResponseGroup:
-		return x.Group, strings.HasPrefix(x.Group, t.own)
+		return x.Group, strings.HasPrefix(x.Group, t.prefix)
 	case kmsg.DescribeLogDirsResponseDirTopic:
-		return x.Topic, strings.HasPrefix(x.Topic, t.own)
+		return x.Topic, strings.HasPrefix(x.Topic, t.prefix)
 	case kmsg.DescribeClientQuotasResponseEntry:
 		return entityKey(x.Entity, func(e kmsg.DescribeClientQuotasResponseEntryEntity) (string, *string) { return e.Type, e.Name }), true
 	case kmsg.DescribeDelegationTokenResponseTokenDetail:
@@ -329,25 +334,25 @@ func (t *tree) sortKey(list string, e reflect.Value) (string, bool) {
 			}
 			key += f.String() + "\x00"
 		case "MemberID":
-			key += t.text("MemberID", f.String()) + "\x00"
+			key += t.normalizeString("MemberID", f.String()) + "\x00"
 		case "Partition", "NodeID", "ResourceType", "ErrorCode", "ResourcePatternType", "Operation":
 			key += fmt.Sprintf("%010d\x00", f.Int()+1)
 		case "TopicID":
-			key += t.ids[f.Interface().([16]byte)] + "\x00"
+			key += t.topicNames[f.Interface().([16]byte)] + "\x00"
 		}
 	}
 	return key, true
 }
 
-func (t *tree) topicKey(name *string, id [16]byte) (string, bool) {
+func (t *normalizer) topicKey(name *string, id [16]byte) (string, bool) {
 	if name == nil {
-		return t.ids[id], true
+		return t.topicNames[id], true
 	}
-	ours := strings.HasPrefix(*name, t.own) || !strings.Contains(*name, ".")
-	return *name, ours && !strings.HasPrefix(*name, "__")
+	inScope := strings.HasPrefix(*name, t.prefix) || !strings.Contains(*name, ".")
+	return *name, inScope && !strings.HasPrefix(*name, "__")
 }
 
-// flatten lists the leaves of a decoded JSON value by their paths.
+// flatten stores each leaf of a decoded JSON value in into, keyed by its path.
 func flatten(path string, v any, into map[string]string) {
 	switch x := v.(type) {
 	case map[string]any:
@@ -359,12 +364,13 @@ func flatten(path string, v any, into map[string]string) {
 		}
 	case []any:
 		for i, e := range x {
-			at := fmt.Sprintf("%s[%d]", path, i)
-			// By name, so that one more entry is one difference. Synonyms are ordered, and may share a name.
+			elemPath := fmt.Sprintf("%s[%d]", path, i)
+			// Index by name so that an extra entry does not shift the others. Config synonyms keep
+			// their positions because they are ordered and may share a name.
 			if m, ok := e.(map[string]any); ok && m["Name"] != nil && !strings.HasSuffix(path, "ConfigSynonyms") {
-				at = fmt.Sprintf("%s[%s]", path, m["Name"])
+				elemPath = fmt.Sprintf("%s[%s]", path, m["Name"])
 			}
-			flatten(at, e, into)
+			flatten(elemPath, e, into)
 		}
 		if len(x) == 0 {
 			into[path] = "[]"

@@ -28,18 +28,18 @@ import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The Java client in the roles of README.md. */
-public final class Story {
+/** Worker program for the Java client. README.md describes the roles. */
+public final class Worker {
     static final int PARTITIONS = 3;
     static final Map<String, String> args = new HashMap<>();
-    static volatile boolean leaving;
+    static volatile boolean stopping;
 
     public static void main(String[] argv) throws Exception {
         for (String arg : Arrays.copyOfRange(argv, 1, argv.length)) {
             String[] kv = arg.split("=", 2);
             args.put(kv[0], kv[1]);
         }
-        Thread listener = new Thread(Story::listen);
+        Thread listener = new Thread(Worker::watchStdin);
         listener.setDaemon(true);
         listener.start();
         switch (argv[0]) {
@@ -50,21 +50,21 @@ public final class Story {
             case "read" -> read();
             default -> throw new IllegalArgumentException(argv[0]);
         }
-        say("left");
+        emit("left");
     }
 
-    static void listen() {
+    static void watchStdin() {
         try (BufferedReader in = new BufferedReader(new InputStreamReader(System.in))) {
             for (String line = in.readLine(); line != null; line = in.readLine()) {
-                leaving |= line.trim().equals("leave");
+                stopping |= line.trim().equals("leave");
             }
         } catch (java.io.IOException e) {
             throw new java.io.UncheckedIOException(e);
         }
     }
 
-    static synchronized void say(Object... words) {
-        System.out.println(String.join(" ", Arrays.stream(words).map(String::valueOf).toList()));
+    static synchronized void emit(Object... fields) {
+        System.out.println(String.join(" ", Arrays.stream(fields).map(String::valueOf).toList()));
         System.out.flush();
     }
 
@@ -79,29 +79,30 @@ public final class Story {
     }
 
     /**
-     * The settings of each login that the test wants: "logins" has MECHANISM@PROTOCOL@HOST:PORT, with commas. Without them nobody logs in.
+     * Returns one client config per entry of the "auth" argument, a comma-separated list of
+     * MECHANISM@PROTOCOL@HOST:PORT. Without that argument it returns one unauthenticated config.
      */
-    static List<Map<String, Object>> logins(Object... more) {
-        if (!args.containsKey("logins")) {
-            return List.of(config(more));
+    static List<Map<String, Object>> clientConfigs(Object... overrides) {
+        if (!args.containsKey("auth")) {
+            return List.of(config(overrides));
         }
         List<Map<String, Object>> list = new ArrayList<>();
-        for (String login : args.get("logins").split(",")) {
-            String[] part = login.split("@");
-            Map<String, Object> config = config(more);
-            config.putAll(config("client.id", args.get("client") + " " + login, "sasl.mechanism", part[0], "security.protocol", part[1], "bootstrap.servers", part[2],
-                "ssl.truststore.type", "PEM", "ssl.truststore.location", args.get("ca"), "sasl.jaas.config", module(part[0])));
+        for (String method : args.get("auth").split(",")) {
+            String[] part = method.split("@");
+            Map<String, Object> config = config(overrides);
+            config.putAll(config("client.id", args.get("client") + " " + method, "sasl.mechanism", part[0], "security.protocol", part[1], "bootstrap.servers", part[2],
+                "ssl.truststore.type", "PEM", "ssl.truststore.location", args.get("ca"), "sasl.jaas.config", jaasConfig(part[0])));
             list.add(config);
         }
         return list;
     }
 
-    static String module(String mechanism) {
-        String who = " required username=\"" + args.get("user") + "\" password=\"" + args.get("password") + "\";";
+    static String jaasConfig(String mechanism) {
+        String credentials = " required username=\"" + args.get("user") + "\" password=\"" + args.get("password") + "\";";
         return "org.apache.kafka.common.security." + switch (mechanism) {
-            case "PLAIN" -> "plain.PlainLoginModule" + who;
+            case "PLAIN" -> "plain.PlainLoginModule" + credentials;
             case "OAUTHBEARER" -> "oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=\"" + args.get("user") + "\";";
-            default -> "scram.ScramLoginModule" + who;
+            default -> "scram.ScramLoginModule" + credentials;
         };
     }
 
@@ -123,21 +124,21 @@ public final class Story {
         return list;
     }
 
-    static String show(int partition, byte[] key, byte[] value, Headers headers, long timestamp) {
-        StringBuilder s = new StringBuilder().append(partition).append(' ').append(timestamp).append(' ').append(text(key)).append(' ');
+    static String formatRecord(int partition, byte[] key, byte[] value, Headers headers, long timestamp) {
+        StringBuilder s = new StringBuilder().append(partition).append(' ').append(timestamp).append(' ').append(formatBytes(key)).append(' ');
         for (Header h : headers) {
-            s.append(h.key()).append('=').append(text(h.value())).append(' ');
+            s.append(h.key()).append('=').append(formatBytes(h.value())).append(' ');
         }
-        return s.append(text(value)).toString();
+        return s.append(formatBytes(value)).toString();
     }
 
-    static String text(byte[] b) {
+    static String formatBytes(byte[] b) {
         return b == null ? "null" : "'" + new String(b, StandardCharsets.UTF_8) + "'";
     }
 
-    static void require(boolean condition, String what) {
+    static void require(boolean condition, String message) {
         if (!condition) {
-            throw new AssertionError(what);
+            throw new AssertionError(message);
         }
     }
 
@@ -156,22 +157,22 @@ public final class Story {
                 List<Future<RecordMetadata>> futures = new ArrayList<>();
                 for (ProducerRecord<byte[], byte[]> r : records(name, start)) {
                     sent.computeIfAbsent(name + "/" + r.partition(), k -> new ArrayList<>())
-                        .add(show(r.partition(), r.key(), r.value(), r.headers(), r.timestamp()));
+                        .add(formatRecord(r.partition(), r.key(), r.value(), r.headers(), r.timestamp()));
                     futures.add(producer.send(r));
                 }
                 producer.flush();
                 Map<Integer, Long> last = new HashMap<>();
                 for (Future<RecordMetadata> f : futures) {
                     RecordMetadata md = f.get();
-                    require(run[1].equals("0") || md.offset() > last.getOrDefault(md.partition(), -1L), "offsets do not rise");
+                    require(run[1].equals("0") || md.offset() > last.getOrDefault(md.partition(), -1L), "offsets are not increasing");
                     last.put(md.partition(), md.offset());
                 }
             }
         }
-        readBack(sent, runs.size(), start);
+        consumeAndVerify(sent, runs.size(), start);
     }
 
-    static void readBack(Map<String, List<String>> sent, int runs, long start) {
+    static void consumeAndVerify(Map<String, List<String>> sent, int runs, long start) {
         List<TopicPartition> tps = new ArrayList<>();
         for (int p = 0; p < PARTITIONS; p++) {
             tps.add(new TopicPartition(args.get("topic"), p));
@@ -179,12 +180,12 @@ public final class Story {
         Map<String, List<String>> read = new TreeMap<>();
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(config("auto.offset.reset", "earliest"))) {
             consumer.assign(tps);
-            long until = System.currentTimeMillis() + 20_000;
-            for (int missing = runs * 60; missing > 0 && System.currentTimeMillis() < until;) {
+            long deadline = System.currentTimeMillis() + 20_000;
+            for (int missing = runs * 60; missing > 0 && System.currentTimeMillis() < deadline;) {
                 for (ConsumerRecord<byte[], byte[]> r : consumer.poll(Duration.ofMillis(200))) {
                     String run = new String(r.headers().headers("run").iterator().next().value(), StandardCharsets.UTF_8);
                     read.computeIfAbsent(run + "/" + r.partition(), k -> new ArrayList<>())
-                        .add(show(r.partition(), r.key(), r.value(), r.headers(), r.timestamp()));
+                        .add(formatRecord(r.partition(), r.key(), r.value(), r.headers(), r.timestamp()));
                     missing--;
                 }
             }
@@ -192,17 +193,17 @@ public final class Story {
             for (String run : sent.keySet()) {
                 require(sent.get(run).equals(read.get(run)), run + " differs");
             }
-            say("compared", runs * 60);
-            var at = consumer.offsetsForTimes(Map.of(tps.get(0), start + 30)).get(tps.get(0));
-            require(at.offset() == 10 && at.timestamp() == start + 30, "offsetsForTimes gave " + at);
+            emit("compared", runs * 60);
+            var found = consumer.offsetsForTimes(Map.of(tps.get(0), start + 30)).get(tps.get(0));
+            require(found.offset() == 10 && found.timestamp() == start + 30, "offsetsForTimes returned " + found);
             for (long end : consumer.endOffsets(tps).values()) {
                 require(end == 20L * runs, "end offset " + end);
             }
         }
     }
 
-    static KafkaConsumer<byte[], byte[]> consumer(Object... more) {
-        Map<String, Object> config = config(more);
+    static KafkaConsumer<byte[], byte[]> consumer(Object... overrides) {
+        Map<String, Object> config = config(overrides);
         config.putAll(config("group.id", args.get("group"), "enable.auto.commit", false, "auto.offset.reset", "earliest",
             "metadata.max.age.ms", 1000, "reconnect.backoff.max.ms", 200, "max.poll.records", 50));
         if ("consumer".equals(args.get("protocol"))) {
@@ -216,13 +217,13 @@ public final class Story {
         return new KafkaConsumer<>(config);
     }
 
-    /** Commits what was processed, at the latest when its partitions go. */
-    static final class Commits implements ConsumerRebalanceListener {
+    /** Commits processed offsets, at the latest when their partitions are revoked. */
+    static final class OffsetCommitter implements ConsumerRebalanceListener {
         final KafkaConsumer<byte[], byte[]> consumer;
-        final List<String> got = new ArrayList<>();
+        final List<String> uncommitted = new ArrayList<>();
         final Map<TopicPartition, OffsetAndMetadata> positions = new HashMap<>();
 
-        Commits(KafkaConsumer<byte[], byte[]> consumer) {
+        OffsetCommitter(KafkaConsumer<byte[], byte[]> consumer) {
             this.consumer = consumer;
         }
 
@@ -231,21 +232,21 @@ public final class Story {
                 List<ConsumerRecord<byte[], byte[]>> rs = batch.records(tp);
                 long first = rs.get(0).offset();
                 long last = rs.get(rs.size() - 1).offset();
-                require(last - first == rs.size() - 1, "a gap");
+                require(last - first == rs.size() - 1, "offset gap in consumed records");
                 String span = tp.partition() + " " + first + " " + last;
-                say("got", span);
-                got.add(span);
+                emit("got", span);
+                uncommitted.add(span);
                 positions.put(tp, new OffsetAndMetadata(last + 1));
             }
         }
 
         void commit() {
-            if (got.isEmpty()) {
+            if (uncommitted.isEmpty()) {
                 return;
             }
             consumer.commitSync(positions);
-            got.forEach(span -> say("done", span));
-            got.clear();
+            uncommitted.forEach(span -> emit("done", span));
+            uncommitted.clear();
             positions.clear();
         }
 
@@ -260,9 +261,9 @@ public final class Story {
 
         @Override
         public void onPartitionsLost(Collection<TopicPartition> lost) {
-            List<String> gone = got.stream().filter(span -> lost.stream().anyMatch(tp -> span.startsWith(tp.partition() + " "))).toList();
-            gone.forEach(span -> say("lost", span));
-            got.removeAll(gone);
+            List<String> lostSpans = uncommitted.stream().filter(span -> lost.stream().anyMatch(tp -> span.startsWith(tp.partition() + " "))).toList();
+            lostSpans.forEach(span -> emit("lost", span));
+            uncommitted.removeAll(lostSpans);
             positions.keySet().removeAll(lost);
         }
 
@@ -273,42 +274,45 @@ public final class Story {
 
     static void member() {
         try (KafkaConsumer<byte[], byte[]> consumer = consumer()) {
-            Commits commits = new Commits(consumer);
+            OffsetCommitter commits = new OffsetCommitter(consumer);
             consumer.subscribe(List.of(args.get("topic")), commits);
-            while (!leaving || !commits.got.isEmpty()) { // a rebalance may have refused the last commit
+            while (!stopping || !commits.uncommitted.isEmpty()) { // A rebalance may have failed the last commit.
                 try {
                     commits.processed(consumer.poll(Duration.ofMillis(100)));
                     commits.commit();
                 } catch (RebalanceInProgressException e) {
-                    continue; // the documented answer is to poll again
+                    continue; // The documented recovery is to poll again.
                 } catch (KafkaException e) {
-                    say("error", e); // an application would see it
+                    emit("error", e); // This error would reach the application.
                 }
             }
         }
     }
 
-    /** Writes with the settings of the library: numbered records to every partition, those of one partition always by the same login. */
+    /**
+     * Produces numbered records to every partition with the library's default configuration. Each
+     * partition always uses the same producer.
+     */
     static void write() throws InterruptedException {
         int n = 0;
-        List<KafkaProducer<byte[], byte[]>> producers = logins().stream().map(config -> new KafkaProducer<byte[], byte[]>(config)).toList();
-        for (; !leaving; n++) {
+        List<KafkaProducer<byte[], byte[]>> producers = clientConfigs().stream().map(config -> new KafkaProducer<byte[], byte[]>(config)).toList();
+        for (; !stopping; n++) {
             for (int p = 0; p < Integer.parseInt(args.get("partitions")); p++) {
                 producers.get(p % producers.size()).send(new ProducerRecord<>(args.get("topic"), p, null, bytes("" + n)), (metadata, e) -> {
                     if (e != null) {
-                        say("error", e);
+                        emit("error", e);
                     }
                 });
             }
             Thread.sleep(10);
         }
         producers.forEach(KafkaProducer::close);
-        say("wrote", n);
+        emit("wrote", n);
     }
 
-    /** Reads in a group with the settings of the library, which commits by itself: each login is a member. */
+    /** Consumes in a group with auto-commit, using one member per authentication method. */
     static void read() {
-        logins("group.id", args.get("group"), "auto.offset.reset", "earliest").stream()
+        clientConfigs("group.id", args.get("group"), "auto.offset.reset", "earliest").stream()
             .map(config -> CompletableFuture.runAsync(() -> read(config), task -> new Thread(task).start()))
             .toList().forEach(CompletableFuture::join);
     }
@@ -316,11 +320,11 @@ public final class Story {
     static void read(Map<String, Object> config) {
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(config)) {
             consumer.subscribe(List.of(args.get("topic")));
-            while (!leaving) {
+            while (!stopping) {
                 try {
-                    new Commits(consumer).processed(consumer.poll(Duration.ofMillis(100)));
+                    new OffsetCommitter(consumer).processed(consumer.poll(Duration.ofMillis(100)));
                 } catch (KafkaException e) {
-                    say("error", e);
+                    emit("error", e);
                 }
             }
         }
@@ -332,7 +336,7 @@ public final class Story {
                  "transaction.timeout.ms", 20_000, "linger.ms", 5, "reconnect.backoff.max.ms", 200))) {
             producer.initTransactions();
             consumer.subscribe(List.of(args.get("topic")));
-            while (!leaving) {
+            while (!stopping) {
                 ConsumerRecords<byte[], byte[]> batch = consumer.poll(Duration.ofMillis(100));
                 if (batch.isEmpty()) {
                     continue;
@@ -345,7 +349,7 @@ public final class Story {
                 }
                 producer.sendOffsetsToTransaction(positions, consumer.groupMetadata());
                 producer.commitTransaction();
-                say("committed", batch.count());
+                emit("committed", batch.count());
             }
         }
     }

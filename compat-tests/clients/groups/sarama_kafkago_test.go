@@ -12,11 +12,11 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// saramaHandler processes claims and commits now and then; sarama does not say which commits succeeded.
+// saramaHandler marks records for auto-commit. Sarama does not report which commits succeeded.
 type saramaHandler struct {
-	name string
-	l    *ledger
-	ctx  context.Context
+	name    string
+	tracker *recordTracker
+	ctx     context.Context
 }
 
 func (*saramaHandler) Setup(sarama.ConsumerGroupSession) error   { return nil }
@@ -26,25 +26,26 @@ func (h *saramaHandler) ConsumeClaim(s sarama.ConsumerGroupSession, c sarama.Con
 	for {
 		select {
 		case m, ok := <-c.Messages():
-			if !ok || dead(h.ctx) {
+			if !ok || isCanceled(h.ctx) {
 				return nil
 			}
 			s.MarkMessage(m, "")
-			h.l.processed(h.name, m.Partition, m.Offset)
+			h.tracker.markProcessed(h.name, m.Partition, m.Offset)
 		case <-s.Context().Done():
 			return nil
 		}
 	}
 }
 
-func TestSarama(t *testing.T) {
-	story(t, brokerproc.Bootstrap(t), false, func(t *testing.T, addr, topic, group, name string, l *ledger) member {
-		dial := &line{}
+func TestSaramaGroupRebalance(t *testing.T) {
+	runRebalanceScenario(t, brokerproc.Bootstrap(t), false, func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
+		dial := &killableDialer{}
 		c := sarama.NewConfig()
 		c.Version, c.ClientID = sarama.MaxVersion, name
 		c.Net.Proxy.Enable, c.Net.Proxy.Dialer = true, dial
 		c.Consumer.Offsets.Initial = sarama.OffsetOldest
-		c.Consumer.Offsets.AutoCommit.Interval = 100 * time.Millisecond // a commit waits behind the fetches of its connection
+		// Commits queue behind fetches on the same connection.
+		c.Consumer.Offsets.AutoCommit.Interval = 100 * time.Millisecond
 		c.Consumer.Group.Session.Timeout, c.Consumer.Group.Heartbeat.Interval = sessionTimeout, 200*time.Millisecond
 		c.Consumer.Group.Rebalance.Timeout = 10 * time.Second
 		g, err := sarama.NewConsumerGroup([]string{addr}, group, c)
@@ -60,14 +61,14 @@ func TestSarama(t *testing.T) {
 			}
 		}()
 		leave := func() { cancel(); <-done; _ = g.Close() }
-		t.Cleanup(func() { cancel(); dial.cut() })
-		return member{leave: leave, kill: func() { dial.cut(); cancel(); go func() { _ = g.Close() }() }}
+		t.Cleanup(func() { cancel(); dial.kill() })
+		return member{leave: leave, kill: func() { dial.kill(); cancel(); go func() { _ = g.Close() }() }}
 	})
 }
 
-func TestKafkaGo(t *testing.T) {
-	story(t, brokerproc.Bootstrap(t), false, func(t *testing.T, addr, topic, group, name string, l *ledger) member {
-		dial := &line{}
+func TestKafkaGoGroupRebalance(t *testing.T) {
+	runRebalanceScenario(t, brokerproc.Bootstrap(t), false, func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
+		dial := &killableDialer{}
 		r := kafka.NewReader(kafka.ReaderConfig{
 			Brokers: []string{addr}, GroupID: group, Topic: topic, StartOffset: kafka.FirstOffset,
 			Dialer:         &kafka.Dialer{ClientID: name, DialFunc: dial.DialContext, Timeout: 5 * time.Second},
@@ -84,16 +85,16 @@ func TestKafkaGo(t *testing.T) {
 					continue
 				}
 				if err := r.CommitMessages(context.Background(), m); err == nil {
-					l.processed(name, int32(m.Partition), m.Offset)
+					l.markProcessed(name, int32(m.Partition), m.Offset)
 				}
 			}
 		}()
-		t.Cleanup(func() { cancel(); dial.cut() })
+		t.Cleanup(func() { cancel(); dial.kill() })
 		return member{
 			leave: func() { cancel(); <-done; _ = r.Close() },
-			kill:  func() { dial.cut(); cancel(); go func() { _ = r.Close() }() },
+			kill:  func() { dial.kill(); cancel(); go func() { _ = r.Close() }() },
 		}
 	})
 }
 
-func dead(ctx context.Context) bool { return ctx.Err() != nil }
+func isCanceled(ctx context.Context) bool { return ctx.Err() != nil }

@@ -9,15 +9,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The rights scenario needs no login: its clients are the one anonymous user from different addresses, and the ACLs are about
-// those. Each client sends every request that its rights have to do with.
+// The authorization scenario needs no authentication. Every client is User:ANONYMOUS with a
+// different source address, and the ACLs match by host. Each client sends all requests relevant to
+// its permissions.
 
-// rights are a client's: words of operation and type, "READ topic", on all names that begin as the scenario's.
-type rights []string
+// permissions lists a client's ACLs as "OPERATION resource_type", such as "READ topic". They apply
+// to all resources prefixed with the scenario name.
+type permissions []string
 
-// clientRights: each right alone; some together, as requests need them; a denied one among all.
-func clientRights() []rights {
-	all := []rights{{}}
+// clientPermissions returns the permission sets to test: none, each single permission, the
+// combinations that some APIs require, and broad access with DENY exceptions.
+func clientPermissions() []permissions {
+	all := []permissions{{}}
 	for _, on := range []struct{ kind, operations string }{
 		{"topic", "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS"},
 		{"group", "READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS"},
@@ -25,30 +28,30 @@ func clientRights() []rights {
 		{"transactional_id", "WRITE DESCRIBE"},
 	} {
 		for _, op := range strings.Fields(on.operations) {
-			all = append(all, rights{op + " " + on.kind})
+			all = append(all, permissions{op + " " + on.kind})
 		}
 	}
 	return append(all,
-		rights{"READ topic", "READ group"}, rights{"DESCRIBE topic", "DESCRIBE group"}, rights{"DESCRIBE topic", "CREATE topic"},
-		rights{"DELETE topic", "DESCRIBE_CONFIGS topic", "CREATE topic"}, rights{"READ topic", "DELETE group"},
-		rights{"WRITE topic", "WRITE transactional_id"}, rights{"READ group", "WRITE transactional_id"},
-		rights{"READ topic", "READ group", "WRITE transactional_id"},
-		rights{"ALL topic", "ALL group", "ALL cluster", "ALL transactional_id"},
-		rights{"ALL topic", "ALL group", "ALL transactional_id", "DENY DESCRIBE topic", "DENY READ topic"},
-		rights{"ALL topic", "ALL group", "ALL cluster", "ALL transactional_id", "NOT topic"},
+		permissions{"READ topic", "READ group"}, permissions{"DESCRIBE topic", "DESCRIBE group"}, permissions{"DESCRIBE topic", "CREATE topic"},
+		permissions{"DELETE topic", "DESCRIBE_CONFIGS topic", "CREATE topic"}, permissions{"READ topic", "DELETE group"},
+		permissions{"WRITE topic", "WRITE transactional_id"}, permissions{"READ group", "WRITE transactional_id"},
+		permissions{"READ topic", "READ group", "WRITE transactional_id"},
+		permissions{"ALL topic", "ALL group", "ALL cluster", "ALL transactional_id"},
+		permissions{"ALL topic", "ALL group", "ALL transactional_id", "DENY DESCRIBE topic", "DENY READ topic"},
+		permissions{"ALL topic", "ALL group", "ALL cluster", "ALL transactional_id", "NOT topic"},
 	)
 }
 
-// acls of a client, from its address.
-func (r rights) acls(s *script, host string) (list []kmsg.CreateACLsRequestCreation) {
-	for _, right := range r {
-		words := strings.Fields(right)
-		c := aclOn(s.name, prefixed, func(c *kmsg.CreateACLsRequestCreation) { c.Principal, c.Host = "User:ANONYMOUS", host })
+// acls returns the ACLs that grant the permissions to the client at host.
+func (r permissions) acls(s *script, host string) (list []kmsg.CreateACLsRequestCreation) {
+	for _, permission := range r {
+		words := strings.Fields(permission)
+		c := newACL(s.name, withPrefixedPattern, func(c *kmsg.CreateACLsRequestCreation) { c.Principal, c.Host = "User:ANONYMOUS", host })
 		if words[0] == "DENY" {
 			words, c.PermissionType = words[1:], kmsg.ACLPermissionTypeDeny
 		}
-		if words[0] == "NOT" { // this one topic
-			words[0], c.PermissionType, c.ResourceName, c.ResourcePatternType = "ALL", kmsg.ACLPermissionTypeDeny, s.t("t"), kmsg.ACLResourcePatternTypeLiteral
+		if words[0] == "NOT" { // NOT denies all operations on one topic.
+			words[0], c.PermissionType, c.ResourceName, c.ResourcePatternType = "ALL", kmsg.ACLPermissionTypeDeny, s.scoped("t"), kmsg.ACLResourcePatternTypeLiteral
 		}
 		c.Operation, _ = kmsg.ParseACLOperation(words[0])
 		c.ResourceType, _ = kmsg.ParseACLResourceType(words[1])
@@ -60,109 +63,111 @@ func (r rights) acls(s *script, host string) (list []kmsg.CreateACLsRequestCreat
 	return list
 }
 
-func rightsScenario(s *script) {
-	s.tree.sorted = true
+func authorizationScenario(s *script) {
+	s.normalizer.sortAll = true
 	s.awaitCoordinator()
-	s.awaitTransactions(s.t("before"))
-	s.topic("t", 1)
-	s.topic("read", 1)
-	s.append(s.t("read"), newBatch("a"))
-	const administrator = "127.0.0.1" // and the broker itself
+	s.awaitTxnCoordinator(s.scoped("before"))
+	s.createTopic("t", 1)
+	s.createTopic("read", 1)
+	s.appendBatches(s.scoped("read"), newBatch("a"))
+	const administrator = "127.0.0.1" // The broker also connects from this address.
 	var acls []kmsg.CreateACLsRequestCreation
 	for _, kind := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
-		acls = append(acls, aclOn("*", func(c *kmsg.CreateACLsRequestCreation) {
+		acls = append(acls, newACL("*", func(c *kmsg.CreateACLsRequestCreation) {
 			c.Principal, c.Host, c.ResourceType, c.Operation = "User:ANONYMOUS", administrator, kind, kmsg.ACLOperationAll
 			if kind == kmsg.ACLResourceTypeCluster {
 				c.ResourceName = "kafka-cluster"
 			}
 		}))
 	}
-	clients := clientRights()
+	clients := clientPermissions()
 	host := func(i int) string { return fmt.Sprintf("127.0.1.%d", i+1) }
 	for i, r := range clients {
 		acls = append(acls, r.acls(s, host(i))...)
 	}
-	for _, result := range s.quiet(3, createACLs(acls...)).(*kmsg.CreateACLsResponse).Results {
+	for _, result := range s.sendUnrecorded(3, createACLs(acls...)).(*kmsg.CreateACLsResponse).Results {
 		if result.ErrorCode != 0 {
-			panic(fatal{fmt.Errorf("CreateAcls: %d %s", result.ErrorCode, *result.ErrorMessage)})
+			panic(setupFailure{fmt.Errorf("CreateAcls: %d %s", result.ErrorCode, *result.ErrorMessage)})
 		}
 	}
-	s.wire.close()
-	s.wire.from = administrator
-	without := map[string]Exchange{}
+	s.client.close()
+	s.client.localIP = administrator
+	unauthorized := map[string]Exchange{}
 	for i, r := range clients {
-		s.again("doomed", 1)
-		s.wire.close()
-		s.wire.from = host(i)
-		for _, q := range s.questions() {
-			if r.concern(q.kinds) {
+		s.recreateTopic("doomed", 1)
+		s.client.close()
+		s.client.localIP = host(i)
+		for _, q := range s.authzCases() {
+			if r.relevantTo(q.kinds) {
 				s.send(strings.Join(r, ", ")+": "+q.name, q.version, q.request)
-				last := &s.out[len(s.out)-1]
+				last := &s.exchanges[len(s.exchanges)-1]
 				if i == 0 {
-					without[q.name] = *last
-				} else if w := without[q.name]; w.Outcome == last.Outcome && reflect.DeepEqual(w.Response, last.Response) {
+					unauthorized[q.name] = *last
+				} else if w := unauthorized[q.name]; w.Outcome == last.Outcome && reflect.DeepEqual(w.Response, last.Response) {
 					last.Outcome, last.Response = "as without rights", nil
 				}
 			}
 		}
-		s.wire.close()
-		s.wire.from = administrator
+		s.client.close()
+		s.client.localIP = administrator
 	}
 }
 
-// concern says whether the rights are on what a request is about: initials of the types. Few and many rights always are.
-func (r rights) concern(kinds string) bool {
+// relevantTo reports whether the initial of any permission's resource type occurs in kinds. Sets
+// with zero or more than three permissions are always relevant.
+func (r permissions) relevantTo(kinds string) bool {
 	if len(r) == 0 || len(r) > 3 {
 		return true
 	}
-	for _, right := range r {
-		if strings.Contains(kinds, right[strings.LastIndexByte(right, ' ')+1:][:1]) {
+	for _, permission := range r {
+		if strings.Contains(kinds, permission[strings.LastIndexByte(permission, ' ')+1:][:1]) {
 			return true
 		}
 	}
 	return false
 }
 
-// question is a request, and what it is about: t(opic), g(roup), c(luster), transactional id as x.
-type question struct {
+// authzCase is a request to authorize. kinds lists the resource types involved: t (topic), g
+// (group), c (cluster) and x (transactional ID).
+type authzCase struct {
 	name    string
 	kinds   string
 	version int16
 	request kmsg.Request
 }
 
-// questions are requests of every API. What would change something is only checked, or refused for another reason after the rights;
-// so each client finds the same.
-func (s *script) questions() []question {
-	t, missing, group, id := s.t("t"), s.t("missing"), s.t("g"), s.t("x")
-	both := func(req *kmsg.MetadataRequest, change func(*kmsg.MetadataRequest)) *kmsg.MetadataRequest {
+// authzCases returns the requests that each client sends. Most mutating requests are validate-only
+// or fail after authorization, so that every client sees the same state.
+func (s *script) authzCases() []authzCase {
+	t, missing, group, id := s.scoped("t"), s.scoped("missing"), s.scoped("g"), s.scoped("x")
+	both := func(req *kmsg.MetadataRequest, modify func(*kmsg.MetadataRequest)) *kmsg.MetadataRequest {
 		req.AllowAutoTopicCreation = false
-		change(req)
+		modify(req)
 		return req
 	}
 	byID := metadata()
-	for _, topic := range [][16]byte{s.id(t), unknownID} {
+	for _, topic := range [][16]byte{s.topicID(t), unknownTopicID} {
 		byID.Topics = append(byID.Topics, kmsg.MetadataRequestTopic{TopicID: topic})
 	}
-	create := createTopics(createTopic(t, 1), createTopic(s.t("new"), 1), createTopic("other", 1))
+	create := createTopics(createTopic(t, 1), createTopic(s.scoped("new"), 1), createTopic("other", 1))
 	create.ValidateOnly = true
-	more := createPartitions(grow(t, 2), grow(missing, 2))
+	more := createPartitions(newPartitions(t, 2), newPartitions(missing, 2))
 	more.ValidateOnly = true
 	transactional := newBatch("a")
 	transactional.producerID, transactional.epoch, transactional.sequence, transactional.attributes = 1, 0, 0, attrTransactional
 	inTransaction := s.produce(9, t, -1, transactional)
 	inTransaction.TransactionID = &id
-	replica := s.fetch(12, s.t("read"), 0)
+	replica := s.fetch(12, s.scoped("read"), 0)
 	replica.ReplicaID = 9
 	all := metadata()
 	all.Topics = nil
-	return slices.Concat([]question{
+	return slices.Concat([]authzCase{
 		{"produce", "t", 9, s.produce(9, t, 1, newBatch("a"))},
 		{"produce to none", "t", 9, s.produce(9, missing, 1, newBatch("a"))},
 		{"produce v13", "t", 13, s.produce(13, t, 1, newBatch("a"))},
 		{"produce in a transaction", "tx", 9, inTransaction},
-		{"fetch", "t", 12, s.fetch(12, s.t("read"), 0)},
-		{"fetch v17", "t", 17, s.fetch(17, s.t("read"), 0)},
+		{"fetch", "t", 12, s.fetch(12, s.scoped("read"), 0)},
+		{"fetch v17", "t", 17, s.fetch(17, s.scoped("read"), 0)},
 		{"fetch of none", "t", 12, s.fetch(12, missing, 0)},
 		{"fetch as replica", "tc", 12, replica},
 		{"offsets", "t", 7, listOffsets(t, -2)},
@@ -174,31 +179,31 @@ func (s *script) questions() []question {
 		{"describe topics", "t", 0, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 9, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t}, {Topic: missing}}}},
 		{"describe all topics", "t", 0, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 9}},
 		{"create topics", "tc", 7, create},
-		{"delete topics", "tc", 6, deleteTopics(s.t("doomed"), missing)},
-		{"delete topic by id", "tc", 6, deleteTopicIDs(s.id(s.t("read")), unknownID)},
+		{"delete topics", "tc", 6, deleteTopics(s.scoped("doomed"), missing)},
+		{"delete topic by id", "tc", 6, deleteTopicIDs(s.topicID(s.scoped("read")), unknownTopicID)},
 		{"delete records", "t", 2, deleteRecords(t, 0)},
 		{"delete records of none", "t", 2, deleteRecords(missing, 0)},
 		{"create partitions", "t", 3, more},
-		{"epochs", "tc", 4, epochs(t, -1, 0)},
-		{"epochs of none", "tc", 4, epochs(missing, -1, 0)},
-		{"producers", "t", 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.t("read"), Partitions: []int32{0}}, {Topic: missing, Partitions: []int32{0}}}}},
-	}, s.groupQuestions(group, t, missing), s.transactionQuestions(id, t, missing, group), s.clusterQuestions(t))
+		{"epochs", "tc", 4, offsetForLeaderEpoch(t, -1, 0)},
+		{"epochs of none", "tc", 4, offsetForLeaderEpoch(missing, -1, 0)},
+		{"producers", "t", 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.scoped("read"), Partitions: []int32{0}}, {Topic: missing, Partitions: []int32{0}}}}},
+	}, s.groupAuthzCases(group, t, missing), s.transactionAuthzCases(id, t, missing, group), s.clusterAuthzCases(t))
 }
 
-func (s *script) groupQuestions(group, t, missing string) []question {
+func (s *script) groupAuthzCases(group, t, missing string) []authzCase {
 	join := joinGroup(group, "")
 	join.SessionTimeoutMillis = 1
 	describe := describeGroups(group)
 	describe.IncludeAuthorizedOperations = true
-	return []question{
-		{"commit", "gt", 8, commit(s, 8, group, "", -1, t, 0, 1)},
-		{"commit v10", "gt", 10, commit(s, 10, group, "", -1, t, 0, 1)},
-		{"commit of none", "gt", 8, commit(s, 8, group, "", -1, missing, 0, 1)},
+	return []authzCase{
+		{"commit", "gt", 8, offsetCommit(s, 8, group, "", -1, t, 0, 1)},
+		{"commit v10", "gt", 10, offsetCommit(s, 10, group, "", -1, t, 0, 1)},
+		{"commit of none", "gt", 8, offsetCommit(s, 8, group, "", -1, missing, 0, 1)},
 		{"committed v1", "gt", 1, offsetFetch(s, 1, group, t, missing)},
 		{"committed v7", "gt", 7, offsetFetch(s, 7, group, t, missing)},
 		{"committed v9", "gt", 9, offsetFetch(s, 9, group, t, missing)},
 		{"committed v10", "gt", 10, offsetFetch(s, 10, group, t)},
-		{"all committed", "gt", 9, allCommitted(group)},
+		{"all committed", "gt", 9, offsetFetchAll(group)},
 		{"coordinator v3", "g", 3, &kmsg.FindCoordinatorRequest{CoordinatorKey: group}},
 		{"coordinator", "g", 4, &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{group, "other"}}},
 		{"join", "g", 9, join},
@@ -207,21 +212,21 @@ func (s *script) groupQuestions(group, t, missing string) []question {
 		{"leave", "g", 4, leaveGroup(group, "m")},
 		{"describe groups", "g", 5, describe},
 		{"list groups", "gc", 4, listGroups()},
-		{"delete groups", "g", 2, deleteGroups(s.t("none"), "other")},
+		{"delete groups", "g", 2, deleteGroups(s.scoped("none"), "other")},
 		{"delete offsets", "gt", 0, offsetDelete(group, t, 5)},
 		{"delete offsets of none", "gt", 0, offsetDelete(group, missing, 0)},
-		{"consumer heartbeat", "gt", 1, beat(s.t("none"), "m", 5, subscribed(t, missing))},
-		{"describe consumers", "g", 1, describeConsumers(s.t("none"), "other")},
+		{"consumer heartbeat", "gt", 1, consumerHeartbeat(s.scoped("none"), "m", 5, withTopics(t, missing))},
+		{"describe consumers", "g", 1, describeConsumers(s.scoped("none"), "other")},
 	}
 }
 
-func allCommitted(group string) *kmsg.OffsetFetchRequest {
+func offsetFetchAll(group string) *kmsg.OffsetFetchRequest {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = group
 	return &kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{g}}
 }
 
-func (s *script) transactionQuestions(id, t, missing, group string) []question {
+func (s *script) transactionAuthzCases(id, t, missing, group string) []authzCase {
 	commit := kmsg.NewPtrTxnOffsetCommitRequest()
 	commit.TransactionalID, commit.Group, commit.ProducerID = id, group, 1
 	for _, topic := range []string{t, missing} {
@@ -229,15 +234,16 @@ func (s *script) transactionQuestions(id, t, missing, group string) []question {
 		c.Topic, c.Partitions = topic, []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 0, Offset: 3, LeaderEpoch: -1}}
 		commit.Topics = append(commit.Topics, c)
 	}
-	toNone := addPartitions(3, id, 1, 0, false, t, 0)
-	toNone.Topics = append(toNone.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: missing, Partitions: []int32{0}})
+	withUnknownTopic := addPartitions(3, id, 1, 0, false, t, 0)
+	withUnknownTopic.Topics = append(withUnknownTopic.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: missing, Partitions: []int32{0}})
 	marker := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: missing, Partitions: []int32{0}}}}}}
-	return []question{
+	return []authzCase{
 		{"producer id", "ct", 4, kmsg.NewPtrInitProducerIDRequest()},
-		{"transactional producer id", "x", 4, initTxn(id, 1<<30, -1, -1)}, // too long a time
+		// Exceeds the maximum transaction timeout.
+		{"transactional producer id", "x", 4, initTxn(id, 1<<30, -1, -1)},
 		{"transaction's coordinator", "x", 4, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{id, "other"}}},
 		{"add partitions", "xt", 3, addPartitions(3, id, 1, 0, false, t, 0)},
-		{"add partitions, one of none", "xt", 3, toNone},
+		{"add partitions, one of none", "xt", 3, withUnknownTopic},
 		{"add partitions v4", "xc", 4, addPartitions(4, id, 1, 0, false, t, 0)},
 		{"add offsets", "xg", 3, &kmsg.AddOffsetsToTxnRequest{TransactionalID: id, ProducerID: 1, Group: group}},
 		{"end", "x", 3, &kmsg.EndTxnRequest{TransactionalID: id, ProducerID: 1}},
@@ -248,23 +254,23 @@ func (s *script) transactionQuestions(id, t, missing, group string) []question {
 	}
 }
 
-func (s *script) clusterQuestions(t string) []question {
+func (s *script) clusterAuthzCases(t string) []authzCase {
 	const topic, broker, logger, metrics, group = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig
-	change := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: true}
+	modify := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: true}
 	old := &kmsg.AlterConfigsRequest{ValidateOnly: true}
 	for _, r := range []struct {
 		kind            kmsg.ConfigResourceType
 		name, key, text string
-	}{{topic, t, "retention.ms", "5"}, {topic, s.t("missing"), "retention.ms", "5"}, {broker, "1", "message.max.bytes", "2000000"}, {group, s.t("g"), "consumer.session.timeout.ms", "45000"}, {metrics, "m", "interval.ms", "1000"}} {
-		change.Resources = append(change.Resources, incremental(r.kind, r.name, op(opSet, r.key, r.text)).Resources...)
+	}{{topic, t, "retention.ms", "5"}, {topic, s.scoped("missing"), "retention.ms", "5"}, {broker, "1", "message.max.bytes", "2000000"}, {group, s.scoped("g"), "consumer.session.timeout.ms", "45000"}, {metrics, "m", "interval.ms", "1000"}} {
+		modify.Resources = append(modify.Resources, incrementalAlter(r.kind, r.name, configOp(opSet, r.key, r.text)).Resources...)
 		old.Resources = append(old.Resources, alterConfigs(r.kind, r.name, r.key, r.text).Resources...)
 	}
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeClusterAuthorizedOperations = true
-	return []question{
-		{"describe configs", "tgc", 4, describeConfigs(false, false, topicResource(t, "retention.ms"), topicResource(s.t("missing"), "retention.ms"),
-			resource(broker, "1", "message.max.bytes"), resource(logger, "1", "none"), resource(metrics, "m", "interval.ms"), resource(group, s.t("g"), "consumer.session.timeout.ms"))},
-		{"alter configs", "tgc", 1, change},
+	return []authzCase{
+		{"describe configs", "tgc", 4, describeConfigs(false, false, topicResource(t, "retention.ms"), topicResource(s.scoped("missing"), "retention.ms"),
+			configResource(broker, "1", "message.max.bytes"), configResource(logger, "1", "none"), configResource(metrics, "m", "interval.ms"), configResource(group, s.scoped("g"), "consumer.session.timeout.ms"))},
+		{"alter configs", "tgc", 1, modify},
 		{"alter configs as of old", "tgc", 1, old},
 		{"describe log dirs v1", "c", 1, &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}},
 		{"describe log dirs", "c", 4, &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}},
@@ -277,7 +283,7 @@ func (s *script) clusterQuestions(t string) []question {
 		{"unregister", "c", 0, &kmsg.UnregisterBrokerRequest{BrokerID: 99}},
 		{"config resources", "c", 1, &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(logger)}}},
 		{"describe ACLs", "c", 3, aclFilter(kmsg.ACLResourcePatternTypeAny, "none")},
-		{"create ACLs", "c", 3, createACLs(aclOn(""))},
+		{"create ACLs", "c", 3, createACLs(newACL(""))},
 		{"delete ACLs", "c", 3, deleteACLs(aclFilter(kmsg.ACLResourcePatternTypeAny, "none"))},
 	}
 }

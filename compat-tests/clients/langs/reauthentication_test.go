@@ -1,0 +1,141 @@
+//go:build langs
+
+package langs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"minikafka/compat-tests/brokerproc"
+)
+
+// authArgs returns the arguments that make a worker authenticate with each of methods.
+func (c clientProgram) authArgs(b *brokerproc.Guarded, password string, methods ...brokerproc.Login) []string {
+	var list []string
+	for _, w := range methods {
+		list = append(list, w.Mechanism+"@"+w.Protocol+"@"+w.Addr)
+	}
+	return []string{
+		"auth=" + strings.Join(list, ","), "client=" + c.name, "ca=" + b.CA, "user=" + brokerproc.User, "password=" + password,
+		"token=" + brokerproc.Token(), "bootstrap=" + b.Door,
+	}
+}
+
+// franzAuthOpts returns the franz-go options for authenticating with method.
+func franzAuthOpts(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login) []kgo.Opt {
+	t.Helper()
+	var m sasl.Mechanism
+	switch auth := (scram.Auth{User: brokerproc.User, Pass: brokerproc.Password}); method.Mechanism {
+	case "PLAIN":
+		m = plain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism()
+	case "SCRAM-SHA-256":
+		m = auth.AsSha256Mechanism()
+	case "SCRAM-SHA-512":
+		m = auth.AsSha512Mechanism()
+	default:
+		m = oauth.Auth{Token: brokerproc.Token()}.AsMechanism()
+	}
+	opts := []kgo.Opt{kgo.SeedBrokers(method.Addr), kgo.SASL(m), kgo.ClientID("franz-go " + method.Mechanism + "@" + method.Protocol)}
+	if method.Protocol == "SASL_SSL" {
+		caPEM, err := os.ReadFile(b.CA)
+		require.NoError(t, err)
+		trusted := x509.NewCertPool()
+		require.True(t, trusted.AppendCertsFromPEM(caPEM))
+		opts = append(opts, kgo.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
+	}
+	return opts
+}
+
+// SASL sessions expire after three seconds. Whether a client reauthenticates or reconnects, the
+// application must produce and consume every record once, in order and without errors. All
+// mechanisms are tested with and without TLS.
+//
+// The test is not parallel: eighty clients that authenticate every three seconds would compete with
+// the other scenarios for CPU.
+func TestReauthenticationUnderLoad(t *testing.T) {
+	b := brokerproc.StartGuarded(t, "connections.max.reauth.ms=3000", "group.initial.rebalance.delay.ms=1000")
+	cl := newFranzClient(t, b.Addr)
+	clients := []clientProgram{{name: "franz-go"}, java, confluent, kafkaPython, kafkajs}
+	clientSets := make([]*clientSet, len(clients))
+	for i, c := range clients {
+		w := &clientSet{name: c.name, topic: "renewal-" + c.name, nonIdempotent: c.name == confluent.name || c.name == kafkajs.name}
+		createTopic(t, cl, w.topic, clientSetPartitions)
+		w.consumers = []*worker{startAuthenticatedWorker(t, b, c, w.topic, "read")}
+		clientSets[i] = w
+	}
+	for i, w := range clientSets {
+		w.awaitMembers(t, kadm.NewClient(cl), len(b.Logins()))
+		w.producer = startAuthenticatedWorker(t, b, clients[i], w.topic, "write")
+	}
+	before := make([]map[string]bool, len(clientSets))
+	for i, w := range clientSets {
+		w.awaitProgress(t, "before session expiry")
+		before[i] = w.openSockets(t)
+	}
+	time.Sleep(7 * time.Second)
+	for i, w := range clientSets {
+		w.awaitProgress(t, "after two session lifetimes")
+		now, reused := w.openSockets(t), 0
+		for socket := range before[i] {
+			if now[socket] {
+				reused++
+			}
+		}
+		t.Logf("%s: %d of %d sockets survived two session lifetimes; %d connections closed on session expiry", w.name, reused,
+			len(before[i]), strings.Count(b.Log(), "credential expiry)\" clientId=\""+w.name+" "))
+	}
+	for _, w := range clientSets {
+		w.drain(t, []string{b.Addr})
+		w.verifyAndStopConsumers(t)
+	}
+}
+
+// startAuthenticatedWorker starts a worker with one client per authentication method.
+func startAuthenticatedWorker(t *testing.T, b *brokerproc.Guarded, c clientProgram, topic, role string) *worker {
+	t.Helper()
+	if c.command != nil {
+		return c.startWorker(t, c.name+" "+role, role, append(c.authArgs(b, brokerproc.Password, b.Logins()...),
+			"topic="+topic, "group="+topic, "partitions="+strconv.Itoa(clientSetPartitions))...)
+	}
+	var clientOpts [][]kgo.Opt
+	for _, method := range b.Logins() {
+		clientOpts = append(clientOpts, franzAuthOpts(t, b, method))
+	}
+	return startFranzWorker(t, topic, role, clientOpts...)
+}
+
+// openSockets returns the sockets that the producer and consumer processes have open.
+func (w *clientSet) openSockets(t *testing.T) map[string]bool {
+	t.Helper()
+	open := map[string]bool{}
+	for _, p := range append([]*worker{w.producer}, w.consumers...) {
+		pid := os.Getpid()
+		if p.cmd != nil {
+			pid = p.cmd.Process.Pid
+		}
+		dir := fmt.Sprintf("/proc/%d/fd", pid)
+		list, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		for _, fd := range list {
+			if to, err := os.Readlink(filepath.Join(dir, fd.Name())); err == nil && strings.HasPrefix(to, "socket:") {
+				open[to] = true
+			}
+		}
+	}
+	return open
+}
