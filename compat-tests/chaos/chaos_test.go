@@ -34,91 +34,94 @@ import (
 )
 
 var (
-	duration    = flag.Duration("duration", time.Minute, "of the faults")
-	seed        = flag.Uint64("seed", 0, "of faults and clients' choices; 0: a new one")
-	size        = flag.Int("nodes", 3, "of the cluster")
-	controllers = flag.Int("controllers", 0, "nodes that are controllers, too; the others follow the metadata by Fetch; 0: all")
-	replicas    = flag.Int("replicas", 3, "of each partition, at least 3: all but one have to acknowledge, and all but two lose their power at once")
-	burst       = flag.Int("burst", 40, "records that a producer without transactions sends at once, at most: the checker keeps each, 2 GB for 5 million")
-	only        = flag.String("only", "", "faults whose names have this in them")
-	synced      = flag.Bool("synced", false, "what is acknowledged is on the disks (log.flush.interval.messages=1), so that all nodes may lose their power at once")
-	apacheKafka = flag.Bool("kafka", false, "three nodes of Apache Kafka instead")
+	duration    = flag.Duration("duration", time.Minute, "how long to inject faults")
+	seed        = flag.Uint64("seed", 0, "random seed for faults and clients; 0 picks a seed")
+	nodeCount   = flag.Int("nodes", 3, "number of nodes")
+	controllers = flag.Int("controllers", 0, "number of nodes that are also controllers; 0 means all")
+	replicas    = flag.Int("replicas", 3, "replication factor, at least 3; min.insync.replicas is one less, and a power failure hits all but two replicas")
+	burst       = flag.Int("burst", 40, "maximum records per burst of a non-transactional producer; the checker needs 2 GB per 5 million records")
+	faultFilter = flag.String("only", "", "inject only faults whose name contains this string")
+	synced      = flag.Bool("synced", false, "set log.flush.interval.messages=1 and enable simultaneous power loss on all nodes")
+	apacheKafka = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
 )
 
-func TestNothingIsLostInChaos(t *testing.T) {
+func TestNoDataLossUnderHostFaults(t *testing.T) {
 	if *seed == 0 {
 		*seed = rand.Uint64()
 	}
 	t.Logf("seed %d", *seed)
 	faults = slices.DeleteFunc(faults, func(f fault) bool {
-		return !strings.Contains(f.name, *only) || f.name == clockAhead && *apacheKafka || f.name == powerOfAll && !*synced
+		return !strings.Contains(f.name, *faultFilter) || f.name == clockSkewFault && *apacheKafka || f.name == clusterPowerLossFault && !*synced
 	})
 	flush := int64(math.MaxInt64)
 	if *synced {
 		flush = 1
 	}
-	c := prepare(t, *size, cmp.Or(*controllers, *size), *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSession.Milliseconds()),
+	c := newCluster(t, *nodeCount, cmp.Or(*controllers, *nodeCount), *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
 		"log.segment.bytes=16777216", "log.segment.delete.delay.ms=5000")
-	n := &nemesis{cluster: c, rng: rand.New(rand.NewPCG(*seed, 9)), seen: map[string]int{}}
-	side := c.side(t)
+	n := &faultInjector{cluster: c, rng: rand.New(rand.NewPCG(*seed, 9)), faultCounts: map[string]int{}}
+	workloads := c.newExtraWorkloads(t)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{rackOf(1), rackOf(2), rackOf(3)},
-		Disturb:    func(ctx context.Context) error { return side.run(ctx, n.run) },
-		Restart:    func() error { return errors.Join(c.Kill(), c.Run(), c.whole(t.Context())) },
-		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second, // no leader, no end of a transaction
+		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
+		Disturb: func(ctx context.Context) error { return workloads.run(ctx, n.run) },
+		Restart: func() error { return errors.Join(c.Kill(), c.Run(), c.awaitFullISR(t.Context())) },
+		// A transaction cannot complete while a partition has no leader.
+		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second,
 		Log: t.Logf,
 	})
 	total := 0
-	for _, name := range slices.Sorted(maps.Keys(n.seen)) {
-		t.Logf("%4d × %s", n.seen[name], name)
-		total += n.seen[name]
+	for _, name := range slices.Sorted(maps.Keys(n.faultCounts)) {
+		t.Logf("%4d × %s", n.faultCounts[name], name)
+		total += n.faultCounts[name]
 	}
 	t.Logf("%4d faults", total)
 	require.NoError(t, err)
 	report := history.Check(result.History)
 	t.Log(result.Text(report))
 	shown := map[history.Kind]int{}
-	for _, a := range report.Anomalies { // the many of one kind may be the effect of the one of another
+	// Limit the output per kind, so that follow-on anomalies do not hide the root cause.
+	for _, a := range report.Anomalies {
 		if shown[a.Kind]++; shown[a.Kind] <= 10 {
 			t.Errorf("%s: %s", a.Kind, a.Text)
 		}
 	}
-	assert.Empty(t, shown, "anomalies of seed %d", *seed)
+	assert.Empty(t, shown, "anomalies with seed %d", *seed)
 	require.Positive(t, report.Committed)
 	require.Positive(t, report.Plain)
-	side.check(t)
-	require.EventuallyWithT(t, c.nothingIsLeft, 2*time.Minute, time.Second, "the clients are gone")
+	workloads.verify(t)
+	require.EventuallyWithT(t, c.requireNoLeaks, 2*time.Minute, time.Second, "resources leaked after the clients closed")
 	for _, x := range c.nodes {
 		resident, peak, _ := x.RSS()
-		t.Logf("node %d has %d MiB, and had %d since its last start", x.id, resident>>20, peak>>20)
+		t.Logf("node %d: RSS %d MiB, peak %d MiB since its last start", x.id, resident>>20, peak>>20)
 	}
 	committed := n.highWatermarks(t)
 	require.NoError(t, c.Stop())
-	c.sameReplicas(t, committed)
+	c.requireIdenticalReplicas(t, committed)
 }
 
-// More than a node needs for itself, and for the others of a small cluster.
-const mostSockets, mostGoroutines, mostBytes = 100, 300, 256 << 20
+// Leak thresholds, above the needs of an idle node in a small cluster.
+const maxSockets, maxGoroutines, maxRSSBytes = 100, 300, 256 << 20
 
-// nothingIsLeft looks for leaks. Each node has the logs that the metadata says it has, and no others.
-func (c *cluster) nothingIsLeft(t *assert.CollectT) {
+// requireNoLeaks checks each node for leaked sockets, files, goroutines and memory, and checks that
+// its partition directories match the metadata.
+func (c *cluster) requireNoLeaks(t *assert.CollectT) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	topics, err := c.admin.ListTopicsWithInternal(ctx)
 	require.NoError(t, err)
 	for _, x := range c.nodes {
-		sockets, deleted := x.files()
-		require.Less(t, sockets, mostSockets, "sockets of node %d", x.id)
+		sockets, deleted := x.countOpenFiles()
+		require.Less(t, sockets, maxSockets, "sockets of node %d", x.id)
 		require.Zero(t, deleted, "deleted files that node %d has open", x.id)
 		if !*apacheKafka {
-			require.Less(t, x.goroutines(t), mostGoroutines, "goroutines of node %d", x.id)
+			require.Less(t, x.goroutineCount(t), maxGoroutines, "goroutines of node %d", x.id)
 			resident, _, err := x.RSS()
 			require.NoError(t, err)
-			require.Less(t, resident, int64(mostBytes), "memory of node %d", x.id)
+			require.Less(t, resident, int64(maxRSSBytes), "memory of node %d", x.id)
 		}
 		want := []string{metadataLog}
 		topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -128,17 +131,18 @@ func (c *cluster) nothingIsLeft(t *assert.CollectT) {
 		})
 		entries, err := os.ReadDir(filepath.Join(x.disk.Dir, "data"))
 		require.NoError(t, err)
-		var has []string
+		var actual []string
 		for _, e := range entries {
-			if e.IsDir() && !strings.HasSuffix(e.Name(), "-stray") { // which waits for a human
-				has = append(has, e.Name())
+			// Stray directories are left for the operator.
+			if e.IsDir() && !strings.HasSuffix(e.Name(), "-stray") {
+				actual = append(actual, e.Name())
 			}
 		}
-		require.ElementsMatch(t, want, has, "logs of node %d", x.id)
+		require.ElementsMatch(t, want, actual, "logs of node %d", x.id)
 	}
 }
 
-func (x *node) goroutines(t *assert.CollectT) (n int) {
+func (x *node) goroutineCount(t *assert.CollectT) (n int) {
 	resp, err := http.Get("http://" + x.ip + ":8080/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
@@ -150,78 +154,78 @@ func (x *node) goroutines(t *assert.CollectT) (n int) {
 	return n
 }
 
-// side has the clients beside those of txncheck.
-type side struct {
+// extraWorkloads holds the workloads that run concurrently with txncheck's.
+type extraWorkloads struct {
 	*cluster
-	administrator
-	keeper
-	probe prober
+	adminWorkload
+	compactionWorkload
+	probe offsetProber
 }
 
-func (c *cluster) side(t *testing.T) *side {
+func (c *cluster) newExtraWorkloads(t *testing.T) *extraWorkloads {
 	client := func(options ...kgo.Opt) *kgo.Client {
 		cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.seeds...))...)
 		require.NoError(t, err)
 		t.Cleanup(cl.Close)
 		return cl
 	}
-	return &side{
+	return &extraWorkloads{
 		c,
-		administrator{admin: kadm.NewClient(client(kgo.RequestRetries(0))), rng: rand.New(rand.NewPCG(*seed, 10)), topics: map[string]made{}, deleted: map[string]bool{}},
-		keeper{client: client(), rng: rand.New(rand.NewPCG(*seed, 11)), last: map[string]int{}, doubt: map[string][]int{}},
-		prober{seen: map[int32][]watermark{}},
+		adminWorkload{admin: kadm.NewClient(client(kgo.RequestRetries(0))), rng: rand.New(rand.NewPCG(*seed, 10)), topics: map[string]topicState{}, deleted: map[string]bool{}},
+		compactionWorkload{client: client(), rng: rand.New(rand.NewPCG(*seed, 11)), lastAcked: map[string]int{}, indeterminate: map[string][]int{}},
+		offsetProber{watermarks: map[int32][]watermarkSample{}},
 	}
 }
 
-// run has the clients work while things go wrong.
-func (s *side) run(ctx context.Context, goWrong func(context.Context) error) error {
+// run runs the workloads until injectFaults returns.
+func (s *extraWorkloads) run(ctx context.Context, injectFaults func(context.Context) error) error {
 	policy, ratio, roll, minISR := "compact", "0.01", "2000", strconv.Itoa(s.replicas-1)
 	if _, err := s.cluster.admin.CreateTopic(ctx, 2, int16(s.replicas), map[string]*string{
 		"cleanup.policy": &policy, "min.cleanable.dirty.ratio": &ratio, "segment.ms": &roll, "min.insync.replicas": &minISR,
-	}, lastTopic); err != nil {
+	}, compactedTopic); err != nil {
 		return err
 	}
-	ctx, end := signal.NotifyContext(ctx, syscall.SIGUSR1)
-	s.log("`kill -USR1 %d` ends the faults early; all is checked then", os.Getpid())
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGUSR1)
+	s.log("run `kill -USR1 %d` to stop injecting faults and start verification", os.Getpid())
 	var clients sync.WaitGroup
 	defer clients.Wait()
-	defer end() // also when a node does not come back
-	clients.Go(func() { s.administrator.run(ctx) })
-	clients.Go(func() { s.keeper.run(ctx) })
+	defer stop() // Stop the clients even if a node fails to restart.
+	clients.Go(func() { s.adminWorkload.run(ctx) })
+	clients.Go(func() { s.compactionWorkload.run(ctx) })
 	for _, x := range s.nodes {
 		clients.Go(func() { s.probe.run(ctx, x) })
 	}
-	err := goWrong(ctx)
+	err := injectFaults(ctx)
 	if err != nil {
-		s.keeper.client.Close() // a record in flight would wait for the cluster for ever
+		s.compactionWorkload.client.Close() // An in-flight record would otherwise block forever.
 	}
 	return err
 }
 
-// check compares what the nodes have with what they answered.
-func (s *side) check(t *testing.T) {
+// verify compares the cluster's final state with the acknowledged changes.
+func (s *extraWorkloads) verify(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	require.NoError(t, s.whole(ctx))
+	require.NoError(t, s.awaitFullISR(ctx))
 	for _, x := range s.nodes {
 		client, err := kgo.NewClient(kgo.SeedBrokers(x.Addr))
 		require.NoError(t, err)
-		has, err := madeAt(ctx, kadm.NewClient(client))
+		actual, err := describeTopics(ctx, kadm.NewClient(client))
 		client.Close()
 		require.NoError(t, err)
-		assert.Empty(t, s.administrator.differences(has), "as node %d tells it", x.id)
+		assert.Empty(t, s.adminWorkload.mismatches(actual), "topics described through node %d", x.id)
 	}
-	has, err := lastValues(ctx, s.seeds)
+	actual, err := readLatestValues(ctx, s.seeds)
 	require.NoError(t, err)
-	assert.Empty(t, s.keeper.differences(has))
-	t.Logf("%d changes of topics, of which %d are there and %d were deleted; %d values of %d keys", s.changes, len(s.topics), len(s.deleted), s.sent, len(s.last))
-	denials := s.probe.denials
-	t.Logf("high watermarks of a session ago: %d served, %d called out of range", s.probe.served, len(denials))
-	if !*apacheKafka { // which does not promise it
-		assert.Empty(t, denials[:min(len(denials), 10)], "committed offsets are out of range")
+	assert.Empty(t, s.compactionWorkload.mismatches(actual))
+	t.Logf("%d topic changes (%d topics exist, %d deleted); %d values written to %d keys", s.changes, len(s.topics), len(s.deleted), s.ackedCount, len(s.lastAcked))
+	outOfRange := s.probe.outOfRangeErrors
+	t.Logf("fetches at earlier high watermarks: %d served, %d out of range", s.probe.served, len(outOfRange))
+	if !*apacheKafka { // Apache Kafka does not guarantee this.
+		assert.Empty(t, outOfRange[:min(len(outOfRange), 10)], "committed offsets are out of range")
 	}
 	require.Positive(t, s.probe.served)
 	require.Positive(t, s.changes)
-	require.Positive(t, s.sent)
+	require.Positive(t, s.ackedCount)
 }

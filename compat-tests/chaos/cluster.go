@@ -23,80 +23,83 @@ import (
 // diskMegabytes is the size of each node's disk.
 const diskMegabytes = 4096
 
-// node is a broker, and perhaps a controller, on a machine of its own, as far as it can tell.
+// node is a broker, and optionally a controller, with its own network namespace and disk.
 type node struct {
 	*brokerproc.Broker
-	id    int
-	ip    string
-	disk  *loopdisk.Disk
-	space *exec.Cmd // does nothing but hold the network namespace
+	id          int
+	ip          string
+	disk        *loopdisk.Disk
+	netnsHolder *exec.Cmd // idle process that keeps the network namespace alive
 }
 
-// cluster is a txncheck.Broker.
+// cluster is a set of nodes on one network bridge. It implements txncheck.Broker.
 type cluster struct {
 	nodes []*node
-	// replicas are those of each partition; all but one have to acknowledge.
+	// replicas is the replication factor. min.insync.replicas is one less.
 	replicas int
 	client   *kgo.Client
 	admin    *kadm.Client
-	seeds    []string // where clients begin
+	seeds    []string // bootstrap addresses
 	log      func(format string, args ...any)
-	// wholeWithin is for replicas that come back into sync: after a session that timed out, and on a busy machine.
-	wholeWithin time.Duration
+	// recoveryTimeout bounds the wait for replicas to rejoin the ISR. It allows for a broker
+	// session timeout on a loaded host.
+	recoveryTimeout time.Duration
 }
 
-func rackOf(id int) string { return fmt.Sprint("rack-", id) }
+func nodeRack(id int) string { return fmt.Sprint("rack-", id) }
 
-func ipOf(id int) string { return fmt.Sprintf("10.99.0.%d", id) }
+func nodeIP(id int) string { return fmt.Sprintf("10.99.0.%d", id) }
 
-// prepare makes the machines of n nodes, on which nothing runs yet. The first are the controllers.
-func prepare(t *testing.T, n, controllers, replicas int, apacheKafka bool, properties ...string) *cluster {
-	c := &cluster{replicas: replicas, log: t.Logf, wholeWithin: 90 * time.Second}
-	var patience time.Duration
-	if apacheKafka { // three of them on two processors need time; with sessions shorter than their usual ones they do not even start
-		c.wholeWithin, patience = 6*time.Minute, 6*time.Minute
+// newCluster sets up the network and disks of n nodes without starting them. The nodes with the
+// lowest IDs are the controllers.
+func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, properties ...string) *cluster {
+	c := &cluster{replicas: replicas, log: t.Logf, recoveryTimeout: 90 * time.Second}
+	var startTimeout time.Duration
+	// Three JVMs on two CPUs are slow, and fail to start with a shortened broker session timeout.
+	if apacheKafka {
+		c.recoveryTimeout, startTimeout = 6*time.Minute, 6*time.Minute
 		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000", "initial.broker.registration.timeout.ms=300000")
 	}
-	must(t, "ip link add nodes type bridge")
-	must(t, "ip addr add 10.99.0.254/24 dev nodes")
-	must(t, "ip link set nodes up")
+	mustRunCommand(t, "ip link add nodes type bridge")
+	mustRunCommand(t, "ip addr add 10.99.0.254/24 dev nodes")
+	mustRunCommand(t, "ip link set nodes up")
 	var voters []string
 	for id := 1; id <= n; id++ {
 		if id <= controllers {
-			voters = append(voters, fmt.Sprintf("%d@%s:9093", id, ipOf(id)))
+			voters = append(voters, fmt.Sprintf("%d@%s:9093", id, nodeIP(id)))
 		}
-		c.seeds = append(c.seeds, ipOf(id)+":9092")
+		c.seeds = append(c.seeds, nodeIP(id)+":9092")
 	}
 	for id := 1; id <= n; id++ {
-		x := &node{id: id, ip: ipOf(id), disk: loopdisk.New(t, diskMegabytes)}
-		x.connect(t)
-		of := append([]string{
+		x := &node{id: id, ip: nodeIP(id), disk: loopdisk.New(t, diskMegabytes)}
+		x.setUpNetwork(t)
+		nodeProperties := append([]string{
 			"node.id=" + strconv.Itoa(id), "controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
 			"listeners=PLAINTEXT://" + x.ip + ":9092,CONTROLLER://" + x.ip + ":9093", "advertised.listeners=PLAINTEXT://" + x.ip + ":9092",
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "log.dirs=" + filepath.Join(x.disk.Dir, "data"),
-			"broker.rack=" + rackOf(id), "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
+			"broker.rack=" + nodeRack(id), "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
 			"minikafka.http.listeners=" + x.ip + ":8080", "minikafka.http.test.api.enable=true",
 			fmt.Sprint("offsets.topic.replication.factor=", replicas), fmt.Sprint("transaction.state.log.replication.factor=", replicas),
 			fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
 		}, properties...)
 		create := brokerproc.New
 		if id <= controllers {
-			of = append(of, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
+			nodeProperties = append(nodeProperties, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
 		} else {
-			of = append(of, "process.roles=broker", "listeners=PLAINTEXT://"+x.ip+":9092")
+			nodeProperties = append(nodeProperties, "process.roles=broker", "listeners=PLAINTEXT://"+x.ip+":9092")
 		}
 		if apacheKafka {
 			create = func(dir string, properties ...string) (*brokerproc.Broker, error) {
 				return brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
 			}
 		}
-		b, err := create(filepath.Join(t.TempDir(), fmt.Sprint("node", id)), of...)
+		b, err := create(filepath.Join(t.TempDir(), fmt.Sprint("node", id)), nodeProperties...)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.Addr, b.Patience, x.Broker = x.ip+":9092", patience, b
+		b.Addr, b.Patience, x.Broker = x.ip+":9092", startTimeout, b
 		c.nodes = append(c.nodes, x)
-		t.Cleanup(func() { x.end(t) })
+		t.Cleanup(func() { x.cleanup(t) })
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds...), kgo.RequestTimeoutOverhead(2*time.Second), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
@@ -107,36 +110,37 @@ func prepare(t *testing.T, n, controllers, replicas int, apacheKafka bool, prope
 	return c
 }
 
-// end kills a node. After a failure its log is kept, and the partitions of transactions: a run of hours cannot be repeated to see what happened.
-func (x *node) end(t *testing.T) {
+// cleanup kills the node. If the test failed, it saves the broker log and the transactional and
+// internal partitions, because a long run is not reproducible.
+func (x *node) cleanup(t *testing.T) {
 	_ = x.Kill()
 	if !t.Failed() {
 		return
 	}
-	kept := filepath.Join(os.TempDir(), fmt.Sprintf("chaos-%d-node%d.log", os.Getpid(), x.id))
-	if err := os.Rename(filepath.Join(x.Dir, "broker.log"), kept); err == nil {
-		t.Logf("the log of node %d is %s", x.id, kept)
+	savedPath := filepath.Join(os.TempDir(), fmt.Sprintf("chaos-%d-node%d.log", os.Getpid(), x.id))
+	if err := os.Rename(filepath.Join(x.Dir, "broker.log"), savedPath); err == nil {
+		t.Logf("saved the log of node %d to %s", x.id, savedPath)
 	}
-	kept = strings.TrimSuffix(kept, ".log")
+	savedPath = strings.TrimSuffix(savedPath, ".log")
 	partitions, _ := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*")) //nolint:errcheck // the pattern is well-formed
 	for _, dir := range partitions {
 		if name := filepath.Base(dir); strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "copies-") || strings.HasPrefix(name, "__") {
-			if err := os.CopyFS(filepath.Join(kept, name), os.DirFS(dir)); err != nil {
+			if err := os.CopyFS(filepath.Join(savedPath, name), os.DirFS(dir)); err != nil {
 				t.Log(err)
 			}
 		}
 	}
-	t.Logf("its transactions are in %s", kept)
+	t.Logf("saved its transactional and internal partitions to %s", savedPath)
 }
 
-func must(t *testing.T, command string) {
+func mustRunCommand(t *testing.T, command string) {
 	t.Helper()
-	if err := run(command); err != nil {
+	if err := runCommand(command); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func run(command string) error {
+func runCommand(command string) error {
 	words := strings.Fields(command)
 	if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", command, err, out)
@@ -144,71 +148,76 @@ func run(command string) error {
 	return nil
 }
 
-// connect gives the node a network namespace with one cable to the others.
-func (x *node) connect(t *testing.T) {
+// setUpNetwork creates the node's network namespace and attaches it to the bridge with a veth pair.
+func (x *node) setUpNetwork(t *testing.T) {
 	t.Helper()
-	x.space = exec.Command("unshare", "--net", "sleep", "infinity")
-	if err := brokerproc.StartBound(x.space); err != nil {
+	x.netnsHolder = exec.Command("unshare", "--net", "sleep", "infinity")
+	if err := brokerproc.StartBound(x.netnsHolder); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = x.space.Process.Kill(), x.space.Wait() })
-	for entered := false; !entered; time.Sleep(time.Millisecond) { // unshare is a moment later
-		own, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", x.space.Process.Pid))
-		ours, _ := os.Readlink("/proc/self/ns/net")
-		entered = own != "" && own != ours
+	t.Cleanup(func() { _, _ = x.netnsHolder.Process.Kill(), x.netnsHolder.Wait() })
+	// Unshare enters the namespace asynchronously.
+	for entered := false; !entered; time.Sleep(time.Millisecond) {
+		childNetns, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", x.netnsHolder.Process.Pid))
+		parentNetns, _ := os.Readlink("/proc/self/ns/net")
+		entered = childNetns != "" && childNetns != parentNetns
 	}
-	must(t, fmt.Sprintf("ip link add node%d type veth peer name eth0 netns %d", x.id, x.space.Process.Pid))
-	must(t, fmt.Sprintf("ip link set node%d master nodes up", x.id))
+	mustRunCommand(t, fmt.Sprintf("ip link add node%d type veth peer name eth0 netns %d", x.id, x.netnsHolder.Process.Pid))
+	mustRunCommand(t, fmt.Sprintf("ip link set node%d master nodes up", x.id))
 	for _, command := range []string{
 		"ip link set lo up", "ip addr add " + x.ip + "/24 dev eth0", "ip link set eth0 up",
 		"nft add table inet chaos", "nft add chain inet chaos in { type filter hook input priority 0 ; }",
 	} {
-		if err := x.inside(command); err != nil {
+		if err := x.runInNamespace(command); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func (x *node) namespace() string { return fmt.Sprintf("--net=/proc/%d/ns/net", x.space.Process.Pid) }
-
-// inside runs a command in the node's network.
-func (x *node) inside(command string) error { return run("nsenter " + x.namespace() + " " + command) }
-
-// Run starts the process, and returns when it answers.
-func (x *node) Run() error { return x.RunUnder("nsenter", x.namespace()) }
-
-// plug puts the node's cable in, or pulls it.
-func (x *node) plug(in bool) error {
-	state := " down"
-	if in {
-		state = " up"
-	}
-	return run(fmt.Sprint("ip link set node", x.id, state))
+func (x *node) nsenterFlag() string {
+	return fmt.Sprintf("--net=/proc/%d/ns/net", x.netnsHolder.Process.Pid)
 }
 
-// deaf has the node hear nothing from others. What it sends arrives.
-func (x *node) deaf(to ...*node) error { return x.deafAt("", to...) }
+// runInNamespace runs a command in the node's network namespace.
+func (x *node) runInNamespace(command string) error {
+	return runCommand("nsenter " + x.nsenterFlag() + " " + command)
+}
 
-// What deafAt may be told.
+// Run starts the process and waits until it responds to requests.
+func (x *node) Run() error { return x.RunUnder("nsenter", x.nsenterFlag()) }
+
+// setLinkUp brings the node's network link up or down.
+func (x *node) setLinkUp(up bool) error {
+	state := " down"
+	if up {
+		state = " up"
+	}
+	return runCommand(fmt.Sprint("ip link set node", x.id, state))
+}
+
+// dropInbound drops all packets that the node receives from peers. Outbound packets are unaffected.
+func (x *node) dropInbound(peers ...*node) error { return x.dropInboundOnPort("", peers...) }
+
+// nftables port matches for dropInboundOnPort.
 const brokerPort, controllerPort = "tcp dport 9092", "tcp dport 9093"
 
-// deafAt is deaf for one of its listeners.
-func (x *node) deafAt(port string, to ...*node) error {
-	for _, other := range to {
-		if err := x.inside("nft add rule inet chaos in ip saddr " + other.ip + " " + port + " drop"); err != nil {
+// dropInboundOnPort is like dropInbound, but drops only the packets that match port.
+func (x *node) dropInboundOnPort(port string, peers ...*node) error {
+	for _, other := range peers {
+		if err := x.runInNamespace("nft add rule inet chaos in ip saddr " + other.ip + " " + port + " drop"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (x *node) hear() error { return x.inside("nft flush chain inet chaos in") }
+func (x *node) clearDropRules() error { return x.runInNamespace("nft flush chain inet chaos in") }
 
-// Addr lists all nodes, as clients are told them.
+// Addr returns the comma-separated bootstrap addresses.
 func (c *cluster) Addr() string { return strings.Join(c.seeds, ",") }
 
-// files counts the sockets that a node has open, and the files that it has open although they are deleted.
-func (x *node) files() (sockets, deleted int) {
+// countOpenFiles returns the number of sockets and deleted data files that the node has open.
+func (x *node) countOpenFiles() (sockets, deleted int) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", x.Pid()))
 	for _, f := range files {
 		if to, _ := os.Readlink(f); strings.HasPrefix(to, "socket:") {
@@ -220,7 +229,7 @@ func (x *node) files() (sockets, deleted int) {
 	return sockets, deleted
 }
 
-func (c *cluster) each(do func(*node) error) error {
+func (c *cluster) forEachNode(do func(*node) error) error {
 	errs := make([]error, len(c.nodes))
 	var running sync.WaitGroup
 	for i, x := range c.nodes {
@@ -230,11 +239,11 @@ func (c *cluster) each(do func(*node) error) error {
 	return errors.Join(errs...)
 }
 
-func (c *cluster) Run() error  { return c.each((*node).Run) }
-func (c *cluster) Kill() error { return c.each(func(x *node) error { return x.Kill() }) }
-func (c *cluster) Stop() error { return c.each(func(x *node) error { return x.Stop() }) }
+func (c *cluster) Run() error  { return c.forEachNode((*node).Run) }
+func (c *cluster) Kill() error { return c.forEachNode(func(x *node) error { return x.Kill() }) }
+func (c *cluster) Stop() error { return c.forEachNode(func(x *node) error { return x.Stop() }) }
 
-// Running says whether no node ended by itself.
+// Running reports whether all nodes are running.
 func (c *cluster) Running() bool {
 	for _, x := range c.nodes {
 		if !x.Running() {
@@ -244,18 +253,20 @@ func (c *cluster) Running() bool {
 	return true
 }
 
-// whole waits until every replica of every partition is in sync.
-func (c *cluster) whole(ctx context.Context) error {
-	deadline, missing := time.Now().Add(c.wholeWithin), ""
+// awaitFullISR waits until every replica of every partition is in sync.
+func (c *cluster) awaitFullISR(ctx context.Context) error {
+	deadline, problem := time.Now().Add(c.recoveryTimeout), ""
 	for ; time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if missing = c.missing(ctx); missing == "" {
+		if problem = c.describeUnhealthyPartition(ctx); problem == "" {
 			return nil
 		}
 	}
-	return fmt.Errorf("%v after the last fault %s", c.wholeWithin, missing)
+	return fmt.Errorf("cluster not recovered %v after the last fault: %s", c.recoveryTimeout, problem)
 }
 
-func (c *cluster) missing(ctx context.Context) string {
+// describeUnhealthyPartition describes the first metadata error or under-replicated partition. It
+// returns "" if there is none.
+func (c *cluster) describeUnhealthyPartition(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	topics, err := c.admin.ListTopicsWithInternal(ctx)
@@ -268,7 +279,7 @@ func (c *cluster) missing(ctx context.Context) string {
 		}
 		for _, p := range topic.Partitions {
 			if len(p.ISR) != len(p.Replicas) || p.Err != nil {
-				return fmt.Sprintf("%s-%d has replicas %v, in sync %v, leader %d: %v", name, p.Partition, p.Replicas, p.ISR, p.Leader, p.Err)
+				return fmt.Sprintf("%s-%d has replicas %v, ISR %v, leader %d: %v", name, p.Partition, p.Replicas, p.ISR, p.Leader, p.Err)
 			}
 		}
 	}

@@ -1,6 +1,8 @@
-// Package chaos runs a cluster of processes, each with an address and a small disk of its own, and lets happen to it what happens to
-// machines: they die, stand still, lose their power, their network or the room on their disk. Meanwhile clients write, copy and read, with
-// transactions and without, and package txncheck looks for what must never be seen. In the end all replicas have to be the same bytes.
+// Package chaos injects host-level faults into a cluster of broker processes, each with its own
+// network namespace and disk: crashes, pauses, power loss, network partitions and disk failures.
+// Meanwhile, package txncheck runs transactional and idempotent clients and checks their history
+// for anomalies. Afterwards, all replicas must be byte-identical.
 //
-// It needs root: ./run makes a network and a place for mounts that are gone when it ends.
+// Run it as root with `make chaos NAME=hosts`, which creates temporary network and mount
+// namespaces.
 package chaos

@@ -19,151 +19,156 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// nemesis has one thing after the other go wrong.
-type nemesis struct {
+// faultInjector injects random faults sequentially, like a Jepsen nemesis.
+type faultInjector struct {
 	*cluster
-	rng  *rand.Rand
-	seen map[string]int // faults by their names
+	rng         *rand.Rand
+	faultCounts map[string]int // injected faults by name
 }
 
-// fault does something to a node, and leaves it running and connected.
+// fault is a named failure. Its inject function returns with all nodes running and connected.
 type fault struct {
-	name string
-	do   func(*nemesis, *node) error
-	// unsynced: what the node wrote and did not sync is lost. Replicas make up for one such fault at a time, so all have to be in
-	// sync before and after it.
-	unsynced bool
+	name   string
+	inject func(*faultInjector, *node) error
+	// losesUnsynced is true if the fault discards unsynced writes. Replication tolerates only one
+	// such fault at a time, so the ISR must be full before and after it.
+	losesUnsynced bool
 }
 
 var faults = []fault{
-	{name: "kill -9", do: func(n *nemesis, x *node) error {
+	{name: "kill -9", inject: func(n *faultInjector, x *node) error {
 		if err := x.Kill(); err != nil {
 			return err
 		}
-		n.pause(3 * time.Second)
+		n.sleepUpTo(3 * time.Second)
 		return x.Run()
 	}},
-	{name: "clean restart", do: func(n *nemesis, x *node) error {
+	{name: "clean restart", inject: func(n *faultInjector, x *node) error {
 		if err := x.Stop(); err != nil {
 			return err
 		}
-		n.pause(time.Second)
+		n.sleepUpTo(time.Second)
 		return x.Run()
 	}},
-	{name: "kill -9 of all", do: func(n *nemesis, _ *node) error {
+	{name: "kill -9 of all nodes", inject: func(n *faultInjector, _ *node) error {
 		if err := n.Kill(); err != nil {
 			return err
 		}
-		n.pause(time.Second)
+		n.sleepUpTo(time.Second)
 		return n.Run()
 	}},
-	{name: "SIGSTOP", do: func(n *nemesis, x *node) error {
+	{name: "SIGSTOP", inject: func(n *faultInjector, x *node) error {
 		if err := syscall.Kill(x.Pid(), syscall.SIGSTOP); err != nil {
 			return err
 		}
-		n.pause(10 * time.Second)
+		n.sleepUpTo(10 * time.Second)
 		return syscall.Kill(x.Pid(), syscall.SIGCONT)
 	}},
-	{name: "power failure", unsynced: true, do: func(n *nemesis, x *node) error { // of min.insync.replicas - 1 nodes
-		others := n.others(x)
+	// Affects min.insync.replicas - 1 nodes.
+	{name: "power failure", losesUnsynced: true, inject: func(n *faultInjector, x *node) error {
+		others := n.otherNodes(x)
 		n.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-		return n.blackOut(5*time.Second, append(others[:n.replicas-3], x))
+		return n.cutPower(5*time.Second, append(others[:n.replicas-3], x))
 	}},
-	{name: powerOfAll, do: func(n *nemesis, _ *node) error { return n.blackOut(0, n.nodes) }},
-	{name: "cable out", do: func(n *nemesis, x *node) error {
-		if err := x.plug(false); err != nil {
+	{name: clusterPowerLossFault, inject: func(n *faultInjector, _ *node) error { return n.cutPower(0, n.nodes) }},
+	{name: "network link down", inject: func(n *faultInjector, x *node) error {
+		if err := x.setLinkUp(false); err != nil {
 			return err
 		}
-		n.pause(10 * time.Second)
-		return x.plug(true)
+		n.sleepUpTo(10 * time.Second)
+		return x.setLinkUp(true)
 	}},
-	{name: "cut off from the other nodes", do: func(n *nemesis, x *node) error { // clients still reach it
-		return n.cut(func() error {
-			for _, other := range n.others(x) {
-				if err := errors.Join(x.deaf(other), other.deaf(x)); err != nil {
+	// Clients can still reach the node.
+	{name: "partitioned from other nodes", inject: func(n *faultInjector, x *node) error {
+		return n.partitionNetwork(func() error {
+			for _, other := range n.otherNodes(x) {
+				if err := errors.Join(x.dropInbound(other), other.dropInbound(x)); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 	}},
-	{name: "leader alone", do: func(n *nemesis, x *node) error { // it keeps its session, and its followers do not reach it
-		return n.cut(func() error { return x.deafAt(brokerPort, n.others(x)...) })
+	// The broker keeps its controller session, but followers cannot fetch from it.
+	{name: "leader isolated from followers", inject: func(n *faultInjector, x *node) error {
+		return n.partitionNetwork(func() error { return x.dropInboundOnPort(brokerPort, n.otherNodes(x)...) })
 	}},
-	{name: "active controller alone", do: func(n *nemesis, _ *node) error { // records still go everywhere
-		quorum := n.quorum()
+	// Partition replication is unaffected.
+	{name: "active controller isolated", inject: func(n *faultInjector, _ *node) error {
+		quorum := n.describeQuorum()
 		if quorum == nil || quorum.LeaderID < 0 {
-			return errNotNow
+			return errFaultSkipped
 		}
 		x := n.nodes[quorum.LeaderID-1]
-		return n.cut(func() error {
-			for _, other := range n.others(x) {
-				if err := errors.Join(x.deafAt(controllerPort, other), other.deafAt(controllerPort, x)); err != nil {
+		return n.partitionNetwork(func() error {
+			for _, other := range n.otherNodes(x) {
+				if err := errors.Join(x.dropInboundOnPort(controllerPort, other), other.dropInboundOnPort(controllerPort, x)); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 	}},
-	{name: "deaf to the other nodes", do: func(n *nemesis, x *node) error {
-		return n.cut(func() error { return x.deaf(n.others(x)...) })
+	{name: "packets from other nodes dropped", inject: func(n *faultInjector, x *node) error {
+		return n.partitionNetwork(func() error { return x.dropInbound(n.otherNodes(x)...) })
 	}},
-	{name: "not heard by the other nodes", do: func(n *nemesis, x *node) error {
-		return n.cut(func() error {
-			for _, other := range n.others(x) {
-				if err := other.deaf(x); err != nil {
+	{name: "packets to other nodes dropped", inject: func(n *faultInjector, x *node) error {
+		return n.partitionNetwork(func() error {
+			for _, other := range n.otherNodes(x) {
+				if err := other.dropInbound(x); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 	}},
-	{name: "two nodes apart", do: func(n *nemesis, x *node) error {
-		other := n.others(x)[n.rng.IntN(len(n.nodes)-1)]
-		return n.cut(func() error { return errors.Join(x.deaf(other), other.deaf(x)) })
+	{name: "partition between two nodes", inject: func(n *faultInjector, x *node) error {
+		other := n.otherNodes(x)[n.rng.IntN(len(n.nodes)-1)]
+		return n.partitionNetwork(func() error { return errors.Join(x.dropInbound(other), other.dropInbound(x)) })
 	}},
-	{name: "disk stands still", do: func(n *nemesis, x *node) error {
+	{name: "disk stall", inject: func(n *faultInjector, x *node) error {
 		resume := x.disk.Stall()
-		n.pause(8 * time.Second)
+		n.sleepUpTo(8 * time.Second)
 		resume()
 		return nil
 	}},
-	{name: "disk full", do: func(n *nemesis, x *node) error {
+	{name: "disk full", inject: func(n *faultInjector, x *node) error {
 		free, err := x.disk.Fill()
 		if err != nil {
 			return err
 		}
-		n.pause(5 * time.Second)
+		n.sleepUpTo(5 * time.Second)
 		if err := free(); err != nil {
 			return err
 		}
-		if x.Running() { // a directory that failed is offline until the next start
+		if x.Running() { // A failed log directory stays offline until restart.
 			if err := x.Stop(); err != nil {
 				return err
 			}
 		}
 		return x.Run()
 	}},
-	{name: "disk is slow", do: func(n *nemesis, x *node) error {
+	{name: "slow disk", inject: func(n *faultInjector, x *node) error {
 		for range 20 {
 			resume := x.disk.Stall()
-			n.pause(500 * time.Millisecond)
+			n.sleepUpTo(500 * time.Millisecond)
 			resume()
-			n.pause(200 * time.Millisecond)
+			n.sleepUpTo(200 * time.Millisecond)
 		}
 		return nil
 	}},
-	{name: "syncs fail", do: func(n *nemesis, x *node) error {
+	{name: "fsync errors", inject: func(n *faultInjector, x *node) error {
 		strace := exec.Command("strace", "-f", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:error=EIO")
 		if err := brokerproc.StartBound(strace); err != nil {
 			return err
 		}
-		n.pause(5 * time.Second)
-		err := strace.Process.Kill() // after a SIGINT it waits for a process that ended for ever
+		n.sleepUpTo(5 * time.Second)
+		err := strace.Process.Kill() // After SIGINT, strace hangs if the traced process has exited.
 		_ = strace.Wait()
-		return errors.Join(err, x.Stop(), x.Run()) // it may have ended by itself: what is on its disk is not known any more
+		// The node may already have exited, because a failed fsync leaves the disk state unknown.
+		return errors.Join(err, x.Stop(), x.Run())
 	}},
-	{name: "clean restart of one after the other", do: func(n *nemesis, _ *node) error {
+	{name: "rolling clean restart", inject: func(n *faultInjector, _ *node) error {
 		for _, x := range n.nodes {
 			if err := errors.Join(x.Stop(), x.Run()); err != nil {
 				return err
@@ -171,7 +176,8 @@ var faults = []fault{
 		}
 		return nil
 	}},
-	{name: clockAhead, do: func(n *nemesis, x *node) error { // until its next start
+	// The clock skew lasts until the node restarts.
+	{name: clockSkewFault, inject: func(n *faultInjector, x *node) error {
 		resp, err := http.Post("http://"+x.ip+":8080/clock", "application/json", strings.NewReader(fmt.Sprintf(`{"advanceMs":%d}`, n.rng.IntN(3_600_000))))
 		if err != nil {
 			return err
@@ -182,17 +188,17 @@ var faults = []fault{
 		}
 		return nil
 	}},
-	{name: "a controller votes no more, and joins again", do: (*nemesis).unseat},
-	{name: "replicas elsewhere, or in another order", do: func(n *nemesis, _ *node) error {
-		if !n.assign(3, nil) {
-			return errNotNow
+	{name: "voter removal and rejoin", inject: (*faultInjector).removeVoter},
+	{name: "partition reassignment", inject: func(n *faultInjector, _ *node) error {
+		if !n.reassignPartitions(3, nil) {
+			return errFaultSkipped
 		}
 		return nil
 	}},
-	{name: "replicas taken away, and given back", do: func(n *nemesis, x *node) error {
-		n.assign(1, x)
-		n.pause(5 * time.Second)
-		for began := time.Now(); !n.assign(1, nil) && time.Since(began) < n.wholeWithin; {
+	{name: "broker drain and refill", inject: func(n *faultInjector, x *node) error {
+		n.reassignPartitions(1, x)
+		n.sleepUpTo(5 * time.Second)
+		for start := time.Now(); !n.reassignPartitions(1, nil) && time.Since(start) < n.recoveryTimeout; {
 			time.Sleep(100 * time.Millisecond)
 		}
 		return nil
@@ -200,46 +206,48 @@ var faults = []fault{
 }
 
 const (
-	clockAhead = "clock ahead"          // Apache Kafka has nothing for it
-	powerOfAll = "power failure of all" // only what was synced is left
+	// Needs the test API, which Apache Kafka lacks.
+	clockSkewFault        = "clock skew"
+	clusterPowerLossFault = "power failure of all nodes" // only synced data survives
 )
 
-// errNotNow is no fault: the cluster has refused it, or did not answer.
-var errNotNow = errors.New("not now")
+// errFaultSkipped means that a fault was not injected, because the cluster rejected the request or
+// did not respond.
+var errFaultSkipped = errors.New("fault skipped")
 
-// blackOut cuts the power of nodes at once, for up to so long.
-func (n *nemesis) blackOut(most time.Duration, nodes []*node) error {
-	dark := &cluster{nodes: nodes}
-	if err := dark.each(func(x *node) error { return errors.Join(x.plug(false), x.disk.CutPower(), x.Kill()) }); err != nil {
+// cutPower simulates simultaneous power loss on nodes and restarts them after at most maxDuration.
+func (n *faultInjector) cutPower(maxDuration time.Duration, nodes []*node) error {
+	affected := &cluster{nodes: nodes}
+	if err := affected.forEachNode(func(x *node) error { return errors.Join(x.setLinkUp(false), x.disk.CutPower(), x.Kill()) }); err != nil {
 		return err
 	}
 	for _, x := range nodes {
 		x.disk.Remount()
 	}
-	n.pause(most)
-	return dark.each(func(x *node) error { return errors.Join(x.plug(true), x.Run()) })
+	n.sleepUpTo(maxDuration)
+	return affected.forEachNode(func(x *node) error { return errors.Join(x.setLinkUp(true), x.Run()) })
 }
 
-func (n *nemesis) others(x *node) []*node {
+func (n *faultInjector) otherNodes(x *node) []*node {
 	return slices.DeleteFunc(slices.Clone(n.nodes), func(other *node) bool { return other == x })
 }
 
-// pause takes up to most; short pauses are more frequent than long ones.
-func (n *nemesis) pause(most time.Duration) {
-	time.Sleep(time.Duration(n.rng.Float64() * n.rng.Float64() * float64(most)))
+// sleepUpTo sleeps for a random time up to maxDuration, biased toward short times.
+func (n *faultInjector) sleepUpTo(maxDuration time.Duration) {
+	time.Sleep(time.Duration(n.rng.Float64() * n.rng.Float64() * float64(maxDuration)))
 }
 
-// cut has nodes not hear each other for a while.
-func (n *nemesis) cut(deafen func() error) error {
-	if err := deafen(); err != nil {
+// partitionNetwork calls addDropRules, sleeps for a random time and then heals the network.
+func (n *faultInjector) partitionNetwork(addDropRules func() error) error {
+	if err := addDropRules(); err != nil {
 		return err
 	}
-	n.pause(15 * time.Second)
-	return n.each((*node).hear)
+	n.sleepUpTo(15 * time.Second)
+	return n.forEachNode((*node).clearDropRules)
 }
 
-// quorum is what the active controller says of it; nil: nobody answers now.
-func (n *nemesis) quorum() *kmsg.DescribeQuorumResponseTopicPartition {
+// describeQuorum returns the state of the metadata quorum, or nil if DescribeQuorum fails.
+func (n *faultInjector) describeQuorum() *kmsg.DescribeQuorumResponseTopicPartition {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	req := kmsg.NewPtrDescribeQuorumRequest()
@@ -251,11 +259,11 @@ func (n *nemesis) quorum() *kmsg.DescribeQuorumResponseTopicPartition {
 	return &resp.Topics[0].Partitions[0]
 }
 
-// unseat has the controllers remove one of them.
-func (n *nemesis) unseat(x *node) error {
-	quorum := n.quorum()
+// removeVoter removes x from the voter set. With auto-join enabled, it rejoins by itself.
+func (n *faultInjector) removeVoter(x *node) error {
+	quorum := n.describeQuorum()
 	if quorum == nil {
-		return errNotNow
+		return errFaultSkipped
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -268,12 +276,12 @@ func (n *nemesis) unseat(x *node) error {
 			}
 		}
 	}
-	return errNotNow
+	return errFaultSkipped
 }
 
-// assign gives one partition of so many other replicas, none of them on a node that is to have none, and has the first of them lead. false: it
-// does not work out now.
-func (n *nemesis) assign(one int, none *node) bool {
+// reassignPartitions moves each partition, with probability 1/oneIn, to random nodes other than
+// excluded, and elects the preferred leaders. It reports whether the reassignment was accepted.
+func (n *faultInjector) reassignPartitions(oneIn int, excluded *node) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	topics, err := n.admin.ListTopicsWithInternal(ctx)
@@ -282,53 +290,53 @@ func (n *nemesis) assign(one int, none *node) bool {
 	}
 	var ids []int32
 	for _, x := range n.nodes {
-		if x != none {
+		if x != excluded {
 			ids = append(ids, int32(x.id))
 		}
 	}
-	var move kadm.AlterPartitionAssignmentsReq
-	var lead kadm.TopicsSet
+	var reassignment kadm.AlterPartitionAssignmentsReq
+	var toElect kadm.TopicsSet
 	for name, topic := range topics {
 		for _, p := range topic.Partitions {
-			if n.rng.IntN(one) == 0 {
+			if n.rng.IntN(oneIn) == 0 {
 				n.rng.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-				move.Assign(name, p.Partition, slices.Clone(ids[:min(len(ids), n.replicas)]))
-				lead.Add(name, p.Partition)
+				reassignment.Assign(name, p.Partition, slices.Clone(ids[:min(len(ids), n.replicas)]))
+				toElect.Add(name, p.Partition)
 			}
 		}
 	}
-	answers, err := n.admin.AlterPartitionAssignments(ctx, move)
+	resps, err := n.admin.AlterPartitionAssignments(ctx, reassignment)
 	if err == nil {
-		_, _ = n.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, lead)
+		_, _ = n.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, toElect)
 	}
-	return err == nil && answers.Error() == nil
+	return err == nil && resps.Error() == nil
 }
 
-// run has things go wrong until the context ends, and returns when the cluster is whole again.
-func (n *nemesis) run(ctx context.Context) error {
+// run injects faults until ctx is done, then waits until all replicas are in sync.
+func (n *faultInjector) run(ctx context.Context) error {
 	started := time.Now()
 	for ctx.Err() == nil {
 		f, x := faults[n.rng.IntN(len(faults))], n.nodes[n.rng.IntN(len(n.nodes))]
-		if f.unsynced {
-			if err := n.whole(context.WithoutCancel(ctx)); err != nil {
+		if f.losesUnsynced {
+			if err := n.awaitFullISR(context.WithoutCancel(ctx)); err != nil {
 				return err
 			}
 		}
 		n.log("%7.1f s: node %d: %s", time.Since(started).Seconds(), x.id, f.name)
-		if err := f.do(n, x); err == nil {
-			n.seen[f.name]++
-		} else if !errors.Is(err, errNotNow) {
-			return fmt.Errorf("%s of node %d: %w", f.name, x.id, err)
+		if err := f.inject(n, x); err == nil {
+			n.faultCounts[f.name]++
+		} else if !errors.Is(err, errFaultSkipped) {
+			return fmt.Errorf("injecting %q on node %d: %w", f.name, x.id, err)
 		}
 		if !n.Running() {
-			return fmt.Errorf("a node ended by itself after: %s of node %d", f.name, x.id)
+			return fmt.Errorf("a node exited unexpectedly after fault %q on node %d", f.name, x.id)
 		}
-		if f.unsynced || n.rng.IntN(2) == 0 {
-			if err := n.whole(context.WithoutCancel(ctx)); err != nil {
+		if f.losesUnsynced || n.rng.IntN(2) == 0 {
+			if err := n.awaitFullISR(context.WithoutCancel(ctx)); err != nil {
 				return err
 			}
 		}
-		n.pause(4 * time.Second)
+		n.sleepUpTo(4 * time.Second)
 	}
-	return n.whole(context.WithoutCancel(ctx))
+	return n.awaitFullISR(context.WithoutCancel(ctx))
 }

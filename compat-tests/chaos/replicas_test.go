@@ -21,64 +21,69 @@ import (
 
 const metadataLog = "__cluster_metadata-0"
 
-// highWatermarks are those of the logs that nodes compact or shorten, each at its own time; by the names of their directories.
-func (n *nemesis) highWatermarks(t *testing.T) map[string]int64 {
+// highWatermarks returns the high watermarks of the metadata log and the compacted logs, keyed by
+// directory name. Each node cleans these logs independently.
+func (n *faultInjector) highWatermarks(t *testing.T) map[string]int64 {
 	t.Helper()
-	quorum := n.quorum()
+	quorum := n.describeQuorum()
 	require.NotNil(t, quorum)
 	committed := map[string]int64{metadataLog: quorum.HighWatermark}
-	ends, err := n.admin.ListEndOffsets(t.Context(), "__consumer_offsets", "__transaction_state", lastTopic)
+	ends, err := n.admin.ListEndOffsets(t.Context(), "__consumer_offsets", "__transaction_state", compactedTopic)
 	require.NoError(t, err)
 	require.NoError(t, ends.Error())
 	ends.Each(func(end kadm.ListedOffset) { committed[fmt.Sprintf("%s-%d", end.Topic, end.Partition)] = end.Offset })
 	return committed
 }
 
-// sameReplicas compares the logs of stopped nodes, whole. Of those in committed it compares the end that no node has touched, up to the high
-// watermark: nodes write to them while they stop.
-func (c *cluster) sameReplicas(t *testing.T, committed map[string]int64) {
+// requireIdenticalReplicas compares the logs of the stopped nodes byte for byte. For the logs in
+// committed, it compares only the uncleaned tail up to the high watermark, because nodes append to
+// them during shutdown.
+func (c *cluster) requireIdenticalReplicas(t *testing.T, committed map[string]int64) {
 	t.Helper()
 	replicas := map[string][]string{}
 	for _, x := range c.nodes {
 		partitions, err := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*"))
 		require.NoError(t, err)
 		for _, dir := range partitions {
-			if name := filepath.Base(dir); !strings.Contains(name, ".") { // or it is about to be deleted
+			// Skip directories that were renamed for deletion.
+			if name := filepath.Base(dir); !strings.Contains(name, ".") {
 				replicas[name] = append(replicas[name], dir)
 			}
 		}
 	}
-	var whole, ends int
+	var fullBytes, tailBytes int
 	for name, dirs := range replicas {
-		from, to, total := int64(0), int64(math.MaxInt64), &whole
+		from, to, total := int64(0), int64(math.MaxInt64), &fullBytes
 		if highWatermark, ok := committed[name]; ok {
-			from, to, total = untouchedFrom(t, dirs), highWatermark, &ends
+			from, to, total = maxActiveSegmentBase(t, dirs), highWatermark, &tailBytes
 		}
 		first := ""
 		for _, dir := range dirs {
-			sum, size := sumOf(t, dir, from, to)
+			sum, size := hashBatches(t, dir, from, to)
 			first = cmp.Or(first, sum)
-			require.Equal(t, first, sum, "%s has other bytes than %s from offset %d to %d", dir, dirs[0], from, to)
+			require.Equal(t, first, sum, "%s differs from %s between offsets %d and %d", dir, dirs[0], from, to)
 			*total += size
 		}
 	}
-	require.Positive(t, whole)
-	require.Positive(t, ends)
-	t.Logf("%d partitions, the same bytes on all nodes: %d MiB, and %d MiB at the ends of compacted logs and of the metadata", len(replicas), whole>>20, ends>>20)
+	require.Positive(t, fullBytes)
+	require.Positive(t, tailBytes)
+	t.Logf("%d partitions identical on all replicas: %d MiB of full logs, %d MiB of compacted and metadata log tails", len(replicas), fullBytes>>20, tailBytes>>20)
 }
 
-func segmentsOf(t *testing.T, dir string) []string {
+func listSegments(t *testing.T, dir string) []string {
 	t.Helper()
-	segments, err := filepath.Glob(filepath.Join(dir, "*.log")) // sorted
+	// Glob sorts by name, and thus by base offset.
+	segments, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	require.NoError(t, err)
 	return segments
 }
 
-// untouchedFrom is the first offset that each replica has in its active segment, which is neither compacted nor deleted.
-func untouchedFrom(t *testing.T, dirs []string) (from int64) {
+// maxActiveSegmentBase returns the highest base offset of the replicas' active segments. No replica
+// has compacted or deleted records at or above it.
+func maxActiveSegmentBase(t *testing.T, dirs []string) (from int64) {
 	t.Helper()
 	for _, dir := range dirs {
-		segments := segmentsOf(t, dir)
+		segments := listSegments(t, dir)
 		require.NotEmpty(t, segments, dir)
 		base, err := strconv.ParseInt(strings.TrimSuffix(filepath.Base(segments[len(segments)-1]), ".log"), 10, 64)
 		require.NoError(t, err)
@@ -87,12 +92,13 @@ func untouchedFrom(t *testing.T, dirs []string) (from int64) {
 	return from
 }
 
-// sumOf is of the batches of a log that begin in [from, to). Where segments end is each node's own affair.
-func sumOf(t *testing.T, dir string, from, to int64) (sum string, size int) {
+// hashBatches returns the SHA-256 and total size of the batches with a base offset in [from, to).
+// It ignores segment boundaries, which differ between replicas.
+func hashBatches(t *testing.T, dir string, from, to int64) (sum string, size int) {
 	t.Helper()
-	const header = 12 // the base offset, and the length of the rest
+	const header = 12 // base offset and batch length
 	hash := sha256.New()
-	for _, path := range segmentsOf(t, dir) {
+	for _, path := range listSegments(t, dir) {
 		rest, err := os.ReadFile(path)
 		require.NoError(t, err)
 		for len(rest) > 0 {

@@ -1,5 +1,5 @@
-// Package cluster kills, pauses and restarts brokers of a cluster under load. Every acknowledged record has to be there
-// afterwards, once and in order, and what a producer notices is measured.
+// Package cluster kills, pauses and restarts the brokers of a cluster under load. It verifies that
+// every acknowledged record is stored exactly once and in order, and measures client pauses.
 package cluster
 
 import (
@@ -22,11 +22,11 @@ import (
 )
 
 var (
-	faults = flag.Int("faults", 9, "how many brokers are killed, paused or restarted")
-	seed   = flag.Uint64("seed", 0, "of the brokers that fail; 0: a new one")
-	only   = flag.String("only", "", "the one kind of fault: kill -9, restart or SIGSTOP")
-	pause  = flag.Duration("pause", 2*time.Second, "of a broker after SIGSTOP; after 9 s it is fenced")
-	anyOne = flag.Bool("quorum", false, "all three nodes are controllers, so that any may fail; else the first is the only one, and is spared")
+	faultCount      = flag.Int("faults", 9, "number of faults to inject")
+	seed            = flag.Uint64("seed", 0, "random seed for choosing brokers; 0 picks a seed")
+	faultFilter     = flag.String("only", "", "inject only this fault: kill -9, restart or SIGSTOP")
+	sigstopDuration = flag.Duration("pause", 2*time.Second, "duration of a SIGSTOP fault; the broker is fenced after 9 s")
+	allControllers  = flag.Bool("quorum", false, "make all three nodes controllers and fault targets; by default node 1 is the only controller and never fails")
 )
 
 const (
@@ -34,16 +34,17 @@ const (
 	metadataAge = 100 * time.Millisecond
 )
 
-// producer sends numbered records to one partition, one after the other, and notes the longest time without an answer.
+// producer sends numbered records to one partition sequentially and tracks the longest gap between
+// acknowledgments.
 type producer struct {
 	client    *kgo.Client
 	partition int32
 
-	mu     sync.Mutex
-	acked  []int64 // numbers, in the order of their offsets
-	last   time.Time
-	pause  time.Duration // the longest since it was asked
-	failed error
+	mu       sync.Mutex
+	acked    []int64 // acknowledged record numbers in offset order
+	lastAck  time.Time
+	maxPause time.Duration // longest gap since resetMaxPause
+	failed   error
 }
 
 func (p *producer) run(ctx context.Context) {
@@ -57,17 +58,17 @@ func (p *producer) run(ctx context.Context) {
 			p.mu.Unlock()
 			return
 		}
-		p.pause = max(p.pause, now.Sub(p.last))
-		p.last = now
+		p.maxPause = max(p.maxPause, now.Sub(p.lastAck))
+		p.lastAck = now
 		p.acked = append(p.acked, n)
 		p.mu.Unlock()
 	}
 }
 
-func (p *producer) takePause() (pause time.Duration) {
+func (p *producer) resetMaxPause() (pause time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	pause, p.pause = max(p.pause, time.Since(p.last)), 0
+	pause, p.maxPause = max(p.maxPause, time.Since(p.lastAck)), 0
 	return pause
 }
 
@@ -81,13 +82,13 @@ func newClient(t *testing.T, addrs []string, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// fault does something to a broker, and returns when the broker is well again.
+// fault is a named broker failure. Its inject function returns when the broker is running again.
 type fault struct {
-	name string
-	do   func(t *testing.T, b *brokerproc.Broker, whileDead func())
+	name   string
+	inject func(t *testing.T, b *brokerproc.Broker, whileDead func())
 }
 
-var all = []fault{
+var brokerFaults = []fault{
 	{"kill -9", func(t *testing.T, b *brokerproc.Broker, whileDead func()) {
 		require.NoError(t, b.Kill())
 		time.Sleep(time.Second)
@@ -100,13 +101,13 @@ var all = []fault{
 	}},
 	{"SIGSTOP", func(t *testing.T, b *brokerproc.Broker, _ func()) {
 		require.NoError(t, syscall.Kill(b.Pid(), syscall.SIGSTOP))
-		time.Sleep(*pause)
+		time.Sleep(*sigstopDuration)
 		require.NoError(t, syscall.Kill(b.Pid(), syscall.SIGCONT))
 	}},
 }
 
-// load is producers that write to a cluster of three brokers, each to a partition of its own.
-type load struct {
+// produceWorkload runs one producer per partition against a three-broker cluster.
+type produceWorkload struct {
 	t         *testing.T
 	addrs     []string
 	admin     *kadm.Client
@@ -115,9 +116,9 @@ type load struct {
 	running   sync.WaitGroup
 }
 
-func startLoad(t *testing.T, nodes []*brokerproc.Broker) *load {
+func startWorkload(t *testing.T, nodes []*brokerproc.Broker) *produceWorkload {
 	t.Helper()
-	l := &load{t: t, addrs: []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}}
+	l := &produceWorkload{t: t, addrs: []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}}
 	l.admin = kadm.NewClient(newClient(t, l.addrs))
 	minISR := "2"
 	_, err := l.admin.CreateTopic(t.Context(), partitions, 3, map[string]*string{"min.insync.replicas": &minISR}, "t")
@@ -125,49 +126,50 @@ func startLoad(t *testing.T, nodes []*brokerproc.Broker) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l.stop = stop
 	for i := range partitions {
-		p := &producer{client: newClient(t, l.addrs), partition: int32(i), last: time.Now()}
+		p := &producer{client: newClient(t, l.addrs), partition: int32(i), lastAck: time.Now()}
 		l.producers = append(l.producers, p)
 		l.running.Go(func() { p.run(ctx) })
 	}
-	l.settle()
+	l.awaitRecovery()
 	return l
 }
 
-// settle waits until every replica is in sync, and every producer goes on.
-func (l *load) settle() {
+// awaitRecovery waits until every replica is in sync and every producer has made progress.
+func (l *produceWorkload) awaitRecovery() {
 	l.t.Helper()
 	awaitISR(l.t, l.admin)
 	l.awaitProducers()
 }
 
-func (l *load) awaitProducers() {
+func (l *produceWorkload) awaitProducers() {
 	l.t.Helper()
 	since := time.Now()
 	for _, p := range l.producers {
 		require.Eventually(l.t, func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			return p.last.After(since) || p.failed != nil
-		}, patience, time.Millisecond, "the producer of partition %d goes on", p.partition)
+			return p.lastAck.After(since) || p.failed != nil
+		}, waitTimeout, time.Millisecond, "producer of partition %d did not resume", p.partition)
 	}
 }
 
-// notice returns the longest time that a producer had no answer because of a fault.
-func (l *load) notice(f fault, b *brokerproc.Broker) (worst time.Duration) {
+// measureFault injects f into b and returns the longest producer pause.
+func (l *produceWorkload) measureFault(f fault, b *brokerproc.Broker) (worst time.Duration) {
 	for _, p := range l.producers {
-		p.takePause()
+		p.resetMaxPause()
 	}
-	f.do(l.t, b, l.awaitProducers) // a killed broker does not help them by coming back
-	l.settle()
+	f.inject(l.t, b, l.awaitProducers) // Producers must recover before a killed broker restarts.
+	l.awaitRecovery()
 	for _, p := range l.producers {
-		worst = max(worst, p.takePause())
+		worst = max(worst, p.resetMaxPause())
 	}
 	return worst
 }
 
-// balance has each broker lead its share again. A fault of one that leads nothing would flatter the figures.
-func (l *load) balance() {
-	time.Sleep(2 * metadataAge) // kadm answers from the client's cache, which may be older than a quick restart
+// electPreferredLeaders rebalances leadership. Failing a broker that leads no partitions would
+// understate the pauses.
+func (l *produceWorkload) electPreferredLeaders() {
+	time.Sleep(2 * metadataAge) // kadm uses cached metadata, which may predate a quick restart.
 	require.Eventually(l.t, func() bool {
 		topics, err := l.admin.ListTopics(l.t.Context(), "t")
 		led := 0
@@ -177,37 +179,39 @@ func (l *load) balance() {
 			}
 		}
 		if err == nil && led < partitions {
-			_, _ = l.admin.ElectLeaders(l.t.Context(), kadm.ElectPreferredReplica, topics.TopicsSet()) // the next round sees what came of it
+			// The next poll checks the result.
+			_, _ = l.admin.ElectLeaders(l.t.Context(), kadm.ElectPreferredReplica, topics.TopicsSet())
 		}
 		return led == partitions
-	}, patience, 50*time.Millisecond, "the preferred replicas lead")
-	l.settle()
+	}, waitTimeout, 50*time.Millisecond, "preferred leaders were not elected")
+	l.awaitRecovery()
 }
 
-// kind is that of the i-th fault: all in turn, or the one that is wanted.
-func kind(i int) fault {
-	kinds := slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return *only != "" && f.name != *only })
+// faultForRound returns the fault for round i, cycling through the faults that -only selects.
+func faultForRound(i int) fault {
+	kinds := slices.DeleteFunc(slices.Clone(brokerFaults), func(f fault) bool { return *faultFilter != "" && f.name != *faultFilter })
 	return kinds[i%len(kinds)]
 }
 
-// pauses are what producers noticed, by the kind of fault.
-type pauses map[string][]time.Duration
+// pausesByFault maps a fault name to the client pauses that it caused.
+type pausesByFault map[string][]time.Duration
 
-// suffer has so many faults happen to the brokers from the given one on: the first may be the only controller.
-func (l *load) suffer(nodes []*brokerproc.Broker, from, count int, random *rand.Rand) pauses {
-	noticed := pauses{}
+// injectFaults injects count faults into random brokers in nodes[from:]. A from of 1 spares a
+// single controller.
+func (l *produceWorkload) injectFaults(nodes []*brokerproc.Broker, from, count int, rng *rand.Rand) pausesByFault {
+	observed := pausesByFault{}
 	for i := range count {
-		f, victim := kind(i), from+random.IntN(3-from)
-		l.balance()
-		worst := l.notice(f, nodes[victim])
-		noticed[f.name] = append(noticed[f.name], worst)
+		f, victim := faultForRound(i), from+rng.IntN(3-from)
+		l.electPreferredLeaders()
+		worst := l.measureFault(f, nodes[victim])
+		observed[f.name] = append(observed[f.name], worst)
 		l.t.Logf("%s of broker %d: %v", f.name, victim+1, worst.Round(time.Millisecond))
 	}
-	return noticed
+	return observed
 }
 
-func (p pauses) log(t *testing.T) {
-	for _, f := range all {
+func (p pausesByFault) log(t *testing.T) {
+	for _, f := range brokerFaults {
 		if list := slices.Sorted(slices.Values(p[f.name])); len(list) > 0 {
 			t.Logf("%-8s longest pause: median %v, worst %v (%d times)", f.name, list[len(list)/2].Round(time.Millisecond),
 				list[len(list)-1].Round(time.Millisecond), len(list))
@@ -215,21 +219,21 @@ func (p pauses) log(t *testing.T) {
 	}
 }
 
-// end stops the producers, and looks for every record that was acknowledged.
-func (l *load) end() {
+// stopAndVerify stops the producers and checks that the log holds exactly the acknowledged records.
+func (l *produceWorkload) stopAndVerify() {
 	l.stop()
 	l.running.Wait()
 	total := 0
 	for _, p := range l.producers {
 		require.NoError(l.t, p.failed)
-		require.Equal(l.t, p.acked, consume(l.t, l.addrs, l.admin, p.partition), "partition %d", p.partition)
+		require.Equal(l.t, p.acked, consumePartition(l.t, l.addrs, l.admin, p.partition), "partition %d", p.partition)
 		total += len(p.acked)
 	}
-	l.t.Logf("%d records, all there once and in order", total)
+	l.t.Logf("verified %d records: no loss, duplicates or reordering", total)
 }
 
-// randomFaults is from the seed, which it logs.
-func randomFaults(t *testing.T, stream uint64) *rand.Rand {
+// newSeededRand returns a random generator for -seed and logs the seed.
+func newSeededRand(t *testing.T, stream uint64) *rand.Rand {
 	t.Helper()
 	if *seed == 0 {
 		*seed = rand.Uint64()
@@ -239,19 +243,19 @@ func randomFaults(t *testing.T, stream uint64) *rand.Rand {
 }
 
 func TestNoAcknowledgedRecordIsLostWhileBrokersFail(t *testing.T) {
-	random := randomFaults(t, 0)
+	rng := newSeededRand(t, 0)
 	start, from := brokerproc.StartCluster, 1
-	if *anyOne {
+	if *allControllers {
 		start, from = brokerproc.StartQuorum, 0
 	}
 	nodes := start(t, 3)
-	l := startLoad(t, nodes)
-	l.suffer(nodes, from, *faults, random).log(t)
-	l.end()
+	l := startWorkload(t, nodes)
+	l.injectFaults(nodes, from, *faultCount, rng).log(t)
+	l.stopAndVerify()
 }
 
-// patience is for a busy machine, and for Apache Kafka.
-const patience = 2 * time.Minute
+// waitTimeout is long enough for Apache Kafka on a loaded host.
+const waitTimeout = 2 * time.Minute
 
 // awaitISR waits until every replica is in sync.
 func awaitISR(t *testing.T, admin *kadm.Client) {
@@ -267,11 +271,11 @@ func awaitISR(t *testing.T, admin *kadm.Client) {
 			}
 		}
 		return true
-	}, patience, 50*time.Millisecond, "all replicas come back into sync")
+	}, waitTimeout, 50*time.Millisecond, "replicas did not rejoin the ISR")
 }
 
-// consume reads all that a partition has.
-func consume(t *testing.T, addrs []string, admin *kadm.Client, partition int32) (found []int64) {
+// consumePartition returns the record numbers in a partition up to its high watermark.
+func consumePartition(t *testing.T, addrs []string, admin *kadm.Client, partition int32) (found []int64) {
 	t.Helper()
 	ends, err := admin.ListEndOffsets(t.Context(), "t")
 	require.NoError(t, err)
@@ -284,7 +288,7 @@ func consume(t *testing.T, addrs []string, admin *kadm.Client, partition int32) 
 	defer cancel()
 	for next := int64(0); next < end.Offset; {
 		fetches := c.PollFetches(ctx)
-		require.NoError(t, ctx.Err(), "partition %d is read up to %d of %d", partition, next, end.Offset)
+		require.NoError(t, ctx.Err(), "partition %d: consumed to offset %d of %d", partition, next, end.Offset)
 		fetches.EachRecord(func(r *kgo.Record) {
 			number, err := strconv.ParseInt(string(r.Value), 10, 64)
 			require.NoError(t, err)

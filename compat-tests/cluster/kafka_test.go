@@ -15,49 +15,50 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-var kafkaFaults = flag.Int("kafka-faults", 9, "how many brokers of Apache Kafka are killed, paused or restarted")
+var kafkaFaults = flag.Int("kafka-faults", 9, "number of faults to inject into Apache Kafka")
 
-// What a producer notices of the same faults, on three brokers of ours and then on three of Apache Kafka.
-func TestPausesBesideApacheKafka(t *testing.T) {
+// The test measures producer pauses under the same faults on minikafka and on Apache Kafka.
+func TestProducerPausesVsKafka(t *testing.T) {
 	require.NoError(t, brokerproc.FetchKafka())
 	for _, c := range []struct {
 		name   string
 		start  func(testing.TB, int, ...string) []*brokerproc.Broker
 		faults int
-	}{{"minikafka", brokerproc.StartCluster, *faults}, {"Apache Kafka", brokerproc.StartKafkaCluster, *kafkaFaults}} {
+	}{{"minikafka", brokerproc.StartCluster, *faultCount}, {"Apache Kafka", brokerproc.StartKafkaCluster, *kafkaFaults}} {
 		t.Run(c.name, func(t *testing.T) {
-			random := randomFaults(t, 0)
+			rng := newSeededRand(t, 0)
 			nodes := c.start(t, 3)
-			l := startLoad(t, nodes)
-			l.suffer(nodes, 1, c.faults, random).log(t)
-			l.end()
+			l := startWorkload(t, nodes)
+			l.injectFaults(nodes, 1, c.faults, rng).log(t)
+			l.stopAndVerify()
 		})
 	}
 }
 
-// The same on Apache Kafka, which the test's expectations are of.
-func TestConsumersOfApacheKafkaReadInTheirRack(t *testing.T) {
+// Running the follower fetching test against Apache Kafka validates its expectations.
+func TestRackAwareFetchOnApacheKafka(t *testing.T) {
 	require.NoError(t, brokerproc.FetchKafka())
-	readInRacks(t, brokerproc.StartKafkaCluster)
+	testRackAwareFetch(t, brokerproc.StartKafkaCluster)
 }
 
-// From the exec of three nodes, each a controller too, to a record on three replicas. Apache Kafka's directories are formatted before that.
-func TestFirstRecordBesideApacheKafka(t *testing.T) {
-	t.Run("minikafka", func(t *testing.T) { firstRecord(t, brokerproc.StartQuorum(t, 3)) })
+// The test measures the time from starting three combined nodes to the first fully replicated
+// record. Formatting Apache Kafka's directories is not included.
+func TestTimeToFirstRecordVsKafka(t *testing.T) {
+	t.Run("minikafka", func(t *testing.T) { measureTimeToFirstRecord(t, brokerproc.StartQuorum(t, 3)) })
 	t.Run("Apache Kafka", func(t *testing.T) {
 		require.NoError(t, brokerproc.FetchKafka())
-		firstRecord(t, brokerproc.StartKafkaQuorum(t, 3))
+		measureTimeToFirstRecord(t, brokerproc.StartKafkaQuorum(t, 3))
 	})
 }
 
-func firstRecord(t *testing.T, nodes []*brokerproc.Broker) {
+func measureTimeToFirstRecord(t *testing.T, nodes []*brokerproc.Broker) {
 	t.Helper()
-	began := slices.MinFunc(nodes, func(a, b *brokerproc.Broker) int { return a.Began.Compare(b.Began) }).Began
+	start := slices.MinFunc(nodes, func(a, b *brokerproc.Broker) int { return a.Began.Compare(b.Began) }).Began
 	client, minISR := newClient(t, []string{nodes[0].Addr}), "3"
 	require.Eventually(t, func() bool {
 		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": &minISR}, "t")
 		return err == nil
-	}, patience, 5*time.Millisecond)
+	}, waitTimeout, 5*time.Millisecond)
 	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-	t.Logf("from exec to a record on three replicas: %v", time.Since(began).Round(time.Millisecond))
+	t.Logf("time from exec to the first fully replicated record: %v", time.Since(start).Round(time.Millisecond))
 }

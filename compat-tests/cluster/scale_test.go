@@ -23,29 +23,30 @@ import (
 )
 
 var (
-	sizes         = flag.String("sizes", "", "the numbers of partitions that our cluster grows through: 1000,10000")
-	kafkaSizes    = flag.String("kafka-sizes", "", "the same for Apache Kafka")
-	scalePatience = flag.Duration("scale-patience", 10*time.Minute, "for one start, one stop or one topic of a large cluster")
+	sizes        = flag.String("sizes", "", "increasing partition counts to measure on minikafka, such as 1000,10000")
+	kafkaSizes   = flag.String("kafka-sizes", "", "increasing partition counts to measure on Apache Kafka")
+	scaleTimeout = flag.Duration("scale-timeout", 10*time.Minute, "timeout for each start, stop or topic operation")
 )
 
-// topicSize is the most partitions of one topic. Topics are looked at one by one: to ask for all again and again would be the greatest load.
-const topicSize = 1000
+// maxTopicPartitions limits the size of a topic. Topics are polled individually, because polling
+// the full metadata would dominate the load.
+const maxTopicPartitions = 1000
 
-const scaleHead = `
-Each partition has three replicas, and records. "Growth" is from the size before, until each new partition has taken a record.
-Memory is resident, of the largest node. One record is acknowledged by all replicas while nothing else goes on (median of 200).
-A topic of one partition is created or deleted when all nodes say so (median of five).
-The node of the active controller is killed, and is "back" from its exec until all its replicas are in sync.
-Then all nodes are stopped at once; "start" is from exec until all answer, and until each partition has taken a record.
+const scaleTableHeader = `
+Each partition has three replicas and holds records. "Growth" is the time to add the new partitions and write to each.
+Memory is the largest RSS of any node. Produce latency is for acks=all on an idle cluster (median of 200).
+"Create" and "delete" are the times until all nodes reflect the change of a one-partition topic (median of five).
+The active controller's node is killed; "rejoin" is the time from its restart until all its replicas are in sync.
+Then all nodes are stopped concurrently; "start" is the time from exec until all respond, and until all partitions are writable.
 
-| | partitions | growth | memory | one record | create | delete | kill: metadata changes | kill: all have leaders | back | stop | start: answers | start: records | memory then |
+| | partitions | growth | memory | produce latency | create | delete | kill: metadata changes | kill: all have leaders | rejoin | stop | start: responding | start: writable | memory after restart |
 |---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|`
 
-// TestMetadataAtSize grows three nodes, each broker and controller, and prints what they need at each size. Where a cluster cannot
-// follow the test fails, and the table has what was measured until then.
-func TestMetadataAtSize(t *testing.T) {
+// TestPartitionScaling adds partitions to three combined nodes and prints timings and memory use at
+// each size. If a cluster cannot reach a size, the test fails and prints the results so far.
+func TestPartitionScaling(t *testing.T) {
 	if *sizes == "" && *kafkaSizes == "" {
-		t.Skip("make scale")
+		t.Skip("run with `make bench NAME=scale`")
 	}
 	var table strings.Builder
 	for _, c := range []struct {
@@ -56,165 +57,165 @@ func TestMetadataAtSize(t *testing.T) {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {
-			g := newGrowing(t, &table, c.start(t, 3, "min.insync.replicas=2"))
+			g := newScaleBench(t, &table, c.start(t, 3, "min.insync.replicas=2"))
 			for text := range strings.SplitSeq(c.sizes, ",") {
 				size, err := strconv.Atoi(text)
 				require.NoError(t, err)
-				require.Greater(t, size, g.size, "sizes rise")
+				require.Greater(t, size, g.size, "sizes must increase")
 				fmt.Fprintf(&table, "\n| %s | %d |", c.name, size)
-				g.grow(size)
-				g.memory()
-				g.oneRecord()
-				g.createAndDelete()
-				g.failOver()
-				g.restart()
-				g.memory()
+				g.addPartitions(size)
+				g.measureMemory()
+				g.measureProduceLatency()
+				g.measureCreateAndDelete()
+				g.measureFailover()
+				g.measureRestart()
+				g.measureMemory()
 			}
 		})
 	}
-	fmt.Println(scaleHead + table.String())
+	fmt.Println(scaleTableHeader + table.String())
 }
 
-// growing is a cluster that is measured. Each measurement adds cells to the table.
-type growing struct {
+// scaleBench measures a cluster. Each measurement appends cells to the result table.
+type scaleBench struct {
 	t       *testing.T
 	table   *strings.Builder
 	nodes   []*brokerproc.Broker
-	clients []*kgo.Client // each with one node as its seed
+	clients []*kgo.Client // clients[i] is seeded with nodes[i]
 	topics  map[string]int
 	size    int
 }
 
-func newGrowing(t *testing.T, table *strings.Builder, nodes []*brokerproc.Broker) *growing {
-	g := &growing{t: t, table: table, nodes: nodes, topics: map[string]int{}}
+func newScaleBench(t *testing.T, table *strings.Builder, nodes []*brokerproc.Broker) *scaleBench {
+	g := &scaleBench{t: t, table: table, nodes: nodes, topics: map[string]int{}}
 	for _, b := range nodes {
-		b.Patience = *scalePatience
+		b.Patience = *scaleTimeout
 		g.clients = append(g.clients, newClient(t, []string{b.Addr}))
 	}
 	return g
 }
 
-func (g *growing) cell(what, value string) {
-	g.t.Logf("%d partitions: %s: %s", g.size, what, value)
+func (g *scaleBench) addTableCell(description, value string) {
+	g.t.Logf("%d partitions: %s: %s", g.size, description, value)
 	fmt.Fprintf(g.table, " %s |", value)
 }
 
-func (g *growing) took(what string, d time.Duration) {
+func (g *scaleBench) reportDuration(description string, d time.Duration) {
 	if d < 10*time.Millisecond {
-		g.cell(what, fmt.Sprintf("%.1f ms", d.Seconds()*1000))
+		g.addTableCell(description, fmt.Sprintf("%.1f ms", d.Seconds()*1000))
 		return
 	}
 	if d < time.Second {
-		g.cell(what, fmt.Sprintf("%.0f ms", d.Seconds()*1000))
+		g.addTableCell(description, fmt.Sprintf("%.0f ms", d.Seconds()*1000))
 		return
 	}
-	g.cell(what, fmt.Sprintf("%.1f s", d.Seconds()))
+	g.addTableCell(description, fmt.Sprintf("%.1f s", d.Seconds()))
 }
 
-func (g *growing) grow(size int) {
-	began := time.Now()
+func (g *scaleBench) addPartitions(size int) {
+	start := time.Now()
 	for g.size < size {
-		name, count := fmt.Sprint("t", len(g.topics)), min(size-g.size, topicSize)
-		g.create(name, count)
+		name, count := fmt.Sprint("t", len(g.topics)), min(size-g.size, maxTopicPartitions)
+		g.createTopic(name, count)
 		g.topics[name] = count
 		g.size += count
-		g.write(name)
+		g.produceToAllPartitions(name)
 	}
-	g.took("growth", time.Since(began))
-	g.awaitAll(0, "in sync", inSync)
+	g.reportDuration("growth", time.Since(start))
+	g.awaitAllPartitions(0, "in sync", inSync)
 }
 
-func (g *growing) memory() {
-	var most int64
+func (g *scaleBench) measureMemory() {
+	var maxRSS int64
 	for _, b := range g.nodes {
-		now, _, err := b.RSS()
+		rss, _, err := b.RSS()
 		require.NoError(g.t, err)
-		most = max(most, now)
+		maxRSS = max(maxRSS, rss)
 	}
-	g.cell("memory", fmt.Sprintf("%d MiB", most>>20))
+	g.addTableCell("memory", fmt.Sprintf("%d MiB", maxRSS>>20))
 }
 
-func (g *growing) oneRecord() {
+func (g *scaleBench) measureProduceLatency() {
 	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(),
 		kgo.ProducerLinger(0), kgo.DisableClientMetrics())
 	require.NoError(g.t, err)
 	defer client.Close()
 	times := make([]time.Duration, 200)
 	for i := range times {
-		began := time.Now()
+		start := time.Now()
 		require.NoError(g.t, client.ProduceSync(g.t.Context(), &kgo.Record{Topic: "t0", Value: []byte("x")}).FirstErr())
-		times[i] = time.Since(began)
+		times[i] = time.Since(start)
 	}
 	slices.Sort(times)
-	g.took("one record", times[len(times)/2])
+	g.reportDuration("produce latency", times[len(times)/2])
 }
 
-func (g *growing) createAndDelete() {
+func (g *scaleBench) measureCreateAndDelete() {
 	var created, deleted []time.Duration
 	for i := range 5 {
-		name, began := fmt.Sprint("short-", g.size, "-", i), time.Now()
-		g.create(name, 1)
-		created, began = append(created, time.Since(began)), time.Now()
-		g.remove(name)
-		deleted = append(deleted, time.Since(began))
+		name, start := fmt.Sprint("short-", g.size, "-", i), time.Now()
+		g.createTopic(name, 1)
+		created, start = append(created, time.Since(start)), time.Now()
+		g.deleteTopic(name)
+		deleted = append(deleted, time.Since(start))
 	}
-	g.took("create", slices.Sorted(slices.Values(created))[2])
-	g.took("delete", slices.Sorted(slices.Values(deleted))[2])
+	g.reportDuration("create", slices.Sorted(slices.Values(created))[2])
+	g.reportDuration("delete", slices.Sorted(slices.Values(deleted))[2])
 }
 
-func (g *growing) failOver() {
-	g.balance()
+func (g *scaleBench) measureFailover() {
+	g.electPreferredLeaders()
 	victim := activeController(g.t, g.clients[0])
 	other, killed := (victim+1)%len(g.nodes), time.Now()
 	require.NoError(g.t, g.nodes[victim].Kill())
-	g.configure(other)
-	g.took("metadata changes after a kill", time.Since(killed))
-	g.awaitAll(other, "led by the living", func(p partition) bool { return p.Leader >= 0 && int(p.Leader) != victim+1 })
-	g.took("all have leaders", time.Since(killed))
-	g.awaitAll(other, "without the killed one", func(p partition) bool { return !inSync(p) })
-	began := time.Now()
+	g.alterTopicConfig(other)
+	g.reportDuration("first metadata change after kill", time.Since(killed))
+	g.awaitAllPartitions(other, "led by a live broker", func(p partition) bool { return p.Leader >= 0 && int(p.Leader) != victim+1 })
+	g.reportDuration("leader failover", time.Since(killed))
+	g.awaitAllPartitions(other, "under-replicated", func(p partition) bool { return !inSync(p) })
+	start := time.Now()
 	require.NoError(g.t, g.nodes[victim].Run())
-	g.awaitAll(other, "in sync", inSync)
-	g.took("back", time.Since(began))
+	g.awaitAllPartitions(other, "in sync", inSync)
+	g.reportDuration("rejoin", time.Since(start))
 }
 
-func (g *growing) restart() {
-	began := time.Now()
+func (g *scaleBench) measureRestart() {
+	start := time.Now()
 	require.NoError(g.t, brokerproc.AtOnce(g.nodes, (*brokerproc.Broker).Stop))
-	g.took("stop", time.Since(began))
-	began = time.Now()
+	g.reportDuration("stop", time.Since(start))
+	start = time.Now()
 	require.NoError(g.t, brokerproc.AtOnce(g.nodes, (*brokerproc.Broker).Run))
-	g.took("all answer after a start", time.Since(began))
+	g.reportDuration("startup until all nodes respond", time.Since(start))
 	for name := range g.topics {
-		g.write(name)
+		g.produceToAllPartitions(name)
 	}
-	g.took("all take records", time.Since(began))
-	g.awaitAll(0, "in sync", inSync)
+	g.reportDuration("startup until all partitions are writable", time.Since(start))
+	g.awaitAllPartitions(0, "in sync", inSync)
 }
 
-// balance gives each node its third to lead again, so that every kill takes the same share.
-func (g *growing) balance() {
+// electPreferredLeaders rebalances leadership, so that every kill affects a third of the leaders.
+func (g *scaleBench) electPreferredLeaders() {
 	for name := range g.topics {
-		g.until("preferred leaders of "+name, func() error {
-			found, err := g.describe(0, name)
-			var misled kadm.TopicsSet
+		g.retry("preferred leaders of "+name, func() error {
+			found, err := g.describePartitions(0, name)
+			var nonPreferred kadm.TopicsSet
 			for _, p := range found {
 				if p.Leader != p.Replicas[0] {
-					misled.Add(name, p.Partition)
+					nonPreferred.Add(name, p.Partition)
 				}
 			}
-			if len(misled) == 0 {
+			if len(nonPreferred) == 0 {
 				return err
 			}
-			_, err = kadm.NewClient(g.clients[0]).ElectLeaders(g.t.Context(), kadm.ElectPreferredReplica, misled)
-			return errors.Join(errors.New("others lead"), err)
+			_, err = kadm.NewClient(g.clients[0]).ElectLeaders(g.t.Context(), kadm.ElectPreferredReplica, nonPreferred)
+			return errors.Join(errors.New("some partitions have a non-preferred leader"), err)
 		})
-		g.write(name) // the new leaders have done their work
+		g.produceToAllPartitions(name) // Wait until the new leaders accept writes.
 	}
 }
 
-// write has each partition of a topic take a record with acks=all.
-func (g *growing) write(topic string) {
+// produceToAllPartitions writes one record with acks=all to each partition of topic.
+func (g *scaleBench) produceToAllPartitions(topic string) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(),
 		kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(100*time.Millisecond), kgo.DisableClientMetrics(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
@@ -224,70 +225,72 @@ func (g *growing) write(topic string) {
 	for i := range records {
 		records[i] = &kgo.Record{Topic: topic, Partition: int32(i), Value: []byte("x")}
 	}
-	ctx, cancel := context.WithTimeout(g.t.Context(), *scalePatience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), *scaleTimeout)
 	defer cancel()
 	require.NoError(g.t, client.ProduceSync(ctx, records...).FirstErr(), topic)
 }
 
-// until tries until there is no error. Its pauses add a twentieth at most to what is measured.
-func (g *growing) until(what string, try func() error) {
+// retry calls try until it succeeds. The backoff adds at most 5% to the measured time.
+func (g *scaleBench) retry(description string, try func() error) {
 	g.t.Helper()
-	for began := time.Now(); ; time.Sleep(min(time.Since(began)/20, time.Second)) {
+	for start := time.Now(); ; time.Sleep(min(time.Since(start)/20, time.Second)) {
 		err := try()
 		if err == nil {
 			return
 		}
-		require.Less(g.t, time.Since(began), *scalePatience, "%s: %v", what, err)
+		require.Less(g.t, time.Since(start), *scaleTimeout, "%s: %v", description, err)
 	}
 }
 
-// at is this very node, without the client's routing, retries and cache.
-func (g *growing) at(node int) kmsg.Requestor { return g.clients[node].SeedBrokers()[0] }
+// directClient returns a requestor for one node that bypasses routing, retries and caching.
+func (g *scaleBench) directClient(node int) kmsg.Requestor { return g.clients[node].SeedBrokers()[0] }
 
-func (g *growing) create(name string, count int) {
+func (g *scaleBench) createTopic(name string, count int) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: int32(count), ReplicationFactor: 3}}
-	g.until("creating "+name, func() error {
-		resp, err := req.RequestWith(g.t.Context(), g.at(0))
-		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code { // by an earlier try
+	g.retry("creating "+name, func() error {
+		resp, err := req.RequestWith(g.t.Context(), g.directClient(0))
+		// An earlier attempt may have created the topic.
+		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code {
 			return err
 		}
 		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	})
 	for node := range g.nodes {
-		g.await(node, name, "led", func(p partition) bool { return p.Leader >= 0 })
+		g.awaitPartitions(node, name, "led", func(p partition) bool { return p.Leader >= 0 })
 	}
 }
 
-func (g *growing) remove(name string) {
+func (g *scaleBench) deleteTopic(name string) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
-	g.until("deleting "+name, func() error {
-		resp, err := req.RequestWith(g.t.Context(), g.at(0))
-		if err != nil || resp.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code { // by an earlier try
+	g.retry("deleting "+name, func() error {
+		resp, err := req.RequestWith(g.t.Context(), g.directClient(0))
+		// An earlier attempt may have deleted the topic.
+		if err != nil || resp.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code {
 			return err
 		}
 		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	})
 	for node := range g.nodes {
-		g.until("forgetting "+name, func() error {
-			if _, err := g.describe(node, name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
-				return errors.Join(fmt.Errorf("node %d has it", node+1), err)
+		g.retry("waiting for the deletion of "+name, func() error {
+			if _, err := g.describePartitions(node, name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				return errors.Join(fmt.Errorf("node %d still has the topic", node+1), err)
 			}
 			return nil
 		})
 	}
 }
 
-// configure changes the metadata by way of a node.
-func (g *growing) configure(node int) {
+// alterTopicConfig commits one metadata change through the given node.
+func (g *scaleBench) alterTopicConfig(node int) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t0",
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: rising, Value: kmsg.StringPtr(strconv.Itoa(1_000_000_000 + g.size))}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: counterConfig, Value: kmsg.StringPtr(strconv.Itoa(1_000_000_000 + g.size))}},
 	}}
-	g.until("setting "+rising, func() error {
-		resp, err := req.RequestWith(g.t.Context(), g.at(node))
+	g.retry("setting "+counterConfig, func() error {
+		resp, err := req.RequestWith(g.t.Context(), g.directClient(node))
 		if err != nil {
 			return err
 		}
@@ -299,29 +302,29 @@ type partition = kmsg.MetadataResponseTopicPartition
 
 func inSync(p partition) bool { return len(p.ISR) == 3 }
 
-func (g *growing) describe(node int, topic string) ([]partition, error) {
+func (g *scaleBench) describePartitions(node int, topic string) ([]partition, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	resp, err := req.RequestWith(g.t.Context(), g.at(node))
+	resp, err := req.RequestWith(g.t.Context(), g.directClient(node))
 	if err != nil {
 		return nil, err
 	}
 	return resp.Topics[0].Partitions, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// await waits until a node says something of each partition of a topic.
-func (g *growing) await(node int, topic, what string, is func(partition) bool) {
-	g.until(topic+" is "+what, func() error {
-		found, err := g.describe(node, topic)
-		if left := slices.DeleteFunc(found, is); len(left) > 0 {
-			return fmt.Errorf("%d partitions are not, such as %+v", len(left), left[0])
+// awaitPartitions waits until every partition of topic satisfies cond in the node's metadata.
+func (g *scaleBench) awaitPartitions(node int, topic, description string, cond func(partition) bool) {
+	g.retry(topic+" is "+description, func() error {
+		found, err := g.describePartitions(node, topic)
+		if pending := slices.DeleteFunc(found, cond); len(pending) > 0 {
+			return fmt.Errorf("%d partitions do not meet the condition, such as %+v", len(pending), pending[0])
 		}
 		return err
 	})
 }
 
-func (g *growing) awaitAll(node int, what string, is func(partition) bool) {
+func (g *scaleBench) awaitAllPartitions(node int, description string, cond func(partition) bool) {
 	for name := range g.topics {
-		g.await(node, name, what, is)
+		g.awaitPartitions(node, name, description, cond)
 	}
 }

@@ -15,66 +15,67 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// fate is what a producer knows of its transaction.
-type fate int
+// txnOutcome is the result of a transaction as observed by its producer.
+type txnOutcome int
 
 const (
-	unknown fate = iota
+	unknown txnOutcome = iota
 	committed
 	aborted
 )
 
-// transactor writes the transaction's name to every partition in each transaction.
-type transactor struct {
-	id     string
-	addrs  []string
-	client *kgo.Client
-	fates  map[string]fate
-	pause  time.Duration // the longest transaction
+// txnProducer runs transactions that each write their name to every partition.
+type txnProducer struct {
+	id          string
+	addrs       []string
+	client      *kgo.Client
+	outcomes    map[string]txnOutcome
+	maxDuration time.Duration // duration of the slowest transaction
 }
 
-// soon is the pause of clients that measure the brokers, and not their own patience.
-func soon(int) time.Duration { return 100 * time.Millisecond }
+// shortBackoff keeps client retry backoff from dominating the measurements.
+func shortBackoff(int) time.Duration { return 100 * time.Millisecond }
 
-func (p *transactor) run(ctx context.Context, t *testing.T) {
+func (p *txnProducer) run(ctx context.Context, t *testing.T) {
 	t.Helper()
 	for n := 0; ctx.Err() == nil; n++ {
 		if p.client == nil {
-			p.client = newClient(t, p.addrs, kgo.TransactionalID(p.id), kgo.RetryBackoffFn(soon))
+			p.client = newClient(t, p.addrs, kgo.TransactionalID(p.id), kgo.RetryBackoffFn(shortBackoff))
 		}
 		name, start := fmt.Sprint(p.id, "-", n), time.Now()
 		var err error
-		p.fates[name], err = p.transaction(context.WithoutCancel(ctx), name, n%4 != 0)
-		p.pause = max(p.pause, time.Since(start))
-		if p.fates[name] == unknown {
+		p.outcomes[name], err = p.runTransaction(context.WithoutCancel(ctx), name, n%4 != 0)
+		p.maxDuration = max(p.maxDuration, time.Since(start))
+		if p.outcomes[name] == unknown {
 			t.Logf("%s: %v", name, err)
 			p.client.Close()
-			p.client = nil // the next one of this id ends what is open
+			// The next client with this transactional ID resolves the open transaction.
+			p.client = nil
 		}
 	}
 }
 
-func (p *transactor) transaction(ctx context.Context, name string, commit bool) (fate, error) {
+func (p *txnProducer) runTransaction(ctx context.Context, name string, commit bool) (txnOutcome, error) {
 	if err := p.client.BeginTransaction(); err != nil {
-		return unknown, fmt.Errorf("beginning: %w", err)
+		return unknown, fmt.Errorf("beginning transaction: %w", err)
 	}
 	var records []*kgo.Record
 	for partition := range int32(partitions) {
 		records = append(records, &kgo.Record{Topic: "t", Partition: partition, Value: []byte(name)})
 	}
-	written := p.client.ProduceSync(ctx, records...).FirstErr()
-	commit = commit && written == nil
+	produceErr := p.client.ProduceSync(ctx, records...).FirstErr()
+	commit = commit && produceErr == nil
 	switch err := p.client.EndTransaction(ctx, kgo.TransactionEndTry(commit)); {
 	case err != nil:
-		return unknown, fmt.Errorf("ending (commit: %v): %w", commit, errors.Join(written, err))
+		return unknown, fmt.Errorf("ending transaction (commit: %v): %w", commit, errors.Join(produceErr, err))
 	case commit:
 		return committed, nil
 	}
 	return aborted, nil
 }
 
-func TestTransactionsAreWholeWhileBrokersFail(t *testing.T) {
-	random := randomFaults(t, 1)
+func TestTransactionsAreAtomicWhileBrokersFail(t *testing.T) {
+	rng := newSeededRand(t, 1)
 	nodes := brokerproc.StartCluster(t, 3, "transaction.state.log.num.partitions=6")
 	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}
 	admin := kadm.NewClient(newClient(t, addrs))
@@ -84,37 +85,38 @@ func TestTransactionsAreWholeWhileBrokersFail(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var running sync.WaitGroup
-	producers := make([]*transactor, 4)
+	producers := make([]*txnProducer, 4)
 	for i := range producers {
-		producers[i] = &transactor{id: fmt.Sprint("producer-", i), addrs: addrs, fates: map[string]fate{}}
+		producers[i] = &txnProducer{id: fmt.Sprint("producer-", i), addrs: addrs, outcomes: map[string]txnOutcome{}}
 		running.Go(func() { producers[i].run(ctx, t) })
 	}
-	for i := range *faults {
+	for i := range *faultCount {
 		awaitISR(t, admin)
 		start := time.Now()
-		all[i%len(all)].do(t, nodes[1+random.IntN(2)], func() {}) // the first is the only controller
-		t.Logf("%s: %v", all[i%len(all)].name, time.Since(start).Round(time.Millisecond))
+		// Spare node 1, the only controller.
+		brokerFaults[i%len(brokerFaults)].inject(t, nodes[1+rng.IntN(2)], func() {})
+		t.Logf("%s: %v", brokerFaults[i%len(brokerFaults)].name, time.Since(start).Round(time.Millisecond))
 	}
 	awaitISR(t, admin)
 	stop()
 	running.Wait()
-	// A last transaction of each ends what its producer left open.
+	// A final transaction per ID resolves any transaction that is still open.
 	for _, p := range producers {
 		p.client = newClient(t, addrs, kgo.TransactionalID(p.id))
 		last := p.id + "-last"
-		p.fates[last], err = p.transaction(t.Context(), last, true)
-		require.Equal(t, committed, p.fates[last], "%s: %v", last, err)
+		p.outcomes[last], err = p.runTransaction(t.Context(), last, true)
+		require.Equal(t, committed, p.outcomes[last], "%s: %v", last, err)
 	}
 	var seen [partitions]map[string]int
 	for partition := range seen {
 		seen[partition] = readCommitted(t, addrs, admin, int32(partition))
 	}
-	counts := map[fate]int{}
+	counts := map[txnOutcome]int{}
 	for _, p := range producers {
-		for name, f := range p.fates {
+		for name, f := range p.outcomes {
 			counts[f]++
 			for partition := range seen {
-				require.Equal(t, seen[0][name], seen[partition][name], "%s is whole, in partition %d", name, partition)
+				require.Equal(t, seen[0][name], seen[partition][name], "transaction %s is not atomic: partition %d differs from partition 0", name, partition)
 			}
 			switch f {
 			case committed:
@@ -125,12 +127,13 @@ func TestTransactionsAreWholeWhileBrokersFail(t *testing.T) {
 				require.LessOrEqual(t, seen[0][name], 1, name)
 			}
 		}
-		t.Logf("%s: the longest transaction took %v", p.id, p.pause.Round(time.Millisecond))
+		t.Logf("%s: the longest transaction took %v", p.id, p.maxDuration.Round(time.Millisecond))
 	}
-	t.Logf("%d transactions committed, %d aborted, %d of which the producer does not know", counts[committed], counts[aborted], counts[unknown])
+	t.Logf("transactions: %d committed, %d aborted, %d with unknown outcome", counts[committed], counts[aborted], counts[unknown])
 }
 
-// readCommitted counts a partition's values up to its end: no transaction may be open for ever.
+// readCommitted waits until no transaction is open in a partition, then counts each committed
+// value.
 func readCommitted(t *testing.T, addrs []string, admin *kadm.Client, partition int32) map[string]int {
 	t.Helper()
 	end := int64(-1)
@@ -150,7 +153,7 @@ func readCommitted(t *testing.T, addrs []string, admin *kadm.Client, partition i
 	seen := map[string]int{}
 	for next := int64(0); next < end; {
 		fetches := c.PollFetches(ctx)
-		require.NoError(t, ctx.Err(), "partition %d is read up to %d of %d", partition, next, end)
+		require.NoError(t, ctx.Err(), "partition %d: consumed to offset %d of %d", partition, next, end)
 		fetches.EachRecord(func(r *kgo.Record) {
 			next = r.Offset + 1
 			if !r.Attrs.IsControl() {

@@ -12,22 +12,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestEachCompactsWhatTheOtherCompacted: what one compacted, with transactions and tombstones in it, the next one
-// serves as it is, writes to, and compacts on; nothing but overwritten records goes.
-func TestEachCompactsWhatTheOtherCompacted(t *testing.T) {
-	for _, turns := range [][]server{{ours, kafka, ours}, {kafka, ours, kafka}} {
-		t.Run("first "+string(turns[0]), func(t *testing.T) {
+// Each server must serve, append to and further compact a log with transactions and tombstones that
+// the other server compacted. The latest value of every key must survive.
+func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
+	for _, servers := range [][]serverKind{{miniKafka, apacheKafka, miniKafka}, {apacheKafka, miniKafka, apacheKafka}} {
+		t.Run("first "+string(servers[0]), func(t *testing.T) {
 			t.Parallel()
-			n := newNode(t, dynamic, 1, "log.cleaner.backoff.ms=300")
-			n.format()
-			var seen *view
-			for i, s := range turns {
+			n := newNode(t, dynamicQuorum, 1, "log.cleaner.backoff.ms=300")
+			n.formatStorage()
+			var seen *clusterView
+			for i, s := range servers {
 				n.start(s)
 				if i == 0 {
-					n.create("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576", "delete.retention.ms", "1000",
+					n.createTopic("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576", "delete.retention.ms", "1000",
 						"min.cleanable.dirty.ratio", "1.0")
 				} else {
-					requireCarriedOver(t, seen, n.look())
+					requireStatePreserved(t, seen, n.captureView())
 				}
 				seen = n.compactOnce(i)
 				if i%2 == 0 {
@@ -36,49 +36,49 @@ func TestEachCompactsWhatTheOtherCompacted(t *testing.T) {
 					n.stop()
 				}
 			}
-			n.start(turns[1])
-			requireCarriedOver(t, seen, n.look())
+			n.start(servers[1])
+			requireStatePreserved(t, seen, n.captureView())
 			n.stop()
 		})
 	}
 }
 
-// compactOnce writes to the compacted topic, waits until it was compacted, and returns what is left.
-func (n *node) compactOnce(round int) *view {
+// compactOnce writes to the compacted topic, waits for compaction and returns the resulting view.
+func (n *node) compactOnce(round int) *clusterView {
 	n.t.Helper()
 	commit, abort := kgo.TryCommit, kgo.TryAbort
-	cleanedTo := n.checkpoint("cleaner-offset-checkpoint", "compacted")
-	n.transaction("compacted", "c", &commit).Close()
-	n.transaction("compacted", "c", &abort).Close()
-	n.transaction("compacted", fmt.Sprint("c", round), &commit).Close()
-	n.produce(&ledger{}, "compacted", 2, 5_000_000)
-	before := n.look()
-	n.alter("compacted", "min.cleanable.dirty.ratio", "0.01")
+	cleanedTo := n.checkpointOffsets("cleaner-offset-checkpoint", "compacted")
+	n.runTransaction("compacted", "c", &commit).Close()
+	n.runTransaction("compacted", "c", &abort).Close()
+	n.runTransaction("compacted", fmt.Sprint("c", round), &commit).Close()
+	n.produce(&ackedRecords{}, "compacted", 2, 5_000_000)
+	before := n.captureView()
+	n.alterTopicConfig("compacted", "min.cleanable.dirty.ratio", "0.01")
 	require.Eventually(n.t, func() bool {
-		now := n.checkpoint("cleaner-offset-checkpoint", "compacted")
+		now := n.checkpointOffsets("cleaner-offset-checkpoint", "compacted")
 		return len(now) == 2 && (len(cleanedTo) < 2 || now[0] > cleanedTo[0] && now[1] > cleanedTo[1])
-	}, time.Minute, 100*time.Millisecond, "%s compacts both partitions, from %v", n.running, cleanedTo)
-	n.alter("compacted", "min.cleanable.dirty.ratio", "1.0")
-	var after *view
-	require.Eventually(n.t, func() bool { // a run may be under way
+	}, time.Minute, 100*time.Millisecond, "%s did not compact both partitions beyond offsets %v", n.running, cleanedTo)
+	n.alterTopicConfig("compacted", "min.cleanable.dirty.ratio", "1.0")
+	var after *clusterView
+	require.Eventually(n.t, func() bool { // A cleaner pass may still be in progress.
 		last := after
-		after = n.look()
-		return last != nil && count(last) == count(after)
+		after = n.captureView()
+		return last != nil && countRecords(last) == countRecords(after)
 	}, time.Minute, time.Second)
 	removed := 0
 	for i, p := range after.topics["compacted"].partitions {
 		old := before.topics["compacted"].partitions[i]
 		requireSubset(n.t, old.records, p.records)
-		require.Equal(n.t, lastValues(old.committed), lastValues(p.committed), "values of partition %d", i)
-		require.Equal(n.t, []int64{old.end, old.lastStable}, []int64{p.end, p.lastStable})
+		require.Equal(n.t, latestValues(old.committed), latestValues(p.committed), "values of partition %d", i)
+		require.Equal(n.t, []int64{old.highWatermark, old.lastStable}, []int64{p.highWatermark, p.lastStable})
 		removed += len(old.records) - len(p.records)
 	}
 	require.Greater(n.t, removed, 100)
-	n.t.Logf("%s, round %d: compaction removed %d of %d records", n.running, round, removed, count(before))
+	n.t.Logf("%s, round %d: compaction removed %d of %d records", n.running, round, removed, countRecords(before))
 	return after
 }
 
-// requireSubset: what is left is as it was.
+// requireSubset checks that every record in after is unchanged from before.
 func requireSubset(t *testing.T, before, after []record) {
 	t.Helper()
 	for _, r := range after {
@@ -88,13 +88,13 @@ func requireSubset(t *testing.T, before, after []record) {
 	}
 }
 
-// lastValues are the values by key: a tombstone is none.
-func lastValues(records []record) map[string]string {
+// latestValues returns the latest value of each key, omitting deleted keys.
+func latestValues(records []record) map[string]string {
 	last := map[string]string{}
 	for _, r := range records {
 		switch {
 		case r.isControl():
-		case r.value == text(nil):
+		case r.value == formatNullableBytes(nil):
 			delete(last, r.key)
 		default:
 			last[r.key] = r.value

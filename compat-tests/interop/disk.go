@@ -15,8 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// files are the contents of a node's directories by path, where keep says so. The server is stopped.
-func (n *node) files(keep func(path string) bool) map[string][]byte {
+// readFiles returns the contents of the data files that keep selects, keyed by path. The server
+// must be stopped.
+func (n *node) readFiles(keep func(path string) bool) map[string][]byte {
 	n.t.Helper()
 	out := map[string][]byte{}
 	for _, dir := range n.logDirs {
@@ -33,9 +34,9 @@ func (n *node) files(keep func(path string) bool) map[string][]byte {
 	return out
 }
 
-// hashes are of everything in the node's directories, with mode and time of change. Left out is the lock of whoever
-// looks at the directory: Kafka removes its own when it ends.
-func (n *node) hashes() map[string]string {
+// fingerprintFiles returns the mode, modification time and hash of every entry in the log
+// directories. It skips .lock files, which a starting server creates and Kafka removes on exit.
+func (n *node) fingerprintFiles() map[string]string {
 	n.t.Helper()
 	out := map[string]string{}
 	for _, dir := range n.logDirs {
@@ -61,38 +62,39 @@ func (n *node) hashes() map[string]string {
 	return out
 }
 
-// appendOnly are the files that may only grow while nothing is deleted or compacted: segments of records and of
-// metadata, and the history of leader epochs.
-func appendOnly(path string) bool {
+// isAppendOnlyFile reports whether path is a log segment or leader epoch checkpoint that the test
+// neither deletes nor compacts.
+func isAppendOnlyFile(path string) bool {
 	dir := filepath.Base(filepath.Dir(path))
 	if strings.HasSuffix(dir, "-delete") || strings.HasPrefix(dir, "dropped") || strings.HasPrefix(dir, "compacted") {
 		return false
 	}
-	if dir == "__cluster_metadata-0" { // a snapshot moves the start of the log, and its epochs with it
+	// A snapshot advances the log start offset and trims the epochs.
+	if dir == "__cluster_metadata-0" {
 		return strings.HasSuffix(path, ".log")
 	}
 	return strings.HasSuffix(path, ".log") || filepath.Base(path) == "leader-epoch-checkpoint"
 }
 
-// requireGrown: every file of before is there and begins with what it was.
-func requireGrown(t *testing.T, before, after map[string][]byte) {
+// requireOnlyAppended checks that every file in before is a prefix of the same file in after.
+func requireOnlyAppended(t *testing.T, before, after map[string][]byte) {
 	t.Helper()
 	require.NotEmpty(t, before)
 	for path, old := range before {
 		now, ok := after[path]
-		require.True(t, ok, "%s is gone", path)
+		require.True(t, ok, "%s is missing", path)
 		if filepath.Ext(path) != ".log" {
-			require.True(t, bytes.HasPrefix(epochs(now, 0), epochs(old, 1)), "%s was %q and is %q", path, old, now)
+			require.True(t, bytes.HasPrefix(leaderEpochEntries(now, 0), leaderEpochEntries(old, 1)), "%s changed from %q to %q", path, old, now)
 			continue
 		}
-		old = wholeBatches(old)
-		require.True(t, bytes.HasPrefix(now, old), "%s was changed, not continued (%d bytes, then %d)", path, len(old), len(now))
+		old = trimPartialBatch(old)
+		require.True(t, bytes.HasPrefix(now, old), "%s was modified instead of appended to (%d bytes before, %d after)", path, len(old), len(now))
 	}
 }
 
-// wholeBatches leaves out a batch that is not whole at the end: a kill may come in the middle of a write, and whoever
-// starts next cuts that off.
-func wholeBatches(log []byte) []byte {
+// trimPartialBatch drops an incomplete trailing batch. A kill can interrupt a write, and log
+// recovery then truncates the batch.
+func trimPartialBatch(log []byte) []byte {
 	const header = 12
 	end := 0
 	for len(log)-end >= header {
@@ -105,9 +107,10 @@ func wholeBatches(log []byte) []byte {
 	return log[:end]
 }
 
-// epochs are the lines `epoch startOffset` but for the last ones: a leader that wrote nothing may leave one, and the
-// next leader's replaces it. Two lines before them are the version and the number of entries.
-func epochs(checkpoint []byte, without int) []byte {
+// leaderEpochEntries returns the `epoch startOffset` lines of a checkpoint, without the two header
+// lines and the last dropLast entries. The entry of a leader that wrote nothing may be replaced by
+// the next leader's.
+func leaderEpochEntries(checkpoint []byte, dropLast int) []byte {
 	lines := bytes.SplitAfter(checkpoint, []byte("\n"))
-	return bytes.Join(lines[min(2, len(lines)):max(2, len(lines)-1-without)], nil)
+	return bytes.Join(lines[min(2, len(lines)):max(2, len(lines)-1-dropLast)], nil)
 }

@@ -1,5 +1,7 @@
-// Package interop puts Apache Kafka 4.4.0 and ours on the same data directory, one after the other, with the same
-// server.properties, and holds what one serves against what the other served. It also reads what we wrote with
-// Kafka's own dump tool. Every test runs both servers as processes; ports 21500-21549.
-// They need Java, so they have the build tag kafka; compat-tests/run is their home.
+// Package interop tests on-disk compatibility. It runs Apache Kafka 4.4.0 and minikafka alternately
+// with the same data directory and server.properties, and compares the data that they serve. It
+// also validates minikafka's files with Kafka's DumpLogSegments.
+//
+// The tests need Java and the kafka build tag, and use ports 21500-21549. Run them with `make
+// compat NAME=interop`.
 package interop

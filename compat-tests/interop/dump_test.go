@@ -17,17 +17,17 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestKafkasDumpToolFindsNoFaultInWhatWeWrote: a mixed load with stops and kills under it; after each of them every
-// file is clean for Kafka's DumpLogSegments, before anything was recovered.
-func TestKafkasDumpToolFindsNoFaultInWhatWeWrote(t *testing.T) {
+// The test runs a mixed workload with clean stops and kills. After each, and before log recovery,
+// Kafka's DumpLogSegments must accept every file.
+func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, static, 2, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500",
+	n := newNode(t, staticQuorum, 2, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500",
 		"metadata.log.max.record.bytes.between.snapshots=4000", "log.index.interval.bytes=1024", "log.cleaner.backoff.ms=200")
-	var l ledger
-	for life, killed := range []bool{false, true, true, false} {
-		n.start(ours)
-		n.mixedLoad(&l, life)
-		l.requireIn(n, n.look())
+	var l ackedRecords
+	for round, killed := range []bool{false, true, true, false} {
+		n.start(miniKafka)
+		n.runMixedWorkload(&l, round)
+		l.requirePresentIn(n, n.captureView())
 		if killed {
 			n.killUnderLoad(&l, "rolled")
 		} else {
@@ -36,14 +36,14 @@ func TestKafkasDumpToolFindsNoFaultInWhatWeWrote(t *testing.T) {
 		n.requireDumpsClean(l.count(), !killed)
 	}
 	n.requireMetadataSnapshot()
-	segments := n.files(func(p string) bool { return strings.Contains(p, "rolled-0/") && strings.HasSuffix(p, ".log") })
-	require.Greater(t, len(segments), 3, "nothing rolled")
+	segments := n.readFiles(func(p string) bool { return strings.Contains(p, "rolled-0/") && strings.HasSuffix(p, ".log") })
+	require.Greater(t, len(segments), 3, "too few segments were rolled")
 }
 
-// requireMetadataSnapshot: there is one besides that of the format.
+// requireMetadataSnapshot checks that a snapshot other than the bootstrap snapshot exists.
 func (n *node) requireMetadataSnapshot() {
 	n.t.Helper()
-	for _, path := range n.found("__cluster_metadata-0/*.checkpoint") {
+	for _, path := range n.globLogDirs("__cluster_metadata-0/*.checkpoint") {
 		if filepath.Base(path) != "00000000000000000000-0000000000.checkpoint" {
 			return
 		}
@@ -51,82 +51,82 @@ func (n *node) requireMetadataSnapshot() {
 	n.t.Fatal("no metadata snapshot was taken")
 }
 
-func (n *node) mixedLoad(l *ledger, life int) {
+func (n *node) runMixedWorkload(l *ackedRecords, round int) {
 	n.t.Helper()
-	if life == 0 {
-		n.create("rolled", 2, "segment.bytes", "1048576", "index.interval.bytes", "256")
-		n.create("appendtime", 2, "message.timestamp.type", "LogAppendTime", "segment.bytes", "1048576")
-		n.create("converted", 1, "compression.type", "lz4")
-		n.create("short", 1, "segment.bytes", "1048576", "retention.bytes", "1000000", "file.delete.delay.ms", "0")
-		n.create("compacted", 1, "cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio", "0.01")
-		n.create("cut", 1, "segment.bytes", "1048576")
+	if round == 0 {
+		n.createTopic("rolled", 2, "segment.bytes", "1048576", "index.interval.bytes", "256")
+		n.createTopic("appendtime", 2, "message.timestamp.type", "LogAppendTime", "segment.bytes", "1048576")
+		n.createTopic("converted", 1, "compression.type", "lz4")
+		n.createTopic("short", 1, "segment.bytes", "1048576", "retention.bytes", "1000000", "file.delete.delay.ms", "0")
+		n.createTopic("compacted", 1, "cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio", "0.01")
+		n.createTopic("cut", 1, "segment.bytes", "1048576")
 	}
 	n.produce(l, "rolled", 2, 4_000_000)
 	n.produce(l, "appendtime", 2, 1_500_000)
 	n.produce(l, "converted", 1, 100_000)
-	n.produce(&ledger{}, "short", 1, 3_000_000)
-	n.produce(&ledger{}, "compacted", 1, 1_500_000)
-	n.produce(&ledger{}, "cut", 1, 1_500_000)
-	n.alter("converted", "compression.type", []string{"gzip", "zstd", "snappy", "producer"}[life])
-	n.alter("rolled", "max.message.bytes", "200000")
-	n.create("dropped", 3)
-	n.produce(&ledger{}, "dropped", 3, 100)
-	n.delete("dropped")
-	ctx, cancel := n.within()
+	n.produce(&ackedRecords{}, "short", 1, 3_000_000)
+	n.produce(&ackedRecords{}, "compacted", 1, 1_500_000)
+	n.produce(&ackedRecords{}, "cut", 1, 1_500_000)
+	n.alterTopicConfig("converted", "compression.type", []string{"gzip", "zstd", "snappy", "producer"}[round])
+	n.alterTopicConfig("rolled", "max.message.bytes", "200000")
+	n.createTopic("dropped", 3)
+	n.produce(&ackedRecords{}, "dropped", 3, 100)
+	n.deleteTopic("dropped")
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	ends, err := adm.ListEndOffsets(ctx, "cut")
 	require.NoError(n.t, err)
 	end, _ := ends.Lookup("cut", 0)
-	cut := kadm.Offsets{}
-	cut.AddOffset("cut", 0, end.Offset-3, -1)
-	_, err = adm.DeleteRecords(ctx, cut)
+	deleteBefore := kadm.Offsets{}
+	deleteBefore.AddOffset("cut", 0, end.Offset-3, -1)
+	_, err = adm.DeleteRecords(ctx, deleteBefore)
 	require.NoError(n.t, err)
 	require.Eventually(n.t, func() bool {
 		starts, err := adm.ListStartOffsets(ctx, "short")
 		o, _ := starts.Lookup("short", 0)
 		return err == nil && o.Offset > 0
-	}, 20*time.Second, 100*time.Millisecond, "retention deleted something")
+	}, 20*time.Second, 100*time.Millisecond, "retention deleted no segment")
 	require.Eventually(n.t, func() bool {
-		return slices.ContainsFunc(n.checkpoint("cleaner-offset-checkpoint", "compacted"), func(o int64) bool { return o > 0 })
-	}, 20*time.Second, 100*time.Millisecond, "a partition was compacted")
+		return slices.ContainsFunc(n.checkpointOffsets("cleaner-offset-checkpoint", "compacted"), func(o int64) bool { return o > 0 })
+	}, 20*time.Second, 100*time.Millisecond, "no partition was compacted")
 }
 
-// fault is what DumpLogSegments says of a file that is not right. Everything else that it prints is content.
-var fault = regexp.MustCompile(`(?i)exception|mismatch|isvalid: false|invalid|out of order|^found|error|could not|unknown|malformed|not match`)
+// dumpErrorPattern matches the lines in which DumpLogSegments reports an invalid file.
+var dumpErrorPattern = regexp.MustCompile(`(?i)exception|mismatch|isvalid: false|invalid|out of order|^found|error|could not|unknown|malformed|not match`)
 
-// requireDumpsClean runs the tool over all files that the stopped server left. The indexes of active segments are
-// complete only after a clean stop.
+// requireDumpsClean runs DumpLogSegments on all files of the stopped server. The indexes of active
+// segments are complete only after a clean shutdown.
 func (n *node) requireDumpsClean(records int, clean bool) {
 	n.t.Helper()
-	by := map[string][]string{}
-	for path := range n.files(func(p string) bool { return !strings.Contains(p, "-delete/") }) {
+	filesByKind := map[string][]string{}
+	for path := range n.readFiles(func(p string) bool { return !strings.Contains(p, "-delete/") }) {
 		kind := filepath.Ext(path)
 		if strings.Contains(path, "__cluster_metadata-0/") {
 			kind = "metadata" + kind
 		}
-		by[kind] = append(by[kind], path)
+		filesByKind[kind] = append(filesByKind[kind], path)
 	}
-	out := n.dump(by[".log"], "--deep-iteration")
-	require.GreaterOrEqual(n.t, strings.Count(out, "| offset: "), records, "the tool saw fewer records than were acknowledged")
-	indexes := append(append([]string{}, by[".index"]...), by[".timeindex"]...)
-	indexes = append(append(indexes, by["metadata.index"]...), by["metadata.timeindex"]...)
+	out := n.dumpLogSegments(filesByKind[".log"], "--deep-iteration")
+	require.GreaterOrEqual(n.t, strings.Count(out, "| offset: "), records, "DumpLogSegments printed fewer records than were acknowledged")
+	indexes := append(append([]string{}, filesByKind[".index"]...), filesByKind[".timeindex"]...)
+	indexes = append(append(indexes, filesByKind["metadata.index"]...), filesByKind["metadata.timeindex"]...)
 	require.NotEmpty(n.t, indexes)
-	out = n.dump(indexes, "--index-sanity-check")
+	out = n.dumpLogSegments(indexes, "--index-sanity-check")
 	require.Equal(n.t, len(indexes), strings.Count(out, "passed sanity check")+strings.Count(out, "index is empty."), "%s", out)
-	n.dump(indexes, "--verify-index-only")
+	n.dumpLogSegments(indexes, "--verify-index-only")
 	if clean {
-		require.NotEmpty(n.t, by[".snapshot"])
+		require.NotEmpty(n.t, filesByKind[".snapshot"])
 	}
-	n.dump(append(by[".snapshot"], by[".txnindex"]...))
-	out = n.dump(append(by["metadata.log"], by["metadata.checkpoint"]...), "--cluster-metadata-decoder")
+	n.dumpLogSegments(append(filesByKind[".snapshot"], filesByKind[".txnindex"]...))
+	out = n.dumpLogSegments(append(filesByKind["metadata.log"], filesByKind["metadata.checkpoint"]...), "--cluster-metadata-decoder")
 	require.Contains(n.t, out, `"type":"TOPIC_RECORD"`)
 	require.Contains(n.t, out, `"type":"REGISTER_BROKER_RECORD"`)
-	n.t.Logf("dump clean: %d logs, %d indexes, %d snapshots, %d metadata files", len(by[".log"]), len(indexes), len(by[".snapshot"]),
-		len(by["metadata.log"])+len(by["metadata.checkpoint"]))
+	n.t.Logf("dump clean: %d logs, %d indexes, %d snapshots, %d metadata files", len(filesByKind[".log"]), len(indexes), len(filesByKind[".snapshot"]),
+		len(filesByKind["metadata.log"])+len(filesByKind["metadata.checkpoint"]))
 }
 
-func (n *node) dump(files []string, args ...string) string {
+func (n *node) dumpLogSegments(files []string, args ...string) string {
 	n.t.Helper()
 	if len(files) == 0 {
 		return ""
@@ -141,10 +141,10 @@ func (n *node) dump(files []string, args ...string) string {
 		if strings.HasPrefix(line, "Dumping ") {
 			file = line
 		}
-		if fault.MatchString(line) && !strings.HasPrefix(line, "Dumping ") {
-			kept, _ := os.MkdirTemp("", "interop-dump")
-			_ = os.WriteFile(filepath.Join(kept, "out"), out, 0o600)
-			n.t.Fatalf("%v, %s%.500s\n(all of it is in %s/out)", args, file, line, kept)
+		if dumpErrorPattern.MatchString(line) && !strings.HasPrefix(line, "Dumping ") {
+			outputDir, _ := os.MkdirTemp("", "interop-dump")
+			_ = os.WriteFile(filepath.Join(outputDir, "out"), out, 0o600)
+			n.t.Fatalf("%v, %s%.500s\n(full output in %s/out)", args, file, line, outputDir)
 		}
 	}
 	return string(out)

@@ -22,36 +22,37 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// A server is one of the two.
-type server string
+// serverKind identifies a broker implementation.
+type serverKind string
 
 const (
-	ours  server = "minikafka"
-	kafka server = "Apache Kafka"
+	miniKafka   serverKind = "minikafka"
+	apacheKafka serverKind = "Apache Kafka"
 )
 
-// A form is how the one voter of the quorum is made known.
-type form string
+// quorumMode selects how the single voter of the metadata quorum is configured.
+type quorumMode string
 
 const (
-	static  form = "static"  // controller.quorum.voters, kraft.version 0
-	dynamic form = "dynamic" // format --standalone, kraft.version 1
+	staticQuorum  quorumMode = "static"  // controller.quorum.voters, kraft.version 0
+	dynamicQuorum quorumMode = "dynamic" // format --standalone, kraft.version 1
 )
 
 const (
-	clusterID   = "AAAAAAAAQACEAAAAAAAAAA"
-	toolJars    = "tools-4.3.1"
-	readyWithin = 90 * time.Second
-	endsWithin  = 40 * time.Second
+	clusterID    = "AAAAAAAAQACEAAAAAAAAAA"
+	toolJars     = "tools-4.3.1"
+	startTimeout = 90 * time.Second
+	stopTimeout  = 40 * time.Second
 )
 
-// kafkaVersion is of the jars in KAFKA_CACHE/broker-<version>. The tests run with 4.4.0; others are for looking at by
-// hand what docs/reference/compatibility.md says of them.
+// kafkaVersion selects the jars in KAFKA_CACHE/broker-<version>. Override it to check the
+// statements about other versions in docs/reference/compatibility.md manually.
 var kafkaVersion = cmp.Or(os.Getenv("INTEROP_KAFKA_VERSION"), "4.4.0")
 
 var kafkaJars = "broker-" + kafkaVersion
 
-// firstPort begins the fifty ports of the servers; INTEROP_PORTS is another one for a second run beside the first.
+// firstPort returns the start of the servers' range of 50 ports. Set INTEROP_PORTS to run two test
+// processes concurrently.
 var firstPort = sync.OnceValue(func() int {
 	port, err := strconv.Atoi(cmp.Or(os.Getenv("INTEROP_PORTS"), "21500"))
 	if err != nil {
@@ -64,29 +65,29 @@ var nextPort atomic.Int32
 
 // node is one data directory with its server.properties, and at most one server that runs on it.
 type node struct {
-	t       *testing.T
-	addr    string
-	dir     string
-	logDirs []string
-	form    form
-	running server
-	cmd     *exec.Cmd
-	exited  chan struct{}
+	t          *testing.T
+	addr       string
+	dir        string
+	logDirs    []string
+	quorumMode quorumMode
+	running    serverKind
+	cmd        *exec.Cmd
+	exited     chan struct{}
 }
 
-// newNode writes the configuration for dirs log directories. Nothing is formatted.
-func newNode(t *testing.T, f form, dirs int, properties ...string) *node {
+// newNode writes a server.properties with dirs log directories. It does not format them.
+func newNode(t *testing.T, f quorumMode, dirs int, properties ...string) *node {
 	t.Helper()
 	require.NoError(t, brokerproc.FetchKafka())
-	n := &node{t: t, dir: t.TempDir(), form: f}
+	n := &node{t: t, dir: t.TempDir(), quorumMode: f}
 	for i := range dirs {
 		n.logDirs = append(n.logDirs, filepath.Join(n.dir, "data"+strconv.Itoa(i)))
 	}
-	port := freePorts(t)
+	port := findFreePortPair(t)
 	n.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	controller := net.JoinHostPort("127.0.0.1", strconv.Itoa(port+1))
 	quorum := "controller.quorum.bootstrap.servers=" + controller
-	if f == static {
+	if f == staticQuorum {
 		quorum = "controller.quorum.voters=1@" + controller
 	}
 	lines := append([]string{
@@ -101,21 +102,21 @@ func newNode(t *testing.T, f form, dirs int, properties ...string) *node {
 		"transaction.state.log.min.isr=1", "share.coordinator.state.topic.replication.factor=1",
 		"share.coordinator.state.topic.min.isr=1", "group.initial.rebalance.delay.ms=0",
 	}, properties...)
-	require.NoError(t, os.WriteFile(n.properties(), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	require.NoError(t, os.WriteFile(n.propertiesPath(), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	t.Cleanup(func() {
 		n.kill()
 		if t.Failed() {
-			t.Logf("end of the servers' log:\n%s", n.logTail())
+			t.Logf("server log tail:\n%s", n.logTail())
 		}
 	})
 	return n
 }
 
-// separateMetadata sets metadata.log.dir. It counts as one more log directory, without partitions.
-func (n *node) separateMetadata() {
+// useSeparateMetadataDir sets metadata.log.dir and adds that directory to n.logDirs.
+func (n *node) useSeparateMetadataDir() {
 	n.t.Helper()
 	meta := filepath.Join(n.dir, "meta")
-	f, err := os.OpenFile(n.properties(), os.O_APPEND|os.O_WRONLY, 0)
+	f, err := os.OpenFile(n.propertiesPath(), os.O_APPEND|os.O_WRONLY, 0)
 	require.NoError(n.t, err)
 	_, err = fmt.Fprintln(f, "metadata.log.dir="+meta)
 	require.NoError(n.t, err)
@@ -123,57 +124,57 @@ func (n *node) separateMetadata() {
 	n.logDirs = append(n.logDirs, meta)
 }
 
-// freePorts finds two adjacent ports.
-func freePorts(t *testing.T) int {
+// findFreePortPair returns the first of two adjacent free ports.
+func findFreePortPair(t *testing.T) int {
 	t.Helper()
 	for range 25 {
 		port := firstPort() + int(nextPort.Add(2))%50
-		if free(port) && free(port+1) {
+		if isPortFree(port) && isPortFree(port+1) {
 			return port
 		}
 	}
-	t.Fatalf("no two free ports in the fifty from %d on", firstPort())
+	t.Fatalf("no free port pair among the 50 ports starting at %d", firstPort())
 	return 0
 }
 
-func free(port int) bool {
+func isPortFree(port int) bool {
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	return err == nil && l.Close() == nil
 }
 
-func (n *node) properties() string { return filepath.Join(n.dir, "server.properties") }
+func (n *node) propertiesPath() string { return filepath.Join(n.dir, "server.properties") }
 
-// format is `kafka-storage format`, as the form wants it.
-func (n *node) format() {
+// formatStorage runs `kafka-storage format` for the node's quorum mode.
+func (n *node) formatStorage() {
 	n.t.Helper()
-	args := []string{"format", "-t", clusterID, "-c", n.properties()}
-	if n.form == dynamic {
+	args := []string{"format", "-t", clusterID, "-c", n.propertiesPath()}
+	if n.quorumMode == dynamicQuorum {
 		args = append(args, "--standalone")
 	}
 	out, err := brokerproc.KafkaJava(kafkaJars, "256m", "kafka.tools.StorageTool", args...).CombinedOutput()
 	require.NoError(n.t, err, "%s", out)
 }
 
-// start runs a server on the directory and returns when it answers.
-func (n *node) start(s server) {
+// start starts a server on the node's directories and waits until it responds.
+func (n *node) start(s serverKind) {
 	n.t.Helper()
 	require.NoError(n.t, n.tryStart(s))
 }
 
-func (n *node) tryStart(s server) error {
+func (n *node) tryStart(s serverKind) error {
 	log, err := os.OpenFile(filepath.Join(n.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // The child process has its own descriptor.
 	fmt.Fprintf(log, "=== %s\n", s)
-	cmd := brokerproc.KafkaJava(kafkaJars, "512m", "kafka.Kafka", n.properties())
-	if s == ours {
+	cmd := brokerproc.KafkaJava(kafkaJars, "512m", "kafka.Kafka", n.propertiesPath())
+	if s == miniKafka {
 		binary, err := brokerproc.Binary()
 		if err != nil {
 			return err
 		}
-		cmd = exec.Command(binary, "server", "--config", n.properties())
+		cmd = exec.Command(binary, "server", "--config", n.propertiesPath())
 	}
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := brokerproc.StartBound(cmd); err != nil {
@@ -185,7 +186,7 @@ func (n *node) tryStart(s server) error {
 		_ = cmd.Wait()
 		close(exited)
 	}()
-	for deadline := time.Now().Add(readyWithin); ; {
+	for deadline := time.Now().Add(startTimeout); ; {
 		err := brokerproc.Ping(n.addr, time.Second)
 		if err == nil {
 			return nil
@@ -193,39 +194,39 @@ func (n *node) tryStart(s server) error {
 		select {
 		case <-exited:
 			n.cmd = nil
-			return fmt.Errorf("%s ended before it answered (%s):\n%s", s, cmd.ProcessState, n.logTail())
-		case <-time.After(5 * time.Millisecond): // starts are measured, too
+			return fmt.Errorf("%s exited during startup (%s):\n%s", s, cmd.ProcessState, n.logTail())
+		case <-time.After(5 * time.Millisecond): // Poll often, because startup time is measured.
 		}
 		if time.Now().After(deadline) {
 			n.kill()
-			return fmt.Errorf("%s did not answer within %s: %w\n%s", s, readyWithin, err, n.logTail())
+			return fmt.Errorf("%s did not respond within %s: %w\n%s", s, startTimeout, err, n.logTail())
 		}
 	}
 }
 
-// stop is SIGTERM, and requires that the server ends by itself, without an error.
+// stop sends SIGTERM and waits for the server to exit. minikafka must exit with status 0.
 func (n *node) stop() {
 	n.t.Helper()
-	code := n.end(syscall.SIGTERM)
-	if n.running == ours {
-		require.Zero(n.t, code, "a clean stop")
+	code := n.signalAndWait(syscall.SIGTERM)
+	if n.running == miniKafka {
+		require.Zero(n.t, code, "exit status after SIGTERM")
 	}
 }
 
-// kill is SIGKILL.
-func (n *node) kill() { n.end(syscall.SIGKILL) }
+// kill sends SIGKILL and waits for the server to exit.
+func (n *node) kill() { n.signalAndWait(syscall.SIGKILL) }
 
-func (n *node) end(signal syscall.Signal) int {
+func (n *node) signalAndWait(signal syscall.Signal) int {
 	if n.cmd == nil {
 		return 0
 	}
 	_ = n.cmd.Process.Signal(signal)
 	select {
 	case <-n.exited:
-	case <-time.After(endsWithin):
+	case <-time.After(stopTimeout):
 		_ = n.cmd.Process.Kill()
 		<-n.exited
-		n.t.Errorf("%s still ran %s after %s", n.running, endsWithin, signal)
+		n.t.Errorf("%s still running %s after signal %q", n.running, stopTimeout, signal)
 	}
 	code := n.cmd.ProcessState.ExitCode()
 	n.cmd = nil

@@ -20,51 +20,53 @@ import (
 )
 
 var (
-	restartPartitions = flag.String("restart-partitions", "10", "partitions of each topic: 1000,5000 is two topics")
-	restartMiB        = flag.Int("restart-mib", 20, "MiB of records in all")
-	restartRecord     = flag.Int("restart-record", 1000, "bytes of a record")
-	restartRepeats    = flag.Int("restart-repeats", 1, "starts of each kind; the median counts")
+	restartPartitions = flag.String("restart-partitions", "10", "comma-separated partition counts, one per topic")
+	restartMiB        = flag.Int("restart-mib", 20, "total record data in MiB")
+	restartRecordSize = flag.Int("restart-record", 1000, "record size in bytes")
+	restartRepeats    = flag.Int("restart-repeats", 1, "restarts per server and shutdown mode; the median is reported")
 )
 
-// startTimes are from exec to: an answer, a Metadata with a leader everywhere, a first record of some partitions, and a
-// first record of a hundred of each topic; and what the process used of the processors up to the third and the last.
-type startTimes struct {
-	answer, metadata, some, all time.Duration
-	cpuSome, cpuAll             time.Duration
+// startupTimes holds the times from exec until the first response, until all partitions have
+// leaders, until a few partitions have served a record, and until about 100 per topic have. It also
+// holds the CPU time used at the last two points.
+type startupTimes struct {
+	firstResponse, metadata, fetchFew, fetchMany time.Duration
+	cpuFew, cpuMany                              time.Duration
 }
 
-// TestRestartBesideKafka starts the two on the very same directory, each after its own clean stop and its own kill -9, with
-// records in every partition that were not flushed. `make restart-beside` has the sizes of issue 4.
-func TestRestartBesideKafka(t *testing.T) {
-	n := newNode(t, dynamic, 1, "log.retention.hours=-1")
-	n.format()
-	n.start(ours)
+// TestRestartTimeVsKafka measures both servers on the same directory, after a clean shutdown and
+// after kill -9, with unflushed records in every partition. `make bench NAME=restart-vs-kafka` runs
+// it at full size.
+func TestRestartTimeVsKafka(t *testing.T) {
+	n := newNode(t, dynamicQuorum, 1, "log.retention.hours=-1")
+	n.formatStorage()
+	n.start(miniKafka)
 	topics := n.fillForRestart()
 	n.stop()
 	rows := []string{fmt.Sprintf("%d partitions, %d MiB, load average %s", topics.count(), *restartMiB, loadAverage())}
-	rows = append(rows, "server, end: exec → answer, Metadata, record of 5 partitions (CPU), record of 100 of each topic (CPU)")
-	for _, end := range []string{"clean stop", "kill -9"} {
-		for _, s := range []server{ours, kafka} {
-			var took []startTimes
+	rows = append(rows, "server, shutdown: exec → first response, Metadata, fetch from 5 partitions (CPU), fetch from 100 per topic (CPU)")
+	for _, shutdown := range []string{"clean stop", "kill -9"} {
+		for _, s := range []serverKind{miniKafka, apacheKafka} {
+			var times []startupTimes
 			for range *restartRepeats {
-				took = append(took, n.restartOnce(s, end, topics))
+				times = append(times, n.measureRestart(s, shutdown, topics))
 			}
-			slices.SortFunc(took, func(a, b startTimes) int { return int(a.some - b.some) })
-			m := took[len(took)/2]
-			rows = append(rows, fmt.Sprintf("%-12s %-10s: %v, %v, %v (%v), %v (%v)", s, end, ms(m.answer), ms(m.metadata), ms(m.some), ms(m.cpuSome), ms(m.all), ms(m.cpuAll)))
+			slices.SortFunc(times, func(a, b startupTimes) int { return int(a.fetchFew - b.fetchFew) })
+			m := times[len(times)/2]
+			rows = append(rows, fmt.Sprintf("%-12s %-10s: %v, %v, %v (%v), %v (%v)", s, shutdown, roundMillis(m.firstResponse), roundMillis(m.metadata), roundMillis(m.fetchFew), roundMillis(m.cpuFew), roundMillis(m.fetchMany), roundMillis(m.cpuMany)))
 		}
 	}
 	t.Log("\n" + strings.Join(rows, "\n"))
 }
 
-func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+func roundMillis(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
 func loadAverage() string {
 	data, _ := os.ReadFile("/proc/loadavg")
 	return strings.Join(strings.Fields(string(data))[:3], " ")
 }
 
-// restartTopics are partitions by topic.
+// restartTopics maps topic names to partition counts.
 type restartTopics map[string]int
 
 func (r restartTopics) count() (n int) {
@@ -77,7 +79,7 @@ func (r restartTopics) count() (n int) {
 func (n *node) fillForRestart() restartTopics {
 	n.t.Helper()
 	topics := restartTopics{}
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	adm.SetTimeoutMillis(60_000)
 	for i, text := range strings.Split(*restartPartitions, ",") {
 		partitions, err := strconv.Atoi(text)
@@ -88,17 +90,17 @@ func (n *node) fillForRestart() restartTopics {
 		require.NoError(n.t, err)
 		require.NoError(n.t, resp.Err)
 	}
-	n.produceEvenly(topics, *restartMiB<<20 / *restartRecord)
+	n.produceEvenly(topics, *restartMiB<<20 / *restartRecordSize)
 	return topics
 }
 
-// produceEvenly writes records, in turn to every partition.
+// produceEvenly writes records round-robin to all partitions.
 func (n *node) produceEvenly(topics restartTopics, records int) {
 	n.t.Helper()
-	cl := n.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20*time.Millisecond), kgo.MaxBufferedRecords(100_000),
+	cl := n.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20*time.Millisecond), kgo.MaxBufferedRecords(100_000),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RetryTimeout(2*time.Minute))
 	defer cl.Close()
-	value := make([]byte, *restartRecord)
+	value := make([]byte, *restartRecordSize)
 	for i := range value {
 		value[i] = byte(rand.Uint32())
 	}
@@ -117,27 +119,29 @@ func (n *node) produceEvenly(topics restartTopics, records int) {
 	require.NoError(n.t, cl.Flush(n.t.Context()))
 }
 
-// restartOnce has the server write to every partition and end, and measures its next start; then it stops cleanly.
-func (n *node) restartOnce(s server, end string, topics restartTopics) (took startTimes) {
+// measureRestart writes to every partition, stops or kills the server and times its next startup.
+// It leaves the server cleanly stopped.
+func (n *node) measureRestart(s serverKind, shutdown string, topics restartTopics) (times startupTimes) {
 	n.t.Helper()
 	n.start(s)
-	n.awaitLeaders(n.t.Context(), kadm.NewClient(n.client()))
+	n.awaitLeaders(n.t.Context(), kadm.NewClient(n.newClient()))
 	n.produceEvenly(topics, 2*topics.count())
-	if end == "kill -9" {
+	if shutdown == "kill -9" {
 		n.kill()
 	} else {
 		n.stop()
 	}
-	began := time.Now()
+	start := time.Now()
 	n.start(s)
-	took.answer = time.Since(began)
-	n.awaitLeaders(n.t.Context(), kadm.NewClient(n.client()))
-	took.metadata = time.Since(began)
+	times.firstResponse = time.Since(start)
+	n.awaitLeaders(n.t.Context(), kadm.NewClient(n.newClient()))
+	times.metadata = time.Since(start)
 	some, many := map[string]map[int32]kgo.Offset{}, map[string]map[int32]kgo.Offset{}
 	for topic, partitions := range topics {
 		some[topic], many[topic] = map[int32]kgo.Offset{}, map[int32]kgo.Offset{}
 		for p := range partitions {
-			if p%max(partitions/100, 1) == 0 { // a client takes minutes for thousands of them, on either broker
+			// Fetching thousands of partitions takes the client minutes on either broker.
+			if p%max(partitions/100, 1) == 0 {
 				many[topic][int32(p)] = kgo.NewOffset().AtStart()
 			}
 			if p%(partitions/min(partitions, 3)) == 0 || p == partitions-1 {
@@ -145,17 +149,17 @@ func (n *node) restartOnce(s server, end string, topics restartTopics) (took sta
 			}
 		}
 	}
-	n.firstRecords(some)
-	took.some, took.cpuSome = time.Since(began), n.cpu()
-	n.firstRecords(many)
-	took.all, took.cpuAll = time.Since(began), n.cpu()
-	n.t.Logf("%s after %s: %+v", s, end, took)
+	n.fetchFirstRecords(some)
+	times.fetchFew, times.cpuFew = time.Since(start), n.cpuTime()
+	n.fetchFirstRecords(many)
+	times.fetchMany, times.cpuMany = time.Since(start), n.cpuTime()
+	n.t.Logf("%s after %s: %+v", s, shutdown, times)
 	n.stop()
-	return took
+	return times
 }
 
-// firstRecords returns when each of the partitions has served its first record.
-func (n *node) firstRecords(from map[string]map[int32]kgo.Offset) {
+// fetchFirstRecords waits until each partition in from has served a record.
+func (n *node) fetchFirstRecords(from map[string]map[int32]kgo.Offset) {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 5*time.Minute)
 	defer cancel()
@@ -165,7 +169,7 @@ func (n *node) firstRecords(from map[string]map[int32]kgo.Offset) {
 			open[fmt.Sprint(topic, " ", p)] = true
 		}
 	}
-	cl := n.client(kgo.ConsumePartitions(from), kgo.FetchMaxPartitionBytes(1), kgo.FetchMaxBytes(1<<20), kgo.MaxConcurrentFetches(1))
+	cl := n.newClient(kgo.ConsumePartitions(from), kgo.FetchMaxPartitionBytes(1), kgo.FetchMaxBytes(1<<20), kgo.MaxConcurrentFetches(1))
 	defer cl.Close()
 	for len(open) > 0 {
 		fetches := cl.PollRecords(ctx, 1000)
@@ -181,8 +185,8 @@ func (n *node) firstRecords(from map[string]map[int32]kgo.Offset) {
 	}
 }
 
-// cpu is what the running server has used.
-func (n *node) cpu() time.Duration {
+// cpuTime returns the user and system CPU time of the running server.
+func (n *node) cpuTime() time.Duration {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
 	require.NoError(n.t, err)
 	f := strings.Fields(string(data[strings.LastIndexByte(string(data), ')')+1:]))

@@ -1,8 +1,9 @@
-// Package killtest kills the broker in the middle of producing and looks for what it had acknowledged.
+// Package killtest kills a broker under load and verifies that acknowledged records survive.
 //
-// A cycle: start on the same data directory, verify, produce for a while with acks=all from several producers,
-// kill -9. What a producer was acknowledged must be there once, at the offset of the acknowledgement, in the order
-// in which it was sent. What was not acknowledged may be there (idempotent: once) or not.
+// Each cycle restarts the broker on the same data directory, verifies the log, produces with
+// acks=all from several producers and sends SIGKILL. An acknowledged record must appear exactly
+// once, at its acknowledged offset and in send order. An unacknowledged record may appear at most
+// once.
 package killtest
 
 import (
@@ -25,8 +26,8 @@ import (
 )
 
 var (
-	cycles = flag.Int("cycles", 10, "produce, kill -9, restart, verify: this often")
-	seed   = flag.Uint64("seed", 0, "of the times of the kills; 0 takes one from the clock")
+	cycles = flag.Int("cycles", 10, "number of produce, crash, restart and verify cycles")
+	seed   = flag.Uint64("seed", 0, "random seed for kill times; 0 uses the clock")
 )
 
 const (
@@ -34,34 +35,35 @@ const (
 	topic      = "kill"
 )
 
-// A writer's records carry its number and a sequence number: 4 + 8 bytes, and some filling.
-type written struct {
+// sentRecord tracks a produced record. Its value is a 4-byte writer ID, an 8-byte sequence number
+// and padding.
+type sentRecord struct {
 	writer int32
 	seq    int64
 	acked  bool
 	offset int64
 }
 
-// ledger is all that was ever sent to one partition, in the order of sending per writer.
-type ledger struct {
+// sendHistory holds all records sent to one partition, in send order per writer.
+type sendHistory struct {
 	mu   sync.Mutex
-	sent map[int32][]*written // by writer
+	sent map[int32][]*sentRecord // keyed by writer ID
 }
 
-func (l *ledger) add(w *written) {
+func (l *sendHistory) add(w *sentRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sent[w.writer] = append(l.sent[w.writer], w)
 }
 
-func (l *ledger) ack(w *written, offset int64) {
+func (l *sendHistory) ack(w *sentRecord, offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w.acked, w.offset = true, offset
 }
 
-// forget takes back the acknowledgements from an offset on, and counts them: those records are lost.
-func (l *ledger) forget(end int64) (lost int) {
+// markLostFrom clears the acknowledgments at offsets from end upward and returns their count.
+func (l *sendHistory) markLostFrom(end int64) (lost int) {
 	for _, ws := range l.sent {
 		for _, w := range ws {
 			if w.acked && w.offset >= end {
@@ -73,23 +75,23 @@ func (l *ledger) forget(end int64) (lost int) {
 	return lost
 }
 
-type run struct {
-	t        *testing.T
-	broker   *brokerproc.Broker
-	ledgers  [partitions]*ledger
-	writers  int32
-	rng      *rand.Rand
-	fail     func() error // ends the broker, in the middle of its work
-	dark     atomic.Bool  // the power is going: what is acknowledged from now on would reach nobody
-	lossy    bool         // acknowledged records may be lost, from the end of a partition
-	lost     int
-	maxStart time.Duration
-	verified [partitions]int64 // everything below was verified
-	since    int32             // the first writer of the last cycle
+type crashTest struct {
+	t                *testing.T
+	broker           *brokerproc.Broker
+	histories        [partitions]*sendHistory
+	writers          int32
+	rng              *rand.Rand
+	crash            func() error // crashes the broker
+	powerOff         atomic.Bool  // set during power loss, when acknowledgments must be ignored
+	lossy            bool         // a partition may lose a suffix of acknowledged records
+	lost             int
+	maxStart         time.Duration
+	verified         [partitions]int64 // first unverified offset per partition
+	cycleFirstWriter int32             // first writer ID of the latest cycle
 }
 
-// TestAcknowledgedRecordsSurviveKill: see the package comment. Every cycle has an idempotent producer for each
-// partition and one that is not.
+// Every cycle runs one idempotent and one non-idempotent producer per partition. The package
+// comment lists the guarantees.
 func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
 	s := *seed
 	if s == 0 {
@@ -99,16 +101,16 @@ func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
 	broker, err := brokerproc.New(t.TempDir(), "log.segment.bytes=1048576")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
-	r := &run{t: t, broker: broker, fail: broker.Kill, rng: rand.New(rand.NewPCG(s, 1))}
-	for i := range r.ledgers {
-		r.ledgers[i] = &ledger{sent: map[int32][]*written{}}
+	r := &crashTest{t: t, broker: broker, crash: broker.Kill, rng: rand.New(rand.NewPCG(s, 1))}
+	for i := range r.histories {
+		r.histories[i] = &sendHistory{sent: map[int32][]*sentRecord{}}
 	}
 	for cycle := range *cycles {
 		start := time.Now()
 		require.NoError(t, broker.Run(), "start of cycle %d", cycle)
 		r.maxStart = max(r.maxStart, time.Since(start))
 		if cycle == 0 {
-			r.create()
+			r.createTopic()
 		} else {
 			r.verify(cycle)
 		}
@@ -116,12 +118,12 @@ func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
 	}
 	require.NoError(t, broker.Run())
 	r.verify(*cycles)
-	total, acked := r.count()
-	require.Greater(t, acked, *cycles, "hardly anything was acknowledged: the test tests nothing")
-	t.Logf("%d records sent, %d acknowledged, all there; slowest start %s", total, acked, r.maxStart)
+	total, acked := r.countRecords()
+	require.Greater(t, acked, *cycles, "test is vacuous: too few records were acknowledged")
+	t.Logf("%d records sent, %d acknowledged, none lost; slowest startup %s", total, acked, r.maxStart)
 }
 
-func (r *run) create() {
+func (r *crashTest) createTopic() {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.broker.Addr))
 	require.NoError(r.t, err)
 	defer cl.Close()
@@ -129,12 +131,12 @@ func (r *run) create() {
 	require.NoError(r.t, err)
 }
 
-// produceAndKill lets two producers for each partition run for 100 to 500 ms and kills the broker under them.
-func (r *run) produceAndKill() {
+// produceAndKill runs two producers per partition for 100 to 500 ms, then crashes the broker.
+func (r *crashTest) produceAndKill() {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var wg sync.WaitGroup
-	r.since = r.writers
-	burst := int64(5) // records a millisecond
+	r.cycleFirstWriter = r.writers
+	burst := int64(5) // records per millisecond
 	if r.rng.IntN(10) == 0 {
 		burst = 300
 	}
@@ -146,15 +148,15 @@ func (r *run) produceAndKill() {
 		}
 	}
 	time.Sleep(100*time.Millisecond + time.Duration(r.rng.IntN(400))*time.Millisecond)
-	require.True(r.t, r.broker.Running(), "the broker ended by itself")
-	require.NoError(r.t, r.fail())
+	require.True(r.t, r.broker.Running(), "broker exited unexpectedly")
+	require.NoError(r.t, r.crash())
 	cancel()
 	wg.Wait()
 }
 
-// produce writes until ctx ends. A record whose fate is unknown ends the writer's run: its order after a failure
-// is only promised to idempotent producers, which retry inside the client.
-func (r *run) produce(ctx context.Context, partition, writer int32, burst int64, idempotent bool) {
+// produce writes records until ctx is done. Non-idempotent producers do not retry, because only
+// idempotence guarantees ordering after a failure.
+func (r *crashTest) produce(ctx context.Context, partition, writer int32, burst int64, idempotent bool) {
 	opts := []kgo.Opt{kgo.SeedBrokers(r.broker.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(2000)}
 	if !idempotent {
@@ -165,16 +167,16 @@ func (r *run) produce(ctx context.Context, partition, writer int32, burst int64,
 		r.t.Error(err)
 		return
 	}
-	defer cl.Close() // what is not acknowledged by now may be lost
+	defer cl.Close() // Records still unacknowledged at this point may be lost.
 	for seq := int64(0); ctx.Err() == nil; seq++ {
-		w := &written{writer: writer, seq: seq}
-		r.ledgers[partition].add(w)
+		w := &sentRecord{writer: writer, seq: seq}
+		r.histories[partition].add(w)
 		value := binary.BigEndian.AppendUint32(make([]byte, 0, 112), uint32(writer))
 		value = binary.BigEndian.AppendUint64(value, uint64(seq))
 		value = append(value, make([]byte, 100)...)
 		cl.Produce(ctx, &kgo.Record{Partition: partition, Value: value}, func(rec *kgo.Record, err error) {
-			if err == nil && !r.dark.Load() {
-				r.ledgers[partition].ack(w, rec.Offset)
+			if err == nil && !r.powerOff.Load() {
+				r.histories[partition].ack(w, rec.Offset)
 			}
 		})
 		if seq%burst == burst-1 {
@@ -183,8 +185,8 @@ func (r *run) produce(ctx context.Context, partition, writer int32, burst int64,
 	}
 }
 
-func (r *run) count() (total, acked int) {
-	for _, l := range r.ledgers {
+func (r *crashTest) countRecords() (total, acked int) {
+	for _, l := range r.histories {
 		for _, ws := range l.sent {
 			for _, w := range ws {
 				if total++; w.acked {
@@ -196,52 +198,54 @@ func (r *run) count() (total, acked int) {
 	return total, acked
 }
 
-// verify reads what the last cycle wrote; every 25th time, and at the end, all of every partition.
-func (r *run) verify(cycle int) {
+// verify checks the records of the latest cycle. It checks the entire log every 25th cycle, after
+// the last cycle and in lossy mode.
+func (r *crashTest) verify(cycle int) {
 	all := cycle%25 == 0 || cycle == *cycles || r.lossy
 	for p := range int32(partitions) {
 		from := r.verified[p]
 		if all {
 			from = 0
 		}
-		found, end, err := r.read(p, from)
+		found, end, err := r.readPartition(p, from)
 		require.NoError(r.t, err, "cycle %d, partition %d", cycle, p)
 		if r.lossy {
-			r.lost += r.ledgers[p].forget(end)
+			r.lost += r.histories[p].markLostFrom(end)
 			r.verified[p] = end
 		}
-		require.GreaterOrEqual(r.t, end, r.verified[p], "cycle %d: partition %d is shorter than it was", cycle, p)
+		require.GreaterOrEqual(r.t, end, r.verified[p], "cycle %d: end offset of partition %d decreased", cycle, p)
 		r.verified[p] = end
-		for writer, sent := range r.ledgers[p].sent {
-			if writer < r.since && !all {
+		for writer, sent := range r.histories[p].sent {
+			if writer < r.cycleFirstWriter && !all {
 				continue
 			}
-			if err := check(sent, found[writer]); err != nil {
+			if err := checkWriterRecords(sent, found[writer]); err != nil {
 				log := r.broker.Log()
-				r.t.Fatalf("cycle %d, partition %d (%d to %d), writer %d: %v; %d acknowledged records lie beyond the end; the broker says\n%s",
-					cycle, p, from, end, writer, err, r.ledgers[p].forget(end), log[max(0, len(log)-3000):])
+				r.t.Fatalf("cycle %d, partition %d (%d to %d), writer %d: %v; %d acknowledged records are beyond the end offset; broker log:\n%s",
+					cycle, p, from, end, writer, err, r.histories[p].markLostFrom(end), log[max(0, len(log)-3000):])
 			}
 		}
 	}
 }
 
-type place struct{ seq, offset int64 }
+type storedRecord struct{ seq, offset int64 }
 
-// check compares what a writer sent with what is in the log, in log order.
-func check(sent []*written, found []place) error {
-	at := map[int64]int64{}
+// checkWriterRecords compares a writer's sent records with found, which is in offset order. It
+// returns an error for a lost, duplicated, reordered or moved record.
+func checkWriterRecords(sent []*sentRecord, found []storedRecord) error {
+	offsetBySeq := map[int64]int64{}
 	last := int64(-1)
 	for _, f := range found {
-		if before, ok := at[f.seq]; ok {
-			return fmt.Errorf("record %d is there twice: at %d and %d", f.seq, before, f.offset)
+		if before, ok := offsetBySeq[f.seq]; ok {
+			return fmt.Errorf("record %d appears twice, at offsets %d and %d", f.seq, before, f.offset)
 		}
 		if f.seq < last {
-			return fmt.Errorf("record %d stands behind record %d", f.seq, last)
+			return fmt.Errorf("record %d is out of order after record %d", f.seq, last)
 		}
-		at[f.seq], last = f.offset, f.seq
+		offsetBySeq[f.seq], last = f.offset, f.seq
 	}
 	for _, w := range sent {
-		offset, ok := at[w.seq]
+		offset, ok := offsetBySeq[w.seq]
 		if w.acked && !ok {
 			return fmt.Errorf("record %d was acknowledged at offset %d and is lost", w.seq, w.offset)
 		}
@@ -252,8 +256,9 @@ func check(sent []*written, found []place) error {
 	return nil
 }
 
-// read returns what is in a partition from an offset on, by writer, and its end; offsets must be consecutive.
-func (r *run) read(partition int32, from int64) (map[int32][]place, int64, error) {
+// readPartition returns the records starting at offset from, grouped by writer, and the high
+// watermark. It fails if offsets are not consecutive.
+func (r *crashTest) readPartition(partition int32, from int64) (map[int32][]storedRecord, int64, error) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 	defer cancel()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.broker.Addr), kgo.FetchMaxWait(50*time.Millisecond),
@@ -270,7 +275,7 @@ func (r *run) read(partition int32, from int64) (map[int32][]place, int64, error
 	if !ok || end.Err != nil {
 		return nil, 0, errors.Join(errors.New("no end offset"), end.Err)
 	}
-	out := map[int32][]place{}
+	out := map[int32][]storedRecord{}
 	for next := from; next < end.Offset; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
@@ -282,18 +287,18 @@ func (r *run) read(partition int32, from int64) (map[int32][]place, int64, error
 			}
 			next++
 			writer := int32(binary.BigEndian.Uint32(rec.Value))
-			out[writer] = append(out[writer], place{int64(binary.BigEndian.Uint64(rec.Value[4:])), rec.Offset})
+			out[writer] = append(out[writer], storedRecord{int64(binary.BigEndian.Uint64(rec.Value[4:])), rec.Offset})
 		}
 	}
 	return out, end.Offset, nil
 }
 
-func TestCheckFindsLossDuplicatesAndDisorder(t *testing.T) {
-	sent := []*written{{seq: 0, acked: true, offset: 10}, {seq: 1, acked: true, offset: 11}, {seq: 2}}
-	require.NoError(t, check(sent, []place{{0, 10}, {1, 11}}))
-	require.NoError(t, check(sent, []place{{0, 10}, {1, 11}, {2, 12}}))
-	require.ErrorContains(t, check(sent, []place{{0, 10}}), "is lost")
-	require.ErrorContains(t, check(sent, []place{{0, 10}, {1, 11}, {1, 12}}), "twice")
-	require.ErrorContains(t, check(sent, []place{{0, 10}, {2, 11}, {1, 12}}), "behind")
-	require.ErrorContains(t, check(sent, []place{{0, 10}, {1, 12}}), "is at 12")
+func TestCheckerDetectsLossDuplicatesAndReordering(t *testing.T) {
+	sent := []*sentRecord{{seq: 0, acked: true, offset: 10}, {seq: 1, acked: true, offset: 11}, {seq: 2}}
+	require.NoError(t, checkWriterRecords(sent, []storedRecord{{0, 10}, {1, 11}}))
+	require.NoError(t, checkWriterRecords(sent, []storedRecord{{0, 10}, {1, 11}, {2, 12}}))
+	require.ErrorContains(t, checkWriterRecords(sent, []storedRecord{{0, 10}}), "is lost")
+	require.ErrorContains(t, checkWriterRecords(sent, []storedRecord{{0, 10}, {1, 11}, {1, 12}}), "twice")
+	require.ErrorContains(t, checkWriterRecords(sent, []storedRecord{{0, 10}, {2, 11}, {1, 12}}), "out of order")
+	require.ErrorContains(t, checkWriterRecords(sent, []storedRecord{{0, 10}, {1, 12}}), "is at 12")
 }

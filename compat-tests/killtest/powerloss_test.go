@@ -24,47 +24,46 @@ import (
 	"minikafka/compat-tests/loopdisk"
 )
 
-// TestAcknowledgedRecordsSurvivePowerLoss: with log.flush.interval.messages=1 an acknowledgement is worth as much as
-// the disk.
+// With log.flush.interval.messages=1, every acknowledged record must be durable.
 func TestAcknowledgedRecordsSurvivePowerLoss(t *testing.T) {
-	p := newPowerRun(t, "log.flush.interval.messages=1")
-	p.cycles(*cycles)
-	total, acked := p.count()
-	require.Greater(t, acked, *cycles, "hardly anything was acknowledged: the test tests nothing")
-	t.Logf("%d power failures: %d records sent, %d acknowledged, all there; %d topics answered, all there; slowest start %s",
+	p := newPowerLossTest(t, "log.flush.interval.messages=1")
+	p.runCycles(*cycles)
+	total, acked := p.countRecords()
+	require.Greater(t, acked, *cycles, "test is vacuous: too few records were acknowledged")
+	t.Logf("%d power failures: %d records sent, %d acknowledged, none lost; %d topics created, none lost; slowest startup %s",
 		*cycles, total, acked, len(p.topics), p.maxStart)
 }
 
-// TestPowerLossWithoutFlushLosesASuffix: without flushes, as Kafka by default, records of the last seconds are lost, but
-// never a hole, never wrong bytes, and the broker starts by itself. The kernel writes back what it likes at any time
-// (a sync in the middle stands for that): where it kept a newer segment and lost the end of an older one, the
-// partition is offline until somebody does what the message says, and this test does.
+// Without flushing (Kafka's default), power loss may drop recent records, but the broker must start
+// and never serve gaps or corrupt data. A sync at a random time simulates kernel writeback. If a
+// newer segment survives while the tail of an older one is lost, the partition stays offline, and
+// the test applies the repair that the log message describes.
 func TestPowerLossWithoutFlushLosesASuffix(t *testing.T) {
-	p := newPowerRun(t)
+	p := newPowerLossTest(t)
 	p.lossy = true
-	p.cycles(max(*cycles/2, 5))
-	total, acked := p.count()
+	p.runCycles(max(*cycles/2, 5))
+	total, acked := p.countRecords()
 	require.Positive(t, acked)
-	require.Positive(t, p.lost, "no power failure lost anything: the test tests nothing")
-	t.Logf("%d records sent, %d acknowledged and kept, %d acknowledged and lost from the ends; %d partitions offline with a hole; %d topics answered, all there; slowest start %s",
+	require.Positive(t, p.lost, "test is vacuous: no power failure lost a record")
+	t.Logf("%d records sent, %d acknowledged and kept, %d acknowledged and lost from log tails; %d partitions offline with a gap; %d topics created, none lost; slowest startup %s",
 		total, acked, p.lost, p.offline, len(p.topics), p.maxStart)
 }
 
-// powerRun is a run on a disk of its own that also creates topics.
-type powerRun struct {
-	*run
+// powerLossTest is a crashTest on a loop device that also creates topics.
+type powerLossTest struct {
+	*crashTest
 	disk *loopdisk.Disk
 
-	mu     sync.Mutex
-	topics map[string]kadm.TopicID // those that were answered
-	fresh  []string                // of them, those of the last cycle
-	first  map[string]bool         // those whose first record was acknowledged
+	mu               sync.Mutex
+	topics           map[string]kadm.TopicID // topics whose creation was acknowledged
+	newTopics        []string                // topics created in the latest cycle
+	firstRecordAcked map[string]bool         // topics whose first record was acknowledged
 
-	looked  int // bytes of the broker's log
-	offline int // partitions that started with a hole
+	scannedLogBytes int // bytes of broker output already scanned
+	offline         int // partitions that were offline at startup due to a gap
 }
 
-func newPowerRun(t *testing.T, properties ...string) *powerRun {
+func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
@@ -74,29 +73,29 @@ func newPowerRun(t *testing.T, properties ...string) *powerRun {
 	broker, err := brokerproc.New(t.TempDir(), append(properties, "log.segment.bytes=1048576", "log.dirs="+filepath.Join(d.Dir, "data"))...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
-	p := &powerRun{disk: d, topics: map[string]kadm.TopicID{}, first: map[string]bool{}}
-	p.run = &run{t: t, broker: broker, rng: rand.New(rand.NewPCG(s, 1))}
-	p.fail = func() error {
-		// An fdatasync that is under way in the ioctl may return 0 for what is then not there. Measured without any
-		// broker, four files that are appended to and synced one record at a time, 40 cuts: of 22 syncs that returned
-		// 0 after the cut began, 9 were lost; of those that returned before, none. A machine without power
-		// acknowledges nothing.
-		p.dark.Store(true)
+	p := &powerLossTest{disk: d, topics: map[string]kadm.TopicID{}, firstRecordAcked: map[string]bool{}}
+	p.crashTest = &crashTest{t: t, broker: broker, rng: rand.New(rand.NewPCG(s, 1))}
+	p.crash = func() error {
+		// An fdatasync concurrent with the shutdown ioctl can succeed without persisting its data.
+		// In 40 trials without a broker, 9 of the 22 syncs that returned after the ioctl began were
+		// lost, and no earlier sync was. A real host sends no acknowledgments after power loss, so
+		// ignore them.
+		p.powerOff.Store(true)
 		if err := d.CutPower(); err != nil {
 			return err
 		}
 		return broker.Kill()
 	}
-	for i := range p.ledgers {
-		p.ledgers[i] = &ledger{sent: map[int32][]*written{}}
+	for i := range p.histories {
+		p.histories[i] = &sendHistory{sent: map[int32][]*sentRecord{}}
 	}
 	return p
 }
 
-func (p *powerRun) cycles(n int) {
+func (p *powerLossTest) runCycles(n int) {
 	for cycle := range n {
-		p.dark.Store(false)
-		p.start(cycle)
+		p.powerOff.Store(false)
+		p.restartAndVerify(cycle)
 		ctx, cancel := context.WithCancel(p.t.Context())
 		var creating sync.WaitGroup
 		creating.Go(func() { p.createTopics(ctx, cycle) })
@@ -104,7 +103,8 @@ func (p *powerRun) cycles(n int) {
 			after := time.Duration(50+p.rng.IntN(300)) * time.Millisecond
 			creating.Go(func() {
 				time.Sleep(after)
-				_ = exec.Command("sync", "-f", p.disk.Dir).Run() // an error is the power failure
+				// sync fails if the power is already cut.
+				_ = exec.Command("sync", "-f", p.disk.Dir).Run()
 			})
 		}
 		p.produceAndKill()
@@ -112,48 +112,48 @@ func (p *powerRun) cycles(n int) {
 		creating.Wait()
 		p.disk.Remount()
 	}
-	p.start(n)
+	p.restartAndVerify(n)
 }
 
-// start is a start after a power failure, and looks for everything.
-func (p *powerRun) start(cycle int) {
-	began := time.Now()
+// restartAndVerify starts the broker and verifies all acknowledged records and topics.
+func (p *powerLossTest) restartAndVerify(cycle int) {
+	start := time.Now()
 	require.NoError(p.t, p.broker.Run(), "start of cycle %d", cycle)
-	p.maxStart = max(p.maxStart, time.Since(began))
+	p.maxStart = max(p.maxStart, time.Since(start))
 	if cycle == 0 {
-		p.create()
+		p.createTopic()
 		return
 	}
 	if p.lossy {
-		p.giveUpBehindHoles()
+		p.repairCorruptLogs()
 	}
 	p.verify(cycle)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.broker.Addr))
 	require.NoError(p.t, err)
 	defer cl.Close()
-	there, err := kadm.NewClient(cl).ListTopics(p.t.Context())
+	listed, err := kadm.NewClient(cl).ListTopics(p.t.Context())
 	require.NoError(p.t, err)
 	for name, id := range p.topics {
-		require.True(p.t, there.Has(name), "cycle %d: topic %s was answered and is lost", cycle, name)
-		require.Equal(p.t, id, there[name].ID, "cycle %d: topic %s", cycle, name)
+		require.True(p.t, listed.Has(name), "cycle %d: acknowledged topic %s is lost", cycle, name)
+		require.Equal(p.t, id, listed[name].ID, "cycle %d: topic %s", cycle, name)
 	}
-	p.useFresh(cl)
+	p.verifyNewTopics(cl)
 }
 
-// useFresh looks for the first records of the topics that were made before the cut, and writes to each of their
-// partitions: the power may have failed before, while and after their directories were made.
-func (p *powerRun) useFresh(cl *kgo.Client) {
-	if len(p.fresh) == 0 {
+// verifyNewTopics checks the first records of the topics created in the latest cycle and writes to
+// all their partitions. Power may have failed at any point during directory creation.
+func (p *powerLossTest) verifyNewTopics(cl *kgo.Client) {
+	if len(p.newTopics) == 0 {
 		return
 	}
-	ends, err := kadm.NewClient(cl).ListEndOffsets(p.t.Context(), p.fresh...)
+	ends, err := kadm.NewClient(cl).ListEndOffsets(p.t.Context(), p.newTopics...)
 	require.NoError(p.t, err)
 	var records []*kgo.Record
-	for _, name := range p.fresh {
-		for i := range int32(freshPartitions) {
+	for _, name := range p.newTopics {
+		for i := range int32(newTopicPartitions) {
 			o, ok := ends.Lookup(name, i)
 			require.True(p.t, ok && o.Err == nil, "%s-%d: %v", name, i, o.Err)
-			if i == 0 && p.first[name] {
+			if i == 0 && p.firstRecordAcked[name] {
 				require.EqualValues(p.t, 1, o.Offset, "the first record of %s was acknowledged and is lost", name)
 			}
 			records = append(records, &kgo.Record{Topic: name, Partition: i, Value: []byte(name)})
@@ -163,24 +163,25 @@ func (p *powerRun) useFresh(cl *kgo.Client) {
 	require.NoError(p.t, err)
 	defer producer.Close()
 	require.NoError(p.t, producer.ProduceSync(p.t.Context(), records...).FirstErr())
-	p.fresh = nil
+	p.newTopics = nil
 }
 
-// freshPartitions is how many partitions a topic gets that is made before the cut.
-const freshPartitions = 3
+// newTopicPartitions is the partition count of the topics created during a cycle.
+const newTopicPartitions = 3
 
-var offlineLine = regexp.MustCompile(`msg="the log is corrupt and stays offline.* file=(\S+) position=(\d+)`)
+var corruptLogPattern = regexp.MustCompile(`msg="the log is corrupt and stays offline.* file=(\S+) position=(\d+)`)
 
-// giveUpBehindHoles does for each log that is offline what its message says.
-func (p *powerRun) giveUpBehindHoles() {
+// repairCorruptLogs truncates each offline log as the broker's log message instructs.
+func (p *powerLossTest) repairCorruptLogs() {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.broker.Addr))
 	require.NoError(p.t, err)
-	_, err = kadm.NewClient(cl).DescribeAllLogDirs(p.t.Context(), nil) // loads them all
+	// DescribeLogDirs loads all logs.
+	_, err = kadm.NewClient(cl).DescribeAllLogDirs(p.t.Context(), nil)
 	require.NoError(p.t, err)
 	cl.Close()
 	log := p.broker.Log()
-	found := offlineLine.FindAllStringSubmatch(log[p.looked:], -1)
-	p.looked = len(log)
+	found := corruptLogPattern.FindAllStringSubmatch(log[p.scannedLogBytes:], -1)
+	p.scannedLogBytes = len(log)
 	if len(found) == 0 {
 		return
 	}
@@ -203,8 +204,8 @@ func (p *powerRun) giveUpBehindHoles() {
 	require.NoError(p.t, p.broker.Run())
 }
 
-// createTopics makes one topic after the other.
-func (p *powerRun) createTopics(ctx context.Context, cycle int) {
+// createTopics creates topics sequentially until ctx is done or a request fails.
+func (p *powerLossTest) createTopics(ctx context.Context, cycle int) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.broker.Addr), kgo.RequestRetries(0), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		p.t.Error(err)
@@ -213,16 +214,17 @@ func (p *powerRun) createTopics(ctx context.Context, cycle int) {
 	defer cl.Close()
 	for i := 0; ctx.Err() == nil; i++ {
 		name := fmt.Sprintf("t-%d-%d", cycle, i)
-		r, err := kadm.NewClient(cl).CreateTopic(ctx, freshPartitions, 1, nil, name)
+		r, err := kadm.NewClient(cl).CreateTopic(ctx, newTopicPartitions, 1, nil, name)
 		if err != nil {
-			return // cut off
+			return // The broker has crashed.
 		}
 		p.mu.Lock()
 		p.topics[name] = r.ID
-		p.fresh = append(p.fresh, name)
+		p.newTopics = append(p.newTopics, name)
 		p.mu.Unlock()
-		if i%2 == 0 && !p.lossy { // what makes a new log durable makes all that was written before durable, too
-			p.firstRecord(ctx, cl, name)
+		// Skipped in lossy mode, because syncing a new log also persists earlier writes.
+		if i%2 == 0 && !p.lossy {
+			p.produceFirstRecord(ctx, cl, name)
 		}
 		select {
 		case <-ctx.Done():
@@ -231,19 +233,20 @@ func (p *powerRun) createTopics(ctx context.Context, cycle int) {
 	}
 }
 
-// firstRecord writes to a topic that is new. Its producer is closed at the cut, else it would not give up.
-func (p *powerRun) firstRecord(ctx context.Context, cl *kgo.Client, name string) {
+// produceFirstRecord writes to a new topic. It closes cl when ctx is done, because the producer
+// would otherwise retry forever.
+func (p *powerLossTest) produceFirstRecord(ctx context.Context, cl *kgo.Client, name string) {
 	defer context.AfterFunc(ctx, cl.Close)()
 	err := cl.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte(name)}).FirstErr()
-	if err == nil && !p.dark.Load() {
+	if err == nil && !p.powerOff.Load() {
 		p.mu.Lock()
-		p.first[name] = true
+		p.firstRecordAcked[name] = true
 		p.mu.Unlock()
 	}
 }
 
-// TestTransactionsAreWholeUnderPowerLoss is TestTransactionsAreWholeUnderKill with the power instead of the process.
-func TestTransactionsAreWholeUnderPowerLoss(t *testing.T) {
+// This is TestTransactionsAreAtomicUnderKill with power loss instead of SIGKILL.
+func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
@@ -256,33 +259,34 @@ func TestTransactionsAreWholeUnderPowerLoss(t *testing.T) {
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())
 	createTxnTopic(t, broker.Addr)
-	ledger, end := transactAll(t, broker.Addr, s)
+	history, stop := startTxnProducers(t, broker.Addr, s)
 	rng := rand.New(rand.NewPCG(s, 99))
 	for range *cycles {
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
-		ledger.setDark(true)
+		history.setPowerOff(true)
 		require.NoError(t, d.CutPower())
 		require.NoError(t, broker.Kill())
 		d.Remount()
-		ledger.setDark(false)
+		history.setPowerOff(false)
 		require.NoError(t, broker.Run())
 	}
 	time.Sleep(200 * time.Millisecond)
 	require.NoError(t, broker.Kill())
-	end()
+	stop()
 	require.NoError(t, broker.Run())
-	awaitNoTransaction(t, broker.Addr)
-	verifyTxns(t, broker.Addr, ledger, *cycles)
+	awaitNoOpenTransactions(t, broker.Addr)
+	verifyTxns(t, broker.Addr, history, *cycles)
 }
 
-// TestAfterAKillADiskThatWasMountedAgainIsReadAgain: only the mount that the killed process wrote to has all that it wrote.
-func TestAfterAKillADiskThatWasMountedAgainIsReadAgain(t *testing.T) {
+// A killed process's unsynced writes are only guaranteed to be visible on the same mount, so a
+// remount must trigger log recovery.
+func TestDiskRemountAfterKillTriggersLogRecovery(t *testing.T) {
 	d := loopdisk.New(t, 256)
 	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())
-	// The marker's first line says in which mount the directory was known to be whole.
+	// The marker's first line identifies the mount on which the logs were known to be intact.
 	marker := func() string {
 		text, _ := os.ReadFile(filepath.Join(d.Dir, "data", ".running"))
 		mount, _, _ := strings.Cut(string(text), "\n")
@@ -292,11 +296,11 @@ func TestAfterAKillADiskThatWasMountedAgainIsReadAgain(t *testing.T) {
 	first := marker()
 	require.NoError(t, broker.Kill())
 	require.NoError(t, broker.Run())
-	require.Equal(t, first, marker(), "after a kill alone it holds")
+	require.Equal(t, first, marker(), "the marker must stay valid after a kill without a remount")
 	require.NoError(t, broker.Kill())
 	d.Remount()
 	require.Equal(t, first, marker())
 	require.NoError(t, broker.Run())
 	require.Eventually(t, func() bool { return marker() != "" && marker() != first }, 30*time.Second, 10*time.Millisecond,
-		"the logs were taken for whole")
+		"logs were assumed intact after a remount")
 }

@@ -18,55 +18,55 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-var txnKills = flag.Int("txnkills", 20, "kill -9 under transactional producers: this often")
+var txnKills = flag.Int("txnkills", 20, "number of broker kills in the transaction test")
 
 const (
-	txnTopic     = "txnkill"
-	txnProducers = 6
-	txnTimeout   = 5 * time.Second
-	txnSettle    = 2 * txnTimeout
+	txnTopic             = "txnkill"
+	txnProducers         = 6
+	txnTimeout           = 5 * time.Second
+	txnCompletionTimeout = 2 * txnTimeout
 )
 
-// fate of a transaction: what its producer knows.
-type fate int
+// txnOutcome is the result of a transaction as observed by its producer.
+type txnOutcome int
 
 const (
-	unknown fate = iota // the commit was not answered: all or nothing
+	unknown txnOutcome = iota // commit unacknowledged; all or no records must be visible
 	committed
-	aborted // or never asked to be committed
+	aborted // aborted, or no commit was requested
 )
 
 type txn struct {
-	fate    fate
+	outcome txnOutcome
 	records int
 }
 
-// txnLedger is what was sent, by producer and number of its transaction.
-type txnLedger struct {
-	mu   sync.Mutex
-	txns map[[2]uint32]*txn
-	dark bool // the power is going: what is answered from now on would reach nobody
+// txnHistory records transactions, keyed by producer and transaction number.
+type txnHistory struct {
+	mu       sync.Mutex
+	txns     map[[2]uint32]*txn
+	powerOff bool // set during power loss, when acknowledgments must be ignored
 }
 
-func (l *txnLedger) setDark(dark bool) {
+func (l *txnHistory) setPowerOff(powerOff bool) {
 	l.mu.Lock()
-	l.dark = dark
+	l.powerOff = powerOff
 	l.mu.Unlock()
 }
 
-func (l *txnLedger) note(producer, number uint32, records int, f fate) {
+func (l *txnHistory) recordOutcome(producer, number uint32, records int, f txnOutcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.dark && f == committed {
+	if l.powerOff && f == committed {
 		return
 	}
 	l.txns[[2]uint32{producer, number}] = &txn{f, records}
 }
 
-// TestTransactionsAreWholeUnderKill: six producers, some of version 1 of transactions, and a broker that is killed
-// again and again. In the end a reader of committed records sees all of each committed transaction, none of each
-// aborted one, all or nothing of those whose commit was not answered; and none is open beyond its time-out.
-func TestTransactionsAreWholeUnderKill(t *testing.T) {
+// Six producers, some using transaction version 1, run while the broker is killed repeatedly. A
+// read_committed consumer must then see all records of committed transactions, none of aborted
+// ones, and all or none if the commit was unacknowledged. No transaction may outlive its timeout.
+func TestTransactionsAreAtomicUnderKill(t *testing.T) {
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
@@ -77,31 +77,31 @@ func TestTransactionsAreWholeUnderKill(t *testing.T) {
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())
 	createTxnTopic(t, broker.Addr)
-	ledger, end := transactAll(t, broker.Addr, s)
+	history, stop := startTxnProducers(t, broker.Addr, s)
 	rng := rand.New(rand.NewPCG(s, 99))
 	for range *txnKills {
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
-		require.True(t, broker.Running(), "the broker ended by itself")
+		require.True(t, broker.Running(), "broker exited unexpectedly")
 		require.NoError(t, broker.Kill())
 		require.NoError(t, broker.Run())
 	}
 	time.Sleep(200 * time.Millisecond)
-	require.NoError(t, broker.Kill()) // and nobody comes back to end what is open
-	end()
+	require.NoError(t, broker.Kill()) // The producers stop too, so open transactions must time out.
+	stop()
 	require.NoError(t, broker.Run())
-	awaitNoTransaction(t, broker.Addr)
-	verifyTxns(t, broker.Addr, ledger, *txnKills)
+	awaitNoOpenTransactions(t, broker.Addr)
+	verifyTxns(t, broker.Addr, history, *txnKills)
 }
 
-// transactAll runs all producers until end is called.
-func transactAll(t *testing.T, addr string, seed uint64) (ledger *txnLedger, end func()) {
-	ledger = &txnLedger{txns: map[[2]uint32]*txn{}}
+// startTxnProducers runs all producers until stop is called.
+func startTxnProducers(t *testing.T, addr string, seed uint64) (history *txnHistory, stop func()) {
+	history = &txnHistory{txns: map[[2]uint32]*txn{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for p := range uint32(txnProducers) {
-		wg.Go(func() { transact(ctx, addr, p, ledger, rand.New(rand.NewPCG(seed, uint64(p)))) })
+		wg.Go(func() { runTxnProducer(ctx, addr, p, history, rand.New(rand.NewPCG(seed, uint64(p)))) })
 	}
-	return ledger, func() {
+	return history, func() {
 		cancel()
 		wg.Wait()
 	}
@@ -115,32 +115,34 @@ func createTxnTopic(t *testing.T, addr string) {
 	require.NoError(t, err)
 }
 
-// transact runs transactions until ctx ends; after an error it begins anew under its transactional id.
-func transact(ctx context.Context, addr string, producer uint32, ledger *txnLedger, rng *rand.Rand) {
+// runTxnProducer runs transactions until ctx is done. After an error, it creates a new client with
+// the same transactional ID.
+func runTxnProducer(ctx context.Context, addr string, producer uint32, history *txnHistory, rng *rand.Rand) {
 	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(txnTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionalID(fmt.Sprintf("txn-%d", producer)), kgo.TransactionTimeout(txnTimeout), kgo.MetadataMinAge(10 * time.Millisecond)}
 	if producer%3 == 2 {
-		opts = append(opts, kgo.MaxVersions(versionOne()))
+		opts = append(opts, kgo.MaxVersions(txnV1APIVersions()))
 	}
 	for number := uint32(0); ctx.Err() == nil; {
 		cl, err := kgo.NewClient(opts...)
 		if err != nil {
 			panic(err)
 		}
-		stop := context.AfterFunc(ctx, cl.Close) // a record in flight does not give up by itself
+		// Cancellation alone does not fail an in-flight record.
+		stop := context.AfterFunc(ctx, cl.Close)
 		for ok := true; ok && ctx.Err() == nil; number++ {
-			ok = oneTransaction(ctx, cl, producer, number, ledger, rng)
+			ok = runTransaction(ctx, cl, producer, number, history, rng)
 		}
 		stop()
 		cl.Close()
 	}
 }
 
-func oneTransaction(ctx context.Context, cl *kgo.Client, producer, number uint32, ledger *txnLedger, rng *rand.Rand) bool {
+func runTransaction(ctx context.Context, cl *kgo.Client, producer, number uint32, history *txnHistory, rng *rand.Rand) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	records, commit := 1+rng.IntN(10), rng.IntN(3) > 0
-	ledger.note(producer, number, records, aborted)
+	history.recordOutcome(producer, number, records, aborted)
 	if cl.BeginTransaction() != nil {
 		return false
 	}
@@ -152,7 +154,7 @@ func oneTransaction(ctx context.Context, cl *kgo.Client, producer, number uint32
 		batch = append(batch, &kgo.Record{Partition: int32(rng.IntN(partitions)), Value: value})
 	}
 	if cl.ProduceSync(ctx, batch...).FirstErr() != nil {
-		if rng.IntN(2) == 0 { // else whoever comes next under the id has to find it
+		if rng.IntN(2) == 0 { // Otherwise leave the abort to the next InitProducerId.
 			_ = cl.EndTransaction(ctx, kgo.TryAbort)
 		}
 		return false
@@ -160,21 +162,21 @@ func oneTransaction(ctx context.Context, cl *kgo.Client, producer, number uint32
 	if !commit {
 		return cl.EndTransaction(ctx, kgo.TryAbort) == nil
 	}
-	ledger.note(producer, number, records, unknown)
+	history.recordOutcome(producer, number, records, unknown)
 	if cl.EndTransaction(ctx, kgo.TryCommit) != nil {
 		return false
 	}
-	ledger.note(producer, number, records, committed)
+	history.recordOutcome(producer, number, records, committed)
 	return true
 }
 
-// awaitNoTransaction waits for the time-outs.
-func awaitNoTransaction(t *testing.T, addr string) {
+// awaitNoOpenTransactions waits until all transactions have completed or timed out.
+func awaitNoOpenTransactions(t *testing.T, addr string) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	require.NoError(t, err)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	deadline := time.Now().Add(txnSettle)
+	deadline := time.Now().Add(txnCompletionTimeout)
 	for {
 		open, err := adm.ListTransactions(t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
 		require.NoError(t, err)
@@ -190,37 +192,37 @@ func awaitNoTransaction(t *testing.T, addr string) {
 		if len(open) == 0 && same {
 			return
 		}
-		require.False(t, time.Now().After(deadline), "still open: %v; ends %v, stable %v", open, ends, stable)
+		require.False(t, time.Now().After(deadline), "transactions still open: %v; high watermarks %v, last stable offsets %v", open, ends, stable)
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-func verifyTxns(t *testing.T, addr string, ledger *txnLedger, atLeast int) {
+func verifyTxns(t *testing.T, addr string, history *txnHistory, atLeast int) {
 	found := readCommitted(t, addr)
-	counts := map[fate]int{}
-	for key, sent := range ledger.txns {
-		counts[sent.fate]++
+	counts := map[txnOutcome]int{}
+	for key, sent := range history.txns {
+		counts[sent.outcome]++
 		got := found[key]
 		for index, n := range got {
-			require.True(t, n == 1, "record %d of transaction %v is there %d times", index, key, n)
+			require.True(t, n == 1, "record %d of transaction %v appears %d times", index, key, n)
 		}
-		switch sent.fate {
+		switch sent.outcome {
 		case committed:
 			require.Len(t, got, sent.records, "committed transaction %v is lost or torn", key)
 		case aborted:
 			require.Empty(t, got, "records of aborted transaction %v are visible", key)
 		case unknown:
-			require.Contains(t, []int{0, sent.records}, len(got), "transaction %v is torn", key)
+			require.Contains(t, []int{0, sent.records}, len(got), "transaction %v is partially visible", key)
 		}
 	}
 	for key := range found {
-		require.NotNil(t, ledger.txns[key], "nobody sent %v", key)
+		require.NotNil(t, history.txns[key], "transaction %v was never sent", key)
 	}
-	require.Greater(t, counts[committed], atLeast, "hardly anything was committed: the test tests nothing")
+	require.Greater(t, counts[committed], atLeast, "test is vacuous: too few transactions were committed")
 	t.Logf("transactions: %d committed, %d aborted, %d unknown", counts[committed], counts[aborted], counts[unknown])
 }
 
-// readCommitted is how often each record of each transaction is there.
+// readCommitted counts the occurrences of each committed record, by transaction and record index.
 func readCommitted(t *testing.T, addr string) map[[2]uint32]map[uint32]int {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -230,15 +232,15 @@ func readCommitted(t *testing.T, addr string) map[[2]uint32]map[uint32]int {
 	defer cl.Close()
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, txnTopic)
 	require.NoError(t, err)
-	left := map[int32]int64{}
-	ends.Each(func(o kadm.ListedOffset) { left[o.Partition] = o.Offset })
+	remaining := map[int32]int64{}
+	ends.Each(func(o kadm.ListedOffset) { remaining[o.Partition] = o.Offset })
 	found := map[[2]uint32]map[uint32]int{}
-	for len(left) > 0 {
+	for len(remaining) > 0 {
 		fetches := cl.PollFetches(ctx)
 		require.NoError(t, fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) {
-			if r.Offset+1 >= left[r.Partition] { // markers come last
-				delete(left, r.Partition)
+			if r.Offset+1 >= remaining[r.Partition] { // The last record is a transaction marker.
+				delete(remaining, r.Partition)
 			}
 			if r.Attrs.IsControl() {
 				return
@@ -253,8 +255,8 @@ func readCommitted(t *testing.T, addr string) map[[2]uint32]map[uint32]int {
 	return found
 }
 
-// versionOne keeps a client to the protocol before KIP-890.
-func versionOne() *kversion.Versions {
+// txnV1APIVersions returns API versions that limit a client to the protocol before KIP-890.
+func txnV1APIVersions() *kversion.Versions {
 	v := kversion.Stable()
 	v.SetMaxKeyVersion(0, 11)
 	v.SetMaxKeyVersion(26, 4)

@@ -1,5 +1,5 @@
-// Package loopdisk gives a test a small disk of its own, which can lose its power, stand still and be full. It needs root, loop
-// devices and ext4.
+// Package loopdisk provides test file systems that can simulate power loss, I/O stalls and a full
+// disk. It needs root, loop devices and ext4.
 package loopdisk
 
 import (
@@ -19,51 +19,51 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Disk is an ext4 file system of its own in a file, mounted through a loop device.
+// Disk is an ext4 image file mounted through a loop device.
 type Disk struct {
 	t     testing.TB
 	image string
-	Dir   string // where it is mounted
+	Dir   string // mount point
 }
 
-// New makes one that goes with the test.
+// New creates and mounts a disk of the given size in MiB. It is unmounted when the test ends.
 func New(t testing.TB, megabytes int64) *Disk {
 	t.Helper()
 	d := &Disk{t: t, image: filepath.Join(t.TempDir(), "image"), Dir: t.TempDir()}
 	require.NoError(t, os.WriteFile(d.image, nil, 0o600))
 	require.NoError(t, os.Truncate(d.image, megabytes<<20))
-	d.run("mkfs.ext4", "-q", "-F", d.image)
+	d.runCommand("mkfs.ext4", "-q", "-F", d.image)
 	d.mount()
 	t.Cleanup(func() { _ = exec.Command("umount", "-l", d.Dir).Run() })
 	return d
 }
 
-func (d *Disk) run(name string, args ...string) {
+func (d *Disk) runCommand(name string, args ...string) {
 	d.t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
 	require.NoError(d.t, err, "%s %s: %s", name, strings.Join(args, " "), out)
 }
 
-func (d *Disk) mount() { d.run("mount", "-o", "loop", d.image, d.Dir) }
+func (d *Disk) mount() { d.runCommand("mount", "-o", "loop", d.image, d.Dir) }
 
-// CutPower is what a power failure leaves: from now on nothing reaches the image, not even the journal's open
-// transaction.
+// CutPower simulates power loss. No further writes reach the image, including the open journal
+// transaction. Call Remount to use the disk again.
 func (d *Disk) CutPower() error {
 	const ext4IOCShutdown, noLogFlush = 0x8004587d, 2 // _IOR('X', 125, __u32)
 	return d.ioctl("EXT4_IOC_SHUTDOWN", ext4IOCShutdown, noLogFlush)
 }
 
-// Stall holds every write up, also those into the page cache, until the function that it returns is called.
-func (d *Disk) Stall() (end func()) {
+// Stall blocks all writes, including writes to the page cache, until resume is called.
+func (d *Disk) Stall() (resume func()) {
 	d.t.Helper()
 	const freeze, thaw = 0xc0045877, 0xc0045878 // FIFREEZE, FITHAW: _IOWR('X', 119 and 120, int)
 	require.NoError(d.t, d.ioctl("FIFREEZE", freeze, 0))
-	end = sync.OnceFunc(func() { require.NoError(d.t, d.ioctl("FITHAW", thaw, 0)) })
-	d.t.Cleanup(end)
-	return end
+	resume = sync.OnceFunc(func() { require.NoError(d.t, d.ioctl("FITHAW", thaw, 0)) })
+	d.t.Cleanup(resume)
+	return resume
 }
 
-// Fill leaves no room on the disk until the function that it returns is called.
+// Fill allocates all free space until free is called.
 func (d *Disk) Fill() (free func() error, err error) {
 	path := filepath.Join(d.Dir, "filler")
 	f, err := os.Create(path)
@@ -71,7 +71,7 @@ func (d *Disk) Fill() (free func() error, err error) {
 		return nil, err
 	}
 	defer f.Close()
-	for size := int64(64 << 20); size >= 4096; { // as much as there is, and then less
+	for size := int64(64 << 20); size >= 4096; { // Halve the allocation size after each ENOSPC.
 		end, err := f.Seek(0, io.SeekEnd)
 		if err != nil {
 			return nil, err
@@ -97,7 +97,7 @@ func (d *Disk) ioctl(name string, request uintptr, value uint32) error {
 	return nil
 }
 
-// Remount throws the page cache of the file system away and replays its journal.
+// Remount discards the file system's page cache and replays its journal.
 func (d *Disk) Remount() {
 	d.t.Helper()
 	deadline := time.Now().Add(10 * time.Second)

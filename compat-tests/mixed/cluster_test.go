@@ -18,34 +18,35 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// A kind is whose broker it is.
-type kind string
+// serverKind identifies a broker implementation.
+type serverKind string
 
 const (
-	ours   kind = "minikafka"
-	apache kind = "Apache Kafka"
+	miniKafka   serverKind = "minikafka"
+	apacheKafka serverKind = "Apache Kafka"
 )
 
-// node is one of the two brokers.
+// node is a minikafka or Apache Kafka process in the cluster.
 type node struct {
 	*brokerproc.Broker
-	kind kind
+	kind serverKind
 	id   int32
 }
 
-// cluster is two brokers, one of each kind. The first is the controller, too.
+// cluster has one broker of each implementation. startCluster also makes the first one the
+// controller.
 type cluster struct {
-	t       *testing.T
-	nodes   [2]*node
-	anybody *kgo.Client // for requests to any broker
-	admin   *kadm.Client
-	login   []kgo.Opt // of all clients
+	t            *testing.T
+	nodes        [2]*node
+	sharedClient *kgo.Client // for requests to any broker
+	admin        *kadm.Client
+	authOpts     []kgo.Opt // TLS and SASL options for all clients
 }
 
-// patience is for a busy machine: nothing here is a measurement.
-const patience = 2 * time.Minute
+// waitTimeout is long enough for a loaded host. These tests do not assert latency.
+const waitTimeout = 2 * time.Minute
 
-func startCluster(t *testing.T, controller kind) *cluster {
+func startCluster(t *testing.T, controller serverKind) *cluster {
 	t.Helper()
 	c := &cluster{t: t}
 	quorum, err := brokerproc.FreeAddr()
@@ -55,7 +56,7 @@ func startCluster(t *testing.T, controller kind) *cluster {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "group.initial.rebalance.delay.ms=0",
 		"offsets.topic.num.partitions=2", "offsets.topic.replication.factor=2", "transaction.state.log.num.partitions=2",
 		"transaction.state.log.replication.factor=2", "transaction.state.log.min.isr=1",
-		// Apache's controller lets no broker back in before its last session is over.
+		// Apache Kafka's controller rejects a restarted broker until its previous session expires.
 		"broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500",
 	}
 	clusterID := "AAAAAAAAQACEAAAAAAAAAA"
@@ -63,32 +64,32 @@ func startCluster(t *testing.T, controller kind) *cluster {
 		n := &node{id: int32(i + 1), kind: controller}
 		properties := append(slices.Clone(common), "node.id="+strconv.Itoa(i+1))
 		if i == 0 {
-			own, err := brokerproc.FreeAddr()
+			brokerAddr, err := brokerproc.FreeAddr()
 			require.NoError(t, err)
-			properties = append(properties, "listeners=PLAINTEXT://"+own+",CONTROLLER://"+quorum, "advertised.listeners=PLAINTEXT://"+own)
+			properties = append(properties, "listeners=PLAINTEXT://"+brokerAddr+",CONTROLLER://"+quorum, "advertised.listeners=PLAINTEXT://"+brokerAddr)
 			n.Broker = c.newBroker(n, clusterID, properties)
-			n.Addr = own
+			n.Addr = brokerAddr
 		} else {
-			n.kind = map[kind]kind{ours: apache, apache: ours}[controller]
+			n.kind = map[serverKind]serverKind{miniKafka: apacheKafka, apacheKafka: miniKafka}[controller]
 			n.Broker = c.newBroker(n, clusterID, append(properties, "process.roles=broker"))
 		}
 		c.nodes[i] = n
 		start := time.Now()
 		require.NoError(t, n.Run())
-		t.Logf("%s answers after %v", n.kind, time.Since(start).Round(time.Millisecond))
+		t.Logf("%s started in %v", n.kind, time.Since(start).Round(time.Millisecond))
 		if i == 0 {
-			c.admin = kadm.NewClient(c.client(kgo.SeedBrokers(n.Addr)))
-			about, err := c.admin.BrokerMetadata(t.Context())
+			c.admin = kadm.NewClient(c.newClient(kgo.SeedBrokers(n.Addr)))
+			metadata, err := c.admin.BrokerMetadata(t.Context())
 			require.NoError(t, err)
-			clusterID = about.Cluster // ours makes its own
+			clusterID = metadata.Cluster // minikafka generates its own cluster ID.
 		}
 	}
-	c.anybody = c.client()
-	c.admin = kadm.NewClient(c.anybody)
+	c.sharedClient = c.newClient()
+	c.admin = kadm.NewClient(c.sharedClient)
 	require.Eventually(t, func() bool {
 		brokers, err := c.admin.ListBrokers(t.Context())
 		return err == nil && len(brokers) == len(c.nodes)
-	}, patience, 50*time.Millisecond, "both brokers are in the cluster")
+	}, waitTimeout, 50*time.Millisecond, "not all brokers registered")
 	return c
 }
 
@@ -97,7 +98,7 @@ func (c *cluster) newBroker(n *node, clusterID string, properties []string) *bro
 	dir := filepath.Join(c.t.TempDir(), "node"+strconv.Itoa(int(n.id)))
 	var b *brokerproc.Broker
 	var err error
-	if n.kind == ours {
+	if n.kind == miniKafka {
 		b, err = brokerproc.New(dir, properties...)
 	} else {
 		b, err = brokerproc.NewKafka(dir, clusterID, properties...)
@@ -107,17 +108,17 @@ func (c *cluster) newBroker(n *node, clusterID string, properties []string) *bro
 		_ = b.Kill()
 		if c.t.Failed() {
 			log := b.Log()
-			c.t.Logf("end of the log of node %d, %s:\n%s", n.id, n.kind, log[max(0, len(log)-5000):])
+			c.t.Logf("log tail of node %d (%s):\n%s", n.id, n.kind, log[max(0, len(log)-5000):])
 		}
 	})
 	return b
 }
 
-// other is the broker beside n.
-func (c *cluster) other(n *node) *node { return c.nodes[2-n.id] }
+// otherNode returns the broker that is not n.
+func (c *cluster) otherNode(n *node) *node { return c.nodes[2-n.id] }
 
-// client is one that outlives every fault.
-func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
+// newClient returns a client that retries through all injected faults.
+func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	seeds := make([]string, 0, len(c.nodes))
 	for _, n := range c.nodes {
@@ -127,15 +128,16 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(100 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.RetryTimeout(patience), kgo.UnknownTopicRetries(1000), kgo.AlwaysRetryEOF(), // a killed broker may have accepted
-	}, slices.Concat(c.login, opts)...)...)
+		// A broker may be killed just after accepting the connection.
+		kgo.RetryTimeout(waitTimeout), kgo.UnknownTopicRetries(1000), kgo.AlwaysRetryEOF(),
+	}, slices.Concat(c.authOpts, opts)...)...)
 	require.NoError(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
 
-func (c *cluster) within() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.t.Context(), patience)
+func (c *cluster) timeoutContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(c.t.Context(), waitTimeout)
 }
 
 // awaitInSync waits until every partition has a leader and both replicas in sync.
@@ -164,5 +166,5 @@ func (c *cluster) awaitInSync() {
 			}
 		}
 		return true
-	}, patience, 100*time.Millisecond)
+	}, waitTimeout, 100*time.Millisecond)
 }

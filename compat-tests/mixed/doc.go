@@ -1,6 +1,8 @@
-// Package mixed runs clusters of one Apache Kafka 4.4.0 and one of ours, with the controller on either of them. Each
-// leads partitions that the other follows; each is killed and restarted under load. Afterwards every acknowledged record
-// is there once and in order, and both have the same bytes.
-// It needs Java, so it has the build tag kafka; compat-tests/run is its home. KAFKA_LOG_LEVEL=info shows more of what
-// Kafka thinks of our answers.
+// Package mixed tests clusters that combine Apache Kafka 4.4.0 and minikafka nodes, and live
+// migrations between them. Each broker leads partitions that the other follows, and each is killed
+// and restarted under load. Every acknowledged record must be stored exactly once and in order, and
+// the replicas must be byte-identical.
+//
+// The tests need Java and the kafka build tag. Run them with `make compat NAME=mixed`. Set
+// KAFKA_LOG_LEVEL=info for more detail in Apache Kafka's logs.
 package mixed

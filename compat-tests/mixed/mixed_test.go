@@ -16,35 +16,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func TestMixedClusters(t *testing.T) {
-	for _, controller := range []kind{ours, apache} {
-		t.Run(map[kind]string{ours: "ours", apache: "apache"}[controller]+" has the controller", func(t *testing.T) {
+func TestMixedClusterReplicatesThroughFailures(t *testing.T) {
+	for _, controller := range []serverKind{miniKafka, apacheKafka} {
+		t.Run(map[serverKind]string{miniKafka: "minikafka", apacheKafka: "apache"}[controller]+" controller", func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, controller)
-			c.create(c.nodes[0], "load", "2", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
-			c.create(c.nodes[0], "in", "2", []int32{1, 2}, []int32{2, 1})
-			c.create(c.nodes[0], "out", "2", []int32{1, 2}, []int32{2, 1})
-			l := startLoad(c, "load", []string{c.groupAt(c.nodes[0], "group"), c.groupAt(c.nodes[1], "group")})
+			c.createTopic(c.nodes[0], "load", "2", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
+			c.createTopic(c.nodes[0], "in", "2", []int32{1, 2}, []int32{2, 1})
+			c.createTopic(c.nodes[0], "out", "2", []int32{1, 2}, []int32{2, 1})
+			l := startWorkload(c, "load", []string{c.findGroupCoordinatedBy(c.nodes[0], "group"), c.findGroupCoordinatedBy(c.nodes[1], "group")})
 			for _, n := range c.nodes {
-				c.step("topics through", n, c.topics)
-				c.step("configurations through", n, c.configs)
+				c.runStep("topics through", n, c.checkTopicRecreation)
+				c.runStep("configurations through", n, c.checkConfigPropagation)
 			}
-			c.transactions()
-			end := c.leaveOpen()
+			c.checkTransactions()
+			finishTransactions := c.beginOpenTransactions()
 			for _, n := range c.nodes {
-				c.step("kill -9 of", n, c.diverge)
-				c.step("restart of", n, c.fallBehind)
+				c.runStep("kill -9 of", n, c.checkDivergentLogTruncation)
+				c.runStep("restart of", n, c.restartWithLag)
 			}
-			c.balance()
-			end()
-			c.transactions()
-			l.end("load")
+			c.electPreferredLeaders()
+			finishTransactions()
+			c.checkTransactions()
+			l.stopAndVerify("load")
 			c.requireSameLogs()
 		})
 	}
 }
 
-func (c *cluster) step(name string, n *node, f func(*node)) {
+func (c *cluster) runStep(name string, n *node, f func(*node)) {
 	c.t.Helper()
 	start := time.Now()
 	f(n)
@@ -52,21 +52,21 @@ func (c *cluster) step(name string, n *node, f func(*node)) {
 	c.t.Logf("%s %s: %v", name, n.kind, time.Since(start).Round(time.Millisecond))
 }
 
-// ask sends a request to one of the brokers, which forwards what is the controller's.
-func (c *cluster) ask(n *node, req kmsg.Request) kmsg.Response {
+// sendRequest sends req to broker n, which forwards it to the controller if needed.
+func (c *cluster) sendRequest(n *node, req kmsg.Request) kmsg.Response {
 	c.t.Helper()
-	ctx, cancel := c.within()
+	ctx, cancel := c.timeoutContext()
 	defer cancel()
-	resp, err := c.anybody.Broker(int(n.id)).RetriableRequest(ctx, req)
+	resp, err := c.sharedClient.Broker(int(n.id)).RetriableRequest(ctx, req)
 	require.NoError(c.t, err)
 	return resp
 }
 
-// create makes a topic through one of the brokers. The first replica of each partition leads.
-func (c *cluster) create(n *node, topic, minInSync string, replicas ...[]int32) {
+// createTopic creates a topic through broker n. The first replica of each partition is its leader.
+func (c *cluster) createTopic(n *node, topic, minInSync string, replicas ...[]int32) {
 	c.t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(patience.Milliseconds())
+	req.TimeoutMillis = int32(waitTimeout.Milliseconds())
 	rt := kmsg.NewCreateTopicsRequestTopic()
 	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = topic, -1, -1
 	for p, r := range replicas {
@@ -76,34 +76,37 @@ func (c *cluster) create(n *node, topic, minInSync string, replicas ...[]int32) 
 		rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
 	}
 	req.Topics = append(req.Topics, rt)
-	answer := c.ask(n, req).(*kmsg.CreateTopicsResponse).Topics[0]
-	require.Zero(c.t, answer.ErrorCode, "creating %s through %s: %v", topic, n.kind, answer.ErrorMessage)
+	resp := c.sendRequest(n, req).(*kmsg.CreateTopicsResponse).Topics[0]
+	require.Zero(c.t, resp.ErrorCode, "creating %s through %s: %v", topic, n.kind, resp.ErrorMessage)
 	for _, b := range c.nodes {
 		if !b.Running() {
 			continue
 		}
-		known := kmsg.NewPtrMetadataRequest()
-		known.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-		require.Eventually(c.t, func() bool { return c.ask(b, known).(*kmsg.MetadataResponse).Topics[0].TopicID == answer.TopicID },
-			patience, 10*time.Millisecond, "%s knows the new %s", b.kind, topic) // Apache's knows it a little later than it is made
+		metadataReq := kmsg.NewPtrMetadataRequest()
+		metadataReq.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+		require.Eventually(c.t, func() bool {
+			return c.sendRequest(b, metadataReq).(*kmsg.MetadataResponse).Topics[0].TopicID == resp.TopicID
+		},
+			// Apache Kafka brokers apply the change after the response.
+			waitTimeout, 10*time.Millisecond, "%s did not learn of new topic %s", b.kind, topic)
 	}
 }
 
-func (c *cluster) delete(n *node, topic string) {
+func (c *cluster) deleteTopic(n *node, topic string) {
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis, req.TopicNames = int32(patience.Milliseconds()), []string{topic}
+	req.TimeoutMillis, req.TopicNames = int32(waitTimeout.Milliseconds()), []string{topic}
 	rt := kmsg.NewDeleteTopicsRequestTopic()
 	rt.Topic = &topic
 	req.Topics = append(req.Topics, rt)
-	answer := c.ask(n, req).(*kmsg.DeleteTopicsResponse).Topics[0]
-	require.Zero(c.t, answer.ErrorCode, "deleting %s through %s: %v", topic, n.kind, answer.ErrorMessage)
+	resp := c.sendRequest(n, req).(*kmsg.DeleteTopicsResponse).Topics[0]
+	require.Zero(c.t, resp.ErrorCode, "deleting %s through %s: %v", topic, n.kind, resp.ErrorMessage)
 }
 
-// balance gives every partition back to its preferred leader: whoever was down leads nothing.
-func (c *cluster) balance() {
+// electPreferredLeaders returns leadership to restarted brokers.
+func (c *cluster) electPreferredLeaders() {
 	c.t.Helper()
-	ctx, cancel := c.within()
+	ctx, cancel := c.timeoutContext()
 	defer cancel()
 	elected, err := c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
 	require.NoError(c.t, err)
@@ -115,142 +118,143 @@ func (c *cluster) balance() {
 	}
 }
 
-// write writes values to partition 0, and returns when they are acknowledged.
-func (c *cluster) write(topic string, acks kgo.Acks, values ...string) {
+// produce writes values to partition 0 and waits for the acknowledgments.
+func (c *cluster) produce(topic string, acks kgo.Acks, values ...string) {
 	c.t.Helper()
-	ctx, cancel := c.within()
+	ctx, cancel := c.timeoutContext()
 	defer cancel()
-	cl := c.client(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
+	cl := c.newClient(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
 	defer cl.Close()
 	for _, v := range values {
-		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(), "to %s", topic)
+		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(), "producing to %s", topic)
 	}
 }
 
-// groupAt finds a group whose coordinator is n.
-func (c *cluster) groupAt(n *node, prefix string) string {
+// findGroupCoordinatedBy returns a group ID whose coordinator is n.
+func (c *cluster) findGroupCoordinatedBy(n *node, prefix string) string {
 	c.t.Helper()
 	found := ""
 	require.Eventually(c.t, func() bool {
 		for i := range 20 {
-			ctx, cancel := c.within()
+			ctx, cancel := c.timeoutContext()
 			group := fmt.Sprint(prefix, "-", i)
-			at := c.admin.FindGroupCoordinators(ctx, group)
+			coordinators := c.admin.FindGroupCoordinators(ctx, group)
 			cancel()
-			if at[group].Err == nil && at[group].NodeID == n.id {
+			if coordinators[group].Err == nil && coordinators[group].NodeID == n.id {
 				found = group
 				return true
 			}
 		}
 		return false
-	}, patience, 50*time.Millisecond, "a group of %s", n.kind)
+	}, waitTimeout, 50*time.Millisecond, "no group is coordinated by %s", n.kind)
 	return found
 }
 
-// topics has one broker create, delete and create again a topic that both lead.
-func (c *cluster) topics(n *node) {
+// checkTopicRecreation creates, deletes and recreates a replicated topic through broker n.
+func (c *cluster) checkTopicRecreation(n *node) {
 	c.t.Helper()
 	topic := fmt.Sprintf("again.%d", n.id)
 	for _, value := range []string{"first", "second"} {
-		c.create(n, topic, "2", []int32{1, 2})
-		c.write(topic, kgo.AllISRAcks(), value)
-		require.Equal(c.t, []string{value}, c.read(topic, 0))
+		c.createTopic(n, topic, "2", []int32{1, 2})
+		c.produce(topic, kgo.AllISRAcks(), value)
+		require.Equal(c.t, []string{value}, c.readPartition(topic, 0))
 		if value == "first" {
-			c.delete(n, topic)
+			c.deleteTopic(n, topic)
 		}
 	}
 }
 
-// configs has one broker change a topic's largest message: it holds for the partitions of both.
-func (c *cluster) configs(n *node) {
+// checkConfigPropagation lowers max.message.bytes through broker n and checks that both brokers
+// enforce it.
+func (c *cluster) checkConfigPropagation(n *node) {
 	c.t.Helper()
 	topic := fmt.Sprintf("small.%d", n.id)
-	c.create(n, topic, "2", []int32{1, 2}, []int32{2, 1})
+	c.createTopic(n, topic, "2", []int32{1, 2}, []int32{2, 1})
 	limit := "1000"
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, topic
 	rr.Configs = append(rr.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "max.message.bytes", Value: &limit})
 	req.Resources = append(req.Resources, rr)
-	require.Zero(c.t, c.ask(n, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
-	cl := c.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	require.Zero(c.t, c.sendRequest(n, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
+	cl := c.newClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	defer cl.Close()
 	for p := range int32(2) {
 		require.Eventually(c.t, func() bool {
-			ctx, cancel := c.within()
+			ctx, cancel := c.timeoutContext()
 			defer cancel()
 			return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, 2000)}).FirstErr() != nil
-		}, patience, 50*time.Millisecond, "partition %d takes no large message any more", p)
+		}, waitTimeout, 50*time.Millisecond, "partition %d still accepts oversized messages", p)
 	}
 }
 
-// diverge kills n while it has records that the other has not: acks=1 promises no more. The other leads, and n cuts off
-// what nobody else has.
-func (c *cluster) diverge(n *node) {
+// checkDivergentLogTruncation kills leader n while it has unreplicated acks=1 records. The other
+// broker becomes leader, and n must truncate those records.
+func (c *cluster) checkDivergentLogTruncation(n *node) {
 	c.t.Helper()
-	topic, other := fmt.Sprintf("diverge.%d", n.id), c.other(n)
-	c.create(n, topic, "1", []int32{n.id, other.id})
-	cl := c.client(kgo.SeedBrokers(n.Addr), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
-	ctx, cancel := c.within()
+	topic, other := fmt.Sprintf("diverge.%d", n.id), c.otherNode(n)
+	c.createTopic(n, topic, "1", []int32{n.id, other.id})
+	cl := c.newClient(kgo.SeedBrokers(n.Addr), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	ctx, cancel := c.timeoutContext()
 	defer cancel()
 	write := func(value string) {
 		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
 	}
-	write("of both")
-	require.Eventually(c.t, func() bool { return len(c.read(topic, 0)) == 1 }, patience, 10*time.Millisecond, "both have it")
+	write("replicated")
+	require.Eventually(c.t, func() bool { return len(c.readPartition(topic, 0)) == 1 }, waitTimeout, 10*time.Millisecond, "record was not replicated")
 	require.NoError(c.t, syscall.Kill(other.Pid(), syscall.SIGSTOP))
-	time.Sleep(700 * time.Millisecond) // a fetch that waits for records is answered after 500 ms
+	time.Sleep(700 * time.Millisecond) // Let the follower's pending fetch expire (500 ms).
 	for i := range 5 {
-		write(fmt.Sprintf("of one %d", i))
+		write(fmt.Sprintf("unreplicated %d", i))
 	}
 	require.NoError(c.t, n.Kill())
 	require.NoError(c.t, syscall.Kill(other.Pid(), syscall.SIGCONT))
-	if n == c.nodes[0] { // nobody is elected without the controller
+	if n == c.nodes[0] { // n is the controller, which the leader election needs.
 		require.NoError(c.t, n.Run())
 	}
 	c.awaitLeader(topic, other)
-	c.write(topic, kgo.LeaderAck(), "of the other 1", "of the other 2")
+	c.produce(topic, kgo.LeaderAck(), "new leader 1", "new leader 2")
 	if n != c.nodes[0] {
 		require.NoError(c.t, n.Run())
 	}
 	c.awaitInSync()
-	require.Equal(c.t, []string{"of both", "of the other 1", "of the other 2"}, c.read(topic, 0))
+	require.Equal(c.t, []string{"replicated", "new leader 1", "new leader 2"}, c.readPartition(topic, 0))
 }
 
 func (c *cluster) awaitLeader(topic string, n *node) {
 	c.t.Helper()
-	admin := kadm.NewClient(c.client(kgo.SeedBrokers(n.Addr)))
+	admin := kadm.NewClient(c.newClient(kgo.SeedBrokers(n.Addr)))
 	require.Eventually(c.t, func() bool {
-		ctx, cancel := c.within()
+		ctx, cancel := c.timeoutContext()
 		defer cancel()
 		topics, err := admin.ListTopics(ctx, topic)
 		return err == nil && topics[topic].Partitions[0].Leader == n.id
-	}, patience, 100*time.Millisecond, "%s leads %s", n.kind, topic)
+	}, waitTimeout, 100*time.Millisecond, "%s did not become leader of %s", n.kind, topic)
 }
 
-// fallBehind stops n, and writes meanwhile much more than a fetch takes. Where there is a controller left, the beginning
-// is deleted, too, so that n has nothing in common with the log that it comes back to; and so is a whole topic, which is
-// made again.
-func (c *cluster) fallBehind(n *node) {
+// restartWithLag stops n, writes more data than one fetch returns, and restarts n. If the
+// controller is still running, it also advances the log start offset beyond n's log and recreates a
+// topic.
+func (c *cluster) restartWithLag(n *node) {
 	c.t.Helper()
-	topic, gone, other := fmt.Sprintf("behind.%d", n.id), fmt.Sprintf("gone.%d", n.id), c.other(n)
-	c.create(n, topic, "1", []int32{other.id, n.id}, []int32{other.id, n.id})
-	c.create(n, gone, "1", []int32{other.id, n.id})
-	c.write(topic, kgo.AllISRAcks(), "before")
-	c.write(gone, kgo.AllISRAcks(), "before", "before")
+	topic, recreated, other := fmt.Sprintf("behind.%d", n.id), fmt.Sprintf("gone.%d", n.id), c.otherNode(n)
+	c.createTopic(n, topic, "1", []int32{other.id, n.id}, []int32{other.id, n.id})
+	c.createTopic(n, recreated, "1", []int32{other.id, n.id})
+	c.produce(topic, kgo.AllISRAcks(), "before")
+	c.produce(recreated, kgo.AllISRAcks(), "before", "before")
 	require.NoError(c.t, n.Stop())
 	large := make([]byte, 900_000)
-	_, _ = rand.Read(large) // the producer compresses
-	c.write(topic, kgo.LeaderAck(), slices.Repeat([]string{string(large)}, 12)...)
+	_, _ = rand.Read(large) // Random data defeats compression.
+	c.produce(topic, kgo.LeaderAck(), slices.Repeat([]string{string(large)}, 12)...)
 	if n != c.nodes[0] {
 		req := kmsg.NewPtrDeleteRecordsRequest()
-		req.TimeoutMillis = int32(patience.Milliseconds())
+		req.TimeoutMillis = int32(waitTimeout.Milliseconds())
 		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 6}}})
-		answer := c.ask(other, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
-		require.Zero(c.t, answer.ErrorCode)
-		c.delete(other, gone)
-		c.create(other, gone, "1", []int32{other.id, n.id})
-		c.write(gone, kgo.LeaderAck(), "after")
+		resp := c.sendRequest(other, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
+		require.Zero(c.t, resp.ErrorCode)
+		c.deleteTopic(other, recreated)
+		c.createTopic(other, recreated, "1", []int32{other.id, n.id})
+		c.produce(recreated, kgo.LeaderAck(), "after")
 	}
 	require.NoError(c.t, n.Run())
 }

@@ -18,25 +18,25 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestApacheKafkaUnderThreeControllers kills the active one of three controllers again and again. Apache Kafka's broker ends its
-// process when a controller takes back what another one said, so it has to be there at the end, and its metadata with it.
-func TestApacheKafkaUnderThreeControllers(t *testing.T) {
+// The test repeatedly kills the active minikafka controller. An Apache Kafka broker exits if a
+// controller truncates committed metadata, so it must still be running at the end, with all topics.
+func TestApacheKafkaBrokerSurvivesControllerFailovers(t *testing.T) {
 	c := &cluster{t: t}
 	controllers, common := startControllers(c)
 	id := regexp.MustCompile(`Cluster ID: (\S+)`).FindStringSubmatch(
-		tool(t, "org.apache.kafka.tools.ClusterTool", "cluster-id", "--bootstrap-controller", controllers[0].Addr))[1]
-	for i, of := range []kind{apache, ours} {
-		n := &node{id: int32(i + 1), kind: of}
+		runKafkaTool(t, "org.apache.kafka.tools.ClusterTool", "cluster-id", "--bootstrap-controller", controllers[0].Addr))[1]
+	for i, impl := range []serverKind{apacheKafka, miniKafka} {
+		n := &node{id: int32(i + 1), kind: impl}
 		n.Broker = c.newBroker(n, id, append(common[:len(common):len(common)], "process.roles=broker", "node.id="+strconv.Itoa(i+1)))
 		c.nodes[i] = n
 		require.NoError(t, n.Run())
 	}
-	c.anybody = c.client()
-	c.admin = kadm.NewClient(c.anybody)
-	c.create(c.nodes[0], "t", "2", []int32{1, 2}, []int32{2, 1})
+	c.sharedClient = c.newClient()
+	c.admin = kadm.NewClient(c.sharedClient)
+	c.createTopic(c.nodes[0], "t", "2", []int32{1, 2}, []int32{2, 1})
 	var written []string
 	for round := range 6 {
-		text := tool(t, "org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", c.nodes[round%2].Addr, "describe", "--status")
+		text := runKafkaTool(t, "org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", c.nodes[round%2].Addr, "describe", "--status")
 		leader, err := strconv.Atoi(regexp.MustCompile(`LeaderId: +(\d+)`).FindStringSubmatch(text)[1])
 		require.NoError(t, err)
 		require.Equal(t, 3, strings.Count(text[strings.Index(text, "CurrentVoters"):strings.Index(text, "CurrentObservers")], `"id"`), text)
@@ -44,18 +44,18 @@ func TestApacheKafkaUnderThreeControllers(t *testing.T) {
 		require.NoError(t, victim.Kill())
 		killed := time.Now()
 		name := fmt.Sprint("t", round)
-		c.create(c.nodes[round%2], name, "1", []int32{1, 2})
-		t.Logf("controller %d was killed: a topic by way of %s after %v", leader, c.nodes[round%2].kind, time.Since(killed).Round(time.Millisecond))
+		c.createTopic(c.nodes[round%2], name, "1", []int32{1, 2})
+		t.Logf("killed controller %d: created a topic through %s after %v", leader, c.nodes[round%2].kind, time.Since(killed).Round(time.Millisecond))
 		written = append(written, name)
-		c.write("t", kgo.AllISRAcks(), name)
+		c.produce("t", kgo.AllISRAcks(), name)
 		require.NoError(t, victim.Run())
 	}
-	require.Equal(t, written, c.read("t", 0))
+	require.Equal(t, written, c.readPartition("t", 0))
 	for _, n := range c.nodes {
-		topics, err := kadm.NewClient(c.client(kgo.SeedBrokers(n.Addr))).ListTopics(t.Context(), written...)
+		topics, err := kadm.NewClient(c.newClient(kgo.SeedBrokers(n.Addr))).ListTopics(t.Context(), written...)
 		require.NoError(t, err)
 		require.NoError(t, topics.Error(), "%s", n.kind)
-		c.topics(n)
+		c.checkTopicRecreation(n)
 		require.NoError(t, n.Stop())
 		require.NoError(t, n.Run())
 		c.awaitInSync()
@@ -63,7 +63,8 @@ func TestApacheKafkaUnderThreeControllers(t *testing.T) {
 	c.requireSameLogs()
 }
 
-// startControllers starts three of ours, 100 to 102, and returns what brokers under them have in common.
+// startControllers starts three minikafka controllers (IDs 100 to 102). It also returns the
+// properties that brokers need to join them.
 func startControllers(c *cluster) (controllers []*brokerproc.Broker, common []string) {
 	t := c.t
 	t.Helper()
@@ -80,7 +81,7 @@ func startControllers(c *cluster) (controllers []*brokerproc.Broker, common []st
 	var starting sync.WaitGroup
 	errs := make([]error, len(addresses))
 	for i, address := range addresses {
-		b := c.newBroker(&node{kind: ours, id: int32(100 + i)}, "", append(general[:len(general):len(general)],
+		b := c.newBroker(&node{kind: miniKafka, id: int32(100 + i)}, "", append(general[:len(general):len(general)],
 			"process.roles=controller", "node.id="+strconv.Itoa(100+i), "listeners=CONTROLLER://"+address, "advertised.listeners=CONTROLLER://"+address,
 			"controller.quorum.voters="+strings.Join(voters, ",")))
 		b.Addr = address

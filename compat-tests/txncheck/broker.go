@@ -12,29 +12,31 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// Broker is the one under test.
+// Broker controls the broker or cluster under test.
 type Broker interface {
-	Addr() string // host:port; of a cluster several, with commas between
-	Run() error   // returns when it answers
-	Kill() error  // kill -9
-	Stop() error  // SIGTERM
-	// Running says whether it did not end by itself.
+	Addr() string // comma-separated host:port list
+	Run() error   // starts the broker and waits until it responds
+	Kill() error  // sends SIGKILL
+	Stop() error  // sends SIGTERM
+	// Running reports whether the process is alive.
 	Running() bool
 }
 
-// ours is a minikafka.
-type ours struct{ *brokerproc.Broker }
+// miniKafkaBroker adapts a minikafka process to Broker.
+type miniKafkaBroker struct{ *brokerproc.Broker }
 
-// Ours prepares a minikafka in dir that clients reach at advertised.
+// NewMiniKafka configures, but does not start, a minikafka broker in dir with the given advertised
+// address.
 func Ours(dir, advertised string) (Broker, error) {
-	b, err := brokerproc.New(dir, append(properties(), "advertised.listeners=PLAINTEXT://"+advertised)...)
-	return ours{b}, err
+	b, err := brokerproc.New(dir, append(brokerProperties(), "advertised.listeners=PLAINTEXT://"+advertised)...)
+	return miniKafkaBroker{b}, err
 }
 
-func (o ours) Addr() string { return o.Broker.Addr }
+func (o miniKafkaBroker) Addr() string { return o.Broker.Addr }
 
-// properties are those of either broker: small segments, quick groups, and a cleaner that has work.
-func properties() []string {
+// brokerProperties returns the configs for both implementations: small segments, short group
+// timeouts and frequent compaction.
+func brokerProperties() []string {
 	return []string{
 		"log.segment.bytes=1048576", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000",
 		"group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=3000",
@@ -45,18 +47,21 @@ func properties() []string {
 	}
 }
 
-// kafka is an Apache Kafka, run by the script.
-type kafka struct {
+// apacheKafkaBroker controls Apache Kafka through the compat-tests/apache-kafka script.
+type apacheKafkaBroker struct {
 	port            int
 	dir, advertised string
 }
 
-// Kafka prepares an Apache Kafka in dir, on a port and the next.
-func Kafka(dir string, port int, advertised string) Broker { return kafka{port, dir, advertised} }
+// NewApacheKafka configures, but does not start, an Apache Kafka node in dir. The broker listens on
+// port and the controller on port+1.
+func Kafka(dir string, port int, advertised string) Broker {
+	return apacheKafkaBroker{port, dir, advertised}
+}
 
-func (k kafka) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(k.port)) }
+func (k apacheKafkaBroker) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(k.port)) }
 
-func (k kafka) script(args ...string) error {
+func (k apacheKafkaBroker) runScript(args ...string) error {
 	_, file, _, _ := runtime.Caller(0)
 	cmd := exec.Command(filepath.Join(filepath.Dir(file), "..", "apache-kafka"), args...)
 	cmd.Stderr = os.Stderr
@@ -66,15 +71,15 @@ func (k kafka) script(args ...string) error {
 	return nil
 }
 
-func (k kafka) Run() error {
-	args := append([]string{"start", strconv.Itoa(k.port), k.dir}, properties()...)
-	return k.script(append(args, fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,CONTROLLER://127.0.0.1:%d", k.advertised, k.port+1))...)
+func (k apacheKafkaBroker) Run() error {
+	args := append([]string{"start", strconv.Itoa(k.port), k.dir}, brokerProperties()...)
+	return k.runScript(append(args, fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,CONTROLLER://127.0.0.1:%d", k.advertised, k.port+1))...)
 }
 
-func (k kafka) Kill() error { return k.script("kill", k.dir) }
-func (k kafka) Stop() error { return k.script("stop", k.dir) }
+func (k apacheKafkaBroker) Kill() error { return k.runScript("kill", k.dir) }
+func (k apacheKafkaBroker) Stop() error { return k.runScript("stop", k.dir) }
 
-func (k kafka) Running() bool {
+func (k apacheKafkaBroker) Running() bool {
 	pid, err := os.ReadFile(filepath.Join(k.dir, "pid"))
 	if err != nil {
 		return false

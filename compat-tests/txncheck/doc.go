@@ -1,10 +1,12 @@
-// Package txncheck runs transactions against a broker that is killed and stopped and whose clients' requests are
-// held, repeated and cut off, and then looks for what must never be seen.
+// Package txncheck runs a transactional workload while the broker is killed and restarted and
+// requests are delayed, duplicated and dropped. It records a history, which package history checks
+// for anomalies.
 //
-// The parts: producers.go (transactional ids of both versions of the protocol, that commit, abort, vanish, overstay
-// and are usurped), copiers.go (a group that copies a topic by transactions that hold its offsets), plain.go
-// (idempotent producers without transactions), readers.go (who polls all the time, and the truth in the end),
-// watch.go (offsets of the group, last stable offsets that do not move), faults.go (what is done to which requests),
-// steady.go (clients that do no harm and stay), broker.go (ours, or Apache Kafka for comparison).
-// Package history says what is wrong with what they recorded.
+// The workload consists of:
+//   - transactional producers of both protocol versions that commit, abort, crash, time out and get
+//     fenced (producers.go)
+//   - a consume-transform-produce group (processor.go)
+//   - idempotent producers without transactions (idempotent.go)
+//   - consumers at both isolation levels (readers.go)
+//   - a watcher of group offsets and last stable offsets (offsetwatcher.go)
 package txncheck

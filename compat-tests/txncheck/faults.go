@@ -8,14 +8,15 @@ import (
 	"minikafka/compat-tests/txncheck/faultproxy"
 )
 
-// longestHold is beyond the time-out of a transaction.
-const longestHold = 7 * time.Second
+// maxRequestDelay exceeds the transaction timeout.
+const maxRequestDelay = 7 * time.Second
 
-// faults is what is done to requests. The first protocol of transactions (EndTxn below v5, TxnOffsetCommit below v5)
-// has one epoch for many transactions: there a request of one that comes late is one of the next, which KIP-890 was
-// made for. Those are only cut, never held or repeated. AddPartitionsToTxn above v3 is between brokers: Apache Kafka
-// sends it to itself, by its advertised address.
-func faults(seed uint64) *faultproxy.Plan {
+// newFaultPlan returns the fault probabilities per API. Transaction version 1 (EndTxn and
+// TxnOffsetCommit below v5) reuses one epoch across transactions, so a late request would apply to
+// the next transaction (see KIP-890). Those requests are therefore only dropped, never delayed or
+// replayed. AddPartitionsToTxn above v3 is exempt: it is an inter-broker request that Apache Kafka
+// sends to its own advertised address.
+func newFaultPlan(seed uint64) *faultproxy.Plan {
 	rules := []faultproxy.Rule{
 		{Key: kmsg.Produce, Delay: 0.01, Abandon: 0.015, Replay: 0.03, CutBefore: 0.003, CutAfter: 0.006},
 		{Key: kmsg.EndTxn, Min: 5, Delay: 0.02, Abandon: 0.05, Replay: 0.05, CutBefore: 0.005, CutAfter: 0.02},
@@ -30,5 +31,5 @@ func faults(seed uint64) *faultproxy.Plan {
 	for _, key := range []kmsg.Key{kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.OffsetFetch, kmsg.FindCoordinator, kmsg.Metadata} {
 		rules = append(rules, faultproxy.Rule{Key: key, CutBefore: 0.005, CutAfter: 0.005})
 	}
-	return faultproxy.NewPlan(seed, longestHold, rules...)
+	return faultproxy.NewPlan(seed, maxRequestDelay, rules...)
 }

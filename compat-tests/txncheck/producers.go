@@ -10,83 +10,85 @@ import (
 	"minikafka/compat-tests/txncheck/history"
 )
 
-// producer runs transactions under one transactional id, life after life.
-type producer struct {
-	*world
-	id         string
-	versionOne bool
-	rng        *rand.Rand
+// txnProducer runs transactions with one transactional ID and restarts its client after each
+// failure.
+type txnProducer struct {
+	*runner
+	id    string
+	txnV1 bool
+	rng   *rand.Rand
 }
 
-// client is one life of a producer.
-type client struct {
+// producerClient is one incarnation of a producer, with a unique writer ID.
+type producerClient struct {
 	*kgo.Client
-	life   *life
-	writer uint32
-	seq    uint32
+	network *clientNetwork
+	writer  uint32
+	seq     uint32
 }
 
-func (c *client) next() history.Value {
+func (c *producerClient) nextValue() history.Value {
 	c.seq++
 	return history.ValueOf(c.writer, c.seq)
 }
 
-func (p *producer) client() *client {
-	l := &life{resets: p.versionOne}
-	opts := append(p.clientOptions(l), kgo.TransactionalID(p.id), kgo.TransactionTimeout(p.TxnTimeout))
-	if p.versionOne {
-		opts = append(opts, versionOne())
+func (p *txnProducer) newClient() *producerClient {
+	dialer := &clientNetwork{resetOnClose: p.txnV1}
+	opts := append(p.clientOptions(dialer), kgo.TransactionalID(p.id), kgo.TransactionTimeout(p.TxnTimeout))
+	if p.txnV1 {
+		opts = append(opts, withTxnV1())
 	}
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
 		panic(err)
 	}
-	return &client{Client: cl, life: l, writer: p.recorder.writer()}
+	return &producerClient{Client: cl, network: dialer, writer: p.recorder.nextWriterID()}
 }
 
-func (p *producer) run(ctx context.Context) {
+func (p *txnProducer) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		cl := p.client()
-		for p.transaction(ctx, cl) && sleep(ctx, p.pause(time.Duration(p.rng.IntN(30))*time.Millisecond)) {
+		cl := p.newClient()
+		for p.runTransaction(ctx, cl) && sleep(ctx, p.operationInterval(time.Duration(p.rng.IntN(30))*time.Millisecond)) {
 		}
 		if p.rng.IntN(2) == 0 {
-			cl.life.kill() // else it is closed in order; neither ends a transaction
+			cl.network.kill() // Simulate a crash. Like Close, it leaves any transaction open.
 		}
 		cl.Close()
 	}
 }
 
-// transaction says whether the client may go on.
-func (p *producer) transaction(ctx context.Context, cl *client) bool {
-	if p.Steady { // it ends its last transaction, too
+// runTransaction runs one transaction and reports whether the client can be reused.
+func (p *txnProducer) runTransaction(ctx context.Context, cl *producerClient) bool {
+	if p.Steady { // Steady clients finish their last transaction.
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.TxnTimeout+5*time.Second)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { cl.life.kill(); cl.Close() }) // a record in flight does not give up by itself
+	// Cancellation alone does not fail an in-flight record.
+	stop := context.AfterFunc(ctx, func() { cl.network.kill(); cl.Close() })
 	defer stop()
-	if !p.well(p.id, cl.BeginTransaction()) {
+	if !p.succeeded(p.id, cl.BeginTransaction()) {
 		return false
 	}
-	t := p.recorder.begin(&history.Txn{ID: p.id})
-	if !p.well(p.id, p.send(ctx, cl, t)) {
+	t := p.recorder.addTxn(&history.Txn{ID: p.id})
+	if !p.succeeded(p.id, p.produceRecords(ctx, cl, t)) {
 		switch {
-		case !p.Steady && p.rng.IntN(3) == 0: // whoever comes next under the id has to find it
+		case !p.Steady && p.rng.IntN(3) == 0: // Leave the abort to the next InitProducerId.
 			return false
 		default:
-			return p.well(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
+			return p.succeeded(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
 		}
 	}
-	switch dice := p.rng.IntN(1000); {
-	case dice < 200:
-		return p.well(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
-	case p.Steady: // does none of the following
-	case dice < 240:
+	switch roll := p.rng.IntN(1000); {
+	case roll < 200:
+		return p.succeeded(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
+	case p.Steady: // Steady clients never crash, get fenced or time out on purpose.
+	case roll < 240:
 		return false
-	case dice < 270:
-		p.usurped(ctx, cl, t)
+	case roll < 270:
+		p.commitAfterFencing(ctx, cl, t)
 		return false
-	case dice < 273:
+	case roll < 273:
 		if !sleep(ctx, p.TxnTimeout+time.Duration(p.rng.IntN(2000))*time.Millisecond) {
 			return false
 		}
@@ -94,8 +96,8 @@ func (p *producer) transaction(ctx context.Context, cl *client) bool {
 	return p.commit(ctx, cl, t)
 }
 
-// send produces in one to three rounds to two to four partitions.
-func (p *producer) send(ctx context.Context, cl *client, t *history.Txn) error {
+// produceRecords sends one to three rounds of records to up to four random partitions.
+func (p *txnProducer) produceRecords(ctx context.Context, cl *producerClient, t *history.Txn) error {
 	targets := make([]history.Partition, 2+p.rng.IntN(3))
 	for i, n := range p.rng.Perm(len(p.partitions))[:len(targets)] {
 		targets[i] = p.partitions[n]
@@ -106,30 +108,31 @@ func (p *producer) send(ctx context.Context, cl *client, t *history.Txn) error {
 		}
 		records := make([]*kgo.Record, 1+p.rng.IntN(4))
 		for i := range records {
-			records[i] = add(t, cl.next(), targets[p.rng.IntN(len(targets))], 0)
+			records[i] = addWrite(t, cl.nextValue(), targets[p.rng.IntN(len(targets))], 0)
 		}
-		if err := acked(t, cl.ProduceSync(ctx, records...)); err != nil {
+		if err := recordAcks(t, cl.ProduceSync(ctx, records...)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *producer) commit(ctx context.Context, cl *client, t *history.Txn) bool {
+func (p *txnProducer) commit(ctx context.Context, cl *producerClient, t *history.Txn) bool {
 	t.Fate, t.Asked = history.Unknown, p.recorder.now()
-	if !p.well(p.id, cl.EndTransaction(ctx, kgo.TryCommit)) {
+	if !p.succeeded(p.id, cl.EndTransaction(ctx, kgo.TryCommit)) {
 		return false
 	}
 	t.Fate, t.Answered = history.Committed, p.recorder.now()
-	p.committed(p.id)
+	p.notifyCommit(p.id)
 	return true
 }
 
-// usurped: another client takes the transactional id, and then the first one tries to commit.
-func (p *producer) usurped(ctx context.Context, cl *client, t *history.Txn) {
-	other := p.client()
+// commitAfterFencing fences cl by initializing another client with the same transactional ID, then
+// tries to commit with cl.
+func (p *txnProducer) commitAfterFencing(ctx context.Context, cl *producerClient, t *history.Txn) {
+	other := p.newClient()
 	defer other.Close()
-	defer other.life.kill()
+	defer other.network.kill()
 	if _, _, err := other.ProducerID(ctx); err != nil {
 		return
 	}

@@ -14,11 +14,13 @@ import (
 	"minikafka/compat-tests/txncheck/history"
 )
 
-// read polls all partitions from their beginning until ctx ends. The first reader gets what is not committed, too.
-func (w *world) read(ctx context.Context, number int) *history.Reader {
+// runReader consumes all partitions from offset 0 until ctx is done. Reader 0 uses
+// read_uncommitted, and all other readers use read_committed.
+func (w *runner) runReader(ctx context.Context, number int) *history.Reader {
 	r := &history.Reader{Name: fmt.Sprint("reader-", number), Committed: number > 0, Polled: map[history.Partition][]history.Seen{}}
-	opts := append(w.clientOptions(&life{}), kgo.ConsumePartitions(w.everything()), kgo.FetchIsolationLevel(isolation(r.Committed)))
-	if len(w.Racks) > 0 { // else franz-go would keep to a replica that is gone for half an hour
+	opts := append(w.clientOptions(&clientNetwork{}), kgo.ConsumePartitions(w.startOffsets()), kgo.FetchIsolationLevel(isolationLevel(r.Committed)))
+	// By default, franz-go keeps using a failed preferred replica for 30 minutes.
+	if len(w.Racks) > 0 {
 		opts = append(opts, kgo.Rack(w.Racks[number%len(w.Racks)]), kgo.RecheckPreferredReplicaInterval(5*time.Second))
 	}
 	cl, err := kgo.NewClient(opts...)
@@ -27,81 +29,82 @@ func (w *world) read(ctx context.Context, number int) *history.Reader {
 	}
 	defer cl.Close()
 	for ctx.Err() == nil {
-		w.polled(r, cl.PollFetches(ctx))
+		w.recordPoll(r, cl.PollFetches(ctx))
 	}
 	return r
 }
 
-func (w *world) polled(r *history.Reader, fetches kgo.Fetches) {
+func (w *runner) recordPoll(r *history.Reader, fetches kgo.Fetches) {
 	now := w.recorder.now()
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		p := history.Partition{Topic: f.Topic, Index: f.Partition}
 		for _, rec := range f.Records {
-			value, _ := values(rec)
+			value, _ := decodeValues(rec)
 			r.Polled[p] = append(r.Polled[p], history.Seen{Offset: rec.Offset, Value: value, At: now})
-			w.ends.set(p, rec.Offset)
+			w.consumed.advance(p, rec.Offset)
 		}
 	})
 }
 
-// lookIn reads a little of a partition from somewhere on, again and again: what is aborted has to be known from there.
-func (w *world) lookIn(ctx context.Context, rng *rand.Rand) (looks []*history.Reader) {
-	all := append(slices.Clone(w.partitions), history.Partition{Topic: copyTopic, Index: rng.Int32N(copyPartitions)})
+// readAtRandomOffsets repeatedly reads a few records from a random offset. This checks that Fetch
+// reports aborted transactions correctly from any position.
+func (w *runner) readAtRandomOffsets(ctx context.Context, rng *rand.Rand) (spotReads []*history.Reader) {
+	all := append(slices.Clone(w.partitions), history.Partition{Topic: outputTopic, Index: rng.Int32N(outputPartitions)})
 	for sleep(ctx, 200*time.Millisecond) {
 		p := all[rng.IntN(len(all))]
-		if end := w.ends.get(p); end > 0 {
-			looks = append(looks, w.lookFrom(ctx, p, rng.Int64N(end)))
+		if end := w.consumed.get(p); end > 0 {
+			spotReads = append(spotReads, w.readAtOffset(ctx, p, rng.Int64N(end)))
 		}
 	}
-	return looks
+	return spotReads
 }
 
-func (w *world) lookFrom(ctx context.Context, p history.Partition, from int64) *history.Reader {
+func (w *runner) readAtOffset(ctx context.Context, p history.Partition, from int64) *history.Reader {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	r := &history.Reader{
-		Name: "look", Committed: true, Polled: map[history.Partition][]history.Seen{}, From: map[history.Partition]int64{p: from},
+		Name: "random-offset-reader", Committed: true, Polled: map[history.Partition][]history.Seen{}, From: map[history.Partition]int64{p: from},
 	}
-	cl, err := kgo.NewClient(append(w.clientOptions(&life{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxBytes(64<<10),
+	cl, err := kgo.NewClient(append(w.clientOptions(&clientNetwork{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxBytes(64<<10),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Index: kgo.NewOffset().At(from)}}))...)
 	if err != nil {
 		panic(err)
 	}
 	defer cl.Close()
 	for len(r.Polled[p]) < 200 && ctx.Err() == nil {
-		w.polled(r, cl.PollFetches(ctx))
+		w.recordPoll(r, cl.PollFetches(ctx))
 	}
 	return r
 }
 
-// ends are offsets up to which partitions were read.
-type ends struct {
-	mu sync.Mutex
-	at map[history.Partition]int64
+// consumedOffsets tracks the highest consumed offset of each partition.
+type consumedOffsets struct {
+	mu      sync.Mutex
+	highest map[history.Partition]int64
 }
 
-func (e *ends) set(p history.Partition, offset int64) {
+func (e *consumedOffsets) advance(p history.Partition, offset int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.at[p] = max(e.at[p], offset)
+	e.highest[p] = max(e.highest[p], offset)
 }
 
-func (e *ends) get(p history.Partition) int64 {
+func (e *consumedOffsets) get(p history.Partition) int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.at[p]
+	return e.highest[p]
 }
 
-func isolation(committed bool) kgo.IsolationLevel {
+func isolationLevel(committed bool) kgo.IsolationLevel {
 	if committed {
 		return kgo.ReadCommitted()
 	}
 	return kgo.ReadUncommitted()
 }
 
-func (w *world) everything() map[string]map[int32]kgo.Offset {
+func (w *runner) startOffsets() map[string]map[int32]kgo.Offset {
 	all := map[string]map[int32]kgo.Offset{}
-	for topic, n := range w.topics() {
+	for topic, n := range w.partitionCounts() {
 		all[topic] = map[int32]kgo.Offset{}
 		for p := range n {
 			all[topic][p] = kgo.NewOffset().At(0)
@@ -110,40 +113,41 @@ func (w *world) everything() map[string]map[int32]kgo.Offset {
 	return all
 }
 
-// truth reads the partitions as they are in the end.
-func (w *world) truth(ctx context.Context) (map[history.Partition][]history.Entry, error) {
+// readFinalLogs reads all partitions after the workload has stopped and marks the records that are
+// visible at read_committed.
+func (w *runner) readFinalLogs(ctx context.Context) (map[history.Partition][]history.Entry, error) {
 	logs := map[history.Partition][]history.Entry{}
-	if err := w.drain(ctx, false, func(p history.Partition, r *kgo.Record) {
-		value, source := values(r)
+	if err := w.consumeToEnd(ctx, false, func(p history.Partition, r *kgo.Record) {
+		value, source := decodeValues(r)
 		logs[p] = append(logs[p], history.Entry{Offset: r.Offset, Value: value, Source: source})
 	}); err != nil {
 		return nil, err
 	}
 	next := map[history.Partition]int{}
-	var odd error
-	err := w.drain(ctx, true, func(p history.Partition, r *kgo.Record) {
+	var mismatch error
+	err := w.consumeToEnd(ctx, true, func(p history.Partition, r *kgo.Record) {
 		for next[p] < len(logs[p]) && logs[p][next[p]].Offset < r.Offset {
 			next[p]++
 		}
-		value, _ := values(r)
+		value, _ := decodeValues(r)
 		if next[p] == len(logs[p]) || logs[p][next[p]].Offset != r.Offset || logs[p][next[p]].Value != value {
-			odd = fmt.Errorf("%v offset %d is %v to readers of committed records, and not to others", p, r.Offset, value)
+			mismatch = fmt.Errorf("%v offset %d has value %v at read_committed but not at read_uncommitted", p, r.Offset, value)
 			return
 		}
 		logs[p][next[p]].Visible = true
 	})
 	if err == nil {
-		err = odd
+		err = mismatch
 	}
 	return logs, err
 }
 
-// drain reads every partition to its end.
-func (w *world) drain(ctx context.Context, committed bool, each func(history.Partition, *kgo.Record)) error {
+// consumeToEnd calls each for every data record up to the high watermarks.
+func (w *runner) consumeToEnd(ctx context.Context, committed bool, each func(history.Partition, *kgo.Record)) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
-	cl, err := kgo.NewClient(append(w.clientOptions(&life{}), kgo.ConsumePartitions(w.everything()),
-		kgo.FetchIsolationLevel(isolation(committed)), kgo.KeepControlRecords())...)
+	cl, err := kgo.NewClient(append(w.clientOptions(&clientNetwork{}), kgo.ConsumePartitions(w.startOffsets()),
+		kgo.FetchIsolationLevel(isolationLevel(committed)), kgo.KeepControlRecords())...)
 	if err != nil {
 		return err
 	}
@@ -152,21 +156,21 @@ func (w *world) drain(ctx context.Context, committed bool, each func(history.Par
 	if err != nil {
 		return err
 	}
-	left := map[history.Partition]int64{}
+	remaining := map[history.Partition]int64{}
 	ends.Each(func(o kadm.ListedOffset) {
 		if o.Offset > 0 {
-			left[history.Partition{Topic: o.Topic, Index: o.Partition}] = o.Offset
+			remaining[history.Partition{Topic: o.Topic, Index: o.Partition}] = o.Offset
 		}
 	})
-	for len(left) > 0 {
+	for len(remaining) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("could not read to the ends (committed: %v), left: %v", committed, left)
+			return fmt.Errorf("timed out consuming (read_committed: %v); end offsets not reached: %v", committed, remaining)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Index: r.Partition}
-			if r.Offset+1 >= left[p] { // nothing else is appended now
-				delete(left, p)
+			if r.Offset+1 >= remaining[p] { // The log no longer grows.
+				delete(remaining, p)
 			}
 			if !r.Attrs.IsControl() {
 				each(p, r)

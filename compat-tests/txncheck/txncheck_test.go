@@ -21,16 +21,16 @@ import (
 )
 
 var (
-	duration  = flag.Duration("duration", 8*time.Second, "of the transactions")
-	seed      = flag.Uint64("seed", 0, "of choices, faults and kills; 0 takes one from the clock")
-	killEvery = flag.Duration("kill-every", 2*time.Second, "on average")
-	kafkaPort = flag.Int("kafka", 0, "check Apache Kafka, on this port and the next, and not minikafka")
-	keep      = flag.String("keep", "", "directory for the broker's data and the logs of a run; without it they go when it passes")
+	duration  = flag.Duration("duration", 8*time.Second, "how long to run the workload")
+	seed      = flag.Uint64("seed", 0, "random seed for clients, faults and kills; 0 uses the clock")
+	killEvery = flag.Duration("kill-every", 2*time.Second, "mean interval between broker kills")
+	kafkaPort = flag.Int("kafka", 0, "test Apache Kafka instead of minikafka, on this port and the next")
+	keepDir   = flag.String("keep", "", "directory in which to keep broker data and logs; by default they are deleted on success")
 )
 
-// place is where a run leaves its files.
-func place(t *testing.T) string {
-	dir := *keep
+// artifactDir returns the directory for a run's broker data and logs.
+func artifactDir(t *testing.T) string {
+	dir := *keepDir
 	if dir == "" {
 		var err error
 		dir, err = os.MkdirTemp("", "txncheck")
@@ -47,9 +47,9 @@ func place(t *testing.T) string {
 	return dir
 }
 
-// setup is a configuration with a broker that is not started yet.
-func setup(t *testing.T) Config {
-	dir := place(t)
+// newTestConfig returns a Config with a fault proxy and a broker that is not yet started.
+func newTestConfig(t *testing.T) Config {
+	dir := artifactDir(t)
 	proxy, err := faultproxy.Listen()
 	require.NoError(t, err)
 	t.Cleanup(proxy.Close)
@@ -72,7 +72,8 @@ func setup(t *testing.T) Config {
 	}
 	if *kafkaPort != 0 {
 		c.Broker = Kafka(dir, *kafkaPort, proxy.Addr)
-		c.Slack += 12 * time.Second // Kafka looks for time-outs every ten seconds, and takes its time to start
+		// Kafka checks transaction timeouts every ten seconds and starts slowly.
+		c.Slack += 12 * time.Second
 	} else {
 		c.Broker, err = Ours(dir, proxy.Addr)
 		require.NoError(t, err)
@@ -81,9 +82,10 @@ func setup(t *testing.T) Config {
 	return c
 }
 
-// TestTransactionsHold: see the package comment.
-func TestTransactionsHold(t *testing.T) {
-	c := setup(t)
+// The test runs the full workload with request faults and broker kills and requires a history
+// without anomalies.
+func TestTransactionGuaranteesUnderFaults(t *testing.T) {
+	c := newTestConfig(t)
 	c.Faults, c.KillEvery = true, *killEvery
 	t.Logf("%v, seed %d", c.Duration, c.Seed)
 	result, err := Run(t.Context(), c)
@@ -93,27 +95,27 @@ func TestTransactionsHold(t *testing.T) {
 	for _, a := range report.Anomalies[:min(len(report.Anomalies), 30)] {
 		t.Errorf("%s: %s", a.Kind, a.Text)
 	}
-	require.Greater(t, report.Committed, int(c.Duration.Seconds()), "hardly anything was committed: the test tests nothing")
-	if c.Duration >= 30*time.Second { // a group takes its time to find together under faults
-		require.Positive(t, report.Copied, "nothing was copied")
+	require.Greater(t, report.Committed, int(c.Duration.Seconds()), "test is vacuous: too few transactions were committed")
+	if c.Duration >= 30*time.Second { // Under faults, the group may not stabilize in a shorter run.
+		require.Positive(t, report.Copied, "the processors copied no records")
 	}
 }
 
-// mostRuns is how many runs a broken broker may go unnoticed. The rarest breach was missed in one run of seven on a busy
-// machine: ten in a row is no bad luck any more.
-const mostRuns = 10
+// maxDetectionAttempts limits the runs per simulated bug. The rarest anomaly was missed in one run
+// of seven on a loaded host, so ten consecutive misses indicate a checker bug.
+const maxDetectionAttempts = 10
 
-// TestBrokenBrokersAreFound makes a broker that breaks a promise out of a sound one, by changing requests on their
-// way, and wants the checker to say which.
-func TestBrokenBrokersAreFound(t *testing.T) {
-	var ends atomic.Int32
+// The test simulates broker bugs by altering requests and requires the checker to report the
+// matching anomaly.
+func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
+	var endTxnCount atomic.Int32
 	for name, broken := range map[string]struct {
-		rewrite func(kmsg.Request) bool
-		plain   []kgo.Opt
-		faults  bool
-		want    []history.Kind // any of them
+		rewrite      func(kmsg.Request) bool
+		producerOpts []kgo.Opt
+		faults       bool
+		want         []history.Kind // at least one must be reported
 	}{
-		"every reader is one of uncommitted records": {
+		"isolation level is ignored": {
 			rewrite: func(r kmsg.Request) bool {
 				req, ok := r.(*kmsg.FetchRequest)
 				if ok {
@@ -123,10 +125,10 @@ func TestBrokenBrokersAreFound(t *testing.T) {
 			},
 			want: []history.Kind{history.AbortedRead, history.IntermediateRead},
 		},
-		"a commit now and then becomes an abort": {
+		"some commits become aborts": {
 			rewrite: func(r kmsg.Request) bool {
 				req, ok := r.(*kmsg.EndTxnRequest)
-				if ok && ends.Add(1)%5 == 0 {
+				if ok && endTxnCount.Add(1)%5 == 0 {
 					req.Commit = false
 				}
 				return ok
@@ -143,7 +145,7 @@ func TestBrokenBrokersAreFound(t *testing.T) {
 			},
 			want: []history.Kind{history.AbortedRead},
 		},
-		"offsets of transactions are one behind": {
+		"transactional offset commits are off by one": {
 			rewrite: func(r kmsg.Request) bool {
 				req, ok := r.(*kmsg.TxnOffsetCommitRequest)
 				if ok {
@@ -157,18 +159,18 @@ func TestBrokenBrokersAreFound(t *testing.T) {
 			},
 			want: []history.Kind{history.CopyDuplicate, history.CopyTooEarly},
 		},
-		"sequences are not looked at": {
-			plain: []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1)}, faults: true,
+		"sequence numbers are not checked": {
+			producerOpts: []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1)}, faults: true,
 			want: []history.Kind{history.Duplicate},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			// What goes wrong in a short run is a matter of luck, and on a busy machine little happens in it: then it goes on.
-			for range mostRuns {
-				c := setup(t)
+			// A short run may not trigger the anomaly, especially on a loaded host, so retry.
+			for range maxDetectionAttempts {
+				c := newTestConfig(t)
 				c.TxnTimeout = time.Second
-				c.Duration, c.Rewrite, c.PlainOptions, c.Faults = 1500*time.Millisecond, broken.rewrite, broken.plain, broken.faults
+				c.Duration, c.Rewrite, c.PlainOptions, c.Faults = 1500*time.Millisecond, broken.rewrite, broken.producerOpts, broken.faults
 				result, err := Run(t.Context(), c)
 				require.NoError(t, err)
 				found := history.Check(result.History).Count()

@@ -9,84 +9,86 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Action is what is done to a request.
+// Action is the kind of fault applied to a request.
 type Action int8
 
-// The actions.
+// Fault actions. Pass forwards the request normally.
 const (
 	Pass      Action = iota
-	Delay            // held for a while, and delivered then even when the client has gone
-	Abandon          // the client's side is cut at once, the request delivered later on the broker's
-	Replay           // delivered, and later once more on a connection of its own
-	CutBefore        // not delivered, cut
-	CutAfter         // delivered, cut before the answer
+	Delay            // deliver late, even if the client has disconnected
+	Abandon          // disconnect the client immediately and deliver late
+	Replay           // deliver now, and again later on a new connection
+	CutBefore        // disconnect without delivering
+	CutAfter         // deliver, then disconnect instead of responding
 )
 
+// String returns the action's name for logs.
 func (a Action) String() string {
-	return [...]string{"pass", "delay", "abandon", "replay", "cut before", "cut after"}[a]
+	return [...]string{"pass", "delay", "abandon", "replay", "drop request", "drop response"}[a]
 }
 
-// Verdict is an action and, where it has one, its delay.
+// Fault is the action chosen for a request and, for actions that wait, its delay.
 type Verdict struct {
 	Action Action
 	After  time.Duration
 }
 
-// Rule is how often what is done to requests of a key and a range of versions: shares of one.
+// Rule gives the probability (0 to 1) of each action for an API key and version range.
 type Rule struct {
-	Key                                         kmsg.Key
-	Min, Max                                    int16 // versions; Max 0: all from Min on
+	Key kmsg.Key
+	// inclusive; MaxVersion 0 means no upper bound.
+	Min, Max                                    int16
 	Delay, Abandon, Replay, CutBefore, CutAfter float64
 }
 
-// Plan draws verdicts from rules. It is safe for concurrent use.
+// Plan chooses random faults according to its rules. It is safe for concurrent use.
 type Plan struct {
 	mu    sync.Mutex
 	rng   *rand.Rand
 	rules []Rule
-	// longest is the most that a request is held.
-	longest time.Duration
-	on      bool
+	// maxDelay is the upper bound of a request's delay.
+	maxDelay time.Duration
+	enabled  bool
 }
 
-// shortest is the least that a request is held, when it is.
-const shortest = 3 * time.Millisecond
+// minDelay is the lower bound of a request's delay.
+const minDelay = 3 * time.Millisecond
 
-// NewPlan seeds a plan. It lets everything pass until it is switched on.
-func NewPlan(seed uint64, longest time.Duration, rules ...Rule) *Plan {
-	return &Plan{rng: rand.New(rand.NewPCG(seed, 0xfa017)), rules: rules, longest: longest}
+// NewPlan returns a plan that injects no faults until SetEnabled(true) is called.
+func NewPlan(seed uint64, maxDelay time.Duration, rules ...Rule) *Plan {
+	return &Plan{rng: rand.New(rand.NewPCG(seed, 0xfa017)), rules: rules, maxDelay: maxDelay}
 }
 
-// Switch puts the plan into force, or lets everything pass.
-func (p *Plan) Switch(on bool) {
+// SetEnabled turns fault injection on or off.
+func (p *Plan) Switch(enabled bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.on = on
+	p.enabled = enabled
 }
 
-func (p *Plan) decide(key, version int16) Verdict {
+func (p *Plan) chooseFault(key, version int16) Verdict {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range p.rules {
-		if !p.on || r.Key.Int16() != key || version < r.Min || r.Max > 0 && version > r.Max {
+		if !p.enabled || r.Key.Int16() != key || version < r.Min || r.Max > 0 && version > r.Max {
 			continue
 		}
-		dice := p.rng.Float64()
-		for _, one := range []struct {
-			action Action
-			share  float64
+		roll := p.rng.Float64()
+		for _, choice := range []struct {
+			action      Action
+			probability float64
 		}{{Delay, r.Delay}, {Abandon, r.Abandon}, {Replay, r.Replay}, {CutBefore, r.CutBefore}, {CutAfter, r.CutAfter}} {
-			if dice < one.share {
-				return Verdict{one.action, p.while()}
+			if roll < choice.probability {
+				return Verdict{choice.action, p.randomDelay()}
 			}
-			dice -= one.share
+			roll -= choice.probability
 		}
 	}
 	return Verdict{}
 }
 
-// while is a time to hold a request: as often between 10 and 100 ms as between 100 ms and a second.
-func (p *Plan) while() time.Duration {
-	span := math.Log(float64(p.longest) / float64(shortest))
-	return time.Duration(float64(shortest) * math.Exp(p.rng.Float64()*span))
+// randomDelay returns a log-uniform duration between minDelay and maxDelay.
+func (p *Plan) randomDelay() time.Duration {
+	span := math.Log(float64(p.maxDelay) / float64(minDelay))
+	return time.Duration(float64(minDelay) * math.Exp(p.rng.Float64()*span))
 }

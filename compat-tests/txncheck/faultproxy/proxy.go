@@ -12,37 +12,40 @@ import (
 
 const (
 	dialTimeout = time.Second
-	// drain is how long the broker's side stays open for answers after the client's is closed.
-	drain = 5 * time.Second
-	// redeliver is how long a request that was held is kept for a broker that is down.
-	redeliver = 10 * time.Second
-	// queued is how many requests of a connection may wait for their answer.
-	queued = 1000
+	// drainTimeout is how long a broker connection stays open for responses after the client
+	// disconnects.
+	drainTimeout = 5 * time.Second
+	// redeliveryTimeout is how long a delayed request waits for the broker to restart.
+	redeliveryTimeout = 10 * time.Second
+	// maxInFlight is the maximum number of requests per connection that await a response.
+	maxInFlight = 1000
 )
 
-// Options say what a proxy does.
+// Options configures a Proxy.
 type Options struct {
 	Backend string // host:port of the broker
 	Plan    *Plan
-	// Rewrite may change a request; it says whether it did.
+	// Rewrite, if set, may modify a request and reports whether it did.
 	Rewrite func(kmsg.Request) bool
-	// Log is told of every request that something was done to, when it is over; outcome is the broker's answer in a word.
-	Log func(r *Request, v Verdict, began time.Time, outcome string)
-	// Hold returns when an abandoned request is to be delivered; nil: after the verdict's time.
+	// Log, if set, is called when a faulted request completes. outcome is "OK", a Kafka error name
+	// or a delivery failure.
+	Log func(r *Request, v Verdict, start time.Time, outcome string)
+	// Hold, if set, replaces the delay of an abandoned request, which is delivered when Hold
+	// returns.
 	Hold func()
 }
 
-// Proxy passes connections on.
+// Proxy forwards client connections to a broker and injects faults.
 type Proxy struct {
 	Addr string
 
-	o        Options
+	opts     Options
 	listener net.Listener
 	ctx      context.Context
 	cancel   context.CancelFunc
-	all      sync.WaitGroup
+	wg       sync.WaitGroup
 
-	held atomic.Int64 // requests that are still to be delivered, once more or at all
+	pendingFaults atomic.Int64 // faulted requests that have not completed
 
 	mu      sync.Mutex
 	clients map[net.Conn]struct{}
@@ -58,21 +61,21 @@ func Listen() (*Proxy, error) {
 	return &Proxy{Addr: l.Addr().String(), listener: l, ctx: ctx, cancel: cancel, clients: map[net.Conn]struct{}{}}, nil
 }
 
-// Serve passes on what comes from now on.
+// Serve starts accepting and forwarding connections in the background.
 func (p *Proxy) Serve(o Options) {
-	p.o = o
-	p.all.Go(func() {
+	p.opts = o
+	p.wg.Go(func() {
 		for {
 			conn, err := p.listener.Accept()
 			if err != nil {
 				return
 			}
-			p.all.Go(func() { p.serve(conn) })
+			p.wg.Go(func() { p.serveConn(conn) })
 		}
 	})
 }
 
-// CutAll cuts every client's connection.
+// DisconnectAll closes all client connections.
 func (p *Proxy) CutAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,15 +84,15 @@ func (p *Proxy) CutAll() {
 	}
 }
 
-// Close ends the proxy; what is held is not delivered.
+// Close stops the proxy, discards delayed requests and waits for its goroutines.
 func (p *Proxy) Close() {
 	p.cancel()
 	_ = p.listener.Close()
 	p.CutAll()
-	p.all.Wait()
+	p.wg.Wait()
 }
 
-// sleep says whether it was not interrupted by Close.
+// sleep waits for d. It returns false if the proxy is closed first.
 func (p *Proxy) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -101,30 +104,30 @@ func (p *Proxy) sleep(d time.Duration) bool {
 	}
 }
 
-func (p *Proxy) hold(d time.Duration) {
-	if p.o.Hold != nil {
-		p.o.Hold()
+func (p *Proxy) delayAbandonedRequest(d time.Duration) {
+	if p.opts.Hold != nil {
+		p.opts.Hold()
 		return
 	}
 	p.sleep(d)
 }
 
-// waiting is a request whose answer is to come.
-type waiting struct {
-	request *Request
-	verdict Verdict
-	began   time.Time
+// inflightRequest is a request that awaits its response.
+type inflightRequest struct {
+	request    *Request
+	fault      Verdict
+	receivedAt time.Time
 }
 
-// link is a client's connection and the broker's that belongs to it.
-type link struct {
-	p       *Proxy
-	client  net.Conn
-	backend net.Conn
-	answers chan waiting
+// proxyConn pairs a client connection with its broker connection.
+type proxyConn struct {
+	p        *Proxy
+	client   net.Conn
+	backend  net.Conn
+	inflight chan inflightRequest
 }
 
-func (p *Proxy) serve(client net.Conn) {
+func (p *Proxy) serveConn(client net.Conn) {
 	defer client.Close()
 	p.mu.Lock()
 	p.clients[client] = struct{}{}
@@ -134,27 +137,27 @@ func (p *Proxy) serve(client net.Conn) {
 		delete(p.clients, client)
 		p.mu.Unlock()
 	}()
-	backend, err := net.DialTimeout("tcp", p.o.Backend, dialTimeout)
+	backend, err := net.DialTimeout("tcp", p.opts.Backend, dialTimeout)
 	if err != nil {
 		return
 	}
 	defer backend.Close()
 	stop := context.AfterFunc(p.ctx, func() { _ = backend.Close() })
 	defer stop()
-	l := &link{p: p, client: client, backend: backend, answers: make(chan waiting, queued)}
+	l := &proxyConn{p: p, client: client, backend: backend, inflight: make(chan inflightRequest, maxInFlight)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		l.passAnswers()
+		l.forwardResponses()
 	}()
-	l.passRequests()
-	close(l.answers)
-	_ = backend.SetReadDeadline(time.Now().Add(drain))
-	<-done // only now the broker learns that the client has gone: what it had asked is done
+	l.forwardRequests()
+	close(l.inflight)
+	_ = backend.SetReadDeadline(time.Now().Add(drainTimeout))
+	<-done // Keep the broker connection open until the client's requests are processed.
 }
 
-// passRequests ends when the client's side is closed, by whomever.
-func (l *link) passRequests() {
+// forwardRequests forwards requests and applies their faults until a connection closes.
+func (l *proxyConn) forwardRequests() {
 	for {
 		frame, err := readFrame(l.client)
 		if err != nil {
@@ -164,105 +167,107 @@ func (l *link) passRequests() {
 		if err != nil {
 			return
 		}
-		if l.p.o.Rewrite != nil && r.rewrite(l.p.o.Rewrite) != nil {
+		if l.p.opts.Rewrite != nil && r.rewrite(l.p.opts.Rewrite) != nil {
 			return
 		}
-		w := waiting{r, l.p.o.Plan.decide(r.Key, r.Version), time.Now()}
-		if w.verdict.Action != Pass {
-			l.p.held.Add(1) // until it is logged
+		w := inflightRequest{r, l.p.opts.Plan.chooseFault(r.Key, r.Version), time.Now()}
+		if w.fault.Action != Pass {
+			l.p.pendingFaults.Add(1) // decremented by finishFault
 		}
-		switch w.verdict.Action {
+		switch w.fault.Action {
 		case Pass, CutAfter:
 		case CutBefore:
-			l.p.log(w, "not delivered")
+			l.p.finishFault(w, "not delivered")
 			return
 		case Abandon:
 			_ = l.client.Close()
-			l.p.hold(w.verdict.After)
+			l.p.delayAbandonedRequest(w.fault.After)
 		case Delay:
-			l.p.sleep(w.verdict.After)
+			l.p.sleep(w.fault.After)
 		case Replay:
-			again := w
-			l.p.all.Go(func() { l.p.replay(again) })
-			w.verdict = Verdict{}
+			duplicate := w
+			l.p.wg.Go(func() { l.p.replay(duplicate) })
+			w.fault = Verdict{}
 		}
-		l.answers <- w
+		l.inflight <- w
 		if _, err := l.backend.Write(r.frame); err != nil {
 			return
 		}
 	}
 }
 
-// passAnswers ends when the broker's side is closed, or has answered all that a closed client asked.
-func (l *link) passAnswers() {
+// forwardResponses forwards responses until forwardRequests has returned and every request has
+// completed or failed.
+func (l *proxyConn) forwardResponses() {
 	defer l.client.Close()
-	for w := range l.answers {
+	for w := range l.inflight {
 		frame, err := readFrame(l.backend)
 		if err != nil {
 			_ = l.client.Close()
-			for l.lost(w); ; l.lost(w) {
+			for l.handleLostResponse(w); ; l.handleLostResponse(w) {
 				var more bool
-				if w, more = <-l.answers; !more {
+				if w, more = <-l.inflight; !more {
 					return
 				}
 			}
 		}
-		if w.verdict.Action != Pass {
-			l.p.log(w, outcome(w.request, frame))
+		if w.fault.Action != Pass {
+			l.p.finishFault(w, responseOutcome(w.request, frame))
 		}
-		if w.verdict.Action == CutAfter {
+		if w.fault.Action == CutAfter {
 			_ = l.client.Close()
 			continue
 		}
-		_, _ = l.client.Write(frame) // when the client is gone passRequests notices
+		_, _ = l.client.Write(frame) // forwardRequests detects a disconnected client.
 	}
 }
 
-// lost is a request without an answer. One that its client gave up is kept for the broker's next life.
-func (l *link) lost(w waiting) {
-	if w.verdict.Action == Abandon {
-		l.p.all.Go(func() { l.p.replay(w) })
+// handleLostResponse handles a request whose broker connection failed. An abandoned request is
+// redelivered when the broker restarts.
+func (l *proxyConn) handleLostResponse(w inflightRequest) {
+	if w.fault.Action == Abandon {
+		l.p.wg.Go(func() { l.p.replay(w) })
 		return
 	}
-	l.p.log(w, "no answer: the broker is gone")
+	l.p.finishFault(w, "no response: broker disconnected")
 }
 
-// replay delivers a request once more, on a connection of its own.
-func (p *Proxy) replay(w waiting) {
-	p.sleep(w.verdict.After)
-	conn, err := net.DialTimeout("tcp", p.o.Backend, dialTimeout)
-	for deadline := time.Now().Add(redeliver); err != nil && time.Now().Before(deadline) && p.sleep(20*time.Millisecond); {
-		conn, err = net.DialTimeout("tcp", p.o.Backend, dialTimeout)
+// replay delivers a request again on a new connection.
+func (p *Proxy) replay(w inflightRequest) {
+	p.sleep(w.fault.After)
+	conn, err := net.DialTimeout("tcp", p.opts.Backend, dialTimeout)
+	for deadline := time.Now().Add(redeliveryTimeout); err != nil && time.Now().Before(deadline) && p.sleep(20*time.Millisecond); {
+		conn, err = net.DialTimeout("tcp", p.opts.Backend, dialTimeout)
 	}
 	if err != nil {
-		p.log(w, "not delivered: the broker is gone")
+		p.finishFault(w, "not delivered: broker unreachable")
 		return
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(p.ctx, func() { _ = conn.Close() })
 	defer stop()
-	_ = conn.SetDeadline(time.Now().Add(drain))
+	_ = conn.SetDeadline(time.Now().Add(drainTimeout))
 	if _, err := conn.Write(w.request.frame); err != nil {
-		p.log(w, "not delivered: the broker is gone")
+		p.finishFault(w, "not delivered: broker unreachable")
 		return
 	}
 	frame, err := readFrame(conn)
 	if err != nil {
-		p.log(w, "no answer: the broker is gone")
+		p.finishFault(w, "no response: broker disconnected")
 		return
 	}
-	p.log(w, outcome(w.request, frame))
+	p.finishFault(w, responseOutcome(w.request, frame))
 }
 
-func (p *Proxy) log(w waiting, outcome string) {
-	if w.verdict.Action == Pass {
+func (p *Proxy) finishFault(w inflightRequest, outcome string) {
+	if w.fault.Action == Pass {
 		return
 	}
-	if p.o.Log != nil {
-		p.o.Log(w.request, w.verdict, w.began, outcome)
+	if p.opts.Log != nil {
+		p.opts.Log(w.request, w.fault, w.receivedAt, outcome)
 	}
-	p.held.Add(-1)
+	p.pendingFaults.Add(-1)
 }
 
-// Held is how many requests are still to be delivered, once more or at all.
-func (p *Proxy) Held() int { return int(p.held.Load()) }
+// PendingFaults returns the number of faulted requests that have not completed.
+func (p *Proxy) Held() int { return int(p.pendingFaults.Load()) }

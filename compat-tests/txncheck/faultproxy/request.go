@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	maxFrame = 64 << 20
-	// headerSize is that of the part of a request's header that all versions have: key, version, correlation id.
+	maxFrameSize = 64 << 20
+	// headerSize is the size of the request header fields common to all versions: API key, version
+	// and correlation ID.
 	headerSize = 8
 )
 
-// readFrame reads a frame and returns it with its length before it.
+// readFrame reads a frame and returns it including its length prefix.
 func readFrame(r io.Reader) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n > maxFrame {
-		return nil, fmt.Errorf("a frame of %d bytes", n)
+	if n > maxFrameSize {
+		return nil, fmt.Errorf("frame of %d bytes exceeds the size limit", n)
 	}
 	frame := make([]byte, 4+n)
 	copy(frame, size[:])
@@ -35,7 +36,7 @@ func readFrame(r io.Reader) ([]byte, error) {
 	return frame, err
 }
 
-// Request is one on its way to the broker.
+// Request is an encoded Kafka request passing through the proxy.
 type Request struct {
 	Key     int16
 	Version int16
@@ -44,18 +45,18 @@ type Request struct {
 
 func parseRequest(frame []byte) (*Request, error) {
 	if len(frame) < 4+headerSize {
-		return nil, errors.New("a frame without a request header")
+		return nil, errors.New("frame too short for a request header")
 	}
 	return &Request{
 		Key: int16(binary.BigEndian.Uint16(frame[4:])), Version: int16(binary.BigEndian.Uint16(frame[6:])), frame: frame,
 	}, nil
 }
 
-// decode returns the request's body and how many bytes come before it.
+// decode returns the request body and its position in the frame.
 func (r *Request) decode() (kmsg.Request, int, error) {
 	req := kmsg.RequestForKey(r.Key)
 	if req == nil {
-		return nil, 0, fmt.Errorf("API key %d is not known", r.Key)
+		return nil, 0, fmt.Errorf("unknown API key %d", r.Key)
 	}
 	req.SetVersion(r.Version)
 	b := kbin.Reader{Src: r.frame[4+headerSize:]}
@@ -76,18 +77,18 @@ func skipTags(b *kbin.Reader) {
 	}
 }
 
-// rewrite lets change have the request, and encodes it again when it was changed.
+// rewrite passes the decoded request to change and re-encodes it if change returns true.
 func (r *Request) rewrite(change func(kmsg.Request) bool) error {
-	req, at, err := r.decode()
+	req, bodyStart, err := r.decode()
 	if err != nil || !change(req) {
 		return err
 	}
-	r.frame = req.AppendTo(slices.Clone(r.frame[:at]))
+	r.frame = req.AppendTo(slices.Clone(r.frame[:bodyStart]))
 	binary.BigEndian.PutUint32(r.frame, uint32(len(r.frame)-4))
 	return nil
 }
 
-// String says what the request is and whose, for the log.
+// String describes the request's API, version and producer for logs.
 func (r *Request) String() string {
 	text := fmt.Sprintf("%s v%d", kmsg.NameForKey(r.Key), r.Version)
 	req, _, err := r.decode()
@@ -96,7 +97,7 @@ func (r *Request) String() string {
 	}
 	switch req := req.(type) {
 	case *kmsg.ProduceRequest:
-		text += produceText(req)
+		text += formatProduceRequest(req)
 	case *kmsg.EndTxnRequest:
 		text += fmt.Sprintf(" %s producer=%d/%d commit=%v", req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit)
 	case *kmsg.TxnOffsetCommitRequest:
@@ -112,8 +113,8 @@ func (r *Request) String() string {
 	return text
 }
 
-// produceText names the batches by what the broker knows them by.
-func produceText(req *kmsg.ProduceRequest) string {
+// formatProduceRequest formats each batch as topic-partition=producerID/epoch@sequence+count.
+func formatProduceRequest(req *kmsg.ProduceRequest) string {
 	var text strings.Builder
 	if req.TransactionID != nil {
 		text.WriteString(" " + *req.TransactionID)
@@ -133,11 +134,12 @@ func produceText(req *kmsg.ProduceRequest) string {
 	return text.String()
 }
 
-// outcome is the error of an answer in words, the worst when it has several.
-func outcome(r *Request, frame []byte) string {
+// responseOutcome returns the name of the first error code in a response frame, or "OK".
+// It inspects only the response types that errorCodes handles.
+func responseOutcome(r *Request, frame []byte) string {
 	req := kmsg.RequestForKey(r.Key)
 	if req == nil || len(frame) < 8 {
-		return "no answer that is understood"
+		return "undecodable response"
 	}
 	req.SetVersion(r.Version)
 	resp := req.ResponseKind()
@@ -148,7 +150,7 @@ func outcome(r *Request, frame []byte) string {
 	if err := resp.ReadFrom(b.Src); err != nil {
 		return err.Error()
 	}
-	for _, code := range codes(resp) {
+	for _, code := range errorCodes(resp) {
 		if err := kerr.ErrorForCode(code); err != nil {
 			return kerr.TypedErrorForCode(code).Message
 		}
@@ -156,7 +158,7 @@ func outcome(r *Request, frame []byte) string {
 	return "OK"
 }
 
-func codes(resp kmsg.Response) (found []int16) {
+func errorCodes(resp kmsg.Response) (found []int16) {
 	switch resp := resp.(type) {
 	case *kmsg.ProduceResponse:
 		for _, t := range resp.Topics {

@@ -8,57 +8,58 @@ import (
 	"time"
 )
 
-// Kind is what is wrong.
+// AnomalyKind classifies a violated guarantee.
 type Kind string
 
-// The anomalies.
+// Anomaly kinds.
 const (
-	LostWrite          Kind = "lost write"           // acknowledged and committed, and not there
-	TornTransaction    Kind = "torn transaction"     // some of its records are visible and others are not
-	AbortedRead        Kind = "aborted read"         // G1a: a record whose transaction did not commit was read
-	IntermediateRead   Kind = "intermediate read"    // G1b: a record was read before its commit was asked for
-	WriteReadCycle     Kind = "G1c"                  // transactions read from each other in a circle
-	Duplicate          Kind = "duplicate"            // one value at two offsets
-	InconsistentOffset Kind = "inconsistent offset"  // two values at one offset
-	WrongOffset        Kind = "wrong offset"         // acknowledged with an offset at which it is not
-	Phantom            Kind = "phantom"              // nobody sent it
-	NonmonotonicSend   Kind = "nonmonotonic send"    // a writer's records are in another order than it sent them
-	NonmonotonicPoll   Kind = "nonmonotonic poll"    // a reader went back
-	PollSkip           Kind = "poll skip"            // a reader never got a visible record that it went past
-	Unseen             Kind = "unseen"               // a reader had time to get a visible record and did not
-	OffsetWentBack     Kind = "offset went back"     // a group's committed offset
-	CopyLost           Kind = "copy lost"            // the offset is past the record, its copy is not there
-	CopyDuplicate      Kind = "copy duplicate"       // there are two copies of a record
-	CopyTooEarly       Kind = "copy without offset"  // a copy is visible, its offset is not committed
-	FencedCommit       Kind = "commit of the fenced" // asked for after another had the transactional id
-	OpenTransaction    Kind = "open transaction"     // beyond its time-out
+	LostWrite          Kind = "lost write"          // a committed record is missing
+	TornTransaction    Kind = "torn transaction"    // a transaction is partially visible
+	AbortedRead        Kind = "aborted read"        // G1a: an aborted record was read
+	IntermediateRead   Kind = "intermediate read"   // G1b: a record was read before EndTxn
+	WriteReadCycle     Kind = "G1c"                 // transactions read from each other
+	Duplicate          Kind = "duplicate"           // one value at two offsets
+	InconsistentOffset Kind = "inconsistent offset" // two values at one offset
+	WrongOffset        Kind = "wrong offset"        // stored and acknowledged offsets differ
+	Phantom            Kind = "phantom"             // no client sent the record
+	NonmonotonicSend   Kind = "nonmonotonic send"   // a writer's records were reordered
+	NonmonotonicPoll   Kind = "nonmonotonic poll"   // a reader's offset did not increase
+	PollSkip           Kind = "poll skip"           // a reader skipped a visible record
+	Unseen             Kind = "unseen"              // a reader never reached a visible record
+	OffsetWentBack     Kind = "offset regression"   // a group's committed offset decreased
+	CopyLost           Kind = "lost output"         // a consumed input record has no output
+	CopyDuplicate      Kind = "duplicate output"    // an input record has multiple outputs
+	CopyTooEarly       Kind = "premature output"    // output is visible without an offset commit
+	FencedCommit       Kind = "fenced commit"       // a fenced producer committed
+	OpenTransaction    Kind = "open transaction"    // a transaction outlived its timeout
 )
 
-// Anomaly is one of them.
+// Anomaly describes one violation found in a history.
 type Anomaly struct {
 	Kind Kind
 	Text string
 }
 
-// Report is what a history came to.
+// Report holds the anomalies and statistics of a history.
 type Report struct {
 	Anomalies []Anomaly
-	// Committed, Aborted and Unknown are transactions; Survived are those of Unknown that are visible.
+	// Committed, Aborted and Unknown count transactions by outcome. UnknownVisible counts the
+	// Unknown transactions that are visible.
 	Committed, Aborted, Unknown, Survived int
 	Plain                                 int // records without a transaction
-	Acknowledged                          int // records of any kind whose sender was told that they are committed
-	Visible, Hidden                       int // records in the end
-	Polled                                int // records, by all readers
+	Acknowledged                          int // records acknowledged as committed
+	Visible, Hidden                       int // final records, by visibility at read_committed
+	Polled                                int // records consumed by all readers
 	Copied                                int
-	// WriteCycles are circles of transactions by the order of their records alone, G0, and MixedCycles those that reads
-	// close as well: Kafka's model allows both, since a transaction's records may lie between another's.
+	// WriteCycles counts cycles of write-write dependencies (G0). MixedCycles also includes
+	// write-read edges. Kafka allows both, because transactions may interleave their records.
 	WriteCycles, MixedCycles int
 	LongestPin               time.Duration
-	// HiddenDuplicates are values that are twice in a log where no reader of committed records sees them.
+	// HiddenDuplicates counts duplicates that are not visible at read_committed.
 	HiddenDuplicates int
 }
 
-// Count is how many anomalies there are of each kind.
+// CountByKind returns the number of anomalies of each kind.
 func (r *Report) Count() map[Kind]int {
 	n := map[Kind]int{}
 	for _, a := range r.Anomalies {
@@ -67,12 +68,12 @@ func (r *Report) Count() map[Kind]int {
 	return n
 }
 
-func (r *Report) add(k Kind, format string, args ...any) {
+func (r *Report) addAnomaly(k Kind, format string, args ...any) {
 	r.Anomalies = append(r.Anomalies, Anomaly{k, fmt.Sprintf(format, args...)})
 }
 
-// place is where a value is in the logs.
-type place struct {
+// logPosition is the partition and offset of a record.
+type logPosition struct {
 	partition Partition
 	offset    int64
 }
@@ -83,17 +84,18 @@ type checker struct {
 	*Report
 	sent    map[Value]*Txn
 	writes  map[Value]*Write
-	visible map[Value]place
+	visible map[Value]logPosition
 }
 
 // Check finds all anomalies of a history.
 func Check(h *History) *Report {
 	c := &checker{
 		History: h, Report: &Report{},
-		sent: map[Value]*Txn{}, writes: map[Value]*Write{}, visible: map[Value]place{},
+		sent: map[Value]*Txn{}, writes: map[Value]*Write{}, visible: map[Value]logPosition{},
 	}
-	if len(h.Open) > 0 && len(h.Logs) == 0 { // they could not be read to their ends: nothing can be said of the records
-		c.ends()
+	// Open transactions prevented reading the logs, so records cannot be checked.
+	if len(h.Open) > 0 && len(h.Logs) == 0 {
+		c.checkOpenTransactions()
 		return c.Report
 	}
 	for _, t := range h.Txns {
@@ -102,21 +104,21 @@ func Check(h *History) *Report {
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(h.Logs), comparePartitions) {
-		c.log(p, h.Logs[p])
+		c.checkLog(p, h.Logs[p])
 	}
 	for _, t := range h.Txns {
-		c.transaction(t)
+		c.checkTransaction(t)
 	}
 	for _, r := range h.Readers {
 		for _, p := range slices.SortedFunc(maps.Keys(h.Logs), comparePartitions) {
-			c.reader(r, p, r.Polled[p])
+			c.checkReader(r, p, r.Polled[p])
 		}
 	}
 	for i := range h.Copies {
-		c.copying(&h.Copies[i])
+		c.checkExactlyOnce(&h.Copies[i])
 	}
-	c.ends()
-	c.cycles()
+	c.checkOpenTransactions()
+	c.checkCycles()
 	return c.Report
 }
 
@@ -124,12 +126,13 @@ func comparePartitions(a, b Partition) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 }
 
-// log checks a partition: who sent what is in it, and whether it is in it once.
-func (c *checker) log(p Partition, entries []Entry) {
+// checkLog checks a partition for phantom, duplicate, misplaced and reordered records.
+func (c *checker) checkLog(p Partition, entries []Entry) {
 	seen := make(map[Value]bool, len(entries))
 	type sender struct {
 		id string
-		// Without transactions a new client is another producer, and what its predecessor had under way may come later.
+		// Without transactions, a restarted client is a new producer, and its predecessor's
+		// in-flight records may arrive later.
 		writer uint32
 	}
 	last := map[sender]Value{}
@@ -137,10 +140,10 @@ func (c *checker) log(p Partition, entries []Entry) {
 		t, w := c.sent[e.Value], c.writes[e.Value]
 		switch {
 		case t == nil:
-			c.add(Phantom, "%v at %v offset %d", e.Value, p, e.Offset)
+			c.addAnomaly(Phantom, "%v at %v offset %d", e.Value, p, e.Offset)
 			continue
 		case w.Partition != p:
-			c.add(Phantom, "%v was sent to %v and is in %v at %d", e.Value, w.Partition, p, e.Offset)
+			c.addAnomaly(Phantom, "%v was sent to %v and is in %v at %d", e.Value, w.Partition, p, e.Offset)
 			continue
 		}
 		if !e.Visible {
@@ -152,34 +155,34 @@ func (c *checker) log(p Partition, entries []Entry) {
 			continue
 		}
 		c.Visible++
-		if first, twice := c.visible[e.Value]; twice {
-			c.add(Duplicate, "%v of %s at %v offsets %d and %d", e.Value, t.ID, p, first.offset, e.Offset)
+		if first, duplicate := c.visible[e.Value]; duplicate {
+			c.addAnomaly(Duplicate, "%v of %s at %v offsets %d and %d", e.Value, t.ID, p, first.offset, e.Offset)
 			continue
 		} else if seen[e.Value] {
 			c.HiddenDuplicates++
 		}
 		seen[e.Value] = true
-		c.visible[e.Value] = place{p, e.Offset}
+		c.visible[e.Value] = logPosition{p, e.Offset}
 		if w.Offset >= 0 && w.Offset != e.Offset {
-			c.add(WrongOffset, "%v of %s was acknowledged at %v offset %d and is at %d", e.Value, t.ID, p, w.Offset, e.Offset)
+			c.addAnomaly(WrongOffset, "%v of %s was acknowledged at %v offset %d and is at %d", e.Value, t.ID, p, w.Offset, e.Offset)
 		}
 		s := sender{id: t.ID}
 		if t.Plain {
 			s.writer = e.Value.Writer()
 		}
 		if before, ok := last[s]; ok && before > e.Value {
-			c.add(NonmonotonicSend, "%v of %s at %v offset %d comes after %v", e.Value, t.ID, p, e.Offset, before)
+			c.addAnomaly(NonmonotonicSend, "%v of %s at %v offset %d comes after %v", e.Value, t.ID, p, e.Offset, before)
 		}
 		last[s] = e.Value
 	}
 }
 
-// transaction checks that the records of one share its fate.
-func (c *checker) transaction(t *Txn) {
-	var there, missing []Value
+// checkTransaction checks that t is atomic and that its visibility matches its outcome.
+func (c *checker) checkTransaction(t *Txn) {
+	var present, missing []Value
 	for _, w := range t.Writes {
 		if _, ok := c.visible[w.Value]; ok {
-			there = append(there, w.Value)
+			present = append(present, w.Value)
 		} else {
 			missing = append(missing, w.Value)
 		}
@@ -190,22 +193,22 @@ func (c *checker) transaction(t *Txn) {
 	if t.Plain {
 		c.Plain++
 	} else {
-		c.count(t, len(there) > 0)
+		c.countOutcome(t, len(present) > 0)
 	}
 	if t.Fenced > 0 && t.Answered > 0 && t.Asked > t.Fenced {
-		c.add(FencedCommit, "%s: fenced at %v, its commit asked for at %v was answered well", t.ID, t.Fenced, t.Asked)
+		c.addAnomaly(FencedCommit, "%s: fenced at %v, but its commit requested at %v succeeded", t.ID, t.Fenced, t.Asked)
 	}
 	switch {
-	case t.Fate == Aborted && len(there) > 0:
-		c.add(AbortedRead, "%s: %v are visible, no commit was asked for; missing: %v", t.ID, there, missing)
-	case len(there) > 0 && len(missing) > 0:
-		c.add(TornTransaction, "%s: visible %v, missing %v, fate %d, commit at %v", t.ID, c.places(there), c.sentTo(missing), t.Fate, t.Asked)
+	case t.Fate == Aborted && len(present) > 0:
+		c.addAnomaly(AbortedRead, "%s: %v are visible although no commit was requested; missing: %v", t.ID, present, missing)
+	case len(present) > 0 && len(missing) > 0:
+		c.addAnomaly(TornTransaction, "%s: visible %v, missing %v, outcome %d, commit requested at %v", t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Fate, t.Asked)
 	case t.Fate == Committed && len(missing) > 0:
-		c.add(LostWrite, "%s: %v, committed at %v", t.ID, c.sentTo(missing), t.Answered)
+		c.addAnomaly(LostWrite, "%s: %v, committed at %v", t.ID, c.formatAckedPositions(missing), t.Answered)
 	}
 }
 
-func (c *checker) count(t *Txn, visible bool) {
+func (c *checker) countOutcome(t *Txn, visible bool) {
 	switch t.Fate {
 	case Committed:
 		c.Committed++
@@ -219,7 +222,7 @@ func (c *checker) count(t *Txn, visible bool) {
 	}
 }
 
-func (c *checker) places(values []Value) []string {
+func (c *checker) formatStoredPositions(values []Value) []string {
 	text := make([]string, 0, len(values))
 	for _, v := range values {
 		text = append(text, fmt.Sprintf("%v at %v:%d", v, c.visible[v].partition, c.visible[v].offset))
@@ -227,7 +230,7 @@ func (c *checker) places(values []Value) []string {
 	return text
 }
 
-func (c *checker) sentTo(values []Value) []string {
+func (c *checker) formatAckedPositions(values []Value) []string {
 	text := make([]string, 0, len(values))
 	for _, v := range values {
 		text = append(text, fmt.Sprintf("%v to %v:%d", v, c.writes[v].Partition, c.writes[v].Offset))
@@ -235,69 +238,70 @@ func (c *checker) sentTo(values []Value) []string {
 	return text
 }
 
-// reader checks what one reader polled of a partition against the partition as it is in the end.
-func (c *checker) reader(r *Reader, p Partition, polled []Seen) {
+// checkReader compares the records that r polled from p with the final log.
+func (c *checker) checkReader(r *Reader, p Partition, polled []Seen) {
 	log := c.Logs[p]
-	from, looked := r.From[p]
-	if r.From != nil && !looked {
+	from, partial := r.From[p]
+	if r.From != nil && !partial {
 		return
 	}
-	at := find(log, from) // the first entry that was not passed
+	pos := searchOffset(log, from) // next entry that the reader should reach
 	for i, s := range polled {
 		c.Polled++
 		if i > 0 && s.Offset <= polled[i-1].Offset {
-			c.add(NonmonotonicPoll, "%s: %v offset %d after %d", r.Name, p, s.Offset, polled[i-1].Offset)
-			at = find(log, s.Offset)
+			c.addAnomaly(NonmonotonicPoll, "%s: %v offset %d after %d", r.Name, p, s.Offset, polled[i-1].Offset)
+			pos = searchOffset(log, s.Offset)
 		}
-		for ; at < len(log) && log[at].Offset < s.Offset; at++ {
-			if log[at].Visible || !r.Committed {
-				c.add(PollSkip, "%s: %v went past offset %d (%v) to %d", r.Name, p, log[at].Offset, log[at].Value, s.Offset)
+		for ; pos < len(log) && log[pos].Offset < s.Offset; pos++ {
+			if log[pos].Visible || !r.Committed {
+				c.addAnomaly(PollSkip, "%s: %v skipped from offset %d (%v) to %d", r.Name, p, log[pos].Offset, log[pos].Value, s.Offset)
 			}
 		}
-		found := at < len(log) && log[at].Offset == s.Offset
+		found := pos < len(log) && log[pos].Offset == s.Offset
 		switch {
-		case !found || log[at].Value != s.Value:
-			c.add(InconsistentOffset, "%s: %v offset %d was %v and is another, or nothing", r.Name, p, s.Offset, s.Value)
+		case !found || log[pos].Value != s.Value:
+			c.addAnomaly(InconsistentOffset, "%s: %v offset %d was read as %v, but is different or missing in the final log", r.Name, p, s.Offset, s.Value)
 		case r.Committed:
-			c.committedRead(r, p, s, log[at])
+			c.checkCommittedRead(r, p, s, log[pos])
 		}
 		if found {
-			at++
+			pos++
 		}
 	}
-	for ; !looked && at < len(log); at++ {
-		if log[at].Visible || !r.Committed {
-			c.add(Unseen, "%s: %v offset %d (%v), and what is behind", r.Name, p, log[at].Offset, log[at].Value)
+	for ; !partial && pos < len(log); pos++ {
+		if log[pos].Visible || !r.Committed {
+			c.addAnomaly(Unseen, "%s: %v offset %d (%v) and later records were never read", r.Name, p, log[pos].Offset, log[pos].Value)
 			return
 		}
 	}
 }
 
-// find is the first entry at an offset or after it.
-func find(log []Entry, offset int64) int {
-	at, _ := slices.BinarySearchFunc(log, offset, func(e Entry, o int64) int { return cmp.Compare(e.Offset, o) })
-	return at
+// searchOffset returns the index of the first entry at or after offset.
+func searchOffset(log []Entry, offset int64) int {
+	pos, _ := slices.BinarySearchFunc(log, offset, func(e Entry, o int64) int { return cmp.Compare(e.Offset, o) })
+	return pos
 }
 
-func (c *checker) committedRead(r *Reader, p Partition, s Seen, e Entry) {
+func (c *checker) checkCommittedRead(r *Reader, p Partition, s Seen, e Entry) {
 	t := c.sent[s.Value]
 	switch {
-	case t == nil: // a phantom
+	case t == nil: // already reported as a phantom
 	case !e.Visible:
-		c.add(AbortedRead, "%s: %v of %s at %v offset %d, which the log has as aborted", r.Name, s.Value, t.ID, p, s.Offset)
+		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d, which is aborted in the final log", r.Name, s.Value, t.ID, p, s.Offset)
 	case t.Fate == Aborted:
-		c.add(AbortedRead, "%s: %v of %s at %v offset %d, no commit was asked for", r.Name, s.Value, t.ID, p, s.Offset)
+		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d although no commit was requested", r.Name, s.Value, t.ID, p, s.Offset)
 	case !t.Plain && s.At < t.Asked:
-		c.add(IntermediateRead, "%s: %v of %s at %v offset %d at %v, its commit was asked for at %v", r.Name, s.Value, t.ID, p, s.Offset, s.At, t.Asked)
+		c.addAnomaly(IntermediateRead, "%s: read %v of %s at %v offset %d at %v, before the commit request at %v", r.Name, s.Value, t.ID, p, s.Offset, s.At, t.Asked)
 	}
 }
 
-// copying checks that a group's offsets only went on, and that each record below them has one copy.
-func (c *checker) copying(g *Copying) {
+// checkExactlyOnce checks that a group's offsets never decreased and that each visible input record
+// below them has exactly one output.
+func (c *checker) checkExactlyOnce(g *Copying) {
 	last := map[Partition]int64{}
 	for _, o := range g.Offsets {
 		if o.Offset < last[o.Partition] {
-			c.add(OffsetWentBack, "of %v from %d to %d, read at %v", o.Partition, last[o.Partition], o.Offset, o.At)
+			c.addAnomaly(OffsetWentBack, "committed offset of %v decreased from %d to %d at %v", o.Partition, last[o.Partition], o.Offset, o.At)
 		}
 		last[o.Partition] = o.Offset
 	}
@@ -312,30 +316,30 @@ func (c *checker) copying(g *Copying) {
 	}
 	for _, p := range g.Inputs {
 		if last[p] > g.Final[p] {
-			c.add(OffsetWentBack, "of %v from %d to %d in the end", p, last[p], g.Final[p])
+			c.addAnomaly(OffsetWentBack, "committed offset of %v decreased from %d to a final %d", p, last[p], g.Final[p])
 		}
 		for _, e := range c.Logs[p] {
 			n := copies[e.Value]
 			switch {
 			case n > 1:
-				c.add(CopyDuplicate, "%v at %v offset %d has %d", e.Value, p, e.Offset, n)
+				c.addAnomaly(CopyDuplicate, "%v at %v offset %d has %d outputs", e.Value, p, e.Offset, n)
 			case e.Visible && e.Offset < g.Final[p] && n == 0:
-				c.add(CopyLost, "%v at %v offset %d; the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
+				c.addAnomaly(CopyLost, "%v at %v offset %d; the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
 			case n == 1 && (!e.Visible || e.Offset >= g.Final[p]):
-				c.add(CopyTooEarly, "%v at %v offset %d (visible: %v); the committed offset is %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
+				c.addAnomaly(CopyTooEarly, "%v at %v offset %d (visible: %v); the committed offset is %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
 			}
 		}
 	}
 }
 
-func (c *checker) ends() {
+func (c *checker) checkOpenTransactions() {
 	for _, text := range c.Open {
-		c.add(OpenTransaction, "in the end: %s", text)
+		c.addAnomaly(OpenTransaction, "still open after the run: %s", text)
 	}
-	for _, pin := range c.Pinned {
-		c.LongestPin = max(c.LongestPin, pin.For)
-		if pin.For > c.PinnedMost {
-			c.add(OpenTransaction, "%v: the last stable offset was %d for %v", pin.Partition, pin.Offset, pin.For)
+	for _, stall := range c.Pinned {
+		c.LongestPin = max(c.LongestPin, stall.For)
+		if stall.For > c.PinnedMost {
+			c.addAnomaly(OpenTransaction, "%v: last stable offset stalled at %d for %v", stall.Partition, stall.Offset, stall.For)
 		}
 	}
 }

@@ -1,8 +1,9 @@
 package history
 
-// cycles looks for transactions that depend on themselves. An edge leads from a transaction to one that read a value
-// of it (wr), or whose record comes next after its in a partition (ww).
-func (c *checker) cycles() {
+// checkCycles finds cycles in the transaction dependency graph. A write-read edge leads from a
+// writer to a transaction that read its value. A write-write edge leads to the transaction with the
+// next visible record in a partition.
+func (c *checker) checkCycles() {
 	number := map[*Txn]int{}
 	var txns []*Txn
 	for _, t := range c.Txns {
@@ -14,7 +15,7 @@ func (c *checker) cycles() {
 	reads, writes := make([][]int, len(txns)), make([][]int, len(txns))
 	for to, t := range txns {
 		for _, v := range t.Reads {
-			if from := c.sent[v]; from != nil && from != t && !from.Plain && c.took(t) {
+			if from := c.sent[v]; from != nil && from != t && !from.Plain && c.isVisible(t) {
 				reads[number[from]] = append(reads[number[from]], to)
 			}
 		}
@@ -34,18 +35,18 @@ func (c *checker) cycles() {
 			}
 		}
 	}
-	for _, circle := range circles(reads) {
-		c.add(WriteReadCycle, "%d transactions read from each other, one is of %s", len(circle), txns[circle[0]].ID)
+	for _, cycle := range findCycles(reads) {
+		c.addAnomaly(WriteReadCycle, "write-read cycle of %d transactions, including one of %s", len(cycle), txns[cycle[0]].ID)
 	}
-	c.WriteCycles = len(circles(writes))
+	c.WriteCycles = len(findCycles(writes))
 	for from := range reads {
 		writes[from] = append(writes[from], reads[from]...)
 	}
-	c.MixedCycles = len(circles(writes))
+	c.MixedCycles = len(findCycles(writes))
 }
 
-// took: the transaction is visible.
-func (c *checker) took(t *Txn) bool {
+// isVisible reports whether any of t's records is visible at read_committed.
+func (c *checker) isVisible(t *Txn) bool {
 	for _, w := range t.Writes {
 		if _, ok := c.visible[w.Value]; ok {
 			return true
@@ -54,13 +55,14 @@ func (c *checker) took(t *Txn) bool {
 	return false
 }
 
-// circles are the strongly connected components with more than one node: Tarjan's algorithm with a stack of its own.
-func circles(edges [][]int) [][]int {
+// findCycles returns the strongly connected components with more than one node, using an iterative
+// form of Tarjan's algorithm.
+func findCycles(edges [][]int) [][]int {
 	type frame struct{ node, next int }
 	var (
 		found   [][]int
 		counter int
-		index   = make([]int, len(edges)) // 0: not visited
+		index   = make([]int, len(edges)) // 0 if not visited
 		low     = make([]int, len(edges))
 		onStack = make([]bool, len(edges))
 		stack   []int
@@ -98,12 +100,12 @@ func circles(edges [][]int) [][]int {
 			if low[node] != index[node] {
 				continue
 			}
-			at := len(stack) - 1
-			for stack[at] != node {
-				at--
+			pos := len(stack) - 1
+			for stack[pos] != node {
+				pos--
 			}
-			component := append([]int(nil), stack[at:]...)
-			stack = stack[:at]
+			component := append([]int(nil), stack[pos:]...)
+			stack = stack[:pos]
 			for _, n := range component {
 				onStack[n] = false
 			}

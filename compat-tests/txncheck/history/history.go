@@ -1,9 +1,8 @@
-// Package history holds what transactional clients did and saw, and finds what must never be in it.
+// Package history models the operations of transactional clients and checks them for anomalies.
 //
-// The anomalies are those of Jepsen's workload for Kafka, as definitions: each Kind says which. Every record that a
-// client sends has a value of its own, so that each place where it shows up later can be held against what its
-// sender was told. What Kafka's model allows is counted and not an anomaly: cycles of writes alone (G0), and those
-// of reads that need a write order to close (see Report).
+// The anomaly definitions follow Jepsen's Kafka workload (see [AnomalyKind]). Every record has a
+// unique value, so each occurrence can be compared with its producer's acknowledgment. Dependency
+// cycles that Kafka allows, such as G0, are only counted (see [Report]).
 package history
 
 import (
@@ -11,32 +10,35 @@ import (
 	"time"
 )
 
-// Partition names a partition.
+// Partition identifies a topic partition.
 type Partition struct {
 	Topic string
 	Index int32
 }
 
+// String formats p as "topic-index".
 func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
 
-// Value tells a record from all others. The upper half is its writer: one life of one client.
+// Value uniquely identifies a record. The upper 32 bits are the writer ID (one client incarnation),
+// and the lower 32 bits are a sequence number.
 type Value uint64
 
-// ValueOf is the value of a writer's record.
+// NewValue returns the value for a writer ID and sequence number.
 func ValueOf(writer, seq uint32) Value { return Value(writer)<<32 | Value(seq) }
 
-// Writer is whose it is.
+// Writer returns the ID of the client incarnation that sent v.
 func (v Value) Writer() uint32 { return uint32(v >> 32) }
 
+// String formats v as "writer/sequence".
 func (v Value) String() string { return fmt.Sprintf("%d/%d", uint32(v>>32), uint32(v)) }
 
-// Fate is what the client knows of how its transaction ended.
+// Outcome is the result of a transaction as observed by its client.
 type Fate int8
 
-// The fates. Aborted is also what was never asked to be committed.
+// Transaction outcomes. Aborted includes transactions for which no commit was requested.
 const (
 	Aborted Fate = iota
-	Unknown      // the commit was asked for and not answered, or not clearly: all or nothing
+	Unknown      // commit requested but not acknowledged; all or no records must be visible
 	Committed
 )
 
@@ -44,42 +46,43 @@ const (
 type Write struct {
 	Value     Value
 	Partition Partition
-	Offset    int64 // as acknowledged; -1: it was not
-	Source    Value // of a copy: what it was copied from; 0: none
+	Offset    int64 // acknowledged offset, or -1 if unacknowledged
+	Source    Value // input record that this record copies, or 0
 }
 
 // Txn is a transaction, or one record of a producer without transactions.
 type Txn struct {
-	// ID is its transactional id, or who sent it without.
+	// ID is the transactional ID, or the name of a non-transactional producer.
 	ID     string
 	Fate   Fate
-	Plain  bool // no transaction: one write, Committed when it was acknowledged, else Unknown
+	Plain  bool // a single write: Committed if acknowledged, otherwise Unknown
 	Writes []Write
-	Reads  []Value // what was consumed in it
-	// Asked is when the commit was asked for, Answered when it was answered well; zero: never.
+	Reads  []Value // values consumed in the transaction
+	// CommitSentAt and CommitAckedAt are measured from the start of the run. They are zero if the
+	// event did not occur.
 	Asked, Answered time.Duration
-	// Fenced is when another client was told that it has the transactional id now; zero: never.
+	// FencedAt is when another client acquired the transactional ID, or zero.
 	Fenced time.Duration
 }
 
-// Seen is a record as somebody saw it.
+// PolledRecord is a record that a reader received, with the time since the start of the run.
 type Seen struct {
 	Offset int64
 	Value  Value
 	At     time.Duration
 }
 
-// Reader is one client that polled partitions, alone.
+// Reader is the history of one consumer with manually assigned partitions.
 type Reader struct {
 	Name      string
-	Committed bool // read_committed
+	Committed bool // whether the isolation level is read_committed
 	Polled    map[Partition][]Seen
-	// From are the offsets at which it began, and then it only looked into those partitions; nil: it read all of them
-	// from their beginning, and had the time to come to the end.
+	// From holds the start offsets of a reader that read only part of these partitions. If nil, the
+	// reader must have consumed all partitions completely.
 	From map[Partition]int64
 }
 
-// Entry is a record of a partition as it is in the end. Visible: a reader of committed records gets it.
+// Entry is a record in the final log. Visible is true if read_committed consumers receive it.
 type Entry struct {
 	Offset  int64
 	Value   Value
@@ -87,38 +90,39 @@ type Entry struct {
 	Visible bool
 }
 
-// OffsetRead is the committed offset of a group as it was read.
+// OffsetSample is a group's committed offset at one point in time.
 type OffsetRead struct {
 	Partition Partition
 	Offset    int64
 	At        time.Duration
 }
 
-// Copying is a group that copies topics by transactions that hold its offsets.
+// ProcessorGroup is the offset history of a consume-transform-produce group that copies Inputs to
+// Output.
 type Copying struct {
 	Inputs  []Partition
-	Output  string // topic
+	Output  string // topic name
 	Offsets []OffsetRead
 	Final   map[Partition]int64
 }
 
-// Pinned is a last stable offset that did not move although records lay beyond it.
+// LSOStall is a period in which a last stable offset was stuck below the high watermark.
 type Pinned struct {
 	Partition Partition
 	Offset    int64
 	For       time.Duration
 }
 
-// History is all of it.
+// History holds all client operations and the final state of a run.
 type History struct {
 	Txns    []*Txn
 	Readers []*Reader
-	// Logs are the partitions in the end, in the order of offsets.
+	// Logs holds the final records of each partition in offset order.
 	Logs   map[Partition][]Entry
 	Copies []Copying
-	// Pinned are the longest; PinnedMost is the time from which on one is an anomaly.
+	// LSOStalls holds the long stalls. A stall longer than MaxLSOStall is an anomaly.
 	Pinned     []Pinned
 	PinnedMost time.Duration
-	// Open are transactions that are open in the end, in words.
+	// OpenTxns describes the transactions that were still open after the run.
 	Open []string
 }

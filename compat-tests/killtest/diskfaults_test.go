@@ -25,8 +25,10 @@ import (
 	"minikafka/compat-tests/loopdisk"
 )
 
-// twoDirs is a broker whose metadata and first log directory are on the machine's disk, and the second on d.
-func twoDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerproc.Broker, good, bad int32) {
+// startWithTwoLogDirs starts a broker with its metadata and first log directory on the host's disk
+// and its second on d. It returns the partition on the host's disk as good and the partition on d
+// as bad.
+func startWithTwoLogDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerproc.Broker, good, bad int32) {
 	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(d.Dir, "second")
 	b, err := brokerproc.New(t.TempDir(), append(properties, "log.dirs="+first+","+second, "metadata.log.dir="+first)...)
 	require.NoError(t, err)
@@ -37,7 +39,8 @@ func twoDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerpro
 	defer cl.Close()
 	_, err = kadm.NewClient(cl).CreateTopic(t.Context(), 2, 1, nil, topic)
 	require.NoError(t, err)
-	_, err = kadm.NewClient(cl).DescribeAllLogDirs(t.Context(), nil) // the answer waits until the logs are there
+	// DescribeLogDirs waits until the logs are created.
+	_, err = kadm.NewClient(cl).DescribeAllLogDirs(t.Context(), nil)
 	require.NoError(t, err)
 	_, err = os.Stat(filepath.Join(second, topic+"-0"))
 	if err == nil {
@@ -48,14 +51,14 @@ func twoDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerpro
 	return b, 0, 1
 }
 
-// fillUntilError produces numbered records of a size one by one and returns how many were acknowledged, with the
-// error that ended it.
-func fillUntilError(t *testing.T, b *brokerproc.Broker, partition int32, from int64, size, most int) (acked int64, err error) {
+// produceUntilError sequentially produces up to maxRecords numbered records of size bytes. It
+// returns the number acknowledged and the first error.
+func produceUntilError(t *testing.T, b *brokerproc.Broker, partition int32, from int64, size, maxRecords int) (acked int64, err error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DisableIdempotentWrite(), kgo.RecordRetries(0), kgo.ProducerBatchMaxBytes(1<<20), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
 	defer cl.Close()
-	for acked < int64(most) {
+	for acked < int64(maxRecords) {
 		value := binary.BigEndian.AppendUint64(make([]byte, 0, size), uint64(from+acked))
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		err := cl.ProduceSync(ctx, &kgo.Record{Partition: partition, Value: value[:size]}).FirstErr()
@@ -68,8 +71,9 @@ func fillUntilError(t *testing.T, b *brokerproc.Broker, partition int32, from in
 	return acked, nil
 }
 
-// numbers reads a partition whole and requires the numbers 0, 1, 2, …; it returns how many there are.
-func numbers(t *testing.T, b *brokerproc.Broker, partition int32) int64 {
+// countSequentialRecords consumes a partition, requires its records to be numbered 0, 1, 2, ... and
+// returns their count.
+func countSequentialRecords(t *testing.T, b *brokerproc.Broker, partition int32) int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -77,9 +81,9 @@ func numbers(t *testing.T, b *brokerproc.Broker, partition int32) int64 {
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().At(0)}}))
 	require.NoError(t, err)
 	defer cl.Close()
-	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic) // the error may be another partition's
-	end, there := ends.Lookup(topic, partition)
-	require.True(t, there, "%v", err)
+	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic) // err may concern another partition.
+	end, ok := ends.Lookup(topic, partition)
+	require.True(t, ok, "%v", err)
 	require.NoError(t, end.Err)
 	next := int64(0)
 	for next < end.Offset {
@@ -94,33 +98,33 @@ func numbers(t *testing.T, b *brokerproc.Broker, partition int32) int64 {
 	return next
 }
 
-// TestDiskFullOfOneDirLeavesTheOtherServing fills the second directory's disk under a producer.
-func TestDiskFullOfOneDirLeavesTheOtherServing(t *testing.T) {
+// The test produces until the disk of the second log directory is full.
+func TestDiskFullLeavesOtherLogDirWritable(t *testing.T) {
 	d := loopdisk.New(t, 48)
 	filler := filepath.Join(d.Dir, "filler")
 	require.NoError(t, os.WriteFile(filler, make([]byte, 16<<20), 0o600))
-	b, good, bad := twoDirs(t, d)
-	acked, err := fillUntilError(t, b, bad, 0, 300_000, 1000)
+	b, good, bad := startWithTwoLogDirs(t, d)
+	acked, err := produceUntilError(t, b, bad, 0, 300_000, 1000)
 	require.ErrorIs(t, err, kerr.KafkaStorageError)
 	require.Greater(t, acked, int64(10))
-	n, err := fillUntilError(t, b, good, 0, 1000, 100)
-	require.NoError(t, err, "the other directory serves")
+	n, err := produceUntilError(t, b, good, 0, 1000, 100)
+	require.NoError(t, err, "the healthy log directory must accept writes")
 	require.EqualValues(t, 100, n)
-	require.EqualValues(t, 100, numbers(t, b, good))
-	require.EqualValues(t, acked, numbers(t, b, bad), "what is there can be read")
+	require.EqualValues(t, 100, countSequentialRecords(t, b, good))
+	require.EqualValues(t, acked, countSequentialRecords(t, b, bad), "existing records must stay readable")
 
 	require.NoError(t, os.Remove(filler))
-	more, err := fillUntilError(t, b, bad, acked, 300_000, 10)
-	require.NoError(t, err, "with space again it takes records, without a restart")
+	more, err := produceUntilError(t, b, bad, acked, 300_000, 10)
+	require.NoError(t, err, "writes must resume without a restart once space is freed")
 	require.NoError(t, b.Stop())
 	require.NoError(t, b.Run())
-	require.EqualValues(t, acked+more, numbers(t, b, bad))
+	require.EqualValues(t, acked+more, countSequentialRecords(t, b, bad))
 	t.Logf("%d records acknowledged before the disk was full, %d after", acked, more)
 }
 
-// TestDiskFullOfTheOnlyDirRefusesRecordsAlone also has the metadata on the full disk: topics can still be made and
-// deleted, and whoever deletes one makes room.
-func TestDiskFullOfTheOnlyDirRefusesRecordsAlone(t *testing.T) {
+// The metadata log is on the full disk too. Creating and deleting topics must still work, and a
+// deletion must free space.
+func TestDiskFullRejectsProduceButAllowsTopicChanges(t *testing.T) {
 	d := loopdisk.New(t, 48)
 	b, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"), "log.segment.delete.delay.ms=0")
 	require.NoError(t, err)
@@ -133,7 +137,7 @@ func TestDiskFullOfTheOnlyDirRefusesRecordsAlone(t *testing.T) {
 	for round := range 3 {
 		_, err = admin.CreateTopic(t.Context(), 1, 1, nil, topic)
 		require.NoError(t, err)
-		acked, err := fillUntilError(t, b, 0, 0, 300_000, 1000)
+		acked, err := produceUntilError(t, b, 0, 0, 300_000, 1000)
 		require.ErrorIs(t, err, kerr.KafkaStorageError)
 		require.Greater(t, acked, int64(10))
 		for i := range 20 {
@@ -141,37 +145,37 @@ func TestDiskFullOfTheOnlyDirRefusesRecordsAlone(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, b.Kill())
-		require.NoError(t, b.Run(), "a start on a full disk")
-		require.EqualValues(t, acked, numbers(t, b, 0))
-		_, err = fillUntilError(t, b, 0, acked, 300_000, 1)
+		require.NoError(t, b.Run(), "startup on a full disk")
+		require.EqualValues(t, acked, countSequentialRecords(t, b, 0))
+		_, err = produceUntilError(t, b, 0, acked, 300_000, 1)
 		require.ErrorIs(t, err, kerr.KafkaStorageError)
 		_, err = admin.DeleteTopic(t.Context(), topic)
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
-			left, err := filepath.Glob(filepath.Join(d.Dir, "data", topic+"-0*"))
-			return err == nil && len(left) == 0
-		}, 20*time.Second, 10*time.Millisecond, "the log goes after the answer, and its room with it")
+			remaining, err := filepath.Glob(filepath.Join(d.Dir, "data", topic+"-0*"))
+			return err == nil && len(remaining) == 0
+		}, 20*time.Second, 10*time.Millisecond, "the deleted topic's log was not removed")
 		t.Logf("%d records acknowledged before the disk was full", acked)
 	}
 }
 
-// TestFailedFsyncTakesTheDirectoryOfflineAtOnce lets strace fail one fdatasync of a partition's segment.
-// requireOffline wants the error of a broken directory or, once the controller knows of it, of a partition that has no
-// leader: the second is what a client gets whose metadata is older.
-func requireOffline(t *testing.T, err error) {
+// requireOfflineError requires a storage error or, once the controller knows of the failed
+// directory, a leadership error.
+func requireOfflineError(t *testing.T, err error) {
 	t.Helper()
 	for _, want := range []error{kerr.KafkaStorageError, kerr.LeaderNotAvailable, kerr.NotLeaderForPartition} {
 		if errors.Is(err, want) {
 			return
 		}
 	}
-	t.Fatalf("%v is not the error of a partition that is offline", err)
+	t.Fatalf("got %v, want an offline partition error", err)
 }
 
-func TestFailedFsyncTakesTheDirectoryOfflineAtOnce(t *testing.T) {
+// The test uses strace to fail one fdatasync of a log segment.
+func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	d := loopdisk.New(t, 256)
-	b, good, bad := twoDirs(t, d, "log.flush.interval.messages=1")
-	acked, err := fillUntilError(t, b, bad, 0, 1000, 20)
+	b, good, bad := startWithTwoLogDirs(t, d, "log.flush.interval.messages=1")
+	acked, err := produceUntilError(t, b, bad, 0, 1000, 20)
 	require.NoError(t, err)
 	segment := filepath.Join(d.Dir, "second", topic+"-"+strconv.Itoa(int(bad)), "00000000000000000000.log")
 	trace := filepath.Join(t.TempDir(), "trace")
@@ -180,40 +184,40 @@ func TestFailedFsyncTakesTheDirectoryOfflineAtOnce(t *testing.T) {
 	require.NoError(t, brokerproc.StartBound(strace))
 	t.Cleanup(func() { _ = strace.Process.Kill() })
 	time.Sleep(500 * time.Millisecond)
-	more, err := fillUntilError(t, b, bad, acked, 1000, 50)
-	requireOffline(t, err)
+	more, err := produceUntilError(t, b, bad, acked, 1000, 50)
+	requireOfflineError(t, err)
 	acked += more
-	_, err = fillUntilError(t, b, bad, acked, 1000, 1)
-	requireOffline(t, err)
-	n, err := fillUntilError(t, b, good, 0, 1000, 20)
-	require.NoError(t, err, "the other directory serves")
+	_, err = produceUntilError(t, b, bad, acked, 1000, 1)
+	requireOfflineError(t, err)
+	n, err := produceUntilError(t, b, good, 0, 1000, 20)
+	require.NoError(t, err, "the healthy log directory must accept writes")
 	require.EqualValues(t, 20, n)
 	require.True(t, b.Running())
 	require.NoError(t, strace.Process.Signal(syscall.SIGINT))
 	_ = strace.Wait()
 	calls, err := os.ReadFile(trace)
 	require.NoError(t, err)
-	require.Equal(t, 1, strings.Count(string(calls), "fdatasync("), "never tried again:\n%s", calls)
+	require.Equal(t, 1, strings.Count(string(calls), "fdatasync("), "a failed fdatasync must not be retried:\n%s", calls)
 	require.NoError(t, b.Kill())
 	require.NoError(t, b.Run())
-	require.GreaterOrEqual(t, numbers(t, b, bad), acked)
-	require.EqualValues(t, 20, numbers(t, b, good))
+	require.GreaterOrEqual(t, countSequentialRecords(t, b, bad), acked)
+	require.EqualValues(t, 20, countSequentialRecords(t, b, good))
 	require.Contains(t, b.Log(), "log directory is offline")
 }
 
-// TestDirThatCannotBeReadAtStartIsOfflineAlone: its partitions have no leader, as with Apache Kafka, and are not made
-// anew, empty, in the other directory.
-func TestDirThatCannotBeReadAtStartIsOfflineAlone(t *testing.T) {
+// As in Apache Kafka, the partitions of an unreadable directory have no leader and are not
+// recreated empty in the other directory.
+func TestUnreadableLogDirAtStartupLeavesOtherDirOnline(t *testing.T) {
 	d := loopdisk.New(t, 64)
-	b, good, bad := twoDirs(t, d)
+	b, good, bad := startWithTwoLogDirs(t, d)
 	for _, p := range []int32{good, bad} {
-		_, err := fillUntilError(t, b, p, 0, 1000, 20)
+		_, err := produceUntilError(t, b, p, 0, 1000, 20)
 		require.NoError(t, err)
 	}
 	require.NoError(t, b.Stop())
-	require.NoError(t, d.CutPower()) // every access is EIO
+	require.NoError(t, d.CutPower()) // Every access now fails with EIO.
 	require.NoError(t, b.Run())
-	require.EqualValues(t, 20, numbers(t, b, good))
+	require.EqualValues(t, 20, countSequentialRecords(t, b, good))
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	defer cl.Close()
@@ -224,6 +228,6 @@ func TestDirThatCannotBeReadAtStartIsOfflineAlone(t *testing.T) {
 	require.NoError(t, b.Stop())
 	d.Remount()
 	require.NoError(t, b.Run())
-	require.EqualValues(t, 20, numbers(t, b, good))
-	require.EqualValues(t, 20, numbers(t, b, bad))
+	require.EqualValues(t, 20, countSequentialRecords(t, b, good))
+	require.EqualValues(t, 20, countSequentialRecords(t, b, bad))
 }

@@ -12,7 +12,8 @@ import (
 	"minikafka/compat-tests/txncheck/history"
 )
 
-// recorder takes down what the clients do. A transaction belongs to the goroutine that began it until all have ended.
+// recorder collects the clients' transactions. Each Txn is owned by the goroutine that began it
+// until all clients have stopped.
 type recorder struct {
 	start   time.Time
 	writers atomic.Uint32
@@ -23,25 +24,26 @@ type recorder struct {
 
 func (r *recorder) now() time.Duration { return time.Since(r.start) }
 
-// writer is the number of a client's life. Those of later lives are higher.
-func (r *recorder) writer() uint32 { return r.writers.Add(1) }
+// nextWriterID returns a unique, increasing ID for a client incarnation.
+func (r *recorder) nextWriterID() uint32 { return r.writers.Add(1) }
 
-func (r *recorder) begin(t *history.Txn) *history.Txn {
+func (r *recorder) addTxn(t *history.Txn) *history.Txn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.txns = append(r.txns, t)
 	return t
 }
 
-// add makes a record and notes that it is about to be sent.
-func add(t *history.Txn, value history.Value, p history.Partition, source history.Value) *kgo.Record {
+// addWrite appends an unacknowledged write to t and returns the record to send.
+func addWrite(t *history.Txn, value history.Value, p history.Partition, source history.Value) *kgo.Record {
 	t.Writes = append(t.Writes, history.Write{Value: value, Partition: p, Offset: -1, Source: source})
 	data := binary.BigEndian.AppendUint64(make([]byte, 0, 16), uint64(value))
 	return &kgo.Record{Topic: p.Topic, Partition: p.Index, Value: binary.BigEndian.AppendUint64(data, uint64(source))}
 }
 
-// acked notes the offsets of the last records of a transaction; the error is the first of them.
-func acked(t *history.Txn, results kgo.ProduceResults) error {
+// recordAcks stores the acknowledged offsets of t's latest writes and returns the first produce
+// error.
+func recordAcks(t *history.Txn, results kgo.ProduceResults) error {
 	writes := t.Writes[len(t.Writes)-len(results):]
 	byValue := make(map[history.Value]*history.Write, len(writes))
 	for i := range writes {
@@ -49,17 +51,18 @@ func acked(t *history.Txn, results kgo.ProduceResults) error {
 	}
 	for _, r := range results {
 		if r.Err == nil {
-			value, _ := values(r.Record)
+			value, _ := decodeValues(r.Record)
 			byValue[value].Offset = r.Record.Offset
 		}
 	}
 	return results.FirstErr()
 }
 
-// values are a record's own and that of what it is a copy of.
-func values(r *kgo.Record) (value, source history.Value) {
+// decodeValues returns a record's value and the value of the record that it was copied from, if
+// any.
+func decodeValues(r *kgo.Record) (value, source history.Value) {
 	if len(r.Value) != 16 {
-		return 0, 0 // nobody sends this: the checker will say so
+		return 0, 0 // No client sends 0, so the checker reports a phantom.
 	}
 	return history.Value(binary.BigEndian.Uint64(r.Value)), history.Value(binary.BigEndian.Uint64(r.Value[8:]))
 }

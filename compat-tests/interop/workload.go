@@ -22,57 +22,57 @@ var codecs = []kgo.CompressionCodec{
 	kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
 }
 
-func (n *node) within() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(n.t.Context(), 90*time.Second) // two Kafkas and two of ours may run on two processors
+func (n *node) timeoutContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(n.t.Context(), 90*time.Second) // Four servers may share two CPUs.
 }
 
-// create makes a topic; configs are key, value, …
-func (n *node) create(name string, partitions int32, configs ...string) {
+// createTopic creates a topic. configs holds alternating keys and values.
+func (n *node) createTopic(name string, partitions int32, configs ...string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	set := map[string]*string{}
 	for i := 0; i < len(configs); i += 2 {
 		set[configs[i]] = &configs[i+1]
 	}
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	resp, err := adm.CreateTopic(ctx, partitions, 1, set, name)
 	require.NoError(n.t, err)
 	require.NoError(n.t, resp.Err, resp.ErrMessage)
-	n.await("topic "+name, func() bool { return n.awaitLeaders(ctx, adm)[name].ID == resp.ID })
+	n.waitFor("topic "+name, func() bool { return n.awaitLeaders(ctx, adm)[name].ID == resp.ID })
 }
 
-// await asks until something is so. Apache Kafka's controller answers before its broker knows of a change, and every
-// coordinator before the markers are written.
-func (n *node) await(what string, isSo func() bool) {
+// waitFor polls cond until it is true. Apache Kafka's controller responds before its broker applies
+// a change, and transaction coordinators respond before the markers are written.
+func (n *node) waitFor(description string, cond func() bool) {
 	n.t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !isSo(); time.Sleep(50 * time.Millisecond) {
-		require.True(n.t, time.Now().Before(deadline), "%s: waited in vain for %s", n.running, what)
+	for deadline := time.Now().Add(20 * time.Second); !cond(); time.Sleep(50 * time.Millisecond) {
+		require.True(n.t, time.Now().Before(deadline), "%s: timed out waiting for %s", n.running, description)
 	}
 }
 
-func (n *node) delete(name string) {
+func (n *node) deleteTopic(name string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	_, err := adm.DeleteTopic(ctx, name)
 	require.NoError(n.t, err)
-	n.await("the end of topic "+name, func() bool { return !n.awaitLeaders(ctx, adm).Has(name) })
+	n.waitFor("deletion of topic "+name, func() bool { return !n.awaitLeaders(ctx, adm).Has(name) })
 }
 
-func (n *node) alter(topic, name, value string) {
+func (n *node) alterTopicConfig(topic, name, value string) {
 	n.t.Helper()
 	n.setConfig(kmsg.ConfigResourceTypeTopic, topic, name, value)
 }
 
-// ledger is what was acknowledged: it must be in every later view.
-type ledger struct {
+// ackedRecords tracks acknowledged records, which every later clusterView must contain.
+type ackedRecords struct {
 	mu    sync.Mutex
-	acked map[string]map[int32]map[int64][2]string // topic, partition, offset: key and value
+	acked map[string]map[int32]map[int64][2]string // key and value by topic, partition and offset
 }
 
-func (l *ledger) add(r *kgo.Record) {
+func (l *ackedRecords) add(r *kgo.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.acked == nil {
@@ -84,10 +84,10 @@ func (l *ledger) add(r *kgo.Record) {
 	if l.acked[r.Topic][r.Partition] == nil {
 		l.acked[r.Topic][r.Partition] = map[int64][2]string{}
 	}
-	l.acked[r.Topic][r.Partition][r.Offset] = [2]string{text(r.Key), text(r.Value)}
+	l.acked[r.Topic][r.Partition][r.Offset] = [2]string{formatNullableBytes(r.Key), formatNullableBytes(r.Value)}
 }
 
-func (l *ledger) count() (records int) {
+func (l *ackedRecords) count() (records int) {
 	for _, partitions := range l.acked {
 		for _, offsets := range partitions {
 			records += len(offsets)
@@ -96,7 +96,7 @@ func (l *ledger) count() (records int) {
 	return records
 }
 
-func (l *ledger) requireIn(n *node, v *view) {
+func (l *ackedRecords) requirePresentIn(n *node, v *clusterView) {
 	n.t.Helper()
 	for topic, partitions := range l.acked {
 		for p, offsets := range partitions {
@@ -112,13 +112,13 @@ func (l *ledger) requireIn(n *node, v *view) {
 	}
 }
 
-// produce writes records in all codecs to every partition of a topic: keys, headers, nulls, and size bytes of noise
-// altogether, by idempotent producers and one that is not.
-func (n *node) produce(l *ledger, topic string, partitions int32, size int, opts ...kgo.Opt) {
+// produce writes records with every codec to every partition of topic. They cover keys, headers and
+// null values, plus size random bytes in total. All producers but the first are idempotent.
+func (n *node) produce(l *ackedRecords, topic string, partitions int32, size int, opts ...kgo.Opt) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	share := size / len(codecs) / int(partitions)
+	bytesPerPartition := size / len(codecs) / int(partitions)
 	for i, codec := range codecs {
 		o := append([]kgo.Opt{
 			kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec),
@@ -127,8 +127,8 @@ func (n *node) produce(l *ledger, topic string, partitions int32, size int, opts
 		if i == 0 {
 			o = append(o, kgo.DisableIdempotentWrite())
 		}
-		cl := n.client(o...)
-		records := n.records(topic, partitions, share)
+		cl := n.newClient(o...)
+		records := n.generateRecords(topic, partitions, bytesPerPartition)
 		require.NoError(n.t, cl.ProduceSync(ctx, records...).FirstErr())
 		for _, r := range records {
 			l.add(r)
@@ -137,7 +137,7 @@ func (n *node) produce(l *ledger, topic string, partitions int32, size int, opts
 	}
 }
 
-func (n *node) records(topic string, partitions int32, noise int) []*kgo.Record {
+func (n *node) generateRecords(topic string, partitions int32, randomBytes int) []*kgo.Record {
 	var out []*kgo.Record
 	now := time.Now().Truncate(time.Millisecond)
 	for p := range partitions {
@@ -156,8 +156,8 @@ func (n *node) records(topic string, partitions int32, noise int) []*kgo.Record 
 			}
 			out = append(out, r)
 		}
-		for at := 0; at < noise; at += 16 << 10 {
-			value := make([]byte, min(16<<10, noise-at))
+		for pos := 0; pos < randomBytes; pos += 16 << 10 {
+			value := make([]byte, min(16<<10, randomBytes-pos))
 			for i := range value {
 				value[i] = byte(rand.Uint32())
 			}
@@ -167,35 +167,37 @@ func (n *node) records(topic string, partitions int32, noise int) []*kgo.Record 
 	return out
 }
 
-// transaction writes through a transactional producer and ends as told: a TransactionEndTry, or left open.
-func (n *node) transaction(topic, id string, end *kgo.TransactionEndTry) *kgo.Client {
+// runTransaction writes records in a transaction and commits or aborts it according to end. If end
+// is nil, the transaction stays open.
+func (n *node) runTransaction(topic, id string, end *kgo.TransactionEndTry) *kgo.Client {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	cl := n.client(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl := n.newClient(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionTimeout(10*time.Minute))
 	require.NoError(n.t, cl.BeginTransaction())
-	require.NoError(n.t, cl.ProduceSync(ctx, n.records(topic, 2, 0)...).FirstErr())
+	require.NoError(n.t, cl.ProduceSync(ctx, n.generateRecords(topic, 2, 0)...).FirstErr())
 	if end != nil {
 		require.NoError(n.t, cl.EndTransaction(ctx, *end))
 	}
 	return cl
 }
 
-// openTransaction is one that nobody has ended: a record of each of two partitions, whose value is its id, and an offset of a group.
+// openTransaction is an ongoing transaction with one offset commit and one record in each of two
+// partitions. The record value is the transactional ID.
 type openTransaction struct {
 	cl               *kgo.Client
 	id, topic, group string
 	offset           int64
-	commit           kgo.TransactionEndTry // how it will end
+	commit           kgo.TransactionEndTry // whether finish commits or aborts
 }
 
-func (n *node) leaveOpen(topic, id string, commit bool) *openTransaction {
+func (n *node) beginOpenTransaction(topic, id string, commit bool) *openTransaction {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	o := &openTransaction{id: id, topic: topic, group: "in-transactions", offset: rand.Int64N(1 << 40), commit: kgo.TransactionEndTry(commit)}
-	o.cl = n.client(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(10*time.Minute))
+	o.cl = n.newClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(10*time.Minute))
 	require.NoError(n.t, o.cl.BeginTransaction())
 	for p := range int32(2) {
 		require.NoError(n.t, o.cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: []byte(id)}).FirstErr())
@@ -212,7 +214,7 @@ func (n *node) leaveOpen(topic, id string, commit bool) *openTransaction {
 	p.Offset = o.offset
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
-	require.Eventually(n.t, func() bool { // as a client: until the coordinator is loaded
+	require.Eventually(n.t, func() bool { // Retry until the coordinator has loaded.
 		resp, err := req.RequestWith(ctx, o.cl)
 		if err != nil || !kerr.IsRetriable(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)) {
 			require.NoError(n.t, err)
@@ -224,10 +226,10 @@ func (n *node) leaveOpen(topic, id string, commit bool) *openTransaction {
 	return o
 }
 
-// end ends the transaction on the server that runs now, and waits for its markers.
-func (o *openTransaction) end(n *node) {
+// finish commits or aborts the transaction on the running server and waits for its markers.
+func (o *openTransaction) finish(n *node) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	require.NoError(n.t, o.cl.EndTransaction(ctx, o.commit), "transaction %s", o.id)
 	o.cl.Close()
@@ -237,10 +239,10 @@ func (o *openTransaction) end(n *node) {
 // awaitMarkers waits until no transaction is open in a topic.
 func (n *node) awaitMarkers(topic string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	adm := kadm.NewClient(n.client())
-	n.await("the markers in "+topic, func() bool {
+	adm := kadm.NewClient(n.newClient())
+	n.waitFor("transaction markers in "+topic, func() bool {
 		ends, err := adm.ListEndOffsets(ctx, topic)
 		require.NoError(n.t, err)
 		stable, err := adm.ListCommittedOffsets(ctx, topic)
@@ -250,22 +252,22 @@ func (n *node) awaitMarkers(topic string) {
 	})
 }
 
-// commitOffsets stores offsets of a group: what is in __consumer_offsets must come back to Kafka.
-func (n *node) commitOffsets(group, topic string, at int64) {
+// commitOffsets commits a group's offset for partition 0 of topic.
+func (n *node) commitOffsets(group, topic string, offset int64) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	offsets := kadm.Offsets{}
-	offsets.AddOffset(topic, 0, at, -1)
-	require.NoError(n.t, kadm.NewClient(n.client()).CommitAllOffsets(ctx, group, offsets))
+	offsets.AddOffset(topic, 0, offset, -1)
+	require.NoError(n.t, kadm.NewClient(n.newClient()).CommitAllOffsets(ctx, group, offsets))
 }
 
-// committedOffset is -1 where the group has none.
+// committedOffset returns the group's offset for partition 0 of topic, or -1 if it has none.
 func (n *node) committedOffset(group, topic string) int64 {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	offsets, err := kadm.NewClient(n.client()).FetchOffsets(ctx, group)
+	offsets, err := kadm.NewClient(n.newClient()).FetchOffsets(ctx, group)
 	require.NoError(n.t, err)
 	if o, ok := offsets.Lookup(topic, 0); ok {
 		return o.At
@@ -273,29 +275,30 @@ func (n *node) committedOffset(group, topic string) int64 {
 	return -1
 }
 
-// producerID asks for a fresh one.
-func (n *node) producerID() int64 {
+// allocateProducerID requests a new producer ID.
+func (n *node) allocateProducerID() int64 {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.ProducerID, req.ProducerEpoch, req.TransactionTimeoutMillis = -1, -1, 60000
-	resp, err := req.RequestWith(ctx, n.client())
+	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.ErrorCode)
 	return resp.ProducerID
 }
 
-// killUnderLoad kills the server while a producer writes to two partitions of topic. What was acknowledged is noted.
-func (n *node) killUnderLoad(l *ledger, topic string) {
+// killUnderLoad kills the server while a producer writes to two partitions of topic. It adds the
+// acknowledged records to l.
+func (n *node) killUnderLoad(l *ackedRecords, topic string) {
 	n.t.Helper()
 	ctx, cancel := context.WithCancel(n.t.Context())
-	cl := n.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(20<<10), kgo.ProducerLinger(time.Millisecond))
+	cl := n.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(20<<10), kgo.ProducerLinger(time.Millisecond))
 	var acked sync.WaitGroup
 	acked.Add(20)
 	delivered := 0
-	for _, r := range n.records(topic, 2, 6_000_000) {
-		cl.Produce(ctx, r, func(r *kgo.Record, err error) { // one call at a time
+	for _, r := range n.generateRecords(topic, 2, 6_000_000) {
+		cl.Produce(ctx, r, func(r *kgo.Record, err error) { // franz-go serializes callbacks.
 			if err != nil {
 				return
 			}

@@ -12,20 +12,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What Kafka keeps in its metadata and ours only hands on: quotas, SCRAM credentials, configs of groups and client metrics;
-// and what both know: ACLs, and the dynamic configs of brokers.
+// Config resource types whose values must survive a switch between servers.
 
 const (
 	groupResource         = kmsg.ConfigResourceTypeGroupConfig
 	clientMetricsResource = kmsg.ConfigResourceTypeClientMetrics
 )
 
-// keep changes all of it. The round makes the values differ.
-func (n *node) keep(round int) {
+// alterExtraMetadata sets a client quota, a SCRAM credential, a group config and a client metrics
+// config to values derived from round.
+func (n *node) alterExtraMetadata(round int) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	cl := n.client()
+	cl := n.newClient()
 	adm := kadm.NewClient(cl)
 	user := "alice"
 	quotas, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
@@ -45,7 +45,7 @@ func (n *node) keep(round int) {
 
 func (n *node) setConfig(kind kmsg.ConfigResourceType, resource, name, value string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -54,22 +54,22 @@ func (n *node) setConfig(kind kmsg.ConfigResourceType, resource, name, value str
 	c.Name, c.Value = name, &value
 	r.Configs = append(r.Configs, c)
 	req.Resources = append(req.Resources, r)
-	resp, err := req.RequestWith(ctx, n.client())
+	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.Resources[0].ErrorCode, "%v", resp.Resources[0].ErrorMessage)
-	n.await(name+"="+value, func() bool { return has(n.configs(kind, resource), " "+name+"="+value+" ") })
+	n.waitFor(name+"="+value, func() bool { return anyLineContains(n.dynamicConfigs(kind, resource), " "+name+"="+value+" ") })
 }
 
-func has(lines []string, text string) bool {
+func anyLineContains(lines []string, text string) bool {
 	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, text) })
 }
 
-// kept is what Kafka says of it.
-func (n *node) kept() []string {
+// describeExtraMetadata returns the state set by alterExtraMetadata as sorted lines.
+func (n *node) describeExtraMetadata() []string {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	var out []string
 	quotas, err := adm.DescribeClientQuotas(ctx, false, nil)
 	require.NoError(n.t, err)
@@ -81,18 +81,18 @@ func (n *node) kept() []string {
 	for _, s := range scram {
 		out = append(out, fmt.Sprintf("scram %s %v", s.User, s.CredInfos))
 	}
-	out = append(out, n.configs(groupResource, "g")...)
-	out = append(out, n.configs(clientMetricsResource, "m")...)
+	out = append(out, n.dynamicConfigs(groupResource, "g")...)
+	out = append(out, n.dynamicConfigs(clientMetricsResource, "m")...)
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-// changeACLs adds two entries and takes one of them away.
+// changeACLs creates two ACLs and deletes one of them.
 func (n *node) changeACLs(name string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	entries := func(names ...string) *kadm.ACLBuilder {
 		return kadm.NewACLs().Allow("User:bob").AllowHosts("*").Topics(names...).ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpRead)
 	}
@@ -104,15 +104,18 @@ func (n *node) changeACLs(name string) {
 	deleted, err := adm.DeleteACLs(ctx, entries("gone"))
 	require.NoError(n.t, err)
 	require.Len(n.t, deleted[0].Deleted, 1)
-	n.await("the access control entry "+name, func() bool { all := n.acls(); return has(all, name) && !has(all, "gone") })
+	n.waitFor("ACL "+name, func() bool {
+		all := n.describeACLs()
+		return anyLineContains(all, name) && !anyLineContains(all, "gone")
+	})
 }
 
-// acls are all entries that the server knows.
-func (n *node) acls() (out []string) {
+// describeACLs returns all ACLs as sorted lines.
+func (n *node) describeACLs() (out []string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	found, err := kadm.NewClient(n.client()).DescribeACLs(ctx, kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).
+	found, err := kadm.NewClient(n.newClient()).DescribeACLs(ctx, kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).
 		Operations(kadm.OpAny).Allow().Deny().AllowHosts().DenyHosts())
 	require.NoError(n.t, err)
 	for _, filter := range found {
@@ -125,16 +128,16 @@ func (n *node) acls() (out []string) {
 	return slices.Compact(out)
 }
 
-// configs are a resource's own dynamic configs.
-func (n *node) configs(kind kmsg.ConfigResourceType, resource string) (out []string) {
+// dynamicConfigs returns the dynamic configs of a resource as sorted lines.
+func (n *node) dynamicConfigs(kind kmsg.ConfigResourceType, resource string) (out []string) {
 	n.t.Helper()
-	ctx, cancel := n.within()
+	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kind, resource
 	req.Resources = append(req.Resources, r)
-	resp, err := req.RequestWith(ctx, n.client())
+	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.Resources[0].ErrorCode)
 	for _, c := range resp.Resources[0].Configs {
@@ -142,6 +145,6 @@ func (n *node) configs(kind kmsg.ConfigResourceType, resource string) (out []str
 			out = append(out, fmt.Sprintf("config %v %s %s=%s source %v", kind, resource, c.Name, *c.Value, c.Source))
 		}
 	}
-	slices.Sort(out) // the order is a hash map's in Kafka
+	slices.Sort(out) // Kafka returns configs in hash map order.
 	return out
 }

@@ -11,20 +11,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// belongings are what a cluster has beside its load, and has to keep when it moves: a user, a rule, a quota, settings, and a compacted topic.
-type belongings struct {
+// preservedState tracks state that must survive a migration: a SCRAM user, an ACL, a quota, dynamic
+// configs and a compacted topic.
+type preservedState struct {
 	*migration
 	described []string
-	last      map[string]string // the values of the compacted topic; deleted keys are missing
-	written   int
+	// Latest value per key of the compacted topic, without deleted keys.
+	latestValues map[string]string
+	written      int
 }
 
 const compactedTopic = "last"
 
-// descriptions are the tools' commands that show them, and something that each has to say.
-var descriptions = []struct {
-	args []string
-	says string
+// describeCommands lists the commands that print the preserved state, each with a pattern that its
+// output must match.
+var describeCommands = []struct {
+	args        []string
+	wantPattern string
 }{
 	{[]string{"kafka-configs", "--describe", "--entity-type", "users", "--entity-name", "alice"}, `(?s)producer_byte_rate=1234567.*SCRAM-SHA-512`},
 	{[]string{"kafka-configs", "--describe", "--entity-type", "brokers", "--entity-default"}, `message.max.bytes=2000000`},
@@ -32,7 +35,7 @@ var descriptions = []struct {
 	{[]string{"kafka-acls", "--list"}, `User:alice`},
 }
 
-func (m *migration) furnish() *belongings {
+func (m *migration) createPreservedState() *preservedState {
 	for _, args := range [][]string{
 		{"kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config", "SCRAM-SHA-512=[password=secret]"},
 		{"kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config", "producer_byte_rate=1234567"},
@@ -43,13 +46,14 @@ func (m *migration) furnish() *belongings {
 			"--config", "cleanup.policy=compact", "--config", "segment.ms=1000", "--config", "min.cleanable.dirty.ratio=0.01",
 		},
 	} {
-		m.minikafka(append(args, "--bootstrap-server", m.bootstrap)...)
+		m.mustRunCLI(append(args, "--bootstrap-server", m.bootstrap)...)
 	}
-	return &belongings{migration: m, last: map[string]string{}}
+	return &preservedState{migration: m, latestValues: map[string]string{}}
 }
 
-// write changes and deletes some keys. Each call leaves one key that no later one touches.
-func (b *belongings) write() {
+// writeCompactedTopic updates and deletes keys. Each call also writes one key that is never
+// overwritten.
+func (b *preservedState) writeCompactedTopic() {
 	var records []*kgo.Record
 	for i := range 30 {
 		b.written++
@@ -57,37 +61,38 @@ func (b *belongings) write() {
 		if i == 0 {
 			r.Key = fmt.Appendf(nil, "once-%d", b.written)
 		}
-		if b.last[string(r.Key)] = string(r.Value); i%7 == 6 {
+		if b.latestValues[string(r.Key)] = string(r.Value); i%7 == 6 {
 			r.Value = nil
-			delete(b.last, string(r.Key))
+			delete(b.latestValues, string(r.Key))
 		}
 		records = append(records, r)
 	}
-	client := b.client(kgo.SeedBrokers(b.bootstrap), kgo.DefaultProduceTopic(compactedTopic))
+	client := b.newClient(kgo.SeedBrokers(b.bootstrap), kgo.DefaultProduceTopic(compactedTopic))
 	defer client.Close()
 	require.NoError(b.t, client.ProduceSync(b.t.Context(), records...).FirstErr())
 }
 
-// check compares with what the first check saw.
-func (b *belongings) check() {
-	for i, d := range descriptions {
-		out := b.minikafka(append(d.args, "--bootstrap-server", b.bootstrap)...)
-		require.Regexp(b.t, d.says, out)
+// verify checks the compacted topic and access control, and that describeCommands print the same
+// output as in the first call.
+func (b *preservedState) verify() {
+	for i, d := range describeCommands {
+		out := b.mustRunCLI(append(d.args, "--bootstrap-server", b.bootstrap)...)
+		require.Regexp(b.t, d.wantPattern, out)
 		if i == len(b.described) {
 			b.described = append(b.described, out)
 		}
 		require.Equal(b.t, b.described[i], out, d.args)
 	}
-	b.requireGuarded()
-	has, records := b.read()
-	require.Equal(b.t, b.last, has)
-	b.t.Logf("the compacted topic has %d of %d records, and the last value of each key", records, b.written)
+	b.requireAccessControl()
+	actual, records := b.readCompactedTopic()
+	require.Equal(b.t, b.latestValues, actual)
+	b.t.Logf("compacted topic retains %d of %d records, including the latest value of each key", records, b.written)
 }
 
-func (b *belongings) read() (last map[string]string, records int) {
-	client := b.client(kgo.SeedBrokers(b.bootstrap), kgo.ConsumeTopics(compactedTopic))
+func (b *preservedState) readCompactedTopic() (last map[string]string, records int) {
+	client := b.newClient(kgo.SeedBrokers(b.bootstrap), kgo.ConsumeTopics(compactedTopic))
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(b.t.Context(), waitTimeout)
 	defer cancel()
 	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, compactedTopic)
 	require.NoError(b.t, err)
@@ -96,7 +101,7 @@ func (b *belongings) read() (last map[string]string, records int) {
 	last = map[string]string{}
 	for next := 0; next < b.written; {
 		fetches := client.PollFetches(ctx)
-		require.NoError(b.t, ctx.Err(), "read up to %d of %d", next, b.written)
+		require.NoError(b.t, ctx.Err(), "consumed to offset %d of %d", next, b.written)
 		for r := range fetches.RecordsAll() {
 			if last[string(r.Key)] = string(r.Value); r.Value == nil {
 				delete(last, string(r.Key))

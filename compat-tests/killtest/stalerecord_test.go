@@ -18,10 +18,10 @@ import (
 	"minikafka/compat-tests/loopdisk"
 )
 
-// TestRecordThatAPowerLossTookDoesNotComeBack: ext4 writes a file's pages and its size at different times. One power failure
-// keeps a page and not the size, so a record lies beyond the file's end. The next keeps the size and not the page. The old record
-// must not stand where a newer one was acknowledged.
-func TestRecordThatAPowerLossTookDoesNotComeBack(t *testing.T) {
+// ext4 persists a file's pages and its size separately. One power failure can keep a page but not
+// the size, leaving a record beyond the end of the file. A second can keep the size but not the
+// page. The stale record must not then replace a newer acknowledged record.
+func TestPowerLossDoesNotResurrectLostRecord(t *testing.T) {
 	d := loopdisk.New(t, 256)
 	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)
@@ -49,33 +49,33 @@ func TestRecordThatAPowerLossTookDoesNotComeBack(t *testing.T) {
 	require.NoError(t, err)
 	cl.Close()
 
-	// The journal is written when it likes, and then the record is not lost: so this may take another try.
+	// A background journal commit can preserve the record, so retry until it is lost.
 	var old string
 	for try := 'a'; old == "" || survives(old); try++ {
-		require.Less(t, try, 'k', "no power failure lost the record: the test tests nothing")
+		require.Less(t, try, 'k', "test is vacuous: no power failure lost the record")
 		produce("first")
 		require.NoError(t, exec.Command("sync", "-f", d.Dir).Run())
 		old = "older " + string(try)
 		produce(old)
-		writePages(t, file)
+		flushDataPages(t, file)
 	}
 	produce("newer a")
-	writeJournal(t, d.Dir)
-	require.False(t, survives(old), "the record that was lost is back, in the place of another")
+	commitJournal(t, d.Dir)
+	require.False(t, survives(old), "the lost record reappeared in place of a newer record")
 }
 
-// writePages writes a file's bytes to the disk, and not its size.
-func writePages(t *testing.T, path string) {
+// flushDataPages persists a file's data but not its size.
+func flushDataPages(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Open(path)
 	require.NoError(t, err)
 	defer f.Close()
-	const waitWriteWait = 7 // the three flags of sync_file_range(2)
+	const waitWriteWait = 7 // SYNC_FILE_RANGE_WAIT_BEFORE, _WRITE and _WAIT_AFTER
 	require.NoError(t, syscall.SyncFileRange(int(f.Fd()), 0, 0, waitWriteWait))
 }
 
-// writeJournal writes the sizes of all files to the disk, and not their bytes.
-func writeJournal(t *testing.T, dir string) {
+// commitJournal forces an ext4 journal commit, which persists file sizes but not their data.
+func commitJournal(t *testing.T, dir string) {
 	t.Helper()
 	f, err := os.CreateTemp(dir, "")
 	require.NoError(t, err)

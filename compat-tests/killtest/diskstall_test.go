@@ -19,39 +19,39 @@ import (
 	"minikafka/compat-tests/loopdisk"
 )
 
-// TestStalledDiskHoldsUpNobodyElse: while a disk takes no write, requests that do not need it are answered. A
-// garbage collection waits for every thread that Go's scheduler believes to be computing; were one of them in a write,
-// everybody would wait with it.
-func TestStalledDiskHoldsUpNobodyElse(t *testing.T) {
-	t.Setenv("GOGC", "1") // the broker collects garbage all the time
+// A stalled disk must not block requests that do not use it. Garbage collection waits for every
+// thread that the Go scheduler considers running, so such a thread blocked in a write would stall
+// the whole process.
+func TestStalledDiskDoesNotBlockOtherLogDirs(t *testing.T) {
+	t.Setenv("GOGC", "1") // Make the broker collect garbage continuously.
 	d := loopdisk.New(t, 256)
-	b, good, bad := twoDirs(t, d)
+	b, good, bad := startWithTwoLogDirs(t, d)
 	for _, p := range []int32{good, bad} {
-		_, err := fillUntilError(t, b, p, 0, 1000, 10)
+		_, err := produceUntilError(t, b, p, 0, 1000, 10)
 		require.NoError(t, err)
 	}
-	end := d.Stall()
+	resume := d.Stall()
 	stalled := make(chan error, 1)
 	go func() { stalled <- produceOne(t.Context(), b, bad, 10) }()
-	require.Eventually(t, func() bool { return waitsForDisk(t, b) }, 30*time.Second, 5*time.Millisecond, "no thread of the broker waits for the disk")
+	require.Eventually(t, func() bool { return isBlockedOnDisk(t, b) }, 30*time.Second, 5*time.Millisecond, "no broker thread blocked on the disk")
 
-	began := time.Now()
-	n, err := fillUntilError(t, b, good, 10, 1000, 500)
-	require.NoError(t, err, "the other directory serves")
+	start := time.Now()
+	n, err := produceUntilError(t, b, good, 10, 1000, 500)
+	require.NoError(t, err, "the healthy log directory must accept writes")
 	require.EqualValues(t, 500, n)
-	require.EqualValues(t, 510, numbers(t, b, good))
-	t.Logf("500 records written and read in %s beside the stalled disk", time.Since(began))
+	require.EqualValues(t, 510, countSequentialRecords(t, b, good))
+	t.Logf("wrote and read 500 records in %s during the disk stall", time.Since(start))
 	select {
 	case err := <-stalled:
 		t.Fatalf("the disk did not stall: %v", err)
 	default:
 	}
-	end()
+	resume()
 	require.NoError(t, <-stalled)
-	require.EqualValues(t, 11, numbers(t, b, bad))
+	require.EqualValues(t, 11, countSequentialRecords(t, b, bad))
 }
 
-// produceOne produces a numbered record, however long that takes.
+// produceOne produces a numbered record with a timeout that outlasts the stall.
 func produceOne(ctx context.Context, b *brokerproc.Broker, partition int32, number uint64) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(10*time.Minute))
@@ -62,15 +62,15 @@ func produceOne(ctx context.Context, b *brokerproc.Broker, partition int32, numb
 	return cl.ProduceSync(ctx, &kgo.Record{Partition: partition, Value: binary.BigEndian.AppendUint64(nil, number)}).FirstErr()
 }
 
-// waitsForDisk says whether a thread of the broker is in a sleep that no signal ends.
-func waitsForDisk(t *testing.T, b *brokerproc.Broker) bool {
+// isBlockedOnDisk reports whether a broker thread is in uninterruptible sleep.
+func isBlockedOnDisk(t *testing.T, b *brokerproc.Broker) bool {
 	t.Helper()
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", b.Pid()))
 	require.NoError(t, err)
 	for _, name := range threads {
 		stat, err := os.ReadFile(name)
 		if err != nil {
-			continue // the thread has ended
+			continue // The thread has exited.
 		}
 		if _, state, _ := strings.Cut(string(stat), ") "); strings.HasPrefix(state, "D") {
 			return true

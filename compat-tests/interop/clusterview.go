@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// view is all that a client can see of a server's topics.
-type view struct {
+// clusterView is a snapshot of a server's client-visible features, topics and records.
+type clusterView struct {
 	cluster  string
 	features map[string]int16
 	topics   map[string]*topicView
@@ -26,18 +26,18 @@ type view struct {
 
 type topicView struct {
 	id         kadm.TopicID
-	configs    map[string]string // every one, defaults too
+	configs    map[string]string // includes defaults
 	partitions []*partitionView
 }
 
 type partitionView struct {
-	leaderEpoch               int32
-	logStart, end, lastStable int64
-	records                   []record // read_uncommitted, with control records
-	committed                 []record // read_committed, with control records
+	leaderEpoch                         int32
+	logStart, highWatermark, lastStable int64
+	records                             []record // read_uncommitted, with control records
+	committed                           []record // read_committed, with control records
 }
 
-// record is a record as a client has it, with what its batch says.
+// record is a consumed record with its batch attributes, in comparable form.
 type record struct {
 	offset, timestamp, producerID int64
 	leaderEpoch                   int32
@@ -48,27 +48,27 @@ type record struct {
 
 func (r *record) isControl() bool { return strings.HasSuffix(r.attrs, "control true") }
 
-func text(b []byte) string {
+func formatNullableBytes(b []byte) string {
 	if b == nil {
 		return "null"
 	}
 	return "=" + string(b)
 }
 
-func recordOf(r *kgo.Record) record {
+func newRecord(r *kgo.Record) record {
 	var headers strings.Builder
 	for _, h := range r.Headers {
-		fmt.Fprintf(&headers, "%q:%q ", h.Key, text(h.Value))
+		fmt.Fprintf(&headers, "%q:%q ", h.Key, formatNullableBytes(h.Value))
 	}
 	return record{
 		offset: r.Offset, timestamp: r.Timestamp.UnixMilli(), producerID: r.ProducerID, leaderEpoch: r.LeaderEpoch,
-		producerEpoch: r.ProducerEpoch, headers: headers.String(), key: text(r.Key), value: text(r.Value),
+		producerEpoch: r.ProducerEpoch, headers: headers.String(), key: formatNullableBytes(r.Key), value: formatNullableBytes(r.Value),
 		attrs: fmt.Sprintf("codec %d, timestamp type %d, transactional %t, control %t", r.Attrs.CompressionType(),
 			r.Attrs.TimestampType(), r.Attrs.IsTransactional(), r.Attrs.IsControl()),
 	}
 }
 
-func (n *node) client(opts ...kgo.Opt) *kgo.Client {
+func (n *node) newClient(opts ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(n.addr), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RetryTimeout(20 * time.Second),
@@ -78,18 +78,18 @@ func (n *node) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// look reads everything: topics, configurations, and every record twice, by both isolation levels.
-func (n *node) look() *view {
+// captureView reads all topics and configs, and all records at both isolation levels.
+func (n *node) captureView() *clusterView {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
 	defer cancel()
-	adm := kadm.NewClient(n.client())
+	adm := kadm.NewClient(n.newClient())
 	topics := n.awaitLeaders(ctx, adm)
-	v := &view{topics: map[string]*topicView{}, features: map[string]int16{}}
+	v := &clusterView{topics: map[string]*topicView{}, features: map[string]int16{}}
 	versions, err := adm.BrokerMetadata(ctx)
 	require.NoError(n.t, err)
 	v.cluster = versions.Cluster
-	n.features(ctx, v)
+	n.readFinalizedFeatures(ctx, v)
 	starts, err := adm.ListStartOffsets(ctx, topics.Names()...)
 	require.NoError(n.t, err)
 	ends, err := adm.ListEndOffsets(ctx, topics.Names()...)
@@ -106,7 +106,7 @@ func (n *node) look() *view {
 				return o.Offset
 			}
 			t.partitions = append(t.partitions, &partitionView{
-				leaderEpoch: p.LeaderEpoch, logStart: offset(starts), end: offset(ends), lastStable: offset(stable),
+				leaderEpoch: p.LeaderEpoch, logStart: offset(starts), highWatermark: offset(ends), lastStable: offset(stable),
 			})
 		}
 	}
@@ -121,35 +121,36 @@ func (n *node) look() *view {
 			v.topics[c.Name].configs[entry.Key] = entry.MaybeValue()
 		}
 	}
-	n.read(ctx, v, kgo.ReadUncommitted(), func(p *partitionView) (int64, *[]record) { return p.end, &p.records })
-	n.read(ctx, v, kgo.ReadCommitted(), func(p *partitionView) (int64, *[]record) { return p.lastStable, &p.committed })
+	n.consumeIntoView(ctx, v, kgo.ReadUncommitted(), func(p *partitionView) (int64, *[]record) { return p.highWatermark, &p.records })
+	n.consumeIntoView(ctx, v, kgo.ReadCommitted(), func(p *partitionView) (int64, *[]record) { return p.lastStable, &p.committed })
 	return v
 }
 
-func (n *node) features(ctx context.Context, v *view) {
+func (n *node) readFinalizedFeatures(ctx context.Context, v *clusterView) {
 	n.t.Helper()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "interop", "1"
-	resp, err := req.RequestWith(ctx, n.client())
+	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	for _, f := range resp.FinalizedFeatures {
 		v.features[f.Name] = f.MaxVersionLevel
 	}
 }
 
-// awaitLeaders: a server answers before it leads everything.
+// awaitLeaders waits until every partition has a leader, which may be after the server first
+// responds.
 func (n *node) awaitLeaders(ctx context.Context, adm *kadm.Client) kadm.TopicDetails {
 	n.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		topics, err := adm.ListTopicsWithInternal(ctx)
-		if err == nil && ledByUs(topics) {
+		if err == nil && allPartitionsHaveLeader(topics) {
 			return topics
 		}
 		require.True(n.t, time.Now().Before(deadline), "not every partition has a leader: %v", err)
 	}
 }
 
-func ledByUs(topics kadm.TopicDetails) bool {
+func allPartitionsHaveLeader(topics kadm.TopicDetails) bool {
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			if t.Err != nil || p.Err != nil || p.Leader != 1 {
@@ -160,14 +161,15 @@ func ledByUs(topics kadm.TopicDetails) bool {
 	return true
 }
 
-// read fills the records of every partition up to its end.
-func (n *node) read(ctx context.Context, v *view, level kgo.IsolationLevel, of func(*partitionView) (int64, *[]record)) {
+// consumeIntoView consumes every partition of v. target returns a partition's end offset and the
+// slice to append its records to.
+func (n *node) consumeIntoView(ctx context.Context, v *clusterView, level kgo.IsolationLevel, target func(*partitionView) (int64, *[]record)) {
 	n.t.Helper()
 	from := map[string]map[int32]kgo.Offset{}
 	open := 0
 	for name, t := range v.topics {
 		for i, p := range t.partitions {
-			if end, _ := of(p); end > p.logStart {
+			if end, _ := target(p); end > p.logStart {
 				if from[name] == nil {
 					from[name] = map[int32]kgo.Offset{}
 				}
@@ -179,19 +181,19 @@ func (n *node) read(ctx context.Context, v *view, level kgo.IsolationLevel, of f
 	if open == 0 {
 		return
 	}
-	cl := n.client(kgo.ConsumePartitions(from), kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
+	cl := n.newClient(kgo.ConsumePartitions(from), kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for open > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			n.t.Fatalf("not read to the end: %s", missing(v, of))
+			n.t.Fatalf("timed out consuming: %s", describeUnconsumed(v, target))
 		}
 		fetches.EachError(func(topic string, p int32, err error) { n.t.Fatalf("reading %s-%d: %v", topic, p, err) })
 		fetches.EachRecord(func(r *kgo.Record) {
-			end, into := of(v.topics[r.Topic].partitions[r.Partition])
-			*into = append(*into, recordOf(r))
+			end, into := target(v.topics[r.Topic].partitions[r.Partition])
+			*into = append(*into, newRecord(r))
 			if r.Offset+1 == end {
 				open--
 			}
@@ -199,11 +201,11 @@ func (n *node) read(ctx context.Context, v *view, level kgo.IsolationLevel, of f
 	}
 }
 
-func missing(v *view, of func(*partitionView) (int64, *[]record)) string {
+func describeUnconsumed(v *clusterView, target func(*partitionView) (int64, *[]record)) string {
 	var b strings.Builder
 	for name, t := range v.topics {
 		for i, p := range t.partitions {
-			end, records := of(p)
+			end, records := target(p)
 			last := p.logStart - 1
 			if k := len(*records); k > 0 {
 				last = (*records)[k-1].offset
@@ -216,48 +218,49 @@ func missing(v *view, of func(*partitionView) (int64, *[]record)) string {
 	return b.String()
 }
 
-// requireCarriedOver: after is what the next server serves of what the one before served. The topics in grown were
-// written to since.
-func requireCarriedOver(t *testing.T, before, after *view, grown ...string) {
+// requireStatePreserved checks that after, captured from the next server, matches before. The
+// topics in grown may have additional records.
+func requireStatePreserved(t *testing.T, before, after *clusterView, grown ...string) {
 	t.Helper()
 	require.Equal(t, before.cluster, after.cluster, "cluster id")
 	require.Equal(t, before.features, after.features, "finalized features")
 	for name := range after.topics {
-		require.Contains(t, before.topics, name, "a topic that was not there before")
+		require.Contains(t, before.topics, name, "unexpected new topic")
 	}
 	for name, b := range before.topics {
 		a := after.topics[name]
-		require.NotNil(t, a, "topic %s is gone", name)
+		require.NotNil(t, a, "topic %s is missing", name)
 		require.Equal(t, b.id, a.id, "id of %s", name)
-		if kafkaVersion != "4.4.0" { // it has other configurations, too
+		if kafkaVersion != "4.4.0" { // Other Kafka versions define different configs.
 			maps.DeleteFunc(b.configs, func(key, _ string) bool { _, ok := a.configs[key]; return !ok })
 			maps.DeleteFunc(a.configs, func(key, _ string) bool { _, ok := b.configs[key]; return !ok })
 		}
 		require.Equal(t, b.configs, a.configs, "configs of %s", name)
 		require.Len(t, a.partitions, len(b.partitions), name)
 		for i := range b.partitions {
-			requirePartition(t, fmt.Sprintf("%s-%d", name, i), b.partitions[i], a.partitions[i], slices.Contains(grown, name) || strings.HasPrefix(name, "__"))
+			requirePartitionPreserved(t, fmt.Sprintf("%s-%d", name, i), b.partitions[i], a.partitions[i], slices.Contains(grown, name) || strings.HasPrefix(name, "__"))
 		}
 	}
 }
 
-// requirePartition: Kafka's coordinators write into an internal partition as soon as they load it, hence more.
-func requirePartition(t *testing.T, name string, before, after *partitionView, more bool) {
+// requirePartitionPreserved compares two views of a partition. allowAppends is needed for internal
+// topics, which Kafka's coordinators write to on load.
+func requirePartitionPreserved(t *testing.T, name string, before, after *partitionView, allowAppends bool) {
 	t.Helper()
 	require.GreaterOrEqual(t, after.leaderEpoch, before.leaderEpoch, "leader epoch of %s", name)
-	require.Equal(t, before.logStart, after.logStart, "log start of %s", name)
-	if !more {
-		require.Equal(t, before.end, after.end, "high watermark of %s", name)
+	require.Equal(t, before.logStart, after.logStart, "log start offset of %s", name)
+	if !allowAppends {
+		require.Equal(t, before.highWatermark, after.highWatermark, "high watermark of %s", name)
 		require.Equal(t, before.lastStable, after.lastStable, "last stable offset of %s", name)
 	}
-	requireSame(t, name, before.records, after.records, more)
-	requireSame(t, name+", read_committed", before.committed, after.committed, more)
+	requireSameRecords(t, name, before.records, after.records, allowAppends)
+	requireSameRecords(t, name+", read_committed", before.committed, after.committed, allowAppends)
 }
 
-func requireSame(t *testing.T, name string, before, after []record, more bool) {
+func requireSameRecords(t *testing.T, name string, before, after []record, allowAppends bool) {
 	t.Helper()
 	require.GreaterOrEqual(t, len(after), len(before), "records of %s", name)
-	if !more {
+	if !allowAppends {
 		require.Len(t, after, len(before), "records of %s", name)
 	}
 	for i := range before {
