@@ -38,6 +38,7 @@ func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (recor
 		if r := m.validateFeatureUpdate(v.Image, u); r != nil {
 			text := "The update failed for all features since the following feature had an error: " + r.Text
 			resp.ErrorCode, resp.ErrorMessage, resp.Results = r.Code.Code, &text, nil
+			*v.ControlRecords = nil // Discard an earlier kraft.version update.
 			return nil, resp
 		}
 		if u.Feature == metadata.KRaftVersion {
