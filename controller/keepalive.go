@@ -58,6 +58,23 @@ func (r *replica) stalled() bool {
 	return last != nil && r.disk.clock.Now().Sub(*last) > r.o.fetchTimeout()
 }
 
+// hasMajorityContact reports whether a majority of the voters, counting this node, has accepted a
+// request from this node within the fetch timeout. If not, the other voters may have elected a new
+// leader; raft's CheckQuorum takes up to twice as long to detect that.
+func (r *replica) hasMajorityContact() bool {
+	members := r.members.Load()
+	if members == nil || len(*members) < 2 {
+		return true
+	}
+	contacted, since := 0, time.Now().Add(-r.o.fetchTimeout())
+	for _, id := range members.raftIDs() {
+		if id == r.peers.self || r.peers.ackedSince(id, since) {
+			contacted++
+		}
+	}
+	return contacted > len(*members)/2
+}
+
 // startTicker starts the raft clock of a multi-voter quorum. The returned function stops the clock
 // and closes the peer connections.
 //

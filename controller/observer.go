@@ -214,7 +214,7 @@ func (ob *Observer) pollSnapshots() error {
 
 // fetch performs one fetch and returns the backoff before the next.
 func (ob *Observer) fetch(ctx context.Context) (backoff time.Duration, err error) {
-	attemptCtx, cancel := context.WithTimeout(ctx, observerFetchMaxWait+ob.o.requestTimeout())
+	attemptCtx, cancel := context.WithTimeout(ctx, ob.o.observerFetchTimeout())
 	defer cancel()
 	resp, err := ob.client.Do(attemptCtx, ob.buildFetchRequest())
 	if backoff, err = ob.handleFetchResponse(ctx, resp, err); err == nil && backoff == 0 {

@@ -64,6 +64,11 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	if err := c.submit(ctx, c.newWriteEvent(r, req, principal, &resp), clientTimeout(req)); err != nil {
 		return nil, err // The active controller may still own resp.
 	}
+	// The broker's session has been renewed, in case this node remains the leader. A successful
+	// response would also renew the broker's lease, which could outlast fencing by a new leader.
+	if req.Key() == kmsg.BrokerHeartbeat.Int16() && !c.replica.hasMajorityContact() {
+		return nil, errNotLeader
+	}
 	if r.AwaitBrokers {
 		c.fetchServer.awaitBrokers(ctx)
 	}

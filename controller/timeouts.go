@@ -40,6 +40,13 @@ func (o Options) heartbeatTimeout() time.Duration {
 	return min(o.requestTimeout(), max(2*time.Second, config.Get(o.Config, config.BrokerSessionTimeoutMs)/2))
 }
 
+// observerFetchTimeout returns the timeout of a broker's metadata fetch. A raised request timeout
+// is capped because the broker looks for a new leader only after a fetch fails, and must find it
+// before its session expires.
+func (o Options) observerFetchTimeout() time.Duration {
+	return observerFetchMaxWait + min(o.heartbeatTimeout(), o.fetchTimeout())
+}
+
 // retryBackoff returns the delay after a failed raft request or metadata fetch. It is never zero.
 func (o Options) retryBackoff() time.Duration {
 	return max(config.Get(o.Config, config.QuorumRetryBackoffMs), time.Millisecond)

@@ -1,12 +1,16 @@
 package controller
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestElectionConvergesAndLeaderIsStableOnSlowDisks(t *testing.T) {
@@ -88,4 +92,48 @@ func TestFailoverWaitsForFetchTimeoutUnlessLeaderExits(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An acknowledged heartbeat renews the broker's lease, which must expire before a new leader can
+// fence the broker.
+func TestIsolatedLeaderStopsAcknowledgingHeartbeatsAfterFetchTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		leader, followers := n.waitForLeader(n.startQuorum(staticQuorumConfig("prod")), time.Second)
+		c := leader.controller.Load()
+		req := kmsg.NewPtrBrokerHeartbeatRequest()
+		req.BrokerID, req.BrokerEpoch = 10, requireRegistered(t, c, 10, "broker")
+
+		followers[0].isolated.Store(true)
+		time.Sleep(c.o.fetchTimeout() + 3*tickInterval)
+		_, err := c.HandleLocally(t.Context(), req)
+		require.NoError(t, err, "the leader and one follower are a majority")
+
+		followers[1].isolated.Store(true)
+		time.Sleep(c.o.fetchTimeout() + tickInterval)
+		_, err = c.HandleLocally(t.Context(), req)
+		require.ErrorIs(t, err, kerr.NotController)
+	})
+}
+
+// A broker discovers a new leader only by fetching, and must do so before its session expires.
+func TestObserverSkipsUnresponsiveControllerDespiteLongRequestTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, overrides := newTestNetwork(t, time.Millisecond), staticQuorumConfig("prod")
+		n.startQuorum(overrides)
+		overrides["controller.quorum.request.timeout.ms"] = "30000"
+		broker := n.newHost("broker", 4, newDataDir(t), overrides)
+		broker.options.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
+			if address == "paused:1" {
+				conn, _ := net.Pipe()
+				return conn, nil
+			}
+			return n.dial(broker, address)
+		}
+		start := time.Now()
+		ob, err := Observe(t.Context(), broker.options, []string{"paused:1", "prod1:1"})
+		require.NoError(t, err)
+		require.NoError(t, ob.Close())
+		require.Less(t, time.Since(start), 4*time.Second)
+	})
 }
