@@ -1,8 +1,6 @@
-// Command exercise lets a reader of the guide write a rule himself, and has the project's own tests judge it.
-// `make exercise N=watermark` takes the body of a function out of its file. When the reader has written another, the same
-// command runs the tests. `git checkout` of the file brings back the project's answer.
-//
-// The tour of the code that began in package broker ends here.
+// Command exercise runs the coding exercises of the learning guide. `make exercise N=watermark`
+// replaces the body of a function with a stub. Once the reader has implemented the function, the
+// same command runs its tests. `git checkout` of the file restores the reference solution.
 package main
 
 import (
@@ -19,27 +17,28 @@ import (
 	"strings"
 
 	"minikafka/devtools/archtest"
+	"minikafka/devtools/overlay"
 )
 
-// exercise is a function to write.
+// exercise describes a function for the reader to implement.
 type exercise struct {
-	name     string
-	file     string
-	function string // or Type.method
-	task     string
-	tests    []string // of the file's package
-	lost     string   // when the rule is wrong
+	name        string
+	file        string
+	function    string   // function name or Type.method
+	task        string   // instructions for the reader
+	tests       []string // regression tests in the file's package, run after lessonsTest
+	consequence string   // effect of an incorrect implementation
 }
 
-// empty is what stands where the rule was.
-func (e exercise) empty() []byte {
-	return fmt.Appendf(nil, "{\n\tpanic(\"write the exercise %s here\")\n}", e.name)
+// stubBody returns the placeholder that replaces the function body.
+func (e exercise) stubBody() []byte {
+	return fmt.Appendf(nil, "{\n\tpanic(\"TODO: implement exercise %s\")\n}", e.name)
 }
 
-// body is where the function's body begins and ends in the file's text.
-func (e exercise) body(text []byte) (from, to int, err error) {
+// bodyRange returns the byte range of the function body in source, including the braces.
+func (e exercise) bodyRange(source []byte) (from, to int, err error) {
 	files := token.NewFileSet()
-	file, err := parser.ParseFile(files, e.file, text, parser.SkipObjectResolution)
+	file, err := parser.ParseFile(files, e.file, source, parser.SkipObjectResolution)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -48,44 +47,44 @@ func (e exercise) body(text []byte) (from, to int, err error) {
 			return files.Position(f.Body.Lbrace).Offset, files.Position(f.Body.Rbrace).Offset + 1, nil
 		}
 	}
-	return 0, 0, fmt.Errorf("%s has no %s", e.file, e.function)
+	return 0, 0, fmt.Errorf("function %s not found in %s", e.function, e.file)
 }
 
-// without returns the file's text with nothing in the function.
-func (e exercise) without(text []byte) ([]byte, error) {
-	from, to, err := e.body(text)
+// withStub returns source with the function body replaced by the stub.
+func (e exercise) withStub(source []byte) ([]byte, error) {
+	from, to, err := e.bodyRange(source)
 	if err != nil {
 		return nil, err
 	}
-	return bytes.Join([][]byte{text[:from], text[to:]}, e.empty()), nil
+	return bytes.Join([][]byte{source[:from], source[to:]}, e.stubBody()), nil
 }
 
-// begin empties the function, and says what to do.
-func (e exercise) begin(out io.Writer) error {
-	text, err := os.ReadFile(e.file)
+// start replaces the function body on disk with the stub and prints the instructions.
+func (e exercise) start(out io.Writer) error {
+	source, err := os.ReadFile(e.file)
 	if err != nil {
 		return err
 	}
-	if text, err = e.without(text); err != nil {
+	if source, err = e.withStub(source); err != nil {
 		return err
 	}
-	if err := os.WriteFile(e.file, text, 0o600); err != nil { //nolint:gosec // the table is ours
+	if err := os.WriteFile(e.file, source, 0o600); err != nil { //nolint:gosec // the path comes from the exercise table
 		return err
 	}
-	_, err = fmt.Fprintf(out, "%s in %s is empty now: write it.\n\n%s\n\n"+
-		"Then run `make exercise N=%s` again. The project's answer: `git diff %s` shows it, `git checkout %s` puts it back.\n",
+	_, err = fmt.Fprintf(out, "%s in %s is now a stub. Implement it.\n\n%s\n\n"+
+		"Then run `make exercise N=%s` again. `git diff %s` shows the reference solution and `git checkout %s` restores it.\n",
 		e.function, e.file, e.task, e.name, e.file, e.file)
 	return err
 }
 
-// judge says whether the reader's answer is right, and if not, what it would have cost.
-func (e exercise) judge(out io.Writer) error {
-	text, err := os.ReadFile(e.file)
+// checkSolution tests the reader's implementation and prints the result.
+func (e exercise) checkSolution(out io.Writer) error {
+	source, err := os.ReadFile(e.file)
 	if err != nil {
 		return err
 	}
-	if blank, err := e.without(text); err == nil && bytes.Equal(text, blank) {
-		_, err := fmt.Fprintf(out, "%s in %s is still empty. Why it matters:\n%s\n\n%s\n", e.function, e.file, e.lost, e.task)
+	if stubbed, err := e.withStub(source); err == nil && bytes.Equal(source, stubbed) {
+		_, err := fmt.Fprintf(out, "%s in %s is not implemented yet. Why it matters:\n%s\n\n%s\n", e.function, e.file, e.consequence, e.task)
 		return err
 	}
 	dir, err := os.MkdirTemp("", "exercise")
@@ -93,42 +92,37 @@ func (e exercise) judge(out io.Writer) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	program := filepath.Join(dir, "tests")
-	if said, err := e.build(program); err != nil {
-		_, err := fmt.Fprintf(out, "%s\n\nThat does not compile yet.\n", said)
+	binary := filepath.Join(dir, "tests")
+	if buildErr := overlay.New(".").BuildTest(filepath.Dir(e.file), binary); buildErr != nil {
+		_, err := fmt.Fprintf(out, "%v\nYour solution does not compile.\n", buildErr)
 		return err
 	}
-	if said := e.wrong(program); said != "" {
-		_, err := fmt.Fprintf(out, "%s\n\nThat is not right yet.\n", said)
+	if failure := e.runTests(binary); failure != "" {
+		_, err := fmt.Fprintf(out, "%s\n\nYour solution is not correct yet.\n", failure)
 		return err
 	}
-	_, err = fmt.Fprintf(out, "Right. `git diff %s` compares your answer with the project's.\n", e.file)
+	_, err = fmt.Fprintf(out, "All tests pass. `git diff %s` compares your solution with the reference solution.\n", e.file)
 	return err
 }
 
-// build makes the program that tests the file's package. When it fails, it returns what the compiler said.
-func (e exercise) build(program string, flags ...string) (string, error) {
-	args := append([]string{"test", "-c", "-ldflags=-w", "-o", program}, flags...)
-	out, err := exec.Command("go", append(args, "./"+filepath.Dir(e.file))...).CombinedOutput() //nolint:gosec // the table is ours
-	return string(bytes.TrimSpace(out)), err
-}
-
-// lessons is a test of small cases, each with a sentence about what it costs to get that wrong.
-func (e exercise) lessons() string {
+// lessonsTest returns the name of the exercise's introductory test, whose failure messages explain
+// the consequence of each common mistake.
+func (e exercise) lessonsTest() string {
 	return "Test" + strings.ToUpper(e.name[:1]) + e.name[1:] + "Lessons"
 }
 
-// wrong runs the tests, and is "" when they pass. The lessons are first: they say best what is wrong.
-func (e exercise) wrong(program string, env ...string) string {
-	for i, tests := range [][]string{{e.lessons()}, e.tests} {
-		test := exec.Command(program, "-test.timeout", "2m", "-test.run", "^("+strings.Join(tests, "|")+")$") //nolint:gosec // we built it
+// runTests returns the output of the failing tests, or "" if all pass. The lessons test runs first
+// because its messages are the most helpful.
+func (e exercise) runTests(binary string, env ...string) string {
+	for i, tests := range [][]string{{e.lessonsTest()}, e.tests} {
+		test := exec.Command(binary, "-test.timeout", "2m", "-test.run", "^("+strings.Join(tests, "|")+")$") //nolint:gosec // built by this command
 		test.Dir, test.Env = filepath.Dir(e.file), append(os.Environ(), env...)
 		if out, err := test.CombinedOutput(); err != nil {
-			said := strings.TrimSuffix(strings.TrimSpace(string(out)), "\nFAIL")
+			failure := strings.TrimSuffix(strings.TrimSpace(string(out)), "\nFAIL")
 			if i > 0 {
-				said += "\n" + e.lost
+				failure += "\n" + e.consequence
 			}
-			return said
+			return failure
 		}
 	}
 	return ""
@@ -141,16 +135,16 @@ func run(name string, out io.Writer) error {
 		if e.name != name {
 			continue
 		}
-		err := exec.Command("git", "diff", "--quiet", "--", e.file).Run() //nolint:gosec // the table is ours
+		err := exec.Command("git", "diff", "--quiet", "--", e.file).Run() //nolint:gosec // the path comes from the exercise table
 		if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == 1 {
-			return e.judge(out) // the reader has changed the file
+			return e.checkSolution(out) // The file is modified, so the exercise is in progress.
 		}
 		if err != nil {
 			return fmt.Errorf("git diff: %w", err)
 		}
-		return e.begin(out)
+		return e.start(out)
 	}
-	return fmt.Errorf("which exercise? make exercise N=%s", strings.Join(names, "|"))
+	return fmt.Errorf("usage: make exercise N=%s", strings.Join(names, "|"))
 }
 
 func main() {

@@ -17,16 +17,16 @@ import (
 
 const root = "../.."
 
-// TestExercisesCanBeBegun: a file without its rule is a whole Go file, no import is left over, and the tests are there.
-func TestExercisesCanBeBegun(t *testing.T) {
+// A stubbed file must parse and have no unused imports, and the exercise's tests must exist.
+func TestExercisesMatchCurrentSource(t *testing.T) {
 	sources, err := archtest.Load(root)
 	require.NoError(t, err)
 	for _, e := range exercises() {
-		text, err := os.ReadFile(filepath.Join(root, e.file))
+		source, err := os.ReadFile(filepath.Join(root, e.file))
 		require.NoError(t, err)
-		text, err = e.without(text)
+		source, err = e.withStub(source)
 		require.NoError(t, err)
-		file, err := parser.ParseFile(token.NewFileSet(), e.file, text, 0)
+		file, err := parser.ParseFile(token.NewFileSet(), e.file, source, 0)
 		require.NoError(t, err)
 		used := map[string]bool{}
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -40,8 +40,8 @@ func TestExercisesCanBeBegun(t *testing.T) {
 		for _, i := range file.Imports {
 			require.True(t, used[path.Base(strings.Trim(i.Path.Value, `"`))], "%s imports %s only for %s", e.file, i.Path.Value, e.function)
 		}
-		for _, test := range append(e.tests, e.lessons()) {
-			require.True(t, archtest.Have(sources, filepath.Dir(e.file), test), "%s has no %s", e.file, test)
+		for _, test := range append(e.tests, e.lessonsTest()) {
+			require.True(t, archtest.Have(sources, filepath.Dir(e.file), test), "test %s not found for %s", test, e.file)
 		}
 	}
 }

@@ -1,164 +1,140 @@
-// Command mutate asks whether the tests see what they are for. It plants the bugs of table.go, one at a time,
-// and runs the test that must fail. It fails when a test passes all the same, and when a row is stale: its old
-// text is not in the file any more, or its test is gone.
+// Command mutate runs mutation tests. It compiles one hand-written defect (a mutant) at a time into
+// a package and checks that a named test fails. It exits with status 1 if a mutant survives or no
+// longer matches the source. The working tree is not modified.
 //
-// `make mutate` runs all rows; `make mutate ARGS=replication` those that have the word in their file or test.
-// No file of the tree is changed: the compiler reads the bug from a temporary file (go test -overlay).
-//
-// Next: [minikafka/devtools/archtest], what is asked of the source itself.
+// `make mutate` runs all mutants. `make mutate ARGS=replication` runs those whose package or test
+// name matches the regular expression.
 package main
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
+
+	"minikafka/devtools/overlay"
 )
 
-// bug is one line of the program made wrong, and the test that must notice.
-type bug struct {
-	breaks   string // the promise that the bug breaks
-	file     string
-	old, new string // old is in the file exactly once
-	test     string // of the file's package, unless pkg names another
-	pkg      string
+// fastCompileFlag disables optimization and debug information for this module's packages, because
+// compilation dominates the run time.
+const fastCompileFlag = "-gcflags=minikafka/...=-N -l -dwarf=false"
+
+// mutant describes a deliberate defect and the test that must detect it.
+type mutant struct {
+	breaks   string // guarantee that the mutant violates
+	pkg      string // directory of the mutated package
+	old, new string // source text, which must be unique in pkg, and its replacement
+	test     string // name of the test that must fail
+	testPkg  string // directory of the test's package; defaults to pkg
 }
 
-func (b bug) dir() string {
-	if b.pkg != "" {
-		return b.pkg
-	}
-	return filepath.Dir(b.file)
+func allMutants() []mutant {
+	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, exerciseMutants)
 }
 
-// planted is the file's text with the bug.
-func (b bug) planted(root string) ([]byte, error) {
-	text, err := os.ReadFile(filepath.Join(root, b.file))
-	if err != nil {
-		return nil, err
-	}
-	if n := bytes.Count(text, []byte(b.old)); n != 1 {
-		return nil, fmt.Errorf("stale: the old text is in %s %d times, not once", b.file, n)
-	}
-	return bytes.Replace(text, []byte(b.old), []byte(b.new), 1), nil
+func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }
+
+// runTest runs the mutant's test from the given test binary. A timeout counts as a failure.
+func (m mutant) runTest(binary string) ([]byte, error) {
+	pattern := "^" + strings.ReplaceAll(m.test, "/", "$/^") + "$"
+	cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", "2m") //nolint:gosec // built by this command
+	cmd.Dir = m.testDir()
+	return cmd.CombinedOutput()
 }
 
-// mutator builds and runs tests.
-type mutator struct {
-	root, temp string
-	sound      map[string]string // by package: its test program without a bug
+// mutantRunner builds and runs test binaries. It caches the baseline (unmutated) results.
+type mutantRunner struct {
+	tempDir        string
+	baselineBuilt  map[string]bool // keyed by package directory
+	baselinePassed map[string]bool // keyed by package directory and test name
 }
 
-// run is nil when the bug is found.
-func (m *mutator) run(b bug) error {
-	text, err := b.planted(m.root)
-	if err != nil {
+// checkDetected returns nil if the test passes without the mutant and fails with it.
+func (r *mutantRunner) checkDetected(m mutant) error {
+	sources := overlay.New(".")
+	if err := sources.Replace(m.pkg, m.old, m.new); err != nil {
+		return fmt.Errorf("stale mutant: %w", err)
+	}
+	if err := r.checkBaseline(m); err != nil {
 		return err
 	}
-	if err := m.passesWithout(b); err != nil {
+	binary := filepath.Join(r.tempDir, "mutant.test")
+	if err := sources.BuildTest(m.testDir(), binary, fastCompileFlag); err != nil {
 		return err
 	}
-	file, overlay := filepath.Join(m.temp, "bug.go"), filepath.Join(m.temp, "overlay.json")
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		return err
-	}
-	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(m.root, b.file): file}})
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(overlay, replace, 0o600); err != nil {
-		return err
-	}
-	program := filepath.Join(m.temp, "bug.test")
-	if err := m.build(b, program, "-overlay", overlay); err != nil {
-		return err
-	}
-	if out, err := m.test(b, program); err == nil {
-		return fmt.Errorf("not found: %s passes\n%s", b.test, out)
+	if out, err := m.runTest(binary); err == nil {
+		return fmt.Errorf("mutant survived: %s passed\n%s", m.test, out)
 	}
 	return nil
 }
 
-// passesWithout makes sure that it is the bug which the test finds.
-func (m *mutator) passesWithout(b bug) error {
-	program := m.sound[b.dir()]
-	if program == "" {
-		program = filepath.Join(m.temp, strings.ReplaceAll(b.dir(), "/", "-")+".test")
-		if err := m.build(b, program); err != nil {
+// checkBaseline verifies that the test exists and passes on the unmodified source.
+func (r *mutantRunner) checkBaseline(m mutant) error {
+	dir := m.testDir()
+	testID := dir + "." + m.test
+	if r.baselinePassed[testID] {
+		return nil
+	}
+	binary := filepath.Join(r.tempDir, strings.ReplaceAll(dir, "/", "-")+".test")
+	if !r.baselineBuilt[dir] {
+		if err := overlay.New(".").BuildTest(dir, binary, fastCompileFlag); err != nil {
 			return err
 		}
-		m.sound[b.dir()] = program
+		r.baselineBuilt[dir] = true
 	}
-	out, err := m.test(b, program)
+	out, err := m.runTest(binary)
 	if err != nil {
-		return fmt.Errorf("%s fails without the bug, too: %w\n%s", b.test, err, out)
+		return fmt.Errorf("%s failed without the mutant: %w\n%s", m.test, err, out)
 	}
 	if bytes.Contains(out, []byte("no tests to run")) {
-		return fmt.Errorf("stale: %s has no %s", b.dir(), b.test)
+		return fmt.Errorf("stale mutant: test %s not found", testID)
 	}
+	r.baselinePassed[testID] = true
 	return nil
 }
 
-func (m *mutator) build(b bug, program string, flags ...string) error {
-	args := append([]string{"test", "-c", "-ldflags", "-s -w", "-o", program}, flags...)
-	build := exec.Command("go", append(args, "./"+b.dir())...) //nolint:gosec // the table is ours
-	build.Dir = m.root
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("does not compile: %w\n%s", err, out)
-	}
-	return nil
-}
-
-// test runs one test; one that hangs has failed.
-func (m *mutator) test(b bug, program string) ([]byte, error) {
-	name := "^" + strings.ReplaceAll(b.test, "/", "$/^") + "$"
-	run := exec.Command(program, "-test.run", name, "-test.timeout", "2m") //nolint:gosec // built above
-	run.Dir = filepath.Join(m.root, b.dir())
-	return run.CombinedOutput()
-}
-
-func run(word string) error {
-	root, err := os.Getwd()
+func run(pattern string) error {
+	filter, err := regexp.Compile(pattern)
 	if err != nil {
 		return err
 	}
-	temp, err := os.MkdirTemp("", "mutate")
+	selected := slices.DeleteFunc(allMutants(), func(m mutant) bool {
+		return !filter.MatchString(m.pkg) && !filter.MatchString(m.test)
+	})
+	if len(selected) == 0 {
+		return fmt.Errorf("no mutant matches %q", pattern)
+	}
+	tempDir, err := os.MkdirTemp("", "mutate")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(temp) }()
-	m := mutator{root: root, temp: temp, sound: map[string]string{}}
-	planted, failed := 0, 0
-	for _, b := range slices.Concat(table, coordinators, quorum, rules) {
-		if !strings.Contains(b.file+" "+b.test, word) {
-			continue
-		}
-		planted++
-		result := "found"
-		if err := m.run(b); err != nil {
+	defer func() { _ = os.RemoveAll(tempDir) }()
+	runner := mutantRunner{tempDir: tempDir, baselineBuilt: map[string]bool{}, baselinePassed: map[string]bool{}}
+	failed := 0
+	for _, m := range selected {
+		start, result := time.Now(), "detected"
+		if err := runner.checkDetected(m); err != nil {
 			failed++
-			result = err.Error()
+			result = "FAIL: " + err.Error()
 		}
-		_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s: %s\n", b.file, b.breaks, b.test, result)
+		_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s (%.1fs): %s\n", m.pkg, m.breaks, m.test, time.Since(start).Seconds(), result)
 	}
-	_, _ = fmt.Fprintf(os.Stdout, "%d bugs planted, %d found\n", planted, planted-failed)
-	if planted == 0 || failed > 0 {
-		return errors.New("not every planted bug was found")
+	_, _ = fmt.Fprintf(os.Stdout, "%d of %d mutants detected\n", len(selected)-failed, len(selected))
+	if failed > 0 {
+		return errors.New("some mutants were not detected")
 	}
 	return nil
 }
 
 func main() {
-	word := ""
-	if len(os.Args) > 1 {
-		word = os.Args[1]
-	}
-	if err := run(word); err != nil {
+	if err := run(strings.Join(os.Args[1:], "|")); err != nil {
 		fmt.Fprintln(os.Stderr, "mutate:", err)
 		os.Exit(1)
 	}

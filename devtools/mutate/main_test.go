@@ -1,25 +1,24 @@
 package main
 
 import (
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/devtools/archtest"
+	"minikafka/devtools/overlay"
 )
 
-// A line that was rewritten takes its row along: `make mutate` takes minutes, and is not run with every change.
-func TestNoRowIsStale(t *testing.T) {
-	root := filepath.Join("..", "..")
+// `make mutate` is too slow to run on every change, so this test catches stale mutants early.
+func TestMutantsMatchCurrentSource(t *testing.T) {
+	const root = "../.."
 	sources, err := archtest.Load(root)
 	require.NoError(t, err)
-	for _, b := range slices.Concat(table, coordinators, quorum, rules) {
-		_, err := b.planted(root)
-		require.NoError(t, err, b.breaks)
-		function, _, _ := strings.Cut(b.test, "/")
-		require.True(t, archtest.Have(sources, b.dir(), function), "%s has no %s", b.dir(), b.test)
+	for _, m := range allMutants() {
+		assert.NoError(t, overlay.New(root).Replace(m.pkg, m.old, m.new), m.breaks)
+		function, _, _ := strings.Cut(m.test, "/")
+		assert.True(t, archtest.Have(sources, m.testDir(), function), "test %s not found in %s", m.test, m.testDir())
 	}
 }

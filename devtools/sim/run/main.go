@@ -1,7 +1,5 @@
-// Command run tells stories of a simulated cluster (devtools/sim) until they have lasted for some virtual hours, and then
-// plants the bugs of planted.go, which such stories must find. `make sim` calls it.
-//
-// Next: [minikafka/devtools/mutate], which plants bugs for the unit tests.
+// Command run runs the cluster simulation (devtools/sim) for a number of virtual hours, then checks
+// that it detects the mutants in mutants.go. `make sim` invokes it.
 package main
 
 import (
@@ -19,84 +17,85 @@ import (
 	"minikafka/devtools/sim"
 )
 
-// summary is what all stories had together.
+// summary accumulates the results of all scenarios.
 type summary struct {
-	mu                                   sync.Mutex
-	virtual                              time.Duration
-	stories, steps, faults, acknowledged int
-	reigns, answered, owners             int
+	mu                                     sync.Mutex
+	virtual                                time.Duration
+	scenarios, steps, faults, acknowledged int
+	elections, responses, shardLoads       int
 }
 
 func (s *summary) add(r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.virtual += r.Virtual
-	s.stories++
+	s.scenarios++
 	s.steps += r.Steps
 	s.faults += r.Faults
 	s.acknowledged += r.Acknowledged
-	s.reigns += r.Reigns
-	s.answered += r.Answered
-	s.owners += r.Owners
+	s.elections += r.Reigns
+	s.responses += r.Answered
+	s.shardLoads += r.Owners
 }
 
-// progressEvery so many stories a line says how far it is.
-const progressEvery = 30
+// progressInterval is the number of scenarios between progress lines.
+const progressInterval = 30
 
-// tell tells the stories of some seeds, as many at once as there are processors. It ends with the first that fails.
-func tell(out io.Writer, first uint64, stories int64) (sum *summary, err error) {
+// runScenarios runs consecutive seeds on all CPUs and stops at the first failure.
+func runScenarios(out io.Writer, first uint64, scenarios int64) (sum *summary, err error) {
 	sum = &summary{}
 	var next atomic.Int64
 	var failed sync.Once
-	var tellers sync.WaitGroup
+	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
-		tellers.Go(func() {
-			for i := next.Add(1) - 1; i < stories; i = next.Add(1) - 1 {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; i < scenarios; i = next.Add(1) - 1 {
 				seed := first + uint64(i)
-				if i > 0 && i%progressEvery == 0 {
-					_, _ = fmt.Fprintf(out, "story %d of %d\n", i, stories)
+				if i > 0 && i%progressInterval == 0 {
+					_, _ = fmt.Fprintf(out, "scenario %d of %d\n", i, scenarios)
 				}
-				r, broken := sim.Tell(seed, sim.Length)
+				r, violation := sim.Tell(seed, sim.Length)
 				sum.add(r)
-				if broken != nil {
+				if violation != nil {
 					failed.Do(func() {
-						next.Store(stories)
-						_, _ = fmt.Fprintf(out, "%s\n\nBROKEN: %v\nThe same again: make sim SEED=%d\n", strings.Join(r.Trace, "\n"), broken, seed)
-						err = broken
+						next.Store(scenarios)
+						_, _ = fmt.Fprintf(out, "%s\n\n%s%v\nTo reproduce: make sim SEED=%d\n", strings.Join(r.Trace, "\n"), violationPrefix, violation, seed)
+						err = violation
 					})
 				}
 			}
 		})
 	}
-	tellers.Wait()
+	workers.Wait()
 	return sum, err
 }
 
 func run() error {
-	hours := flag.Float64("hours", 0, "virtual hours; 0: one story")
-	seed := flag.Uint64("seed", 1, "of the first story; the others have the next ones")
-	planted := flag.String("planted", "", "plant the bugs whose names match this regular expression, too; \"all\": all")
-	binary := flag.String("broker", "", "only build a broker there that has the bugs in it: SIM_PLANTED in its environment is the name of one")
+	hours := flag.Float64("hours", 0, "virtual hours to simulate; 0 runs one scenario")
+	seed := flag.Uint64("seed", 1, "seed of the first scenario; later scenarios use consecutive seeds")
+	mutantPattern := flag.String("mutants", "", "also check the mutants whose names match this regular expression, or \"all\"")
+	binary := flag.String("broker", "", "build a broker with all mutants at this path and exit; SIM_MUTANT enables one at run time")
 	flag.Parse()
 	if *binary != "" {
-		return plantBroker(*binary)
+		return buildWithMutants("cmd/minikafka", *binary)
 	}
-	began := time.Now()
-	stories := max(1, int64(*hours*float64(time.Hour)/float64(sim.Length)))
-	sum, err := tell(os.Stdout, *seed, stories)
+	start := time.Now()
+	scenarios := max(1, int64(*hours*float64(time.Hour)/float64(sim.Length)))
+	sum, err := runScenarios(os.Stdout, *seed, scenarios)
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(os.Stdout, "%.1f virtual hours in %d stories from seed %d on: %d faults, %d elections of controllers, %d batches acknowledged, "+
-		"%d answers of %d coordinators, %d steps, no promise broken (%v)\n",
-		sum.virtual.Hours(), sum.stories, *seed, sum.faults, sum.reigns, sum.acknowledged, sum.answered, sum.owners, sum.steps, time.Since(began).Round(time.Second))
-	if *planted == "" {
+	_, _ = fmt.Fprintf(os.Stdout, "%.1f virtual hours in %d scenarios from seed %d: %d faults, %d controller elections, %d batches acknowledged, "+
+		"%d coordinator responses, %d shard loads, %d steps, no invariant violations (%v)\n",
+		sum.virtual.Hours(), sum.scenarios, *seed, sum.faults, sum.elections, sum.acknowledged, sum.responses, sum.shardLoads, sum.steps, time.Since(start).Round(time.Second))
+	if *mutantPattern == "" {
 		return nil
 	}
-	return plantAll(strings.TrimPrefix(*planted, "all"))
+	return runMutants(*mutantPattern)
 }
 
-// gcPercent spends memory on time. A story keeps little and drops much: with Go's 100 it takes a fifth longer.
+// gcPercent trades memory for speed. Scenarios have a small live heap and allocate heavily, so
+// the default of 100 is about 20% slower.
 const gcPercent = 400
 
 func main() {

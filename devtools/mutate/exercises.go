@@ -1,0 +1,96 @@
+package main
+
+// exerciseMutants covers the functions that readers implement in devtools/exercise.
+var exerciseMutants = []mutant{ //nolint:gochecknoglobals // immutable table
+	{
+		breaks: "a record is committed only when all in-sync replicas have it",
+		pkg:    "replication",
+		old:    "if s.inMaximalISR(f.id) || f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag) {",
+		new:    "if f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag) {",
+		test:   "TestISRInvariantsModelCheck",
+	},
+	{
+		breaks: "a batch with a sequence gap is rejected",
+		pkg:    "logstore",
+		old:    "if int64(first) == int64(last)+1 ||",
+		new:    "if int64(first) > int64(last) ||",
+		test:   "TestProducerScenarios",
+	},
+	{
+		breaks: "sequence numbers wrap around to 0",
+		pkg:    "logstore",
+		old:    "(first == 0 && last == math.MaxInt32)",
+		new:    "(first == 1 && last == math.MaxInt32)",
+		test:   "TestProducerScenarios",
+	},
+	{
+		breaks: "a new producer epoch starts at sequence 0",
+		pkg:    "logstore",
+		old:    "case b.ProducerEpoch() != p.Epoch:\n\t\tif first != 0 {",
+		new:    "case b.ProducerEpoch() != p.Epoch:\n\t\tif first < 0 {",
+		test:   "TestProducerScenarios",
+	},
+	{
+		breaks: "every partition is assigned to a member",
+		pkg:    "groupcoord",
+		old:    "\t\tt.extra--\n\t\tn++\n",
+		new:    "\t\tt.extra--\n",
+		test:   "TestAssignorsAgainstKafka",
+	},
+	{
+		breaks: "no partition is assigned to two members",
+		pkg:    "groupcoord",
+		old:    "\t\tpartitions[i] = t.next\n\t\tt.next++\n",
+		new:    "\t\tpartitions[i] = t.next + int32(i)\n",
+		test:   "TestAssignorsAgainstKafka",
+	},
+	{
+		breaks: "the first members each get one of the remaining partitions",
+		pkg:    "groupcoord",
+		old:    "\t\tt.extra--\n\t\tn++\n",
+		new:    "\t\tn += t.extra\n\t\tt.extra = 0\n",
+		test:   "TestAssignorsAgainstKafka",
+	},
+	{
+		breaks: "retention does not delete past the high watermark",
+		pkg:    "logstore",
+		old:    "if hw < end || active",
+		new:    "if hw < 0 || active",
+		test:   "TestRetentionBySizeAndTime",
+	},
+	{
+		breaks: "a log retains at least retention.bytes",
+		pkg:    "logstore",
+		old:    "excess >= 0 && excess >= s.size.Load()",
+		new:    "excess >= 0",
+		test:   "TestRetentionBySizeAndTime",
+	},
+	{
+		breaks: "size-based retention deletes no more than the excess",
+		pkg:    "logstore",
+		old:    "\t\texcess -= s.size.Load()\n",
+		new:    "",
+		test:   "TestRetentionBySizeAndTime",
+	},
+	{
+		breaks: "a clean election chooses an in-sync replica",
+		pkg:    "controller/fsm",
+		old:    "c.isAvailable(id) && (slices.Contains(c.target.ISR, id) ||",
+		new:    "c.isAvailable(id) && (slices.Contains(c.target.Replicas, id) ||",
+		test:   "TestScenarios",
+	},
+	{
+		breaks: "an unavailable broker is not elected leader",
+		pkg:    "controller/fsm",
+		old:    "return c.isAvailable(id) && (slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))",
+		new:    "return slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id)",
+		test:   "TestScenarios",
+	},
+	{
+		breaks: "an unclean election happens only if the topic allows it",
+		pkg:    "controller/fsm",
+		old:    "i >= 0 && c.election == electUnclean {",
+		new:    "i >= 0 {",
+		test:   "TestScenarios",
+	},
+}

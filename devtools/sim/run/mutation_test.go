@@ -1,0 +1,36 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/invariant"
+)
+
+// `make sim` is too slow to run on every change, so this test catches stale mutants early.
+func TestMutantsMatchCurrentSource(t *testing.T) {
+	_, err := applyMutants("../../..")
+	require.NoError(t, err)
+	for _, m := range mutants {
+		require.Contains(t, m.new, "mutantEnabled", "mutant %s would always be enabled", m.name)
+	}
+}
+
+func TestUnexpectedPanicDoesNotCountAsDetection(t *testing.T) {
+	const runtimePanic = "panic: runtime error: index out of range [3] with length 3\n\ngoroutine 1 [running]:\n"
+	for _, c := range []struct {
+		name, wantPanic, out string
+		detected             bool
+	}{
+		{"checker violation", "", "  1.000s  all faults healed\n\nVIOLATION: two leaders\n", true},
+		{"invariant panic", "", "panic: " + invariant.Prefix + "log end offset decreased\n", true},
+		{"unexpected panic", "", runtimePanic, false},
+		{"expected panic", "index out of range", runtimePanic, true},
+		{"different panic", "nil pointer", runtimePanic, false},
+		{"runtime crash", "", "fatal error: out of memory\n", false},
+	} {
+		_, detected := (&mutant{wantPanic: c.wantPanic}).findViolation(c.out)
+		require.Equal(t, c.detected, detected, c.name)
+	}
+}
