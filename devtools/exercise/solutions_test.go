@@ -144,7 +144,8 @@ func incorrectSolutions() map[string][]struct{ body, feedback string } {
 }
 
 // buildWithSolutions builds one test binary that contains all the given function bodies. The
-// environment variable SOLUTION selects one, counting from 1. If unset, the reference solution runs.
+// environment variable SOLUTION selects one, counting from 1. If unset, the reference solution
+// runs.
 func buildWithSolutions(t *testing.T, e exercise, bodies []string) (binary string) {
 	t.Helper()
 	source, err := os.ReadFile(e.file)

@@ -19,92 +19,91 @@ import (
 	"minikafka/replication"
 )
 
-// clusterID is the cluster's.
 const clusterID = "AAAAAAAAQACEAAAAAAAAAA"
 
-// brokerListener is where brokers and clients meet.
+// brokerListener is the listener name for client and inter-broker requests.
 const brokerListener = "PLAINTEXT"
 
-// brokerNode is a broker's machine, and the process on it.
+// brokerNode is a simulated broker: its host and its current process.
 type brokerNode struct {
-	*machine
-	story   *story
-	config  *config.Values
-	process *process // nil: it is down
-	*running
+	*host
+	scenario *scenario
+	config   *config.Values
+	process  *process // nil while the broker is down
+	*brokerState
 }
 
-// running is what one process of a broker has in memory.
-type running struct {
+// brokerState is the in-memory state of one broker process. A restart discards it.
+type brokerState struct {
 	store         *logstore.Store
-	copy          *controller.ObserverSimDriver // of the metadata log
+	observer      *controller.ObserverSimDriver // replicates the metadata log
 	lifecycle     *lifecycle.Machine
-	replicas      *replication.SimDriver // nil until the first image is complete
+	replicas      *replication.SimDriver // nil until the metadata has caught up
 	handlers      *handlers.Handlers
-	*coordinators // nil until it serves
+	*coordinators // nil until the broker is unfenced
 
-	listens bool // it was unfenced once
-	beating bool // a request of the lifecycle is under way
-	leaving bool // a clean stop was asked for
-	beside  []func()
-	writes  []*write
-	wake    time.Duration
-	hosted  []*hosted // for the checks
-	checked int64     // up to where its copy of the metadata was found to be that of the controllers
+	listening         bool // set when the broker is first unfenced
+	heartbeatInFlight bool // a registration or heartbeat is in flight
+	shuttingDown      bool // controlled shutdown was requested
+	asyncTasks        []func()
+	pendingProduces   []*produceRequest
+	nextWakeup        time.Duration
+	trackedReplicas   []*trackedReplica // replicas tracked by the checker
+	verifiedOffset    int64             // metadata log offset verified so far
 }
 
-func (b *brokerNode) life() *process { return b.process }
+func (b *brokerNode) currentProcess() *process { return b.process }
 
 func (b *brokerNode) start() {
-	p := &process{world: b.story.world, machine: b.machine}
-	p.settle = b.settle
+	p := &process{scheduler: b.scenario.scheduler, host: b.host}
+	p.afterEvent = b.runPendingWork
 	b.clock.process = p
-	b.running = &running{}
+	b.brokerState = &brokerState{}
 	store, err := logstore.Open(context.Background(), logstore.Options{
 		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dirs: []string{"/data"}, NodeID: b.id, ClusterID: clusterID,
 		DefaultConfig: logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1}, RecoveryThreads: 1,
 		Cleaner: logstore.CleanerConfig{Disabled: true}, Lazy: true, ManualScheduling: true, OpenFiles: 1000,
 	})
 	if err != nil {
-		b.story.fail("broker %d cannot open its logs: %v", b.id, err)
+		b.scenario.failf("broker %d failed to open its logs: %v", b.id, err)
 		return
 	}
 	b.store = store
-	b.copy, err = controller.OpenObserverSimDriver(controller.Options{
+	b.observer, err = controller.OpenObserverSimDriver(controller.Options{
 		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dir: store.MetadataDir(), NodeID: b.id, ClusterID: clusterID,
 		DirectoryID: metadata.UUID(store.MetadataDirID()), Config: b.config,
-	}, b.story.controllerAddresses(), b.story.askNow(b.id))
+	}, b.scenario.controllerAddresses(), b.scenario.snapshotFetcher(b.id))
 	if err != nil {
-		b.story.fail("broker %d cannot open its copy of the metadata: %v", b.id, err)
+		b.scenario.failf("broker %d failed to open its metadata log: %v", b.id, err)
 		return
 	}
-	b.lifecycle = lifecycle.NewMachine(b.registration(), config.Get(b.config, config.BrokerHeartbeatIntervalMs))
+	b.lifecycle = lifecycle.NewMachine(b.newRegistrationRequest(), config.Get(b.config, config.BrokerHeartbeatIntervalMs))
 	b.process = p
-	b.story.tell("broker %d starts; its last stop was clean: %t", b.id, store.PreviousBrokerEpoch() >= 0)
-	p.do(b.follow)
-	p.in(tendEvery, b.tend)
+	b.scenario.tracef("broker %d started; previous shutdown clean: %t", b.id, store.PreviousBrokerEpoch() >= 0)
+	p.execute(b.fetchMetadata)
+	p.schedule(storeTaskInterval, b.runStoreTasks)
 }
 
-// kill ends the process; unsynced is what its machine keeps.
+// kill terminates the process. unsynced selects which unflushed writes survive.
 func (b *brokerNode) kill(unsynced vfs.Unsynced) {
-	b.process.ended = true
+	b.process.exited = true
 	b.process = nil
-	b.crash(b.story.world, unsynced)
+	b.crash(b.scenario.scheduler, unsynced)
 }
 
-// tendEvery is how often the store writes its checkpoints.
-const tendEvery = 5 * time.Second
+// storeTaskInterval is the interval between runs of the store's tasks, such as checkpointing.
+const storeTaskInterval = 5 * time.Second
 
-func (b *brokerNode) tend() {
+func (b *brokerNode) runStoreTasks() {
 	b.store.RunDueTasks()
-	b.process.in(tendEvery, b.tend)
+	b.process.schedule(storeTaskInterval, b.runStoreTasks)
 }
 
-func (b *brokerNode) registration() kmsg.BrokerRegistrationRequest {
+func (b *brokerNode) newRegistrationRequest() kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, b.id, clusterID, b.store.PreviousBrokerEpoch()
 	for i := range req.IncarnationID {
-		req.IncarnationID[i] = byte(b.story.random.IntN(256))
+		req.IncarnationID[i] = byte(b.scenario.random.IntN(256))
 	}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: brokerListener, Host: "broker", Port: uint16(9092 + b.id)}}
 	for _, f := range metadata.SupportedFeatures() {
@@ -116,29 +115,30 @@ func (b *brokerNode) registration() kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// metadataTimeout is when the active controller has not answered a fetch.
-const metadataTimeout = 2 * time.Second
+// controllerRequestTimeout applies to metadata fetches, registrations and heartbeats.
+const controllerRequestTimeout = 2 * time.Second
 
-// follow fetches the metadata log, for as long as the process lives.
-func (b *brokerNode) follow() {
-	to, request := b.copy.NextFetch()
-	b.story.ask(b.process, b.story.controllerAt(to).id, request, metadataTimeout, func(answer any, err error) {
-		resp, _ := answer.(*kmsg.FetchResponse)
-		again, err := b.copy.HandleFetchResponse(resp, err)
+// fetchMetadata fetches the metadata log repeatedly until the process exits.
+func (b *brokerNode) fetchMetadata() {
+	to, request := b.observer.NextFetch()
+	b.scenario.sendRequest(b.process, b.scenario.controllerAt(to).id, request, controllerRequestTimeout, func(response any, err error) {
+		resp, _ := response.(*kmsg.FetchResponse)
+		backoff, err := b.observer.HandleFetchResponse(resp, err)
 		if err != nil {
-			b.story.fail("broker %d cannot follow the metadata: %v", b.id, err)
+			b.scenario.failf("broker %d failed to replicate metadata: %v", b.id, err)
 			return
 		}
-		b.story.check.sameMetadata(fmt.Sprint("broker ", b.id), b.copy, b.copy.HighWatermark(), &b.checked)
-		if b.replicas == nil && b.copy.CaughtUp() {
-			b.serveReplicas()
+		b.scenario.checker.checkMetadataLog(fmt.Sprint("broker ", b.id), b.observer, b.observer.HighWatermark(), &b.verifiedOffset)
+		if b.replicas == nil && b.observer.CaughtUp() {
+			b.startReplication()
 		}
-		b.process.in(again, b.follow)
+		b.process.schedule(backoff, b.fetchMetadata)
 	})
 }
 
-// serveReplicas begins when the metadata is up to date: an old image would call live logs strays.
-func (b *brokerNode) serveReplicas() {
+// startReplication starts the replica manager and request handlers. The metadata must have caught
+// up, because a stale image would mark live logs as stray.
+func (b *brokerNode) startReplication() {
 	values := func() *config.Values { return b.config }
 	b.replicas = replication.NewSimDriver(replication.Options{
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
@@ -146,172 +146,176 @@ func (b *brokerNode) serveReplicas() {
 	})
 	b.handlers = &handlers.Handlers{
 		NodeID: b.id, ClusterID: clusterID, APIs: handlers.Table, Logger: slog.New(slog.DiscardHandler), Clock: b.clock, Config: values,
-		Image: b.copy.Image, Partitions: b.replicas.Manager, Store: b.store, RunAsync: func(f func()) { b.beside = append(b.beside, f) },
+		Image: b.observer.Image, Partitions: b.replicas.Manager, Store: b.store, RunAsync: func(f func()) { b.asyncTasks = append(b.asyncTasks, f) },
 		AlwaysTrackIdle: b.id%2 == 0,
 	}
-	b.copy.Subscribe("partitions", b.replicas.Apply)
-	b.copy.Subscribe("life", func(image *metadata.Image, _ *metadata.Delta) { b.lifecycle.ApplyImage(image) })
-	b.copy.Subscribe("check", func(image *metadata.Image, _ *metadata.Delta) { b.story.check.host(b, image) })
+	b.observer.Subscribe("partitions", b.replicas.Apply)
+	b.observer.Subscribe("lifecycle", func(image *metadata.Image, _ *metadata.Delta) { b.lifecycle.ApplyImage(image) })
+	b.observer.Subscribe("check", func(image *metadata.Image, _ *metadata.Delta) { b.scenario.checker.trackReplicas(b, image) })
 	b.lifecycle.SetReadyToUnfence()
 }
 
-// serve answers other brokers as any of our brokers does, and clients.
+// serve handles simulated client requests directly and passes inter-broker requests to the
+// production handlers.
 func (b *brokerNode) serve(request any, reply func(any)) {
-	if !b.listens {
+	if !b.listening {
 		return
 	}
-	if w, ok := request.(*write); ok {
-		b.write(w, reply)
+	if produce, ok := request.(*produceRequest); ok {
+		b.handleProduce(produce, reply)
 		return
 	}
-	if q, ok := request.(question); ok {
-		b.hear(q, reply)
+	if req, ok := request.(coordinatorRequest); ok {
+		b.handleCoordinatorRequest(req, reply)
 		return
 	}
 	body := request.(kmsg.Request)
 	api, _ := handlers.Lookup(body.Key())
-	answer := b.handlers.Serve(context.Background(), api, &handlers.Request{Listener: brokerListener}, body)
+	result := b.handlers.Serve(context.Background(), api, &handlers.Request{Listener: brokerListener}, body)
 	switch {
-	case answer.Response != nil:
-		reply(sent(answer.Response))
-	case answer.Delayed != nil:
-		answer.Delayed.Start(func(look func() kmsg.Response) {
-			if resp := look(); resp != nil {
-				reply(sent(resp))
+	case result.Response != nil:
+		reply(materializeResponse(result.Response))
+	case result.Delayed != nil:
+		result.Delayed.Start(func(tryComplete func() kmsg.Response) {
+			if resp := tryComplete(); resp != nil {
+				reply(materializeResponse(resp))
 			}
 		})
 	}
 }
 
-// sent is a response as the other side has it: records are bytes, not places in files.
-func sent(resp kmsg.Response) kmsg.Response {
+// materializeResponse encodes and decodes a fetch response, so that it holds record bytes instead
+// of file references. Other responses are returned unchanged.
+func materializeResponse(resp kmsg.Response) kmsg.Response {
 	fetched, ok := resp.(*protocol.FetchResponse)
 	if !ok {
 		return resp
 	}
-	whole := kmsg.NewPtrFetchResponse()
-	whole.Version = fetched.Version
-	if err := whole.ReadFrom(fetched.AppendTo(nil)); err != nil {
+	decoded := kmsg.NewPtrFetchResponse()
+	decoded.Version = fetched.Version
+	if err := decoded.ReadFrom(fetched.AppendTo(nil)); err != nil {
 		panic(err)
 	}
-	return whole
+	return decoded
 }
 
-// settle does all that is due, until nothing is.
-func (b *brokerNode) settle() {
-	next := b.live()
+// runPendingWork runs all due work, checks the invariants and schedules the next wakeup.
+func (b *brokerNode) runPendingWork() {
+	next := b.stepLifecycle()
 	if b.process == nil {
-		return // it was told to stop
+		return // The lifecycle step shut the broker down.
 	}
 	if b.replicas != nil {
 		for {
-			due, again := b.replicas.Poll()
+			due, nextPoll := b.replicas.Poll()
 			for _, x := range due {
-				b.exchange(x)
+				b.sendReplicationRequest(x)
 			}
-			if next.IsZero() || again.Before(next) {
-				next = again
+			if next.IsZero() || nextPoll.Before(next) {
+				next = nextPoll
 			}
-			if len(b.beside) == 0 {
+			if len(b.asyncTasks) == 0 {
 				break
 			}
-			beside := b.beside
-			b.beside = nil
-			for _, f := range beside {
+			tasks := b.asyncTasks
+			b.asyncTasks = nil
+			for _, f := range tasks {
 				f()
 			}
 		}
-		b.story.check.broker(b)
-		b.completeWrites()
-		next = b.coordinate(next)
+		b.scenario.checker.checkReplicas(b)
+		b.completeProduces()
+		next = b.pollCoordinators(next)
 	}
 	if next.IsZero() {
 		return
 	}
-	if at := b.story.now + b.clock.until(next); b.wake <= b.story.now || at < b.wake {
-		b.wake = at
-		b.process.in(at-b.story.now, func() {})
+	if at := b.scenario.now + b.clock.until(next); b.nextWakeup <= b.scenario.now || at < b.nextWakeup {
+		b.nextWakeup = at
+		b.process.schedule(at-b.scenario.now, func() {})
 	}
 }
 
-// askController sends a request to the active controller, as far as the broker knows it.
-func (b *brokerNode) askController(request any, timeout time.Duration, done func(answer any, err error)) {
-	if to := b.story.controllerAt(b.copy.LeaderAddress()); to != nil {
-		b.story.ask(b.process, to.id, request, timeout, done)
+// sendToController sends a request to the last known active controller.
+func (b *brokerNode) sendToController(request any, timeout time.Duration, done func(response any, err error)) {
+	if to := b.scenario.controllerAt(b.observer.LeaderAddress()); to != nil {
+		b.scenario.sendRequest(b.process, to.id, request, timeout, done)
 		return
 	}
-	b.process.in(50*time.Millisecond, func() { done(nil, errNotActive) })
+	b.process.schedule(50*time.Millisecond, func() { done(nil, errNoActiveController) })
 }
 
-func (b *brokerNode) exchange(x *replication.SimRequest) {
-	life := b.running
-	done := func(answer any, err error) {
-		resp, _ := answer.(kmsg.Response)
-		take := func() {
+func (b *brokerNode) sendReplicationRequest(x *replication.SimRequest) {
+	incarnation := b.brokerState
+	done := func(response any, err error) {
+		resp, _ := response.(kmsg.Response)
+		handleResponse := func() {
 			if next := x.OnResponse(resp, err); next != nil {
-				b.exchange(next)
+				b.sendReplicationRequest(next)
 			}
 		}
-		if b.slow > 0 && b.running == life {
-			b.process.in(b.slow, take)
+		if b.extraDiskLatency > 0 && b.brokerState == incarnation {
+			b.process.schedule(b.extraDiskLatency, handleResponse)
 			return
 		}
-		take()
+		handleResponse()
 	}
 	if x.Leader == replication.ToController {
-		b.askController(x.Request, x.Timeout, done)
+		b.sendToController(x.Request, x.Timeout, done)
 		return
 	}
-	b.story.ask(b.process, x.Leader, x.Request, x.Timeout, done)
+	b.scenario.sendRequest(b.process, x.Leader, x.Request, x.Timeout, done)
 }
 
-// live does the next step of the broker's life under the controller, and says when another is due.
-func (b *brokerNode) live() (next time.Time) {
+// stepLifecycle sends a registration or heartbeat if one is due. It returns the time of the next
+// step, or the zero time if none is scheduled.
+func (b *brokerNode) stepLifecycle() (next time.Time) {
 	if b.lifecycle.State() == lifecycle.BrokerShuttingDown {
-		b.leave()
+		b.exitAndRestart()
 		return next
 	}
-	if b.beating || b.replicas == nil {
+	if b.heartbeatInFlight || b.replicas == nil {
 		return next
 	}
 	if due := b.lifecycle.NextRequestTime(); due.After(b.clock.Now()) {
 		return due
 	}
-	b.beating = true
-	b.askController(b.lifecycle.NextRequest(), metadataTimeout, func(answer any, err error) {
-		b.beating = false
-		resp, _ := answer.(kmsg.Response)
+	b.heartbeatInFlight = true
+	b.sendToController(b.lifecycle.NextRequest(), controllerRequestTimeout, func(response any, err error) {
+		b.heartbeatInFlight = false
+		resp, _ := response.(kmsg.Response)
 		if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok && err == nil && r.ErrorCode == 0 {
 			b.store.SetBrokerEpoch(r.BrokerEpoch)
 			b.store.RunDueTasks()
 		}
-		_ = b.lifecycle.HandleResponse(b.clock.Now(), resp, err) // it is tried again
-		b.listens = b.listens || b.lifecycle.State() == lifecycle.BrokerRunning
+		_ = b.lifecycle.HandleResponse(b.clock.Now(), resp, err) // The lifecycle retries on error.
+		b.listening = b.listening || b.lifecycle.State() == lifecycle.BrokerRunning
 	})
 	return next
 }
 
-// stop asks for a clean stop: others lead the broker's partitions before it ends. When the controller is silent, it ends
-// all the same.
-func (b *brokerNode) stop() {
-	b.leaving = true
-	b.process.do(b.lifecycle.BeginControlledShutdown)
+// beginControlledShutdown asks the controller to move leadership off the broker. The broker exits
+// after five seconds even without a response.
+func (b *brokerNode) beginControlledShutdown() {
+	b.shuttingDown = true
+	b.process.execute(b.lifecycle.BeginControlledShutdown)
 	if b.process != nil {
-		b.process.in(5*time.Second, b.leave)
+		b.process.schedule(5*time.Second, b.exitAndRestart)
 	}
 }
 
-// leave ends the process after a clean stop, or because another has its place; after a while there is a new one.
-func (b *brokerNode) leave() {
+// exitAndRestart closes the logs, exits the process and schedules a restart. It runs after a
+// controlled shutdown or when another incarnation has replaced this one.
+func (b *brokerNode) exitAndRestart() {
 	epoch := b.lifecycle.Epoch()
 	if b.lifecycle.Replaced() {
-		b.story.tell("broker %d ends: another process took its place", b.id)
+		b.scenario.tracef("broker %d exiting: replaced by another incarnation", b.id)
 	}
 	if err := b.store.Close(epoch); err != nil {
-		b.story.fail("broker %d cannot close its logs: %v", b.id, err)
+		b.scenario.failf("broker %d failed to close its logs: %v", b.id, err)
 	}
-	b.story.tell("broker %d has stopped", b.id)
+	b.scenario.tracef("broker %d shut down", b.id)
 	b.kill(vfs.KeepAll)
-	b.story.vanish(b, epoch)
-	b.story.after(b.story.between(30*time.Millisecond, 5*time.Second), b.start)
+	b.scenario.reportBrokerExit(b, epoch)
+	b.scenario.after(b.scenario.randomDuration(30*time.Millisecond, 5*time.Second), b.start)
 }

@@ -17,156 +17,160 @@ import (
 	"minikafka/metadata"
 )
 
-// firstController is the node id of the first controller; others have the next ones. None is a broker.
-const firstController int32 = 100
+// firstControllerID is the lowest controller node ID. Controllers have consecutive IDs and no
+// broker role.
+const firstControllerID int32 = 100
 
 // quorumListener is the name of the controllers' listener.
 const quorumListener = "CONTROLLER"
 
-// controllerNode is the machine of a controller, and the process on it.
+// controllerNode is a simulated controller: its host and its current process.
 type controllerNode struct {
-	*machine
-	story   *story
-	config  *config.Values
-	process *process // nil: it is down
+	*host
+	scenario *scenario
+	config   *config.Values
+	process  *process // nil while the controller is down
 
-	steps   *controller.SimDriver
-	storing bool
-	waiting []*waitingFetch
-	wake    time.Duration // when it looks at the sessions next; 0: never
-	stands  controller.QuorumStatus
-	checked int64 // up to where its log was found to be that of the others
+	driver         *controller.SimDriver
+	flushing       bool
+	delayedFetches []*delayedFetch
+	nextWakeup     time.Duration // time of the next session expiry check, or 0
+	status         controller.QuorumStatus
+	verifiedOffset int64 // metadata log offset verified so far
 
-	// writes is after how many more changes of its disk its power fails; 0: it does not.
-	writes int
-	left   *vfs.Mem // what that left of the disk
+	// writesUntilCrash counts down the disk operations until a power failure. 0 disables it.
+	writesUntilCrash int
+	crashedDisk      *vfs.Mem // disk contents after that power failure
 }
 
-// waitingFetch is a broker's fetch of the metadata log that waits for something new.
-type waitingFetch struct {
+// delayedFetch is a broker's metadata fetch that is waiting for new data.
+type delayedFetch struct {
 	request *kmsg.FetchRequest
 	reply   func(any)
-	over    bool
+	expired bool
 }
 
-func hostOf(id int32) string { return fmt.Sprintf("node%d", id) }
+func hostName(id int32) string { return fmt.Sprintf("node%d", id) }
 
-func addressOf(id int32) string { return net.JoinHostPort(hostOf(id), "9093") }
+func controllerAddress(id int32) string { return net.JoinHostPort(hostName(id), "9093") }
 
-// directoryOf is the id of a controller's directory.
-func directoryOf(id int32) metadata.UUID { return metadata.UUID{byte(id)} }
+// controllerDirectoryID returns the metadata directory ID of a controller.
+func controllerDirectoryID(id int32) metadata.UUID { return metadata.UUID{byte(id)} }
 
-func (c *controllerNode) life() *process { return c.process }
+func (c *controllerNode) currentProcess() *process { return c.process }
 
 func (c *controllerNode) start() {
-	p := &process{world: c.story.world, machine: c.machine}
-	p.settle = c.settle
-	c.clock.process, c.storing, c.waiting, c.wake, c.checked, c.writes, c.left = p, false, nil, 0, 0, 0, nil
+	p := &process{scheduler: c.scenario.scheduler, host: c.host}
+	p.afterEvent = c.runPendingWork
+	c.clock.process, c.flushing, c.delayedFetches, c.nextWakeup, c.verifiedOffset, c.writesUntilCrash, c.crashedDisk = p, false, nil, 0, 0, 0, nil
 	o := controller.Options{
-		FS: vfs.Faulty(c.disk, c.mayWrite), Clock: c.clock, Logger: slog.New(slog.DiscardHandler), Dir: "/data", NodeID: c.id, ClusterID: clusterID,
-		DirectoryID: directoryOf(c.id), LogDirectoryIDs: []metadata.UUID{directoryOf(c.id)}, Config: c.config,
-		Endpoints: []metadata.Endpoint{{Name: quorumListener, Host: hostOf(c.id), Port: 9093}},
+		FS: vfs.Faulty(c.disk, c.injectPowerFailure), Clock: c.clock, Logger: slog.New(slog.DiscardHandler), Dir: "/data", NodeID: c.id, ClusterID: clusterID,
+		DirectoryID: controllerDirectoryID(c.id), LogDirectoryIDs: []metadata.UUID{controllerDirectoryID(c.id)}, Config: c.config,
+		Endpoints: []metadata.Endpoint{{Name: quorumListener, Host: hostName(c.id), Port: 9093}},
 	}
 	var err error
-	if c.story.several() {
-		c.steps, err = controller.JoinSimDriver(o, c.story.random, directoryOf, c.story.askNow(c.id))
+	if c.scenario.isMultiVoter() {
+		c.driver, err = controller.JoinSimDriver(o, c.scenario.random, controllerDirectoryID, c.scenario.snapshotFetcher(c.id))
 	} else {
-		c.steps, err = controller.OpenSimDriver(o, c.story.random)
+		c.driver, err = controller.OpenSimDriver(o, c.scenario.random)
 	}
 	if err != nil {
-		c.story.fail("controller %d cannot start: %v", c.id, err)
+		c.scenario.failf("controller %d failed to start: %v", c.id, err)
 		return
 	}
 	c.process = p
-	c.stands = controller.QuorumStatus{}
-	c.story.tell("controller %d is up: metadata to offset %d", c.id, c.steps.Image().Offset)
-	p.do(func() {})
-	if c.story.several() {
-		p.in(c.story.between(0, controller.TickInterval), c.tick)
+	c.status = controller.QuorumStatus{}
+	c.scenario.tracef("controller %d started at metadata offset %d", c.id, c.driver.Image().Offset)
+	p.execute(func() {})
+	if c.scenario.isMultiVoter() {
+		p.schedule(c.scenario.randomDuration(0, controller.TickInterval), c.tick)
 	}
 }
 
-// tick is late now and then: else all would stand for election at once, as raft's own chance is none here.
+// tick advances the raft clock, skipping ticks at random. Raft's own election jitter is disabled,
+// so all voters would otherwise campaign simultaneously.
 func (c *controllerNode) tick() {
-	if !c.story.happens(150) {
-		c.must(c.steps.Tick())
+	if !c.scenario.chancePerMille(150) {
+		c.handleStepError(c.driver.Tick())
 	}
 	if c.process != nil {
-		c.process.in(time.Duration(float64(controller.TickInterval)/c.clock.rate), c.tick)
+		c.process.schedule(time.Duration(float64(controller.TickInterval)/c.clock.rate), c.tick)
 	}
 }
 
-// must ends the story when a controller cannot go on, unless its power has failed.
-func (c *controllerNode) must(err error) {
+// handleStepError restarts the controller after an injected power failure. Any other error fails
+// the scenario.
+func (c *controllerNode) handleStepError(err error) {
 	switch {
-	case c.left != nil:
-		disk := c.left
+	case c.crashedDisk != nil:
+		disk := c.crashedDisk
 		c.kill(vfs.KeepAll)
 		c.disk = disk
-		c.story.after(c.story.between(10*time.Millisecond, 10*time.Second), c.start)
+		c.scenario.after(c.scenario.randomDuration(10*time.Millisecond, 10*time.Second), c.start)
 	case err != nil:
-		c.story.fail("controller %d cannot go on: %v", c.id, err)
+		c.scenario.failf("controller %d failed: %v", c.id, err)
 	}
 }
 
-// mayWrite is a vfs.FaultRule.
-func (c *controllerNode) mayWrite(op vfs.Op, name string, _ int) error {
-	if c.left != nil {
+// injectPowerFailure is a vfs.FaultRule that fails all I/O once writesUntilCrash runs out.
+func (c *controllerNode) injectPowerFailure(op vfs.Op, name string, _ int) error {
+	if c.crashedDisk != nil {
 		return fs.ErrClosed
 	}
-	if c.writes == 0 || op == vfs.OpOpen || op == vfs.OpRead {
+	if c.writesUntilCrash == 0 || op == vfs.OpOpen || op == vfs.OpRead {
 		return nil
 	}
-	if c.writes--; c.writes > 0 {
+	if c.writesUntilCrash--; c.writesUntilCrash > 0 {
 		return nil
 	}
-	c.story.tell("controller %d loses its power before it can %s %s", c.id, op, name)
-	unsynced := []vfs.Unsynced{vfs.KeepNone, vfs.KeepRandom, vfs.KeepAll}[c.story.random.IntN(3)]
-	c.left = c.disk.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: c.story.random.Uint64()})
+	c.scenario.tracef("controller %d lost power before %s %s", c.id, op, name)
+	unsynced := []vfs.Unsynced{vfs.KeepNone, vfs.KeepRandom, vfs.KeepAll}[c.scenario.random.IntN(3)]
+	c.crashedDisk = c.disk.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: c.scenario.random.Uint64()})
 	return fs.ErrClosed
 }
 
-// kill ends the process; all that it answered is on disk, even if the machine loses its power.
+// kill terminates the process. unsynced selects which unflushed writes survive; acknowledged writes
+// must survive in any case.
 func (c *controllerNode) kill(unsynced vfs.Unsynced) {
-	c.process.ended = true
+	c.process.exited = true
 	c.process = nil
-	c.crash(c.story.world, unsynced)
+	c.crash(c.scenario.scheduler, unsynced)
 }
 
-// said is what another controller says.
-type said []byte
+// peerMessage is an encoded message between controllers.
+type peerMessage []byte
 
 func (c *controllerNode) serve(request any, reply func(any)) {
 	switch r := request.(type) {
-	case said:
-		c.must(c.steps.Deliver(r))
+	case peerMessage:
+		c.handleStepError(c.driver.Deliver(r))
 	case *kmsg.FetchRequest:
-		own := *r
-		c.fetch(&waitingFetch{request: &own, reply: reply})
+		clone := *r
+		c.handleFetch(&delayedFetch{request: &clone, reply: reply})
 	case kmsg.Request:
-		c.steps.Submit(r, func(resp kmsg.Response) { reply(resp) })
+		c.driver.Submit(r, func(resp kmsg.Response) { reply(resp) })
 	}
 }
 
-// fetch answers when there is something new, or the time of the request is over.
-func (c *controllerNode) fetch(f *waitingFetch) {
+// handleFetch responds to a metadata fetch when there is new data or its maximum wait expires.
+func (c *controllerNode) handleFetch(f *delayedFetch) {
 	wait := time.Duration(f.request.MaxWaitMillis) * time.Millisecond
 	f.request.MaxWaitMillis = 0
-	if c.tryFetch(f) {
+	if c.tryCompleteFetch(f) {
 		return
 	}
-	c.waiting = append(c.waiting, f)
-	c.process.in(wait, func() {
-		f.over = true
-		c.tryWaiting()
+	c.delayedFetches = append(c.delayedFetches, f)
+	c.process.schedule(wait, func() {
+		f.expired = true
+		c.retryDelayedFetches()
 	})
 }
 
-func (c *controllerNode) tryFetch(f *waitingFetch) bool {
-	resp := c.steps.Fetch(f.request, quorumListener)
-	if resp.ErrorCode == 0 && !f.over {
-		asked, p := &f.request.Topics[0].Partitions[0], &resp.Topics[0].Partitions[0]
-		if p.ErrorCode == 0 && len(p.RecordBatches) == 0 && p.DivergingEpoch.EndOffset < 0 && p.SnapshotID.EndOffset < 0 && p.HighWatermark <= asked.HighWatermark {
+func (c *controllerNode) tryCompleteFetch(f *delayedFetch) bool {
+	resp := c.driver.Fetch(f.request, quorumListener)
+	if resp.ErrorCode == 0 && !f.expired {
+		requested, p := &f.request.Topics[0].Partitions[0], &resp.Topics[0].Partitions[0]
+		if p.ErrorCode == 0 && len(p.RecordBatches) == 0 && p.DivergingEpoch.EndOffset < 0 && p.SnapshotID.EndOffset < 0 && p.HighWatermark <= requested.HighWatermark {
 			return false
 		}
 	}
@@ -174,145 +178,146 @@ func (c *controllerNode) tryFetch(f *waitingFetch) bool {
 	return true
 }
 
-func (c *controllerNode) tryWaiting() {
-	waiting := c.waiting
-	c.waiting = nil
+func (c *controllerNode) retryDelayedFetches() {
+	waiting := c.delayedFetches
+	c.delayedFetches = nil
 	for _, f := range waiting {
-		if !c.tryFetch(f) {
-			c.waiting = append(c.waiting, f)
+		if !c.tryCompleteFetch(f) {
+			c.delayedFetches = append(c.delayedFetches, f)
 		}
 	}
 }
 
-// settle speaks to the other controllers, stores what is decided, and watches the sessions.
-func (c *controllerNode) settle() {
-	if c.left != nil {
-		c.must(nil)
+// runPendingWork sends raft messages, schedules a flush, expires broker sessions and checks the
+// invariants.
+func (c *controllerNode) runPendingWork() {
+	if c.crashedDisk != nil {
+		c.handleStepError(nil)
 		return
 	}
-	for _, s := range c.steps.DrainMessages() {
-		c.story.tellController(c, s)
+	for _, s := range c.driver.DrainMessages() {
+		c.scenario.sendPeerMessage(c, s)
 	}
-	if c.steps.CanFlush() && !c.storing {
-		c.storing = true
-		c.process.in(c.diskTime(), func() {
-			c.storing = false
-			c.must(c.steps.Flush())
+	if c.driver.CanFlush() && !c.flushing {
+		c.flushing = true
+		c.process.schedule(c.diskLatency(), func() {
+			c.flushing = false
+			c.handleStepError(c.driver.Flush())
 		})
 	}
-	if next := c.steps.FenceExpiredBrokers(); !next.IsZero() {
-		if at := c.story.now + c.clock.until(next); c.wake <= c.story.now || at < c.wake {
-			c.wake = at
-			c.process.in(at-c.story.now, func() {})
+	if next := c.driver.FenceExpiredBrokers(); !next.IsZero() {
+		if at := c.scenario.now + c.clock.until(next); c.nextWakeup <= c.scenario.now || at < c.nextWakeup {
+			c.nextWakeup = at
+			c.process.schedule(at-c.scenario.now, func() {})
 		}
 	}
-	if stands := c.steps.QuorumStatus(); stands != c.stands {
-		if c.stands = stands; stands.Active && stands.Leader == c.id {
-			c.story.check.reigns(c)
+	if status := c.driver.QuorumStatus(); status != c.status {
+		if c.status = status; status.Active && status.Leader == c.id {
+			c.scenario.checker.checkActiveController(c)
 		}
-		c.story.check.sameMetadata(fmt.Sprint("controller ", c.id), c.steps, stands.HighWatermark, &c.checked)
-		c.tryWaiting()
+		c.scenario.checker.checkMetadataLog(fmt.Sprint("controller ", c.id), c.driver, status.HighWatermark, &c.verifiedOffset)
+		c.retryDelayedFetches()
 	}
-	if image := c.steps.Image(); c.story.seen == nil || image.Offset > c.story.seen.Offset {
-		c.story.check.metadata(c.story.seen, image)
-		c.story.seen = image
-		c.story.published(image)
+	if image := c.driver.Image(); c.scenario.latestImage == nil || image.Offset > c.scenario.latestImage.Offset {
+		c.scenario.checker.checkImage(c.scenario.latestImage, image)
+		c.scenario.latestImage = image
+		c.scenario.syncProducers(image)
 	}
 }
 
-// diskTime is how long its disk takes for something small.
-func (c *controllerNode) diskTime() time.Duration {
-	return c.story.between(100*time.Microsecond, 3*time.Millisecond) + c.slow
+// diskLatency returns a random duration for a small disk write.
+func (c *controllerNode) diskLatency() time.Duration {
+	return c.scenario.randomDuration(100*time.Microsecond, 3*time.Millisecond) + c.extraDiskLatency
 }
 
-// What follows is between controllers, or about all of them.
+func (s *scenario) isMultiVoter() bool { return len(s.controllers) > 1 }
 
-func (s *story) several() bool { return len(s.controllers) > 1 }
-
-// someController is drawn by lot. It may be down.
-func (s *story) someController() *controllerNode {
+// randomController returns a random controller, which may be down.
+func (s *scenario) randomController() *controllerNode {
 	return s.controllers[s.random.IntN(len(s.controllers))]
 }
 
-// controllerAt is the one with an address; nil: there is none.
-func (s *story) controllerAt(address string) *controllerNode {
+// controllerAt returns the controller with the given address, or nil.
+func (s *scenario) controllerAt(address string) *controllerNode {
 	for _, c := range s.controllers {
-		if addressOf(c.id) == address {
+		if controllerAddress(c.id) == address {
 			return c
 		}
 	}
 	return nil
 }
 
-// activeController is the one that says that it is; if nobody does, anybody.
-func (s *story) activeController() *controllerNode {
-	found := s.someController()
+// activeController returns the active controller with the highest epoch, or a random controller if
+// none is active.
+func (s *scenario) activeController() *controllerNode {
+	found := s.randomController()
 	for _, c := range s.controllers {
-		if c.process != nil && c.stands.Active && (!found.stands.Active || found.process == nil || c.stands.Epoch > found.stands.Epoch) {
+		if c.process != nil && c.status.Active && (!found.status.Active || found.process == nil || c.status.Epoch > found.status.Epoch) {
 			found = c
 		}
 	}
 	return found
 }
 
-// tellController brings what one controller says to another, whose disk it needs.
-func (s *story) tellController(from *controllerNode, words controller.PeerMessage) {
-	to := s.controllerAt(words.To)
-	s.carry(way{from.id, to.id}, func() {
+// sendPeerMessage delivers a message to another controller, adding the receiver's disk latency.
+func (s *scenario) sendPeerMessage(from *controllerNode, msg controller.PeerMessage) {
+	to := s.controllerAt(msg.To)
+	s.transmit(link{from.id, to.id}, func() {
 		if to.process != nil {
-			to.process.in(to.diskTime(), func() { to.serve(said(words.Content), nil) })
+			to.process.schedule(to.diskLatency(), func() { to.serve(peerMessage(msg.Content), nil) })
 		}
 	}, func() {})
 }
 
-var errNotActive = errors.New("no active controller")
+var errNoActiveController = errors.New("no active controller")
 
-// askNow brings parts of snapshots, at once or not at all.
-func (s *story) askNow(from int32) func(address string, req kmsg.Request) (kmsg.Response, error) {
+// snapshotFetcher returns a function that serves FetchSnapshot requests synchronously: each
+// succeeds or fails without taking virtual time.
+func (s *scenario) snapshotFetcher(from int32) func(address string, req kmsg.Request) (kmsg.Response, error) {
 	return func(address string, req kmsg.Request) (kmsg.Response, error) {
 		to := s.controllerAt(address)
-		_, there := s.cut[way{from, to.id}]
-		_, back := s.cut[way{to.id, from}]
-		if there || back || to.process == nil || to.process.stopped || s.fate(way{from, to.id}).happens(20) {
-			return nil, errRefused
+		_, requestBlocked := s.blocked[link{from, to.id}]
+		_, responseBlocked := s.blocked[link{to.id, from}]
+		if requestBlocked || responseBlocked || to.process == nil || to.process.paused || s.linkRNG(link{from, to.id}).chancePerMille(20) {
+			return nil, errConnRefused
 		}
-		return to.steps.FetchSnapshot(req.(*kmsg.FetchSnapshotRequest), quorumListener), nil
+		return to.driver.FetchSnapshot(req.(*kmsg.FetchSnapshotRequest), quorumListener), nil
 	}
 }
 
-// vanished has the active controller see that a broker's process is gone, as its connection ended.
-func (s *story) vanished(id int32, epoch int64, ended bool) {
+// notifyBrokerDisconnect notifies all controllers that a broker's connection closed.
+func (s *scenario) notifyBrokerDisconnect(id int32, epoch int64, exited bool) {
 	for _, c := range s.controllers {
-		s.carry(way{id, c.id}, func() {
+		s.transmit(link{id, c.id}, func() {
 			if c.process != nil {
-				c.process.do(func() { c.steps.NotifyBrokerDisconnect(id, epoch, ended) })
+				c.process.execute(func() { c.driver.NotifyBrokerDisconnect(id, epoch, exited) })
 			}
 		}, func() {})
 	}
 }
 
-// bereave has the other controllers see that one's process is gone.
-func (s *story) bereave(gone *controllerNode) {
+// notifyVoterExit notifies the other controllers that a voter's process exited.
+func (s *scenario) notifyVoterExit(exited *controllerNode) {
 	for _, c := range s.controllers {
-		if c != gone {
-			s.carry(way{gone.id, c.id}, func() {
+		if c != exited {
+			s.transmit(link{exited.id, c.id}, func() {
 				if c.process != nil {
-					c.process.do(func() { c.must(c.steps.NotifyVoterExit(gone.id)) })
+					c.process.execute(func() { c.handleStepError(c.driver.NotifyVoterExit(exited.id)) })
 				}
 			}, func() {})
 		}
 	}
 }
 
-// quorumConfig names all controllers.
+// quorumConfig returns the configuration of one controller in a static quorum of count voters.
 func quorumConfig(id int32, count int) *config.Values {
 	p := config.DevDefaults("/data")
 	var voters []string
 	for i := range int32(count) {
-		voters = append(voters, fmt.Sprintf("%d@%s", firstController+i, addressOf(firstController+i)))
+		voters = append(voters, fmt.Sprintf("%d@%s", firstControllerID+i, controllerAddress(firstControllerID+i)))
 	}
 	p["node.id"], p["process.roles"], p["min.insync.replicas"] = fmt.Sprint(id), "controller", "2"
-	p["listeners"], p["controller.listener.names"] = quorumListener+"://"+addressOf(id), quorumListener
+	p["listeners"], p["controller.listener.names"] = quorumListener+"://"+controllerAddress(id), quorumListener
 	p["controller.quorum.voters"] = strings.Join(voters, ",")
 	p["metadata.log.max.record.bytes.between.snapshots"] = "500"
 	return config.New(p)

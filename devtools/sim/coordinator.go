@@ -16,65 +16,71 @@ import (
 	"minikafka/txncoord"
 )
 
-// coordinated says that a topic is one of coordinators.
-func coordinated(topic string) bool { return topic == groupcoord.Topic || topic == txncoord.Topic }
+// isCoordinatorTopic reports whether topic stores group or transaction coordinator state.
+func isCoordinatorTopic(topic string) bool {
+	return topic == groupcoord.Topic || topic == txncoord.Topic
+}
 
-// coordinators are those of one process of a broker.
+// coordinators holds the group and transaction coordinators of one broker process.
 type coordinators struct {
 	groups *groupcoord.Service
-	// transactions are the machine's shards without its service, whose requests wait and whose markers have goroutines.
+	// transactions bypasses txncoord.Service, which blocks on requests and sends markers from
+	// goroutines.
 	transactions *coordinator.Shards[*txnShard, *txncoord.Machine]
-	owners       []*owner
-	heard        []*heard
+	shards       []*simShard
+	pendingCalls []*pendingCall
 }
 
 type txnShard = coordinator.Shard[*txncoord.Machine]
 
-// owner is a shard: the log that it was given, and its loop.
-type owner struct {
+// simShard tracks a coordinator shard's log and event loop.
+type simShard struct {
 	coordinator.Log
-	of    *history
-	epoch int32
-	loop  coordinator.Loop
-	busy  bool // its next step is under way
-	seen  bool // it was found loaded
+	history       *partitionHistory
+	epoch         int32
+	loop          coordinator.Loop
+	stepScheduled bool // the next step is already scheduled
+	loadChecked   bool // the checker has seen the completed load
 }
 
-// startCoordinators comes when the broker serves: the image before may say what it led in its last life.
+// startCoordinators runs once the broker is unfenced. An earlier image may still list the
+// leaderships of its previous incarnation.
 func (b *brokerNode) startCoordinators() {
 	b.coordinators = &coordinators{}
 	b.groups = groupcoord.NewService(groupcoord.ServiceOptions{
 		NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: b.config, SimDriver: b,
-		OpenLog: func(partition, epoch int32) coordinator.Log { return b.openLog(groupcoord.Topic, partition, epoch) },
+		OpenLog: func(partition, epoch int32) coordinator.Log {
+			return b.openCoordinatorLog(groupcoord.Topic, partition, epoch)
+		},
 	})
-	b.transactions = coordinator.NewShards(coordinator.ShardsOptions[*txnShard]{Partitions: 1, Start: b.startTransactions, SimDriver: b})
-	b.copy.Subscribe("owners", func(image *metadata.Image, _ *metadata.Delta) { b.story.check.appointed(image) })
-	b.copy.Subscribe("groups", b.groups.Apply)
-	b.copy.Subscribe("transactions", func(image *metadata.Image, _ *metadata.Delta) {
+	b.transactions = coordinator.NewShards(coordinator.ShardsOptions[*txnShard]{Partitions: 1, Start: b.startTxnShard, SimDriver: b})
+	b.observer.Subscribe("coordinator check", func(image *metadata.Image, _ *metadata.Delta) { b.scenario.checker.recordCoordinatorLeaders(image) })
+	b.observer.Subscribe("groups", b.groups.Apply)
+	b.observer.Subscribe("transactions", func(image *metadata.Image, _ *metadata.Delta) {
 		if t := image.TopicByName(txncoord.Topic); t != nil {
 			b.transactions.UpdateLeadership(t.LeaderEpochs(b.id))
 		}
 	})
 }
 
-func (b *brokerNode) openLog(topic string, partition, epoch int32) coordinator.Log {
+func (b *brokerNode) openCoordinatorLog(topic string, partition, epoch int32) coordinator.Log {
 	log := broker.CoordinatorLog(b.replicas.Manager, topic, partition, epoch)
 	if log == nil {
 		return nil
 	}
-	id := partitionID{b.copy.Image().TopicByName(topic).ID, topic, partition}
-	return &owner{Log: log, of: b.story.check.of(id), epoch: epoch}
+	id := partitionID{b.observer.Image().TopicByName(topic).ID, topic, partition}
+	return &simShard{Log: log, history: b.scenario.checker.historyFor(id), epoch: epoch}
 }
 
-func (b *brokerNode) startTransactions(partition, epoch int32) (*txnShard, bool) {
-	log := b.openLog(txncoord.Topic, partition, epoch)
+func (b *brokerNode) startTxnShard(partition, epoch int32) (*txnShard, bool) {
+	log := b.openCoordinatorLog(txncoord.Topic, partition, epoch)
 	if log == nil {
 		return nil, false
 	}
 	settings := txncoord.Settings{
 		Expiration: 24 * time.Hour, ExpiryInterval: time.Minute, MaxBatchBytes: coordinator.BatchCapacity(log),
 		TransactionVersion: func() int16 { return 2 },
-		NextProducerID:     func() (int64, bool) { b.story.producers++; return b.story.producers, true },
+		NextProducerID:     func() (int64, bool) { b.scenario.lastProducerID++; return b.scenario.lastProducerID, true },
 	}
 	return coordinator.Start(coordinator.Options[*txncoord.Machine]{
 		Log: log, NewMachine: func() *txncoord.Machine { return txncoord.NewMachine(settings) }, Clock: b.clock, SimDriver: b,
@@ -84,148 +90,152 @@ func (b *brokerNode) startTransactions(partition, epoch int32) (*txnShard, bool)
 
 // AddLoop implements coordinator.SimDriver.
 func (b *brokerNode) AddLoop(loop coordinator.Loop) {
-	o := loop.Log().(*owner)
-	o.loop = loop
-	b.owners = append(b.owners, o)
+	shard := loop.Log().(*simShard)
+	shard.loop = loop
+	b.shards = append(b.shards, shard)
 }
 
-// StopAsync implements coordinator.SimDriver. An old shard often lives on for a while: then only its epoch keeps it from doing harm.
+// StopAsync implements coordinator.SimDriver. It often delays the stop, to test that the leader
+// epoch alone fences a stale shard.
 func (b *brokerNode) StopAsync(stop func()) {
-	var late time.Duration
-	if b.story.happens(500) {
-		late = b.story.between(0, 5*time.Second)
+	var delay time.Duration
+	if b.scenario.chancePerMille(500) {
+		delay = b.scenario.randomDuration(0, 5*time.Second)
 	}
-	b.process.in(late, stop)
+	b.process.schedule(delay, stop)
 }
 
-// coordinate has the shards go on that have something to do, and sends their answers. It returns when the broker has to look
-// again: at next, or sooner.
-func (b *brokerNode) coordinate(next time.Time) time.Time {
+// pollCoordinators schedules the shards that have work and sends completed responses. It returns
+// the earlier of next and the shards' next deadline.
+func (b *brokerNode) pollCoordinators(next time.Time) time.Time {
 	if b.coordinators == nil {
 		if !b.lifecycle.IsUnfenced() {
 			return next
 		}
 		b.startCoordinators()
 	}
-	for _, o := range b.owners {
-		if !o.seen && o.loop.Loaded() {
-			o.seen = true
-			b.story.check.owns(b, o)
+	for _, shard := range b.shards {
+		if !shard.loadChecked && shard.loop.Loaded() {
+			shard.loadChecked = true
+			b.scenario.checker.checkShardLoaded(b, shard)
 		}
-		if o.busy {
+		if shard.stepScheduled {
 			continue
 		}
-		if now, at := o.loop.HasWork(); now {
-			b.step(o)
+		if ready, at := shard.loop.HasWork(); ready {
+			b.scheduleShardStep(shard)
 		} else if !at.IsZero() && at.Before(next) {
 			next = at
 		}
 	}
-	b.heard = slices.DeleteFunc(b.heard, b.answer)
+	b.pendingCalls = slices.DeleteFunc(b.pendingCalls, b.tryCompleteCall)
 	return next
 }
 
-// step is an event of its own, and comes after the disk's time: the partition may have another leader by then.
-func (b *brokerNode) step(o *owner) {
-	o.busy = true
-	b.process.in(b.slow+b.story.between(0, time.Millisecond), func() {
-		if o.busy = false; !o.loop.Step() {
-			b.owners = slices.DeleteFunc(b.owners, func(other *owner) bool { return other == o })
+// scheduleShardStep runs one shard step as a separate event after the disk latency, so leadership
+// may change in between.
+func (b *brokerNode) scheduleShardStep(shard *simShard) {
+	shard.stepScheduled = true
+	b.process.schedule(b.extraDiskLatency+b.scenario.randomDuration(0, time.Millisecond), func() {
+		if shard.stepScheduled = false; !shard.loop.Step() {
+			b.shards = slices.DeleteFunc(b.shards, func(other *simShard) bool { return other == shard })
 		}
 	})
 }
 
-// heard is a question that a broker has passed to its coordinator.
-type heard struct {
-	question
-	of    *history
-	epoch int32 // the partition's, as the broker knew it then
-	least int64 // where the oldest record stands that may be the answer
-	// result is what the coordinator says; a nil value is a refusal.
-	result func() (value *value, ready bool)
-	reply  func(any)
+// pendingCall is a client request that is waiting for a coordinator's result.
+type pendingCall struct {
+	coordinatorRequest
+	history      *partitionHistory
+	epoch        int32 // leader epoch known to the broker on arrival
+	minLogOffset int64 // log offset of the oldest acceptable value
+	// poll returns the coordinator's result. The value is nil if the request failed.
+	poll  func() (value *recordValue, ready bool)
+	reply func(any)
 }
 
-// hear does not look who leads: that is up to the coordinators.
-func (b *brokerNode) hear(q question, reply func(any)) {
-	t := b.copy.Image().TopicByName(q.topic())
+// handleCoordinatorRequest submits req without checking leadership, which is the coordinator's
+// responsibility.
+func (b *brokerNode) handleCoordinatorRequest(req coordinatorRequest, reply func(any)) {
+	t := b.observer.Image().TopicByName(req.topic())
 	if b.coordinators == nil || t == nil {
 		reply(false)
 		return
 	}
-	h := &heard{question: q, reply: reply}
-	h.of, h.epoch = b.story.check.of(partitionID{t.ID, t.Name, q.partition()}), t.Partitions[q.partition()].LeaderEpoch
-	h.least = h.of.kept.least(q.key, h.epoch)
-	switch q.kind {
-	case commitOffset:
-		h.result = b.commit(q, t)
-	case fetchOffset:
-		h.result = b.fetch(q, t)
-	case initProducer:
-		h.result = b.initProducer(q)
+	call := &pendingCall{coordinatorRequest: req, reply: reply}
+	call.history, call.epoch = b.scenario.checker.historyFor(partitionID{t.ID, t.Name, req.partition()}), t.Partitions[req.partition()].LeaderEpoch
+	call.minLogOffset = call.history.coordinator.minLogOffset(req.key, call.epoch)
+	switch req.api {
+	case apiOffsetCommit:
+		call.poll = b.commitOffset(req, t)
+	case apiOffsetFetch:
+		call.poll = b.fetchOffset(req, t)
+	case apiInitProducerID:
+		call.poll = b.initProducerID(req)
 	}
-	b.heard = append(b.heard, h)
+	b.pendingCalls = append(b.pendingCalls, call)
 }
 
-// answer is false while the coordinator has none.
-func (b *brokerNode) answer(h *heard) bool {
-	v, ready := h.result()
+// tryCompleteCall checks and sends the call's result. It reports whether the result was ready.
+func (b *brokerNode) tryCompleteCall(call *pendingCall) bool {
+	v, ready := call.poll()
 	if !ready {
 		return false
 	}
 	if v != nil {
-		b.story.check.told(b, h, *v)
+		b.scenario.checker.checkCoordinatorResponse(b, call, *v)
 	}
-	h.reply(v != nil)
+	call.reply(v != nil)
 	return true
 }
 
-// commit is of an offset in the groups' own topic, as no fault deletes that one. A request may arrive twice, and after later ones.
-// So each arrival gets a number as its metadata, by which the checks know its record.
-func (b *brokerNode) commit(q question, t *metadata.Topic) func() (*value, bool) {
-	b.story.arrivals++
-	v, number := &value{q.key, q.offset, int64(b.story.arrivals)}, strconv.Itoa(b.story.arrivals)
-	call := b.groups.OffsetCommit(&groupcoord.Commit{Group: q.key, Generation: -1, RetentionMs: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
-		Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: q.offset, LeaderEpoch: -1, Metadata: &number}},
+// commitOffset commits an offset for the offsets topic itself, which no fault deletes. Requests can
+// be duplicated and reordered, so each arrival gets a unique number as commit metadata, which
+// identifies its record to the checker.
+func (b *brokerNode) commitOffset(req coordinatorRequest, t *metadata.Topic) func() (*recordValue, bool) {
+	b.scenario.commitArrivals++
+	v, number := &recordValue{req.key, req.offset, int64(b.scenario.commitArrivals)}, strconv.Itoa(b.scenario.commitArrivals)
+	call := b.groups.OffsetCommit(&groupcoord.Commit{Group: req.key, Generation: -1, RetentionMs: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
+		Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: req.offset, LeaderEpoch: -1, Metadata: &number}},
 	}}})
-	return func() (*value, bool) {
-		answer, _, ready := call.Poll()
-		if resp, ok := answer.(*kmsg.OffsetCommitResponse); ok && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+	return func() (*recordValue, bool) {
+		response, _, ready := call.Poll()
+		if resp, ok := response.(*kmsg.OffsetCommitResponse); ok && resp.Topics[0].Partitions[0].ErrorCode == 0 {
 			return v, true
 		}
 		return nil, ready
 	}
 }
 
-func (b *brokerNode) fetch(q question, t *metadata.Topic) func() (*value, bool) {
-	asked := b.groups.OffsetFetch([]*groupcoord.Fetch{{
-		Group: q.key, MemberEpoch: -1, Topics: []groupcoord.FetchTopic{{Topic: t.Name, TopicID: t.ID, Partitions: []int32{0}}},
+func (b *brokerNode) fetchOffset(req coordinatorRequest, t *metadata.Topic) func() (*recordValue, bool) {
+	calls := b.groups.OffsetFetch([]*groupcoord.Fetch{{
+		Group: req.key, MemberEpoch: -1, Topics: []groupcoord.FetchTopic{{Topic: t.Name, TopicID: t.ID, Partitions: []int32{0}}},
 	}})
-	return func() (v *value, ready bool) {
-		if !asked.Ready() {
+	return func() (v *recordValue, ready bool) {
+		if !calls.Ready() {
 			return nil, false
 		}
-		asked.ForEach(context.Background(), func(_ int, g kmsg.OffsetFetchResponseGroup) {
+		calls.ForEach(context.Background(), func(_ int, g kmsg.OffsetFetchResponseGroup) {
 			if g.ErrorCode == 0 && g.Topics[0].Partitions[0].ErrorCode == 0 {
 				p := g.Topics[0].Partitions[0]
-				v = new(offsetValue(q.key, p.Offset, *p.Metadata))
+				v = new(offsetCommitValue(req.key, p.Offset, *p.Metadata))
 			}
 		})
 		return v, true
 	}
 }
 
-func (b *brokerNode) initProducer(q question) func() (*value, bool) {
+func (b *brokerNode) initProducerID(req coordinatorRequest) func() (*recordValue, bool) {
 	call := coordinator.CompletedCall(nil, coordinator.ErrNotCoordinator)
-	if shard, ok := b.transactions.ForKey(q.key); ok {
+	if shard, ok := b.transactions.ForKey(req.key); ok {
 		call = shard.Write(func(m *txncoord.Machine, now time.Time, from coordinator.Token) coordinator.Result {
-			return m.InitProducerID(now, from, txncoord.InitProducerIDRequest{TransactionalID: q.key, TimeoutMs: 60_000, ProducerID: -1, Epoch: -1})
+			return m.InitProducerID(now, from, txncoord.InitProducerIDRequest{TransactionalID: req.key, TimeoutMs: 60_000, ProducerID: -1, Epoch: -1})
 		})
 	}
-	return func() (*value, bool) {
-		answer, _, ready := call.Poll()
-		if id, ok := answer.(txncoord.ProducerIDAndEpoch); ok && id.Code == nil {
-			return &value{q.key, int64(id.Epoch), id.ProducerID}, true
+	return func() (*recordValue, bool) {
+		response, _, ready := call.Poll()
+		if id, ok := response.(txncoord.ProducerIDAndEpoch); ok && id.Code == nil {
+			return &recordValue{req.key, int64(id.Epoch), id.ProducerID}, true
 		}
 		return nil, ready
 	}

@@ -11,144 +11,149 @@ import (
 	"minikafka/metadata"
 )
 
-// fault is something that goes wrong, or that an operator does. Each ends by itself.
+// fault is an injected failure or admin operation. Each failure schedules its own recovery.
 type fault struct {
-	often int
-	do    func(*story)
-	meant bool // an operator does it: it is not counted as a fault
+	weight    int
+	inject    func(*scenario)
+	isAdminOp bool // admin operations are not counted in Result.Faults
 }
 
-// faults are all of them.
-var faults = []fault{ //nolint:gochecknoglobals // a table
-	{6, (*story).killBroker, false},
-	{5, (*story).cutPower, false},
-	{5, (*story).stopBroker, false},
-	{5, (*story).freezeBroker, false},
-	{6, (*story).isolate, false},
-	{6, (*story).cutOneWay, false},
-	{8, (*story).restartController, false},
-	{2, (*story).freezeController, false},
-	{3, (*story).slowDisk, false},
-	{3, (*story).badNetwork, false},
-	{3, (*story).driftClocks, false},
-	{3, (*story).remakeTopic, true},
-	{5, (*story).reassign, true},
-	{5, (*story).deleteRecords, true},
-	{3, (*story).balance, true},
+// faults lists all fault types with their relative weights.
+var faults = []fault{ //nolint:gochecknoglobals // immutable table
+	{6, (*scenario).killBroker, false},
+	{5, (*scenario).powerOffBroker, false},
+	{5, (*scenario).stopBroker, false},
+	{5, (*scenario).pauseBroker, false},
+	{6, (*scenario).isolateNode, false},
+	{6, (*scenario).blockOneDirection, false},
+	{8, (*scenario).restartController, false},
+	{2, (*scenario).pauseController, false},
+	{3, (*scenario).slowDownDisk, false},
+	{3, (*scenario).degradeNetwork, false},
+	{3, (*scenario).driftClocks, false},
+	{3, (*scenario).recreateTopic, true},
+	{5, (*scenario).reassignPartition, true},
+	{5, (*scenario).deleteRecords, true},
+	{3, (*scenario).electPreferredLeaders, true},
 }
 
-// trouble has one fault after the other happen, until peace.
-func (s *story) trouble(until time.Duration) {
+// injectFaults injects random faults at random intervals until the given virtual time.
+func (s *scenario) injectFaults(until time.Duration) {
 	if s.now >= until {
 		return
 	}
 	total := 0
 	for _, f := range faults {
-		total += f.often
+		total += f.weight
 	}
 	n := s.random.IntN(total)
 	for _, f := range faults {
-		if n -= f.often; n < 0 {
-			told := s.traced
-			f.do(s)
-			if !f.meant && s.traced > told { // one that finds no victim tells nothing
+		if n -= f.weight; n < 0 {
+			traceCount := s.traceCount
+			f.inject(s)
+			// A fault without a target adds no trace line.
+			if !f.isAdminOp && s.traceCount > traceCount {
 				s.faults++
 			}
 			break
 		}
 	}
-	s.after(s.between(100*time.Millisecond, 15*time.Second), func() { s.trouble(until) })
+	s.after(s.randomDuration(100*time.Millisecond, 15*time.Second), func() { s.injectFaults(until) })
 }
 
-// someBroker runs and is not stopped; nil: none does, or chance chose one that does not.
-func (s *story) someBroker() *brokerNode {
+// randomRunningBroker picks a random broker. It returns nil if that broker is down, paused or
+// shutting down.
+func (s *scenario) randomRunningBroker() *brokerNode {
 	b := s.brokers[int32(1+s.random.IntN(len(s.brokers)))]
-	if b.process == nil || b.process.stopped || b.leaving {
+	if b.process == nil || b.process.paused || b.shuttingDown {
 		return nil
 	}
 	return b
 }
 
-// killBroker is kill -9: the machine goes on, and has on disk whatever was written.
-func (s *story) killBroker() {
-	if b := s.someBroker(); b != nil && !s.fragile(b) {
-		s.tell("broker %d is killed", b.id)
-		s.end(b, vfs.KeepAll)
+// killBroker simulates SIGKILL: unflushed writes survive in the page cache.
+func (s *scenario) killBroker() {
+	if b := s.randomRunningBroker(); b != nil && !s.otherBrokerRecovering(b) {
+		s.tracef("broker %d killed", b.id)
+		s.crashBroker(b, vfs.KeepAll)
 	}
 }
 
-// cutPower loses what was not synced, of one broker at a time: min.insync.replicas is 2.
-func (s *story) cutPower() {
-	b := s.someBroker()
-	if b == nil || s.fragile(b) || !s.spares(b) {
+// powerOffBroker discards a broker's unflushed writes. With min.insync.replicas=2, only one broker
+// at a time may lose data.
+func (s *scenario) powerOffBroker() {
+	b := s.randomRunningBroker()
+	if b == nil || s.otherBrokerRecovering(b) || !s.hasRedundantISR(b) {
 		return
 	}
-	s.tell("broker %d loses its power", b.id)
+	s.tracef("broker %d lost power", b.id)
 	s.recovering = b
-	s.end(b, []vfs.Unsynced{vfs.KeepNone, vfs.KeepRandom}[s.random.IntN(2)])
+	s.crashBroker(b, []vfs.Unsynced{vfs.KeepNone, vfs.KeepRandom}[s.random.IntN(2)])
 }
 
-func (s *story) end(b *brokerNode, unsynced vfs.Unsynced) {
+func (s *scenario) crashBroker(b *brokerNode, unsynced vfs.Unsynced) {
 	epoch := b.lifecycle.Epoch()
 	b.kill(unsynced)
-	if unsynced == vfs.KeepAll || s.happens(300) {
-		s.vanish(b, epoch)
+	if unsynced == vfs.KeepAll || s.chancePerMille(300) {
+		s.reportBrokerExit(b, epoch)
 	}
-	s.after(s.between(10*time.Millisecond, 15*time.Second), b.start)
+	s.after(s.randomDuration(10*time.Millisecond, 15*time.Second), b.start)
 }
 
-// vanish has the controller notice that a broker's process ended.
-func (s *story) vanish(b *brokerNode, epoch int64) {
-	ended := s.happens(800)
-	s.vanished(b.id, epoch, ended)
+// reportBrokerExit reports a broker's disconnect to the controllers, which confirm the process exit
+// 80% of the time.
+func (s *scenario) reportBrokerExit(b *brokerNode, epoch int64) {
+	exited := s.chancePerMille(800)
+	s.notifyBrokerDisconnect(b.id, epoch, exited)
 }
 
-// fragile: another broker has lost records and does not have them again, so b's may be the only ones.
-func (s *story) fragile(b *brokerNode) bool {
-	if s.recovering != nil && s.isWhole(s.recovering) {
+// otherBrokerRecovering reports whether another broker is still recovering from data loss, in which
+// case b may hold the only copy of some records.
+func (s *scenario) otherBrokerRecovering(b *brokerNode) bool {
+	if s.recovering != nil && s.hasRecovered(s.recovering) {
 		s.recovering = nil
 	}
 	return s.recovering != nil && s.recovering != b
 }
 
-func (s *story) stopBroker() {
-	if b := s.someBroker(); b != nil {
-		s.tell("broker %d is told to stop", b.id)
-		b.stop()
+func (s *scenario) stopBroker() {
+	if b := s.randomRunningBroker(); b != nil {
+		s.tracef("broker %d starting controlled shutdown", b.id)
+		b.beginControlledShutdown()
 	}
 }
 
-// freezeBroker is SIGSTOP, and SIGCONT a while later.
-func (s *story) freezeBroker() {
-	b := s.someBroker()
+// pauseBroker simulates SIGSTOP, followed later by SIGCONT.
+func (s *scenario) pauseBroker() {
+	b := s.randomRunningBroker()
 	if b == nil {
 		return
 	}
-	d, p := s.between(100*time.Millisecond, 20*time.Second), b.process
-	s.tell("broker %d stands still for %v", b.id, d)
-	p.stopped = true
+	d, p := s.randomDuration(100*time.Millisecond, 20*time.Second), b.process
+	s.tracef("broker %d paused for %v", b.id, d)
+	p.paused = true
 	s.after(d, func() {
-		s.tell("broker %d goes on", b.id)
+		s.tracef("broker %d resumed", b.id)
 		p.resume()
 	})
 }
 
-// isolate cuts a node off from all others, from the controllers, or from the brokers.
-func (s *story) isolate() {
-	ids := s.ids()
+// isolateNode partitions a random node from all nodes, the controllers or the brokers.
+func (s *scenario) isolateNode() {
+	ids := s.nodeIDs()
 	id := ids[s.random.IntN(len(ids))]
-	var ways []way
+	var links []link
 	kind := s.random.IntN(3)
 	for _, to := range ids {
-		if to != id && (kind == 0 || kind == 1 == (to >= firstController)) {
-			ways = append(ways, way{id, to}, way{to, id})
+		if to != id && (kind == 0 || kind == 1 == (to >= firstControllerID)) {
+			links = append(links, link{id, to}, link{to, id})
 		}
 	}
-	s.cutWays(fmt.Sprintf("node %d is cut off from %s", id, []string{"all others", "the controllers", "the brokers"}[kind]), ways)
+	s.blockLinks(fmt.Sprintf("node %d partitioned from %s", id, []string{"all other nodes", "the controllers", "the brokers"}[kind]), links)
 }
 
-// ids are those of all nodes.
-func (s *story) ids() (all []int32) {
+// nodeIDs returns the IDs of all brokers and controllers.
+func (s *scenario) nodeIDs() (all []int32) {
 	for id := range int32(len(s.brokers)) {
 		all = append(all, id+1)
 	}
@@ -158,125 +163,127 @@ func (s *story) ids() (all []int32) {
 	return all
 }
 
-func (s *story) cutOneWay() {
-	ids := s.ids()
-	w := way{ids[s.random.IntN(len(ids))], ids[s.random.IntN(len(ids))]}
+func (s *scenario) blockOneDirection() {
+	ids := s.nodeIDs()
+	w := link{ids[s.random.IntN(len(ids))], ids[s.random.IntN(len(ids))]}
 	if w.from != w.to {
-		s.cutWays(fmt.Sprintf("nothing gets from %d to %d", w.from, w.to), []way{w})
+		s.blockLinks(fmt.Sprintf("link from node %d to node %d blocked", w.from, w.to), []link{w})
 	}
 }
 
-func (s *story) cutWays(what string, ways []way) {
-	d := s.between(100*time.Millisecond, 30*time.Second)
-	s.tell("%s for %v", what, d)
-	for _, w := range ways {
-		s.sever(w)
+func (s *scenario) blockLinks(description string, links []link) {
+	d := s.randomDuration(100*time.Millisecond, 30*time.Second)
+	s.tracef("%s for %v", description, d)
+	for _, w := range links {
+		s.blockLink(w)
 	}
 	s.after(d, func() {
-		for _, w := range ways {
-			s.heal(w)
+		for _, w := range links {
+			s.unblockLink(w)
 		}
 	})
 }
 
-// restartController kills one, or cuts its power: what it answered is synced. Where there are several, it is often the active one.
-func (s *story) restartController() {
-	c := s.someController()
-	if s.happens(600) {
+// restartController crashes a controller, usually the active one. With multiple voters, the crash
+// may interrupt a write or follow a leadership transfer.
+func (s *scenario) restartController() {
+	c := s.randomController()
+	if s.chancePerMille(600) {
 		c = s.activeController()
 	}
-	if c.process == nil || c.process.stopped {
+	if c.process == nil || c.process.paused {
 		return
 	}
-	if s.several() && s.happens(300) {
-		s.tell("controller %d will lose its power while it writes", c.id)
-		c.writes = 1 + s.random.IntN(20)
+	if s.isMultiVoter() && s.chancePerMille(300) {
+		s.tracef("controller %d will lose power during a write", c.id)
+		c.writesUntilCrash = 1 + s.random.IntN(20)
 		return
 	}
-	if s.several() && s.happens(300) {
-		s.tell("controller %d shall end: another one takes its place", c.id)
-		c.process.do(func() { c.must(c.steps.TransferLeadership()) })
-		s.after(s.between(0, 300*time.Millisecond), func() { s.endController(c) })
+	if s.isMultiVoter() && s.chancePerMille(300) {
+		s.tracef("controller %d transferring leadership before exit", c.id)
+		c.process.execute(func() { c.handleStepError(c.driver.TransferLeadership()) })
+		s.after(s.randomDuration(0, 300*time.Millisecond), func() { s.crashController(c) })
 		return
 	}
-	s.endController(c)
+	s.crashController(c)
 }
 
-func (s *story) endController(c *controllerNode) {
+func (s *scenario) crashController(c *controllerNode) {
 	if c.process == nil {
 		return
 	}
-	d := s.between(10*time.Millisecond, 10*time.Second)
-	s.tell("controller %d is gone for %v", c.id, d)
+	d := s.randomDuration(10*time.Millisecond, 10*time.Second)
+	s.tracef("controller %d down for %v", c.id, d)
 	c.kill([]vfs.Unsynced{vfs.KeepNone, vfs.KeepRandom, vfs.KeepAll}[s.random.IntN(3)])
-	if s.several() && s.happens(600) {
-		s.bereave(c)
+	if s.isMultiVoter() && s.chancePerMille(600) {
+		s.notifyVoterExit(c)
 	}
 	s.after(d, c.start)
 }
 
-// freezeController is freezeBroker for one of several controllers.
-func (s *story) freezeController() {
+// pauseController simulates SIGSTOP and SIGCONT for the active controller of a multi-voter quorum.
+func (s *scenario) pauseController() {
 	c := s.activeController()
-	if !s.several() || c.process == nil || c.process.stopped {
+	if !s.isMultiVoter() || c.process == nil || c.process.paused {
 		return
 	}
-	d, p := s.between(100*time.Millisecond, 10*time.Second), c.process
-	s.tell("controller %d stands still for %v", c.id, d)
-	p.stopped = true
+	d, p := s.randomDuration(100*time.Millisecond, 10*time.Second), c.process
+	s.tracef("controller %d paused for %v", c.id, d)
+	p.paused = true
 	s.after(d, p.resume)
 }
 
-func (s *story) slowDisk() {
-	m := s.someController().machine
-	if b := s.someBroker(); b != nil {
-		m = b.machine
+func (s *scenario) slowDownDisk() {
+	m := s.randomController().host
+	if b := s.randomRunningBroker(); b != nil {
+		m = b.host
 	}
-	m.slow = s.between(time.Millisecond, 2*time.Second)
-	s.tell("the disk of node %d takes %v", m.id, m.slow)
-	s.after(s.between(time.Second, 20*time.Second), func() { m.slow = 0 })
+	m.extraDiskLatency = s.randomDuration(time.Millisecond, 2*time.Second)
+	s.tracef("disk latency of node %d increased by %v", m.id, m.extraDiskLatency)
+	s.after(s.randomDuration(time.Second, 20*time.Second), func() { m.extraDiskLatency = 0 })
 }
 
-func (s *story) badNetwork() {
-	s.lossy, s.slow = s.random.IntN(100), s.between(0, time.Second)
-	s.tell("the network loses %d of 1000 messages, and takes up to %v", s.lossy, s.slow)
-	s.after(s.between(time.Second, 15*time.Second), func() { s.lossy, s.slow = 1, 0 })
+func (s *scenario) degradeNetwork() {
+	s.lossPerMille, s.maxExtraLatency = s.random.IntN(100), s.randomDuration(0, time.Second)
+	s.tracef("network degraded: %d of 1000 messages lost, up to %v extra latency", s.lossPerMille, s.maxExtraLatency)
+	s.after(s.randomDuration(time.Second, 15*time.Second), func() { s.lossPerMille, s.maxExtraLatency = 1, 0 })
 }
 
-func (s *story) driftClocks() {
-	s.tell("the clocks drift")
+func (s *scenario) driftClocks() {
+	s.tracef("clock rates changed")
 	for id := range int32(len(s.brokers)) {
-		s.brokers[id+1].clock.drift(0.9 + 0.2*s.random.Float64())
+		s.brokers[id+1].clock.setRate(0.9 + 0.2*s.random.Float64())
 	}
 	for _, c := range s.controllers {
-		c.clock.drift(0.9 + 0.2*s.random.Float64())
+		c.clock.setRate(0.9 + 0.2*s.random.Float64())
 	}
 }
 
-// admin sends a request to the controller, and does not care for the answer.
-func (s *story) admin(req kmsg.Request) {
-	s.ask(s.client, s.activeController().id, req, 10*time.Second, func(any, error) {})
+// sendAdminRequest sends req to the active controller and ignores the response.
+func (s *scenario) sendAdminRequest(req kmsg.Request) {
+	s.sendRequest(s.client, s.activeController().id, req, 10*time.Second, func(any, error) {})
 }
 
-// remakeTopic deletes a topic and makes another of the same name. The request may come twice: by name it could delete the new one.
-func (s *story) remakeTopic() {
-	name := topics[s.random.IntN(len(topics))]
-	t := s.seen.TopicByName(name)
+// recreateTopic deletes a topic and creates it again. It deletes by ID, because a duplicated
+// request by name could delete the new topic.
+func (s *scenario) recreateTopic() {
+	name := dataTopics[s.random.IntN(len(dataTopics))]
+	t := s.latestImage.TopicByName(name)
 	if t == nil {
 		return
 	}
-	s.tell("topic %s is deleted, and made again", name)
-	s.deleted[name] = s.now
+	s.tracef("recreating topic %s", name)
+	s.deletedAt[name] = s.now
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: t.ID}}
-	s.admin(req)
-	s.after(s.between(0, 3*time.Second), s.makeTopics)
+	s.sendAdminRequest(req)
+	s.after(s.randomDuration(0, 3*time.Second), s.createTopics)
 }
 
-// reassign moves a partition to other brokers.
-func (s *story) reassign() {
-	image := s.seen
+// reassignPartition starts a random partition reassignment and sometimes cancels it.
+func (s *scenario) reassignPartition() {
+	image := s.latestImage
 	t := image.TopicByName(allTopics[s.random.IntN(len(allTopics))])
 	if t == nil {
 		return
@@ -286,38 +293,39 @@ func (s *story) reassign() {
 	for _, i := range s.random.Perm(len(s.brokers))[:replicationFactor] {
 		to = append(to, int32(i+1))
 	}
-	s.tell("%s-%d moves from %v to %v", t.Name, partition, t.Partitions[partition].Replicas, to)
-	ask := func(replicas []int32) {
+	s.tracef("reassigning %s-%d from %v to %v", t.Name, partition, t.Partitions[partition].Replicas, to)
+	alter := func(replicas []int32) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 			Topic: t.Name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: int32(partition), Replicas: replicas}},
 		}}
-		s.admin(req)
+		s.sendAdminRequest(req)
 	}
-	ask(to)
-	if s.happens(300) {
-		s.after(s.between(0, time.Second), func() {
-			s.tell("%s-%d is to stay where it is", t.Name, partition)
-			ask(nil)
+	alter(to)
+	if s.chancePerMille(300) {
+		s.after(s.randomDuration(0, time.Second), func() {
+			s.tracef("canceling reassignment of %s-%d", t.Name, partition)
+			alter(nil)
 		})
 	}
 }
 
-// keptBatches are not deleted: a broker that has none of a producer's batches does not know them when they come again.
-const keptBatches = 5
+// minRetainedBatches is the number of batches that deleteRecords leaves. A broker without any of a
+// producer's batches cannot detect duplicates.
+const minRetainedBatches = 5
 
-// deleteRecords has the leader of a partition delete older ones.
-func (s *story) deleteRecords() {
-	t := s.seen.TopicByName(topics[s.random.IntN(len(topics))])
+// deleteRecords advances the log start offset of a random partition on its leader.
+func (s *scenario) deleteRecords() {
+	t := s.latestImage.TopicByName(dataTopics[s.random.IntN(len(dataTopics))])
 	if t == nil {
 		return
 	}
 	partition := s.random.IntN(len(t.Partitions))
-	h, b := s.check.of(partitionID{t.ID, t.Name, int32(partition)}), s.brokers[t.Partitions[partition].Leader]
-	if b == nil || b.process == nil || !b.listens {
+	h, b := s.checker.historyFor(partitionID{t.ID, t.Name, int32(partition)}), s.brokers[t.Partitions[partition].Leader]
+	if b == nil || b.process == nil || !b.listening {
 		return
 	}
-	b.process.do(func() {
+	b.process.execute(func() {
 		p := b.replicas.Partition(t.Name, int32(partition))
 		if p == nil || p.Log() == nil {
 			return
@@ -325,7 +333,7 @@ func (s *story) deleteRecords() {
 		start, end, _, _ := p.Offsets()
 		if !h.lossy {
 			end = 0
-			if n := len(h.batches) - keptBatches; n > 0 {
+			if n := len(h.batches) - minRetainedBatches; n > 0 {
 				end = h.batches[n].base
 			}
 		}
@@ -333,24 +341,24 @@ func (s *story) deleteRecords() {
 			return
 		}
 		if offset, err := p.DeleteRecords(start + 1 + s.random.Int64N(end-start)); err == nil {
-			s.tell("%v: records below %d are deleted", h.id, offset)
-			h.deleted = max(h.deleted, offset)
+			s.tracef("%v: deleted records below offset %d", h.id, offset)
+			h.deletedBelow = max(h.deletedBelow, offset)
 		}
 	})
 }
 
-// balance has the preferred replicas lead.
-func (s *story) balance() {
+// electPreferredLeaders triggers a preferred leader election on the active controller.
+func (s *scenario) electPreferredLeaders() {
 	if c := s.activeController(); c.process != nil {
-		s.tell("the preferred replicas shall lead")
-		c.process.do(c.steps.BalanceLeaders)
+		s.tracef("electing preferred leaders")
+		c.process.execute(c.driver.BalanceLeaders)
 	}
 }
 
-// spares says whether another broker is in sync as well with all of which b has a replica. It may have been killed: it still has
-// everything.
-func (s *story) spares(b *brokerNode) bool {
-	for t := range s.seen.Topics() {
+// hasRedundantISR reports whether every partition on b has another ISR member. A killed member
+// counts, because it has lost no data.
+func (s *scenario) hasRedundantISR(b *brokerNode) bool {
+	for t := range s.latestImage.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			other := func(id int32) bool { return id != b.id }
@@ -362,12 +370,13 @@ func (s *story) spares(b *brokerNode) bool {
 	return true
 }
 
-// isWhole says that a broker is in sync with all of which it has a replica.
-func (s *story) isWhole(b *brokerNode) bool {
-	return b.process != nil && s.inSync(s.seen, b.id) && b.lifecycle.Epoch() == epochOf(s.seen, b.id)
+// hasRecovered reports whether the broker's current incarnation is in the ISR of all its
+// partitions.
+func (s *scenario) hasRecovered(b *brokerNode) bool {
+	return b.process != nil && s.inAllISRs(s.latestImage, b.id) && b.lifecycle.Epoch() == brokerEpoch(s.latestImage, b.id)
 }
 
-func epochOf(image *metadata.Image, id int32) int64 {
+func brokerEpoch(image *metadata.Image, id int32) int64 {
 	if b := image.Broker(id); b != nil {
 		return b.Epoch
 	}

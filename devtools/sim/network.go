@@ -6,124 +6,126 @@ import (
 	"time"
 )
 
-// network carries messages between nodes. Each takes its own time, so later ones may come first; now and then one comes
-// twice, or its connection breaks.
+// network delivers messages between nodes. Messages are delayed independently, so they can be
+// reordered. Some are duplicated or lost with a connection reset.
 type network struct {
-	*world
-	nodes map[int32]node
-	cut   map[way][]func() // a way that is cut: what waits for its end, as TCP does
-	// fates decide what becomes of the messages of one way, so that nothing depends on the order in which a node answers
-	// several others: Go's maps have none.
-	fates map[way]*rand.Rand
-	seed  uint64
-	// lossy is how many messages in a thousand are lost.
-	lossy int
-	// slow is how much longer messages take at most.
-	slow time.Duration
+	*scheduler
+	nodes   map[int32]node
+	blocked map[link][]func() // blocked links, with the deliveries that TCP would retransmit
+	// linkRNGs has one random source per link, so that a run does not depend on the order in which
+	// a node responds to different peers. That order can come from map iteration.
+	linkRNGs map[link]*rand.Rand
+	seed     uint64
+	// lossPerMille is the number of messages lost per thousand.
+	lossPerMille int
+	// maxExtraLatency bounds the additional delay of each message.
+	maxExtraLatency time.Duration
 }
 
-// node is what listens at an address.
+// node is a broker or controller attached to the network.
 type node interface {
-	// life is the process that runs; nil: none does.
-	life() *process
-	// serve answers a request, now or later.
-	serve(request any, reply func(answer any))
+	// currentProcess returns the running process, or nil if the node is down.
+	currentProcess() *process
+	// serve handles a request. It may call reply immediately or in a later event.
+	serve(request any, reply func(response any))
 }
 
-// way is one direction between two nodes.
-type way struct{ from, to int32 }
+// link is a one-way connection between two nodes.
+type link struct{ from, to int32 }
 
 var (
-	errRefused = errors.New("connection refused")
-	errReset   = errors.New("connection reset")
-	errTimeout = errors.New("timed out")
+	errConnRefused = errors.New("connection refused")
+	errConnReset   = errors.New("connection reset")
+	errTimeout     = errors.New("timed out")
 )
 
-// ask sends a request and brings back the answer. done is called once, by the process that asked.
-func (n *network) ask(from *process, to int32, request any, timeout time.Duration, done func(answer any, err error)) {
-	over := false
-	finish := func(answer any, err error) {
-		if !over {
-			over = true
-			if answer == nil && err == nil {
-				err = errNotActive
+// sendRequest sends a request and calls done once, in the sending process, with the response or an
+// error.
+func (n *network) sendRequest(from *process, to int32, request any, timeout time.Duration, done func(response any, err error)) {
+	finished := false
+	finish := func(response any, err error) {
+		if !finished {
+			finished = true
+			if response == nil && err == nil {
+				err = errNoActiveController
 			}
-			from.do(func() { done(answer, err) })
+			from.execute(func() { done(response, err) })
 		}
 	}
 	n.after(timeout, func() { finish(nil, errTimeout) })
 	reset := func() {
-		n.after(n.fate(way{to, from.id}).between(time.Millisecond, time.Second), func() { finish(nil, errReset) })
+		n.after(n.linkRNG(link{to, from.id}).randomDuration(time.Millisecond, time.Second), func() { finish(nil, errConnReset) })
 	}
-	n.carry(way{from.id, to}, func() {
-		there := n.nodes[to]
-		if there.life() == nil {
-			n.carry(way{to, from.id}, func() { finish(nil, errRefused) }, reset)
+	n.transmit(link{from.id, to}, func() {
+		target := n.nodes[to]
+		if target.currentProcess() == nil {
+			n.transmit(link{to, from.id}, func() { finish(nil, errConnRefused) }, reset)
 			return
 		}
-		there.life().do(func() {
-			there.serve(request, func(answer any) {
-				n.carry(way{to, from.id}, func() { finish(answer, nil) }, reset)
+		target.currentProcess().execute(func() {
+			target.serve(request, func(response any) {
+				n.transmit(link{to, from.id}, func() { finish(response, nil) }, reset)
 			})
 		})
 	}, reset)
 }
 
-// carry brings one message over; lost is told when it never arrives, but not while the way is cut.
-func (n *network) carry(on way, arrive, lost func()) {
-	fate := n.fate(on)
-	if waiting, cut := n.cut[on]; cut {
-		if fate.happens(500) {
-			n.cut[on] = append(waiting, arrive)
+// transmit sends one message. It calls lost if the message is dropped, except on a blocked link,
+// which drops or holds messages silently.
+func (n *network) transmit(l link, deliver, lost func()) {
+	random := n.linkRNG(l)
+	if waiting, blocked := n.blocked[l]; blocked {
+		if random.chancePerMille(500) {
+			n.blocked[l] = append(waiting, deliver)
 		}
 		return
 	}
-	if fate.happens(n.lossy) {
+	if random.chancePerMille(n.lossPerMille) {
 		lost()
 		return
 	}
-	if fate.happens(5) { // sent again by a sender that was not sure
-		late := 200 * time.Millisecond
-		if fate.happens(300) {
-			late = 10 * time.Second
+	if random.chancePerMille(5) { // Duplicate the message, as a retrying sender would.
+		delay := 200 * time.Millisecond
+		if random.chancePerMille(300) {
+			delay = 10 * time.Second
 		}
-		n.after(n.delay(fate)+fate.between(0, late), arrive)
+		n.after(n.messageLatency(random)+random.randomDuration(0, delay), deliver)
 	}
-	n.after(n.delay(fate), arrive)
+	n.after(n.messageLatency(random), deliver)
 }
 
-func (n *network) fate(on way) chance {
-	r := n.fates[on]
+func (n *network) linkRNG(l link) rng {
+	r := n.linkRNGs[l]
 	if r == nil {
-		r = rand.New(rand.NewPCG(n.seed, uint64(on.from)<<32|uint64(on.to))) //nolint:gosec // the same again is the point
-		n.fates[on] = r
+		r = rand.New(rand.NewPCG(n.seed, uint64(l.from)<<32|uint64(l.to))) //nolint:gosec // must be deterministic
+		n.linkRNGs[l] = r
 	}
-	return chance{r}
+	return rng{r}
 }
 
-func (n *network) delay(fate chance) time.Duration {
-	d := fate.between(50*time.Microsecond, time.Millisecond)
-	if fate.happens(10) {
-		d += fate.between(0, 300*time.Millisecond)
+func (n *network) messageLatency(random rng) time.Duration {
+	d := random.randomDuration(50*time.Microsecond, time.Millisecond)
+	if random.chancePerMille(10) {
+		d += random.randomDuration(0, 300*time.Millisecond)
 	}
-	if n.slow > 0 {
-		d += fate.between(0, n.slow)
+	if n.maxExtraLatency > 0 {
+		d += random.randomDuration(0, n.maxExtraLatency)
 	}
 	return d
 }
 
-// sever cuts a way.
-func (n *network) sever(w way) {
-	if _, cut := n.cut[w]; !cut {
-		n.cut[w] = nil
+// blockLink stops delivery on a link.
+func (n *network) blockLink(l link) {
+	if _, blocked := n.blocked[l]; !blocked {
+		n.blocked[l] = nil
 	}
 }
 
-// heal mends a way: what was sent again and again meanwhile arrives.
-func (n *network) heal(w way) {
-	waiting := n.cut[w]
-	delete(n.cut, w)
-	for _, arrive := range waiting {
-		n.after(n.delay(n.fate(w)), arrive)
+// unblockLink restores a link and delivers the messages held while it was blocked.
+func (n *network) unblockLink(l link) {
+	waiting := n.blocked[l]
+	delete(n.blocked, l)
+	for _, deliver := range waiting {
+		n.after(n.messageLatency(n.linkRNG(l)), deliver)
 	}
 }

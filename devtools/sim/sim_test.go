@@ -6,27 +6,31 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
 )
 
-// short is long enough for some dozen faults.
-const short = 5 * time.Minute
+// testFaultPhase is long enough for a few dozen faults.
+const testFaultPhase = 5 * time.Minute
 
-func TestPromisesHoldWhateverGoesWrong(t *testing.T) {
-	for _, seed := range []uint64{0, 1, 2, 3, fiveFrom + 3} {
-		r, err := Tell(seed, short)
+func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
+	testtier.NoRace(t) // The simulation runs on one goroutine.
+	for _, seed := range []uint64{0, 1, 2, 3, minFiveVoterSeed + 3} {
+		r, err := Run(seed, testFaultPhase)
 		require.NoError(t, err, "seed %d\n%s", seed, strings.Join(r.Trace, "\n"))
 		require.Greater(t, r.Faults, 15)
 		require.Greater(t, r.Acknowledged, 300)
-		require.Greater(t, r.Reigns, 1)
-		require.Greater(t, r.Answered, 100)
-		require.Greater(t, r.Owners, 5, "coordinators are loaded anew")
+		require.Greater(t, r.ControllerElections, 1)
+		require.Greater(t, r.CoordinatorResponses, 100)
+		require.Greater(t, r.ShardLoads, 5, "coordinator shards must be reloaded")
 	}
 }
 
-func TestTheSameSeedIsTheSameStory(t *testing.T) {
-	first, _ := Tell(7, short)
-	again, _ := Tell(7, short)
-	other, _ := Tell(8, short)
-	require.Equal(t, first, again)
+func TestRunIsDeterministicForSeed(t *testing.T) {
+	testtier.NoRace(t) // The simulation runs on one goroutine.
+	first, _ := Run(7, testFaultPhase)
+	second, _ := Run(7, testFaultPhase)
+	other, _ := Run(8, testFaultPhase)
+	require.Equal(t, first, second)
 	require.NotEqual(t, first.Digest, other.Digest)
 }

@@ -28,14 +28,14 @@ type summary struct {
 func (s *summary) add(r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.virtual += r.Virtual
+	s.virtual += r.VirtualTime
 	s.scenarios++
 	s.steps += r.Steps
 	s.faults += r.Faults
 	s.acknowledged += r.Acknowledged
-	s.elections += r.Reigns
-	s.responses += r.Answered
-	s.shardLoads += r.Owners
+	s.elections += r.ControllerElections
+	s.responses += r.CoordinatorResponses
+	s.shardLoads += r.ShardLoads
 }
 
 // progressInterval is the number of scenarios between progress lines.
@@ -54,7 +54,7 @@ func runScenarios(out io.Writer, first uint64, scenarios int64) (sum *summary, e
 				if i > 0 && i%progressInterval == 0 {
 					_, _ = fmt.Fprintf(out, "scenario %d of %d\n", i, scenarios)
 				}
-				r, violation := sim.Tell(seed, sim.Length)
+				r, violation := sim.Run(seed, sim.DefaultFaultPhase)
 				sum.add(r)
 				if violation != nil {
 					failed.Do(func() {
@@ -80,7 +80,7 @@ func run() error {
 		return buildWithMutants("cmd/minikafka", *binary)
 	}
 	start := time.Now()
-	scenarios := max(1, int64(*hours*float64(time.Hour)/float64(sim.Length)))
+	scenarios := max(1, int64(*hours*float64(time.Hour)/float64(sim.DefaultFaultPhase)))
 	sum, err := runScenarios(os.Stdout, *seed, scenarios)
 	if err != nil {
 		return err
