@@ -16,7 +16,7 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// buildExamples returns the directory where the programs are.
+// buildExamples builds the given example packages and returns the directory of the binaries.
 func buildExamples(t *testing.T, packages string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -28,11 +28,11 @@ func buildExamples(t *testing.T, packages string) string {
 	return dir
 }
 
-// connect returns a client that writes to whatever partition a record names.
-func connect(t *testing.T, addr string) *kgo.Client {
+// newClient returns a client that produces to the partition set in each record.
+func newClient(t *testing.T, addr string) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	check(t, err)
+	requireNoError(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -40,104 +40,106 @@ func connect(t *testing.T, addr string) *kgo.Client {
 func createTopics(t *testing.T, client *kgo.Client, partitions int32, topics ...string) {
 	t.Helper()
 	created, err := kadm.NewClient(client).CreateTopics(t.Context(), partitions, 1, nil, topics...)
-	check(t, err)
-	check(t, created.Error())
+	requireNoError(t, err)
+	requireNoError(t, created.Error())
 }
 
 func produce(t *testing.T, client *kgo.Client, topic string, partition int32, value string) {
 	t.Helper()
 	record := &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}
-	check(t, client.ProduceSync(t.Context(), record).FirstErr())
+	requireNoError(t, client.ProduceSync(t.Context(), record).FirstErr())
 }
 
-func TestEachExamplePrintsWhatItShould(t *testing.T) {
+func TestExampleOutput(t *testing.T) {
 	dir := buildExamples(t, "./...")
 	greetings := "offset 0: hello\noffset 1: world\noffset 2: how are you\n"
-	for _, example := range []struct{ command, prints string }{
+	for _, example := range []struct{ command, want string }{
 		{"franz", greetings},
 		{"sarama", greetings},
-		{"transactions -orders 2 -regret", "aborted: 2 bills\ncommitted: 2 bills\n"},
-		{"admin", "rooms-0: leader 1, replicas [1], in sync [1]\nrooms-1: leader 1, replicas [1], in sync [1]\n" +
-			"rooms-2: leader 1, replicas [1], in sync [1]\ngroup accounting: 2 records behind\n"},
+		{"transactions -orders 2 -abort-first", "aborted: 2 bills\ncommitted: 2 bills\n"},
+		{"admin", "rooms-0: leader 1, replicas [1], ISR [1]\nrooms-1: leader 1, replicas [1], ISR [1]\n" +
+			"rooms-2: leader 1, replicas [1], ISR [1]\ngroup accounting: lag 2\n"},
 	} {
 		t.Run(example.command, func(t *testing.T) {
 			broker := brokerproc.Start(t)
-			client := connect(t, broker.Addr)
+			client := newClient(t, broker.Addr)
 			createTopics(t, client, 1, "orders", "bills")
 			produce(t, client, "orders", 0, "3 teas")
 			produce(t, client, "orders", 0, "5 cakes")
-			seen := kadm.OffsetsFromRecords(kgo.Record{Topic: "orders", Offset: -1}) // of a group that has seen none
-			check(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), "accounting", seen))
+			// Commits offset 0.
+			offsets := kadm.OffsetsFromRecords(kgo.Record{Topic: "orders", Offset: -1})
+			requireNoError(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), "accounting", offsets))
 
-			ctx, cancel := context.WithTimeout(t.Context(), commandWithin)
+			ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 			defer cancel()
 			args := append(strings.Fields(example.command), "-broker", broker.Addr)
 			out, err := exec.CommandContext(ctx, filepath.Join(dir, args[0]), args[1:]...).CombinedOutput()
-			if err != nil || string(out) != example.prints {
-				t.Fatalf("%v; it printed\n%s\nnot\n%s", err, out, example.prints)
+			if err != nil || string(out) != example.want {
+				t.Fatalf("err = %v; output:\n%s\nwant:\n%s", err, out, example.want)
 			}
 		})
 	}
 }
 
-// worker is the example "group" while it runs.
+// worker is a running process of the consumer group example.
 type worker struct {
-	cmd   *exec.Cmd
-	lines *bufio.Scanner
-	done  []string // the jobs that it said it had done
+	cmd       *exec.Cmd
+	lines     *bufio.Scanner
+	processed []string // Jobs that the worker reported as processed.
 }
 
 func startWorker(t *testing.T, dir, addr string) *worker {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), commandWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	w := &worker{cmd: exec.CommandContext(ctx, filepath.Join(dir, "group"), "-broker", addr, "-session", "1s")}
 	out, err := w.cmd.StdoutPipe()
-	check(t, err)
+	requireNoError(t, err)
 	w.lines = bufio.NewScanner(out)
-	check(t, w.cmd.Start())
+	requireNoError(t, w.cmd.Start())
 	t.Cleanup(func() {
-		cancel() // kills it
+		cancel() // Kills the process.
 		_ = w.cmd.Wait()
 	})
 	return w
 }
 
-// hear listens to a worker until it has said enough.
-func (w *worker) hear(t *testing.T, enough func(line string) bool) {
+// readUntil reads the worker's output, recording processed jobs, until match returns true.
+func (w *worker) readUntil(t *testing.T, match func(line string) bool) {
 	t.Helper()
 	for w.lines.Scan() {
 		if job, ok := strings.CutPrefix(w.lines.Text(), "done: "); ok {
-			w.done = append(w.done, job)
+			w.processed = append(w.processed, job)
 		}
-		if enough(w.lines.Text()) {
+		if match(w.lines.Text()) {
 			return
 		}
 	}
-	t.Fatalf("the worker ended. It had done %q", w.done)
+	t.Fatalf("worker exited after processing %q", w.processed)
 }
 
-func says(what string) func(string) bool {
-	return func(line string) bool { return strings.HasPrefix(line, what) }
+func hasPrefix(prefix string) func(string) bool {
+	return func(line string) bool { return strings.HasPrefix(line, prefix) }
 }
 
-// TestAGroupSurvivesAKill: of two workers who share four partitions one is killed. The other does all the jobs.
-func TestAGroupSurvivesAKill(t *testing.T) {
+// TestGroupExampleRebalancesAfterMemberKilled kills one of two consumers that share four partitions
+// and checks that the remaining consumer processes every job.
+func TestGroupExampleRebalancesAfterMemberKilled(t *testing.T) {
 	dir := buildExamples(t, "./group")
 	broker := brokerproc.Start(t, "group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0")
-	client := connect(t, broker.Addr)
+	client := newClient(t, broker.Addr)
 	createTopics(t, client, 4, "jobs")
 	first := startWorker(t, dir, broker.Addr)
-	first.hear(t, says("got partitions"))
+	first.readUntil(t, hasPrefix("assigned partitions"))
 	second := startWorker(t, dir, broker.Addr)
-	second.hear(t, says("got partitions"))
+	second.readUntil(t, hasPrefix("assigned partitions"))
 
-	check(t, first.cmd.Process.Kill())
+	requireNoError(t, first.cmd.Process.Kill())
 	var jobs []string
 	for i := range 20 {
 		jobs = append(jobs, fmt.Sprint("job ", i))
 		produce(t, client, "jobs", int32(i%4), jobs[i])
 	}
-	second.hear(t, func(string) bool {
-		return !slices.ContainsFunc(jobs, func(job string) bool { return !slices.Contains(second.done, job) })
+	second.readUntil(t, func(string) bool {
+		return !slices.ContainsFunc(jobs, func(job string) bool { return !slices.Contains(second.processed, job) })
 	})
 }

@@ -1,5 +1,5 @@
-// Package learn holds the guide (docs/learn) to its word: every command of every chapter is run, and prints what the
-// chapter says; every file and function that a chapter names is there.
+// Package learn tests the learning guide (docs/learn) and the examples. It runs each chapter's
+// commands, compares their output with the text, and checks links and code references.
 package learn
 
 import (
@@ -25,26 +25,26 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-var update = flag.Bool("update", false, "write into the chapters what their commands print")
+var update = flag.Bool("update", false, "replace mismatched command output in the guide with the actual output")
 
-// A machine may be slow. Nothing takes longer where the guide is right.
+// The timeouts are generous to allow for slow hosts. They do not delay passing tests.
 const (
-	commandWithin = 5 * time.Minute
-	appearsWithin = 30 * time.Second
+	commandTimeout = 5 * time.Minute
+	retryTimeout   = 30 * time.Second
 )
 
-const guide = "../../docs/learn"
+const guideDir = "../../docs/learn"
 
-func chapters(t *testing.T, language string) []string {
+func chapterFiles(t *testing.T, language string) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(guide, language, "*.md"))
+	files, err := filepath.Glob(filepath.Join(guideDir, language, "*.md"))
 	if err != nil || len(files) < 14 {
 		t.Fatalf("docs/learn/%s has %d files: %v", language, len(files), err)
 	}
 	return files
 }
 
-func read(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -53,30 +53,31 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// step is a command of a chapter and what it prints.
+// step is a shell command from a chapter and its expected output.
 type step struct {
-	command string
-	from    int // the line of the output's begin
-	want    []string
+	command    string
+	outputLine int // Zero-based line index of the expected output.
+	want       []string
 }
 
-// stepsOf reads the blocks "```console": `$ ` begins a command, `> ` goes on with it, all else is its output.
-func stepsOf(text string) []step {
+// parseSteps parses the console code blocks of a chapter. "$ " starts a command, "> " continues it,
+// and all other lines are expected output.
+func parseSteps(text string) []step {
 	var steps []step
 	inside := false
 	for i, line := range strings.Split(text, "\n") {
 		command, isCommand := strings.CutPrefix(line, "$ ")
-		more, isMore := strings.CutPrefix(line, "> ")
+		continuation, isContinuation := strings.CutPrefix(line, "> ")
 		last := len(steps) - 1
 		switch {
 		case strings.HasPrefix(line, "```"):
 			inside = line == "```console"
 		case !inside:
 		case isCommand:
-			steps = append(steps, step{command: command, from: i + 1})
-		case isMore && len(steps[last].want) == 0:
-			steps[last].command += "\n" + more
-			steps[last].from = i + 1
+			steps = append(steps, step{command: command, outputLine: i + 1})
+		case isContinuation && len(steps[last].want) == 0:
+			steps[last].command += "\n" + continuation
+			steps[last].outputLine = i + 1
 		default:
 			steps[last].want = append(steps[last].want, line)
 		}
@@ -84,9 +85,9 @@ func stepsOf(text string) []step {
 	return steps
 }
 
-// pattern matches what a command prints: … stands for anything in a line, a line of it for any lines. How far things
-// stand from each other does not matter.
-func pattern(want []string) *regexp.Regexp {
+// outputPattern compiles expected output to a regexp. An ellipsis matches any text within a line
+// or, on its own line, any number of lines. The amount of whitespace is ignored.
+func outputPattern(want []string) *regexp.Regexp {
 	var p strings.Builder
 	for _, line := range want {
 		if strings.TrimSpace(line) == "…" {
@@ -102,69 +103,71 @@ func pattern(want []string) *regexp.Regexp {
 	return regexp.MustCompile(`^` + p.String() + `$`)
 }
 
-// looks are commands that change nothing: what they show may take a moment to be so, and then they are asked again.
-var looks = regexp.MustCompile(`^(cat|ls|wc|minikafka dump-log|kafka-(cluster|get-offsets|log-dirs|metadata-quorum)|kafka-(topics|consumer-groups) .*--describe)`)
+// retriableCommand matches status commands, which are retried because their output is eventually
+// consistent.
+var retriableCommand = regexp.MustCompile(`^(cat|ls|wc|minikafka dump-log|kafka-(cluster|get-offsets|log-dirs|metadata-quorum)|kafka-(topics|consumer-groups) .*--describe)`)
 
-// shell is what the reader has: a terminal in the project's directory, where nothing was done yet.
+// shell is an sh process in a temporary directory that mimics a fresh checkout.
 type shell struct {
-	in    io.WriteCloser
-	out   *bufio.Reader
-	cmd   *exec.Cmd
-	ports *strings.Replacer // the guide's to ours
-	back  *strings.Replacer
+	in           io.WriteCloser
+	out          *bufio.Reader
+	cmd          *exec.Cmd
+	toTestPorts  *strings.Replacer // Maps the guide's ports to the reserved ports.
+	toGuidePorts *strings.Replacer
 }
 
-// openShell has ports of its own. The broker is started as in the chapter "before you begin".
+// openShell starts a shell with its own port range and with bin/minikafka installed.
 func openShell(t *testing.T) *shell {
 	t.Helper()
-	dir, root := t.TempDir(), abs(t, "../..")
-	first := freePorts(t)
+	dir, root := t.TempDir(), absPath(t, "../..")
+	first := reservePorts(t)
 	brokers, controllers := strconv.Itoa(first/10), strconv.Itoa(first/10+100)
 	s := &shell{
-		ports: strings.NewReplacer("localhost:1009", "localhost:"+controllers, "localhost:909", "localhost:"+brokers),
-		back:  strings.NewReplacer(controllers, "1009", brokers, "909"),
+		toTestPorts:  strings.NewReplacer("localhost:1009", "localhost:"+controllers, "localhost:909", "localhost:"+brokers),
+		toGuidePorts: strings.NewReplacer(controllers, "1009", brokers, "909"),
 	}
 	binary, err := brokerproc.Binary()
-	check(t, err)
-	check(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
-	check(t, os.MkdirAll(filepath.Join(dir, "docs/learn"), 0o755))
-	check(t, os.Symlink(binary, filepath.Join(dir, "bin/minikafka")))
-	check(t, os.Symlink(filepath.Join(root, "examples"), filepath.Join(dir, "examples")))
-	script := s.ports.Replace(read(t, filepath.Join(guide, "three.sh")))
-	check(t, os.WriteFile(filepath.Join(dir, "docs/learn/three.sh"), []byte(script), 0o600))
+	requireNoError(t, err)
+	requireNoError(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
+	requireNoError(t, os.MkdirAll(filepath.Join(dir, "docs/learn"), 0o755))
+	requireNoError(t, os.Symlink(binary, filepath.Join(dir, "bin/minikafka")))
+	requireNoError(t, os.Symlink(filepath.Join(root, "examples"), filepath.Join(dir, "examples")))
+	script := s.toTestPorts.Replace(readFile(t, filepath.Join(guideDir, "three.sh")))
+	requireNoError(t, os.WriteFile(filepath.Join(dir, "docs/learn/three.sh"), []byte(script), 0o600))
 
 	s.cmd = exec.Command("sh")
 	s.cmd.Dir = dir
 	s.cmd.Env = append(os.Environ(), "KAFKA_LISTENERS=PLAINTEXT://localhost:"+brokers+"2", "PWD="+dir)
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	s.in, err = s.cmd.StdinPipe()
-	check(t, err)
+	requireNoError(t, err)
 	out, err := s.cmd.StdoutPipe()
-	check(t, err)
+	requireNoError(t, err)
 	s.out = bufio.NewReader(out)
-	check(t, s.cmd.Start())
+	requireNoError(t, s.cmd.Start())
 	t.Cleanup(func() {
-		_ = s.in.Close() // then it ends, and with it all that it has started
+		_ = s.in.Close() // On EOF the shell exits and kills its process group.
 		_ = s.cmd.Wait()
 	})
 	s.run(t, "trap 'kill -9 0' EXIT")
 	return s
 }
 
-// freePorts finds ten ports in a row, and ten more a thousand above, below those that the kernel gives to others. Other chapters see that
-// they are taken, also while no broker listens: by a UDP socket.
-func freePorts(t *testing.T) int {
+// reservePorts reserves ten consecutive broker ports, plus ten controller ports 1000 higher, below
+// the ephemeral range, and returns the first port. A UDP socket holds the reservation even while no
+// broker is listening.
+func reservePorts(t *testing.T) int {
 	t.Helper()
 	for range 100 {
 		first := 21000 + 10*rand.IntN(90)
-		claim, err := net.ListenPacket("udp", "127.0.0.1:"+strconv.Itoa(first))
+		reservation, err := net.ListenPacket("udp", "127.0.0.1:"+strconv.Itoa(first))
 		if err != nil {
 			continue
 		}
-		t.Cleanup(func() { _ = claim.Close() })
+		t.Cleanup(func() { _ = reservation.Close() })
 		if !slices.ContainsFunc([]int{1, 2, 3, 1001, 1002, 1003}, func(i int) bool {
 			l, err := net.Listen("tcp", "localhost:"+strconv.Itoa(first+i))
-			return cmp.Or(err, closed(l)) != nil
+			return cmp.Or(err, closeListener(l)) != nil
 		}) {
 			return first
 		}
@@ -173,130 +176,132 @@ func freePorts(t *testing.T) int {
 	return 0
 }
 
-func closed(l net.Listener) error {
+func closeListener(l net.Listener) error {
 	if l == nil {
 		return nil
 	}
 	return l.Close()
 }
 
-func abs(t *testing.T, path string) string {
+func absPath(t *testing.T, path string) string {
 	t.Helper()
 	path, err := filepath.Abs(path)
-	check(t, err)
+	requireNoError(t, err)
 	return path
 }
 
-func check(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-const endMark = "-- the command has ended --"
+const endOfOutputMarker = "-- end of command output --"
 
-// run returns all that a command prints.
+// run executes command and returns its combined stdout and stderr.
 func (s *shell) run(t *testing.T, command string) string {
 	t.Helper()
-	hung := time.AfterFunc(commandWithin, func() { _ = syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL) })
-	defer hung.Stop()
-	_, err := fmt.Fprintf(s.in, "{ %s\n} </dev/null 2>&1\necho '%s'\n", s.ports.Replace(command), endMark)
-	check(t, err)
-	var printed strings.Builder
+	watchdog := time.AfterFunc(commandTimeout, func() { _ = syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL) })
+	defer watchdog.Stop()
+	_, err := fmt.Fprintf(s.in, "{ %s\n} </dev/null 2>&1\necho '%s'\n", s.toTestPorts.Replace(command), endOfOutputMarker)
+	requireNoError(t, err)
+	var output strings.Builder
 	for {
 		line, err := s.out.ReadString('\n')
-		if before, found := strings.CutSuffix(line, endMark+"\n"); found {
+		if before, found := strings.CutSuffix(line, endOfOutputMarker+"\n"); found {
 			if before != "" {
-				printed.WriteString(before + "\n")
+				output.WriteString(before + "\n")
 			}
-			return s.back.Replace(printed.String())
+			return s.toGuidePorts.Replace(output.String())
 		}
-		printed.WriteString(line)
+		output.WriteString(line)
 		if errors.Is(err, io.EOF) {
-			t.Fatalf("the shell ended within %s of\n  %s\nafter it had printed\n%s", commandWithin, command, printed.String())
+			t.Fatalf("shell exited or timed out (limit %s) while running\n  %s\noutput:\n%s", commandTimeout, command, output.String())
 		}
-		check(t, err)
+		requireNoError(t, err)
 	}
 }
 
-// try runs a step, and again while what it looks at may still change.
-func (s *shell) try(t *testing.T, st step) (printed string, right bool) {
+// runStep runs a step and reports whether its output matches. Status commands are retried for up to
+// retryTimeout.
+func (s *shell) runStep(t *testing.T, st step) (output string, matched bool) {
 	t.Helper()
-	want := pattern(st.want)
-	for deadline := time.Now().Add(appearsWithin); ; time.Sleep(50 * time.Millisecond) {
-		printed = s.run(t, st.command)
-		if want.MatchString(printed) {
-			return printed, true
+	want := outputPattern(st.want)
+	for deadline := time.Now().Add(retryTimeout); ; time.Sleep(50 * time.Millisecond) {
+		output = s.run(t, st.command)
+		if want.MatchString(output) {
+			return output, true
 		}
-		if *update || !looks.MatchString(st.command) || time.Now().After(deadline) {
-			return printed, false
+		if *update || !retriableCommand.MatchString(st.command) || time.Now().After(deadline) {
+			return output, false
 		}
 	}
 }
 
-// TestEveryCommandPrintsWhatTheGuideSays runs the commands of the English chapters. The other languages have the same, with
-// the same output, byte for byte: TestEveryLanguageHasTheSameCommandsDrawingsAndPlacesInTheCode. To run them twice would
-// take twice the time, and find nothing.
-func TestEveryCommandPrintsWhatTheGuideSays(t *testing.T) {
-	before := stepsOf(read(t, filepath.Join(guide, "en/README.md")))
-	for _, path := range chapters(t, "en") {
-		text := read(t, path)
+// TestGuideCommandOutput runs the commands of the English chapters.
+// TestTranslationsMatchEnglishGuide checks that the translations have identical commands and
+// output.
+func TestGuideCommandOutput(t *testing.T) {
+	setup := parseSteps(readFile(t, filepath.Join(guideDir, "en/README.md")))
+	for _, path := range chapterFiles(t, "en") {
+		text := readFile(t, path)
 		if filepath.Base(path) == "README.md" {
 			continue
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".md"), func(t *testing.T) {
-			steps := stepsOf(text)
+			steps := parseSteps(text)
 			if len(steps) == 0 {
-				t.Fatal("a chapter without anything to try")
+				t.Fatal("chapter has no commands")
 			}
 			s := openShell(t)
-			for _, st := range before {
+			for _, st := range setup {
 				s.run(t, st.command)
 			}
-			if strings.Contains(text, "With `make run` in another terminal") {
+			if strings.Contains(text, "Keep `make run` running in another terminal") {
 				s.run(t, "minikafka >broker.log 2>&1 &")
 			}
-			wrong := s.tryAll(t, path, steps)
+			mismatches := s.runSteps(t, path, steps)
 			for _, language := range languages(t) {
 				if *update {
-					correct(t, filepath.Join(guide, language, filepath.Base(path)), wrong)
+					updateChapter(t, filepath.Join(guideDir, language, filepath.Base(path)), mismatches)
 				}
 			}
 		})
 	}
 }
 
-// correct writes into a chapter what its commands print.
-func correct(t *testing.T, path string, wrong []mistake) {
+// updateChapter replaces the expected output of the mismatched steps with the actual output.
+func updateChapter(t *testing.T, path string, mismatches []outputMismatch) {
 	t.Helper()
-	text := read(t, path)
-	lines, steps := strings.Split(text, "\n"), stepsOf(text)
-	for _, w := range slices.Backward(wrong) {
-		st := steps[w.number]
-		lines = slices.Replace(lines, st.from, st.from+len(st.want), strings.Split(strings.TrimSuffix(w.printed, "\n"), "\n")...)
+	text := readFile(t, path)
+	lines, steps := strings.Split(text, "\n"), parseSteps(text)
+	for _, w := range slices.Backward(mismatches) {
+		st := steps[w.stepIndex]
+		lines = slices.Replace(lines, st.outputLine, st.outputLine+len(st.want), strings.Split(strings.TrimSuffix(w.output, "\n"), "\n")...)
 	}
-	check(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
+	requireNoError(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
 }
 
-// mistake is a step that prints something else.
-type mistake struct {
-	number  int
-	printed string
+// outputMismatch holds the actual output of a step that did not match the guide.
+type outputMismatch struct {
+	stepIndex int
+	output    string
 }
 
-// tryAll fails at the first mistake, or with -update collects them.
-func (s *shell) tryAll(t *testing.T, path string, steps []step) (wrong []mistake) {
+// runSteps runs the steps in order and fails at the first mismatch. With -update, it returns all
+// mismatches instead.
+func (s *shell) runSteps(t *testing.T, path string, steps []step) (mismatches []outputMismatch) {
 	t.Helper()
 	for i, st := range steps {
-		printed, right := s.try(t, st)
+		output, matched := s.runStep(t, st)
 		switch {
-		case right:
+		case matched:
 		case *update:
-			wrong = append(wrong, mistake{i, printed})
+			mismatches = append(mismatches, outputMismatch{i, output})
 		default:
-			t.Fatalf("%s:%d: the command\n  %s\nprinted\n%s\nbut the guide says\n%s", path, st.from, st.command, printed, strings.Join(st.want, "\n"))
+			t.Fatalf("%s:%d: command\n  %s\noutput:\n%s\nwant:\n%s", path, st.outputLine, st.command, output, strings.Join(st.want, "\n"))
 		}
 	}
-	return wrong
+	return mismatches
 }

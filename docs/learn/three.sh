@@ -1,7 +1,8 @@
-# Three nodes on this machine, each a broker and a controller. `. docs/learn/three.sh` gives the shell three commands:
-#   start 1   starts node 1 on localhost:9091, with its data and its output in minikafka-three/1
-#   crash 1   kills it, as a power failure would: it cannot say goodbye
-#   clean     ends all three and deletes their data
+# Shell functions for a local cluster of three combined broker/controller nodes.
+# Load them with `. docs/learn/three.sh`.
+#   start 1   starts node 1 on localhost:9091, with its data and output in minikafka-three/1
+#   crash 1   kills node 1 with SIGKILL, without a controlled shutdown
+#   clean     kills all three nodes and deletes their data
 start() {
   mkdir -p minikafka-three/$1
   minikafka server --override node.id=$1 --override process.roles=broker,controller \
@@ -15,7 +16,7 @@ start() {
 
 crash() {
   pid=$(cat minikafka-three/$1/pid)
-  kill -9 "$pid" && { wait "$pid" 2>/dev/null || true; } # until it is gone it has the lock of its directory
+  kill -9 "$pid" && { wait "$pid" 2>/dev/null || true; } # The log directory is locked until the process exits.
 }
 
 clean() {

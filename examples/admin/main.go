@@ -1,4 +1,5 @@
-// Command admin makes a topic, has its records kept for an hour, and prints how far each group of the cluster is behind.
+// Command admin creates a topic, sets its retention to one hour, and prints the lag of every
+// consumer group.
 //
 //	go run ./admin -topic rooms
 package main
@@ -16,8 +17,8 @@ import (
 )
 
 func main() {
-	broker := flag.String("broker", "localhost:9092", "a broker's host:port")
-	topic := flag.String("topic", "rooms", "the topic to make")
+	broker := flag.String("broker", "localhost:9092", "bootstrap server (host:port)")
+	topic := flag.String("topic", "rooms", "topic to create")
 	flag.Parse()
 	client, err := kgo.NewClient(kgo.SeedBrokers(*broker))
 	if err != nil {
@@ -25,7 +26,7 @@ func main() {
 	}
 	defer client.Close()
 	admin, ctx := kadm.NewClient(client), context.Background()
-	if err := makeTopic(ctx, admin, *topic); err != nil {
+	if err := createTopic(ctx, admin, *topic); err != nil {
 		log.Fatal(err)
 	}
 	if err := printLags(ctx, admin); err != nil {
@@ -33,8 +34,8 @@ func main() {
 	}
 }
 
-func makeTopic(ctx context.Context, admin *kadm.Client, topic string) error {
-	const partitions, replicas = 3, -1 // as many replicas as the broker's default.replication.factor says
+func createTopic(ctx context.Context, admin *kadm.Client, topic string) error {
+	const partitions, replicas = 3, -1 // -1 selects default.replication.factor.
 	_, err := admin.CreateTopic(ctx, partitions, replicas, nil, topic)
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return err
@@ -52,7 +53,7 @@ func makeTopic(ctx context.Context, admin *kadm.Client, topic string) error {
 		return err
 	}
 	for _, p := range topics[topic].Partitions.Sorted() {
-		fmt.Printf("%s-%d: leader %d, replicas %v, in sync %v\n", topic, p.Partition, p.Leader, p.Replicas, p.ISR)
+		fmt.Printf("%s-%d: leader %d, replicas %v, ISR %v\n", topic, p.Partition, p.Leader, p.Replicas, p.ISR)
 	}
 	return nil
 }
@@ -66,7 +67,7 @@ func printLags(ctx context.Context, admin *kadm.Client) error {
 		if err := group.Error(); err != nil {
 			return err
 		}
-		fmt.Printf("group %s: %d records behind\n", group.Group, group.Lag.Total())
+		fmt.Printf("group %s: lag %d\n", group.Group, group.Lag.Total())
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-// Command franz writes three greetings and reads them, with franz-go.
+// Command franz produces and consumes three records with franz-go.
 //
 //	go run ./franz
 package main
@@ -15,20 +15,20 @@ import (
 const topic = "greetings"
 
 func main() {
-	broker := flag.String("broker", "localhost:9092", "a broker's host:port")
+	broker := flag.String("broker", "localhost:9092", "bootstrap server (host:port)")
 	flag.Parse()
 	ctx := context.Background()
 	greetings := []string{"hello", "world", "how are you"}
-	if err := write(ctx, *broker, greetings); err != nil {
+	if err := produce(ctx, *broker, greetings); err != nil {
 		log.Fatal(err)
 	}
-	if err := read(ctx, *broker, len(greetings)); err != nil {
+	if err := consume(ctx, *broker, len(greetings)); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// write returns when the broker has all of them.
-func write(ctx context.Context, broker string, greetings []string) error {
+// produce sends the greetings and waits for the broker to acknowledge them.
+func produce(ctx context.Context, broker string, greetings []string) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation())
 	if err != nil {
 		return err
@@ -41,8 +41,8 @@ func write(ctx context.Context, broker string, greetings []string) error {
 	return client.ProduceSync(ctx, records...).FirstErr()
 }
 
-// read prints the first n records of the topic.
-func read(ctx context.Context, broker string, n int) error {
+// consume prints the first n records of the topic.
+func consume(ctx context.Context, broker string, n int) error {
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(broker), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	)

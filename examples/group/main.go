@@ -1,5 +1,5 @@
-// Command group does the jobs of a topic, together with all others that run. Start it twice and kill one: the other takes
-// its partitions, and no job is left undone.
+// Command group consumes the topic "jobs" as a member of a consumer group. Start two instances and
+// kill one: the group rebalances, and every job is processed at least once.
 //
 //	go run ./group
 package main
@@ -17,8 +17,8 @@ import (
 )
 
 func main() {
-	broker := flag.String("broker", "localhost:9092", "a broker's host:port")
-	session := flag.Duration("session", 10*time.Second, "a worker that is silent for so long is taken for dead")
+	broker := flag.String("broker", "localhost:9092", "bootstrap server (host:port)")
+	session := flag.Duration("session", 10*time.Second, "consumer group session timeout")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -29,24 +29,26 @@ func main() {
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.SessionTimeout(*session),
 		kgo.HeartbeatInterval(*session/3),
-		kgo.DisableAutoCommit(),    // we say when a job is done
-		kgo.BlockRebalanceOnPoll(), // nobody gets our partitions while we are at work
-		kgo.OnPartitionsAssigned(say("got")),
-		kgo.OnPartitionsRevoked(say("gave away")),
+		kgo.DisableAutoCommit(),    // Commit only after processing.
+		kgo.BlockRebalanceOnPoll(), // Keep the partitions until their offsets are committed.
+		kgo.OnPartitionsAssigned(printPartitions("assigned")),
+		kgo.OnPartitionsRevoked(printPartitions("revoked")),
 	)
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.CloseAllowingRebalance() // leaves the group, so that the others need not wait for the session's end
+	// Leaving the group triggers a rebalance without waiting for the session timeout.
+	defer client.CloseAllowingRebalance()
 	for ctx.Err() == nil {
-		if err := work(ctx, client); err != nil && ctx.Err() == nil {
+		if err := processJobs(ctx, client); err != nil && ctx.Err() == nil {
 			log.Print(err)
 		}
 	}
 }
 
-// work does some jobs, and only then commits: whoever dies in between has his jobs done again by another.
-func work(ctx context.Context, client *kgo.Client) error {
+// processJobs processes one poll and then commits its offsets. After a crash between the two steps,
+// the jobs are redelivered.
+func processJobs(ctx context.Context, client *kgo.Client) error {
 	defer client.AllowRebalance()
 	fetches := client.PollRecords(ctx, 100)
 	if err := fetches.Err(); err != nil {
@@ -56,11 +58,11 @@ func work(ctx context.Context, client *kgo.Client) error {
 	return client.CommitUncommittedOffsets(ctx)
 }
 
-// say prints each change of what this worker has.
-func say(what string) func(context.Context, *kgo.Client, map[string][]int32) {
+// printPartitions returns a rebalance callback that prints the event and its partitions.
+func printPartitions(event string) func(context.Context, *kgo.Client, map[string][]int32) {
 	return func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 		if jobs := partitions["jobs"]; len(jobs) > 0 {
-			fmt.Println(what, "partitions", jobs)
+			fmt.Println(event, "partitions", jobs)
 		}
 	}
 }

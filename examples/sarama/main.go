@@ -1,4 +1,4 @@
-// Command sarama writes three greetings and reads them, with sarama.
+// Command sarama produces and consumes three records with sarama.
 //
 //	go run ./sarama
 package main
@@ -14,21 +14,21 @@ import (
 const topic = "greetings"
 
 func main() {
-	broker := flag.String("broker", "localhost:9092", "a broker's host:port")
+	broker := flag.String("broker", "localhost:9092", "bootstrap server (host:port)")
 	flag.Parse()
 	greetings := []string{"hello", "world", "how are you"}
-	if err := write(*broker, greetings); err != nil {
+	if err := produce(*broker, greetings); err != nil {
 		log.Fatal(err)
 	}
-	if err := read(*broker, len(greetings)); err != nil {
+	if err := consume(*broker, len(greetings)); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// write returns when the broker has all of them.
-func write(broker string, greetings []string) error {
+// produce sends the greetings and waits for the broker to acknowledge them.
+func produce(broker string, greetings []string) error {
 	config := sarama.NewConfig()
-	config.Producer.Return.Successes = true // a SyncProducer waits for them
+	config.Producer.Return.Successes = true // Required by SyncProducer.
 	producer, err := sarama.NewSyncProducer([]string{broker}, config)
 	if err != nil {
 		return err
@@ -41,8 +41,8 @@ func write(broker string, greetings []string) error {
 	return producer.Close()
 }
 
-// read prints the first n records of the topic, which has one partition.
-func read(broker string, n int) error {
+// consume prints the first n records of partition 0.
+func consume(broker string, n int) error {
 	consumer, err := sarama.NewConsumer([]string{broker}, nil)
 	if err != nil {
 		return err

@@ -1,5 +1,5 @@
-// Command transactions reads orders and writes bills, each order exactly once: the bills and the group's new offset
-// become visible together, or not at all.
+// Command transactions consumes orders and produces bills with exactly-once semantics: the bills
+// and the consumer offsets are committed atomically.
 //
 //	go run ./transactions -orders 2
 package main
@@ -14,17 +14,18 @@ import (
 )
 
 func main() {
-	broker := flag.String("broker", "localhost:9092", "a broker's host:port")
-	orders := flag.Int("orders", 0, "end after so many orders; 0: go on for ever")
-	regret := flag.Bool("regret", false, "abort the first transaction, to see what is left of it")
+	broker := flag.String("broker", "localhost:9092", "bootstrap server (host:port)")
+	orders := flag.Int("orders", 0, "exit after this many orders (0 means no limit)")
+	abort := flag.Bool("abort-first", false, "abort the first transaction and retry")
 	flag.Parse()
 	session, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(*broker),
 		kgo.ConsumerGroup("billing"),
 		kgo.ConsumeTopics("orders"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), // of a transaction that wrote orders, only what it committed
-		kgo.TransactionalID("billing-1"),             // of this process alone: a second one with it fences the first
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), // Skip orders from aborted transactions.
+		// A second producer with this ID fences the first.
+		kgo.TransactionalID("billing-1"),
 		kgo.DefaultProduceTopic("bills"),
 	)
 	if err != nil {
@@ -32,17 +33,17 @@ func main() {
 	}
 	defer session.Close()
 	for done := 0; *orders == 0 || done < *orders; {
-		n, err := bill(context.Background(), session, *regret)
+		n, err := billOrders(context.Background(), session, *abort)
 		if err != nil {
 			log.Fatal(err)
 		}
 		done += n
-		*regret = false
+		*abort = false
 	}
 }
 
-// bill writes the bills of one poll in one transaction, and returns how many orders are done with.
-func bill(ctx context.Context, session *kgo.GroupTransactSession, regret bool) (int, error) {
+// billOrders processes one poll in a transaction and returns the number of orders committed.
+func billOrders(ctx context.Context, session *kgo.GroupTransactSession, abort bool) (int, error) {
 	fetches := session.PollFetches(ctx)
 	if err := fetches.Err(); err != nil {
 		return 0, err
@@ -54,11 +55,11 @@ func bill(ctx context.Context, session *kgo.GroupTransactSession, regret bool) (
 	fetches.EachRecord(func(order *kgo.Record) { bills = append(bills, kgo.StringRecord("bill for "+string(order.Value))) })
 	if err := session.ProduceSync(ctx, bills...).FirstErr(); err != nil {
 		log.Print(err)
-		regret = true
+		abort = true
 	}
-	// The offsets go with the bills. If the group has given our orders to somebody else, End aborts whatever we want; then
-	// the orders come again, to him.
-	committed, err := session.End(ctx, kgo.TransactionEndTry(!regret))
+	// End commits the offsets together with the bills. If a rebalance revoked partitions, it aborts
+	// instead, and the orders are redelivered.
+	committed, err := session.End(ctx, kgo.TransactionEndTry(!abort))
 	if err != nil {
 		return 0, err
 	}

@@ -1,16 +1,14 @@
-// Command drawings makes the pictures of the guide from text. A picture is a file of box characters, which can be read as
-// it is; below a line `---` come the words of other languages and the colours:
+// Command drawings generates the SVG diagrams of the learning guide. Each source file contains a
+// diagram in box-drawing characters, a `---` line, and then Chinese translations and box colors:
 //
 //	┌────────┐  fetch  ┌──────────┐
 //	│ leader │◀────────│ follower │
 //	└────────┘         └──────────┘
 //	---
-//	leader = 首领
+//	fetch = 拉取
 //	blue: leader
 //
-// Each text gives one SVG for each language of the guide. `make gen` runs it; a test says which picture is old.
-//
-// Next: [minikafka/devtools/exercise], where you write a part of the project yourself.
+// It writes one SVG per source file and language. Run it with `make gen`.
 package main
 
 //go:generate go run .
@@ -22,12 +20,12 @@ import (
 	"strings"
 )
 
-// guide is where the languages are, and the drawings, from the directory that `go generate` runs this in.
-const guide = "../../../docs/learn"
+// guideDir is the learning guide's directory, relative to this package.
+const guideDir = "../../../docs/learn"
 
 func main() {
-	pictures, err := drawAll()
-	for path, svg := range pictures {
+	svgs, err := renderAll()
+	for path, svg := range svgs {
 		if err == nil {
 			err = os.WriteFile(path, []byte(svg), 0o600)
 		}
@@ -38,13 +36,13 @@ func main() {
 	}
 }
 
-// drawAll returns the pictures of all texts, by their paths.
-func drawAll() (map[string]string, error) {
-	paths, err := filepath.Glob(filepath.Join(guide, "drawings", "*.txt"))
+// renderAll renders every source file and returns the SVG documents by output path.
+func renderAll() (map[string]string, error) {
+	paths, err := filepath.Glob(filepath.Join(guideDir, "drawings", "*.txt"))
 	if err != nil {
 		return nil, err
 	}
-	pictures := map[string]string{}
+	svgs := map[string]string{}
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -55,8 +53,8 @@ func drawAll() (map[string]string, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		base := strings.TrimSuffix(path, ".txt")
-		pictures[base+".en.svg"] = d.svg(nil)
-		pictures[base+".zh.svg"] = d.svg(d.words)
+		svgs[base+".en.svg"] = d.renderSVG(nil)
+		svgs[base+".zh.svg"] = d.renderSVG(d.translations)
 	}
-	return pictures, nil
+	return svgs, nil
 }

@@ -6,18 +6,19 @@ import (
 	"strings"
 )
 
-// arms are the directions in which a character's lines leave the middle of its cell.
-type arms uint8
+// strokes is a bit set of the directions in which a box-drawing character's lines extend from the
+// center of its cell.
+type strokes uint8
 
 const (
-	north arms = 1 << iota
+	north strokes = 1 << iota
 	east
 	south
 	west
 	dashed
 )
 
-func armsOf(r rune) arms {
+func runeStrokes(r rune) strokes {
 	switch r {
 	case '─':
 		return east | west
@@ -49,36 +50,36 @@ func armsOf(r rune) arms {
 	return 0
 }
 
-// arrows point along the line that ends in them.
+// arrows lists the arrowhead characters.
 const arrows = "▶◀▲▼"
 
-func isLine(r rune) bool { return armsOf(r) != 0 || strings.ContainsRune(arrows, r) }
+func isLine(r rune) bool { return runeStrokes(r) != 0 || strings.ContainsRune(arrows, r) }
 
-// box is the smallest rectangle of lines around something: rows and columns of its edges.
+// box is a closed rectangle, given by the rows and columns of its edges.
 type box struct{ top, left, bottom, right int }
 
-// label is a piece of text: two spaces or a line end it.
+// label is a run of text delimited by two spaces or a box-drawing character.
 type label struct {
 	text     string
-	row, col int // of its first character
-	width    int // in cells
+	row, col int // Position of the first character.
+	width    int // Width in cells.
 }
 
 type drawing struct {
-	rows   [][]rune
-	boxes  []box
-	labels []label
-	words  map[string]string // the Chinese for a label
-	colour map[string]string // the colour of the boxes that a label is in
+	rows         [][]rune
+	boxes        []box
+	labels       []label
+	translations map[string]string // Chinese text by label.
+	colors       map[string]string // Fill color of the enclosing box, by label.
 }
 
-func isColour(word string) bool {
-	return slices.Contains([]string{"blue", "green", "red", "grey"}, word)
+func isColor(word string) bool {
+	return slices.Contains([]string{"blue", "green", "red", "gray"}, word)
 }
 
 func parse(text string) (*drawing, error) {
 	art, notes, _ := strings.Cut(text, "---\n")
-	d := &drawing{words: map[string]string{}, colour: map[string]string{}}
+	d := &drawing{translations: map[string]string{}, colors: map[string]string{}}
 	for line := range strings.Lines(strings.TrimRight(art, "\n")) {
 		d.rows = append(d.rows, []rune(strings.TrimRight(line, "\n ")))
 	}
@@ -92,70 +93,71 @@ func parse(text string) (*drawing, error) {
 	}
 	for line := range strings.Lines(notes) {
 		line = strings.TrimSpace(line)
-		if colour, names, ok := strings.Cut(line, ": "); ok && isColour(colour) {
+		if color, names, ok := strings.Cut(line, ": "); ok && isColor(color) {
 			for name := range strings.SplitSeq(names, ", ") {
 				if !known[name] {
-					return nil, fmt.Errorf("%s: no label %q", colour, name)
+					return nil, fmt.Errorf("%s: no label %q", color, name)
 				}
-				d.colour[name] = colour
+				d.colors[name] = color
 			}
 			continue
 		}
 		from, to, ok := strings.Cut(line, " = ")
 		if !ok || !known[from] {
-			return nil, fmt.Errorf("%q is neither a colour nor the word for a label that is there", line)
+			return nil, fmt.Errorf("%q is neither a color nor a translation of an existing label", line)
 		}
-		d.words[from] = to
+		d.translations[from] = to
 		for _, l := range d.labels {
-			if l.text == from && !d.fits(l, to) {
-				return nil, fmt.Errorf("%q has no room where %q stands", to, from)
+			if l.text == from && !d.labelFits(l, to) {
+				return nil, fmt.Errorf("translation %q is too wide for label %q", to, from)
 			}
 		}
 	}
 	return d, nil
 }
 
-func (d *drawing) at(row, col int) rune {
+func (d *drawing) runeAt(row, col int) rune {
 	if row < 0 || row >= len(d.rows) || col < 0 || col >= len(d.rows[row]) {
 		return ' '
 	}
 	return d.rows[row][col]
 }
 
-func (d *drawing) arms(row, col int) arms { return armsOf(d.at(row, col)) }
+func (d *drawing) strokesAt(row, col int) strokes { return runeStrokes(d.runeAt(row, col)) }
 
 func (d *drawing) findBoxes() {
 	for row := range d.rows {
 		for col := range d.rows[row] {
-			if b, ok := d.boxFrom(row, col); ok {
+			if b, ok := d.traceBox(row, col); ok {
 				d.boxes = append(d.boxes, b)
 			}
 		}
 	}
 	area := func(b box) int { return (b.bottom - b.top) * (b.right - b.left) }
-	slices.SortStableFunc(d.boxes, func(a, b box) int { return area(b) - area(a) }) // what is inside is painted later
+	// Largest first, so that nested boxes are painted on top.
+	slices.SortStableFunc(d.boxes, func(a, b box) int { return area(b) - area(a) })
 }
 
-// boxFrom follows the lines from an upper left corner.
-func (d *drawing) boxFrom(row, col int) (box, bool) {
-	if d.arms(row, col)&(east|south) != east|south {
+// traceBox returns the box whose top left corner is at (row, col), if there is one.
+func (d *drawing) traceBox(row, col int) (box, bool) {
+	if d.strokesAt(row, col)&(east|south) != east|south {
 		return box{}, false
 	}
 	right, bottom := col+1, row+1
-	for d.arms(row, right)&(west|south) == west {
+	for d.strokesAt(row, right)&(west|south) == west {
 		right++
 	}
-	for d.arms(bottom, col)&(north|east) == north {
+	for d.strokesAt(bottom, col)&(north|east) == north {
 		bottom++
 	}
 	b := box{row, col, bottom, right}
-	closed := d.arms(row, right)&(west|south) == west|south && d.arms(bottom, col)&(north|east) == north|east &&
-		d.arms(bottom, right)&(north|west) == north|west
+	closed := d.strokesAt(row, right)&(west|south) == west|south && d.strokesAt(bottom, col)&(north|east) == north|east &&
+		d.strokesAt(bottom, right)&(north|west) == north|west
 	for c := col + 1; closed && c < right; c++ {
-		closed = d.arms(bottom, c)&(east|west) == east|west
+		closed = d.strokesAt(bottom, c)&(east|west) == east|west
 	}
 	for r := row + 1; closed && r < bottom; r++ {
-		closed = d.arms(r, right)&(north|south) == north|south
+		closed = d.strokesAt(r, right)&(north|south) == north|south
 	}
 	return b, closed
 }
@@ -167,7 +169,7 @@ func (d *drawing) findLabels(row int) {
 			continue
 		}
 		end := col
-		for end < len(line) && !isLine(line[end]) && (line[end] != ' ' || d.at(row, end+1) != ' ') {
+		for end < len(line) && !isLine(line[end]) && (line[end] != ' ' || d.runeAt(row, end+1) != ' ') {
 			end++
 		}
 		text := strings.TrimRight(string(line[col:end]), " ")
@@ -176,8 +178,8 @@ func (d *drawing) findLabels(row int) {
 	}
 }
 
-// around is the smallest box that holds the label.
-func (d *drawing) around(l label) (box, bool) {
+// enclosingBox returns the smallest box that contains the label.
+func (d *drawing) enclosingBox(l label) (box, bool) {
 	for _, b := range slices.Backward(d.boxes) {
 		if b.top < l.row && l.row < b.bottom && b.left < l.col && l.col < b.right {
 			return b, true

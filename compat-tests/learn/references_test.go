@@ -12,18 +12,18 @@ import (
 )
 
 var (
-	link       = regexp.MustCompile(`\]\(([^)#]+)(?:#[^)]*)?\)`)
-	codeItem   = regexp.MustCompile("(?s)(?:^|\n)- \\[`[^`]+\\.go`\\]\\(([^)]+)\\)(.*?)(?:\n- |\n\n|$)")
-	identifier = regexp.MustCompile("`([A-Za-z_]\\w*(?:\\.[A-Za-z_]\\w*)?)`")
+	linkPattern       = regexp.MustCompile(`\]\(([^)#]+)(?:#[^)]*)?\)`)
+	codeRefPattern    = regexp.MustCompile("(?s)(?:^|\n)- \\[`[^`]+\\.go`\\]\\(([^)]+)\\)(.*?)(?:\n- |\n\n|$)")
+	identifierPattern = regexp.MustCompile("`([A-Za-z_]\\w*(?:\\.[A-Za-z_]\\w*)?)`")
 )
 
-// TestWhatTheGuideNamesIsThere: links lead somewhere. An item that begins with a Go file names, in code type, only what
-// that file declares: `Function`, `Type`, `Type.method`.
-func TestWhatTheGuideNamesIsThere(t *testing.T) {
+// TestGuideLinksAndIdentifiersExist checks that relative links resolve and that, in a list item
+// that starts with a Go file, the file declares every quoted identifier.
+func TestGuideLinksAndIdentifiersExist(t *testing.T) {
 	for _, language := range languages(t) {
-		for _, path := range chapters(t, language) {
-			text := read(t, path)
-			for _, m := range link.FindAllStringSubmatch(text, -1) {
+		for _, path := range chapterFiles(t, language) {
+			text := readFile(t, path)
+			for _, m := range linkPattern.FindAllStringSubmatch(text, -1) {
 				if strings.Contains(m[1], "://") {
 					continue
 				}
@@ -31,65 +31,65 @@ func TestWhatTheGuideNamesIsThere(t *testing.T) {
 					t.Errorf("%s links to %s: %v", path, m[1], err)
 				}
 			}
-			items := codeItems(text)
+			items := parseCodeRefs(text)
 			for _, item := range items {
 				file := filepath.Join(filepath.Dir(path), item.file)
 				declared := declarations(t, file)
 				for _, name := range item.names {
 					if !declared[name] {
-						t.Errorf("%s says that %s has %s: it does not", path, file, name)
+						t.Errorf("%s: %s does not declare %s", path, file, name)
 					}
 				}
 			}
 			if len(items) == 0 && filepath.Base(path) != "README.md" {
-				t.Errorf("%s does not say where its idea is in the code", path)
+				t.Errorf("%s has no code references", path)
 			}
 		}
 	}
 }
 
-// item is a file that a chapter names, and what it says that is in it.
-type item struct {
+// codeRef is a Go file that a chapter links to and the identifiers attributed to it.
+type codeRef struct {
 	file  string
 	names []string
 }
 
-func codeItems(text string) (items []item) {
+func parseCodeRefs(text string) (items []codeRef) {
 	for {
-		m := codeItem.FindStringSubmatchIndex(text)
+		m := codeRefPattern.FindStringSubmatchIndex(text)
 		if m == nil {
 			return items
 		}
-		it := item{file: text[m[2]:m[3]]}
-		for _, name := range identifier.FindAllStringSubmatch(text[m[4]:m[5]], -1) {
+		it := codeRef{file: text[m[2]:m[3]]}
+		for _, name := range identifierPattern.FindAllStringSubmatch(text[m[4]:m[5]], -1) {
 			it.names = append(it.names, name[1])
 		}
 		items = append(items, it)
-		text = text[m[5]:] // the next item begins with the end of this one
+		text = text[m[5]:] // The match includes the start of the next list item.
 	}
 }
 
-// languages are those that the guide is there in.
+// languages returns the language codes of the guide's directories.
 func languages(t *testing.T) []string {
 	t.Helper()
-	dirs, err := filepath.Glob(filepath.Join(guide, "??"))
-	check(t, err)
+	dirs, err := filepath.Glob(filepath.Join(guideDir, "??"))
+	requireNoError(t, err)
 	for i, dir := range dirs {
 		dirs[i] = filepath.Base(dir)
 	}
 	return dirs
 }
 
-// declarations are the names of a file: functions, methods as Type.method, types, constants and variables.
+// declarations returns the top-level names declared in a Go file, with methods as Type.method.
 func declarations(t *testing.T, path string) map[string]bool {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-	check(t, err)
+	requireNoError(t, err)
 	names := map[string]bool{}
 	for _, d := range file.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
-			names[receiver(d)+d.Name.Name] = true
+			names[receiverPrefix(d)+d.Name.Name] = true
 		case *ast.GenDecl:
 			for _, spec := range d.Specs {
 				switch spec := spec.(type) {
@@ -106,8 +106,8 @@ func declarations(t *testing.T, path string) map[string]bool {
 	return names
 }
 
-// receiver is "Type." of a method.
-func receiver(d *ast.FuncDecl) string {
+// receiverPrefix returns "Type." for a method and "" for a function.
+func receiverPrefix(d *ast.FuncDecl) string {
 	if d.Recv == nil {
 		return ""
 	}
