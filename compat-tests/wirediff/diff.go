@@ -210,8 +210,8 @@ func coverageTable(runs map[string][]Exchange) string {
 	tests := map[kv]coveringTest{}
 	// These APIs succeed only with a second or a registered controller.
 	for k, test := range map[kv]string{
-		{80, 0}: "brokertest.TestOneControllerGrowsToThreeAndShrinks", {80, 1}: "brokertest.TestOneControllerGrowsToThreeAndShrinks",
-		{81, 0}: "brokertest.TestOneControllerGrowsToThreeAndShrinks", {94, 0}: "brokertest.TestControllerOfApacheKafkaIsForgotten",
+		{80, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {80, 1}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
+		{81, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {94, 0}: "brokertest.TestUnregisterControllerRemovesKafkaRegistration",
 	} {
 		tests[k] = coveringTest{test: test}
 	}

@@ -17,16 +17,16 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** A program meets trouble that its tests ask for. docs/guides/fault-injection.md shows parts of this file. */
+/** Fault injection examples. docs/guides/fault-injection.md shows parts of this file. */
 final class OrdersTest implements AutoCloseable {
     static final String KAFKA = System.getenv().getOrDefault("KAFKA", "localhost:9092");
     static final String HTTP = System.getenv().getOrDefault("HTTP", "http://localhost:8080");
 
-    /** Has the broker do something for a test. */
-    static void broker(String path, String what) throws Exception {
-        var request = HttpRequest.newBuilder(URI.create(HTTP + path)).POST(HttpRequest.BodyPublishers.ofString(what)).build();
-        var answer = HttpClient.newHttpClient().send(request, BodyHandlers.ofString());
-        require(answer.statusCode() < 300, answer.body());
+    /** Sends a POST request to the broker's test API. */
+    static void broker(String path, String body) throws Exception {
+        var request = HttpRequest.newBuilder(URI.create(HTTP + path)).POST(HttpRequest.BodyPublishers.ofString(body)).build();
+        var response = HttpClient.newHttpClient().send(request, BodyHandlers.ofString());
+        require(response.statusCode() < 300, response.body());
     }
 
     final KafkaProducer<String, String> producer = new KafkaProducer<>(Map.of("bootstrap.servers", KAFKA), new StringSerializer(), new StringSerializer());
@@ -38,7 +38,7 @@ final class OrdersTest implements AutoCloseable {
         producer.send(new ProducerRecord<>("orders", order)).get();
     }
 
-    /** Reads as many orders as are expected. */
+    /** Consumes, commits and checks the expected orders. */
     void read(String... orders) {
         if (consumer.subscription().isEmpty()) {
             consumer.subscribe(List.of("orders"), new ConsumerRebalanceListener() {
@@ -60,34 +60,34 @@ final class OrdersTest implements AutoCloseable {
         require(got.equals(List.of(orders)), "read " + got);
     }
 
-    void aLeaderMoves() throws Exception {
+    void producerRetriesAfterLeaderChange() throws Exception {
         broker("/faults", """
             {"api": "Produce", "topic": "orders", "error": "NOT_LEADER_OR_FOLLOWER", "times": 1}""");
         send("a pen");
         read("a pen");
     }
 
-    void anAnswerIsLost() throws Exception {
+    void lostResponseCausesNoDuplicate() throws Exception {
         broker("/faults", """
             {"api": "Produce", "topic": "orders", "disconnect": "after", "times": 1}""");
-        send("a pen"); // twice: the broker knows the second one
+        send("a pen"); // The broker deduplicates the retry.
         send("a book");
         read("a pen", "a book");
     }
 
-    void aCoordinatorLoads() throws Exception {
+    void consumerWaitsForLoadingCoordinator() throws Exception {
         broker("/faults", """
             {"api": "JoinGroup", "group": "billing", "error": "COORDINATOR_LOAD_IN_PROGRESS", "times": 2}""");
         send("a pen");
         read("a pen");
     }
 
-    void aMemberIsNotHeardOfForAnHour() throws Exception {
+    void consumerRejoinsAfterSessionExpiry() throws Exception {
         send("a pen");
         read("a pen");
         broker("/clock", """
             {"advanceMs": 3600000}""");
-        while (joined < 2) { // its place was given away
+        while (joined < 2) { // The session expired, so the member rejoins.
             consumer.poll(Duration.ofMillis(100));
         }
         send("a book");
@@ -99,16 +99,16 @@ final class OrdersTest implements AutoCloseable {
         consumer.close();
     }
 
-    interface Story {
-        void tell(OrdersTest t) throws Exception;
+    interface Scenario {
+        void run(OrdersTest t) throws Exception;
     }
 
     public static void main(String[] args) throws Exception {
-        for (Story story : List.<Story>of(OrdersTest::aLeaderMoves, OrdersTest::anAnswerIsLost, OrdersTest::aCoordinatorLoads,
-                OrdersTest::aMemberIsNotHeardOfForAnHour)) {
+        for (Scenario scenario : List.<Scenario>of(OrdersTest::producerRetriesAfterLeaderChange, OrdersTest::lostResponseCausesNoDuplicate, OrdersTest::consumerWaitsForLoadingCoordinator,
+                OrdersTest::consumerRejoinsAfterSessionExpiry)) {
             broker("/reset", "");
             try (OrdersTest t = new OrdersTest()) {
-                story.tell(t);
+                scenario.run(t);
             }
             var faults = HttpClient.newHttpClient().send(HttpRequest.newBuilder(URI.create(HTTP + "/faults")).build(), BodyHandlers.ofString()).body();
             Pattern.compile("\"times\":(\\d+),\"fired\":(\\d+)").matcher(faults).results()
@@ -116,9 +116,9 @@ final class OrdersTest implements AutoCloseable {
         }
     }
 
-    static void require(boolean condition, String what) {
+    static void require(boolean condition, String message) {
         if (!condition) {
-            throw new AssertionError(what);
+            throw new AssertionError(message);
         }
     }
 }

@@ -1,4 +1,4 @@
-// A program meets trouble that its tests ask for. docs/guides/fault-injection.md shows parts of this file.
+// Fault injection examples. docs/guides/fault-injection.md shows parts of this file.
 const assert = require('node:assert')
 const { afterEach, beforeEach, test } = require('node:test')
 const { Kafka, logLevel } = require('kafkajs')
@@ -6,10 +6,10 @@ const { Kafka, logLevel } = require('kafkajs')
 const KAFKA = process.env.KAFKA ?? 'localhost:9092'
 const HTTP = process.env.HTTP ?? 'http://localhost:8080'
 
-// broker has the broker do something for a test.
-async function broker(path, what) {
-  const answer = await fetch(HTTP + path, { method: 'POST', body: JSON.stringify(what) })
-  assert.ok(answer.ok, await answer.text())
+// Sends a POST request to the broker's test API.
+async function broker(path, body) {
+  const response = await fetch(HTTP + path, { method: 'POST', body: JSON.stringify(body) })
+  assert.ok(response.ok, await response.text())
 }
 
 const kafka = new Kafka({ brokers: [KAFKA], logLevel: logLevel.NOTHING })
@@ -33,7 +33,7 @@ afterEach(async () => {
 
 const send = (order) => producer.send({ topic: 'orders', messages: [{ value: order }] })
 
-// read reads from now on, and returns when it has as many orders as are expected.
+// Starts the consumer if necessary and waits for the expected orders.
 async function read(...expected) {
   if (!joined) {
     consumer = kafka.consumer({ groupId: 'billing', maxWaitTimeInMs: 100 })
@@ -52,30 +52,30 @@ async function until(condition) {
   }
 }
 
-test('a leader moves', async () => {
+test('producer retries after a leader change', async () => {
   await broker('/faults', { api: 'Produce', topic: 'orders', error: 'NOT_LEADER_OR_FOLLOWER', times: 1 })
   await send('a pen')
   await read('a pen')
 })
 
-test('an answer is lost', async () => {
+test('lost response causes no duplicate', async () => {
   await broker('/faults', { api: 'Produce', topic: 'orders', disconnect: 'after', times: 1 })
-  await send('a pen') // twice: the broker knows the second one
+  await send('a pen') // The broker deduplicates the retry.
   await send('a book')
   await read('a pen', 'a book')
 })
 
-test('a coordinator loads', async () => {
+test('consumer waits for a loading coordinator', async () => {
   await broker('/faults', { api: 'JoinGroup', group: 'billing', error: 'COORDINATOR_LOAD_IN_PROGRESS', times: 2 })
   await send('a pen')
   await read('a pen')
 })
 
-test('a member is not heard of for an hour', async () => {
+test('consumer rejoins after session expiry', async () => {
   await send('a pen')
   await read('a pen')
   await broker('/clock', { advanceMs: 3_600_000 })
-  await until(() => joined === 2) // its place was given away
+  await until(() => joined === 2) // The session expired, so the member rejoins.
   await send('a book')
   await read('a pen', 'a book')
 })

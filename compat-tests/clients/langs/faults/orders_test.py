@@ -1,4 +1,4 @@
-"""A program meets trouble that its tests ask for. docs/guides/fault-injection.md shows parts of this file."""
+"""Fault injection examples. docs/guides/fault-injection.md shows parts of this file."""
 
 import json
 import os
@@ -11,9 +11,9 @@ KAFKA = os.environ.get("KAFKA", "localhost:9092")
 HTTP = os.environ.get("HTTP", "http://localhost:8080")
 
 
-def broker(path, **what):
-    """Has the broker do something for a test."""
-    urlopen(HTTP + path, json.dumps(what).encode()).close()
+def broker(path, **body):
+    """Sends a POST request to the broker's test API."""
+    urlopen(HTTP + path, json.dumps(body).encode()).close()
 
 
 class Clients(unittest.TestCase):
@@ -51,33 +51,33 @@ class Orders(Clients):
         broker("/reset")
         super().setUp()
 
-    def test_a_leader_moves(self):
+    def test_producer_retries_after_leader_change(self):
         broker("/faults", api="Produce", topic="orders", error="NOT_LEADER_OR_FOLLOWER", times=1)
         self.send("a pen")
         self.assertEqual(self.read(), "a pen")
 
-    def test_an_answer_is_lost(self):
+    def test_lost_response_causes_no_duplicate(self):
         broker("/faults", api="Produce", topic="orders", disconnect="after", times=1)
-        self.send("a pen")  # twice: the broker knows the second one
+        self.send("a pen")  # The broker deduplicates the retry.
         self.send("a book")
         self.assertEqual([self.read(), self.read()], ["a pen", "a book"])
 
-    def test_a_coordinator_loads(self):
+    def test_consumer_waits_for_loading_coordinator(self):
         broker("/faults", api="JoinGroup", group="billing", error="COORDINATOR_LOAD_IN_PROGRESS", times=2)
         self.send("a pen")
         self.assertEqual(self.read(), "a pen")
 
-    def test_a_member_is_not_heard_of_for_an_hour(self):
+    def test_consumer_rejoins_after_session_expiry(self):
         self.send("a pen")
         self.assertEqual(self.read(), "a pen")
         broker("/clock", advanceMs=3_600_000)
-        while self.joined < 2:  # its place was given away
+        while self.joined < 2:  # The session expired, so the member rejoins.
             self.assertIsNone(self.consumer.poll(0.1))
         self.send("a book")
         self.assertEqual(self.read(), "a book")
 
 
-class OldOrders(Clients):
+class RestoredOrders(Clients):
     @classmethod
     def setUpClass(cls):
         broker("/reset")
@@ -91,10 +91,10 @@ class OldOrders(Clients):
         broker("/restore")
         super().setUp()
 
-    def test_old_orders_are_read(self):
+    def test_consumes_restored_orders(self):
         self.assertEqual([self.read(), self.read()], ["a pen", "a book"])
 
-    def test_an_order_is_added(self):
+    def test_appends_after_restore(self):
         self.send("a lamp")
         self.assertEqual([self.read(), self.read(), self.read()], ["a pen", "a book", "a lamp"])
 
