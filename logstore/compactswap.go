@@ -197,10 +197,18 @@ func (l *Log) recoverSwapFiles(entries []fs.DirEntry) (changed bool, err error) 
 	}
 	for _, name := range swaps {
 		if base, _, _ := parseSegmentFileName(name); minCleanedBase >= 0 && base >= minCleanedBase {
-			cleaned = append(cleaned, name)
-			continue
+			err = l.fs.Remove(filepath.Join(dir, name))
+		} else {
+			err = l.completeSwap(dir, name, entries)
 		}
-		if err := l.completeSwap(dir, name, entries); err != nil {
+		if err != nil {
+			return true, err
+		}
+	}
+	// Only the .cleaned files mark a swap as incomplete, so the removal of its .swap files must be
+	// durable first. Otherwise a second crash could install new indexes over the old segment.
+	if len(swaps) > 0 && len(cleaned) > 0 {
+		if err := l.fs.SyncDir(dir); err != nil {
 			return true, err
 		}
 	}

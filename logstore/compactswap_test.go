@@ -1,0 +1,41 @@
+package logstore
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
+)
+
+func TestCrashDuringSwapRollbackDoesNotInstallIncompleteSwap(t *testing.T) {
+	w := newDirtyLog(t, nil, "a", "a")
+	require.NoError(t, w.s.Close(1))
+	s := w.l.segments()[0]
+	cleaned, swap := s.filePath(logSuffix+cleanedSuffix), s.filePath(txnIndexSuffix+swapSuffix)
+	require.NoError(t, overwrite(w.fs, cleaned, nil, true))
+	require.NoError(t, overwrite(w.fs, swap, nil, true))
+	require.NoError(t, w.fs.SyncDir(w.l.path().get()))
+
+	// Simulate a power failure before each removal, and one after recovery.
+	var crashes []*vfs.Mem
+	crash := func() {
+		for seed := range uint64(16) {
+			crashes = append(crashes, w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepRandom, Seed: seed}))
+		}
+	}
+	w.openStore(vfs.Faulty(w.fs, func(op vfs.Op, name string, _ int) error {
+		if op == vfs.OpRemove && (name == cleaned || name == swap) {
+			crash()
+		}
+		return nil
+	}))
+	require.NotEmpty(t, crashes)
+	crash()
+	for _, clone := range crashes {
+		if _, err := clone.Stat(swap); err == nil {
+			_, err = clone.Stat(cleaned)
+			require.NoError(t, err, "without the .cleaned file, the next startup would install the .swap file")
+		}
+	}
+}
