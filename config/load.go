@@ -143,17 +143,8 @@ func newValidatedValues(props map[string]string, fromProvider map[string]bool) (
 	if err := syncNodeIDAlias(props); err != nil {
 		return nil, err
 	}
-	for _, r := range Definitions(BrokerScope) {
-		raw, ok := props[r.Name]
-		if !ok {
-			continue
-		}
-		if _, err := r.Parse(raw); err != nil {
-			return nil, err
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(props)) { // Validate listener-prefixed configs.
-		if r := Lookup(BrokerScope, stripListenerPrefix(name)); r != nil && r.Name != name {
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		if r := Lookup(BrokerScope, stripListenerPrefix(name)); r != nil {
 			named := *r
 			named.Name = name
 			if _, err := named.Parse(props[name]); err != nil {

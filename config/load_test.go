@@ -249,3 +249,16 @@ func FuzzValidationNeverPanics(f *testing.F) {
 		v.WithDynamic(map[string]string{voters: other}, nil).DescribeBroker()
 	})
 }
+
+func TestLoadValidatesUnlistedConfigs(t *testing.T) {
+	for _, name := range []string{HTTPLoginEnable.Name(), HTTPTestAPIEnable.Name(), "log.initial.task.delay.ms"} {
+		_, _, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{name + "=off"}})
+		require.ErrorContains(t, err, name)
+	}
+}
+
+func TestLoadWarnsAboutUnknownExtensionConfig(t *testing.T) {
+	_, w, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"minikafka.http.login=false"}})
+	require.NoError(t, err)
+	require.Equal(t, []string{"minikafka.http.login"}, w.Unknown)
+}
