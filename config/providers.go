@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -114,7 +115,7 @@ func (r referenceResolver) resolveValue(name, value string) (string, error) {
 		}
 		replacement, err := p.Get(match[2], match[3])
 		if err != nil {
-			return "", fmt.Errorf("%s: cannot resolve %s: %w", name, match[0], err)
+			return "", fmt.Errorf("%s: cannot resolve %s: %w", name, redactPlaceholder(match[0]), err)
 		}
 		resolved.WriteString(literal + replacement)
 		consumed = span[1]
@@ -127,12 +128,14 @@ func rejectSensitivePlaceholder(name, value string) error {
 	if start < 0 || !isSensitiveName(name) {
 		return nil
 	}
-	placeholder := printablePlaceholder.FindString(value[start:])
-	if placeholder == "" {
-		placeholder = "${...}"
-	}
 	return fmt.Errorf("%s: unresolved placeholder %s in a sensitive value; use ${ALIAS:[PATH:]KEY} with an alias "+
-		"declared in config.providers (see docs/guides/config-providers.md)", name, placeholder)
+		"declared in config.providers (see docs/guides/config-providers.md)", name, redactPlaceholder(value[start:]))
+}
+
+// redactPlaceholder returns the placeholder at the start of text, or "${...}" if it may contain a
+// password.
+func redactPlaceholder(text string) string {
+	return cmp.Or(printablePlaceholder.FindString(text), "${...}")
 }
 
 // isSensitiveName reports whether name is a password config, with or without a prefix.

@@ -58,6 +58,7 @@ func TestLoadRejectsUnresolvableReferences(t *testing.T) {
 		"ssl.key.password=${PW:-s3cret}":                     "ssl.key.password: unresolved placeholder ${...}",
 		plainJAASName + `=M required a="s3cret" b="${PW}";`:  "unresolved placeholder ${PW}",
 		plainJAASName + `=M required a="${env:PW" b=s3cret;`: "unresolved placeholder ${...}",
+		"ssl.key.password=${env:PW:-s3cret}":                 "ssl.key.password: cannot resolve ${...}",
 		"config.providers=env,other":                         "config.providers.other.class",
 		"config.providers.env.class=com.example.Vault":       "com.example.Vault",
 
