@@ -116,7 +116,9 @@ func ParseMappingRules(text string) (rules MappingRules, err error) {
 			if rule.pattern, err = regexp.Compile(m[2]); err != nil {
 				return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s: %w (lookahead and backreferences are not supported)", m[0], err)
 			}
-			rule.anchored = regexp.MustCompile(`^(?:` + m[2] + `)$`)
+			if rule.anchored, err = regexp.Compile(`^(?:` + m[2] + `)$`); err != nil {
+				return nil, fmt.Errorf(`ssl.principal.mapping.rules: Invalid rule: %s: %w (\Q must be closed by \E)`, m[0], err)
+			}
 		}
 		switch m[4] {
 		case "L":

@@ -70,3 +70,8 @@ func FuzzMappingRules(f *testing.F) {
 		}
 	})
 }
+
+func TestParseMappingRulesRejectsUnterminatedQuote(t *testing.T) {
+	_, err := ParseMappingRules(`RULE:CN=\Qa.b/user/`)
+	require.ErrorContains(t, err, "Invalid rule")
+}
