@@ -105,8 +105,8 @@ func probeListener(ctx context.Context, l config.Listener) error {
 		client.Dial = dialer.DialContext
 	}
 	resp, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
-	var alert tls.AlertError
-	if errors.As(err, &alert) {
+	// crypto/tls reports a received alert as a net.OpError. It uses tls.AlertError only for QUIC.
+	if alert := new(net.OpError); errors.As(err, &alert) && alert.Op == "remote error" {
 		return nil
 	}
 	if err != nil {
