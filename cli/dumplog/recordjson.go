@@ -315,6 +315,10 @@ func (r *recordReader) readValue(f *schemadef.Field) string {
 	case "array":
 		return r.readArray(f)
 	case "struct":
+		// The presence byte of a null struct is -1, or 0 in a tagged field.
+		if f.Type.Nullable && int8(r.readUint(1)) <= 0 {
+			return "null"
+		}
 		return r.readStruct(f.Type.Layout)
 	}
 	r.err = fmt.Errorf("field %s has the unknown type %s", f.Name, f.Type.Kind)
