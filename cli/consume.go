@@ -189,7 +189,9 @@ func (c *consumeCmd) initOffsets() (endOffsets map[int32]int64, err error) {
 		maps.DeleteFunc(c.offsets, func(p int32, _ int64) bool { return p != c.partition })
 	}
 	for p := range c.topic.Partitions {
-		if _, ok := c.offsets[p]; !ok && (c.partition < 0 || p == c.partition) {
+		_, hasStart := c.offsets[p]
+		_, hasEnd := endOffsets[p]
+		if (!hasStart || !hasEnd) && (c.partition < 0 || p == c.partition) {
 			return nil, exitErrorf(exitUnavailable, "partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition", p, c.topic.Topic)
 		}
 	}

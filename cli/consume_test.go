@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"io"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+)
+
+// listOffsetsHook is a client hook that runs after each ListOffsets response is read.
+type listOffsetsHook func()
+
+func (h listOffsetsHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == kmsg.ListOffsets.Int16() {
+		h()
+	}
+}
+
+func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "produce", "orders", "first")
+	var responses atomic.Int32
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.RequestRetries(0), kgo.WithHooks(listOffsetsHook(func() {
+		if responses.Add(1) == 2 { // Resolving the start offsets takes two requests.
+			s.run("", "topic", "delete", "orders")
+		}
+	})))
+	require.NoError(t, err)
+	defer client.Close()
+	c := &consumeCmd{from: "oldest", partition: -1, remaining: -1}
+	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context(), stderr: io.Discard}
+	require.NoError(t, c.awaitTopic("orders"))
+	_, err = c.initOffsets()
+	require.ErrorContains(t, err, "partition 0 of orders has no leader")
+}
