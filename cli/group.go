@@ -142,9 +142,19 @@ func (s *session) resetOffsets(group string, topics []string, opts admin.OffsetR
 		}
 		topics = slices.Compact(topics) // g.Offsets is sorted by topic, so duplicates are adjacent.
 	}
+	if !opts.DryRun && len(topics) > 1 {
+		// Topics are committed one at a time, so validate all of them before the first commit.
+		if _, err := s.resetOffsets(group, topics, admin.OffsetReset{To: opts.To, DryRun: true}); err != nil {
+			return nil, err
+		}
+	}
 	offsetChanges := []topicOffsetChange{}
-	for _, opts.Topic = range topics {
+	for i, topic := range topics {
+		opts.Topic = topic
 		all, err := s.ResetGroupOffsets(s.ctx, group, opts)
+		if err != nil && i > 0 && !opts.DryRun {
+			_, _ = fmt.Fprintf(s.stderr, "failed to reset topic %s; these topics were already reset: %s\n", topic, strings.Join(topics[:i], ", "))
+		}
 		if err != nil {
 			return nil, s.suggestIfNotFound(err, "topic", opts.Topic, s.topicNames)
 		}
