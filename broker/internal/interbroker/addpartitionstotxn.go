@@ -63,14 +63,20 @@ func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.AddPartit
 	if coordinator == a.opts.NodeID {
 		return a.addLocal(ctx, r)
 	}
+	return a.sendWithRetry(ctx, r, func() partitionErrors { return a.addRemote(ctx, coordinator, r) })
+}
+
+// sendWithRetry calls send and retries CONCURRENT_TRANSACTIONS with exponential backoff, for up to
+// add.partitions.to.txn.retry.backoff.max.ms. Verify-only requests are not retried.
+func (a *PartitionAdder) sendWithRetry(ctx context.Context, r txncoord.AddPartitionsRequest, send func() partitionErrors) partitionErrors {
 	maxBackoff := config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMs)
 	deadline := a.opts.Clock.Now().Add(config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMaxMs))
-	for backoff := initialAddBackoff; ; backoff *= 2 {
-		errs := a.addRemote(ctx, coordinator, r)
+	for backoff := min(initialAddBackoff, maxBackoff); ; backoff = min(2*backoff, maxBackoff) {
+		errs := send()
 		if r.VerifyOnly || len(errs) == 0 || !a.opts.Clock.Now().Before(deadline) || errs[r.Partitions[0]] != kerr.ConcurrentTransactions {
 			return errs
 		}
-		timer := a.opts.Clock.NewTimer(min(backoff, maxBackoff))
+		timer := a.opts.Clock.NewTimer(backoff)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():
