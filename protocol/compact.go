@@ -24,7 +24,6 @@ func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHori
 	defer it.Close()
 	var (
 		r            Record
-		headers      []RecordHeader
 		count        int32
 		base         = deleteHorizonMs
 		maxTimestamp = NoTimestamp
@@ -42,8 +41,7 @@ func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHori
 			base = timestamp
 		}
 		maxTimestamp = max(maxTimestamp, timestamp)
-		headers = r.Headers(headers[:0])
-		body = appendRecord(body, timestamp-base, r.OffsetDelta, r.Key, r.Value, headers)
+		body = appendRebasedRecord(body, &r, timestamp-base)
 		count++
 	}
 	if err := it.Err(); err != nil {
@@ -66,6 +64,21 @@ func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHori
 	}
 	Batch(dst[start:]).updateCompactedHeader(attributes, base, maxTimestamp, count)
 	return dst, body, nil
+}
+
+// appendRebasedRecord appends r with a new timestamp delta. It copies the headers without decoding
+// them, because a record can have millions.
+func appendRebasedRecord(dst []byte, r *Record, timestampDelta int64) []byte {
+	size := 1 + varintSize(timestampDelta) + varintSize(int64(r.OffsetDelta)) + bytesSize(r.Key) + bytesSize(r.Value) +
+		varintSize(int64(r.HeaderCount)) + len(r.headers)
+	dst = binary.AppendVarint(dst, int64(size))
+	dst = append(dst, 0) // Record attributes, unused.
+	dst = binary.AppendVarint(dst, timestampDelta)
+	dst = binary.AppendVarint(dst, int64(r.OffsetDelta))
+	dst = appendBytes(dst, r.Key)
+	dst = appendBytes(dst, r.Value)
+	dst = binary.AppendVarint(dst, int64(r.HeaderCount))
+	return append(dst, r.headers...)
 }
 
 // AppendEmptied appends b's header as a batch without records. Compaction uses it to preserve a
