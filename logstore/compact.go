@@ -141,7 +141,7 @@ func (c *compaction) addBatchToOffsetMap(b protocol.Batch, txns *cleanedTxnMetad
 			return false, err
 		}
 	} else if !txns.onDataBatch(b) {
-		it := b.IterateWithLimit(c.log.config.Load().MaxDecompressedMessageBytes)
+		it := b.IterateWithLimit(c.log.config.Load().maxStoredRecordBytes())
 		defer it.Close()
 		var r protocol.Record
 		for it.Next(&r) {
@@ -312,7 +312,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 	producers := c.log.producers.lastDataOffsets()
 	c.log.appendMu.Unlock()
 	config := c.log.config.Load()
-	w := batchRewriter{maxRecordBytes: config.MaxDecompressedMessageBytes, filter: &compactionFilter{
+	w := batchRewriter{maxRecordBytes: config.maxStoredRecordBytes(), filter: &compactionFilter{
 		keys: c.keys, lastMappedOffset: c.lastMappedOffset, nowMs: c.nowMs, deleteRetention: config.DeleteRetentionMs,
 		upperBound: c.target.firstUncleanable, txns: txns, producers: producers,
 	}}

@@ -1,6 +1,11 @@
 package logstore
 
-import "time"
+import (
+	"encoding/binary"
+	"time"
+
+	"minikafka/protocol"
+)
 
 // TopicPartition identifies a partition by topic name and partition index.
 type TopicPartition struct {
@@ -65,4 +70,15 @@ func (c *Config) effectiveSegmentMs() time.Duration {
 		return min(c.SegmentMs, c.MaxCompactionLagMs)
 	}
 	return c.SegmentMs
+}
+
+// maxStoredRecordBytes returns the size limit for reading a stored record, or 0 if there is none.
+// It slightly exceeds the produce limit, because compaction can lengthen a record's timestamp delta.
+func (c *Config) maxStoredRecordBytes() int32 {
+	if c.MaxDecompressedMessageBytes <= 0 {
+		return 0
+	}
+	// Stay below UnlimitedRecordSize, which selects a lower limit for the entire batch.
+	limit := min(int64(c.MaxDecompressedMessageBytes)+binary.MaxVarintLen64, protocol.UnlimitedRecordSize-1)
+	return max(int32(limit), c.MaxDecompressedMessageBytes)
 }

@@ -84,3 +84,25 @@ func TestTimestampLookupDoesNotBufferLargeRecords(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(size/2))
 	require.NoError(t, s.Close(1))
 }
+
+func TestRecordAtSizeLimitStaysReadableAfterDeleteHorizonIsSet(t *testing.T) {
+	const keyBytes, recordOverhead = 1000, 7
+	o := protocol.NoProducer()
+	o.Codec = protocol.CodecZstd
+	var b protocol.Builder
+	b.Reset(o)
+	b.Append(1, make([]byte, keyBytes), nil, nil)
+	batch, err := b.AppendTo(nil)
+	require.NoError(t, err)
+	w := newDirtyLog(t, batch, "a")
+	config := compactConfig()
+	config.MaxDecompressedMessageBytes = keyBytes + recordOverhead
+	w.l.SetConfig(config)
+	w.clean()
+
+	_, err = w.l.OffsetForTimestamp(1, w.l.LogEndOffset(), nil)
+	require.NoError(t, err)
+	w.appendKey("b")
+	require.NoError(t, w.l.roll(w.l.LogEndOffset()))
+	w.clean()
+}

@@ -29,7 +29,7 @@ type lookupLimits struct {
 }
 
 func (l *Log) newLookupLimits(budget *protocol.DecompressionBudget) lookupLimits {
-	return lookupLimits{l.config.Load().MaxDecompressedMessageBytes, budget, budget.Exhausted()}
+	return lookupLimits{l.config.Load().maxStoredRecordBytes(), budget, budget.Exhausted()}
 }
 
 // cachedLookup caches a result of findRecordInBatch. When a client retries after ErrLookupLimit,
