@@ -129,6 +129,11 @@ func TestExportHonorsRangeAndFilterParameters(t *testing.T) {
 		require.NoError(t, p.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Appendf(nil, "%v", end)}).FirstErr())
 		require.NoError(t, p.EndTransaction(t.Context(), end))
 	}
+	// The coordinator writes the commit marker after it has responded to EndTxn.
+	require.Eventually(t, func() bool {
+		_, body := s.get("/api/v1/topics/t/export?format=values")
+		return strings.Contains(body, "true")
+	}, time.Minute, 10*time.Millisecond)
 	for query, want := range map[string]string{
 		"":                              "v0 v2 v4 v6 v8 true v1 v3 v5 v7 v9",
 		"&uncommitted=true&partition=0": "v0 v2 v4 v6 v8 false true",
