@@ -42,12 +42,12 @@ const defaultStartTimeout = time.Minute
 // Broker manages the data directory and the process of one broker.
 type Broker struct {
 	// StartTime is the time at which the process was last started.
-	Began time.Time
-	Addr  string // Client listener address, as host:port.
-	Dir   string // Directory containing server.properties, data/ and broker.log.
+	StartTime time.Time
+	Addr      string // Client listener address, as host:port.
+	Dir       string // Directory containing server.properties, data/ and broker.log.
 	// Timeout limits each startup and shutdown. Zero means 1 minute to start and 30 seconds to
 	// stop.
-	Patience time.Duration
+	Timeout time.Duration
 	// TLS is the client TLS configuration for Addr, or nil for plaintext.
 	TLS *tls.Config
 
@@ -87,21 +87,21 @@ func Bootstrap(t testing.TB) string {
 	if addr := os.Getenv(BootstrapEnv); addr != "" {
 		return addr
 	}
-	return Fresh(t)
+	return BootstrapNew(t)
 }
 
 // BootstrapNew starts NodeCount brokers with the given "key=value" properties and returns the
 // address of a random broker. The default replication factor equals the number of brokers.
-func Fresh(t testing.TB, properties ...string) string {
+func BootstrapNew(t testing.TB, properties ...string) string {
 	t.Helper()
-	if n := Nodes(t); n > 1 {
+	if n := NodeCount(t); n > 1 {
 		return StartCluster(t, n, append([]string{"default.replication.factor=" + strconv.Itoa(n)}, properties...)...)[rand.IntN(n)].Addr
 	}
 	return Start(t, properties...).Addr
 }
 
 // NodeCount returns the cluster size configured by NodesEnv.
-func Nodes(t testing.TB) int {
+func NodeCount(t testing.TB) int {
 	t.Helper()
 	n, err := strconv.Atoi(cmp.Or(os.Getenv(NodesEnv), "1"))
 	if err != nil {
@@ -219,7 +219,7 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 	if err != nil {
 		return err
 	}
-	b.log, b.Began = log, time.Now()
+	b.log, b.StartTime = log, time.Now()
 	args := append(slices.Clone(wrapper), b.command...)
 	b.cmd = exec.Command(args[0], args[1:]...)
 	b.cmd.Stdout, b.cmd.Stderr = log, log
@@ -235,7 +235,7 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 		_ = cmd.Wait()
 		close(exited)
 	}(b.cmd)
-	timeout := cmp.Or(b.Patience, defaultStartTimeout)
+	timeout := cmp.Or(b.Timeout, defaultStartTimeout)
 	deadline := time.Now().Add(timeout)
 	for {
 		err := ping(b.Addr, time.Second, b.TLS)
@@ -285,7 +285,7 @@ func (b *Broker) signalAndWait(signal syscall.Signal) error {
 		return nil
 	}
 	_ = b.cmd.Process.Signal(signal)
-	timeout := cmp.Or(b.Patience, 30*time.Second)
+	timeout := cmp.Or(b.Timeout, 30*time.Second)
 	select {
 	case <-b.exited:
 	case <-time.After(timeout):
@@ -321,11 +321,11 @@ func (b *Broker) Log() string {
 
 // CPU returns the CPU time used by the broker. Unlike wall-clock time, it barely depends on host
 // load.
-func (b *Broker) CPU() (time.Duration, error) { return CPUOf(strconv.Itoa(b.Pid())) }
+func (b *Broker) CPU() (time.Duration, error) { return ProcessCPUTime(strconv.Itoa(b.Pid())) }
 
 // ProcessCPUTime returns the user plus system CPU time of a process, read from /proc with a
 // resolution of 10 ms.
-func CPUOf(pid string) (time.Duration, error) {
+func ProcessCPUTime(pid string) (time.Duration, error) {
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
 	if err != nil {
 		return 0, err

@@ -82,19 +82,19 @@ func tempDirKeptOnFailure(t testing.TB) string {
 // StartQuorum is like StartCluster but every node is both a broker and a controller.
 func StartQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
-	return StartQuorumOf(t, n, properties, New)
+	return StartCustomQuorum(t, n, properties, New)
 }
 
 // StartKafkaQuorum is like StartQuorum but runs Apache Kafka.
 func StartKafkaQuorum(t testing.TB, n int, properties ...string) []*Broker {
 	t.Helper()
-	return StartQuorumOf(t, n, properties, func(dir string, properties ...string) (*Broker, error) {
+	return StartCustomQuorum(t, n, properties, func(dir string, properties ...string) (*Broker, error) {
 		return NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
 	})
 }
 
 // StartCustomQuorum is like StartQuorum but calls create instead of New to prepare each node.
-func StartQuorumOf(t testing.TB, n int, properties []string, create func(dir string, properties ...string) (*Broker, error)) []*Broker {
+func StartCustomQuorum(t testing.TB, n int, properties []string, create func(dir string, properties ...string) (*Broker, error)) []*Broker {
 	t.Helper()
 	var voters []string
 	brokerAddrs, controllerAddrs := make([]string, n), make([]string, n)
@@ -128,7 +128,7 @@ func StartQuorumOf(t testing.TB, n int, properties []string, create func(dir str
 
 // StartWithDedicatedControllers runs n controller-only nodes, with IDs 1 to n, and three
 // broker-only nodes.
-func StartApart(t testing.TB, n int) (controllers, brokers []*Broker) {
+func StartWithDedicatedControllers(t testing.TB, n int) (controllers, brokers []*Broker) {
 	t.Helper()
 	var voters []string
 	dir, nodes := tempDirKeptOnFailure(t), make([]*Broker, n+3)
@@ -165,13 +165,13 @@ func runAll(t testing.TB, nodes []*Broker) {
 			}
 		})
 	}
-	if err := AtOnce(nodes, (*Broker).Run); err != nil {
+	if err := ForEachConcurrently(nodes, (*Broker).Run); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // ForEachConcurrently calls fn on all nodes concurrently and returns the joined errors.
-func AtOnce(nodes []*Broker, fn func(*Broker) error) error {
+func ForEachConcurrently(nodes []*Broker, fn func(*Broker) error) error {
 	errs := make([]error, len(nodes))
 	var running sync.WaitGroup
 	for i, b := range nodes {

@@ -45,7 +45,7 @@ func newKafka(dir, clusterID string, formatFlags, properties []string) (*Broker,
 	if err != nil {
 		return nil, err
 	}
-	b.BecomeKafka()
+	b.SwitchToKafka()
 	format := append([]string{"format", "-t", clusterID, "-c", filepath.Join(dir, "server.properties")}, formatFlags...)
 	if out, err := KafkaJava(kafkaJars, "256m", "kafka.tools.StorageTool", format...).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("kafka-storage format: %w\n%s", err, out)
@@ -55,7 +55,7 @@ func newKafka(dir, clusterID string, formatFlags, properties []string) (*Broker,
 
 // SwitchToKafka makes the next Run start Apache Kafka with the same properties and directories. As
 // in the apache-kafka script, KAFKA_HEAP sets the heap size and KAFKA_TIER the highest JIT tier.
-func (b *Broker) BecomeKafka() {
+func (b *Broker) SwitchToKafka() {
 	b.command = KafkaJava(kafkaJars, cmp.Or(os.Getenv("KAFKA_HEAP"), "512m"), "kafka.Kafka", filepath.Join(b.Dir, "server.properties")).Args
 }
 

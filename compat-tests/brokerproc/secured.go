@@ -24,30 +24,30 @@ const (
 )
 
 // SecuredBroker is a broker with additional SASL_SSL and SASL_PLAINTEXT listeners.
-type Guarded struct {
+type SecuredBroker struct {
 	*Broker
-	Door  string // Address of the SASL_SSL listener.
-	Clear string // Address of the SASL_PLAINTEXT listener.
-	CA    string // Path of the CA certificate that clients must trust.
+	SASLSSLAddr       string // Address of the SASL_SSL listener.
+	SASLPlaintextAddr string // Address of the SASL_PLAINTEXT listener.
+	CA                string // Path of the CA certificate that clients must trust.
 }
 
 // AuthMethod combines a SASL mechanism with a listener of a SecuredBroker.
-type Login struct {
+type AuthMethod struct {
 	Mechanism string
 	Protocol  string // SASL_SSL or SASL_PLAINTEXT
 	Addr      string // Listener address, as host:port.
 }
 
 // AuthMethods returns every combination of SASL mechanism and SASL listener.
-func (g *Guarded) Logins() (all []Login) {
+func (g *SecuredBroker) AuthMethods() (all []AuthMethod) {
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"} {
-		all = append(all, Login{mechanism, "SASL_SSL", g.Door}, Login{mechanism, "SASL_PLAINTEXT", g.Clear})
+		all = append(all, AuthMethod{mechanism, "SASL_SSL", g.SASLSSLAddr}, AuthMethod{mechanism, "SASL_PLAINTEXT", g.SASLPlaintextAddr})
 	}
 	return all
 }
 
 // UnsignedJWT returns an unsigned OAUTHBEARER token for User that expires in one hour.
-func Token() string {
+func UnsignedJWT() string {
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	now := time.Now().Unix()
 	return encode(`{"alg":"none"}`) + "." + encode(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, User, now, now+3600)) + "."
@@ -55,28 +55,28 @@ func Token() string {
 
 // StartSecured is like Start but adds the SASL listeners. It skips the test if BootstrapEnv or
 // NodesEnv selects an external broker or a cluster.
-func StartGuarded(t testing.TB, properties ...string) *Guarded {
+func StartSecured(t testing.TB, properties ...string) *SecuredBroker {
 	t.Helper()
-	if os.Getenv(BootstrapEnv) != "" || Nodes(t) > 1 {
+	if os.Getenv(BootstrapEnv) != "" || NodeCount(t) > 1 {
 		t.Skip("authentication tests require a single Mini Kafka broker")
 	}
 	plaintextAddr, err := FreeAddr()
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &Guarded{}
-	if g.Door, err = FreeAddr(); err != nil {
+	g := &SecuredBroker{}
+	if g.SASLSSLAddr, err = FreeAddr(); err != nil {
 		t.Fatal(err)
 	}
-	if g.Clear, err = FreeAddr(); err != nil {
+	if g.SASLPlaintextAddr, err = FreeAddr(); err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
 	var keystore string
-	if g.CA, keystore, err = Certify(dir); err != nil {
+	if g.CA, keystore, err = WriteCertificates(dir); err != nil {
 		t.Fatal(err)
 	}
-	listeners := "PLAINTEXT://" + plaintextAddr + ",SASL_SSL://" + g.Door + ",SASL_PLAINTEXT://" + g.Clear
+	listeners := "PLAINTEXT://" + plaintextAddr + ",SASL_SSL://" + g.SASLSSLAddr + ",SASL_PLAINTEXT://" + g.SASLPlaintextAddr
 	securityProperties := []string{ // Later properties override earlier ones.
 		"listeners=" + listeners, "advertised.listeners=" + listeners,
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
@@ -99,7 +99,7 @@ func StartGuarded(t testing.TB, properties ...string) *Guarded {
 
 // WriteCertificates writes two PEM files to dir and returns their paths: a CA certificate, and a
 // keystore with a certificate for CN=node and 127.0.0.1 signed by that CA.
-func Certify(dir string) (ca, keystore string, err error) {
+func WriteCertificates(dir string) (ca, keystore string, err error) {
 	caCert := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test CA"}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),

@@ -66,11 +66,11 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	n := &faultInjector{cluster: c, rng: rand.New(rand.NewPCG(*seed, 9)), faultCounts: map[string]int{}}
 	workloads := c.newExtraWorkloads(t)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
-		Disturb: func(ctx context.Context) error { return workloads.run(ctx, n.run) },
-		Restart: func() error { return errors.Join(c.Kill(), c.Run(), c.awaitFullISR(t.Context())) },
+		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
+		InjectFaults: func(ctx context.Context) error { return workloads.run(ctx, n.run) },
+		Restart:      func() error { return errors.Join(c.Kill(), c.Run(), c.awaitFullISR(t.Context())) },
 		// A transaction cannot complete while a partition has no leader.
-		TxnTimeout: 5 * time.Second, Slack: 40 * time.Second,
+		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 40 * time.Second,
 		Log: t.Logf,
 	})
 	total := 0
@@ -81,8 +81,8 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	t.Logf("%4d faults", total)
 	require.NoError(t, err)
 	report := history.Check(result.History)
-	t.Log(result.Text(report))
-	shown := map[history.Kind]int{}
+	t.Log(result.Summary(report))
+	shown := map[history.AnomalyKind]int{}
 	// Limit the output per kind, so that follow-on anomalies do not hide the root cause.
 	for _, a := range report.Anomalies {
 		if shown[a.Kind]++; shown[a.Kind] <= 10 {
@@ -91,7 +91,7 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	}
 	assert.Empty(t, shown, "anomalies with seed %d", *seed)
 	require.Positive(t, report.Committed)
-	require.Positive(t, report.Plain)
+	require.Positive(t, report.NonTransactional)
 	workloads.verify(t)
 	require.EventuallyWithT(t, c.requireNoLeaks, 2*time.Minute, time.Second, "resources leaked after the clients closed")
 	for _, x := range c.nodes {

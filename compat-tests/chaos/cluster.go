@@ -97,7 +97,7 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.Addr, b.Patience, x.Broker = x.ip+":9092", startTimeout, b
+		b.Addr, b.Timeout, x.Broker = x.ip+":9092", startTimeout, b
 		c.nodes = append(c.nodes, x)
 		t.Cleanup(func() { x.cleanup(t) })
 	}
@@ -152,7 +152,7 @@ func runCommand(command string) error {
 func (x *node) setUpNetwork(t *testing.T) {
 	t.Helper()
 	x.netnsHolder = exec.Command("unshare", "--net", "sleep", "infinity")
-	if err := brokerproc.StartBound(x.netnsHolder); err != nil {
+	if err := brokerproc.StartChild(x.netnsHolder); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = x.netnsHolder.Process.Kill(), x.netnsHolder.Wait() })

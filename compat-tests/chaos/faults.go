@@ -159,7 +159,7 @@ var faults = []fault{
 	}},
 	{name: "fsync errors", inject: func(n *faultInjector, x *node) error {
 		strace := exec.Command("strace", "-f", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:error=EIO")
-		if err := brokerproc.StartBound(strace); err != nil {
+		if err := brokerproc.StartChild(strace); err != nil {
 			return err
 		}
 		n.sleepUpTo(5 * time.Second)

@@ -58,7 +58,7 @@ func (f *groupConsumer) resetMaxPause(t *testing.T) time.Duration {
 // Killing a dedicated active controller must cause no partition leader change or rebalance. The
 // test logs client pauses along with a fault-free baseline.
 func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
-	controllers, brokers := brokerproc.StartApart(t, *quorumSize)
+	controllers, brokers := brokerproc.StartWithDedicatedControllers(t, *quorumSize)
 	l := startWorkload(t, brokers)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

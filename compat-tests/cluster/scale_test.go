@@ -89,7 +89,7 @@ type scaleBench struct {
 func newScaleBench(t *testing.T, table *strings.Builder, nodes []*brokerproc.Broker) *scaleBench {
 	g := &scaleBench{t: t, table: table, nodes: nodes, topics: map[string]int{}}
 	for _, b := range nodes {
-		b.Patience = *scaleTimeout
+		b.Timeout = *scaleTimeout
 		g.clients = append(g.clients, newClient(t, []string{b.Addr}))
 	}
 	return g
@@ -181,10 +181,10 @@ func (g *scaleBench) measureFailover() {
 
 func (g *scaleBench) measureRestart() {
 	start := time.Now()
-	require.NoError(g.t, brokerproc.AtOnce(g.nodes, (*brokerproc.Broker).Stop))
+	require.NoError(g.t, brokerproc.ForEachConcurrently(g.nodes, (*brokerproc.Broker).Stop))
 	g.reportDuration("stop", time.Since(start))
 	start = time.Now()
-	require.NoError(g.t, brokerproc.AtOnce(g.nodes, (*brokerproc.Broker).Run))
+	require.NoError(g.t, brokerproc.ForEachConcurrently(g.nodes, (*brokerproc.Broker).Run))
 	g.reportDuration("startup until all nodes respond", time.Since(start))
 	for name := range g.topics {
 		g.produceToAllPartitions(name)

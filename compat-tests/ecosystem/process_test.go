@@ -39,7 +39,7 @@ func startProcess(t *testing.T, name string, command ...string) *process {
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	p.stdin, err = p.cmd.StdinPipe()
 	require.NoError(t, err)
-	require.NoError(t, brokerproc.StartBound(p.cmd))
+	require.NoError(t, brokerproc.StartChild(p.cmd))
 	go func() {
 		_ = p.cmd.Wait()
 		_ = log.Close()

@@ -177,7 +177,7 @@ func (n *node) tryStart(s serverKind) error {
 		cmd = exec.Command(binary, "server", "--config", n.propertiesPath())
 	}
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := brokerproc.StartBound(cmd); err != nil {
+	if err := brokerproc.StartChild(cmd); err != nil {
 		return err
 	}
 	exited := make(chan struct{})

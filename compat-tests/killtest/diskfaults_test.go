@@ -181,7 +181,7 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	trace := filepath.Join(t.TempDir(), "trace")
 	strace := exec.Command("strace", "-f", "-p", strconv.Itoa(b.Pid()), "-o", trace, "-P", segment,
 		"-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1")
-	require.NoError(t, brokerproc.StartBound(strace))
+	require.NoError(t, brokerproc.StartChild(strace))
 	t.Cleanup(func() { _ = strace.Process.Kill() })
 	time.Sleep(500 * time.Millisecond)
 	more, err := produceUntilError(t, b, bad, acked, 1000, 50)

@@ -80,10 +80,10 @@ func migrateUnderLoad(t *testing.T, first serverKind, migrate func(*clusterMigra
 	require.NoError(t, err)
 	load := startPacedWorkload(r.cluster, "t", []string{"readers", "others"}, time.Second)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: externalCluster{addrs: r.seeds}, Replicas: 3, MorePartitions: 82, Producers: producers, Copiers: processors, Plains: idempotentProducers,
-		Steady: true, Committed: r.recordCommit, Duration: time.Hour, TxnTimeout: time.Minute, Slack: 20 * time.Second, Log: t.Logf,
-		TLS: r.tls, Login: applicationSASL,
-		Disturb: func(context.Context) error {
+		Broker: externalCluster{addrs: r.seeds}, Replicas: 3, ExtraPartitions: 82, Producers: producers, Processors: processors, IdempotentProducers: idempotentProducers,
+		Steady: true, OnCommit: r.recordCommit, Duration: time.Hour, TxnTimeout: time.Minute, TxnTimeoutGrace: 20 * time.Second, Log: t.Logf,
+		TLS: r.tls, SASL: applicationSASL,
+		InjectFaults: func(context.Context) error {
 			r.preserved = r.createPreservedState()
 			r.runMigrationStep("start clients", func() {})
 			r.preserved.verify()
@@ -93,7 +93,7 @@ func migrateUnderLoad(t *testing.T, first serverKind, migrate func(*clusterMigra
 	})
 	require.NoError(t, err)
 	report := history.Check(result.History)
-	t.Log(result.Text(report))
+	t.Log(result.Summary(report))
 	load.stopAndVerify("t")
 	require.Empty(t, report.Anomalies[:min(len(report.Anomalies), 30)])
 	require.Zero(t, result.Restarts, "clients restarted after a fatal error")
@@ -113,14 +113,14 @@ func startClusterMigration(t *testing.T, impl serverKind) *clusterMigration {
 	t.Helper()
 	r := &clusterMigration{migration: newMigration(t), lastCommit: map[string]time.Time{}}
 	r.common = append(r.common, "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6", "min.insync.replicas=2", "log.cleaner.backoff.ms=1000")
-	r.initialNodes = brokerproc.StartQuorumOf(t, 3, r.common, func(dir string, properties ...string) (b *brokerproc.Broker, err error) {
+	r.initialNodes = brokerproc.StartCustomQuorum(t, 3, r.common, func(dir string, properties ...string) (b *brokerproc.Broker, err error) {
 		if impl == miniKafka {
 			b, err = brokerproc.New(dir, properties...)
 		} else {
 			b, err = brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
 		}
 		if err == nil {
-			b.TLS, b.Patience = r.tls, 3*waitTimeout
+			b.TLS, b.Timeout = r.tls, 3*waitTimeout
 		}
 		return b, err
 	})
@@ -211,7 +211,7 @@ func (r *clusterMigration) addBrokers(impl serverKind, firstID int) (brokers []*
 		}
 		brokers = append(brokers, b)
 	}
-	require.NoError(r.t, brokerproc.AtOnce(brokers, (*brokerproc.Broker).Run))
+	require.NoError(r.t, brokerproc.ForEachConcurrently(brokers, (*brokerproc.Broker).Run))
 	r.bootstrap = brokers[0].Addr
 	return brokers
 }

@@ -76,7 +76,7 @@ func (m *migration) replaceControllers(old []*brokerproc.Broker, impl serverKind
 	stopped := time.Now()
 	m.mustRunCLI(prepare...)
 	if impl == apacheKafka {
-		first.BecomeKafka()
+		first.SwitchToKafka()
 	}
 	require.NoError(t, first.Run())
 	create(fmt.Sprint("after", firstID))
@@ -85,7 +85,7 @@ func (m *migration) replaceControllers(old []*brokerproc.Broker, impl serverKind
 	for addrIndex := 1; addrIndex < n; addrIndex++ {
 		next, ids = append(next, m.newController(impl, firstID+addrIndex, addrIndex)), append(ids, firstID+addrIndex)
 	}
-	require.NoError(t, brokerproc.AtOnce(next[1:], (*brokerproc.Broker).Run))
+	require.NoError(t, brokerproc.ForEachConcurrently(next[1:], (*brokerproc.Broker).Run))
 	m.awaitVoters(ids...)
 	return next
 }
@@ -133,7 +133,7 @@ func (m *migration) controllerProperties(id, addrIndex int) []string {
 // newBrokerOnlyNode configures a node without the controller role.
 func (m *migration) newBrokerOnlyNode(impl serverKind, id int) *brokerproc.Broker {
 	b := m.newBroker(&node{id: int32(id), kind: impl}, m.clusterID, append(slices.Clone(m.common), "process.roles=broker", "node.id="+strconv.Itoa(id)))
-	b.TLS, b.Patience = m.tls, waitTimeout
+	b.TLS, b.Timeout = m.tls, waitTimeout
 	return b
 }
 
@@ -155,7 +155,7 @@ func (m *migration) newController(impl serverKind, id, addrIndex int) *brokerpro
 
 func (m *migration) setUpController(b *brokerproc.Broker, addrIndex int) *brokerproc.Broker {
 	// The JVM starts slowly while brokers keep reconnecting to it.
-	b.Addr, b.TLS, b.Patience = m.controllerAddrs[addrIndex], m.tls, 3*waitTimeout
+	b.Addr, b.TLS, b.Timeout = m.controllerAddrs[addrIndex], m.tls, 3*waitTimeout
 	m.t.Cleanup(func() {
 		_ = b.Kill()
 		if m.t.Failed() {

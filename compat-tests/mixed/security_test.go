@@ -38,7 +38,7 @@ func newSecurityConfig(t *testing.T) (g securityConfig) {
 	t.Helper()
 	dir := t.TempDir()
 	var err error
-	g.ca, g.keystore, err = brokerproc.Certify(dir)
+	g.ca, g.keystore, err = brokerproc.WriteCertificates(dir)
 	require.NoError(t, err)
 	cert, err := tls.LoadX509KeyPair(g.keystore, g.keystore)
 	require.NoError(t, err)

@@ -27,7 +27,7 @@ type miniKafkaBroker struct{ *brokerproc.Broker }
 
 // NewMiniKafka configures, but does not start, a minikafka broker in dir with the given advertised
 // address.
-func Ours(dir, advertised string) (Broker, error) {
+func NewMiniKafka(dir, advertised string) (Broker, error) {
 	b, err := brokerproc.New(dir, append(brokerProperties(), "advertised.listeners=PLAINTEXT://"+advertised)...)
 	return miniKafkaBroker{b}, err
 }
@@ -55,7 +55,7 @@ type apacheKafkaBroker struct {
 
 // NewApacheKafka configures, but does not start, an Apache Kafka node in dir. The broker listens on
 // port and the controller on port+1.
-func Kafka(dir string, port int, advertised string) Broker {
+func NewApacheKafka(dir string, port int, advertised string) Broker {
 	return apacheKafkaBroker{port, dir, advertised}
 }
 

@@ -29,7 +29,7 @@ func (p *idempotentProducer) runClient(ctx context.Context, lifetime time.Durati
 	ctx, cancel := context.WithTimeout(ctx, lifetime)
 	defer cancel()
 	dialer := &clientNetwork{}
-	cl, err := kgo.NewClient(append(append(p.clientOptions(dialer), kgo.MaxBufferedRecords(200)), p.PlainOptions...)...)
+	cl, err := kgo.NewClient(append(append(p.clientOptions(dialer), kgo.MaxBufferedRecords(200)), p.IdempotentOptions...)...)
 	if err != nil {
 		panic(err)
 	}
@@ -43,14 +43,14 @@ func (p *idempotentProducer) runClient(ctx context.Context, lifetime time.Durati
 			remaining = p.rng.IntN(max(p.Burst, 1))
 		}
 		target := history.Partition{Topic: idempotentTopic, Index: int32(p.rng.IntN(idempotentPartitions))}
-		t := &history.Txn{ID: p.id, Plain: true, Fate: history.Unknown}
-		record := addWrite(t, history.ValueOf(writer, seq), target, 0)
+		t := &history.Txn{ID: p.id, NonTransactional: true, Outcome: history.Unknown}
+		record := addWrite(t, history.NewValue(writer, seq), target, 0)
 		p.recorder.addTxn(t)
 		cl.Produce(ctx, record, func(r *kgo.Record, err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
-				t.Fate, t.Writes[0].Offset = history.Committed, r.Offset
+				t.Outcome, t.Writes[0].Offset = history.Committed, r.Offset
 				p.notifyCommit(p.id)
 			}
 		})

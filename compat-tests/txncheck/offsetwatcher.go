@@ -19,8 +19,8 @@ type offsetWatcher struct {
 	*runner
 	client       *kgo.Client
 	admin        *kadm.Client
-	offsets      []history.OffsetRead
-	stalls       []history.Pinned
+	offsets      []history.OffsetSample
+	stalls       []history.LSOStall
 	activeStalls map[history.Partition]stalledLSO
 }
 
@@ -64,7 +64,7 @@ func (w *offsetWatcher) pollOffsets(ctx context.Context) {
 		now := w.recorder.now()
 		got.Each(func(o kadm.OffsetResponse) {
 			if o.Err == nil && o.At >= 0 {
-				w.offsets = append(w.offsets, history.OffsetRead{Partition: history.Partition{Topic: o.Topic, Index: o.Partition}, Offset: o.At, At: now})
+				w.offsets = append(w.offsets, history.OffsetSample{Partition: history.Partition{Topic: o.Topic, Index: o.Partition}, Offset: o.At, At: now})
 			}
 		})
 	}
@@ -103,7 +103,7 @@ func (w *offsetWatcher) finishStall(p history.Partition) {
 	previous := w.activeStalls[p]
 	delete(w.activeStalls, p)
 	if previous.observed > time.Second {
-		w.stalls = append(w.stalls, history.Pinned{Partition: p, Offset: previous.offset, For: previous.observed})
+		w.stalls = append(w.stalls, history.LSOStall{Partition: p, Offset: previous.offset, Duration: previous.observed})
 	}
 }
 

@@ -108,10 +108,10 @@ func (c *processor) processBatch(ctx context.Context, session *kgo.GroupTransact
 		cl.network.kill()
 		return false
 	}
-	t.Fate, t.Asked = history.Unknown, c.recorder.now()
+	t.Outcome, t.CommitSentAt = history.Unknown, c.recorder.now()
 	committed, err := session.End(ctx, kgo.TryCommit)
 	if committed && err == nil {
-		t.Fate, t.Answered = history.Committed, c.recorder.now()
+		t.Outcome, t.CommitAckedAt = history.Committed, c.recorder.now()
 		c.notifyCommit(c.id)
 	}
 	return c.succeeded(c.id, err)

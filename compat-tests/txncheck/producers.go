@@ -29,7 +29,7 @@ type producerClient struct {
 
 func (c *producerClient) nextValue() history.Value {
 	c.seq++
-	return history.ValueOf(c.writer, c.seq)
+	return history.NewValue(c.writer, c.seq)
 }
 
 func (p *txnProducer) newClient() *producerClient {
@@ -118,11 +118,11 @@ func (p *txnProducer) produceRecords(ctx context.Context, cl *producerClient, t 
 }
 
 func (p *txnProducer) commit(ctx context.Context, cl *producerClient, t *history.Txn) bool {
-	t.Fate, t.Asked = history.Unknown, p.recorder.now()
+	t.Outcome, t.CommitSentAt = history.Unknown, p.recorder.now()
 	if !p.succeeded(p.id, cl.EndTransaction(ctx, kgo.TryCommit)) {
 		return false
 	}
-	t.Fate, t.Answered = history.Committed, p.recorder.now()
+	t.Outcome, t.CommitAckedAt = history.Committed, p.recorder.now()
 	p.notifyCommit(p.id)
 	return true
 }
@@ -136,6 +136,6 @@ func (p *txnProducer) commitAfterFencing(ctx context.Context, cl *producerClient
 	if _, _, err := other.ProducerID(ctx); err != nil {
 		return
 	}
-	t.Fenced = p.recorder.now()
+	t.FencedAt = p.recorder.now()
 	p.commit(ctx, cl, t)
 }

@@ -17,7 +17,7 @@ import (
 // runReader consumes all partitions from offset 0 until ctx is done. Reader 0 uses
 // read_uncommitted, and all other readers use read_committed.
 func (w *runner) runReader(ctx context.Context, number int) *history.Reader {
-	r := &history.Reader{Name: fmt.Sprint("reader-", number), Committed: number > 0, Polled: map[history.Partition][]history.Seen{}}
+	r := &history.Reader{Name: fmt.Sprint("reader-", number), Committed: number > 0, Polled: map[history.Partition][]history.PolledRecord{}}
 	opts := append(w.clientOptions(&clientNetwork{}), kgo.ConsumePartitions(w.startOffsets()), kgo.FetchIsolationLevel(isolationLevel(r.Committed)))
 	// By default, franz-go keeps using a failed preferred replica for 30 minutes.
 	if len(w.Racks) > 0 {
@@ -40,7 +40,7 @@ func (w *runner) recordPoll(r *history.Reader, fetches kgo.Fetches) {
 		p := history.Partition{Topic: f.Topic, Index: f.Partition}
 		for _, rec := range f.Records {
 			value, _ := decodeValues(rec)
-			r.Polled[p] = append(r.Polled[p], history.Seen{Offset: rec.Offset, Value: value, At: now})
+			r.Polled[p] = append(r.Polled[p], history.PolledRecord{Offset: rec.Offset, Value: value, At: now})
 			w.consumed.advance(p, rec.Offset)
 		}
 	})
@@ -63,7 +63,7 @@ func (w *runner) readAtOffset(ctx context.Context, p history.Partition, from int
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	r := &history.Reader{
-		Name: "random-offset-reader", Committed: true, Polled: map[history.Partition][]history.Seen{}, From: map[history.Partition]int64{p: from},
+		Name: "random-offset-reader", Committed: true, Polled: map[history.Partition][]history.PolledRecord{}, From: map[history.Partition]int64{p: from},
 	}
 	cl, err := kgo.NewClient(append(w.clientOptions(&clientNetwork{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxBytes(64<<10),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Index: kgo.NewOffset().At(from)}}))...)

@@ -33,7 +33,7 @@ const (
 
 // partitionCounts returns the partition count of each workload topic.
 func (w *runner) partitionCounts() map[string]int32 {
-	return map[string]int32{inputTopic: 3 + w.MorePartitions, "tx-b": 3, "tx-c": 2, outputTopic: outputPartitions, idempotentTopic: idempotentPartitions}
+	return map[string]int32{inputTopic: 3 + w.ExtraPartitions, "tx-b": 3, "tx-c": 2, outputTopic: outputPartitions, idempotentTopic: idempotentPartitions}
 }
 
 func (w *runner) topicNames() []string { return slices.Sorted(maps.Keys(w.partitionCounts())) }
@@ -46,21 +46,21 @@ type Config struct {
 	Duration time.Duration
 	// Producers, Processors and IdempotentProducers are the numbers of transactional,
 	// consume-transform-produce and non-transactional clients.
-	Producers, Copiers, Plains int
+	Producers, Processors, IdempotentProducers int
 	// Burst is the maximum number of records that an idempotent producer sends without pausing.
 	// Zero means 1.
 	Burst      int
 	TxnTimeout time.Duration
 	// TxnTimeoutGrace is how long a transaction may stay open beyond TxnTimeout.
-	Slack time.Duration
+	TxnTimeoutGrace time.Duration
 	// RequestFaults makes Proxy delay, replay and drop requests.
-	Faults bool
+	RequestFaults bool
 	// KillEvery is the approximate mean interval between broker kills or clean stops. Zero disables
 	// them.
 	KillEvery time.Duration
 	// InjectFaults, if set, replaces the built-in kills. The workload stops when it returns, which
 	// it must do once the context is done, leaving the broker healthy.
-	Disturb func(context.Context) error
+	InjectFaults func(context.Context) error
 	// Restart, if set, is called when transactions remain open after the run. They are still
 	// reported, but if the restart completes them, the records can be checked too.
 	Restart func() error
@@ -68,21 +68,21 @@ type Config struct {
 	// least 1.
 	Replicas int16
 	// ExtraPartitions is the number of additional partitions in the processors' input topic.
-	MorePartitions int32
+	ExtraPartitions int32
 	// Steady makes clients behave like a normal application: default timeouts, a low rate, and
 	// restarts only after fatal errors.
 	Steady bool
 	// TLS and SASL optionally secure client connections in steady mode.
-	TLS   *tls.Config
-	Login sasl.Mechanism
+	TLS  *tls.Config
+	SASL sasl.Mechanism
 	// OnCommit, if set, is called with the client's ID after each committed transaction or
 	// acknowledged non-transactional record.
-	Committed func(id string)
+	OnCommit func(id string)
 	// Racks holds the readers' rack IDs for follower fetching. If nil, readers fetch from leaders.
 	Racks []string
 	// Rewrite, if set, modifies requests in the proxy to simulate a broker bug.
-	Rewrite      func(kmsg.Request) bool
-	PlainOptions []kgo.Opt
+	Rewrite           func(kmsg.Request) bool
+	IdempotentOptions []kgo.Opt
 	// Log receives request faults and broker lifecycle events.
 	Log func(format string, args ...any)
 }
@@ -98,16 +98,16 @@ type Result struct {
 }
 
 // Summary formats the result and report as human-readable text.
-func (r *Result) Text(report *history.Report) string {
+func (r *Result) Summary(report *history.Report) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d kills, %d clean stops; transactions: %d committed, %d aborted, %d unknown (%d of them visible); %d non-transactional records\n",
-		r.Kills, r.Stops, report.Committed, report.Aborted, report.Unknown, report.Survived, report.Plain)
+		r.Kills, r.Stops, report.Committed, report.Aborted, report.Unknown, report.UnknownVisible, report.NonTransactional)
 	fmt.Fprintf(&b, "records: %d acknowledged, %d visible, %d aborted, %d copied, %d polled; longest open transaction: %v; allowed: %d G0, %d mixed cycles, %d aborted duplicates\n",
-		report.Acknowledged, report.Visible, report.Hidden, report.Copied, report.Polled, report.LongestPin, report.WriteCycles, report.MixedCycles, report.HiddenDuplicates)
+		report.Acknowledged, report.Visible, report.Hidden, report.Copied, report.Polled, report.LongestLSOStall, report.WriteCycles, report.MixedCycles, report.HiddenDuplicates)
 	for _, fault := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, "%6d %s\n", r.Faults[fault], fault)
 	}
-	fmt.Fprintf(&b, "anomalies: %d %v", len(report.Anomalies), report.Count())
+	fmt.Fprintf(&b, "anomalies: %d %v", len(report.Anomalies), report.CountByKind())
 	return b.String()
 }
 
@@ -135,7 +135,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 		}
 	}
 	plan := faultproxy.NewPlan(c.Seed, maxRequestDelay)
-	if c.Faults {
+	if c.RequestFaults {
 		plan = newFaultPlan(c.Seed)
 	}
 	if c.Proxy != nil {
@@ -148,11 +148,11 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	if err := w.createTopics(ctx); err != nil {
 		return nil, err
 	}
-	plan.Switch(true)
+	plan.SetEnabled(true)
 	return &w.result, w.run(ctx, plan)
 }
 
-func (w *runner) recordFault(r *faultproxy.Request, v faultproxy.Verdict, start time.Time, outcome string) {
+func (w *runner) recordFault(r *faultproxy.Request, v faultproxy.Fault, start time.Time, outcome string) {
 	key := fmt.Sprintf("%-11s %s v%d: %s", v.Action, kmsg.NameForKey(r.Key), r.Version, outcome)
 	w.Log("%v %v after %v: %v: %s", start.Sub(w.recorder.start), v.Action, v.After, r, outcome)
 	w.mu.Lock()
@@ -201,33 +201,33 @@ func (w *runner) run(ctx context.Context, plan *faultproxy.Plan) error {
 	var workers sync.WaitGroup
 	w.startClients(workCtx, &workers)
 	injectFaults := w.restartBrokerRepeatedly
-	if w.Disturb != nil {
-		injectFaults = w.Disturb
+	if w.InjectFaults != nil {
+		injectFaults = w.InjectFaults
 	}
 	err := injectFaults(workCtx)
 	stopWorking()
 	workers.Wait()
-	w.result.Restarts = int(w.recorder.writers.Load()) - w.Producers - w.Copiers - w.Plains
-	plan.Switch(false)
-	for w.Proxy != nil && w.Proxy.Held() > 0 && sleep(ctx, pollInterval) {
+	w.result.Restarts = int(w.recorder.writers.Load()) - w.Producers - w.Processors - w.IdempotentProducers
+	plan.SetEnabled(false)
+	for w.Proxy != nil && w.Proxy.PendingFaults() > 0 && sleep(ctx, pollInterval) {
 	}
 
 	finalWatcher := w.newOffsetWatcher()
 	defer finalWatcher.client.Close()
-	h := &history.History{PinnedMost: w.TxnTimeout + w.Slack}
+	h := &history.History{MaxLSOStall: w.TxnTimeout + w.TxnTimeoutGrace}
 	w.result.History = h
-	h.Open = finalWatcher.awaitNoOpenTransactions(ctx, maxRequestDelay+w.TxnTimeout+w.Slack)
-	open := h.Open
+	h.OpenTxns = finalWatcher.awaitNoOpenTransactions(ctx, maxRequestDelay+w.TxnTimeout+w.TxnTimeoutGrace)
+	open := h.OpenTxns
 	if len(open) > 0 && err == nil && w.Restart != nil {
 		w.Log("%v transactions still open: %q; restarting all nodes", w.recorder.now(), open)
 		err = w.Restart()
-		open = finalWatcher.awaitNoOpenTransactions(ctx, w.TxnTimeout+w.Slack)
+		open = finalWatcher.awaitNoOpenTransactions(ctx, w.TxnTimeout+w.TxnTimeoutGrace)
 	}
 	sleep(ctx, 2*time.Second)
 	stopReading()
 	stopWatching()
 	observers.Wait()
-	h.Txns, h.Readers, h.Pinned = w.recorder.txns, slices.Concat(readers, spotReads), watch.stalls
+	h.Txns, h.Readers, h.LSOStalls = w.recorder.txns, slices.Concat(readers, spotReads), watch.stalls
 	if err != nil || len(open) > 0 {
 		return err // An open transaction prevents reading the logs to their end.
 	}
@@ -245,11 +245,11 @@ func (w *runner) collectFinalState(ctx context.Context, finalWatcher, watch *off
 	if err != nil {
 		return err
 	}
-	group := history.Copying{Output: outputTopic, Offsets: watch.offsets, Final: final}
+	group := history.ProcessorGroup{Output: outputTopic, Offsets: watch.offsets, Final: final}
 	for p := range w.partitionCounts()[inputTopic] {
 		group.Inputs = append(group.Inputs, history.Partition{Topic: inputTopic, Index: p})
 	}
-	h.Copies = []history.Copying{group}
+	h.ProcessorGroups = []history.ProcessorGroup{group}
 	return nil
 }
 
@@ -260,11 +260,11 @@ func (w *runner) startClients(ctx context.Context, wg *sync.WaitGroup) {
 		p := &txnProducer{runner: w, id: fmt.Sprintf("txn-%d", i), txnV1: i%3 == 2, rng: w.newRand(100 + i)}
 		wg.Go(func() { p.run(ctx) })
 	}
-	for i := range w.Copiers {
+	for i := range w.Processors {
 		c := &processor{runner: w, id: fmt.Sprintf("copy-%d", i), txnV1: i == 1, intermittent: i == 2, rng: w.newRand(200 + i)}
 		wg.Go(func() { c.run(ctx) })
 	}
-	for i := range w.Plains {
+	for i := range w.IdempotentProducers {
 		p := &idempotentProducer{runner: w, id: fmt.Sprintf("plain-%d", i), rng: w.newRand(300 + i)}
 		wg.Go(func() { p.run(ctx) })
 	}

@@ -29,8 +29,8 @@ func (w *runner) steadyClientOptions(dialer *clientNetwork) []kgo.Opt {
 			return tls.Client(conn, w.TLS), nil
 		}))
 	}
-	if w.Login != nil {
-		opts = append(opts, kgo.SASL(w.Login))
+	if w.SASL != nil {
+		opts = append(opts, kgo.SASL(w.SASL))
 	}
 	return opts
 }
@@ -63,7 +63,7 @@ func (w *runner) succeeded(id string, err error) bool {
 }
 
 func (w *runner) notifyCommit(id string) {
-	if w.Committed != nil {
-		w.Committed(id)
+	if w.OnCommit != nil {
+		w.OnCommit(id)
 	}
 }

@@ -59,8 +59,8 @@ func newTestConfig(t *testing.T) Config {
 	var mu sync.Mutex
 	t.Cleanup(func() { _, _ = out.Flush(), file.Close() })
 	c := Config{
-		Proxy: proxy, Seed: *seed, Duration: *duration, Producers: 6, Copiers: 3, Plains: 2,
-		TxnTimeout: 5 * time.Second, Slack: 4 * time.Second,
+		Proxy: proxy, Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 2,
+		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 4 * time.Second,
 		Log: func(format string, args ...any) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -71,11 +71,11 @@ func newTestConfig(t *testing.T) Config {
 		c.Seed = uint64(time.Now().UnixNano())
 	}
 	if *kafkaPort != 0 {
-		c.Broker = Kafka(dir, *kafkaPort, proxy.Addr)
+		c.Broker = NewApacheKafka(dir, *kafkaPort, proxy.Addr)
 		// Kafka checks transaction timeouts every ten seconds and starts slowly.
-		c.Slack += 12 * time.Second
+		c.TxnTimeoutGrace += 12 * time.Second
 	} else {
-		c.Broker, err = Ours(dir, proxy.Addr)
+		c.Broker, err = NewMiniKafka(dir, proxy.Addr)
 		require.NoError(t, err)
 	}
 	t.Cleanup(func() { _ = c.Broker.Kill() })
@@ -86,12 +86,12 @@ func newTestConfig(t *testing.T) Config {
 // without anomalies.
 func TestTransactionGuaranteesUnderFaults(t *testing.T) {
 	c := newTestConfig(t)
-	c.Faults, c.KillEvery = true, *killEvery
+	c.RequestFaults, c.KillEvery = true, *killEvery
 	t.Logf("%v, seed %d", c.Duration, c.Seed)
 	result, err := Run(t.Context(), c)
 	require.NoError(t, err)
 	report := history.Check(result.History)
-	t.Log(result.Text(report))
+	t.Log(result.Summary(report))
 	for _, a := range report.Anomalies[:min(len(report.Anomalies), 30)] {
 		t.Errorf("%s: %s", a.Kind, a.Text)
 	}
@@ -113,7 +113,7 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 		rewrite      func(kmsg.Request) bool
 		producerOpts []kgo.Opt
 		faults       bool
-		want         []history.Kind // at least one must be reported
+		want         []history.AnomalyKind // at least one must be reported
 	}{
 		"isolation level is ignored": {
 			rewrite: func(r kmsg.Request) bool {
@@ -123,7 +123,7 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 				}
 				return ok
 			},
-			want: []history.Kind{history.AbortedRead, history.IntermediateRead},
+			want: []history.AnomalyKind{history.AbortedRead, history.IntermediateRead},
 		},
 		"some commits become aborts": {
 			rewrite: func(r kmsg.Request) bool {
@@ -133,7 +133,7 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 				}
 				return ok
 			},
-			want: []history.Kind{history.LostWrite},
+			want: []history.AnomalyKind{history.LostWrite},
 		},
 		"an abort becomes a commit": {
 			rewrite: func(r kmsg.Request) bool {
@@ -143,7 +143,7 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 				}
 				return ok
 			},
-			want: []history.Kind{history.AbortedRead},
+			want: []history.AnomalyKind{history.AbortedRead},
 		},
 		"transactional offset commits are off by one": {
 			rewrite: func(r kmsg.Request) bool {
@@ -157,11 +157,11 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 				}
 				return ok
 			},
-			want: []history.Kind{history.CopyDuplicate, history.CopyTooEarly},
+			want: []history.AnomalyKind{history.DuplicateOutput, history.PrematureOutput},
 		},
 		"sequence numbers are not checked": {
 			producerOpts: []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1)}, faults: true,
-			want: []history.Kind{history.Duplicate},
+			want: []history.AnomalyKind{history.Duplicate},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -170,12 +170,12 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 			for range maxDetectionAttempts {
 				c := newTestConfig(t)
 				c.TxnTimeout = time.Second
-				c.Duration, c.Rewrite, c.PlainOptions, c.Faults = 1500*time.Millisecond, broken.rewrite, broken.producerOpts, broken.faults
+				c.Duration, c.Rewrite, c.IdempotentOptions, c.RequestFaults = 1500*time.Millisecond, broken.rewrite, broken.producerOpts, broken.faults
 				result, err := Run(t.Context(), c)
 				require.NoError(t, err)
-				found := history.Check(result.History).Count()
+				found := history.Check(result.History).CountByKind()
 				t.Logf("%v", found)
-				if slices.ContainsFunc(broken.want, func(k history.Kind) bool { return found[k] > 0 }) {
+				if slices.ContainsFunc(broken.want, func(k history.AnomalyKind) bool { return found[k] > 0 }) {
 					return
 				}
 			}

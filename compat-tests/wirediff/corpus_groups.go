@@ -117,7 +117,7 @@ func (s *script) sendAsync(version int16, req kmsg.Request) func(step string) km
 		if err == nil {
 			var exact bool
 			if resp, exact, err = decodeResponse(payload, req.Key(), version, correlationID); err == nil {
-				x.Loose, x.Response = !exact, s.normalizer.normalize(resp)
+				x.NonCanonical, x.Response = !exact, s.normalizer.normalize(resp)
 			}
 		}
 		if err != nil {

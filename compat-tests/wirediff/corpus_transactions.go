@@ -85,7 +85,7 @@ func (s *script) sendWithRetry(step string, version int16, request func() kmsg.R
 			x.Outcome = err.Error()
 			return true
 		}
-		x.Loose, x.Response = !exact, s.normalizer.normalize(resp)
+		x.NonCanonical, x.Response = !exact, s.normalizer.normalize(resp)
 		c := code(resp)
 		return c != 51 && c != 19
 	})

@@ -112,8 +112,8 @@ func compareExchange(step string, want, got Exchange, add func(Difference)) {
 		add(Difference{step, "outcome", want.Outcome + summarizeResponse(want), got.Outcome + summarizeResponse(got)})
 		return
 	}
-	if want.Loose != got.Loose {
-		add(Difference{step, "encoding", fmt.Sprintf("loose=%t", want.Loose), fmt.Sprintf("loose=%t", got.Loose)})
+	if want.NonCanonical != got.NonCanonical {
+		add(Difference{step, "encoding", fmt.Sprintf("loose=%t", want.NonCanonical), fmt.Sprintf("loose=%t", got.NonCanonical)})
 	}
 	w, g := map[string]string{}, map[string]string{}
 	flatten("", want.Response, w)

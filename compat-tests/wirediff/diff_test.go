@@ -16,7 +16,7 @@ func TestCompareReportsDifferencesUnlessAllowed(t *testing.T) {
 	got := []Exchange{
 		{Step: "a", Outcome: outcomeResponded, Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 4"}}}},
 		{Step: "b", Outcome: outcomeResponded},
-		{Step: "c", Outcome: outcomeResponded, Loose: true, Response: map[string]any{"ErrorCode": "Y 1", "ErrorMessage": "more"}},
+		{Step: "c", Outcome: outcomeResponded, NonCanonical: true, Response: map[string]any{"ErrorCode": "Y 1", "ErrorMessage": "more"}},
 		{Step: "d", Outcome: "closed"},
 	}
 	paths := func(ds []Difference) []string {

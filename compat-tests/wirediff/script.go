@@ -23,8 +23,8 @@ type Exchange struct {
 	// description of another result.
 	Outcome string `json:"outcome"`
 	// NonCanonical is set if kmsg would encode the decoded response to different bytes.
-	Loose    bool `json:"loose,omitempty"`
-	Response any  `json:"response,omitempty"`
+	NonCanonical bool `json:"loose,omitempty"`
+	Response     any  `json:"response,omitempty"`
 }
 
 // scenario is a named sequence of requests to one broker. Its topic names are prefixed with the
@@ -95,7 +95,7 @@ func (s *script) sendRaw(step string, key, version int16, bytes []byte) kmsg.Res
 	case err != nil:
 		x.Outcome = err.Error()
 	default:
-		x.Outcome, x.Loose = outcomeResponded, !exact
+		x.Outcome, x.NonCanonical = outcomeResponded, !exact
 		s.registerIDs(resp)
 		x.Response = s.normalizer.normalize(resp)
 	}
@@ -173,7 +173,7 @@ func (s *script) sendPipelined(requests ...pipelinedRequest) {
 		} else if resp, exact, err := decodeResponse(payload, p.req.Key(), p.version, first+int32(i)); err != nil {
 			x.Outcome = err.Error()
 		} else {
-			x.Loose, x.Response = !exact, s.normalizer.normalize(resp)
+			x.NonCanonical, x.Response = !exact, s.normalizer.normalize(resp)
 		}
 		s.exchanges = append(s.exchanges, x)
 	}

@@ -124,21 +124,21 @@ func (s Source) Functions() []Function {
 	for _, d := range s.file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok {
 			lines := s.set.Position(f.End()).Line - s.set.Position(f.Pos()).Line + 1
-			all = append(all, Function{NameOf(f), lines})
+			all = append(all, Function{FuncName(f), lines})
 		}
 	}
 	return all
 }
 
 // HasFunc reports whether package pkg declares the named function.
-func Have(sources []Source, pkg, function string) bool {
+func HasFunc(sources []Source, pkg, function string) bool {
 	return slices.ContainsFunc(sources, func(s Source) bool {
 		return s.Package == pkg && slices.ContainsFunc(s.Functions(), func(f Function) bool { return f.Name == function })
 	})
 }
 
 // FuncName returns the name of a function, or Receiver.Name for a method.
-func NameOf(f *ast.FuncDecl) string {
+func FuncName(f *ast.FuncDecl) string {
 	if f.Recv != nil && len(f.Recv.List) > 0 {
 		return receiverTypeName(f.Recv.List[0].Type) + "." + f.Name.Name
 	}
@@ -262,7 +262,7 @@ func restrictedLibraries() map[string][]string {
 }
 
 // LibraryViolations returns the imports of restricted libraries by packages that may not use them.
-func ForeignViolations(sources []Source) []string {
+func LibraryViolations(sources []Source) []string {
 	var violations []string
 	for _, s := range sources {
 		if s.Test || exemptFromImportPolicy(s.Package) {

@@ -36,7 +36,7 @@ func TestImportsFollowLayerPolicy(t *testing.T) {
 }
 
 func TestRestrictedLibrariesAreImportedOnlyWhereAllowed(t *testing.T) {
-	require.Empty(t, ForeignViolations(module(t)))
+	require.Empty(t, LibraryViolations(module(t)))
 }
 
 func TestFilesAndFunctionsAreWithinTheLimits(t *testing.T) {
@@ -72,7 +72,7 @@ func TestPolicyViolationsAreReported(t *testing.T) {
 		"protocol/a.go: protocol may not import broker",
 		"util/a.go: package util is not in the layers",
 	}, layers(t).Violations(sources))
-	require.Equal(t, []string{"handlers/a.go: handlers may not import go.etcd.io/raft/v3/tracker"}, ForeignViolations(sources))
+	require.Equal(t, []string{"handlers/a.go: handlers may not import go.etcd.io/raft/v3/tracker"}, LibraryViolations(sources))
 	require.Equal(t, []string{"protocol"}, Undocumented(sources))
 	require.Equal(t, []string{
 		"handlers/long.go: 685 lines, limit 600",

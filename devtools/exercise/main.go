@@ -43,7 +43,7 @@ func (e exercise) bodyRange(source []byte) (from, to int, err error) {
 		return 0, 0, err
 	}
 	for _, d := range file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok && archtest.NameOf(f) == e.function {
+		if f, ok := d.(*ast.FuncDecl); ok && archtest.FuncName(f) == e.function {
 			return files.Position(f.Body.Lbrace).Offset, files.Position(f.Body.Rbrace).Offset + 1, nil
 		}
 	}

@@ -19,6 +19,6 @@ func TestMutantsMatchCurrentSource(t *testing.T) {
 	for _, m := range allMutants() {
 		assert.NoError(t, overlay.New(root).Replace(m.pkg, m.old, m.new), m.breaks)
 		function, _, _ := strings.Cut(m.test, "/")
-		assert.True(t, archtest.Have(sources, m.testDir(), function), "test %s not found in %s", m.test, m.testDir())
+		assert.True(t, archtest.HasFunc(sources, m.testDir(), function), "test %s not found in %s", m.test, m.testDir())
 	}
 }

@@ -159,7 +159,7 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 			var records []*kgo.Record
 			for i := range 300 {
 				r := kgo.StringRecord("0123456789")
-				r.Topic, r.Timestamp = topic, sample.Start.Add(time.Duration(i)*sample.Step)
+				r.Topic, r.Timestamp = topic, sample.BaseTimestamp.Add(time.Duration(i)*sample.TimestampStep)
 				records = append(records, r)
 			}
 			require.NoError(t, producer.ProduceSync(testContext(t), records...).FirstErr())
@@ -167,8 +167,8 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 			require.EqualValues(t, 0, firstOffset(kgo.NewOffset().AtStart(), 300))
 			require.EqualValues(t, 123, firstOffset(kgo.NewOffset().At(123), 177))
 			require.EqualValues(t, 290, firstOffset(kgo.NewOffset().AtEnd().Relative(-10), 10))
-			require.EqualValues(t, 205, firstOffset(kgo.NewOffset().AfterMilli(sample.Start.Add(205*sample.Step).UnixMilli()), 95))
-			require.EqualValues(t, 206, firstOffset(kgo.NewOffset().AfterMilli(sample.Start.Add(205*sample.Step).UnixMilli()+1), 94))
+			require.EqualValues(t, 205, firstOffset(kgo.NewOffset().AfterMilli(sample.BaseTimestamp.Add(205*sample.TimestampStep).UnixMilli()), 95))
+			require.EqualValues(t, 206, firstOffset(kgo.NewOffset().AfterMilli(sample.BaseTimestamp.Add(205*sample.TimestampStep).UnixMilli()+1), 94))
 			require.EqualValues(t, 77, firstOffset(kgo.NewOffset().At(77), 223))
 		})
 	}
@@ -257,7 +257,7 @@ func TestListOffsetsAndDeleteRecords(t *testing.T) {
 	topic := createTopic(t, addr, 1)
 	for i := range 20 {
 		r := kgo.StringRecord("x")
-		r.Topic, r.Timestamp = topic, sample.Start.Add(time.Duration(i)*sample.Step)
+		r.Topic, r.Timestamp = topic, sample.BaseTimestamp.Add(time.Duration(i)*sample.TimestampStep)
 		require.NoError(t, cl.ProduceSync(ctx, r).FirstErr())
 	}
 	offset := func(listed kadm.ListedOffsets, err error) int64 {
@@ -270,7 +270,7 @@ func TestListOffsetsAndDeleteRecords(t *testing.T) {
 	require.EqualValues(t, 20, offset(adm.ListEndOffsets(ctx, topic)))
 	require.EqualValues(t, 20, offset(adm.ListCommittedOffsets(ctx, topic)))
 	require.EqualValues(t, 19, offset(adm.ListMaxTimestampOffsets(ctx, topic)))
-	require.EqualValues(t, 5, offset(adm.ListOffsetsAfterMilli(ctx, sample.Start.Add(5*sample.Step).UnixMilli(), topic)))
+	require.EqualValues(t, 5, offset(adm.ListOffsetsAfterMilli(ctx, sample.BaseTimestamp.Add(5*sample.TimestampStep).UnixMilli(), topic)))
 	deleted, err := adm.DeleteRecords(ctx, kadm.Offsets{topic: {0: kadm.Offset{Topic: topic, At: 12}}})
 	require.NoError(t, err)
 	require.NoError(t, deleted.Error())

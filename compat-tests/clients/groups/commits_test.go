@@ -105,7 +105,7 @@ func cpuTime(t *testing.T, pid string) time.Duration {
 	if pid == "" {
 		return 0
 	}
-	used, err := brokerproc.CPUOf(pid)
+	used, err := brokerproc.ProcessCPUTime(pid)
 	require.NoError(t, err)
 	return used
 }

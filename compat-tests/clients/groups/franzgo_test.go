@@ -69,7 +69,7 @@ func joinWithConsumerProtocol() func(t *testing.T, addr, topic, group, name stri
 
 func TestFranzGoConsumerProtocol(t *testing.T) {
 	t.Parallel()
-	runRebalanceScenario(t, brokerproc.Fresh(t, shortConsumerSession...), true, joinWithConsumerProtocol())
+	runRebalanceScenario(t, brokerproc.BootstrapNew(t, shortConsumerSession...), true, joinWithConsumerProtocol())
 }
 
 // Classic and KIP-848 members share a group. The group is upgraded when the first KIP-848 member
@@ -82,7 +82,7 @@ func TestOnlineGroupProtocolMigration(t *testing.T) {
 	} {
 		t.Run(label, func(t *testing.T) {
 			t.Parallel()
-			runRebalanceScenario(t, brokerproc.Fresh(t, shortConsumerSession...), true, func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
+			runRebalanceScenario(t, brokerproc.BootstrapNew(t, shortConsumerSession...), true, func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
 				t.Helper()
 				if usesConsumerProtocol[name] {
 					return consumer(t, addr, topic, group, name, l)

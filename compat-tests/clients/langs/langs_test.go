@@ -37,11 +37,11 @@ func TestProduceConsumeRoundTrip(t *testing.T) {
 // application. TestReauthenticationUnderLoad covers valid credentials.
 func TestClientsReportAuthenticationFailure(t *testing.T) {
 	t.Parallel()
-	b := brokerproc.StartGuarded(t)
+	b := brokerproc.StartSecured(t)
 	cl := newFranzClient(t, b.Addr)
 	name := createUniqueTopic(t, cl, 1)
 	for _, c := range []clientProgram{kafkaPython, kafkajs, confluent} {
-		for _, method := range b.Logins() {
+		for _, method := range b.AuthMethods() {
 			if method.Protocol != "SASL_SSL" || method.Mechanism == "OAUTHBEARER" {
 				continue
 			}

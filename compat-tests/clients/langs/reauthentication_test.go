@@ -25,19 +25,19 @@ import (
 )
 
 // authArgs returns the arguments that make a worker authenticate with each of methods.
-func (c clientProgram) authArgs(b *brokerproc.Guarded, password string, methods ...brokerproc.Login) []string {
+func (c clientProgram) authArgs(b *brokerproc.SecuredBroker, password string, methods ...brokerproc.AuthMethod) []string {
 	var list []string
 	for _, w := range methods {
 		list = append(list, w.Mechanism+"@"+w.Protocol+"@"+w.Addr)
 	}
 	return []string{
 		"auth=" + strings.Join(list, ","), "client=" + c.name, "ca=" + b.CA, "user=" + brokerproc.User, "password=" + password,
-		"token=" + brokerproc.Token(), "bootstrap=" + b.Door,
+		"token=" + brokerproc.UnsignedJWT(), "bootstrap=" + b.SASLSSLAddr,
 	}
 }
 
 // franzAuthOpts returns the franz-go options for authenticating with method.
-func franzAuthOpts(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login) []kgo.Opt {
+func franzAuthOpts(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.AuthMethod) []kgo.Opt {
 	t.Helper()
 	var m sasl.Mechanism
 	switch auth := (scram.Auth{User: brokerproc.User, Pass: brokerproc.Password}); method.Mechanism {
@@ -48,7 +48,7 @@ func franzAuthOpts(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login)
 	case "SCRAM-SHA-512":
 		m = auth.AsSha512Mechanism()
 	default:
-		m = oauth.Auth{Token: brokerproc.Token()}.AsMechanism()
+		m = oauth.Auth{Token: brokerproc.UnsignedJWT()}.AsMechanism()
 	}
 	opts := []kgo.Opt{kgo.SeedBrokers(method.Addr), kgo.SASL(m), kgo.ClientID("franz-go " + method.Mechanism + "@" + method.Protocol)}
 	if method.Protocol == "SASL_SSL" {
@@ -68,7 +68,7 @@ func franzAuthOpts(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login)
 // The test is not parallel: eighty clients that authenticate every three seconds would compete with
 // the other scenarios for CPU.
 func TestReauthenticationUnderLoad(t *testing.T) {
-	b := brokerproc.StartGuarded(t, "connections.max.reauth.ms=3000", "group.initial.rebalance.delay.ms=1000")
+	b := brokerproc.StartSecured(t, "connections.max.reauth.ms=3000", "group.initial.rebalance.delay.ms=1000")
 	cl := newFranzClient(t, b.Addr)
 	clients := []clientProgram{{name: "franz-go"}, java, confluent, kafkaPython, kafkajs}
 	clientSets := make([]*clientSet, len(clients))
@@ -79,7 +79,7 @@ func TestReauthenticationUnderLoad(t *testing.T) {
 		clientSets[i] = w
 	}
 	for i, w := range clientSets {
-		w.awaitMembers(t, kadm.NewClient(cl), len(b.Logins()))
+		w.awaitMembers(t, kadm.NewClient(cl), len(b.AuthMethods()))
 		w.producer = startAuthenticatedWorker(t, b, clients[i], w.topic, "write")
 	}
 	before := make([]map[string]bool, len(clientSets))
@@ -106,14 +106,14 @@ func TestReauthenticationUnderLoad(t *testing.T) {
 }
 
 // startAuthenticatedWorker starts a worker with one client per authentication method.
-func startAuthenticatedWorker(t *testing.T, b *brokerproc.Guarded, c clientProgram, topic, role string) *worker {
+func startAuthenticatedWorker(t *testing.T, b *brokerproc.SecuredBroker, c clientProgram, topic, role string) *worker {
 	t.Helper()
 	if c.command != nil {
-		return c.startWorker(t, c.name+" "+role, role, append(c.authArgs(b, brokerproc.Password, b.Logins()...),
+		return c.startWorker(t, c.name+" "+role, role, append(c.authArgs(b, brokerproc.Password, b.AuthMethods()...),
 			"topic="+topic, "group="+topic, "partitions="+strconv.Itoa(clientSetPartitions))...)
 	}
 	var clientOpts [][]kgo.Opt
-	for _, method := range b.Logins() {
+	for _, method := range b.AuthMethods() {
 		clientOpts = append(clientOpts, franzAuthOpts(t, b, method))
 	}
 	return startFranzWorker(t, topic, role, clientOpts...)

@@ -81,7 +81,7 @@ func (c clientProgram) startWorker(t *testing.T, name, role string, args ...stri
 	require.NoError(t, err)
 	p.stdin, err = p.cmd.StdinPipe()
 	require.NoError(t, err)
-	require.NoError(t, brokerproc.StartBound(p.cmd))
+	require.NoError(t, brokerproc.StartChild(p.cmd))
 	var readers sync.WaitGroup
 	readers.Go(func() { p.readLines(stdout, func(line string) { p.lines = append(p.lines, line) }) })
 	readers.Go(func() { p.readLines(stderr, func(line string) { p.stderr.WriteString(line + "\n") }) })

@@ -14,14 +14,14 @@ import (
 
 // BaseTimestamp is the timestamp of the first record. It is one hour old, so retention does not
 // delete the records.
-var Start = time.UnixMilli(time.Now().Add(-time.Hour).UnixMilli())
+var BaseTimestamp = time.UnixMilli(time.Now().Add(-time.Hour).UnixMilli())
 
 // TimestampStep is the timestamp difference between consecutive records.
-const Step = 100 * time.Millisecond
+const TimestampStep = 100 * time.Millisecond
 
 // MaxValueSize is the size of the largest value in bytes. The record fits within Kafka's default
 // max.message.bytes.
-const Big = 1_000_000
+const MaxValueSize = 1_000_000
 
 // Header is a record header. Value may be nil.
 type Header struct {
@@ -38,7 +38,7 @@ type Record struct {
 
 // Records returns the same 100 sample records on every call.
 func Records() []Record {
-	noise := make([]byte, Big)
+	noise := make([]byte, MaxValueSize)
 	rng := rand.NewChaCha8([32]byte{7})
 	_, _ = rng.Read(noise)
 	out := []Record{
@@ -48,14 +48,14 @@ func Records() []Record {
 		{Key: []byte{}, Value: []byte("empty key")},
 		{Key: []byte("empty value"), Value: []byte{}},
 		{Key: []byte("headers"), Value: []byte("v"), Headers: []Header{{"a", []byte("1")}, {"a", []byte("2")}, {"empty", []byte{}}, {"ü", []byte{0, 255}}}},
-		{Key: []byte("big, compressible"), Value: bytes.Repeat([]byte("minikafka "), Big/10)},
+		{Key: []byte("big, compressible"), Value: bytes.Repeat([]byte("minikafka "), MaxValueSize/10)},
 		{Key: []byte("big, noise"), Value: noise},
 	}
 	for i := range 92 {
 		out = append(out, Record{Key: fmt.Appendf(nil, "k%d", i%7), Value: fmt.Appendf(nil, "record %d", i)})
 	}
 	for i := range out {
-		out[i].Time = Start.Add(time.Duration(i) * Step)
+		out[i].Time = BaseTimestamp.Add(time.Duration(i) * TimestampStep)
 	}
 	return out
 }

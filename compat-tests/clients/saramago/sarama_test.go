@@ -156,7 +156,7 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 			require.NoError(t, err)
 			for i := range 100 {
 				_, offset, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("x"),
-					Timestamp: sample.Start.Add(time.Duration(i) * sample.Step)})
+					Timestamp: sample.BaseTimestamp.Add(time.Duration(i) * sample.TimestampStep)})
 				require.NoError(t, err)
 				require.EqualValues(t, i, offset)
 			}
@@ -168,8 +168,8 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 			}
 			require.EqualValues(t, 0, offset(sarama.OffsetOldest))
 			require.EqualValues(t, 100, offset(sarama.OffsetNewest))
-			require.EqualValues(t, 40, offset(sample.Start.Add(40*sample.Step).UnixMilli()))
-			require.EqualValues(t, 41, offset(sample.Start.Add(40*sample.Step).UnixMilli()+1))
+			require.EqualValues(t, 40, offset(sample.BaseTimestamp.Add(40*sample.TimestampStep).UnixMilli()))
+			require.EqualValues(t, 41, offset(sample.BaseTimestamp.Add(40*sample.TimestampStep).UnixMilli()+1))
 			consumer, err := sarama.NewConsumerFromClient(cl)
 			require.NoError(t, err)
 			_, err = consumer.ConsumePartition(topic, 0, 1000)

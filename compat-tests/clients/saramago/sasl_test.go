@@ -43,7 +43,7 @@ func (t staticTokenProvider) Token() (*sarama.AccessToken, error) {
 
 // newSASLClient returns a client that authenticates with the given method and SaslHandshake
 // version.
-func newSASLClient(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login, handshake int16, password string) (sarama.Client, error) {
+func newSASLClient(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.AuthMethod, handshake int16, password string) (sarama.Client, error) {
 	t.Helper()
 	caPEM, err := os.ReadFile(b.CA)
 	require.NoError(t, err)
@@ -56,7 +56,7 @@ func newSASLClient(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login,
 	c.ApiVersionsRequest = handshake != sarama.SASLHandshakeV0
 	c.Net.TLS.Enable, c.Net.TLS.Config = method.Protocol == "SASL_SSL", &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
 	c.Net.SASL.Enable, c.Net.SASL.Mechanism, c.Net.SASL.Version = true, sarama.SASLMechanism(method.Mechanism), handshake
-	c.Net.SASL.User, c.Net.SASL.Password, c.Net.SASL.TokenProvider = brokerproc.User, password, staticTokenProvider(brokerproc.Token())
+	c.Net.SASL.User, c.Net.SASL.Password, c.Net.SASL.TokenProvider = brokerproc.User, password, staticTokenProvider(brokerproc.UnsignedJWT())
 	c.Net.SASL.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient {
 		return &scramClient{hash: map[string]scram.HashGeneratorFcn{
 			sarama.SASLTypeSCRAMSHA256: scram.SHA256, sarama.SASLTypeSCRAMSHA512: scram.SHA512,
@@ -66,8 +66,8 @@ func newSASLClient(t *testing.T, b *brokerproc.Guarded, method brokerproc.Login,
 }
 
 func TestSASLAuthenticationWithEachMechanism(t *testing.T) {
-	b := brokerproc.StartGuarded(t)
-	for _, method := range b.Logins() {
+	b := brokerproc.StartSecured(t)
+	for _, method := range b.AuthMethods() {
 		// With v0, SASL tokens are not wrapped in SaslAuthenticate requests.
 		for _, handshake := range []int16{sarama.SASLHandshakeV0, sarama.SASLHandshakeV1} {
 			if handshake == sarama.SASLHandshakeV0 && method.Mechanism != sarama.SASLTypePlaintext {
@@ -93,9 +93,9 @@ func TestSASLAuthenticationWithEachMechanism(t *testing.T) {
 // SASL sessions expire after three seconds while clients produce and consume for five. Every record
 // must arrive once, in order and without errors.
 func TestReauthenticationUnderLoad(t *testing.T) {
-	b := brokerproc.StartGuarded(t, "connections.max.reauth.ms=3000")
+	b := brokerproc.StartSecured(t, "connections.max.reauth.ms=3000")
 	var clients sync.WaitGroup
-	for _, method := range b.Logins() {
+	for _, method := range b.AuthMethods() {
 		cl, err := newSASLClient(t, b, method, sarama.SASLHandshakeV1, brokerproc.Password)
 		require.NoError(t, err)
 		defer cl.Close()

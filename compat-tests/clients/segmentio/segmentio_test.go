@@ -111,12 +111,14 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 	defer w.Close()
 	var messages []kafka.Message
 	for i := range 200 {
-		messages = append(messages, kafka.Message{Value: []byte("x"), Time: sample.Start.Add(time.Duration(i) * sample.Step)})
+		messages = append(messages, kafka.Message{Value: []byte("x"), Time: sample.BaseTimestamp.Add(time.Duration(i) * sample.TimestampStep)})
 	}
 	require.NoError(t, w.WriteMessages(testContext(t), messages...))
 	require.EqualValues(t, 0, consume(t, addr, topic, 0, 200, seekTo(kafka.FirstOffset))[0].Offset)
 	require.EqualValues(t, 150, consume(t, addr, topic, 0, 50, seekTo(150))[0].Offset)
-	byTime := func(r *kafka.Reader) error { return r.SetOffsetAt(testContext(t), sample.Start.Add(60*sample.Step)) }
+	byTime := func(r *kafka.Reader) error {
+		return r.SetOffsetAt(testContext(t), sample.BaseTimestamp.Add(60*sample.TimestampStep))
+	}
 	require.EqualValues(t, 60, consume(t, addr, topic, 0, 140, byTime)[0].Offset)
 }
 
@@ -200,7 +202,7 @@ func TestConnDiscoversBrokersAndController(t *testing.T) {
 	defer conn.Close()
 	brokers, err := conn.Brokers()
 	require.NoError(t, err)
-	require.Len(t, brokers, brokerproc.Nodes(t))
+	require.Len(t, brokers, brokerproc.NodeCount(t))
 	controller, err := conn.Controller()
 	require.NoError(t, err)
 	host, _, err := net.SplitHostPort(addr)

@@ -14,12 +14,12 @@ type Action int8
 
 // Fault actions. Pass forwards the request normally.
 const (
-	Pass      Action = iota
-	Delay            // deliver late, even if the client has disconnected
-	Abandon          // disconnect the client immediately and deliver late
-	Replay           // deliver now, and again later on a new connection
-	CutBefore        // disconnect without delivering
-	CutAfter         // deliver, then disconnect instead of responding
+	Pass         Action = iota
+	Delay               // deliver late, even if the client has disconnected
+	Abandon             // disconnect the client immediately and deliver late
+	Replay              // deliver now, and again later on a new connection
+	DropRequest         // disconnect without delivering
+	DropResponse        // deliver, then disconnect instead of responding
 )
 
 // String returns the action's name for logs.
@@ -28,7 +28,7 @@ func (a Action) String() string {
 }
 
 // Fault is the action chosen for a request and, for actions that wait, its delay.
-type Verdict struct {
+type Fault struct {
 	Action Action
 	After  time.Duration
 }
@@ -37,8 +37,8 @@ type Verdict struct {
 type Rule struct {
 	Key kmsg.Key
 	// inclusive; MaxVersion 0 means no upper bound.
-	Min, Max                                    int16
-	Delay, Abandon, Replay, CutBefore, CutAfter float64
+	MinVersion, MaxVersion                            int16
+	Delay, Abandon, Replay, DropRequest, DropResponse float64
 }
 
 // Plan chooses random faults according to its rules. It is safe for concurrent use.
@@ -60,31 +60,31 @@ func NewPlan(seed uint64, maxDelay time.Duration, rules ...Rule) *Plan {
 }
 
 // SetEnabled turns fault injection on or off.
-func (p *Plan) Switch(enabled bool) {
+func (p *Plan) SetEnabled(enabled bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.enabled = enabled
 }
 
-func (p *Plan) chooseFault(key, version int16) Verdict {
+func (p *Plan) chooseFault(key, version int16) Fault {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range p.rules {
-		if !p.enabled || r.Key.Int16() != key || version < r.Min || r.Max > 0 && version > r.Max {
+		if !p.enabled || r.Key.Int16() != key || version < r.MinVersion || r.MaxVersion > 0 && version > r.MaxVersion {
 			continue
 		}
 		roll := p.rng.Float64()
 		for _, choice := range []struct {
 			action      Action
 			probability float64
-		}{{Delay, r.Delay}, {Abandon, r.Abandon}, {Replay, r.Replay}, {CutBefore, r.CutBefore}, {CutAfter, r.CutAfter}} {
+		}{{Delay, r.Delay}, {Abandon, r.Abandon}, {Replay, r.Replay}, {DropRequest, r.DropRequest}, {DropResponse, r.DropResponse}} {
 			if roll < choice.probability {
-				return Verdict{choice.action, p.randomDelay()}
+				return Fault{choice.action, p.randomDelay()}
 			}
 			roll -= choice.probability
 		}
 	}
-	return Verdict{}
+	return Fault{}
 }
 
 // randomDelay returns a log-uniform duration between minDelay and maxDelay.

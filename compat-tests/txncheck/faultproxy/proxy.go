@@ -29,7 +29,7 @@ type Options struct {
 	Rewrite func(kmsg.Request) bool
 	// Log, if set, is called when a faulted request completes. outcome is "OK", a Kafka error name
 	// or a delivery failure.
-	Log func(r *Request, v Verdict, start time.Time, outcome string)
+	Log func(r *Request, v Fault, start time.Time, outcome string)
 	// Hold, if set, replaces the delay of an abandoned request, which is delivered when Hold
 	// returns.
 	Hold func()
@@ -76,7 +76,7 @@ func (p *Proxy) Serve(o Options) {
 }
 
 // DisconnectAll closes all client connections.
-func (p *Proxy) CutAll() {
+func (p *Proxy) DisconnectAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for conn := range p.clients {
@@ -88,7 +88,7 @@ func (p *Proxy) CutAll() {
 func (p *Proxy) Close() {
 	p.cancel()
 	_ = p.listener.Close()
-	p.CutAll()
+	p.DisconnectAll()
 	p.wg.Wait()
 }
 
@@ -115,7 +115,7 @@ func (p *Proxy) delayAbandonedRequest(d time.Duration) {
 // inflightRequest is a request that awaits its response.
 type inflightRequest struct {
 	request    *Request
-	fault      Verdict
+	fault      Fault
 	receivedAt time.Time
 }
 
@@ -175,8 +175,8 @@ func (l *proxyConn) forwardRequests() {
 			l.p.pendingFaults.Add(1) // decremented by finishFault
 		}
 		switch w.fault.Action {
-		case Pass, CutAfter:
-		case CutBefore:
+		case Pass, DropResponse:
+		case DropRequest:
 			l.p.finishFault(w, "not delivered")
 			return
 		case Abandon:
@@ -187,7 +187,7 @@ func (l *proxyConn) forwardRequests() {
 		case Replay:
 			duplicate := w
 			l.p.wg.Go(func() { l.p.replay(duplicate) })
-			w.fault = Verdict{}
+			w.fault = Fault{}
 		}
 		l.inflight <- w
 		if _, err := l.backend.Write(r.frame); err != nil {
@@ -214,7 +214,7 @@ func (l *proxyConn) forwardResponses() {
 		if w.fault.Action != Pass {
 			l.p.finishFault(w, responseOutcome(w.request, frame))
 		}
-		if w.fault.Action == CutAfter {
+		if w.fault.Action == DropResponse {
 			_ = l.client.Close()
 			continue
 		}
@@ -270,4 +270,4 @@ func (p *Proxy) finishFault(w inflightRequest, outcome string) {
 }
 
 // PendingFaults returns the number of faulted requests that have not completed.
-func (p *Proxy) Held() int { return int(p.pendingFaults.Load()) }
+func (p *Proxy) PendingFaults() int { return int(p.pendingFaults.Load()) }

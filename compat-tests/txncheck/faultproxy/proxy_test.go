@@ -90,9 +90,9 @@ func startProxy(t *testing.T, rule Rule, o Options) (*fakeBroker, *Proxy, *Plan,
 	t.Cleanup(p.Close)
 	rule.Key = kmsg.EndTxn
 	plan, l := NewPlan(1, 200*time.Millisecond, rule), &faultLog{}
-	plan.Switch(true)
+	plan.SetEnabled(true)
 	o.Backend, o.Plan = f.l.Addr().String(), plan
-	o.Log = func(r *Request, v Verdict, _ time.Time, outcome string) {
+	o.Log = func(r *Request, v Fault, _ time.Time, outcome string) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.done = append(l.done, v.Action.String()+" "+r.String()+": "+outcome)
@@ -124,7 +124,7 @@ func requireEventuallyEqual(t *testing.T, want []string, get func() []string) {
 
 func TestProxyForwardsUnmatchedRequests(t *testing.T) {
 	// The rule does not match v5.
-	f, p, _, _ := startProxy(t, Rule{Min: 6, CutBefore: 1}, Options{})
+	f, p, _, _ := startProxy(t, Rule{MinVersion: 6, DropRequest: 1}, Options{})
 	require.NoError(t, sendEndTxn(t, p, "a"))
 	require.NoError(t, sendEndTxn(t, p, "b"))
 	require.Equal(t, []string{endTxnString("a"), endTxnString("b")}, f.requests())
@@ -135,12 +135,12 @@ func TestAbandonedRequestIsDeliveredOutOfOrder(t *testing.T) {
 	defer release()
 	f, p, plan, l := startProxy(t, Rule{Abandon: 1}, Options{Hold: func() { <-held.Done() }})
 	require.ErrorIs(t, sendEndTxn(t, p, "late"), io.EOF)
-	plan.Switch(false)
+	plan.SetEnabled(false)
 	require.NoError(t, sendEndTxn(t, p, "next"))
 	release()
 	requireEventuallyEqual(t, []string{endTxnString("next"), endTxnString("late")}, f.requests)
 	requireEventuallyEqual(t, []string{"abandon " + endTxnString("late") + ": PRODUCER_FENCED"}, l.entries)
-	require.Zero(t, p.Held())
+	require.Zero(t, p.PendingFaults())
 }
 
 func TestAbandonedRequestIsRedeliveredAfterBrokerDisconnect(t *testing.T) {
@@ -152,15 +152,15 @@ func TestAbandonedRequestIsRedeliveredAfterBrokerDisconnect(t *testing.T) {
 	require.NoError(t, err)
 	_, err = readFrame(conn)
 	require.Error(t, err)
-	plan.Switch(false)
+	plan.SetEnabled(false)
 	// The broker is up, so delivery is direct. The redelivery path is invoked below.
 	requireEventuallyEqual(t, []string{endTxnString("late")}, f.requests)
 	p.pendingFaults.Add(1)
 	p.wg.Go(func() {
-		(&proxyConn{p: p}).handleLostResponse(inflightRequest{&Request{Key: 26, Version: 5, frame: endTxnFrame("lost")}, Verdict{Action: Abandon}, time.Now()})
+		(&proxyConn{p: p}).handleLostResponse(inflightRequest{&Request{Key: 26, Version: 5, frame: endTxnFrame("lost")}, Fault{Action: Abandon}, time.Now()})
 	})
 	requireEventuallyEqual(t, []string{endTxnString("late"), endTxnString("lost")}, f.requests)
-	require.Eventually(t, func() bool { return p.Held() == 0 }, 5*time.Second, time.Millisecond, "%v", l.entries())
+	require.Eventually(t, func() bool { return p.PendingFaults() == 0 }, 5*time.Second, time.Millisecond, "%v", l.entries())
 }
 
 func TestReplayDeliversRequestTwice(t *testing.T) {
@@ -182,15 +182,15 @@ func TestDelayedRequestIsDeliveredAfterClientDisconnect(t *testing.T) {
 }
 
 func TestDropRequestDisconnectsBeforeDelivery(t *testing.T) {
-	f, p, plan, _ := startProxy(t, Rule{CutBefore: 1}, Options{})
+	f, p, plan, _ := startProxy(t, Rule{DropRequest: 1}, Options{})
 	require.ErrorIs(t, sendEndTxn(t, p, "never"), io.EOF)
-	plan.Switch(false)
+	plan.SetEnabled(false)
 	require.NoError(t, sendEndTxn(t, p, "next"))
 	require.Equal(t, []string{endTxnString("next")}, f.requests())
 }
 
 func TestDropResponseDisconnectsAfterDelivery(t *testing.T) {
-	f, p, _, _ := startProxy(t, Rule{CutAfter: 1}, Options{})
+	f, p, _, _ := startProxy(t, Rule{DropResponse: 1}, Options{})
 	require.ErrorIs(t, sendEndTxn(t, p, "no-response"), io.EOF)
 	require.Equal(t, []string{endTxnString("no-response")}, f.requests())
 }

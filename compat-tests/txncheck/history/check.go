@@ -9,34 +9,34 @@ import (
 )
 
 // AnomalyKind classifies a violated guarantee.
-type Kind string
+type AnomalyKind string
 
 // Anomaly kinds.
 const (
-	LostWrite          Kind = "lost write"          // a committed record is missing
-	TornTransaction    Kind = "torn transaction"    // a transaction is partially visible
-	AbortedRead        Kind = "aborted read"        // G1a: an aborted record was read
-	IntermediateRead   Kind = "intermediate read"   // G1b: a record was read before EndTxn
-	WriteReadCycle     Kind = "G1c"                 // transactions read from each other
-	Duplicate          Kind = "duplicate"           // one value at two offsets
-	InconsistentOffset Kind = "inconsistent offset" // two values at one offset
-	WrongOffset        Kind = "wrong offset"        // stored and acknowledged offsets differ
-	Phantom            Kind = "phantom"             // no client sent the record
-	NonmonotonicSend   Kind = "nonmonotonic send"   // a writer's records were reordered
-	NonmonotonicPoll   Kind = "nonmonotonic poll"   // a reader's offset did not increase
-	PollSkip           Kind = "poll skip"           // a reader skipped a visible record
-	Unseen             Kind = "unseen"              // a reader never reached a visible record
-	OffsetWentBack     Kind = "offset regression"   // a group's committed offset decreased
-	CopyLost           Kind = "lost output"         // a consumed input record has no output
-	CopyDuplicate      Kind = "duplicate output"    // an input record has multiple outputs
-	CopyTooEarly       Kind = "premature output"    // output is visible without an offset commit
-	FencedCommit       Kind = "fenced commit"       // a fenced producer committed
-	OpenTransaction    Kind = "open transaction"    // a transaction outlived its timeout
+	LostWrite          AnomalyKind = "lost write"          // a committed record is missing
+	TornTransaction    AnomalyKind = "torn transaction"    // a transaction is partially visible
+	AbortedRead        AnomalyKind = "aborted read"        // G1a: an aborted record was read
+	IntermediateRead   AnomalyKind = "intermediate read"   // G1b: a record was read before EndTxn
+	WriteReadCycle     AnomalyKind = "G1c"                 // transactions read from each other
+	Duplicate          AnomalyKind = "duplicate"           // one value at two offsets
+	InconsistentOffset AnomalyKind = "inconsistent offset" // two values at one offset
+	WrongOffset        AnomalyKind = "wrong offset"        // stored and acknowledged offsets differ
+	Phantom            AnomalyKind = "phantom"             // no client sent the record
+	NonmonotonicSend   AnomalyKind = "nonmonotonic send"   // a writer's records were reordered
+	NonmonotonicPoll   AnomalyKind = "nonmonotonic poll"   // a reader's offset did not increase
+	PollSkip           AnomalyKind = "poll skip"           // a reader skipped a visible record
+	UnseenRecord       AnomalyKind = "unseen"              // a reader never reached a visible record
+	OffsetRegression   AnomalyKind = "offset regression"   // a group's committed offset decreased
+	LostOutput         AnomalyKind = "lost output"         // a consumed input record has no output
+	DuplicateOutput    AnomalyKind = "duplicate output"    // an input record has multiple outputs
+	PrematureOutput    AnomalyKind = "premature output"    // output is visible without an offset commit
+	FencedCommit       AnomalyKind = "fenced commit"       // a fenced producer committed
+	OpenTransaction    AnomalyKind = "open transaction"    // a transaction outlived its timeout
 )
 
 // Anomaly describes one violation found in a history.
 type Anomaly struct {
-	Kind Kind
+	Kind AnomalyKind
 	Text string
 }
 
@@ -45,30 +45,30 @@ type Report struct {
 	Anomalies []Anomaly
 	// Committed, Aborted and Unknown count transactions by outcome. UnknownVisible counts the
 	// Unknown transactions that are visible.
-	Committed, Aborted, Unknown, Survived int
-	Plain                                 int // records without a transaction
-	Acknowledged                          int // records acknowledged as committed
-	Visible, Hidden                       int // final records, by visibility at read_committed
-	Polled                                int // records consumed by all readers
-	Copied                                int
+	Committed, Aborted, Unknown, UnknownVisible int
+	NonTransactional                            int // records without a transaction
+	Acknowledged                                int // records acknowledged as committed
+	Visible, Hidden                             int // final records, by visibility at read_committed
+	Polled                                      int // records consumed by all readers
+	Copied                                      int
 	// WriteCycles counts cycles of write-write dependencies (G0). MixedCycles also includes
 	// write-read edges. Kafka allows both, because transactions may interleave their records.
 	WriteCycles, MixedCycles int
-	LongestPin               time.Duration
+	LongestLSOStall          time.Duration
 	// HiddenDuplicates counts duplicates that are not visible at read_committed.
 	HiddenDuplicates int
 }
 
 // CountByKind returns the number of anomalies of each kind.
-func (r *Report) Count() map[Kind]int {
-	n := map[Kind]int{}
+func (r *Report) CountByKind() map[AnomalyKind]int {
+	n := map[AnomalyKind]int{}
 	for _, a := range r.Anomalies {
 		n[a.Kind]++
 	}
 	return n
 }
 
-func (r *Report) addAnomaly(k Kind, format string, args ...any) {
+func (r *Report) addAnomaly(k AnomalyKind, format string, args ...any) {
 	r.Anomalies = append(r.Anomalies, Anomaly{k, fmt.Sprintf(format, args...)})
 }
 
@@ -94,7 +94,7 @@ func Check(h *History) *Report {
 		sent: map[Value]*Txn{}, writes: map[Value]*Write{}, visible: map[Value]logPosition{},
 	}
 	// Open transactions prevented reading the logs, so records cannot be checked.
-	if len(h.Open) > 0 && len(h.Logs) == 0 {
+	if len(h.OpenTxns) > 0 && len(h.Logs) == 0 {
 		c.checkOpenTransactions()
 		return c.Report
 	}
@@ -114,8 +114,8 @@ func Check(h *History) *Report {
 			c.checkReader(r, p, r.Polled[p])
 		}
 	}
-	for i := range h.Copies {
-		c.checkExactlyOnce(&h.Copies[i])
+	for i := range h.ProcessorGroups {
+		c.checkExactlyOnce(&h.ProcessorGroups[i])
 	}
 	c.checkOpenTransactions()
 	c.checkCycles()
@@ -167,7 +167,7 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 			c.addAnomaly(WrongOffset, "%v of %s was acknowledged at %v offset %d and is at %d", e.Value, t.ID, p, w.Offset, e.Offset)
 		}
 		s := sender{id: t.ID}
-		if t.Plain {
+		if t.NonTransactional {
 			s.writer = e.Value.Writer()
 		}
 		if before, ok := last[s]; ok && before > e.Value {
@@ -187,29 +187,29 @@ func (c *checker) checkTransaction(t *Txn) {
 			missing = append(missing, w.Value)
 		}
 	}
-	if t.Fate == Committed {
+	if t.Outcome == Committed {
 		c.Acknowledged += len(t.Writes)
 	}
-	if t.Plain {
-		c.Plain++
+	if t.NonTransactional {
+		c.NonTransactional++
 	} else {
 		c.countOutcome(t, len(present) > 0)
 	}
-	if t.Fenced > 0 && t.Answered > 0 && t.Asked > t.Fenced {
-		c.addAnomaly(FencedCommit, "%s: fenced at %v, but its commit requested at %v succeeded", t.ID, t.Fenced, t.Asked)
+	if t.FencedAt > 0 && t.CommitAckedAt > 0 && t.CommitSentAt > t.FencedAt {
+		c.addAnomaly(FencedCommit, "%s: fenced at %v, but its commit requested at %v succeeded", t.ID, t.FencedAt, t.CommitSentAt)
 	}
 	switch {
-	case t.Fate == Aborted && len(present) > 0:
+	case t.Outcome == Aborted && len(present) > 0:
 		c.addAnomaly(AbortedRead, "%s: %v are visible although no commit was requested; missing: %v", t.ID, present, missing)
 	case len(present) > 0 && len(missing) > 0:
-		c.addAnomaly(TornTransaction, "%s: visible %v, missing %v, outcome %d, commit requested at %v", t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Fate, t.Asked)
-	case t.Fate == Committed && len(missing) > 0:
-		c.addAnomaly(LostWrite, "%s: %v, committed at %v", t.ID, c.formatAckedPositions(missing), t.Answered)
+		c.addAnomaly(TornTransaction, "%s: visible %v, missing %v, outcome %d, commit requested at %v", t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Outcome, t.CommitSentAt)
+	case t.Outcome == Committed && len(missing) > 0:
+		c.addAnomaly(LostWrite, "%s: %v, committed at %v", t.ID, c.formatAckedPositions(missing), t.CommitAckedAt)
 	}
 }
 
 func (c *checker) countOutcome(t *Txn, visible bool) {
-	switch t.Fate {
+	switch t.Outcome {
 	case Committed:
 		c.Committed++
 	case Aborted:
@@ -217,7 +217,7 @@ func (c *checker) countOutcome(t *Txn, visible bool) {
 	case Unknown:
 		c.Unknown++
 		if visible {
-			c.Survived++
+			c.UnknownVisible++
 		}
 	}
 }
@@ -239,7 +239,7 @@ func (c *checker) formatAckedPositions(values []Value) []string {
 }
 
 // checkReader compares the records that r polled from p with the final log.
-func (c *checker) checkReader(r *Reader, p Partition, polled []Seen) {
+func (c *checker) checkReader(r *Reader, p Partition, polled []PolledRecord) {
 	log := c.Logs[p]
 	from, partial := r.From[p]
 	if r.From != nil && !partial {
@@ -270,7 +270,7 @@ func (c *checker) checkReader(r *Reader, p Partition, polled []Seen) {
 	}
 	for ; !partial && pos < len(log); pos++ {
 		if log[pos].Visible || !r.Committed {
-			c.addAnomaly(Unseen, "%s: %v offset %d (%v) and later records were never read", r.Name, p, log[pos].Offset, log[pos].Value)
+			c.addAnomaly(UnseenRecord, "%s: %v offset %d (%v) and later records were never read", r.Name, p, log[pos].Offset, log[pos].Value)
 			return
 		}
 	}
@@ -282,26 +282,26 @@ func searchOffset(log []Entry, offset int64) int {
 	return pos
 }
 
-func (c *checker) checkCommittedRead(r *Reader, p Partition, s Seen, e Entry) {
+func (c *checker) checkCommittedRead(r *Reader, p Partition, s PolledRecord, e Entry) {
 	t := c.sent[s.Value]
 	switch {
 	case t == nil: // already reported as a phantom
 	case !e.Visible:
 		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d, which is aborted in the final log", r.Name, s.Value, t.ID, p, s.Offset)
-	case t.Fate == Aborted:
+	case t.Outcome == Aborted:
 		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d although no commit was requested", r.Name, s.Value, t.ID, p, s.Offset)
-	case !t.Plain && s.At < t.Asked:
-		c.addAnomaly(IntermediateRead, "%s: read %v of %s at %v offset %d at %v, before the commit request at %v", r.Name, s.Value, t.ID, p, s.Offset, s.At, t.Asked)
+	case !t.NonTransactional && s.At < t.CommitSentAt:
+		c.addAnomaly(IntermediateRead, "%s: read %v of %s at %v offset %d at %v, before the commit request at %v", r.Name, s.Value, t.ID, p, s.Offset, s.At, t.CommitSentAt)
 	}
 }
 
 // checkExactlyOnce checks that a group's offsets never decreased and that each visible input record
 // below them has exactly one output.
-func (c *checker) checkExactlyOnce(g *Copying) {
+func (c *checker) checkExactlyOnce(g *ProcessorGroup) {
 	last := map[Partition]int64{}
 	for _, o := range g.Offsets {
 		if o.Offset < last[o.Partition] {
-			c.addAnomaly(OffsetWentBack, "committed offset of %v decreased from %d to %d at %v", o.Partition, last[o.Partition], o.Offset, o.At)
+			c.addAnomaly(OffsetRegression, "committed offset of %v decreased from %d to %d at %v", o.Partition, last[o.Partition], o.Offset, o.At)
 		}
 		last[o.Partition] = o.Offset
 	}
@@ -316,30 +316,30 @@ func (c *checker) checkExactlyOnce(g *Copying) {
 	}
 	for _, p := range g.Inputs {
 		if last[p] > g.Final[p] {
-			c.addAnomaly(OffsetWentBack, "committed offset of %v decreased from %d to a final %d", p, last[p], g.Final[p])
+			c.addAnomaly(OffsetRegression, "committed offset of %v decreased from %d to a final %d", p, last[p], g.Final[p])
 		}
 		for _, e := range c.Logs[p] {
 			n := copies[e.Value]
 			switch {
 			case n > 1:
-				c.addAnomaly(CopyDuplicate, "%v at %v offset %d has %d outputs", e.Value, p, e.Offset, n)
+				c.addAnomaly(DuplicateOutput, "%v at %v offset %d has %d outputs", e.Value, p, e.Offset, n)
 			case e.Visible && e.Offset < g.Final[p] && n == 0:
-				c.addAnomaly(CopyLost, "%v at %v offset %d; the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
+				c.addAnomaly(LostOutput, "%v at %v offset %d; the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
 			case n == 1 && (!e.Visible || e.Offset >= g.Final[p]):
-				c.addAnomaly(CopyTooEarly, "%v at %v offset %d (visible: %v); the committed offset is %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
+				c.addAnomaly(PrematureOutput, "%v at %v offset %d (visible: %v); the committed offset is %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
 			}
 		}
 	}
 }
 
 func (c *checker) checkOpenTransactions() {
-	for _, text := range c.Open {
+	for _, text := range c.OpenTxns {
 		c.addAnomaly(OpenTransaction, "still open after the run: %s", text)
 	}
-	for _, stall := range c.Pinned {
-		c.LongestPin = max(c.LongestPin, stall.For)
-		if stall.For > c.PinnedMost {
-			c.addAnomaly(OpenTransaction, "%v: last stable offset stalled at %d for %v", stall.Partition, stall.Offset, stall.For)
+	for _, stall := range c.LSOStalls {
+		c.LongestLSOStall = max(c.LongestLSOStall, stall.Duration)
+		if stall.Duration > c.MaxLSOStall {
+			c.addAnomaly(OpenTransaction, "%v: last stable offset stalled at %d for %v", stall.Partition, stall.Offset, stall.Duration)
 		}
 	}
 }

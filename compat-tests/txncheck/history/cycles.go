@@ -7,7 +7,7 @@ func (c *checker) checkCycles() {
 	number := map[*Txn]int{}
 	var txns []*Txn
 	for _, t := range c.Txns {
-		if !t.Plain {
+		if !t.NonTransactional {
 			number[t] = len(txns)
 			txns = append(txns, t)
 		}
@@ -15,7 +15,7 @@ func (c *checker) checkCycles() {
 	reads, writes := make([][]int, len(txns)), make([][]int, len(txns))
 	for to, t := range txns {
 		for _, v := range t.Reads {
-			if from := c.sent[v]; from != nil && from != t && !from.Plain && c.isVisible(t) {
+			if from := c.sent[v]; from != nil && from != t && !from.NonTransactional && c.isVisible(t) {
 				reads[number[from]] = append(reads[number[from]], to)
 			}
 		}
@@ -24,7 +24,7 @@ func (c *checker) checkCycles() {
 		before := -1
 		for _, e := range log {
 			t := c.sent[e.Value]
-			if !e.Visible || t == nil || t.Plain {
+			if !e.Visible || t == nil || t.NonTransactional {
 				continue
 			}
 			if n := number[t]; n != before {

@@ -24,7 +24,7 @@ func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Inde
 type Value uint64
 
 // NewValue returns the value for a writer ID and sequence number.
-func ValueOf(writer, seq uint32) Value { return Value(writer)<<32 | Value(seq) }
+func NewValue(writer, seq uint32) Value { return Value(writer)<<32 | Value(seq) }
 
 // Writer returns the ID of the client incarnation that sent v.
 func (v Value) Writer() uint32 { return uint32(v >> 32) }
@@ -33,12 +33,12 @@ func (v Value) Writer() uint32 { return uint32(v >> 32) }
 func (v Value) String() string { return fmt.Sprintf("%d/%d", uint32(v>>32), uint32(v)) }
 
 // Outcome is the result of a transaction as observed by its client.
-type Fate int8
+type Outcome int8
 
 // Transaction outcomes. Aborted includes transactions for which no commit was requested.
 const (
-	Aborted Fate = iota
-	Unknown      // commit requested but not acknowledged; all or no records must be visible
+	Aborted Outcome = iota
+	Unknown         // commit requested but not acknowledged; all or no records must be visible
 	Committed
 )
 
@@ -53,20 +53,20 @@ type Write struct {
 // Txn is a transaction, or one record of a producer without transactions.
 type Txn struct {
 	// ID is the transactional ID, or the name of a non-transactional producer.
-	ID     string
-	Fate   Fate
-	Plain  bool // a single write: Committed if acknowledged, otherwise Unknown
-	Writes []Write
-	Reads  []Value // values consumed in the transaction
+	ID               string
+	Outcome          Outcome
+	NonTransactional bool // a single write: Committed if acknowledged, otherwise Unknown
+	Writes           []Write
+	Reads            []Value // values consumed in the transaction
 	// CommitSentAt and CommitAckedAt are measured from the start of the run. They are zero if the
 	// event did not occur.
-	Asked, Answered time.Duration
+	CommitSentAt, CommitAckedAt time.Duration
 	// FencedAt is when another client acquired the transactional ID, or zero.
-	Fenced time.Duration
+	FencedAt time.Duration
 }
 
 // PolledRecord is a record that a reader received, with the time since the start of the run.
-type Seen struct {
+type PolledRecord struct {
 	Offset int64
 	Value  Value
 	At     time.Duration
@@ -76,7 +76,7 @@ type Seen struct {
 type Reader struct {
 	Name      string
 	Committed bool // whether the isolation level is read_committed
-	Polled    map[Partition][]Seen
+	Polled    map[Partition][]PolledRecord
 	// From holds the start offsets of a reader that read only part of these partitions. If nil, the
 	// reader must have consumed all partitions completely.
 	From map[Partition]int64
@@ -91,7 +91,7 @@ type Entry struct {
 }
 
 // OffsetSample is a group's committed offset at one point in time.
-type OffsetRead struct {
+type OffsetSample struct {
 	Partition Partition
 	Offset    int64
 	At        time.Duration
@@ -99,18 +99,18 @@ type OffsetRead struct {
 
 // ProcessorGroup is the offset history of a consume-transform-produce group that copies Inputs to
 // Output.
-type Copying struct {
+type ProcessorGroup struct {
 	Inputs  []Partition
 	Output  string // topic name
-	Offsets []OffsetRead
+	Offsets []OffsetSample
 	Final   map[Partition]int64
 }
 
 // LSOStall is a period in which a last stable offset was stuck below the high watermark.
-type Pinned struct {
+type LSOStall struct {
 	Partition Partition
 	Offset    int64
-	For       time.Duration
+	Duration  time.Duration
 }
 
 // History holds all client operations and the final state of a run.
@@ -118,11 +118,11 @@ type History struct {
 	Txns    []*Txn
 	Readers []*Reader
 	// Logs holds the final records of each partition in offset order.
-	Logs   map[Partition][]Entry
-	Copies []Copying
+	Logs            map[Partition][]Entry
+	ProcessorGroups []ProcessorGroup
 	// LSOStalls holds the long stalls. A stall longer than MaxLSOStall is an anomaly.
-	Pinned     []Pinned
-	PinnedMost time.Duration
+	LSOStalls   []LSOStall
+	MaxLSOStall time.Duration
 	// OpenTxns describes the transactions that were still open after the run.
-	Open []string
+	OpenTxns []string
 }
