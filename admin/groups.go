@@ -118,8 +118,9 @@ type GroupOffset struct {
 	LogStartOffset   int64  `json:"logStartOffset"`
 	HighWatermark    int64  `json:"highWatermark"`
 	LastStableOffset int64  `json:"lastStableOffset"`
-	Lag              int64  `json:"lag"`    // High watermark minus committed offset, or -1 if unknown.
-	Member           string `json:"member"` // ID of the assigned member, or empty if unassigned.
+	// High watermark minus committed offset, or -1 if unknown.
+	Lag    int64  `json:"lag"`
+	Member string `json:"member"` // ID of the assigned member, or empty if unassigned.
 }
 
 // GroupDetail describes a group with its members and committed offsets.

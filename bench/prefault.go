@@ -13,8 +13,8 @@ import (
 // prefaultHeadroom is the amount of prefaulted memory kept free during a run.
 const prefaultHeadroom = 256 * mib
 
-// prefaultMemory fills the page cache with a file of the given size and truncates it gradually as the
-// run consumes memory. The caller must call release after the run.
+// prefaultMemory fills the page cache with a file of the given size and truncates it gradually as
+// the run consumes memory. The caller must call release after the run.
 //
 // A virtual machine returns free memory to the hypervisor after a second or two, and faulting it
 // back in dominates the measurement: writing a new 3 GB file costs 0.26 CPU-s/GB immediately after

@@ -37,9 +37,10 @@ type workloadResult struct {
 
 // runResult holds the measurements of one run against one target.
 type runResult struct {
-	Target         string       `json:"contender"`
-	Values         metricValues `json:"values"`
-	BackgroundLoad float64      `json:"foreign"` // fraction of the host's CPU used by other processes
+	Target string       `json:"contender"`
+	Values metricValues `json:"values"`
+	// Fraction of the host's CPU used by other processes.
+	BackgroundLoad float64 `json:"foreign"`
 }
 
 // noiseThreshold is the fraction of the host's CPU that other processes may use before a run is

@@ -409,7 +409,8 @@ func TestResourceExistenceIsHiddenFromUnauthorizedClients(t *testing.T) {
 				continue
 			}
 			missingResp := mustRequest(t, client, req)
-			replaceString(reflect.ValueOf(req), missing, existing) // Some samples reuse their request.
+			// Some samples reuse their request.
+			replaceString(reflect.ValueOf(req), missing, existing)
 			compared++
 			replaceString(reflect.ValueOf(missingResp), missing, existing)
 			require.Equal(t, missingResp.AppendTo(nil), existingResp.AppendTo(nil), "%s reveals whether a %v exists:\n%+v\n%+v", s.key.Name(), resourceType, existingResp, missingResp)

@@ -36,8 +36,8 @@ type Broker struct {
 func (b *Broker) Clock() *Clock { return b.clock }
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
-// properties, each "name=value", override the development defaults ([config.DevDefaults]). It fails the
-// test if the broker cannot start.
+// properties, each "name=value", override the development defaults ([config.DevDefaults]). It fails
+// the test if the broker cannot start.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	return StartIn(t, t.TempDir(), properties...)

@@ -263,7 +263,8 @@ func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
 			delete(p, "controller.quorum.bootstrap.servers")
 			p["controller.quorum.voters"] = strings.Join(voters, ",")
 		}
-		if address := c.voters[id]; address != "" { // Nodes without a controller address are broker-only.
+		// Nodes without a controller address are broker-only.
+		if address := c.voters[id]; address != "" {
 			p["process.roles"], p["listeners"] = "broker,controller", p["listeners"]+",CONTROLLER://"+address
 		}
 		return p

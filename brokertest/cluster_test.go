@@ -131,7 +131,8 @@ func TestBrokersServeWhileControllerIsDown(t *testing.T) {
 	nodes := brokertest.StartWithDedicatedController(t, 2)
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", nil, []int32{1, 2})
-	produceValues(t, c, "t", "with") // A new producer needs the controller to allocate its producer ID.
+	// A new producer needs the controller to allocate its producer ID.
+	produceValues(t, c, "t", "with")
 	nodes.KillNode(brokertest.ControllerID)
 	produceValues(t, c, "t", "without")
 	nodes.StartNode(brokertest.ControllerID)

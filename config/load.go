@@ -234,7 +234,8 @@ func envVarToProperty(name string) (string, bool) {
 func collectWarnings(explicit map[string]string) (w Warnings) {
 	for _, name := range slices.Sorted(maps.Keys(explicit)) {
 		switch r := Lookup(BrokerScope, stripListenerPrefix(name)); {
-		case r == nil && (name == SuperUsers || name == AllowEveryoneIfNoACLFound): // Read by the authorizer.
+		case r == nil && (name == SuperUsers || name == AllowEveryoneIfNoACLFound):
+			// Read by the authorizer.
 		case configuresDeclaredProvider(name, explicit):
 		case r == nil:
 			w.Unknown = append(w.Unknown, name)

@@ -28,11 +28,11 @@ type Controller interface {
 type Quorum interface {
 	Fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse
 	FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener string) *kmsg.FetchSnapshotResponse
-	// WatchHeartbeatConn records the connection of a broker's heartbeat. conn is canceled when the connection
-	// closes.
+	// WatchHeartbeatConn records the connection of a broker's heartbeat. conn is canceled when the
+	// connection closes.
 	WatchHeartbeatConn(conn context.Context, id int32, epoch int64)
-	// HandlePeerMessage handles a message from another controller, carried in an Envelope, and returns the
-	// response.
+	// HandlePeerMessage handles a message from another controller, carried in an Envelope, and
+	// returns the response.
 	HandlePeerMessage(conn context.Context, request []byte) ([]byte, error)
 	// Controllers returns the active controller's ID, or -1 if unknown, and all voters.
 	Controllers() (active int32, all []metadata.KRaftVoter)

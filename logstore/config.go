@@ -73,7 +73,8 @@ func (c *Config) effectiveSegmentMs() time.Duration {
 }
 
 // maxStoredRecordBytes returns the size limit for reading a stored record, or 0 if there is none.
-// It slightly exceeds the produce limit, because compaction can lengthen a record's timestamp delta.
+// It slightly exceeds the produce limit, because compaction can lengthen a record's timestamp
+// delta.
 func (c *Config) maxStoredRecordBytes() int32 {
 	if c.MaxDecompressedMessageBytes <= 0 {
 		return 0

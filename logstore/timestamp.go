@@ -25,7 +25,8 @@ func noOffset() TimestampedOffset {
 type lookupLimits struct {
 	maxRecordBytes int32                         // max.decompressed.message.bytes
 	budget         *protocol.DecompressionBudget // Decompression budget of the request. May be nil.
-	exhausted      bool                          // The budget was exhausted before this lookup started.
+	// The budget was exhausted before this lookup started.
+	exhausted bool
 }
 
 func (l *Log) newLookupLimits(budget *protocol.DecompressionBudget) lookupLimits {

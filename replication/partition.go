@@ -153,7 +153,8 @@ type AppendRequest struct {
 	TransactionV2 bool // For this and the next two fields, see logstore.AppendOptions.
 	MarkerVersion int8
 	Verification  logstore.Verification
-	Actions       *ActionQueue                  // Collects unblocked delayed operations; may be nil.
+	// Collects unblocked delayed operations; may be nil.
+	Actions       *ActionQueue
 	Decompression *protocol.DecompressionBudget // The request's decompression budget; may be nil.
 }
 

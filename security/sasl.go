@@ -32,9 +32,10 @@ type AuthMethod int8
 
 // Authentication methods.
 const (
-	AuthNone            AuthMethod = iota // The client is unauthenticated.
-	AuthCredential                        // The user's own credential, such as a password or certificate.
-	AuthDelegationToken                   // A delegation token (KIP-48).
+	AuthNone AuthMethod = iota // The client is unauthenticated.
+	// The user's own credential, such as a password or certificate.
+	AuthCredential
+	AuthDelegationToken // A delegation token (KIP-48).
 )
 
 // AuthenticationError is an authentication failure whose client-facing message matches Kafka's.

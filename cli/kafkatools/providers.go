@@ -9,7 +9,8 @@ import (
 )
 
 // ResolveReferences substitutes config provider references in place. Call it exactly once, after
-// merging the properties file with the command-line properties. Errors never contain a resolved value.
+// merging the properties file with the command-line properties. Errors never contain a resolved
+// value.
 func (p Properties) ResolveReferences() error {
 	resolved, err := config.ResolveReferences(p)
 	if err != nil {

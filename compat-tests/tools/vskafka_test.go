@@ -216,7 +216,8 @@ var outputMasks = []struct {
 	{regexp.MustCompile(`(Time:)\d{13}`), "${1}NOW"},
 	{regexp.MustCompile(`[\w.-]+-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`), "MEMBER"},
 	{regexp.MustCompile(`(HighWatermark: +)\d+`), "${1}N"},
-	{regexp.MustCompile(`(?m)^(\d+ +\t[\w-]{22}\t)\d+ *\t(\d+) *\t\d+ *\t\d+ *`), "${1}N\t${2}\tNOW\tNOW"}, // kafka-metadata-quorum --replication
+	// kafka-metadata-quorum --replication.
+	{regexp.MustCompile(`(?m)^(\d+ +\t[\w-]{22}\t)\d+ *\t(\d+) *\t\d+ *\t\d+ *`), "${1}N\t${2}\tNOW\tNOW"},
 	// kafka-acls indents the first ACL of a set differently.
 	{regexp.MustCompile(`(?m)^ \t`), "\t"},
 	// Java's set order is unspecified.

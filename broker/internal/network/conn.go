@@ -46,13 +46,14 @@ type conn struct {
 	info        atomic.Pointer[clientInfo]
 	requests    atomic.Int64
 
-	ctx            context.Context //nolint:containedctx // Canceled on close, which stops handlers and deferred responses.
-	cancel         context.CancelFunc
-	frames         *frameReader
-	responses      *responseQueue
-	clientID       string                  // Client ID of the most recent request.
-	delayedActions replication.ActionQueue // Delayed operations unblocked by this connection's appends.
-	throttled      bool                    // The most recent request exceeded a quota.
+	ctx       context.Context //nolint:containedctx // Canceled on close, which stops handlers and deferred responses.
+	cancel    context.CancelFunc
+	frames    *frameReader
+	responses *responseQueue
+	clientID  string // Client ID of the most recent request.
+	// Delayed operations unblocked by this connection's appends.
+	delayedActions replication.ActionQueue
+	throttled      bool // The most recent request exceeded a quota.
 
 	stopOnce sync.Once
 	stopped  chan struct{} // Closed when a graceful stop is requested.

@@ -25,13 +25,15 @@ const (
 	NonmonotonicSend   AnomalyKind = "nonmonotonic send"   // a writer's records were reordered
 	NonmonotonicPoll   AnomalyKind = "nonmonotonic poll"   // a reader's offset did not increase
 	PollSkip           AnomalyKind = "poll skip"           // a reader skipped a visible record
-	UnseenRecord       AnomalyKind = "unseen"              // a reader never reached a visible record
-	OffsetRegression   AnomalyKind = "offset regression"   // a group's committed offset decreased
-	LostOutput         AnomalyKind = "lost output"         // a consumed input record has no output
-	DuplicateOutput    AnomalyKind = "duplicate output"    // an input record has multiple outputs
-	PrematureOutput    AnomalyKind = "premature output"    // output is visible without an offset commit
-	FencedCommit       AnomalyKind = "fenced commit"       // a fenced producer committed
-	OpenTransaction    AnomalyKind = "open transaction"    // a transaction outlived its timeout
+	// A reader never reached a visible record.
+	UnseenRecord     AnomalyKind = "unseen"
+	OffsetRegression AnomalyKind = "offset regression" // a group's committed offset decreased
+	LostOutput       AnomalyKind = "lost output"       // a consumed input record has no output
+	DuplicateOutput  AnomalyKind = "duplicate output"  // an input record has multiple outputs
+	// output is visible without an offset commit.
+	PrematureOutput AnomalyKind = "premature output"
+	FencedCommit    AnomalyKind = "fenced commit"    // a fenced producer committed
+	OpenTransaction AnomalyKind = "open transaction" // a transaction outlived its timeout
 )
 
 // Anomaly describes one violation found in a history.
@@ -48,9 +50,10 @@ type Report struct {
 	Committed, Aborted, Unknown, UnknownVisible int
 	NonTransactional                            int // records without a transaction
 	Acknowledged                                int // records acknowledged as committed
-	Visible, Hidden                             int // final records, by visibility at read_committed
-	Polled                                      int // records consumed by all readers
-	Copied                                      int
+	// Final records, by visibility at read_committed.
+	Visible, Hidden int
+	Polled          int // records consumed by all readers
+	Copied          int
 	// WriteCycles counts cycles of write-write dependencies (G0). MixedCycles also includes
 	// write-read edges. Kafka allows both, because transactions may interleave their records.
 	WriteCycles, MixedCycles int
