@@ -26,6 +26,14 @@ import (
 // compilation dominates the run time.
 const fastCompileFlag = "-gcflags=minikafka/...=-N -l -dwarf=false"
 
+// Some mutants make their test hang, so a mutated test times out after minMutantTimeout plus
+// maxSlowdown times its baseline duration.
+const (
+	baselineTimeout  = 2 * time.Minute
+	minMutantTimeout = 15 * time.Second
+	maxSlowdown      = 10
+)
+
 // mutant describes a deliberate defect and the test that must detect it.
 type mutant struct {
 	breaks   string // guarantee that the mutant violates
@@ -41,19 +49,21 @@ func allMutants() []mutant {
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }
 
+func (m mutant) testID() string { return m.testDir() + "." + m.test }
+
 // runTest runs the mutant's test from the given test binary. A timeout counts as a failure.
-func (m mutant) runTest(binary string) ([]byte, error) {
+func (m mutant) runTest(binary string, timeout time.Duration) ([]byte, error) {
 	pattern := "^" + strings.ReplaceAll(m.test, "/", "$/^") + "$"
-	cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", "2m") //nolint:gosec // built by this command
+	cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", timeout.String()) //nolint:gosec // built by this command
 	cmd.Dir = m.testDir()
 	return cmd.CombinedOutput()
 }
 
 // mutantRunner builds and runs test binaries. It caches the baseline (unmutated) results.
 type mutantRunner struct {
-	tempDir        string
-	baselineBuilt  map[string]bool // keyed by package directory
-	baselinePassed map[string]bool // keyed by package directory and test name
+	tempDir       string
+	baselineBuilt map[string]bool          // keyed by package directory
+	baselineTime  map[string]time.Duration // durations of passing tests, keyed by testID
 }
 
 // checkDetected returns nil if the test passes without the mutant and fails with it.
@@ -69,7 +79,8 @@ func (r *mutantRunner) checkDetected(m mutant) error {
 	if err := sources.BuildTest(m.testDir(), binary, fastCompileFlag); err != nil {
 		return err
 	}
-	if out, err := m.runTest(binary); err == nil {
+	timeout := minMutantTimeout + maxSlowdown*r.baselineTime[m.testID()]
+	if out, err := m.runTest(binary, timeout); err == nil {
 		return fmt.Errorf("mutant survived: %s passed\n%s", m.test, out)
 	}
 	return nil
@@ -77,9 +88,8 @@ func (r *mutantRunner) checkDetected(m mutant) error {
 
 // checkBaseline verifies that the test exists and passes on the unmodified source.
 func (r *mutantRunner) checkBaseline(m mutant) error {
-	dir := m.testDir()
-	testID := dir + "." + m.test
-	if r.baselinePassed[testID] {
+	dir, testID := m.testDir(), m.testID()
+	if _, passed := r.baselineTime[testID]; passed {
 		return nil
 	}
 	binary := filepath.Join(r.tempDir, strings.ReplaceAll(dir, "/", "-")+".test")
@@ -89,14 +99,15 @@ func (r *mutantRunner) checkBaseline(m mutant) error {
 		}
 		r.baselineBuilt[dir] = true
 	}
-	out, err := m.runTest(binary)
+	start := time.Now()
+	out, err := m.runTest(binary, baselineTimeout)
 	if err != nil {
 		return fmt.Errorf("%s failed without the mutant: %w\n%s", m.test, err, out)
 	}
 	if bytes.Contains(out, []byte("no tests to run")) {
 		return fmt.Errorf("stale mutant: test %s not found", testID)
 	}
-	r.baselinePassed[testID] = true
+	r.baselineTime[testID] = time.Since(start)
 	return nil
 }
 
@@ -116,7 +127,7 @@ func run(pattern string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tempDir) }()
-	runner := mutantRunner{tempDir: tempDir, baselineBuilt: map[string]bool{}, baselinePassed: map[string]bool{}}
+	runner := mutantRunner{tempDir: tempDir, baselineBuilt: map[string]bool{}, baselineTime: map[string]time.Duration{}}
 	failed := 0
 	for _, m := range selected {
 		start, result := time.Now(), "detected"

@@ -15,7 +15,11 @@ const testFaultPhase = 5 * time.Minute
 
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	testtier.NoRace(t) // The simulation runs on one goroutine.
-	for _, seed := range []uint64{0, 1, 2, 3, minFiveVoterSeed + 3} {
+	seeds := []uint64{0, 1}
+	if !testing.Short() {
+		seeds = append(seeds, 2, 3, minFiveVoterSeed+3)
+	}
+	for _, seed := range seeds {
 		r, err := Run(seed, testFaultPhase)
 		require.NoError(t, err, "seed %d\n%s", seed, strings.Join(r.Trace, "\n"))
 		require.Greater(t, r.Faults, 15)
