@@ -59,6 +59,7 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	}
 	c := newCluster(t, *nodeCount, cmp.Or(*controllers, *nodeCount), *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
+		"controller.quorum.fetch.timeout.ms=500", "controller.quorum.election.timeout.ms=500",
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",

@@ -58,7 +58,8 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 	// Three JVMs on two CPUs are slow, and fail to start with a shortened broker session timeout.
 	if apacheKafka {
 		c.recoveryTimeout, startTimeout = 6*time.Minute, 6*time.Minute
-		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000", "initial.broker.registration.timeout.ms=300000")
+		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000", "initial.broker.registration.timeout.ms=300000",
+			"controller.quorum.fetch.timeout.ms=2000", "controller.quorum.election.timeout.ms=1000")
 	}
 	mustRunCommand(t, "ip link add nodes type bridge")
 	mustRunCommand(t, "ip addr add 10.99.0.254/24 dev nodes")
