@@ -31,6 +31,7 @@ func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 }
 
 func TestRunIsDeterministicForSeed(t *testing.T) {
+	testtier.Slow(t)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	first, _ := Run(7, testFaultPhase)
 	second, _ := Run(7, testFaultPhase)
