@@ -108,13 +108,13 @@ func ParseJAASFile(text string) (sections map[string][]JAASEntry, err error) {
 
 func parseLoginModule(tokens []jaasToken) (jaas JAASEntry, rest []jaasToken, err error) {
 	if len(tokens) < 2 || tokens[0].isSymbol(";") {
-		return jaas, nil, errors.New("Login module not specified in JAAS config")
+		return jaas, nil, errors.New("Login module not specified in JAAS config") //nolint:staticcheck // Apache Kafka's message
 	}
 	jaas = JAASEntry{Module: tokens[0].text, Options: map[string]string{}}
 	switch strings.ToLower(tokens[1].text) {
 	case "required", "requisite", "sufficient", "optional":
 	default:
-		return jaas, nil, errors.New("Login module control flag not specified in JAAS config")
+		return jaas, nil, errors.New("Login module control flag not specified in JAAS config") //nolint:staticcheck // Apache Kafka's message
 	}
 	for tokens = tokens[2:]; len(tokens) > 0 && !tokens[0].isSymbol(";"); tokens = tokens[3:] {
 		if len(tokens) < 3 || !tokens[1].isSymbol("=") || tokens[2].isSymbol(";") {

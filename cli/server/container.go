@@ -17,7 +17,7 @@ import (
 // Paths in the container image. They match the apache/kafka image.
 const (
 	containerConfigFile = "/mnt/shared/config/server.properties"
-	containerSecretsDir = "/etc/kafka/secrets"
+	containerSecretsDir = "/etc/kafka/secrets" //nolint:gosec // a path, not a credential
 	containerDataDir    = "/var/lib/kafka/data"
 )
 

@@ -145,11 +145,11 @@ func (c *checker) checkNewLeader(b *brokerNode, h *trackedReplica) {
 	if h.lossy || h.epoch < h.latestEpoch {
 		return // Unclean leaders and already superseded leaders may lack records.
 	}
-	if h.logEndOffset < h.partitionHistory.committedEnd {
-		c.failf("broker %d leads %v in epoch %d with log end offset %d, below committed offset %d", b.id, h.id, h.epoch, h.logEndOffset, h.partitionHistory.committedEnd)
+	if h.logEndOffset < h.committedEnd {
+		c.failf("broker %d leads %v in epoch %d with log end offset %d, below committed offset %d", b.id, h.id, h.epoch, h.logEndOffset, h.committedEnd)
 		return
 	}
-	c.checkCommittedBatches(b, h, h.partitionHistory.committedEnd)
+	c.checkCommittedBatches(b, h, h.committedEnd)
 }
 
 // checkCommittedBatches verifies that the replica matches the history below offset to, and appends
@@ -174,7 +174,7 @@ func (c *checker) checkCommittedBatches(b *brokerNode, h *trackedReplica, to int
 		case next == len(h.batches):
 			c.checkNewBatch(b, h.partitionHistory, batch)
 			h.batches = append(h.batches, got)
-			h.partitionHistory.committedEnd = batch.NextOffset()
+			h.committedEnd = batch.NextOffset()
 		}
 		next++
 		return c.violation

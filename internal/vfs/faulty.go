@@ -25,8 +25,7 @@ const (
 	OpSyncFS   Op = "syncfs"
 )
 
-// ErrTorn, when returned by a FaultRule for a write, makes the write fail after storing half of its
-// bytes.
+// ErrTorn makes a write fail after storing half of its bytes, when a FaultRule returns it.
 var ErrTorn = errors.New("torn write")
 
 // FaultRule is called before each operation, never concurrently. n counts operations of this kind,
