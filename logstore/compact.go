@@ -141,15 +141,15 @@ func (c *compaction) addBatchToOffsetMap(b protocol.Batch, txns *cleanedTxnMetad
 			return false, err
 		}
 	} else if !txns.onDataBatch(b) {
-		it := b.IterateWithLimit(c.log.config.Load().maxStoredRecordBytes())
+		it := b.Scan(c.log.config.Load().maxStoredRecordBytes())
 		defer it.Close()
-		var r protocol.Record
+		var r protocol.RecordSummary
 		for it.Next(&r) {
 			offset := b.BaseOffset() + int64(r.OffsetDelta)
-			if r.Key == nil || offset < c.target.firstDirty {
+			if !r.HasKey || offset < c.target.firstDirty {
 				continue
 			}
-			if !c.keys.put(r.Key, offset) {
+			if !c.keys.put(r.KeyHash, offset) {
 				return false, nil
 			}
 			c.lastMappedOffset = max(c.lastMappedOffset, offset)

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -79,17 +80,17 @@ func (f *compactionFilter) isProducerLastBatch(b protocol.Batch) bool {
 }
 
 // shouldRetainRecord reports whether compaction keeps a record of a data batch.
-func (f *compactionFilter) shouldRetainRecord(b protocol.Batch, r *protocol.Record) bool {
+func (f *compactionFilter) shouldRetainRecord(b protocol.Batch, r *protocol.RecordSummary) bool {
 	offset := b.BaseOffset() + int64(r.OffsetDelta)
 	if offset > f.lastMappedOffset {
 		return true
 	}
-	if r.Key == nil {
+	if !r.HasKey {
 		return false
 	}
 	horizon, hasHorizon := b.DeleteHorizonMs()
 	retainTombstones := !hasHorizon || f.nowMs < horizon
-	return offset >= f.keys.get(r.Key) && (r.Value != nil || retainTombstones)
+	return offset >= f.keys.get(r.KeyHash) && (r.HasValue || retainTombstones)
 }
 
 // batchRewriter applies the compaction filter to batches and reuses its buffers across calls.
@@ -97,7 +98,6 @@ type batchRewriter struct {
 	filter         *compactionFilter
 	maxRecordBytes int32 // max.decompressed.message.bytes
 	keep           []bool
-	scratch        []byte
 
 	skippedHorizons int // Batches left without a delete horizon to avoid inflating them.
 }
@@ -139,20 +139,21 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	} else if retained == len(w.keep) {
 		return append(dst, b...), nil
 	}
-	start := len(dst)
-	dst, w.scratch, err = protocol.AppendRetained(dst, b, func(i int) bool { return w.keep[i] }, horizon, w.maxRecordBytes, w.scratch)
-	if err != nil {
+	horizonOnly, maxGrowth := retained == len(w.keep), maxBatchGrowth
+	if horizonOnly {
+		maxGrowth = min(2*len(b)+maxHorizonGrowth, maxBatchGrowth)
+	}
+	dst, err = protocol.AppendRetained(dst, b, func(i int) bool { return w.keep[i] }, horizon, w.maxRecordBytes, maxGrowth)
+	// filterRecords has read the entire batch, so ErrTooLarge can only refer to the output.
+	if !errors.Is(err, protocol.ErrTooLarge) {
 		return dst, err
 	}
-	switch growth := len(dst) - start - len(b); {
-	case retained == len(w.keep) && growth > min(2*len(b)+maxHorizonGrowth, maxBatchGrowth):
+	if horizonOnly {
 		w.skippedHorizons++ // Retaining a tombstone for longer is safe.
-		return append(dst[:start], b...), nil
-	case growth > maxBatchGrowth:
-		// Retaining a superseded record is not safe: it would reappear once its tombstone expires.
-		return dst[:start], fmt.Errorf("%w: batch of %d bytes would grow by %d", errCompactionOverflow, len(b), growth)
+		return append(dst, b...), nil
 	}
-	return dst, nil
+	// Retaining a superseded record is not safe: it would reappear once its tombstone expires.
+	return dst, fmt.Errorf("%w: batch of %d bytes would grow by more than %d", errCompactionOverflow, len(b), maxGrowth)
 }
 
 // filterRecords fills w.keep. It returns the number of retained records and whether they include a
@@ -162,15 +163,15 @@ func (w *batchRewriter) filterRecords(b protocol.Batch, v batchFilterResult) (re
 	if v.dropRecords {
 		return 0, false, nil
 	}
-	it := b.IterateWithLimit(w.maxRecordBytes)
+	it := b.Scan(w.maxRecordBytes)
 	defer it.Close()
-	var r protocol.Record
+	var r protocol.RecordSummary
 	for it.Next(&r) {
 		retain := b.IsControl() || w.filter.shouldRetainRecord(b, &r)
 		w.keep = append(w.keep, retain)
 		if retain {
 			retained++
-			tombstones = tombstones || r.Value == nil
+			tombstones = tombstones || !r.HasValue
 		}
 	}
 	return retained, tombstones, it.Err()

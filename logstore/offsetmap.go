@@ -39,9 +39,9 @@ func newOffsetMap(size int64, loadFactor float64) *offsetMap {
 	return &offsetMap{maxShardSlots: int(max(size/mapSlotSize/mapShards, minShardSlots)), loadFactor: min(max(loadFactor, 0.1), 0.95)}
 }
 
-// put records the latest offset of key. It returns false if the key is new and the map is full.
-func (m *offsetMap) put(key []byte, offset int64) bool {
-	shard, high, low := m.hash(key)
+// put records the latest offset of a key. It returns false if the key is new and the map is full.
+func (m *offsetMap) put(keyHash [sha256.Size]byte, offset int64) bool {
+	shard, high, low := m.locate(keyHash)
 	if slot := shard.find(high, low); slot != nil && slot.next != 0 {
 		slot.next = offset + 1
 		return true
@@ -55,17 +55,16 @@ func (m *offsetMap) put(key []byte, offset int64) bool {
 	return true
 }
 
-// get returns the latest offset of key, or -1 if it is absent.
-func (m *offsetMap) get(key []byte) int64 {
-	shard, high, low := m.hash(key)
+// get returns the latest offset of a key, or -1 if it is absent.
+func (m *offsetMap) get(keyHash [sha256.Size]byte) int64 {
+	shard, high, low := m.locate(keyHash)
 	if slot := shard.find(high, low); slot != nil {
 		return slot.next - 1
 	}
 	return -1
 }
 
-func (m *offsetMap) hash(key []byte) (shard *mapShard, high, low uint64) {
-	sum := sha256.Sum256(key)
+func (m *offsetMap) locate(sum [sha256.Size]byte) (shard *mapShard, high, low uint64) {
 	return &m.shards[sum[16]], binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])
 }
 

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -15,7 +16,7 @@ func TestOffsetMapIsExactAndBounded(t *testing.T) {
 	full := false
 	for i := int64(0); !full; i++ {
 		key := fmt.Sprintf("key %d", r.Int64N(200_000))
-		if full = !m.put([]byte(key), i); !full {
+		if full = !m.put(sha256.Sum256([]byte(key)), i); !full {
 			want[key] = i
 		}
 	}
@@ -27,9 +28,9 @@ func TestOffsetMapIsExactAndBounded(t *testing.T) {
 	}
 	require.LessOrEqual(t, slots*mapSlotSize, size)
 	for key, offset := range want {
-		require.Equal(t, offset, m.get([]byte(key)))
-		require.True(t, m.put([]byte(key), offset+1), "updating an existing key must succeed in a full map")
+		require.Equal(t, offset, m.get(sha256.Sum256([]byte(key))))
+		require.True(t, m.put(sha256.Sum256([]byte(key)), offset+1), "updating an existing key must succeed in a full map")
 	}
-	require.EqualValues(t, -1, m.get([]byte("another")))
-	require.EqualValues(t, -1, newOffsetMap(size, 0.9).get([]byte("nothing")))
+	require.EqualValues(t, -1, m.get(sha256.Sum256([]byte("another"))))
+	require.EqualValues(t, -1, newOffsetMap(size, 0.9).get(sha256.Sum256([]byte("nothing"))))
 }

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"encoding/binary"
+	"io"
 	"math"
 )
 
@@ -17,43 +18,43 @@ const NoDeleteHorizon int64 = -1
 // it becomes the delete horizon and the base timestamp. As in Kafka, the records are recompressed
 // with the same codec at its default level.
 //
-// maxRecordBytes is passed to IterateWithLimit. AppendRetained returns iterator errors, compressor
-// errors and ErrTooLarge.
-func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, maxRecordBytes int32, scratch []byte) (out, scratchOut []byte, err error) {
-	it := b.IterateWithLimit(maxRecordBytes)
-	defer it.Close()
+// Records stream from the decoder to the compressor, because a small batch can decompress to a very
+// large size. maxRecordBytes is passed to Scan. AppendRetained returns scanner errors, compressor
+// errors, and ErrTooLarge as soon as the copy exceeds len(b) by more than maxGrowth bytes.
+func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, maxRecordBytes int32, maxGrowth int) ([]byte, error) {
+	s := b.Scan(maxRecordBytes)
+	defer s.Close()
 	var (
-		r            Record
 		count        int32
 		base         = deleteHorizonMs
 		maxTimestamp = NoTimestamp
-		body         = scratch[:0]
+		start        = len(dst)
 	)
-	for ordinal := 0; it.Next(&r); ordinal++ {
-		if !keep(ordinal) {
-			continue
+	out := limitedBuffer{append(dst, b[:BatchHeaderSize]...), start + min(len(b)+maxGrowth, math.MaxInt32)}
+	err := compress(&out, b.Codec(), 0, func(w io.Writer) error {
+		scratch := make([]byte, 0, 3*binary.MaxVarintLen64)
+		for ordinal := 0; s.nextRecord(); ordinal++ {
+			if !keep(ordinal) {
+				continue
+			}
+			timestamp := b.BaseTimestamp() + s.timestampDelta
+			if b.IsLogAppendTime() {
+				timestamp = b.MaxTimestamp()
+			}
+			if count == 0 && deleteHorizonMs < 0 {
+				base = timestamp
+			}
+			maxTimestamp = max(maxTimestamp, timestamp)
+			if err := s.copyRecord(w, timestamp-base, scratch); err != nil {
+				return err
+			}
+			count++
 		}
-		timestamp := b.BaseTimestamp() + r.TimestampDelta
-		if b.IsLogAppendTime() {
-			timestamp = b.MaxTimestamp()
-		}
-		if count == 0 && deleteHorizonMs < 0 {
-			base = timestamp
-		}
-		maxTimestamp = max(maxTimestamp, timestamp)
-		body = appendRebasedRecord(body, &r, timestamp-base)
-		count++
-	}
-	if err := it.Err(); err != nil {
-		return dst, body, err
-	}
-	start := len(dst)
-	dst = append(dst, b[:BatchHeaderSize]...)
-	if dst, err = AppendCompressed(dst, b.Codec(), 0, body); err != nil {
-		return dst[:start], body, err
-	}
-	if len(dst)-start > math.MaxInt32 {
-		return dst[:start], body, ErrTooLarge
+		return s.Err()
+	})
+	dst = out.b
+	if err != nil {
+		return dst[:start], err
 	}
 	attributes := b.lowAttributes() &^ attrDeleteHorizon
 	if deleteHorizonMs >= 0 {
@@ -63,22 +64,7 @@ func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHori
 		maxTimestamp = b.MaxTimestamp()
 	}
 	Batch(dst[start:]).updateCompactedHeader(attributes, base, maxTimestamp, count)
-	return dst, body, nil
-}
-
-// appendRebasedRecord appends r with a new timestamp delta. It copies the headers without decoding
-// them, because a record can have millions.
-func appendRebasedRecord(dst []byte, r *Record, timestampDelta int64) []byte {
-	size := 1 + varintSize(timestampDelta) + varintSize(int64(r.OffsetDelta)) + bytesSize(r.Key) + bytesSize(r.Value) +
-		varintSize(int64(r.HeaderCount)) + len(r.headers)
-	dst = binary.AppendVarint(dst, int64(size))
-	dst = append(dst, 0) // Record attributes, unused.
-	dst = binary.AppendVarint(dst, timestampDelta)
-	dst = binary.AppendVarint(dst, int64(r.OffsetDelta))
-	dst = appendBytes(dst, r.Key)
-	dst = appendBytes(dst, r.Value)
-	dst = binary.AppendVarint(dst, int64(r.HeaderCount))
-	return append(dst, r.headers...)
+	return dst, nil
 }
 
 // AppendEmptied appends b's header as a batch without records. Compaction uses it to preserve a

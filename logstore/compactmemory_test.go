@@ -1,0 +1,49 @@
+package logstore
+
+import (
+	"bytes"
+	"runtime"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
+	"minikafka/protocol"
+)
+
+// A few kilobytes in the log can decompress to 256 MiB.
+func TestCompactionDoesNotBufferDecompressedRecords(t *testing.T) {
+	testtier.NoRace(t)
+	large := make([]byte, 8<<20)
+	for codec := protocol.CodecGzip; codec <= protocol.CodecZstd; codec++ {
+		t.Run(codec.String(), func(t *testing.T) {
+			o := protocol.NoProducer()
+			o.Codec = codec
+			var b protocol.Builder
+			b.Reset(o)
+			b.Append(1, large, []byte("superseded"), nil)
+			b.Append(2, large, nil, nil)
+			b.Append(3, large[1:], large, []protocol.RecordHeader{{Key: "h", Value: large}})
+			batch, err := b.AppendTo(nil)
+			require.NoError(t, err)
+			w := newDirtyLog(t, batch, "a")
+
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			cleanNow(t, w.s, w.l, 1<<20)
+			runtime.ReadMemStats(&after)
+			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32<<20))
+
+			require.NoError(t, w.l.Batches(0, 1, func(b protocol.Batch) error {
+				require.EqualValues(t, 2, b.Count())
+				it := b.Iterate()
+				defer it.Close()
+				var r protocol.Record
+				require.True(t, it.Next(&r) && bytes.Equal(r.Key, large) && r.Value == nil, "tombstone must be retained")
+				require.True(t, it.Next(&r) && bytes.Equal(r.Value, large), "value must be retained")
+				require.True(t, bytes.Equal(r.Headers(nil)[0].Value, large), "header must be retained")
+				return it.Err()
+			}))
+		})
+	}
+}
