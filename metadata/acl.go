@@ -4,10 +4,15 @@ import "strings"
 
 // ACL resource pattern types, with their wire protocol values.
 const (
-	PatternAny      int8 = 1 // Filters only: the exact name with any pattern type.
-	PatternMatch    int8 = 2 // Filters only: every pattern that applies to the name.
-	PatternLiteral  int8 = 3 // An exact name, or the wildcard "*".
-	PatternPrefixed int8 = 4 // A resource name prefix.
+	// PatternAny, valid only in filters, matches ACLs with the given resource name and any pattern
+	// type.
+	PatternAny int8 = 1
+	// PatternMatch, valid only in filters, matches the literal, wildcard and prefixed ACLs that
+	// apply to a resource name.
+	PatternMatch int8 = 2
+	// PatternLiteral matches an exact resource name, or all names if the name is "*".
+	PatternLiteral  int8 = 3
+	PatternPrefixed int8 = 4 // PatternPrefixed matches the resource names that start with a prefix.
 )
 
 // filterAny is the ANY value for resource types, operations and permission types in ACL filters.

@@ -16,8 +16,8 @@ const (
 	ChangeShutdown int8 = 1
 )
 
-// apply applies one metadata record to the image. Types without dedicated image fields are stored
-// as keyed records.
+// apply applies one metadata record to the image. Records without a dedicated image field, such as
+// ACLs and quotas, are stored verbatim in Image.keyed.
 func (b *imageBuilder) apply(rec Record) error {
 	switch r := rec.(type) {
 	case *NoOpRecord:
@@ -117,7 +117,7 @@ func (b *imageBuilder) lookupBroker(id int32, epoch int64) (*Broker, error) {
 		return nil, fmt.Errorf("broker %d is not registered", id)
 	}
 	if br.Epoch != epoch {
-		return nil, fmt.Errorf("broker %d has epoch %d, not %d", id, br.Epoch, epoch)
+		return nil, fmt.Errorf("broker epoch mismatch: broker %d has epoch %d, not %d", id, br.Epoch, epoch)
 	}
 	return br, nil
 }
@@ -141,7 +141,7 @@ func (b *imageBuilder) setPartition(r *PartitionRecord) error {
 	p := Partition{
 		Replicas: r.Replicas, ISR: r.ISR, Removing: r.RemovingReplicas, Adding: r.AddingReplicas,
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
-		LeaderRecoveryState: r.LeaderRecoveryState, Directories: directoriesFor(r.Replicas, r.Directories),
+		LeaderRecoveryState: r.LeaderRecoveryState, Directories: replicaDirectoryIDs(r.Replicas, r.Directories),
 		ELR: r.EligibleLeaderReplicas, LastKnownELR: r.LastKnownELR,
 	}
 	switch n := int32(len(t.Partitions)); {
@@ -155,9 +155,9 @@ func (b *imageBuilder) setPartition(r *PartitionRecord) error {
 	return nil
 }
 
-// directoriesFor returns one directory ID per replica. Records before version 1 have no
-// directories.
-func directoriesFor(replicas []int32, dirs []UUID) []UUID {
+// replicaDirectoryIDs returns one log directory ID per replica. Partition records before version 1
+// have no directory IDs.
+func replicaDirectoryIDs(replicas []int32, dirs []UUID) []UUID {
 	if len(dirs) == len(replicas) {
 		return dirs
 	}
@@ -185,7 +185,7 @@ func (p Partition) WithChange(r *PartitionChangeRecord) Partition {
 		p.LeaderEpoch++
 	}
 	if r.Replicas != nil {
-		p.Replicas, p.Directories = r.Replicas, directoriesFor(r.Replicas, r.Directories)
+		p.Replicas, p.Directories = r.Replicas, replicaDirectoryIDs(r.Replicas, r.Directories)
 	} else if len(r.Directories) == len(p.Replicas) {
 		p.Directories = r.Directories
 	}

@@ -27,15 +27,18 @@ func ParseUUID(s string) (UUID, error) {
 //
 //nolint:gochecknoglobals // constants
 var (
-	MigratingDirectory  = UUID{}      // The record predates directory assignments.
-	UnassignedDirectory = UUID{15: 1} // The broker has not chosen a directory yet.
-	LostDirectory       = UUID{15: 2} // The replica's directory is no longer available.
+	// MigratingDirectory marks a replica whose partition record predates log directory assignments.
+	MigratingDirectory = UUID{}
+	// UnassignedDirectory marks a replica whose broker has not chosen a log directory yet.
+	UnassignedDirectory = UUID{15: 1}
+	// LostDirectory marks a replica whose log directory is no longer available.
+	LostDirectory = UUID{15: 2}
 )
 
 // Partition holds a partition's replica assignment and leadership (Kafka's PartitionRegistration).
 type Partition struct {
 	Replicas, ISR, Removing, Adding     []int32
-	Leader, LeaderEpoch, PartitionEpoch int32 // Leader is NoLeader if there is none.
+	Leader, LeaderEpoch, PartitionEpoch int32 // Leader is NoLeader if the partition has no leader.
 	LeaderRecoveryState                 int8
 	Directories                         []UUID // Directory of each replica, in Replicas order.
 	ELR, LastKnownELR                   []int32
@@ -83,8 +86,10 @@ type FeatureRange struct {
 
 // Broker is a registered broker.
 type Broker struct {
-	ID                           int32
-	Epoch                        int64 // Broker epoch: the offset of the registration record.
+	ID int32
+	// Epoch is the broker epoch: the offset of the first record that the broker's registration
+	// generated.
+	Epoch                        int64
 	IncarnationID                UUID
 	Endpoints                    []Endpoint
 	Rack                         *string

@@ -9,14 +9,15 @@ import (
 
 // Delta describes the changes between two images (Kafka's MetadataDelta).
 type Delta struct {
-	Topics        map[UUID]*Topic // Created or changed topics by ID.
-	DeletedTopics map[UUID]*Topic // Deleted topics, from the previous image.
+	Topics map[UUID]*Topic // Created or changed topics by ID.
+	// DeletedTopics holds the deleted topics by ID, as they were in the previous image.
+	DeletedTopics map[UUID]*Topic
 	Configs       map[Resource]struct{}
 	Brokers       map[int32]struct{}
 	Features      bool
 	ACLs          map[UUID]*AccessControlEntryRecord // Created ACLs by ID.
 	DeletedACLs   map[UUID]*AccessControlEntryRecord // Deleted ACLs by ID.
-	Quotas        bool                               // Client quotas changed.
+	Quotas        bool                               // Quotas is true if any client quota changed.
 }
 
 func newDelta() *Delta {
@@ -60,7 +61,7 @@ type Position struct {
 type Replayer struct {
 	image    *Image
 	pending  []Record // Records buffered while a transaction is open.
-	txnStart int      // Index in pending of the transaction's first record.
+	txnStart int      // txnStart is the index in pending of the open transaction's first record.
 	inTxn    bool
 }
 
@@ -79,7 +80,7 @@ func (r *Replayer) InTransaction() bool { return r.inTxn }
 func (r *Replayer) ApplyBatch(records []Record, pos Position) (*Image, *Delta, error) {
 	next, err := r.bufferRecords(records)
 	if err != nil {
-		return nil, nil, fmt.Errorf("batch that ends at offset %d: %w", pos.Offset, err)
+		return nil, nil, fmt.Errorf("applying the batch that ends at offset %d: %w", pos.Offset, err)
 	}
 	if next.inTxn {
 		*r = next
@@ -138,7 +139,7 @@ func Apply(from *Image, records []Record, pos Position) (*Image, *Delta, error) 
 	}
 	for i, rec := range records {
 		if err := b.apply(rec); err != nil {
-			return nil, nil, fmt.Errorf("record %d (%T) of the batch that ends at offset %d: %w", i, rec, pos.Offset, err)
+			return nil, nil, fmt.Errorf("applying record %d (%T) of the batch that ends at offset %d: %w", i, rec, pos.Offset, err)
 		}
 	}
 	next.Offset, next.Epoch, next.Timestamp = pos.Offset, pos.Epoch, pos.Timestamp

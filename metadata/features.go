@@ -9,7 +9,8 @@ const KRaftVersion = "kraft.version"
 // MetadataVersion is the name of the feature that determines the versions of metadata records.
 const MetadataVersion = "metadata.version"
 
-const latestMetadataVersion = 33 // Kafka's 4.4-IV2.
+// latestMetadataVersion is the highest supported metadata.version, Kafka's 4.4-IV2.
+const latestMetadataVersion = 33
 
 // SupportedFeatures returns the feature ranges advertised in broker registrations and ApiVersions,
 // sorted by name. They match Kafka 4.4.
@@ -28,9 +29,10 @@ func SupportedFeatures() []FeatureRange {
 // UnsupportedFeatureError reports a finalized feature level that this server does not support. The
 // server must not run, because the level may change the meaning of records and requests.
 type UnsupportedFeatureError struct {
-	Name     string
-	Level    int16
-	Min, Max int16 // Supported range. Both are 0 for an unknown feature.
+	Name  string
+	Level int16
+	// Min and Max are the lowest and highest supported levels. Both are 0 for an unknown feature.
+	Min, Max int16
 }
 
 // Error describes the feature level and the supported range.

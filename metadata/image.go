@@ -4,8 +4,9 @@ import "iter"
 
 // Config resource types of ConfigRecord and the config APIs.
 const (
-	ResourceTopic  int8 = 2
-	ResourceBroker int8 = 4 // An empty name means the cluster-wide default.
+	ResourceTopic int8 = 2
+	// ResourceBroker with an empty resource name refers to the cluster-wide default broker config.
+	ResourceBroker int8 = 4
 )
 
 // Resource identifies the owner of dynamic configs, such as a topic or broker (Kafka's
@@ -23,8 +24,8 @@ type Image struct {
 	Timestamp      int64 // Timestamp of the last applied batch in Unix ms.
 	ClusterID      string
 	NextProducerID int64
-	// Quorum state, set only by control records. Voters is nil for a static quorum (kraft.version
-	// 0).
+	// KRaftVersion and Voters describe the controller quorum and are set only by control records.
+	// Voters is nil for a static quorum (kraft.version 0).
 	KRaftVersion int16
 	Voters       []KRaftVoter
 
@@ -32,7 +33,8 @@ type Image struct {
 	brokers  map[int32]*Broker
 	byName   *persistentMap[string, *Topic]
 	byID     *persistentMap[UUID, *Topic]
-	// Maps normalized to actual topic names, to detect collisions.
+	// byNormalizedName maps a topic name with each '.' replaced by '_' to the actual name. It
+	// detects topics whose metric names would collide.
 	byNormalizedName *persistentMap[string, string]
 	configs          *persistentMap[Resource, map[string]string]
 	// keyed holds records that have no dedicated field, such as ACLs and quotas. They are stored

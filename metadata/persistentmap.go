@@ -61,8 +61,9 @@ func (m *persistentMap[K, V]) all() iter.Seq2[K, V] {
 
 // mapBuilder builds a modified copy of a persistentMap, copying each shard at most once.
 type mapBuilder[K comparable, V any] struct {
-	base  *persistentMap[K, V]
-	next  *persistentMap[K, V] // Nil until the first modification.
+	base *persistentMap[K, V]
+	// next is the modified copy of base. It is nil until the first modification.
+	next  *persistentMap[K, V]
 	owned [shardCount]bool
 }
 

@@ -25,7 +25,9 @@ var ErrMalformedRecord = protocol.ErrMalformedRecord
 // UnknownRecordError reports a record type or version newer than Kafka 4.4. Replay must stop,
 // because skipping the record would produce an incorrect image.
 type UnknownRecordError struct {
-	Frame   uint64 // The unsupported frame version, if any. Key and Version are then unset.
+	// Frame is the unsupported frame version, or 0 if the record's type or version is unknown. Key
+	// and Version are unset if Frame is not 0.
+	Frame   uint64
 	Key     uint64
 	Version uint64
 }
@@ -64,7 +66,7 @@ func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 	r := protocol.NewFieldReader(b)
 	frame, key, v := r.Uvarint(), r.Uvarint(), r.Uvarint()
 	if r.Err() != nil {
-		return nil, 0, fmt.Errorf("frame: %w", r.Err())
+		return nil, 0, fmt.Errorf("decoding the metadata record frame: %w", r.Err())
 	}
 	if frame != frameVersion {
 		return nil, 0, &UnknownRecordError{Frame: frame}
@@ -75,7 +77,7 @@ func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 	}
 	rec.decode(r, int16(v))
 	if err := r.End(); err != nil {
-		return nil, 0, fmt.Errorf("%T version %d: %w", rec, v, err)
+		return nil, 0, fmt.Errorf("decoding %T version %d: %w", rec, v, err)
 	}
 	return rec, int16(v), nil
 }
@@ -93,14 +95,14 @@ func WriteVersion(key int16) int16 {
 // The metadata.version levels at which record versions change, as observed from Kafka 4.4.0 in
 // clusters formatted as 3.7, 4.0, 4.2, 4.3 and 4.4.
 const (
-	levelDirectories = 17 // 3.7-IV2 adds replica directories.
-	levelELR         = 23 // 4.0-IV1 adds eligible leader replicas.
-	levelCordoned    = 30 // 4.3-IV0 adds cordoned directories.
+	minMetadataVersionForDirs         = 17 // 3.7-IV2 adds replica directories.
+	minMetadataVersionForELR          = 23 // 4.0-IV1 adds eligible leader replicas.
+	minMetadataVersionForCordonedDirs = 30 // 4.3-IV0 adds cordoned directories.
 )
 
 // MinWriteLevel is the lowest metadata.version for which this server can write records. Lower
 // levels lack replica directories.
-const MinWriteLevel = levelDirectories
+const MinWriteLevel = minMetadataVersionForDirs
 
 // VersionFor returns the record version that Kafka writes at a metadata.version >= MinWriteLevel,
 // so that every compatible Kafka release can read it. A BrokerRegistrationChangeRecord uses the
@@ -108,16 +110,16 @@ const MinWriteLevel = levelDirectories
 func VersionFor(rec Record, level int16) int16 {
 	switch r := rec.(type) {
 	case *PartitionRecord, *PartitionChangeRecord:
-		if level < levelELR {
+		if level < minMetadataVersionForELR {
 			return 1
 		}
 	case *RegisterBrokerRecord:
-		if level < levelCordoned {
+		if level < minMetadataVersionForCordonedDirs {
 			return 3
 		}
 	case *BrokerRegistrationChangeRecord:
 		switch {
-		case r.CordonedLogDirs != nil && level >= levelCordoned:
+		case r.CordonedLogDirs != nil && level >= minMetadataVersionForCordonedDirs:
 			return 3
 		case len(r.LogDirs) > 0:
 			return 2

@@ -37,14 +37,14 @@ func DecodeControl(key, value []byte) (rec ControlRecord, version int16, err err
 	r := protocol.NewFieldReader(key)
 	keyVersion, controlType := r.Int16(), r.Int16()
 	if r.Err() != nil {
-		return nil, 0, fmt.Errorf("control record key: %w", r.Err())
+		return nil, 0, fmt.Errorf("decoding the control record key: %w", r.Err())
 	}
 	if keyVersion < 0 {
-		return nil, 0, fmt.Errorf("%w: key version %d", ErrUnknownControl, keyVersion)
+		return nil, 0, fmt.Errorf("%w: key version %d is negative", ErrUnknownControl, keyVersion)
 	}
 	rec, maxVersion := newControl(controlType)
 	if rec == nil {
-		return nil, 0, fmt.Errorf("%w: type %d", ErrUnknownControl, controlType)
+		return nil, 0, fmt.Errorf("%w: type %d is not a KRaft control record type", ErrUnknownControl, controlType)
 	}
 	r = protocol.NewFieldReader(value)
 	version = r.Int16()
@@ -55,7 +55,7 @@ func DecodeControl(key, value []byte) (rec ControlRecord, version int16, err err
 		rec.decode(r, version)
 	}
 	if r.Err() != nil {
-		return nil, 0, fmt.Errorf("%T version %d: %w", rec, version, r.Err())
+		return nil, 0, fmt.Errorf("decoding %T version %d: %w", rec, version, r.Err())
 	}
 	return rec, version, nil
 }

@@ -89,7 +89,7 @@ func (p *Partition) Record(topic UUID, id int32) *PartitionRecord {
 		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
 		LeaderRecoveryState: p.LeaderRecoveryState, Directories: p.Directories,
 	}
-	if len(p.ELR) > 0 { // Like Kafka, omit empty lists.
+	if len(p.ELR) > 0 { // Like Kafka, omit empty ELR lists from the record.
 		r.EligibleLeaderReplicas = p.ELR
 	}
 	if len(p.LastKnownELR) > 0 {

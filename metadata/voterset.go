@@ -27,7 +27,7 @@ func NewVoter(id int32, directory UUID, endpoints []Endpoint) KRaftVoter {
 func RaftID(node int32, directory UUID) uint64 {
 	h := fnv.New64a()
 	_, _ = fmt.Fprintf(h, "%d %s", node, directory) // writing to a hash never fails
-	// Nonzero, and below the IDs that raft reserves for local messages.
+	// Keep the ID nonzero and below the IDs that etcd raft reserves for local messages.
 	return h.Sum64()>>2 + 1
 }
 
