@@ -36,7 +36,9 @@ func (m *Machine) createACLs(v View, req *kmsg.CreateACLsRequest) (records []met
 	for i := range req.Creations {
 		resourceNames[req.Creations[i].ResourceName] = true
 	}
-	existing := map[metadata.AccessControlEntryRecord]bool{} // keyed by ACL with the ID zeroed
+	// existing is the set of current ACLs, with their IDs zeroed so that equal ACLs have equal
+	// keys.
+	existing := map[metadata.AccessControlEntryRecord]bool{}
 	for e := range v.Image.ACLs() {
 		if !resourceNames[e.ResourceName] {
 			continue

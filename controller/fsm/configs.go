@@ -152,7 +152,7 @@ func alterResourceConfigs(v View, resource metadata.Resource, next map[string]st
 	if r := validateConfigs(v, resource, next); r != nil {
 		return nil, r
 	}
-	// Kafka validates the values before existence.
+	// As in Kafka, an invalid config value is reported before a nonexistent resource.
 	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}

@@ -177,7 +177,7 @@ func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]
 	case len(t.ReplicaAssignment) > 0 && t.NumPartitions != -1:
 		return nil, protocol.NewAPIError(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
 	case len(t.ReplicaAssignment) > 0:
-		return manualAssignment(v.Image, t.ReplicaAssignment)
+		return parseManualAssignment(v.Image, t.ReplicaAssignment)
 	case t.ReplicationFactor < -1 || t.ReplicationFactor == 0:
 		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	case t.NumPartitions < -1 || t.NumPartitions == 0:
@@ -206,7 +206,7 @@ func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas in
 	return assignments, nil
 }
 
-func manualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, *apiError) {
+func parseManualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, *apiError) {
 	byPartition := map[int32][]int32{}
 	factor := -1
 	for _, a := range requested {

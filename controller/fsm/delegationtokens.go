@@ -18,8 +18,11 @@ import (
 // Limits on delegation tokens. Any authenticated client can create tokens, and every node stores
 // them. Apache Kafka has no such limits.
 const (
-	maxTokensPerRequester  = 10_000  // expired tokens count until they are removed
-	maxTokenPrincipalBytes = 4 << 10 // total size of a token's principal names
+	// maxTokensPerRequester limits the tokens that one principal has created, including expired
+	// tokens that are not yet removed.
+	maxTokensPerRequester = 10_000
+	// maxTokenPrincipalBytes limits the total size of a token's owner, requester and renewer names.
+	maxTokenPrincipalBytes = 4 << 10
 )
 
 // TokenOwner returns the principal ("User:alice") that will own a new delegation token: the owner

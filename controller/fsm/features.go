@@ -33,7 +33,8 @@ func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (recor
 			continue // the last update for a feature wins
 		}
 		if req.Version == 0 {
-			u.UpgradeType = featureUpgrade // v0 has AllowDowngrade instead, which Kafka ignores
+			// UpdateFeatures v0 has no UpgradeType, and Kafka ignores its AllowDowngrade field.
+			u.UpgradeType = featureUpgrade
 		}
 		if r := m.validateFeatureUpdate(v.Image, u); r != nil {
 			text := "The update failed for all features since the following feature had an error: " + r.Text

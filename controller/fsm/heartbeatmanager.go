@@ -13,7 +13,8 @@ import (
 // BrokerHeartbeatManager. Sessions are not replicated: a new active controller gives every unfenced
 // broker a full session timeout. The caller supplies the time. It is not safe for concurrent use.
 type HeartbeatManager struct {
-	// ID of the in-process broker, whose session never expires, or NoBroker.
+	// localBroker is the ID of the in-process broker, whose session never expires. It is NoBroker
+	// if all sessions can expire.
 	localBroker int32
 	timeout     time.Duration // broker.session.timeout.ms
 	brokers     map[int32]*brokerSession
@@ -27,7 +28,8 @@ const NoBroker = -1
 
 type brokerSession struct {
 	epoch int64 // broker epoch
-	// The broker must replay its registration record, at this offset, before it is unfenced.
+	// registrationOffset is the offset of the broker's registration record. The broker must replay
+	// that record before it is unfenced.
 	registrationOffset int64
 	lastContact        time.Time
 	// metadataOffset is the highest metadata offset that the broker has reported, or -1.

@@ -40,7 +40,7 @@ type partitionChange struct {
 
 	elrEnabled    bool // eligible.leader.replicas.version > 0
 	minISR        int
-	uncleanLeader bool // the elected leader may lack committed records
+	uncleanLeader bool // uncleanLeader is true if the elected leader may lack committed records.
 }
 
 // newPartitionChange returns a partitionChange whose target is the partition's current state.

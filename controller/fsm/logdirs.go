@@ -69,8 +69,8 @@ func assignDirectory(v View, b *metadata.Broker, directory, topicID metadata.UUI
 	if !isAvailable(b.ID) {
 		c.removeFromISR(b.ID)
 		if directory == metadata.LostDirectory && (len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
-			// The replica's log is lost and may come back empty, and other replicas have the
-			// records.
+			// Keep the replica out of the ELR, as after an unclean shutdown: its log is lost and
+			// may come back empty, and other replicas have the records.
 			c.uncleanShutdown = []int32{b.ID}
 		}
 	}

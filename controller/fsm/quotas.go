@@ -21,11 +21,11 @@ type quotaValueType struct {
 }
 
 var (
-	clientQuotas = map[string]quotaValueType{ //nolint:gochecknoglobals // read-only lookup table
+	clientQuotaValueTypes = map[string]quotaValueType{ //nolint:gochecknoglobals // read-only lookup table
 		"producer_byte_rate": {math.MaxInt64, "a LONG"}, "consumer_byte_rate": {math.MaxInt64, "a LONG"},
 		"request_percentage": {}, "controller_mutation_rate": {},
 	}
-	ipQuotas = map[string]quotaValueType{"connection_creation_rate": {math.MaxInt32, "an INT"}} //nolint:gochecknoglobals // read-only lookup table
+	ipQuotaValueTypes = map[string]quotaValueType{"connection_creation_rate": {math.MaxInt32, "an INT"}} //nolint:gochecknoglobals // read-only lookup table
 )
 
 // alterClientQuotas handles AlterClientQuotas. Each entity succeeds or fails independently. If an
@@ -33,7 +33,8 @@ var (
 func (*Machine) alterClientQuotas(v View, req *kmsg.AlterClientQuotasRequest) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
-	indexByEntity := map[string]int{} // index into resp.Entries, by entity ID
+	// indexByEntity maps a quota entity's ID to its index in resp.Entries.
+	indexByEntity := map[string]int{}
 	for i := range req.Entries {
 		entity, operations := normalizeQuotaEntity(req.Entries[i].Entity), req.Entries[i].Ops
 		id := metadata.QuotaEntityID(entity)
@@ -131,9 +132,9 @@ func validateQuotaEntity(entity []metadata.QuotaEntity) *apiError {
 
 // quotaChangeRecords returns the records for one entity's quota operations, omitting no-ops.
 func quotaChangeRecords(image *metadata.Image, entity []metadata.QuotaEntity, operations []kmsg.AlterClientQuotasRequestEntryOp) (records []metadata.Record, _ *apiError) {
-	valueTypes := clientQuotas
+	valueTypes := clientQuotaValueTypes
 	if entity[0].EntityType == metadata.QuotaIP {
-		valueTypes = ipQuotas
+		valueTypes = ipQuotaValueTypes
 	}
 	for _, op := range operations {
 		value, exists := image.ClientQuota(entity, op.Key)

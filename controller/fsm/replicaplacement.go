@@ -30,8 +30,8 @@ func placeReplicas(image *metadata.Image, rng *rand.Rand, partitions, replicas i
 	return assignments, ""
 }
 
-// brokerRing yields each of its brokers once per placement round. Each round starts one position
-// later.
+// brokerRing iterates over brokers round-robin. It yields each broker at most once per round (the
+// placement of one partition) and starts each round one position later.
 type brokerRing struct {
 	brokers              []int32
 	round, index, offset int

@@ -25,12 +25,14 @@ func BrokerConfig(static *config.Values, image *metadata.Image, node int32) *con
 // that are proposed but not yet committed.
 type View struct {
 	Image      *metadata.Image
-	NextOffset int64 // offset of the first record generated
+	NextOffset int64 // NextOffset is the log offset that the first generated record will get.
 	Config     *config.Values
 	Heartbeats *HeartbeatManager
 	Now        time.Time // monotonic time, for broker sessions
 	WallTime   time.Time // wall-clock time, for timestamps in records
-	Caller     Caller    // zero for a node's own requests
+	// Caller identifies the client of a forwarded request. It is the zero value for requests that a
+	// broker or controller originates.
+	Caller Caller
 	// ControlRecords receives the control records of a quorum change. They are written in a
 	// separate batch after the metadata records.
 	ControlRecords *[]metadata.ControlRecord

@@ -29,17 +29,17 @@ func newRule[Req kmsg.Request, Resp kmsg.Response](handle func(*Machine, View, R
 	}}
 }
 
-func splittable(r Rule) Rule {
+func withBatchSplitting(r Rule) Rule {
 	r.Splittable = true
 	return r
 }
 
-func awaitBrokers(r Rule) Rule {
+func withBrokerPropagationWait(r Rule) Rule {
 	r.AwaitBrokers = true
 	return r
 }
 
-func skipCommitWait(r Rule) Rule {
+func withoutCommitWait(r Rule) Rule {
 	r.SkipCommitWait = true
 	return r
 }
@@ -47,31 +47,32 @@ func skipCommitWait(r Rule) Rule {
 // rules lists the APIs that only the active controller handles: first the brokers' own requests,
 // then forwarded client requests.
 var rules = map[kmsg.Key]Rule{ //nolint:gochecknoglobals // read-only lookup table
-	kmsg.BrokerRegistration:   splittable(newRule((*Machine).registerBroker)),
-	kmsg.BrokerHeartbeat:      skipCommitWait(splittable(newRule((*Machine).brokerHeartbeat))),
-	kmsg.AlterPartition:       splittable(newRule((*Machine).alterPartition)),
+	kmsg.BrokerRegistration:   withBatchSplitting(newRule((*Machine).registerBroker)),
+	kmsg.BrokerHeartbeat:      withoutCommitWait(withBatchSplitting(newRule((*Machine).brokerHeartbeat))),
+	kmsg.AlterPartition:       withBatchSplitting(newRule((*Machine).alterPartition)),
 	kmsg.AllocateProducerIDs:  newRule((*Machine).allocateProducerIDs),
-	kmsg.AssignReplicasToDirs: splittable(newRule((*Machine).assignReplicasToDirs)),
+	kmsg.AssignReplicasToDirs: withBatchSplitting(newRule((*Machine).assignReplicasToDirs)),
 
-	kmsg.CreateTopics:            awaitBrokers(newRule((*Machine).createTopics)),
-	kmsg.DeleteTopics:            awaitBrokers(newRule((*Machine).deleteTopics)),
-	kmsg.CreatePartitions:        awaitBrokers(newRule((*Machine).createPartitions)),
-	kmsg.AlterConfigs:            awaitBrokers(newRule((*Machine).alterConfigs)),
-	kmsg.IncrementalAlterConfigs: awaitBrokers(newRule((*Machine).incrementalAlterConfigs)),
-	kmsg.CreateACLs:              awaitBrokers(splittable(newRule((*Machine).createACLs))),
-	kmsg.DeleteACLs:              awaitBrokers(splittable(newRule((*Machine).deleteACLs))),
-	kmsg.ElectLeaders:            splittable(newRule((*Machine).electLeaders)),
+	kmsg.CreateTopics:            withBrokerPropagationWait(newRule((*Machine).createTopics)),
+	kmsg.DeleteTopics:            withBrokerPropagationWait(newRule((*Machine).deleteTopics)),
+	kmsg.CreatePartitions:        withBrokerPropagationWait(newRule((*Machine).createPartitions)),
+	kmsg.AlterConfigs:            withBrokerPropagationWait(newRule((*Machine).alterConfigs)),
+	kmsg.IncrementalAlterConfigs: withBrokerPropagationWait(newRule((*Machine).incrementalAlterConfigs)),
+	kmsg.CreateACLs:              withBrokerPropagationWait(withBatchSplitting(newRule((*Machine).createACLs))),
+	kmsg.DeleteACLs:              withBrokerPropagationWait(withBatchSplitting(newRule((*Machine).deleteACLs))),
+	kmsg.ElectLeaders:            withBatchSplitting(newRule((*Machine).electLeaders)),
 
-	kmsg.AlterPartitionAssignments:  splittable(newRule((*Machine).alterPartitionReassignments)),
+	kmsg.AlterPartitionAssignments:  withBatchSplitting(newRule((*Machine).alterPartitionReassignments)),
 	kmsg.ListPartitionReassignments: newRule((*Machine).listPartitionReassignments),
 	kmsg.UpdateFeatures:             newRule((*Machine).updateFeatures),
-	kmsg.UnregisterBroker:           splittable(newRule((*Machine).unregisterBroker)),
+	kmsg.UnregisterBroker:           withBatchSplitting(newRule((*Machine).unregisterBroker)),
 	kmsg.AlterClientQuotas:          newRule((*Machine).alterClientQuotas),
-	kmsg.AlterUserSCRAMCredentials:  awaitBrokers(newRule((*Machine).alterUserScramCredentials)),
-	kmsg.CreateDelegationToken:      awaitBrokers(newRule((*Machine).createDelegationToken)),
-	kmsg.RenewDelegationToken:       awaitBrokers(newRule((*Machine).renewDelegationToken)),
-	kmsg.ExpireDelegationToken:      awaitBrokers(newRule((*Machine).expireDelegationToken)),
-	// Package controller first waits for the new voter to catch up.
+	kmsg.AlterUserSCRAMCredentials:  withBrokerPropagationWait(newRule((*Machine).alterUserScramCredentials)),
+	kmsg.CreateDelegationToken:      withBrokerPropagationWait(newRule((*Machine).createDelegationToken)),
+	kmsg.RenewDelegationToken:       withBrokerPropagationWait(newRule((*Machine).renewDelegationToken)),
+	kmsg.ExpireDelegationToken:      withBrokerPropagationWait(newRule((*Machine).expireDelegationToken)),
+	// Before AddRaftVoter reaches the state machine, package controller waits for the new voter to
+	// catch up.
 	kmsg.AddRaftVoter:         newRule((*Machine).addRaftVoter),
 	kmsg.RemoveRaftVoter:      newRule((*Machine).removeRaftVoter),
 	kmsg.UpdateRaftVoter:      newRule((*Machine).updateRaftVoter),
