@@ -10,23 +10,23 @@ import (
 // maxReadBatchBytes limits the size of a batch on read. Kafka writes at most 8 MiB.
 const maxReadBatchBytes = 64 << 20
 
-// recordOverhead is an upper bound on a record's lengths, deltas and attributes, in bytes.
-const recordOverhead = 24
+// maxRecordOverheadBytes is an upper bound on a record's lengths, deltas and attributes, in bytes.
+const maxRecordOverheadBytes = 24
 
 // encodeRecords encodes metadata records at the given metadata.version as a batch with null keys.
 // The base offset and leader epoch are left unset.
 func encodeRecords(records []metadata.Record, metadataVersion int16, timestamp int64) ([]byte, error) {
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
-	values, _ := encodeValues(records, metadataVersion)
+	values, _ := encodeRecordValues(records, metadataVersion)
 	for _, v := range values {
 		b.Append(timestamp, nil, v, nil)
 	}
 	return b.AppendTo(nil)
 }
 
-// controlBatch encodes control records, each at version 0, as one batch.
-func controlBatch(timestamp int64, records ...metadata.ControlRecord) []byte {
+// encodeControlBatch encodes control records, each at version 0, as one batch.
+func encodeControlBatch(timestamp int64, records ...metadata.ControlRecord) []byte {
 	encoded := make([]protocol.ControlRecord, len(records))
 	for i, r := range records {
 		encoded[i] = protocol.ControlRecord{Type: protocol.ControlType(r.ControlType()), Value: metadata.AppendControl(nil, r, 0)}
@@ -54,18 +54,18 @@ func batchPosition(b protocol.Batch) metadata.Position {
 	return metadata.Position{Offset: b.LastOffset(), Epoch: b.LeaderEpoch(), Timestamp: b.MaxTimestamp()}
 }
 
-// eachRecord calls fn for each record of a batch. Errors include the record's offset.
-func eachRecord(b protocol.Batch, fn func(r *protocol.Record) error) error {
+// forEachRecord calls fn for each record of a batch. Errors include the record's offset.
+func forEachRecord(b protocol.Batch, fn func(r *protocol.Record) error) error {
 	it := b.Iterate()
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
 		if err := fn(&r); err != nil {
-			return fmt.Errorf("offset %d: %w", b.BaseOffset()+int64(r.OffsetDelta), err)
+			return fmt.Errorf("decoding the record at offset %d: %w", b.BaseOffset()+int64(r.OffsetDelta), err)
 		}
 	}
 	if err := it.Err(); err != nil {
-		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+		return fmt.Errorf("reading the batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func decodeRecords(b protocol.Batch) (out []metadata.Record, err error) {
 	if b.IsControl() {
 		return nil, nil
 	}
-	err = eachRecord(b, func(r *protocol.Record) error {
+	err = forEachRecord(b, func(r *protocol.Record) error {
 		rec, _, err := metadata.DecodeRecord(r.Value)
 		out = append(out, rec)
 		return err
@@ -86,7 +86,7 @@ func decodeRecords(b protocol.Batch) (out []metadata.Record, err error) {
 
 // decodeControlRecords decodes the records of a control batch.
 func decodeControlRecords(b protocol.Batch) (out []metadata.ControlRecord, err error) {
-	err = eachRecord(b, func(r *protocol.Record) error {
+	err = forEachRecord(b, func(r *protocol.Record) error {
 		rec, _, err := metadata.DecodeControl(r.Key, r.Value)
 		out = append(out, rec)
 		return err
@@ -94,9 +94,9 @@ func decodeControlRecords(b protocol.Batch) (out []metadata.ControlRecord, err e
 	return out, err
 }
 
-// encodeValues encodes record values at the given metadata.version. size is an upper bound on their
-// size in a batch, in bytes.
-func encodeValues(records []metadata.Record, metadataVersion int16) (values [][]byte, size int) {
+// encodeRecordValues encodes record values at the given metadata.version. size is an upper bound on
+// their size in a batch, in bytes.
+func encodeRecordValues(records []metadata.Record, metadataVersion int16) (values [][]byte, size int) {
 	var all []byte
 	ends := make([]int, len(records))
 	for i, r := range records {
@@ -108,5 +108,5 @@ func encodeValues(records []metadata.Record, metadataVersion int16) (values [][]
 	for i, end := range ends {
 		values[i], start = all[start:end:end], end
 	}
-	return values, len(all) + len(records)*recordOverhead
+	return values, len(all) + len(records)*maxRecordOverheadBytes
 }

@@ -25,7 +25,8 @@ type handshakeState struct {
 	lastWarning time.Time // time of the last warning about a misconfigured controller
 }
 
-// handshakeWarnInterval rate-limits warnings about peers, which retry twice a second.
+// handshakeWarnInterval is the minimum time between warnings about misconfigured controllers, which
+// retry their handshake twice a second.
 const handshakeWarnInterval = time.Minute
 
 func (f *handshakeState) allowWarning(now time.Time) bool {
@@ -104,7 +105,8 @@ func (c *Controller) isMultiVoter(inspection *Inspection) bool {
 func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) error {
 	self := peerHandshake{ClusterID: c.o.ClusterID, Node: newVoter(c.o.NodeID, c.o.DirectoryID, c.o.Endpoints), Voters: inspection.image.Voters}
 	if v := c.staticVoters.byNodeID(c.o.NodeID); v != nil {
-		self.Node.Endpoints = v.Endpoints // Peers use the configured address.
+		// Advertise the address from controller.quorum.voters, which the other controllers dial.
+		self.Node.Endpoints = v.Endpoints
 	}
 	self.Incarnation = rand.Text()
 	if err := c.checkNotClone(ctx, self); err != nil {
@@ -219,7 +221,7 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 		r.peers.close()
 		return nil, err
 	}
-	c.loader.onPublish = func() { r.peers.reportApplied(r.leader.Load().raftID) }
+	c.loader.onPublish = func() { r.peers.reportAppliedOffset(r.leader.Load().raftID) }
 	r.members.Store(&members)
 	r.syncPeers()
 	if members.byRaftID(r.quorum.id) == nil {
@@ -234,7 +236,9 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 		if err := r.processReady(); err != nil {
 			return err
 		}
-		r.quorum.node.ReadIndex(startupReadContext) // A sole voter is already the leader.
+		// A sole voter has just elected itself, so it can serve the startup ReadIndex without
+		// waiting for a tick.
+		r.quorum.node.ReadIndex(startupReadContext)
 		return r.processReady()
 	})
 	return offsets, nil

@@ -60,7 +60,7 @@ func TestInitialImageWaitsForBootstrapRecords(t *testing.T) {
 		a, first, done := newMetadataLoader(nil, metadata.Empty(""), 0), make(chan int64, 1), make(chan error, 1)
 		first <- 1
 		go func() { done <- a.awaitInitialImage(t.Context(), testOptions(t, nil), first) }()
-		require.NoError(t, a.applyBatch(withOffsetAndEpoch(controlBatch(0, &metadata.LeaderChangeMessage{LeaderID: 1}), 0, 1)))
+		require.NoError(t, a.applyBatch(withOffsetAndEpoch(encodeControlBatch(0, &metadata.LeaderChangeMessage{LeaderID: 1}), 0, 1)))
 		synctest.Wait()
 		require.Empty(t, done)
 		records, err := encodeRecords(fsm.DefaultFeatures(), 33, 0)

@@ -18,8 +18,9 @@ import (
 // Only one node creates a voter set, and only while no peer has one. A quorum that has committed
 // anything is known to a majority, so a second quorum cannot form.
 type quorumBootstrap struct {
-	self  peerHandshake
-	peers map[int32]*peerHandshake // keyed by node ID; nil until the peer responds
+	self peerHandshake
+	// peers holds each peer's handshake by node ID. A value is nil until that peer responds.
+	peers map[int32]*peerHandshake
 	// isLearner is true if a quorum exists that does not include this directory. That voter set is
 	// neither persisted nor passed on: until it commits something, the nodes may have to bootstrap
 	// again.

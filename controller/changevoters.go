@@ -38,8 +38,9 @@ func (o Options) joinsExistingQuorum(inspection *Inspection) bool {
 	return inspection.needsBootstrap() && len(OtherControllers(o.Config, o.Endpoints)) > 0
 }
 
-// newVoterMaxSilence is the maximum age of a new voter's last message.
-const newVoterMaxSilence = 2 * time.Second
+// newVoterContactTimeout is how recently a controller must have contacted the leader to be added as
+// a voter.
+const newVoterContactTimeout = 2 * time.Second
 
 // awaitNewVoterCatchUp waits until the controller to be added has applied the committed log,
 // because the next commit may need its acknowledgment. It returns an error response on timeout and
@@ -51,7 +52,7 @@ func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.I
 	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.loader.applied.endOffset()
 	caughtUp := func() bool {
 		contacts := c.replica.knownPeers.Load()
-		return contacts != nil && contacts.byRaftID(id) != nil && c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-newVoterMaxSilence))
+		return contacts != nil && contacts.byRaftID(id) != nil && c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-newVoterContactTimeout))
 	}
 	if !caughtUp() {
 		c.pollUntil(ctx, c.o.requestTimeout(), caughtUp)

@@ -93,12 +93,15 @@ func (o Options) dialController() func(ctx context.Context, network, address str
 // Limits of the active controller. When the event queue is full, callers block until their
 // deadline.
 const (
-	eventQueueSize   = 1024
-	maxPendingEvents = 512     // events that share one batch and one fdatasync
-	maxPendingBytes  = 1 << 20 // soft limit; the last event may fill the batch up to maxBatchBytes
-	maxBatchBytes    = 8 << 20 // Kafka's limit for a metadata batch
-	// maxRecordsPerBatch is the size of the batches into which a splittable event is divided, as in
-	// Kafka.
+	eventQueueSize = 1024
+	// maxPendingEvents limits the write events that share one record batch and one fdatasync.
+	maxPendingEvents = 512
+	// maxPendingBytes is the size at which a batch accepts no more events. The last event may grow
+	// the batch up to maxBatchBytes.
+	maxPendingBytes = 1 << 20
+	maxBatchBytes   = 8 << 20 // Kafka's limit for a metadata batch
+	// maxRecordsPerBatch is the number of records per batch when a large, non-atomic metadata
+	// change is split into several batches, as in Kafka.
 	maxRecordsPerBatch = 10_000
 )
 
@@ -123,19 +126,25 @@ var (
 type Controller struct {
 	o            Options
 	stateMachine *fsm.Machine
-	active       *activeController // nil in a multi-voter quorum, where runActive owns it
-	replica      *replica
-	loader       *metadataLoader
-	multiVoter   bool // the quorum has or accepts other voters
-	fetchServer  *metadataFetchServer
-	bootstrap    []metadata.Record // first records of a new cluster
-	// From controller.quorum.voters, without directory IDs; used to bootstrap a quorum.
+	// active is the active controller of a single-controller cluster. It is nil in a multi-voter
+	// quorum, where runActive creates one per leader epoch.
+	active  *activeController
+	replica *replica
+	loader  *metadataLoader
+	// multiVoter is true if the quorum has other voters or is configured to accept them.
+	multiVoter  bool
+	fetchServer *metadataFetchServer
+	bootstrap   []metadata.Record // first records of a new cluster
+	// staticVoters holds the voters in controller.quorum.voters, without directory IDs. It is used
+	// to bootstrap a quorum.
 	staticVoters voterSet
 
 	exitDetector exitDetector
 	voterConns   voterConns
 	handshake    handshakeState
-	forwarder    *forwarder // routes the colocated broker's requests; nil for a single controller
+	// forwarder routes the colocated broker's requests to the active controller. It is nil for a
+	// single controller.
+	forwarder *forwarder
 
 	queue     chan *writeEvent
 	quit      chan struct{} // closed by Close
@@ -143,7 +152,9 @@ type Controller struct {
 	stopped   chan struct{} // closed when all goroutines have stopped
 	closeOnce sync.Once
 	failOnce  sync.Once
-	err       error // valid once failed or stopped is closed
+	// err is the error that stopped the controller. Read it only after the failed or stopped
+	// channel is closed.
+	err error
 }
 
 // run runs the controller's goroutines until Close or a fatal error. They stop in pipeline order so

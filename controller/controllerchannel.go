@@ -25,8 +25,9 @@ type controllerChannel struct {
 	dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	busy     chan struct{} // semaphore with one token per connection in use
 
-	mu   sync.Mutex         // guards idle
-	idle []*protocol.Client // most recently used last; not necessarily connected
+	mu sync.Mutex // guards idle
+	// idle holds the unused clients, most recently used last. Their connections may be closed.
+	idle []*protocol.Client
 }
 
 func newControllerChannel(o Options, connections int) *controllerChannel {
@@ -70,17 +71,17 @@ func (l *controllerChannel) close() {
 	}
 }
 
-// maxInflightForwarded limits the client requests that a broker forwards concurrently. Apache Kafka
-// allows one, but this controller responds to CreateTopics only after all unfenced brokers have
-// applied it, so one hung broker would delay every other request.
-const maxInflightForwarded = 8
+// maxInflightForwardedRequests limits the client requests that a broker forwards concurrently.
+// Apache Kafka allows one, but this controller responds to CreateTopics only after all unfenced
+// brokers have applied it, so one hung broker would delay every other request.
+const maxInflightForwardedRequests = 8
 
 // controllerChannels separates requests by type, as Apache Kafka's brokers do, so that a heartbeat
 // never waits behind a topic creation.
 type controllerChannels struct{ heartbeat, isr, forwarding *controllerChannel }
 
 func newControllerChannels(o Options) controllerChannels {
-	return controllerChannels{heartbeat: newControllerChannel(o, 1), isr: newControllerChannel(o, 1), forwarding: newControllerChannel(o, maxInflightForwarded)}
+	return controllerChannels{heartbeat: newControllerChannel(o, 1), isr: newControllerChannel(o, 1), forwarding: newControllerChannel(o, maxInflightForwardedRequests)}
 }
 
 func (l controllerChannels) close() {
@@ -105,17 +106,23 @@ func (l controllerChannels) forAPI(key kmsg.Key) (channel *controllerChannel, in
 
 // Timeouts for requests to the active controller.
 const (
-	forwardTimeout      = 30 * time.Second       // per attempt to forward a client request
-	channelRetryBackoff = 50 * time.Millisecond  // delay between attempts
-	deposedLeaderGrace  = 500 * time.Millisecond // time for a deposed leader to respond
-	channelRetryTimeout = 60 * time.Second       // upper bound for all attempts together
-	propagationTimeout  = 500 * time.Millisecond // time for a broker to apply a committed change
+	// forwardTimeout limits one attempt to forward a client request.
+	forwardTimeout = 30 * time.Second
+	// channelRetryBackoff is the delay before a controller request is retried.
+	channelRetryBackoff = 50 * time.Millisecond
+	// deposedLeaderGracePeriod is how long a request to the previous leader may continue after a
+	// leader change.
+	deposedLeaderGracePeriod = 500 * time.Millisecond
+	// channelRetryTimeout limits the total duration of a controller request, including retries.
+	channelRetryTimeout = 60 * time.Second
+	// metadataPropagationTimeout limits the wait for a broker to apply a committed metadata change.
+	metadataPropagationTimeout = 500 * time.Millisecond
 )
 
 // forwarder routes a broker's requests to the active controller, local or remote.
 type forwarder struct {
 	o        Options
-	leader   *knownLeader
+	leader   *leaderTracker
 	channels controllerChannels
 	applied  *offsetWaiters
 	image    func() *metadata.Image
@@ -138,8 +145,8 @@ func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 		attemptTimeout = f.o.commitTimeout()
 	}
 	if channel == f.channels.heartbeat {
-		// A retried heartbeat does not wait for a commit, but a retried registration writes a new
-		// record.
+		// Only heartbeats get the short timeout. A retried heartbeat does not wait for a commit,
+		// but a retried registration writes a new record and must wait for it.
 		if req.Key() == kmsg.BrokerHeartbeat.Int16() {
 			attemptTimeout = f.o.heartbeatTimeout()
 		}
@@ -182,7 +189,7 @@ func (f *forwarder) cancelOnLeaderChange(attemptCtx context.Context, cancel func
 	case <-attemptCtx.Done():
 		return
 	}
-	timer := f.o.Clock.NewTimer(deposedLeaderGrace)
+	timer := f.o.Clock.NewTimer(deposedLeaderGracePeriod)
 	defer timer.Stop()
 	select {
 	case <-timer.C():
@@ -191,8 +198,8 @@ func (f *forwarder) cancelOnLeaderChange(attemptCtx context.Context, cancel func
 	}
 }
 
-// sendOnce makes one attempt. Any error other than errNonRetriable means that no active controller
-// responded.
+// sendOnce sends req to the controller at address without retrying. Any error other than
+// errNonRetriable means that no active controller responded.
 func (f *forwarder) sendOnce(ctx context.Context, channel *controllerChannel, address string, req kmsg.Request, inEnvelope bool) (kmsg.Response, error) {
 	switch address {
 	case "":
@@ -211,8 +218,9 @@ func (f *forwarder) sendOnce(ctx context.Context, channel *controllerChannel, ad
 	if applied < 0 {
 		applied = f.awaitTopics(ctx, req, resp)
 	}
-	// The connection is already released.
-	f.applied.wait(ctx, f.o.Clock, applied+1, propagationTimeout)
+	// Wait for this broker to apply the change. The connection is back in the pool, so the wait
+	// blocks no other request.
+	f.applied.wait(ctx, f.o.Clock, applied+1, metadataPropagationTimeout)
 	return resp, nil
 }
 
@@ -224,8 +232,9 @@ func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg
 	if creates && creation.ValidateOnly || !creates && req.Key() != kmsg.DeleteTopics.Int16() {
 		return -1
 	}
-	for deadline := f.o.Clock.Now().Add(propagationTimeout); ctx.Err() == nil && f.o.Clock.Now().Before(deadline); {
-		end := f.applied.endOffset() // Read before the image so that no update is missed.
+	for deadline := f.o.Clock.Now().Add(metadataPropagationTimeout); ctx.Err() == nil && f.o.Clock.Now().Before(deadline); {
+		// Read the applied offset before the image, so that the wait below cannot miss an update.
+		end := f.applied.endOffset()
 		image := f.image()
 		if imageReflectsTopics(image, resp) {
 			return image.Offset

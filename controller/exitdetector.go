@@ -33,7 +33,8 @@ func (c *Controller) WatchHeartbeatConn(conn context.Context, id int32, epoch in
 	c.watchBrokerConn(conn, id, epoch, true)
 }
 
-// watchBrokerConn watches one connection per broker. A heartbeat connection replaces any other.
+// watchBrokerConn checks for a broker's exit when conn closes. Only one connection per broker is
+// watched, and a heartbeat connection replaces the one watched before.
 func (c *Controller) watchBrokerConn(conn context.Context, id int32, epoch int64, heartbeats bool) {
 	p := &c.exitDetector
 	p.mu.Lock()
@@ -62,7 +63,8 @@ func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch in
 	if !isCurrent || b == nil || b.Epoch != epoch || c.replica.leader.Load().id != c.o.NodeID {
 		return
 	}
-	// Let a new incarnation register without waiting for the probe.
+	// Mark the session as disconnected first, so that a restarted broker can register without
+	// waiting for the port probe.
 	c.submitBrokerDisconnect(id, epoch, false)
 	if !c.brokerExited(b) || c.cannotReachOtherBrokers(b) {
 		return
@@ -77,13 +79,15 @@ func (c *Controller) submitBrokerDisconnect(id int32, epoch int64, exited bool) 
 	err := c.submit(context.Background(), &writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
 		return c.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
 	}}, 0)
-	// After NOT_CONTROLLER, the next active controller handles the broker.
+	// NOT_CONTROLLER is not logged, because the next active controller will fence the broker if it
+	// has exited.
 	if err != nil && !errors.Is(err, kerr.NotController) {
 		c.o.Logger.Error("failed to fence broker", "broker", id, "error", err)
 	}
 }
 
-// portProbeTimeout bounds a port probe. A timeout is not evidence of an exit.
+// portProbeTimeout limits the check of whether a node's ports are closed. If the check times out,
+// the node is assumed to be running.
 const portProbeTimeout = 2 * time.Second
 
 // brokerExited reports whether all of a broker's advertised ports are closed. One closed port is
@@ -112,7 +116,8 @@ func (c *Controller) cannotReachOtherBrokers(suspect *metadata.Broker) bool {
 			}
 		}
 	}
-	return others > 0 && ctx.Err() == nil // A timeout does not indicate a rejecting firewall.
+	// Dials that time out do not show that a firewall rejects this controller's connections.
+	return others > 0 && ctx.Err() == nil
 }
 
 func hostPort(e metadata.Endpoint) string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }

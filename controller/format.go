@@ -29,7 +29,7 @@ func bootstrapFeatures(levels map[string]int16) ([]metadata.Record, error) {
 			return nil, fmt.Errorf("feature %s cannot be set for a new cluster", name)
 		}
 		if featureLevel < 0 {
-			return nil, fmt.Errorf("feature %s cannot have level %d", name, featureLevel)
+			return nil, fmt.Errorf("feature %s cannot have level %d: the level must not be negative", name, featureLevel)
 		}
 		if err := metadata.CheckFeature(name, featureLevel); err != nil {
 			return nil, err
@@ -110,7 +110,7 @@ func (f *Inspection) bootstrapRecords(o Options) (records []metadata.Record, err
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("bootstrap.checkpoint: %w", err)
+		return nil, fmt.Errorf("reading bootstrap.checkpoint: %w", err)
 	}
 	return s.records, nil
 }

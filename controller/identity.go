@@ -24,16 +24,20 @@ const probeNodeID = -1
 
 // identityState records which peer and broker processes this controller has verified.
 type identityState struct {
-	verifiedPeers sync.Map // raft ID to the incarnation that responded at the peer's address
-	// Raft ID to the last incarnation found running concurrently with the peer.
-	duplicatePeers   sync.Map
-	confirmedBrokers sync.Map // broker ID to the broker epoch of its last heartbeat to this process
+	// verifiedPeers maps a peer's raft ID to the incarnation ID of the process that responded at
+	// the peer's address.
+	verifiedPeers sync.Map
+	// duplicatePeers maps a peer's raft ID to the incarnation ID of the last other process that
+	// claimed the peer's identity.
+	duplicatePeers sync.Map
+	// confirmedBrokers maps a broker ID to the broker epoch in its last heartbeat to this process.
+	confirmedBrokers sync.Map
 }
 
 // withStaticAddresses returns a copy of v in which each node listed in controller.quorum.voters has
 // its configured address.
 func (v voterSet) withStaticAddresses(values *config.Values) voterSet {
-	configured, _ := config.QuorumVoters(values) // validated at startup
+	configured, _ := config.QuorumVoters(values) // The config was validated at startup.
 	v = slices.Clone(v)
 	for i := range v {
 		j := slices.IndexFunc(configured, func(c config.Voter) bool { return c.ID == v[i].VoterID })
@@ -51,7 +55,7 @@ func (v voterSet) withStaticAddresses(values *config.Values) voterSet {
 // staticAddress returns the node's host:port from controller.quorum.voters, or "" if it is not
 // listed.
 func (o Options) staticAddress(nodeID int32) string {
-	configured, _ := config.QuorumVoters(o.Config) // validated at startup
+	configured, _ := config.QuorumVoters(o.Config) // The config was validated at startup.
 	for _, v := range configured {
 		if v.ID == nodeID {
 			return hostPort(metadata.Endpoint{Host: v.Host, Port: v.Port})
@@ -97,7 +101,7 @@ func (r *replica) admitPeer(other peerHandshake) {
 			return
 		}
 		if incarnation, live := probeVoter(r.peers.ctx, r.o, known); live && incarnation != other.Incarnation {
-			r.recordDuplicate(known, other.Incarnation)
+			r.recordDuplicatePeer(known, other.Incarnation)
 			return
 		}
 	}
@@ -117,13 +121,14 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 	}
 	r.identities.verifiedPeers.Store(id, listening)
 	if listening != incarnation {
-		r.recordDuplicate(sender, incarnation)
+		r.recordDuplicatePeer(sender, incarnation)
 	}
 	return listening == incarnation
 }
 
-// recordDuplicate remembers a second process with the original's identity and logs it once.
-func (r *replica) recordDuplicate(original *metadata.KRaftVoter, incarnation string) {
+// recordDuplicatePeer records that a second process uses the node ID and directory ID of a running
+// controller, and logs one warning for that process.
+func (r *replica) recordDuplicatePeer(original *metadata.KRaftVoter, incarnation string) {
 	id := raftID(original.VoterID, original.VoterDirectoryID)
 	if previous, _ := r.identities.duplicatePeers.Swap(id, incarnation); previous != incarnation {
 		r.o.Logger.Warn("ignoring a duplicate of a running controller; check for a node started from a copy of its disk",
@@ -177,8 +182,8 @@ func (c *Controller) mustDeferRegistration(image *metadata.Image, req *kmsg.Brok
 		return false
 	}
 	for b := range image.Brokers() {
-		// The colocated broker has no session under a single controller, and its old process is
-		// gone.
+		// Do not wait for the previous incarnation of this node's own broker: its process is gone,
+		// and a single controller never expires its session.
 		if b.ID == c.o.NodeID && (c.IsStandalone() || b.ID == req.BrokerID) {
 			continue
 		}

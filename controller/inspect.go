@@ -16,17 +16,19 @@ import (
 
 // Inspection is the result of a read-only scan of a metadata log directory.
 type Inspection struct {
-	snapshot  snapshot
-	image     *metadata.Image // snapshot's image, with the latest voter set from the log
+	snapshot snapshot
+	// image is the snapshot's metadata image, updated with the latest voter set in the log.
+	image     *metadata.Image
 	entries   []entryMeta     // log entries after the snapshot
 	bytes     int64           // total size of entries
 	history   voterSetHistory // voter sets from the snapshot and the log
 	endOffset int64           // offset after the last valid batch
-	torn      bool            // a partial batch follows endOffset
+	torn      bool            // torn is true if an incomplete or invalid batch follows endOffset.
 	staleLog  bool            // the log predates the snapshot and must be truncated fully
 	state     quorumState
-	features  map[string]int16  // latest level of each feature
-	empty     bool              // there is neither a snapshot nor a log
+	features  map[string]int16 // latest level of each feature
+	// empty is true if the directory has neither a snapshot nor log records.
+	empty     bool
 	bootstrap []metadata.Record // records of the bootstrap snapshot
 	// LogDirectories holds the directory IDs in this node's latest broker registration.
 	LogDirectories []metadata.UUID
@@ -68,7 +70,7 @@ func inspect(o Options, dir string) (*Inspection, error) {
 	f.image, _, err = metadata.Apply(metadata.Empty(o.ClusterID), records,
 		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: f.snapshot.lastTimestamp})
 	if err != nil {
-		return nil, fmt.Errorf("snapshot %s: %w", id.name(), err)
+		return nil, fmt.Errorf("applying snapshot %s: %w", id.name(), err)
 	}
 	f.image, f.history = f.image.WithQuorum(f.snapshot.controls), newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
 	f.visitRecords(f.snapshot.records)
@@ -91,7 +93,8 @@ func inspect(o Options, dir string) (*Inspection, error) {
 	if f.state, err = readQuorumState(o.FS, dir); err != nil {
 		return nil, err
 	}
-	f.state.version = int(f.image.KRaftVersion) // The file may predate a kraft.version upgrade.
+	// Use the log's kraft.version, because the quorum-state file may predate an upgrade.
+	f.state.version = int(f.image.KRaftVersion)
 	if f.state.version == 0 && len(f.state.voters) == 0 {
 		f.state.voters = []int32{o.NodeID}
 	}
@@ -205,7 +208,8 @@ func (f *Inspection) checkMembership(nodeID int32, mayFollow bool) error {
 
 // isSoleVoter reports whether this node is the only voter. A matching node ID is not enough: a node
 // with a new disk may have replicated only a prefix of the log, in which its old disk is the sole
-// voter. A directory whose ID merely changed is recognized by having elected itself last.
+// voter. If the directory ID differs, the quorum-state file must show that this node was the last
+// leader or voted for itself.
 func (f *Inspection) isSoleVoter(o Options) bool {
 	members := voterSet(f.image.Voters)
 	if len(members) != 1 || members[0].VoterID != o.NodeID {

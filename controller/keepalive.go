@@ -12,38 +12,39 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// progressFS records the completion of each fsync, to distinguish a slow disk from a hung disk.
-type progressFS struct {
+// syncTrackingFS records the completion time of each fsync, to distinguish a slow disk from a hung
+// disk.
+type syncTrackingFS struct {
 	vfs.FS
 	clock        clock.Clock
 	lastProgress atomic.Pointer[time.Time] // time of the last completed fsync or raft tick
 }
 
-func (p *progressFS) recordProgress() { p.lastProgress.Store(new(p.clock.Now())) }
+func (p *syncTrackingFS) recordProgress() { p.lastProgress.Store(new(p.clock.Now())) }
 
 // OpenFile implements vfs.FS.
-func (p *progressFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+func (p *syncTrackingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	file, err := p.FS.OpenFile(name, flag, perm)
 	if err != nil {
 		return nil, err
 	}
-	return &progressFile{File: file, fs: p}, nil
+	return &syncTrackingFile{File: file, fs: p}, nil
 }
 
 // SyncDir implements vfs.FS.
-func (p *progressFS) SyncDir(name string) error {
+func (p *syncTrackingFS) SyncDir(name string) error {
 	defer p.recordProgress()
 	return p.FS.SyncDir(name)
 }
 
-// progressFile reports its completed fsyncs to a progressFS.
-type progressFile struct {
+// syncTrackingFile reports its completed fsyncs to a syncTrackingFS.
+type syncTrackingFile struct {
 	vfs.File
-	fs *progressFS
+	fs *syncTrackingFS
 }
 
 // Sync implements vfs.File.
-func (f *progressFile) Sync() error {
+func (f *syncTrackingFile) Sync() error {
 	defer f.fs.recordProgress()
 	return f.File.Sync()
 }

@@ -122,8 +122,9 @@ func (c *Controller) Resign(ctx context.Context) {
 		return
 	}
 	c.replica.enqueue(c.replica.transferLeadership)
-	// The next leader's first batch resolves the pending writes. Wait for it now: closing the
-	// listeners stops replication but waits for those requests.
+	// Pending writes succeed or fail when the next leader's first batch is applied. Wait for that
+	// batch now, because closing the listeners would stop replication and then block on those
+	// writes.
 	c.pollUntil(ctx, leadershipTransferTimeout, func() bool { return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites() })
 	c.loader.applied.expireWrites(math.MaxInt64)
 }
@@ -159,8 +160,8 @@ func (c *Controller) HandlePeerMessage(conn context.Context, request []byte) ([]
 		return c.handleHandshake(content)
 	case peerMsgRaft:
 		err := c.handleRaftMessages(conn, content)
-		// These can recur ten times a second until an operator intervenes, and a returned error
-		// would be logged each time.
+		// Report these two errors in the response payload. They can recur ten times a second until
+		// an operator intervenes, and a returned error would be logged each time.
 		if errors.Is(err, errWrongRecipient) || errors.Is(err, errUnverifiedSender) {
 			return []byte(err.Error()), nil
 		}
@@ -229,7 +230,7 @@ func (c *Controller) fenceColocatedBroker(id int32) {
 
 // newForwarder returns the forwarder for the broker colocated with c.
 func newForwarder(c *Controller) *forwarder {
-	return &forwarder{o: c.o, leader: &knownLeader{}, channels: newControllerChannels(c.o), applied: &c.loader.applied, image: c.Image, handleLocally: c.HandleLocally}
+	return &forwarder{o: c.o, leader: &leaderTracker{}, channels: newControllerChannels(c.o), applied: &c.loader.applied, image: c.Image, handleLocally: c.HandleLocally}
 }
 
 // setLeader directs the broker's requests to the given leader.

@@ -21,7 +21,7 @@ import (
 
 // A proposal from an earlier epoch arrives after this node was re-elected and has a batch in
 // flight. Releasing the permit would allow two uncommitted voter changes at once.
-func TestStaleProposalDoesNotReleasePermit(t *testing.T) {
+func TestStaleEpochProposalDoesNotUnblockNextBatch(t *testing.T) {
 	r := &replica{raftMember: &raftMember{activeEpoch: &activeEpoch{epoch: 6}}, proposalPermit: make(chan struct{}, 1)}
 	require.NoError(t, r.propose(proposal{epoch: 5}))
 	require.Empty(t, r.proposalPermit)
@@ -65,7 +65,7 @@ func TestPeerIsUnreachableWhenAnotherNodeHasItsAddress(t *testing.T) {
 		defer p.close()
 		p.setPeers(voterSet{leader})
 		id := raftID(2, leader.VoterDirectoryID)
-		p.reportApplied(id)
+		p.reportAppliedOffset(id)
 		synctest.Wait()
 		require.False(t, p.isReachable(id))
 	})
@@ -112,7 +112,7 @@ func TestFollowerRediscoversLeaderAfterAddressChange(t *testing.T) {
 		id := raftID(2, metadata.UUID{2})
 		r := &replica{
 			o: o, quorum: &quorum{members: voterSet{voterOnPort(1)}},
-			raftMember: &raftMember{peers: newPeerTransport(o, func() int64 { return 0 }), forwarder: &forwarder{o: o, leader: &knownLeader{}}, discovery: discoveryState{idleTicks: map[uint64]int{}}},
+			raftMember: &raftMember{peers: newPeerTransport(o, func() int64 { return 0 }), forwarder: &forwarder{o: o, leader: &leaderTracker{}}, discovery: discoveryState{idleTicks: map[uint64]int{}}},
 		}
 		r.leader.Store(&leaderAndEpoch{id: 2, raftID: id, epoch: 1})
 		r.syncPeers()

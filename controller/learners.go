@@ -49,8 +49,8 @@ func (m *raftMember) recordContact(msg *raftpb.Message) {
 	}
 }
 
-// registerPeer records a controller learned from a handshake. A voter whose address differs from
-// the log is tracked like a learner, and may later return to the logged address.
+// registerPeer adds the sender of a handshake to the learners. A voter whose address differs from
+// the one in the metadata log is also listed there, so that its current address is dialed.
 func (r *replica) registerPeer(v metadata.KRaftVoter) error {
 	id := raftID(v.VoterID, v.VoterDirectoryID)
 	q := r.quorum

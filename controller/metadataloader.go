@@ -23,14 +23,18 @@ type metadataLoader struct {
 	replay     *metadata.Replayer
 	nextOffset int64 // first offset not yet applied
 	// sawRecords is true if the log has metadata records or a snapshot with a positive end offset.
-	sawRecords  bool
-	synchronous bool // no goroutine runs; the simulator calls apply
+	sawRecords bool
+	// synchronous is true in simulation, where the loader has no goroutine and the simulator calls
+	// apply.
+	synchronous bool
 
-	committed *watermark    // high watermark: records below it may be applied
-	finished  chan struct{} // closed when the high watermark is final
-	calls     chan func()   // functions to run between batches
-	stopped   chan struct{} // closed when the loader has stopped
-	applied   offsetWaiters
+	committed *watermark // high watermark: records below it may be applied
+	// finished is closed at shutdown, when the high watermark will no longer advance.
+	finished chan struct{}
+	// calls carries functions that the loader's goroutine runs between batches.
+	calls   chan func()
+	stopped chan struct{} // closed when the loader has stopped
+	applied offsetWaiters
 	// onPublish, if not nil, is called after each batch is published.
 	onPublish func()
 }
@@ -231,8 +235,8 @@ func (w *offsetWaiters) endOffset() int64 {
 	return w.end
 }
 
-// advanceToSnapshot advances to a snapshot's end offset. A snapshot does not show which proposals
-// were committed, so pending writes get an unknown outcome.
+// advanceToSnapshot advances the applied offset to a snapshot's end offset. A snapshot does not
+// show which proposals were committed, so the pending writes that it covers fail with ErrTimedOut.
 func (w *offsetWaiters) advanceToSnapshot(end int64, epoch int32) {
 	w.expireWrites(end)
 	w.advance(end, epoch)
@@ -265,7 +269,8 @@ func (w *offsetWaiters) advance(end int64, epoch int32) {
 	w.end, w.epoch = end, epoch
 	remaining := w.waiters[:0]
 	for _, a := range w.waiters {
-		// A waiter from an older epoch can no longer succeed.
+		// Keep waiting for a later offset unless the waiter's leader epoch has ended, in which case
+		// its records can no longer be committed.
 		if a.end > end && (a.epoch >= epoch || a.epoch == anyEpoch) {
 			remaining = append(remaining, a)
 			continue

@@ -12,8 +12,10 @@ import (
 
 // quorumMetrics holds the counters and gauges that the controller's goroutines update.
 type quorumMetrics struct {
-	appended, fetched atomic.Int64 // records committed as leader and as follower
-	// Batches committed as leader, and their total latency in nanoseconds.
+	// appended and fetched count the records committed while this node was leader and follower,
+	// respectively.
+	appended, fetched atomic.Int64
+	// commits counts the batches committed as leader, and commitNanos is their total latency.
 	commits, commitNanos atomic.Int64
 	electionNanos        atomic.Int64 // duration of the last election in nanoseconds
 	uncleanElections     atomic.Int64
@@ -44,7 +46,8 @@ func (r raftRole) String() string {
 type Metrics struct {
 	HighWatermark, LogEndOffset int64  // offsets in the metadata log
 	Role                        string // Apache Kafka's state name, such as "leader" or "follower"
-	// Node ID voted for in the current epoch; -1 if none or if following a leader.
+	// Vote is the ID of the node that this controller voted for in the current epoch. It is -1 if
+	// the controller has not voted or follows a leader.
 	Vote int32
 
 	// Appended and Fetched count the records committed while this controller was leader and

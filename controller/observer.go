@@ -24,28 +24,31 @@ import (
 // fetches committed records and publishes images as a Controller does. It uses Apache Kafka's
 // protocol (KIP-595), so it also works with an Apache Kafka quorum.
 type Observer struct {
-	o             Options
-	servers       []string // bootstrap controllers as host:port
-	log           *logstore.Log
-	dir           string
-	loader        *metadataLoader
-	snapshots     *snapshotGenerator
-	state         quorumState
-	client        protocol.Client
-	catchUpOffset chan int64 // receives the high watermark at first contact with a leader
+	o         Options
+	servers   []string // bootstrap controllers as host:port
+	log       *logstore.Log
+	dir       string
+	loader    *metadataLoader
+	snapshots *snapshotGenerator
+	state     quorumState
+	client    protocol.Client
+	// catchUpOffset receives the first high watermark that a leader reports. Startup waits until
+	// the image reaches that offset.
+	catchUpOffset chan int64
 
-	leader    knownLeader
+	leader    leaderTracker
 	forwarder *forwarder
 	ctx       context.Context //nolint:containedctx // canceled by stop
 	stop      context.CancelFunc
 	stopped   chan struct{}
-	err       error // valid once stopped is closed
+	// err is the error that stopped the observer. Read it only after the stopped channel is closed.
+	err error
 }
 
 // Limits of the metadata fetch loop.
 const (
 	observerFetchMaxWait  = 500 * time.Millisecond
-	observerFetchMaxBytes = 1 << 20 // per response
+	observerFetchMaxBytes = 1 << 20 // size limit of one fetch response
 	// observerApplyWait is how long the next fetch waits for the previous response to be applied,
 	// so that the fetch offset normally equals the broker's applied offset.
 	observerApplyWait = 50 * time.Millisecond

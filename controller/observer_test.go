@@ -189,7 +189,7 @@ func TestCreateTopicsWaitsForUnfencedBrokers(t *testing.T) {
 		require.Zero(t, c.Fetch(t.Context(), req, "CONTROLLER").Topics[0].Partitions[0].ErrorCode)
 	}
 	fetch()
-	for name, unblock := range map[string]func(){"fetched": fetch, "silent": func() { manualClock.Advance(propagationTimeout) }} {
+	for name, unblock := range map[string]func(){"fetched": fetch, "silent": func() { manualClock.Advance(metadataPropagationTimeout) }} {
 		created := make(chan error)
 		go func() {
 			_, err := createTopic(c, name, 1)
@@ -378,7 +378,7 @@ func TestSlowForwardedRequestDoesNotBlockOthers(t *testing.T) {
 	w.setController(c)
 	ob := startObserver(t, w, newDataDir(t), nil)
 	created := make(chan error)
-	const creations = maxInflightForwarded - 1
+	const creations = maxInflightForwardedRequests - 1
 	for range creations {
 		go func() {
 			_, err := ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())

@@ -28,7 +28,8 @@ type metadataFetchServer struct {
 	clusterID string
 	nodeID    int32
 	leader    *atomic.Pointer[leaderAndEpoch]
-	// Voter set; holds nil if unknown or for a single controller.
+	// members holds the voter set. It holds nil for a single controller or if the set is not yet
+	// known.
 	members   *atomic.Pointer[voterSet]
 	stalled   func() bool // reports whether the raft goroutine is stalled
 	fs        vfs.FS
@@ -130,7 +131,9 @@ func (f *metadataFetchServer) fetchPartition(ctx context.Context, leader leaderA
 	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
 		return code
 	}
-	if !leader.established { // The previous leader may have reported a higher high watermark.
+	// Return an empty response until this leader has committed an entry in its epoch, because the
+	// previous leader may have reported a higher high watermark.
+	if !leader.established {
 		f.sleep(ctx, newLeaderFetchDelay)
 		return nil
 	}
@@ -227,7 +230,7 @@ func (c *Controller) FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener stri
 		resp.ErrorCode = kerr.InconsistentClusterID.Code
 		return resp
 	}
-	// Repeated partitions would multiply the response size.
+	// Accept exactly one partition, because repeating it would multiply the response size.
 	if len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return resp
@@ -298,12 +301,12 @@ func (f *metadataFetchServer) awaitBrokers(ctx context.Context) {
 	end := f.image().Offset + 1
 	var expired <-chan time.Time
 	for {
-		progressed := f.replicas.watchLagging(f.image(), end)
+		progressed := f.replicas.watchLaggingBrokers(f.image(), end)
 		if progressed == nil {
 			return
 		}
 		if expired == nil {
-			timer := f.clock.NewTimer(propagationTimeout)
+			timer := f.clock.NewTimer(metadataPropagationTimeout)
 			defer timer.Stop()
 			expired = timer.C()
 		}
@@ -319,9 +322,11 @@ func (f *metadataFetchServer) awaitBrokers(ctx context.Context) {
 
 // replicaTracker tracks the progress of the voters and observers that replicate the metadata log.
 type replicaTracker struct {
-	mu         sync.Mutex
-	nodes      map[int32]replicaProgress
-	progressed chan struct{} // closed on the next fetch; nil if there are no waiters
+	mu    sync.Mutex
+	nodes map[int32]replicaProgress
+	// progressed is closed when any replica next reports its offset. It is nil if no goroutine is
+	// waiting.
+	progressed chan struct{}
 }
 
 type replicaProgress struct {
@@ -355,9 +360,9 @@ func (o *replicaTracker) expectBroker(id int32) {
 	}
 }
 
-// watchLagging returns nil if all tracked, unfenced brokers have reached offset end. Otherwise it
-// returns a channel that is closed on the next fetch.
-func (o *replicaTracker) watchLagging(image *metadata.Image, end int64) <-chan struct{} {
+// watchLaggingBrokers returns nil if all tracked, unfenced brokers have reached offset end.
+// Otherwise it returns a channel that is closed on the next fetch.
+func (o *replicaTracker) watchLaggingBrokers(image *metadata.Image, end int64) <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for id, n := range o.nodes {

@@ -15,7 +15,8 @@ type ObserverSimDriver struct {
 	ob            *Observer
 	nextServer    int // index of the next bootstrap server
 	catchUpOffset <-chan int64
-	targetOffset  int64 // high watermark at first contact with a leader; -1 until then
+	// targetOffset is the first high watermark that a leader reported, or -1 if none has.
+	targetOffset int64
 }
 
 // OpenObserverSimDriver opens a broker's metadata log. The image is stale until CaughtUp returns

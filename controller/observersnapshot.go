@@ -47,7 +47,7 @@ func (s *snapshotGenerator) install(loader *metadataLoader, id snapshotID) error
 	image, _, err := metadata.Apply(metadata.Empty(s.o.ClusterID), content.records,
 		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: content.lastTimestamp})
 	if err != nil {
-		return fmt.Errorf("snapshot %s: %w", id.name(), err)
+		return fmt.Errorf("applying snapshot %s: %w", id.name(), err)
 	}
 	if err := loader.loadSnapshot(image.WithQuorum(content.controls), id, func() error { return s.log.TruncateFullyAndStartAt(id.EndOffset) }); err != nil {
 		return fmt.Errorf("resetting the metadata log to the snapshot's end offset: %w", err)

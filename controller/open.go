@@ -40,7 +40,7 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 	}
 	activation := c.processActivationEvent(c.active)
 	go c.run()
-	// An empty event is a barrier for all earlier events.
+	// Commit an event without records to wait until the activation records are applied.
 	if err = c.commit(ctx, func(fsm.View) ([]metadata.Record, error) { return nil, nil }); err == nil {
 		err = <-activation
 	}
@@ -62,7 +62,7 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 		}
 	}
 	inspection.image.ClusterID = o.ClusterID
-	disk := &progressFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock)}
+	disk := &syncTrackingFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock)}
 	o.FS = disk
 	dir, err := makeLogDir(o)
 	if err != nil {
@@ -123,7 +123,8 @@ func checkStaticVoters(o Options, inspection *Inspection, configured voterSet) e
 func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) error {
 	if inspection.staleLog {
 		err := log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset)
-		// Clear the flag so that later appends survive the next startup.
+		// Clear ReplacesLog in the raft index file, or the next startup would discard newly
+		// appended records.
 		if err == nil && inspection.snapshot.replacesLog {
 			err = raftIndexFile{Index: inspection.snapshot.index}.write(o.FS, filepath.Join(o.Dir, metadataLogName), inspection.snapshot.id)
 		}
@@ -172,7 +173,8 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 // becomeSoleLeader elects this node as the only voter and applies the entire log.
 func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 	r := c.replica
-	// In a multi-voter quorum these bytes are counted when raft commits the entries again.
+	// Count the existing log toward the snapshot size threshold. A multi-voter quorum instead
+	// counts these bytes when raft commits the entries again.
 	r.snapshots.bytesSinceSnapshot = inspection.bytes
 	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, nil, r); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 // ForwardedPrincipal identifies the client on whose behalf a broker sends a request (KIP-590). A
 // remote controller authorizes the request against it.
 type ForwardedPrincipal struct {
-	Principal          string // for example "User:alice"
+	Principal          string // Principal has the form "User:alice".
 	Host               string // client's IP address
 	ClientID           string
 	TokenAuthenticated bool // the client authenticated with a delegation token
@@ -45,7 +45,7 @@ func (c ForwardedPrincipal) address() []byte {
 func encodePrincipal(principal string, byToken bool) []byte {
 	kind, name, _ := strings.Cut(principal, ":")
 	b := protocol.AppendCompactString([]byte{0, 0}, kind)
-	// tokenAuthenticated=false, no tagged fields.
+	// The two zero bytes are the tokenAuthenticated flag and the number of tagged fields.
 	b = append(protocol.AppendCompactString(b, name), 0, 0)
 	if byToken {
 		b[len(b)-2] = 1

@@ -18,12 +18,14 @@ import (
 	"minikafka/protocol"
 )
 
-// Raft settings. A single voter needs no ticks because it campaigns at startup and has no peers.
+// Raft timing and size limits. A single voter needs no ticks because it campaigns at startup and
+// has no peers.
 const (
 	tickInterval        = 100 * time.Millisecond
 	heartbeatTicks      = 1
 	maxUncommittedBytes = 64 << 20
-	maxApplyBytes       = 8 << 20 // committed entries per raft.Ready
+	// maxApplyBytes limits the total size of the committed entries in one raft.Ready.
+	maxApplyBytes = 8 << 20
 )
 
 // quorum drives etcd raft over the metadata log. A single goroutine owns it. Entries and votes are
@@ -37,8 +39,10 @@ type quorum struct {
 	id     uint64 // this node's raft ID
 
 	directoryID metadata.UUID
-	members     voterSet // latest voter set in the log, possibly uncommitted; may exclude this node
-	// non-voting controllers, and voters at an address that differs from the log.
+	// members is the latest voter set in the log. It may be uncommitted and may exclude this node.
+	members voterSet
+	// learners lists the non-voting controllers, and the voters whose current address differs from
+	// the one in the log.
 	learners voterSet
 
 	node  *raft.RawNode
@@ -111,8 +115,8 @@ func (q *quorum) hardState() *raftpb.HardState {
 		// The quorum-state file was lost or restored, so grant no vote in the log's last term.
 		term, vote = last, q.id
 	} else if q.state.leaderID >= 0 {
-		// The file lacks the leader's directory ID, so the same node with a new disk could
-		// otherwise get a second vote.
+		// Record a vote that matches no voter. The quorum-state file lacks the leader's directory
+		// ID, so the same node with a new disk could otherwise get a second vote.
 		vote = sentinelRaftID
 	} else if q.state.votedID >= 0 {
 		vote = q.votedFor()
@@ -198,7 +202,7 @@ func (q *quorum) applyConfChange(changeType raftpb.ConfChangeType, id uint64) {
 // campaign elects the sole voter and commits its initial empty entry.
 func (q *quorum) campaign() error {
 	if err := q.node.Campaign(); err != nil {
-		return fmt.Errorf("campaigning: %w", err)
+		return fmt.Errorf("starting a raft election: %w", err)
 	}
 	if err := q.processReady(); err != nil {
 		return err
@@ -220,14 +224,14 @@ func (q *quorum) propose(batch []byte) error {
 	protocol.Batch(batch).SetBaseOffset(q.store.log.LogEndOffset())
 	protocol.Batch(batch).SetLeaderEpoch(q.epoch())
 	if err := q.node.Propose(batch); err != nil {
-		return fmt.Errorf("proposing %d bytes: %w", len(batch), err)
+		return fmt.Errorf("proposing a metadata batch of %d bytes to raft: %w", len(batch), err)
 	}
 	return nil
 }
 
 // lastIndex returns the raft index of the last stored entry.
 func (q *quorum) lastIndex() uint64 {
-	last, _ := q.store.LastIndex() // never fails
+	last, _ := q.store.LastIndex() // LastIndex never fails.
 	return last
 }
 
@@ -249,8 +253,8 @@ func (q *quorum) processReady() error {
 				return err
 			}
 		}
-		// Withhold a removal from the removed voter until it is committed. If only that voter had
-		// the entry, it would neither grant votes nor campaign.
+		// Do not replicate a voter's removal to that voter until the entry is committed. If only
+		// the removed voter had the entry, it would neither grant votes nor campaign.
 		if removed := q.applyVoterSet(); len(removed) > 0 {
 			rd.Messages = slices.DeleteFunc(rd.Messages, func(m *raftpb.Message) bool {
 				return m.GetType() == raftpb.MsgApp && slices.Contains(removed, m.GetTo())
@@ -295,7 +299,8 @@ func (q *quorum) saveState(rd raft.Ready) error {
 	}
 	if rd.SoftState != nil {
 		lead := rd.Lead
-		// A sole voter always wins, so one write covers both the vote and the result.
+		// A sole voter always wins its election, so record it as the leader now and save a second
+		// write of the quorum-state file.
 		if rd.RaftState == raft.StateCandidate && q.isSoleVoter() {
 			lead = q.id
 		}
@@ -322,7 +327,7 @@ func (q *quorum) leaderChangeBatch() []byte {
 		all[i].VoterID = v.VoterID
 	}
 	change := &metadata.LeaderChangeMessage{LeaderID: q.nodeID, Voters: all, GrantingVoters: []metadata.LeaderChangeVoter{{VoterID: q.nodeID}}}
-	return controlBatch(q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)...)
+	return encodeControlBatch(q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)...)
 }
 
 // voterRecordsToAppend returns the control records that follow LeaderChange if the log's voter set

@@ -23,8 +23,10 @@ type quorumState struct {
 	leaderID    int32
 	leaderEpoch int32
 	votedID     int32
-	votedDir    metadata.UUID // only in version 1
-	voters      []int32       // only in version 0
+	// votedDir is the directory ID of the candidate votedID. Only file version 1 stores it.
+	votedDir metadata.UUID
+	// voters lists the node IDs of a static quorum. Only file version 0 stores it.
+	voters []int32
 }
 
 // jsonQuorumStateV0 and jsonQuorumStateV1 match Kafka's JSON field names and order.

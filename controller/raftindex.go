@@ -21,7 +21,8 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 	case f.snapshot.hasRaftIndex || f.snapshot.id.EndOffset == 0:
 		return nil
 	case !members.isMultiVoter() && (members == nil || members.byNodeID(o.NodeID) != nil):
-		// Voters that join later adopt this index.
+		// A single voter may choose any raft index. Persist it, because voters that join later must
+		// use the same index.
 		return raftIndexFile{Index: f.snapshot.index}.write(o.FS, dir, f.snapshot.id)
 	case members.byRaftID(raftID(o.NodeID, o.DirectoryID)) != nil:
 		return fmt.Errorf("%s has a snapshot without a raft index, written by a broker or by Apache Kafka, so controller %d cannot safely vote in quorum %v. "+

@@ -31,14 +31,18 @@ type raftMember struct {
 	// nothing more in that epoch.
 	resignedEpoch int32
 
-	tickQueued    atomic.Bool // a tick is waiting in events
+	// tickQueued is true while a raft tick is waiting in the events channel.
+	tickQueued    atomic.Bool
 	electionTimer electionTimer
 	// keepaliveStatus is the raft status as of the start of the current disk write.
 	keepaliveStatus atomic.Pointer[raft.BasicStatus]
 
-	// Receives the high watermark at first contact with a leader; nil afterwards.
-	catchUpOffset      chan int64
-	readIndex          uint64   // result of the startup ReadIndex; 0 until a leader responds
+	// catchUpOffset receives the offset that the image must reach before startup completes. It is
+	// set to nil after that offset is sent.
+	catchUpOffset chan int64
+	// readIndex is the leader's commit index from the ReadIndex request sent at startup, or 0 until
+	// a leader responds.
+	readIndex          uint64
 	fetchingSnapshot   bool     // a snapshot download is in progress
 	fetchedSnapshot    []byte   // snapshot content, held until raft restores it
 	snapshotRecipients []uint64 // peers that were just sent a MsgSnap
@@ -68,10 +72,11 @@ type leaderAndEpoch struct {
 
 // activeEpoch describes a leader epoch in which this node is the active controller.
 type activeEpoch struct {
-	epoch          int32
-	startOffset    int64         // the log must be applied up to this offset before activation
-	deposed        chan struct{} // closed on loss of leadership
-	proposalPermit chan struct{} // this epoch's replica.proposalPermit
+	epoch       int32
+	startOffset int64         // the log must be applied up to this offset before activation
+	deposed     chan struct{} // closed on loss of leadership
+	// proposalPermit is the semaphore that allows one uncommitted batch at a time in this epoch.
+	proposalPermit chan struct{}
 }
 
 // enqueue queues f for the raft goroutine. It returns false if the queue is full.
@@ -105,7 +110,7 @@ func (r *replica) tick() error {
 	r.tickLearners()
 	r.maybeDiscoverLeader()
 	if r.catchUpOffset != nil && r.readIndex == 0 {
-		// Raft drops the request while there is no leader.
+		// Repeat the startup ReadIndex request, because raft drops it while there is no leader.
 		r.quorum.node.ReadIndex(startupReadContext)
 	}
 	if r.exitedLeader != raft.None {
@@ -144,7 +149,7 @@ func (r *replica) stepMessages(messages []*raftpb.Message) error {
 		if err := r.quorum.node.Step(m); err != nil {
 			r.o.Logger.Debug("raft rejected a peer message", "error", err)
 		}
-		// Persist now, because the next message may change the epoch.
+		// Persist the raft state after each message, because the next message may change the epoch.
 		if err := r.processReady(); err != nil {
 			return err
 		}
@@ -167,12 +172,13 @@ func (r *replica) checkLostEntries(m *raftpb.Message) error {
 		r.o.NodeID, r.o.DirectoryID)
 }
 
-// mustWithholdVote reports whether m requests the vote of an empty voter in an existing cluster.
-// With --initial-controllers a replacement disk reuses the old directory ID, so the lost disk may
-// have held entries that the candidate lacks and only an offline node still has.
+// mustWithholdVote reports whether m is a vote request that this node must ignore because its log
+// is empty and the cluster is not new. With --initial-controllers a replacement disk reuses the old
+// directory ID, so the lost disk may have held entries that the candidate lacks and only an offline
+// node still has.
 //
-// A candidate with more entries than epochs has more than each leader's initial entry, so something
-// was committed.
+// A leader writes only one entry before its first commit. If the candidate's last index exceeds its
+// last term, the cluster has therefore committed entries.
 func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
 	isVoteRequest := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
 	if !isVoteRequest || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {
@@ -238,7 +244,8 @@ func (r *replica) processReady() error {
 	if err := r.quorum.processReady(); err != nil {
 		return err
 	}
-	// The MsgSnap is repeated until the follower acknowledges the snapshot.
+	// Report each snapshot as delivered, so that raft resumes probing the follower and resends
+	// MsgSnap until the follower has installed it.
 	if r.raftMember != nil {
 		for _, id := range r.snapshotRecipients {
 			r.quorum.node.ReportSnapshot(id, raft.SnapshotFinish)
@@ -277,8 +284,8 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 	}
 	if current.established && r.activeEpoch == nil && current.epoch != r.resignedEpoch {
 		end, _ := r.loader.committed.get()
-		// Use a new channel: the previous activeController may still hold the old permit or have a
-		// proposal in flight.
+		// Create a new proposal semaphore for this epoch. The previous activeController may still
+		// hold the old semaphore's token or have a proposal in flight.
 		r.proposalPermit = make(chan struct{}, 1)
 		r.activeEpoch = &activeEpoch{epoch: current.epoch, startOffset: end, deposed: make(chan struct{}), proposalPermit: r.proposalPermit}
 		r.releaseProposalPermit()

@@ -213,7 +213,7 @@ func (w *raftSim) changeVoters(n *raftSimNode) {
 		}
 	}
 	slices.SortFunc(members, func(a, b metadata.KRaftVoter) int { return int(a.VoterID - b.VoterID) })
-	_ = n.q.propose(controlBatch(0, &metadata.VotersRecord{Voters: members}))
+	_ = n.q.propose(encodeControlBatch(0, &metadata.VotersRecord{Voters: members}))
 }
 
 func (w *raftSim) step(faultFree bool) {
@@ -309,7 +309,7 @@ func TestQuorumSurvivesLeaderCrashDuringVoterRemoval(t *testing.T) {
 	members := leader.q.members
 	removed := w.nodes[members.without(leader.o.NodeID)[0].VoterID-1]
 	w.runAndCheck(leader, func() {
-		require.NoError(t, leader.q.propose(controlBatch(0, &metadata.VotersRecord{Voters: members.without(removed.o.NodeID)})))
+		require.NoError(t, leader.q.propose(encodeControlBatch(0, &metadata.VotersRecord{Voters: members.without(removed.o.NodeID)})))
 	})
 	w.inflight = slices.DeleteFunc(w.inflight, func(m *raftpb.Message) bool { return m.GetTo() != removed.q.id })
 	w.nodes = slices.DeleteFunc(w.nodes, func(n *raftSimNode) bool { return n == leader })

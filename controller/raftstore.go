@@ -107,8 +107,9 @@ func (s *raftStore) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return s.readEntries(lo, hi, maxSize)
 }
 
-// entryOverhead is the number of bytes added to each entry's data size when applying size limits.
-const entryOverhead = 32
+// entryOverheadBytes is the number of bytes added to each entry's data size when applying size
+// limits.
+const entryOverheadBytes = 32
 
 func (s *raftStore) entry(i uint64, data []byte) *raftpb.Entry {
 	return &raftpb.Entry{Term: new(s.entryMeta(i).term), Index: new(i), Data: data}
@@ -119,7 +120,7 @@ func (s *raftStore) cachedEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry) 
 	size := uint64(0)
 	for i := lo; i < hi; i++ {
 		data, ok := s.unapplied[i]
-		if size += uint64(len(data)) + entryOverhead; !ok || size > maxSize && len(out) > 0 {
+		if size += uint64(len(data)) + entryOverheadBytes; !ok || size > maxSize && len(out) > 0 {
 			break
 		}
 		out = append(out, s.entry(i, data))
@@ -127,7 +128,7 @@ func (s *raftStore) cachedEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry) 
 	return out
 }
 
-var errSizeLimitReached = errors.New("size limit reached")
+var errSizeLimitReached = errors.New("metadata log read reached its byte limit")
 
 // readEntries reads entries in [lo, hi) from the log in a single scan.
 func (s *raftStore) readEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry, err error) {
@@ -141,7 +142,7 @@ func (s *raftStore) readEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry, er
 			return fmt.Errorf("%w: batch has offsets %d to %d, expected %d to %d", protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), m.baseOffset, m.lastOffset)
 		}
 		data := slices.Clone(batch)
-		if size += uint64(len(data)) + entryOverhead; size > maxSize && len(out) > 0 {
+		if size += uint64(len(data)) + entryOverheadBytes; size > maxSize && len(out) > 0 {
 			return errSizeLimitReached
 		}
 		out = append(out, s.entry(i, data))
@@ -204,7 +205,7 @@ func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32) error {
 	if data.IsControl() {
 		controls, err := decodeControlRecords(data)
 		if err != nil {
-			return fmt.Errorf("entry %d of the metadata log: %w", e.GetIndex(), err)
+			return fmt.Errorf("decoding entry %d of the metadata log: %w", e.GetIndex(), err)
 		}
 		s.history, s.votersChanged = s.history.add(e.GetIndex(), controls), true
 	}

@@ -16,31 +16,39 @@ import (
 type replica struct {
 	o      Options
 	dir    string // directory of the metadata partition
-	disk   *progressFS
+	disk   *syncTrackingFS
 	log    metadataLog
 	store  *raftStore
 	quorum *quorum // nil until the voter set is known
 	loader *metadataLoader
 
 	proposals chan proposal // batches from the active controller; closed on shutdown
-	// Holds a token when the next batch may be proposed; replaced in each active epoch.
+	// proposalPermit is a semaphore that holds a token when the active controller may propose its
+	// next batch. It is replaced whenever this node becomes the leader.
 	proposalPermit chan struct{}
-	proposedEnd    int64 // end offset of the last proposal, whose commit releases the permit
+	// proposedEnd is the end offset of the last proposed batch. The next batch may be proposed once
+	// this offset is committed.
+	proposedEnd int64
 
-	metrics       quorumMetrics
-	proposedAt    time.Time // time of the last proposal
-	countedOffset int64     // records below this offset are excluded from further metrics
-	electionStart time.Time // zero unless this node is campaigning
+	metrics    quorumMetrics
+	proposedAt time.Time // time of the last proposal
+	// countedOffset is the offset from which committed records are added to the metrics.
+	countedOffset int64
+	// electionStart is the time at which this node began to campaign, or zero outside an election.
+	electionStart time.Time
 
 	identities identityState
 
 	snapshots *snapshotGenerator
 	leader    atomic.Pointer[leaderAndEpoch]
-	members   atomic.Pointer[voterSet] // voter set; nil if unknown or for a single controller
-	// voters and learners with the addresses to dial; nil when members is nil.
+	// members holds the voter set. It holds nil for a single controller or if the set is not yet
+	// known.
+	members atomic.Pointer[voterSet]
+	// knownPeers holds the voters and learners with the addresses to dial. It holds nil whenever
+	// members does.
 	knownPeers atomic.Pointer[voterSet]
 
-	*raftMember // nil for a single controller
+	*raftMember // raftMember is nil for a single controller.
 }
 
 // proposal is a record batch that the active controller submits to raft.
@@ -70,7 +78,8 @@ func (r *replica) run() error {
 			r.snapshots.onTimer()
 		}
 		if err != nil {
-			_ = r.snapshots.waitForWrite() // Report the original error instead.
+			// Ignore a snapshot write error, so that the error that stopped the loop is returned.
+			_ = r.snapshots.waitForWrite()
 			return err
 		}
 		r.snapshots.maybeSnapshotBySize()

@@ -62,10 +62,11 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	principal, _ := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal)
 	principal.tokenID = c.findTokenID(req)
 	if err := c.submit(ctx, c.newWriteEvent(r, req, principal, &resp), clientTimeout(req)); err != nil {
-		return nil, err // The active controller may still own resp.
+		return nil, err // Do not read resp: the active controller's goroutine may still own it.
 	}
-	// The broker's session has been renewed, in case this node remains the leader. A successful
-	// response would also renew the broker's lease, which could outlast fencing by a new leader.
+	// Reject a heartbeat if this leader has lost contact with a majority: a successful response
+	// would renew the broker's lease, which could outlast fencing by a new leader. The broker's
+	// session has still been renewed, in case this node remains the leader.
 	if req.Key() == kmsg.BrokerHeartbeat.Int16() && !c.replica.hasMajorityContact() {
 		return nil, errNotLeader
 	}

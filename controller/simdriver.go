@@ -113,7 +113,7 @@ func (s *SimDriver) DrainMessages() (all []PeerMessage) {
 		default:
 			continue
 		}
-		if content, err := s.replica.peers.encodeQueued(to); err == nil {
+		if content, err := s.replica.peers.encodeQueuedMessages(to); err == nil {
 			all = append(all, PeerMessage{To: to.client.Address, Content: content})
 		}
 	}

@@ -53,7 +53,8 @@ func listSnapshots(fsys vfs.FS, dir string) ([]snapshotID, error) {
 		return nil, fmt.Errorf("listing %s: %w", dir, err)
 	}
 	var out []snapshotID
-	for _, e := range entries { // Name order is offset order.
+	// ReadDir sorts by name, and the zero-padded snapshot names sort by offset.
+	for _, e := range entries {
 		if id, ok := parseSnapshotName(e.Name(), checkpointSuffix); ok {
 			out = append(out, id)
 		}
@@ -64,15 +65,18 @@ func listSnapshots(fsys vfs.FS, dir string) ([]snapshotID, error) {
 // snapshot is a decoded snapshot file.
 type snapshot struct {
 	id snapshotID
-	// Raft index of the last included entry; 0 when written by a broker.
+	// index is the raft index of the snapshot's last entry. It is 0 in a snapshot that a broker
+	// generates.
 	index uint64
-	// Timestamp of the last included entry, in Unix milliseconds.
+	// lastTimestamp is the timestamp of the snapshot's last entry, in Unix milliseconds.
 	lastTimestamp   int64
 	controls        []metadata.ControlRecord // KRaftVersion and KRaftVoters records, in file order
 	records         []metadata.Record
 	metadataVersion int16 // metadata.version used for encoding
-	replacesLog     bool  // received from the leader, and the local log is not yet truncated
-	hasRaftIndex    bool  // index was read from the sidecar file
+	// replacesLog is true if the snapshot came from the leader and the local log has not been
+	// truncated yet.
+	replacesLog  bool
+	hasRaftIndex bool // hasRaftIndex is true if index was read from the snapshot's .raft file.
 }
 
 // readSnapshot reads and validates a snapshot and its raft index.
@@ -87,7 +91,8 @@ func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 	}
 	indexFile, err := readRaftIndex(fsys, dir, id)
 	s.index, s.replacesLog, s.hasRaftIndex = indexFile.Index, indexFile.ReplacesLog, err == nil
-	// The end offset is an upper bound for the index, because every entry has at least one record.
+	// Without a raft index file, use the end offset. It is an upper bound for the index, because
+	// every entry has at least one record.
 	if errors.Is(err, fs.ErrNotExist) {
 		s.index, err = uint64(id.EndOffset), nil
 	}
@@ -150,7 +155,7 @@ func (s *snapshot) encode(now int64) ([]byte, error) {
 		next = batch.NextOffset()
 		out = append(out, batch...)
 	}
-	add(controlBatch(now, head...))
+	add(encodeControlBatch(now, head...))
 	for rest := s.records; len(rest) > 0; {
 		n := min(len(rest), recordsPerSnapshotBatch)
 		batch, err := encodeRecords(rest[:n], s.metadataVersion, now)
@@ -160,7 +165,7 @@ func (s *snapshot) encode(now int64) ([]byte, error) {
 		add(batch)
 		rest = rest[n:]
 	}
-	add(controlBatch(now, &metadata.SnapshotFooterRecord{}))
+	add(encodeControlBatch(now, &metadata.SnapshotFooterRecord{}))
 	return out, nil
 }
 

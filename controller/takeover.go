@@ -19,15 +19,16 @@ import (
 	"minikafka/protocol"
 )
 
-// predecessor describes the log directory, or a copy of it, of a controller that is being replaced.
-type predecessor struct {
+// predecessorDir describes the log directory, or a copy of it, of a controller that is being
+// replaced.
+type predecessorDir struct {
 	path       string
 	voter      metadata.KRaftVoter
 	inspection *Inspection
 }
 
 // lastEpoch returns the leader epoch of the last batch.
-func (p *predecessor) lastEpoch() int32 {
+func (p *predecessorDir) lastEpoch() int32 {
 	if n := len(p.inspection.entries); n > 0 {
 		return int32(p.inspection.entries[n-1].term)
 	}
@@ -47,7 +48,8 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = lock.Close() }() // The lock file is never written.
+		// A close error is harmless, because the lock file is never written.
+		defer func() { _ = lock.Close() }()
 	}
 	from, epoch, err := selectLatestLog(o)
 	if err != nil {
@@ -138,7 +140,7 @@ func checkPredecessorsStopped(o Options, old voterSet) error {
 // selectLatestLog picks the log that contains all committed records by raft's election rule:
 // highest epoch, then highest offset, among a majority of the voters. The returned epoch exceeds
 // every epoch that those voters have recorded.
-func selectLatestLog(o Options) (newest *predecessor, epoch int32, err error) {
+func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error) {
 	var all voterSet
 	for _, path := range o.Predecessors {
 		p, err := inspectPredecessor(o, path)
@@ -176,13 +178,13 @@ func selectLatestLog(o Options) (newest *predecessor, epoch int32, err error) {
 // controller is likely to reach. Brokers follow the highest epoch that they have seen.
 const takeoverEpochGap = 1000
 
-func inspectPredecessor(o Options, path string) (*predecessor, error) {
+func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
 	clusterID, node, directory, err := logstore.ReadDirIdentity(o.FS, path)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not the log directory of a controller: %w", path, err)
 	}
 	if first, _, _, err := logstore.ReadDirIdentity(o.FS, o.Predecessors[0]); err != nil || first != clusterID {
-		return nil, errors.Join(err, fmt.Errorf("%s belongs to cluster %s, and %s to cluster %s", o.Predecessors[0], first, path, clusterID))
+		return nil, errors.Join(err, fmt.Errorf("cluster ID mismatch: %s belongs to cluster %s, and %s to cluster %s", o.Predecessors[0], first, path, clusterID))
 	}
 	inspection, err := inspect(o, filepath.Join(path, metadataLogName))
 	if err != nil {
@@ -199,7 +201,7 @@ func inspectPredecessor(o Options, path string) (*predecessor, error) {
 	if err := inspection.checkQuorumState(o); err != nil {
 		return nil, err
 	}
-	return &predecessor{path, newVoter(node, metadata.UUID(directory), nil), inspection}, nil
+	return &predecessorDir{path, newVoter(node, metadata.UUID(directory), nil), inspection}, nil
 }
 
 // copyMetadataLog copies the metadata partition, segments first, so that an interrupted copy cannot
@@ -255,7 +257,7 @@ func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int
 		return err
 	}
 	if err = alignLogWithSnapshot(o, log, inspection); err == nil {
-		batch := controlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)
+		batch := encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)
 		err = appendControlBatch(log, batch, epoch)
 	}
 	if err = errors.Join(err, log.Close()); err != nil {

@@ -31,7 +31,7 @@ func stoppedKafkaQuorum(t *testing.T) *vfs.Mem {
 	require.NoError(t, err)
 	log, err := fsys.ReadFile(filepath.Join(logDir, "00000000000000000000.log"))
 	require.NoError(t, err)
-	votersBatch := withOffsetAndEpoch(controlBatch(0, members.controlRecords()...), 82, 3)
+	votersBatch := withOffsetAndEpoch(encodeControlBatch(0, members.controlRecords()...), 82, 3)
 	for i, v := range members {
 		dir := "/old/" + string(rune('a'+i))
 		for _, e := range entries {

@@ -57,7 +57,7 @@ func (o Options) retryBackoff() time.Duration {
 // exponential backoff (ADR 0009).
 type electionTimer struct {
 	epoch     int32
-	elections int     // epoch changes since a leader was last known
+	elections int     // elections counts the epoch changes since a leader was last known.
 	remainder float64 // fraction of a raft tick carried over to the next call
 }
 
@@ -73,7 +73,9 @@ func (e *electionTimer) raftTicks(o Options, leader leaderAndEpoch, voteLatency 
 		e.elections++
 	}
 	timeout := o.electionTimeout() << min(max(e.elections-1, 0), maxElectionBackoffShift)
-	timeout += min(voteLatency, 2*o.fetchTimeout()) // A vote takes two fsyncs; ignore outliers.
+	// Allow time for other voters to persist their votes. A vote takes two fsyncs, so cap that time
+	// at two fetch timeouts.
+	timeout += min(voteLatency, 2*o.fetchTimeout())
 	e.remainder += float64(o.fetchTimeout()) / float64(timeout)
 	ticks := int(e.remainder)
 	e.remainder -= float64(ticks)

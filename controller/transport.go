@@ -85,9 +85,10 @@ func exchangeHandshake(ctx context.Context, client *protocol.Client, self peerHa
 // peerTransport sends raft messages to the other controllers over one connection each. A slow peer
 // never blocks the caller.
 type peerTransport struct {
-	o           Options
-	self        uint64     // this node's raft ID
-	incarnation string     // identifies this process in every request
+	o    Options
+	self uint64 // this node's raft ID
+	// incarnation is this process's random ID, which is sent with every batch of raft messages.
+	incarnation string
 	mu          sync.Mutex // guards byID
 	byID        map[uint64]*peer
 	// applied returns this node's applied offset, which the leader tracks.
@@ -98,11 +99,12 @@ type peerTransport struct {
 }
 
 type peer struct {
-	id          uint64
-	client      protocol.Client
-	wakeup      chan struct{}
-	stop        context.CancelFunc
-	unreachable atomic.Bool // the last request failed or was rejected
+	id     uint64
+	client protocol.Client
+	wakeup chan struct{}
+	stop   context.CancelFunc
+	// unreachable is true if the last request to the peer failed or was rejected.
+	unreachable atomic.Bool
 	// lastAcked is the send time of the last request that the peer accepted.
 	lastAcked atomic.Pointer[time.Time]
 
@@ -183,8 +185,8 @@ func (p *peerTransport) ackedSince(id uint64, since time.Time) bool {
 	return acked != nil && acked.After(since)
 }
 
-// reportApplied triggers a request that sends this node's applied offset to a peer.
-func (p *peerTransport) reportApplied(id uint64) {
+// reportAppliedOffset triggers a request that sends this node's applied offset to a peer.
+func (p *peerTransport) reportAppliedOffset(id uint64) {
 	if to := p.get(id); to != nil {
 		to.wake()
 	}
@@ -206,7 +208,7 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 		case <-ctx.Done():
 			return
 		}
-		content, err := p.encodeQueued(to)
+		content, err := p.encodeQueuedMessages(to)
 		if err == nil {
 			var resp []byte
 			start := time.Now()
@@ -231,8 +233,8 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 	}
 }
 
-// encodeQueued drains a peer's send queue and returns the payload of the next request.
-func (p *peerTransport) encodeQueued(to *peer) ([]byte, error) {
+// encodeQueuedMessages drains a peer's send queue and returns the payload of the next request.
+func (p *peerTransport) encodeQueuedMessages(to *peer) ([]byte, error) {
 	to.mu.Lock()
 	messages := to.queue
 	to.queue, to.queuedBytes = nil, 0
@@ -280,7 +282,9 @@ func countRaftElements(content []byte, depth int) (count int) {
 			count += 1 + countRaftElements(inner, depth+1)
 		case field == entries:
 			count++
-		case field == snapshot: // Each byte may decode to a voter ID.
+		case field == snapshot:
+			// Count every byte of a snapshot field, because each byte may decode to one voter ID in
+			// its ConfState.
 			count += size
 		}
 		content = content[tag+size:]

@@ -57,11 +57,12 @@ func segmentBaseOffsets(fsys vfs.FS, dir string) (bases []int64, err error) {
 // segmentScan scans segments in offset order. After the first invalid batch it only searches for a
 // later valid batch.
 type segmentScan struct {
-	fsys       vfs.FS
-	dir        string
-	from       int64
-	end        int64 // offset after the last valid batch
-	corruption error // validation error of the data after end, if any
+	fsys vfs.FS
+	dir  string
+	from int64
+	end  int64 // offset after the last valid batch
+	// corruption describes the invalid data that follows the last valid batch, or is nil.
+	corruption error
 	visit      func(protocol.Batch) error
 }
 
@@ -72,7 +73,8 @@ func (s *segmentScan) scanSegment(base int64) error {
 		return fmt.Errorf("reading the metadata log: %w", err)
 	}
 	defer func() { _ = f.Close() }() // opened read-only
-	// Start of the invalid batch; -1 if it is in an earlier segment.
+	// position is the file position of the first invalid batch, or -1 if that batch is in an
+	// earlier segment.
 	position := int64(-1)
 	if s.corruption == nil {
 		position, err = s.scanBatches(f)
@@ -83,7 +85,7 @@ func (s *segmentScan) scanSegment(base int64) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s, position %d: %w", path, position, err)
+		return fmt.Errorf("scanning %s, position %d: %w", path, position, err)
 	case validFollows:
 		return fmt.Errorf("the metadata log is corrupt: %s, position %d, offset %d: %w. A valid batch "+
 			"follows, so truncation would lose committed records and the log was left unchanged: restore %s "+

@@ -2,15 +2,15 @@ package controller
 
 import "sync"
 
-// knownLeader holds the ID and address of the active controller, as last seen by this node.
-type knownLeader struct {
+// leaderTracker holds the ID and address of the active controller, as last seen by this node.
+type leaderTracker struct {
 	mu      sync.Mutex
 	id      int32
 	address string // host:port; empty if unknown
 	changed chan struct{}
 }
 
-func (m *knownLeader) set(id int32, address string) {
+func (m *leaderTracker) set(id int32, address string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.id == id && m.address == address {
@@ -24,7 +24,7 @@ func (m *knownLeader) set(id int32, address string) {
 }
 
 // get returns the leader's address and a channel that is closed when the leader changes.
-func (m *knownLeader) get() (address string, changed <-chan struct{}) {
+func (m *leaderTracker) get() (address string, changed <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.changed == nil {
