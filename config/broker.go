@@ -25,18 +25,18 @@ var (
 	// followers.
 	QuorumFetchTimeoutMs = durationKey("controller.quorum.fetch.timeout.ms", 2000,
 		"Time without contact after which a voter starts an election or the active controller resigns, and the "+
-			"longest tolerated fsync of the metadata log. Values below 500 are treated as 500.", asInt, atLeast(0))
+			"longest tolerated fsync of the metadata log. Values below 500 are treated as 500.", withIntType, atLeast(0))
 	// QuorumElectionTimeoutMs is the initial timeout of a controller election.
 	QuorumElectionTimeoutMs = durationKey("controller.quorum.election.timeout.ms", 1000,
 		"Time after which an undecided controller election is retried. It doubles with each failed election, up "+
-			"to 8 times this value. Values below 500 are treated as 500.", asInt, atLeast(0))
+			"to 8 times this value. Values below 500 are treated as 500.", withIntType, atLeast(0))
 	// QuorumRequestTimeoutMs is the timeout of a request to a controller.
 	QuorumRequestTimeoutMs = durationKey("controller.quorum.request.timeout.ms", 2000,
 		"Timeout of a node's request to a controller, excluding the time to commit records. Values below 500 "+
-			"are treated as 500.", asInt, atLeast(0))
+			"are treated as 500.", withIntType, atLeast(0))
 	// QuorumRetryBackoffMs is the delay before a failed raft request or metadata fetch is retried.
 	QuorumRetryBackoffMs = durationKey("controller.quorum.retry.backoff.ms", 20,
-		"Delay before a failed raft request or metadata fetch is retried.", asInt, atLeast(0))
+		"Delay before a failed raft request or metadata fetch is retried.", withIntType, atLeast(0))
 )
 
 // Listener, connection and request limit configs.
@@ -55,9 +55,9 @@ var (
 	SocketRequestMaxBytes = bytesKey("socket.request.max.bytes", 104857600,
 		"Maximum request size in bytes. A larger request closes the connection.", atLeast(1))
 	_ = bytesKey("socket.send.buffer.bytes", 102400,
-		"Socket send buffer size (SO_SNDBUF); -1 uses the OS default.", noEffect)
+		"Socket send buffer size (SO_SNDBUF); -1 uses the OS default.", unimplemented)
 	_ = bytesKey("socket.receive.buffer.bytes", 102400,
-		"Socket receive buffer size (SO_RCVBUF); -1 uses the OS default.", noEffect)
+		"Socket receive buffer size (SO_RCVBUF); -1 uses the OS default.", unimplemented)
 	ConnectionsMaxIdleMs = durationKey("connections.max.idle.ms", 600000, "Idle time after which a connection is closed.")
 	MaxConnections       = intKey("max.connections", 2147483647, "Maximum number of open connections.", clusterWide, atLeast(0))
 	MaxConnectionsPerIP  = intKey("max.connections.per.ip", 2147483647,
@@ -68,10 +68,10 @@ var (
 		"Maximum rate of new connections per second. Excess connections are delayed by up to one quota window.", clusterWide, atLeast(0))
 	QuotaWindowNum = intKey("quota.window.num", 11,
 		"Number of sample windows for client quotas.", atLeast(1))
-	QuotaWindowSizeSeconds   = durationKey("quota.window.size.seconds", 1, "Length of each client quota sample window.", asInt, withUnit(time.Second), atLeast(1))
+	QuotaWindowSizeSeconds   = durationKey("quota.window.size.seconds", 1, "Length of each client quota sample window.", withIntType, withUnit(time.Second), atLeast(1))
 	ControllerQuotaWindowNum = intKey("controller.quota.window.num", 11,
 		"Number of windows of controller_mutation_rate quota that a client can accumulate for a burst.", atLeast(1))
-	ControllerQuotaWindowSizeSeconds = durationKey("controller.quota.window.size.seconds", 1, "Length of each controller mutation quota window.", asInt, withUnit(time.Second), atLeast(1))
+	ControllerQuotaWindowSizeSeconds = durationKey("controller.quota.window.size.seconds", 1, "Length of each controller mutation quota window.", withIntType, withUnit(time.Second), atLeast(1))
 	QueuedMaxRequestBytes            = longKey("queued.max.request.bytes", -1,
 		"Total size of in-flight requests at which the broker stops reading new requests; -1 means no limit.")
 	FetchMaxBytes                = bytesKey("fetch.max.bytes", 57671680, "Maximum number of bytes returned for a Fetch request.", atLeast(1024))
@@ -111,39 +111,39 @@ var (
 	LogRetentionCheckIntervalMs = durationKey("log.retention.check.interval.ms", 300000,
 		"Interval between log retention checks.", atLeast(1))
 	LogInitialTaskDelayMs = durationKey("log.initial.task.delay.ms", 30000,
-		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0), unlisted)
+		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0), hiddenUnlessSet)
 	LogFlushOffsetCheckpointIntervalMs = durationKey("log.flush.offset.checkpoint.interval.ms", 60000,
-		"Interval between recovery point checkpoints; 0 checkpoints only once.", asInt, atLeast(0))
+		"Interval between recovery point checkpoints; 0 checkpoints only once.", withIntType, atLeast(0))
 	LogFlushStartOffsetCheckpointIntervalMs = durationKey("log.flush.start.offset.checkpoint.interval.ms", 60000,
-		"Interval between log start offset checkpoints; 0 checkpoints only once.", asInt, atLeast(0))
+		"Interval between log start offset checkpoints; 0 checkpoints only once.", withIntType, atLeast(0))
 	ReplicaHighWatermarkCheckpointIntervalMs = durationKey("replica.high.watermark.checkpoint.interval.ms", 5000,
 		"Interval between high watermark checkpoints; 0 checkpoints only once.")
 	NumRecoveryThreadsPerDataDir = intKey("num.recovery.threads.per.data.dir", 2,
 		"Number of logs per log directory that are loaded concurrently at startup.", clusterWide, atLeast(1))
 	ProducerIDExpirationMs = durationKey("producer.id.expiration.ms", 86400000,
-		"Idle time after which a partition expires a producer ID and its sequence numbers.", asInt, clusterWide, atLeast(1))
+		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide, atLeast(1))
 	ReplicaSelectorClass = stringKey("replica.selector.class", null, "Selects the preferred read replica for consumers that set client.rack. "+
 		RackAwareReplicaSelector+" selects a replica in the same rack. By default, consumers fetch from the leader.")
 	ReplicaLagTimeMaxMs = durationKey("replica.lag.time.max.ms", 30000,
 		"Maximum time a follower may lag before it is removed from the ISR.")
 
 	ReplicaAlterLogDirsIOMaxBytesPerSecond = longKey("replica.alter.log.dirs.io.max.bytes.per.second", math.MaxInt64,
-		"Limit on the total rate of replica moves between log directories, in bytes per second.", clusterWide, atLeast(0), unlisted)
+		"Limit on the total rate of replica moves between log directories, in bytes per second.", clusterWide, atLeast(0), hiddenUnlessSet)
 	LeaderReplicationThrottledRate = longKey("leader.replication.throttled.rate", math.MaxInt64,
 		"Limit in bytes per second on leader-side traffic to out-of-sync followers, for replicas in leader.replication.throttled.replicas.",
-		clusterWide, atLeast(0), unlisted)
+		clusterWide, atLeast(0), hiddenUnlessSet)
 	FollowerReplicationThrottledRate = longKey("follower.replication.throttled.rate", math.MaxInt64,
 		"Limit in bytes per second on fetches by out-of-sync replicas in follower.replication.throttled.replicas.",
-		clusterWide, atLeast(0), unlisted)
+		clusterWide, atLeast(0), hiddenUnlessSet)
 
 	AutoLeaderRebalanceEnable = boolKey("auto.leader.rebalance.enable", true,
 		"Whether the controller automatically moves leadership back to preferred leaders.")
 	LeaderImbalanceCheckIntervalSeconds = durationKey("leader.imbalance.check.interval.seconds", 300,
 		"Interval at which the controller checks for partitions with no leader or a non-preferred leader.", withUnit(time.Second), atLeast(1))
 	BrokerSessionTimeoutMs = durationKey("broker.session.timeout.ms", 9000,
-		"Time without a heartbeat after which the controller fences a broker.", asInt)
+		"Time without a heartbeat after which the controller fences a broker.", withIntType)
 	BrokerHeartbeatIntervalMs = durationKey("broker.heartbeat.interval.ms", 2000,
-		"Interval between a broker's heartbeats to the controller.", asInt)
+		"Interval between a broker's heartbeats to the controller.", withIntType)
 
 	MetadataLogMaxRecordBytesBetweenSnapshots = longKey("metadata.log.max.record.bytes.between.snapshots", 20971520,
 		"Number of bytes appended to the metadata log that triggers a snapshot.", atLeast(1))

@@ -11,24 +11,24 @@ import (
 // consumer.* group configs, within the broker's min and max bounds.
 var (
 	GroupConsumerSessionTimeoutMs = durationKey("group.consumer.session.timeout.ms", 45000,
-		"Time without a heartbeat after which a member is removed from a consumer group.", asInt, atLeast(1))
+		"Time without a heartbeat after which a member is removed from a consumer group.", withIntType, atLeast(1))
 	_ = durationKey("group.consumer.min.session.timeout.ms", 45000,
-		"Minimum session timeout for consumer groups.", asInt, atLeast(1))
+		"Minimum session timeout for consumer groups.", withIntType, atLeast(1))
 	_ = durationKey("group.consumer.max.session.timeout.ms", 60000,
-		"Maximum session timeout for consumer groups.", asInt, atLeast(1))
+		"Maximum session timeout for consumer groups.", withIntType, atLeast(1))
 	GroupConsumerHeartbeatIntervalMs = durationKey("group.consumer.heartbeat.interval.ms", 5000,
 		"Heartbeat interval sent to consumer group members. If not set explicitly, the default is an upper bound: "+
-			"small and rebalancing groups use a shorter interval.", asInt, atLeast(1))
+			"small and rebalancing groups use a shorter interval.", withIntType, atLeast(1))
 	_ = durationKey("group.consumer.min.heartbeat.interval.ms", 5000,
-		"Minimum heartbeat interval for consumer groups.", asInt, atLeast(1))
+		"Minimum heartbeat interval for consumer groups.", withIntType, atLeast(1))
 	_ = durationKey("group.consumer.max.heartbeat.interval.ms", 15000,
-		"Maximum heartbeat interval for consumer groups.", asInt, atLeast(1))
+		"Maximum heartbeat interval for consumer groups.", withIntType, atLeast(1))
 	GroupConsumerAssignmentIntervalMs = durationKey("group.consumer.assignment.interval.ms", 1000,
-		"Minimum time between target assignment updates of a consumer group.", asInt, clusterWide, atLeast(0))
+		"Minimum time between target assignment updates of a consumer group.", withIntType, clusterWide, atLeast(0))
 	_ = durationKey("group.consumer.min.assignment.interval.ms", 0,
-		"Minimum assignment interval for consumer groups.", asInt, atLeast(0))
+		"Minimum assignment interval for consumer groups.", withIntType, atLeast(0))
 	_ = durationKey("group.consumer.max.assignment.interval.ms", 15000,
-		"Maximum assignment interval for consumer groups.", asInt, atLeast(0))
+		"Maximum assignment interval for consumer groups.", withIntType, atLeast(0))
 	GroupConsumerMaxSize = intKey("group.consumer.max.size", 2147483647,
 		"Maximum number of members in a consumer group.", atLeast(1))
 	GroupConsumerAssignors = listKey("group.consumer.assignors", "uniform,range",
@@ -136,7 +136,7 @@ func (v *Values) GroupDuration(k Key[time.Duration], overrides map[string]string
 	if err != nil || !isNumber {
 		return Get(v, k), v.IsSet(k.Name())
 	}
-	if low, high := groupBounds(name); low != nil && high != nil {
+	if low, high := groupConfigBounds(name); low != nil && high != nil {
 		n = min(max(n, v.int64Value(low.Name)), v.int64Value(high.Name))
 	}
 	return toDuration(n, k.def.unit), true

@@ -82,16 +82,20 @@ type Definition struct {
 	// startup warning.
 	HasEffect bool
 
-	defaultValue string        // In properties syntax, or the null or required sentinel.
+	// defaultValue is the default as written in a properties file, or one of the constants null and
+	// required.
+	defaultValue string
 	unit         time.Duration // Time unit of the value; 0 if it is not a duration.
-	slot         int           // Index into Values.effective; -1 if there is no typed Key.
+	// slot is the index of the config's parsed value in Values.effective, or -1 if the config has
+	// no typed Key.
+	slot int
 	// topic is the topic config that takes its default from this broker config.
 	topic *Definition
 	// synonyms lists the broker configs that supply a topic or group config's default, in
 	// precedence order.
 	synonyms []*Definition
-	// unlisted configs appear in DescribeConfigs only if they are set.
-	unlisted bool
+	// hiddenUnlessSet is true if the config appears in DescribeConfigs only when it is set.
+	hiddenUnlessSet bool
 	// fallbacks are consulted in order if this config is unset, such as log.retention.minutes for
 	// log.retention.ms.
 	fallbacks []*Definition
@@ -122,7 +126,7 @@ func (k Key[T]) Definition() *Definition { return k.def }
 // Name returns the broker config name, or the topic config name for a topic-only config.
 func (k Key[T]) Name() string { return k.def.Name }
 
-// declaredConfigs holds the definitions that have a typed Key, indexed by slot.
+// declaredConfigs holds the definitions of all configs that have a typed Key, in declaration order.
 var declaredConfigs []*Definition
 
 type definitionOption func(*Definition)
@@ -160,8 +164,8 @@ func longKey(name string, def int64, doc string, opts ...definitionOption) Key[i
 	return Key[int64]{declareConfig(&Definition{Name: name, Type: Long, defaultValue: strconv.FormatInt(def, 10), Doc: doc}, opts)}
 }
 
-// durationKey declares a duration config. It is a LONG in milliseconds unless asInt or withUnit is
-// given.
+// durationKey declares a duration config. It is a LONG in milliseconds unless withIntType or
+// withUnit is given.
 func durationKey(name string, def int64, doc string, opts ...definitionOption) Key[time.Duration] {
 	return Key[time.Duration]{declareConfig(&Definition{
 		Name: name, Type: Long, defaultValue: strconv.FormatInt(def, 10), unit: time.Millisecond, Doc: doc,
@@ -183,20 +187,21 @@ func listKey(name string, def string, doc string, opts ...definitionOption) Key[
 
 // Options for config declarations.
 
-func clusterWide(r *Definition) { r.Mode = ClusterWide }
-func perBroker(r *Definition)   { r.Mode = PerBroker }
-func nullDefault(r *Definition) { r.defaultValue = null }
-func mustBeSet(r *Definition)   { r.defaultValue = required }
+func clusterWide(r *Definition)     { r.Mode = ClusterWide }
+func perBroker(r *Definition)       { r.Mode = PerBroker }
+func withNullDefault(r *Definition) { r.defaultValue = null }
+func mustBeSet(r *Definition)       { r.defaultValue = required }
 
-// noEffect marks a config that is validated and described but not implemented.
-func noEffect(r *Definition) { r.HasEffect = false }
+// unimplemented marks a config that is validated and reported by DescribeConfigs but has no effect.
+func unimplemented(r *Definition) { r.HasEffect = false }
 
-func unlisted(r *Definition) { r.unlisted = true }
+// hiddenUnlessSet omits a config from DescribeConfigs unless it is set.
+func hiddenUnlessSet(r *Definition) { r.hiddenUnlessSet = true }
 
 // topicOnly marks a topic config that has no broker-level default.
 func topicOnly(r *Definition) { r.Scope = TopicScope }
 
-func asInt(r *Definition) { r.Type = Int }
+func withIntType(r *Definition) { r.Type = Int }
 
 func withUnit(unit time.Duration) definitionOption { return func(r *Definition) { r.unit = unit } }
 
@@ -260,11 +265,12 @@ var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
 // Lookup returns the definition of a config, or nil if the name is unknown.
 func Lookup(s Scope, name string) *Definition { return definitionIndex()[s][name] }
 
-// Definitions returns the configs of a scope, except unlisted configs, sorted by name.
+// Definitions returns the configs of a scope, sorted by name. It omits those that DescribeConfigs
+// reports only when they are set.
 func Definitions(s Scope) []*Definition {
 	defs := make([]*Definition, 0, len(definitionIndex()[s]))
 	for _, r := range definitionIndex()[s] {
-		if !r.unlisted {
+		if !r.hiddenUnlessSet {
 			defs = append(defs, r)
 		}
 	}

@@ -36,10 +36,12 @@ type Entry struct {
 	Name                string
 	Value               *string
 	Source              Source
-	Type                Type // Zero for unknown configs.
+	Type                Type // Type is zero if the config name is unknown.
 	ReadOnly, Sensitive bool
-	Synonyms            []Synonym // Highest precedence first.
-	Doc                 *string   // Nil for unknown configs.
+	// Synonyms lists the config's values from all sources, highest precedence first.
+	Synonyms []Synonym
+	// Doc is the config's documentation, or nil if its name is unknown.
+	Doc *string
 }
 
 // topicDefaultsCache holds the entries of a topic without overrides. They are computed once,
@@ -60,7 +62,7 @@ func (v *Values) cachedTopicDefaults() *topicDefaultsCache {
 				e.Synonyms = v.synonyms(r.synonyms[0].Name)
 			}
 			text, source := v.topicDefault(r)
-			e.Value, e.Source, t.createTopicsSources[r.Name] = &text, firstSource(e.Synonyms), source
+			e.Value, e.Source, t.createTopicsSources[r.Name] = &text, highestPrecedenceSource(e.Synonyms), source
 			t.entries = append(t.entries, e)
 		}
 		sortEntries(t.entries)
@@ -114,14 +116,14 @@ func (v *Values) DescribeBroker() []Entry {
 	for _, r := range Definitions(BrokerScope) {
 		names[r.Name] = true
 	}
-	for _, level := range v.brokerLevels() {
+	for _, level := range v.brokerConfigsByPrecedence() {
 		for name := range level {
 			names[name] = true
 		}
 	}
 	entries := make([]Entry, 0, len(names))
 	for name := range names {
-		entries = append(entries, v.brokerEntry(name))
+		entries = append(entries, v.describeBrokerConfig(name))
 	}
 	return sortEntries(entries)
 }
@@ -130,9 +132,9 @@ func (v *Values) DescribeBroker() []Entry {
 func (v *Values) DescribeDefaultBroker() []Entry {
 	entries := make([]Entry, 0, len(v.cluster))
 	for name, text := range v.cluster {
-		e := v.brokerEntry(name)
+		e := v.describeBrokerConfig(name)
 		e.Synonyms = slices.DeleteFunc(e.Synonyms, func(s Synonym) bool { return s.Source != DynamicDefaultBrokerSource })
-		e.Source = firstSource(e.Synonyms)
+		e.Source = highestPrecedenceSource(e.Synonyms)
 		if !e.Sensitive {
 			e.Value = &text
 		}
@@ -141,11 +143,11 @@ func (v *Values) DescribeDefaultBroker() []Entry {
 	return sortEntries(entries)
 }
 
-func (v *Values) brokerEntry(name string) Entry {
+func (v *Values) describeBrokerConfig(name string) Entry {
 	r := Lookup(BrokerScope, stripListenerPrefix(name))
 	if r == nil {
 		e := Entry{Name: name, ReadOnly: true, Sensitive: true, Synonyms: v.synonyms(name)}
-		e.Source = firstSource(e.Synonyms)
+		e.Source = highestPrecedenceSource(e.Synonyms)
 		return e
 	}
 	e := r.newEntry()
@@ -153,7 +155,7 @@ func (v *Values) brokerEntry(name string) Entry {
 	// Kafka reports listener-prefixed configs as read-only.
 	e.ReadOnly = r.Mode == ReadOnly || name != r.Name
 	e.Synonyms = v.synonyms(name)
-	e.Source = firstSource(e.Synonyms)
+	e.Source = highestPrecedenceSource(e.Synonyms)
 	named := *r
 	named.Name = name
 	if text, ok := v.rawOrDefault(&named); ok && !e.Sensitive {
@@ -195,7 +197,7 @@ func (v *Values) describeScope(s Scope, source Source, overrides map[string]stri
 		}
 		text = r.Canonical(text)
 		e.Value = &text
-		e.Source = firstSource(e.Synonyms)
+		e.Source = highestPrecedenceSource(e.Synonyms)
 		entries = append(entries, e)
 	}
 	return sortEntries(entries)
@@ -205,7 +207,7 @@ func (r *Definition) newEntry() Entry {
 	return Entry{Name: r.Name, Type: r.Type, Sensitive: r.Sensitive(), Doc: &r.Doc}
 }
 
-func firstSource(s []Synonym) Source {
+func highestPrecedenceSource(s []Synonym) Source {
 	if len(s) == 0 {
 		return DefaultSource
 	}
@@ -239,7 +241,7 @@ func (v *Values) synonyms(name string) (list []Synonym) {
 	if base := stripListenerPrefix(name); base != name {
 		names = append(names, base)
 	}
-	levels := v.brokerLevels()
+	levels := v.brokerConfigsByPrecedence()
 	for i, source := range brokerSources {
 		for _, n := range names {
 			if text, ok := levels[i][n]; ok {
@@ -268,12 +270,13 @@ func newSynonym(name, text string, source Source) Synonym {
 	return Synonym{name, &text, source}
 }
 
-// brokerSources holds the Source of each element of Values.brokerLevels.
+// brokerSources lists the sources of broker configs in precedence order, matching
+// Values.brokerConfigsByPrecedence.
 var brokerSources = [3]Source{DynamicBrokerSource, DynamicDefaultBrokerSource, StaticBrokerSource}
 
 // topicDefault returns the value and source that a topic config inherits if it is not overridden.
 func (v *Values) topicDefault(t *Definition) (string, Source) {
-	for i, level := range v.brokerLevels() {
+	for i, level := range v.brokerConfigsByPrecedence() {
 		for _, r := range t.synonyms {
 			text, ok := level[r.Name]
 			if !ok {

@@ -29,7 +29,7 @@ var threadPoolConfigs = []string{
 // read them. The error is an *Error that maps to INVALID_REQUEST, never INVALID_CONFIG
 // (KAFKA-13609).
 func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
-	if uses := dynamicProviderUses(props, providerAliases(v.static)); len(uses) > 0 {
+	if uses := dynamicConfigsUsingProviders(props, providerAliases(v.static)); len(uses) > 0 {
 		return &Error{Text: "Config providers and ${...} placeholders are supported only in the static configuration; " +
 			"delete these dynamic configs or use literal values: [" + strings.Join(uses, ", ") + "]"}
 	}
@@ -142,7 +142,7 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 // checkGroupBounds checks a group config against the broker's bounds, such as
 // group.consumer.min.session.timeout.ms.
 func (v *Values) checkGroupBounds(name string, n int64) error {
-	low, high := groupBounds(name)
+	low, high := groupConfigBounds(name)
 	switch {
 	case high == nil:
 		return nil
@@ -154,9 +154,9 @@ func (v *Values) checkGroupBounds(name string, n int64) error {
 	return nil
 }
 
-// groupBounds returns the broker configs that hold a group config's minimum and maximum. Either may
-// be nil.
-func groupBounds(name string) (low, high *Definition) {
+// groupConfigBounds returns the broker configs that hold a group config's minimum and maximum.
+// Either may be nil.
+func groupConfigBounds(name string) (low, high *Definition) {
 	family, rest, _ := strings.Cut(name, ".")
 	rest = strings.TrimPrefix(rest, "num.")
 	return Lookup(BrokerScope, "group."+family+".min."+rest), Lookup(BrokerScope, "group."+family+".max."+rest)
@@ -187,13 +187,13 @@ var metricsMatchKeys = []string{
 }
 
 // ValidateClientMetrics validates a client metrics subscription. The error is an *Error.
-func ValidateClientMetrics(settings map[string]string) error {
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
+func ValidateClientMetrics(configs map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		r := Lookup(ClientMetricsScope, name)
 		if r == nil {
 			return &Error{Text: "Unknown client metrics configuration: " + name, InvalidRequest: true}
 		}
-		parsed, err := r.Parse(settings[name])
+		parsed, err := r.Parse(configs[name])
 		if err != nil {
 			return err
 		}

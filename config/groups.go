@@ -12,20 +12,20 @@ func shortKey(name string, def int16, doc string, opts ...definitionOption) Key[
 // Classic group and committed offset configs.
 var (
 	GroupMinSessionTimeoutMs = durationKey("group.min.session.timeout.ms", 6000,
-		"Minimum session timeout that a classic group member may request.", asInt)
+		"Minimum session timeout that a classic group member may request.", withIntType)
 	GroupMaxSessionTimeoutMs = durationKey("group.max.session.timeout.ms", 1800000,
-		"Maximum session timeout that a classic group member may request.", asInt)
+		"Maximum session timeout that a classic group member may request.", withIntType)
 	GroupInitialRebalanceDelayMs = durationKey("group.initial.rebalance.delay.ms", 3000,
-		"How long an empty classic group waits for more members before its first rebalance.", asInt)
+		"How long an empty classic group waits for more members before its first rebalance.", withIntType)
 	GroupMaxSize = intKey("group.max.size", 2147483647, "Maximum number of members in a classic group.", atLeast(1))
 
 	OffsetMetadataMaxBytes = bytesKey("offset.metadata.max.bytes", 4096, "Maximum length of a committed offset's metadata, in UTF-16 code units.")
 	OffsetsCommitTimeoutMs = durationKey("offsets.commit.timeout.ms", 5000,
-		"Timeout for replicating offset commits and other group records to all in-sync replicas.", asInt, atLeast(1))
+		"Timeout for replicating offset commits and other group records to all in-sync replicas.", withIntType, atLeast(1))
 	OffsetsLoadBufferSize = bytesKey("offsets.load.buffer.size", 5242880,
 		"Read size in bytes for loading a __consumer_offsets partition.", atLeast(1))
 	OffsetsRetentionMinutes = durationKey("offsets.retention.minutes", 10080,
-		"Retention time for committed offsets that no group member uses.", asInt, withUnit(time.Minute), atLeast(1))
+		"Retention time for committed offsets that no group member uses.", withIntType, withUnit(time.Minute), atLeast(1))
 	OffsetsRetentionCheckIntervalMs = durationKey("offsets.retention.check.interval.ms", 600000,
 		"Interval between checks for expired offsets.", atLeast(1))
 

@@ -29,14 +29,14 @@ func (p SecurityProtocol) String() string { return protocolNames[p] }
 
 // Listener is an entry of the listeners config, combined with its advertised address.
 type Listener struct {
-	Name     string // Normalized to uppercase.
-	Host     string // Empty binds all interfaces.
-	Port     int32  // 0 binds an ephemeral port.
+	Name     string // Name is the listener name in uppercase.
+	Host     string // Host is the address to bind; empty means all interfaces.
+	Port     int32  // Port is the port to bind; 0 means an ephemeral port.
 	Protocol SecurityProtocol
 	// Advertised is false if advertised.listeners omits the listener. It still accepts connections.
 	Advertised     bool
 	AdvertisedHost string
-	AdvertisedPort int32 // 0 advertises the bound port.
+	AdvertisedPort int32 // AdvertisedPort is 0 if the bound port is advertised.
 	// AutoAdvertise is true if advertised.listeners is unset and the listener binds all interfaces.
 	// The broker can then advertise the address that each client connected to. TLS listeners are
 	// excluded, because the host must match the certificate.

@@ -179,7 +179,7 @@ var nonConfigEnvVars = []string{
 	"KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS",
 	"KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS",
 	"KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME",
-	// Cluster bootstrap variables of third-party images.
+	// Third-party Kafka images read these variables to create topics and set the cluster ID.
 	"KAFKA_CREATE_TOPICS", "KAFKA_KRAFT_CLUSTER_ID",
 }
 
@@ -235,20 +235,21 @@ func collectWarnings(explicit map[string]string) (w Warnings) {
 	for _, name := range slices.Sorted(maps.Keys(explicit)) {
 		switch r := Lookup(BrokerScope, stripListenerPrefix(name)); {
 		case r == nil && (name == SuperUsers || name == AllowEveryoneIfNoACLFound):
-			// Read by the authorizer.
+			// These configs have no Definition, but the authorizer reads them, so they cause no
+			// warning.
 		case configuresDeclaredProvider(name, explicit):
 		case r == nil:
 			w.Unknown = append(w.Unknown, name)
-		case !r.HasEffect, !hasLowercasePrefix(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():
+		case !r.HasEffect, !hasLowercaseListenerPrefix(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():
 			w.NoEffect = append(w.NoEffect, name)
 		}
 	}
 	return w
 }
 
-// hasLowercasePrefix reports whether name's listener prefix, if any, is lowercase. Other prefixes
-// never match a listener.
-func hasLowercasePrefix(name string) bool {
+// hasLowercaseListenerPrefix reports whether name's listener prefix, if any, is lowercase. Other
+// prefixes never match a listener.
+func hasLowercaseListenerPrefix(name string) bool {
 	base := stripListenerPrefix(name)
 	prefix := strings.TrimSuffix(name, base)
 	return prefix == strings.ToLower(prefix)

@@ -250,14 +250,14 @@ func FuzzValidationNeverPanics(f *testing.F) {
 	})
 }
 
-func TestLoadValidatesUnlistedConfigs(t *testing.T) {
+func TestLoadValidatesConfigsHiddenFromDescribeConfigs(t *testing.T) {
 	for _, name := range []string{HTTPLoginEnable.Name(), HTTPTestAPIEnable.Name(), "log.initial.task.delay.ms"} {
 		_, _, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{name + "=off"}})
 		require.ErrorContains(t, err, name)
 	}
 }
 
-func TestLoadWarnsAboutUnknownExtensionConfig(t *testing.T) {
+func TestLoadWarnsAboutUnknownMinikafkaPrefixedConfig(t *testing.T) {
 	_, w, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"minikafka.http.login=false"}})
 	require.NoError(t, err)
 	require.Equal(t, []string{"minikafka.http.login"}, w.Unknown)

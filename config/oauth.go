@@ -6,7 +6,7 @@ import "time"
 var (
 	SaslServerCallbackHandlerClass = stringKey("sasl.server.callback.handler.class", null,
 		"OAUTHBEARER token validator: OAuthBearerValidatorCallbackHandler verifies signatures, and "+
-			"OAuthBearerUnsecuredValidatorCallbackHandler accepts unsigned tokens for development. Requires the listener.name.{listener}.oauthbearer prefix.", asClass)
+			"OAuthBearerUnsecuredValidatorCallbackHandler accepts unsigned tokens for development. Requires the listener.name.{listener}.oauthbearer prefix.", withClassType)
 	OAuthJwksEndpointURL = stringKey("sasl.oauthbearer.jwks.endpoint.url", null,
 		"URL (https, http or file) of the JSON Web Key Set (JWKS) that verifies token signatures.")
 	OAuthJwksRefreshMs = durationKey("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000,
@@ -22,9 +22,9 @@ var (
 	OAuthAllowUnverifiedIssuer = boolKey("sasl.oauthbearer.allow.unverified.issuer", false,
 		"Whether any issuer is accepted if sasl.oauthbearer.expected.issuer is not set.")
 	OAuthClockSkew = durationKey("sasl.oauthbearer.clock.skew.seconds", 30,
-		"Allowed clock skew between the broker and the identity provider.", asInt, withUnit(time.Second))
+		"Allowed clock skew between the broker and the identity provider.", withIntType, withUnit(time.Second))
 	OAuthScopeClaimName = stringKey("sasl.oauthbearer.scope.claim.name", "scope", "Name of the claim that holds the scopes.")
 	OAuthSubClaimName   = stringKey("sasl.oauthbearer.sub.claim.name", "sub", "Name of the claim that holds the principal name.")
 )
 
-func asClass(r *Definition) { r.Type = Class }
+func withClassType(r *Definition) { r.Type = Class }

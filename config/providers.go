@@ -180,11 +180,11 @@ func (v *Values) CheckResolved() error {
 	return nil
 }
 
-// dynamicProviderUses returns the sorted names of the dynamic configs that declare a provider,
-// refer to a declared provider, or are sensitive and contain a placeholder. These are never
-// resolved: that would let a client read the broker's files and environment (compare
+// dynamicConfigsUsingProviders returns the sorted names of the dynamic configs that declare a
+// provider, refer to a declared provider, or are sensitive and contain a placeholder. These are
+// never resolved: that would let a client read the broker's files and environment (compare
 // CVE-2024-31141).
-func dynamicProviderUses(props map[string]string, declaredAliases []string) (names []string) {
+func dynamicConfigsUsingProviders(props map[string]string, declaredAliases []string) (names []string) {
 	aliases := map[string]bool{}
 	for _, alias := range declaredAliases {
 		aliases[alias] = true
@@ -207,11 +207,11 @@ func dynamicProviderUses(props map[string]string, declaredAliases []string) (nam
 	return names
 }
 
-// dropDynamicProviderUses removes the dynamic configs that need a config provider. ValidateBroker
-// rejects them, but a metadata log written by Apache Kafka may contain them.
-func (v *Values) dropDynamicProviderUses() {
+// dropDynamicConfigsUsingProviders removes the dynamic configs that need a config provider.
+// ValidateBroker rejects them, but a metadata log written by Apache Kafka may contain them.
+func (v *Values) dropDynamicConfigsUsingProviders() {
 	for _, level := range []map[string]string{v.broker, v.cluster} {
-		for _, name := range dynamicProviderUses(level, append(providerAliases(v.static), providerAliases(level)...)) {
+		for _, name := range dynamicConfigsUsingProviders(level, append(providerAliases(v.static), providerAliases(level)...)) {
 			delete(level, name)
 			v.ignoredDynamic = append(v.ignoredDynamic, name)
 		}

@@ -14,10 +14,11 @@ var ErrRegexTooCostly = errors.New("expression too costly")
 // Regex parse costs. One unit is the work to visit one rune of a range or to revisit one
 // subexpression.
 const (
-	maxRegexParseCost = 500_000 // About 15 ms.
+	maxRegexParseCost = 500_000 // maxRegexParseCost corresponds to about 15 ms of parsing.
 	unicodeClassCost  = 5_000   // Accounts for the kilobytes that a class such as \pL allocates.
 	maxCasedRune      = 125_000 // Approximate upper bound of runes that have case variants.
-	maxEscapedRune    = 512     // Upper bound of the \xFF and \777 escapes.
+	// maxEscapedRune bounds the runes that escapes such as \xFF and \777 can denote.
+	maxEscapedRune = 512
 )
 
 var caseInsensitiveFlag = regexp.MustCompile(`\(\?[a-zA-Z-]*i`)

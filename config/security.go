@@ -50,7 +50,7 @@ var (
 	ConnectionsMaxReauthMs = durationKey("connections.max.reauth.ms", 0,
 		"Maximum SASL session lifetime, after which a client must reauthenticate or be disconnected; 0 means no limit.")
 	ConnectionFailedAuthenticationDelayMs = durationKey("connection.failed.authentication.delay.ms", 100,
-		"Delay before responding to a failed authentication.", asInt, atLeast(0))
+		"Delay before responding to a failed authentication.", withIntType, atLeast(0))
 )
 
 // Delegation token configs (KIP-48).
@@ -70,7 +70,7 @@ const saslJaasConfig = "sasl.jaas.config"
 // Raw returns the unparsed, highest-precedence value of a broker config and whether it is set. The
 // name does not need a Definition.
 func (v *Values) Raw(name string) (string, bool) {
-	for _, level := range v.brokerLevels() {
+	for _, level := range v.brokerConfigsByPrecedence() {
 		if text, ok := level[name]; ok {
 			return text, true
 		}
@@ -88,7 +88,7 @@ func passwordKey(name string, doc string, opts ...definitionOption) Key[Password
 // "listener.name.{listener}.", which overrides the unprefixed name, regardless of config source.
 func (v *Values) Listener(name, mechanism string) *Values {
 	merged := map[string]string{}
-	levels := v.brokerLevels()
+	levels := v.brokerConfigsByPrecedence()
 	for i := len(levels) - 1; i >= 0; i-- {
 		maps.Copy(merged, levels[i])
 	}

@@ -10,13 +10,13 @@ const unlimited = math.MaxInt64 // Kafka's value for "no limit" on milliseconds 
 // Fallback configs, which apply only if the corresponding millisecond config is not set.
 var (
 	retentionMinutes = durationKey("log.retention.minutes", 0, "Log retention time in minutes. Used if log.retention.ms is not set.",
-		asInt, withUnit(time.Minute), nullDefault)
+		withIntType, withUnit(time.Minute), withNullDefault)
 	retentionHours = durationKey("log.retention.hours", 168, "Log retention time in hours. Used if neither log.retention.ms nor log.retention.minutes is set.",
-		asInt, withUnit(time.Hour))
+		withIntType, withUnit(time.Hour))
 	rollHours = durationKey("log.roll.hours", 168, "Age in hours at which a segment is rolled. Used if log.roll.ms is not set.",
-		asInt, withUnit(time.Hour), atLeast(1))
+		withIntType, withUnit(time.Hour), atLeast(1))
 	rollJitterHours = durationKey("log.roll.jitter.hours", 0, "Maximum segment roll jitter in hours. Used if log.roll.jitter.ms is not set.",
-		asInt, withUnit(time.Hour), atLeast(0))
+		withIntType, withUnit(time.Hour), atLeast(0))
 	flushSchedulerMs = durationKey("log.flush.scheduler.interval.ms", unlimited,
 		"Maximum time before records are flushed to disk. Used if log.flush.interval.ms is not set.")
 )
@@ -44,7 +44,7 @@ var (
 	FlushMessages = longKey("log.flush.interval.messages", unlimited, "Number of appended records that triggers a flush to disk.",
 		clusterWide, atLeast(1), topicConfig("flush.messages"))
 	FlushMs = durationKey("log.flush.interval.ms", unlimited, "Time after which unflushed records are flushed to disk.",
-		clusterWide, nullDefault, withFallbacks(flushSchedulerMs.def),
+		clusterWide, withNullDefault, withFallbacks(flushSchedulerMs.def),
 		topicConfig("flush.ms", withDefault("9223372036854775807"), atLeast(0)))
 	IndexIntervalBytes = bytesKey("log.index.interval.bytes", 4096, "Number of log bytes between offset index entries.",
 		clusterWide, atLeast(0), topicConfig("index.interval.bytes"))
@@ -78,16 +78,16 @@ var (
 		"Partition size above which old segments are deleted; -1 means no limit.",
 		clusterWide, topicConfig("retention.bytes"))
 	RetentionMs = durationKey("log.retention.ms", 604800000, "Age at which segments are deleted; -1 means no limit.",
-		clusterWide, nullDefault, withFallbacks(retentionMinutes.def, retentionHours.def),
+		clusterWide, withNullDefault, withFallbacks(retentionMinutes.def, retentionHours.def),
 		topicConfig("retention.ms", withDefault("604800000"), atLeast(-1)))
 	SegmentBytes = bytesKey("log.segment.bytes", 1<<30, "Size at which a segment is rolled.",
 		clusterWide, atLeast(1<<20), topicConfig("segment.bytes"))
 	SegmentIndexBytes = bytesKey("log.index.size.max.bytes", 10<<20, "Maximum size of a segment's index file.",
 		clusterWide, atLeast(4), topicConfig("segment.index.bytes"))
 	SegmentJitterMs = durationKey("log.roll.jitter.ms", 0, "Maximum random jitter subtracted from the segment roll time.",
-		clusterWide, nullDefault, withFallbacks(rollJitterHours.def), topicConfig("segment.jitter.ms", withDefault("0"), atLeast(0)))
+		clusterWide, withNullDefault, withFallbacks(rollJitterHours.def), topicConfig("segment.jitter.ms", withDefault("0"), atLeast(0)))
 	SegmentMs = durationKey("log.roll.ms", 604800000, "Age at which a segment is rolled even if it is not full.",
-		clusterWide, nullDefault, withFallbacks(rollHours.def),
+		clusterWide, withNullDefault, withFallbacks(rollHours.def),
 		topicConfig("segment.ms", withDefault("604800000"), atLeast(1)))
 	UncleanLeaderElectionEnable = boolKey("unclean.leader.election.enable", false,
 		"Whether a replica outside the ISR may be elected leader, which can lose data.",
@@ -106,18 +106,18 @@ var (
 // Topic configs that are validated, stored and described but not implemented.
 var (
 	_ = boolKey("errors.deadletterqueue.group.enable", false, "Whether share groups may use the topic as a dead-letter queue.",
-		topicOnly, noEffect)
-	_ = boolKey("remote.storage.enable", false, "Whether tiered storage is enabled for the topic.", topicOnly, noEffect)
-	_ = boolKey("remote.log.copy.disable", false, "Whether uploads to tiered storage are disabled.", topicOnly, noEffect)
+		topicOnly, unimplemented)
+	_ = boolKey("remote.storage.enable", false, "Whether tiered storage is enabled for the topic.", topicOnly, unimplemented)
+	_ = boolKey("remote.log.copy.disable", false, "Whether uploads to tiered storage are disabled.", topicOnly, unimplemented)
 	_ = boolKey("remote.log.delete.on.disable", false,
-		"Whether remote segments are deleted when tiered storage is disabled.", topicOnly, noEffect)
+		"Whether remote segments are deleted when tiered storage is disabled.", topicOnly, unimplemented)
 	_ = durationKey("log.local.retention.ms", -2, "Local retention time with tiered storage; -2 uses retention.ms.",
-		clusterWide, noEffect, atLeast(-2), topicConfig("local.retention.ms"))
+		clusterWide, unimplemented, atLeast(-2), topicConfig("local.retention.ms"))
 	_ = longKey("log.local.retention.bytes", -2,
 		"Local retention size with tiered storage; -2 uses retention.bytes.",
-		clusterWide, noEffect, atLeast(-2), topicConfig("local.retention.bytes"))
+		clusterWide, unimplemented, atLeast(-2), topicConfig("local.retention.bytes"))
 	_ = durationKey("log.remote.copy.lag.ms", 0, "Minimum age of a rolled segment before upload to tiered storage; -1 derives it from retention.",
-		clusterWide, noEffect, atLeast(-1), topicConfig("remote.copy.lag.ms"))
+		clusterWide, unimplemented, atLeast(-1), topicConfig("remote.copy.lag.ms"))
 	_ = longKey("log.remote.copy.lag.bytes", -1, "Minimum distance in bytes from the log end before a segment is uploaded to tiered storage.",
-		clusterWide, noEffect, atLeast(-1), topicConfig("remote.copy.lag.bytes"))
+		clusterWide, unimplemented, atLeast(-1), topicConfig("remote.copy.lag.bytes"))
 )

@@ -119,7 +119,7 @@ func (v *Values) validateNetwork() error {
 
 // rawOrDefault returns a broker config's unparsed effective value, or false if it is null.
 func (v *Values) rawOrDefault(r *Definition) (string, bool) {
-	for _, level := range v.brokerLevels() {
+	for _, level := range v.brokerConfigsByPrecedence() {
 		if text, ok := level[r.Name]; ok {
 			return text, true
 		}

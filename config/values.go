@@ -10,8 +10,12 @@ type Values struct {
 	effective                      []any // Typed values, indexed by Definition.slot.
 	topicDefaults                  *topicDefaultsCache
 
-	fromProvider   map[string]bool // Static configs that had a provider reference.
-	ignoredDynamic []string        // Dynamic configs dropped because they need a provider.
+	// fromProvider holds the names of the static configs whose values were resolved by a config
+	// provider.
+	fromProvider map[string]bool
+	// ignoredDynamic names the dynamic configs that were dropped because they use a config
+	// provider.
+	ignoredDynamic []string
 }
 
 // New returns Values for static properties without validating them or running config providers.
@@ -54,7 +58,7 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topicDefaults: &topicDefaultsCache{}}
 	n.fromProvider = v.fromProvider
-	n.dropDynamicProviderUses()
+	n.dropDynamicConfigsUsingProviders()
 	// Fast path for startup, when there are usually no dynamic configs.
 	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 {
 		n.effective = v.effective
@@ -79,7 +83,7 @@ func (v *Values) Static(name string) (string, bool) {
 
 // IsSet reports whether a broker config is set statically or dynamically.
 func (v *Values) IsSet(name string) bool {
-	for _, level := range v.brokerLevels() {
+	for _, level := range v.brokerConfigsByPrecedence() {
 		if _, ok := level[name]; ok {
 			return true
 		}
@@ -87,8 +91,8 @@ func (v *Values) IsSet(name string) bool {
 	return false
 }
 
-// brokerLevels returns the broker config maps, highest precedence first.
-func (v *Values) brokerLevels() [3]map[string]string {
+// brokerConfigsByPrecedence returns the broker config maps, highest precedence first.
+func (v *Values) brokerConfigsByPrecedence() [3]map[string]string {
 	return [3]map[string]string{v.broker, v.cluster, v.static}
 }
 
@@ -104,7 +108,7 @@ func (v *Values) computeEffective() {
 func (v *Values) effectiveValue(r *Definition) any {
 	chain := append([]*Definition{r}, r.fallbacks...)
 	if r.Scope == BrokerScope {
-		for _, level := range v.brokerLevels() {
+		for _, level := range v.brokerConfigsByPrecedence() {
 			for _, c := range chain {
 				raw, ok := level[c.Name]
 				if !ok {

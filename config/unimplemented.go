@@ -2,13 +2,13 @@ package config
 
 import "math"
 
-// This file holds the constructors for noeffect_gen.go, which defines the Kafka configs that are
-// validated but not implemented.
+// This file holds the constructors for unimplemented_gen.go, which defines the Kafka configs that
+// are validated but not implemented.
 
 // unbounded is the Max of a Range without an upper limit.
 var unbounded = math.Inf(1)
 
-func noEffectBrokerConfig(name string, t Type, def string, m UpdateMode, v Validator) Definition {
+func unimplementedBrokerConfig(name string, t Type, def string, m UpdateMode, v Validator) Definition {
 	return Definition{Name: name, Scope: BrokerScope, Type: t, defaultValue: def, Mode: m, Validator: v}
 }
 
