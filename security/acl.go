@@ -31,7 +31,7 @@ type ACLIndex struct {
 // resourceTypeACLs indexes the ACLs of one resource type by resource pattern.
 type resourceTypeACLs struct {
 	literal  map[string]aclsByPrincipal
-	prefixed []prefixedPattern // Sorted by prefix.
+	prefixed []prefixedPattern // prefixed holds the PREFIXED patterns, sorted by name.
 }
 
 // aclsByPrincipal holds the ACLs of one resource pattern, keyed by principal.
@@ -286,8 +286,8 @@ func operationImplies(granted, requested int8) bool {
 }
 
 // allowsAnyResource reports whether the ACLs allow op on at least one resource of a type, that is,
-// whether some allowed pattern is not fully covered by a deny ACL. op must not be an implied
-// operation.
+// whether some allowed pattern is not fully covered by a deny ACL. op must not be DESCRIBE or
+// DESCRIBE_CONFIGS, which other operations imply.
 func (a *ACLIndex) allowsAnyResource(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
 	t := &a.types[resourceType]
 	matchPattern := func(g aclsByPrincipal) aclMatch {
@@ -298,7 +298,8 @@ func (a *ACLIndex) allowsAnyResource(c *Client, op kmsg.ACLOperation, resourceTy
 	if all := matchPattern(t.literal[WildcardResource]); all.deny != nil || all.allow != nil {
 		return all.deny == nil
 	}
-	denied := make([]bool, len(t.prefixed)) // A parent prefix sorts before its children.
+	// One pass propagates denials to longer prefixes, because a prefix sorts before its extensions.
+	denied := make([]bool, len(t.prefixed))
 	for i, p := range t.prefixed {
 		f := matchPattern(p.acls)
 		denied[i] = f.deny != nil || p.parent >= 0 && denied[p.parent]

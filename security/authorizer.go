@@ -92,7 +92,9 @@ func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, resourceType kms
 // AuthorizeByResourceType reports whether a client may perform op on at least one resource of a
 // type. op must not be an implied operation, such as DESCRIBE.
 func (a *Authorizer) AuthorizeByResourceType(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType) bool {
-	const anyName = "hardcode" // Kafka probes this name to represent resources without ACLs.
+	// Like Apache Kafka, first authorize an arbitrary name, which stands for any resource without
+	// ACLs of its own.
+	const anyName = "hardcode"
 	if a.Authorize(c, op, resourceType, anyName).Allowed {
 		return true
 	}

@@ -35,10 +35,10 @@ type jwksCache struct {
 	lastErr     error
 }
 
-// staleKeyWait is how long authentication waits for a concurrent refresh before it uses a stale
-// key. Waiting rejects revoked keys during a refresh; the limit keeps a hung identity provider from
-// blocking all clients.
-const staleKeyWait = time.Second
+// jwksRefreshWaitTimeout is how long authentication waits for a JWKS refresh in progress before it
+// uses a stale key. The wait lets the refresh remove revoked keys; the limit keeps a hung identity
+// provider from blocking all clients.
+const jwksRefreshWaitTimeout = time.Second
 
 type keySet struct {
 	keys      []jose.JSONWebKey
@@ -72,7 +72,7 @@ func (r *jwksCache) findKeys(id, algorithm string, now time.Time) ([]any, error)
 		if now.Sub(set.fetchedAt) < r.refreshInterval {
 			return found, nil
 		}
-		timeout = staleKeyWait
+		timeout = jwksRefreshWaitTimeout
 	}
 	set, err := r.refresh(set, now, timeout)
 	if found = set.matchingKeys(id, algorithm); len(found) > 0 {

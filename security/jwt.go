@@ -43,8 +43,8 @@ func newTokenValidator(v *config.Values, class string, jaas JAASEntry, fetch JWK
 // signedJWTValidator validates signed JSON Web Tokens against a JWKS.
 type signedJWTValidator struct {
 	keys                     *jwksCache
-	issuer                   string   // Empty accepts any issuer.
-	audience                 []string // Empty accepts any audience.
+	issuer                   string   // issuer is the required iss claim; empty accepts any.
+	audience                 []string // audience lists the accepted aud claims; empty accepts any.
 	skew                     time.Duration
 	scopeClaim, subjectClaim string // Names of the scope and subject claims.
 }
@@ -78,7 +78,7 @@ func newSignedJWTValidator(v *config.Values, jaas JAASEntry, fetch JWKSFetcher) 
 	}
 	s.keys = newJWKSCache(v, func() ([]byte, error) { return fetch(address, config.New(jaas.Options)) })
 	if address.Scheme == "file" {
-		if _, err := s.keys.refresh(nil, time.Now(), staleKeyWait); err != nil {
+		if _, err := s.keys.refresh(nil, time.Now(), jwksRefreshWaitTimeout); err != nil {
 			return nil, err
 		}
 	}
@@ -179,7 +179,7 @@ func newUnsecuredJWTValidator(jaas JAASEntry) (tokenValidator, error) {
 	}
 	skew, err := strconv.ParseUint(option("AllowableClockSkewMs", "0"), 10, 31)
 	if err != nil {
-		return nil, fmt.Errorf("unsecuredValidatorAllowableClockSkewMs: %w", err)
+		return nil, fmt.Errorf("invalid JAAS option unsecuredValidatorAllowableClockSkewMs: %w", err)
 	}
 	return &unsecuredJWTValidator{
 		principalClaim: option("PrincipalClaimName", "sub"), scopeClaim: option("ScopeClaimName", "scope"),

@@ -91,19 +91,19 @@ func jksKeyPairs(file []byte, password, keyPassword string) (pairs []tls.Certifi
 		}
 		key, err := x509.ParsePKCS8PrivateKey(entry.PrivateKey)
 		if err != nil {
-			return nil, fmt.Errorf("key %s: %w", alias, err)
+			return nil, fmt.Errorf("failed to parse private key %s: %w", alias, err)
 		}
 		var chain []*x509.Certificate
 		for _, c := range entry.CertificateChain {
 			parsed, err := x509.ParseCertificate(c.Content)
 			if err != nil {
-				return nil, fmt.Errorf("certificate of key %s: %w", alias, err)
+				return nil, fmt.Errorf("failed to parse certificate of key %s: %w", alias, err)
 			}
 			chain = append(chain, parsed)
 		}
 		pair, err := buildKeyPair(key, chain)
 		if err != nil {
-			return nil, fmt.Errorf("key %s: %w", alias, err)
+			return nil, fmt.Errorf("invalid keystore entry for key %s: %w", alias, err)
 		}
 		pairs = append(pairs, pair...)
 	}
@@ -290,7 +290,7 @@ func jksCertificates(file []byte, password string) (certificates []*x509.Certifi
 		}
 		c, err := x509.ParseCertificate(content)
 		if err != nil {
-			return nil, fmt.Errorf("certificate %s: %w", alias, err)
+			return nil, fmt.Errorf("failed to parse certificate %s: %w", alias, err)
 		}
 		certificates = append(certificates, c)
 	}

@@ -15,14 +15,16 @@ import (
 type Quotas struct {
 	enabled atomic.Bool
 
-	Produce *QuotaManager // Produce request bytes.
-	Fetch   *QuotaManager // Record bytes fetched by consumers.
-	// Handler time in seconds × 100, because the quota is a percentage of one thread.
+	Produce *QuotaManager // Produce enforces producer_byte_rate on Produce request bytes.
+	Fetch   *QuotaManager // Fetch enforces consumer_byte_rate on fetched record bytes.
+	// requestTime enforces request_percentage. It records handler time in seconds × 100, because
+	// the quota is a percentage of one thread.
 	requestTime *QuotaManager
 
-	mutations         *mutationBuckets // Partitions created and deleted.
-	ipConnections     *QuotaManager    // New connections per IP address.
-	brokerConnections *QuotaManager    // New connections from all addresses.
+	// mutations enforces controller_mutation_rate on created and deleted partitions.
+	mutations         *mutationBuckets
+	ipConnections     *QuotaManager // New connections per IP address.
+	brokerConnections *QuotaManager // New connections from all addresses.
 
 	window time.Duration
 }
@@ -120,7 +122,7 @@ func NewQuotaManager(key string, windows int, window time.Duration) *QuotaManage
 type ClientQuota struct {
 	manager *QuotaManager
 	entity  quotaEntity
-	limit   float64 // Units per second.
+	limit   float64 // limit is the allowed rate, such as bytes or connections per second.
 }
 
 // QuotaFor returns the quota that applies to a client, or nil if the client is unlimited.
@@ -146,8 +148,9 @@ func (s *ClientQuota) Record(amount float64, now time.Time) (throttle time.Durat
 }
 
 // TryRecord records amount only if that would not exceed the quota, and returns the throttle time.
-// An amount above MaxInWindow could never pass, so it is granted if the client is currently within
-// its quota, and the client is throttled afterward. Apache Kafka never grants such an amount.
+// An amount above MaxInWindow always exceeds the quota, so it is granted if the client is currently
+// within its quota, and the client is throttled afterward. Apache Kafka never grants such an
+// amount.
 func (s *ClientQuota) TryRecord(amount float64, now time.Time) (throttle time.Duration, granted bool) {
 	s.manager.rates.update(s.entity, now, func(r *sampledRate) {
 		pending := amount

@@ -18,8 +18,8 @@ type componentKind int8
 
 const (
 	componentAbsent  componentKind = iota
-	componentNamed                 // Matches a specific name.
-	componentDefault               // Matches any name without a specific quota.
+	componentNamed                 // The quota applies to one named user, client ID or IP address.
+	componentDefault               // The quota is the default for names without their own quota.
 )
 
 type quotaEntity struct{ user, client, address entityComponent }
@@ -33,7 +33,9 @@ var quotaPrecedence = []struct{ user, client componentKind }{ //nolint:gocheckno
 	{componentAbsent, componentNamed}, {componentAbsent, componentDefault},
 }
 
-func componentsAtLevel(level componentKind, name string) (configured, entity entityComponent) {
+// entityComponentsForQuotaLevel returns, for a user or client ID at one quota precedence level, the
+// component under which the limit is configured and the component to which usage is charged.
+func entityComponentsForQuotaLevel(level componentKind, name string) (configured, entity entityComponent) {
 	named := entityComponent{componentNamed, name}
 	switch level {
 	case componentAbsent:
@@ -48,7 +50,7 @@ func componentsAtLevel(level componentKind, name string) (configured, entity ent
 // quotaLimits holds the configured limits for one quota key.
 type quotaLimits struct {
 	key string
-	// Limits per second; nil if none are configured.
+	// byEntity maps each quota entity to its limit per second. It is nil if no quota is configured.
 	byEntity atomic.Pointer[map[quotaEntity]float64]
 }
 
@@ -95,8 +97,8 @@ func (l *quotaLimits) lookupClient(principal, clientID string) (entity quotaEnti
 	_, user, _ := strings.Cut(principal, ":")
 	for _, level := range quotaPrecedence {
 		var configured quotaEntity
-		configured.user, entity.user = componentsAtLevel(level.user, user)
-		configured.client, entity.client = componentsAtLevel(level.client, clientID)
+		configured.user, entity.user = entityComponentsForQuotaLevel(level.user, user)
+		configured.client, entity.client = entityComponentsForQuotaLevel(level.client, clientID)
 		if limit, ok = (*all)[configured]; ok {
 			return entity, limit, true
 		}

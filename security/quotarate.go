@@ -22,9 +22,10 @@ type entityUsageMap[T any] struct {
 
 const (
 	minEntitiesForEviction = 1000
-	// maxTrackedEntities bounds memory, because clients choose their own IDs. Beyond the limit,
-	// each use by an untracked entity is evaluated in isolation. A shared overflow entry would let
-	// the client that filled the map throttle all new clients.
+	// maxTrackedEntities limits the quota entities whose usage is tracked, because clients choose
+	// their own IDs. Beyond the limit, each request of a new entity is checked as if it had no
+	// earlier usage. A shared overflow entry would let the client that filled the map throttle all
+	// new clients.
 	maxTrackedEntities = 50_000
 )
 

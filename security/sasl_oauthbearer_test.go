@@ -221,7 +221,8 @@ func TestUnknownKeyIDsTriggerSingleJWKSFetch(t *testing.T) {
 	require.Equal(t, "alice", identity, errText)
 }
 
-// Two clients use a stale key. The first refreshes the JWKS; the second waits at most staleKeyWait.
+// Two clients use a stale key. The first refreshes the JWKS; the second waits at most
+// jwksRefreshWaitTimeout.
 func TestJWKSCacheUsesStaleKeysWhenEndpointHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, fetchDelay := newSigner(t), time.Duration(0)
@@ -247,7 +248,7 @@ func TestJWKSCacheUsesStaleKeysWhenEndpointHangs(t *testing.T) {
 		}
 		wg.Wait()
 		slices.Sort(elapsed[:])
-		require.Equal(t, [2]time.Duration{staleKeyWait, fetchDelay}, elapsed)
+		require.Equal(t, [2]time.Duration{jwksRefreshWaitTimeout, fetchDelay}, elapsed)
 	})
 }
 

@@ -33,10 +33,12 @@ var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, S
 // headers, but the scram library does. The server therefore runs two conversations with the same
 // nonce: with the header as sent, and without the authorization ID.
 type scramServer struct {
-	newConversation        func(scram.CredentialLookup) *scram.ServerConversation
-	users                  scram.CredentialLookup
-	tokens                 func(id string) (ScramCredential, *Identity)
-	asSent, withoutAuthzID *scram.ServerConversation // Nil before the first client message.
+	newConversation func(scram.CredentialLookup) *scram.ServerConversation
+	users           scram.CredentialLookup
+	tokens          func(id string) (ScramCredential, *Identity)
+	// asSent and withoutAuthzID are the SCRAM conversations for the GS2 header with and without the
+	// authorization ID. Both are nil before the first client message.
+	asSent, withoutAuthzID *scram.ServerConversation
 	// The client requested delegation token authentication.
 	tokenAuth bool
 	// Owner of the delegation token; nil if the token is unknown.
@@ -110,14 +112,15 @@ func (s *scramServer) Next(message []byte) ([]byte, *Identity, error) {
 }
 
 func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {
-	// Channel binding flag, authorization ID, bare message.
+	// Split the client-first message into the channel binding flag, the authorization ID and the
+	// rest.
 	parts := bytes.SplitN(message, []byte(","), 3)
 	lookup := s.users
 	if len(parts) == 3 && slices.Contains(strings.Split(string(parts[2]), ","), "tokenauth=true") {
 		s.tokenAuth, lookup = true, s.tokenLookup()
 	}
 	s.asSent, s.withoutAuthzID = s.newConversation(lookup), s.newConversation(lookup)
-	// Malformed, or uses unsupported channel binding.
+	// Reject a message that is malformed or uses channel binding, which is not supported.
 	if len(parts) != 3 || string(parts[0]) != "n" {
 		return nil, errInvalidCredentials
 	}

@@ -41,8 +41,8 @@ func ClientTLS(v *config.Values, host string, read ReadFile) (*tls.Config, error
 	}
 	verifyHostname := config.Get(v, config.SSLEndpointIdentificationAlgorithm) != ""
 	c.ServerName = host
-	// VerifyConnection verifies instead: Go rejects hostnames that appear only in the CN, but Java
-	// accepts them.
+	// Replace Go's built-in certificate verification with VerifyConnection: Go rejects hostnames
+	// that appear only in the CN, but Java accepts them.
 	c.InsecureSkipVerify = true
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		// ServerName is empty when dialing an IP address.
