@@ -30,9 +30,9 @@ import (
 	"minikafka/internal/vfs"
 )
 
-// TestEachAlertFires scrapes brokers with a real Prometheus and provokes the condition of every
-// rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
-func TestEachAlertFires(t *testing.T) {
+// TestEachPrometheusAlertRuleFires scrapes brokers with a real Prometheus and provokes the
+// condition of every rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
+func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
 	nodes := brokertest.StartStaticQuorum(t, 3, web)
 	var broken atomic.Bool

@@ -33,15 +33,15 @@ const drainTimeout = 5 * time.Second
 type Broker struct {
 	opts   Options
 	nodeID int32
-	// Current config, with dynamic broker configs applied.
+	// currentConfig is the node's configuration with the dynamic broker configs applied.
 	currentConfig atomic.Pointer[config.Values]
 
 	store          *logstore.Store
 	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
 	metadataLog    metadataLogFormatter
 	cluster        metadataQuorum
-	standalone     bool                 // This node is the only controller.
-	authorizer     *security.Authorizer // Nil if authorization is disabled.
+	standalone     bool                 // standalone is true if this node is the only controller.
+	authorizer     *security.Authorizer // authorizer is nil if authorization is disabled.
 	audit          *security.AuditLogger
 	quotas         *security.Quotas
 	partitions     *replication.Manager
@@ -57,7 +57,8 @@ type Broker struct {
 	interBrokerListener        string // Name of the inter-broker listener.
 	dialBroker, dialController network.DialFunc
 	quorumTraffic              network.QuorumTraffic
-	// Source of SCRAM credentials and tokens.
+	// credentialSource returns the metadata image in which SASL authentication looks up SCRAM
+	// credentials and delegation tokens.
 	credentialSource atomic.Pointer[func() *metadata.Image]
 
 	http     *httpserver.Server
@@ -102,7 +103,7 @@ func New(o Options) (*Broker, error) {
 func (b *Broker) Start(ctx context.Context) error {
 	err := b.start(ctx)
 	if err != nil {
-		// ctx may already be done.
+		// Clean up with a new timeout, because Start may have failed due to ctx being canceled.
 		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
 		_ = b.Stop(stopCtx)

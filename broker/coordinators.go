@@ -34,10 +34,10 @@ func randomUUID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// coordinatorLog adapts a partition to coordinator.Log for one leader epoch; another leader may
-// write to the log before the next epoch. Opening a log can be slow, so it happens on the
-// coordinator's goroutine. A new log is opened only when more than its offsets is needed, so that
-// no request waits for all 50 partitions of a new internal topic.
+// coordinatorLog adapts a partition to coordinator.Log. It is valid for one leader epoch only,
+// because another leader may write to the log afterward. Opening a log can be slow, so it happens
+// on the coordinator's goroutine. The log of a newly created partition reports offset 0 without
+// being opened, so that no request waits for all 50 logs of a new internal topic to open.
 type coordinatorLog struct {
 	p           *replication.Partition
 	leaderEpoch int32

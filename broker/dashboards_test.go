@@ -43,11 +43,11 @@ type panel struct {
 	Panels  []panel // The panels of a collapsed row.
 }
 
-// TestDashboardsFill runs every panel's queries against a real Prometheus that scrapes three
-// brokers under load, configured as in docs/operations/monitoring.md. It prints the empty panels
-// and fails if one of them queries a Kafka metric. Run it with `make compat NAME=dashboards
+// TestDashboardPanelsHaveData runs every panel's queries against a real Prometheus that scrapes
+// three brokers under load, configured as in docs/operations/monitoring.md. It prints the empty
+// panels and fails if one of them queries a Kafka metric. Run it with `make compat NAME=dashboards
 // FILES=…`.
-func TestDashboardsFill(t *testing.T) {
+func TestDashboardPanelsHaveData(t *testing.T) {
 	require.NotEmpty(t, *dashboards, "no dashboards given; use make compat NAME=dashboards FILES=…")
 	nodes := brokertest.StartStaticQuorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
 	p := runPrometheus(t, "scrape_configs:\n"+kubernetesJob(t, nodes))

@@ -52,12 +52,14 @@ func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assign
 // yet, like Apache Kafka's AssignmentsManager. The zero value is ready to use.
 type pendingDirAssignments struct {
 	mu sync.Mutex
-	// Latest directory per partition; the key's Directory is unset.
+	// dirs maps each partition to the ID of its latest log directory. The keys leave their
+	// Directory field unset.
 	dirs    map[replication.DirAssignment]metadata.UUID
 	sending bool // A goroutine is sending the pending assignments.
 }
 
-// add queues assignments and reports whether the caller must become the sender.
+// add queues directory assignments. It returns true if no goroutine is sending them to the
+// controller, in which case the caller must do so.
 func (d *pendingDirAssignments) add(assignments []replication.DirAssignment) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -72,7 +74,8 @@ func (d *pendingDirAssignments) add(assignments []replication.DirAssignment) boo
 	return mustSend
 }
 
-// nextBatch returns all pending assignments. If there are none, the caller stops being the sender.
+// nextBatch returns all pending directory assignments. If there are none, it clears the sending
+// flag and the calling goroutine must stop sending.
 func (d *pendingDirAssignments) nextBatch() (assignments []replication.DirAssignment) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

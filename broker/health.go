@@ -15,11 +15,11 @@ import (
 
 // This file implements the liveness (/livez), readiness (/readyz) and startup (/startupz) probes.
 
-// phase is a stage of a node's startup or shutdown.
-type phase int32
+// nodePhase is a stage of a node's startup or shutdown.
+type nodePhase int32
 
 const (
-	phaseNew phase = iota
+	phaseNew nodePhase = iota
 	phaseOpeningLogDirs
 	phaseWaitingForMetadata
 	phaseLoadingPartitions
@@ -28,7 +28,7 @@ const (
 )
 
 // String returns the phase's name as reported in Health.Phase.
-func (p phase) String() string {
+func (p nodePhase) String() string {
 	return [...]string{
 		"new", "opening_log_dirs", "waiting_for_metadata",
 		"loading_partitions", "running", "stopping",
@@ -42,9 +42,9 @@ type startupProgress struct {
 	loadStart atomic.Int64 // When partition loading started, in Unix nanoseconds.
 }
 
-func (p *startupProgress) currentPhase() phase { return phase(p.phase.Load()) }
+func (p *startupProgress) currentPhase() nodePhase { return nodePhase(p.phase.Load()) }
 
-func (p *startupProgress) setPhase(next phase) {
+func (p *startupProgress) setPhase(next nodePhase) {
 	if next == phaseLoadingPartitions {
 		p.loadStart.Store(time.Now().UnixNano())
 	}

@@ -51,8 +51,9 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 
 // metadataLogFormatter lets the log store inspect and format the controller's metadata log.
 type metadataLogFormatter struct {
-	options   func(dir string) controller.Options
-	inspected *controller.Inspection // Contents of the metadata log before anything was written.
+	options func(dir string) controller.Options
+	// inspected describes the metadata log as Verify found it, before this process wrote to it.
+	inspected *controller.Inspection
 }
 
 func (m *metadataLogFormatter) Verify(dir string) (known []logstore.UUID, err error) {
@@ -77,7 +78,7 @@ func (m *metadataLogFormatter) Format(dir string, id logstore.UUID) error {
 func (b *Broker) onLogDirFailure(dir string, cause error) {
 	<-b.storeOpened // A directory can fail while the store is still being opened.
 	if b.store == nil {
-		return // Start reports its own error.
+		return // The log store failed to open, and Start returns that error.
 	}
 	b.opts.Logger.Error("log directory is offline", "dir", dir, "error", cause)
 	var offline []metadata.UUID
@@ -88,10 +89,11 @@ func (b *Broker) onLogDirFailure(dir string, cause error) {
 		}
 	}
 	if len(offline) == len(dirs) || dir == b.store.MetadataDir() {
-		b.handleFatalError(fmt.Errorf("log directory %s: %w", dir, cause))
+		b.handleFatalError(fmt.Errorf("log directory %s failed: %w", dir, cause))
 		return
 	}
-	// Otherwise the upcoming registration lists only the online directories.
+	// Without a lifecycle manager, the broker has not registered yet. Its registration will omit
+	// the failed directory.
 	if l := b.lifecycle.Load(); l != nil {
 		l.SetOfflineDirs(offline)
 	}
@@ -125,7 +127,7 @@ func cleanerConfig(v *config.Values) logstore.CleanerConfig {
 		DedupeBufferSize:  config.Get(v, config.LogCleanerDedupeBufferSize),
 		LoadFactor:        config.Get(v, config.LogCleanerIOBufferLoadFactor),
 		MaxBytesPerSecond: config.Get(v, config.LogCleanerIOMaxBytesPerSecond),
-		// Zero would cause a busy loop.
+		// A log cleaner backoff of zero would cause a busy loop.
 		Backoff: max(config.Get(v, config.LogCleanerBackoffMs), time.Millisecond),
 	}
 }

@@ -348,7 +348,7 @@ func TestStrayLogOfExistingTopicIsRestored(t *testing.T) {
 }
 
 // The directory returns with logs of the deleted topic of the same name, which must be ignored.
-func TestTopicRecreatedWhileLogDirWasRemoved(t *testing.T) {
+func TestReaddedLogDirDoesNotRestoreOldLogsOfRecreatedTopic(t *testing.T) {
 	disk := diskAfterShutdown(t, false, "log.dirs=/a,/b")
 	b, err := tryStartOnFS(t, disk, "log.dirs=/a")
 	require.NoError(t, err)

@@ -100,8 +100,8 @@ func (b *Broker) setCredentialSource(image func() *metadata.Image) { b.credentia
 // serveControllerListeners starts the controller listeners. A multi-voter quorum needs them before
 // it can elect a leader.
 func (b *Broker) serveControllerListeners(c *controller.Controller) {
-	// With several voters, requests arrive before the ACLs do; only super users are allowed until
-	// then.
+	// A multi-voter quorum must serve requests before it can load ACLs, so joinQuorum loads them
+	// later. Until then, only super users are authorized.
 	if c.IsStandalone() {
 		b.loadACLs(c)
 	}

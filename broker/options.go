@@ -66,9 +66,12 @@ type Options struct {
 	// the broker logs the error and stops.
 	Fatal func(error)
 
-	credentials   []*metadata.UserScramCredentialRecord // Parsed from Users.
-	formatOnly    bool                                  // Set by Format; the broker is not started.
-	initialVoters []metadata.KRaftVoter                 // Parsed from InitialControllers.
+	// credentials holds the SCRAM credentials parsed from Users.
+	credentials []*metadata.UserScramCredentialRecord
+	// formatOnly is set by Format, which formats the log directories without starting the broker.
+	formatOnly bool
+	// initialVoters is the voter set parsed from InitialControllers.
+	initialVoters []metadata.KRaftVoter
 }
 
 func (o Options) validate() (Options, error) {
@@ -85,7 +88,8 @@ func (o Options) validate() (Options, error) {
 		}
 		o.credentials = append(o.credentials, credential)
 	}
-	// Each static voter would bootstrap a separate cluster.
+	// Combining these options with static voters would make each voter bootstrap a separate
+	// cluster.
 	if (o.Standalone || o.InitialControllers != "") && config.HasStaticVoters(o.Config) {
 		return o, errors.New("broker: controller.quorum.voters conflicts with --standalone and --initial-controllers: " +
 			"remove controller.quorum.voters and list the controllers in controller.quorum.bootstrap.servers")

@@ -12,21 +12,23 @@ import "time"
 type lease struct {
 	session     time.Duration
 	from, until time.Time // The lease is valid in [from, until).
-	// pending is the oldest renewal whose metadata offset the broker has not reached yet, or nil.
-	pending *renewal
+	// pending is the oldest acknowledged heartbeat that cannot extend the lease yet, because the
+	// broker has not applied the metadata up to its offset. It is nil if there is none.
+	pending *leaseRenewal
 }
 
-// A renewal is a heartbeat or registration that the controller acknowledged.
-type renewal struct {
+// A leaseRenewal is a heartbeat or registration that the controller acknowledged.
+type leaseRenewal struct {
 	sentAt time.Time
-	// The controller's last metadata offset, or -1 if not reported (Apache Kafka does not).
+	// offset is the controller's last applied metadata offset, or -1 if the response omits it, as
+	// Apache Kafka controllers do.
 	offset int64
 }
 
 // addRenewal records an acknowledged request. appliedOffset is the last metadata offset that the
 // broker has applied.
-func (l *lease) addRenewal(r renewal, appliedOffset int64) {
-	l.applyPending(appliedOffset)
+func (l *lease) addRenewal(r leaseRenewal, appliedOffset int64) {
+	l.applyPendingRenewal(appliedOffset)
 	if l.pending == nil || r.offset <= l.pending.offset {
 		l.pending = &r
 	}
@@ -34,12 +36,13 @@ func (l *lease) addRenewal(r renewal, appliedOffset int64) {
 
 // valid reports whether the broker can be sure that it has not been fenced without noticing.
 func (l *lease) valid(now time.Time, appliedOffset int64) bool {
-	l.applyPending(appliedOffset)
+	l.applyPendingRenewal(appliedOffset)
 	return !now.Before(l.from) && now.Before(l.until)
 }
 
-// applyPending extends the lease by the pending renewal once the broker's metadata has caught up.
-func (l *lease) applyPending(appliedOffset int64) {
+// applyPendingRenewal extends the lease by the pending renewal once the broker's metadata has
+// caught up.
+func (l *lease) applyPendingRenewal(appliedOffset int64) {
 	if l.pending == nil || l.pending.offset > appliedOffset {
 		return
 	}

@@ -18,7 +18,7 @@ const (
 	BrokerRecovery                              // Registered but still fenced.
 	BrokerRunning                               // Unfenced and serving requests.
 	BrokerControlledShutdown                    // Waiting for partition leaderships to move.
-	BrokerShuttingDown                          // Free to exit.
+	BrokerShuttingDown                          // The broker sends no more heartbeats and may exit.
 )
 
 // String returns Apache Kafka's name for the state.
@@ -28,9 +28,10 @@ func (s BrokerState) String() string {
 
 // Intervals between requests to the controller.
 const (
-	// The previous incarnation's session may have to expire first.
+	// retryBackoff is the delay before retrying a failed registration or shutdown heartbeat.
+	// Registration can fail until the session of the broker's previous incarnation expires.
 	retryBackoff              = 100 * time.Millisecond
-	catchUpInterval           = 10 * time.Millisecond
+	catchUpHeartbeatInterval  = 10 * time.Millisecond
 	shutdownHeartbeatInterval = 20 * time.Millisecond
 	// shutdownControllerTimeout is how long controlled shutdown retries an unreachable controller.
 	// When a whole cluster is stopped, the controller may exit first, and process supervisors often
@@ -225,7 +226,7 @@ func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeat
 	case !r.IsFenced:
 		m.state = BrokerRunning
 	case m.ready && !m.caughtUp:
-		m.due = now.Add(min(catchUpInterval, m.interval))
+		m.due = now.Add(min(catchUpHeartbeatInterval, m.interval))
 	}
 	return nil
 }

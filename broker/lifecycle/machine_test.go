@@ -106,7 +106,7 @@ func TestUnregisteredBrokerDoesNotReregister(t *testing.T) {
 	require.Equal(t, BrokerShuttingDown, m.State())
 }
 
-func TestBrokerIsUnfencedOnlyOnceLocalImageAgrees(t *testing.T) {
+func TestIsUnfencedWaitsForLocalMetadataImage(t *testing.T) {
 	m := newRunningMachine(t)
 	for offset, fenced := range map[int64]int8{6: 1, 7: -1} {
 		image, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 5, Fenced: fenced}}, metadata.Position{Offset: offset, Epoch: 1})

@@ -119,7 +119,7 @@ func (mgr *Manager) run(ctx context.Context) {
 		}
 		mgr.updateMachine(func(m *Machine) {
 			if mgr.err = m.HandleResponse(mgr.clock.Now(), resp, err); mgr.err == nil {
-				mgr.lease.addRenewal(renewal{sentAt, controller.AppliedOffset(resp)}, mgr.opts.Controller.Image().Offset)
+				mgr.lease.addRenewal(leaseRenewal{sentAt, controller.AppliedOffset(resp)}, mgr.opts.Controller.Image().Offset)
 			}
 		})
 		if ctx.Err() != nil {
@@ -151,7 +151,7 @@ func (mgr *Manager) awaitCondition(ctx context.Context, reached func(*Machine) b
 		}
 		select {
 		case <-changed:
-		case <-mgr.done: // The final state may satisfy the condition.
+		case <-mgr.done: // The manager has stopped; check the condition one last time.
 			mgr.mu.Lock()
 			defer mgr.mu.Unlock()
 			if reached(mgr.machine) {

@@ -26,7 +26,8 @@ type trackedConn struct {
 func (l *connLimiter) add(c *trackedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var idlest, idlestOfHost *trackedConn // Eviction candidates: overall, and from the same host.
+	// Find the connection that has been idle longest, both overall and among those from c's host.
+	var idlest, idlestOfHost *trackedConn
 	fromHost := 0
 	for other := range l.conns {
 		if idlest == nil || other.lastActive.Load() < idlest.lastActive.Load() {

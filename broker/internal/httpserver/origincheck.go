@@ -77,11 +77,12 @@ func IsLocalRequest(r *http.Request) bool {
 	if err != nil || !remote.Addr().Unmap().IsLoopback() || !isLoopback(r.Host) || !r.ProtoAtLeast(1, 1) {
 		return false
 	}
-	// The Origin header reveals a proxy's public name.
+	// A browser behind a reverse proxy sends the proxy's public host name in the Origin header.
 	if _, origin, ok := strings.Cut(r.Header.Get("Origin"), "://"); ok && !isLoopback(origin) {
 		return false
 	}
-	// Empty values count too: a client could send one ahead of the proxy's value.
+	// Check for the presence of forwarding headers, not their values: a client could send an empty
+	// header ahead of the one that the proxy adds.
 	for name := range r.Header {
 		if strings.HasPrefix(name, "X-Forwarded-") || slices.Contains([]string{"Forwarded", "Via", "X-Real-Ip"}, name) {
 			return false

@@ -21,12 +21,12 @@ import (
 type PartitionAdder struct {
 	opts         Options
 	transactions *txncoord.Service
-	sender       *batchSender[*pendingAdd]
+	sender       *batchSender[*pendingAddPartitions]
 }
 
 // NewPartitionAdder returns a PartitionAdder that calls local when this broker is the coordinator.
 func NewPartitionAdder(opts Options, local *txncoord.Service) *PartitionAdder {
-	return &PartitionAdder{opts, local, newBatchSender(opts, "AddPartitionsManager-client-"+strconv.Itoa(int(opts.NodeID)), sendAddBatch)}
+	return &PartitionAdder{opts, local, newBatchSender(opts, "AddPartitionsManager-client-"+strconv.Itoa(int(opts.NodeID)), sendAddPartitionsBatch)}
 }
 
 // Apply is a metadata.Subscriber. It fails pending requests to fenced or restarted brokers.
@@ -40,14 +40,15 @@ func (a *PartitionAdder) Close() { a.sender.close() }
 // partitionErrors holds the error of each partition that could not be added or verified.
 type partitionErrors = map[txncoord.TopicPartition]*kerr.Error
 
-// pendingAdd is a request that is queued for, or in flight to, a remote coordinator.
-type pendingAdd struct {
+// pendingAddPartitions is a request that is queued for, or in flight to, a remote coordinator.
+type pendingAddPartitions struct {
 	txncoord.AddPartitionsRequest
 	result chan partitionErrors // Buffered, so that the sender never blocks.
 }
 
-// initialAddBackoff is roughly the time it takes to write a transaction's markers.
-const initialAddBackoff = 2 * time.Millisecond
+// initialAddPartitionsBackoff is the delay before the first AddPartitionsToTxn retry. It is roughly
+// the time it takes to write the previous transaction's markers.
+const initialAddPartitionsBackoff = 2 * time.Millisecond
 
 // AddPartitions adds partitions to a transaction, or verifies them, and returns the errors by
 // partition. A remote coordinator does not wait for the producer's previous transaction to
@@ -57,13 +58,13 @@ func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.AddPartit
 	image := a.opts.Image()
 	t, partition := image.TopicByName(txncoord.Topic), a.transactions.PartitionFor(r.TransactionalID)
 	if t == nil || int(partition) >= len(t.Partitions) || t.Partitions[partition].Leader == -1 {
-		return errorForAll(r.Partitions, kerr.CoordinatorNotAvailable)
+		return errorForAllPartitions(r.Partitions, kerr.CoordinatorNotAvailable)
 	}
 	coordinator := t.Partitions[partition].Leader
 	if coordinator == a.opts.NodeID {
-		return a.addLocal(ctx, r)
+		return a.addViaLocalCoordinator(ctx, r)
 	}
-	return a.sendWithRetry(ctx, r, func() partitionErrors { return a.addRemote(ctx, coordinator, r) })
+	return a.sendWithRetry(ctx, r, func() partitionErrors { return a.addViaRemoteCoordinator(ctx, coordinator, r) })
 }
 
 // sendWithRetry calls send and retries CONCURRENT_TRANSACTIONS with exponential backoff, for up to
@@ -71,7 +72,7 @@ func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.AddPartit
 func (a *PartitionAdder) sendWithRetry(ctx context.Context, r txncoord.AddPartitionsRequest, send func() partitionErrors) partitionErrors {
 	maxBackoff := config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMs)
 	deadline := a.opts.Clock.Now().Add(config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMaxMs))
-	for backoff := min(initialAddBackoff, maxBackoff); ; backoff = min(2*backoff, maxBackoff) {
+	for backoff := min(initialAddPartitionsBackoff, maxBackoff); ; backoff = min(2*backoff, maxBackoff) {
 		errs := send()
 		if r.VerifyOnly || len(errs) == 0 || !a.opts.Clock.Now().Before(deadline) || errs[r.Partitions[0]] != kerr.ConcurrentTransactions {
 			return errs
@@ -86,31 +87,31 @@ func (a *PartitionAdder) sendWithRetry(ctx context.Context, r txncoord.AddPartit
 	}
 }
 
-func (a *PartitionAdder) addLocal(ctx context.Context, r txncoord.AddPartitionsRequest) partitionErrors {
+func (a *PartitionAdder) addViaLocalCoordinator(ctx context.Context, r txncoord.AddPartitionsRequest) partitionErrors {
 	added, e := txncoord.Wait[txncoord.AddPartitionsResult](ctx, a.transactions.AddPartitions(r))
 	if e == nil {
 		e = added.Code
 	}
 	if e != nil {
-		return errorForAll(r.Partitions, e)
+		return errorForAllPartitions(r.Partitions, e)
 	}
-	return errorForAll(slices.Collect(maps.Keys(added.Missing)), kerr.TransactionAbortable)
+	return errorForAllPartitions(slices.Collect(maps.Keys(added.Missing)), kerr.TransactionAbortable)
 }
 
-func (a *PartitionAdder) addRemote(ctx context.Context, coordinator int32, r txncoord.AddPartitionsRequest) partitionErrors {
-	sent := &pendingAdd{r, make(chan partitionErrors, 1)}
+func (a *PartitionAdder) addViaRemoteCoordinator(ctx context.Context, coordinator int32, r txncoord.AddPartitionsRequest) partitionErrors {
+	sent := &pendingAddPartitions{r, make(chan partitionErrors, 1)}
 	if err := a.sender.enqueue(coordinator, sent); err != nil {
-		return errorForAll(r.Partitions, kerr.CoordinatorNotAvailable)
+		return errorForAllPartitions(r.Partitions, kerr.CoordinatorNotAvailable)
 	}
 	select {
 	case errs := <-sent.result:
 		return errs
 	case <-ctx.Done():
-		return errorForAll(r.Partitions, kerr.NetworkException)
+		return errorForAllPartitions(r.Partitions, kerr.NetworkException)
 	}
 }
 
-func errorForAll(partitions []txncoord.TopicPartition, e *kerr.Error) partitionErrors {
+func errorForAllPartitions(partitions []txncoord.TopicPartition, e *kerr.Error) partitionErrors {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -121,12 +122,12 @@ func errorForAll(partitions []txncoord.TopicPartition, e *kerr.Error) partitionE
 	return errs
 }
 
-// sendAddBatch sends one AddPartitionsToTxn request and returns the entries that did not fit. It
-// includes each transactional ID at most once, because results are matched by that ID.
-func sendAddBatch(roundTrip roundTripFunc, queued []*pendingAdd) (remaining []*pendingAdd) {
+// sendAddPartitionsBatch sends one AddPartitionsToTxn request and returns the entries that did not
+// fit. It includes each transactional ID at most once, because results are matched by that ID.
+func sendAddPartitionsBatch(roundTrip roundTripFunc, queued []*pendingAddPartitions) (remaining []*pendingAddPartitions) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version = 5
-	sent, partitions := map[string]*pendingAdd{}, 0
+	sent, partitions := map[string]*pendingAddPartitions{}, 0
 	for _, pending := range queued {
 		if sent[pending.TransactionalID] != nil || len(sent) > 0 && partitions+len(pending.Partitions) > maxPartitionsPerRequest {
 			remaining = append(remaining, pending)
@@ -148,7 +149,7 @@ func sendAddBatch(roundTrip roundTripFunc, queued []*pendingAdd) (remaining []*p
 		}
 	}
 	for _, pending := range sent {
-		pending.result <- errorForAll(pending.Partitions, kerr.NetworkException)
+		pending.result <- errorForAllPartitions(pending.Partitions, kerr.NetworkException)
 	}
 	return remaining
 }
@@ -165,7 +166,7 @@ func errorsFromResponse(t *kmsg.AddPartitionsToTxnResponseTransaction) partition
 	return errs
 }
 
-func (pending *pendingAdd) requestEntry() kmsg.AddPartitionsToTxnRequestTransaction {
+func (pending *pendingAddPartitions) requestEntry() kmsg.AddPartitionsToTxnRequestTransaction {
 	entry := kmsg.NewAddPartitionsToTxnRequestTransaction()
 	entry.TransactionalID, entry.ProducerID, entry.ProducerEpoch, entry.VerifyOnly = pending.TransactionalID, pending.ProducerID, pending.Epoch, pending.VerifyOnly
 	for topic, partitions := range groupByTopic(pending.Partitions) {

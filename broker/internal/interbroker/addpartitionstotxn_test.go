@@ -34,7 +34,7 @@ func TestAddPartitionsBackoffDoesNotOverflow(t *testing.T) {
 		if len(c.delays) == retries {
 			return nil
 		}
-		return errorForAll(r.Partitions, kerr.ConcurrentTransactions)
+		return errorForAllPartitions(r.Partitions, kerr.ConcurrentTransactions)
 	}))
 	require.Equal(t, config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMs), c.delays[retries-1])
 }

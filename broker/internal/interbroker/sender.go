@@ -36,8 +36,8 @@ type Options struct {
 // maxPartitionsPerRequest limits the partitions in one inter-broker request.
 const maxPartitionsPerRequest = 10_000
 
-// requestTimeout exceeds the receiving handler's timeout for writing markers, so that per-partition
-// errors arrive first.
+// requestTimeout limits one inter-broker request. It exceeds the receiver's timeout for writing
+// transaction markers, so that the receiver's per-partition errors arrive before it expires.
 const requestTimeout = 35 * time.Second
 
 var errBrokerUnavailable = errors.New("broker is unavailable")
@@ -62,8 +62,9 @@ type roundTripFunc func(kmsg.Request) (kmsg.Response, error)
 
 // brokerQueue holds the send queue and the connection for one broker in one broker epoch.
 type brokerQueue[T any] struct {
-	client  protocol.Client // Owned by the queue's goroutine while running is set.
-	reused  bool            // The previous request succeeded, so the connection is being reused.
+	// client is used only by the drainQueue goroutine while running is true.
+	client  protocol.Client
+	reused  bool // The previous request succeeded, so the connection is being reused.
 	epoch   int64
 	ctx     context.Context //nolint:containedctx // Canceled when the destination is fenced or restarts.
 	cancel  context.CancelFunc

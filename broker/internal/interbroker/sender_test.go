@@ -65,8 +65,8 @@ func codeOrNone(e *kerr.Error) int16 {
 }
 
 func TestAddPartitionsToTxnSendsEachTransactionalIDOncePerBatch(t *testing.T) {
-	add := func(id string, partitions ...int32) *pendingAdd {
-		pending := &pendingAdd{txncoord.AddPartitionsRequest{TransactionalID: id}, make(chan partitionErrors, 1)}
+	add := func(id string, partitions ...int32) *pendingAddPartitions {
+		pending := &pendingAddPartitions{txncoord.AddPartitionsRequest{TransactionalID: id}, make(chan partitionErrors, 1)}
 		for _, p := range partitions {
 			pending.Partitions = append(pending.Partitions, txncoord.TopicPartition{Topic: "t", Partition: p})
 		}
@@ -93,11 +93,11 @@ func TestAddPartitionsToTxnSendsEachTransactionalIDOncePerBatch(t *testing.T) {
 		}
 		return resp, nil
 	}
-	remaining := sendAddBatch(roundTrip, []*pendingAdd{a, b, duplicate, omitted})
-	require.Equal(t, []*pendingAdd{duplicate}, remaining)
+	remaining := sendAddPartitionsBatch(roundTrip, []*pendingAddPartitions{a, b, duplicate, omitted})
+	require.Equal(t, []*pendingAddPartitions{duplicate}, remaining)
 	require.Empty(t, <-a.result)
 	require.Equal(t, partitionErrors{b.Partitions[1]: kerr.TransactionAbortable}, <-b.result)
 	require.Equal(t, partitionErrors{omitted.Partitions[0]: kerr.NetworkException}, <-omitted.result)
-	require.Empty(t, sendAddBatch(roundTrip, remaining))
+	require.Empty(t, sendAddPartitionsBatch(roundTrip, remaining))
 	require.Equal(t, partitionErrors{duplicate.Partitions[0]: kerr.TransactionAbortable}, <-duplicate.result)
 }

@@ -63,7 +63,7 @@ type pendingMarkers struct {
 	partitions []txncoord.TopicPartition
 	done       func(txncoord.TopicPartition, error)
 	completed  atomic.Bool
-	onComplete func()      // Called once, on completion.
+	onComplete func()      // onComplete removes this entry from MarkerSender.pending.
 	stopCancel func() bool // Unregisters the context cancellation callback.
 }
 
@@ -129,7 +129,8 @@ func (s *MarkerSender) sendRemote(ctx context.Context, m *pendingMarkers) {
 	s.mu.Unlock()
 	m.stopCancel = context.AfterFunc(ctx, func() { m.complete(func(txncoord.TopicPartition) error { return ctx.Err() }) })
 	err := s.sender.enqueue(m.leader, m)
-	// The leader may have changed before Apply could see m.
+	// Recheck the leader: Apply misses a leader change that happened before m was added to
+	// s.pending.
 	if err == nil && m.leaderChanged(s.opts.Image()) {
 		err = errLeaderChanged
 	}

@@ -30,7 +30,8 @@ func (w *MarkerWriter) WriteMarker(ctx context.Context, tp txncoord.TopicPartiti
 		}
 		done(err)
 	}
-	// The group coordinator must commit or discard its pending offsets.
+	// Markers for __consumer_offsets go through the group coordinator, which must commit or discard
+	// the transaction's pending offsets.
 	if tp.Topic == groupcoord.Topic {
 		w.writeOffsetsTopicMarker(ctx, tp.Partition, m, complete)
 		return

@@ -32,11 +32,11 @@ func topicCounter(c replication.Stat) func(*scrape) {
 
 // brokerCounter returns a collector for a counter with only a broker total.
 func brokerCounter(c replication.Stat) func(*scrape) {
-	return brokerValue(func(s *scrape) int64 { return s.totals[c] })
+	return brokerMetricCollector(func(s *scrape) int64 { return s.totals[c] })
 }
 
-// brokerValue returns a collector for an unlabeled series that only brokers export.
-func brokerValue(value func(*scrape) int64) func(*scrape) {
+// brokerMetricCollector returns a collector for an unlabeled series that only brokers export.
+func brokerMetricCollector(value func(*scrape) int64) func(*scrape) {
 	return func(s *scrape) {
 		if s.Partitions != nil {
 			s.writeInt(" ", value(s))
@@ -44,8 +44,9 @@ func brokerValue(value func(*scrape) int64) func(*scrape) {
 	}
 }
 
-// controllerValue returns a collector for an unlabeled series that only controllers export.
-func controllerValue(value func(*scrape) int64) func(*scrape) {
+// controllerMetricCollector returns a collector for an unlabeled series that only controllers
+// export.
+func controllerMetricCollector(value func(*scrape) int64) func(*scrape) {
 	return func(s *scrape) {
 		if s.Controller != nil {
 			s.writeInt(" ", value(s))
@@ -55,7 +56,7 @@ func controllerValue(value func(*scrape) int64) func(*scrape) {
 
 // countReplicas returns a collector for the number of local replicas that match.
 func countReplicas(match func(*replica) bool) func(*scrape) {
-	return brokerValue(func(s *scrape) (n int64) {
+	return brokerMetricCollector(func(s *scrape) (n int64) {
 		for i := range s.replicas {
 			n += boolToInt(match(&s.replicas[i]))
 		}
@@ -63,8 +64,8 @@ func countReplicas(match func(*replica) bool) func(*scrape) {
 	})
 }
 
-// perReplica returns a collector with one series for each local replica that matches.
-func perReplica(match func(*replica) bool, value func(*replica) int64) func(*scrape) {
+// replicaCollector returns a collector with one series for each local replica that matches.
+func replicaCollector(match func(*replica) bool, value func(*replica) int64) func(*scrape) {
 	return func(s *scrape) {
 		for i := range s.replicas {
 			if r := &s.replicas[i]; s.detailed && match(r) {
@@ -76,19 +77,22 @@ func perReplica(match func(*replica) bool, value func(*replica) int64) func(*scr
 
 func (r *replica) hasLog() bool { return r.opened && r.p.Log() != nil }
 
-// perLeader returns a collector with one series for each partition that this broker leads.
-func perLeader(value func(*replica) int64) func(*scrape) {
-	return perReplica((*replica).isLeader, value)
+// leaderPartitionCollector returns a collector with one series for each partition that this broker
+// leads.
+func leaderPartitionCollector(value func(*replica) int64) func(*scrape) {
+	return replicaCollector((*replica).isLeader, value)
 }
-func perLog(value func(*replica) int64) func(*scrape) { return perReplica((*replica).hasLog, value) }
-func perLeaderLog(value func(*replica) int64) func(*scrape) {
-	return perReplica(func(r *replica) bool { return r.isLeader() && r.hasLog() }, value)
+func logCollector(value func(*replica) int64) func(*scrape) {
+	return replicaCollector((*replica).hasLog, value)
+}
+func leaderLogCollector(value func(*replica) int64) func(*scrape) {
+	return replicaCollector(func(r *replica) bool { return r.isLeader() && r.hasLog() }, value)
 }
 
 // countGroups returns a collector for the number of groups in the given states, or in any state if
 // none is given.
 func countGroups(states ...string) func(*scrape) {
-	return brokerValue(func(s *scrape) (n int64) {
+	return brokerMetricCollector(func(s *scrape) (n int64) {
 		for state, groups := range s.groups.States {
 			if len(states) == 0 || slices.Contains(states, state) {
 				n += int64(groups)
@@ -182,7 +186,8 @@ func (s *scrape) forEachCommittedOffset(f func(group string, p groupcoord.Positi
 	}
 }
 
-// committedOffset returns the offset of p, which is always known.
+// committedOffset returns a group's committed offset. ok is always true; it exists so that the
+// signature matches consumerLag.
 func (s *scrape) committedOffset(p groupcoord.Position) (n int64, ok bool) { return p.Offset, true }
 
 // consumerLag returns the distance from p to the high watermark. ok is false if this broker has no
@@ -196,8 +201,8 @@ func (s *scrape) consumerLag(p groupcoord.Position) (n int64, ok bool) {
 	return max(0, highWatermark-p.Offset), true
 }
 
-// perCommittedOffset returns a collector with one series per group and partition.
-func perCommittedOffset(value func(*scrape, groupcoord.Position) (int64, bool)) func(*scrape) {
+// groupPartitionCollector returns a collector with one series per group and partition.
+func groupPartitionCollector(value func(*scrape, groupcoord.Position) (int64, bool)) func(*scrape) {
 	return func(s *scrape) {
 		s.forEachCommittedOffset(func(group string, p groupcoord.Position) {
 			if n, ok := value(s, p); ok {
@@ -207,8 +212,8 @@ func perCommittedOffset(value func(*scrape, groupcoord.Position) (int64, bool)) 
 	}
 }
 
-// sumPerGroupTopic returns a collector that sums value per group and topic.
-func sumPerGroupTopic(value func(*scrape, groupcoord.Position) (int64, bool)) func(*scrape) {
+// groupTopicSumCollector returns a collector that sums value per group and topic.
+func groupTopicSumCollector(value func(*scrape, groupcoord.Position) (int64, bool)) func(*scrape) {
 	return func(s *scrape) {
 		current, sum := "", int64(0)
 		flush := func() {
@@ -302,7 +307,7 @@ func latencySummary(stage func(*network.APIStats) network.LatencyHistogram) func
 			recent := all.AddScaled(stage(s.baseline.apiStats(api.Name)), -1)
 			for _, q := range []string{"0.50", "0.75", "0.95", "0.98", "0.99", "0.999"} {
 				if quantile, _ := strconv.ParseFloat(q, 64); recent.Count() > 0 {
-					s.writeFloat(request+`,quantile="`+q+`"} `, millis(recent.Quantile(quantile)))
+					s.writeFloat(request+`,quantile="`+q+`"} `, toMilliseconds(recent.Quantile(quantile)))
 				}
 			}
 			s.name = name + "_count"
@@ -335,15 +340,15 @@ func (s *scrape) collectDurationHistogram() {
 
 func (s *scrape) collectRequestQueueSize() { s.writeInt(" ", int64(s.Network.QueuedRequests)) }
 
-// collectIdleRatio writes the recent unused fraction of CPU time. It stands in for Kafka's thread
-// pool idle metrics, since requests run on any available CPU.
-func (s *scrape) collectIdleRatio() {
+// collectCPUIdleRatio writes the recent unused fraction of CPU time. It stands in for Kafka's
+// thread pool idle metrics, since requests run on any available CPU.
+func (s *scrape) collectCPUIdleRatio() {
 	availableCPU := s.now.takenAt.Sub(s.baseline.takenAt).Seconds() * float64(runtime.GOMAXPROCS(0))
 	s.writeFloat(" ", min(max(0, 1-(s.now.cpu-s.baseline.cpu)/availableCPU), 1))
 }
 
-// quorumRate returns a collector for the per-second rate of a raft counter.
-func quorumRate(value func(*controller.Metrics) int64) func(*scrape) {
+// raftRateCollector returns a collector for the per-second rate of a raft counter.
+func raftRateCollector(value func(*controller.Metrics) int64) func(*scrape) {
 	return func(s *scrape) {
 		if s.Controller != nil {
 			s.writeFloat(" ", float64(value(&s.now.quorum)-value(&s.baseline.quorum))/s.now.takenAt.Sub(s.baseline.takenAt).Seconds())
@@ -359,8 +364,8 @@ func (s *scrape) collectQuorumState() {
 
 func (s *scrape) collectCommitLatency() {
 	if commits := s.now.quorum.Commits - s.baseline.quorum.Commits; commits > 0 {
-		s.writeFloat(" ", millis((s.now.quorum.TotalCommitLatency-s.baseline.quorum.TotalCommitLatency)/time.Duration(commits)))
+		s.writeFloat(" ", toMilliseconds((s.now.quorum.TotalCommitLatency-s.baseline.quorum.TotalCommitLatency)/time.Duration(commits)))
 	}
 }
 
-func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+func toMilliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -40,10 +40,12 @@ type scrape struct {
 	replicas []replica
 	totals   replication.Stats
 	topics   []replication.TopicStats
-	detailed bool // The partition count is within maxCardinality.
+	// detailed enables per-topic and per-partition series. It is false above maxCardinality
+	// partitions.
+	detailed bool
 	groups   *groupcoord.Summary
 	// now and baseline hold the cumulative counters at present and one to two minutes ago.
-	now, baseline sample
+	now, baseline counterSample
 
 	out  io.Writer
 	buf  []byte
@@ -55,7 +57,7 @@ type replica struct {
 	p      *replication.Partition
 	state  *metadata.Partition // Nil if the partition was just deleted.
 	nodeID int32
-	opened bool   // Loading of the log has finished.
+	opened bool   // opened is true once the attempt to open the log has finished.
 	labels string // Formatted topic and partition labels.
 }
 
@@ -85,7 +87,7 @@ func boolToInt(b bool) int64 {
 // newScrape gathers the data that several metrics share. cpu is the process's CPU time in seconds.
 func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *scrape {
 	s := &scrape{Sources: e.sources(), out: out, buf: make([]byte, 0, scrapeBufferBytes+1024), groups: &groupcoord.Summary{}}
-	s.now = sample{takenAt: time.Now(), cpu: cpu, requests: s.Network.Requests}
+	s.now = counterSample{takenAt: time.Now(), cpu: cpu, requests: s.Network.Requests}
 	defer func() { s.baseline = e.samples.baseline(&s.now) }()
 	if s.Controller != nil {
 		s.now.quorum = s.Controller.Metrics()

@@ -15,8 +15,8 @@ import (
 
 var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")
 
-// strimziDashboards documents the results of TestDashboardsFill for the Strimzi 1.2 dashboards
-// (examples/metrics/grafana-dashboards).
+// strimziDashboards documents the results of TestDashboardPanelsHaveData for the Strimzi 1.2
+// dashboards (examples/metrics/grafana-dashboards).
 const strimziDashboards = `
 ## Strimzi dashboards
 

@@ -37,8 +37,10 @@ type advertisedListenerCheck struct {
 }
 
 type clientHostState struct {
-	done             bool // A client from this host has connected, or the warning was logged.
-	metadataRequests int  // Metadata requests since the timer started; 0 if no timer is running.
+	// done is true once a client on this host has reached the advertised address, or the warning
+	// about the host has been logged.
+	done             bool
+	metadataRequests int // Metadata requests since the timer started; 0 if no timer is running.
 }
 
 func (t *advertisedListenerCheck) hostState(name string) *clientHostState {
@@ -59,7 +61,8 @@ func (t *advertisedListenerCheck) stop() {
 	t.stopped = true
 }
 
-// recordConnected records that a client on host has sent a request beyond bootstrapping.
+// recordConnected records that a client on host has reached the advertised address, which
+// suppresses the warning for that host.
 func (t *advertisedListenerCheck) recordConnected(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,30 +6,33 @@ import (
 	"unsafe"
 )
 
-// Read buffer sizes in bytes. A buffer grows only when full: small, burst, large, then by doubling.
-// Whatever size a frame declares, it therefore uses at most 16 times the bytes received so far (2
-// times above 1 MiB; 8 times for frames above 16 MiB), and a 1 MB Produce request is copied only
-// once.
+// Read buffer sizes in bytes. A buffer grows only when full: from 4 KiB to 64 KiB to 1 MiB, then by
+// doubling. Whatever size a frame declares, it therefore uses at most 16 times the bytes received
+// so far (2 times above 1 MiB; 8 times for frames above 16 MiB), and a 1 MB Produce request is
+// copied only once.
 const (
-	smallBuffer = 4 << 10 // For connections with little traffic.
-	// Holds pipelined requests; larger frames are read without read-ahead.
-	burstBuffer     = 64 << 10
-	largeBuffer     = 1 << 20
-	maxPooledBuffer = 16 << 20
+	// smallBufferBytes is the buffer size for connections with little traffic.
+	smallBufferBytes = 4 << 10
+	// mediumBufferBytes is the buffer size for pipelined requests. Larger frames are read without
+	// read-ahead.
+	mediumBufferBytes    = 64 << 10
+	largeBufferBytes     = 1 << 20
+	maxPooledBufferBytes = 16 << 20
 )
 
-// bufferPools holds one pool per size class: small, burst, then powers of two from largeBuffer.
+// bufferPools holds one pool per buffer size: 4 KiB, 64 KiB, and the powers of two from 1 to 16
+// MiB.
 var bufferPools [7]sync.Pool //nolint:gochecknoglobals // Buffers are shared process-wide.
 
 // sizeClass returns the bufferPools index for a buffer capacity, or -1 if that size is not pooled.
 func sizeClass(size int) int {
 	switch {
-	case size == smallBuffer:
+	case size == smallBufferBytes:
 		return 0
-	case size == burstBuffer:
+	case size == mediumBufferBytes:
 		return 1
-	case size >= largeBuffer && size <= maxPooledBuffer && size&(size-1) == 0:
-		return 2 + bits.Len(uint(size/largeBuffer)) - 1
+	case size >= largeBufferBytes && size <= maxPooledBufferBytes && size&(size-1) == 0:
+		return 2 + bits.Len(uint(size/largeBufferBytes)) - 1
 	}
 	return -1
 }
@@ -69,15 +72,15 @@ const poisonByte = 0xdb
 // nextBufferSize returns the size to which a full buffer grows, for a frame of need bytes.
 func nextBufferSize(size, need int) int {
 	switch {
-	case size < smallBuffer:
-		return smallBuffer
-	case size < burstBuffer:
-		return burstBuffer
-	case size < largeBuffer:
-		return largeBuffer
-	case need > maxPooledBuffer && need <= 8*size: // Skip intermediate sizes to limit garbage.
+	case size < smallBufferBytes:
+		return smallBufferBytes
+	case size < mediumBufferBytes:
+		return mediumBufferBytes
+	case size < largeBufferBytes:
+		return largeBufferBytes
+	case need > maxPooledBufferBytes && need <= 8*size: // Skip intermediate sizes to limit garbage.
 		return need
-	case 2*size <= maxPooledBuffer:
+	case 2*size <= maxPooledBufferBytes:
 		return 2 * size
 	}
 	return min(2*size, need)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestRecycledBuffersKeepTheirSize(t *testing.T) {
-	for _, size := range []int{smallBuffer, burstBuffer, largeBuffer, 2 * largeBuffer, maxPooledBuffer, 5000} {
+	for _, size := range []int{smallBufferBytes, mediumBufferBytes, largeBufferBytes, 2 * largeBufferBytes, maxPooledBufferBytes, 5000} {
 		b := getBuffer(size)
 		require.Len(t, b, size)
 		putBuffer(b[:10])
@@ -16,7 +16,7 @@ func TestRecycledBuffersKeepTheirSize(t *testing.T) {
 }
 
 func TestRecycledBufferIsPoisonedInRaceBuilds(t *testing.T) {
-	b := getBuffer(smallBuffer)
+	b := getBuffer(smallBufferBytes)
 	b[0] = 1
 	putBuffer(b)
 	require.Equal(t, poisonRecycled, b[0] == poisonByte)

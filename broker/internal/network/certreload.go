@@ -28,7 +28,7 @@ func (sec *listenerSecurity) initTLS() (err error) {
 	if sec.principalRules, err = security.ParseMappingRules(config.Get(view, config.SSLPrincipalMappingRules)); err != nil {
 		return err
 	}
-	sec.files = statStoreFiles(view)
+	sec.files = statCertificateFiles(view)
 	loaded, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), os.ReadFile)
 	if err != nil {
 		return err
@@ -82,8 +82,8 @@ func (sec *listenerSecurity) currentTLSConfig() *tls.Config {
 	return sec.currentTLS.Load()
 }
 
-// statStoreFiles returns the current state of the keystore and truststore files, by path.
-func statStoreFiles(view *config.Values) map[string]fileState {
+// statCertificateFiles returns the current state of the keystore and truststore files, by path.
+func statCertificateFiles(view *config.Values) map[string]fileState {
 	files := map[string]fileState{}
 	for _, name := range []string{config.Get(view, config.SSLKeystoreLocation), config.Get(view, config.SSLTruststoreLocation)} {
 		if info, err := os.Stat(name); err == nil {
@@ -99,7 +99,7 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	view := sec.config().Listener(sec.listener.Name, "")
-	files := statStoreFiles(view)
+	files := statCertificateFiles(view)
 	changed := len(files) != len(sec.files)
 	for name, state := range files {
 		changed = changed || sec.files[name] != state

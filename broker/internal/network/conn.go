@@ -26,17 +26,20 @@ import (
 // conn is an accepted connection. Its goroutine reads requests, calls handlers and writes
 // responses.
 type conn struct {
-	group           *ListenerGroup
-	listener        string
-	nc              net.Conn
-	tcp             net.Conn          // The accepted connection; with TLS, nc wraps it.
-	security        *listenerSecurity // Nil on PLAINTEXT listeners.
-	remote          string            // Client address as host:port.
-	host            string            // Client host in Kafka's "/host" format.
-	software        handlers.ClientSoftware
-	advertised      *handlers.AutoAdvertisedAddress
-	pastApiVersions bool // A request other than ApiVersions was received.
-	bootstrapped    bool // A request other than ApiVersions, SASL or Metadata was handled.
+	group      *ListenerGroup
+	listener   string
+	nc         net.Conn
+	tcp        net.Conn          // The accepted connection; with TLS, nc wraps it.
+	security   *listenerSecurity // Nil on PLAINTEXT listeners.
+	remote     string            // Client address as host:port.
+	host       string            // Client host in Kafka's "/host" format.
+	software   handlers.ClientSoftware
+	advertised *handlers.AutoAdvertisedAddress
+	// pastApiVersions is true once the client has sent a request other than ApiVersions.
+	pastApiVersions bool
+	// bootstrapped is true once a request other than ApiVersions, SASL or Metadata has been
+	// handled, which shows that the client can reach the advertised address.
+	bootstrapped bool
 	// principal is the client's principal, in the form "User:name".
 	principal string
 	sasl      *saslAuthenticator // Nil if the listener does not use SASL.
@@ -51,14 +54,15 @@ type conn struct {
 	frames    *frameReader
 	responses *responseQueue
 	clientID  string // Client ID of the most recent request.
-	// Delayed operations unblocked by this connection's appends.
+	// delayedActions queues the delayed operations, such as waiting fetches, that this connection's
+	// Produce requests have unblocked.
 	delayedActions replication.ActionQueue
 	throttled      bool // The most recent request exceeded a quota.
 
 	stopOnce sync.Once
 	stopped  chan struct{} // Closed when a graceful stop is requested.
 	failOnce sync.Once
-	failure  error // Error passed to fail; read only after ctx is done.
+	failure  error // failure is the reason for a forced close. Read it only after ctx is done.
 }
 
 func newConn(parent context.Context, group *ListenerGroup, listener string, sec *listenerSecurity, tcp net.Conn) *conn {
@@ -246,7 +250,8 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 	}
 	c.requests.Add(1)
 	c.pastApiVersions = c.pastApiVersions || key != kmsg.ApiVersions.Int16()
-	// ApiVersions carries the client software name.
+	// Republish the client info if the client ID changed or ApiVersions reports the client
+	// software.
 	changed := h.ClientID != c.clientID || key == kmsg.ApiVersions.Int16()
 	c.clientID = h.ClientID
 	if version < api.Min || version > api.Max {
@@ -298,7 +303,7 @@ func (c *conn) awaitElection(key int16) {
 // handler.
 func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, elements int) (handlers.Result, error) {
 	memory := &c.responses.memory
-	if bytes := elements * bytesPerElement; bytes >= largeBuffer {
+	if bytes := elements * bytesPerRequestElement; bytes >= largeBufferBytes {
 		policy := &poolPolicies[api.Pool]
 		if policy.retainRequest {
 			memory.retainRequest, memory.sizeHint = true, elements*minResponseEntryBytes
@@ -314,7 +319,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		return handlers.Result{}, &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
 	}
 	if fetch, ok := req.(*kmsg.FetchRequest); ok && max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
-		c.responses.timing.api = fetchFollowerSlot
+		c.responses.timing.api = followerFetchPseudoAPIKey
 	}
 	c.responses.counts.recordRequest(&c.responses.timing)
 	if err := c.reserveResponseMemory(api, req); err != nil {
@@ -348,13 +353,13 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 // larger than its request.
 func (c *conn) reserveResponseMemory(api handlers.API, req kmsg.Request) (err error) {
 	memory, bytes := &c.responses.memory, c.group.dispatch.ResponseMemory(req)
-	if bytes < burstBuffer {
+	if bytes < mediumBufferBytes {
 		return nil
 	}
 	policy := &poolPolicies[api.Pool]
 	memory.response, err = c.reserveMemory(bytes, policy.response)
 	if err == nil && policy.cpuBound {
-		memory.sizeHint = min(bytes/responseMemoryFactor, largeBuffer)
+		memory.sizeHint = min(bytes/responseMemoryFactor, largeBufferBytes)
 		memory.response.permit = c.group.responseLimiter.acquire(c.ctx)
 	}
 	return err

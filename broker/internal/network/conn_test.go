@@ -510,7 +510,7 @@ func TestShutdownCompletesInFlightRequests(t *testing.T) {
 }
 
 // Clients interpret a clean close right after ApiVersions as "SASL required" and do not retry.
-func TestShutdownResetsConnectionsNotPastApiVersions(t *testing.T) {
+func TestShutdownSendsTCPResetDuringApiVersionsHandshake(t *testing.T) {
 	h := startServer(t, emptyResponseHandler)
 	unserved := []net.Conn{h.dial(), h.dial()}
 	served := h.dial()

@@ -11,7 +11,8 @@ import (
 // connectionQuotas limits the open connections across all listeners, in total and per IP address.
 // It corresponds to Apache Kafka's ConnectionQuotas.
 type connectionQuotas struct {
-	// Total limit. Both limits are dynamic configs and are read on every accept.
+	// max returns the limit on all open connections. Like maxPerIP, it follows a dynamic config and
+	// is called on every accept.
 	max      func() int
 	maxPerIP func(ip string) int // Per-IP limit, with overrides applied.
 	// Extra connections allowed on inter-broker and controller listeners.

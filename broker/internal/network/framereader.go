@@ -40,7 +40,9 @@ type frameReader struct {
 	// nonRecordPool is the pool for frames above 1 MiB that carry no records. If nil, they use
 	// pool.
 	nonRecordPool *memoryPool
-	limiter       *largeFrameLimiter // Limits concurrent huge frames; nil means no limit.
+	// limiter bounds how many frames above 16 MiB are processed concurrently. If nil, there is no
+	// limit.
+	limiter *largeFrameLimiter
 	// limit returns an API's maximum frame size in bytes.
 	limit func(key int16) int
 	// idle reports whether no response is pending, so that the idle timeout may close the
@@ -54,16 +56,20 @@ type frameReader struct {
 	buf          []byte // buf[r:w] holds the unconsumed bytes.
 	r, w         int
 	reservedFrom *memoryPool // The pool that reservation was taken from.
-	reservation  reservation // Held while buf is a large buffer.
-	permit       framePermit // Held while a huge frame is read or handled.
+	// reservation accounts for buf in a memory pool while buf is 1 MiB or larger.
+	reservation reservation
+	// permit is the limiter slot held while a frame above 16 MiB is read or handled.
+	permit frameLimiterSlot
 	// Length, including the size prefix, of the frame last returned by next.
-	frameLen  int
-	burst     bool
-	started   bool          // At least one byte has been received.
-	deadline  time.Time     // Current read deadline.
-	waited    time.Duration // Time blocked on the peer since the last minProgressBytes arrived.
+	frameLen int
+	burst    bool
+	started  bool      // At least one byte has been received.
+	deadline time.Time // Current read deadline.
+	// waited is the time spent waiting for the peer since it last delivered minProgressBytes.
+	waited    time.Duration
 	totalWait time.Duration // Total time blocked on the peer for the current frame.
-	// Bytes of the frame received when the deadline was last extended; 0 between frames.
+	// progressMark is how many bytes of the current frame had arrived when the read deadline was
+	// last extended. It is 0 between frames.
 	progressMark int
 
 	read    func(fd uintptr) bool // RawConn.Read callback, cached to avoid allocations.
@@ -109,7 +115,7 @@ func (f *frameReader) next(beforeWait func() error) ([]byte, error) {
 func (f *frameReader) consume() {
 	f.r += f.frameLen
 	f.frameLen = 0
-	if f.progressMark > 0 { // The deadline applied only to the consumed frame.
+	if f.progressMark > 0 { // Reset the read deadline, which applied only to the consumed frame.
 		f.progressMark, f.deadline, f.totalWait = 0, time.Time{}, 0
 	}
 	if f.r == f.w {
@@ -117,27 +123,30 @@ func (f *frameReader) consume() {
 	}
 }
 
-// beginPeerWait marks the frame's memory reservation as idle, and so evictable, until endPeerWait.
-// It returns the start of the wait, or the zero time if there is no reservation.
+// beginPeerWait records that the connection is about to block on the client. Until endPeerWait, the
+// memory pool may close the connection to reclaim the frame's memory. It returns the start of the
+// wait, or the zero time if the frame holds no pool memory.
 func (f *frameReader) beginPeerWait() (since time.Time) {
 	if f.reservation.bytes == 0 {
 		return since
 	}
 	since = time.Now()
 	if f.frameLen == 0 {
-		f.reservedFrom.setIdle(&f.reservation, since, f.senderLag())
+		f.reservedFrom.setIdle(&f.reservation, since, f.uploadLag())
 		return since
 	}
-	// The frame is complete; the wait is for responses to be completed and read.
+	// The request has been read in full, so the connection is waiting for responses to complete or
+	// for the client to read them.
 	f.reservedFrom.setIdle(&f.reservation, since.Add(-f.waited), 0)
 	f.permit.restartTimer()
 	return since
 }
 
-// senderLag returns how far the sender has fallen behind the rate required by maxFillTime, or the
-// time spent on the current minProgressBytes if that is longer.
-func (f *frameReader) senderLag() time.Duration {
-	return max(f.waited, f.totalWait-maxFillTime/time.Duration(f.reservation.bytes)*time.Duration(f.w-f.r))
+// uploadLag returns how far the client is behind the minimum upload rate, which fills its reserved
+// memory within maxBufferFillTime. The result is at least the time spent waiting for the current
+// chunk of minProgressBytes.
+func (f *frameReader) uploadLag() time.Duration {
+	return max(f.waited, f.totalWait-maxBufferFillTime/time.Duration(f.reservation.bytes)*time.Duration(f.w-f.r))
 }
 
 func (f *frameReader) endPeerWait(waitStart time.Time) {
@@ -151,10 +160,11 @@ func (f *frameReader) endPeerWait(waitStart time.Time) {
 	}
 }
 
-// release frees the buffer, its memory reservation and its permit. Unconsumed bytes are dropped.
+// release frees the read buffer, its memory reservation and its largeFrameLimiter slot. Unconsumed
+// bytes are dropped.
 func (f *frameReader) release() {
 	if f.buf != nil {
-		f.burst = f.w > smallBuffer
+		f.burst = f.w > smallBufferBytes
 		putFrameBuffer(f.buf)
 		f.buf = nil
 	}
@@ -162,7 +172,7 @@ func (f *frameReader) release() {
 		f.reservedFrom.release(&f.reservation)
 	}
 	f.permit.release()
-	f.permit = framePermit{}
+	f.permit = frameLimiterSlot{}
 	f.r, f.w = 0, 0
 }
 
@@ -178,7 +188,7 @@ func (f *frameReader) peekFrameLength() (int, error) {
 		return frameSizeBytes + int(size), nil
 	}
 	if size < minFrameBytes || f.rawSASL {
-		return 0, &invalidRequestError{fmt.Errorf("invalid request frame of %d bytes", size)}
+		return 0, &invalidRequestError{fmt.Errorf("invalid request frame of %d bytes: size is out of range", size)}
 	}
 	if len(buffered) < frameSizeBytes+2 {
 		return 0, nil
@@ -190,8 +200,8 @@ func (f *frameReader) peekFrameLength() (int, error) {
 	return frameSizeBytes + int(size), nil
 }
 
-// fill performs one read. It does not read past a frame larger than burstBuffer, so that the large
-// buffer can be released as soon as the frame is consumed.
+// fill performs one read. It does not read past a frame larger than mediumBufferBytes, so that the
+// large buffer can be released as soon as the frame is consumed.
 func (f *frameReader) fill(need int) error {
 	if err := f.ensureCapacity(need); err != nil {
 		return err
@@ -200,7 +210,7 @@ func (f *frameReader) fill(need int) error {
 		return err
 	}
 	f.readEnd = 0
-	if need > burstBuffer {
+	if need > mediumBufferBytes {
 		f.readEnd = min(len(f.buf), f.r+need)
 	}
 	waitStart := f.beginPeerWait()
@@ -236,10 +246,10 @@ func (f *frameReader) ensureCapacity(need int) error {
 		return nil
 	}
 	size := nextBufferSize(len(f.buf), need)
-	if size >= largeBuffer {
+	if size >= largeBufferBytes {
 		if f.reservation.bytes == 0 {
 			f.reservedFrom = f.poolForFrame(int16(binary.BigEndian.Uint16(f.buf[frameSizeBytes:])), need)
-			if need > maxPooledBuffer {
+			if need > maxPooledBufferBytes {
 				f.permit = f.limiter.acquire(f.ctx)
 			}
 		}
@@ -258,7 +268,7 @@ func (f *frameReader) ensureCapacity(need int) error {
 // poolForFrame returns the memory pool for a large frame. Produce and inter-node Envelope requests
 // always use the main pool, so they do not queue behind other very large requests.
 func (f *frameReader) poolForFrame(key int16, frame int) *memoryPool {
-	if f.nonRecordPool != nil && frame > largeBuffer && key != kmsg.Produce.Int16() && key != kmsg.Envelope.Int16() {
+	if f.nonRecordPool != nil && frame > largeBufferBytes && key != kmsg.Produce.Int16() && key != kmsg.Envelope.Int16() {
 		return f.nonRecordPool
 	}
 	return f.pool
@@ -325,15 +335,15 @@ func (f *frameReader) readLimit() int {
 	return f.readEnd
 }
 
-// ensureBuffer acquires a buffer if there is none: a burst buffer if the previous one held more
-// than smallBuffer bytes, otherwise a small one.
+// ensureBuffer acquires a read buffer if there is none: 64 KiB if the previous buffer held more
+// than 4 KiB, otherwise 4 KiB.
 func (f *frameReader) ensureBuffer() {
 	if f.buf != nil {
 		return
 	}
-	size := smallBuffer
+	size := smallBufferBytes
 	if f.burst {
-		size = burstBuffer
+		size = mediumBufferBytes
 	}
 	f.buf = getBuffer(size)
 }

@@ -18,8 +18,9 @@ const (
 	maxDisconnectCheckInterval = time.Second
 )
 
-// errResponseTooLargeAfterProbe closes a connection whose response does not start with the zero
-// byte already sent as a probe. This happens if a delayed Fetch returns 16 MiB or more.
+// errResponseTooLargeAfterProbe closes a half-closed connection whose next response is 16 MiB or
+// larger. The first byte of its size prefix is not zero, but a zero byte was already sent to test
+// whether the peer had disconnected.
 var errResponseTooLargeAfterProbe = errors.New("cannot send a response of 16 MiB or more on a half-closed connection")
 
 // disconnectMonitor schedules disconnect checks while a connection is not being read. It is guarded
@@ -79,8 +80,9 @@ const (
 	peerClosed // The connection was reset or fully closed.
 )
 
-// sendProbe sends the first byte of the next response early. It does nothing if the socket buffer
-// is full, since the data already sent will provoke the RST.
+// sendProbe tests whether the peer has disconnected by sending the first byte of the next response
+// early; a closed peer replies with a TCP RST. It does nothing if the socket buffer is full, since
+// the data already sent has the same effect.
 func (w *responseWriter) sendProbe() {
 	w.probeSent = w.probeSent || w.transport.sendProbe(w)
 }

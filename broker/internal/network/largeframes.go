@@ -8,54 +8,60 @@ import (
 	"weak"
 )
 
-// Huge frames are frames larger than maxPooledBuffer. The CPUs can process only a few at a time, so
-// the rest are left unread and occupy the senders' memory instead of the broker's. Unlike
-// memoryPool, this is a soft limit that applies only while senders are faster than the broker.
+// This file limits how many huge request frames, those above 16 MiB, are read concurrently. The
+// CPUs can process only a few at a time, so the rest are left unread and occupy the clients' memory
+// instead of the broker's. Unlike memoryPool, this is a soft limit that applies only while clients
+// are faster than the broker.
 
 const (
-	// slowPeerTimeout is how long a permit holder may wait for its peer to send the whole frame or
-	// read earlier responses.
+	// slowPeerTimeout is how long a connection may hold a largeFrameLimiter slot while it waits for
+	// the client to send the whole frame or read earlier responses.
 	slowPeerTimeout = 100 * time.Millisecond
-	// maxPermitWait limits the wait for a permit, because the current holder may be stalled on disk
-	// I/O.
-	maxPermitWait = 3 * time.Second
+	// frameLimiterAcquireTimeout limits the wait for a largeFrameLimiter slot, because the
+	// connection that holds the slot may be stalled on disk I/O.
+	frameLimiterAcquireTimeout = 3 * time.Second
 )
 
-// largeFrameLimiter limits how many huge frames are processed concurrently. When a permit holder is
-// slow, all waiters proceed without a permit, so any number of slow peers delay a frame by at most
-// slowPeerTimeout.
+// largeFrameLimiter is a semaphore that limits how many large requests or responses are processed
+// concurrently. If a slot is held by a slow client's connection, all waiters proceed without a
+// slot, so any number of slow clients delay a frame by at most slowPeerTimeout.
 type largeFrameLimiter struct {
 	// Semaphore with one token per frame being read or handled.
 	tokens chan struct{}
-	bypass atomic.Pointer[chan struct{}] // Closed and replaced when a permit holder times out.
+	// bypass is closed, and then replaced, to release all waiters when a slot's slowPeerTimeout
+	// expires.
+	bypass atomic.Pointer[chan struct{}]
 }
 
-// newLargeFrameLimiter returns a limiter with one permit per two CPUs, leaving half for other
-// clients.
+// newLargeFrameLimiter returns a limiter with one slot per two CPUs, which leaves half of the CPUs
+// for small requests.
 func newLargeFrameLimiter(cpus int) *largeFrameLimiter {
 	l := &largeFrameLimiter{tokens: make(chan struct{}, max(1, cpus/2))}
 	l.bypass.Store(new(make(chan struct{})))
 	return l
 }
 
-// framePermit is a permit from a largeFrameLimiter. Methods on the zero value are no-ops.
-type framePermit struct {
-	timer     *time.Timer // Runs while waiting for the peer; revokes the permit when it fires.
-	freeToken func()      // Frees the semaphore token. It is idempotent.
+// frameLimiterSlot is an acquired slot of the largeFrameLimiter semaphore. Methods on the zero
+// value are no-ops.
+type frameLimiterSlot struct {
+	// timer frees the semaphore slot if the connection waits for its client longer than
+	// slowPeerTimeout.
+	timer     *time.Timer
+	freeToken func() // Frees the semaphore token. It is idempotent.
 }
 
-// acquire returns a permit whose slow-peer timer is running. It returns the zero permit if the
-// caller should proceed without one.
-func (l *largeFrameLimiter) acquire(ctx context.Context) framePermit {
+// acquire waits for a semaphore slot and starts its slowPeerTimeout timer. If the wait is cut
+// short, it returns the zero value and the caller proceeds without a slot.
+func (l *largeFrameLimiter) acquire(ctx context.Context) frameLimiterSlot {
 	if l == nil {
-		return framePermit{}
+		return frameLimiterSlot{}
 	}
-	timeout := time.NewTimer(maxPermitWait)
+	timeout := time.NewTimer(frameLimiterAcquireTimeout)
 	defer timeout.Stop()
 	select {
 	case l.tokens <- struct{}{}:
 		freeToken := sync.OnceFunc(func() { <-l.tokens })
-		return framePermit{freeToken: freeToken, timer: time.AfterFunc(slowPeerTimeout, func() {
+		return frameLimiterSlot{freeToken: freeToken, timer: time.AfterFunc(slowPeerTimeout, func() {
 			close(*l.bypass.Swap(new(make(chan struct{}))))
 			freeToken()
 		})}
@@ -63,27 +69,27 @@ func (l *largeFrameLimiter) acquire(ctx context.Context) framePermit {
 	case <-timeout.C:
 	case <-ctx.Done():
 	}
-	return framePermit{}
+	return frameLimiterSlot{}
 }
 
 // stopTimer stops the slow-peer timer while the broker handles the frame, which has no time limit.
-func (l framePermit) stopTimer() {
+func (l frameLimiterSlot) stopTimer() {
 	if l.timer != nil {
 		l.timer.Stop()
 	}
 }
 
 // restartTimer restarts the slow-peer timer when the connection waits for its peer again.
-func (l framePermit) restartTimer() {
+func (l frameLimiterSlot) restartTimer() {
 	if l.timer != nil {
 		l.timer.Reset(slowPeerTimeout)
 	}
 }
 
-// release returns the permit. A release in the middle of a frame is treated as a slow-peer timeout;
-// otherwise peers that disconnect just before the timeout could keep passing the permit to each
-// other.
-func (l framePermit) release() {
+// release frees the semaphore slot. In the middle of a frame it also unblocks all waiters, as if
+// slowPeerTimeout had expired. Otherwise a series of clients that disconnect just before the
+// timeout could keep the slot occupied.
+func (l frameLimiterSlot) release() {
 	switch {
 	case l.timer == nil:
 	case l.timer.Stop():
@@ -93,13 +99,13 @@ func (l framePermit) release() {
 	}
 }
 
-// hugeBuffers caches huge buffers until the next garbage collection, so that consecutive huge
-// frames reuse one buffer. A sync.Pool would keep one per CPU.
+// hugeBuffers caches buffers above 16 MiB until the next garbage collection, so that consecutive
+// frames of that size reuse one buffer. A sync.Pool would keep one per CPU.
 var hugeBuffers = make(chan weak.Pointer[[]byte], 16) //nolint:gochecknoglobals // Buffers are shared process-wide.
 
-// getFrameBuffer is like getBuffer but also reuses buffers larger than maxPooledBuffer.
+// getFrameBuffer is like getBuffer but also reuses buffers larger than maxPooledBufferBytes.
 func getFrameBuffer(size int) []byte {
-	for size > maxPooledBuffer {
+	for size > maxPooledBufferBytes {
 		select {
 		case cached := <-hugeBuffers:
 			// Limit excess capacity, which the memory pool does not account for.
@@ -115,7 +121,7 @@ func getFrameBuffer(size int) []byte {
 
 // putFrameBuffer recycles a buffer returned by getFrameBuffer.
 func putFrameBuffer(b []byte) {
-	if cap(b) <= maxPooledBuffer {
+	if cap(b) <= maxPooledBufferBytes {
 		putBuffer(b)
 		return
 	}

@@ -36,19 +36,19 @@ func startHugeFrameRead(ctx context.Context, l *largeFrameLimiter, fill byte, se
 	return f, read
 }
 
-const hugeFrameBytes = maxPooledBuffer + 100
+const hugeFrameBytes = maxPooledBufferBytes + 100
 
-func TestHugeFramesAreSerializedUnlessPeerIsSlow(t *testing.T) {
+func TestHugeRequestsAreReadSequentiallyUnlessClientIsSlow(t *testing.T) {
 	for name, c := range map[string]struct {
 		sent  int
 		then  func(first *frameReader)
 		waits time.Duration
 	}{
 		"first frame takes a second to handle": {hugeFrameBytes, func(f *frameReader) { time.Sleep(time.Second); f.consume() }, time.Second},
-		"first frame is incomplete":            {2 * burstBuffer, func(*frameReader) {}, slowPeerTimeout},
+		"first frame is incomplete":            {2 * mediumBufferBytes, func(*frameReader) {}, slowPeerTimeout},
 		"first connection blocks on its peer":  {hugeFrameBytes, func(f *frameReader) { f.beginPeerWait() }, slowPeerTimeout},
-		"first connection blocked briefly":     {hugeFrameBytes, func(f *frameReader) { f.endPeerWait(f.beginPeerWait()) }, maxPermitWait},
-		"first frame is never consumed":        {hugeFrameBytes, func(*frameReader) {}, maxPermitWait},
+		"first connection blocked briefly":     {hugeFrameBytes, func(f *frameReader) { f.endPeerWait(f.beginPeerWait()) }, frameLimiterAcquireTimeout},
+		"first frame is never consumed":        {hugeFrameBytes, func(*frameReader) {}, frameLimiterAcquireTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -71,9 +71,9 @@ func TestSlowPeersDelayHugeFrameByAtMostOneTimeout(t *testing.T) {
 			l, start := newLargeFrameLimiter(2), time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), disconnectAfter)
 			defer cancel()
-			startHugeFrameRead(ctx, l, 1, 2*burstBuffer)
+			startHugeFrameRead(ctx, l, 1, 2*mediumBufferBytes)
 			for range 10 {
-				startHugeFrameRead(t.Context(), l, 1, 2*burstBuffer)
+				startHugeFrameRead(t.Context(), l, 1, 2*mediumBufferBytes)
 			}
 			_, read := startHugeFrameRead(t.Context(), l, 2, hugeFrameBytes)
 			require.NotEmpty(t, <-read)

@@ -22,10 +22,12 @@ type listener struct {
 	// Picks a connection's advertised address; nil to use the registered endpoint.
 	autoAdvertise func(net.Conn) *handlers.AutoAdvertisedAddress
 	ln            net.Listener
-	// resumeListening undoes refuseConnections. It is nil if the port never refused connections.
+	// resumeListening makes the bound port accept TCP connections again after
+	// Options.DelayListening suspended it. It is nil if listening was not suspended.
 	resumeListening func() error
 	security        *listenerSecurity // Nil for PLAINTEXT listeners.
-	// Used only by cluster nodes, which get reserved connection slots.
+	// clusterInternal is true for controller listeners and dedicated inter-broker listeners, which
+	// may use the reserved connection slots.
 	clusterInternal bool
 	group           *ListenerGroup
 	connQuotas      *connectionQuotas

@@ -184,7 +184,7 @@ func TestMemoryTimeoutClosesConnectionAndLogsReason(t *testing.T) {
 
 // Buffers grow as frames arrive. Frames that each hold part of the pool and wait for more must not
 // deadlock.
-func TestGrowingLargeRequestsDoNotDeadlock(t *testing.T) {
+func TestPartiallyReadRequestsDoNotDeadlockMemoryPool(t *testing.T) {
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.pools[framePool].limit = 8 << 20
 		s.timeouts.frame = time.Minute

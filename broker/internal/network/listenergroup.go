@@ -27,7 +27,8 @@ type Dispatch struct {
 	Lookup func(key int16) (handlers.API, bool)
 	// Serve handles a decoded request.
 	Serve func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Result
-	// ResponseMemory estimates the bytes a response needs beyond the entries listed in the request.
+	// ResponseMemory estimates the bytes needed to build a response that is much larger than its
+	// request, such as Metadata for all topics.
 	ResponseMemory func(kmsg.Request) int
 	// AwaitElection is called before Metadata and FindCoordinator requests. It blocks while a
 	// partition leader that just failed is being replaced. It may be nil.
@@ -45,7 +46,8 @@ type ListenerGroup struct {
 	frameLimit func(key int16) int
 	timeouts   connTimeouts
 	pools      memoryPools
-	// These limit how many huge requests are read, and large responses built, concurrently.
+	// hugeFrameLimiter limits how many requests above 16 MiB are read concurrently, and
+	// responseLimiter how many large responses are built concurrently.
 	hugeFrameLimiter, responseLimiter *largeFrameLimiter
 	slowReaders                       slowReaderTracker
 
@@ -55,13 +57,13 @@ type ListenerGroup struct {
 	quotas *security.Quotas
 	// maxConnectionRate returns max.connection.creation.rate. It is set whenever quotas is.
 	maxConnectionRate func() int
-	clock             clock.Clock // Times client throttling and SASL session expiry.
+	clock             clock.Clock // clock measures quota throttle times and SASL session expiry.
 	// Connections rejected by the per-IP rate quota but not yet closed.
 	throttledConns atomic.Int64
 	// These rate-limit the warnings about authentication failures, per-IP connection limits and
 	// requests with too many elements.
 	authFailureLog, ipLimitLog, rejectedRequestLog logRateLimiter
-	counts                                         groupCounters
+	counts                                         listenerGroupCounters
 }
 
 func newListenerGroup(opts Options) *ListenerGroup {
@@ -99,15 +101,15 @@ func (g *ListenerGroup) BoundAddress(name string) net.Addr {
 	return nil
 }
 
-// ResumeListening ends the effect of Options.DelayListening. New connections then wait in the
-// accept backlog until Serve is called.
+// ResumeListening makes the ports that refused connections during startup (Options.DelayListening)
+// listen again. New connections then wait in the accept backlog until Serve is called.
 func (g *ListenerGroup) ResumeListening() error {
 	for _, l := range g.listeners {
 		if l.resumeListening == nil {
 			continue
 		}
 		if err := l.resumeListening(); err != nil {
-			return fmt.Errorf("listener %s: %w", l.name, err)
+			return fmt.Errorf("failed to resume listener %s: %w", l.name, err)
 		}
 	}
 	return nil
@@ -156,8 +158,8 @@ func newConnTimeouts(idle time.Duration) connTimeouts {
 	return l
 }
 
-// groupCounters holds request metrics, and connection counters that only tests read.
-type groupCounters struct {
+// listenerGroupCounters holds request metrics, and connection counters that only tests read.
+type listenerGroupCounters struct {
 	Connections atomic.Int64 // Currently open connections.
 	Refused     atomic.Int64 // Connections rejected by a connection quota.
 	Rejected    atomic.Int64 // Connections closed because of client misbehavior.

@@ -94,7 +94,9 @@ func (c *conn) handshakeTLS(tlsConn *tls.Conn) error {
 	case c.frames.isInterrupted():
 		return errInterrupted
 	case isNormalDisconnect(err) && !errors.Is(err, os.ErrDeadlineExceeded):
-		return err // Probably a port scan or a health check.
+		// A disconnect during the handshake is probably a port scan or health check, not an
+		// authentication failure.
+		return err
 	case err != nil:
 		return &authError{fmt.Errorf("SSL handshake failed: %w", err)}
 	}

@@ -15,43 +15,46 @@ var errMemoryTimeout = errors.New("timed out waiting for request memory (queued.
 // errReservationEvicted closes a stalled or slow connection to free its memory for other requests.
 var errReservationEvicted = errors.New("large request is stalled or too slow; evicted to free memory")
 
-// A reservation that has been idle for stallTimeout may be evicted. While the pool has waiters, it
-// scans for such reservations every evictionScanInterval.
+// A connection that holds pool memory and has waited stallTimeout for its client may be closed to
+// free that memory. While requests are waiting for memory, the pool scans for such connections
+// every evictionScanInterval.
 const (
 	stallTimeout         = 500 * time.Millisecond
 	evictionScanInterval = 20 * time.Millisecond
 )
 
-// maxFillTime is how long a sender may take to fill its reservation while other requests need
-// memory. Without it, a few slow senders could hold the whole pool for minutes. A sender is slow if
-// it lags this rate by stallTimeout, or needs stallTimeout for minProgressBytes.
-const maxFillTime = 8 * time.Second
+// maxBufferFillTime sets the minimum upload rate under memory pressure: a client must fill its
+// reserved read buffer within this time. Without it, a few slow clients could hold the whole pool
+// for minutes. A client counts as slow if it falls stallTimeout behind this rate, or needs
+// stallTimeout to send minProgressBytes.
+const maxBufferFillTime = 8 * time.Second
 
 // memoryPool limits the memory that large requests or responses use across connections, like Apache
-// Kafka's MemoryPool. A connection is not read while it waits for memory. At most two reservations
-// exceed the limit: the overcommitted one and the exempt one.
+// Kafka's MemoryPool. A connection is not read while it waits for memory. To guarantee progress, up
+// to two requests may exceed the limit; see the overcommitted and exempt fields.
 type memoryPool struct {
 	mu      sync.Mutex
 	limit   int
 	used    int
 	waiters []*memoryWaiter
-	// overcommitted is set while a reservation exceeds the limit. One may do so, to avoid a
-	// deadlock in which all memory is held by reservations that are waiting to grow.
+	// overcommitted is true while one request is allowed to exceed the pool's limit. This avoids a
+	// deadlock in which partially read requests hold all memory and each needs more to finish.
 	overcommitted bool
-	// exempt is the reservation of one slow sender that is neither counted nor evicted. It prevents
-	// slow clients from evicting each other forever as they retry, and lets one finish without
-	// blocking other requests.
+	// exempt is the memory reservation of one slow client that does not count toward the limit and
+	// is not evicted. That client can finish its request without blocking others; otherwise slow
+	// clients could evict each other forever as they retry.
 	exempt *reservation
 
-	evictable map[*reservation]struct{} // Reservations that may be evicted.
+	// evictable holds the reservations whose connections may be closed to free memory.
+	evictable map[*reservation]struct{}
 	// Bytes of evicted reservations that have not been released yet.
 	evictedBytes  int
 	scanScheduled bool // Whether an eviction scan is scheduled.
 	// stallTimeout overrides the constant of the same name in tests.
 	stallTimeout time.Duration
 
-	// waitWhileProgressing restarts every waiter's timeout on each grant, so that a waiter does not
-	// time out in a long queue that keeps moving.
+	// waitWhileProgressing restarts the timeout of all waiting requests whenever one of them
+	// receives memory, so that none times out in a long queue that keeps moving.
 	waitWhileProgressing bool
 	lastGrant            time.Time
 }
@@ -62,9 +65,12 @@ type reservation struct {
 	overcommitted bool // This reservation is the one allowed to exceed the pool's limit.
 
 	// Closes the owning connection; nil if the reservation is not evictable.
-	evict     func(error)
-	idleSince time.Time // Start of the current wait for the peer; zero while in use.
-	// The sender is slow if its lag reaches stallTimeout. Checked only while idle.
+	evict func(error)
+	// idleSince is when the connection started waiting for its client. It is zero if it is not
+	// waiting.
+	idleSince time.Time
+	// lag is how far the client is behind the minimum upload rate. Once it reaches stallTimeout,
+	// the connection may be evicted while it waits for the client.
 	lag          time.Duration
 	createdAt    time.Time
 	evictedBytes int // Size of the reservation when it was evicted.
@@ -106,7 +112,7 @@ func (p *memoryPool) reserve(ctx context.Context, res *reservation, n int, timeo
 		return nil
 	}
 	p.waiters = slices.Delete(p.waiters, i, i+1)
-	p.grantWaiters() // The next waiter may fit now.
+	p.grantWaiters() // With this request out of the queue, a smaller one behind it may fit.
 	return errMemoryTimeout
 }
 
@@ -154,9 +160,9 @@ func (p *memoryPool) subtractLocked(res *reservation) {
 	delete(p.evictable, res)
 }
 
-// grantWaiters grants memory in FIFO order while it fits. It then lets new reservations overtake
-// those waiting to grow, and finally lets one growing reservation exceed the limit. The caller must
-// hold mu.
+// grantWaiters gives free memory to waiting requests in FIFO order. Requests that hold no memory
+// yet may then overtake partially read requests that need a larger buffer. Finally, one partially
+// read request may exceed the limit, to prevent deadlock. The caller must hold mu.
 func (p *memoryPool) grantWaiters() {
 	for len(p.waiters) > 0 && p.used+p.waiters[0].extraBytes <= p.limit {
 		p.grantWaiter(0)
@@ -202,8 +208,8 @@ func (p *memoryPool) addLocked(res *reservation, extraBytes int) {
 	}
 }
 
-// setIdle records since when res has been waiting for its peer, and the sender's lag. A zero t
-// marks res as in use.
+// setIdle records that the connection holding res has been waiting for its client since t, and how
+// far the client lags the minimum upload rate. A zero t means that it is not waiting.
 func (p *memoryPool) setIdle(res *reservation, t time.Time, lag time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -225,9 +231,10 @@ func (p *memoryPool) evictStalled() {
 	}
 }
 
-// selectEvictions picks just enough reservations to satisfy the waiters and returns their evict
-// functions. It picks stalled reservations first, longest idle first, then slow ones, newest first.
-// If no reservation is exempt, the oldest slow one becomes exempt until it stalls.
+// selectEvictions picks just enough connections to free the memory that waiting requests need, and
+// returns the functions that close them. It picks stalled clients first, longest idle first, then
+// slow clients, newest first. One slow client at a time, the oldest, is exempt from eviction until
+// it stalls.
 func (p *memoryPool) selectEvictions(now time.Time) (evicted []func(error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -250,12 +257,12 @@ func (p *memoryPool) selectEvictions(now time.Time) (evicted []func(error)) {
 	}
 	slices.SortFunc(idle, func(x, y *reservation) int { return x.idleSince.Compare(y.idleSince) })
 	slices.SortFunc(slow, func(x, y *reservation) int { return y.createdAt.Compare(x.createdAt) })
-	if oldest := len(slow) - 1; oldest >= 0 && p.exempt == nil && p.shortfall() > 0 {
+	if oldest := len(slow) - 1; oldest >= 0 && p.exempt == nil && p.bytesToFree() > 0 {
 		p.exempt, slow = slow[oldest], slow[:oldest]
 		p.subtractLocked(p.exempt)
 		p.grantWaiters()
 	}
-	missing := p.shortfall()
+	missing := p.bytesToFree()
 	for _, res := range append(idle, slow...) {
 		if missing <= 0 {
 			break
@@ -269,8 +276,8 @@ func (p *memoryPool) selectEvictions(now time.Time) (evicted []func(error)) {
 	return evicted
 }
 
-// shortfall returns the bytes that must be freed for all waiters to fit. The caller must hold mu.
-func (p *memoryPool) shortfall() int {
+// bytesToFree returns the bytes that must be freed for all waiters to fit. The caller must hold mu.
+func (p *memoryPool) bytesToFree() int {
 	if len(p.waiters) == 0 {
 		return 0
 	}

@@ -52,7 +52,7 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 				}
 				return handlers.Result{Response: resp}
 			}, func(s *ListenerGroup, _ *connectionQuotas) {
-				s.pools[framePool].limit, s.timeouts.frame, s.slowReaders.limit = 2*largeBuffer, 8*time.Second, 1<<30
+				s.pools[framePool].limit, s.timeouts.frame, s.slowReaders.limit = 2*largeBufferBytes, 8*time.Second, 1<<30
 			})
 			holders := []net.Conn{h.dial(), h.dial()}
 			for _, nc := range holders {
@@ -62,7 +62,7 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 			require.Eventually(t, func() bool {
 				h.group.pools[framePool].mu.Lock()
 				defer h.group.pools[framePool].mu.Unlock()
-				return h.group.pools[framePool].used == 2*largeBuffer
+				return h.group.pools[framePool].used == 2*largeBufferBytes
 			},
 				5*time.Second, time.Millisecond)
 			other := h.dial()
@@ -81,13 +81,13 @@ func TestLargeNonProduceRequestsUseSeparatePool(t *testing.T) {
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		return handlers.Result{Response: body.ResponseKind()}
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.pools[nonRecordFramePool] = &memoryPool{limit: 4 * largeBuffer}
+		s.pools[nonRecordFramePool] = &memoryPool{limit: 4 * largeBufferBytes}
 	})
-	require.NoError(t, reserveBytes(t.Context(), h.group.pools[nonRecordFramePool], 4*largeBuffer, time.Second))
+	require.NoError(t, reserveBytes(t.Context(), h.group.pools[nonRecordFramePool], 4*largeBufferBytes, time.Second))
 	long := kmsg.StringPtr(string(make([]byte, 1000)))
 	produce, metadata := kmsg.NewPtrProduceRequest(), kmsg.NewPtrMetadataRequest()
 	produce.Version, produce.Acks, metadata.Version = 9, 1, 9
-	produce.Topics = []kmsg.ProduceRequestTopic{{Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 2*largeBuffer)}}}}
+	produce.Topics = []kmsg.ProduceRequestTopic{{Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 2*largeBufferBytes)}}}}
 	for range 2000 {
 		metadata.Topics = append(metadata.Topics, kmsg.MetadataRequestTopic{Topic: long})
 	}
@@ -105,7 +105,7 @@ func TestLargeNonProduceRequestsUseSeparatePool(t *testing.T) {
 		require.NoError(t, err)
 		readResponse(t, other)
 	}
-	releaseBytes(h.group.pools[nonRecordFramePool], 4*largeBuffer)
+	releaseBytes(h.group.pools[nonRecordFramePool], 4*largeBufferBytes)
 	readResponse(t, blocked)
 }
 

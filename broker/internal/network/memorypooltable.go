@@ -13,8 +13,9 @@ type poolID int
 const (
 	// framePool holds the read buffers of large requests.
 	framePool poolID = iota
-	// nonRecordFramePool holds the read buffers of requests above 1 MiB that carry no records. It
-	// is small: they grow many times larger when decoded, and so must wait for each other anyway.
+	// nonRecordFramePool holds the read buffers of requests above 1 MiB other than Produce and
+	// Envelope. A small pool suffices: such requests grow many times larger when decoded, so only a
+	// few can be handled at a time anyway.
 	nonRecordFramePool
 	// requestPool holds decoded requests with many elements while their handlers run.
 	requestPool
@@ -28,7 +29,8 @@ const (
 	// configsResponsePool holds large DescribeConfigs responses. They are slow to build and must
 	// not delay Metadata responses.
 	configsResponsePool
-	// controllerWaitPool takes over the reservations of requests that wait for the controller.
+	// controllerWaitPool accounts for the memory of requests that are waiting for the controller,
+	// so that an unavailable controller cannot exhaust the other pools.
 	controllerWaitPool
 	poolCount
 )

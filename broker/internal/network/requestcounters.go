@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	// The counter arrays are larger than any supported API key and version.
+	// apiKeySlots and apiVersionSlots size the counter arrays. They exceed every supported API key
+	// and version.
 	apiKeySlots, apiVersionSlots = 96, 24
 	// ErrorCodeSlots is the number of error codes, starting at -1, that are counted separately.
 	ErrorCodeSlots = 160
-	// fetchFollowerSlot is the pseudo API key under which Fetch requests from followers are
+	// followerFetchPseudoAPIKey is the pseudo API key under which Fetch requests from followers are
 	// counted.
-	fetchFollowerSlot = apiKeySlots - 1
+	followerFetchPseudoAPIKey = apiKeySlots - 1
 	// LatencyBuckets is the number of histogram buckets: powers of two from 16 µs to 33 s, plus one
 	// overflow bucket.
-	LatencyBuckets, firstBucketBits = 23, 4
+	LatencyBuckets, firstLatencyBucketLog2Micros = 23, 4
 	// counterStripes is the number of counter copies. Striping reduces contention between
 	// connections.
 	counterStripes = 16
@@ -29,7 +30,9 @@ const (
 // Request stages, each with its own latency histogram. A request that skips a stage is not recorded
 // in that stage's histogram.
 const (
-	immediateTotalTime = iota // Total time of requests whose handler returned the response.
+	// immediateTotalTime is the total latency of requests that were completed synchronously by
+	// their handler.
+	immediateTotalTime = iota
 	// Total time of requests that waited for other clients, replicas or a group.
 	deferredTotalTime
 	deferredLocalTime // Time until the handler of a deferred request returned.
@@ -38,7 +41,7 @@ const (
 	memoryWaitTime    // Time that a large request waited for memory.
 	responseQueueTime // Time that a completed response waited behind earlier responses.
 	responseSendTime  // Time spent writing the response to the socket.
-	stageCount
+	requestStageCount
 )
 
 // requestCounters holds the striped request counters of all connections. Stripes are allocated on
@@ -67,19 +70,20 @@ type apiCounters struct {
 	versions [apiVersionSlots]atomic.Int64
 	codes    [ErrorCodeSlots]atomic.Int64 // Response error counts, indexed by error code + 1.
 	nanos    atomic.Int64                 // Sum of all request durations.
-	times    [stageCount][LatencyBuckets]atomic.Int64
+	times    [requestStageCount][LatencyBuckets]atomic.Int64
 }
 
 // requestTiming holds the timestamps of one request, as returned by counterStripe.now.
 type requestTiming struct {
 	api, version int16
 	start        time.Duration
-	// When the handler deferred the response; 0 if it responded immediately.
+	// handled is when the handler returned with its response still pending. It is 0 if the handler
+	// returned the response itself.
 	handled time.Duration
 	ready   time.Duration // When the response was encoded.
 }
 
-func (r *counterStripe) forAPI(api int16) *apiCounters {
+func (r *counterStripe) countersForAPI(api int16) *apiCounters {
 	slot := &r.apis[api]
 	if c := slot.Load(); c != nil {
 		return c
@@ -90,7 +94,7 @@ func (r *counterStripe) forAPI(api int16) *apiCounters {
 
 // recordRequest counts a request. Its API key and version must be supported.
 func (r *counterStripe) recordRequest(timing *requestTiming) {
-	r.forAPI(timing.api).versions[timing.version].Add(1)
+	r.countersForAPI(timing.api).versions[timing.version].Add(1)
 }
 
 // now returns the monotonic time since the stripe was created, which costs half as much as
@@ -109,7 +113,7 @@ func (r *counterStripe) recordResponse(timing *requestTiming, resp kmsg.Response
 		return
 	}
 	timing.ready = r.now()
-	c := r.forAPI(timing.api)
+	c := r.countersForAPI(timing.api)
 	c.nanos.Add(int64(timing.ready - timing.start))
 	if timing.handled == 0 {
 		c.observeLatency(immediateTotalTime, timing.ready-timing.start)
@@ -127,14 +131,16 @@ func (r *counterStripe) recordResponse(timing *requestTiming, resp kmsg.Response
 // recordLatency records the duration of one request stage.
 func (r *counterStripe) recordLatency(api int16, stage int, elapsed time.Duration) {
 	if r != nil {
-		r.forAPI(api).observeLatency(stage, elapsed)
+		r.countersForAPI(api).observeLatency(stage, elapsed)
 	}
 }
 
 func (c *apiCounters) observeLatency(stage int, elapsed time.Duration) {
-	c.times[stage][min(max(bits.Len64(uint64(elapsed.Microseconds()))-firstBucketBits, 0), LatencyBuckets-1)].Add(1)
+	c.times[stage][min(max(bits.Len64(uint64(elapsed.Microseconds()))-firstLatencyBucketLog2Micros, 0), LatencyBuckets-1)].Add(1)
 }
 
 // BucketUpperBound returns the upper bound of histogram bucket i, which must not be the overflow
 // bucket.
-func BucketUpperBound(i int) time.Duration { return time.Microsecond << (i + firstBucketBits) }
+func BucketUpperBound(i int) time.Duration {
+	return time.Microsecond << (i + firstLatencyBucketLog2Micros)
+}

@@ -14,8 +14,9 @@ import (
 // elements or more, and small requests with large responses (see Dispatch.ResponseMemory). All
 // other requests never wait for it. The pools are declared in memorypooltable.go.
 const (
-	// bytesPerElement estimates the memory for one decoded request element and its response entry.
-	bytesPerElement = 1 << 10
+	// bytesPerRequestElement estimates the memory for one decoded request element and its response
+	// entry.
+	bytesPerRequestElement = 1 << 10
 	// minResponseEntryBytes estimates the encoded size of an empty group or transaction entry.
 	minResponseEntryBytes = 64
 	// responseMemoryFactor is the ratio of the memory needed to build a response to its encoded
@@ -28,22 +29,27 @@ const (
 	controllerPoolTimeout = 200 * time.Millisecond
 )
 
-// poolAllocation is a reservation together with its pool. It is nil for small requests.
+// poolAllocation is reserved memory together with the memoryPool that it came from. Small requests
+// reserve no memory and use a nil *poolAllocation.
 type poolAllocation struct {
 	pool        *memoryPool
 	reservation reservation
-	// permit keeps half of the CPUs free: when all are busy, the Go runtime polls the network late
-	// and delays every small request. A response that takes long loses its permit, since it may be
-	// blocked on disk I/O.
-	permit framePermit
+	// permit is a slot of the semaphore that restricts building large responses to half of the
+	// CPUs. When all CPUs are busy, the Go runtime polls the network late and delays every small
+	// request. A response that takes long loses its slot, since it may be blocked on disk I/O.
+	permit frameLimiterSlot
 }
 
 // requestMemory is the pool memory that a request holds until its response is encoded.
 type requestMemory struct {
-	// For the decoded request. Released when the handler returns, unless retainRequest is set.
-	request       *poolAllocation
-	retainRequest bool            // Coordinators reference the decoded request until they respond.
-	response      *poolAllocation // For a response that is much larger than the request.
+	// request is the memory reserved for the decoded request. It is released when the handler
+	// returns, unless retainRequest is set.
+	request *poolAllocation
+	// retainRequest keeps the request's memory until the response is encoded, because coordinators
+	// reference the decoded request until they respond.
+	retainRequest bool
+	// response is the memory reserved for a response that is much larger than its request.
+	response *poolAllocation
 	// sizeHint estimates the encoded response size in bytes, or is 0 if it is small or unknown. It
 	// is capped at 1 MiB if the response may turn out small, as when a request repeats one topic
 	// many times.
@@ -54,11 +60,13 @@ type requestMemoryKey struct{}
 
 // responseBuffer returns an empty buffer presized for the response. Growing a buffer by appending
 // would allocate about five times its final size.
-func (m *requestMemory) responseBuffer() []byte { return getBuffer(max(m.sizeHint, smallBuffer))[:0] }
+func (m *requestMemory) responseBuffer() []byte {
+	return getBuffer(max(m.sizeHint, smallBufferBytes))[:0]
+}
 
-// detachForDeferred returns the memory that a deferred response keeps, releases the rest and resets
-// m.
-func (m *requestMemory) detachForDeferred() requestMemory {
+// detachForAsyncResponse returns the reserved memory that an asynchronous response still needs
+// after its handler has returned. It releases the rest and resets m.
+func (m *requestMemory) detachForAsyncResponse() requestMemory {
 	retained := *m
 	if !m.retainRequest {
 		retained.request = nil
@@ -74,7 +82,7 @@ func (m *requestMemory) release() {
 	*m = requestMemory{}
 }
 
-// moveTo transfers both allocations to another pool.
+// moveTo transfers the request and response memory reservations to another pool.
 func (m *requestMemory) moveTo(ctx context.Context, other *memoryPool) error {
 	if err := m.request.moveTo(ctx, other); err != nil {
 		return err
@@ -88,10 +96,12 @@ func allocateFromPool(ctx context.Context, pool *memoryPool, bytes int, timeout 
 	return a, pool.reserve(ctx, &a.reservation, bytes, timeout)
 }
 
-// release returns the memory and the permit. It is idempotent, and a no-op on nil.
+// release frees the reserved memory and the concurrency limiter slot. It is idempotent, and a no-op
+// on nil.
 func (a *poolAllocation) release() {
 	if a != nil {
-		a.permit.stopTimer() // Otherwise release would treat the holder as a slow peer.
+		// Stop the timer first: releasing a slot while it runs lets all waiters bypass the limiter.
+		a.permit.stopTimer()
 		a.permit.release()
 		a.pool.release(&a.reservation)
 	}

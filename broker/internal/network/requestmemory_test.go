@@ -70,11 +70,11 @@ func TestRequestWaitingForControllerDoesNotBlockOtherRequests(t *testing.T) {
 
 // A response may be far smaller than estimated, as when a client is authorized for none of 10,000
 // topics.
-func TestOversizedResponseBufferIsFlushedAndTracked(t *testing.T) {
+func TestOversizedResponseBufferIsFlushedAndCountsTowardMemoryLimit(t *testing.T) {
 	serverConn, peer := net.Pipe()
-	u := &slowReaderTracker{limit: largeBuffer}
+	u := &slowReaderTracker{limit: largeBufferBytes}
 	a := newResponseQueue(t.Context(), newResponseWriter(serverConn, time.Minute), func(error) { _ = serverConn.Close() })
-	a.slowReaders, a.memory.sizeHint = u, largeBuffer
+	a.slowReaders, a.memory.sizeHint = u, largeBufferBytes
 	ended := make(chan error, 1)
 	go func() {
 		ended <- a.add(protocol.Header{Key: int16(kmsg.Metadata)}, handlers.Result{Response: kmsg.NewPtrMetadataResponse()})
@@ -82,7 +82,7 @@ func TestOversizedResponseBufferIsFlushedAndTracked(t *testing.T) {
 	require.Eventually(t, func() bool {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		return u.bytes == largeBuffer
+		return u.bytes == largeBufferBytes
 	}, 5*time.Second, time.Millisecond)
 	require.NoError(t, peer.Close())
 	require.Error(t, <-ended)
@@ -95,11 +95,11 @@ func TestCoordinatorTimeoutReleasesRequestMemory(t *testing.T) {
 		serverConn, peer := net.Pipe()
 		defer func() { _ = peer.Close() }()
 		a := newResponseQueue(t.Context(), newResponseWriter(serverConn, time.Minute), func(error) {})
-		a.slowReaders = &slowReaderTracker{limit: largeBuffer}
+		a.slowReaders = &slowReaderTracker{limit: largeBufferBytes}
 		pool := &memoryPool{limit: requestPoolBytes}
 		allocation, err := allocateFromPool(t.Context(), pool, requestPoolBytes, time.Second)
 		require.NoError(t, err)
-		a.memory = requestMemory{request: allocation, retainRequest: true, sizeHint: largeBuffer}
+		a.memory = requestMemory{request: allocation, retainRequest: true, sizeHint: largeBufferBytes}
 		require.NoError(t, a.add(protocol.Header{Key: int16(kmsg.DescribeGroups)}, handlers.Result{Async: func(ctx context.Context) kmsg.Response {
 			<-ctx.Done()
 			return kmsg.NewPtrDescribeGroupsResponse()
@@ -113,9 +113,9 @@ func TestCoordinatorTimeoutReleasesRequestMemory(t *testing.T) {
 // Small responses are not tracked while they wait for a slow reader, so they must not pin a large
 // buffer.
 func TestSmallResponseReleasesOversizedBuffer(t *testing.T) {
-	w := &pendingResponse{memory: requestMemory{sizeHint: largeBuffer}}
+	w := &pendingResponse{memory: requestMemory{sizeHint: largeBufferBytes}}
 	w.encode(kmsg.NewPtrDescribeGroupsResponse())
-	require.LessOrEqual(t, cap(w.pooled), smallBuffer)
+	require.LessOrEqual(t, cap(w.pooled), smallBufferBytes)
 	require.Len(t, w.parts[0].Bytes, len(w.pooled))
 }
 
@@ -132,7 +132,7 @@ func TestLargeResponsesAreBuiltSequentiallyUnlessStalled(t *testing.T) {
 		return handlers.Result{Response: body.ResponseKind()}
 	}, func(group *ListenerGroup, _ *connectionQuotas) {
 		group.responseLimiter, group.pools[responsePool].limit = newLargeFrameLimiter(2), responsePoolBytes
-		group.dispatch.ResponseMemory = func(kmsg.Request) int { return largeBuffer }
+		group.dispatch.ResponseMemory = func(kmsg.Request) int { return largeBufferBytes }
 	})
 	stuck, other, sent := h.dial(), h.dial(), time.Now()
 	_, err := stuck.Write(encodeRequest(1, kmsg.NewPtrMetadataRequest()))

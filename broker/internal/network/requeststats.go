@@ -56,7 +56,7 @@ type APIStats struct {
 	// ErrorCounts is indexed by error code + 1.
 	ErrorCounts [ErrorCodeSlots]int64
 	TotalNanos  int64
-	times       [stageCount]LatencyHistogram
+	times       [requestStageCount]LatencyHistogram
 }
 
 // requestStats returns the statistics of every API that has received a request. As in Apache Kafka,
@@ -72,14 +72,14 @@ func (s *Server) requestStats() (all []APIStats) {
 			all = append(all, t)
 		}
 	}
-	for api := range int16(fetchFollowerSlot) {
+	for api := range int16(followerFetchPseudoAPIKey) {
 		if api != kmsg.Fetch.Int16() {
 			add(protocol.APIName(api), api)
 			continue
 		}
-		add("Fetch", api, fetchFollowerSlot)
+		add("Fetch", api, followerFetchPseudoAPIKey)
 		add("FetchConsumer", api)
-		add("FetchFollower", fetchFollowerSlot)
+		add("FetchFollower", followerFetchPseudoAPIKey)
 	}
 	return all
 }
@@ -118,20 +118,28 @@ func (t *APIStats) LocalTime() LatencyHistogram {
 
 // RemoteTime returns the time that deferred responses waited for records, replicas or group
 // members.
-func (t *APIStats) RemoteTime() LatencyHistogram { return t.paddedHistogram(deferredRemoteTime) }
+func (t *APIStats) RemoteTime() LatencyHistogram {
+	return t.stageHistogramForAllRequests(deferredRemoteTime)
+}
 
 // RequestQueueTime returns the time that requests waited for memory.
-func (t *APIStats) RequestQueueTime() LatencyHistogram { return t.paddedHistogram(memoryWaitTime) }
+func (t *APIStats) RequestQueueTime() LatencyHistogram {
+	return t.stageHistogramForAllRequests(memoryWaitTime)
+}
 
 // ResponseQueueTime returns the time that responses waited behind earlier responses.
-func (t *APIStats) ResponseQueueTime() LatencyHistogram { return t.paddedHistogram(responseQueueTime) }
+func (t *APIStats) ResponseQueueTime() LatencyHistogram {
+	return t.stageHistogramForAllRequests(responseQueueTime)
+}
 
 // ResponseSendTime returns the time spent writing responses.
-func (t *APIStats) ResponseSendTime() LatencyHistogram { return t.paddedHistogram(responseSendTime) }
+func (t *APIStats) ResponseSendTime() LatencyHistogram {
+	return t.stageHistogramForAllRequests(responseSendTime)
+}
 
-// paddedHistogram returns the histogram of a stage that most requests skip. Requests that skipped
-// the stage are counted in the first bucket.
-func (t *APIStats) paddedHistogram(stage int) LatencyHistogram {
+// stageHistogramForAllRequests returns the histogram of a stage that most requests skip. Requests
+// that skipped the stage are counted in the first bucket.
+func (t *APIStats) stageHistogramForAllRequests(stage int) LatencyHistogram {
 	s := t.times[stage]
 	s[0] += max(0, t.TotalTime().Count()-s.Count())
 	return s

@@ -13,7 +13,7 @@ import (
 
 func TestCountersCoverAllAPIKeysAndVersions(t *testing.T) {
 	for _, a := range slices.Concat(handlers.Table, handlers.ControllerTable) {
-		require.Less(t, int(a.Key), int(fetchFollowerSlot))
+		require.Less(t, int(a.Key), int(followerFetchPseudoAPIKey))
 		require.Less(t, int(a.Max), apiVersionSlots)
 	}
 }

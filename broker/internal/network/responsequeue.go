@@ -19,9 +19,9 @@ import (
 const (
 	// maxInFlight is the number of pending responses at which a connection stops reading requests.
 	maxInFlight = 64
-	// flushBytes is the buffer size at which coalesced responses are written without waiting for
-	// more.
-	flushBytes = 64 << 10
+	// flushThresholdBytes is the buffer size at which coalesced responses are written without
+	// waiting for more.
+	flushThresholdBytes = 64 << 10
 )
 
 // errClosed is returned when responses can no longer be written to the connection.
@@ -38,18 +38,21 @@ type responseQueue struct {
 	fail func(reason error)
 	// catchPanic runs a deferred response's function and returns a panic as an error.
 	catchPanic func(respond func()) error
-	// slowReaders is shared by all connections of the listener group.
+	// slowReaders limits the memory of responses that clients have not read yet. It is shared by
+	// all connections of the listener group.
 	slowReaders *slowReaderTracker
 	// clock times quota throttling. The throttle time is capped at the idle timeout, because a
 	// disconnect may go unnoticed until the connection is read again.
 	clock       clock.Clock
 	maxThrottle time.Duration
 
-	// timing belongs to the current request. Only the connection's goroutine uses it.
+	// timing holds the timestamps of the request being handled. Only the connection's goroutine
+	// uses it.
 	timing requestTiming
 	counts *counterStripe // Nil disables request metrics.
 
-	// memory is held by the current request. Only the connection's goroutine uses it.
+	// memory is the pool memory reserved by the request being handled. Only the connection's
+	// goroutine uses it.
 	memory requestMemory
 
 	// Coalesced responses. Used only by the connection's goroutine while the queue is empty.
@@ -66,7 +69,8 @@ type responseQueue struct {
 	// No requests are handled until this timer fires. Nil if the client is not throttled.
 	throttleTimer  clock.Timer
 	throttledUntil time.Time // End of the current throttle period.
-	// Active while the connection's goroutine is blocked in awaitEarlierResponses.
+	// monitor detects a client disconnect while the connection's goroutine is blocked in
+	// awaitEarlierResponses and is not reading the socket.
 	monitor disconnectMonitor
 }
 
@@ -81,7 +85,8 @@ type pendingResponse struct {
 	throttle time.Duration           // Throttle time to report in the response.
 	parts    []protocol.ResponsePart // The encoded response; empty if there is nothing to send.
 	pooled   []byte                  // Pooled buffer that backs parts.
-	memory   requestMemory           // Held until the response is encoded.
+	// memory is the request's pool memory, which stays reserved until the response is encoded.
+	memory requestMemory
 }
 
 func newResponseQueue(ctx context.Context, s *responseWriter, fail func(error)) *responseQueue {
@@ -101,7 +106,7 @@ func (q *responseQueue) hasPending() bool {
 // responses. The exception is Produce after Produce, up to maxInFlight: appends still happen in
 // order, and only the responses wait for replication.
 func (q *responseQueue) awaitEarlierResponses(key int16, stop <-chan struct{}, beforeWait func() error) error {
-	for !q.mayHandle(key) {
+	for !q.canHandleRequest(key) {
 		if err := beforeWait(); err != nil {
 			return err
 		}
@@ -119,10 +124,10 @@ func (q *responseQueue) awaitEarlierResponses(key int16, stop <-chan struct{}, b
 	return nil
 }
 
-func (q *responseQueue) mayHandle(key int16) bool {
+func (q *responseQueue) canHandleRequest(key int16) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.monitor.waiting = q.mustWait(key)
+	q.monitor.waiting = q.requestMustWait(key)
 	if q.monitor.waiting {
 		q.monitor.start(q.checkDisconnect)
 	}
@@ -163,9 +168,9 @@ func (q *responseQueue) endThrottle() {
 	q.throttleTimer = nil
 }
 
-// mustWait reports whether a request with the given API key cannot be handled yet. The caller must
-// hold mu.
-func (q *responseQueue) mustWait(key int16) bool {
+// requestMustWait reports whether a request with the given API key cannot be handled yet. The
+// caller must hold mu.
+func (q *responseQueue) requestMustWait(key int16) bool {
 	const produce = 0
 	if q.throttleTimer != nil {
 		return true
@@ -184,7 +189,7 @@ func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
 	switch {
 	case result.Async != nil:
 		q.timing.handled = q.counts.now()
-		w := &pendingResponse{header: h, timing: q.timing, throttle: result.Throttle, memory: q.memory.detachForDeferred()}
+		w := &pendingResponse{header: h, timing: q.timing, throttle: result.Throttle, memory: q.memory.detachForAsyncResponse()}
 		return q.addDeferred(w, result.Async)
 	case result.Delayed != nil:
 		q.timing.handled = q.counts.now()
@@ -228,7 +233,7 @@ func (q *responseQueue) addImmediate(h protocol.Header, resp kmsg.Response) erro
 	q.counts.recordResponse(&q.timing, resp)
 	q.memory.release()
 	// Check capacity, not length: a large buffer must not be held while the next request waits.
-	if cap(q.buf) >= flushBytes {
+	if cap(q.buf) >= flushThresholdBytes {
 		return q.flush()
 	}
 	return nil
@@ -245,8 +250,9 @@ func (q *responseQueue) flush() error {
 	return err
 }
 
-// send calls write under slow reader tracking and records its duration for api, the API of the last
-// response written.
+// send calls write and records its duration under api, the API key of the last response written.
+// During the write, memory bytes count toward the limit on responses that clients have not read
+// yet.
 func (q *responseQueue) send(api int16, memory int, write func() error) error {
 	start := q.counts.now()
 	err := q.slowReaders.trackWrite(memory, &q.writer.sent, q.fail, write)
@@ -256,7 +262,7 @@ func (q *responseQueue) send(api int16, memory int, write func() error) error {
 
 // flushNonblocking flushes only if the socket can accept the whole buffer without blocking.
 func (q *responseQueue) flushNonblocking() error {
-	if len(q.buf) == 0 || len(q.buf) > maxNonblockingWrite || !q.writer.transport.sendQueueEmpty() {
+	if len(q.buf) == 0 || len(q.buf) > maxNonblockingWriteBytes || !q.writer.transport.sendQueueEmpty() {
 		return nil
 	}
 	return q.flush()
@@ -298,7 +304,7 @@ func (q *responseQueue) addDelayed(w *pendingResponse) error {
 	}
 	q.deferred.Add(1)
 	d.Start(func(tryComplete func() kmsg.Response) {
-		size := -1 // Stays negative if the operation cannot complete yet.
+		size := -1 // size stays negative if the delayed operation cannot complete yet.
 		err := q.catchPanic(func() {
 			if resp := tryComplete(); resp != nil {
 				size = q.complete(w, resp)
@@ -309,7 +315,7 @@ func (q *responseQueue) addDelayed(w *pendingResponse) error {
 			q.fail(err)
 		case size < 0:
 			return
-		case size <= maxNonblockingWrite && q.writer.transport.sendQueueEmpty():
+		case size <= maxNonblockingWriteBytes && q.writer.transport.sendQueueEmpty():
 			q.writeReady()
 		default:
 			q.deferred.Go(q.writeReady)
@@ -319,9 +325,9 @@ func (q *responseQueue) addDelayed(w *pendingResponse) error {
 	return nil
 }
 
-// maxNonblockingWrite is the number of bytes that any socket with an empty send buffer accepts
+// maxNonblockingWriteBytes is the number of bytes that any socket with an empty send buffer accepts
 // without blocking.
-const maxNonblockingWrite = 16 << 10
+const maxNonblockingWriteBytes = 16 << 10
 
 // push appends w to the queue. awaitEarlierResponses has already enforced maxInFlight.
 func (q *responseQueue) push(w *pendingResponse) error {
@@ -334,7 +340,8 @@ func (q *responseQueue) push(w *pendingResponse) error {
 	q.queue = append(q.queue, w)
 	q.mu.Unlock()
 	if w.ready {
-		q.writeReady() // The earlier responses may have been written by now.
+		// If the earlier responses were written in the meantime, no other goroutine will write w.
+		q.writeReady()
 	}
 	return nil
 }
@@ -483,7 +490,7 @@ func (w *pendingResponse) encode(resp kmsg.Response) {
 	if !ok {
 		w.pooled = appendResponseFrame(w.pooled, w.header, resp)
 		// Do not hold an oversized buffer while waiting for a slow peer.
-		if unused := cap(w.pooled) - len(w.pooled); unused > max(len(w.pooled), burstBuffer) {
+		if unused := cap(w.pooled) - len(w.pooled); unused > max(len(w.pooled), mediumBufferBytes) {
 			large := w.pooled
 			w.pooled = slices.Clone(large)
 			putBuffer(large)

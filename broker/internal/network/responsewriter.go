@@ -46,9 +46,9 @@ func newResponseWriter(nc net.Conn, timeout time.Duration) *responseWriter {
 	return w
 }
 
-// maxCoalescedPart is the size in bytes up to which copying a part into a shared buffer is cheaper
-// than a separate send or sendfile call.
-const maxCoalescedPart = 4 << 10
+// maxCoalescedPartBytes is the size in bytes up to which copying a part into a shared buffer is
+// cheaper than a separate send or sendfile call.
+const maxCoalescedPartBytes = 4 << 10
 
 // writeBytes writes all of b to the connection.
 func (w *responseWriter) writeBytes(b []byte) error { return w.send(b, false) }
@@ -60,31 +60,31 @@ func (w *responseWriter) writeParts(parts []protocol.ResponsePart) error {
 	}
 	small := 0
 	for _, p := range parts {
-		if n := partSize(p); n <= maxCoalescedPart {
+		if n := partSize(p); n <= maxCoalescedPartBytes {
 			small += n
 		}
 	}
-	size := burstBuffer
-	if small <= smallBuffer {
-		size = smallBuffer
+	size := mediumBufferBytes
+	if small <= smallBufferBytes {
+		size = smallBufferBytes
 	}
 	b := getBuffer(size)[:0]
 	defer func() { putBuffer(b) }()
 	for i, p := range parts {
 		var err error
 		n := partSize(p)
-		if len(b) > 0 && (n > maxCoalescedPart || len(b)+n > size) {
+		if len(b) > 0 && (n > maxCoalescedPartBytes || len(b)+n > size) {
 			err = w.send(b, true)
 			b = b[:0]
 		}
 		switch {
 		case err != nil:
-		case n > maxCoalescedPart && p.Source != nil:
+		case n > maxCoalescedPartBytes && p.Source != nil:
 			err = w.transport.sendSource(w, p.Source)
-		case n > maxCoalescedPart:
+		case n > maxCoalescedPartBytes:
 			err = w.send(p.Bytes, i < len(parts)-1)
 		case p.Source != nil:
-			b, err = appendSource(b, p.Source)
+			b, err = appendRecordSource(b, p.Source)
 		default:
 			b = append(b, p.Bytes...)
 		}
@@ -102,8 +102,9 @@ func partSize(p protocol.ResponsePart) int {
 	return len(p.Bytes)
 }
 
-// appendSource appends all records of src to b. It returns an error if their size is not src.Size.
-func appendSource(b []byte, src protocol.RecordSource) ([]byte, error) {
+// appendRecordSource appends all records of src to b. It returns an error if their size is not
+// src.Size.
+func appendRecordSource(b []byte, src protocol.RecordSource) ([]byte, error) {
 	n := len(b)
 	b, err := src.AppendTo(b)
 	if err == nil && len(b)-n != src.Size() {
@@ -139,9 +140,10 @@ func (w *responseWriter) send(b []byte, more bool) error {
 	return w.transport.send(w, b, more)
 }
 
-// sendCopy writes records by copying them through a buffer, for sources that cannot use sendfile.
-func (w *responseWriter) sendCopy(src protocol.RecordSource) error {
-	b, err := appendSource(getBuffer(burstBuffer)[:0], src)
+// sendRecordsBuffered writes records by copying them through a buffer, for sources that cannot use
+// sendfile.
+func (w *responseWriter) sendRecordsBuffered(src protocol.RecordSource) error {
+	b, err := appendRecordSource(getBuffer(mediumBufferBytes)[:0], src)
 	defer func() { putBuffer(b) }()
 	if err != nil {
 		return err
@@ -187,7 +189,7 @@ func (w *responseWriter) writeReady(fd uintptr) bool {
 func (w *responseWriter) sendBytes(fd int) error {
 	n, err := sysSend(fd, w.bytes, w.more)
 	if err != nil {
-		return sendError("send", err)
+		return wrapSendError("send", err)
 	}
 	w.bytes = w.bytes[n:]
 	w.recordSent(n)
@@ -197,7 +199,7 @@ func (w *responseWriter) sendBytes(fd int) error {
 func (w *responseWriter) sendFile(fd int) error {
 	n, err := sysSendfile(fd, w.file, &w.offset, w.remaining)
 	if err != nil {
-		return sendError("sendfile", err)
+		return wrapSendError("sendfile", err)
 	}
 	if n == 0 {
 		return fmt.Errorf("segment file ends %d bytes early: %w", w.remaining, io.ErrUnexpectedEOF)
@@ -212,7 +214,7 @@ func (w *responseWriter) recordSent(bytes int) {
 	w.sent.Add(int64(bytes))
 }
 
-func sendError(call string, err error) error {
+func wrapSendError(call string, err error) error {
 	if errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EINTR) {
 		return err
 	}

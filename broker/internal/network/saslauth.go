@@ -209,7 +209,8 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 		return nil, errors.New("user name * is reserved as the ACL wildcard")
 	}
 	lifetime := config.Get(c.security.config().Listener(c.listener, auth.mechanism), config.ConnectionsMaxReauthMs)
-	// The issuer uses real time, so add the offset of the broker's test clock.
+	// An OAuth token's expiry is in real time. Convert it to the broker's clock, which the test API
+	// may have advanced.
 	if auth.expires = identity.Expires; !identity.TokenAuthenticated && !identity.Expires.IsZero() {
 		auth.expires = auth.expires.Add(clock.Offset(c.group.clock))
 	}

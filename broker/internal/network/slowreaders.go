@@ -42,8 +42,9 @@ const (
 // trackWrite calls write, accounting for the given bytes of memory until it returns. sent counts
 // the bytes sent on the connection; evict must make write fail.
 func (t *slowReaderTracker) trackWrite(bytes int, sent *atomic.Int64, evict func(error), write func() error) error {
-	// Anything larger could add up to gigabytes across thousands of connections.
-	if bytes < burstBuffer {
+	// Only responses below 64 KiB are untracked. With a higher threshold, untracked responses could
+	// add up to gigabytes across thousands of connections.
+	if bytes < mediumBufferBytes {
 		return write()
 	}
 	now := time.Now()
@@ -55,12 +56,13 @@ func (t *slowReaderTracker) trackWrite(bytes int, sent *atomic.Int64, evict func
 	return write()
 }
 
-// add starts tracking a and returns the writes to evict, which never include a.
+// add starts tracking a response write and returns the earlier writes that must be aborted to stay
+// within the memory limit.
 func (t *slowReaderTracker) add(a *trackedWrite) (evicted []*trackedWrite) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.bytes+a.bytes > t.limit && len(t.writes) > 0 {
-		victim := t.pickVictim(a.startedAt)
+		victim := t.selectWriteToEvict(a.startedAt)
 		evicted = append(evicted, t.writes[victim])
 		t.bytes -= t.writes[victim].bytes
 		t.writes = slices.Delete(t.writes, victim, victim+1)
@@ -70,9 +72,9 @@ func (t *slowReaderTracker) add(a *trackedWrite) (evicted []*trackedWrite) {
 	return evicted
 }
 
-// pickVictim returns the index of the write to evict. If all writes are within their grace period,
-// it picks the oldest. The caller must hold mu.
-func (t *slowReaderTracker) pickVictim(now time.Time) (victim int) {
+// selectWriteToEvict returns the index of the write to evict. If all writes are within their grace
+// period, it picks the oldest. The caller must hold mu.
+func (t *slowReaderTracker) selectWriteToEvict(now time.Time) (victim int) {
 	for i, a := range t.writes {
 		if progress := a.sent.Load() - a.sentAtStart; progress > a.progress {
 			a.progress, a.lastProgress = progress, now

@@ -13,7 +13,7 @@ import (
 
 // Small responses and the newest large response are never evicted.
 func TestUnreadLargeResponsesAreEvictedOldestFirst(t *testing.T) {
-	for _, size := range []int{burstBuffer, largeBuffer} {
+	for _, size := range []int{mediumBufferBytes, largeBufferBytes} {
 		requireOldestEvicted(t, size)
 	}
 }
@@ -52,17 +52,17 @@ func requireOldestEvicted(t *testing.T, size int) {
 func TestLargeResponsesCompleteOnSaturatedNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, concurrent, perSecond = 40, 8, 4
-		tracker, reading := slowReaderTracker{limit: concurrent * burstBuffer}, atomic.Int64{}
+		tracker, reading := slowReaderTracker{limit: concurrent * mediumBufferBytes}, atomic.Int64{}
 		read := func(ctx context.Context) error {
 			sent := atomic.Int64{}
 			ctx, evict := context.WithCancelCause(ctx)
 			defer evict(nil)
-			return tracker.trackWrite(burstBuffer, &sent, evict, func() error {
+			return tracker.trackWrite(mediumBufferBytes, &sent, evict, func() error {
 				reading.Add(1)
 				defer reading.Add(-1)
-				for sent.Load() < burstBuffer && ctx.Err() == nil {
+				for sent.Load() < mediumBufferBytes && ctx.Err() == nil {
 					time.Sleep(10 * time.Millisecond)
-					sent.Add(burstBuffer * perSecond / 100 / reading.Load())
+					sent.Add(mediumBufferBytes * perSecond / 100 / reading.Load())
 				}
 				return ctx.Err()
 			})
@@ -84,12 +84,12 @@ func TestLargeResponsesCompleteOnSaturatedNetwork(t *testing.T) {
 
 func TestStalledReaderIsEvictedBeforeActiveReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tracker := slowReaderTracker{limit: 3 * burstBuffer}
+		tracker := slowReaderTracker{limit: 3 * mediumBufferBytes}
 		startWrite := func(progress int64) (sent *atomic.Int64, lost context.Context) {
 			sent = new(atomic.Int64)
 			lost, evict := context.WithCancelCause(t.Context())
 			go func() {
-				_ = tracker.trackWrite(burstBuffer, sent, evict, func() error {
+				_ = tracker.trackWrite(mediumBufferBytes, sent, evict, func() error {
 					<-lost.Done()
 					return lost.Err()
 				})

@@ -43,7 +43,7 @@ func readPacedFrame(ctx context.Context, pool *memoryPool, size int, delay time.
 // request above 64 KiB.
 func TestSlowSendersAreEvictedUnderMemoryPressure(t *testing.T) {
 	const size = 8 << 20
-	for duration, wantEvicted := range map[time.Duration]bool{maxFillTime / 2: false, maxFillTime * 4: true} {
+	for duration, wantEvicted := range map[time.Duration]bool{maxBufferFillTime / 2: false, maxBufferFillTime * 4: true} {
 		synctest.Test(t, func(t *testing.T) {
 			pool, oldest, second, youngest := &memoryPool{limit: 2 * size}, make(chan error), make(chan error), make(chan error)
 			for _, result := range []chan error{oldest, second, youngest} {
@@ -53,8 +53,8 @@ func TestSlowSendersAreEvictedUnderMemoryPressure(t *testing.T) {
 			// By now the senders fill the pool, even without the exempt one.
 			time.Sleep(duration * 9 / 16)
 			start := time.Now()
-			assert.NoError(t, readPacedFrame(t.Context(), pool, largeBuffer, 0))
-			assert.Less(t, time.Since(start), maxFillTime/2)
+			assert.NoError(t, readPacedFrame(t.Context(), pool, largeBufferBytes, 0))
+			assert.Less(t, time.Since(start), maxBufferFillTime/2)
 			assert.NoError(t, <-oldest)
 			assert.NoError(t, <-second)
 			assert.Equal(t, wantEvicted, <-youngest != nil, "sender that takes %s", duration)
@@ -72,7 +72,7 @@ func TestOldestSlowSendersCompleteWithoutEviction(t *testing.T) {
 			var senders sync.WaitGroup
 			for i := range evictions {
 				senders.Go(func() {
-					for evictions[i] < maxEvictions && readPacedFrame(t.Context(), pool, size, 4*maxFillTime/(size/minProgressBytes)) != nil {
+					for evictions[i] < maxEvictions && readPacedFrame(t.Context(), pool, size, 4*maxBufferFillTime/(size/minProgressBytes)) != nil {
 						evictions[i]++
 					}
 				})
@@ -91,7 +91,7 @@ func TestOldestSlowSendersCompleteWithoutEviction(t *testing.T) {
 
 // A 1 MB Produce request must not have to wait until all large frames that are waiting to grow have
 // completed.
-func TestNewReservationOvertakesGrowingReservations(t *testing.T) {
+func TestMemoryPoolServesNewRequestBeforeBlockedBufferResizes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool, reservations := &memoryPool{limit: 8}, make([]reservation, 2)
 		for i := range reservations {
@@ -112,12 +112,12 @@ func TestNewReservationOvertakesGrowingReservations(t *testing.T) {
 // A single request can fill the whole pool for non-record frames.
 func TestSlowSenderHoldingWholePoolDoesNotBlockRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const size, duration = 8 << 20, 4 * maxFillTime
+		const size, duration = 8 << 20, 4 * maxBufferFillTime
 		pool, slow := &memoryPool{limit: size}, make(chan error)
 		go func() { slow <- readPacedFrame(t.Context(), pool, size, duration/(size/minProgressBytes)) }()
 		time.Sleep(duration * 9 / 16)
 		start := time.Now()
-		assert.NoError(t, readPacedFrame(t.Context(), pool, largeBuffer, 0))
+		assert.NoError(t, readPacedFrame(t.Context(), pool, largeBufferBytes, 0))
 		assert.Less(t, time.Since(start), stallTimeout)
 		assert.NoError(t, <-slow)
 		assert.Zero(t, pool.used)
@@ -127,7 +127,7 @@ func TestSlowSenderHoldingWholePoolDoesNotBlockRequests(t *testing.T) {
 
 // Reservations that are waiting to grow cannot be evicted, so they must not be blocked by a slow
 // sender.
-func TestOvercommittedSlowSenderDoesNotBlockReservationGrowth(t *testing.T) {
+func TestSlowClientOverMemoryLimitDoesNotBlockOtherAllocations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool, slow, next := &memoryPool{limit: 8}, &reservation{evict: func(error) { t.Error("the oldest sender was evicted") }}, &reservation{}
 		require.NoError(t, pool.reserve(t.Context(), slow, 1, time.Second))
@@ -148,11 +148,11 @@ func TestOvercommittedSlowSenderDoesNotBlockReservationGrowth(t *testing.T) {
 func TestVerySlowSendersAreNotTreatedAsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const maxEvictions = 200
-		pool, evictions := &memoryPool{limit: 4 * largeBuffer}, make([]int, 8)
+		pool, evictions := &memoryPool{limit: 4 * largeBufferBytes}, make([]int, 8)
 		var senders sync.WaitGroup
 		for i := range evictions {
 			senders.Go(func() {
-				for evictions[i] < maxEvictions && readPacedFrame(t.Context(), pool, largeBuffer, 3*stallTimeout) != nil {
+				for evictions[i] < maxEvictions && readPacedFrame(t.Context(), pool, largeBufferBytes, 3*stallTimeout) != nil {
 					evictions[i]++
 				}
 			})
@@ -167,16 +167,16 @@ func TestVerySlowSendersAreNotTreatedAsStalled(t *testing.T) {
 
 func TestMemoryWaitDoesNotCountTowardFrameTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pool := &memoryPool{limit: largeBuffer}
-		require.NoError(t, reserveBytes(t.Context(), pool, largeBuffer, time.Second))
-		time.AfterFunc(frameTimeout+time.Second, func() { releaseBytes(pool, largeBuffer) })
-		assert.NoError(t, readPacedFrame(t.Context(), pool, largeBuffer, 4*time.Second))
+		pool := &memoryPool{limit: largeBufferBytes}
+		require.NoError(t, reserveBytes(t.Context(), pool, largeBufferBytes, time.Second))
+		time.AfterFunc(frameTimeout+time.Second, func() { releaseBytes(pool, largeBufferBytes) })
+		assert.NoError(t, readPacedFrame(t.Context(), pool, largeBufferBytes, 4*time.Second))
 	})
 }
 
 // If a stalled connection kept the exemption, it could hold it for days while slow clients evict
 // each other.
-func TestStalledSenderLosesEvictionExemption(t *testing.T) {
+func TestMemoryPoolEvictsOldestSlowClientOnceItStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool, s := &memoryPool{limit: 8}, &reservation{}
 		s.evict = func(error) { pool.release(s) }

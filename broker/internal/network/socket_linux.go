@@ -15,9 +15,9 @@ import (
 // process and costs more than a small call itself. Small transfers therefore use
 // syscall.RawSyscall.
 
-// rawSyscallLimit is the transfer size in bytes from which a regular system call is used, so that
-// the scheduler can run other goroutines meanwhile.
-const rawSyscallLimit = 2 << 20
+// rawSyscallLimitBytes is the transfer size in bytes from which a regular system call is used, so
+// that the scheduler can run other goroutines meanwhile.
+const rawSyscallLimitBytes = 2 << 20
 
 // rawTCPConn returns the syscall.RawConn of a TCP connection, or nil for any other connection.
 func rawTCPConn(nc net.Conn) syscall.RawConn {
@@ -61,7 +61,7 @@ func refuseConnections(ln net.Listener) (resume func() error) {
 
 // sysRead reads the available bytes from a nonblocking socket.
 func sysRead(fd int, b []byte) (int, error) {
-	if len(b) == 0 || len(b) >= rawSyscallLimit {
+	if len(b) == 0 || len(b) >= rawSyscallLimitBytes {
 		return unix.Read(fd, b)
 	}
 	n, _, errno := syscall.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b))) //nolint:gosec // The system call needs a pointer.
@@ -78,7 +78,7 @@ func sysSend(fd int, b []byte, more bool) (int, error) {
 	if more {
 		flags |= unix.MSG_MORE
 	}
-	if len(b) == 0 || len(b) >= rawSyscallLimit {
+	if len(b) == 0 || len(b) >= rawSyscallLimitBytes {
 		return unix.SendmsgN(fd, b, nil, nil, flags)
 	}
 	n, _, errno := syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), uintptr(flags), 0, 0) //nolint:gosec // The system call needs a pointer.
@@ -88,13 +88,13 @@ func sysSend(fd int, b []byte, more bool) (int, error) {
 	return int(n), nil
 }
 
-// maxSendfile is the maximum number of bytes per sendfile call.
-const maxSendfile = 1 << 30
+// maxSendfileBytes is the maximum number of bytes per sendfile call.
+const maxSendfileBytes = 1 << 30
 
 // sysSendfile sends up to n bytes of file to a nonblocking socket and advances offset by the bytes
 // sent.
 func sysSendfile(fd, file int, offset *int64, n int) (int, error) {
-	return unix.Sendfile(fd, file, offset, min(n, maxSendfile))
+	return unix.Sendfile(fd, file, offset, min(n, maxSendfileBytes))
 }
 
 // sendQueueBytes returns the unsent and unacknowledged bytes in a socket's send queue, or -1 on

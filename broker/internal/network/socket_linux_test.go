@@ -13,7 +13,7 @@ import (
 // badFDSource is a record source with an invalid file descriptor.
 type badFDSource struct{ failed error }
 
-func (*badFDSource) Size() int                           { return 2 * maxCoalescedPart }
+func (*badFDSource) Size() int                           { return 2 * maxCoalescedPartBytes }
 func (*badFDSource) AppendTo(dst []byte) ([]byte, error) { return dst, nil }
 func (*badFDSource) FileRange() (uintptr, int64, bool)   { return 1 << 20, 0, true }
 func (*badFDSource) Release()                            {}

@@ -11,7 +11,8 @@ import (
 // On systems other than Linux, connections use package net and records are copied through memory.
 // rawTCPConn returns nil, so the system call stubs are never called.
 
-// Clients wait in the backlog instead.
+// refuseConnections does nothing outside Linux, so clients wait in the accept backlog during
+// startup.
 func refuseConnections(net.Listener) func() error    { return nil }
 func rawTCPConn(net.Conn) syscall.RawConn            { return nil }
 func sysRead(int, []byte) (int, error)               { return 0, errors.ErrUnsupported }

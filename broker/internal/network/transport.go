@@ -18,7 +18,8 @@ type transport interface {
 	send(s *responseWriter, b []byte, more bool) error
 	// sendSource writes the records of src.
 	sendSource(s *responseWriter, src protocol.RecordSource) error
-	// sendProbe sends a zero byte if that does not block, and reports whether it did.
+	// sendProbe sends a zero byte to test whether the peer has disconnected, unless that would
+	// block. It reports whether the byte was sent.
 	sendProbe(s *responseWriter) bool
 	socketInspector
 }
@@ -37,7 +38,7 @@ func newTransport(nc net.Conn) transport {
 	if raw := rawTCPConn(nc); raw != nil {
 		return &socketTransport{raw: raw}
 	}
-	s := &streamTransport{nc: nc, socketInspector: noopInspector{}}
+	s := &streamTransport{nc: nc, socketInspector: noopSocketInspector{}}
 	if inner, ok := nc.(interface{ NetConn() net.Conn }); ok { // Unwrap a TLS connection.
 		underlying := inner.NetConn()
 		if s.batcher, ok = underlying.(*tlsRecordBatcher); ok {
@@ -73,7 +74,7 @@ func (t *socketTransport) send(s *responseWriter, b []byte, more bool) error {
 func (t *socketTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
 	fd, position, ok := src.FileRange()
 	if !ok {
-		return s.sendCopy(src)
+		return s.sendRecordsBuffered(src)
 	}
 	if err := s.setDeadline(); err != nil {
 		return err
@@ -81,7 +82,8 @@ func (t *socketTransport) sendSource(s *responseWriter, src protocol.RecordSourc
 	s.bytes, s.file, s.offset, s.remaining = nil, int(fd), position, src.Size()
 	err := s.writePending(t.raw)
 	if f, ok := src.(protocol.ReadErrorReporter); ok && err != nil {
-		f.ReadFailed(err) // The source reacts only to disk errors and ignores socket errors.
+		// Sendfile can fail on the file or on the socket. ReadFailed acts only on disk errors.
+		f.ReadFailed(err)
 	}
 	return err
 }
@@ -191,7 +193,7 @@ func (b *tlsRecordBatcher) flushBatch() error {
 func (t *streamTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
 	reader, ok := src.(protocol.ChunkReader)
 	if !ok {
-		return s.sendCopy(src)
+		return s.sendRecordsBuffered(src)
 	}
 	b := getBuffer(streamChunkBytes)
 	defer putBuffer(b)
@@ -212,9 +214,9 @@ func (t *streamTransport) sendProbe(s *responseWriter) bool {
 	return t.sendQueueEmpty() && s.setDeadline() == nil && t.send(s, []byte{0}, false) == nil
 }
 
-// noopInspector is the socketInspector for connections without an accessible socket.
-type noopInspector struct{}
+// noopSocketInspector is the socketInspector for connections without an accessible socket.
+type noopSocketInspector struct{}
 
-func (noopInspector) sendQueueEmpty() bool    { return false }
-func (noopInspector) peerState() peerState    { return peerOpen }
-func (noopInspector) supportsHalfClose() bool { return false }
+func (noopSocketInspector) sendQueueEmpty() bool    { return false }
+func (noopSocketInspector) peerState() peerState    { return peerOpen }
+func (noopSocketInspector) supportsHalfClose() bool { return false }

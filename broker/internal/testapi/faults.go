@@ -30,8 +30,9 @@ type fault struct {
 	ClientID  string `json:"clientId,omitempty"`
 	Group     string `json:"group,omitempty"`
 
-	DelayMs int    `json:"delayMs,omitempty"` // Delay before any other effect.
-	Error   string `json:"error,omitempty"`   // Error to return instead of handling the request.
+	// DelayMs delays the request before the fault's error, disconnect or leader override applies.
+	DelayMs int    `json:"delayMs,omitempty"`
+	Error   string `json:"error,omitempty"` // Error to return instead of handling the request.
 	// Disconnect "before" or "after" handling the request.
 	Disconnect string `json:"disconnect,omitempty"`
 	Leader     *int32 `json:"leader,omitempty"` // Leader ID to report in Metadata responses.
@@ -146,7 +147,9 @@ func (f *fault) inject(ctx context.Context, api handlers.API, body kmsg.Request,
 	result := serve()
 	if f.Disconnect == disconnectAfter {
 		if resp := awaitResponse(ctx, result); resp != nil {
-			resp.AppendTo(nil) // Encoding releases the record sources.
+			// Encode the discarded response, because that releases the log segments that a Fetch
+			// references.
+			resp.AppendTo(nil)
 		}
 		return handlers.Result{CloseErr: errInjectedDisconnect}
 	}

@@ -94,7 +94,9 @@ func buildErrorResponse(api handlers.API, body kmsg.Request, code int16) kmsg.Re
 	}
 	hasError := false
 	protocol.EachErrorCode(resp, body.GetVersion(), func(int16) { hasError = true })
-	if !hasError { // The response's structure does not mirror the request's.
+	// Reflection set no error code, because the response's fields do not mirror the request's. Use
+	// the API's generic error response.
+	if !hasError {
 		return api.ErrorResponse(body.GetVersion(), kerr.TypedErrorForCode(code))
 	}
 	return resp

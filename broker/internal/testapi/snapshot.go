@@ -23,11 +23,11 @@ import (
 // snapshot is an immutable in-memory copy of all topics with their configs and record batches, and
 // of all committed offsets (see docs/guides/fault-injection.md).
 type snapshot struct {
-	topics  []kmsg.CreateTopicsRequestTopic
-	logs    map[logstore.TopicPartition]*logstore.Copy
-	offsets []groupcoord.CommittedOffset
-	era     clock.OffsetHistory
-	bytes   int64
+	topics       []kmsg.CreateTopicsRequestTopic
+	logs         map[logstore.TopicPartition]*logstore.Copy
+	offsets      []groupcoord.CommittedOffset
+	clockHistory clock.OffsetHistory
+	bytes        int64
 }
 
 // conflictError is a failed precondition of a test API request. It is reported as 409 Conflict.
@@ -41,11 +41,12 @@ const (
 	openTxnTimeout = 5 * time.Second
 	// maxSnapshotPartitions is the number of partitions that one CreateTopics request can create.
 	maxSnapshotPartitions = 10_000
-	// snapshotOverheadBytes is the size charged for an empty snapshot; it is the maximum length of
-	// a name.
+	// snapshotOverheadBytes is the fixed size that each snapshot counts toward MaxSnapshotBytes. It
+	// covers the longest possible snapshot name.
 	snapshotOverheadBytes = httpserver.MaxHeaderBytes
-	// topicBytes and partitionBytes estimate the memory per topic and partition, excluding records.
-	topicBytes, partitionBytes = 512, 128
+	// snapshotBytesPerTopic and snapshotBytesPerPartition estimate the memory per topic and
+	// partition, excluding records.
+	snapshotBytesPerTopic, snapshotBytesPerPartition = 512, 128
 	// maxRestoreAttempts limits the retries of a restore that races with topic creation by a
 	// client.
 	maxRestoreAttempts = 100
@@ -98,7 +99,7 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 	}
 	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Copy{}, bytes: snapshotOverheadBytes}
 	if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
-		s.era = offsetClock.History()
+		s.clockHistory = offsetClock.History()
 	}
 	partitions, err := a.collectTopics(ctx, image, s)
 	if err != nil {
@@ -147,7 +148,7 @@ func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snaps
 	total := 0
 	for t := range image.Topics() {
 		total += len(t.Partitions)
-		s.bytes += topicBytes + partitionBytes*int64(len(t.Partitions))
+		s.bytes += snapshotBytesPerTopic + snapshotBytesPerPartition*int64(len(t.Partitions))
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = t.Name, int32(len(t.Partitions)), 1
 		for name, value := range image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}) {
@@ -233,7 +234,7 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 			return err
 		}
 		if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
-			offsetClock.RestoreHistory(s.era)
+			offsetClock.RestoreHistory(s.clockHistory)
 		}
 		a.node.Partitions.SetInitialLogs(copies)
 		err := a.createTopics(ctx, s.topics)

@@ -8,27 +8,29 @@ import (
 	"minikafka/controller"
 )
 
-// sample is a snapshot of the cumulative counters. Rates and quantiles are computed from the
+// counterSample is a snapshot of the cumulative counters. Rates and quantiles are computed from the
 // difference between two samples.
-type sample struct {
+type counterSample struct {
 	takenAt  time.Time
 	cpu      float64 // CPU seconds used by the process.
 	requests []network.APIStats
 	quorum   controller.Metrics
 }
 
-// minSampleAge is the minimum age of the baseline sample, once the node has run that long.
+// minSampleAge is the minimum period over which rates and quantiles are computed, once the node has
+// run that long.
 const minSampleAge = time.Minute
 
-// sampleWindow holds the current baseline sample and its successor.
+// sampleWindow holds two earlier counter samples: last is the baseline for rates and quantiles, and
+// next replaces it once next is minSampleAge old.
 type sampleWindow struct {
 	mu         sync.Mutex
-	last, next sample
+	last, next counterSample
 }
 
 // baseline returns the sample to compare now with. With frequent scrapes it is one to two minutes
 // old, regardless of the number of scrapers.
-func (s *sampleWindow) baseline(now *sample) sample {
+func (s *sampleWindow) baseline(now *counterSample) counterSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.takenAt.Sub(s.next.takenAt) >= minSampleAge {
@@ -38,7 +40,7 @@ func (s *sampleWindow) baseline(now *sample) sample {
 }
 
 // apiStats returns the statistics of the named API, which are zero if it had no requests.
-func (s *sample) apiStats(name string) *network.APIStats {
+func (s *counterSample) apiStats(name string) *network.APIStats {
 	for i := range s.requests {
 		if s.requests[i].Name == name {
 			return &s.requests[i]
