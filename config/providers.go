@@ -65,6 +65,13 @@ func newReferenceResolver(props map[string]string, environ []string) (referenceR
 		}
 		r[alias] = p
 	}
+	// Ignoring a misspelled key could leave a provider without its allowlist.
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		if strings.HasPrefix(name, configProviders.Name()+".") && !configuresDeclaredProvider(name, props) {
+			return nil, fmt.Errorf("%s: unknown config provider key; use config.providers.ALIAS.class or "+
+				"config.providers.ALIAS.param.NAME with an alias declared in config.providers", name)
+		}
+	}
 	return r, nil
 }
 

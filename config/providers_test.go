@@ -90,3 +90,12 @@ func TestStoredDynamicPlaceholderIsNotUsedAsPassword(t *testing.T) {
 	v = v.WithDynamic(map[string]string{"listener.name.ext.ssl.key.password": "${env:PW}"}, nil)
 	require.Equal(t, "static", string(Get(v.Listener("EXT", ""), SSLKeyPassword)))
 }
+
+func TestLoadRejectsUnknownProviderKeys(t *testing.T) {
+	for _, name := range []string{"config.providers.env.params.allowlist.pattern", "config.providers.other.param.allowlist.pattern"} {
+		_, _, err := loadWithEnvProvider(name + "=P")
+		require.ErrorContains(t, err, name+": unknown config provider key")
+	}
+	_, _, err := loadWithEnvProvider("", "KAFKA_CONFIG_PROVIDERS_ENV_PARAMS_ALLOWLIST_PATTERN=P")
+	require.ErrorContains(t, err, "unknown config provider key")
+}
