@@ -43,10 +43,16 @@ type scramServer struct {
 	tokenAuth bool
 	// Owner of the delegation token; nil if the token is unknown.
 	tokenOwner *Identity
+	// The "r=" attribute of the server-first message, which the client must repeat.
+	nonceAttribute string
 }
 
 // errInvalidCredentials is deliberately vague, so that it does not reveal whether a user exists.
 var errInvalidCredentials = errors.New("unknown user, wrong password, or malformed SCRAM message")
+
+// errNonceMismatch reports a client-final message with the wrong nonce. Kafka's ScramSaslServer
+// also requires an exact match, which fails for clients that prepend their nonce a second time.
+var errNonceMismatch = errors.New("invalid nonce in the final SCRAM message; if the client uses librdkafka, upgrade it to 2.6.1 or later")
 
 func newScramServerFactory(mechanism string, sources CredentialSources) func() SASLServer {
 	// To hinder username enumeration, an unknown user gets a stable fake salt and fails at the same
@@ -94,6 +100,9 @@ func (s *scramServer) Next(message []byte) ([]byte, *Identity, error) {
 		response, err := s.handleClientFirst(message)
 		return response, nil, err
 	}
+	if fields := strings.SplitN(string(message), ",", 3); len(fields) == 3 && fields[1] != s.nonceAttribute {
+		return nil, nil, errNonceMismatch
+	}
 	conversation := s.asSent
 	if bytes.HasPrefix(message, []byte("c=biws,")) { // "biws" is the base64 GS2 header "n,,".
 		conversation = s.withoutAuthzID
@@ -134,6 +143,7 @@ func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {
 	if _, err := s.withoutAuthzID.Step("n,," + string(parts[2])); err != nil {
 		return nil, errInvalidCredentials
 	}
+	s.nonceAttribute, _, _ = strings.Cut(response, ",")
 	return []byte(response), nil
 }
 
