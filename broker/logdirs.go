@@ -80,7 +80,6 @@ func (b *Broker) onLogDirFailure(dir string, cause error) {
 	if b.store == nil {
 		return // The log store failed to open, and Start returns that error.
 	}
-	b.opts.Logger.Error("log directory is offline", "dir", dir, "error", cause)
 	var offline []metadata.UUID
 	dirs := b.store.Dirs()
 	for _, d := range dirs {

@@ -3,6 +3,7 @@ package logstore
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 )
 
 // A full disk is fatal because the metadata log cannot be written, so some space is reserved. When
@@ -51,6 +52,14 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 		return fmt.Errorf("%w: %s", ErrDiskFull, d.path)
 	}
 	return nil
+}
+
+// expireSpaceEstimates makes the next append to each directory check the free space, which other
+// processes may have used.
+func (s *Store) expireSpaceEstimates(time.Time) {
+	for _, d := range s.dirs {
+		d.space.untilCheck.Store(0)
+	}
 }
 
 // availableBytes returns the free space minus the reserve. The result may be negative.

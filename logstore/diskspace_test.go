@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -118,4 +119,22 @@ func TestCompactionAbortsWhenDiskFills(t *testing.T) {
 	require.EqualValues(t, 0, l.cleanedTo.Load())
 	require.False(t, s.cleaner.cleanDirtiest(), "the log must be skipped until the next round")
 	require.NoError(t, s.Close(1))
+}
+
+func TestFullDiskDetectedAfterSpaceEstimateExpires(t *testing.T) {
+	disk := &limitedSpaceFS{FS: vfs.NewMem()}
+	disk.free.Store(1 << 30)
+	synctest.Test(t, func(t *testing.T) {
+		s, err := testStore(t, disk, Options{})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close(1)) }()
+		l, err := s.Create(crashTP, UUID{1}, Config{})
+		require.NoError(t, err)
+		_, err = l.Append(testBatch(t, 1, 1000, "value"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		disk.free.Store(diskReserveBytes)
+		time.Sleep(flushCheckInterval + time.Second)
+		_, err = l.Append(testBatch(t, 1, 1000, "value"), 0, OriginClient, -1)
+		require.ErrorIs(t, err, ErrDiskFull)
+	})
 }

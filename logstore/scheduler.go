@@ -88,6 +88,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		return func(time.Time) { _ = b.store.checkpointAll(name) }
 	}
 	list := []periodicTask{
+		{interval: flushCheckInterval, fn: b.store.expireSpaceEstimates},
 		{interval: flushCheckInterval, fn: b.store.flushByTime},
 		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
