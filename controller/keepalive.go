@@ -2,6 +2,7 @@ package controller
 
 import (
 	"io/fs"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -12,15 +13,34 @@ import (
 	"minikafka/internal/vfs"
 )
 
+const (
+	// slowSyncThreshold is the metadata fsync duration at which a warning is logged.
+	slowSyncThreshold = time.Second
+	// slowSyncWarningInterval is the minimum time between slow fsync warnings.
+	slowSyncWarningInterval = 10 * time.Second
+)
+
 // syncTrackingFS records the completion time of each fsync, to distinguish a slow disk from a hung
 // disk.
 type syncTrackingFS struct {
 	vfs.FS
 	clock        clock.Clock
 	lastProgress atomic.Pointer[time.Time] // time of the last completed fsync or raft tick
+	lastWarning  atomic.Pointer[time.Time] // time of the last slow fsync warning
+	logger       *slog.Logger
 }
 
 func (p *syncTrackingFS) recordProgress() { p.lastProgress.Store(new(p.clock.Now())) }
+
+// recordSync records the completion of an fsync that began at start, and warns if it was slow.
+func (p *syncTrackingFS) recordSync(start time.Time) {
+	p.recordProgress()
+	now, last := p.clock.Now(), p.lastWarning.Load()
+	if now.Sub(start) >= slowSyncThreshold && (last == nil || now.Sub(*last) >= slowSyncWarningInterval) {
+		p.lastWarning.Store(new(now))
+		p.logger.Warn("slow metadata fsync; check the disk of the metadata log", "duration", now.Sub(start))
+	}
+}
 
 // OpenFile implements vfs.FS.
 func (p *syncTrackingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
@@ -33,7 +53,7 @@ func (p *syncTrackingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.
 
 // SyncDir implements vfs.FS.
 func (p *syncTrackingFS) SyncDir(name string) error {
-	defer p.recordProgress()
+	defer p.recordSync(p.clock.Now())
 	return p.FS.SyncDir(name)
 }
 
@@ -45,7 +65,7 @@ type syncTrackingFile struct {
 
 // Sync implements vfs.File.
 func (f *syncTrackingFile) Sync() error {
-	defer f.fs.recordProgress()
+	defer f.fs.recordSync(f.fs.clock.Now())
 	return f.File.Sync()
 }
 

@@ -56,7 +56,7 @@ func (c *Controller) runActive(t activeEpoch) {
 			go c.fenceIfExited(b)
 		}
 	}
-	c.o.Logger.Info("became the active controller", "epoch", a.epoch, "offset", a.nextOffset)
+	c.o.Logger.Info("became the active controller", "leaderEpoch", a.epoch, "offset", a.nextOffset)
 	a.run(c.quit)
 }
 
@@ -73,7 +73,7 @@ func (c *Controller) activate(t activeEpoch) *activeController {
 // heartbeat connection was to another controller, possibly one in the same process.
 func (c *Controller) fenceIfExited(b *metadata.Broker) {
 	if !b.Fenced && c.brokerExited(b) && !c.cannotReachOtherBrokers(b) {
-		c.o.Logger.Warn("fencing broker: process exited", "broker", b.ID, "epoch", b.Epoch)
+		c.o.Logger.Warn("proposing to fence broker: process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
 		c.submitBrokerDisconnect(b.ID, b.Epoch, true)
 	}
 }

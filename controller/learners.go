@@ -115,9 +115,14 @@ func (r *replica) onVoterSetChange() {
 			delete(r.discovery.idleTicks, id)
 		}
 	}
-	r.members.Store(&members)
+	previous := r.members.Swap(&members)
 	r.syncPeers()
-	r.o.Logger.Info("quorum voter set updated", "controllers", members.nodeIDs())
+	sameVoter := func(a, b metadata.KRaftVoter) bool {
+		return a.VoterID == b.VoterID && a.VoterDirectoryID == b.VoterDirectoryID && voterAddress(&a) == voterAddress(&b)
+	}
+	if !slices.EqualFunc(*previous, members, sameVoter) {
+		r.o.Logger.Info("quorum voter set updated", "controllers", members.nodeIDs())
+	}
 }
 
 // tickLearners expires idle learners and, on the leader, updates raft's learner set. No learner is

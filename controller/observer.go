@@ -58,6 +58,7 @@ const (
 // returns when the image has caught up with the leader's high watermark at first contact, because
 // an older image would mark valid logs as stray.
 func Observe(ctx context.Context, o Options, servers []string) (*Observer, error) {
+	o.warnIfTimeoutsRaised()
 	ob, err := newObserver(ctx, o, servers)
 	if err != nil {
 		return nil, err
@@ -322,7 +323,7 @@ func (ob *Observer) updateLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponse
 	}
 	if !known {
 		ob.state.leaderID, ob.state.leaderEpoch, ob.state.votedID = l.LeaderID, l.LeaderEpoch, -1
-		ob.o.Logger.Info("following the active controller", "controller", l.LeaderID, "address", address, "epoch", l.LeaderEpoch)
+		ob.o.Logger.Info("following the active controller", "controller", l.LeaderID, "address", address, "leaderEpoch", l.LeaderEpoch)
 		if err := ob.state.write(ob.o.FS, ob.dir); err != nil {
 			return false, err
 		}

@@ -62,7 +62,8 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 		}
 	}
 	inspection.image.ClusterID = o.ClusterID
-	disk := &syncTrackingFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock)}
+	o.warnIfTimeoutsRaised()
+	disk := &syncTrackingFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock), logger: o.Logger}
 	o.FS = disk
 	dir, err := makeLogDir(o)
 	if err != nil {

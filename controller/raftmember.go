@@ -277,7 +277,7 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 	r.forwarder.setLeader(current, *r.knownPeers.Load())
 	if current.id >= 0 && current.id != previous.id {
 		r.exitedLeader = raft.None
-		r.o.Logger.Info("active controller changed", "controller", current.id, "epoch", current.epoch)
+		r.o.Logger.Info("active controller changed", "controller", current.id, "leaderEpoch", current.epoch)
 	}
 	if !current.established || r.activeEpoch != nil && current.epoch != r.activeEpoch.epoch {
 		r.deactivate()

@@ -78,7 +78,7 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 		return fmt.Errorf("reading the copy of the metadata log: %w", err)
 	}
 	*f = *next
-	o.Logger.Info("took over the metadata log", "from", from.path, "offset", from.inspection.endOffset, "epoch", epoch)
+	o.Logger.Info("took over the metadata log", "from", from.path, "offset", from.inspection.endOffset, "leaderEpoch", epoch)
 	return nil
 }
 

@@ -13,6 +13,15 @@ const (
 	maxElectionBackoffShift = 3
 )
 
+// warnIfTimeoutsRaised logs each quorum timeout that is configured below minQuorumTimeout.
+func (o Options) warnIfTimeoutsRaised() {
+	for _, key := range []config.Key[time.Duration]{config.QuorumFetchTimeoutMs, config.QuorumElectionTimeoutMs, config.QuorumRequestTimeoutMs} {
+		if value := config.Get(o.Config, key); value < minQuorumTimeout {
+			o.Logger.Warn("quorum timeout is too low; using the minimum", "config", key.Name(), "value", value, "minimum", minQuorumTimeout)
+		}
+	}
+}
+
 // fetchTimeout returns how long a follower waits for the leader, the leader for a majority, and
 // any voter for a single fsync, before it assumes a failure.
 func (o Options) fetchTimeout() time.Duration {

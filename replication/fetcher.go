@@ -481,7 +481,7 @@ func (f *fetcher) requeuePartition(p *fetcherPartition, err error) {
 			level = slog.LevelDebug
 		}
 		f.o.logger.Log(context.Background(), level, "failed to replicate partition from leader", "topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader,
-			"epoch", p.leaderEpoch, "error", err)
+			"leaderEpoch", p.leaderEpoch, "error", err)
 		p.scheduleRetry(f.o.clock.Now())
 		if isCorrupt(p.p.log) {
 			f.o.onCorruptLog(p.p)

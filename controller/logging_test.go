@@ -1,0 +1,34 @@
+package controller
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
+	"minikafka/internal/clock"
+)
+
+func TestSlowFsyncWarningIsRateLimited(t *testing.T) {
+	var logged strings.Builder
+	now := time.Now()
+	disk := &syncTrackingFS{clock: clock.NewManual(now), logger: slog.New(slog.NewTextHandler(&logged, nil))}
+	disk.recordSync(now)
+	require.Empty(t, logged.String())
+	disk.recordSync(now.Add(-slowSyncThreshold))
+	disk.recordSync(now.Add(-slowSyncThreshold))
+	require.Equal(t, 1, strings.Count(logged.String(), "slow metadata fsync"))
+}
+
+func TestQuorumTimeoutBelowMinimumIsLogged(t *testing.T) {
+	var logged strings.Builder
+	o := testOptions(t, nil)
+	o.Config = config.New(map[string]string{"controller.quorum.fetch.timeout.ms": "100", "controller.quorum.election.timeout.ms": "500"})
+	o.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+	o.warnIfTimeoutsRaised()
+	require.Contains(t, logged.String(), "config=controller.quorum.fetch.timeout.ms value=100ms minimum=500ms")
+	require.NotContains(t, logged.String(), "election")
+}
