@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
 )
@@ -169,6 +171,8 @@ func TestUserAndACLCommandsControlAccess(t *testing.T) {
 		"sasl.jaas.config=ScramLoginModule required username=alice password=secret;\n"), 0o600))
 	asAlice := []string{"produce", "orders", "hi", "-b", b.BoundAddress("SASL_PLAINTEXT").String(), "--command-config", file}
 	require.Regexp(t, `(?s)TOPIC_AUTHORIZATION_FAILED.*minikafka acl allow.*status 1`, s.run("", asAlice...))
+	require.Regexp(t, `(?s)topic orders: TOPIC_AUTHORIZATION_FAILED.*minikafka acl allow`,
+		s.run("", append([]string{"consume", "orders"}, asAlice[3:]...)...))
 	const header = "PRINCIPAL   PERMISSION  OPERATION  RESOURCE-TYPE  RESOURCE-NAME  PATTERN-TYPE  HOST\n"
 	const aliceACL = "User:alice  allow       write      topic          ord            prefixed      *\n"
 	require.Equal(t, header+aliceACL,
@@ -288,4 +292,16 @@ func TestConsumeIsolationLevel(t *testing.T) {
 	} {
 		require.Equal(t, want, s.run("", "consume", "orders", "--bootstrap-server", s.broker, "-f", `%s\n`, flag), flag)
 	}
+}
+
+func TestCertificateErrorSuggestsTruststore(t *testing.T) {
+	err := new(session).bootstrapError(fmt.Errorf("unable to dial: %w", x509.UnknownAuthorityError{}))
+	require.ErrorContains(t, err, "ssl.truststore.location")
+	require.NotContains(t, err.Error(), "Start a broker")
+}
+
+func TestQuorumReportsNonLeaderVoterAsFollower(t *testing.T) {
+	q := kmsg.NewDescribeQuorumResponseTopicPartition()
+	q.LeaderID, q.CurrentVoters = 1, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{{ReplicaID: 1}, {ReplicaID: 2}}
+	require.Equal(t, "follower", quorumReplicas(q)[1].Role)
 }

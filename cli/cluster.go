@@ -74,7 +74,7 @@ func clusterHealthCommand() *cobra.Command {
 // quorumReplica is the replication status of one voter or observer of the metadata log.
 type quorumReplica struct {
 	ID           int32  `json:"id"`
-	Role         string `json:"role"` // One of "leader", "voter" or "observer".
+	Role         string `json:"role"` // One of "leader", "follower" or "observer".
 	LogEndOffset int64  `json:"logEndOffset"`
 	Lag          int64  `json:"lag"` // Number of offsets behind the leader.
 	// CaughtUpMs is the time in milliseconds since the replica was last caught up with the leader,
@@ -124,7 +124,7 @@ func quorumReplicas(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []quorum
 	add("leader", leader)
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaID != q.LeaderID {
-			add("voter", v)
+			add("follower", v)
 		}
 	}
 	for _, o := range q.Observers {

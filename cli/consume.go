@@ -82,7 +82,10 @@ minikafka consume orders --group billing`,
 		if err := c.resolveIsolationLevel(); err != nil {
 			return err
 		}
-		return c.run(args[0])
+		if err = c.run(args[0]); errors.Is(err, kerr.TopicAuthorizationFailed) {
+			return fmt.Errorf("failed to consume topic %s: %w", args[0], err)
+		}
+		return err
 	}), (*session).topicNames)
 }
 

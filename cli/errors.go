@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -54,12 +56,21 @@ func connectErrorCause(err error) error {
 	return err
 }
 
+// isCertificateError reports whether err is a failure to verify the broker's TLS certificate.
+func isCertificateError(err error) bool {
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.UnknownAuthorityError)) ||
+		errors.As(err, new(x509.HostnameError)) || errors.As(err, new(x509.CertificateInvalidError))
+}
+
 // bootstrapError explains why the initial request failed on every bootstrap server.
 func (s *session) bootstrapError(err error) error {
 	code, closed := new(kerr.Error), new(kgo.ErrFirstReadEOF)
 	switch {
 	case errors.As(err, &code):
 		return fmt.Errorf("authentication to %s failed: %w\nCheck security.protocol, sasl.mechanism and sasl.jaas.config in the --command-config file", s.servers, err)
+	case isCertificateError(err):
+		return exitErrorf(exitUnavailable, "failed to verify the TLS certificate of %s: %w\n"+
+			"Check ssl.truststore.location in the --command-config file, and the certificate's hostnames and expiry", s.servers, err)
 	case errors.As(err, &closed):
 		return exitErrorf(exitUnavailable, "%s closed the connection: the client's TLS or SASL configuration may not match the listener\n"+
 			"Check security.protocol in the --command-config file (see docs/reference/cli.md)", s.servers)

@@ -43,7 +43,7 @@ func loadKeyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ssl.keystore.location: %w", err)
 	}
-	wrap := withErrorPrefix("key store " + location)
+	wrap := withErrorPrefix("keystore " + location)
 	switch {
 	case isPEM:
 		return wrap(pemKeyPair(file, keyPassword))
@@ -250,7 +250,7 @@ func loadTrustedCertificates(v *config.Values, read ReadFile) ([]*x509.Certifica
 		err = errors.New("no trusted certificate found; add one with keytool -importcert")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("trust store %s: %w", location, err)
+		return nil, fmt.Errorf("truststore %s: %w", location, err)
 	}
 	return certificates, nil
 }

@@ -42,7 +42,7 @@ func TestLoadKeyStoreSupportsAllFormats(t *testing.T) {
 		require.NoError(t, VerifyOwnCertificate(server, client), kind)
 		other, err := ClientTLS(keystoreConfig(map[string]string{"JKS": "PEM", "PEM": "PKCS12", "PKCS12": "JKS"}[kind], nil), "", os.ReadFile)
 		require.NoError(t, err)
-		require.ErrorContains(t, VerifyOwnCertificate(server, other), "not trusted by its own trust store")
+		require.ErrorContains(t, VerifyOwnCertificate(server, other), "not trusted by its own truststore")
 	}
 }
 

@@ -61,7 +61,7 @@ func VerifyOwnCertificate(server, client *tls.Config) error {
 			return err
 		}
 		if err := client.VerifyConnection(tls.ConnectionState{PeerCertificates: chain}); err != nil {
-			return fmt.Errorf("the broker's certificate (%s) is not trusted by its own trust store, so inter-broker connections would fail: %w",
+			return fmt.Errorf("the broker's certificate (%s) is not trusted by its own truststore, so inter-broker connections would fail: %w",
 				DistinguishedName(c.Leaf), err)
 		}
 	}

@@ -8,7 +8,11 @@ package server
 
 //go:generate go test -count=1 -run TestPlansAreCurrent . -update
 
-import "github.com/spf13/cobra"
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+)
 
 // RootCommand returns the minikafka command with this package's subcommands. Without a subcommand
 // it runs a single-node development broker. The version is logged at startup.
@@ -35,8 +39,13 @@ func serverCommand(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a broker configured by a properties file, KAFKA_* variables and --override (highest precedence)",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), false) },
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return fmt.Errorf("unexpected argument %q; to load a properties file, run: %s --config FILE", args[0], cmd.CommandPath())
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), false) },
 	}
 	s.register(cmd)
 	return cmd

@@ -41,3 +41,9 @@ func TestKafkaServerStartValidatesArguments(t *testing.T) {
 	start.SetArgs([]string{"-daemon", "server.properties"})
 	require.ErrorContains(t, start.Execute(), "minikafka generate systemd")
 }
+
+func TestServerArgumentSuggestsConfigFlag(t *testing.T) {
+	cmd := rootCommand()
+	cmd.SetArgs([]string{"server", "server.properties"})
+	require.ErrorContains(t, cmd.Execute(), "minikafka server --config FILE")
+}
