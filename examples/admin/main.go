@@ -45,7 +45,7 @@ func createTopic(ctx context.Context, admin *kadm.Client, topic string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := changed.On(topic, nil); err != nil {
+	if _, err := changed.On(topic, func(r *kadm.AlterConfigsResponse) error { return r.Err }); err != nil {
 		return err
 	}
 	topics, err := admin.ListTopics(ctx, topic)
