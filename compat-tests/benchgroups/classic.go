@@ -21,8 +21,8 @@ type classicMember struct {
 	topic      string
 	generation int32
 	heartbeats *atomic.Int64
-	synced     *atomic.Int64 // number of members with an assignment
-	evictions  *atomic.Int64 // number of UNKNOWN_MEMBER_ID errors
+	synced     *atomic.Int64 // synced counts the members that currently have an assignment.
+	evictions  *atomic.Int64 // evictions counts the UNKNOWN_MEMBER_ID errors received.
 	latency    func(time.Duration)
 }
 

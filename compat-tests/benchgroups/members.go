@@ -22,11 +22,13 @@ type group struct {
 	topicID    [16]byte
 	partitions int
 	heartbeats atomic.Int64
-	latency    func(time.Duration) // records heartbeat latency; may be nil
+	// Latency, if set, receives the round-trip time of each heartbeat.
+	latency func(time.Duration)
 
-	mu          sync.Mutex
-	members     map[*member]bool
-	stableSince time.Time // zero while the group is rebalancing
+	mu      sync.Mutex
+	members map[*member]bool
+	// stableSince is when the group became stable, or zero during a rebalance.
+	stableSince time.Time
 	err         error
 }
 

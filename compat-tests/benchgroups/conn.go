@@ -67,7 +67,7 @@ func (c *conn) readResponse(req kmsg.Request, version int16) (kmsg.Response, err
 		return nil, err
 	}
 	if got := int32(binary.BigEndian.Uint32(body)); got != c.correlationID {
-		return nil, fmt.Errorf("correlation id %d, want %d", got, c.correlationID)
+		return nil, fmt.Errorf("response has correlation ID %d, want %d", got, c.correlationID)
 	}
 	body = body[4:]
 	if req.IsFlexible() && req.Key() != 18 {
