@@ -40,7 +40,7 @@ func startCluster(t testing.TB, n int, properties []string, create func(dir stri
 			"offsets.topic.replication.factor=3", "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
 		}, properties...)
 		brokerAddr := ""
-		if i == 0 { // Later properties override earlier ones.
+		if i == 0 { // Node 1 is also the controller, so it needs a CONTROLLER listener.
 			if brokerAddr, err = FreeAddr(); err != nil {
 				t.Fatal(err)
 			}
@@ -57,7 +57,7 @@ func startCluster(t testing.TB, n int, properties []string, create func(dir stri
 		}
 		nodes[i] = b
 	}
-	runAll(t, nodes)
+	startNodesWithCleanup(t, nodes)
 	return nodes
 }
 
@@ -122,7 +122,7 @@ func StartCustomQuorum(t testing.TB, n int, properties []string, create func(dir
 		b.Addr = brokerAddrs[i]
 		nodes[i] = b
 	}
-	runAll(t, nodes)
+	startNodesWithCleanup(t, nodes)
 	return nodes
 }
 
@@ -150,12 +150,12 @@ func StartWithDedicatedControllers(t testing.TB, n int) (controllers, brokers []
 			t.Fatal(err)
 		}
 	}
-	runAll(t, nodes)
+	startNodesWithCleanup(t, nodes)
 	return nodes[:n], nodes[n:]
 }
 
-// runAll starts the nodes concurrently and kills them during test cleanup.
-func runAll(t testing.TB, nodes []*Broker) {
+// startNodesWithCleanup starts the nodes concurrently and kills them during test cleanup.
+func startNodesWithCleanup(t testing.TB, nodes []*Broker) {
 	t.Helper()
 	for i, b := range nodes {
 		t.Cleanup(func() {

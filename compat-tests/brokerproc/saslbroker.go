@@ -34,7 +34,7 @@ type SecuredBroker struct {
 // AuthMethod combines a SASL mechanism with a listener of a SecuredBroker.
 type AuthMethod struct {
 	Mechanism string
-	Protocol  string // SASL_SSL or SASL_PLAINTEXT
+	Protocol  string // Protocol is the security protocol: SASL_SSL or SASL_PLAINTEXT.
 	Addr      string // Listener address, as host:port.
 }
 
@@ -77,7 +77,7 @@ func StartSecured(t testing.TB, properties ...string) *SecuredBroker {
 		t.Fatal(err)
 	}
 	listeners := "PLAINTEXT://" + plaintextAddr + ",SASL_SSL://" + g.SASLSSLAddr + ",SASL_PLAINTEXT://" + g.SASLPlaintextAddr
-	securityProperties := []string{ // Later properties override earlier ones.
+	securityProperties := []string{ // These listeners override the defaults that New writes.
 		"listeners=" + listeners, "advertised.listeners=" + listeners,
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 	}
