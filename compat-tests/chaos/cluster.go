@@ -131,7 +131,7 @@ func (x *node) cleanup(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("saved its transactional and internal partitions to %s", savedPath)
+	t.Logf("saved the node's transactional and internal partitions to %s", savedPath)
 }
 
 func mustRunCommand(t *testing.T, command string) {
@@ -157,7 +157,7 @@ func (x *node) setUpNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = x.netnsHolder.Process.Kill(), x.netnsHolder.Wait() })
-	// Unshare enters the namespace asynchronously.
+	// Wait until the unshare process has entered its new network namespace.
 	for entered := false; !entered; time.Sleep(time.Millisecond) {
 		childNetns, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", x.netnsHolder.Process.Pid))
 		parentNetns, _ := os.Readlink("/proc/self/ns/net")
@@ -199,7 +199,7 @@ func (x *node) setLinkUp(up bool) error {
 // dropInbound drops all packets that the node receives from peers. Outbound packets are unaffected.
 func (x *node) dropInbound(peers ...*node) error { return x.dropInboundOnPort("", peers...) }
 
-// nftables port matches for dropInboundOnPort.
+// brokerPort and controllerPort are nftables match expressions for dropInboundOnPort.
 const brokerPort, controllerPort = "tcp dport 9092", "tcp dport 9093"
 
 // dropInboundOnPort is like dropInbound, but drops only the packets that match port.

@@ -23,7 +23,7 @@ import (
 type faultInjector struct {
 	*cluster
 	rng         *rand.Rand
-	faultCounts map[string]int // injected faults by name
+	faultCounts map[string]int // faultCounts counts the injected faults by fault name.
 }
 
 // fault is a named failure. Its inject function returns with all nodes running and connected.
@@ -64,7 +64,8 @@ var faults = []fault{
 		n.sleepUpTo(10 * time.Second)
 		return syscall.Kill(x.Pid(), syscall.SIGCONT)
 	}},
-	// Affects min.insync.replicas - 1 nodes.
+	// This fault cuts power to min.insync.replicas - 1 nodes, so every acknowledged record survives
+	// on at least one replica.
 	{name: "power failure", losesUnsynced: true, inject: func(n *faultInjector, x *node) error {
 		others := n.otherNodes(x)
 		n.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -78,7 +79,7 @@ var faults = []fault{
 		n.sleepUpTo(10 * time.Second)
 		return x.setLinkUp(true)
 	}},
-	// Clients can still reach the node.
+	// This fault blocks only traffic between nodes. Clients can still reach the isolated node.
 	{name: "partitioned from other nodes", inject: func(n *faultInjector, x *node) error {
 		return n.partitionNetwork(func() error {
 			for _, other := range n.otherNodes(x) {
@@ -93,7 +94,7 @@ var faults = []fault{
 	{name: "leader isolated from followers", inject: func(n *faultInjector, x *node) error {
 		return n.partitionNetwork(func() error { return x.dropInboundOnPort(brokerPort, n.otherNodes(x)...) })
 	}},
-	// Partition replication is unaffected.
+	// This fault blocks only the controller port, so partition replication continues.
 	{name: "active controller isolated", inject: func(n *faultInjector, _ *node) error {
 		quorum := n.describeQuorum()
 		if quorum == nil || quorum.LeaderID < 0 {
@@ -206,9 +207,10 @@ var faults = []fault{
 }
 
 const (
-	// Needs the test API, which Apache Kafka lacks.
+	// clockSkewFault names the fault that advances a node's clock. It uses Mini Kafka's HTTP test
+	// API, so it cannot run against Apache Kafka.
 	clockSkewFault        = "clock skew"
-	clusterPowerLossFault = "power failure of all nodes" // only synced data survives
+	clusterPowerLossFault = "power failure of all nodes" // Only fsynced data survives this fault.
 )
 
 // errFaultSkipped means that a fault was not injected, because the cluster rejected the request or

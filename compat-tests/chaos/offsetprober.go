@@ -17,12 +17,14 @@ import (
 const brokerSessionTimeout = 3 * time.Second
 
 // offsetProber fetches from every node at high watermarks reported by any node. No node may return
-// OFFSET_OUT_OF_RANGE, which would make a consumer reset its position. Ordinary consumers reach a
-// stale leader only once in hours; the prober does after every fault.
+// OFFSET_OUT_OF_RANGE, which would make a consumer reset its position. Ordinary consumers rarely
+// fetch from a stale leader, whereas the prober reaches every stale leader that a fault creates.
 type offsetProber struct {
-	mu               sync.Mutex
-	watermarks       map[int32][]watermarkSample // by partition, in ascending order
-	served           int                         // successful partition fetches at a probed offset
+	mu sync.Mutex
+	// watermarks holds the observed high watermarks of each partition, in ascending order.
+	watermarks map[int32][]watermarkSample
+	// served counts the successful partition fetches at a previously observed high watermark.
+	served           int
 	outOfRangeErrors []string
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// This file holds the workloads that run concurrently with txncheck's. Each is the only writer of
-// its topics, so it knows their expected state.
+// This file holds the admin and compaction workloads, which run concurrently with the txncheck
+// workload. Each is the only writer of its topics, so it knows their expected state.
 
 // topicState is a topic's partition count and retention.ms value.
 type topicState struct {
@@ -31,7 +31,7 @@ type adminWorkload struct {
 	rng           *rand.Rand
 	topics        map[string]topicState
 	deleted       map[string]bool
-	indeterminate []string // topics with an unacknowledged change
+	indeterminate []string // indeterminate lists the topics whose last change was not acknowledged.
 	changes       int
 }
 
@@ -153,10 +153,12 @@ const (
 // compactionWorkload writes increasing numbers and tombstones to a fixed set of keys in a compacted
 // topic. A tombstone is tracked as the value 0.
 type compactionWorkload struct {
-	client        *kgo.Client
-	rng           *rand.Rand
-	lastAcked     map[string]int
-	indeterminate map[string][]int // unacknowledged values sent after lastAcked
+	client    *kgo.Client
+	rng       *rand.Rand
+	lastAcked map[string]int
+	// indeterminate holds, for each key, the unacknowledged values sent since its last acknowledged
+	// value.
+	indeterminate map[string][]int
 	ackedCount    int
 }
 
