@@ -129,7 +129,7 @@ func produce(t *testing.T, cl *kgo.Client, topic string, n int) {
 	for i := range n {
 		cl.Produce(ctx, &kgo.Record{Topic: topic, Value: fmt.Appendf(nil, "%d", i)}, func(_ *kgo.Record, err error) {
 			if err != nil {
-				t.Errorf("produce: %v", err)
+				t.Errorf("failed to produce a record: %v", err)
 			}
 		})
 	}
@@ -163,7 +163,9 @@ func runRebalanceScenario(t *testing.T, addr string, exactlyOnce bool, join func
 		return func() bool {
 			for n, before := range have {
 				if l.countForMember(n) == before {
-					produce(t, cl, topic, partitions*10) // Supply records for the next assignment.
+					// This member has made no progress. Produce more, so that it has records to
+					// consume once it is assigned partitions.
+					produce(t, cl, topic, partitions*10)
 					total += partitions * 10
 					return false
 				}

@@ -69,15 +69,15 @@ func RequireEqual(t testing.TB, want, got []Record, strict bool) {
 		g := got[i]
 		require.True(t, bytes.Equal(w.Key, g.Key), "key of record %d: %.40q, want %.40q", i, g.Key, w.Key)
 		require.True(t, bytes.Equal(w.Value, g.Value), "value of record %d: %.40q, want %.40q", i, g.Value, w.Value)
-		require.Equal(t, w.Time.UnixMilli(), g.Time.UnixMilli(), "timestamp of record %d", i)
-		require.Len(t, g.Headers, len(w.Headers), "headers of record %d", i)
+		require.Equal(t, w.Time.UnixMilli(), g.Time.UnixMilli(), "wrong timestamp in record %d", i)
+		require.Len(t, g.Headers, len(w.Headers), "wrong number of headers in record %d", i)
 		for j, h := range w.Headers {
 			require.Equal(t, h.Key, g.Headers[j].Key)
-			require.True(t, bytes.Equal(h.Value, g.Headers[j].Value), "header %d of record %d", j, i)
+			require.True(t, bytes.Equal(h.Value, g.Headers[j].Value), "wrong value in header %d of record %d", j, i)
 		}
 		if strict {
-			require.Equal(t, w.Key == nil, g.Key == nil, "null key of record %d", i)
-			require.Equal(t, w.Value == nil, g.Value == nil, "null value of record %d", i)
+			require.Equal(t, w.Key == nil, g.Key == nil, "key of record %d changed between null and empty", i)
+			require.Equal(t, w.Value == nil, g.Value == nil, "value of record %d changed between null and empty", i)
 		}
 	}
 }
