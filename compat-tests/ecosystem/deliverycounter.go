@@ -1,7 +1,7 @@
 package ecosystem
 
-// deliveryCounter detects lost and duplicated records in the output of a product whose input was
-// the sequence 0, 1, 2, ...
+// deliveryCounter detects lost and duplicated records in the output of a third-party system under
+// test. The input records are numbered 0, 1, 2, ...
 type deliveryCounter struct {
 	counts     map[int]int
 	duplicates int // number of redelivered records
