@@ -26,15 +26,17 @@ type clusterView struct {
 
 type topicView struct {
 	id         kadm.TopicID
-	configs    map[string]string // includes defaults
+	configs    map[string]string // configs holds all topic configs, including default values.
 	partitions []*partitionView
 }
 
 type partitionView struct {
 	leaderEpoch                         int32
 	logStart, highWatermark, lastStable int64
-	records                             []record // read_uncommitted, with control records
-	committed                           []record // read_committed, with control records
+	// records holds the data and control records that a read_uncommitted consumer receives.
+	records []record
+	// committed holds the data and control records that a read_committed consumer receives.
+	committed []record
 }
 
 // record is a consumed record with its batch attributes, in comparable form.
@@ -78,8 +80,8 @@ func (n *node) newClient(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// captureView reads all topics and configs, and all records at both isolation levels.
-func (n *node) captureView() *clusterView {
+// captureClusterView reads all topics and configs, and all records at both isolation levels.
+func (n *node) captureClusterView() *clusterView {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
 	defer cancel()
@@ -188,9 +190,9 @@ func (n *node) consumeIntoView(ctx context.Context, v *clusterView, level kgo.Is
 	for open > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			n.t.Fatalf("timed out consuming: %s", describeUnconsumed(v, target))
+			n.t.Fatalf("timed out consuming: %s", describeUnconsumedPartitions(v, target))
 		}
-		fetches.EachError(func(topic string, p int32, err error) { n.t.Fatalf("reading %s-%d: %v", topic, p, err) })
+		fetches.EachError(func(topic string, p int32, err error) { n.t.Fatalf("failed to fetch from %s-%d: %v", topic, p, err) })
 		fetches.EachRecord(func(r *kgo.Record) {
 			end, into := target(v.topics[r.Topic].partitions[r.Partition])
 			*into = append(*into, newRecord(r))
@@ -201,7 +203,7 @@ func (n *node) consumeIntoView(ctx context.Context, v *clusterView, level kgo.Is
 	}
 }
 
-func describeUnconsumed(v *clusterView, target func(*partitionView) (int64, *[]record)) string {
+func describeUnconsumedPartitions(v *clusterView, target func(*partitionView) (int64, *[]record)) string {
 	var b strings.Builder
 	for name, t := range v.topics {
 		for i, p := range t.partitions {
@@ -218,24 +220,24 @@ func describeUnconsumed(v *clusterView, target func(*partitionView) (int64, *[]r
 	return b.String()
 }
 
-// requireStatePreserved checks that after, captured from the next server, matches before. The
-// topics in grown may have additional records.
+// requireStatePreserved checks that the views captured before and after a server restart or switch
+// match. The topics listed in grown may have additional records.
 func requireStatePreserved(t *testing.T, before, after *clusterView, grown ...string) {
 	t.Helper()
-	require.Equal(t, before.cluster, after.cluster, "cluster id")
-	require.Equal(t, before.features, after.features, "finalized features")
+	require.Equal(t, before.cluster, after.cluster, "cluster ID changed")
+	require.Equal(t, before.features, after.features, "finalized features changed")
 	for name := range after.topics {
 		require.Contains(t, before.topics, name, "unexpected new topic")
 	}
 	for name, b := range before.topics {
 		a := after.topics[name]
 		require.NotNil(t, a, "topic %s is missing", name)
-		require.Equal(t, b.id, a.id, "id of %s", name)
+		require.Equal(t, b.id, a.id, "ID of topic %s changed", name)
 		if kafkaVersion != "4.4.0" { // Other Kafka versions define different configs.
 			maps.DeleteFunc(b.configs, func(key, _ string) bool { _, ok := a.configs[key]; return !ok })
 			maps.DeleteFunc(a.configs, func(key, _ string) bool { _, ok := b.configs[key]; return !ok })
 		}
-		require.Equal(t, b.configs, a.configs, "configs of %s", name)
+		require.Equal(t, b.configs, a.configs, "configs of topic %s changed", name)
 		require.Len(t, a.partitions, len(b.partitions), name)
 		for i := range b.partitions {
 			requirePartitionPreserved(t, fmt.Sprintf("%s-%d", name, i), b.partitions[i], a.partitions[i], slices.Contains(grown, name) || strings.HasPrefix(name, "__"))
@@ -247,11 +249,11 @@ func requireStatePreserved(t *testing.T, before, after *clusterView, grown ...st
 // topics, which Kafka's coordinators write to on load.
 func requirePartitionPreserved(t *testing.T, name string, before, after *partitionView, allowAppends bool) {
 	t.Helper()
-	require.GreaterOrEqual(t, after.leaderEpoch, before.leaderEpoch, "leader epoch of %s", name)
-	require.Equal(t, before.logStart, after.logStart, "log start offset of %s", name)
+	require.GreaterOrEqual(t, after.leaderEpoch, before.leaderEpoch, "leader epoch of %s decreased", name)
+	require.Equal(t, before.logStart, after.logStart, "log start offset of %s changed", name)
 	if !allowAppends {
-		require.Equal(t, before.highWatermark, after.highWatermark, "high watermark of %s", name)
-		require.Equal(t, before.lastStable, after.lastStable, "last stable offset of %s", name)
+		require.Equal(t, before.highWatermark, after.highWatermark, "high watermark of %s changed", name)
+		require.Equal(t, before.lastStable, after.lastStable, "last stable offset of %s changed", name)
 	}
 	requireSameRecords(t, name, before.records, after.records, allowAppends)
 	requireSameRecords(t, name+", read_committed", before.committed, after.committed, allowAppends)
@@ -259,13 +261,13 @@ func requirePartitionPreserved(t *testing.T, name string, before, after *partiti
 
 func requireSameRecords(t *testing.T, name string, before, after []record, allowAppends bool) {
 	t.Helper()
-	require.GreaterOrEqual(t, len(after), len(before), "records of %s", name)
+	require.GreaterOrEqual(t, len(after), len(before), "records are missing from %s", name)
 	if !allowAppends {
-		require.Len(t, after, len(before), "records of %s", name)
+		require.Len(t, after, len(before), "record count of %s changed", name)
 	}
 	for i := range before {
 		if before[i] != after[i] {
-			require.Equal(t, before[i], after[i], "record %d of %s", i, name)
+			require.Equal(t, before[i], after[i], "record %d of %s changed", i, name)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
 					n.createTopic("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576", "delete.retention.ms", "1000",
 						"min.cleanable.dirty.ratio", "1.0")
 				} else {
-					requireStatePreserved(t, seen, n.captureView())
+					requireStatePreserved(t, seen, n.captureClusterView())
 				}
 				seen = n.compactOnce(i)
 				if i%2 == 0 {
@@ -37,7 +37,7 @@ func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
 				}
 			}
 			n.start(servers[1])
-			requireStatePreserved(t, seen, n.captureView())
+			requireStatePreserved(t, seen, n.captureClusterView())
 			n.stop()
 		})
 	}
@@ -52,7 +52,7 @@ func (n *node) compactOnce(round int) *clusterView {
 	n.runTransaction("compacted", "c", &abort).Close()
 	n.runTransaction("compacted", fmt.Sprint("c", round), &commit).Close()
 	n.produce(&ackedRecords{}, "compacted", 2, 5_000_000)
-	before := n.captureView()
+	before := n.captureClusterView()
 	n.alterTopicConfig("compacted", "min.cleanable.dirty.ratio", "0.01")
 	require.Eventually(n.t, func() bool {
 		now := n.checkpointOffsets("cleaner-offset-checkpoint", "compacted")
@@ -62,7 +62,7 @@ func (n *node) compactOnce(round int) *clusterView {
 	var after *clusterView
 	require.Eventually(n.t, func() bool { // A cleaner pass may still be in progress.
 		last := after
-		after = n.captureView()
+		after = n.captureClusterView()
 		return last != nil && countRecords(last) == countRecords(after)
 	}, time.Minute, time.Second)
 	removed := 0

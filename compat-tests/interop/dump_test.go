@@ -27,7 +27,7 @@ func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
 	for round, killed := range []bool{false, true, true, false} {
 		n.start(miniKafka)
 		n.runMixedWorkload(&l, round)
-		l.requirePresentIn(n, n.captureView())
+		l.requirePresentIn(n, n.captureClusterView())
 		if killed {
 			n.killUnderLoad(&l, "rolled")
 		} else {

@@ -41,7 +41,7 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	n.runTransaction("txn", "between", &abort).Close()
 	n.produce(&ackedRecords{}, "txn", 2, 1000)
 	open = append(open, n.runTransaction("txn", "open too", nil))
-	before := n.captureView()
+	before := n.captureClusterView()
 	n.kill()
 	for _, cl := range open {
 		cl.Close()
@@ -51,21 +51,21 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	require.Less(t, txn.lastStable, txn.highWatermark, "expected an open transaction")
 
 	n.start(miniKafka)
-	after := n.captureView()
+	after := n.captureClusterView()
 	requireStatePreserved(t, before, after)
 	var l ackedRecords
 	n.produce(&l, "txn", 2, 2000)
 	n.produce(&l, "plain", 2, 2000)
-	served := n.captureView()
+	served := n.captureClusterView()
 	l.requirePresentIn(n, served)
 	require.Equal(t, txn.lastStable, served.topics["txn"].partitions[0].lastStable, "minikafka must leave the transaction open")
 	n.kill()
 	n.start(miniKafka)
-	requireStatePreserved(t, served, n.captureView())
+	requireStatePreserved(t, served, n.captureClusterView())
 	n.stop()
 
 	n.start(apacheKafka)
-	back := n.captureView()
+	back := n.captureClusterView()
 	requireStatePreserved(t, served, back)
 	require.Equal(t, int64(7), n.committedOffset("g", "plain"))
 	commit := kgo.TryCommit
@@ -73,13 +73,13 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 		// InitProducerId aborts the previous producer's transaction.
 		n.runTransaction("txn", id, &commit).Close()
 	}
-	ended := n.captureView()
+	ended := n.captureClusterView()
 	require.Equal(t, ended.topics["txn"].partitions[0].highWatermark, ended.topics["txn"].partitions[0].lastStable)
 	require.Greater(t, len(ended.topics["txn"].partitions[0].committed), len(before.topics["txn"].partitions[0].committed))
 	n.stop()
 
 	n.start(miniKafka)
-	requireStatePreserved(t, ended, n.captureView())
+	requireStatePreserved(t, ended, n.captureClusterView())
 	n.stop()
 	require.NotEmpty(t, n.globLogDirs("ghost-0.*-stray"), "stray directories must not be deleted")
 }

@@ -34,8 +34,10 @@ const (
 type quorumMode string
 
 const (
-	staticQuorum  quorumMode = "static"  // controller.quorum.voters, kraft.version 0
-	dynamicQuorum quorumMode = "dynamic" // format --standalone, kraft.version 1
+	// staticQuorum lists the voter in controller.quorum.voters (kraft.version 0).
+	staticQuorum quorumMode = "static"
+	// dynamicQuorum is created by `kafka-storage format --standalone` (kraft.version 1).
+	dynamicQuorum quorumMode = "dynamic"
 )
 
 const (
@@ -209,7 +211,7 @@ func (n *node) stop() {
 	n.t.Helper()
 	code := n.signalAndWait(syscall.SIGTERM)
 	if n.running == miniKafka {
-		require.Zero(n.t, code, "exit status after SIGTERM")
+		require.Zero(n.t, code, "minikafka exited with a nonzero status after SIGTERM")
 	}
 }
 

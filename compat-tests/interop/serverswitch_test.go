@@ -73,7 +73,7 @@ func (h *switchTest) runServerRound(s serverKind, round int, killed bool) {
 	start := time.Now()
 	h.start(s)
 	ready := time.Since(start)
-	v := h.captureView()
+	v := h.captureClusterView()
 	if h.lastView != nil {
 		requireStatePreserved(h.t, h.lastView, v, "rolled")
 	}
@@ -95,7 +95,7 @@ func (h *switchTest) runServerRound(s serverKind, round int, killed bool) {
 	h.setConfig(kmsg.ConfigResourceTypeBroker, "", "log.retention.ms", fmt.Sprint(700_000_000+10*round+len(s)))
 	h.brokerConfigs = h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1")
 	h.openTxn = h.beginOpenTransaction("txn", fmt.Sprintf("open-%d-%c", round, s[0]), round%2 == 0)
-	h.lastView = h.captureView()
+	h.lastView = h.captureClusterView()
 	require.Less(h.t, h.lastView.topics["txn"].partitions[0].lastStable, h.lastView.topics["txn"].partitions[0].highWatermark, "expected an open transaction")
 	h.requireTransactionOutcomes()
 	h.acked.requirePresentIn(h.node, h.lastView)

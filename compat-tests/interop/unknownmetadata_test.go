@@ -24,7 +24,7 @@ func TestUnknownMetadataFailsStartupWithoutModifyingFiles(t *testing.T) {
 	n.produce(&ackedRecords{}, "kept", 2, 1000)
 	n.produce(&ackedRecords{}, "gone", 2, 1000)
 	n.deleteTopic("gone")
-	before := n.captureView()
+	before := n.captureClusterView()
 	n.stop()
 	require.NotEmpty(t, n.readFiles(func(p string) bool { return filepath.Base(p) == ".kafka_cleanshutdown" }))
 	log := filepath.Join(n.logDirs[0], "__cluster_metadata-0", "00000000000000000000.log")
@@ -53,7 +53,7 @@ func TestUnknownMetadataFailsStartupWithoutModifyingFiles(t *testing.T) {
 	}
 	require.NoError(t, os.WriteFile(log, original, info.Mode()))
 	n.start(miniKafka)
-	requireStatePreserved(t, before, n.captureView())
+	requireStatePreserved(t, before, n.captureClusterView())
 	n.stop()
 }
 

@@ -23,7 +23,8 @@ var codecs = []kgo.CompressionCodec{
 }
 
 func (n *node) timeoutContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(n.t.Context(), 90*time.Second) // Four servers may share two CPUs.
+	// The timeout is long because four servers may share two CPUs.
+	return context.WithTimeout(n.t.Context(), 90*time.Second)
 }
 
 // createTopic creates a topic. configs holds alternating keys and values.
@@ -68,8 +69,9 @@ func (n *node) alterTopicConfig(topic, name, value string) {
 
 // ackedRecords tracks acknowledged records, which every later clusterView must contain.
 type ackedRecords struct {
-	mu    sync.Mutex
-	acked map[string]map[int32]map[int64][2]string // key and value by topic, partition and offset
+	mu sync.Mutex
+	// acked maps topic, partition and offset to the record's key and value.
+	acked map[string]map[int32]map[int64][2]string
 }
 
 func (l *ackedRecords) add(r *kgo.Record) {
@@ -104,10 +106,10 @@ func (l *ackedRecords) requirePresentIn(n *node, v *clusterView) {
 			for _, r := range v.topics[topic].partitions[p].records {
 				if want, ok := offsets[r.offset]; ok {
 					found++
-					require.Equal(n.t, want, [2]string{r.key, r.value}, "%s-%d, offset %d", topic, p, r.offset)
+					require.Equal(n.t, want, [2]string{r.key, r.value}, "acknowledged record of %s-%d at offset %d changed", topic, p, r.offset)
 				}
 			}
-			require.Equal(n.t, len(offsets), found, "acknowledged records of %s-%d", topic, p)
+			require.Equal(n.t, len(offsets), found, "acknowledged records are missing from %s-%d", topic, p)
 		}
 	}
 }
@@ -189,7 +191,8 @@ type openTransaction struct {
 	cl               *kgo.Client
 	id, topic, group string
 	offset           int64
-	commit           kgo.TransactionEndTry // whether finish commits or aborts
+	// commit selects whether finish commits or aborts the transaction.
+	commit kgo.TransactionEndTry
 }
 
 func (n *node) beginOpenTransaction(topic, id string, commit bool) *openTransaction {
@@ -231,7 +234,7 @@ func (o *openTransaction) finish(n *node) {
 	n.t.Helper()
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	require.NoError(n.t, o.cl.EndTransaction(ctx, o.commit), "transaction %s", o.id)
+	require.NoError(n.t, o.cl.EndTransaction(ctx, o.commit), "failed to end transaction %s", o.id)
 	o.cl.Close()
 	n.awaitMarkers(o.topic)
 }
@@ -298,7 +301,8 @@ func (n *node) killUnderLoad(l *ackedRecords, topic string) {
 	acked.Add(20)
 	delivered := 0
 	for _, r := range n.generateRecords(topic, 2, 6_000_000) {
-		cl.Produce(ctx, r, func(r *kgo.Record, err error) { // franz-go serializes callbacks.
+		// franz-go runs produce callbacks one at a time, so delivered needs no lock.
+		cl.Produce(ctx, r, func(r *kgo.Record, err error) {
 			if err != nil {
 				return
 			}

@@ -69,7 +69,8 @@ func isAppendOnlyFile(path string) bool {
 	if strings.HasSuffix(dir, "-delete") || strings.HasPrefix(dir, "dropped") || strings.HasPrefix(dir, "compacted") {
 		return false
 	}
-	// A snapshot advances the log start offset and trims the epochs.
+	// The metadata log's leader epoch checkpoint is not append-only: a snapshot advances the log
+	// start offset, which removes old epochs.
 	if dir == "__cluster_metadata-0" {
 		return strings.HasSuffix(path, ".log")
 	}
