@@ -49,14 +49,17 @@ func (d *Disk) mount() { d.runCommand("mount", "-o", "loop", d.image, d.Dir) }
 // CutPower simulates power loss. No further writes reach the image, including the open journal
 // transaction. Call Remount to use the disk again.
 func (d *Disk) CutPower() error {
-	const ext4IOCShutdown, noLogFlush = 0x8004587d, 2 // _IOR('X', 125, __u32)
+	// Linux defines EXT4_IOC_SHUTDOWN as _IOR('X', 125, __u32).
+	const ext4IOCShutdown, noLogFlush = 0x8004587d, 2
 	return d.ioctl("EXT4_IOC_SHUTDOWN", ext4IOCShutdown, noLogFlush)
 }
 
 // Stall blocks all writes, including writes to the page cache, until resume is called.
 func (d *Disk) Stall() (resume func()) {
 	d.t.Helper()
-	const freeze, thaw = 0xc0045877, 0xc0045878 // FIFREEZE, FITHAW: _IOWR('X', 119 and 120, int)
+	// These are the Linux ioctl numbers FIFREEZE, _IOWR('X', 119, int), and FITHAW, _IOWR('X', 120,
+	// int).
+	const freeze, thaw = 0xc0045877, 0xc0045878
 	require.NoError(d.t, d.ioctl("FIFREEZE", freeze, 0))
 	resume = sync.OnceFunc(func() { require.NoError(d.t, d.ioctl("FITHAW", thaw, 0)) })
 	d.t.Cleanup(resume)
@@ -92,7 +95,7 @@ func (d *Disk) ioctl(name string, request uintptr, value uint32) error {
 	}
 	defer f.Close()
 	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), request, uintptr(unsafe.Pointer(&value))); errno != 0 {
-		return fmt.Errorf("%s of %s: %w", name, d.Dir, errno)
+		return fmt.Errorf("ioctl %s failed on %s: %w", name, d.Dir, errno)
 	}
 	return nil
 }
@@ -106,7 +109,7 @@ func (d *Disk) Remount() {
 		if err == nil {
 			break
 		}
-		require.True(d.t, time.Now().Before(deadline), "umount: %s", out)
+		require.True(d.t, time.Now().Before(deadline), "failed to unmount the disk within 10 s: %s", out)
 		time.Sleep(20 * time.Millisecond)
 	}
 	d.mount()
