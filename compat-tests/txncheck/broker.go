@@ -14,10 +14,10 @@ import (
 
 // Broker controls the broker or cluster under test.
 type Broker interface {
-	Addr() string // comma-separated host:port list
-	Run() error   // starts the broker and waits until it responds
-	Kill() error  // sends SIGKILL
-	Stop() error  // sends SIGTERM
+	Addr() string // Addr returns the bootstrap addresses as a comma-separated host:port list.
+	Run() error   // Run starts the broker and waits until it responds.
+	Kill() error  // Kill terminates the broker with SIGKILL.
+	Stop() error  // Stop shuts the broker down with SIGTERM.
 	// Running reports whether the process is alive.
 	Running() bool
 }

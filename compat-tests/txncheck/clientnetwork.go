@@ -57,8 +57,8 @@ func (n *clientNetwork) kill() {
 	}
 }
 
-// clientOptions returns the options common to all clients. Outside steady mode, short timeouts
-// provoke many retries.
+// clientOptions returns the options common to all clients. Unless Config.Steady is set, the
+// timeouts are short to provoke many retries.
 func (w *runner) clientOptions(dialer *clientNetwork) []kgo.Opt {
 	if w.Steady {
 		return w.steadyClientOptions(dialer)

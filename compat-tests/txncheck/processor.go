@@ -14,9 +14,10 @@ import (
 // restarts its client periodically.
 type processor struct {
 	*runner
-	id           string
-	txnV1        bool
-	intermittent bool // joins only briefly, to force rebalances
+	id    string
+	txnV1 bool
+	// intermittent makes the member repeatedly join and leave, to force rebalances.
+	intermittent bool
 	rng          *rand.Rand
 }
 

@@ -59,12 +59,13 @@ func (p *txnProducer) run(ctx context.Context) {
 
 // runTransaction runs one transaction and reports whether the client can be reused.
 func (p *txnProducer) runTransaction(ctx context.Context, cl *producerClient) bool {
-	if p.Steady { // Steady clients finish their last transaction.
+	if p.Steady { // With Config.Steady, the last transaction finishes even after the run ends.
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.TxnTimeout+5*time.Second)
 	defer cancel()
-	// Cancellation alone does not fail an in-flight record.
+	// Close the client when ctx is done, because cancellation alone does not fail an in-flight
+	// record.
 	stop := context.AfterFunc(ctx, func() { cl.network.kill(); cl.Close() })
 	defer stop()
 	if !p.succeeded(p.id, cl.BeginTransaction()) {
@@ -82,7 +83,7 @@ func (p *txnProducer) runTransaction(ctx context.Context, cl *producerClient) bo
 	switch roll := p.rng.IntN(1000); {
 	case roll < 200:
 		return p.succeeded(p.id, cl.EndTransaction(ctx, kgo.TryAbort))
-	case p.Steady: // Steady clients never crash, get fenced or time out on purpose.
+	case p.Steady: // Config.Steady disables the deliberate crashes, fencing and timeouts below.
 	case roll < 240:
 		return false
 	case roll < 270:

@@ -142,7 +142,8 @@ func (w *runner) readFinalLogs(ctx context.Context) (map[history.Partition][]his
 	return logs, err
 }
 
-// consumeToEnd calls each for every data record up to the high watermarks.
+// consumeToEnd consumes all partitions up to their high watermarks and passes every data record to
+// the callback.
 func (w *runner) consumeToEnd(ctx context.Context, committed bool, each func(history.Partition, *kgo.Record)) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
@@ -169,7 +170,8 @@ func (w *runner) consumeToEnd(ctx context.Context, committed bool, each func(his
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Index: r.Partition}
-			if r.Offset+1 >= remaining[p] { // The log no longer grows.
+			// The producers have stopped, so this is the last record.
+			if r.Offset+1 >= remaining[p] {
 				delete(remaining, p)
 			}
 			if !r.Attrs.IsControl() {

@@ -62,7 +62,7 @@ func recordAcks(t *history.Txn, results kgo.ProduceResults) error {
 // any.
 func decodeValues(r *kgo.Record) (value, source history.Value) {
 	if len(r.Value) != 16 {
-		return 0, 0 // No client sends 0, so the checker reports a phantom.
+		return 0, 0 // No client sends the value 0, so the checker reports a Phantom anomaly.
 	}
 	return history.Value(binary.BigEndian.Uint64(r.Value)), history.Value(binary.BigEndian.Uint64(r.Value[8:]))
 }

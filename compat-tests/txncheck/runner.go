@@ -23,7 +23,9 @@ import (
 )
 
 const (
-	inputTopic           = "tx-a" // written by the transactional producers
+	// inputTopic is written by the transactional producers and consumed by the
+	// consume-transform-produce group.
+	inputTopic           = "tx-a"
 	outputTopic          = "copies"
 	outputPartitions     = 3
 	processorGroup       = "copiers"
@@ -72,7 +74,7 @@ type Config struct {
 	// Steady makes clients behave like a normal application: default timeouts, a low rate, and
 	// restarts only after fatal errors.
 	Steady bool
-	// TLS and SASL optionally secure client connections in steady mode.
+	// TLS and SASL optionally secure client connections. They apply only if Steady is set.
 	TLS  *tls.Config
 	SASL sasl.Mechanism
 	// OnCommit, if set, is called with the client's ID after each committed transaction or
@@ -116,7 +118,7 @@ type runner struct {
 	Config
 	addr       string // bootstrap addresses
 	recorder   *recorder
-	partitions []history.Partition // written by the transactional producers
+	partitions []history.Partition // partitions lists the targets of the transactional producers.
 	consumed   consumedOffsets
 
 	mu     sync.Mutex
@@ -193,7 +195,7 @@ func (w *runner) run(ctx context.Context, plan *faultproxy.Plan) error {
 		observers.Go(func() { readers[i] = w.runReader(readCtx, i) })
 	}
 	var spotReads []*history.Reader
-	if !w.Steady { // Each read creates a new client.
+	if !w.Steady { // Config.Steady disables random-offset reads, because each creates a client.
 		observers.Go(func() { spotReads = w.readAtRandomOffsets(readCtx, w.newRand(2)) })
 	}
 	workCtx, stopWorking := context.WithTimeout(ctx, w.Duration)

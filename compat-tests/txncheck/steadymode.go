@@ -35,26 +35,26 @@ func (w *runner) steadyClientOptions(dialer *clientNetwork) []kgo.Opt {
 	return opts
 }
 
-// clientLifetime returns how long a client runs before it restarts: usual, or the entire run in
-// steady mode.
-func (w *runner) clientLifetime(usual time.Duration) time.Duration {
+// clientLifetime returns how long a client runs before it restarts: the duration of the run if
+// Config.Steady is set, and otherwise defaultLifetime.
+func (w *runner) clientLifetime(defaultLifetime time.Duration) time.Duration {
 	if w.Steady {
 		return w.Duration
 	}
-	return usual
+	return defaultLifetime
 }
 
-// operationInterval returns the delay between a client's operations: usual, or steadyInterval in
-// steady mode.
-func (w *runner) operationInterval(usual time.Duration) time.Duration {
+// operationInterval returns the delay between a client's operations: steadyInterval if
+// Config.Steady is set, and otherwise defaultInterval.
+func (w *runner) operationInterval(defaultInterval time.Duration) time.Duration {
 	if w.Steady {
 		return steadyInterval
 	}
-	return usual
+	return defaultInterval
 }
 
-// succeeded reports whether err is nil. It logs errors only in steady mode, because they are
-// routine otherwise.
+// succeeded reports whether err is nil. It logs the error only if Config.Steady is set, because
+// other runs provoke client errors deliberately.
 func (w *runner) succeeded(id string, err error) bool {
 	if err != nil && w.Steady {
 		w.Log("%v %s: %v", w.recorder.now(), id, err)

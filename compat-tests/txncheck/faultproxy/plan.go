@@ -14,12 +14,13 @@ type Action int8
 
 // Fault actions. Pass forwards the request normally.
 const (
-	Pass         Action = iota
-	Delay               // deliver late, even if the client has disconnected
-	Abandon             // disconnect the client immediately and deliver late
-	Replay              // deliver now, and again later on a new connection
-	DropRequest         // disconnect without delivering
-	DropResponse        // deliver, then disconnect instead of responding
+	Pass        Action = iota
+	Delay              // Delay delivers the request late, even if the client has disconnected.
+	Abandon            // Abandon disconnects the client immediately and delivers the request late.
+	Replay             // Replay delivers the request now, and again later on a new connection.
+	DropRequest        // DropRequest disconnects the client without delivering the request.
+	// DropResponse delivers the request, then disconnects instead of responding.
+	DropResponse
 )
 
 // String returns the action's name for logs.
@@ -36,7 +37,8 @@ type Fault struct {
 // Rule gives the probability (0 to 1) of each action for an API key and version range.
 type Rule struct {
 	Key kmsg.Key
-	// inclusive; MaxVersion 0 means no upper bound.
+	// MinVersion and MaxVersion are the inclusive range of API versions that the rule matches. A
+	// MaxVersion of 0 means no upper bound.
 	MinVersion, MaxVersion                            int16
 	Delay, Abandon, Replay, DropRequest, DropResponse float64
 }

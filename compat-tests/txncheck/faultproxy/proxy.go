@@ -27,11 +27,11 @@ type Options struct {
 	Plan    *Plan
 	// Rewrite, if set, may modify a request and reports whether it did.
 	Rewrite func(kmsg.Request) bool
-	// Log, if set, is called when a faulted request completes. outcome is "OK", a Kafka error name
-	// or a delivery failure.
+	// Log, if set, is called when a request with an injected fault completes. outcome is "OK", a
+	// Kafka error name or a delivery failure.
 	Log func(r *Request, v Fault, start time.Time, outcome string)
-	// Hold, if set, replaces the delay of an abandoned request, which is delivered when Hold
-	// returns.
+	// Hold, if set, replaces the random delay of the Abandon action: the proxy delivers the request
+	// when Hold returns.
 	Hold func()
 }
 
@@ -45,7 +45,8 @@ type Proxy struct {
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 
-	pendingFaults atomic.Int64 // faulted requests that have not completed
+	// pendingFaults counts the unfinished requests with an injected fault.
+	pendingFaults atomic.Int64
 
 	mu      sync.Mutex
 	clients map[net.Conn]struct{}
@@ -172,7 +173,8 @@ func (l *proxyConn) forwardRequests() {
 		}
 		w := inflightRequest{r, l.p.opts.Plan.chooseFault(r.Key, r.Version), time.Now()}
 		if w.fault.Action != Pass {
-			l.p.pendingFaults.Add(1) // decremented by finishFault
+			// finishFault decrements the counter when the request completes.
+			l.p.pendingFaults.Add(1)
 		}
 		switch w.fault.Action {
 		case Pass, DropResponse:
@@ -218,7 +220,8 @@ func (l *proxyConn) forwardResponses() {
 			_ = l.client.Close()
 			continue
 		}
-		_, _ = l.client.Write(frame) // forwardRequests detects a disconnected client.
+		// Write errors are ignored, because forwardRequests detects a disconnected client.
+		_, _ = l.client.Write(frame)
 	}
 }
 
@@ -269,5 +272,5 @@ func (p *Proxy) finishFault(w inflightRequest, outcome string) {
 	p.pendingFaults.Add(-1)
 }
 
-// PendingFaults returns the number of faulted requests that have not completed.
+// PendingFaults returns the number of unfinished requests with an injected fault.
 func (p *Proxy) PendingFaults() int { return int(p.pendingFaults.Load()) }

@@ -60,7 +60,7 @@ func (r *Request) decode() (kmsg.Request, int, error) {
 	}
 	req.SetVersion(r.Version)
 	b := kbin.Reader{Src: r.frame[4+headerSize:]}
-	b.NullableString() // the client id
+	b.NullableString() // Skip the client ID in the request header.
 	if req.IsFlexible() {
 		skipTags(&b)
 	}

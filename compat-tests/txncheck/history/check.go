@@ -11,29 +11,50 @@ import (
 // AnomalyKind classifies a violated guarantee.
 type AnomalyKind string
 
-// Anomaly kinds.
+// Anomaly kinds. G1a, G1b and G1c are the names of these anomalies in Adya's isolation model.
 const (
-	LostWrite          AnomalyKind = "lost write"          // a committed record is missing
-	TornTransaction    AnomalyKind = "torn transaction"    // a transaction is partially visible
-	AbortedRead        AnomalyKind = "aborted read"        // G1a: an aborted record was read
-	IntermediateRead   AnomalyKind = "intermediate read"   // G1b: a record was read before EndTxn
-	WriteReadCycle     AnomalyKind = "G1c"                 // transactions read from each other
-	Duplicate          AnomalyKind = "duplicate"           // one value at two offsets
-	InconsistentOffset AnomalyKind = "inconsistent offset" // two values at one offset
-	WrongOffset        AnomalyKind = "wrong offset"        // stored and acknowledged offsets differ
-	Phantom            AnomalyKind = "phantom"             // no client sent the record
-	NonmonotonicSend   AnomalyKind = "nonmonotonic send"   // a writer's records were reordered
-	NonmonotonicPoll   AnomalyKind = "nonmonotonic poll"   // a reader's offset did not increase
-	PollSkip           AnomalyKind = "poll skip"           // a reader skipped a visible record
-	// A reader never reached a visible record.
-	UnseenRecord     AnomalyKind = "unseen"
-	OffsetRegression AnomalyKind = "offset regression" // a group's committed offset decreased
-	LostOutput       AnomalyKind = "lost output"       // a consumed input record has no output
-	DuplicateOutput  AnomalyKind = "duplicate output"  // an input record has multiple outputs
-	// output is visible without an offset commit.
+	// LostWrite means that a committed record is missing from the final log.
+	LostWrite AnomalyKind = "lost write"
+	// TornTransaction means that only some records of a transaction are visible.
+	TornTransaction AnomalyKind = "torn transaction"
+	// AbortedRead (G1a) means that a read_committed consumer received an aborted record.
+	AbortedRead AnomalyKind = "aborted read"
+	// IntermediateRead (G1b) means that a read_committed consumer received a record before its
+	// producer requested the commit.
+	IntermediateRead AnomalyKind = "intermediate read"
+	// WriteReadCycle (G1c) means that transactions read each other's writes in a cycle.
+	WriteReadCycle AnomalyKind = "G1c"
+	// Duplicate means that the same record is visible at two offsets.
+	Duplicate AnomalyKind = "duplicate"
+	// InconsistentOffset means that a consumer received a record that the final log does not have
+	// at that offset.
+	InconsistentOffset AnomalyKind = "inconsistent offset"
+	// WrongOffset means that a record is not stored at its acknowledged offset.
+	WrongOffset AnomalyKind = "wrong offset"
+	// Phantom means that a partition contains a record that no client sent to it.
+	Phantom AnomalyKind = "phantom"
+	// NonmonotonicSend means that a producer's records are stored out of order.
+	NonmonotonicSend AnomalyKind = "nonmonotonic send"
+	// NonmonotonicPoll means that a consumer received offsets that do not increase.
+	NonmonotonicPoll AnomalyKind = "nonmonotonic poll"
+	// PollSkip means that a consumer skipped a record that it should have received.
+	PollSkip AnomalyKind = "poll skip"
+	// UnseenRecord means that a consumer never received the last records of a partition.
+	UnseenRecord AnomalyKind = "unseen"
+	// OffsetRegression means that a group's committed offset decreased.
+	OffsetRegression AnomalyKind = "offset regression"
+	// LostOutput means that a consume-transform-produce group committed the offset of an input
+	// record but no output record for it.
+	LostOutput AnomalyKind = "lost output"
+	// DuplicateOutput means that one input record has several committed output records.
+	DuplicateOutput AnomalyKind = "duplicate output"
+	// PrematureOutput means that an output record is visible although its input record was aborted
+	// or the input offset was not committed.
 	PrematureOutput AnomalyKind = "premature output"
-	FencedCommit    AnomalyKind = "fenced commit"    // a fenced producer committed
-	OpenTransaction AnomalyKind = "open transaction" // a transaction outlived its timeout
+	// FencedCommit means that a producer committed a transaction after it was fenced.
+	FencedCommit AnomalyKind = "fenced commit"
+	// OpenTransaction means that a transaction stayed open beyond its timeout.
+	OpenTransaction AnomalyKind = "open transaction"
 )
 
 // Anomaly describes one violation found in a history.
@@ -48,11 +69,14 @@ type Report struct {
 	// Committed, Aborted and Unknown count transactions by outcome. UnknownVisible counts the
 	// Unknown transactions that are visible.
 	Committed, Aborted, Unknown, UnknownVisible int
-	NonTransactional                            int // records without a transaction
-	Acknowledged                                int // records acknowledged as committed
-	// Final records, by visibility at read_committed.
+	// NonTransactional counts the records that were sent outside a transaction.
+	NonTransactional int
+	// Acknowledged counts the records that the broker acknowledged as committed.
+	Acknowledged int
+	// Visible counts the records in the final logs that read_committed consumers receive. Hidden
+	// counts the remaining, aborted records.
 	Visible, Hidden int
-	Polled          int // records consumed by all readers
+	Polled          int // Polled counts the records that all consumers received.
 	Copied          int
 	// WriteCycles counts cycles of write-write dependencies (G0). MixedCycles also includes
 	// write-read edges. Kafka allows both, because transactions may interleave their records.
@@ -81,7 +105,7 @@ type logPosition struct {
 	offset    int64
 }
 
-// checker holds the indexes of a history.
+// checker finds the anomalies of a History. It indexes the sent and stored records by value.
 type checker struct {
 	*History
 	*Report
@@ -143,10 +167,10 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 		t, w := c.sent[e.Value], c.writes[e.Value]
 		switch {
 		case t == nil:
-			c.addAnomaly(Phantom, "%v at %v offset %d", e.Value, p, e.Offset)
+			c.addAnomaly(Phantom, "record %v at %v offset %d was never sent", e.Value, p, e.Offset)
 			continue
 		case w.Partition != p:
-			c.addAnomaly(Phantom, "%v was sent to %v and is in %v at %d", e.Value, w.Partition, p, e.Offset)
+			c.addAnomaly(Phantom, "record %v was sent to %v but is stored in %v at offset %d", e.Value, w.Partition, p, e.Offset)
 			continue
 		}
 		if !e.Visible {
@@ -159,7 +183,7 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 		}
 		c.Visible++
 		if first, duplicate := c.visible[e.Value]; duplicate {
-			c.addAnomaly(Duplicate, "%v of %s at %v offsets %d and %d", e.Value, t.ID, p, first.offset, e.Offset)
+			c.addAnomaly(Duplicate, "record %v of %s is stored twice in %v, at offsets %d and %d", e.Value, t.ID, p, first.offset, e.Offset)
 			continue
 		} else if seen[e.Value] {
 			c.HiddenDuplicates++
@@ -167,14 +191,14 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 		seen[e.Value] = true
 		c.visible[e.Value] = logPosition{p, e.Offset}
 		if w.Offset >= 0 && w.Offset != e.Offset {
-			c.addAnomaly(WrongOffset, "%v of %s was acknowledged at %v offset %d and is at %d", e.Value, t.ID, p, w.Offset, e.Offset)
+			c.addAnomaly(WrongOffset, "record %v of %s was acknowledged at %v offset %d but is stored at offset %d", e.Value, t.ID, p, w.Offset, e.Offset)
 		}
 		s := sender{id: t.ID}
 		if t.NonTransactional {
 			s.writer = e.Value.Writer()
 		}
 		if before, ok := last[s]; ok && before > e.Value {
-			c.addAnomaly(NonmonotonicSend, "%v of %s at %v offset %d comes after %v", e.Value, t.ID, p, e.Offset, before)
+			c.addAnomaly(NonmonotonicSend, "record %v of %s at %v offset %d is stored after record %v, which was sent later", e.Value, t.ID, p, e.Offset, before)
 		}
 		last[s] = e.Value
 	}
@@ -205,9 +229,9 @@ func (c *checker) checkTransaction(t *Txn) {
 	case t.Outcome == Aborted && len(present) > 0:
 		c.addAnomaly(AbortedRead, "%s: %v are visible although no commit was requested; missing: %v", t.ID, present, missing)
 	case len(present) > 0 && len(missing) > 0:
-		c.addAnomaly(TornTransaction, "%s: visible %v, missing %v, outcome %d, commit requested at %v", t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Outcome, t.CommitSentAt)
+		c.addAnomaly(TornTransaction, "%s: transaction is partially visible: visible %v, missing %v, outcome %d, commit requested at %v", t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Outcome, t.CommitSentAt)
 	case t.Outcome == Committed && len(missing) > 0:
-		c.addAnomaly(LostWrite, "%s: %v, committed at %v", t.ID, c.formatAckedPositions(missing), t.CommitAckedAt)
+		c.addAnomaly(LostWrite, "%s: records %v are missing, although committed at %v", t.ID, c.formatAckedPositions(missing), t.CommitAckedAt)
 	}
 }
 
@@ -248,11 +272,12 @@ func (c *checker) checkReader(r *Reader, p Partition, polled []PolledRecord) {
 	if r.From != nil && !partial {
 		return
 	}
-	pos := searchOffset(log, from) // next entry that the reader should reach
+	// pos is the index of the next log entry that the reader should reach.
+	pos := searchOffset(log, from)
 	for i, s := range polled {
 		c.Polled++
 		if i > 0 && s.Offset <= polled[i-1].Offset {
-			c.addAnomaly(NonmonotonicPoll, "%s: %v offset %d after %d", r.Name, p, s.Offset, polled[i-1].Offset)
+			c.addAnomaly(NonmonotonicPoll, "%s: read %v out of order: offset %d after %d", r.Name, p, s.Offset, polled[i-1].Offset)
 			pos = searchOffset(log, s.Offset)
 		}
 		for ; pos < len(log) && log[pos].Offset < s.Offset; pos++ {
@@ -288,7 +313,7 @@ func searchOffset(log []Entry, offset int64) int {
 func (c *checker) checkCommittedRead(r *Reader, p Partition, s PolledRecord, e Entry) {
 	t := c.sent[s.Value]
 	switch {
-	case t == nil: // already reported as a phantom
+	case t == nil: // No client sent this record, which checkLog has already reported.
 	case !e.Visible:
 		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d, which is aborted in the final log", r.Name, s.Value, t.ID, p, s.Offset)
 	case t.Outcome == Aborted:
@@ -327,9 +352,9 @@ func (c *checker) checkExactlyOnce(g *ProcessorGroup) {
 			case n > 1:
 				c.addAnomaly(DuplicateOutput, "%v at %v offset %d has %d outputs", e.Value, p, e.Offset, n)
 			case e.Visible && e.Offset < g.Final[p] && n == 0:
-				c.addAnomaly(LostOutput, "%v at %v offset %d; the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
+				c.addAnomaly(LostOutput, "input record %v at %v offset %d has no output, although the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
 			case n == 1 && (!e.Visible || e.Offset >= g.Final[p]):
-				c.addAnomaly(PrematureOutput, "%v at %v offset %d (visible: %v); the committed offset is %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
+				c.addAnomaly(PrematureOutput, "input record %v at %v offset %d (visible: %v) has an output, but is aborted or not below the committed offset %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
 			}
 		}
 	}

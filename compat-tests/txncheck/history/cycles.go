@@ -62,7 +62,8 @@ func findCycles(edges [][]int) [][]int {
 	var (
 		found   [][]int
 		counter int
-		index   = make([]int, len(edges)) // 0 if not visited
+		// index holds each node's visit order, or 0 if it is unvisited.
+		index   = make([]int, len(edges))
 		low     = make([]int, len(edges))
 		onStack = make([]bool, len(edges))
 		stack   []int

@@ -38,24 +38,30 @@ type Outcome int8
 // Transaction outcomes. Aborted includes transactions for which no commit was requested.
 const (
 	Aborted Outcome = iota
-	Unknown         // commit requested but not acknowledged; all or no records must be visible
+	// Unknown means that the commit was requested but not acknowledged. Either all or none of the
+	// records must be visible.
+	Unknown
 	Committed
 )
 
-// Write is a record that was sent.
+// Write describes a record that a producer sent.
 type Write struct {
 	Value     Value
 	Partition Partition
 	Offset    int64 // acknowledged offset, or -1 if unacknowledged
-	Source    Value // input record that this record copies, or 0
+	// Source identifies the consumed record that this record was copied from. It is 0 if the record
+	// is not a copy.
+	Source Value
 }
 
 // Txn is a transaction, or one record of a producer without transactions.
 type Txn struct {
 	// ID is the transactional ID, or the name of a non-transactional producer.
-	ID               string
-	Outcome          Outcome
-	NonTransactional bool // a single write: Committed if acknowledged, otherwise Unknown
+	ID      string
+	Outcome Outcome
+	// NonTransactional marks a single write outside a transaction. Its Outcome is Committed if it
+	// was acknowledged, and otherwise Unknown.
+	NonTransactional bool
 	Writes           []Write
 	Reads            []Value // values consumed in the transaction
 	// CommitSentAt and CommitAckedAt are measured from the start of the run. They are zero if the
@@ -77,8 +83,8 @@ type Reader struct {
 	Name      string
 	Committed bool // whether the isolation level is read_committed
 	Polled    map[Partition][]PolledRecord
-	// From holds the start offsets of a reader that read only part of these partitions. If nil, the
-	// reader must have consumed all partitions completely.
+	// From holds the start offset in each partition for a reader that consumed only a range of
+	// records. If From is nil, the reader must have consumed all partitions completely.
 	From map[Partition]int64
 }
 
@@ -101,7 +107,7 @@ type OffsetSample struct {
 // Output.
 type ProcessorGroup struct {
 	Inputs  []Partition
-	Output  string // topic name
+	Output  string // Output is the name of the topic that the group produces to.
 	Offsets []OffsetSample
 	Final   map[Partition]int64
 }
@@ -120,7 +126,8 @@ type History struct {
 	// Logs holds the final records of each partition in offset order.
 	Logs            map[Partition][]Entry
 	ProcessorGroups []ProcessorGroup
-	// LSOStalls holds the long stalls. A stall longer than MaxLSOStall is an anomaly.
+	// LSOStalls lists the periods in which a last stable offset did not advance. A stall longer
+	// than MaxLSOStall is an anomaly.
 	LSOStalls   []LSOStall
 	MaxLSOStall time.Duration
 	// OpenTxns describes the transactions that were still open after the run.
