@@ -46,12 +46,12 @@ type batch struct {
 	sequence     int32
 	baseOffset   int64
 	magic        int8
-	count        int32 // Overrides the record count.
-	lastDelta    int32 // Overrides the last offset delta.
-	lengthDelta  int32 // Added to the batch length field.
+	count        int32 // count, if nonzero, overrides the record count in the batch header.
+	lastDelta    int32 // lastDelta, if nonzero, overrides the last offset delta.
+	lengthDelta  int32 // lengthDelta is added to the batch length field.
 	crcDelta     uint32
 	maxTimestamp int64
-	rawRecords   []byte // Replaces the encoded and compressed records.
+	rawRecords   []byte // rawRecords, if set, replaces the encoded and compressed records.
 }
 
 // newBatch returns a non-idempotent batch with the given values and null keys.

@@ -50,8 +50,8 @@ func (r permissions) acls(s *script, host string) (list []kmsg.CreateACLsRequest
 		if words[0] == "DENY" {
 			words, c.PermissionType = words[1:], kmsg.ACLPermissionTypeDeny
 		}
-		if words[0] == "NOT" { // NOT denies all operations on one topic.
-			words[0], c.PermissionType, c.ResourceName, c.ResourcePatternType = "ALL", kmsg.ACLPermissionTypeDeny, s.scoped("t"), kmsg.ACLResourcePatternTypeLiteral
+		if words[0] == "NOT" { // The permission "NOT topic" denies all operations on one topic.
+			words[0], c.PermissionType, c.ResourceName, c.ResourcePatternType = "ALL", kmsg.ACLPermissionTypeDeny, s.scopedName("t"), kmsg.ACLResourcePatternTypeLiteral
 		}
 		c.Operation, _ = kmsg.ParseACLOperation(words[0])
 		c.ResourceType, _ = kmsg.ParseACLResourceType(words[1])
@@ -66,10 +66,10 @@ func (r permissions) acls(s *script, host string) (list []kmsg.CreateACLsRequest
 func authorizationScenario(s *script) {
 	s.normalizer.sortAll = true
 	s.awaitCoordinator()
-	s.awaitTxnCoordinator(s.scoped("before"))
+	s.awaitTxnCoordinator(s.scopedName("before"))
 	s.createTopic("t", 1)
 	s.createTopic("read", 1)
-	s.appendBatches(s.scoped("read"), newBatch("a"))
+	s.appendBatches(s.scopedName("read"), newBatch("a"))
 	const administrator = "127.0.0.1" // The broker also connects from this address.
 	var acls []kmsg.CreateACLsRequestCreation
 	for _, kind := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
@@ -87,7 +87,7 @@ func authorizationScenario(s *script) {
 	}
 	for _, result := range s.sendUnrecorded(3, createACLs(acls...)).(*kmsg.CreateACLsResponse).Results {
 		if result.ErrorCode != 0 {
-			panic(setupFailure{fmt.Errorf("CreateAcls: %d %s", result.ErrorCode, *result.ErrorMessage)})
+			panic(setupFailure{fmt.Errorf("CreateAcls failed with error code %d: %s", result.ErrorCode, *result.ErrorMessage)})
 		}
 	}
 	s.client.close()
@@ -113,8 +113,10 @@ func authorizationScenario(s *script) {
 	}
 }
 
-// relevantTo reports whether the initial of any permission's resource type occurs in kinds. Sets
-// with zero or more than three permissions are always relevant.
+// relevantTo reports whether a client with these permissions sends a request that involves the
+// resource types in kinds (see authzCase). Resource types match by their first letter, so
+// transactional_id matches t, not x. A client with no or more than three permissions sends every
+// request.
 func (r permissions) relevantTo(kinds string) bool {
 	if len(r) == 0 || len(r) > 3 {
 		return true
@@ -139,7 +141,7 @@ type authzCase struct {
 // authzCases returns the requests that each client sends. Most mutating requests are validate-only
 // or fail after authorization, so that every client sees the same state.
 func (s *script) authzCases() []authzCase {
-	t, missing, group, id := s.scoped("t"), s.scoped("missing"), s.scoped("g"), s.scoped("x")
+	t, missing, group, id := s.scopedName("t"), s.scopedName("missing"), s.scopedName("g"), s.scopedName("x")
 	both := func(req *kmsg.MetadataRequest, modify func(*kmsg.MetadataRequest)) *kmsg.MetadataRequest {
 		req.AllowAutoTopicCreation = false
 		modify(req)
@@ -149,7 +151,7 @@ func (s *script) authzCases() []authzCase {
 	for _, topic := range [][16]byte{s.topicID(t), unknownTopicID} {
 		byID.Topics = append(byID.Topics, kmsg.MetadataRequestTopic{TopicID: topic})
 	}
-	create := createTopics(createTopic(t, 1), createTopic(s.scoped("new"), 1), createTopic("other", 1))
+	create := createTopics(createTopic(t, 1), createTopic(s.scopedName("new"), 1), createTopic("other", 1))
 	create.ValidateOnly = true
 	more := createPartitions(newPartitions(t, 2), newPartitions(missing, 2))
 	more.ValidateOnly = true
@@ -157,7 +159,7 @@ func (s *script) authzCases() []authzCase {
 	transactional.producerID, transactional.epoch, transactional.sequence, transactional.attributes = 1, 0, 0, attrTransactional
 	inTransaction := s.produce(9, t, -1, transactional)
 	inTransaction.TransactionID = &id
-	replica := s.fetch(12, s.scoped("read"), 0)
+	replica := s.fetch(12, s.scopedName("read"), 0)
 	replica.ReplicaID = 9
 	all := metadata()
 	all.Topics = nil
@@ -166,8 +168,8 @@ func (s *script) authzCases() []authzCase {
 		{"produce to none", "t", 9, s.produce(9, missing, 1, newBatch("a"))},
 		{"produce v13", "t", 13, s.produce(13, t, 1, newBatch("a"))},
 		{"produce in a transaction", "tx", 9, inTransaction},
-		{"fetch", "t", 12, s.fetch(12, s.scoped("read"), 0)},
-		{"fetch v17", "t", 17, s.fetch(17, s.scoped("read"), 0)},
+		{"fetch", "t", 12, s.fetch(12, s.scopedName("read"), 0)},
+		{"fetch v17", "t", 17, s.fetch(17, s.scopedName("read"), 0)},
 		{"fetch of none", "t", 12, s.fetch(12, missing, 0)},
 		{"fetch as replica", "tc", 12, replica},
 		{"offsets", "t", 7, listOffsets(t, -2)},
@@ -179,14 +181,14 @@ func (s *script) authzCases() []authzCase {
 		{"describe topics", "t", 0, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 9, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t}, {Topic: missing}}}},
 		{"describe all topics", "t", 0, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 9}},
 		{"create topics", "tc", 7, create},
-		{"delete topics", "tc", 6, deleteTopics(s.scoped("doomed"), missing)},
-		{"delete topic by id", "tc", 6, deleteTopicIDs(s.topicID(s.scoped("read")), unknownTopicID)},
+		{"delete topics", "tc", 6, deleteTopics(s.scopedName("doomed"), missing)},
+		{"delete topic by id", "tc", 6, deleteTopicIDs(s.topicID(s.scopedName("read")), unknownTopicID)},
 		{"delete records", "t", 2, deleteRecords(t, 0)},
 		{"delete records of none", "t", 2, deleteRecords(missing, 0)},
 		{"create partitions", "t", 3, more},
 		{"epochs", "tc", 4, offsetForLeaderEpoch(t, -1, 0)},
 		{"epochs of none", "tc", 4, offsetForLeaderEpoch(missing, -1, 0)},
-		{"producers", "t", 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.scoped("read"), Partitions: []int32{0}}, {Topic: missing, Partitions: []int32{0}}}}},
+		{"producers", "t", 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.scopedName("read"), Partitions: []int32{0}}, {Topic: missing, Partitions: []int32{0}}}}},
 	}, s.groupAuthzCases(group, t, missing), s.transactionAuthzCases(id, t, missing, group), s.clusterAuthzCases(t))
 }
 
@@ -212,11 +214,11 @@ func (s *script) groupAuthzCases(group, t, missing string) []authzCase {
 		{"leave", "g", 4, leaveGroup(group, "m")},
 		{"describe groups", "g", 5, describe},
 		{"list groups", "gc", 4, listGroups()},
-		{"delete groups", "g", 2, deleteGroups(s.scoped("none"), "other")},
+		{"delete groups", "g", 2, deleteGroups(s.scopedName("none"), "other")},
 		{"delete offsets", "gt", 0, offsetDelete(group, t, 5)},
 		{"delete offsets of none", "gt", 0, offsetDelete(group, missing, 0)},
-		{"consumer heartbeat", "gt", 1, consumerHeartbeat(s.scoped("none"), "m", 5, withTopics(t, missing))},
-		{"describe consumers", "g", 1, describeConsumers(s.scoped("none"), "other")},
+		{"consumer heartbeat", "gt", 1, consumerHeartbeat(s.scopedName("none"), "m", 5, withTopics(t, missing))},
+		{"describe consumers", "g", 1, describeConsumers(s.scopedName("none"), "other")},
 	}
 }
 
@@ -261,15 +263,15 @@ func (s *script) clusterAuthzCases(t string) []authzCase {
 	for _, r := range []struct {
 		kind            kmsg.ConfigResourceType
 		name, key, text string
-	}{{topic, t, "retention.ms", "5"}, {topic, s.scoped("missing"), "retention.ms", "5"}, {broker, "1", "message.max.bytes", "2000000"}, {group, s.scoped("g"), "consumer.session.timeout.ms", "45000"}, {metrics, "m", "interval.ms", "1000"}} {
-		modify.Resources = append(modify.Resources, incrementalAlter(r.kind, r.name, configOp(opSet, r.key, r.text)).Resources...)
+	}{{topic, t, "retention.ms", "5"}, {topic, s.scopedName("missing"), "retention.ms", "5"}, {broker, "1", "message.max.bytes", "2000000"}, {group, s.scopedName("g"), "consumer.session.timeout.ms", "45000"}, {metrics, "m", "interval.ms", "1000"}} {
+		modify.Resources = append(modify.Resources, incrementalAlterConfigs(r.kind, r.name, configOp(opSet, r.key, r.text)).Resources...)
 		old.Resources = append(old.Resources, alterConfigs(r.kind, r.name, r.key, r.text).Resources...)
 	}
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeClusterAuthorizedOperations = true
 	return []authzCase{
-		{"describe configs", "tgc", 4, describeConfigs(false, false, topicResource(t, "retention.ms"), topicResource(s.scoped("missing"), "retention.ms"),
-			configResource(broker, "1", "message.max.bytes"), configResource(logger, "1", "none"), configResource(metrics, "m", "interval.ms"), configResource(group, s.scoped("g"), "consumer.session.timeout.ms"))},
+		{"describe configs", "tgc", 4, describeConfigs(false, false, topicResource(t, "retention.ms"), topicResource(s.scopedName("missing"), "retention.ms"),
+			configResource(broker, "1", "message.max.bytes"), configResource(logger, "1", "none"), configResource(metrics, "m", "interval.ms"), configResource(group, s.scopedName("g"), "consumer.session.timeout.ms"))},
 		{"alter configs", "tgc", 1, modify},
 		{"alter configs as of old", "tgc", 1, old},
 		{"describe log dirs v1", "c", 1, &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}},

@@ -80,7 +80,8 @@ func corpus() []scenario {
 		{"config-resources", configResourcesScenario},
 		{"features", updateFeaturesScenario},
 		{"acls-off", aclsDisabledScenario},
-		{"unregister", unregisterScenario}, // Must be last because it unregisters the broker.
+		// Must be last because it unregisters the broker.
+		{"unregister", unregisterScenario},
 	}
 }
 
@@ -113,7 +114,7 @@ func apiVersionsScenario(s *script) {
 	for _, v := range []int16{6, 99, 32767, -1} {
 		s.client.correlationID++
 		id := clientID
-		bytes := frame(append(encodeHeader(apiVersionsKey, v, s.client.correlationID, &id, true), 0xff, 0xff, 0xff))
+		bytes := encodeFrame(append(encodeHeader(apiVersionsKey, v, s.client.correlationID, &id, true), 0xff, 0xff, 0xff))
 		s.sendUnsupportedAPIVersions(fmt.Sprintf("too new v%d", v), v, bytes)
 	}
 	s.sendRawBody("tag bomb v3", apiVersionsKey, 3, true, []byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f})
@@ -161,7 +162,7 @@ func sampleRequests() []kmsg.Request {
 		apiVersionsRequest("wirediff", "1.0"), metadata("framing.none"), kmsg.NewPtrDescribeClusterRequest(),
 		createTopics(createTopic("framing.x*x", 1)), deleteTopics("framing.none"), createPartitions(newPartitions("framing.none", 2)),
 		describeConfigs(true, true, topicResource("framing.none", "retention.ms")),
-		incrementalAlter(kmsg.ConfigResourceTypeTopic, "framing.none", configOp(opSet, "retention.ms", "1")),
+		incrementalAlterConfigs(kmsg.ConfigResourceTypeTopic, "framing.none", configOp(opSet, "retention.ms", "1")),
 		alterConfigs(kmsg.ConfigResourceTypeTopic, "framing.none", "retention.ms", "1"),
 		listOffsets("framing.none", -1), offsetForLeaderEpoch("framing.none", -1, 0), deleteRecords("framing.none", 0),
 		kmsg.NewPtrInitProducerIDRequest(),
@@ -178,32 +179,32 @@ func framingScenario(s *script) {
 		s.sendRaw(fmt.Sprintf("frame of %d bytes", int32(n)), apiVersionsKey, 0, append(binary.BigEndian.AppendUint32(nil, n), 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff))
 	}
 	s.sendRaw("empty frame", apiVersionsKey, 0, []byte{0, 0, 0, 0})
-	s.sendRaw("frame of 4 bytes", apiVersionsKey, 0, frame([]byte{0, 18, 0, 0}))
-	s.sendRaw("header without client id", apiVersionsKey, 0, frame([]byte{0, 18, 0, 0, 0, 0, 0, 1}))
-	s.sendRaw("client id past the end", apiVersionsKey, 0, frame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0, 50, 'x'}))
+	s.sendRaw("frame of 4 bytes", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0}))
+	s.sendRaw("header without client id", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0, 0, 0, 0, 1}))
+	s.sendRaw("client id past the end", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0, 50, 'x'}))
 	s.client.correlationID = 1
-	s.sendRaw("client id of length -2", apiVersionsKey, 0, frame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xfe, 'x'}))
+	s.sendRaw("client id of length -2", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xfe, 'x'}))
 	s.sendRaw("HTTP", apiVersionsKey, 0, []byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 	s.client.correlationID++
-	s.sendRaw("null client id", apiVersionsKey, 0, frame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, nil, false)))
+	s.sendRaw("null client id", apiVersionsKey, 0, encodeFrame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, nil, false)))
 	s.client.correlationID++
 	id := strings.Repeat("c", 3000)
-	s.sendRaw("long client id", apiVersionsKey, 0, frame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, &id, false)))
+	s.sendRaw("long client id", apiVersionsKey, 0, encodeFrame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, &id, false)))
 	s.client.correlationID++
 	tagged := encodeHeader(apiVersionsKey, 3, s.client.correlationID, kmsg.StringPtr("x"), true)
 	tagged = append(tagged[:len(tagged)-1], 1, 7, 3, 'a', 'b', 'c', 2, 'a', 2, '1', 0)
-	s.sendRaw("header with an unknown tag", apiVersionsKey, 3, frame(tagged))
+	s.sendRaw("header with an unknown tag", apiVersionsKey, 3, encodeFrame(tagged))
 	s.awaitProducerIDs()
 	for _, req := range sampleRequests() {
 		max := lookupAPI(req.Key()).max
 		encoded := s.client.encode(req, max)
-		s.sendRaw(fmt.Sprintf("key %d v%d with trailing bytes", req.Key(), max), req.Key(), max, frame(append(encoded[4:], 1, 2, 3)))
+		s.sendRaw(fmt.Sprintf("key %d v%d with trailing bytes", req.Key(), max), req.Key(), max, encodeFrame(append(encoded[4:], 1, 2, 3)))
 		for _, missing := range []int{1, 3} {
 			encoded = s.client.encode(req, max)
 			if len(encoded)-missing < 4+8+2+len(clientID)+1 {
 				continue
 			}
-			s.sendRaw(fmt.Sprintf("key %d v%d less %d bytes", req.Key(), max, missing), req.Key(), max, frame(encoded[4:len(encoded)-missing]))
+			s.sendRaw(fmt.Sprintf("key %d v%d less %d bytes", req.Key(), max, missing), req.Key(), max, encodeFrame(encoded[4:len(encoded)-missing]))
 		}
 	}
 	sendMalformedFields(s)
@@ -287,11 +288,11 @@ func metadataScenario(s *script) {
 	})
 	s.sendVersions("none", 1, 13, func(int16) kmsg.Request { return metadata() })
 	s.sendVersions("unknown and wrong names", 4, 13, func(int16) kmsg.Request {
-		return metadata(one, s.scoped("none"), "a b", "", ".", "..", strings.Repeat("x", 250), strings.Repeat("x", 249), "ü")
+		return metadata(one, s.scopedName("none"), "a b", "", ".", "..", strings.Repeat("x", 250), strings.Repeat("x", 249), "ü")
 	})
 	s.sendVersions("twice", 1, 13, func(int16) kmsg.Request { return metadata(one, one) })
 	s.sendVersions("operations", 8, 13, func(int16) kmsg.Request {
-		req := metadata(one, s.scoped("none"))
+		req := metadata(one, s.scopedName("none"))
 		req.IncludeClusterAuthorizedOperations, req.IncludeTopicAuthorizedOperations = true, true
 		return req
 	})
@@ -326,18 +327,18 @@ func metadataScenario(s *script) {
 // creates the topic asynchronously, so a later request records the result.
 func autoCreateScenario(s *script) {
 	s.sendVersions("first", 0, 13, func(v int16) kmsg.Request {
-		req := metadata(s.scoped(fmt.Sprintf("auto%d", v)))
+		req := metadata(s.scopedName(fmt.Sprintf("auto%d", v)))
 		req.AllowAutoTopicCreation = v >= 4
 		return req
 	})
 	for v := range int16(14) {
-		s.awaitTopic(s.scoped(fmt.Sprintf("auto%d", v)), 1)
+		s.awaitTopic(s.scopedName(fmt.Sprintf("auto%d", v)), 1)
 	}
-	s.send("then", 13, metadata(s.scoped("auto0"), s.scoped("auto13")))
+	s.send("then", 13, metadata(s.scopedName("auto0"), s.scopedName("auto13")))
 	invalid := metadata("a b", "", "..", strings.Repeat("x", 250))
 	invalid.AllowAutoTopicCreation = true
 	s.send("wrong names v9", 9, invalid)
-	collides := metadata(strings.ReplaceAll(s.scoped("auto1"), ".", "_"))
+	collides := metadata(strings.ReplaceAll(s.scopedName("auto1"), ".", "_"))
 	collides.AllowAutoTopicCreation = true
 	s.send("name that collides v9", 9, collides)
 }
@@ -356,7 +357,7 @@ func describePartitionsScenario(s *script) {
 		return &kmsg.DescribeTopicPartitionsRequestCursor{Topic: topic, Partition: partition}
 	}
 	s.send("two topics", 0, request(2000, nil, one, four))
-	s.send("unknown and wrong names", 0, request(2000, nil, one, s.scoped("none"), "a b", ""))
+	s.send("unknown and wrong names", 0, request(2000, nil, one, s.scopedName("none"), "a b", ""))
 	s.send("twice", 0, request(2000, nil, one, one))
 	s.send("all", 0, request(2000, nil))
 	s.send("limit 2", 0, request(2, nil, four, one))
@@ -366,7 +367,7 @@ func describePartitionsScenario(s *script) {
 	s.send("cursor in the middle", 0, request(2000, cursorAt(four, 2), four, one))
 	s.send("cursor with limit", 0, request(1, cursorAt(four, 2), four, one))
 	s.send("cursor past the partitions", 0, request(2000, cursorAt(four, 9), four, one))
-	s.send("cursor at an unlisted topic", 0, request(2000, cursorAt(s.scoped("gone"), 1), four, one))
+	s.send("cursor at an unlisted topic", 0, request(2000, cursorAt(s.scopedName("gone"), 1), four, one))
 	s.send("cursor at partition -1", 0, request(2000, cursorAt(four, -1), four, one))
 	s.send("cursor behind all", 0, request(2000, cursorAt("zzz", 0), four, one))
 }
@@ -382,7 +383,7 @@ func logDirsScenario(s *script) {
 		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}
 	})
 	s.sendVersions("some", 1, 5, func(int16) kmsg.Request {
-		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{request(two, 0), request(s.scoped("none"), 0)}}
+		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{request(two, 0), request(s.scopedName("none"), 0)}}
 	})
 	s.sendVersions("unknown partition", 1, 5, func(int16) kmsg.Request {
 		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{request(two, 7, -1)}}

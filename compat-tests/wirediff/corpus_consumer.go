@@ -22,7 +22,7 @@ func consumerHeartbeat(group, member string, epoch int32, modify ...func(*kmsg.C
 // consumerJoin returns a ConsumerGroupHeartbeat request that joins the group and subscribes to
 // topics.
 func consumerJoin(group, member string, topics []string, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
-	return consumerHeartbeat(group, member, 0, append([]func(*kmsg.ConsumerGroupHeartbeatRequest){withTopics(topics...), withRebalanceTimeout(300_000), withOwned(nil)}, modify...)...)
+	return consumerHeartbeat(group, member, 0, append([]func(*kmsg.ConsumerGroupHeartbeatRequest){withTopics(topics...), withRebalanceTimeout(300_000), withOwnedPartitions(nil)}, modify...)...)
 }
 
 func withTopics(topics ...string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
@@ -35,8 +35,9 @@ func withRebalanceTimeout(ms int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.RebalanceTimeoutMillis = ms }
 }
 
-// withOwned sets the member's owned partitions by topic ID. A nil map reports an empty assignment.
-func withOwned(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+// withOwnedPartitions sets the member's owned partitions by topic ID. A nil map reports an empty
+// assignment.
+func withOwnedPartitions(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for id, partitions := range owned {
@@ -47,7 +48,7 @@ func withOwned(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHeartbeatRequ
 
 // withPartitions sets the member's owned partitions for a single topic.
 func (s *script) withPartitions(topic string, partitions ...int32) func(*kmsg.ConsumerGroupHeartbeatRequest) {
-	return withOwned(map[[16]byte][]int32{s.topicID(topic): partitions})
+	return withOwnedPartitions(map[[16]byte][]int32{s.topicID(topic): partitions})
 }
 
 func withInstanceID(id string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
@@ -66,11 +67,11 @@ func withRegex(regex string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) { req.SubscribedTopicRegex = &regex }
 }
 
-// omitTopics sets the subscribed topic names to null.
-func omitTopics(req *kmsg.ConsumerGroupHeartbeatRequest) { req.SubscribedTopicNames = nil }
+// omitSubscribedTopics sets the subscribed topic names to null.
+func omitSubscribedTopics(req *kmsg.ConsumerGroupHeartbeatRequest) { req.SubscribedTopicNames = nil }
 
-// omitOwned sets the owned partitions to null.
-func omitOwned(req *kmsg.ConsumerGroupHeartbeatRequest) { req.Topics = nil }
+// omitOwnedPartitions sets the owned partitions to null.
+func omitOwnedPartitions(req *kmsg.ConsumerGroupHeartbeatRequest) { req.Topics = nil }
 
 func describeConsumers(groups ...string) *kmsg.ConsumerGroupDescribeRequest {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
@@ -100,7 +101,7 @@ func (s *script) awaitCoordinatorTopics(group string, topics ...string) {
 func consumerValidationScenario(s *script) {
 	s.awaitCoordinator()
 	t := []string{s.createTopic("t", 1)}
-	g, unknownGroup := s.scoped("g"), s.scoped("none")
+	g, unknownGroup := s.scopedName("g"), s.scopedName("none")
 	invalid := []struct {
 		label string
 		req   *kmsg.ConsumerGroupHeartbeatRequest
@@ -114,9 +115,9 @@ func consumerValidationScenario(s *script) {
 		{"no rack id", consumerJoin(g, "m", t, withRack(""))},
 		{"joining without a rebalance timeout", consumerJoin(g, "m", t, withRebalanceTimeout(-1))},
 		{"rebalance timeout 0", consumerHeartbeat(g, "m", 5, withRebalanceTimeout(0))},
-		{"joining without partitions", consumerJoin(g, "m", t, omitOwned)},
+		{"joining without partitions", consumerJoin(g, "m", t, omitOwnedPartitions)},
 		{"joining with partitions", consumerJoin(g, "m", t, s.withPartitions(t[0], 0))},
-		{"joining without a subscription", consumerJoin(g, "m", t, omitTopics)},
+		{"joining without a subscription", consumerJoin(g, "m", t, omitSubscribedTopics)},
 		{"static leave without an instance", consumerHeartbeat(g, "m", -2)},
 		{"epoch -3", consumerHeartbeat(g, "m", -3)},
 		{"unknown assignor", consumerJoin(g, "m", t, withAssignor("sticky"))},
@@ -125,15 +126,15 @@ func consumerValidationScenario(s *script) {
 		{"no group", consumerHeartbeat(unknownGroup, "m", 1)},
 		{"no group to leave", consumerHeartbeat(unknownGroup, "m", -1)},
 		{"no group to leave for a while", consumerHeartbeat(unknownGroup, "m", -2, withInstanceID("i"))},
-		{"topic that cannot be", consumerJoin(s.scoped("odd"), "m", []string{"a b", ""})},
+		{"topic that cannot be", consumerJoin(s.scopedName("odd"), "m", []string{"a b", ""})},
 		// Requests with two errors reveal which check runs first.
 		{"group id and member id", consumerHeartbeat("", "", 1)},
 		{"member id and instance", consumerJoin(g, "", t, withInstanceID(""))},
 		{"instance and rack", consumerJoin(g, "m", t, withInstanceID(""), withRack(""))},
 		{"rack and timeout", consumerJoin(g, "m", t, withRack(""), withRebalanceTimeout(-1))},
-		{"timeout and partitions", consumerJoin(g, "m", t, withRebalanceTimeout(-1), omitOwned)},
-		{"partitions and subscription", consumerJoin(g, "m", t, omitOwned, omitTopics)},
-		{"subscription and assignor", consumerJoin(g, "m", t, omitTopics, withAssignor("sticky"))},
+		{"timeout and partitions", consumerJoin(g, "m", t, withRebalanceTimeout(-1), omitOwnedPartitions)},
+		{"partitions and subscription", consumerJoin(g, "m", t, omitOwnedPartitions, omitSubscribedTopics)},
+		{"subscription and assignor", consumerJoin(g, "m", t, omitSubscribedTopics, withAssignor("sticky"))},
 		{"assignor and no group", consumerHeartbeat(unknownGroup, "m", 1, withAssignor("sticky"))},
 		{"static leave and rack", consumerHeartbeat(g, "m", -2, withRack(""))},
 		{"epoch and rack", consumerHeartbeat(g, "m", -3, withRack(""))},
@@ -150,7 +151,7 @@ func consumerValidationScenario(s *script) {
 		})
 	}
 	for _, regex := range []string{"[", "(?=x)", "a**", `\`, "(?P<n", "x{1001}"} {
-		s.send(fmt.Sprintf("regex %q", regex), 1, consumerJoin(s.scoped("r"), "m", nil, omitTopics, withRegex(regex)))
+		s.send(fmt.Sprintf("regex %q", regex), 1, consumerJoin(s.scopedName("r"), "m", nil, omitSubscribedTopics, withRegex(regex)))
 	}
 	s.send("bad regex and unknown assignor", 1, consumerJoin(g, "m", nil, withRegex("["), withAssignor("sticky")))
 	s.send("bad regex without a group", 1, consumerHeartbeat(unknownGroup, "m", 1, withRegex("[")))
@@ -169,7 +170,7 @@ func consumerLifecycleScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 3)
 	for v := range int16(2) {
-		g := s.scoped(fmt.Sprintf("g%d", v))
+		g := s.scopedName(fmt.Sprintf("g%d", v))
 		s.awaitCoordinatorTopics(g, t)
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		describe := func(when string) { s.send(step("describe "+when), v, describeConsumers(g)) }
@@ -212,7 +213,7 @@ func consumerLifecycleScenario(s *script) {
 		e = s.sendHeartbeat(step("first subscribes to nothing"), v, consumerHeartbeat(g, "a", e, withTopics(), s.withPartitions(t, 0, 1, 2)))
 		e = s.sendHeartbeat(step("first gives up all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t)))
 		describe("subscribed to nothing")
-		e = s.sendHeartbeat(step("first subscribes to what is not there"), v, consumerHeartbeat(g, "a", e, withTopics(s.scoped("none"))))
+		e = s.sendHeartbeat(step("first subscribes to what is not there"), v, consumerHeartbeat(g, "a", e, withTopics(s.scopedName("none"))))
 		describe("subscribed to what is not there")
 		s.sendHeartbeat(step("first says nothing"), v, consumerHeartbeat(g, "a", e))
 		s.sendHeartbeat(step("first leaves"), v, consumerHeartbeat(g, "a", -1))
@@ -223,13 +224,13 @@ func consumerLifecycleScenario(s *script) {
 		s.send(step("delete"), min(v+2, 3), deleteGroups(g))
 		describe("deleted")
 	}
-	s.awaitCoordinatorTopics(s.scoped("given"), t)
-	joinResp := s.send("a member id is given", 0, consumerJoin(s.scoped("given"), "", []string{t})).(*kmsg.ConsumerGroupHeartbeatResponse)
+	s.awaitCoordinatorTopics(s.scopedName("given"), t)
+	joinResp := s.send("a member id is given", 0, consumerJoin(s.scopedName("given"), "", []string{t})).(*kmsg.ConsumerGroupHeartbeatResponse)
 	if joinResp.MemberID != nil {
-		s.sendHeartbeat("member with the id given", 0, consumerHeartbeat(s.scoped("given"), *joinResp.MemberID, joinResp.MemberEpoch))
+		s.sendHeartbeat("member with the id given", 0, consumerHeartbeat(s.scopedName("given"), *joinResp.MemberID, joinResp.MemberEpoch))
 	}
 	s.send("describe with operations", 1, func() kmsg.Request {
-		req := describeConsumers(s.scoped("given"), s.scoped("given"))
+		req := describeConsumers(s.scopedName("given"), s.scopedName("given"))
 		req.IncludeAuthorizedOperations = true
 		return req
 	}())
@@ -241,7 +242,7 @@ func consumerStaticScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
 	for v := range int16(2) {
-		g := s.scoped(fmt.Sprintf("g%d", v))
+		g := s.scopedName(fmt.Sprintf("g%d", v))
 		s.awaitCoordinatorTopics(g, t)
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		i := withInstanceID("i")
@@ -264,7 +265,7 @@ func consumerStaticScenario(s *script) {
 		s.sendHeartbeat(step("comes back as itself"), v, consumerJoin(g, "b", []string{t}, i))
 		s.sendHeartbeat(step("leaves for the third time"), v, consumerHeartbeat(g, "b", -2, i))
 		s.sendHeartbeat(step("another instance joins"), v, consumerJoin(g, "c", []string{t}, withInstanceID("k")))
-		s.sendHeartbeat(step("comes back with another subscription"), v, consumerJoin(g, "d", []string{s.scoped("none")}, i))
+		s.sendHeartbeat(step("comes back with another subscription"), v, consumerJoin(g, "d", []string{s.scopedName("none")}, i))
 		s.send(step("describe both"), v, describeConsumers(g))
 		s.sendHeartbeat(step("leaves for good by another"), v, consumerHeartbeat(g, "c", -1, i))
 		s.sendHeartbeat(step("leaves for good"), v, consumerHeartbeat(g, "d", -1, i))
@@ -279,21 +280,21 @@ func consumerAssignorsScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 5)
 	u := s.createTopic("u", 2)
-	g := s.scoped("range")
+	g := s.scopedName("range")
 	s.awaitCoordinatorTopics(g, t, u)
 	s.sendHeartbeat("first", 1, consumerJoin(g, "m2", []string{t, u}, withAssignor("range")))
 	e := s.sendHeartbeat("second", 1, consumerJoin(g, "m1", []string{t, u}, withAssignor("range")))
 	third := s.sendHeartbeat("third is static", 1, consumerJoin(g, "m3", []string{t}, withAssignor("range"), withInstanceID("a")))
 	s.send("describe range", 1, describeConsumers(g))
-	s.sendHeartbeat("second has nothing yet", 1, consumerHeartbeat(g, "m1", e, withOwned(nil)))
+	s.sendHeartbeat("second has nothing yet", 1, consumerHeartbeat(g, "m1", e, withOwnedPartitions(nil)))
 	s.sendHeartbeat("second by its epoch before", 1, consumerHeartbeat(g, "m1", e))
-	s.sendHeartbeat("third has nothing yet", 1, consumerHeartbeat(g, "m3", third, withOwned(nil)))
+	s.sendHeartbeat("third has nothing yet", 1, consumerHeartbeat(g, "m3", third, withOwnedPartitions(nil)))
 	s.sendHeartbeat("third asks for uniform", 1, consumerHeartbeat(g, "m3", third, withAssignor("uniform")))
 	s.send("describe two against one", 1, describeConsumers(g))
-	e = s.sendHeartbeat("second says what it has", 1, consumerHeartbeat(g, "m1", e+1, withOwned(nil)))
+	e = s.sendHeartbeat("second says what it has", 1, consumerHeartbeat(g, "m1", e+1, withOwnedPartitions(nil)))
 	s.sendHeartbeat("second asks for uniform", 1, consumerHeartbeat(g, "m1", e, withAssignor("uniform")))
 	s.send("describe one against two", 1, describeConsumers(g))
-	g = s.scoped("copartitioned")
+	g = s.scopedName("copartitioned")
 	a := s.createTopic("a", 4)
 	b := s.createTopic("b", 4)
 	s.awaitCoordinatorTopics(g, a, b)
@@ -301,7 +302,7 @@ func consumerAssignorsScenario(s *script) {
 		s.sendHeartbeat("copartitioned "+m, 1, consumerJoin(g, m, []string{a, b}, withAssignor("range")))
 	}
 	s.send("describe copartitioned", 1, describeConsumers(g))
-	g = s.scoped("one")
+	g = s.scopedName("one")
 	s.awaitCoordinatorTopics(g, a, b)
 	s.sendHeartbeat("uniform of two topics", 1, consumerJoin(g, "m1", []string{a, b}))
 	s.send("describe uniform", 1, describeConsumers(g))
@@ -313,12 +314,12 @@ func consumerRegexScenario(s *script) {
 	t := s.createTopic("t", 2)
 	s.createTopic("tt", 1)
 	u := s.createTopic("u", 1)
-	g := s.scoped("g")
+	g := s.scopedName("g")
 	s.awaitCoordinatorTopics(g, t, u)
 	s.sendUnrecorded(12, metadata("__consumer_offsets"))
-	s.sendHeartbeat("no names and no pattern", 1, consumerJoin(s.scoped("nothing"), "m", nil, omitTopics, withRegex("")))
-	s.sendHeartbeat("empty names", 1, consumerJoin(s.scoped("names"), "m", nil))
-	e := s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitTopics, withRegex(s.name+`\.t`)))
+	s.sendHeartbeat("no names and no pattern", 1, consumerJoin(s.scopedName("nothing"), "m", nil, omitSubscribedTopics, withRegex("")))
+	s.sendHeartbeat("empty names", 1, consumerJoin(s.scopedName("names"), "m", nil))
+	e := s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitSubscribedTopics, withRegex(s.name+`\.t`)))
 	s.send("describe a pattern", 1, describeConsumers(g))
 	s.send("describe a pattern, older", 0, describeConsumers(g))
 	s.sendHeartbeat("the same pattern", 1, consumerHeartbeat(g, "m", e, withRegex(s.name+`\.t`)))
@@ -329,11 +330,11 @@ func consumerRegexScenario(s *script) {
 	e = s.sendHeartbeat("no pattern any more", 1, consumerHeartbeat(g, "m", e, withRegex("")))
 	s.send("describe names alone", 1, describeConsumers(g))
 	s.sendHeartbeat("bad pattern of a member", 1, consumerHeartbeat(g, "m", e, withRegex("(")))
-	g = s.scoped("internal")
+	g = s.scopedName("internal")
 	s.awaitCoordinatorTopics(g, t)
-	s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitTopics, withRegex(`__consumer_offsets|`+t)))
+	s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitSubscribedTopics, withRegex(`__consumer_offsets|`+t)))
 	s.send("describe internal topics", 1, describeConsumers(g))
-	g = s.scoped("named")
+	g = s.scopedName("named")
 	s.awaitCoordinatorTopics(g, t)
 	s.sendHeartbeat("internal topic by name", 1, consumerJoin(g, "m", []string{"__consumer_offsets_x", t}))
 }
@@ -360,7 +361,7 @@ func (s *script) heartbeatUntilAssigned(req *kmsg.ConsumerGroupHeartbeatRequest)
 func consumerTopicsScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 1)
-	g, late := s.scoped("g"), s.scoped("late")
+	g, late := s.scopedName("g"), s.scopedName("late")
 	s.awaitCoordinatorTopics(g, t)
 	e := s.sendHeartbeat("join", 1, consumerJoin(g, "m", []string{t, late}))
 	awaitAssignment := func(partitions int) {
@@ -381,7 +382,7 @@ func consumerTopicsScenario(s *script) {
 	s.awaitTopic(t, 3)
 	awaitAssignment(5)
 	s.send("describe grown", 1, describeConsumers(g))
-	s.sendHeartbeat("heartbeat grown", 1, consumerHeartbeat(g, "m", e, withOwned(map[[16]byte][]int32{s.topicID(t): {0, 1, 2}, s.topicID(late): {0, 1}})))
+	s.sendHeartbeat("heartbeat grown", 1, consumerHeartbeat(g, "m", e, withOwnedPartitions(map[[16]byte][]int32{s.topicID(t): {0, 1, 2}, s.topicID(late): {0, 1}})))
 	s.sendUnrecorded(6, deleteTopics(late))
 	s.awaitTopicDeleted(late)
 	s.await("the deleted topic to be unassigned", func() bool {
@@ -398,7 +399,7 @@ func consumerTopicsScenario(s *script) {
 func consumerTimeoutScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
-	g := s.scoped("g")
+	g := s.scopedName("g")
 	s.awaitCoordinatorTopics(g, t)
 	e := s.sendHeartbeat("first joins", 1, consumerJoin(g, "a", []string{t}, withRebalanceTimeout(400)))
 	second := s.sendHeartbeat("second joins", 1, consumerJoin(g, "b", []string{t}))

@@ -13,7 +13,7 @@ func consumerOffsetsScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
 	other := s.createTopic("other", 1)
-	g := s.scoped("g")
+	g := s.scopedName("g")
 	s.awaitCoordinatorTopics(g, t)
 	e := s.sendHeartbeat("join", 1, consumerJoin(g, "m", []string{t}))
 	for v := int16(2); v <= 10; v++ {
@@ -28,7 +28,7 @@ func consumerOffsetsScenario(s *script) {
 		instanced := offsetCommit(s, v, g, "m", e, t, 1, int64(v))
 		instanced.InstanceID = kmsg.StringPtr("i")
 		s.send(step("commit with an instance"), v, instanced)
-		s.send(step("commit without a group, with an epoch"), v, offsetCommit(s, v, s.scoped("none"), "m", 1, t, 0, 1))
+		s.send(step("commit without a group, with an epoch"), v, offsetCommit(s, v, s.scopedName("none"), "m", 1, t, 0, 1))
 	}
 	for v := int16(1); v <= 10; v++ {
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
@@ -74,8 +74,8 @@ func consumerOffsetsScenario(s *script) {
 func consumerAdminScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
-	stable, empty, classic, simple := s.scoped("stable"), s.scoped("empty"), s.scoped("classic"), s.scoped("simple")
-	reconciling := s.scoped("reconciling")
+	stable, empty, classic, simple := s.scopedName("stable"), s.scopedName("empty"), s.scopedName("classic"), s.scopedName("simple")
+	reconciling := s.scopedName("reconciling")
 	for _, g := range []string{stable, empty, reconciling} {
 		s.awaitCoordinatorTopics(g, t)
 	}
@@ -122,11 +122,11 @@ func groupResource(name string, keys ...string) kmsg.DescribeConfigsRequestResou
 func consumerConfigsScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 1)
-	g := s.scoped("g")
+	g := s.scopedName("g")
 	s.awaitCoordinatorTopics(g, t)
 	e := s.sendHeartbeat("join", 1, consumerJoin(g, "m", []string{t}))
 	set := func(step string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig) {
-		s.send(step, 1, incrementalAlter(kmsg.ConfigResourceTypeGroupConfig, g, ops...))
+		s.send(step, 1, incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, ops...))
 	}
 	set("longer heartbeat interval", configOp(opSet, "consumer.heartbeat.interval.ms", "7000"))
 	s.await("interval", func() bool {
@@ -153,15 +153,15 @@ func consumerConfigsScenario(s *script) {
 	set("one good and one bad", configOp(opSet, "consumer.session.timeout.ms", "55000"), configOp(opSet, "consumer.heartbeat.interval.ms", "1"))
 	set("delete", configOp(opDelete, "consumer.heartbeat.interval.ms", nil))
 	set("delete what is not set", configOp(opDelete, "consumer.heartbeat.interval.ms", nil))
-	s.send("no group name", 1, incrementalAlter(kmsg.ConfigResourceTypeGroupConfig, "", configOp(opSet, "consumer.session.timeout.ms", "50000")))
+	s.send("no group name", 1, incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, "", configOp(opSet, "consumer.session.timeout.ms", "50000")))
 	s.await("the default heartbeat interval", func() bool {
 		return s.sendUnrecorded(1, consumerHeartbeat(g, "m", e)).(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 5000
 	})
 	s.send("described after", 4, describeConfigs(true, false, groupResource(g, "consumer.heartbeat.interval.ms", "consumer.session.timeout.ms")))
 	s.send("altered whole", 2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, "consumer.session.timeout.ms", "46000"))
 	s.send("altered whole, bad", 2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, "consumer.session.timeout.ms", "46"))
-	validate := incrementalAlter(kmsg.ConfigResourceTypeGroupConfig, s.scoped("other"), configOp(opSet, "consumer.session.timeout.ms", "50000"))
+	validate := incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, s.scopedName("other"), configOp(opSet, "consumer.session.timeout.ms", "50000"))
 	validate.ValidateOnly = true
 	s.send("only validated", 1, validate)
-	s.send("described, other", 4, describeConfigs(true, false, groupResource(s.scoped("other"), "consumer.session.timeout.ms")))
+	s.send("described, other", 4, describeConfigs(true, false, groupResource(s.scopedName("other"), "consumer.session.timeout.ms")))
 }

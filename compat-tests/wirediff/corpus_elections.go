@@ -6,7 +6,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // topic is empty.
 func electLeaders(kind int8, topic string, partitions ...int32) *kmsg.ElectLeadersRequest {
 	req := kmsg.NewPtrElectLeadersRequest()
-	req.ElectionType, req.TimeoutMillis = kind, adminTimeout
+	req.ElectionType, req.TimeoutMillis = kind, adminTimeoutMs
 	if topic != "" {
 		req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: partitions}}
 	}
@@ -21,7 +21,7 @@ func electLeadersScenario(s *script) {
 	s.sendVersions("unclean", 1, 2, func(int16) kmsg.Request { return electLeaders(1, t, 1, 0) })
 	s.sendVersions("unknown kind", 1, 2, func(int16) kmsg.Request { return electLeaders(7, t, 0) })
 	s.sendVersions("unknown partitions", 0, 2, func(int16) kmsg.Request { return electLeaders(0, t, 9, 0, -1) })
-	s.sendVersions("unknown topic", 0, 2, func(int16) kmsg.Request { return electLeaders(0, s.scoped("none"), 0) })
+	s.sendVersions("unknown topic", 0, 2, func(int16) kmsg.Request { return electLeaders(0, s.scopedName("none"), 0) })
 	s.send("a partition twice v2", 2, electLeaders(0, t, 0, 0))
 	s.send("no partitions v2", 2, electLeaders(0, t))
 	none := electLeaders(0, "")

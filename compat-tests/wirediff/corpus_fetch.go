@@ -35,7 +35,7 @@ func fetchScenario(s *script) {
 		req.Topics = []kmsg.FetchRequestTopic{s.fetchTopic(v, t, fetchPartition(1, 0), fetchPartition(9, 0), fetchPartition(-1, 0))}
 		return req
 	})
-	for _, name := range []string{s.scoped("none"), "a b", ""} {
+	for _, name := range []string{s.scopedName("none"), "a b", ""} {
 		s.sendVersions(fmt.Sprintf("topic %q", name), 4, 12, func(v int16) kmsg.Request { return s.fetch(v, name, 0) })
 	}
 	s.sendVersions("unknown id", 13, 18, func(v int16) kmsg.Request { return s.fetchByTopicID(v, t, unknownTopicID) })

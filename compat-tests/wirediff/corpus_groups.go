@@ -82,12 +82,12 @@ func describeGroups(groups ...string) *kmsg.DescribeGroupsRequest {
 func (s *script) awaitCoordinator() {
 	s.await("the group coordinator", func() bool {
 		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey = s.scoped("none")
+		req.CoordinatorKey = s.scopedName("none")
 		if s.sendUnrecorded(2, req).(*kmsg.FindCoordinatorResponse).ErrorCode != 0 {
 			return false
 		}
 		return s.sendUnrecorded(3, kmsg.NewPtrListGroupsRequest()).(*kmsg.ListGroupsResponse).ErrorCode == 0 &&
-			s.sendUnrecorded(3, heartbeat(s.scoped("none"), "m", 1)).(*kmsg.HeartbeatResponse).ErrorCode == 25
+			s.sendUnrecorded(3, heartbeat(s.scopedName("none"), "m", 1)).(*kmsg.HeartbeatResponse).ErrorCode == 25
 	})
 }
 
@@ -151,7 +151,7 @@ func groupLifecycleScenario(s *script) {
 	s.awaitCoordinator()
 	s.createTopic("t", 2)
 	for v := range int16(10) {
-		group := s.scoped(fmt.Sprintf("g%d", v))
+		group := s.scopedName(fmt.Sprintf("g%d", v))
 		capVersion := func(hi int16) int16 { return min(v, hi) }
 		step := func(label string) string { return fmt.Sprintf("%s, life %d", label, v) }
 		resp := s.send(step("join"), v, joinGroup(group, "")).(*kmsg.JoinGroupResponse)
@@ -167,11 +167,11 @@ func groupLifecycleScenario(s *script) {
 		s.send(step("join while completing"), v, joinGroup(group, id))
 		s.send(step("describe while completing"), capVersion(6), describeGroups(group))
 		s.send(step("heartbeat while completing"), capVersion(4), heartbeat(group, id, generation))
-		s.send(step("commit while completing"), max(2, v), offsetCommit(s, max(2, v), group, id, generation, s.scoped("t"), 0, 5))
+		s.send(step("commit while completing"), max(2, v), offsetCommit(s, max(2, v), group, id, generation, s.scopedName("t"), 0, 5))
 		s.send(step("sync"), capVersion(5), syncGroup(group, id, generation, id, "assignment"))
 		s.send(step("sync again"), capVersion(5), syncGroup(group, id, generation))
 		s.send(step("heartbeat"), capVersion(4), heartbeat(group, id, generation))
-		s.send(step("commit"), max(2, v), offsetCommit(s, max(2, v), group, id, generation, s.scoped("t"), 1, 6))
+		s.send(step("commit"), max(2, v), offsetCommit(s, max(2, v), group, id, generation, s.scopedName("t"), 1, 6))
 		s.send(step("describe"), capVersion(6), describeGroups(group))
 		s.send(step("join again"), v, joinGroup(group, id))
 		s.send(step("sync of the old generation"), capVersion(5), syncGroup(group, id, generation, id, "x"))
@@ -183,9 +183,9 @@ func groupLifecycleScenario(s *script) {
 		s.send(step("delete empty"), capVersion(3), deleteGroups(group))
 		s.send(step("describe deleted"), capVersion(6), describeGroups(group))
 	}
-	group := s.scoped("v10")
+	group := s.scopedName("v10")
 	id, generation := s.joinAndSync(group)
-	s.send("commit by id", 10, offsetCommit(s, 10, group, id, generation, s.scoped("t"), 0, 5))
+	s.send("commit by id", 10, offsetCommit(s, 10, group, id, generation, s.scopedName("t"), 0, 5))
 }
 
 // twoMembersScenario covers a two-member rebalance. Each member has its own connection because
@@ -193,7 +193,7 @@ func groupLifecycleScenario(s *script) {
 func twoMembersScenario(s *script) {
 	s.awaitCoordinator()
 	s.createTopic("t", 2)
-	group := s.scoped("g")
+	group := s.scopedName("g")
 	b := s.fork()
 	defer s.merge(b)
 	first, generation := s.joinAndSync(group, withProtocols("range", "roundrobin"))
@@ -205,8 +205,8 @@ func twoMembersScenario(s *script) {
 	})
 	s.send("describe while preparing", 6, describeGroups(group))
 	s.send("sync while preparing", 5, syncGroup(group, first, generation, first, "x"))
-	s.send("commit while preparing", 9, offsetCommit(s, 9, group, first, generation, s.scoped("t"), 0, 7))
-	s.send("commit of nobody while preparing", 9, offsetCommit(s, 9, group, "", -1, s.scoped("t"), 0, 8))
+	s.send("commit while preparing", 9, offsetCommit(s, 9, group, first, generation, s.scopedName("t"), 0, 7))
+	s.send("commit of nobody while preparing", 9, offsetCommit(s, 9, group, "", -1, s.scopedName("t"), 0, 8))
 	s.send("list while preparing", 5, listGroups("PreparingRebalance"))
 	generation++
 	s.send("first joins again", 9, joinGroup(group, first, withProtocols("range", "roundrobin")))
@@ -233,7 +233,7 @@ func staticMembersScenario(s *script) {
 	s.awaitCoordinator()
 	s.createTopic("t", 2)
 	for v := int16(5); v <= 9; v++ {
-		group := s.scoped(fmt.Sprintf("g%d", v))
+		group := s.scopedName(fmt.Sprintf("g%d", v))
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		capVersion := func(hi int16) int16 { return min(v, hi) }
 		s.send(step("join"), v, joinGroup(group, "", withGroupInstanceID("i")))
@@ -250,7 +250,7 @@ func staticMembersScenario(s *script) {
 		s.send(step("heartbeat of another instance"), capVersion(4), heartbeat(group, resp.MemberID, generation, "j"))
 		s.send(step("join of the old"), v, joinGroup(group, old, withGroupInstanceID("i")))
 		s.send(step("join of an unknown instance"), v, joinGroup(group, resp.MemberID, withGroupInstanceID("k")))
-		fenced := offsetCommit(s, max(7, v), group, old, generation, s.scoped("t"), 0, 1)
+		fenced := offsetCommit(s, max(7, v), group, old, generation, s.scopedName("t"), 0, 1)
 		fenced.InstanceID = kmsg.StringPtr("i")
 		s.send(step("commit of the old"), max(7, v), fenced)
 		s.send(step("protocol changes"), v, joinGroup(group, "", withGroupInstanceID("i"), withProtocols("other")))
@@ -267,18 +267,18 @@ func staticMembersScenario(s *script) {
 func groupValidationScenario(s *script) {
 	s.awaitCoordinator()
 	s.createTopic("t", 1)
-	none := s.scoped("none")
+	none := s.scopedName("none")
 	s.sendVersions("join: no group id", 0, 9, func(int16) kmsg.Request { return joinGroup("", "m") })
 	s.sendVersions("join: unknown member", 0, 9, func(int16) kmsg.Request { return joinGroup(none, "m") })
 	for _, timeout := range []int32{0, 5999, 1_800_001, -1} {
 		s.send(fmt.Sprintf("join: session of %d", timeout), 9, joinGroup(none, "", func(req *kmsg.JoinGroupRequest) { req.SessionTimeoutMillis = timeout }))
 	}
-	s.sendVersions("join: no protocols", 0, 9, func(v int16) kmsg.Request { return joinGroup(s.scoped(fmt.Sprintf("p%d", v)), "", withProtocols()) })
-	s.send("join: no protocol type", 9, joinGroup(s.scoped("type"), "", func(req *kmsg.JoinGroupRequest) { req.ProtocolType = "" }))
-	s.await("group "+s.scoped("type"), func() bool {
-		return s.sendUnrecorded(5, describeGroups(s.scoped("type"))).(*kmsg.DescribeGroupsResponse).Groups[0].State != "Dead"
+	s.sendVersions("join: no protocols", 0, 9, func(v int16) kmsg.Request { return joinGroup(s.scopedName(fmt.Sprintf("p%d", v)), "", withProtocols()) })
+	s.send("join: no protocol type", 9, joinGroup(s.scopedName("type"), "", func(req *kmsg.JoinGroupRequest) { req.ProtocolType = "" }))
+	s.await("group "+s.scopedName("type"), func() bool {
+		return s.sendUnrecorded(5, describeGroups(s.scopedName("type"))).(*kmsg.DescribeGroupsResponse).Groups[0].State != "Dead"
 	})
-	s.send("a refused join makes a group", 6, describeGroups(s.scoped("type")))
+	s.send("a refused join makes a group", 6, describeGroups(s.scopedName("type")))
 	s.sendVersions("sync: no group id", 0, 5, func(int16) kmsg.Request { return syncGroup("", "m", 1) })
 	s.sendVersions("sync: no group", 0, 5, func(int16) kmsg.Request { return syncGroup(none, "m", 1) })
 	s.send("sync: no protocol", 5, func() kmsg.Request {
@@ -291,7 +291,7 @@ func groupValidationScenario(s *script) {
 	s.sendVersions("leave: no group id", 0, 5, func(int16) kmsg.Request { return leaveGroup("", "m") })
 	s.sendVersions("leave: no group", 0, 5, func(int16) kmsg.Request { return leaveGroup(none, "m") })
 	s.send("leave: nobody", 5, leaveGroup(none))
-	group := s.scoped("g")
+	group := s.scopedName("g")
 	id, generation := s.joinAndSync(group)
 	s.sendVersions("heartbeat: unknown member", 0, 4, func(int16) kmsg.Request { return heartbeat(group, "m", generation) })
 	s.sendVersions("heartbeat: other generation", 0, 4, func(int16) kmsg.Request { return heartbeat(group, id, generation+1) })

@@ -43,11 +43,11 @@ func alterLogDirsScenario(s *script) {
 		request("a relative path", moveToDir("data", t, 0))
 		request("a path with a slash at its end", moveToDir(currentDir+"/", t, 0))
 		request("unknown partitions", moveToDir(currentDir, t, 7, -1))
-		request("unknown topic", moveToDir(currentDir, s.scoped("none"), 0))
-		request("unknown topic, unknown directory", moveToDir("/none", s.scoped("none"), 0))
-		request("a long name", moveToDir(currentDir, s.scoped(strings.Repeat("n", 210-len(s.scoped("")))), 0))
-		request("a longer name", moveToDir(currentDir, s.scoped(strings.Repeat("n", 240-len(s.scoped("")))), 0))
-		request("a longer name, unknown directory", moveToDir("/none", s.scoped(strings.Repeat("n", 240-len(s.scoped("")))), 0))
+		request("unknown topic", moveToDir(currentDir, s.scopedName("none"), 0))
+		request("unknown topic, unknown directory", moveToDir("/none", s.scopedName("none"), 0))
+		request("a long name", moveToDir(currentDir, s.scopedName(strings.Repeat("n", 210-len(s.scopedName("")))), 0))
+		request("a longer name", moveToDir(currentDir, s.scopedName(strings.Repeat("n", 240-len(s.scopedName("")))), 0))
+		request("a longer name, unknown directory", moveToDir("/none", s.scopedName(strings.Repeat("n", 240-len(s.scopedName("")))), 0))
 		request("a partition twice", moveToDir(currentDir, t, 0), moveToDir("/none", t, 0))
 		request("a partition twice, the other way", moveToDir("/none", t, 0), moveToDir(currentDir, t, 0))
 		request("two directories", moveToDir(currentDir, t, 0), moveToDir("/none", t, 1))
@@ -75,11 +75,11 @@ func logDirMoveScenario(s *script) {
 	s.send("fetch", 12, s.fetch(12, t, 0))
 	for i, dir := range all {
 		name := fmt.Sprintf("later%d", i)
-		s.send(fmt.Sprintf("not there yet %d", i), 2, alterLogDirs(moveToDir(dir, s.scoped(name), 0)))
+		s.send(fmt.Sprintf("not there yet %d", i), 2, alterLogDirs(moveToDir(dir, s.scopedName(name), 0)))
 		describe(fmt.Sprintf("where it was made %d", i), s.createTopic(name, 1))
 	}
 	describe("describe", t)
-	s.sendUnrecorded(1, incrementalAlter(kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpSet, "cordoned.log.dirs", currentDir)))
+	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpSet, "cordoned.log.dirs", currentDir)))
 	s.await("the log directory to be cordoned", func() bool {
 		for _, d := range s.sendUnrecorded(5, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs {
 			if d.IsCordoned {
@@ -89,11 +89,11 @@ func logDirMoveScenario(s *script) {
 		return false
 	})
 	s.send("to a cordoned directory", 2, alterLogDirs(moveToDir(currentDir, t, 0)))
-	s.send("unknown topic, to a cordoned directory", 2, alterLogDirs(moveToDir(currentDir, s.scoped("none"), 0)))
+	s.send("unknown topic, to a cordoned directory", 2, alterLogDirs(moveToDir(currentDir, s.scopedName("none"), 0)))
 	for i, dir := range all {
 		if dir == currentDir {
-			s.send("where it is, cordoned", 2, alterLogDirs(moveToDir(currentDir, s.scoped(fmt.Sprintf("later%d", i)), 0)))
+			s.send("where it is, cordoned", 2, alterLogDirs(moveToDir(currentDir, s.scopedName(fmt.Sprintf("later%d", i)), 0)))
 		}
 	}
-	s.sendUnrecorded(1, incrementalAlter(kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpDelete, "cordoned.log.dirs", nil)))
+	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpDelete, "cordoned.log.dirs", nil)))
 }

@@ -31,17 +31,17 @@ func listOffsetsScenario(s *script) {
 	}
 	s.sendVersions("by time in an empty topic", 1, 11, func(int16) kmsg.Request { return listOffsets(empty, baseTimestamp) })
 	s.sendVersions("by time", 1, 11, func(int16) kmsg.Request { return listOffsets(t, baseTimestamp+320) })
-	for _, name := range []string{s.scoped("none"), "a b", ""} {
+	for _, name := range []string{s.scopedName("none"), "a b", ""} {
 		s.sendVersions(fmt.Sprintf("topic %q", name), 1, 11, func(int16) kmsg.Request { return listOffsets(name, -1) })
 	}
 	s.sendVersions("unknown partition", 1, 11, func(int16) kmsg.Request {
 		req := listOffsets(t, -1)
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listPartition(9, -1), listPartition(-1, -1), listPartition(1, -2))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(9, -1), listOffsetsPartition(-1, -1), listOffsetsPartition(1, -2))
 		return req
 	})
 	s.sendVersions("partition twice", 1, 11, func(int16) kmsg.Request {
 		req := listOffsets(t, -1)
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listPartition(0, -2), listPartition(1, -1))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(0, -2), listOffsetsPartition(1, -1))
 		return req
 	})
 	s.sendVersions("read committed", 2, 11, func(int16) kmsg.Request {
@@ -94,7 +94,7 @@ func offsetForLeaderEpochScenario(s *script) {
 	for _, current := range []int32{0, 3, -2} {
 		s.sendVersions(fmt.Sprintf("current leader epoch %d", current), 2, 4, func(int16) kmsg.Request { return offsetForLeaderEpoch(t, current, 0) })
 	}
-	for _, name := range []string{s.scoped("none"), "a b"} {
+	for _, name := range []string{s.scopedName("none"), "a b"} {
 		s.sendVersions(fmt.Sprintf("topic %q", name), 2, 4, func(int16) kmsg.Request { return offsetForLeaderEpoch(name, -1, 0) })
 	}
 	s.sendVersions("unknown partition", 2, 4, func(int16) kmsg.Request {
@@ -135,7 +135,7 @@ func deleteRecordsScenario(s *script) {
 		s.appendBatches(t, newBatch("f"))
 		s.send(fmt.Sprintf("then it goes on, v%d", v), 11, s.fetch(11, t, 5))
 	}
-	s.sendVersions("unknown topic", 0, 2, func(int16) kmsg.Request { return deleteRecords(s.scoped("none"), 0) })
+	s.sendVersions("unknown topic", 0, 2, func(int16) kmsg.Request { return deleteRecords(s.scopedName("none"), 0) })
 	s.sendVersions("wrong topic", 0, 2, func(int16) kmsg.Request { return deleteRecords("a b", 0) })
 	t := fill("u")
 	s.sendVersions("unknown partition", 0, 2, func(int16) kmsg.Request {
@@ -153,7 +153,7 @@ func deleteRecordsScenario(s *script) {
 		req.TimeoutMillis = 0
 		return req
 	}())
-	s.send("no topics v2", 2, &kmsg.DeleteRecordsRequest{TimeoutMillis: adminTimeout})
+	s.send("no topics v2", 2, &kmsg.DeleteRecordsRequest{TimeoutMillis: adminTimeoutMs})
 	compacted := s.createTopic("compacted", 1, "cleanup.policy", "compact")
 	s.appendBatches(compacted, keyedBatch("k", "v"))
 	s.sendVersions("compacted", 0, 2, func(int16) kmsg.Request { return deleteRecords(compacted, 1) })

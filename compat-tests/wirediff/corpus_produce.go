@@ -152,7 +152,7 @@ func produceValidationScenario(s *script) {
 	for _, acks := range []int16{5, 2, -2} {
 		s.sendVersions(fmt.Sprintf("acks %d", acks), 3, 13, func(v int16) kmsg.Request { return s.produce(v, t, acks, newBatch("a")) })
 	}
-	for _, name := range []string{s.scoped("none"), "a b", ""} {
+	for _, name := range []string{s.scopedName("none"), "a b", ""} {
 		s.sendVersions(fmt.Sprintf("topic %q", name), 3, 12, func(v int16) kmsg.Request { return s.produce(v, name, -1, newBatch("a")) })
 	}
 	byID := func(id [16]byte, acks int16) *kmsg.ProduceRequest {
@@ -163,8 +163,8 @@ func produceValidationScenario(s *script) {
 	s.send("unknown id v13", 13, byID(unknownTopicID, -1))
 	s.send("zero id v13", 13, byID([16]byte{}, -1))
 	s.send("acks 0 to an unknown id v13", 13, byID(unknownTopicID, 0))
-	s.send("acks 0 to an unknown topic v9", 9, s.produce(9, s.scoped("none"), 0, newBatch("a")))
-	s.send("acks 7 to an unknown topic v9", 9, s.produce(9, s.scoped("none"), 7, newBatch("a")))
+	s.send("acks 0 to an unknown topic v9", 9, s.produce(9, s.scopedName("none"), 0, newBatch("a")))
+	s.send("acks 7 to an unknown topic v9", 9, s.produce(9, s.scopedName("none"), 7, newBatch("a")))
 	s.sendVersions("unknown partition", 3, 13, func(v int16) kmsg.Request { return s.produce(v, t, -1, newBatch("a"), newBatch("b")) })
 	s.sendVersions("partition -1", 3, 13, func(v int16) kmsg.Request {
 		req := s.produce(v, t, -1, newBatch("a"))

@@ -29,7 +29,7 @@ func changeVotersScenario(s *script) {
 	foreign, directory := "AAAAAAAAQACEAAAAAAAAAB", [16]byte{7}
 	add := func(cluster *string, id int32, directory [16]byte, listeners ...string) *kmsg.AddRaftVoterRequest {
 		req := kmsg.NewPtrAddRaftVoterRequest()
-		req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = cluster, id, directory, adminTimeout
+		req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = cluster, id, directory, adminTimeoutMs
 		for _, name := range listeners {
 			req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: name, Host: "127.0.0.1", Port: 1})
 		}
@@ -66,8 +66,8 @@ func configResourcesScenario(s *script) {
 		req.ResourceTypes = kinds
 		return req
 	}
-	s.sendUnrecorded(1, incrementalAlter(kmsg.ConfigResourceTypeGroupConfig, s.scoped("g"), configOp(opSet, "consumer.session.timeout.ms", "46000")))
-	s.sendUnrecorded(1, incrementalAlter(kmsg.ConfigResourceTypeClientMetrics, s.scoped("m"), configOp(opSet, "interval.ms", "60000")))
+	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, s.scopedName("g"), configOp(opSet, "consumer.session.timeout.ms", "46000")))
+	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeClientMetrics, s.scopedName("m"), configOp(opSet, "interval.ms", "60000")))
 	// Kafka applies the configs shortly after it responds.
 	s.await("the new configurations", func() bool {
 		return len(s.sendUnrecorded(0, list()).(*kmsg.ListConfigResourcesResponse).ConfigResources) > 0
@@ -94,7 +94,7 @@ func unregisterScenario(s *script) {
 func updateFeaturesScenario(s *script) {
 	update := func(validate bool, features ...kmsg.UpdateFeaturesRequestFeatureUpdate) *kmsg.UpdateFeaturesRequest {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.FeatureUpdates, req.ValidateOnly, req.TimeoutMillis = features, validate, adminTimeout
+		req.FeatureUpdates, req.ValidateOnly, req.TimeoutMillis = features, validate, adminTimeoutMs
 		return req
 	}
 	feature := func(name string, level int16, upgrade int8) kmsg.UpdateFeaturesRequestFeatureUpdate {

@@ -6,7 +6,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // A nil element cancels the reassignment.
 func reassign(topic string, replicas ...[]int32) *kmsg.AlterPartitionAssignmentsRequest {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.TimeoutMillis = adminTimeout
+	req.TimeoutMillis = adminTimeoutMs
 	t := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	t.Topic = topic
 	for i, r := range replicas {
@@ -22,7 +22,7 @@ func reassignScenario(s *script) {
 	t := s.createTopic("t", 2)
 	s.sendVersions("where it is", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}) })
 	s.sendVersions("cancel what does not run", 0, 1, func(int16) kmsg.Request { return reassign(t, nil, []int32{1}) })
-	s.sendVersions("unknown topic", 0, 1, func(int16) kmsg.Request { return reassign(s.scoped("none"), []int32{1}, nil) })
+	s.sendVersions("unknown topic", 0, 1, func(int16) kmsg.Request { return reassign(s.scopedName("none"), []int32{1}, nil) })
 	s.sendVersions("unknown partition", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}, []int32{1}, nil) })
 	for _, a := range []struct {
 		label    string
@@ -48,12 +48,12 @@ func reassignScenario(s *script) {
 
 	list := func(topics ...kmsg.ListPartitionReassignmentsRequestTopic) *kmsg.ListPartitionReassignmentsRequest {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
-		req.Topics, req.TimeoutMillis = topics, adminTimeout
+		req.Topics, req.TimeoutMillis = topics, adminTimeoutMs
 		return req
 	}
 	s.send("list all v0", 0, list())
 	s.send("list one v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: t, Partitions: []int32{0, 1, 7}}))
-	s.send("list unknown v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: s.scoped("none"), Partitions: []int32{0}}))
+	s.send("list unknown v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: s.scopedName("none"), Partitions: []int32{0}}))
 	s.send("list no topics v0", 0, list([]kmsg.ListPartitionReassignmentsRequestTopic{}...))
 	late := list()
 	late.TimeoutMillis = 0

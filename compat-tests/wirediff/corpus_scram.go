@@ -42,7 +42,7 @@ func scramScenario(s *script) {
 	s.send("describe nobody v0", 0, describeScram())
 	s.send("describe an unknown user v0", 0, describeScram("alice"))
 	s.send("set v0", 0, alterScram(nil, scramUser("alice", 1, 4096)))
-	s.awaitMechanisms(1)
+	s.awaitSCRAMMechanismCount(1)
 	s.send("describe all v0", 0, describeScram())
 	s.send("describe one v0", 0, describeScram("alice"))
 	s.send("describe one twice v0", 0, describeScram("alice", "alice"))
@@ -56,7 +56,7 @@ func scramScenario(s *script) {
 	both := []kmsg.AlterUserSCRAMCredentialsRequestDeletion{deletion}
 	s.send("set and delete v0", 0, alterScram(both, scramUser("alice", 1, 4096)))
 	s.send("delete v0", 0, alterScram(both))
-	s.awaitMechanisms(1)
+	s.awaitSCRAMMechanismCount(1)
 	s.send("delete again v0", 0, alterScram(both))
 	s.send("delete of an unknown mechanism v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: 0}}))
 	s.send("delete without a name v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Mechanism: 1}}))
@@ -64,8 +64,8 @@ func scramScenario(s *script) {
 	s.send("delete what is left v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: 2}}))
 }
 
-// awaitMechanisms waits until the broker reports exactly one SCRAM user with n mechanisms.
-func (s *script) awaitMechanisms(n int) {
+// awaitSCRAMMechanismCount waits until the broker reports exactly one SCRAM user with n mechanisms.
+func (s *script) awaitSCRAMMechanismCount(n int) {
 	s.await("the SCRAM credential update", func() bool {
 		resp := s.sendUnrecorded(0, describeScram()).(*kmsg.DescribeUserSCRAMCredentialsResponse)
 		return len(resp.Results) == 1 && len(resp.Results[0].CredentialInfos) == n

@@ -8,29 +8,29 @@ import (
 )
 
 func createTopicsScenario(s *script) {
-	s.sendVersions("one topic", 2, 7, func(v int16) kmsg.Request { return createTopics(createTopic(s.scoped(fmt.Sprintf("a%d", v)), 2)) })
+	s.sendVersions("one topic", 2, 7, func(v int16) kmsg.Request { return createTopics(createTopic(s.scopedName(fmt.Sprintf("a%d", v)), 2)) })
 	s.sendVersions("default partitions and replicas", 2, 7, func(v int16) kmsg.Request {
-		t := createTopic(s.scoped(fmt.Sprintf("b%d", v)), -1)
+		t := createTopic(s.scopedName(fmt.Sprintf("b%d", v)), -1)
 		t.ReplicationFactor = -1
 		return createTopics(t)
 	})
 	s.sendVersions("several topics", 2, 7, func(v int16) kmsg.Request {
-		return createTopics(createTopic(s.scoped(fmt.Sprintf("c%d", v)), 1), createTopic(s.scoped(fmt.Sprintf("d%d", v)), 3))
+		return createTopics(createTopic(s.scopedName(fmt.Sprintf("c%d", v)), 1), createTopic(s.scopedName(fmt.Sprintf("d%d", v)), 3))
 	})
 	s.sendVersions("with configs", 2, 7, func(v int16) kmsg.Request {
-		return createTopics(createTopic(s.scoped(fmt.Sprintf("e%d", v)), 1, "cleanup.policy", "compact", "retention.ms", "60000", "segment.bytes", "2097152"))
+		return createTopics(createTopic(s.scopedName(fmt.Sprintf("e%d", v)), 1, "cleanup.policy", "compact", "retention.ms", "60000", "segment.bytes", "2097152"))
 	})
 	s.sendVersions("with assignments", 2, 7, func(v int16) kmsg.Request {
-		return createTopics(topicWithAssignment(s.scoped(fmt.Sprintf("f%d", v)), []int32{1}, []int32{1}))
+		return createTopics(topicWithAssignment(s.scopedName(fmt.Sprintf("f%d", v)), []int32{1}, []int32{1}))
 	})
 	s.sendVersions("validate only", 2, 7, func(v int16) kmsg.Request {
-		req := createTopics(createTopic(s.scoped("validated"), 3, "retention.ms", "5"), createTopic(s.scoped("a2"), 1))
+		req := createTopics(createTopic(s.scopedName("validated"), 3, "retention.ms", "5"), createTopic(s.scopedName("a2"), 1))
 		req.ValidateOnly = true
 		return req
 	})
-	s.sendVersions("there already", 2, 7, func(v int16) kmsg.Request { return createTopics(createTopic(s.scoped("a2"), 2)) })
+	s.sendVersions("there already", 2, 7, func(v int16) kmsg.Request { return createTopics(createTopic(s.scopedName("a2"), 2)) })
 	s.sendVersions("good and bad together", 2, 7, func(v int16) kmsg.Request {
-		return createTopics(createTopic(s.scoped(fmt.Sprintf("g%d", v)), 1), createTopic(s.scoped("a b"), 1), createTopic(s.scoped("a2"), 1), createTopic(s.scoped("h"), 0))
+		return createTopics(createTopic(s.scopedName(fmt.Sprintf("g%d", v)), 1), createTopic(s.scopedName("a b"), 1), createTopic(s.scopedName("a2"), 1), createTopic(s.scopedName("h"), 0))
 	})
 	s.sendVersions("no topics", 2, 7, func(int16) kmsg.Request { return createTopics() })
 	for v := 2; v <= 7; v++ {
@@ -39,11 +39,11 @@ func createTopicsScenario(s *script) {
 			if name == "f" {
 				partitions = 2
 			}
-			s.awaitTopic(s.scoped(fmt.Sprintf("%s%d", name, v)), partitions)
+			s.awaitTopic(s.scopedName(fmt.Sprintf("%s%d", name, v)), partitions)
 		}
 	}
-	s.send("what came of it", 12, metadata(s.scoped("a2"), s.scoped("b2"), s.scoped("c7"), s.scoped("f7"), s.scoped("g4"), s.scoped("validated"), s.scoped("h")))
-	s.send("configs that came of it", 4, describeConfigs(true, false, topicResource(s.scoped("e5"), "cleanup.policy", "retention.ms", "segment.bytes")))
+	s.send("what came of it", 12, metadata(s.scopedName("a2"), s.scopedName("b2"), s.scopedName("c7"), s.scopedName("f7"), s.scopedName("g4"), s.scopedName("validated"), s.scopedName("h")))
+	s.send("configs that came of it", 4, describeConfigs(true, false, topicResource(s.scopedName("e5"), "cleanup.policy", "retention.ms", "segment.bytes")))
 }
 
 func createInvalidTopicsScenario(s *script) {
@@ -51,17 +51,17 @@ func createInvalidTopicsScenario(s *script) {
 	for _, name := range []string{"", ".", "..", "a b", "a/b", "ü", "a:b", strings.Repeat("y", 250), "__consumer_offsets"} {
 		s.send(fmt.Sprintf("name %.20q v7", name), 7, createTopics(createTopic(name, 1)))
 	}
-	s.send("longest name v7", 7, createTopics(createTopic(s.scoped(strings.Repeat("y", 249-len(s.scoped("")))), 1)))
-	s.send("name that collides v7", 7, createTopics(createTopic(strings.ReplaceAll(s.scoped("there"), ".", "_"), 1)))
-	s.send("names that collide with each other v7", 7, createTopics(createTopic(s.scoped("x.y"), 1), createTopic(s.scoped("x_y"), 1)))
-	s.send("twice in one request v7", 7, createTopics(createTopic(s.scoped("twice"), 1), createTopic(s.scoped("twice"), 1), createTopic(s.scoped("once"), 1)))
-	s.send("twice in one request v2", 2, createTopics(createTopic(s.scoped("twice"), 1), createTopic(s.scoped("twice"), 2)))
+	s.send("longest name v7", 7, createTopics(createTopic(s.scopedName(strings.Repeat("y", 249-len(s.scopedName("")))), 1)))
+	s.send("name that collides v7", 7, createTopics(createTopic(strings.ReplaceAll(s.scopedName("there"), ".", "_"), 1)))
+	s.send("names that collide with each other v7", 7, createTopics(createTopic(s.scopedName("x.y"), 1), createTopic(s.scopedName("x_y"), 1)))
+	s.send("twice in one request v7", 7, createTopics(createTopic(s.scopedName("twice"), 1), createTopic(s.scopedName("twice"), 1), createTopic(s.scopedName("once"), 1)))
+	s.send("twice in one request v2", 2, createTopics(createTopic(s.scopedName("twice"), 1), createTopic(s.scopedName("twice"), 2)))
 	for _, n := range []int32{0, -2, -100} {
-		s.send(fmt.Sprintf("%d partitions v7", n), 7, createTopics(createTopic(s.scoped("p"), n)))
+		s.send(fmt.Sprintf("%d partitions v7", n), 7, createTopics(createTopic(s.scopedName("p"), n)))
 	}
-	s.send("10001 partitions v7", 7, createTopics(createTopic(s.scoped("p"), 10001)))
+	s.send("10001 partitions v7", 7, createTopics(createTopic(s.scopedName("p"), 10001)))
 	for _, n := range []int16{0, -2, 2, 32767} {
-		t := createTopic(s.scoped("r"), 1)
+		t := createTopic(s.scopedName("r"), 1)
 		t.ReplicationFactor = n
 		s.send(fmt.Sprintf("replication factor %d v7", n), 7, createTopics(t))
 	}
@@ -70,41 +70,41 @@ func createInvalidTopicsScenario(s *script) {
 		replicas [][]int32
 	}{{"unknown broker", [][]int32{{9}}}, {"same broker twice", [][]int32{{1, 1}}}, {"negative broker", [][]int32{{-1}}},
 		{"no replicas", [][]int32{{}}}, {"uneven", [][]int32{{1}, {1, 2}}}} {
-		s.send("assignment "+a.label+" v7", 7, createTopics(topicWithAssignment(s.scoped("as"), a.replicas...)))
+		s.send("assignment "+a.label+" v7", 7, createTopics(topicWithAssignment(s.scopedName("as"), a.replicas...)))
 	}
-	gap := topicWithAssignment(s.scoped("gap"), []int32{1}, []int32{1})
+	gap := topicWithAssignment(s.scopedName("gap"), []int32{1}, []int32{1})
 	gap.ReplicaAssignment[1].Partition = 2
 	s.send("assignment with a gap v7", 7, createTopics(gap))
-	double := topicWithAssignment(s.scoped("double"), []int32{1}, []int32{1})
+	double := topicWithAssignment(s.scopedName("double"), []int32{1}, []int32{1})
 	double.ReplicaAssignment[1].Partition = 0
 	s.send("assignment of one partition twice v7", 7, createTopics(double))
-	both := topicWithAssignment(s.scoped("both"), []int32{1})
+	both := topicWithAssignment(s.scopedName("both"), []int32{1})
 	both.NumPartitions = 1
 	s.send("assignment and partitions v7", 7, createTopics(both))
 	both.NumPartitions, both.ReplicationFactor = -1, 1
 	s.send("assignment and replication factor v7", 7, createTopics(both))
 	for _, timeout := range []int32{0, -1} {
-		req := createTopics(createTopic(s.scoped(fmt.Sprintf("timeout%d", timeout)), 1), createTopic("a b", 1))
+		req := createTopics(createTopic(s.scopedName(fmt.Sprintf("timeout%d", timeout)), 1), createTopic("a b", 1))
 		req.TimeoutMillis = timeout
 		s.sendVersions(fmt.Sprintf("timeoutMs %d", timeout), 2, 7, func(int16) kmsg.Request { return req })
 	}
-	s.send("nothing came of it", 12, metadata(s.scoped("timeout0"), s.scoped("timeout-1"), s.scoped("twice"), s.scoped("p"), s.scoped("r"), s.scoped("as"), s.scoped("gap"), s.scoped("both")))
+	s.send("nothing came of it", 12, metadata(s.scopedName("timeout0"), s.scopedName("timeout-1"), s.scopedName("twice"), s.scopedName("p"), s.scopedName("r"), s.scopedName("as"), s.scopedName("gap"), s.scopedName("both")))
 }
 
 func createConfigsScenario(s *script) {
 	for i, c := range topicConfigCases {
-		s.send(fmt.Sprintf("%s=%s v7", c[0], c[1]), 7, createTopics(createTopic(s.scoped(fmt.Sprintf("w%d", i)), 1, c[0], c[1])))
+		s.send(fmt.Sprintf("%s=%s v7", c[0], c[1]), 7, createTopics(createTopic(s.scopedName(fmt.Sprintf("w%d", i)), 1, c[0], c[1])))
 	}
-	null := createTopic(s.scoped("null"), 1, "retention.ms", "")
+	null := createTopic(s.scopedName("null"), 1, "retention.ms", "")
 	null.Configs[0].Value = nil
 	s.send("null value v7", 7, createTopics(null))
-	s.send("two wrong values v7", 7, createTopics(createTopic(s.scoped("two"), 1, "retention.ms", "x", "segment.bytes", "y")))
-	s.send("a key twice v7", 7, createTopics(createTopic(s.scoped("again"), 1, "retention.ms", "1000", "retention.ms", "2000")))
+	s.send("two wrong values v7", 7, createTopics(createTopic(s.scopedName("two"), 1, "retention.ms", "x", "segment.bytes", "y")))
+	s.send("a key twice v7", 7, createTopics(createTopic(s.scopedName("again"), 1, "retention.ms", "1000", "retention.ms", "2000")))
 	s.sendVersions("wrong value", 2, 7, func(v int16) kmsg.Request {
-		return createTopics(createTopic(s.scoped(fmt.Sprintf("x%d", v)), 1, "retention.ms", "abc"))
+		return createTopics(createTopic(s.scopedName(fmt.Sprintf("x%d", v)), 1, "retention.ms", "abc"))
 	})
 	s.sendVersions("answered configs", 5, 7, func(v int16) kmsg.Request {
-		return createTopics(createTopic(s.scoped(fmt.Sprintf("y%d", v)), 1, "max.message.bytes", "2000", "min.insync.replicas", "2"))
+		return createTopics(createTopic(s.scopedName(fmt.Sprintf("y%d", v)), 1, "max.message.bytes", "2000", "min.insync.replicas", "2"))
 	})
 }
 
@@ -133,11 +133,11 @@ func deleteTopicsScenario(s *script) {
 		s.send(fmt.Sprintf("one topic v%d", v), v, deleteTopics(name))
 		s.awaitTopicDeleted(name)
 	}
-	s.sendVersions("unknown", 1, 6, func(int16) kmsg.Request { return deleteTopics(s.scoped("none"), "a b", "") })
+	s.sendVersions("unknown", 1, 6, func(int16) kmsg.Request { return deleteTopics(s.scopedName("none"), "a b", "") })
 	s.sendVersions("no topics", 1, 6, func(int16) kmsg.Request { return deleteTopics() })
 	for v := int16(1); v <= 6; v++ {
 		name := s.createTopic(fmt.Sprintf("m%d", v), 1)
-		s.send(fmt.Sprintf("known and unknown v%d", v), v, deleteTopics(name, s.scoped("none")))
+		s.send(fmt.Sprintf("known and unknown v%d", v), v, deleteTopics(name, s.scopedName("none")))
 		s.awaitTopicDeleted(name)
 	}
 	for v := int16(1); v <= 6; v++ {
@@ -147,7 +147,7 @@ func deleteTopicsScenario(s *script) {
 	for _, timeout := range []int32{0, -1} {
 		name := s.createTopic(fmt.Sprintf("t%d", timeout), 1)
 		s.sendVersions(fmt.Sprintf("timeoutMs %d", timeout), 1, 6, func(int16) kmsg.Request {
-			req := deleteTopics(name, s.scoped("none"))
+			req := deleteTopics(name, s.scopedName("none"))
 			req.TimeoutMillis = timeout
 			return req
 		})
@@ -164,7 +164,7 @@ func deleteTopicsScenario(s *script) {
 	req := deleteTopics(both)
 	req.Topics[0].TopicID = s.topicID(both)
 	s.send("by id and name v6", 6, req)
-	s.send("the same by id and by name v6", 6, &kmsg.DeleteTopicsRequest{TimeoutMillis: adminTimeout, Topics: []kmsg.DeleteTopicsRequestTopic{
+	s.send("the same by id and by name v6", 6, &kmsg.DeleteTopicsRequest{TimeoutMillis: adminTimeoutMs, Topics: []kmsg.DeleteTopicsRequestTopic{
 		{Topic: kmsg.StringPtr(both)}, {TopicID: s.topicID(both)}}})
 	recreated := s.createTopic("again", 1)
 	s.appendBatches(recreated, newBatch("old"))
@@ -186,7 +186,7 @@ func createPartitionsScenario(s *script) {
 	}
 	t := s.createTopic("t", 2)
 	s.sendVersions("known and unknown", 0, 3, func(int16) kmsg.Request {
-		return createPartitions(newPartitions(t, 1), newPartitions(s.scoped("none"), 5), newPartitions("a b", 2), newPartitions("", 2))
+		return createPartitions(newPartitions(t, 1), newPartitions(s.scopedName("none"), 5), newPartitions("a b", 2), newPartitions("", 2))
 	})
 	s.sendVersions("no topics", 0, 3, func(int16) kmsg.Request { return createPartitions() })
 	for _, n := range []int32{0, -1} {
@@ -194,11 +194,11 @@ func createPartitionsScenario(s *script) {
 	}
 	s.send("to 10003 v3", 3, createPartitions(newPartitions(t, 10003)))
 	s.sendVersions("validate only", 0, 3, func(int16) kmsg.Request {
-		req := createPartitions(newPartitions(t, 7), newPartitions(s.scoped("none"), 5))
+		req := createPartitions(newPartitions(t, 7), newPartitions(s.scopedName("none"), 5))
 		req.ValidateOnly = true
 		return req
 	})
-	s.send("the same twice v3", 3, createPartitions(newPartitions(t, 5), newPartitions(t, 6), newPartitions(s.scoped("a0"), 5)))
+	s.send("the same twice v3", 3, createPartitions(newPartitions(t, 5), newPartitions(t, 6), newPartitions(s.scopedName("a0"), 5)))
 	s.send("assignment too short v3", 3, createPartitions(newPartitions(t, 4, []int32{1})))
 	s.send("assignment too long v3", 3, createPartitions(newPartitions(t, 3, []int32{1}, []int32{1})))
 	s.send("assignment to an unknown broker v3", 3, createPartitions(newPartitions(t, 3, []int32{7})))
@@ -206,10 +206,10 @@ func createPartitionsScenario(s *script) {
 	s.send("assignment of no replicas v3", 3, createPartitions(newPartitions(t, 3, []int32{})))
 	for _, timeout := range []int32{0, -1} {
 		s.sendVersions(fmt.Sprintf("timeoutMs %d", timeout), 0, 3, func(int16) kmsg.Request {
-			req := createPartitions(newPartitions(t, 9), newPartitions(s.scoped("none"), 5))
+			req := createPartitions(newPartitions(t, 9), newPartitions(s.scopedName("none"), 5))
 			req.TimeoutMillis = timeout
 			return req
 		})
 	}
-	s.send("what came of it", 12, metadata(t, s.scoped("a3")))
+	s.send("what came of it", 12, metadata(t, s.scopedName("a3")))
 }

@@ -35,7 +35,7 @@ func initTxn(id string, timeout int32, pid int64, epoch int16) *kmsg.InitProduce
 
 // newTxnProducer initializes a producer with a new transactional ID.
 func (s *script) newTxnProducer(name string) *txnProducer {
-	p := &txnProducer{s: s, id: s.scoped(name)}
+	p := &txnProducer{s: s, id: s.scopedName(name)}
 	s.awaitTxnCoordinator(p.id)
 	p.initProducerID("", 4)
 	return p
@@ -178,8 +178,8 @@ func txnLifecycleScenario(s *script) {
 
 func txnValidationScenario(s *script) {
 	t := s.createTopic("t", 2)
-	s.awaitTxnCoordinator(s.scoped("none"))
-	none := s.scoped("none")
+	s.awaitTxnCoordinator(s.scopedName("none"))
+	none := s.scopedName("none")
 	s.sendVersions("init: no timeout", 0, 5, func(int16) kmsg.Request { return initTxn(none, 0, -1, -1) })
 	s.sendVersions("init: too long a timeout", 0, 5, func(int16) kmsg.Request { return initTxn(none, 900001, -1, -1) })
 	p := s.newTxnProducer("p")
@@ -194,10 +194,10 @@ func txnValidationScenario(s *script) {
 	s.sendVersions("add: unknown partition", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, false, t, 0, 9) })
 	s.sendVersions("verify: not in it", 4, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, true, t, 0) })
 	s.sendVersions("add offsets: unknown id", 0, 4, func(int16) kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: none, ProducerID: 7, Group: s.scoped("g")}
+		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: none, ProducerID: 7, Group: s.scopedName("g")}
 	})
 	s.sendVersions("add offsets: another epoch", 0, 4, func(int16) kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch + 5, Group: s.scoped("g")}
+		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch + 5, Group: s.scopedName("g")}
 	})
 	s.sendVersions("end: unknown id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{TransactionalID: none, ProducerID: 7} })
 	s.sendVersions("end: empty id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{ProducerID: 7} })
@@ -249,7 +249,7 @@ func txnOffsetsScenario(s *script) {
 	t := s.createTopic("t", 1)
 	s.awaitCoordinator()
 	for v := int16(0); v <= 6; v++ {
-		p, group := s.newTxnProducer(fmt.Sprintf("p%d", v)), s.scoped(fmt.Sprintf("g%d", v))
+		p, group := s.newTxnProducer(fmt.Sprintf("p%d", v)), s.scopedName(fmt.Sprintf("g%d", v))
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		endTxnVersion := int16(4)
 		if v < 5 {
@@ -283,7 +283,7 @@ func txnAdminScenario(s *script) {
 		return &kmsg.ListTransactionsRequest{StateFilters: states, ProducerIDFilters: []int64{p.pid}, DurationFilterMillis: -1, TransactionalIDPattern: &pattern}
 	}
 	p.produce("produce", 12, t)
-	s.send("describe v0", 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id, s.scoped("none"), ""}})
+	s.send("describe v0", 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id, s.scopedName("none"), ""}})
 	s.sendVersions("list", 0, 2, func(int16) kmsg.Request { return list() })
 	s.sendVersions("list ongoing", 0, 2, func(int16) kmsg.Request { return list("Ongoing") })
 	s.sendVersions("list others", 0, 2, func(int16) kmsg.Request { return list("Empty", "CompleteCommit") })
@@ -300,7 +300,7 @@ func txnAdminScenario(s *script) {
 		s.send(fmt.Sprintf("list by pattern %s v2", pattern), 2, req)
 	}
 	producers := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{
-		{Topic: t, Partitions: []int32{0, 1, 7}}, {Topic: s.scoped("none"), Partitions: []int32{0}},
+		{Topic: t, Partitions: []int32{0, 1, 7}}, {Topic: s.scopedName("none"), Partitions: []int32{0}},
 	}}
 	s.send("producers v0", 0, producers)
 	marker := func(pid int64, epoch int16, coordinator int32, version int8, topic string, partitions ...int32) *kmsg.WriteTxnMarkersRequest {

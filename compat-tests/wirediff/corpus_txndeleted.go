@@ -8,8 +8,8 @@ import (
 
 // recreateTopic deletes a topic and creates it again.
 func (s *script) recreateTopic(name string, partitions int32) {
-	s.sendUnrecorded(6, deleteTopics(s.scoped(name)))
-	s.awaitTopicDeleted(s.scoped(name))
+	s.sendUnrecorded(6, deleteTopics(s.scopedName(name)))
+	s.awaitTopicDeleted(s.scopedName(name))
 	s.createTopic(name, partitions)
 }
 
@@ -70,7 +70,7 @@ func txnDeletedTopicScenario(s *script) {
 		s.send(name("nothing: producers"), 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: t, Partitions: []int32{0}}}})
 
 		t = s.createTopic(short("offsets"), 1)
-		group := s.scoped(short("group"))
+		group := s.scopedName(short("group"))
 		p = s.openTransaction(name("offsets"), retained, 60000, txnV2)
 		if !txnV2 {
 			s.send(name("offsets: add them"), 3, &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch, Group: group})

@@ -75,8 +75,8 @@ func (d Difference) String() string {
 	return fmt.Sprintf("%s | %s\n    Kafka: %s\n    got:   %s", d.Step, d.Path, d.Want, d.Got)
 }
 
-// compare returns the differences between two runs of a scenario that no rule allows.
-func compare(scenario string, want, got []Exchange, rules []*allowRule) []Difference {
+// compareScenarioRuns returns the differences between two runs of a scenario that no rule allows.
+func compareScenarioRuns(scenario string, want, got []Exchange, rules []*allowRule) []Difference {
 	var out []Difference
 	add := func(d Difference) {
 		for _, r := range rules {
@@ -116,8 +116,8 @@ func compareExchange(step string, want, got Exchange, add func(Difference)) {
 		add(Difference{step, "encoding", fmt.Sprintf("loose=%t", want.NonCanonical), fmt.Sprintf("loose=%t", got.NonCanonical)})
 	}
 	w, g := map[string]string{}, map[string]string{}
-	flatten("", want.Response, w)
-	flatten("", got.Response, g)
+	flattenJSON("", want.Response, w)
+	flattenJSON("", got.Response, g)
 	paths := sortedKeys(w)
 	for _, p := range sortedKeys(g) {
 		if _, ok := w[p]; !ok {
@@ -152,7 +152,7 @@ func normalizeExchanges(xs []Exchange) ([]byte, []Exchange, error) {
 	var buf bytes.Buffer
 	buf.WriteString("[\n")
 	for i, x := range xs {
-		line, err := marshal(x)
+		line, err := marshalUnescapedJSON(x)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -166,7 +166,7 @@ func normalizeExchanges(xs []Exchange) ([]byte, []Exchange, error) {
 	return buf.Bytes(), out, json.Unmarshal(buf.Bytes(), &out)
 }
 
-func marshal(v any) ([]byte, error) {
+func marshalUnescapedJSON(v any) ([]byte, error) {
 	var buf bytes.Buffer
 	enc := json.NewEncoder(&buf)
 	enc.SetEscapeHTML(false)
@@ -189,7 +189,7 @@ func readRecording(scenario string) ([]Exchange, error) {
 // response fields available for comparison.
 func (x Exchange) succeeded() (leaves int, good bool) {
 	all := map[string]string{}
-	flatten("", x.Response, all)
+	flattenJSON("", x.Response, all)
 	for path := range all {
 		if strings.HasSuffix(path, "ErrorCode") {
 			return 0, false
@@ -208,7 +208,8 @@ func coverageTable(runs map[string][]Exchange) string {
 		leaves int
 	}
 	tests := map[kv]coveringTest{}
-	// These APIs succeed only with a second or a registered controller.
+	// AddRaftVoter, RemoveRaftVoter and UnregisterController cannot succeed on the single node that
+	// the scenarios use, so package brokertest covers them.
 	for k, test := range map[kv]string{
 		{80, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {80, 1}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
 		{81, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {94, 0}: "brokertest.TestUnregisterControllerRemovesKafkaRegistration",

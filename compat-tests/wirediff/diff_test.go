@@ -26,13 +26,13 @@ func TestCompareReportsDifferencesUnlessAllowed(t *testing.T) {
 		}
 		return out
 	}
-	require.Empty(t, compare("s", want, want, nil))
-	require.Equal(t, []string{"s/a Topics[0].ErrorCode", "s/b outcome", "s/c encoding", "s/c ErrorMessage", "s/d step"}, paths(compare("s", want, got, nil)))
+	require.Empty(t, compareScenarioRuns("s", want, want, nil))
+	require.Equal(t, []string{"s/a Topics[0].ErrorCode", "s/b outcome", "s/c encoding", "s/c ErrorMessage", "s/d step"}, paths(compareScenarioRuns("s", want, got, nil)))
 	rules := []*allowRule{{step: "s/a", path: "Topics[*].ErrorCode"}, {step: "s/c", path: "*"}, {step: "s/e", path: "*"}}
-	require.Equal(t, []string{"s/b outcome", "s/d step"}, paths(compare("s", want, got, rules)))
+	require.Equal(t, []string{"s/b outcome", "s/d step"}, paths(compareScenarioRuns("s", want, got, rules)))
 	require.True(t, rules[0].used)
 	require.False(t, rules[2].used)
-	require.Equal(t, []string{"s/b step"}, paths(compare("s", want[1:2], nil, nil)))
+	require.Equal(t, []string{"s/b step"}, paths(compareScenarioRuns("s", want[1:2], nil, nil)))
 }
 
 func TestGlobMatchesEntireString(t *testing.T) {
@@ -101,8 +101,8 @@ func TestCompareIgnoresOrderOnlyForUnorderedLists(t *testing.T) {
 		resp.Resources = []kmsg.DescribeConfigsResponseResource{{Configs: []kmsg.DescribeConfigsResponseResourceConfig{config(first, second)}}}
 		return exchange(resp)
 	}
-	require.Len(t, compare("s", configs("1", "2"), configs("2", "1"), nil), 2)
-	require.Len(t, compare("s", configs("1", "2"), configs("3", "2"), nil), 1)
+	require.Len(t, compareScenarioRuns("s", configs("1", "2"), configs("2", "1"), nil), 2)
+	require.Len(t, compareScenarioRuns("s", configs("1", "2"), configs("3", "2"), nil), 1)
 
 	fetched := func(topics ...string) []Exchange {
 		resp := kmsg.NewPtrFetchResponse()
@@ -111,7 +111,7 @@ func TestCompareIgnoresOrderOnlyForUnorderedLists(t *testing.T) {
 		}
 		return exchange(resp)
 	}
-	require.Len(t, compare("s", fetched("a", "b"), fetched("b", "a"), nil), 2)
+	require.Len(t, compareScenarioRuns("s", fetched("a", "b"), fetched("b", "a"), nil), 2)
 	listed := func(groups ...string) []Exchange {
 		resp := kmsg.NewPtrListGroupsResponse()
 		for _, name := range groups {
@@ -119,7 +119,7 @@ func TestCompareIgnoresOrderOnlyForUnorderedLists(t *testing.T) {
 		}
 		return exchange(resp)
 	}
-	require.Empty(t, compare("s", listed("s.a", "s.b"), listed("s.b", "s.a"), nil))
+	require.Empty(t, compareScenarioRuns("s", listed("s.a", "s.b"), listed("s.b", "s.a"), nil))
 }
 
 func TestCoverageCountsOnlySuccessfulResponses(t *testing.T) {

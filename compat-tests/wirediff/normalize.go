@@ -52,15 +52,18 @@ var volatileQuorumFields = map[string][]string{
 }
 
 // normalizer converts a response to maps, lists and strings. It omits fields with default values,
-// masks volatile fields and sorts the lists in unorderedTypes.
+// masks volatile fields and sorts the lists in unorderedElementTypes.
 type normalizer struct {
 	topicNames map[[16]byte]string // Topic names by topic ID.
-	port       int32               // Broker port to mask.
-	// Name prefix of this scenario's topics; other topics are omitted.
-	prefix  string
-	members map[string]int // Placeholder number of each member ID.
+	port       int32               // port is the broker's port, which is masked in responses.
+	// prefix starts the names of this scenario's topics and groups. Those of other scenarios are
+	// omitted from responses.
+	prefix string
+	// members maps each random member ID to the number that replaces it in recordings.
+	members map[string]int
 	apiKeys map[int16]bool // API keys compared in ApiVersions responses.
-	sortAll bool           // Sort all lists, not only unorderedTypes.
+	// sortAll enables sorting of every list, not only of those in unorderedElementTypes.
+	sortAll bool
 }
 
 func (t *normalizer) normalize(resp kmsg.Response) map[string]any {
@@ -236,7 +239,7 @@ func (t *normalizer) normalizeList(name string, v reflect.Value) any {
 			entries = append(entries, entry{key, t.normalizeValue(name, e)})
 		}
 	}
-	if t.sortAll || unorderedTypes[v.Type().Elem().Name()] || name == "SubscribedTopics" {
+	if t.sortAll || unorderedElementTypes[v.Type().Elem().Name()] || name == "SubscribedTopics" {
 		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.key, b.key) })
 	}
 	out := make([]any, 0, len(entries))
@@ -246,9 +249,9 @@ func (t *normalizer) normalizeList(name string, v reflect.Value) any {
 	return out
 }
 
-// unorderedTypes lists the element types of arrays that Kafka fills from a hash map. All other
-// arrays are compared in wire order.
-var unorderedTypes = map[string]bool{
+// unorderedElementTypes lists the element types of arrays that Kafka fills from a hash map. All
+// other arrays are compared in wire order.
+var unorderedElementTypes = map[string]bool{
 	"AddPartitionsToTxnResponseTopicPartition":            true,
 	"AddPartitionsToTxnResponseTransactionTopicPartition": true,
 	"AlterClientQuotasResponseEntry":                      true,
@@ -352,15 +355,15 @@ func (t *normalizer) topicKey(name *string, id [16]byte) (string, bool) {
 	return *name, inScope && !strings.HasPrefix(*name, "__")
 }
 
-// flatten stores each leaf of a decoded JSON value in into, keyed by its path.
-func flatten(path string, v any, into map[string]string) {
+// flattenJSON adds each leaf of the decoded JSON value v to leaves, keyed by its path.
+func flattenJSON(path string, v any, leaves map[string]string) {
 	switch x := v.(type) {
 	case map[string]any:
 		for k, e := range x {
-			flatten(strings.TrimPrefix(path+"."+k, "."), e, into)
+			flattenJSON(strings.TrimPrefix(path+"."+k, "."), e, leaves)
 		}
 		if len(x) == 0 {
-			into[path] = "{}"
+			leaves[path] = "{}"
 		}
 	case []any:
 		for i, e := range x {
@@ -370,13 +373,13 @@ func flatten(path string, v any, into map[string]string) {
 			if m, ok := e.(map[string]any); ok && m["Name"] != nil && !strings.HasSuffix(path, "ConfigSynonyms") {
 				elemPath = fmt.Sprintf("%s[%s]", path, m["Name"])
 			}
-			flatten(elemPath, e, into)
+			flattenJSON(elemPath, e, leaves)
 		}
 		if len(x) == 0 {
-			into[path] = "[]"
+			leaves[path] = "[]"
 		}
 	default:
 		text, _ := json.Marshal(x)
-		into[path] = string(text)
+		leaves[path] = string(text)
 	}
 }

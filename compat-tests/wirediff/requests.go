@@ -13,8 +13,8 @@ var supportedAPIs = []apiRange{
 	{23, 2, 4}, {24, 0, 5}, {25, 0, 4}, {26, 0, 5}, {27, 1, 2}, {28, 0, 6}, {29, 1, 3}, {30, 1, 3}, {31, 1, 3}, {32, 1, 4}, {33, 0, 2}, {34, 1, 2}, {35, 1, 5}, {37, 0, 3}, {38, 1, 3}, {39, 1, 2}, {40, 1, 2}, {41, 1, 3}, {43, 0, 2}, {44, 0, 1}, {45, 0, 1}, {46, 0, 0}, {48, 0, 1}, {49, 0, 1}, {55, 0, 2}, {57, 0, 2}, {60, 0, 2}, {61, 0, 0}, {64, 0, 0}, {65, 0, 0}, {66, 0, 2}, {68, 0, 1}, {69, 0, 1}, {74, 0, 1}, {75, 0, 0}, {80, 0, 1}, {81, 0, 0}, {94, 0, 0},
 }
 
-// adminTimeout is the default timeout of admin requests, in milliseconds.
-const adminTimeout = 15_000
+// adminTimeoutMs is the default timeout of admin requests, in milliseconds.
+const adminTimeoutMs = 15_000
 
 var unknownTopicID = [16]byte{0xde, 0xad, 0xbe, 0xef, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
 
@@ -54,14 +54,14 @@ func topicWithAssignment(name string, replicas ...[]int32) kmsg.CreateTopicsRequ
 
 func createTopics(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsRequest {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.TimeoutMillis = topics, adminTimeout
+	req.Topics, req.TimeoutMillis = topics, adminTimeoutMs
 	return req
 }
 
 // deleteTopics returns a DeleteTopics request that is valid at every version.
 func deleteTopics(names ...string) *kmsg.DeleteTopicsRequest {
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis = adminTimeout
+	req.TimeoutMillis = adminTimeoutMs
 	for _, name := range names {
 		t := kmsg.NewDeleteTopicsRequestTopic()
 		t.Topic = kmsg.StringPtr(name)
@@ -72,7 +72,7 @@ func deleteTopics(names ...string) *kmsg.DeleteTopicsRequest {
 
 func deleteTopicIDs(ids ...[16]byte) *kmsg.DeleteTopicsRequest {
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis = adminTimeout
+	req.TimeoutMillis = adminTimeoutMs
 	for _, id := range ids {
 		t := kmsg.NewDeleteTopicsRequestTopic()
 		t.TopicID = id
@@ -83,7 +83,7 @@ func deleteTopicIDs(ids ...[16]byte) *kmsg.DeleteTopicsRequest {
 
 func createPartitions(topics ...kmsg.CreatePartitionsRequestTopic) *kmsg.CreatePartitionsRequest {
 	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.Topics, req.TimeoutMillis = topics, adminTimeout
+	req.Topics, req.TimeoutMillis = topics, adminTimeoutMs
 	return req
 }
 
@@ -149,7 +149,7 @@ func configOp(kind kmsg.IncrementalAlterConfigOp, name string, value any) kmsg.I
 	return c
 }
 
-func incrementalAlter(kind kmsg.ConfigResourceType, name string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig) *kmsg.IncrementalAlterConfigsRequest {
+func incrementalAlterConfigs(kind kmsg.ConfigResourceType, name string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.Configs = kind, name, ops
@@ -157,7 +157,7 @@ func incrementalAlter(kind kmsg.ConfigResourceType, name string, ops ...kmsg.Inc
 	return req
 }
 
-func listPartition(partition int32, timestamp int64) kmsg.ListOffsetsRequestTopicPartition {
+func listOffsetsPartition(partition int32, timestamp int64) kmsg.ListOffsetsRequestTopicPartition {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.Timestamp, p.CurrentLeaderEpoch = partition, timestamp, -1
 	return p
@@ -169,7 +169,7 @@ func listOffsets(topic string, timestamp int64) *kmsg.ListOffsetsRequest {
 	req.ReplicaID = -1
 	t := kmsg.NewListOffsetsRequestTopic()
 	t.Topic = topic
-	t.Partitions = append(t.Partitions, listPartition(0, timestamp))
+	t.Partitions = append(t.Partitions, listOffsetsPartition(0, timestamp))
 	req.Topics = append(req.Topics, t)
 	return req
 }
@@ -218,7 +218,7 @@ func offsetForLeaderEpoch(topic string, current, epoch int32) *kmsg.OffsetForLea
 // deleteRecords returns a request to delete the records of partition 0 before offset.
 func deleteRecords(topic string, offset int64) *kmsg.DeleteRecordsRequest {
 	req := kmsg.NewPtrDeleteRecordsRequest()
-	req.TimeoutMillis = adminTimeout
+	req.TimeoutMillis = adminTimeoutMs
 	t := kmsg.NewDeleteRecordsRequestTopic()
 	t.Topic = topic
 	p := kmsg.NewDeleteRecordsRequestTopicPartition()

@@ -76,8 +76,8 @@ func runScenario(sc scenario, addr string) (out []Exchange, err error) {
 	return s.exchanges, nil
 }
 
-// scoped prefixes a topic, group or transactional ID with the scenario name.
-func (s *script) scoped(name string) string { return s.name + "." + name }
+// scopedName prefixes a topic, group or transactional ID with the scenario name.
+func (s *script) scopedName(name string) string { return s.name + "." + name }
 
 // send sends req and records the exchange under the name step. It returns nil if no valid response
 // arrives.
@@ -127,7 +127,7 @@ func (s *script) roundTrip(key, version int16, bytes []byte) (kmsg.Response, boo
 func (s *script) sendRawBody(step string, key, version int16, flexible bool, body []byte) {
 	s.client.correlationID++
 	id := clientID
-	s.sendRaw(step, key, version, frame(append(encodeHeader(key, version, s.client.correlationID, &id, flexible), body...)))
+	s.sendRaw(step, key, version, encodeFrame(append(encodeHeader(key, version, s.client.correlationID, &id, flexible), body...)))
 }
 
 // sendWithoutAck sends an acks=0 request and records whether the connection remains usable.
@@ -227,10 +227,10 @@ func (s *script) registerIDs(resp kmsg.Response) {
 // createTopic creates a topic, waits until it is online and returns its full name. configs
 // alternates keys and values.
 func (s *script) createTopic(name string, partitions int32, configs ...string) string {
-	name = s.scoped(name)
+	name = s.scopedName(name)
 	resp := s.sendUnrecorded(7, createTopics(createTopic(name, partitions, configs...))).(*kmsg.CreateTopicsResponse)
 	if code := resp.Topics[0].ErrorCode; code != 0 {
-		panic(setupFailure{fmt.Errorf("CreateTopics %s: error %d", name, code)})
+		panic(setupFailure{fmt.Errorf("failed to create topic %s: error code %d", name, code)})
 	}
 	s.awaitTopic(name, partitions)
 	return name
@@ -245,7 +245,7 @@ func (s *script) awaitTopic(name string, partitions int32) {
 		}
 		req := listOffsets(name, -1)
 		for p := range partitions - 1 {
-			req.Topics[0].Partitions = append(req.Topics[0].Partitions, listPartition(p+1, -1))
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(p+1, -1))
 		}
 		for _, p := range s.sendUnrecorded(5, req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
 			if p.ErrorCode != 0 {
@@ -308,7 +308,7 @@ func (s *script) appendBatches(topic string, batches ...*batch) {
 	for _, b := range batches {
 		resp := s.sendUnrecorded(9, s.produce(9, topic, -1, b)).(*kmsg.ProduceResponse)
 		if code := resp.Topics[0].Partitions[0].ErrorCode; code != 0 {
-			panic(setupFailure{fmt.Errorf("append to %s: error %d", topic, code)})
+			panic(setupFailure{fmt.Errorf("failed to produce to %s: error code %d", topic, code)})
 		}
 	}
 }

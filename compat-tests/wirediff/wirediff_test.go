@@ -52,7 +52,7 @@ func TestResponsesMatchKafka(t *testing.T) {
 	runScenarios(t, addr, corpus(), func(t *testing.T, name string, _ []byte, got []Exchange) {
 		want, err := readRecording(name)
 		require.NoError(t, err)
-		for _, d := range compare(name, want, got, rules) {
+		for _, d := range compareScenarioRuns(name, want, got, rules) {
 			t.Error(d)
 		}
 	})
@@ -93,7 +93,7 @@ func TestRecordingsAreCurrent(t *testing.T) {
 		runScenarios(t, *verifyAddr, scenarios, func(t *testing.T, name string, _ []byte, got []Exchange) {
 			want, err := readRecording(name)
 			require.NoError(t, err)
-			for _, d := range compare(name, want, got, nil) {
+			for _, d := range compareScenarioRuns(name, want, got, nil) {
 				t.Error(d)
 			}
 		})
@@ -139,7 +139,7 @@ func TestConfigVariantsMatchKafka(t *testing.T) {
 		runScenarios(t, addr, []scenario{v.scenario}, func(t *testing.T, name string, _ []byte, got []Exchange) {
 			want, err := readRecording(name)
 			require.NoError(t, err)
-			for _, d := range compare(name, want, got, rules) {
+			for _, d := range compareScenarioRuns(name, want, got, rules) {
 				t.Error(d)
 			}
 		})

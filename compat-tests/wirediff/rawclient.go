@@ -55,8 +55,8 @@ func encodeHeader(key, version int16, correlationID int32, clientID *string, fle
 	return dst
 }
 
-// frame prefixes payload with its 4-byte length.
-func frame(payload []byte) []byte {
+// encodeFrame prefixes payload with its 4-byte length.
+func encodeFrame(payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(payload)), uint32(len(payload))), payload...)
 }
 
@@ -124,7 +124,7 @@ func (w *rawClient) encode(req kmsg.Request, version int16) []byte {
 	w.correlationID++
 	id := clientID
 	req.SetVersion(version)
-	return frame(req.AppendTo(encodeHeader(req.Key(), version, w.correlationID, &id, req.IsFlexible())))
+	return encodeFrame(req.AppendTo(encodeHeader(req.Key(), version, w.correlationID, &id, req.IsFlexible())))
 }
 
 // decodeResponse decodes a response for the given API key and version. The boolean is false if

@@ -9,8 +9,8 @@ type configVariant struct {
 	features   string   // Feature levels for formatting the cluster.
 }
 
-// configVariants returns the variants. Each needs its own broker because the properties are read at
-// startup.
+// configVariants returns the scenarios that need non-default broker configs. Each runs on its own
+// broker because the properties are read at startup.
 func configVariants() []configVariant {
 	return []configVariant{
 		{scenario{"policy-disabled", migrationPolicyScenario}, []string{"group.consumer.migration.policy=disabled", "group.consumer.max.size=1", "group.consumer.assignors=range"}, ""},
@@ -41,9 +41,9 @@ func allScenarios() []scenario {
 func migrationPolicyScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
-	classic := s.scoped("classic")
+	classic := s.scopedName("classic")
 	s.awaitCoordinatorTopics(classic, t)
-	s.awaitCoordinatorTopics(s.scoped("consumer"), t)
+	s.awaitCoordinatorTopics(s.scopedName("consumer"), t)
 	id, generation := s.joinClassicGroup(classic, t, 0, 1)
 	s.sendHeartbeat("consumer joins a classic group", 1, consumerJoin(classic, "new", []string{t}))
 	s.send("describe it", 1, describeConsumers(classic))
@@ -55,7 +55,7 @@ func migrationPolicyScenario(s *script) {
 	s.send("list after they left", 5, listGroups())
 	s.send("describe after they left", 1, describeConsumers(classic))
 
-	g := s.scoped("consumer")
+	g := s.scopedName("consumer")
 	s.sendHeartbeat("consumer joins", 1, consumerJoin(g, "a", []string{t}))
 	initialJoin := s.send("classic asks for an id", 9, joinGroup(g, "", classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
 	s.send("classic joins", 9, joinGroup(g, initialJoin.MemberID, classicSubscription(3, []string{t}, t)))
@@ -65,18 +65,18 @@ func migrationPolicyScenario(s *script) {
 	s.sendHeartbeat("second consumer leaves", 1, consumerHeartbeat(g, "b", -1))
 	s.send("list at the end", 5, listGroups())
 	s.send("classic asks an empty group", 9, joinGroup(g, "", classicSubscription(3, []string{t}, t)))
-	s.sendHeartbeat("asks for uniform", 1, consumerJoin(s.scoped("uniform"), "m", []string{t}, withAssignor("uniform")))
+	s.sendHeartbeat("asks for uniform", 1, consumerJoin(s.scopedName("uniform"), "m", []string{t}, withAssignor("uniform")))
 }
 
 // classicOnlyScenario covers a broker that enables only the classic group protocol.
 func classicOnlyScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 1)
-	s.sendVersions("heartbeat", 0, 1, func(int16) kmsg.Request { return consumerJoin(s.scoped("g"), "m", []string{t}) })
+	s.sendVersions("heartbeat", 0, 1, func(int16) kmsg.Request { return consumerJoin(s.scopedName("g"), "m", []string{t}) })
 	s.sendVersions("wrong heartbeat", 0, 1, func(int16) kmsg.Request { return consumerHeartbeat("", "", 1) })
-	s.sendVersions("describe", 0, 1, func(int16) kmsg.Request { return describeConsumers(s.scoped("g"), "", s.scoped("h")) })
+	s.sendVersions("describe", 0, 1, func(int16) kmsg.Request { return describeConsumers(s.scopedName("g"), "", s.scopedName("h")) })
 	s.send("describe nothing", 1, describeConsumers())
-	s.joinAndSync(s.scoped("classic"))
-	s.send("describe a classic group", 1, describeConsumers(s.scoped("classic")))
+	s.joinAndSync(s.scopedName("classic"))
+	s.send("describe a classic group", 1, describeConsumers(s.scopedName("classic")))
 	s.send("list", 5, listGroups())
 }
