@@ -29,27 +29,32 @@ type brokerNode struct {
 	*host
 	scenario *scenario
 	config   *config.Values
-	process  *process // nil while the broker is down
+	process  *process // process is nil while the broker is down.
 	*brokerState
 }
 
 // brokerState is the in-memory state of one broker process. A restart discards it.
 type brokerState struct {
-	store         *logstore.Store
-	observer      *controller.ObserverSimDriver // replicates the metadata log
-	lifecycle     *lifecycle.Machine
-	replicas      *replication.SimDriver // nil until the metadata has caught up
+	store *logstore.Store
+	// observer replicates the metadata log from the controllers.
+	observer  *controller.ObserverSimDriver
+	lifecycle *lifecycle.Machine
+	// replicas drives the replica manager. It is nil until the metadata has caught up.
+	replicas      *replication.SimDriver
 	handlers      *handlers.Handlers
-	*coordinators // nil until the broker is unfenced
+	*coordinators // The coordinators are nil until the broker is unfenced.
 
-	listening         bool // set when the broker is first unfenced
+	// listening is set once the broker is first unfenced and accepts requests.
+	listening         bool
 	heartbeatInFlight bool // a registration or heartbeat is in flight
 	shuttingDown      bool // controlled shutdown was requested
 	asyncTasks        []func()
 	pendingProduces   []*produceRequest
 	nextWakeup        time.Duration
-	trackedReplicas   []*trackedReplica // replicas tracked by the checker
-	verifiedOffset    int64             // metadata log offset verified so far
+	// trackedReplicas holds the invariant checker's view of each local replica.
+	trackedReplicas []*trackedReplica
+	// verifiedOffset is the offset up to which the checker has verified the metadata log.
+	verifiedOffset int64
 }
 
 func (b *brokerNode) currentProcess() *process { return b.process }

@@ -14,15 +14,17 @@ import (
 // checker records committed state and verifies the safety invariants after every event.
 type checker struct {
 	*scheduler
-	scenario             *scenario
-	partitions           map[partitionID]*partitionHistory
-	metadataBatches      map[int64]committedBatch // committed metadata batches by base offset
-	metadataEnd          int64
-	topics               map[metadata.UUID]bool // IDs of all topics ever committed
-	activeControllers    map[int32]int32        // active controller ID by epoch
-	latestEpoch          int32                  // highest controller epoch seen
-	coordinatorResponses int                    // successful coordinator responses
-	shardLoads           int                    // coordinator shards loaded
+	scenario          *scenario
+	partitions        map[partitionID]*partitionHistory
+	metadataBatches   map[int64]committedBatch // committed metadata batches by base offset
+	metadataEnd       int64
+	topics            map[metadata.UUID]bool // IDs of all topics ever committed
+	activeControllers map[int32]int32        // active controller ID by epoch
+	latestEpoch       int32                  // highest controller epoch seen
+	// coordinatorResponses counts the successful responses of all coordinators.
+	coordinatorResponses int
+	// shardLoads counts how often a coordinator finished loading a partition.
+	shardLoads int
 }
 
 // partitionHistory records a partition's committed batches, which must never change.
@@ -30,7 +32,7 @@ type partitionHistory struct {
 	id           partitionID
 	batches      []committedBatch
 	committedEnd int64
-	deletedBelow int64           // highest offset passed to DeleteRecords
+	deletedBelow int64           // deletedBelow is the highest offset passed to DeleteRecords.
 	leaders      map[int32]int32 // leader ID by leader epoch
 	latestEpoch  int32           // highest leader epoch seen
 	// nextSequence is the expected sequence number by producer ID.
@@ -209,8 +211,8 @@ func (h *partitionHistory) batchIndex(offset int64) int {
 	return next
 }
 
-// checkAcknowledged verifies that an acknowledged batch is committed at the reported offset.
-func (c *checker) checkAcknowledged(b *brokerNode, produce *produceRequest) {
+// checkAcknowledgedProduce verifies that an acknowledged batch is committed at the reported offset.
+func (c *checker) checkAcknowledgedProduce(b *brokerNode, produce *produceRequest) {
 	h := c.historyFor(produce.partition)
 	if h.lossy || c.violation != nil {
 		return
@@ -222,12 +224,14 @@ func (c *checker) checkAcknowledged(b *brokerNode, produce *produceRequest) {
 	}
 }
 
-// checkRejected verifies that the current leader does not reject a producer's next batch as out of
-// order, which would mean that an acknowledged batch was lost.
-func (c *checker) checkRejected(b *brokerNode, produce *produceRequest, epoch int32, appendErr error) {
+// checkRejectedProduce verifies that the current leader does not reject a producer's next batch as
+// out of order, which would mean that an acknowledged batch was lost.
+func (c *checker) checkRejectedProduce(b *brokerNode, produce *produceRequest, epoch int32, appendErr error) {
 	h, sender := c.historyFor(produce.partition), c.scenario.activeProducers[produce.partition]
 	if h.lossy || epoch < h.latestEpoch || sender == nil || protocol.Batch(produce.batch).BaseSequence() != sender.sequence {
-		return // Lossy topic, deposed leader, deleted topic or delayed duplicate.
+		// A rejection does not indicate a bug if the topic allows unclean elections or was deleted,
+		// the leader is stale, or the request is a delayed duplicate.
+		return
 	}
 	if errors.Is(appendErr, logstore.ErrOutOfOrderSeq) {
 		c.failf("broker %d lacks an acknowledged batch of %v: %v", b.id, produce.partition, appendErr)
@@ -267,7 +271,9 @@ func (c *checker) checkMetadataLog(nodeName string, log metadataLog, to int64, v
 		if known, seen := c.metadataBatches[got.base]; seen && known != got {
 			c.failf("%s: metadata batch at offset %d differs from the committed batch: got %+v, want %+v", nodeName, got.base, got, known)
 		}
-		c.metadataBatches[got.base] = got // A batch seen only in snapshots so far is recorded here.
+		// The first node that has this batch in its log, rather than in a snapshot, sets the
+		// expected value.
+		c.metadataBatches[got.base] = got
 		return c.violation
 	})
 	if err != nil && c.violation == nil {

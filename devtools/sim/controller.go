@@ -29,18 +29,22 @@ type controllerNode struct {
 	*host
 	scenario *scenario
 	config   *config.Values
-	process  *process // nil while the controller is down
+	process  *process // process is nil while the controller is down.
 
 	driver         *controller.SimDriver
 	flushing       bool
 	delayedFetches []*delayedFetch
-	nextWakeup     time.Duration // time of the next session expiry check, or 0
-	status         controller.QuorumStatus
-	verifiedOffset int64 // metadata log offset verified so far
+	// nextWakeup is the virtual time of the next check for expired broker sessions, or 0 if none
+	// has been scheduled.
+	nextWakeup time.Duration
+	status     controller.QuorumStatus
+	// verifiedOffset is the offset up to which the checker has verified the metadata log.
+	verifiedOffset int64
 
 	// writesUntilCrash counts down the disk operations until a power failure. 0 disables it.
 	writesUntilCrash int
-	crashedDisk      *vfs.Mem // disk contents after that power failure
+	// crashedDisk holds the disk contents after an injected power failure.
+	crashedDisk *vfs.Mem
 }
 
 // delayedFetch is a broker's metadata fetch that is waiting for new data.

@@ -28,7 +28,7 @@ type coordinators struct {
 	// goroutines.
 	transactions *coordinator.Shards[*txnShard, *txncoord.Machine]
 	shards       []*simShard
-	pendingCalls []*pendingCall
+	pendingCalls []*pendingCoordinatorCall
 }
 
 type txnShard = coordinator.Shard[*txncoord.Machine]
@@ -39,12 +39,12 @@ type simShard struct {
 	history       *partitionHistory
 	epoch         int32
 	loop          coordinator.Loop
-	stepScheduled bool // the next step is already scheduled
-	loadChecked   bool // the checker has seen the completed load
+	stepScheduled bool // stepScheduled is set while a step of the event loop is queued.
+	loadChecked   bool // loadChecked is set once checkShardLoaded has run for this shard.
 }
 
-// startCoordinators runs once the broker is unfenced. An earlier image may still list the
-// leaderships of its previous incarnation.
+// startCoordinators starts the group and transaction coordinators. The broker must be unfenced,
+// because an earlier metadata image may still list the leaderships of its previous incarnation.
 func (b *brokerNode) startCoordinators() {
 	b.coordinators = &coordinators{}
 	b.groups = groupcoord.NewService(groupcoord.ServiceOptions{
@@ -143,12 +143,14 @@ func (b *brokerNode) scheduleShardStep(shard *simShard) {
 	})
 }
 
-// pendingCall is a client request that is waiting for a coordinator's result.
-type pendingCall struct {
+// pendingCoordinatorCall is a client request that is waiting for a coordinator's result.
+type pendingCoordinatorCall struct {
 	coordinatorRequest
-	history      *partitionHistory
-	epoch        int32 // leader epoch known to the broker on arrival
-	minLogOffset int64 // log offset of the oldest acceptable value
+	history *partitionHistory
+	epoch   int32 // epoch is the leader epoch that the broker knew when the request arrived.
+	// minLogOffset is the log offset of the oldest record that the response may reflect without
+	// being stale.
+	minLogOffset int64
 	// poll returns the coordinator's result. The value is nil if the request failed.
 	poll  func() (value *recordValue, ready bool)
 	reply func(any)
@@ -162,7 +164,7 @@ func (b *brokerNode) handleCoordinatorRequest(req coordinatorRequest, reply func
 		reply(false)
 		return
 	}
-	call := &pendingCall{coordinatorRequest: req, reply: reply}
+	call := &pendingCoordinatorCall{coordinatorRequest: req, reply: reply}
 	call.history, call.epoch = b.scenario.checker.historyFor(partitionID{t.ID, t.Name, req.partition()}), t.Partitions[req.partition()].LeaderEpoch
 	call.minLogOffset = call.history.coordinator.minLogOffset(req.key, call.epoch)
 	switch req.api {
@@ -177,7 +179,7 @@ func (b *brokerNode) handleCoordinatorRequest(req coordinatorRequest, reply func
 }
 
 // tryCompleteCall checks and sends the call's result. It reports whether the result was ready.
-func (b *brokerNode) tryCompleteCall(call *pendingCall) bool {
+func (b *brokerNode) tryCompleteCall(call *pendingCoordinatorCall) bool {
 	v, ready := call.poll()
 	if !ready {
 		return false

@@ -35,17 +35,19 @@ func newCoordinatorHistory() *coordinatorHistory {
 // recordValue uniquely identifies the contents of one coordinator record.
 type recordValue struct {
 	key    string
-	number int64 // committed offset or producer epoch
-	id     int64 // commit arrival number or producer ID
+	number int64 // number is a group's committed offset or a transactional producer's epoch.
+	id     int64 // id is the unique number of an offset commit (see commitOffset) or a producer ID.
 }
 
 func (v recordValue) String() string { return fmt.Sprintf("%s=%d (id %d)", v.key, v.number, v.id) }
 
-// noLogOffset orders the "no committed offset" result before all records.
+// noLogOffset is the log offset assigned to an OffsetFetch result without a committed offset. It
+// sorts before every record.
 const noLogOffset = -1
 
 func offsetCommitValue(group string, offset int64, metadata string) recordValue {
-	arrival, _ := strconv.ParseInt(metadata, 10, 64) // 0 on error, which matches no commit
+	// Invalid metadata parses as 0, which matches no commit, because commits are numbered from 1.
+	arrival, _ := strconv.ParseInt(metadata, 10, 64)
 	return recordValue{group, offset, arrival}
 }
 
@@ -121,7 +123,7 @@ func (h *coordinatorHistory) minLogOffset(key string, epoch int32) int64 {
 // checkCoordinatorResponse verifies that v is committed and no older than any value returned before
 // the request arrived. Values are ordered by log offset, because a delayed commit can legitimately
 // lower a group's offset.
-func (c *checker) checkCoordinatorResponse(b *brokerNode, call *pendingCall, v recordValue) {
+func (c *checker) checkCoordinatorResponse(b *brokerNode, call *pendingCoordinatorCall, v recordValue) {
 	c.coordinatorResponses++
 	k := call.history.coordinator
 	logOffset, committed := k.logOffsets[v]

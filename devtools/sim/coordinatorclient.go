@@ -42,8 +42,10 @@ func (req coordinatorRequest) partition() int32 {
 // a broker until a request fails, so it also reaches deposed coordinators.
 type coordinatorClient struct {
 	coordinatorRequest
-	scenario      *scenario
-	coordinatorID int32         // cached coordinator, or NoLeader
+	scenario *scenario
+	// coordinatorID is the cached broker ID of the coordinator, or NoLeader if it must be looked
+	// up.
+	coordinatorID int32
 	lastSuccess   time.Duration // send time of the last successful request
 }
 

@@ -51,7 +51,8 @@ func (s *scenario) injectFaults(until time.Duration) {
 		if n -= f.weight; n < 0 {
 			traceCount := s.traceCount
 			f.inject(s)
-			// A fault without a target adds no trace line.
+			// Count only faults that took effect. A fault that found no eligible node adds no trace
+			// line.
 			if !f.isAdminOp && s.traceCount > traceCount {
 				s.faults++
 			}

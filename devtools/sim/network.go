@@ -10,8 +10,10 @@ import (
 // reordered. Some are duplicated or lost with a connection reset.
 type network struct {
 	*scheduler
-	nodes   map[int32]node
-	blocked map[link][]func() // blocked links, with the deliveries that TCP would retransmit
+	nodes map[int32]node
+	// blocked maps each blocked link to the messages that are delivered once it is restored, as TCP
+	// retransmission would do.
+	blocked map[link][]func()
 	// linkRNGs has one random source per link, so that a run does not depend on the order in which
 	// a node responds to different peers. That order can come from map iteration.
 	linkRNGs map[link]*rand.Rand

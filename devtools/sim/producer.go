@@ -52,7 +52,7 @@ func (b *brokerNode) handleProduce(req *produceRequest, reply func(any)) {
 	}
 	r, err := p.Append(replication.AppendRequest{Batch: slices.Clone(produce.batch), Acks: -1, ProduceVersion: 11})
 	if err != nil {
-		b.scenario.checker.checkRejected(b, &produce, r.LeaderEpoch, err)
+		b.scenario.checker.checkRejectedProduce(b, &produce, r.LeaderEpoch, err)
 		reply(produceResult{err: err})
 		return
 	}
@@ -74,7 +74,7 @@ func (b *brokerNode) completeProduces() {
 		case err != nil:
 			produce.reply(produceResult{err: err})
 		default:
-			b.scenario.checker.checkAcknowledged(b, produce)
+			b.scenario.checker.checkAcknowledgedProduce(b, produce)
 			produce.reply(produceResult{})
 		}
 	}
@@ -97,11 +97,11 @@ type producer struct {
 	partition    partitionID
 	producerID   int64
 	sequence     int32
-	batch        []byte // in-flight batch
+	batch        []byte // batch is the encoded record batch that awaits acknowledgment.
 	records      int32
 	ackedBatches int           // number of acknowledged batches
 	lastAck      time.Duration // time of the last acknowledgment
-	stopped      bool          // set when the topic is deleted
+	stopped      bool          // stopped is set when the producer's topic is deleted.
 }
 
 func (p *producer) sendNextBatch() {
@@ -115,7 +115,7 @@ func (p *producer) sendNextBatch() {
 	for i := range p.records {
 		b.Append(now, nil, fmt.Appendf(nil, "%v %d", p.partition, p.sequence+i), nil)
 	}
-	p.batch, _ = b.AppendTo(nil) // Only compression can fail.
+	p.batch, _ = b.AppendTo(nil) // Encoding an uncompressed batch cannot fail.
 	p.send()
 }
 

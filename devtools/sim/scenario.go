@@ -29,12 +29,15 @@ const (
 	brokerCount       = 4
 	replicationFactor = 3
 	partitionCount    = 2
-	lossyTopic        = "lossy" // unclean leader elections are allowed, min.insync.replicas is 1
+	// lossyTopic may lose committed records: it allows unclean leader election and has
+	// min.insync.replicas=1.
+	lossyTopic = "lossy"
 )
 
 //nolint:gochecknoglobals // immutable
 var (
-	dataTopics = []string{"a", "b", lossyTopic} // produced to and deleted by clients
+	// dataTopics lists the topics that the simulated clients produce to and delete.
+	dataTopics = []string{"a", "b", lossyTopic}
 	allTopics  = append([]string{groupcoord.Topic, txncoord.Topic}, dataTopics...)
 )
 
@@ -63,11 +66,14 @@ type scenario struct {
 	client             *process
 	activeProducers    map[partitionID]*producer
 	coordinatorClients []*coordinatorClient
-	commitArrivals     int                      // OffsetCommit requests received by brokers
-	deletedAt          map[string]time.Duration // time of the last delete request, by topic
-	lastProducerID     int64                    // highest allocated producer ID
+	// commitArrivals counts the OffsetCommit requests that brokers received.
+	commitArrivals int
+	deletedAt      map[string]time.Duration // time of the last delete request, by topic
+	lastProducerID int64                    // highest allocated producer ID
 
-	recovering   *brokerNode // broker recovering from data loss, or nil
+	// recovering is the broker that lost data in a power failure and has not rejoined all ISRs, or
+	// nil.
+	recovering   *brokerNode
 	faults       int
 	acknowledged int
 }
@@ -177,7 +183,8 @@ func newHost(w *scheduler, id int32) *host {
 func nodeConfig(id int32, maxLagMs int) *config.Values {
 	p := config.DevDefaults("/data")
 	p["node.id"], p["min.insync.replicas"], p["replica.lag.time.max.ms"] = fmt.Sprint(id), "2", fmt.Sprint(maxLagMs)
-	p["offsets.load.buffer.size"] = "4096" // Forces shards to load in multiple reads.
+	// A small buffer makes the group coordinator load its log in several reads.
+	p["offsets.load.buffer.size"] = "4096"
 	return config.New(p)
 }
 

@@ -16,9 +16,9 @@ type scheduler struct {
 	rng
 	now      time.Duration // virtual time since the scenario started
 	events   eventHeap
-	sequence int    // orders events with equal times
+	sequence int    // sequence numbers the events, so that simultaneous events run in FIFO order.
 	steps    int    // number of events executed
-	digest   uint64 // hash of all event times
+	digest   uint64 // digest is a hash of all event times, used to verify determinism.
 
 	trace      [traceLines]string
 	traceCount int
@@ -50,7 +50,7 @@ func (e *eventHeap) Pop() any {
 	return x
 }
 
-// after schedules do to run after d of virtual time.
+// after schedules the callback to run once d of virtual time has passed.
 func (s *scheduler) after(d time.Duration, do func()) {
 	s.sequence++
 	heap.Push(&s.events, event{s.now + max(d, 0), s.sequence, do})
@@ -129,7 +129,7 @@ type process struct {
 	// paused simulates SIGSTOP: events are queued in deferred until resume.
 	paused     bool
 	deferred   []func()
-	afterEvent func() // runs follow-up work and checks invariants
+	afterEvent func() // afterEvent runs pending work and checks invariants after each event.
 }
 
 // execute runs f in the process. f is deferred if the process is paused and dropped if it has
@@ -167,7 +167,7 @@ type driftingClock struct {
 	baseTime        time.Time     // clock reading at the last rate change
 	baseVirtualTime time.Duration // virtual time of the last rate change
 	rate            float64
-	process         *process // receives the timer events
+	process         *process // process is the simulated process in which timer callbacks run.
 }
 
 // Now implements clock.Clock.
