@@ -14,13 +14,18 @@ import (
 // ACL is one access control entry and the resource pattern it applies to. Enum fields hold Kafka's
 // constant names in lowercase with hyphens, such as "describe-configs".
 type ACL struct {
-	Principal      string `json:"principal"`      // "User:alice", or "User:*" for all users.
-	PermissionType string `json:"permissionType"` // "allow" or "deny".
+	// Principal has the form "User:alice"; "User:*" matches all users.
+	Principal      string `json:"principal"`
+	PermissionType string `json:"permissionType"` // PermissionType is "allow" or "deny".
 	Operation      string `json:"operation"`
-	ResourceType   string `json:"resourceType"` // For example "topic" or "group".
-	ResourceName   string `json:"resourceName"` // "*" matches all resources of the type.
-	PatternType    string `json:"patternType"`  // "literal" (the default) or "prefixed".
-	Host           string `json:"host"`         // Client IP address, or "*" (the default).
+	// ResourceType is the kind of resource, such as "topic" or "group".
+	ResourceType string `json:"resourceType"`
+	// ResourceName names the resource; "*" matches all resources of the type.
+	ResourceName string `json:"resourceName"`
+	// PatternType is "literal" (the default) or "prefixed".
+	PatternType string `json:"patternType"`
+	// Host is the client's IP address, or "*" (the default) for any host.
+	Host string `json:"host"`
 }
 
 // NewACL builds an ACL from its wire protocol fields.
@@ -56,9 +61,9 @@ func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	return acls, nil
 }
 
-// toCreation validates the ACL, fills in its defaults and converts it to the wire format. It
+// toCreateACLsEntry validates the ACL, fills in its defaults and converts it to the wire format. It
 // rejects filter values such as "any", so the result identifies exactly one ACL.
-func (r *ACL) toCreation() (kmsg.CreateACLsRequestCreation, error) {
+func (r *ACL) toCreateACLsEntry() (kmsg.CreateACLsRequestCreation, error) {
 	e := kmsg.NewCreateACLsRequestCreation()
 	r.PatternType = cmp.Or(r.PatternType, "literal")
 	var typeErr, operationErr error
@@ -101,7 +106,7 @@ func stringOrEmpty(s *string) string {
 
 // CreateACL creates one ACL and returns it with its defaults filled in.
 func (c *Cluster) CreateACL(ctx context.Context, acl ACL) (ACL, error) {
-	entry, err := acl.toCreation()
+	entry, err := acl.toCreateACLsEntry()
 	if err != nil {
 		return ACL{}, err
 	}
@@ -122,7 +127,7 @@ func (c *Cluster) CreateACL(ctx context.Context, acl ACL) (ACL, error) {
 // DeleteACL deletes the ACL that matches acl exactly and returns it with its defaults filled in.
 // It returns ErrNotFound if there is no match.
 func (c *Cluster) DeleteACL(ctx context.Context, acl ACL) (ACL, error) {
-	e, err := acl.toCreation()
+	e, err := acl.toCreateACLsEntry()
 	if err != nil {
 		return ACL{}, err
 	}

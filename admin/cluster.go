@@ -16,8 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxProblems is the maximum number of unhealthy partitions listed in Overview.Problems.
-const maxProblems = 20
+// maxListedUnhealthyPartitions is the maximum number of unhealthy partitions listed in
+// Overview.Problems.
+const maxListedUnhealthyPartitions = 20
 
 // Overview summarizes a cluster's brokers, topics and partition health.
 type Overview struct {
@@ -41,7 +42,8 @@ type Broker struct {
 	LeaderCount  int      `json:"leaderCount"`  // Number of partitions this broker leads.
 	ReplicaCount int      `json:"replicaCount"` // Number of hosted replicas, including leaders.
 	LogDirs      []LogDir `json:"logDirs"`
-	Error        string   `json:"error,omitempty"` // Set if DescribeLogDirs failed.
+	// Error is set if the DescribeLogDirs request to this broker failed.
+	Error string `json:"error,omitempty"`
 }
 
 // LogDir describes the disk usage of one log directory.
@@ -94,8 +96,8 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	return overview, nil
 }
 
-// brokerResponse returns the given broker's response to a sharded request. If the broker has no
-// shard, it returns the first error of any shard.
+// brokerResponse picks one broker's response from a request that was sent to several brokers. If
+// there is no result for that broker, it returns the first error among the other results.
 func brokerResponse(shards []kgo.ResponseShard, broker int32) (resp kmsg.Response, err error) {
 	for _, s := range shards {
 		if s.Meta.NodeID == broker {
@@ -131,7 +133,7 @@ func (v *Overview) checkPartition(topic string, p *kmsg.MetadataResponseTopicPar
 		v.UnderReplicated++
 		problem = "is under-replicated; out-of-sync replicas: " + joinIDs(subtractIDs(p.Replicas, p.ISR))
 	}
-	if problem != "" && len(v.Problems) < maxProblems {
+	if problem != "" && len(v.Problems) < maxListedUnhealthyPartitions {
 		v.Problems = append(v.Problems, fmt.Sprintf("%s-%d %s", topic, p.Partition, problem))
 	}
 }
@@ -179,7 +181,7 @@ func (b *Broker) setLogDirs(response kmsg.Response, err error) {
 // Config is one configuration entry of a topic or broker.
 type Config struct {
 	Name      string  `json:"name"`
-	Value     *string `json:"value"`  // Nil if the config is unset or sensitive.
+	Value     *string `json:"value"`  // Value is nil if the config is unset or sensitive.
 	Source    string  `json:"source"` // DescribeConfigs source, such as DEFAULT_CONFIG.
 	Sensitive bool    `json:"sensitive,omitempty"`
 }

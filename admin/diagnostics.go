@@ -24,11 +24,11 @@ func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, er
 	if err != nil {
 		return nil, err
 	}
-	return c.topicFindings(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
+	return c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
 }
 
-// topicFindings diagnoses the partitions for which include returns true.
-func (c *Cluster) topicFindings(ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool) ([]Finding, error) {
+// diagnosePartitions diagnoses the partitions for which include returns true.
+func (c *Cluster) diagnosePartitions(ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool) ([]Finding, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (c *Cluster) topicFindings(ctx context.Context, topics kadm.TopicDetails, i
 			if !include(t.Topic, p.Partition) {
 				continue
 			}
-			if f := replicaFinding(p, m.Brokers.NodeIDs(), minISR[t.Topic]); f != nil {
+			if f := diagnoseReplicas(p, m.Brokers.NodeIDs(), minISR[t.Topic]); f != nil {
 				findings = append(findings, *f)
 			}
 			if e := stats[t.Topic][p.Partition]; e.lastStableOffset >= 0 && e.lastStableOffset < e.highWatermark {
@@ -53,7 +53,7 @@ func (c *Cluster) topicFindings(ctx context.Context, topics kadm.TopicDetails, i
 			}
 		}
 	}
-	blocked, err := c.transactionFindings(ctx, open, stats)
+	blocked, err := c.diagnoseOpenTransactions(ctx, open, stats)
 	return append(findings, blocked...), err
 }
 
@@ -72,9 +72,9 @@ func (c *Cluster) minISRByTopic(ctx context.Context, topics kadm.TopicDetails) m
 	return minISR
 }
 
-// replicaFinding returns a finding if p is offline or its ISR is smaller than minISR, and nil
+// diagnoseReplicas returns a finding if p is offline or its ISR is smaller than minISR, and nil
 // otherwise.
-func replicaFinding(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Finding {
+func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Finding {
 	offline := subtractIDs(p.Replicas, liveBrokers)
 	name := fmt.Sprintf("%s-%d", p.Topic, p.Partition)
 	switch {
@@ -100,9 +100,9 @@ func replicaFinding(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Fi
 	return nil
 }
 
-// transactionFindings returns a finding for each open transaction that keeps the last stable offset
-// of a blocked partition from advancing.
-func (c *Cluster) transactionFindings(ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition) ([]Finding, error) {
+// diagnoseOpenTransactions returns a finding for each open transaction that keeps the last stable
+// offset of a blocked partition from advancing.
+func (c *Cluster) diagnoseOpenTransactions(ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition) ([]Finding, error) {
 	if len(blocked) == 0 {
 		return nil, nil
 	}
@@ -135,14 +135,14 @@ func (c *Cluster) transactionFindings(ctx context.Context, blocked kadm.TopicsSe
 	for _, t := range blocked.Sorted() {
 		for _, p := range t.Partitions {
 			if producer, ok := blockers[partitionKey{t.Topic, p}]; ok {
-				findings = append(findings, transactionFinding(producer, transactions, stats[t.Topic][p].highWatermark))
+				findings = append(findings, describeBlockingTransaction(producer, transactions, stats[t.Topic][p].highWatermark))
 			}
 		}
 	}
 	return findings, nil
 }
 
-func transactionFinding(p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64) Finding {
+func describeBlockingTransaction(p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64) Finding {
 	f := Finding{Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
 		p.Topic, p.Partition, p.CurrentTxnStartOffset, highWatermark-p.CurrentTxnStartOffset)}
 	abort := fmt.Sprintf("kafka-transactions abort --topic %s --partition %d --start-offset %d", p.Topic, p.Partition, p.CurrentTxnStartOffset)

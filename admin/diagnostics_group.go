@@ -12,7 +12,7 @@ import (
 // DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
 // or deleted records, and the topic findings for the group's partitions.
 func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
-	all := append(rebalanceFindings(g), offsetFindings(g)...)
+	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
 	set := kadm.TopicsSet{}
 	for _, o := range g.Offsets {
 		set.Add(o.Topic, o.Partition)
@@ -22,7 +22,7 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 		if err != nil {
 			return nil, err
 		}
-		topics, err := c.topicFindings(ctx, m.Topics, set.Lookup)
+		topics, err := c.diagnosePartitions(ctx, m.Topics, set.Lookup)
 		if err != nil {
 			return nil, err
 		}
@@ -31,8 +31,8 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 	return all, nil
 }
 
-// rebalanceFindings returns findings about members that delay a rebalance.
-func rebalanceFindings(g *GroupDetail) (all []Finding) {
+// diagnoseRebalance returns findings about members that delay a rebalance.
+func diagnoseRebalance(g *GroupDetail) (all []Finding) {
 	switch g.State {
 	case "PreparingRebalance":
 		all = append(all, Finding{
@@ -91,9 +91,9 @@ func formatMembers(members []Member) string {
 	return strings.Join(all, ", ")
 }
 
-// offsetFindings returns findings about lagging partitions without a consumer and committed offsets
-// below the log start offset.
-func offsetFindings(g *GroupDetail) (all []Finding) {
+// diagnoseGroupOffsets returns findings about lagging partitions without a consumer and committed
+// offsets below the log start offset.
+func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 	if len(g.Members) == 0 && g.Lag > 0 {
 		all = append(all, Finding{
 			fmt.Sprintf("No active consumers: lag is %d", g.Lag),

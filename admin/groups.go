@@ -112,13 +112,14 @@ type TopicPartitions struct {
 
 // GroupOffset holds a group's committed offset and lag for one partition. Unknown offsets are -1.
 type GroupOffset struct {
-	Topic            string `json:"topic"`
-	Partition        int32  `json:"partition"`
-	Committed        int64  `json:"committed"` // -1 if no offset is committed.
-	LogStartOffset   int64  `json:"logStartOffset"`
-	HighWatermark    int64  `json:"highWatermark"`
-	LastStableOffset int64  `json:"lastStableOffset"`
-	// High watermark minus committed offset, or -1 if unknown.
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// Committed is the committed offset, or -1 if the group has none for this partition.
+	Committed        int64 `json:"committed"`
+	LogStartOffset   int64 `json:"logStartOffset"`
+	HighWatermark    int64 `json:"highWatermark"`
+	LastStableOffset int64 `json:"lastStableOffset"`
+	// Lag is the high watermark minus the committed offset, or -1 if either is unknown.
 	Lag    int64  `json:"lag"`
 	Member string `json:"member"` // ID of the assigned member, or empty if unassigned.
 }

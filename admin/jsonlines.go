@@ -17,8 +17,9 @@ type Record struct {
 	Partition  int32
 	Offset     int64
 	Timestamp  time.Time
-	Key, Value []byte                    // A nil slice represents a null key or value.
-	Headers    iter.Seq2[[]byte, []byte] // Yields each header's name and value. Must not be nil.
+	Key, Value []byte // A nil slice represents a null key or value.
+	// Headers yields the name and value of each record header. It must not be nil.
+	Headers iter.Seq2[[]byte, []byte]
 }
 
 // jsonChunkBytes is the number of bytes of a field that are JSON-encoded at a time.
@@ -70,7 +71,7 @@ type jsonLineWriter struct {
 	*bufio.Writer
 	base64  bool
 	chunk   bytes.Buffer
-	encoder *json.Encoder // Encodes into the chunk buffer.
+	encoder *json.Encoder // encoder writes its JSON output to chunk.
 }
 
 func (l *jsonLineWriter) writeRaw(tokens ...string) {

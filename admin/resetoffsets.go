@@ -8,16 +8,18 @@ import (
 
 // OffsetReset is a request to reset a group's committed offsets for one topic.
 type OffsetReset struct {
-	Topic  string `json:"topic"`
-	To     string `json:"to"`     // Target position, in the syntax of SeekOffsets.
+	Topic string `json:"topic"`
+	// To is the position to reset to, such as "oldest" or a timestamp; see SeekOffsets.
+	To     string `json:"to"`
 	DryRun bool   `json:"dryRun"` // Compute the new offsets without committing them.
 }
 
 // OffsetChange holds a partition's committed offset before and after a reset.
 type OffsetChange struct {
 	Partition int32 `json:"partition"`
-	From      int64 `json:"from"` // -1 if no offset was committed.
-	To        int64 `json:"to"`
+	// From is the committed offset before the reset, or -1 if there was none.
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
 }
 
 // ResetGroupOffsets commits new offsets for all partitions of a topic and returns the changes. It

@@ -22,9 +22,10 @@ type Topic struct {
 	ReplicationFactor int    `json:"replicationFactor"` // Largest replica count of any partition.
 	Offline           int    `json:"offline"`           // Number of partitions without a leader.
 	UnderReplicated   int    `json:"underReplicated"`
-	// Number of readable offsets, an upper bound on the record count. -1 if unknown.
+	// ApproxRecordCount is the number of readable offsets, which is an upper bound on the record
+	// count, or -1 if unknown.
 	ApproxRecordCount int64 `json:"approxRecordCount"`
-	// Size on disk, counting one replica per partition. -1 if unknown.
+	// Bytes is the topic's size on disk, counting one replica per partition, or -1 if unknown.
 	Bytes int64 `json:"bytes"`
 }
 
@@ -194,7 +195,8 @@ type Partition struct {
 	ISR            []int32 `json:"isr"`
 	LogStartOffset int64   `json:"logStartOffset"`
 	HighWatermark  int64   `json:"highWatermark"`
-	// Less than HighWatermark while an open transaction blocks read_committed consumers.
+	// LastStableOffset is below HighWatermark while an open transaction blocks read_committed
+	// consumers.
 	LastStableOffset int64 `json:"lastStableOffset"`
 	Bytes            int64 `json:"bytes"`
 }
@@ -205,7 +207,7 @@ type TopicDetail struct {
 	ID         string      `json:"id"`
 	Internal   bool        `json:"internal"`
 	Partitions []Partition `json:"partitions"`
-	// Empty if the principal is not authorized to describe configs.
+	// Configs is empty if the principal is not authorized to describe the topic's configs.
 	Configs []Config `json:"configs"`
 }
 
