@@ -26,7 +26,7 @@ const (
 	baselinePreallocSize = 16 << 20
 )
 
-type streamServer struct {
+type streamBaselineServer struct {
 	file     *os.File
 	size     int64 // bytes written to file
 	reserved int64 // bytes preallocated with fallocate
@@ -44,7 +44,7 @@ func serveStreamBaseline(args []string) error {
 	if err != nil {
 		return err
 	}
-	b := &streamServer{file: file}
+	b := &streamBaselineServer{file: file}
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -56,14 +56,15 @@ func serveStreamBaseline(args []string) error {
 		}
 		go func() {
 			defer tcp.Close()
-			_ = b.serve(tcp) // the client reports the closed connection
+			// The error is ignored because the benchmark client reports the closed connection.
+			_ = b.serve(tcp)
 		}()
 	}
 }
 
 // serve handles the requests on c. Only one connection may be active at a time. If the first
 // request is a Produce, the file is truncated.
-func (b *streamServer) serve(c *net.TCPConn) error {
+func (b *streamBaselineServer) serve(c *net.TCPConn) error {
 	buf := make([]byte, 2<<20)
 	for first := true; ; first = false {
 		if _, err := io.ReadFull(c, buf[:4]); err != nil {
@@ -71,7 +72,7 @@ func (b *streamServer) serve(c *net.TCPConn) error {
 		}
 		size := int(binary.BigEndian.Uint32(buf))
 		if size > len(buf) {
-			return errors.New("frame too large")
+			return errors.New("request exceeds the baseline server's 2 MiB read buffer")
 		}
 		request := buf[:size]
 		if _, err := io.ReadFull(c, request); err != nil {
@@ -98,7 +99,7 @@ func (b *streamServer) serve(c *net.TCPConn) error {
 	}
 }
 
-func (b *streamServer) handleProduce(c *net.TCPConn, request []byte) error {
+func (b *streamBaselineServer) handleProduce(c *net.TCPConn, request []byte) error {
 	sum := crc32.Checksum(request, castagnoli)
 	// Preallocation makes writes cheaper. Its error is ignored because a full disk also fails the
 	// write.
@@ -122,7 +123,7 @@ func (b *streamServer) handleProduce(c *net.TCPConn, request []byte) error {
 	return err
 }
 
-func (b *streamServer) handleFetch(c *net.TCPConn, request []byte) error {
+func (b *streamBaselineServer) handleFetch(c *net.TCPConn, request []byte) error {
 	clientIDLen := int(binary.BigEndian.Uint16(request[8:]))
 	maxBytes := int(binary.BigEndian.Uint32(request[10+clientIDLen+12:]))
 	topicLen := int(binary.BigEndian.Uint16(request[10+clientIDLen+29:]))

@@ -63,7 +63,7 @@ func serveRequestBaseline(args []string) error {
 	if l.epoll, err = unix.EpollCreate1(0); err != nil {
 		return err
 	}
-	if err := l.watch(l.listener); err != nil {
+	if err := l.addToEpoll(l.listener); err != nil {
 		return err
 	}
 	return l.run()
@@ -83,7 +83,7 @@ func listenRaw(port int) (int, error) {
 	return fd, unix.Listen(fd, 1024)
 }
 
-func (l *epollServer) watch(fd int) error {
+func (l *epollServer) addToEpoll(fd int) error {
 	return unix.EpollCtl(l.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
 }
 
@@ -124,7 +124,7 @@ func (l *epollServer) accept() error {
 		return err
 	}
 	l.conns[int32(fd)] = &epollConn{buf: make([]byte, connBufferSize)}
-	return l.watch(fd)
+	return l.addToEpoll(fd)
 }
 
 // serve reads from fd once and responds to every complete request.
@@ -138,7 +138,7 @@ func (l *epollServer) serve(fd int32) error {
 		return errno
 	}
 	if n == 0 {
-		return errors.New("end of stream")
+		return errors.New("client closed the connection")
 	}
 	c.end += int(n)
 	pos := 0
@@ -146,7 +146,7 @@ func (l *epollServer) serve(fd int32) error {
 	for c.end-pos >= 4 {
 		end := pos + 4 + int(binary.BigEndian.Uint32(c.buf[pos:]))
 		if end-pos > len(c.buf) {
-			return errors.New("request too large")
+			return errors.New("request exceeds the connection's read buffer")
 		}
 		if end > c.end {
 			break

@@ -15,7 +15,7 @@ const batchHeaderSize = 61
 // recordBatch returns a non-idempotent v2 record batch of count records, each with a value of size
 // bytes.
 func recordBatch(count, size int) []byte {
-	value := payload(size)
+	value := generatePayload(size)
 	records := make([]byte, 0, count*(size+16))
 	for i := range count {
 		var body []byte
@@ -46,8 +46,8 @@ func recordBatch(count, size int) []byte {
 	return b
 }
 
-// payload returns size bytes of pseudorandom, partly compressible text.
-func payload(size int) []byte {
+// generatePayload returns size bytes of pseudorandom, partly compressible text.
+func generatePayload(size int) []byte {
 	value := make([]byte, size)
 	x := uint32(2463534242)
 	for i := range value {

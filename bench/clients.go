@@ -26,7 +26,7 @@ func franzProduce(size, count int, opts ...kgo.Opt) runFunc {
 		}
 		var u resourceUsage
 		err := withClient(c, func(cl *kgo.Client) (err error) {
-			u, err = measure(c, func() error { return produceAll(cl, size, count) })
+			u, err = measureUsage(c, func() error { return produceAll(cl, size, count) })
 			return err
 		}, append(opts, kgo.DefaultProduceTopic(topic))...)
 		if err != nil {
@@ -51,7 +51,7 @@ func withClient(c *target, f func(*kgo.Client) error, opts ...kgo.Opt) error {
 func produceAll(cl *kgo.Client, size, count int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	value := payload(size)
+	value := generatePayload(size)
 	var failed atomic.Pointer[error]
 	done := func(_ *kgo.Record, err error) {
 		if err != nil {
@@ -79,7 +79,7 @@ func franzConsume(size, count int) runFunc {
 		}
 		var u resourceUsage
 		err := withClient(c, func(cl *kgo.Client) (err error) {
-			u, err = measure(c, func() error { return consume(cl, count) })
+			u, err = measureUsage(c, func() error { return consumeRecords(cl, count) })
 			return err
 		}, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		if err != nil {
@@ -91,7 +91,7 @@ func franzConsume(size, count int) runFunc {
 	}
 }
 
-func consume(cl *kgo.Client, count int) error {
+func consumeRecords(cl *kgo.Client, count int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	for n := 0; n < count; {
@@ -124,7 +124,7 @@ func endToEndLatency(rate int, duration time.Duration) runFunc {
 				go func() { received <- collectLatencies(consumer, startTime, count, &latenciesMs) }()
 				sendAtRate(producer, startTime, rate, int(float64(rate)*warm.Seconds()), 0, nil)
 				var err error
-				u, err = measure(c, func() error {
+				u, err = measureUsage(c, func() error {
 					sendAtRate(producer, startTime, rate, count, int(float64(rate)*warm.Seconds()), nil)
 					return <-received
 				})
@@ -185,14 +185,14 @@ func collectLatencies(cl *kgo.Client, startTime time.Time, count int, latenciesM
 	return nil
 }
 
-// perfProduce runs kafka-producer-perf-test, the most widely quoted Kafka benchmark.
-func perfProduce(size, count int) runFunc {
+// javaProducerPerfTest runs kafka-producer-perf-test, the most widely quoted Kafka benchmark.
+func javaProducerPerfTest(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			return e.runKafkaTool("org.apache.kafka.tools.ProducerPerformance", "--topic", topic, "--num-records", strconv.Itoa(count),
 				"--record-size", strconv.Itoa(size), "--throughput", "-1", "--bootstrap-server", c.addr)
 		})
@@ -205,14 +205,14 @@ func perfProduce(size, count int) runFunc {
 	}
 }
 
-// perfConsume runs kafka-consumer-perf-test.
-func perfConsume(size, count int) runFunc {
+// javaConsumerPerfTest runs kafka-consumer-perf-test.
+func javaConsumerPerfTest(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
 			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			return e.runKafkaTool("org.apache.kafka.tools.ConsumerPerformance", "--topic", topic, "--num-records", strconv.Itoa(count),
 				"--group", topic, "--bootstrap-server", c.addr)
 		})

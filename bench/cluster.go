@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	clusterSize  = 3
-	portsPerNode = 10 // port distance between consecutive nodes
+	clusterSize = 3
+	// portsPerNode is the difference between the client ports of consecutive nodes.
+	portsPerNode = 10
 )
 
 // clusterWorkloads returns the three-node workloads, which use replication factor 3 and
@@ -23,20 +24,20 @@ const (
 func clusterWorkloads() []workload {
 	list := []workload{
 		{name: "three replicas: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, 3*gb/10, 5),
-			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
 		{name: "three replicas: raw produce, 16 KB batches", bytes: gb / 2, run: rawProduce(16, 1000, gb/10, 5)},
 		{name: "three replicas: franz-go produce 1 KB, acks=all, idempotent", bytes: gb, run: franzProduce(1024, 300_000),
-			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
 		{name: "three replicas: raw produce, 1 MB batches, 1 GB a run", fullOnly: true, bytes: 3 * gb, run: rawProduce(1000, 1024, gb, 5),
-			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
 		{name: "three replicas: franz-go produce 1 KB, 1 GB a run", fullOnly: true, bytes: 3 * gb, run: franzProduce(1024, 1_000_000),
-			goals: []goal{{cpuPerGB, 1 / 2.5, 0, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
 		{name: "three replicas: one-record produce, 1 connection", bytes: 50_000_000, run: singleRecordProduce(1, 5_000, nil)},
 		{name: "three replicas: one-record produce, 64 connections", bytes: 50_000_000, run: singleRecordProduce(64, 32_000, nil)},
 		{name: "three replicas: acknowledged at 1,000 records/s", bytes: 50_000_000, run: produceLatency(1000, 5*time.Second),
-			goals: []goal{{p50, 0.5, 0, 0}}},
-		{name: "three nodes: exec to a whole cluster", fresh: true, run: measureStartup, goals: []goal{{startupMs, 0, 1000, 0}}},
-		{name: "three nodes: idle", fresh: true, run: measureIdleCluster, goals: []goal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
+			goals: []performanceGoal{{p50, 0.5, 0, 0}}},
+		{name: "three nodes: exec to a whole cluster", fresh: true, run: measureStartup, goals: []performanceGoal{{startupMs, 0, 1000, 0}}},
+		{name: "three nodes: idle", fresh: true, run: measureIdleCluster, goals: []performanceGoal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
 	}
 	for i := range list {
 		list[i].cluster = true
@@ -147,7 +148,7 @@ func (c *target) replicaAssignment(partitions int32) []kmsg.CreateTopicsRequestT
 func (c *target) cpuSeconds() (float64, error) { return c.sumOverNodes(cpuSeconds) }
 
 // residentMiB returns the total RSS of all nodes.
-func (c *target) residentMiB() (float64, error) { return c.sumOverNodes(rss) }
+func (c *target) residentMiB() (float64, error) { return c.sumOverNodes(processRSSMiB) }
 
 func (c *target) sumOverNodes(read func(pid int) (float64, error)) (total float64, err error) {
 	for _, n := range append([]*target{c}, c.peers...) {
@@ -165,18 +166,19 @@ func (c *target) sumOverNodes(read func(pid int) (float64, error)) (total float6
 
 func measureIdleCluster(c *target, e *environment) (metricValues, resourceUsage, error) {
 	return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
-		topic := e.newTopicName() // gives the followers partitions to fetch
+		// Create a topic so that the idle cost includes the followers' fetch requests.
+		topic := e.newTopicName()
 		if err := c.createTopic(topic, 10); err != nil {
 			return nil, err
 		}
 		time.Sleep(3 * time.Second)
 		const window = 10
-		u, err := measure(c, func() error { time.Sleep(window * time.Second); return nil })
+		u, err := measureUsage(c, func() error { time.Sleep(window * time.Second); return nil })
 		if err != nil {
 			return nil, err
 		}
 		m, err := c.residentMiB()
-		totalPSS, pssErr := c.sumOverNodes(pss)
+		totalPSS, pssErr := c.sumOverNodes(processPSSMiB)
 		return metricValues{memoryRSS: m, memoryPSS: totalPSS, idleCPU: u.brokerCPU / window * 1e3}, errors.Join(err, pssErr)
 	})
 }
@@ -195,13 +197,14 @@ func produceLatency(rate int, duration time.Duration) runFunc {
 		err := withClient(c, func(cl *kgo.Client) error {
 			startTime := time.Now().Add(50 * time.Millisecond)
 			var failed error
-			acked := func(r *kgo.Record, err error) { // kgo runs callbacks serially
+			// No lock is needed, because kgo runs produce callbacks serially.
+			acked := func(r *kgo.Record, err error) {
 				failed = cmp.Or(failed, err)
 				latenciesMs = append(latenciesMs, float64(time.Since(startTime)-time.Duration(binary.BigEndian.Uint64(r.Value)))/1e6)
 			}
 			sendAtRate(cl, startTime, rate, warmupCount, 0, acked)
 			var err error
-			u, err = measure(c, func() error {
+			u, err = measureUsage(c, func() error {
 				sendAtRate(cl, startTime, rate, count, warmupCount, acked)
 				return cl.Flush(context.Background())
 			})

@@ -56,7 +56,9 @@ func withFreshBroker(c *target, e *environment, f func(ready time.Duration) (met
 	}
 	*c = instance
 	v, err := f(ready)
-	used, cpuErr := c.cpuSeconds() // f may have restarted the broker
+	// Read the CPU time of the current broker process, which is a new one if f restarted the
+	// broker.
+	used, cpuErr := c.cpuSeconds()
 	u := resourceUsage{seconds: time.Since(startTime).Seconds(), brokerCPU: used}
 	u.backgroundLoad = max(0, (hostCPUSeconds()-busy-used-(harnessCPUSeconds()-cpu))/u.seconds/e.numCPU)
 	err = errors.Join(err, cpuErr, c.stop(), c.removeData())
@@ -69,7 +71,7 @@ func measureStartup(c *target, e *environment) (metricValues, resourceUsage, err
 	})
 }
 
-func idleMemory(c *target, e *environment) (metricValues, resourceUsage, error) {
+func measureIdleMemory(c *target, e *environment) (metricValues, resourceUsage, error) {
 	return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 		time.Sleep(2 * time.Second)
 		m, err := c.residentMiB()
@@ -77,9 +79,9 @@ func idleMemory(c *target, e *environment) (metricValues, resourceUsage, error) 
 	})
 }
 
-// idleConnections measures the memory and CPU cost of count connections that are idle after one
-// request.
-func idleConnections(count int) runFunc {
+// measureIdleConnections measures the memory and CPU cost of count connections that are idle after
+// one request.
+func measureIdleConnections(count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 			request, check := metadataFrame("none"), func([]byte) error { return nil }
@@ -108,7 +110,7 @@ func idleConnections(count int) runFunc {
 				return nil, err
 			}
 			const window = 10
-			u, err := measure(c, func() error { time.Sleep(window * time.Second); return nil })
+			u, err := measureUsage(c, func() error { time.Sleep(window * time.Second); return nil })
 			return metricValues{memoryPerConn: (after - before) * 1024 / float64(count), idleCPU: u.brokerCPU / window * 1e3}, err
 		})
 	}
@@ -117,8 +119,8 @@ func idleConnections(count int) runFunc {
 // idleCPU is the metric for the CPU usage of a broker that receives no client requests.
 const idleCPU = "idle CPU ms/s"
 
-// memoryAfterTransfer measures RSS after producing and fetching total bytes.
-func memoryAfterTransfer(total int64) runFunc {
+// measureMemoryAfterTransfer measures RSS after producing and fetching total bytes.
+func measureMemoryAfterTransfer(total int64) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 			topic := e.newTopicName()
@@ -135,8 +137,8 @@ func memoryAfterTransfer(total int64) runFunc {
 	}
 }
 
-// memoryWithPartitions measures RSS with count partitions of one record each.
-func memoryWithPartitions(count int) runFunc {
+// measureMemoryWithPartitions measures RSS with count partitions of one record each.
+func measureMemoryWithPartitions(count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 			startTime := time.Now()
@@ -149,7 +151,7 @@ func memoryWithPartitions(count int) runFunc {
 				return nil, err
 			}
 			m, err := c.residentMiB()
-			return metricValues{memoryRSS: m, createTime: created.Seconds(), firstProduceTime: time.Since(startTime).Seconds() - created.Seconds()}, err
+			return metricValues{memoryRSS: m, topicCreationSeconds: created.Seconds(), firstProduceSeconds: time.Since(startTime).Seconds() - created.Seconds()}, err
 		})
 	}
 }
@@ -170,6 +172,6 @@ func createTopics(c *target, e *environment, count int) (topics []string, err er
 }
 
 const (
-	createTime       = "create s"
-	firstProduceTime = "first record in each s"
+	topicCreationSeconds = "create s"
+	firstProduceSeconds  = "first record in each s"
 )

@@ -45,7 +45,8 @@ func run(args []string) error {
 		return err
 	}
 	if os.Getenv(inNamespaceEnv) == "" {
-		if err := fetchKafka(o); err != nil { // the namespace has no external network
+		// Download Apache Kafka first, because the network namespace has no external connectivity.
+		if err := downloadKafkaJars(o); err != nil {
 			return err
 		}
 		buildRdkafka(o)
@@ -57,7 +58,7 @@ func run(args []string) error {
 	if o.tls {
 		clientTLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
-	return benchmark(o)
+	return runBenchmarks(o)
 }
 
 // options holds the command-line flags.

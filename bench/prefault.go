@@ -44,7 +44,9 @@ func prefaultMemory(dir string, bytes int64) (release func() error, err error) {
 		for bytes > 0 {
 			if missing := minFree - freeMemory(); missing > 0 {
 				bytes = max(0, bytes-missing)
-				_ = f.Truncate(bytes) // a failure only raises the measured cost
+				// The error is ignored: a failed truncation only makes the run measure a higher CPU
+				// cost.
+				_ = f.Truncate(bytes)
 			}
 			select {
 			case <-done:

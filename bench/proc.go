@@ -80,12 +80,12 @@ func hostCPUSeconds() float64 {
 	return total / 100
 }
 
-// rss returns the resident set size of a process in MiB.
-func rss(pid int) (float64, error) { return readProcMiB(pid, "status", "VmRSS:") }
+// processRSSMiB returns the resident set size of a process in MiB.
+func processRSSMiB(pid int) (float64, error) { return readProcMiB(pid, "status", "VmRSS:") }
 
-// pss returns the proportional set size of a process in MiB. A sum of PSS values counts each shared
-// page once.
-func pss(pid int) (float64, error) { return readProcMiB(pid, "smaps_rollup", "Pss:") }
+// processPSSMiB returns the proportional set size of a process in MiB. A sum of PSS values counts
+// each shared page once.
+func processPSSMiB(pid int) (float64, error) { return readProcMiB(pid, "smaps_rollup", "Pss:") }
 
 // readProcMiB returns a memory field of /proc/PID/file, converted to MiB.
 func readProcMiB(pid int, file, field string) (float64, error) {
@@ -104,8 +104,8 @@ func readProcMiB(pid int, file, field string) (float64, error) {
 	return 0, fmt.Errorf("field %q not found in %s", field, f.Name())
 }
 
-// awaitIdleHost waits until other processes use less than 10% of the host's CPU. After timeout the
-// run proceeds anyway, and the report marks it if it was noisy.
+// awaitIdleHost waits until other processes use less than 10% of the host's CPU, or until timeout.
+// The report flags runs whose background CPU load exceeded noiseThreshold.
 func awaitIdleHost(timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
 		const window = 200 * time.Millisecond
@@ -126,8 +126,8 @@ type resourceUsage struct {
 	backgroundLoad float64 // fraction of the host's CPU used by other processes
 }
 
-// measure runs f and returns the CPU used by the broker, the client and other processes.
-func measure(c *target, f func() error) (resourceUsage, error) {
+// measureUsage runs f and returns the CPU used by the broker, the client and other processes.
+func measureUsage(c *target, f func() error) (resourceUsage, error) {
 	broker, err := c.cpuSeconds()
 	if err != nil {
 		return resourceUsage{}, err

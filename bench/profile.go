@@ -60,7 +60,7 @@ func downloadProfile(from *target, endpoint, path string) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", endpoint, resp.Status)
+		return fmt.Errorf("failed to download pprof endpoint %s: HTTP %s", endpoint, resp.Status)
 	}
 	f, err := os.Create(path)
 	if err != nil {

@@ -53,10 +53,10 @@ func (c *rawConn) readResponse(head []byte) (n, size int, err error) {
 func produceError(resp []byte, topic string) error {
 	errorCodePos := 4 + 4 + 2 + len(topic) + 4 + 4
 	if len(resp) < errorCodePos+2 {
-		return fmt.Errorf("short Produce response: %d bytes", len(resp))
+		return fmt.Errorf("truncated Produce response: %d bytes are too few to contain the error code", len(resp))
 	}
 	if code := int16(binary.BigEndian.Uint16(resp[errorCodePos:])); code != 0 {
-		return fmt.Errorf("produce: error code %d", code)
+		return fmt.Errorf("produce request failed with Kafka error code %d", code)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, tota
 	}
 	defer c.Close()
 	request := fetchFrame(topic, 0, size)
-	offsetAt := offsetPosition(request, topic)
+	offsetAt := fetchOffsetBytePosition(request, topic)
 	head := make([]byte, 256)
 	recordsAt := 4 + 4 + 2 + 4 + 4 + 2 + len(topic) + 4 + 4 + 2 + 8 + 8 + 8 + 4 + 4
 	for offset := int64(0); read < total; requests++ {
@@ -164,10 +164,10 @@ func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, tota
 			return requests, read, err
 		}
 		if n < recordsAt+4 {
-			return requests, read, fmt.Errorf("short Fetch response: %d bytes", n)
+			return requests, read, fmt.Errorf("truncated Fetch response: %d bytes are too few to contain the partition header", n)
 		}
 		if code := int16(binary.BigEndian.Uint16(head[recordsAt-34:])); code != 0 {
-			return requests, read, fmt.Errorf("fetch: error code %d", code)
+			return requests, read, fmt.Errorf("fetch request failed with Kafka error code %d", code)
 		}
 		records := int(binary.BigEndian.Uint32(head[recordsAt:]))
 		completeBatches := records / batchBytes
@@ -180,8 +180,8 @@ func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, tota
 	return requests, read, nil
 }
 
-// offsetPosition returns the byte position of the fetch offset in a fetchFrame.
-func offsetPosition(request []byte, topic string) int {
+// fetchOffsetBytePosition returns the byte position of the fetch offset in a fetchFrame.
+func fetchOffsetBytePosition(request []byte, topic string) int {
 	client := int(binary.BigEndian.Uint16(request[12:]))
 	return 14 + client + 4 + 4 + 4 + 4 + 1 + 4 + 4 + 4 + 2 + len(topic) + 4 + 4 + 4
 }

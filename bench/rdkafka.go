@@ -45,7 +45,7 @@ func (e *environment) hasRdkafka() bool {
 func (e *environment) runRdkafka(c *target, mode, topic string, count, size int) error {
 	out, err := combinedOutput(exec.Command(rdkafkaClientPath(e.options), mode, c.addr, topic, strconv.Itoa(count), strconv.Itoa(size)))
 	if err != nil {
-		return fmt.Errorf("librdkafka %s: %w\n%s", mode, err, out)
+		return fmt.Errorf("librdkafka client failed to %s: %w\n%s", mode, err, out)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func rdkafkaProduce(size, count int) runFunc {
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error { return e.runRdkafka(c, "produce", topic, count, size) })
+		u, err := measureUsage(c, func() error { return e.runRdkafka(c, "produce", topic, count, size) })
 		if err != nil {
 			return nil, u, err
 		}
@@ -73,7 +73,7 @@ func rdkafkaConsume(size, count int) runFunc {
 		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
 			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error { return e.runRdkafka(c, "consume", topic, count, size) })
+		u, err := measureUsage(c, func() error { return e.runRdkafka(c, "consume", topic, count, size) })
 		if err != nil {
 			return nil, u, err
 		}

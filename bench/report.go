@@ -29,10 +29,10 @@ type report struct {
 
 // workloadResult holds all runs of one workload.
 type workloadResult struct {
-	Workload string      `json:"cell"`
-	Goals    []goal      `json:"-"`
-	Runs     []runResult `json:"runs"`
-	Error    string      `json:"error,omitempty"` // the error that aborted the remaining runs
+	Workload string            `json:"cell"`
+	Goals    []performanceGoal `json:"-"`
+	Runs     []runResult       `json:"runs"`
+	Error    string            `json:"error,omitempty"` // the error that aborted the remaining runs
 }
 
 // runResult holds the measurements of one run against one target.
@@ -95,7 +95,7 @@ func median(list []float64) float64 {
 	return s[len(s)/2]
 }
 
-// medianRatio returns the median of the ratios of paired runs.
+// medianRatio returns the median of ours[i]/theirs[i], which compares two brokers run by run.
 func medianRatio(ours, theirs []float64) float64 {
 	var list []float64
 	for i := range min(len(ours), len(theirs)) {
@@ -108,7 +108,7 @@ func medianRatio(ours, theirs []float64) float64 {
 
 // orderedMetrics returns the metric names of v in report order, primary metrics first.
 func orderedMetrics(v metricValues) []string {
-	order := []string{cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord, startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, createTime, firstProduceTime, cleanRestartMs, uncleanRestartMs, clientCPU}
+	order := []string{cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord, startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds, cleanRestartMs, uncleanRestartMs, clientCPU}
 	var list []string
 	for _, m := range order {
 		if _, ok := v[m]; ok {

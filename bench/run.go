@@ -30,7 +30,7 @@ func (e *environment) newTopicName() string {
 	return fmt.Sprintf("bench%d", e.topics)
 }
 
-func benchmark(o options) error {
+func runBenchmarks(o options) error {
 	e := &environment{options: o, numCPU: float64(runtime.NumCPU())}
 	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
@@ -70,8 +70,8 @@ func benchmark(o options) error {
 	return errors.Join(err, r.printAndSave(o.out))
 }
 
-// runAll runs the workloads that share long-running brokers, then the workloads that start their
-// own.
+// runAll first runs the workloads that share long-running brokers, then the workloads that start a
+// new broker for each run.
 func (e *environment) runAll(r *report, list []*target) error {
 	var shared, fresh []workload
 	for _, c := range allWorkloads() {
@@ -124,7 +124,7 @@ func (e *environment) warmUp(c *target) error {
 	fmt.Fprintf(os.Stderr, "warming up %s for %s\n", c.name, duration)
 	load := []runFunc{
 		rawProduce(1000, 1024, 3*gb/10, 5), rawProduce(16, 1000, gb/10, 5), singleRecordProduce(64, 12_800, nil), singleRecordProduce(1, 2_000, nil),
-		rawFetch(4*mib, gb), metadataRequests(64, 12_800), franzProduce(1024, 200_000), franzConsume(1024, 200_000),
+		rawFetch(4*mib, gb), measureMetadataRequests(64, 12_800), franzProduce(1024, 200_000), franzConsume(1024, 200_000),
 		singleRecordProduce(64, 3_200, []string{"flush.messages=1"}),
 	}
 	if e.cluster {
@@ -191,7 +191,7 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 			}
 			v, u, err := c.run(b, e)
 			if err = errors.Join(err, release()); err != nil {
-				return fmt.Errorf("%s, %s, run %d: %w", c.name, b.name, pair+1, err)
+				return fmt.Errorf("workload %q failed on %s in run %d: %w", c.name, b.name, pair+1, err)
 			}
 			result.addRun(b.label(), v, u)
 			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.name, formatRun(v, u))

@@ -15,35 +15,35 @@ import (
 )
 
 // scalingWorkloads returns the workloads that vary one parameter, such as the partition or
-// connection count. All but one require -full.
+// connection count. All except the 1 GB restart require the -full flag.
 func scalingWorkloads() []workload {
 	var list []workload
 	for _, n := range []int{1, 100, 1000, 10_000} {
-		list = append(list, workload{name: fmt.Sprintf("partitions: %d", n), fullOnly: true, fresh: true, maxRuns: 2, run: partitionScaling(n)})
+		list = append(list, workload{name: fmt.Sprintf("partitions: %d", n), fullOnly: true, fresh: true, maxRuns: 2, run: measurePartitionScaling(n)})
 	}
 	for _, n := range []int{1, 100, 1000, 5000} {
-		list = append(list, workload{name: fmt.Sprintf("connections: %d, Metadata", n), fullOnly: true, maxRuns: 3, kfake: true, run: metadataRequests(n, max(30_000, 20*n))})
+		list = append(list, workload{name: fmt.Sprintf("connections: %d, Metadata", n), fullOnly: true, maxRuns: 3, kfake: true, run: measureMetadataRequests(n, max(30_000, 20*n))})
 	}
 	for _, n := range []int{1, 10, 50} {
-		list = append(list, workload{name: fmt.Sprintf("consumers of one partition: %d", n), fullOnly: true, maxRuns: 3, kfake: true, bytes: gb / 2, run: consumerFanOut(n)})
+		list = append(list, workload{name: fmt.Sprintf("consumers of one partition: %d", n), fullOnly: true, maxRuns: 3, kfake: true, bytes: gb / 2, run: measureConsumerFanOut(n)})
 	}
 	for _, n := range []int{10, 100, 1024, 10_000, 100_000} {
 		count := min(3_000_000, gb/n)
 		list = append(list, workload{name: fmt.Sprintf("record size: %d B", n), fullOnly: true, maxRuns: 3, kfake: true, bytes: int64(n * count), run: franzProduce(n, count)})
 	}
 	for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
-		list = append(list, workload{name: "compression: " + codec + ", 1 KB", fullOnly: true, maxRuns: 3, kfake: true, bytes: gb / 2, run: franzProduce(1024, 400_000, compression(codec))})
+		list = append(list, workload{name: "compression: " + codec + ", 1 KB", fullOnly: true, maxRuns: 3, kfake: true, bytes: gb / 2, run: franzProduce(1024, 400_000, producerCompressionOption(codec))})
 	}
 	for _, n := range []int{1, 100, 1000} {
-		list = append(list, workload{name: fmt.Sprintf("groups: %d, commits of 4 partitions on 32 connections", n), fullOnly: true, maxRuns: 3, run: offsetCommits(n, 20_000)})
+		list = append(list, workload{name: fmt.Sprintf("groups: %d, commits of 4 partitions on 32 connections", n), fullOnly: true, maxRuns: 3, run: measureOffsetCommits(n, 20_000)})
 	}
 	for _, n := range []int64{1, 10} {
-		list = append(list, workload{name: fmt.Sprintf("restart with GB: %d", n), fullOnly: n > 1, fresh: true, maxRuns: 2, bytes: gb, run: recoveryTime(n * gb)})
+		list = append(list, workload{name: fmt.Sprintf("restart with GB: %d", n), fullOnly: n > 1, fresh: true, maxRuns: 2, bytes: gb, run: measureRecoveryTime(n * gb)})
 	}
 	return list
 }
 
-func compression(name string) kgo.Opt {
+func producerCompressionOption(name string) kgo.Opt {
 	codecs := map[string]kgo.CompressionCodec{
 		"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}
@@ -55,10 +55,10 @@ const (
 	uncleanRestartMs = "restart after kill -9 ms"
 )
 
-// partitionScaling creates count partitions, produces a record to each, and restarts the broker
-// after SIGKILL and after a clean shutdown. A restart is complete when the last topic can be
+// measurePartitionScaling creates count partitions, produces a record to each, and restarts the
+// broker after SIGKILL and after a clean shutdown. A restart is complete when the last topic can be
 // fetched.
-func partitionScaling(count int) runFunc {
+func measurePartitionScaling(count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
 			v, startTime := metricValues{}, time.Now()
@@ -66,12 +66,12 @@ func partitionScaling(count int) runFunc {
 			if err != nil {
 				return nil, err
 			}
-			v[createTime] = time.Since(startTime).Seconds()
+			v[topicCreationSeconds] = time.Since(startTime).Seconds()
 			startTime = time.Now()
 			if err := produceToAllPartitions(c, topics, count); err != nil {
 				return nil, err
 			}
-			v[firstProduceTime] = time.Since(startTime).Seconds()
+			v[firstProduceSeconds] = time.Since(startTime).Seconds()
 			if v[memoryRSS], err = c.residentMiB(); err != nil {
 				return nil, err
 			}
@@ -82,9 +82,9 @@ func partitionScaling(count int) runFunc {
 	}
 }
 
-// recoveryTime produces total bytes to ten partitions and restarts the broker. It measures the time
-// from exec until a record has been fetched from every partition.
-func recoveryTime(total int64) runFunc {
+// measureRecoveryTime produces total bytes to ten partitions and restarts the broker. It measures
+// the time from exec until a record has been fetched from every partition.
+func measureRecoveryTime(total int64) runFunc {
 	const partitions = 10
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
@@ -151,8 +151,8 @@ func fetchFirstRecords(c *target, topic string, partitions int) error {
 	}, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: maps.Clone(from)}), kgo.FetchMaxPartitionBytes(mib))
 }
 
-// consumerFanOut fetches the same 100 MB with the given number of concurrent consumers.
-func consumerFanOut(consumers int) runFunc {
+// measureConsumerFanOut fetches the same 100 MB with the given number of concurrent consumers.
+func measureConsumerFanOut(consumers int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		const total = gb / 10
 		topic := e.newTopicName()
@@ -160,7 +160,7 @@ func consumerFanOut(consumers int) runFunc {
 		if err != nil {
 			return nil, resourceUsage{}, err
 		}
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			errs := make([]error, consumers)
 			var wg sync.WaitGroup
 			for i := range errs {
@@ -176,9 +176,9 @@ func consumerFanOut(consumers int) runFunc {
 	}
 }
 
-// offsetCommits sends count OffsetCommit requests of four partitions each, round-robin over the
-// groups.
-func offsetCommits(groups, count int) runFunc {
+// measureOffsetCommits sends count OffsetCommit requests of four partitions each, round-robin over
+// the groups.
+func measureOffsetCommits(groups, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 4); err != nil {
@@ -191,9 +191,9 @@ func offsetCommits(groups, count int) runFunc {
 			if err := awaitCoordinator(c, group); err != nil {
 				return nil, resourceUsage{}, err
 			}
-			requests[i] = commitFrame(group, topic)
+			requests[i] = encodeOffsetCommitRequest(group, topic)
 		}
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			errs := make([]error, connections)
 			var wg sync.WaitGroup
 			for i := range errs {
@@ -231,9 +231,9 @@ func sendCommits(addr string, requests [][]byte, first, count int, topic string)
 	return nil
 }
 
-// commitFrame encodes an OffsetCommit request for four partitions of an empty group. Version 7 is
-// the last non-flexible version.
-func commitFrame(group, topic string) []byte {
+// encodeOffsetCommitRequest encodes an OffsetCommit request for four partitions of an empty group.
+// Version 7 is the last non-flexible version.
+func encodeOffsetCommitRequest(group, topic string) []byte {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
 	t := kmsg.NewOffsetCommitRequestTopic()

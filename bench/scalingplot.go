@@ -13,12 +13,12 @@ import (
 
 type series struct {
 	name   string
-	points []point
+	points []scalingPoint
 }
 
-// point is one workload of a series. x is NaN for a categorical parameter such as a compression
-// codec.
-type point struct {
+// scalingPoint is one workload's result on a scaling curve. x is NaN for a categorical parameter
+// such as a compression codec.
+type scalingPoint struct {
 	label  string
 	x      float64
 	result *workloadResult
@@ -42,13 +42,13 @@ func (r *report) scalingSeries() []*series {
 		if n, err := strconv.ParseFloat(strings.Fields(label)[0], 64); err == nil {
 			x = n
 		}
-		list[i].points = append(list[i].points, point{label, x, w})
+		list[i].points = append(list[i].points, scalingPoint{label, x, w})
 	}
 	return slices.DeleteFunc(list, func(f *series) bool { return len(f.points) < 2 })
 }
 
 func (f *series) isNumeric() bool {
-	return !slices.ContainsFunc(f.points, func(p point) bool { return math.IsNaN(p.x) })
+	return !slices.ContainsFunc(f.points, func(p scalingPoint) bool { return math.IsNaN(p.x) })
 }
 
 // metrics returns the names of the metrics to plot for the series.
@@ -62,8 +62,9 @@ func (f *series) metrics() []string {
 	return list
 }
 
-// curve returns a target's median at each point where it has data.
-func (f *series) curve(targetName, metric string) (x, y []float64) {
+// medianPoints returns the x values of the series and a broker's median of metric at each. Points
+// without data are omitted.
+func (f *series) medianPoints(targetName, metric string) (x, y []float64) {
 	for _, p := range f.points {
 		if list := p.result.samples(targetName, metric); len(list) > 0 && median(list) > 0 {
 			x, y = append(x, p.x), append(y, median(list))
@@ -105,7 +106,7 @@ func (r *report) scalingTable() string {
 			}
 			for _, c := range r.Targets {
 				text := "–"
-				if e := scalingExponent(f.curve(c, m)); !math.IsNaN(e) {
+				if e := scalingExponent(f.medianPoints(c, m)); !math.IsNaN(e) {
 					text = fmt.Sprintf("%.2f", e)
 				}
 				cells = append(cells, text)

@@ -20,8 +20,9 @@ import (
 
 // target is a broker under test: its name, start command and running process.
 type target struct {
-	name    string
-	prepare func(dir, properties string) error // formats a new data directory; may be nil
+	name string
+	// prepare formats a new data directory. It is nil if the broker needs no formatting.
+	prepare func(dir, properties string) error
 	command func(dir, properties string, port int) *exec.Cmd
 
 	// A cluster is represented by its first node, which is the controller and leads all measured
@@ -77,13 +78,13 @@ func newTarget(name string, o options) (*target, error) {
 			if c.node <= 1 {
 				format = append(format, "--standalone")
 			}
-			out, err := kafkaJava(o, "kafka.tools.StorageTool", format...).CombinedOutput()
+			out, err := kafkaJavaCommand(o, "kafka.tools.StorageTool", format...).CombinedOutput()
 			if err != nil {
 				return fmt.Errorf("formatting %s: %w\n%s", dir, err, out)
 			}
 			return nil
 		}
-		c.command = func(_, file string, _ int) *exec.Cmd { return kafkaJava(o, "kafka.Kafka", file) }
+		c.command = func(_, file string, _ int) *exec.Cmd { return kafkaJavaCommand(o, "kafka.Kafka", file) }
 	case "kfake", streamBaseline, requestBaseline:
 		self, err := os.Executable()
 		if err != nil {
@@ -98,9 +99,9 @@ func newTarget(name string, o options) (*target, error) {
 	return c, nil
 }
 
-// kafkaJava returns a command that runs an Apache Kafka class with the JVM flags and default heap
-// of kafka-server-start.sh.
-func kafkaJava(o options, class string, args ...string) *exec.Cmd {
+// kafkaJavaCommand returns a command that runs an Apache Kafka class with the JVM flags and default
+// heap of kafka-server-start.sh.
+func kafkaJavaCommand(o options, class string, args ...string) *exec.Cmd {
 	java := []string{
 		"-Xms1g", "-Xmx1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
 		"-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true",
@@ -110,8 +111,9 @@ func kafkaJava(o options, class string, args ...string) *exec.Cmd {
 	return exec.Command("java", append(java, args...)...)
 }
 
-// fetchKafka downloads Apache Kafka's jars. It must run before entering the network namespace.
-func fetchKafka(o options) error {
+// downloadKafkaJars downloads Apache Kafka's jars. It must run before entering the network
+// namespace.
+func downloadKafkaJars(o options) error {
 	if !strings.Contains(strings.Join(o.targets, ","), "kafka") {
 		return nil
 	}
@@ -134,11 +136,11 @@ func (c *target) createDataDir(parent string) (port int, err error) {
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port)
 	if clientTLSConfig != nil {
-		secured, err := c.configureTLS(port)
+		tlsProperties, err := c.configureTLS(port)
 		if err != nil {
 			return 0, err
 		}
-		text += secured
+		text += tlsProperties
 	}
 	if err := os.WriteFile(c.propertiesPath(), []byte(text), 0o600); err != nil {
 		return 0, err
@@ -308,7 +310,8 @@ func (c *target) deleteTopic(name string) error {
 	if _, err := c.sendRequest(req); err != nil {
 		return fmt.Errorf("deleting topic %s: %w", name, err)
 	}
-	for range 1500 { // brokers rename directories before deleting them
+	// Poll with a glob pattern, because brokers rename partition directories before deleting them.
+	for range 1500 {
 		remaining, err := filepath.Glob(filepath.Join(strings.TrimRight(c.dir, "+")+"*", "data", name+`[.\-]*`))
 		if err != nil || len(remaining) == 0 {
 			return err

@@ -30,14 +30,14 @@ const connectionRate = "connections/s per core"
 // tlsWorkloads returns the workloads for -tls. A new connection consists of a full handshake, one
 // request and a close.
 func tlsWorkloads() []workload {
-	half := []goal{{cpuPerGB, 0.5, 0, 0}}
+	half := []performanceGoal{{cpuPerGB, 0.5, 0, 0}}
 	list := []workload{
 		{name: "TLS: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, gb, 5), goals: half},
 		{name: "TLS: raw fetch, 4 MB", bytes: gb, run: rawFetch(4*mib, 2*gb), goals: half},
 		{name: "TLS: franz-go produce 1 KB, acks=all, idempotent", bytes: gb, run: franzProduce(1024, 600_000), goals: half},
 		{name: "TLS: franz-go consume 1 KB", bytes: gb, run: franzConsume(1024, 600_000), goals: half},
-		{name: "TLS: new connections, ECDSA P-256", run: newConnections(0, 4000), goals: []goal{{connectionRate, 1, 0, 0}}},
-		{name: "TLS: new connections, RSA 2048", run: newConnections(rsaPortOffset, 4000), goals: []goal{{connectionRate, 1, 0, 0}}},
+		{name: "TLS: new connections, ECDSA P-256", run: measureTLSHandshakes(0, 4000), goals: []performanceGoal{{connectionRate, 1, 0, 0}}},
+		{name: "TLS: new connections, RSA 2048", run: measureTLSHandshakes(rsaPortOffset, 4000), goals: []performanceGoal{{connectionRate, 1, 0, 0}}},
 	}
 	for i := range list {
 		list[i].tls = true
@@ -48,7 +48,7 @@ func tlsWorkloads() []workload {
 func tlsWarmup() []runFunc {
 	return []runFunc{
 		rawProduce(1000, 1024, 3*gb/10, 5), rawFetch(4*mib, gb), franzProduce(1024, 200_000), franzConsume(1024, 200_000),
-		newConnections(0, 1000), newConnections(rsaPortOffset, 1000),
+		measureTLSHandshakes(0, 1000), measureTLSHandshakes(rsaPortOffset, 1000),
 	}
 }
 
@@ -56,16 +56,16 @@ func tlsWarmup() []runFunc {
 // port.
 const rsaPortOffset = 2
 
-// newConnections opens count connections, eight at a time, to the broker's client port plus
+// measureTLSHandshakes opens count connections, eight at a time, to the broker's client port plus
 // portOffset.
-func newConnections(portOffset, count int) runFunc {
+func measureTLSHandshakes(portOffset, count int) runFunc {
 	return func(c *target, _ *environment) (metricValues, resourceUsage, error) {
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[c.name]+portOffset))
 		request := metadataFrame("none")
 		const concurrency = 8
 		var wg sync.WaitGroup
 		errs := make([]error, concurrency)
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			for i := range errs {
 				wg.Go(func() {
 					for n := 0; n < count/concurrency && errs[i] == nil; n++ {

@@ -40,25 +40,27 @@ type workload struct {
 	bytes int64
 	// run measures one target and deletes the topics it creates.
 	run runFunc
-	// fresh workloads start and stop their own brokers, with no other broker running.
+	// fresh is true if each run starts and stops its own broker, with no other broker running.
 	fresh bool
-	// cluster workloads run on three nodes (-cluster).
+	// cluster is true if the workload needs three nodes. The -cluster flag selects these workloads.
 	cluster bool
-	// tls workloads use TLS listeners (-tls).
+	// tls is true if the workload needs TLS listeners. The -tls flag selects these workloads.
 	tls      bool
-	fullOnly bool // runs only with -full
+	fullOnly bool // fullOnly is true if the workload runs only with the -full flag.
 	// If nonzero, maxRuns caps -runs. With -full, the cap applies only to fullOnly workloads.
-	maxRuns  int
-	baseline string // streamBaseline, requestBaseline or empty
-	kfake    bool   // whether kfake supports the workload
-	// rdkafka workloads need the client built from rdkafka/client.c.
+	maxRuns int
+	// baseline names the minimal server to compare with (streamBaseline or requestBaseline), if
+	// any.
+	baseline string
+	kfake    bool // kfake is true if franz-go's fake broker supports the workload.
+	// rdkafka is true if the workload needs the librdkafka client built from rdkafka/client.c.
 	rdkafka bool
-	goals   []goal
+	goals   []performanceGoal
 }
 
-// goal holds the limits for one metric: a ratio to Apache Kafka, an absolute value and a ratio to
-// the baseline. They are maximums for costs and minimums for rates. Zero means no limit.
-type goal struct {
+// performanceGoal holds the limits for one metric: a ratio to Apache Kafka, an absolute value and a
+// ratio to the baseline. They are maximums for costs and minimums for rates. Zero means no limit.
+type performanceGoal struct {
 	metric        string
 	ratio         float64
 	absolute      float64
@@ -92,20 +94,20 @@ func singleNodeWorkloads() []workload {
 func throughputWorkloads() []workload {
 	return []workload{
 		{name: "raw produce, 1 MB batches", bytes: 2 * gb, baseline: streamBaseline, kfake: true, run: rawProduce(1000, 1024, 2*gb, 5),
-			goals: []goal{{cpuPerGB, 0.5, 0.55, 1.8}, {throughput, 1.5, 1400, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 0.5, 0.55, 1.8}, {throughput, 1.5, 1400, 0}}},
 		{name: "raw produce, 16 KB batches", bytes: 6 * gb / 10, baseline: requestBaseline, kfake: true, run: rawProduce(16, 1000, 6*gb/10, 5),
-			goals: []goal{{cpuPerRequest, 0.25, 25, 0}}},
+			goals: []performanceGoal{{cpuPerRequest, 0.25, 25, 0}}},
 		{name: "raw fetch, 4 MB", bytes: gb, baseline: streamBaseline, kfake: true, run: rawFetch(4*mib, 4*gb),
-			goals: []goal{{cpuPerGB, 0.5, 0.13, 1.5}, {throughput, 2, 4500, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 0.5, 0.13, 1.5}, {throughput, 2, 4500, 0}}},
 		{name: "franz-go produce 1 KB, acks=all, idempotent", bytes: 12 * gb / 10, kfake: true, run: franzProduce(1024, 1_200_000),
-			goals: []goal{{cpuPerGB, 1 / 2.5, 0.6, 0}, {throughput, 1.8, 0, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0.6, 0}, {throughput, 1.8, 0, 0}}},
 		{name: "franz-go produce 100 B, acks=all, idempotent", maxRuns: secondaryRuns, bytes: gb / 2, run: franzProduce(100, 4_000_000)},
 		{name: "franz-go consume 1 KB", bytes: gb, kfake: true, run: franzConsume(1024, 1_000_000),
-			goals: []goal{{cpuPerGB, 0.5, 0, 0}}},
+			goals: []performanceGoal{{cpuPerGB, 0.5, 0, 0}}},
 		{name: "librdkafka produce 1 KB, acks=all, idempotent", maxRuns: secondaryRuns, bytes: gb, rdkafka: true, run: rdkafkaProduce(1024, 1_000_000)},
 		{name: "librdkafka consume 1 KB", maxRuns: secondaryRuns, bytes: gb, rdkafka: true, run: rdkafkaConsume(1024, 1_000_000)},
-		{name: "kafka-producer-perf-test 1 KB", maxRuns: secondaryRuns, bytes: gb, run: perfProduce(1024, 700_000)},
-		{name: "kafka-consumer-perf-test 1 KB", maxRuns: secondaryRuns, bytes: gb, run: perfConsume(1024, 1_000_000)},
+		{name: "kafka-producer-perf-test 1 KB", maxRuns: secondaryRuns, bytes: gb, run: javaProducerPerfTest(1024, 700_000)},
+		{name: "kafka-consumer-perf-test 1 KB", maxRuns: secondaryRuns, bytes: gb, run: javaConsumerPerfTest(1024, 1_000_000)},
 	}
 }
 
@@ -113,16 +115,16 @@ func requestWorkloads() []workload {
 	durable := []string{"flush.messages=1"}
 	return []workload{
 		{name: "one-record produce, 1 connection", bytes: 50_000_000, baseline: requestBaseline, run: singleRecordProduce(1, 30_000, nil),
-			goals: []goal{{cpuPerRequest, 1.0 / 3, 25, 0}}},
+			goals: []performanceGoal{{cpuPerRequest, 1.0 / 3, 25, 0}}},
 		{name: "one-record produce, 64 connections", bytes: 50_000_000, baseline: requestBaseline, kfake: true, run: singleRecordProduce(64, 128_000, nil),
-			goals: []goal{{cpuPerRequest, 0.5, 12, 0}}},
-		{name: "Metadata, 1 connection", maxRuns: secondaryRuns, baseline: requestBaseline, run: metadataRequests(1, 30_000)},
-		{name: "Metadata, 64 connections", maxRuns: secondaryRuns, baseline: requestBaseline, run: metadataRequests(64, 128_000)},
+			goals: []performanceGoal{{cpuPerRequest, 0.5, 12, 0}}},
+		{name: "Metadata, 1 connection", maxRuns: secondaryRuns, baseline: requestBaseline, run: measureMetadataRequests(1, 30_000)},
+		{name: "Metadata, 64 connections", maxRuns: secondaryRuns, baseline: requestBaseline, run: measureMetadataRequests(64, 128_000)},
 		{name: "durable one-record produce, 1 connection", maxRuns: secondaryRuns, bytes: 50_000_000, run: singleRecordProduce(1, 4_000, durable)},
 		{name: "durable one-record produce, 64 connections", bytes: 50_000_000, run: singleRecordProduce(64, 25_600, durable),
-			goals: []goal{{requestRate, 15, 45, 0}}},
+			goals: []performanceGoal{{requestRate, 15, 45, 0}}},
 		{name: "end to end at 1,000 records/s", bytes: 50_000_000, run: endToEndLatency(1000, 10*time.Second),
-			goals: []goal{{p50, 0.7, 0.35, 0}, {p99, 1.0 / 3, 0.8, 0}, {p999, 0.5, 4, 0}}},
+			goals: []performanceGoal{{p50, 0.7, 0.35, 0}, {p99, 1.0 / 3, 0.8, 0}, {p999, 0.5, 4, 0}}},
 		{name: "end to end at 100 records/s", fullOnly: true, maxRuns: 3, run: endToEndLatency(100, 10*time.Second)},
 		{name: "end to end at 10,000 records/s", fullOnly: true, maxRuns: 3, bytes: 200_000_000, run: endToEndLatency(10_000, 10*time.Second)},
 	}
@@ -130,13 +132,13 @@ func requestWorkloads() []workload {
 
 func footprintWorkloads() []workload {
 	return []workload{
-		{name: "exec to first Metadata", fresh: true, run: measureStartup, goals: []goal{{startupMs, 1.0 / 40, 50, 0}}},
-		{name: "resident when idle", fresh: true, run: idleMemory, goals: []goal{{memoryRSS, 1.0 / 15, 25, 0}}},
-		{name: "5,000 idle connections", fresh: true, maxRuns: 1, run: idleConnections(5000), goals: []goal{{memoryPerConn, 0, 12, 0}}},
-		{name: "resident after 10 GB written and read", fresh: true, maxRuns: 1, bytes: gb, run: memoryAfterTransfer(10 * gb),
-			goals: []goal{{memoryRSS, 1.0 / 18, 64, 0}}},
-		{name: "resident with 10,000 partitions", fresh: true, maxRuns: 1, run: memoryWithPartitions(10_000),
-			goals: []goal{{memoryRSS, 1.0 / 5, 150, 0}}},
+		{name: "exec to first Metadata", fresh: true, run: measureStartup, goals: []performanceGoal{{startupMs, 1.0 / 40, 50, 0}}},
+		{name: "resident when idle", fresh: true, run: measureIdleMemory, goals: []performanceGoal{{memoryRSS, 1.0 / 15, 25, 0}}},
+		{name: "5,000 idle connections", fresh: true, maxRuns: 1, run: measureIdleConnections(5000), goals: []performanceGoal{{memoryPerConn, 0, 12, 0}}},
+		{name: "resident after 10 GB written and read", fresh: true, maxRuns: 1, bytes: gb, run: measureMemoryAfterTransfer(10 * gb),
+			goals: []performanceGoal{{memoryRSS, 1.0 / 18, 64, 0}}},
+		{name: "resident with 10,000 partitions", fresh: true, maxRuns: 1, run: measureMemoryWithPartitions(10_000),
+			goals: []performanceGoal{{memoryRSS, 1.0 / 5, 150, 0}}},
 	}
 }
 
@@ -151,7 +153,7 @@ func rawProduce(count, size int, total int64, window int) runFunc {
 		batch := recordBatch(count, size)
 		n := int(total / int64(len(batch)))
 		request := produceFrame(topic, batch)
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			return sendRequests(c.addr, 1, n, window, request, func(a []byte) error { return produceError(a, topic) })
 		})
 		if err != nil {
@@ -192,7 +194,7 @@ func rawFetch(maxBytes int32, total int64) runFunc {
 		}
 		var n int
 		var read int64
-		u, err := measure(c, func() error {
+		u, err := measureUsage(c, func() error {
 			for read < total {
 				requests, bytes, err := fetchAll(c.addr, topic, batchBytes, records, maxBytes, gb-2*int64(maxBytes))
 				if err != nil {
@@ -233,7 +235,7 @@ func singleRecordProduce(connections, count int, configs []string) runFunc {
 	}
 }
 
-func metadataRequests(connections, count int) runFunc {
+func measureMetadataRequests(connections, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		if err := c.setUpTopic(topic, 1); err != nil {
@@ -241,7 +243,7 @@ func metadataRequests(connections, count int) runFunc {
 		}
 		v, u, err := measureRequests(c, connections, count, metadataFrame(topic), func(a []byte) error {
 			if len(a) < 30 {
-				return fmt.Errorf("short Metadata response: %d bytes", len(a))
+				return fmt.Errorf("truncated Metadata response: got %d bytes, want at least 30", len(a))
 			}
 			return nil
 		})
@@ -253,7 +255,7 @@ func metadataRequests(connections, count int) runFunc {
 }
 
 func measureRequests(c *target, connections, count int, request []byte, check func([]byte) error) (metricValues, resourceUsage, error) {
-	u, err := measure(c, func() error { return sendRequests(c.addr, connections, count, 1, request, check) })
+	u, err := measureUsage(c, func() error { return sendRequests(c.addr, connections, count, 1, request, check) })
 	if err != nil {
 		return nil, u, err
 	}
