@@ -33,7 +33,7 @@ type Assignment map[UUID][]int32
 type AssignMember struct {
 	ID         string
 	InstanceID string // group.instance.id; empty for a dynamic member
-	Rack       string // empty if unknown
+	Rack       string // Rack is the member's client.rack, or empty if unknown.
 	// Subscribed lists the IDs of the existing topics that the member subscribes to, sorted and
 	// distinct. Members with the same subscription may share the slice.
 	Subscribed []UUID
@@ -44,7 +44,7 @@ type AssignMember struct {
 
 // AssignSpec is the input of an Assignor.
 type AssignSpec struct {
-	Members []AssignMember // sorted by member ID
+	Members []AssignMember // Members lists the group's members, sorted by member ID.
 	// Homogeneous is true if all members subscribe to the same topics.
 	Homogeneous bool
 	Topics      Topics

@@ -30,7 +30,8 @@ func (RangeAssignor) Assign(spec *AssignSpec) []Assignment {
 		topics[id] = &rangeTopic{quota: info.Partitions / n, extra: info.Partitions % n}
 	}
 	assignments := make([]Assignment, len(spec.Members))
-	var subscribed []metadata.UUID // the subscription for which cursors was built
+	// subscribed is the previous member's topic list. Members with the same list reuse cursors.
+	var subscribed []metadata.UUID
 	var cursors []*rangeTopic
 	for _, i := range order {
 		m := &spec.Members[i]
@@ -90,8 +91,8 @@ func rangeMemberOrder(members []AssignMember) []int {
 	return order
 }
 
-// reuseIfUnchanged returns target if it equals a, so that an unchanged assignment keeps its
-// identity. Otherwise it returns a.
+// reuseIfUnchanged returns the previous target assignment if the new assignment a equals it, so
+// that the existing map is reused. Otherwise it returns a.
 func reuseIfUnchanged(target, a Assignment) Assignment {
 	if len(target) != len(a) {
 		return a

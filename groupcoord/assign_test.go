@@ -193,7 +193,7 @@ func TestUniformAssignorSpreadsEachTopicAcrossMembers(t *testing.T) {
 	}
 }
 
-func TestUniformAssignorReusesUnchangedTarget(t *testing.T) {
+func TestUniformAssignorReusesUnchangedAssignment(t *testing.T) {
 	for _, topics := range [][]int{{0, 1}, {0}} {
 		spec := homogeneousSpec(newFixedTopics(5, 5), 3)
 		spec.Members[2].Subscribed = sortedTopicIDs(topics...)

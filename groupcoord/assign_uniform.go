@@ -50,9 +50,11 @@ type uniformBuilder struct {
 	homogeneous bool            // all members have the same subscription
 	topicIDs    []metadata.UUID // subscribed topics, sorted
 	topicIndex  map[metadata.UUID]int
-	hasOwner    [][]bool            // indexed by topic and partition
-	assigned    [][]packedPartition // partitions assigned so far, by member
-	unchanged   []bool              // by member: assigned equals the previous target
+	// hasOwner[t][p] is true if a member retained partition p of topic t from its previous target.
+	hasOwner [][]bool
+	assigned [][]packedPartition // assigned[i] holds the partitions assigned to member i so far.
+	// unchanged[i] is true while member i's partitions equal its previous target assignment.
+	unchanged []bool
 }
 
 func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
@@ -174,8 +176,9 @@ func uniformQuotas(previous []int, partitions int) []int {
 func interleaveTopics(packed []packedPartition) []packedPartition {
 	slices.Sort(packed)
 	type rankedPartition struct {
-		partition   packedPartition
-		rank, total int // position within the topic, and the topic's total
+		partition packedPartition
+		// rank is the partition's index among the total input partitions of its topic.
+		rank, total int
 	}
 	ranked := make([]rankedPartition, 0, len(packed))
 	for from := 0; from < len(packed); {

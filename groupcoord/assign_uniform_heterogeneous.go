@@ -72,7 +72,7 @@ func (u *uniformBuilder) assignPartition(member int, s packedPartition) {
 }
 
 // balanceGreedily moves partitions directly from heavily to lightly loaded members while the
-// imbalance is too large for the chain search to fix quickly. It does nothing for small groups.
+// imbalance is too large for moveChainSearch to fix quickly. It does nothing for small groups.
 func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 	const steps = 10_000_000 // search budget; each step takes a few nanoseconds
 	search, load := 1+len(u.topicIDs), make([]int, len(u.members))
@@ -100,7 +100,7 @@ func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 			}
 			load[donor]--
 			load[to]++
-			u.assigned[to] = append(u.assigned[to], u.repackForOwner(to, s))
+			u.assigned[to] = append(u.assigned[to], u.markNewUnlessPreviouslyOwned(to, s))
 			u.unchanged[donor], u.unchanged[to] = false, false
 		}
 		u.assigned[donor] = retained
@@ -118,8 +118,9 @@ func (u *uniformBuilder) memberIndexes() []int {
 	return all
 }
 
-// repackForOwner returns s with the "new" flag set unless the member owned the partition before.
-func (u *uniformBuilder) repackForOwner(member int, s packedPartition) packedPartition {
+// markNewUnlessPreviouslyOwned returns s with the "new" flag set unless the member owned the
+// partition before.
+func (u *uniformBuilder) markNewUnlessPreviouslyOwned(member int, s packedPartition) packedPartition {
 	s = packPartition(s.topic(), s.partition())
 	if u.previouslyOwned(member, s) {
 		return s
@@ -127,7 +128,8 @@ func (u *uniformBuilder) repackForOwner(member int, s packedPartition) packedPar
 	return s.asNew()
 }
 
-// balance moves partitions along chains until no chain improves the balance.
+// balance transfers partitions from the most loaded members to less loaded members, directly or
+// through intermediate members, until no transfer improves the balance.
 func (u *uniformBuilder) balance() {
 	c := &moveChainSearch{u: u, subscribers: u.subscribersByTopic(), done: make([]bool, len(u.members))}
 	u.balanceGreedily(c.subscribers)
@@ -146,7 +148,9 @@ func (u *uniformBuilder) balance() {
 			c.applyChain(end)
 			continue
 		}
-		for i := range c.cost { // no member reachable from the most loaded members can accept more
+		// No member that the search reached can take a partition from the most loaded members, so
+		// exclude them all from later searches.
+		for i := range c.cost {
 			if i < len(u.members) && c.cost[i] >= 0 {
 				c.done[i] = true
 			}
@@ -160,10 +164,14 @@ func (u *uniformBuilder) balance() {
 type moveChainSearch struct {
 	u           *uniformBuilder
 	subscribers [][]int
-	done        []bool // by member: no chain from this member improves the balance
-	cost        []int  // by node: partitions taken from previous owners, or -1 if unreached
-	from        []int  // by node: predecessor on the chain, or -1
-	seen        []bool // by node: already visited
+	// done[i] is true if no sequence of partition moves starting at member i improves the balance.
+	done []bool
+	// cost[n] is the number of partitions taken from their previous owners on the cheapest path to
+	// graph node n, or -1 if n has not been reached.
+	cost []int
+	// from[n] is the predecessor of graph node n on its cheapest path, or -1 if it has none.
+	from []int
+	seen []bool // seen[n] is true once the search has visited graph node n.
 }
 
 func (c *moveChainSearch) reset() {
@@ -175,7 +183,8 @@ func (c *moveChainSearch) reset() {
 // least two fewer. If there is none, it returns -1 and leaves cost set for every reachable node.
 func (c *moveChainSearch) search(maxLoad int) int {
 	clear(c.seen)
-	current, next := []int{}, []int{} // queues for the current cost and for cost+1
+	// current and next are the breadth-first search queues for nodes at cost and at cost+1.
+	current, next := []int{}, []int{}
 	for n := range c.cost {
 		c.cost[n], c.from[n] = -1, -1
 		if n < len(c.u.members) && !c.done[n] && len(c.u.assigned[n]) == maxLoad {
@@ -209,7 +218,7 @@ func (c *moveChainSearch) search(maxLoad int) int {
 	return -1
 }
 
-// visitMember enqueues the topics of which a member has partitions.
+// visitMember adds the topics of a member's assigned partitions to the search queues.
 func (c *moveChainSearch) visitMember(member int, current, next []int) (_, _ []int) {
 	packed := c.u.assigned[member]
 	for from := 0; from < len(packed); {
@@ -271,7 +280,7 @@ func (u *uniformBuilder) movePartition(donor, receiver, topic int) {
 			choice, rank = i, r
 		}
 	}
-	s := u.repackForOwner(receiver, u.assigned[donor][choice])
+	s := u.markNewUnlessPreviouslyOwned(receiver, u.assigned[donor][choice])
 	u.assigned[donor] = slices.Delete(u.assigned[donor], choice, choice+1)
 	u.unchanged[donor] = false
 	u.assignPartition(receiver, s)

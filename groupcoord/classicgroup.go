@@ -15,7 +15,7 @@ type State int8
 
 // Classic group states, named as in Kafka.
 const (
-	Empty               State = iota // no members, but possibly committed offsets
+	Empty               State = iota // Empty groups have no members but may have committed offsets.
 	PreparingRebalance               // waiting for members to send JoinGroup
 	CompletingRebalance              // waiting for the leader's SyncGroup
 	Stable                           // the leader has provided the assignment
@@ -55,13 +55,16 @@ type classicMember struct {
 	instanceID                       *string // group.instance.id; nil for a dynamic member
 	clientID, clientHost             string
 	rebalanceTimeout, sessionTimeout time.Duration
-	protocols                        []supportedProtocol // in order of preference
-	assignment                       []byte
-	// The deferred JoinGroup and SyncGroup requests, or 0.
+	// protocols lists the member's protocols, most preferred first.
+	protocols  []supportedProtocol
+	assignment []byte
+	// joinToken and syncToken identify the member's JoinGroup and SyncGroup requests that await a
+	// response. They are 0 if there is no such request.
 	joinToken, syncToken coordinator.Token
-	isNew                bool // has not completed a join phase yet
-	awaitingSync         bool // has not sent SyncGroup in this generation
-	// Marked for removal from classicGroup.members.
+	isNew                bool // isNew is true until the member completes its first join phase.
+	// awaitingSync is true until the member sends SyncGroup for the current generation.
+	awaitingSync bool
+	// removed marks the member for deletion from classicGroup.members by compactMembers.
 	removed bool
 	session coordinator.Deadline
 }
@@ -97,26 +100,33 @@ type classicGroup struct {
 	id              string
 	state, previous State
 	generation      int32
-	synced          bool    // the generation reached Stable and was persisted
-	protocolType    string  // empty for a simple group, which only commits offsets
-	protocol        *string // protocol selected for the current generation
-	leader          string  // leader's member ID, or empty
-	stateTimestamp  int64   // Unix ms of the last state change, or -1
-	members         []*classicMember
-	byID            map[string]*classicMember
-	staticMembers   map[string]string // instance ID → member ID
-	pending         map[string]*pendingMember
-	joined          int            // number of members with a deferred JoinGroup
-	supported       map[string]int // protocol name → number of supporting members
-	largeBytesTotal int            // memory charged for large members; see memory.go
+	// synced is true once the current generation has become Stable and was persisted.
+	synced bool
+	// protocolType is, for example, "consumer". It is empty if the group only commits offsets.
+	protocolType   string
+	protocol       *string // protocol selected for the current generation
+	leader         string  // leader's member ID, or empty
+	stateTimestamp int64   // Unix ms of the last state change, or -1
+	members        []*classicMember
+	byID           map[string]*classicMember
+	staticMembers  map[string]string // instance ID → member ID
+	pending        map[string]*pendingMember
+	joined         int            // number of members with a deferred JoinGroup
+	supported      map[string]int // protocol name → number of supporting members
+	// largeBytesTotal is the total size of the members of at least largeMemberThreshold bytes.
+	largeBytesTotal int
 	// subscribed is the set of topics that the members subscribe to, or nil if unknown.
 	subscribed map[string]bool
 
-	joinDeadline   coordinator.Deadline
-	joinDelay      time.Duration // length of the current initial rebalance delay
-	joinRemaining  time.Duration // maximum further extension of the initial delay
-	initialDelay   bool          // joinDeadline is timing the initial rebalance delay
-	newMemberAdded bool          // a member joined since the delay was last extended
+	joinDeadline coordinator.Deadline
+	joinDelay    time.Duration // length of the current initial rebalance delay
+	// joinRemaining is the maximum time by which the initial rebalance delay can still be extended.
+	joinRemaining time.Duration
+	// initialDelay is true while the group waits for group.initial.rebalance.delay.ms.
+	initialDelay bool
+	// newMemberAdded is true if a member joined since the initial rebalance delay was last
+	// scheduled.
+	newMemberAdded bool
 	syncDeadline   coordinator.Deadline
 }
 
@@ -130,7 +140,7 @@ func newClassicGroup(id string, nowMs int64) *classicGroup {
 
 func (g *classicGroup) transitionTo(to State, nowMs int64) {
 	if !slices.Contains(validPreviousStates[to], g.state) {
-		panic("group " + g.id + ": " + g.state.String() + " to " + to.String())
+		panic("group " + g.id + " in state " + g.state.String() + " cannot transition to " + to.String())
 	}
 	g.previous, g.state, g.stateTimestamp = g.state, to, nowMs
 }
@@ -144,16 +154,16 @@ func (g *classicGroup) addMember(m *classicMember) {
 	}
 	g.members = append(g.members, m)
 	g.byID[m.id] = m
-	g.countProtocols(m, 1)
+	g.updateProtocolCounts(m, 1)
 	if m.joinToken != 0 {
 		g.joined++
 	}
 	delete(g.pending, m.id)
 }
 
-// countProtocols adds (n = 1) or subtracts (n = -1) a member's protocols and size in the group's
-// totals.
-func (g *classicGroup) countProtocols(m *classicMember, n int) {
+// updateProtocolCounts adds (n = 1) or subtracts (n = -1) a member's protocols and size in the
+// group's totals.
+func (g *classicGroup) updateProtocolCounts(m *classicMember, n int) {
 	g.largeBytesTotal += n * chargeableBytes(classicMemberBytes(g.protocolType, m.protocols))
 	for _, p := range m.protocols {
 		g.supported[p.name] += n
@@ -190,7 +200,7 @@ func (g *classicGroup) markRemoved(id string) {
 		return
 	}
 	g.setAwaitingJoin(m, 0)
-	g.countProtocols(m, -1)
+	g.updateProtocolCounts(m, -1)
 	delete(g.byID, id)
 	if m.instanceID != nil {
 		delete(g.staticMembers, *m.instanceID)

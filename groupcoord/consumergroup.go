@@ -13,11 +13,12 @@ type ConsumerState int8
 
 // Consumer group states, named as in Kafka.
 const (
-	ConsumerEmpty       ConsumerState = iota // no members, but possibly committed offsets
-	ConsumerAssigning                        // the target assignment is out of date
-	ConsumerReconciling                      // members are converging on the target assignment
-	ConsumerStable                           // every member has its target assignment
-	ConsumerDead                             // the group does not exist
+	// ConsumerEmpty groups have no members but may have committed offsets.
+	ConsumerEmpty       ConsumerState = iota
+	ConsumerAssigning                 // the target assignment is out of date
+	ConsumerReconciling               // members are converging on the target assignment
+	ConsumerStable                    // every member has its target assignment
+	ConsumerDead                      // the group does not exist
 )
 
 //nolint:gochecknoglobals // read-only lookup table
@@ -63,7 +64,8 @@ type consumerMember struct {
 	assigned             assignedPartitions // partitions that the member may consume
 	revoking             assignedPartitions // partitions pending revocation, possibly still in use
 
-	timers *memberTimers // shared by all copies of the member
+	// timers is a pointer so that the deadlines survive when an update copies the member.
+	timers *memberTimers
 }
 
 // memberTimers holds a member's deadlines, which are not persisted.
@@ -71,7 +73,8 @@ type memberTimers struct {
 	session        coordinator.Deadline
 	rebalance      coordinator.Deadline // deadline for revoking partitions
 	rebalanceEpoch int32                // member epoch when the rebalance deadline was set
-	join, sync     coordinator.Deadline // used only by classic protocol members
+	// join and sync are the JoinGroup and SyncGroup deadlines of a classic protocol member.
+	join, sync coordinator.Deadline
 }
 
 func newConsumerMember(id string) *consumerMember {
@@ -120,8 +123,10 @@ func (c *consumerMember) subscribedRegex() string {
 
 // resolvedRegex holds the topics that matched a subscription regex.
 type resolvedRegex struct {
-	topics             []string // sorted topic names
-	version, timestamp int64    // Topics.Version and Unix ms at resolution
+	topics []string // sorted topic names
+	// version and timestamp are the Topics.Version and the time (Unix ms) at which the regex was
+	// resolved.
+	version, timestamp int64
 }
 
 // consumerGroup is a group that uses the consumer rebalance protocol (KIP-848). Its persistent
@@ -131,26 +136,28 @@ type consumerGroup struct {
 	epoch           int32
 	hash            int64 // metadata hash of the subscribed topics
 	assignmentEpoch int32
-	// Unix ms of the last target assignment, or 0. For an empty group, the time the last member
-	// left.
+	// assignedAt is the time (Unix ms) at which the target assignment was computed, or 0 if
+	// unknown. For an empty group, it is the time the last member left.
 	assignedAt int64
 	members    map[string]*consumerMember
 	target     map[string]Assignment // target assignment by member ID
 	regexes    map[string]resolvedRegex
 
 	// Indexes derived from the persistent state.
-	staticMembers   map[string]string // instance ID → member ID
-	owners          map[UUID]map[int32]string
-	byName          map[string]int // topic name → number of subscribers
-	byRegex         map[string]int // regex → number of subscribers
-	byAssignor      map[string]int
-	classicCount    int            // number of classic protocol members
-	supported       map[string]int // classic protocol name → number of supporting members
-	reconciled      int            // number of members reconciled to the target assignment
-	largeBytesTotal int            // memory charged for large members; see memory.go
+	staticMembers map[string]string // instance ID → member ID
+	owners        map[UUID]map[int32]string
+	byName        map[string]int // topic name → number of subscribers
+	byRegex       map[string]int // regex → number of subscribers
+	byAssignor    map[string]int
+	classicCount  int            // number of classic protocol members
+	supported     map[string]int // classic protocol name → number of supporting members
+	reconciled    int            // number of members reconciled to the target assignment
+	// largeBytesTotal is the total size of the members of at least largeMemberThreshold bytes.
+	largeBytesTotal int
 
 	// In-memory state that is not persisted.
-	hashVersion      int64     // Topics.Version for which hash is valid, or -1
+	// hashVersion is the Topics.Version for which hash was computed, or -1 if hash is stale.
+	hashVersion      int64
 	regexVersion     int64     // Topics.Version at the last regex refresh
 	regexRefreshedAt int64     // Unix ms of the last regex refresh
 	oversizedEpoch   int32     // group epoch whose assignment was too large to persist, or 0
@@ -209,7 +216,7 @@ func (g *consumerGroup) removeMember(id string) {
 // the copy of the member that replaces c or is replaced by it, or nil.
 func (g *consumerGroup) updateMemberCounts(c, other *consumerMember, n int) {
 	if !c.sharesSubscription(other) {
-		g.countSubscription(c, n)
+		g.updateSubscriptionCounts(c, n)
 	}
 	if c.isReconciledTo(g.assignmentEpoch) {
 		g.reconciled += n
@@ -226,7 +233,7 @@ func (c *consumerMember) sharesSubscription(other *consumerMember) bool {
 		len(c.topics) == len(other.topics) && (len(c.topics) == 0 || &c.topics[0] == &other.topics[0])
 }
 
-func (g *consumerGroup) countSubscription(c *consumerMember, n int) {
+func (g *consumerGroup) updateSubscriptionCounts(c *consumerMember, n int) {
 	g.largeBytesTotal += n * chargeableBytes(c.subscriptionBytes())
 	for _, topic := range c.topics {
 		if adjustRefCount(g.byName, topic, n) {

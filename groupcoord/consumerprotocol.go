@@ -55,7 +55,9 @@ func sortedUnique(names []string) []string {
 	all := append([]string(nil), names...)
 	slices.Sort(all)
 	if all = slices.Compact(all); len(all) < len(names) {
-		return slices.Clone(all) // the result is retained, so drop the excess capacity
+		// The group retains the result, so copy it to release the capacity that the duplicates
+		// used.
+		return slices.Clone(all)
 	}
 	return all
 }
@@ -80,7 +82,8 @@ func countSubscribedTopics(subscription []byte) int {
 }
 
 func readPartitions(r *wire.FieldReader) []namedPartitions {
-	const minEntryBytes = 2 + 4 // an empty topic name and an empty partition list
+	// The smallest entry has an empty topic name (2 bytes) and no partitions (4 bytes).
+	const minEntryBytes = 2 + 4
 	list := make([]namedPartitions, r.Count(minEntryBytes))
 	for i := range list {
 		list[i].topic = r.NonNullString()

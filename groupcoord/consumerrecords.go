@@ -20,9 +20,9 @@ type UUID = metadata.UUID
 // are written.
 const keyConsumerGroupPartitionMetadata int16 = 4
 
-// consumerKey encodes a record key: the record type, the group ID and optionally a member ID or
-// regex.
-func consumerKey(key int16, parts ...string) []byte {
+// encodeConsumerGroupKey encodes a record key: the record type, the group ID and optionally a
+// member ID or regex.
+func encodeConsumerGroupKey(key int16, parts ...string) []byte {
 	size := 2
 	for _, p := range parts {
 		size += 2 + len(p)
@@ -35,9 +35,9 @@ func consumerKey(key int16, parts ...string) []byte {
 	return b
 }
 
-// parseConsumerKey decodes the part of a key after the record type: the group ID and, if the type
-// has one, the member ID or regex.
-func parseConsumerKey(key int16, b []byte) (group, part string, err error) {
+// parseConsumerGroupKey decodes the part of a key after the record type: the group ID and, if the
+// type has one, the member ID or regex.
+func parseConsumerGroupKey(key int16, b []byte) (group, part string, err error) {
 	readString := func() string {
 		if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
 			err = fmt.Errorf("%w: truncated key of type %d", protocol.ErrMalformedRecord, key)
@@ -57,8 +57,8 @@ func parseConsumerKey(key int16, b []byte) (group, part string, err error) {
 	return group, part, err
 }
 
-// isConsumerKey reports whether a record type belongs to consumer groups.
-func isConsumerKey(key int16) bool {
+// isConsumerGroupRecordType reports whether a record type belongs to consumer groups.
+func isConsumerGroupRecordType(key int16) bool {
 	switch key {
 	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupMemberMetadata,
 		keyConsumerGroupTargetAssignmentMetadata, keyConsumerGroupTargetAssignmentMember,
@@ -74,17 +74,17 @@ type consumerRecordValue interface {
 	decode(r *protocol.FieldReader, v int16)
 }
 
-func consumerRecord(v consumerRecordValue, key int16, parts ...string) coordinator.Record {
-	return coordinator.Record{Key: consumerKey(key, parts...), Value: v.encode([]byte{0, 0}, 0)}
+func consumerGroupRecord(v consumerRecordValue, key int16, parts ...string) coordinator.Record {
+	return coordinator.Record{Key: encodeConsumerGroupKey(key, parts...), Value: v.encode([]byte{0, 0}, 0)}
 }
 
 func consumerTombstone(key int16, parts ...string) coordinator.Record {
-	return coordinator.Record{Key: consumerKey(key, parts...)}
+	return coordinator.Record{Key: encodeConsumerGroupKey(key, parts...)}
 }
 
-// parseConsumerValue decodes a version-prefixed record value into v.
-func parseConsumerValue(value []byte, v consumerRecordValue) error {
-	version, err := valueVersion(value, 0)
+// parseConsumerGroupValue decodes a version-prefixed record value into v.
+func parseConsumerGroupValue(value []byte, v consumerRecordValue) error {
+	version, err := parseValueVersion(value, 0)
 	if err != nil {
 		return err
 	}

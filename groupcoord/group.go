@@ -24,9 +24,11 @@ type group interface {
 	isEmpty() bool
 	// memberCount returns the number of members.
 	memberCount() int
-	// largeMemberBytes returns the memory charged for the group's large members; see memory.go.
+	// largeMemberBytes returns the total size of the members of at least largeMemberThreshold
+	// bytes, which counts toward the broker's member memory limit.
 	largeMemberBytes() int
-	// subscribesTo reports whether the group consumes a topic, which protects the topic's offsets.
+	// subscribesTo reports whether the group consumes a topic, in which case the topic's offsets do
+	// not expire and OffsetDelete rejects them.
 	subscribesTo(topic string) bool
 	// blocksOffsetDeletion reports whether OffsetDelete must fail because the members'
 	// subscriptions are unknown.

@@ -47,9 +47,12 @@ type Machine struct {
 
 	nextExpiryScan time.Time // time of the next offset expiry scan
 	scan           offsetExpiryScan
-	deletedTopics  map[string][]deletedTopic // deleted topics queued for the next scan, by name
-	logEndOffset   int64                     // offset of the next record in the log
-	largeGroups    map[string]bool           // IDs of groups that may have large members
+	// deletedTopics holds, by name, the deleted topics whose offsets the next expiry scan removes.
+	deletedTopics map[string][]deletedTopic
+	logEndOffset  int64 // offset of the next record in the log
+	// largeGroups holds the IDs of the groups that may have members of at least
+	// largeMemberThreshold bytes.
+	largeGroups map[string]bool
 
 	memberCountTime   time.Time // when cachedMemberCount was computed
 	cachedMemberCount int
@@ -135,7 +138,7 @@ func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) e
 	switch {
 	case p.recordType == keyGroupMetadata:
 		return m.replayClassicGroup(p.group, r.Value)
-	case isConsumerKey(p.recordType):
+	case isConsumerGroupRecordType(p.recordType):
 		return m.replayConsumerGroup(p, r.Value)
 	}
 	return m.replayOffset(recordOffset, producerID, p, r.Value)
@@ -151,7 +154,7 @@ func (m *Machine) replayClassicGroup(id string, value []byte) error {
 		}
 		return nil
 	}
-	metadata, err := parseGroup(value)
+	metadata, err := parseGroupMetadataValue(value)
 	if err != nil {
 		return err
 	}
@@ -164,12 +167,13 @@ func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, valu
 		m.offsets.remove(p.group, p.topic, p.partition)
 		return nil
 	}
-	o, err := parseOffset(value)
+	o, err := parseOffsetCommitValue(value)
 	if err != nil {
 		return err
 	}
 	if m.groups[p.group] == nil {
-		// A simple group, which only commits offsets.
+		// An offset without a group record belongs to a group that only commits offsets, so create
+		// it.
 		m.groups[p.group] = newClassicGroup(p.group, o.committedAt)
 	}
 	o.recordOffset = recordOffset

@@ -62,7 +62,7 @@ func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
 
 func (m *Machine) joinGroup(j joinContext) {
 	id := j.req.MemberID
-	if protocolBytes(j.protocols) > batchLimitMultiplier*m.settings.MaxBatchBytes() {
+	if protocolMetadataBytes(j.protocols) > batchLimitMultiplier*m.settings.MaxBatchBytes() {
 		// The metadata is far too large for the group's record, which stores one protocol per
 		// member. Apache Kafka accepts the join and returns the same error when it persists the
 		// group.
@@ -249,9 +249,9 @@ func (m *Machine) rejoinMember(g *classicGroup, member *classicMember, j joinCon
 }
 
 func (m *Machine) updateClassicMember(g *classicGroup, member *classicMember, j joinContext) {
-	g.countProtocols(member, -1)
+	g.updateProtocolCounts(member, -1)
 	member.protocols = j.protocols
-	g.countProtocols(member, 1)
+	g.updateProtocolCounts(member, 1)
 	member.rebalanceTimeout, member.sessionTimeout = j.rebalanceTimeout(), millisToDuration(j.req.SessionTimeoutMillis)
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError(member.id, kerr.RebalanceInProgress))
@@ -264,7 +264,7 @@ func (m *Machine) updateClassicMember(g *classicGroup, member *classicMember, j 
 func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id string) {
 	oldLeader := g.leader
 	member := g.byID[oldID]
-	if g.state == Stable && g.protocol != nil && !m.staticReplacementFits(g, j, member, id) {
+	if g.state == Stable && g.protocol != nil && !m.staticReplacementFitsInBatch(g, j, member, id) {
 		m.reply(j.from, JoinError("", kerr.UnknownServerError))
 		return
 	}
@@ -298,9 +298,10 @@ func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id 
 	}
 }
 
-// staticReplacementFits reports whether the group's record stays within the batch limit after a
-// static member is replaced. The member ID counts twice because it may also be the leader ID.
-func (m *Machine) staticReplacementFits(g *classicGroup, j joinContext, old *classicMember, id string) bool {
+// staticReplacementFitsInBatch reports whether the group's record stays within the batch limit
+// after a static member is replaced. The member ID counts twice because it may also be the leader
+// ID.
+func (m *Machine) staticReplacementFitsInBatch(g *classicGroup, j joinContext, old *classicMember, id string) bool {
 	next := classicMember{protocols: j.protocols}
 	growth := len(next.metadata(*g.protocol)) - len(old.metadata(*g.protocol)) + 2*max(0, len(id)-len(old.id))
 	return coordinator.RecordSize(g.metadataRecord())+growth <= m.settings.MaxBatchBytes()

@@ -25,17 +25,20 @@ type apiError = protocol.APIError
 type heartbeatRequest struct {
 	group, member string
 	epoch         int32
-	joining       bool // the request may create the member
+	joining       bool // joining is true if the request may add a new member to the group.
 	instanceID    *string
 	rack          *string
 	client        Client
-	topics        []string // nil if unchanged
-	regex         *string  // nil if unchanged
-	assignor      *string  // nil if unchanged
-	rebalanceMs   int32    // -1 if unchanged
-	owned         []kmsg.ConsumerGroupHeartbeatRequestTopic
-	classic       *classicMemberValue // set only for a JoinGroup
-	match         RegexMatch          // topics that match regex
+	// topics lists the subscribed topic names, or is nil if they are unchanged.
+	topics []string
+	regex  *string // regex is the subscription regex, or nil if it is unchanged.
+	// assignor names the requested server-side assignor, or is nil if it is unchanged.
+	assignor    *string
+	rebalanceMs int32 // rebalanceMs is the rebalance timeout, or -1 if it is unchanged.
+	owned       []kmsg.ConsumerGroupHeartbeatRequestTopic
+	// classic holds the protocols and session timeout of a JoinGroup. It is nil for a heartbeat.
+	classic *classicMemberValue
+	match   RegexMatch // match holds the topics that match the subscription regex.
 }
 
 // ConsumerGroupHeartbeat replies with a *kmsg.ConsumerGroupHeartbeatResponse. match is the
@@ -157,7 +160,9 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	c := m.reconcile(g, update.next, update.subscriptionChanged, hb)
 	config := m.settings.Consumer.Config(g.id)
 	m.scheduleConsumerSessionTimeout(g, c, config.SessionTimeout)
-	c.timers.join.Clear() // the member may have used the classic protocol before
+	// Cancel any JoinGroup and SyncGroup deadlines from the member's earlier use of the classic
+	// protocol.
+	c.timers.join.Clear()
 	c.timers.sync.Clear()
 
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
@@ -278,7 +283,7 @@ func (c *consumerMember) validateEpoch(epoch int32, owned []kmsg.ConsumerGroupHe
 	switch {
 	case epoch > c.epoch:
 		comparison = "greater"
-	case epoch < c.epoch && (epoch != c.previousEpoch || !c.isAssignedAll(owned)):
+	case epoch < c.epoch && (epoch != c.previousEpoch || !c.isAssignedAllPartitions(owned)):
 		comparison = "smaller"
 	default:
 		return nil
@@ -287,9 +292,9 @@ func (c *consumerMember) validateEpoch(epoch int32, owned []kmsg.ConsumerGroupHe
 		"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison, epoch, c.epoch)
 }
 
-// isAssignedAll reports whether every partition in owned is assigned to the member. It returns
-// false if owned is null.
-func (c *consumerMember) isAssignedAll(owned []kmsg.ConsumerGroupHeartbeatRequestTopic) bool {
+// isAssignedAllPartitions reports whether every partition in owned is assigned to the member. It
+// returns false if owned is null.
+func (c *consumerMember) isAssignedAllPartitions(owned []kmsg.ConsumerGroupHeartbeatRequestTopic) bool {
 	if owned == nil {
 		return false
 	}

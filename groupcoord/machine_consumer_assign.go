@@ -144,7 +144,7 @@ func (m *Machine) maybeUpdateTargetAssignment(g *consumerGroup) bool {
 	spec := g.buildAssignSpec(m.topics)
 	assignments := assignor.Assign(spec)
 	for i, a := range assignments {
-		if !m.assignmentFits(g, spec.Members[i].ID, a) {
+		if !m.assignmentFitsInBatch(g, spec.Members[i].ID, a) {
 			g.oversizedEpoch = g.epoch
 			m.logEvent(g, "target assignment exceeds max.message.bytes; keeping the previous assignment", "member", spec.Members[i].ID, "topics", len(a))
 			return false
@@ -249,7 +249,8 @@ func (m *Machine) reconcile(g *consumerGroup, c *consumerMember, subscriptionCha
 	}
 	m.saveCurrentAssignment(g, next)
 	if next.classic != nil {
-		return next // classic members use the join and sync timeouts instead
+		// Classic members have JoinGroup and SyncGroup deadlines instead of a revocation deadline.
+		return next
 	}
 	if next.state == memberUnrevoked {
 		m.scheduleRebalanceTimeout(g, next)
@@ -265,7 +266,7 @@ func (m *Machine) reconcile(g *consumerGroup, c *consumerMember, subscriptionCha
 func (g *consumerGroup) nextMemberState(
 	c *consumerMember, subscriptionChanged bool, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
-	cannotAdvance := c.state == memberStable && c.epoch == g.assignmentEpoch || c.state == memberUnrevoked && ownsAny(owned, c.revoking)
+	cannotAdvance := c.state == memberStable && c.epoch == g.assignmentEpoch || c.state == memberUnrevoked && ownsAnyPartition(owned, c.revoking)
 	switch {
 	case !cannotAdvance:
 		return g.computeNextAssignment(c, subscribed, owned)
@@ -275,9 +276,9 @@ func (g *consumerGroup) nextMemberState(
 	return c
 }
 
-// ownsAny reports whether a heartbeat's owned partitions include any partition in h. A null list
-// means unchanged and yields true.
-func ownsAny(owned []kmsg.ConsumerGroupHeartbeatRequestTopic, h assignedPartitions) bool {
+// ownsAnyPartition reports whether a heartbeat's owned partitions include any partition in h. A
+// null list means unchanged and yields true.
+func ownsAnyPartition(owned []kmsg.ConsumerGroupHeartbeatRequestTopic, h assignedPartitions) bool {
 	if owned == nil {
 		return true
 	}
@@ -315,7 +316,7 @@ func (c *consumerMember) revokeUnsubscribed(subscribed []UUID, owned []kmsg.Cons
 		return c
 	}
 	next.previousEpoch = c.epoch
-	if ownsAny(owned, next.revoking) {
+	if ownsAnyPartition(owned, next.revoking) {
 		next.state = memberUnrevoked
 	} else {
 		next.revoking = c.revoking
@@ -347,7 +348,7 @@ func (g *consumerGroup) computeNextAssignment(
 	}
 	next := *c
 	next.previousEpoch = c.epoch
-	if len(revoke) > 0 && ownsAny(owned, revoke) {
+	if len(revoke) > 0 && ownsAnyPartition(owned, revoke) {
 		next.state, next.assigned, next.revoking = memberUnrevoked, keep, revoke
 		return &next
 	}

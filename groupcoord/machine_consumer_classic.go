@@ -24,7 +24,7 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 		m.reply(j.from, JoinError(hb.member, kerr.MemberIDRequired))
 		return
 	}
-	downgrades := m.replacesLastConsumer(g, hb)
+	downgrades := m.replacesLastConsumerProtocolMember(g, hb)
 	s := m.updateSubscription(g, hb)
 	if !downgrades && !m.maybeUpdateTargetAssignment(g) && s.isNew {
 		m.removeConsumers(g, []*consumerMember{s.next})
@@ -74,8 +74,8 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 			return nil, apiErr.Code
 		}
 	}
-	// Reject before parsing; see checkMemberSize.
-	if protocolBytes(j.protocols) > m.settings.MaxBatchBytes() {
+	// Metadata above the batch size limit could not be persisted, so reject it without parsing it.
+	if protocolMetadataBytes(j.protocols) > m.settings.MaxBatchBytes() {
 		return nil, kerr.UnknownServerError
 	}
 	s, ok := parseSubscription(j.protocols[0].metadata)

@@ -63,7 +63,8 @@ func (m *Machine) validateOffsetFetch(f *Fetch) *kerr.Error {
 		return nil
 	}
 	if f.MemberID == nil {
-		return kerr.UnknownServerError // Kafka also fails this way on an epoch without a member ID
+		// Kafka also returns UNKNOWN_SERVER_ERROR for a member epoch without a member ID.
+		return kerr.UnknownServerError
 	}
 	switch c := g.members[*f.MemberID]; {
 	case c == nil:

@@ -18,7 +18,7 @@ func (m *Machine) saveMember(g *consumerGroup, c *consumerMember) {
 }
 
 func memberRecord(group string, c *consumerMember) coordinator.Record {
-	return consumerRecord(&consumerMemberValue{
+	return consumerGroupRecord(&consumerMemberValue{
 		InstanceID: c.instanceID, RackID: c.rack, ClientID: c.clientID, ClientHost: c.clientHost,
 		SubscribedTopicNames: c.topics, SubscribedTopicRegex: c.regex, RebalanceTimeoutMs: c.rebalanceTimeoutMs,
 		ServerAssignor: c.assignor, ClassicMemberMetadata: c.classic,
@@ -28,7 +28,7 @@ func memberRecord(group string, c *consumerMember) coordinator.Record {
 func (m *Machine) saveCurrentAssignment(g *consumerGroup, c *consumerMember) {
 	g.putMember(c)
 	g.lastProgress = m.now
-	m.appendRecord(consumerRecord(&consumerCurrentValue{
+	m.appendRecord(consumerGroupRecord(&consumerCurrentValue{
 		MemberEpoch: c.epoch, PreviousMemberEpoch: c.previousEpoch, State: int8(c.state),
 		AssignedPartitions: c.assigned.toRecordValue(), PartitionsPendingRevocation: c.revoking.toRecordValue(),
 	}, keyConsumerGroupCurrentMemberAssignment, g.id, c.id))
@@ -36,18 +36,18 @@ func (m *Machine) saveCurrentAssignment(g *consumerGroup, c *consumerMember) {
 
 func (m *Machine) saveGroupEpoch(g *consumerGroup, epoch int32, hash int64) {
 	g.epoch, g.hash, g.lastProgress = epoch, hash, m.now
-	m.appendRecord(consumerRecord(&consumerGroupValue{Epoch: epoch, MetadataHash: hash}, keyConsumerGroupMetadata, g.id))
+	m.appendRecord(consumerGroupRecord(&consumerGroupValue{Epoch: epoch, MetadataHash: hash}, keyConsumerGroupMetadata, g.id))
 }
 
 func (m *Machine) saveTargetAssignment(g *consumerGroup, id string, a Assignment) {
 	g.target[id] = a
-	m.appendRecord(consumerRecord(&consumerTargetMemberValue{TopicPartitions: a.toRecordValue()},
+	m.appendRecord(consumerGroupRecord(&consumerTargetMemberValue{TopicPartitions: a.toRecordValue()},
 		keyConsumerGroupTargetAssignmentMember, g.id, id))
 }
 
 func (m *Machine) saveAssignmentEpoch(g *consumerGroup, epoch int32, atMs int64) {
 	g.setAssignmentEpoch(epoch, atMs)
-	m.appendRecord(consumerRecord(&consumerTargetValue{AssignmentEpoch: epoch, AssignmentTimestamp: atMs},
+	m.appendRecord(consumerGroupRecord(&consumerTargetValue{AssignmentEpoch: epoch, AssignmentTimestamp: atMs},
 		keyConsumerGroupTargetAssignmentMetadata, g.id))
 }
 
@@ -57,7 +57,7 @@ func (m *Machine) saveRegex(g *consumerGroup, pattern string, r resolvedRegex) {
 }
 
 func regexRecord(group, pattern string, r resolvedRegex) coordinator.Record {
-	return consumerRecord(&consumerRegexValue{Topics: r.topics, Version: r.version, Timestamp: r.timestamp},
+	return consumerGroupRecord(&consumerRegexValue{Topics: r.topics, Version: r.version, Timestamp: r.timestamp},
 		keyConsumerGroupRegularExpression, group, pattern)
 }
 
@@ -117,7 +117,9 @@ func (m *Machine) replayConsumerGroup(p recordKey, value []byte) error {
 	if err := g.replay(p, value); err != nil {
 		return err
 	}
-	m.groups[g.id] = g // may replace a simple classic group created by earlier offset commits
+	// This may replace the empty classic group that was created when earlier offset commits were
+	// replayed.
+	m.groups[g.id] = g
 	return nil
 }
 
@@ -148,7 +150,7 @@ func (g *consumerGroup) replay(p recordKey, value []byte) error {
 	switch p.recordType {
 	case keyConsumerGroupMetadata:
 		var v consumerGroupValue
-		if err := parseConsumerValue(value, &v); err != nil {
+		if err := parseConsumerGroupValue(value, &v); err != nil {
 			return err
 		}
 		g.epoch, g.hash = v.Epoch, v.MetadataHash
@@ -156,13 +158,13 @@ func (g *consumerGroup) replay(p recordKey, value []byte) error {
 		return g.replayMember(p.member, value)
 	case keyConsumerGroupTargetAssignmentMetadata:
 		var v consumerTargetValue
-		if err := parseConsumerValue(value, &v); err != nil {
+		if err := parseConsumerGroupValue(value, &v); err != nil {
 			return err
 		}
 		g.setAssignmentEpoch(v.AssignmentEpoch, v.AssignmentTimestamp)
 	case keyConsumerGroupTargetAssignmentMember:
 		var v consumerTargetMemberValue
-		if err := parseConsumerValue(value, &v); err != nil {
+		if err := parseConsumerGroupValue(value, &v); err != nil {
 			return err
 		}
 		g.target[p.member] = loadAssignment(v.TopicPartitions)
@@ -170,7 +172,7 @@ func (g *consumerGroup) replay(p recordKey, value []byte) error {
 		return g.replayCurrentAssignment(p.member, value)
 	case keyConsumerGroupRegularExpression:
 		var v consumerRegexValue
-		if err := parseConsumerValue(value, &v); err != nil {
+		if err := parseConsumerGroupValue(value, &v); err != nil {
 			return err
 		}
 		g.regexes[p.member] = resolvedRegex{slices.Sorted(slices.Values(v.Topics)), v.Version, v.Timestamp}
@@ -190,7 +192,7 @@ func (g *consumerGroup) cloneMember(id string) *consumerMember {
 
 func (g *consumerGroup) replayMember(id string, value []byte) error {
 	var v consumerMemberValue
-	if err := parseConsumerValue(value, &v); err != nil {
+	if err := parseConsumerGroupValue(value, &v); err != nil {
 		return err
 	}
 	c := g.cloneMember(id)
@@ -203,7 +205,7 @@ func (g *consumerGroup) replayMember(id string, value []byte) error {
 
 func (g *consumerGroup) replayCurrentAssignment(id string, value []byte) error {
 	var v consumerCurrentValue
-	if err := parseConsumerValue(value, &v); err != nil {
+	if err := parseConsumerGroupValue(value, &v); err != nil {
 		return err
 	}
 	if v.State < int8(memberStable) || v.State > int8(memberUnreleased) {

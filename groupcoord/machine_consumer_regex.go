@@ -64,12 +64,14 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 	switch _, resolved := g.regexes[newRegex]; {
 	case newRegex == "" || resolved:
 	case len(next.topics) > 0 && !slices.Equal(old.topics, next.topics):
-		// Librdkafka expects the named topics first, as from Kafka. maybeRefreshRegexes adds the
-		// regex's topics later.
+		// When a heartbeat changes both the topic names and the regex, librdkafka expects the named
+		// topics to be assigned first, as Kafka does. maybeRefreshRegexes adds the regex's topics
+		// later.
 		g.regexVersion = -1
 	default:
 		m.saveRegex(g, newRegex, resolvedRegex{match.Topics, match.Version, m.nowMs()})
-		// An older version forces a refresh.
+		// Track the oldest Topics.Version that any regex was resolved against, so that a stale
+		// result triggers a refresh.
 		if len(g.byRegex) == 1 || match.Version < g.regexVersion {
 			g.regexVersion, g.regexRefreshedAt = match.Version, m.nowMs()
 		}
@@ -102,8 +104,8 @@ func (m *Machine) UpdateResolvedRegexes(now time.Time, from coordinator.Token, g
 			match := matches[pattern]
 			existing, resolved := g.regexes[pattern]
 			if g.byRegex[pattern] == 0 || match.Err != nil || resolved && slices.Equal(existing.topics, match.Topics) {
-				// On error, keep the topics: Apache Kafka may have accepted a regex that Go
-				// rejects.
+				// If the regex failed to resolve, keep its previous topics: Apache Kafka may have
+				// persisted a regex that Go rejects.
 				continue
 			}
 			next := resolvedRegex{match.Topics, match.Version, m.nowMs()}

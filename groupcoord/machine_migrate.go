@@ -40,8 +40,9 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 	for i, member := range classic.members {
 		switch {
 		case reason != "":
-		case protocolBytes(member.protocols) > m.settings.MaxBatchBytes():
-			// Reject before parsing the metadata.
+		case protocolMetadataBytes(member.protocols) > m.settings.MaxBatchBytes():
+			// Metadata above the batch size limit could not be persisted, so reject it without
+			// parsing it.
 			reason = reasonMemberTooLarge
 		default:
 			owned[i], reason = g.convertClassicMember(classic, member, m.topics)
@@ -53,7 +54,7 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 		}
 		// A cooperative member may not have received its latest assignment.
 		g.claimUnownedPartitions(g.members[member.id], owned[i], m.topics)
-		if !m.fitsInBatch(memberRecord(g.id, g.members[member.id])) || !m.assignmentFits(g, member.id, g.target[member.id]) {
+		if !m.fitsInBatch(memberRecord(g.id, g.members[member.id])) || !m.assignmentFitsInBatch(g, member.id, g.target[member.id]) {
 			reason = reasonMemberTooLarge
 		}
 	}
@@ -187,9 +188,9 @@ func (m *Machine) canDowngrade(members, recordBytes int) bool {
 		recordBytes <= m.settings.MaxBatchBytes()
 }
 
-// replacesLastConsumer reports whether a static classic member is replacing the group's only
-// consumer protocol member and the group can be downgraded.
-func (m *Machine) replacesLastConsumer(g *consumerGroup, hb *heartbeatRequest) bool {
+// replacesLastConsumerProtocolMember reports whether a static classic member is replacing the
+// group's only consumer protocol member and the group can be downgraded.
+func (m *Machine) replacesLastConsumerProtocolMember(g *consumerGroup, hb *heartbeatRequest) bool {
 	if hb.instanceID == nil {
 		return false
 	}

@@ -34,7 +34,8 @@ func (t deletedTopic) matchesOffset(o *offsetAndMetadata) bool {
 type offsetExpiryScan struct {
 	groups  []string                  // groups not yet visited
 	deleted map[string][]deletedTopic // deleted topics by name
-	expires bool                      // also delete expired offsets
+	// expires is true if the scan removes expired offsets as well as offsets of deleted topics.
+	expires bool
 }
 
 // TopicsDeleted schedules the removal of offsets for deleted topics, given as name → topic ID. It
@@ -51,12 +52,12 @@ func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token, topics ma
 	})
 }
 
-// continueExpiryScan runs one Tick's share of the offset expiry scan, starting a new scan if one is
-// due.
+// continueExpiryScan scans groups for removable offsets until scanBudgetPerTick is used up. It
+// starts a new scan if one is due.
 func (m *Machine) continueExpiryScan() {
 	expires := !m.nextExpiryScan.After(m.now)
 	if len(m.scan.groups) == 0 && (expires || len(m.deletedTopics) > 0) {
-		// Sorted so that tests are deterministic.
+		// Visit the groups in sorted order so that tests are deterministic.
 		m.scan = offsetExpiryScan{slices.Sorted(maps.Keys(m.groups)), m.deletedTopics, expires}
 		m.deletedTopics = nil
 		if expires {

@@ -13,11 +13,12 @@ import (
 // Commit is the common form of an OffsetCommit or TxnOffsetCommit request. The caller must ensure
 // that its partitions exist and that each topic has both a name and an ID.
 type Commit struct {
-	Group       string
-	Generation  int32 // generation ID or member epoch; negative for a non-member
-	MemberID    string
-	InstanceID  *string
-	RetentionMs int64 // -1 selects offsets.retention.minutes
+	Group      string
+	Generation int32 // generation ID or member epoch; negative for a non-member
+	MemberID   string
+	InstanceID *string
+	// RetentionMs is the offsets' retention time, or -1 to use offsets.retention.minutes.
+	RetentionMs int64
 	Topics      []kmsg.OffsetCommitRequestTopic
 	// SupportsMemberEpoch is true if the request version supports member epochs and their error
 	// codes (KIP-848).
@@ -69,7 +70,9 @@ func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
 	case g != nil:
 		return g.validateOffsetCommit(m, c)
 	case c.Generation < 0:
-		return nil // the first commit by a non-member creates a simple group
+		// A commit from a consumer without group membership creates a group that only stores
+		// offsets.
+		return nil
 	case c.SupportsMemberEpoch:
 		return kerr.GroupIDNotFound
 	}
@@ -93,7 +96,8 @@ func (g *classicGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error {
 	case c.Transactional:
 		return nil
 	case !g.synced:
-		// The generation has not been persisted; see the package doc.
+		// The generation is not persisted yet, so its number could be reused after a failover.
+		// Rejecting the commit keeps two generations with the same number from both committing.
 		return kerr.RebalanceInProgress
 	}
 	member := g.byID[c.MemberID]
@@ -127,7 +131,9 @@ func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 				m.appendRecord(r)
 				size += coordinator.RecordSize(r)
 			}
-			if size > limit { // stop early: every record repeats the group ID, which may be long
+			// Stop as soon as the batch limit is exceeded, because every record repeats the group
+			// ID, which may be long.
+			if size > limit {
 				m.out.Records = nil
 				m.reply(from, c.ErrorResponse(kerr.InvalidCommitOffsetSize))
 				return
@@ -155,8 +161,10 @@ func (m *Machine) isOffsetMetadataTooLarge(metadata string) bool {
 
 // Fetch is one group's entry in an OffsetFetch request.
 type Fetch struct {
-	Group         string
-	MemberID      *string // nil, with a negative MemberEpoch, skips member validation
+	Group string
+	// MemberID identifies the requesting member. If it is nil and MemberEpoch is negative,
+	// membership is not validated.
+	MemberID      *string
 	MemberEpoch   int32
 	RequireStable bool
 	All           bool // fetch all committed offsets and ignore Topics
@@ -175,7 +183,7 @@ func (f *Fetch) entryCount() int {
 // FetchTopic lists the partitions of one topic in a Fetch.
 type FetchTopic struct {
 	Topic      string
-	TopicID    [16]byte // zero if unknown
+	TopicID    [16]byte // TopicID is zero if the topic's ID is unknown.
 	Partitions []int32
 }
 

@@ -28,14 +28,14 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 	}
 	next := *existing
 	next.id = hb.member
-	if next.id != existing.id && (!m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFits(g, next.id, existing.ownedPartitions())) {
+	if next.id != existing.id && (!m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFitsInBatch(g, next.id, existing.ownedPartitions())) {
 		return recordTooLargeError("the subscription", g.id)
 	}
 	next.applyHeartbeat(hb)
 	if next.id == existing.id && next.sameMetadata(existing) {
 		return nil
 	}
-	if !m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFits(g, next.id, g.target[existing.id]) {
+	if !m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFitsInBatch(g, next.id, g.target[existing.id]) {
 		return recordTooLargeError("the subscription", g.id)
 	}
 	if hb.classic == nil { // joinGroup has already reserved memory for a classic member
@@ -46,10 +46,11 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 	return nil
 }
 
-// assignmentFits reports whether a member's current assignment record stays within the batch limit
-// at every step of reconciling a.
-func (m *Machine) assignmentFits(g *consumerGroup, member string, a Assignment) bool {
-	// Upper bounds: topic ID, counts and tags; partition and epoch.
+// assignmentFitsInBatch reports whether a member's current assignment record stays within the batch
+// limit at every step of reconciling a.
+func (m *Machine) assignmentFitsInBatch(g *consumerGroup, member string, a Assignment) bool {
+	// These are upper bounds on the encoded bytes per topic (ID, array lengths and tagged fields)
+	// and per partition (number and assignment epoch).
 	const topic, partition = 32, 4 + 4
 	size := coordinator.RecordSize(consumerTombstone(keyConsumerGroupCurrentMemberAssignment, g.id, member))
 	for _, partitions := range a {
@@ -61,12 +62,12 @@ func (m *Machine) assignmentFits(g *consumerGroup, member string, a Assignment) 
 
 // estimateClassicRecordSize returns an upper bound on the size of g's record after a downgrade.
 func (m *Machine) estimateClassicRecordSize(g *consumerGroup, leaving map[string]bool) (size int) {
-	size = 64 // group-level fields, excluding the leader ID
+	size = 64 // Allow 64 bytes for the record's group-level fields, excluding the leader ID.
 	for id, c := range g.members {
 		if leaving[id] {
 			continue
 		}
-		// The ID may be repeated as the leader ID.
+		// Count the member ID twice, because the record may also store it as the leader ID.
 		size += coordinator.RecordSize(memberRecord(g.id, c)) + len(id)
 		for _, a := range [...]Assignment{c.ownedPartitions(), g.target[id]} {
 			for topic, partitions := range a {

@@ -9,9 +9,12 @@ import (
 // Summary holds the group statistics exported as metrics.
 type Summary struct {
 	States map[string]int // number of groups by state name
-	// Groups lists all groups. It is nil if the entry limit was exceeded.
-	Groups    []GroupSummary
-	remaining int // remaining entries; negative once the limit is exceeded
+	// Groups lists all groups. It is nil if there are more groups and offsets than the maxEntries
+	// argument allows.
+	Groups []GroupSummary
+	// remaining is the number of groups and offsets that can still be listed. It is negative once
+	// maxEntries is exceeded.
+	remaining int
 }
 
 // GroupSummary holds a group's member count and committed offsets.
@@ -28,8 +31,8 @@ type Position struct {
 	Offset    int64
 }
 
-// addGroup adds a group, which uses one entry plus one per offset. If that exceeds the limit, all
-// per-group details are discarded.
+// addGroup adds a group to the summary. The group and each of its offsets count toward maxEntries;
+// once that is exceeded, only the counts by state are kept.
 func (s *Summary) addGroup(id, state string, members int, committed partitionMap[offsetAndMetadata]) {
 	s.States[state]++
 	if s.remaining < 0 {

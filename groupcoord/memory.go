@@ -10,15 +10,21 @@ import (
 // take a few hundred bytes. Large members are charged to a broker-wide limit so that they cannot
 // exhaust memory.
 const (
-	largeMemberThreshold    = 16 << 10 // minimum size in bytes for a member to be charged
-	maxLargeMemberBytes     = 32 << 20 // broker-wide limit in bytes
-	subscribedTopicOverhead = 40       // per-topic overhead in classicGroup.subscribed
+	// largeMemberThreshold is the size in bytes from which a member counts toward the memory limit.
+	largeMemberThreshold = 16 << 10
+	// maxLargeMemberBytes is the broker-wide memory limit for members of at least
+	// largeMemberThreshold bytes. A large batch size limit raises it; see batchLimitMultiplier.
+	maxLargeMemberBytes = 32 << 20
+	// subscribedTopicOverhead is the estimated size in bytes of an entry in
+	// classicGroup.subscribed.
+	subscribedTopicOverhead = 40
 	// batchLimitMultiplier ensures that this many groups with maximum-size records fit in the
 	// memory limit. It allows for members that list two protocols while migrating between them.
 	batchLimitMultiplier = 4
 )
 
-// memberMemory counts the bytes used by large members across all shards.
+// memberMemory counts the bytes used, across all shards, by group members of at least
+// largeMemberThreshold bytes.
 type memberMemory struct{ used atomic.Int64 }
 
 // shardMemory is one shard's part of memberMemory. A nil *shardMemory has no limit.
@@ -56,7 +62,8 @@ func (m *Machine) reserveMemberMemory(group string, bytes, reserved int) *kerr.E
 		return nil
 	}
 	if !m.settings.memory.tryReserve(bytes-reserved, max(maxLargeMemberBytes, batchLimitMultiplier*m.settings.MaxBatchBytes())) {
-		return kerr.CoordinatorLoadInProgress // retriable error
+		// Clients retry after COORDINATOR_LOAD_IN_PROGRESS, by which time memory may be free.
+		return kerr.CoordinatorLoadInProgress
 	}
 	m.largeGroups[group] = true
 	return nil
@@ -80,7 +87,8 @@ func (m *Machine) updateMemoryUsage() {
 	m.settings.memory.setUsed(sum)
 }
 
-// chargedMemberBytes returns the bytes currently charged for a member.
+// chargedMemberBytes returns the bytes that a member currently counts toward the broker's member
+// memory limit.
 func (m *Machine) chargedMemberBytes(group, id string) int {
 	if g := m.findClassicGroup(group); g != nil && g.byID[id] != nil {
 		return chargeableBytes(classicMemberBytes(g.protocolType, g.byID[id].protocols))
@@ -99,7 +107,7 @@ func chargeableBytes(bytes int) int {
 	return bytes
 }
 
-func protocolBytes(protocols []supportedProtocol) (n int) {
+func protocolMetadataBytes(protocols []supportedProtocol) (n int) {
 	for _, p := range protocols {
 		n += len(p.name) + len(p.metadata)
 	}
@@ -109,7 +117,7 @@ func protocolBytes(protocols []supportedProtocol) (n int) {
 // classicMemberBytes estimates a classic member's memory usage. With many short topic names, the
 // group's topic set is larger than the metadata itself.
 func classicMemberBytes(protocolType string, protocols []supportedProtocol) int {
-	n, topics := protocolBytes(protocols), 0
+	n, topics := protocolMetadataBytes(protocols), 0
 	if n >= largeMemberThreshold && protocolType == consumerProtocolType {
 		for _, p := range protocols {
 			topics = max(topics, countSubscribedTopics(p.metadata))

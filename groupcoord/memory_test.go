@@ -90,7 +90,7 @@ func TestMemberMemoryIncludesProtocolNamesAndTopics(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		require.NotNil(t, s.m.findClassicGroup("g").protocol, "the join phase must have completed")
-		actualBytes := int64(after.HeapAlloc-before.HeapAlloc) + int64(protocolBytes(s.m.findClassicGroup("g").members[0].protocols))
+		actualBytes := int64(after.HeapAlloc-before.HeapAlloc) + int64(protocolMetadataBytes(s.m.findClassicGroup("g").members[0].protocols))
 		require.GreaterOrEqual(t, all.used.Load(), max(actualBytes*3/4, mebibyte))
 	}
 }

@@ -20,7 +20,7 @@ type CommittedOffset struct {
 
 // Size returns the approximate memory usage in bytes.
 func (c *CommittedOffset) Size() int {
-	// 128 covers the fixed-size fields.
+	// Allow 128 bytes for the struct's fixed-size fields.
 	return len(c.group) + len(c.topic) + len(c.offset.metadata) + 128
 }
 

@@ -35,11 +35,13 @@ var (
 
 // offsetAndMetadata is a committed offset with its metadata.
 type offsetAndMetadata struct {
-	offset       int64
-	leaderEpoch  int32 // -1 if unknown
-	metadata     string
-	committedAt  int64 // Unix ms
-	expiresAt    int64 // Unix ms, or -1 to use offsets.retention.minutes
+	offset int64
+	// leaderEpoch is the leader epoch committed with the offset, or -1 if unknown.
+	leaderEpoch int32
+	metadata    string
+	committedAt int64 // committedAt is the commit time in Unix milliseconds.
+	// expiresAt is the expiry time in Unix milliseconds, or -1 to use offsets.retention.minutes.
+	expiresAt    int64
 	topicID      [16]byte
 	recordOffset int64 // offset of the commit record in __consumer_offsets
 }
@@ -77,8 +79,8 @@ func groupTombstone(group string) coordinator.Record { return coordinator.Record
 type recordKey struct {
 	recordType int16
 	group      string
-	topic      string // set for offset commit records
-	partition  int32  // set for offset commit records
+	topic      string // topic is set only for offset commit records.
+	partition  int32  // partition is set only for offset commit records.
 	member     string // member ID or regex, for consumer group records
 }
 
@@ -103,21 +105,21 @@ func parseKey(key []byte) (recordKey, error) {
 		p.group = k.Group
 		return p, nil
 	}
-	if isConsumerKey(p.recordType) {
+	if isConsumerGroupRecordType(p.recordType) {
 		var err error
-		p.group, p.member, err = parseConsumerKey(p.recordType, key[2:])
+		p.group, p.member, err = parseConsumerGroupKey(p.recordType, key[2:])
 		return p, err
 	}
 	return p, fmt.Errorf("%w: %d", errUnknownRecord, p.recordType)
 }
 
-func parseOffset(value []byte) (offsetAndMetadata, error) {
-	version, err := valueVersion(value, offsetCommitVersion)
+func parseOffsetCommitValue(value []byte) (offsetAndMetadata, error) {
+	version, err := parseValueVersion(value, offsetCommitVersion)
 	if err != nil {
 		return offsetAndMetadata{}, err
 	}
 	if version == offsetCommitVersion {
-		if err := checkOffsetTags(value); err != nil {
+		if err := validateOffsetTaggedFields(value); err != nil {
 			return offsetAndMetadata{}, err
 		}
 	}
@@ -138,13 +140,13 @@ func parseOffset(value []byte) (offsetAndMetadata, error) {
 	return o, nil
 }
 
-func parseGroup(value []byte) (*kmsg.GroupMetadataValue, error) {
-	version, err := valueVersion(value, groupMetadataFlexibleVersion)
+func parseGroupMetadataValue(value []byte) (*kmsg.GroupMetadataValue, error) {
+	version, err := parseValueVersion(value, groupMetadataFlexibleVersion)
 	if err != nil {
 		return nil, err
 	}
 	if version == groupMetadataFlexibleVersion {
-		if err := checkGroupTags(value); err != nil {
+		if err := validateGroupTaggedFields(value); err != nil {
 			return nil, err
 		}
 	}
@@ -156,7 +158,7 @@ func parseGroup(value []byte) (*kmsg.GroupMetadataValue, error) {
 	return &v, nil
 }
 
-func valueVersion(value []byte, maxVersion int16) (int16, error) {
+func parseValueVersion(value []byte, maxVersion int16) (int16, error) {
 	if len(value) < 2 {
 		return 0, fmt.Errorf("%w: value too short (%d bytes)", protocol.ErrMalformedRecord, len(value))
 	}

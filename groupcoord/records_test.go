@@ -52,7 +52,7 @@ func TestKafkaOffsetAndGroupRecordsRoundTrip(t *testing.T) {
 			encoded = offsetTombstone(k.group, k.topic, k.partition)
 		case k.recordType == keyOffsetCommit:
 			kinds["offset"]++
-			o, err := parseOffset(r.Value)
+			o, err := parseOffsetCommitValue(r.Value)
 			require.NoError(t, err)
 			encoded = offsetRecord(k.group, k.topic, k.partition, &o)
 		case k.recordType == keyGroupMetadata && r.Value == nil:
@@ -60,7 +60,7 @@ func TestKafkaOffsetAndGroupRecordsRoundTrip(t *testing.T) {
 			encoded = groupTombstone(k.group)
 		case k.recordType == keyGroupMetadata:
 			kinds["group"]++
-			v, err := parseGroup(r.Value)
+			v, err := parseGroupMetadataValue(r.Value)
 			require.NoError(t, err)
 			encoded = loadClassicGroup(k.group, v).metadataRecord()
 		}
@@ -74,7 +74,7 @@ func TestKafkaOffsetAndGroupRecordsRoundTrip(t *testing.T) {
 func TestParseAllRecordValueVersions(t *testing.T) {
 	for v := range offsetCommitVersion + 1 {
 		value := (&kmsg.OffsetCommitValue{Version: v, Offset: 7, LeaderEpoch: 3, Metadata: "m", CommitTimestamp: 5, ExpireTimestamp: 9, TopicID: [16]byte{1}}).AppendTo(nil)
-		o, err := parseOffset(value)
+		o, err := parseOffsetCommitValue(value)
 		require.NoError(t, err)
 		want := offsetAndMetadata{offset: 7, leaderEpoch: -1, metadata: "m", committedAt: 5, expiresAt: -1}
 		if v >= 3 {
@@ -91,7 +91,7 @@ func TestParseAllRecordValueVersions(t *testing.T) {
 	for v := range groupMetadataFlexibleVersion + 1 {
 		value := kmsg.GroupMetadataValue{Version: v, ProtocolType: "consumer", Generation: 4, Protocol: kmsg.StringPtr("range"), Leader: kmsg.StringPtr("a"), CurrentStateTimestamp: 8}
 		value.Members = []kmsg.GroupMetadataValueMember{{MemberID: "a", SessionTimeoutMillis: 6000, RebalanceTimeoutMillis: 7000, Subscription: []byte{1}, Assignment: []byte{2}}}
-		got, err := parseGroup(value.AppendTo(nil))
+		got, err := parseGroupMetadataValue(value.AppendTo(nil))
 		require.NoError(t, err)
 		g := loadClassicGroup("g", got)
 		require.Equal(t, Stable, g.state)
@@ -107,7 +107,7 @@ func TestParseAllRecordValueVersions(t *testing.T) {
 
 func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 	tags := []byte{0, 4, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f}
-	_, err := parseOffset(tags)
+	_, err := parseOffsetCommitValue(tags)
 	require.ErrorIs(t, err, protocol.ErrMalformedRecord)
 	for _, r := range kafkaRecords(t) {
 		for n := range len(r.Key) {
@@ -119,14 +119,14 @@ func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 		}
 		for n := range len(r.Value) {
 			if r.Key[1] == byte(keyOffsetCommit) {
-				_, err = parseOffset(r.Value[:n])
+				_, err = parseOffsetCommitValue(r.Value[:n])
 			} else {
-				_, err = parseGroup(r.Value[:n])
+				_, err = parseGroupMetadataValue(r.Value[:n])
 			}
 			require.Error(t, err)
 		}
 	}
-	_, err = parseOffset([]byte{0, 5, 0})
+	_, err = parseOffsetCommitValue([]byte{0, 5, 0})
 	require.ErrorIs(t, err, protocol.ErrMalformedRecord)
 	_, err = parseKey([]byte{0, 10, 0, 1, 'g', 0, 1, 'm'})
 	require.ErrorIs(t, err, errUnknownRecord)

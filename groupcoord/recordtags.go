@@ -5,8 +5,8 @@ import "minikafka/protocol"
 // kmsg does not bound a tagged field count by the remaining input. These functions validate every
 // tagged field section of a flexible value before kmsg decodes it.
 
-// checkOffsetTags validates the tagged fields of an OffsetCommitValue v4.
-func checkOffsetTags(value []byte) error {
+// validateOffsetTaggedFields validates the tagged fields of an OffsetCommitValue v4.
+func validateOffsetTaggedFields(value []byte) error {
 	r := protocol.NewFieldReader(value)
 	_, _, _ = r.Int16(), r.Int64(), r.Int32() // version, offset, leader epoch
 	r.SkipCompact()                           // metadata
@@ -15,8 +15,8 @@ func checkOffsetTags(value []byte) error {
 	return r.Err()
 }
 
-// checkGroupTags validates the tagged fields of a GroupMetadataValue v4.
-func checkGroupTags(value []byte) error {
+// validateGroupTaggedFields validates the tagged fields of a GroupMetadataValue v4.
+func validateGroupTaggedFields(value []byte) error {
 	r := protocol.NewFieldReader(value)
 	r.Int16()       // version
 	r.SkipCompact() // protocol type

@@ -53,7 +53,7 @@ type Pattern struct {
 // ParsePattern parses a regex. It returns RE2's message for a syntax error, and also rejects
 // regexes that are too expensive.
 func ParsePattern(pattern string) (*Pattern, error) {
-	// Validate before wrapping: "a)(b" would become valid in parentheses.
+	// Validate the pattern before wrapping it in a group, which would make "a)(b" valid.
 	n, err := checkRegexSize(pattern)
 	if err != nil {
 		return nil, err
@@ -65,9 +65,9 @@ func ParsePattern(pattern string) (*Pattern, error) {
 	return p, nil
 }
 
-// AcquirePermit must be called before the first match, and release after the last. An expensive
-// regex blocks until a permit is available or ctx is done, in which case the context's error is
-// returned. host is the client's host, used for fairness.
+// AcquirePermit limits the process to matching one expensive regex at a time. Call it before the
+// first match, and release after the last. For an expensive regex it blocks until no other is being
+// matched, or returns the context's error. host is the client's host, used for fairness.
 func (p *Pattern) AcquirePermit(ctx context.Context, host string) (release func(), err error) {
 	if p.instructions < expensiveRegexInstructions {
 		return func() {}, nil
@@ -157,8 +157,8 @@ func (m RegexMatch) filterAuthorized(c Client) RegexMatch {
 	return m
 }
 
-// resolve returns the topics that match a regex. It fails only if ctx is done while waiting for a
-// permit; regex errors are reported in the result.
+// resolve returns the topics that match a regex. It fails only if ctx is done while waiting for
+// another expensive regex to finish; regex errors are reported in the result.
 func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics Topics) (RegexMatch, error) {
 	if match, known := p.get(pattern, topics.Version()); known {
 		return match, nil

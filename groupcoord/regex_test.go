@@ -94,7 +94,7 @@ func holdRegexPermit(t *testing.T, host string) (release func()) {
 }
 
 // Regression test: 99 heartbeats queued for up to 102 s although their clients had disconnected.
-func TestRegexPermitWaitHonorsTimeoutAndCancellation(t *testing.T) {
+func TestQueuedRegexMatchHonorsTimeoutAndCancellation(t *testing.T) {
 	fx := newServiceFixture(t, nil)
 	fx.leadPartitions(0, 1, 2, 3)
 	heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()

@@ -7,11 +7,12 @@ import (
 )
 
 const (
-	// expensiveRegexInstructions is the program size from which a regex needs a permit. The largest
-	// regexes take 10 MB and one second to match.
+	// expensiveRegexInstructions is the compiled program size from which regexes are matched one at
+	// a time. The largest regexes take 10 MB and one second to match.
 	expensiveRegexInstructions = 500
-	// RegexPermitTimeout limits how long a request waits for a regex permit before it fails with a
-	// retriable error. It slightly exceeds the maximum time that one regex can take.
+	// RegexPermitTimeout limits how long a request waits for other expensive regexes to finish
+	// before it fails with a retriable error. It slightly exceeds the maximum time that one regex
+	// can take.
 	RegexPermitTimeout = 1500 * time.Millisecond
 )
 

@@ -113,14 +113,14 @@ func formatRecord(r coordinator.Record) string {
 	if err != nil {
 		return err.Error()
 	}
-	if isConsumerKey(k.recordType) {
+	if isConsumerGroupRecordType(k.recordType) {
 		return formatConsumerRecord(k, r)
 	}
 	if k.recordType == keyGroupMetadata {
 		if r.Value == nil {
 			return "group " + k.group + " tombstone"
 		}
-		v, err := parseGroup(r.Value)
+		v, err := parseGroupMetadataValue(r.Value)
 		if err != nil {
 			return err.Error()
 		}
@@ -134,7 +134,7 @@ func formatRecord(r coordinator.Record) string {
 	if r.Value == nil {
 		return fmt.Sprintf("offset %s %s-%d tombstone", k.group, k.topic, k.partition)
 	}
-	o, err := parseOffset(r.Value)
+	o, err := parseOffsetCommitValue(r.Value)
 	if err != nil {
 		return err.Error()
 	}

@@ -36,8 +36,8 @@ func (s *Service) CheckConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest
 }
 
 // ConsumerGroupHeartbeat resolves the request's regex and submits [Machine.ConsumerGroupHeartbeat].
-// An expensive, uncached regex waits for a permit until RegexPermitTimeout passes or ctx is done;
-// the call then fails with a retriable error.
+// Expensive regexes are matched one at a time; if RegexPermitTimeout passes or ctx is done while
+// waiting, the call fails with a retriable error.
 func (s *Service) ConsumerGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest) *Call {
 	var match RegexMatch
 	if pattern := req.SubscribedTopicRegex; pattern != nil && *pattern != "" {
@@ -60,7 +60,8 @@ func (s *Service) refreshRegexes(action RefreshRegexAction) {
 	for {
 		_, err := s.resolveAndSubmitRegexes(action).Wait(context.Background())
 		if !errors.Is(err, coordinator.ErrUnavailable) && !errors.Is(err, coordinator.ErrBusy) {
-			return // done, or the shard lost its state and no longer expects the result
+			// The shard either applied the result or lost its state and no longer expects it.
+			return
 		}
 		<-s.opts.Clock.NewTimer(minRegexRefreshInterval).C()
 	}
@@ -80,7 +81,7 @@ func (s *Service) resolveAndSubmitRegexes(action RefreshRegexAction) *Call {
 	})
 }
 
-// consumerSettings returns the consumer group settings. Dynamic configs are read on each use.
+// consumerSettings returns the consumer group configuration. Dynamic configs are read on each use.
 func (s *Service) consumerSettings() ConsumerSettings {
 	values := s.opts.Values
 	if values == nil {

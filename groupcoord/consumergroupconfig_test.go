@@ -27,7 +27,7 @@ func TestGroupConfigOverridesBrokerConfig(t *testing.T) {
 		"group overrides must be clamped to the broker's current bounds")
 }
 
-func TestConsumerSettingsFromStaticConfig(t *testing.T) {
+func TestConsumerGroupConfigIsReadFromBrokerConfig(t *testing.T) {
 	empty := func(string) map[string]string { return nil }
 	s := NewConsumerSettings(func() *config.Values { return config.New(nil) }, empty)
 	require.Equal(t, []Assignor{UniformAssignor{}, RangeAssignor{}}, s.Assignors)
