@@ -12,7 +12,8 @@ import (
 
 type aclsResponse struct {
 	listResponse[admin.ACL]
-	DisabledReason string `json:"disabledReason,omitempty"` // Set if the cluster has no authorizer.
+	// DisabledReason is set if ACLs are disabled because the cluster has no authorizer.
+	DisabledReason string `json:"disabledReason,omitempty"`
 }
 
 // handleListACLs lists ACLs. The filter parameter matches a substring of the principal or resource

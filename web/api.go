@@ -64,8 +64,9 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 			return
 		}
 		defer releasePermit()
-		// A slow reader holds a permit that other requests need, so it gets a write deadline. The
-		// call fails only if there is no connection, as in some tests.
+		// Set a write deadline, because a client that reads slowly counts toward the concurrent
+		// request limit and delays other requests. SetWriteDeadline fails only without a
+		// connection, as in some tests.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(requestTimeout + responseWriteTimeout))
 		client, release, err := c.acquireClient(caller)
 		if err != nil {

@@ -20,7 +20,8 @@ type Connection struct {
 	// Client library name and version, or empty if not reported.
 	Software string `json:"software"`
 	Address  string `json:"address"` // Remote host:port.
-	// For example User:alice. Empty until the client authenticates.
+	// Principal is the authenticated identity, such as User:alice. It is empty until the client
+	// authenticates.
 	Principal string    `json:"principal"`
 	Listener  string    `json:"listener"`
 	Since     time.Time `json:"since"`

@@ -60,7 +60,8 @@ func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 	if exportFileExtensions()[x.format] == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, keys or values", x.format)
 	}
-	q.Del("limit") // newTopicReader would parse limit as a page size.
+	// Remove the export's limit parameter, which newTopicReader would parse as a page size.
+	q.Del("limit")
 	q.Set("bytes", "0")
 	r.URL.RawQuery = q.Encode()
 	var ranges map[int32]admin.OffsetRange
@@ -159,7 +160,7 @@ func (p *deadlineWriter) Write(b []byte) (int, error) {
 
 func (p *deadlineWriter) extendDeadline() {
 	p.started, p.lastWrite = true, time.Now()
-	// httptest.ResponseRecorder does not support deadlines.
+	// The error is ignored because httptest.ResponseRecorder does not support deadlines.
 	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(p.lastWrite.Add(exportWriteTimeout))
 }
 

@@ -20,8 +20,8 @@ type lazyClient struct {
 	idleTimeout time.Duration
 
 	mu        sync.Mutex
-	closed    bool        // Once set, acquire fails permanently.
-	client    *kgo.Client // Nil before first use and after the idle timeout.
+	closed    bool        // closed is set by close and makes every later acquire fail.
+	client    *kgo.Client // client is nil before first use and after the idle timeout.
 	refs      int         // Number of requests using the client.
 	idleTimer *time.Timer // Closes the idle client. Nil while the client is in use.
 }
@@ -89,10 +89,10 @@ type dialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client, error) {
 	options := append([]kgo.Opt{
 		kgo.SeedBrokers(broker), kgo.ClientID("minikafka-console"), kgo.DisableClientMetrics(),
-		// With the default, pages would show metadata up to 5 seconds old.
+		// Lower MetadataMinAge, because kgo's default would show metadata up to 5 seconds old.
 		kgo.RetryTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
 		kgo.BrokerMaxReadBytes(maxKafkaResponseBytes), kgo.FetchMaxBytes(admin.FetchMaxBytes), kgo.FetchMaxPartitionBytes(admin.FetchMaxBytes),
-		// Without this option, a produce could outlive the HTTP request's deadline.
+		// Allow cancellation so that a produce request cannot outlive the HTTP request's deadline.
 		kgo.AllowIdempotentProduceCancellation(),
 	}, extraOpts...)
 	if dial != nil {

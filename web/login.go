@@ -44,23 +44,26 @@ const (
 type LoginOptions struct {
 	// Mechanisms lists the SASL mechanisms to try, in order: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN.
 	Mechanisms []string
-	Broker     func() string // Returns the host:port of the SASL listener.
-	Dial       dialFunc      // Must perform the TLS handshake if the listener requires it.
+	Broker     func() string // Broker returns the host:port of the SASL listener.
+	// Dial connects to the SASL listener, including the TLS handshake if the listener requires it.
+	Dial dialFunc
 	// CheckTransport returns an error if the request's transport is not secure enough for a
 	// password. If nil, any transport is accepted.
 	CheckTransport func(*http.Request) error
-	Logger         *slog.Logger // Logs failed logins. May be nil.
+	Logger         *slog.Logger // Logger receives warnings about failed logins. It may be nil.
 }
 
 // sessionStore holds the sessions of logged-in users.
 type sessionStore struct {
-	mu          sync.Mutex
-	byID        map[string]*session // Keyed by the session ID, which is the cookie value.
-	lastWarning time.Time           // When a failed login was last logged.
+	mu sync.Mutex
+	// byID maps session IDs, which are the cookie values, to sessions.
+	byID        map[string]*session
+	lastWarning time.Time // When a failed login was last logged.
 }
 
 type session struct {
-	*lazyClient // Retains the password in order to reconnect.
+	// lazyClient is the user's Kafka client. It retains the password in order to reconnect.
+	*lazyClient
 	user        string
 	createdAt   time.Time
 	lastUsed    time.Time
@@ -133,7 +136,7 @@ func (c *Console) createSession(user string, lc *lazyClient) string {
 // evictionCandidate returns the ID of the session to evict when user logs in, or "" if no limit is
 // reached. A user at the per-user limit loses one of their own sessions.
 func (s *sessionStore) evictionCandidate(user string) string {
-	ids := slices.SortedFunc(maps.Keys(s.byID), func(lc, b string) int { return s.byID[lc].lastUsed.Compare(s.byID[b].lastUsed) })
+	ids := slices.SortedFunc(maps.Keys(s.byID), func(a, b string) int { return s.byID[a].lastUsed.Compare(s.byID[b].lastUsed) })
 	userSessions := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return s.byID[id].user != user })
 	switch {
 	case len(userSessions) >= maxSessionsPerUser:
@@ -145,7 +148,7 @@ func (s *sessionStore) evictionCandidate(user string) string {
 }
 
 type sessionResponse struct {
-	User string `json:"user"` // Empty if the caller is not logged in.
+	User string `json:"user"` // User is the username, or empty if the caller is not logged in.
 	// Login reports whether console login is enabled.
 	Login bool `json:"login"`
 	// DeniedReason explains why the caller has no read access. It is empty if access is allowed.
@@ -179,7 +182,7 @@ func (c *Console) handleLogin(w http.ResponseWriter, r *http.Request) {
 		c.closeSession(old.Value)
 	}
 	http.SetCookie(w, newSessionCookie(r, c.createSession(user, lc), 0))
-	writeJSON(w, http.StatusOK, nameResponse{user})
+	writeJSON(w, http.StatusOK, resourceNameResponse{user})
 }
 
 // logOut closes the caller's session and clears the cookie. For a forced logout, reason is sent as
@@ -233,8 +236,8 @@ func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ e
 		return "", nil, err
 	}
 	defer release()
-	// Disconnecting must not release the permit early, which would bypass the failed-authentication
-	// delay.
+	// Ignore cancellation of the HTTP request. Otherwise an attacker could disconnect to start the
+	// next login attempt without waiting for the broker's failed-authentication delay.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 	defer cancel()
 	for _, name := range l.Mechanisms {
@@ -271,8 +274,8 @@ func (l *LoginOptions) requireSecureTransport(r *http.Request) error {
 	return nil
 }
 
-// acquireLoginPermit waits for one of the maxConcurrentLogins permits. The caller must call
-// release.
+// acquireLoginPermit waits until fewer than maxConcurrentLogins login attempts are in progress. The
+// caller must call release when its attempt finishes.
 func (c *Console) acquireLoginPermit(r *http.Request) (release func(), err error) {
 	dequeue, ok := c.tryEnqueueLogin(r)
 	if !ok {
@@ -289,7 +292,8 @@ func (c *Console) acquireLoginPermit(r *http.Request) (release func(), err error
 	}
 }
 
-// tryEnqueueLogin takes a permit from both per-address login limits, or from neither.
+// tryEnqueueLogin counts a login attempt toward maxLoginsPerClient and maxLoginsPerPeer. If either
+// limit is reached, it counts nothing and returns false.
 func (c *Console) tryEnqueueLogin(r *http.Request) (release func(), ok bool) {
 	peer, client := remoteAddresses(r)
 	releaseClient, ok := c.loginsByClient.TryAcquire(client)

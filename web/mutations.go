@@ -56,9 +56,10 @@ func decodeJSONBody(r *http.Request, dst any) error {
 }
 
 type topicSpec struct {
-	Name       string `json:"name"`
-	Partitions int32  `json:"partitions"` // 0 selects the broker's num.partitions.
-	// 0 selects the broker's default.replication.factor.
+	Name string `json:"name"`
+	// Partitions is the partition count, or 0 to use the broker's num.partitions.
+	Partitions int32 `json:"partitions"`
+	// ReplicationFactor is the replica count, or 0 to use the broker's default.replication.factor.
 	ReplicationFactor int16              `json:"replicationFactor"`
 	Configs           map[string]*string `json:"configs"`
 }
@@ -81,7 +82,7 @@ func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 	return topicSpec{t.Name, created.NumPartitions, created.ReplicationFactor, t.Configs}, nil
 }
 
-type nameResponse struct {
+type resourceNameResponse struct {
 	Name string `json:"name"`
 }
 
@@ -91,12 +92,12 @@ func handleDeleteTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 		return nil, err
 	}
 	deleted, err := c.DeleteTopic(ctx, t.Topic)
-	return nameResponse{t.Topic}, admin.MutationError(err, deleted.ErrMessage)
+	return resourceNameResponse{t.Topic}, admin.MutationError(err, deleted.ErrMessage)
 }
 
 type produceRequest struct {
-	Key     *string           `json:"key"`   // Nil produces a record without a key.
-	Value   *string           `json:"value"` // Nil produces a tombstone.
+	Key     *string           `json:"key"`   // Key is nil for a record without a key.
+	Value   *string           `json:"value"` // Value is nil for a tombstone.
 	Headers map[string]string `json:"headers"`
 }
 

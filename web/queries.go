@@ -74,11 +74,12 @@ func handleDescribeGroup(ctx context.Context, c *clusterClient, r *http.Request)
 	return c.Group(ctx, r.PathValue("group"))
 }
 
-// maxFindings limits a diagnostics response. Further findings usually share a cause.
+// maxFindings is the maximum number of problems in a diagnostics response. Further problems usually
+// have the same cause.
 const maxFindings = 20
 
 type diagnosticsResponse struct {
-	Findings []admin.Finding `json:"findings"` // Empty if no problem was detected.
+	Findings []admin.Finding `json:"findings"` // Findings is empty if no problem was detected.
 }
 
 func newDiagnosticsResponse(all []admin.Finding) diagnosticsResponse {

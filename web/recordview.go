@@ -20,8 +20,8 @@ type recordView struct {
 	Partition int32         `json:"partition"`
 	Offset    int64         `json:"offset"`
 	Timestamp time.Time     `json:"timestamp"`
-	Key       *bytesPreview `json:"key"`   // Nil for a null key.
-	Value     *bytesPreview `json:"value"` // Nil for a null value (tombstone).
+	Key       *bytesPreview `json:"key"`   // Key is nil if the record's key is null.
+	Value     *bytesPreview `json:"value"` // Value is nil if the record is a tombstone.
 	Headers   []headerView  `json:"headers"`
 	// Number of headers omitted from Headers.
 	SkippedHeaders int `json:"skippedHeaders,omitempty"`
@@ -30,12 +30,13 @@ type recordView struct {
 	Transaction string `json:"transaction,omitempty"`
 	// Control is the type of a control record: "commit", "abort" or "other".
 	Control    string `json:"control,omitempty"`
-	ProducerID int64  `json:"producerId"` // -1 if the producer is not idempotent.
+	ProducerID int64  `json:"producerId"` // ProducerID is -1 if the producer is not idempotent.
 	// Error is set if this entry is a placeholder for an unreadable batch that starts at Offset.
 	Error string `json:"error,omitempty"`
 
 	source *protocol.Record // The untruncated record. Valid only during the visit callback.
-	// Key for merging partitions: the timestamp, adjusted to be monotonic within the partition.
+	// sortKey orders records from different partitions. It is the timestamp, adjusted to be
+	// monotonic within the partition.
 	sortKey int64
 }
 

@@ -45,7 +45,7 @@ func staticHandler() http.Handler {
 		// Browsers revalidate on each load and usually get a 304.
 		h.Set("Cache-Control", "no-cache")
 		if path.Ext(name) == ".svg" {
-			// Browsers would otherwise request the icon on every navigation.
+			// Cache the SVG icon, which browsers would otherwise request on every navigation.
 			h.Set("Cache-Control", "max-age=3600")
 		}
 		h.Set("Content-Security-Policy", contentSecurityPolicy)

@@ -36,7 +36,7 @@ func streamRoutes() map[string]streamRoute {
 		"GET /api/v1/topics/{topic}/tail": {startTail, 4, 2},
 		// Concurrent searches share one CPU.
 		"GET /api/v1/topics/{topic}/search": {startSearch, 2, 1},
-		// A slow client can hold an export permit for a long time.
+		// Allow one export per caller, so that a single slow client cannot block all other exports.
 		"GET /api/v1/topics/{topic}/export": {startExport, 2, 1},
 	}
 }
@@ -45,9 +45,10 @@ func streamRoutes() map[string]streamRoute {
 type streamRoute struct {
 	// start validates the request and returns the function that streams the response. Its errors
 	// are sent as regular JSON error responses.
-	start        func(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error)
-	maxTotal     int // Limit on open streams across all callers.
-	maxPerCaller int // Limit per logged-in user or anonymous client address.
+	start    func(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error)
+	maxTotal int // Limit on open streams across all callers.
+	// maxPerCaller limits the open streams of one logged-in user or anonymous client address.
+	maxPerCaller int
 }
 
 // sseWriter writes server-sent events to one client.
@@ -65,7 +66,7 @@ func serveSSE(run func(context.Context, *sseWriter) error) func(context.Context,
 		w.Header().Set("X-Accel-Buffering", "no") // Keep nginx from buffering events.
 		e := &sseWriter{w, http.NewResponseController(w)}
 		if err := run(ctx, e); err != nil && ctx.Err() == nil {
-			// Fails only if the client has disconnected.
+			// The error is ignored because sending fails only if the client is no longer reading.
 			_ = e.send("problem", admin.ErrorMessage(err))
 		}
 	}
@@ -76,7 +77,7 @@ func (e *sseWriter) send(name string, data any) error {
 	if err != nil {
 		return err
 	}
-	// httptest.ResponseRecorder does not support deadlines.
+	// The error is ignored because httptest.ResponseRecorder does not support deadlines.
 	_ = e.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := fmt.Fprintf(e.w, "event: %s\ndata: %s\n\n", name, body); err != nil {
 		return err
@@ -118,7 +119,7 @@ func (c *Console) streamHandler(s streamRoute) http.Handler {
 	})
 }
 
-type skippedEvent struct {
+type skippedOffsetsEvent struct {
 	Offsets int64 `json:"offsets"`
 }
 
@@ -161,7 +162,7 @@ func (r *topicReader) streamNewRecords(ctx context.Context, e *sseWriter) error 
 
 func (e *sseWriter) sendTailUpdate(skipCount int64, records []*recordView) error {
 	if skipCount > 0 {
-		if err := e.send("skipped", skippedEvent{skipCount}); err != nil {
+		if err := e.send("skipped", skippedOffsetsEvent{skipCount}); err != nil {
 			return err
 		}
 	}
@@ -235,7 +236,8 @@ type topicSearch struct {
 	events       *sseWriter
 	progress     searchProgress
 	lastProgress time.Time // When the last progress event was sent.
-	// The current partition's starting offset minus the offsets scanned in earlier partitions.
+	// progressBase is subtracted from an offset in the current partition to get the total number of
+	// offsets searched in all partitions.
 	progressBase int64
 	pending      []*recordView // Matches found since the last progress event.
 }

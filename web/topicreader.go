@@ -56,7 +56,7 @@ type topicReader struct {
 	// filter reports whether to include the record at the given offset. If nil, all records are
 	// included.
 	filter func(int64, *protocol.Record) bool
-	// Cursor by partition: the next offset to read, or the exclusive upper bound when reading
+	// offsets holds each partition's next offset to read, or its exclusive upper bound when reading
 	// backward.
 	offsets map[int32]int64
 	// scanLock is held while a batch is scanned, which limits all searches to one CPU. It is nil
@@ -100,8 +100,8 @@ func newTopicReader(ctx context.Context, c *clusterClient, r *http.Request) (*to
 	return reader, ranges, nil
 }
 
-// initCursor sets the starting offsets from the cursor parameter, or from the partition and from
-// parameters.
+// initCursor sets the starting offsets from the "cursor" query parameter or, without it, from
+// "partition" and "from".
 func (r *topicReader) initCursor(ctx context.Context, q url.Values) error {
 	if q.Has("cursor") {
 		return r.parseCursor(q.Get("cursor"))
@@ -297,7 +297,7 @@ type partitionRange struct {
 	partition int32
 	from, to  int64 // Offsets still to be read: [from, to).
 	visit     func(*recordView) bool
-	more      bool // False once visit has returned false.
+	more      bool // more is true until the visit callback returns false to stop the read.
 }
 
 // readRange calls visit for each record in [from, to) until visit returns false. It returns the

@@ -35,5 +35,5 @@ func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, 
 
 func handleDeleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("user")
-	return nameResponse{name}, c.DeleteUser(ctx, name)
+	return resourceNameResponse{name}, c.DeleteUser(ctx, name)
 }

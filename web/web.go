@@ -72,7 +72,8 @@ type Console struct {
 
 	searchMu sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
 
-	anonymous *lazyClient // Shared by all callers that are not logged in.
+	// anonymous is the Kafka client shared by all callers that are not logged in.
+	anonymous *lazyClient
 	sessions  sessionStore
 }
 
@@ -118,8 +119,10 @@ func (c *Console) Close() {
 // clusterClient gives one HTTP request access to the cluster with its caller's permissions.
 type clusterClient struct {
 	*admin.Cluster
-	raw         *kgo.Client
-	readOnlyErr error // Why the caller cannot make changes. Nil if the caller has write access.
+	raw *kgo.Client
+	// readOnlyErr explains why the caller cannot make changes. It is nil if the caller has write
+	// access.
+	readOnlyErr error
 
 	searchMu sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
 }
@@ -129,8 +132,10 @@ var errReadOnly = errors.New("the console is read-only")
 // caller holds the identity and the Kafka client of an HTTP request's sender.
 type caller struct {
 	*lazyClient
-	user        string // Empty for anonymous callers.
-	readOnlyErr error  // Why the caller cannot make changes. Nil if the caller has write access.
+	user string // user is the username, or empty for anonymous callers.
+	// readOnlyErr explains why the caller cannot make changes. It is nil if the caller has write
+	// access.
+	readOnlyErr error
 }
 
 // identifyCaller returns the request's caller, or an error if anonymous access is denied. Logged-in
