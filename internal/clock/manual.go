@@ -61,7 +61,7 @@ func (c *Manual) fireExpired() {
 		if t := c.timers[due]; t.f != nil {
 			go t.f()
 		} else {
-			t.c <- t.deadline // Never blocks, because Reset and Stop drain the channel.
+			t.c <- t.deadline // The send never blocks, because Reset and Stop drain the channel.
 		}
 		due++
 	}
@@ -69,8 +69,9 @@ func (c *Manual) fireExpired() {
 }
 
 type manualTimer struct {
-	clock    *Manual
-	c        chan time.Time // Nil for AfterFunc timers.
+	clock *Manual
+	// c receives the deadline when the timer fires. It is nil for AfterFunc timers.
+	c        chan time.Time
 	f        func()
 	deadline time.Time
 }

@@ -16,7 +16,7 @@ type OffsetClock struct {
 
 // offsetChange records the clock's offset from a given system time onward.
 type offsetChange struct {
-	since  int64 // System time in Unix ms.
+	since  int64 // since is the system time of the change, in Unix ms.
 	offset time.Duration
 }
 
@@ -71,8 +71,8 @@ func (c *OffsetClock) History() OffsetHistory {
 	return OffsetHistory{c.changes}
 }
 
-// RestoreHistory makes timestamps as old as they would be had the clock not been advanced since e
-// was captured. Now is unaffected, so the clock never moves backward.
+// RestoreHistory undoes the effect on FromSystemTime of all Advance calls since e was captured, so
+// that those calls no longer age records. Now is unaffected, so the clock never moves backward.
 func (c *OffsetClock) RestoreHistory(e OffsetHistory) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,11 +126,12 @@ func (c *OffsetClock) AfterFunc(d time.Duration, f func()) Timer {
 }
 
 type offsetTimer struct {
-	clock       *OffsetClock
-	c           chan time.Time // Nil for AfterFunc timers.
+	clock *OffsetClock
+	// c receives the deadline when the timer fires. It is nil for AfterFunc timers.
+	c           chan time.Time
 	f           func()
 	deadline    time.Time
-	systemTimer *time.Timer // Calls fireIfExpired.
+	systemTimer *time.Timer // systemTimer calls fireIfExpired at the deadline.
 }
 
 func (t *offsetTimer) C() <-chan time.Time { return t.c }
@@ -174,7 +175,7 @@ func (t *offsetTimer) fireIfExpired() {
 		go t.f()
 		return
 	}
-	t.c <- t.deadline // Never blocks, because stopLocked drains the channel.
+	t.c <- t.deadline // The send never blocks, because stopLocked drains the channel.
 }
 
 // stopLocked stops the timer, drains its channel, and reports whether it was active. The caller

@@ -25,16 +25,17 @@ type Keyed struct {
 
 type keyState struct {
 	slots semaphore
-	refs  int // Number of holders and waiters. Guarded by Keyed.mu.
+	// refs counts the callers that hold or wait for a slot of this key. Guarded by Keyed.mu.
+	refs int
 }
 
-// NewKeyed returns a limiter that grants at most total permits, and at most perKey to one key.
+// NewKeyed returns a semaphore with total slots, of which one key may hold at most perKey.
 func NewKeyed(total, perKey int) *Keyed {
 	return &Keyed{perKey: perKey, shared: make(semaphore, total), keys: map[string]*keyState{}}
 }
 
-// Acquire blocks until a permit for key is available, or returns ctx.Err() if ctx is done while
-// it waits. On success the caller must call release exactly once.
+// Acquire blocks until a semaphore slot for key is available, or returns ctx.Err() if ctx is done
+// while it waits. On success the caller must call release exactly once.
 func (l *Keyed) Acquire(ctx context.Context, key string) (release func(), err error) {
 	release, ok := l.acquire(ctx, key, waitForBothSlots)
 	if !ok {
@@ -54,7 +55,7 @@ func (l *Keyed) AcquireUnlessKeyFull(ctx context.Context, key string) (release f
 	return l.acquire(ctx, key, waitForSharedSlot)
 }
 
-// ActiveKeys returns the number of keys that hold or wait for a permit.
+// ActiveKeys returns the number of keys that hold or wait for a semaphore slot.
 func (l *Keyed) ActiveKeys() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +82,8 @@ func (l *Keyed) acquire(ctx context.Context, key string, policy waitPolicy) (rel
 		return nil, false
 	}
 	return func() {
-		l.shared.release() // Released first, so other keys run before this key's next waiter.
+		// Release the shared slot first, so that other keys run before this key's next waiter.
+		l.shared.release()
 		state.slots.release()
 		l.unrefKey(key, state)
 	}, true

@@ -53,7 +53,7 @@ func TestAcquireIsFIFOAndFairAcrossKeys(t *testing.T) {
 	})
 }
 
-func TestAcquireTimeoutLeaksNoPermit(t *testing.T) {
+func TestAcquireTimeoutDoesNotLeakSemaphoreSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewKeyed(1, 1)
 		for _, key := range []string{"a", "b"} {

@@ -24,7 +24,7 @@ func Parse(text string) ([]*Message, error) {
 				all = append(all, m)
 			}
 		case len(all) == 0:
-			err = fmt.Errorf("layout before the first message header")
+			err = fmt.Errorf("layout line appears before the first message header")
 		default:
 			err = parseLayoutLine(all[len(all)-1], line)
 		}
@@ -67,7 +67,8 @@ func parseLayoutLine(m *Message, line string) error {
 		return err
 	}
 	if strings.HasPrefix(fields, "= ") {
-		return nil // LayoutAt falls back to the previous version.
+		// An unchanged layout needs no entry, because LayoutAt falls back to the previous version.
+		return nil
 	}
 	p := &parser{text: fields}
 	l := p.parseLayout("")
@@ -100,7 +101,7 @@ func (p *parser) consume(prefix string) bool {
 	return ok
 }
 
-// parseWord consumes letters, digits and underscores.
+// parseWord consumes and returns an identifier of lowercase letters, digits and underscores.
 func (p *parser) parseWord() string {
 	n := strings.IndexFunc(p.text, func(r rune) bool {
 		return r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z')

@@ -18,7 +18,8 @@ type Message struct {
 	Name string
 	Jar  string // file name of the Apache Kafka jar that defines the message
 	Key  int16  // API key or record type ID
-	// inclusive; MaxVersion < MinVersion for APIs that Kafka has removed.
+	// MinVersion and MaxVersion are the inclusive range of supported versions. MaxVersion <
+	// MinVersion for APIs that Kafka has removed.
 	MinVersion, MaxVersion int16
 	// Layouts maps "request", "response" or "record" to its layouts in ascending version order.
 	Layouts map[string][]VersionedLayout
@@ -47,7 +48,7 @@ type Field struct {
 
 // Type is the wire type of a field: a primitive, an array or a struct.
 type Type struct {
-	// "array", "struct", or a primitive's name without its compact_ and nullable_ prefixes.
+	// Kind is "array", "struct", or a primitive's name without its compact_ and nullable_ prefixes.
 	Kind     string
 	Compact  bool // whether the length prefix is an unsigned varint
 	Nullable bool

@@ -24,7 +24,8 @@ func (osFS) BootMountID(name string) string {
 	switch {
 	case mount != "":
 	case s.Mask&unix.STATX_MNT_ID_UNIQUE != 0:
-		// Requires Linux 6.8. This ID differs between containers.
+		// Fall back to the unique mount ID, which requires Linux 6.8 and differs between
+		// containers.
 		mount = fmt.Sprint("mount-", s.Mnt_id)
 	default:
 		return ""

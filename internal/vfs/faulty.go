@@ -12,14 +12,14 @@ type Op string
 
 // Operations into which Faulty can inject errors.
 const (
-	OpOpen     Op = "open" // OpenFile and ReadFile
+	OpOpen     Op = "open" // OpOpen covers OpenFile and ReadFile.
 	OpRead     Op = "read"
 	OpWrite    Op = "write"
 	OpTruncate Op = "truncate"
 	OpSync     Op = "sync"
 	OpRename   Op = "rename"
-	OpRemove   Op = "remove" // Remove and RemoveAll
-	OpMkdir    Op = "mkdir"  // Mkdir and MkdirAll
+	OpRemove   Op = "remove" // OpRemove covers Remove and RemoveAll.
+	OpMkdir    Op = "mkdir"  // OpMkdir covers Mkdir and MkdirAll.
 	OpSyncDir  Op = "syncdir"
 	OpLock     Op = "lock"
 	OpSyncFS   Op = "syncfs"

@@ -20,7 +20,7 @@ type Mem struct {
 	mu     sync.RWMutex
 	root   *memNode
 	locks  map[string]bool
-	bootID int64 // Changes with each simulated power failure.
+	bootID int64 // bootID changes with each simulated power failure.
 }
 
 // idCounter generates unique file IDs and boot IDs.
@@ -33,7 +33,7 @@ func NewMem() *Mem {
 
 // memNode is a file or a directory. All fields are guarded by Mem.mu.
 type memNode struct {
-	id      int64 // Stable across renames and crashes, like an inode number.
+	id      int64 // id identifies a file across renames and crashes, like an inode number.
 	mode    fs.FileMode
 	modTime time.Time
 
@@ -52,8 +52,8 @@ type fileOp struct {
 
 // dirOp is one unsynced directory change; a rename within the directory is one operation.
 type dirOp struct {
-	unlink string // Name to remove, or "".
-	link   string // Name to add, or "".
+	unlink string // unlink is the directory entry that the operation removes, or "" for none.
+	link   string // link is the directory entry that the operation adds, or "" for none.
 	node   *memNode
 }
 
@@ -115,8 +115,8 @@ func pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
-// find returns the node at path name, or nil if it does not exist.
-func (m *Mem) find(name string) *memNode {
+// findNode returns the node at path name, or nil if it does not exist.
+func (m *Mem) findNode(name string) *memNode {
 	n := m.root
 	for _, part := range splitPath(name) {
 		if n == nil || !n.isDir() {
@@ -127,13 +127,13 @@ func (m *Mem) find(name string) *memNode {
 	return n
 }
 
-// parent returns the parent directory and base name of a path.
-func (m *Mem) parent(op, name string) (*memNode, string, error) {
+// findParentDir returns the parent directory and base name of a path.
+func (m *Mem) findParentDir(op, name string) (*memNode, string, error) {
 	parts := splitPath(name)
 	if len(parts) == 0 {
 		return nil, "", pathError(op, name, fs.ErrInvalid)
 	}
-	dir := m.find(strings.Join(parts[:len(parts)-1], "/"))
+	dir := m.findNode(strings.Join(parts[:len(parts)-1], "/"))
 	if dir == nil || !dir.isDir() {
 		return nil, "", pathError(op, name, fs.ErrNotExist)
 	}
@@ -144,7 +144,7 @@ func (m *Mem) parent(op, name string) (*memNode, string, error) {
 func (m *Mem) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	dir, base, err := m.parent("open", name)
+	dir, base, err := m.findParentDir("open", name)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (n *memNode) write(op fileOp) {
 func (m *Mem) ReadFile(name string) ([]byte, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	n := m.find(name)
+	n := m.findNode(name)
 	if n == nil {
 		return nil, pathError("open", name, fs.ErrNotExist)
 	}
@@ -191,11 +191,11 @@ func (m *Mem) ReadFile(name string) ([]byte, error) {
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	fromDir, fromBase, err := m.parent("rename", from)
+	fromDir, fromBase, err := m.findParentDir("rename", from)
 	if err != nil {
 		return err
 	}
-	toDir, toBase, err := m.parent("rename", to)
+	toDir, toBase, err := m.findParentDir("rename", to)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (m *Mem) Rename(from, to string) error {
 func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	dir, base, err := m.parent("remove", name)
+	dir, base, err := m.findParentDir("remove", name)
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (m *Mem) Remove(name string) error {
 func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	dir, base, err := m.parent("remove", name)
+	dir, base, err := m.findParentDir("remove", name)
 	if err != nil || dir.entries[base] == nil {
 		return nil // As with os.RemoveAll, a missing path is not an error.
 	}
@@ -253,7 +253,7 @@ func (m *Mem) RemoveAll(name string) error {
 func (m *Mem) Mkdir(name string, _ fs.FileMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	dir, base, err := m.parent("mkdir", name)
+	dir, base, err := m.findParentDir("mkdir", name)
 	if err != nil {
 		return err
 	}
@@ -287,7 +287,7 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	n := m.find(name)
+	n := m.findNode(name)
 	if n == nil || !n.isDir() {
 		return nil, pathError("open", name, fs.ErrNotExist)
 	}
@@ -303,7 +303,7 @@ func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	n := m.find(name)
+	n := m.findNode(name)
 	if n == nil {
 		return nil, pathError("stat", name, fs.ErrNotExist)
 	}
@@ -314,7 +314,7 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 func (m *Mem) SetModTime(name string, t time.Time) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n := m.find(name)
+	n := m.findNode(name)
 	if n == nil {
 		return pathError("chtimes", name, fs.ErrNotExist)
 	}
@@ -334,7 +334,7 @@ func (m *Mem) Space(name string) (total, usable int64, err error) {
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n := m.find(name)
+	n := m.findNode(name)
 	if n == nil || !n.isDir() {
 		return pathError("open", name, fs.ErrNotExist)
 	}
@@ -349,11 +349,12 @@ func (m *Mem) SyncDir(name string) error {
 func (m *Mem) BootMountID(name string) string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	n := m.find(name)
+	n := m.findNode(name)
 	if n == nil {
 		return ""
 	}
-	// A fixed width keeps seeded torn writes reproducible.
+	// The ID has a fixed width, so that a given seed always tears a write of the ID at the same
+	// position.
 	return fmt.Sprintf("%016x %016x", m.bootID, n.id)
 }
 
@@ -440,9 +441,10 @@ func (m *Mem) CrashClone(o CrashOptions) *Mem {
 }
 
 type crashCloner struct {
-	o    CrashOptions
-	rng  *rand.Rand
-	seen map[*memNode]*memNode // Ensures that a node with two names is cloned once.
+	o   CrashOptions
+	rng *rand.Rand
+	// seen maps nodes to their clones, so that a node with two names is cloned once.
+	seen map[*memNode]*memNode
 }
 
 // survivingOps returns how many of n unsynced operations survive the crash.

@@ -48,7 +48,7 @@ func (osFS) SyncDir(name string) error                    { return syncDir(name)
 func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, t, t) }
 
 func (osFS) Space(name string) (total, usable int64, err error) {
-	total, usable, err = space(name)
+	total, usable, err = diskSpaceBytes(name)
 	if err != nil {
 		return 0, 0, &fs.PathError{Op: "space", Path: name, Err: err}
 	}
@@ -60,7 +60,7 @@ func (osFS) Lock(name string) (Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := lock(f); err != nil {
+	if err := lockFile(f); err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: name, Err: err}, f.Close())
 	}
 	return osLock{f}, nil

@@ -16,15 +16,15 @@ var (
 	descriptorErrors = []error{unix.EMFILE, unix.ENFILE}
 )
 
-func space(name string) (total, usable int64, err error) {
+func diskSpaceBytes(name string) (total, usable int64, err error) {
 	var s unix.Statfs_t
 	err = unix.Statfs(name, &s)
 	return int64(s.Blocks) * int64(s.Bsize), int64(s.Bavail) * int64(s.Bsize), err
 }
 
-// lock uses flock. On these kernels it also conflicts with a JVM's fcntl lock, so Apache Kafka
+// lockFile uses flock. On these kernels it also conflicts with a JVM's fcntl lock, so Apache Kafka
 // cannot use the directory concurrently.
-func lock(f *os.File) error {
+func lockFile(f *os.File) error {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return fmt.Errorf("%w: %w", ErrLocked, err)

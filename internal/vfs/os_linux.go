@@ -33,8 +33,8 @@ func (f osFile) retryOnEINTR(name string, call func(fd int) error) error {
 	}
 }
 
-// minReserve is the smallest reservation, in bytes, that justifies an fallocate call.
-const minReserve = 256 << 10
+// minPreallocateBytes is the smallest size that justifies an fallocate call.
+const minPreallocateBytes = 256 << 10
 
 // Reserve calls fallocate on ext4, where a 1 MB write into reserved blocks uses a third less CPU.
 // It skips other file systems: XFS preallocates automatically, and tmpfs would consume memory.
@@ -43,21 +43,21 @@ func (f osFile) Reserve(off, size int64) int64 {
 	if err != nil {
 		return 0
 	}
-	err = raw.Control(func(fd uintptr) { size = reserve(int(fd), off, size) })
-	if err != nil { // The file is closed.
+	err = raw.Control(func(fd uintptr) { size = preallocateOnExt4(int(fd), off, size) })
+	if err != nil { // Control fails only if the file is closed.
 		return 0
 	}
 	return size
 }
 
-func reserve(fd int, off, size int64) int64 {
+func preallocateOnExt4(fd int, off, size int64) int64 {
 	var s unix.Statfs_t
 	if unix.Fstatfs(fd, &s) != nil || s.Type != unix.EXT4_SUPER_MAGIC {
 		return 0
 	}
 	const freeSpaceDivisor = 1000 // One file reserves at most 0.1% of the free space.
 	size = min(size, int64(s.Bavail)*s.Bsize/freeSpaceDivisor)
-	if size < minReserve || unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, size) != nil {
+	if size < minPreallocateBytes || unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, size) != nil {
 		return 0
 	}
 	return size
@@ -77,7 +77,7 @@ func (f osFile) NextData(off int64) (int64, error) {
 	return 0, &fs.PathError{Op: "seek", Path: f.Name(), Err: err}
 }
 
-func space(name string) (total, usable int64, err error) {
+func diskSpaceBytes(name string) (total, usable int64, err error) {
 	var s unix.Statfs_t
 	err = unix.Statfs(name, &s)
 	return int64(s.Blocks) * s.Bsize, int64(s.Bavail) * s.Bsize, err
@@ -87,10 +87,10 @@ func space(name string) (total, usable int64, err error) {
 // writeback errors since the lock was acquired.
 func (l osLock) SyncFS() error { return osFile(l).retryOnEINTR("syncfs", unix.Syncfs) }
 
-// lock acquires an open file description (OFD) lock. Unlike flock, it conflicts with the fcntl lock
-// of Java's FileChannel.lock, which excludes Apache Kafka. Unlike a classic fcntl lock, it also
-// conflicts within one process and survives the closing of other descriptors.
-func lock(f *os.File) error {
+// lockFile acquires an open file description (OFD) lock. Unlike flock, it conflicts with the fcntl
+// lock of Java's FileChannel.lock, which excludes Apache Kafka. Unlike a classic fcntl lock, it
+// also conflicts within one process and survives the closing of other descriptors.
+func lockFile(f *os.File) error {
 	entireFile := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
 	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &entireFile)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {

@@ -25,7 +25,7 @@ func TestReserveKeepsFileSizeAndTruncateReleasesSpace(t *testing.T) {
 	require.LessOrEqual(t, got, int64(size))
 	require.GreaterOrEqual(t, onDisk(), got) // got is 0 on file systems other than ext4.
 	require.NoError(t, f.Truncate(5))
-	require.Less(t, onDisk(), int64(minReserve))
+	require.Less(t, onDisk(), int64(minPreallocateBytes))
 	require.NoError(t, f.Close())
 	require.Zero(t, f.Reserve(5, size), "a closed file must not reserve space")
 }

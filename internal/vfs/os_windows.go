@@ -74,7 +74,7 @@ func syncDir(name string) error {
 	return err
 }
 
-func space(name string) (total, usable int64, err error) {
+func diskSpaceBytes(name string) (total, usable int64, err error) {
 	path, err := windows.UTF16PtrFromString(name)
 	if err != nil {
 		return 0, 0, err
@@ -84,8 +84,8 @@ func space(name string) (total, usable int64, err error) {
 	return int64(all), int64(free), err
 }
 
-// lock uses LockFileEx, as the JVM does, so Apache Kafka cannot use the directory concurrently.
-func lock(f *os.File) error {
+// lockFile uses LockFileEx, as the JVM does, so Apache Kafka cannot use the directory concurrently.
+func lockFile(f *os.File) error {
 	const mode = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
 	err := windows.LockFileEx(windows.Handle(f.Fd()), mode, 0, 1, 0, new(windows.Overlapped))
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) || errors.Is(err, windows.ERROR_IO_PENDING) {
